@@ -49,6 +49,15 @@ pub fn ovs_root(cache: &Cache) -> Result<PathBuf> {
     })
 }
 
+/// A root file system with trixie's NetworkManager and D-Bus; tests find it by `WEIR_NM_ROOT`.
+pub fn network_manager_root(cache: &Cache) -> Result<PathBuf> {
+    cache.get("network-manager-root", &format!("{SUITE}-{RECIPE}"), |draft| {
+        step(&format!("make a {SUITE} root with NetworkManager (a minute, once per machine)"), || {
+            bootstrap(&["network-manager", "dbus-daemon"], draft)
+        })
+    })
+}
+
 fn bootstrap(packages: &[&str], target: &std::path::Path) -> Result<()> {
     let _heartbeat = Heartbeat::start(Duration::from_secs(20), |since| {
         format!("  still fetching and unpacking Debian packages ({:.0} s)", since.as_secs_f64())

@@ -13,6 +13,7 @@
 //!           └─▶ control, node(+node_init), outside ─▶ life      the cluster
 //!                                                      │
 //!                                     install ─▶ checks, collect
+//! guest                                      a command under another kernel
 //! ```
 //!
 //! The library starts programs and reads files; it keeps nothing in memory
@@ -26,6 +27,7 @@ pub mod collect;
 pub mod control;
 pub mod debian;
 pub mod demo;
+pub mod guest;
 pub mod images;
 pub mod install;
 pub mod life;

@@ -38,8 +38,19 @@ enum Action {
     Programs,
     /// Print the folder with Debian trixie's OVS and OVN programs, making it if it is missing
     OvsRoot,
+    /// Print the folder with Debian trixie's NetworkManager, making it if it is missing
+    NmRoot,
     /// Print the folder with cnitool and the standard CNI plugins that tests use, building it if it is missing
     CniTools,
+    /// Run a command under Debian's kernel in QEMU, with this machine's files and no network
+    Guest {
+        /// The Debian release whose kernel it is
+        #[arg(long, env = "WEIR_GUEST_SUITE", default_value = lab::debian::SUITE)]
+        suite: String,
+        /// The command
+        #[arg(last = true, required = true)]
+        command: Vec<String>,
+    },
     /// Build all images and import them into the nodes
     Images {
         /// Take Weir's programs as they are in the target folder
@@ -203,7 +214,14 @@ fn act(arguments: Arguments) -> Result<ExitCode> {
             packages::ensure()?;
             println!("{}", lab::debian::ovs_root(&Cache::open()?)?.display());
         }
+        Action::NmRoot => {
+            packages::ensure()?;
+            println!("{}", lab::debian::network_manager_root(&Cache::open()?)?.display());
+        }
         Action::CniTools => println!("{}", programs::cni_tools(&Cache::open()?)?.display()),
+        Action::Guest { suite, command } => {
+            return lab::guest::run(&Cache::open()?, &suite, &command).map(ExitCode::from);
+        }
         Action::Up { nodes, family } => {
             packages::ensure()?;
             let cache = Cache::open()?;

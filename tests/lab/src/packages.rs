@@ -42,8 +42,14 @@ const DATA: &[(&str, &str)] = &[
 ///
 /// Errors: not Debian, not root, or apt's own.
 pub fn ensure() -> Result<()> {
+    ensure_programs(&[])
+}
+
+/// As [`ensure`], with more programs and their packages.
+pub fn ensure_programs(more: &[(&'static str, &'static str)]) -> Result<()> {
     let mut missing: Vec<&str> = PROGRAMS
         .iter()
+        .chain(more)
         .filter(|(program, _)| find_program(program).is_none())
         .chain(DATA.iter().filter(|(file, _)| !std::path::Path::new(file).exists()))
         .map(|(_, package)| *package)

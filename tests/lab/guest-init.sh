@@ -1,0 +1,34 @@
+#!/busybox sh
+# Process 1 of `lab guest`, in its initial file system. The machine's root becomes the guest's, with all changes in
+# memory; then the job runs. A failure here ends process 1 and with it the guest, whose console the lab shows.
+set -eu
+/busybox mkdir -p /bin /machine /memory /new
+/busybox --install -s /bin
+for module in /modules/*; do insmod "$module"; done
+
+shared=trans=virtio,version=9p2000.L,msize=512000
+mount -t 9p -o "$shared,ro,cache=loose" machine /machine
+mount -t tmpfs memory /memory
+mkdir /memory/upper /memory/work
+mount -t overlay -o lowerdir=/machine,upperdir=/memory/upper,workdir=/memory/work root /new
+
+mount -t proc proc /new/proc
+mount -t sysfs sys /new/sys
+mount -t devtmpfs dev /new/dev
+mount -t tmpfs run /new/run
+ln -s /proc/self/fd /new/dev/fd
+mkdir -p /new/run/job /new/run/tmp /new/usr/lib/modules
+mount -t 9p -o "$shared" job /new/run/job
+mount -t 9p -o "$shared,ro,cache=loose" modules /new/usr/lib/modules
+cp /busybox /new/run/busybox
+ip link set lo up
+# Lines end as the job ends them.
+exec 3> /new/dev/hvc0
+stty -F /new/dev/hvc0 raw
+
+# Other modules are loaded when they are asked for; that of tun by a device file, which only udev would make.
+exec switch_root /new /bin/sh -c '
+    /sbin/modprobe tun
+    /bin/sh /run/job/run < /dev/null >&3 2>&3 3>&-
+    echo $? > /run/job/status
+    /run/busybox poweroff -f'
