@@ -23,7 +23,7 @@ fn all_parse() {
             seen += 1;
         }
     }
-    assert_eq!(seen, 5);
+    assert_eq!(seen, 6);
 }
 
 /// Two "daemons" that print their pid and wait; `stop` ends them by their pid files.

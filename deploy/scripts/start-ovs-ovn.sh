@@ -6,10 +6,12 @@
 #   OVN_SB_ADDR         southbound database, tcp:a:6642,tcp:b:6642
 #   OVS_DATAPATH_TYPE   system (the kernel's) or netdev (userspace)
 #   TUNNEL_TYPE         geneve, vxlan or stt
+#   OVN_WAIT_BEFORE_CLEAR   milliseconds that restored flows serve while ovn-controller computes its own
 set -eu
 cd "$(dirname "$0")"
 . ./supervise.sh
 . ./bridges.sh
+. ./flows.sh
 
 : "${NODE_NAME:?must hold the name of the node}"
 : "${OVN_SB_ADDR:?must hold the southbound database}"
@@ -54,6 +56,7 @@ stop() {
         ovn-appctl --timeout=5 -t "$ovn_rundir/ovn-controller.$(cat "$ovn_rundir/ovn-controller.pid").ctl" \
             exit --restart || end "$ovn_rundir/ovn-controller.pid"
     fi
+    save_flows || say "the flows of br-int could not be saved: after a restart pods wait for ovn-controller"
     end "$ovs_rundir/ovs-vswitchd.pid"
     end "$ovs_rundir/ovsdb-server.pid"
 }
@@ -70,9 +73,11 @@ run ovsdb-server ovsdb-server "$etc/conf.db" \
     -vconsole:info -vsyslog:off -vfile:off
 await "$ovs_rundir/db.sock"
 set_up
+hold_datapath
 run ovs-vswitchd ovs-vswitchd "unix:$ovs_rundir/db.sock" \
     --pidfile="$ovs_rundir/ovs-vswitchd.pid" \
     -vconsole:info -vsyslog:off -vfile:off
+restore_flows
 run ovn-controller ovn-controller "unix:$ovs_rundir/db.sock" \
     --pidfile="$ovn_rundir/ovn-controller.pid" \
     -vconsole:info -vsyslog:off -vfile:off

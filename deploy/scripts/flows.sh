@@ -1,0 +1,74 @@
+# The OpenFlow tables of br-int outlive a restart of the switch. Source it, after supervise.sh, with the variables
+#
+#   vsctl        ovs-vsctl with its options
+#   ovs_rundir   the switch's folder below /run, which outlives the pod and not a boot
+#
+# The kernel's datapath goes on forwarding without ovs-vswitchd. A new one flushes it, and has empty tables until
+# ovn-controller has computed all flows, which never happens while the southbound database is away. With
+# other_config:flow-restore-wait it leaves the datapath alone until the old tables are back (ovs-vswitchd.conf.db(5)).
+# Open vSwitch's own ovs-save leaves meters out, without which flows that use one are refused.
+
+ofctl() {
+    ovs-ofctl --timeout=10 --protocols=OpenFlow15 --no-names --no-stats "$@"
+}
+
+# After ovn-controller has ended. All of it is kept, or nothing.
+save_flows() {
+    draft=$ovs_rundir/br-int.saving
+    rm -rf "$draft" "$ovs_rundir/br-int.saved"
+    mkdir "$draft" || return
+    for table in tlv-map meters groups flows; do
+        ofctl "dump-$table" br-int > "$draft/$table" || return
+    done
+    mv "$draft" "$ovs_rundir/br-int.saved"
+}
+
+# Before ovs-vswitchd starts. Also takes the wait away that a script left which was killed.
+hold_datapath() {
+    if [ -d "$ovs_rundir/br-int.saved" ]; then
+        $vsctl set Open_vSwitch . other_config:flow-restore-wait=true
+    else
+        release_datapath
+    fi
+}
+
+release_datapath() {
+    $vsctl remove Open_vSwitch . other_config flow-restore-wait
+}
+
+# Before ovn-controller starts. What was saved serves once: it is out of date as soon as that runs.
+restore_flows() {
+    saved=$ovs_rundir/br-int.saved
+    $vsctl remove Open_vSwitch . external_ids ovn-ofctrl-wait-before-clear
+    [ -d "$saved" ] || return 0
+    if await_bridge && load_tables "$saved"; then
+        # Or ovn-controller replaces them by the few that it has computed from the first rows that it hears of.
+        $vsctl set Open_vSwitch . external_ids:ovn-ofctrl-wait-before-clear="${OVN_WAIT_BEFORE_CLEAR:-5000}"
+        say "restored $(wc -l < "$saved/flows") flows of br-int"
+    else
+        say "the flows of br-int could not be restored: pods wait for ovn-controller"
+    fi
+    rm -rf "$saved"
+    release_datapath
+}
+
+await_bridge() {
+    deadline=$(($(date +%s) + 30))
+    until ofctl probe br-int 2> /dev/null; do
+        [ -z "$stopping$ended" ] && [ "$(date +%s)" -lt "$deadline" ] || return
+        sleep 0.1
+    done
+}
+
+# Flows come last: they refer to the rest.
+load_tables() {
+    for option in $(awk '$1 ~ /^0x/ { print "{class=" $1 ",type=" $2 ",len=" $3 "}->" $4 }' "$1/tlv-map"); do
+        ofctl add-tlv-map br-int "$option" || return
+    done
+    # A meter is printed with a line for each of its bands.
+    for meter in $(sed '/^OFPST_/d' "$1/meters" | tr -s ' \n' , | sed 's/,meter=/ meter=/g; s/bands=,/bands=/g'); do
+        ofctl add-meter br-int "$meter" || return
+    done
+    sed '/^OFPST_/d' "$1/groups" | ofctl --bundle add-groups br-int - || return
+    ofctl --timeout=60 --bundle add-flows br-int "$1/flows"
+}
