@@ -3,8 +3,9 @@
 //! The switch polices what a pod sends with a filter on the host's end of the link. That has no effect where the kernel
 //! lacks the filter, and none with the userspace datapath, which takes packets before any filter sees them. Then a token
 //! bucket on the pod's own end holds the same rate: it delays instead of dropping, and the pod's owner can't change it
-//! without the right to administer the pod's network. The node's own port has no such end: what it receives is led
-//! through an `ifb` with the bucket.
+//! without the right to administer the pod's network. The bucket is there beside policing too, which alone drops whole
+//! offloaded packets of up to 64 KiB and leaves TCP far below its rate. The node's own port has no such end: without
+//! policing, what it receives is led through an `ifb` with the bucket.
 
 use std::fmt;
 
@@ -200,13 +201,19 @@ async fn egress(
             ));
         }
     };
+    let shaped = shape_pod(end, wanted).await?;
+    Ok(if policed { Hold::Police } else { shaped })
+}
+
+/// Puts the shaper on a pod's own end, changes it or takes it away.
+async fn shape_pod(end: PodEnd<'_>, wanted: &PortQos) -> Result<Hold> {
     let root = end.netlink.qdiscs(end.index).await?.into_iter().find(|qdisc| qdisc.root);
     let ours = root.as_ref().filter(|qdisc| qdisc.major == MAJOR);
-    if !limited || policed {
+    if wanted.policing_rate == 0 {
         if ours.is_some() {
             end.netlink.delete_root_qdisc(end.index, MAJOR).await?;
         }
-        return Ok(if policed { Hold::Police } else { Hold::Unlimited });
+        return Ok(Hold::Unlimited);
     }
     if let Some(foreign) = root.as_ref().filter(|qdisc| qdisc.major != 0 && qdisc.major != MAJOR) {
         return Ok(Hold::Missing(format!(
