@@ -114,9 +114,6 @@ impl Netlink {
         if let Some(mtu) = new.mtu {
             builder = builder.mtu(mtu);
         }
-        if let Some(alias) = new.alias {
-            builder = builder.alias(alias);
-        }
         self.handle
             .link()
             .add(builder.build())
@@ -124,7 +121,9 @@ impl Netlink {
             .await
             .map_err(|error| Error::netlink(format!("create VLAN link {}", new.name), error))?;
         steps::done("create VLAN link").await;
-        Ok(())
+        // The kernel ignores an alias in the request that makes a link.
+        let Some(alias) = new.alias else { return Ok(()) };
+        self.set_up_as(self.require_link(new.name).await?.index, alias).await
     }
 
     /// Sets a link down.

@@ -3,7 +3,7 @@
 //! A neighbour entry with the `use` flag makes the kernel resolve the address
 //! at once, by ARP or ND, with its own retransmission; the answer comes as an
 //! event. No raw socket, one code for both families, and the entry is warm for
-//! the pod's first packet.
+//! the pod's first packet. A link that takes another one's place gets its entries.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -234,6 +234,34 @@ impl Reachability {
             .execute()
             .await
             .map_err(|error| Error::netlink(format!("resolve {address} on link {index}"), error))
+    }
+}
+
+impl Netlink {
+    /// Tells link `to` the neighbours that link `from` knows and it does not. Static entries stay static; the others
+    /// are stale, so that the kernel uses them at once and confirms them later.
+    ///
+    /// # Errors
+    /// When the kernel refuses.
+    pub async fn copy_neighbours(&self, from: u32, to: u32) -> Result<()> {
+        let request = |handle: rtnetlink::Handle| handle.neighbours().get().execute();
+        let read = move |entry: NeighbourMessage| {
+            let (link, state) = (entry.header.ifindex, entry.header.state);
+            let known = ((link, destination(&entry)?), (mac_of(&entry)?, entry.header));
+            ([from, to].contains(&link) && state != NeighbourState::Noarp).then_some(known)
+        };
+        let known = BTreeMap::from_iter(self.list("list neighbours", request, read).await?);
+        for (&(_, address), (mac, header)) in known.iter().filter(|((link, _), _)| *link == from) {
+            let state = match header.state {
+                NeighbourState::Permanent => NeighbourState::Permanent,
+                _ if known.contains_key(&(to, address)) => continue,
+                _ => NeighbourState::Stale,
+            };
+            let entry = self.handle.neighbours().add(to, address).link_layer_address(&mac.0).state(state);
+            let added = entry.flags(header.flags & NeighbourFlags::Router).replace().execute().await;
+            added.map_err(|error| Error::netlink(format!("tell link {to} of neighbour {address}"), error))?;
+        }
+        Ok(())
     }
 }
 

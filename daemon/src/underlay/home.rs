@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 
 use super::journal::{Journal, Load};
 use super::mappings::{self, BRIDGES, MACS};
-use super::member::Wish;
 use super::network::{is_made_by_switch, is_provider_bridge, string};
 use super::run::Underlay;
 use super::settings::Settings;
@@ -83,12 +82,7 @@ impl Underlay {
     }
 
     pub(super) async fn bring_home(&self, network: &str, mut journal: Journal) -> Result<(), NotYet> {
-        let wish = Wish {
-            network: network.to_owned(),
-            nic: journal.nic.clone(),
-            exchange: journal.exchange,
-            ..Wish::default()
-        };
+        let wish = journal.wish(network);
         let (bridge_name, device) = (wish.bridge(), wish.device());
         let view = self.parts.ovs.view();
         let there = is_provider_bridge(&view, &bridge_name);
@@ -108,12 +102,17 @@ impl Underlay {
             false => nic.clone(),
         };
         journal = self.going_home(journal, own.as_ref(), bridge.as_ref()).await?;
+        // Their ports go with the bridge.
+        for (id, sub) in &mut journal.vlans {
+            self.vlan_going_home(&super::vlans::port_name(&bridge_name, *id), sub).await?;
+        }
         self.write(network, &journal).await?;
         if let Some(nic) = &nic {
             self.settings_home(&journal, &nic.name).await?;
             // Behind the bridge's, so that everything goes on by the bridge until the switch lets go of both at once.
             // Of IPv6 the kernel would choose among the two: it comes after.
-            if bridge.is_some() {
+            if let Some(bridge) = &bridge {
+                self.introduce(bridge, nic).await;
                 self.place(nic, &journal.load.family(false), Placed::AsItWas).await?;
             }
         }
@@ -225,7 +224,7 @@ impl Underlay {
 
     async fn stand_in_for(&self, view: &View, network: String) -> Result<(), NotYet> {
         let Some(journal) = Journal::read(view, &network)? else { return Ok(()) };
-        let wish = Wish { network, nic: journal.nic.clone(), exchange: journal.exchange, ..Wish::default() };
+        let wish = journal.wish(&network);
         let (bridge, mut nic) = (self.link(&wish.bridge()).await?, self.link(&wish.device()).await?);
         let dead = !bridge.as_ref().is_some_and(|bridge| bridge.running);
         if dead && nic.is_none() && !wish.exchange {

@@ -203,15 +203,19 @@ impl Journal {
         view.root_external_ids().filter_map(|(key, _)| key.strip_prefix(KEY)).map(str::to_owned).collect()
     }
 
-    /// Names of the links that the network is made of: NIC, bridge, VLAN links and their ports.
-    pub fn links(&self, network: &str) -> Vec<String> {
-        let wish = Wish {
+    /// The part of the wish that says how NIC and bridge are named.
+    pub(super) fn wish(&self, network: &str) -> Wish {
+        Wish {
             network: network.to_owned(),
             nic: self.nic.clone(),
             exchange: self.exchange,
             ..Wish::default()
-        };
-        let bridge = wish.bridge();
+        }
+    }
+
+    /// Names of the links that the network is made of: NIC, bridge, VLAN links and their ports.
+    pub fn links(&self, network: &str) -> Vec<String> {
+        let bridge = self.wish(network).bridge();
         let vlans =
             self.vlans.iter().flat_map(|(id, sub)| [sub.name.clone(), vlans::port_name(&bridge, *id)]);
         [self.nic.clone(), crds::names::provider_bridge(network)].into_iter().chain(vlans).collect()

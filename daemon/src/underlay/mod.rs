@@ -4,6 +4,7 @@
 //! ProviderNetworks, Vlans, this node ─▶ member (who, which NIC) ─▶ network (bridge, NIC moved in), home (and out)
 //! links of the host ──────────────────▶ nic (which of them it is)
 //! NIC, bridge: addresses, routes ─────▶ journal (what moves) ────▶ mappings, labels, events
+//! the record, without an API server ──▶ resume (a move that was cut short)
 //! Subnets (u2o) ──────────────────────▶ fdb (static MAC entries)
 //! ConfigMap, labels of this node ─────▶ gateway (external gateway's bridge, interconnection)
 //! the tunnel NIC of the userspace datapath ─▶ tunnel (for the node's loop: the same steps, another key)
@@ -33,6 +34,7 @@ mod mover;
 mod network;
 mod nic;
 mod old_record;
+mod resume;
 mod run;
 mod settings;
 mod tunnel;

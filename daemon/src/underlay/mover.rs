@@ -105,14 +105,25 @@ impl Underlay {
         Ok(())
     }
 
+    /// A link that is about to carry another one's traffic learns its neighbours. A question for one that is asked in the
+    /// middle of the move may get lost, or lack a usable source address, and the kernel repeats it only after a second.
+    pub(super) async fn introduce(&self, from: &Link, to: &Link) {
+        if let Err(error) = self.parts.host.netlink.copy_neighbours(from.index, to.index).await {
+            tracing::warn!(%error, link = to.name, "a link has to ask for its neighbours anew");
+        }
+    }
+
     /// Carries a load from a NIC to its bridge, with the NIC becoming a port (`attach`) in between. The NIC has it still
     /// ([`Self::clear`]). The routes that the kernel refuses the bridge.
     pub(super) async fn carry_over(
         &self,
-        bridge: &Link,
+        (nic, bridge): (&Link, &Link),
         load: &Load,
         attach: impl Future<Output = Result<(), NotYet>>,
     ) -> Result<Vec<ExactRoute>, NotYet> {
+        if !self.load(nic.index).await?.is_empty() {
+            self.introduce(nic, bridge).await;
+        }
         // IPv4 first: neighbours that ask the bridge get an answer as soon as it hears them. Of IPv6 the address alone,
         // for the kernel would choose among two links with one prefix.
         let early = Load { routes: Vec::new(), ..load.clone() };

@@ -18,6 +18,8 @@ use crate::sys::boot_id;
 
 /// External id of a bridge: whether NIC and bridge have swapped names.
 pub(super) const EXCHANGED: &str = "exchange-link-name";
+/// The link that all ports of the kernel's datapath are members of.
+const KERNEL_DATAPATH: &str = "ovs-system";
 
 /// A network that works on this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -104,7 +106,7 @@ impl Underlay {
         let Some(nic) = self.nic(&view, wish).await? else {
             return self.without_kernel(&view, wish).await;
         };
-        self.check(&view, wish, &nic)?;
+        self.check(&view, wish, &nic).await?;
         let mut journal = self.journal(recorded, wish, &nic, &wish.bridge()).await?;
         self.write(&wish.network, &journal).await?;
         if wish.exchange && nic.name == wish.nic {
@@ -115,19 +117,13 @@ impl Underlay {
         let load = journal.load.clone();
         let attach = async {
             self.release(&Journal::key(&wish.network), &nic, &mut journal).await?;
-            // VLANs that are ports already stay open.
-            let trunks = wish.trunks.iter().chain(journal.vlans.keys()).copied().collect();
-            self.attach(&Wish { trunks, ..wish.clone() }, &nic).await
+            self.attach(wish, &nic, &journal).await
         };
-        let refused = self.carry_over(&bridge, &load, attach).await?;
+        let refused = self.carry_over((&nic, &bridge), &load, attach).await?;
         self.clear(&Journal::key(&wish.network), (&nic, &bridge), refused, &mut journal).await?;
         self.settle(&Journal::key(&wish.network), &bridge, &mut journal).await?;
-        let vlans = self.vlans(wish, &nic, &mut journal).await?;
+        self.vlans(wish, &nic, &mut journal).await?;
         self.drop_made(wish, &journal).await?;
-        if !vlans.is_subset(&wish.trunks) {
-            let trunks = wish.trunks.union(&vlans).copied().collect();
-            self.attach(&Wish { trunks, ..wish.clone() }, &nic).await?;
-        }
         if self.parts.ovs.view().is_userspace() {
             self.silence(&nic, &journal).await?;
         }
@@ -136,7 +132,7 @@ impl Underlay {
             journal.moved = true;
             self.write(&wish.network, &journal).await?;
         }
-        Ok(Ready { interface: wish.nic.clone(), mtu: nic.mtu, vlan_interfaces: !vlans.is_empty() })
+        Ok(Ready { interface: wish.nic.clone(), mtu: nic.mtu, vlan_interfaces: !journal.vlans.is_empty() })
     }
 
     /// A boot gives a NIC that had swapped names with its bridge its own name back. The switch can't make the bridge's
@@ -172,7 +168,7 @@ impl Underlay {
     }
 
     /// What would break somebody else's network.
-    fn check(&self, view: &View, wish: &Wish, nic: &Link) -> Result<(), NotYet> {
+    async fn check(&self, view: &View, wish: &Wish, nic: &Link) -> Result<(), NotYet> {
         if let Some(holder) = bridge_of(view, &nic.name)
             && holder != wish.bridge()
         {
@@ -181,8 +177,9 @@ impl Underlay {
                 "choose another interface, or take it out of that bridge",
             ));
         }
-        let in_switch = view.port(&nic.name).is_some();
-        if nic.controller.is_some() && !in_switch {
+        // The datapath also holds a NIC that was renamed, or whose port has just left the database.
+        let datapath = self.link(KERNEL_DATAPATH).await?.map(|link| link.index);
+        if nic.controller.is_some() && nic.controller != datapath && view.port(&nic.name).is_none() {
             return Err(not_yet(
                 format!("interface {} is a member of a bond or bridge", nic.name),
                 "name the bond itself as the interface of the provider network",
@@ -360,8 +357,9 @@ impl Underlay {
         self.managers.release(&nic.name).await
     }
 
-    /// The NIC as a port of the bridge, and no other NIC of ours there (node contract §3.5 step 7).
-    async fn attach(&self, wish: &Wish, nic: &Link) -> Result<(), NotYet> {
+    /// The NIC as a port of the bridge, and no other NIC of ours there (node contract §3.5 step 7). It carries the
+    /// network's VLANs and those of recorded VLAN links.
+    pub(super) async fn attach(&self, wish: &Wish, nic: &Link, journal: &Journal) -> Result<(), NotYet> {
         let view = self.parts.ovs.view();
         let is_other_nic = |name: &String| {
             let ours = view.port(name).and_then(|port| port.map_get("external_ids", "vendor"));
@@ -376,7 +374,7 @@ impl Underlay {
         let port = PortSpec {
             bridge: wish.bridge(),
             name: nic.name.clone(),
-            trunks: Some(wish.trunks.clone()),
+            trunks: Some(wish.trunks.iter().chain(journal.vlans.keys()).copied().collect()),
             port_external_ids: BTreeMap::from([(string("vendor"), string(crds::keys::VENDOR))]),
             ..PortSpec::default()
         };
@@ -392,7 +390,8 @@ impl Underlay {
         if !nic.up {
             self.parts.host.netlink.set_up(nic.index).await.map_err(|error| host_failed(&error))?;
         }
-        self.change(|view| plan::ensure_port(view, port)).await?;
+        // By itself ovs-vswitchd does not act on a change of nothing but `trunks`.
+        self.change(|view| plan::and_apply(view, |view| plan::ensure_port(view, port))).await?;
         self.wait_opened(&nic.name).await
     }
 

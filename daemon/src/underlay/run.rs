@@ -146,11 +146,14 @@ impl Underlay {
         let networks = self.parts.cluster.provider_networks.get();
         let vlans = self.parts.cluster.vlans.get();
         let own = self.parts.cluster.own_node.get();
-        let Some(node) = own.objects.values().next() else { return true };
-        // Not known is not gone.
-        if !view.is_connected() || !networks.synced || !vlans.synced || !own.synced {
+        if !view.is_connected() {
             return true;
         }
+        // Not known is not gone.
+        let known = networks.synced && vlans.synced && own.synced;
+        let Some(node) = own.objects.values().next().filter(|_| known) else {
+            return self.resume(&view).await;
+        };
         let mut states: BTreeMap<String, State> = BTreeMap::new();
         let mut members: Vec<Wish> = Vec::new();
         for network in networks.objects.values() {

@@ -81,7 +81,7 @@ impl Underlay {
             let port = PortSpec { bridge: bridge.to_owned(), name: nic.name.clone(), ..PortSpec::default() };
             self.open(nic, &port, true).await
         };
-        let refused = self.carry_over(&inner, &load, attach).await?;
+        let refused = self.carry_over((nic, &inner), &load, attach).await?;
         self.clear(RECORD, (nic, &inner), refused, &mut journal).await?;
         self.settle(RECORD, &inner, &mut journal).await?;
         self.silence(nic, &journal).await?;
@@ -113,7 +113,8 @@ impl Underlay {
         self.record(RECORD, &journal).await?;
         self.settings_home(&journal, &nic.name).await?;
         // Behind the bridge's; of IPv6 the kernel would choose among the two.
-        if inner.is_some() {
+        if let Some(inner) = &inner {
+            self.introduce(inner, &nic).await;
             self.place(&nic, &journal.load.family(false), Placed::AsItWas).await?;
         }
         self.change(|view| -> Result<_, PlanError> { plan::remove_bridge(view, bridge) }).await?;

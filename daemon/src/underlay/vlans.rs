@@ -144,6 +144,22 @@ pub fn wanted(
     Ok(names)
 }
 
+/// Deleting a link deletes those on top of it, and leaves a bridge or bond without its member.
+fn check_unused(link: &Link, all: &[Link]) -> Result<(), NotYet> {
+    // The peer of other kinds may be an index of another namespace.
+    let stacked = ["vlan", "macvlan", "macvtap", "ipvlan", "ipvtap", "macsec"];
+    let user = all.iter().find(|other| {
+        let on_top = other.kind.as_deref().is_some_and(|kind| stacked.contains(&kind));
+        link.controller == Some(other.index) || on_top && other.peer == Some(link.index)
+    });
+    user.map_or(Ok(()), |user| {
+        Err(not_yet(
+            format!("VLAN link {} can't become a port of the bridge: {} uses it", link.name, user.name),
+            "list only the others in spec.vlanInterfaces, without spec.preserveVlanInterfaces; it goes on working as a link",
+        ))
+    })
+}
+
 impl Underlay {
     /// Makes a NIC that is a VLAN of another one, if the network asks for that.
     pub(super) async fn make_nic(&self, wish: &Wish) -> Result<Option<Link>, NotYet> {
@@ -191,13 +207,8 @@ impl Underlay {
         Ok(found)
     }
 
-    /// Brings the ports of VLAN links up to date; those that are not wanted any more become links again. The ids.
-    pub(super) async fn vlans(
-        &self,
-        wish: &Wish,
-        nic: &Link,
-        journal: &mut Journal,
-    ) -> Result<BTreeSet<u16>, NotYet> {
+    /// Brings the ports of VLAN links up to date; those that are not wanted any more become links again.
+    pub(super) async fn vlans(&self, wish: &Wish, nic: &Link, journal: &mut Journal) -> Result<(), NotYet> {
         // Ports of Kube-OVN that no record knows.
         let mut unknown = self.adopt_vlans(&self.parts.ovs.view(), &wish.bridge(), &journal.vlans).await?;
         if !unknown.is_empty() {
@@ -205,7 +216,7 @@ impl Underlay {
             self.write(&wish.network, journal).await?;
         }
         if wish.vlan_interfaces.is_empty() && !wish.preserve_vlans && journal.vlans.is_empty() {
-            return Ok(BTreeSet::new());
+            return Ok(());
         }
         let links = self.vlan_links().await?;
         let on_nic: Vec<&(Link, VlanLink)> =
@@ -213,8 +224,8 @@ impl Underlay {
         let names: Vec<(String, u16)> =
             on_nic.iter().map(|(link, vlan)| (link.name.clone(), vlan.id)).collect();
         let all = self.parts.host.netlink.links().await.map_err(|error| host_failed(&error))?;
-        let all = all.into_iter().map(|link| link.name).collect();
-        let wanted = wanted(wish, &names, &all, &journal.vlans)?;
+        let others = all.iter().map(|link| link.name.clone()).collect();
+        let wanted = wanted(wish, &names, &others, &journal.vlans)?;
         let unwanted: Vec<u16> =
             journal.vlans.keys().filter(|id| !wanted.contains_key(id)).copied().collect();
         for id in unwanted {
@@ -224,9 +235,10 @@ impl Underlay {
         }
         for (id, name) in &wanted {
             let link = on_nic.iter().find(|(link, _)| link.name == *name).map(|(link, _)| link);
+            link.map_or(Ok(()), |link| check_unused(link, &all))?;
             self.vlan_port(wish, nic, (*id, name), link, journal).await?;
         }
-        Ok(wanted.into_keys().collect())
+        self.attach(wish, nic, journal).await
     }
 
     /// One link gives way to its port.
@@ -245,7 +257,7 @@ impl Underlay {
             name.clone_into(&mut sub.name);
             sub.mac = link.mac.filter(|mac| nic.mac != Some(*mac)).map(|mac| mac.to_string());
             sub.mtu = link.mtu;
-            sub.alias.clone_from(&link.alias);
+            sub.alias = link.alias.clone().or(sub.alias);
             sub.renew(&self.load(link.index).await?);
             journal.vlans.insert(id, sub);
             self.write(&wish.network, journal).await?;
@@ -272,6 +284,11 @@ impl Underlay {
         };
         let inner = self.make_inner(&port, |view| plan::ensure_port(view, &spec)).await?;
         self.prepare_inner(&inner, mac, mtu, &sub.load).await?;
+        if let Some(link) = link {
+            // The port has to hear its VLAN by the time that the link goes.
+            self.attach(wish, nic, journal).await?;
+            self.introduce(link, &inner).await;
+        }
         self.place(&inner, &sub.load, Placed::Elsewhere).await?;
         if let Some(link) = link {
             self.parts.host.netlink.delete_link(&link.name).await.map_err(|error| host_failed(&error))?;
@@ -318,6 +335,21 @@ impl Underlay {
         }
     }
 
+    /// Takes into the record what a port carries by now. Its interface, if it has one.
+    pub(super) async fn vlan_going_home(
+        &self,
+        port: &str,
+        sub: &mut SubInterface,
+    ) -> Result<Option<Link>, NotYet> {
+        let Some(inner) = self.link(port).await? else { return Ok(None) };
+        let on_port = self.load(inner.index).await?;
+        if inner.running {
+            sub.give_up(&on_port);
+        }
+        sub.load.add(&on_port.beyond(&sub.stale));
+        Ok(Some(inner))
+    }
+
     /// One port becomes a link again. The record stays until it has everything.
     pub(super) async fn vlan_home(
         &self,
@@ -328,15 +360,8 @@ impl Underlay {
     ) -> Result<(), NotYet> {
         let port = port_name(&wish.bridge(), id);
         let Some(sub) = journal.vlans.get_mut(&id) else { return Ok(()) };
-        let inner = self.link(&port).await?;
-        if let Some(inner) = &inner {
-            let on_port = self.load(inner.index).await?;
-            if inner.running {
-                sub.give_up(&on_port);
-            }
-            sub.load.add(&on_port.beyond(&sub.stale));
-            self.write(&wish.network, journal).await?;
-        }
+        let inner = self.vlan_going_home(&port, sub).await?;
+        self.write(&wish.network, journal).await?;
         let Some(sub) = journal.vlans.get(&id).cloned() else { return Ok(()) };
         self.change(|view| Ok(plan::remove_port(view, &port))).await?;
         if let Some(inner) = inner {
@@ -356,6 +381,11 @@ impl Underlay {
                         format!("{} is not VLAN {id} of {} any more", sub.name, nic.name),
                         "rename it: that link has to be made again",
                     ));
+                }
+                // Of a process that died right after it had made the link.
+                if let (None, Some(alias)) = (&link.alias, &sub.alias) {
+                    let set = self.parts.host.netlink.set_up_as(link.index, alias).await;
+                    set.map_err(|error| host_failed(&error))?;
                 }
                 link
             }
