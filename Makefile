@@ -10,9 +10,12 @@ LAB := target/debug/lab
 E2E_LAB ?= e2e
 # What of the end-to-end tests `make test` has time for; `make conformance` runs all.
 E2E_FILES ?= churn faults networks node restart security traffic
+# Tests of the agent that `make test-kernel` runs: those that the datapath matters to.
+KERNEL_FILES ?= kernel agent_traffic exit heal_switch leaving limits limits_lost limits_node mtu ovn plug plug_ahead \
+  plug_crash plug_kinds plug_mend shortcut underlay underlay_agent underlay_gateway underlay_obstacles underlay_pods
 export CARGO_TERM_COLOR ?= never
 
-.PHONY: help lab lab-down test lint unit e2e conformance bench bench-ovsdb soak soak-e2e fuzz tools shim shim-arm64 generate clean bootstrap shim shim-arm64
+.PHONY: help lab lab-down test lint unit e2e test-kernel conformance bench bench-ovsdb soak soak-e2e fuzz tools shim shim-arm64 generate clean bootstrap shim shim-arm64
 
 help: ## This list
 	@grep -hE '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 20
@@ -52,6 +55,12 @@ unit: $(LAB) tools ## Unit, property, golden and integration tests (real daemons
 e2e: $(LAB) tools ## End-to-end tests on a lab of their own
 	@echo "== end-to-end tests"
 	@scripts/e2e.sh $(LAB) $(E2E_LAB) dual $(E2E_FILES)
+
+test-kernel: $(LAB) ## The agent on Debian's kernel in QEMU: its datapath, VLANs, bonds, netem, NetworkManager
+	@WEIR_OVS_ROOT="$$($(LAB) ovs-root)" WEIR_NM_ROOT="$$($(LAB) nm-root)" WEIR_DATAPATH=system \
+	  $(CARGO) test --config 'target."cfg(unix)".runner = ["$(abspath $(LAB))", "guest", "--"]' \
+	  --workspace --exclude e2e --no-fail-fast $(addprefix --test ,$(KERNEL_FILES)) \
+	  -- --include-ignored --skip soak_ --skip measure_
 
 conformance: $(LAB) tools ## All end-to-end tests, on clusters of IPv4, of IPv6 and of both
 	@for family in dual ipv4 ipv6; do \

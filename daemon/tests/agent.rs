@@ -19,20 +19,32 @@ fn set<const N: usize>(items: [&str; N]) -> Vec<String> {
     items.map(str::to_owned).to_vec()
 }
 
+/// Where the tunnels' addresses are.
+fn tunnel_link() -> &'static str {
+    if support::userspace() { "br-phy" } else { "eth1" }
+}
+
+/// The interfaces that the switch made for the node go.
+async fn lose_devices(machine: &Machine) {
+    for device in support::userspace().then_some("br-phy").into_iter().chain(["ovn0"]) {
+        support::delete_device(&machine.namespace, &machine.namespace, device).await;
+    }
+}
+
 /// Everything that initialisation promises about the node.
 async fn assert_node_is_set_up(machine: &Machine) {
-    let phy = addresses(&machine.namespace, "br-phy").await;
+    let phy = addresses(&machine.namespace, tunnel_link()).await;
     assert_eq!(phy, set(["10.9.0.11/24", "fd09::11/64"]), "{}", machine.log());
-    assert!(addresses(&machine.namespace, "eth1").await.is_empty());
+    assert_eq!(addresses(&machine.namespace, "eth1").await.is_empty(), support::userspace());
     let links = machine.host.netlink.links().await.unwrap();
     let link = |name: &str| links.iter().find(|link| link.name == name).unwrap();
-    assert_eq!(link("br-phy").mac, link("eth1").mac);
+    assert_eq!(link(tunnel_link()).mac, link("eth1").mac);
     let ovn0 = link("ovn0");
     assert_eq!(ovn0.mac.unwrap().to_string(), "0a:58:64:40:00:02");
     assert_eq!(addresses(&machine.namespace, "ovn0").await, set(["100.64.0.2/16", "fd00:100::2/112"]));
     assert!(ovn0.up && ovn0.mtu == 1400, "{ovn0:?}");
-    for device in ["eth1", "br-phy", "ovn0"] {
-        assert!(!machine.host.ethtool.tx_checksum(device).unwrap(), "{device}");
+    for device in ["eth1", tunnel_link(), "ovn0"] {
+        assert_eq!(machine.host.ethtool.tx_checksum(device).unwrap(), !support::userspace(), "{device}");
     }
     let defaults: BTreeSet<Option<u32>> = machine
         .host
@@ -45,8 +57,8 @@ async fn assert_node_is_set_up(machine: &Machine) {
         .filter(|route| route.gateway.is_some())
         .map(|route| route.link)
         .collect();
-    assert_eq!(defaults, BTreeSet::from([Some(link("br-phy").index)]));
-    assert!(answers(&machine.namespace, "br-phy", "10.9.0.1").await, "the underlay is cut off");
+    assert_eq!(defaults, BTreeSet::from([Some(link(tunnel_link()).index)]));
+    assert!(answers(&machine.namespace, tunnel_link(), "10.9.0.1").await, "the underlay is cut off");
     let view = machine.ovs.view();
     assert_eq!(view.root_external_id("ovn-encap-ip"), Some("10.9.0.11"));
     assert_eq!(view.root_external_id("ovn-encap-ip-default"), Some("10.9.0.11"));
@@ -111,13 +123,11 @@ async fn a_node_comes_up_serves_pods_and_survives_restarts() {
     // OVS is killed and started again; what it made is lost with it (it keeps
     // its interfaces over a crash, so the test takes them away).
     drop(machine.vswitchd.take());
-    for device in ["br-phy", "ovn0"] {
-        machine.host.netlink.delete_link(device).await.unwrap();
-    }
+    lose_devices(&machine).await;
     machine.vswitchd = Some(start_vswitchd(&machine.namespace, &machine.server));
     let mut settled = false;
     for _ in 0..200 {
-        let phy = addresses(&machine.namespace, "br-phy").await;
+        let phy = addresses(&machine.namespace, tunnel_link()).await;
         let ovn0 = addresses(&machine.namespace, "ovn0").await;
         if phy.len() == 2 && ovn0.len() == 2 {
             settled = true;
@@ -141,9 +151,7 @@ async fn a_node_comes_up_serves_pods_and_survives_restarts() {
     // an address again from whoever configures the host, another one.
     drop(agent);
     drop(machine.vswitchd.take());
-    for device in ["br-phy", "ovn0"] {
-        machine.host.netlink.delete_link(device).await.unwrap();
-    }
+    lose_devices(&machine).await;
     machine
         .namespace
         .run(|| {
@@ -152,14 +160,15 @@ async fn a_node_comes_up_serves_pods_and_survives_restarts() {
             }
         })
         .unwrap();
+    support::underlay::sh(&machine.namespace, "ip addr flush dev eth1 scope global");
     machine.give_eth1(&["10.9.0.12/24", "fd09::11/64"]).await;
     machine.vswitchd = Some(start_vswitchd(&machine.namespace, &machine.server));
     let agent = machine.start_agent();
     machine.wait_ready().await;
-    assert_eq!(addresses(&machine.namespace, "br-phy").await, set(["10.9.0.12/24", "fd09::11/64"]));
-    assert!(addresses(&machine.namespace, "eth1").await.is_empty());
+    assert_eq!(addresses(&machine.namespace, tunnel_link()).await, set(["10.9.0.12/24", "fd09::11/64"]));
+    assert_eq!(addresses(&machine.namespace, "eth1").await.is_empty(), support::userspace());
     assert_eq!(machine.ovs.view().root_external_id("ovn-encap-ip"), Some("10.9.0.12"));
-    assert!(answers(&machine.namespace, "br-phy", "10.9.0.1").await);
+    assert!(answers(&machine.namespace, tunnel_link(), "10.9.0.1").await);
     assert!(machine.ovs.view().interfaces().all(|interface| !interface.name().ends_with("_h")));
     drop(agent);
 }

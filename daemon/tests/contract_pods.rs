@@ -50,7 +50,11 @@ async fn the_interface_has_the_contracts_properties() {
     let node = Node::start().await;
     let _controller = node.play_ovn_controller();
     let storage = BTreeMap::from([("storage".to_owned(), "172.31.0.11".parse().unwrap())]);
-    node.network.send_replace(Some(NodeNetwork { mtu: MTU, userspace: true, node_networks: storage }));
+    node.network.send_replace(Some(NodeNetwork {
+        mtu: MTU,
+        userspace: support::userspace(),
+        node_networks: storage,
+    }));
     let subnets = &node.plugger.cluster.subnets;
     let mut subnet = SubnetFacts::clone(&subnets.object(&SUBNET.into()).unwrap());
     subnet.node_network = "storage".into();

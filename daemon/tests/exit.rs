@@ -165,8 +165,11 @@ async fn a_router_watches_the_node_and_a_vpc_leaves_by_it() {
     let machine = Machine::bare().await;
     let ovn = Ovn::start(&machine).await;
     // The physical network: its gateway, with somebody behind it.
-    let bridge =
-        BridgeSpec { name: "br-net1".into(), datapath_type: "netdev".into(), ..BridgeSpec::default() };
+    let bridge = BridgeSpec {
+        name: "br-net1".into(),
+        datapath_type: support::datapath().into(),
+        ..BridgeSpec::default()
+    };
     machine.ovs.apply(|view| plan::ensure_bridge(view, &bridge)).await.unwrap();
     let ids = [("ovn-bridge-mappings".to_owned(), "net1:br-net1".to_owned())].into();
     machine.ovs.apply(|view| plan::set_root_external_ids(view, &ids)).await.unwrap();
@@ -281,11 +284,12 @@ async fn what_is_taken_away_comes_back() {
         ("the address", format!("ip addr del {NODE_IP}/24 dev {OVNEXT0}")),
         ("the route", "ip route del default".to_owned()),
         ("the link", format!("ip link set {OVNEXT0} down")),
-        ("the device", format!("ip link del {OVNEXT0}")),
     ] {
         sh(&inside(), &script);
         until(&machine, what, whole).await;
     }
+    support::delete_device(&machine.namespace, &inside(), OVNEXT0).await;
+    until(&machine, "the device", whole).await;
     machine.ovs.apply(|view| Ok(plan::remove_port(view, OVNEXT0))).await.unwrap();
     until(&machine, "the port", whole).await;
     machine.vswitchd = None;
@@ -310,7 +314,7 @@ async fn what_is_taken_away_comes_back() {
 
 fn start(node: &Node, cluster: &Arc<Cluster>, place: &Place) -> Exit {
     let (_told, status) =
-        tokio::sync::watch::channel(NodeStatus { userspace: true, ..NodeStatus::default() });
+        tokio::sync::watch::channel(NodeStatus { userspace: support::userspace(), ..NodeStatus::default() });
     let alone = NodeParts::alone("n1".into(), node.ovs.clone(), node.host.clone(), status);
     Exit::new(NodeParts { cluster: cluster.clone(), ..alone }, place.clone())
 }

@@ -164,7 +164,10 @@ async fn a_pod_with_wrong_annotations_keeps_its_network() {
     }
 
     machine.vswitchd = None;
-    heals(&machine, "without the switch it is dead", async || !has_carrier(&second_namespace).await).await;
+    if support::userspace() {
+        heals(&machine, "without the switch it is dead", async || !has_carrier(&second_namespace).await)
+            .await;
+    }
     machine.vswitchd = Some(start_vswitchd(&machine.namespace, &machine.server));
     heals(&machine, "the internal port", async || has_carrier(&second_namespace).await).await;
 }
@@ -199,12 +202,17 @@ async fn k_160_disciplines_heal_on_both_ends() {
     let inside = Netlink::in_namespace(&namespace).await.unwrap();
     let (host, eth0) = (&machine.host.netlink, inside.require_link("eth0").await.unwrap().index);
     let end = host.require_link(&port).await.unwrap().index;
-    let shaped = async || inside.qdiscs(eth0).await.unwrap().iter().any(|qdisc| qdisc.tbf.is_some());
+    let shaped = async || match support::userspace() {
+        true => inside.qdiscs(eth0).await.unwrap().iter().any(|qdisc| qdisc.tbf.is_some()),
+        false => !host.policing_rates(end).await.unwrap().is_empty(),
+    };
     let ceiling = async || host.htb_ceiling(end, 1).await.unwrap();
     heals(&machine, "the limits", async || shaped().await && ceiling().await.is_some()).await;
-    run(&namespace, "tc qdisc del dev eth0 root");
-    assert!(!shaped().await);
-    heals(&machine, "the pod's shaper", shaped).await;
+    match support::userspace() {
+        true => run(&namespace, "tc qdisc del dev eth0 root"),
+        false => run(&machine.namespace, &format!("tc qdisc del dev {port} ingress")),
+    };
+    heals(&machine, "what holds the pod's egress", shaped).await;
     let before = ceiling().await;
     run(&machine.namespace, &format!("tc qdisc del dev {port} root"));
     heals(&machine, "the host's shaper", async || ceiling().await == before).await;
@@ -233,8 +241,7 @@ async fn k_162_rows_of_limits_heal() {
     heals(&machine, "the rows", async || state().as_ref() == Some(&right)).await;
     let view = machine.ovs.view();
     let (row, of_port) = (view.interface(&port).unwrap(), view.port(&port).unwrap().uuid);
-    let qos = view.port(&port).unwrap().get("qos").unwrap().set_uuids().next().unwrap();
-    let queue = *view.queues_of(&qos).first().unwrap();
+    // The only QoS and Queue, whichever they are by then: healing may make them anew.
     let nothing = || Value::uuids(Vec::<ovsdb::Uuid>::new());
     for (what, operation) in [
         (
@@ -243,17 +250,11 @@ async fn k_162_rows_of_limits_heal() {
         ),
         (
             "the queue",
-            Operation::update("Queue")
-                .by_uuid(queue)
-                .column("other_config", Value::string_map([("max-rate", "5")]))
-                .build(),
+            Operation::update("Queue").column("other_config", Value::string_map([("max-rate", "5")])).build(),
         ),
         (
             "the discipline",
-            Operation::update("QoS")
-                .by_uuid(qos)
-                .column("other_config", Value::string_map([("max-rate", "5")]))
-                .build(),
+            Operation::update("QoS").column("other_config", Value::string_map([("max-rate", "5")])).build(),
         ),
         ("the port's", Operation::update("Port").by_uuid(of_port).column("qos", nothing()).build()),
     ] {

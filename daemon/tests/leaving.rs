@@ -98,7 +98,7 @@ async fn a_node_is_looked_at_served_and_left_as_it_was() {
     }
     let (left, told) = machine.run_agent("--cleanup");
     assert!(left, "{told}");
-    assert!(told.contains("eth1 has its addresses and routes back"), "{told}");
+    assert_eq!(told.contains("eth1 has its addresses and routes back"), support::userspace(), "{told}");
     assert_eq!(on_node(&machine, FIREWALL), before, "others' rules and sets are as they were");
     assert_eq!(addresses(&machine.namespace, "eth1").await, ["10.9.0.11/24", "fd09::11/64"]);
     assert_eq!(on_node(&machine, ROUTES), routes);
@@ -116,8 +116,11 @@ async fn a_node_is_looked_at_served_and_left_as_it_was() {
     assert!(!conflist.exists() && !socket.exists() && !machine.file("bin/kube-ovn").exists());
     assert!(machine.file("bin/portmap").exists(), "the node's");
     // Somebody else's port has the mirror's name, on a bridge of theirs.
-    let theirs =
-        BridgeSpec { name: "br-site".into(), datapath_type: "netdev".into(), ..BridgeSpec::default() };
+    let theirs = BridgeSpec {
+        name: "br-site".into(),
+        datapath_type: support::datapath().into(),
+        ..BridgeSpec::default()
+    };
     machine.ovs.apply(|view| plan::ensure_bridge(view, &theirs)).await.unwrap();
     let port = PortSpec {
         bridge: "br-site".into(),

@@ -1,4 +1,4 @@
-//! Limits and mirror of ports against a real ovs-vswitchd (userspace datapath), with measured rates.
+//! Limits and mirror of ports against a real ovs-vswitchd, with measured rates.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod icmp;
@@ -10,7 +10,7 @@ use daemon::plug::names;
 use daemon::qos::{Effect, Hold};
 use daemon::sys::Namespace;
 use ovsdb::Value;
-use support::rates::{annotate, effect, is_near, keep, mbits, restarted, root_qdisc, until};
+use support::rates::{annotate, effect, egress_hold, is_near, keep, mbits, restarted, root_qdisc, until};
 use support::{Node, new_namespace, request, routed_pod, wait_view};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
@@ -33,8 +33,7 @@ async fn k_160_k_163_rates_hold_both_ways_and_change_while_the_pod_lives() {
     let request = request(&pod, &namespace, 1);
     let name = names::host_nic(&request.container_id, "eth0");
     node.plugger.add(&request).await.unwrap();
-    // This datapath takes packets before any filter could police them.
-    assert_eq!(effect(&node, &name), Some(Effect { egress: Hold::PodShaper, ingress: Hold::Htb }));
+    assert_eq!(effect(&node, &name), Some(Effect { egress: egress_hold(), ingress: Hold::Htb }));
     let (down, up) =
         (mbits(&node.gateway, &namespace, "10.16.0.11"), mbits(&namespace, &node.gateway, "10.16.0.1"));
     println!("without limit {free:.0}, into the pod {down:.2} of 20, out of it {up:.2} of 10 Mbit/s");
@@ -51,7 +50,7 @@ async fn k_160_k_163_rates_hold_both_ways_and_change_while_the_pod_lives() {
         node.plugger.limits.get(&name).is_some_and(|entry| entry.wanted == wanted)
     })
     .await;
-    assert_eq!(effect(&node, &name), Some(Effect { egress: Hold::PodShaper, ingress: Hold::Htb }));
+    assert_eq!(effect(&node, &name), Some(Effect { egress: egress_hold(), ingress: Hold::Htb }));
     let (down, up) =
         (mbits(&node.gateway, &namespace, "10.16.0.11"), mbits(&namespace, &node.gateway, "10.16.0.1"));
     println!("changed: into the pod {down:.2} of 5, out of it {up:.2} of 30 Mbit/s");
@@ -88,7 +87,7 @@ async fn k_113_a_change_while_the_daemon_was_down_is_made_up_for() {
     until("the limits after the restart", async || plugger.limits.get(&name).is_some()).await;
     let entry = plugger.limits.get(&name).unwrap();
     assert_eq!(entry.wanted.policing_rate, 40_000);
-    assert_eq!(entry.effect, Effect { egress: Hold::PodShaper, ingress: Hold::Htb });
+    assert_eq!(entry.effect, Effect { egress: egress_hold(), ingress: Hold::Htb });
     let tbf = inside.qdiscs(index).await.unwrap().into_iter().find_map(|qdisc| qdisc.tbf).unwrap();
     assert_eq!(tbf.rate, 5_000_000);
     drop(first);
@@ -150,7 +149,7 @@ async fn a_limit_that_the_kernel_lacks_is_said_to_be_missing() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_qdisc_of_the_pods_own_is_left_alone_and_told_of() {
-    let node = Node::start().await;
+    let node = Node::on("netdev").await;
     let _controller = node.play_ovn_controller();
     let (mut pod, namespace) = (routed_pod(4), new_namespace());
     node.route_pod(&pod);

@@ -1,5 +1,5 @@
 //! Limits where something is not as the agent left it: filters of others, a switch that hangs, namespaces and pods that
-//! are gone. Against a real ovs-vswitchd (userspace datapath).
+//! are gone. Against a real ovs-vswitchd.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod support;
@@ -158,7 +158,7 @@ async fn note_namespace(node: &Node, port: &str, path: &str, identity: &str) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_namespace_that_is_somebody_elses_is_not_shaped() {
-    let node = Node::start().await;
+    let node = Node::on("netdev").await;
     let _controller = node.play_ovn_controller();
     let (other, theirs) = (routed_pod(3), new_namespace());
     node.route_pod(&other);

@@ -1,4 +1,4 @@
-//! The MTU of pods fits the tunnel: across two nodes with real ovs-vswitchds (userspace datapath) a packet of exactly the
+//! The MTU of pods fits the tunnel: across two nodes with real ovs-vswitchds a packet of exactly the
 //! pods' MTU that may not be fragmented arrives, one byte more does not leave, for each encapsulation over each family.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
@@ -20,7 +20,7 @@ use support::{Node, new_namespace, request, routed_pod, wait_view};
 const UNDERLAY: u32 = 1500;
 
 /// The tunnel NIC on its bridge, as the agent sets it up for the userspace datapath.
-async fn prepare(node: &Node, addresses: [&str; 2]) {
+async fn bridge_nic(node: &Node) {
     let bridge =
         BridgeSpec { name: "br-phy".into(), datapath_type: "netdev".into(), ..BridgeSpec::default() };
     node.ovs.apply(|view| plan::ensure_bridge(view, &bridge)).await.unwrap();
@@ -29,8 +29,18 @@ async fn prepare(node: &Node, addresses: [&str; 2]) {
     wait_view(&node.ovs, "br-phy", |view| view.interface("eth1").is_some_and(|i| i.ofport() > Some(0))).await;
     wait_view(&node.ovs, "br-phy", |view| view.interface("br-phy").is_some_and(|i| i.ofport().is_some()))
         .await;
-    let link = node.host.netlink.require_link("br-phy").await.unwrap();
     node.host.ethtool.tx_checksum_off("br-phy").unwrap();
+}
+
+/// Gives the node its tunnel addresses.
+async fn prepare(node: &Node, addresses: [&str; 2]) {
+    let name = if support::userspace() {
+        bridge_nic(node).await;
+        "br-phy"
+    } else {
+        "eth1"
+    };
+    let link = node.host.netlink.require_link(name).await.unwrap();
     node.host.netlink.set_up(link.index).await.unwrap();
     for net in addresses {
         node.host.netlink.add_address(link.index, net.parse().unwrap(), true).await.unwrap();
@@ -84,7 +94,7 @@ async fn u_43_the_largest_packet_of_a_pod_fits_every_tunnel() {
             for node in [&a, &b] {
                 node.network.send_replace(Some(NodeNetwork {
                     mtu,
-                    userspace: true,
+                    userspace: support::userspace(),
                     node_networks: BTreeMap::new(),
                 }));
                 number += 1;

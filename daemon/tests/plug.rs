@@ -56,9 +56,9 @@ async fn add_gives_a_pod_everything_and_del_takes_it_away() {
     assert!(answers(&namespace, "eth0", "10.16.0.1").await);
     assert!(answers(&node.gateway, "gw", "10.16.0.11").await);
     assert!(answers(&node.gateway, "gw", "fd00::11").await);
-    assert!(!node.host.ethtool.tx_checksum(&host_nic(&request)).unwrap());
+    assert_eq!(node.host.ethtool.tx_checksum(&host_nic(&request)).unwrap(), !support::userspace());
     let inside = namespace.run(|| daemon::sys::EthtoolSocket::open().unwrap().tx_checksum("eth0").unwrap());
-    assert!(!inside.unwrap());
+    assert_eq!(inside.unwrap(), !support::userspace());
 
     let check = CheckRequest {
         request: request.clone(),

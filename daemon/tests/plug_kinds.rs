@@ -92,9 +92,9 @@ async fn k_157_an_internal_port_is_the_pods_eth0_and_survives_the_switch() {
     assert_eq!(node.plugger.add(&request).await.unwrap().ips, answer.ips);
     assert_eq!(node.interface(&port).unwrap().uuid(), uuid);
 
-    // The switch calls the link down, and clean-up leaves it alone all the same.
+    // The userspace datapath calls the link down, and clean-up leaves it alone all the same.
     wait_view(&node.ovs, "the link is down for the switch", |view| {
-        view.interface(&port).unwrap().link_state() == Some("down")
+        !support::userspace() || view.interface(&port).unwrap().link_state() == Some("down")
     })
     .await;
     let mut suspects = Suspects::default();
@@ -113,15 +113,19 @@ async fn k_157_an_internal_port_is_the_pods_eth0_and_survives_the_switch() {
         let old = inside.require_link("eth0").await.unwrap().index;
         node.vswitchd = None;
         let carrier = async || inside.link("eth0").await.unwrap().is_some_and(|link| link.running);
-        eventually("the device is dead without the switch", async || !carrier().await).await;
+        // The kernel's datapath keeps its devices.
+        let dies = support::userspace();
+        eventually("the device is dead without the switch", async || carrier().await != dies).await;
         node.vswitchd = Some(start_vswitchd(&node.namespace, &node.server));
         let begin = Instant::now();
         eventually("there is a new device", async || {
             let link = inside.link("eth0").await.unwrap();
-            link.is_some_and(|link| link.index != old) && addresses(&namespace, "eth0").await.len() == 2
+            link.is_some_and(|link| (link.index != old) == dies)
+                && addresses(&namespace, "eth0").await.len() == 2
         })
         .await;
         println!("re-plugged {:?} after the switch's start", begin.elapsed());
+        support::underlay::sh(&namespace, "ip neigh flush all");
         assert!(answers(&namespace, "eth0", "10.16.0.1").await);
         assert!(answers(&node.gateway, "gw", "fd00::11").await);
         node.plugger.check(&check).await.unwrap();
@@ -142,7 +146,7 @@ async fn an_internal_port_whose_device_was_deleted_is_made_anew() {
     let request = request(&pod, &namespace, 1);
     let answer = node.plugger.add(&request).await.unwrap();
     assert!(node.plugger.replug(true).await.done.is_empty(), "nothing to mend");
-    Netlink::in_namespace(&namespace).await.unwrap().delete_link("eth0").await.unwrap();
+    support::delete_device(&node.namespace, &namespace, "eth0").await;
     assert_eq!(node.plugger.replug(true).await.done, [internal_port(&request)]);
     node.plugger.check(&expectation(&request, &answer)).await.unwrap();
     assert!(answers(&namespace, "eth0", "10.16.0.1").await);
@@ -152,7 +156,7 @@ async fn an_internal_port_whose_device_was_deleted_is_made_anew() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_port_that_has_to_wait_holds_up_no_other() {
     for by_call in [true, false] {
-        let mut node = Node::start().await;
+        let mut node = Node::on("netdev").await;
         let controller = node.play_ovn_controller();
         Arc::get_mut(&mut node.plugger).unwrap().patience.installed = Duration::from_secs(600);
         let pods = [(internal_pod(7), new_namespace()), (internal_pod(8), new_namespace())];

@@ -59,9 +59,8 @@ impl Running {
         std::os::unix::fs::symlink(path_of(namespace), &path).unwrap();
     }
 
-    async fn lose_device(&self) {
-        let inside = Netlink::in_namespace(&self.namespace).await.unwrap();
-        inside.delete_link("eth0").await.unwrap();
+    async fn lose_device(&self, node: &Node) {
+        support::delete_device(&node.namespace, &self.namespace, "eth0").await;
     }
 }
 
@@ -117,7 +116,7 @@ async fn what_is_at_the_path_of_a_sandbox_that_is_gone_is_left_alone() {
             false => Running::start(&node, 1, nic).await,
             true => ahead_of(&node).await,
         };
-        running.lose_device().await;
+        running.lose_device(&node).await;
         if dies {
             // The first thing that it writes is the note.
             assert!(killed_after(2, node.plugger.replug(true)).await.is_some());
@@ -170,7 +169,7 @@ async fn a_port_of_an_older_agent_is_mended_by_its_path() {
             .build();
         node.ovs.commit(vec![without]).await.unwrap();
         assert!(node.plugger.replug(true).await.done.is_empty(), "nothing is missing");
-        running.lose_device().await;
+        running.lose_device(&node).await;
         clean_up(&node).await;
         assert_eq!(node.plugger.replug(true).await.done, [port], "{nic}");
         assert!(answers(&running.namespace, "eth0", "10.16.0.1").await, "{nic}");
@@ -194,7 +193,7 @@ async fn a_pod_that_is_deleted_keeps_its_network_until_its_grace_is_over() {
         let running = Running::start(&node, 1, nic).await;
         let port = node.pod_ports().remove(0);
         node.route_pod(&PodFacts { deleting: true, ends: at(3600), ..running.pod.clone() });
-        running.lose_device().await;
+        running.lose_device(&node).await;
         clean_up(&node).await;
         assert_eq!(node.plugger.replug(true).await.done, [port], "{nic}");
         assert_eq!(addresses(&running.namespace, "eth0").await.len(), 2, "{nic}");
@@ -206,7 +205,7 @@ async fn a_pod_that_is_deleted_keeps_its_network_until_its_grace_is_over() {
         ] {
             node.route_pod(&over);
             if nic == NICS[0] && !node.pod_links().await.is_empty() {
-                running.lose_device().await;
+                running.lose_device(&node).await;
             }
             let mended = node.plugger.replug(true).await;
             assert!(mended.done.is_empty() && mended.failed.is_empty(), "{nic}: {mended:?}");

@@ -40,11 +40,16 @@ async fn k_093_k_096_k_101_a_nic_moves_into_its_bridge_and_home_again() {
     let moved = out.end();
     let streams = streams.map(icmp::Streaming::end);
     println!("into the bridge: from outside {streams:?}, from the node {moved:?}");
+    // The kernel's datapath drops what comes while ovs-vswitchd opens the port, however long an emulated one takes.
+    let loses_at_most = |stream: &icmp::Stream, count| !support::userspace() || stream.lost() <= count;
     for stream in streams[..2].iter().chain([&moved]) {
-        assert!(stream.lost() <= 20 && stream.sent > 20, "{stream:?}");
+        assert!(loses_at_most(stream, 20) && stream.sent > 20, "{stream:?}");
     }
     // A neighbour asks again after a second: that would show.
-    assert!(streams[2].lost() <= 200, "{:?}", streams[2]);
+    assert!(loses_at_most(&streams[2], 200), "{:?}", streams[2]);
+    for ip in ["10.9.0.11", "10.9.1.11", "fd09::11"] {
+        assert!((0..5).any(|_| icmp::ping(&wire.namespace, ip, 1) == 1), "{ip} stays silent");
+    }
 
     // K093, K095, K098: the rows.
     let view = node.ovs.view();
@@ -89,9 +94,9 @@ async fn k_093_k_096_k_101_a_nic_moves_into_its_bridge_and_home_again() {
     let streams = streams.map(icmp::Streaming::end);
     println!("home: from outside {streams:?}, from the node {left:?}");
     for stream in &streams[..2] {
-        assert!(stream.lost() <= 20, "{stream:?}");
+        assert!(loses_at_most(stream, 20), "{stream:?}");
     }
-    assert!(streams[2].lost() <= 200, "{:?}", streams[2]);
+    assert!(loses_at_most(&streams[2], 200), "{:?}", streams[2]);
     assert_eq!(carried(&node.namespace, "eth1"), before, "restored exactly");
     assert!(node.host.ethtool.tx_checksum("eth1").unwrap(), "and its offload");
     let view = node.ovs.view();
@@ -229,8 +234,11 @@ async fn what_belongs_to_others_is_refused_and_left_alone() {
     let node = Node::start().await;
     let _wire = Wire::plug(&node, "eth1").await;
     let agent = Agent::new(&node);
-    let foreign =
-        BridgeSpec { name: "br-ex".into(), datapath_type: "netdev".into(), ..BridgeSpec::default() };
+    let foreign = BridgeSpec {
+        name: "br-ex".into(),
+        datapath_type: support::datapath().into(),
+        ..BridgeSpec::default()
+    };
     node.ovs.apply(|view| plan::ensure_bridge(view, &foreign)).await.unwrap();
     let port = PortSpec { bridge: "br-ex".into(), name: "eth1".into(), ..PortSpec::default() };
     node.ovs.apply(|view| plan::ensure_port(view, &port)).await.unwrap();
@@ -247,8 +255,11 @@ async fn what_belongs_to_others_is_refused_and_left_alone() {
     assert!(error.to_string().contains("eth1 is a port of bridge br-ex"), "{error}");
     assert_eq!(carried(&node.namespace, "eth1"), before);
     // A bridge of that name that somebody else made.
-    let taken =
-        BridgeSpec { name: "br-net2".into(), datapath_type: "netdev".into(), ..BridgeSpec::default() };
+    let taken = BridgeSpec {
+        name: "br-net2".into(),
+        datapath_type: support::datapath().into(),
+        ..BridgeSpec::default()
+    };
     node.ovs.apply(|view| plan::ensure_bridge(view, &taken)).await.unwrap();
     let _other = Wire::bare(&node, "eth2").await;
     let wish = daemon::underlay::member::Wish { network: "net2".into(), nic: "eth2".into(), ..wish };
@@ -295,11 +306,14 @@ async fn u46_what_is_deleted_by_hand_comes_back_and_a_late_nic_is_taken_by_its_e
     }
     // The switch restarts: its interface is a new one, without anything.
     node.vswitchd = None;
-    until("the NIC stands in", || carried(&ns, "eth1").lines().count() >= 14).await;
-    assert!(
-        answers(&wire.namespace, "wire", "10.9.0.11").await,
-        "the node is cut off while the switch is dead"
-    );
+    // That of the kernel's datapath is the same one, and keeps the NIC.
+    if support::userspace() {
+        until("the NIC stands in", || carried(&ns, "eth1").lines().count() >= 14).await;
+        assert!(
+            answers(&wire.namespace, "wire", "10.9.0.11").await,
+            "the node is cut off while the switch is dead"
+        );
+    }
     node.vswitchd = Some(start_vswitchd(&node.namespace, &node.server));
     until("after a restart of the switch", || {
         plain(&carried(&ns, "br-net1")) == whole && carried(&ns, "eth1").is_empty()
@@ -328,7 +342,7 @@ async fn u46_what_is_deleted_by_hand_comes_back_and_a_late_nic_is_taken_by_its_e
 /// Somebody configures the NIC step by step, and slowly: an address that the kernel took is on the bridge in the end.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn u46_no_address_is_lost_between_two_steps_and_a_reboots_word_is_the_whole() {
-    let node = Node::start().await;
+    let node = Node::on("netdev").await;
     let agent = Agent::new(&node);
     let feed = changes(&node).await;
     let cancel = CancellationToken::new();

@@ -68,8 +68,11 @@ async fn k_133_k_190_the_external_gateway_comes_and_goes_and_nothing_of_others_d
     assert_eq!(mappings(&node), "net1:br-net1,other:br-other");
     assert!(node.ovs.view().bridge("br-external").is_none());
     // As Kube-OVN leaves it: known by its mapping alone.
-    let theirs =
-        BridgeSpec { name: "br-external".into(), datapath_type: "netdev".into(), ..BridgeSpec::default() };
+    let theirs = BridgeSpec {
+        name: "br-external".into(),
+        datapath_type: support::datapath().into(),
+        ..BridgeSpec::default()
+    };
     node.ovs.apply(|view| plan::ensure_bridge(view, &theirs)).await.unwrap();
     assert!(underlay.pass().await);
     assert!(node.ovs.view().bridge("br-external").is_some(), "nothing says that it is ours");
@@ -109,8 +112,11 @@ async fn k_133_anothers_bridge_and_a_nic_with_addresses_are_left_alone() {
     assert_eq!(carried(&node.namespace, "eth1"), before);
     assert!(node.ovs.view().bridge("br-external").is_none());
     // In somebody's bridge.
-    let foreign =
-        BridgeSpec { name: "br-ex".into(), datapath_type: "netdev".into(), ..BridgeSpec::default() };
+    let foreign = BridgeSpec {
+        name: "br-ex".into(),
+        datapath_type: support::datapath().into(),
+        ..BridgeSpec::default()
+    };
     node.ovs.apply(|view| plan::ensure_bridge(view, &foreign)).await.unwrap();
     let port = PortSpec { bridge: "br-ex".into(), name: "eth2".into(), ..PortSpec::default() };
     node.ovs.apply(|view| plan::ensure_port(view, &port)).await.unwrap();

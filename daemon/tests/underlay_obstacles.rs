@@ -78,7 +78,8 @@ async fn a_route_that_the_kernel_refuses_keeps_no_other_one_away() {
 /// A boot: the NIC has its own name and what the host gives it, while the database says that the bridge has that name.
 async fn boot(node: &mut Node) {
     node.vswitchd = None;
-    let script = "ip link del eth1; ip link set br-net1 down; ip link set br-net1 name eth1; ip link set eth1 up
+    support::delete_device(&node.namespace, &node.namespace, "eth1").await;
+    let script = "ip link set br-net1 down; ip link set br-net1 name eth1; ip link set eth1 up
         ip addr flush dev eth1 scope global; sysctl -qw net.ipv6.conf.eth1.disable_ipv6=0 net.ipv4.conf.eth1.rp_filter=0";
     sh(&node.namespace, script);
     sh(&node.namespace, &CONFIGURE.replace("NIC", "eth1"));
@@ -164,6 +165,9 @@ async fn a_nic_that_is_renamed_goes_home_with_everything_under_its_new_name() {
     assert_eq!(on_lan1(&node), before);
     assert_eq!(carried(&node.namespace, "aaa"), "");
     assert!(node.ovs.view().bridge("br-net1").is_none() && root(&node, RECORD).is_empty());
+    if !support::userspace() {
+        return;
+    }
     // The switch is dead: it stands in by that name.
     agent.want("net1", "lan1");
     assert!(underlay.pass().await);
@@ -255,6 +259,9 @@ async fn a_clean_up_does_all_that_it_can_and_names_the_rest() {
     assert!(carried(&node.namespace, "eth2").contains("10.5.0.11/24"));
     let view = node.ovs.view();
     assert!(view.bridge("br-net2").is_none() && view.port_names("br-net1").contains("theirs"));
+    if !support::userspace() {
+        return;
+    }
     // While the switch is gone, a record that can't be read keeps the others' NICs from nothing.
     let mut node = node;
     node.vswitchd = None;
@@ -292,7 +299,7 @@ async fn k_133_a_bridge_of_the_external_gateways_name_that_somebody_else_made_is
     let agent = Agent::new(&node);
     let theirs = BridgeSpec {
         name: "br-external".into(),
-        datapath_type: "netdev".into(),
+        datapath_type: support::datapath().into(),
         external_ids: BTreeMap::from([("site".to_owned(), "a".to_owned())]),
         ..BridgeSpec::default()
     };
@@ -312,5 +319,31 @@ async fn k_133_a_bridge_of_the_external_gateways_name_that_somebody_else_made_is
         assert_eq!(underlay.pass().await, on == "false", "it is refused");
         assert_eq!(row(), before);
         assert_eq!(root(&node, "ovn-bridge-mappings"), "");
+    }
+}
+
+/// A question for a neighbour that gets lost in a move costs a second; here none is ever answered.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn what_a_nic_knows_of_its_neighbours_moves_with_it() {
+    let node = Node::start().await;
+    let _wire = Wire::plug(&node, "eth1").await;
+    let agent = Agent::new(&node);
+    let entries =
+        [("10.9.0.7", "STALE"), ("fd09::7", "STALE"), ("10.9.0.8", "PERMANENT"), ("fd09::8", "PERMANENT")];
+    for (address, state) in entries {
+        let state = state.to_lowercase();
+        sh(&node.namespace, &format!("ip neigh add {address} lladdr 02:00:00:00:00:07 dev eth1 nud {state}"));
+    }
+    agent.want("net1", "eth1");
+    for link in ["br-net1", "eth1"] {
+        assert!(agent.start(&node).pass().await);
+        let known = sh(&node.namespace, &format!("ip neigh show dev {link}"));
+        for (address, state) in entries {
+            assert!(
+                known.contains(&format!("{address} lladdr 02:00:00:00:00:07 {state}")),
+                "{link}: {known}"
+            );
+        }
+        agent.drop("net1");
     }
 }

@@ -7,6 +7,7 @@ mod support;
 
 use daemon::kube::ProviderNetworkFacts;
 use daemon::ovs::{PortSpec, plan};
+use daemon::underlay::member::Wish;
 use support::death::{killed_after, settle};
 use support::underlay::{Agent, CONFIGURE, Wire, carried, plain, sh};
 use support::{Node, wait_view};
@@ -72,7 +73,7 @@ async fn a_single_address_that_is_taken_off_the_bridge_stays_away() {
     assert_eq!(plain(&carried(&node.namespace, "eth1")), own);
 }
 
-/// The same of the port that stands for a VLAN link (here Kube-OVN's, since kernels of tests have no VLANs).
+/// The same of the port that stands for a VLAN link (here Kube-OVN's, which needs no VLANs of the kernel).
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_single_address_that_is_taken_off_a_vlans_port_stays_away() {
     let node = Node::start().await;
@@ -172,4 +173,34 @@ async fn what_is_given_up_goes_whatever_else_fails() {
     assert!(!underlay.pass().await);
     let has = carried(&node.namespace, "br-net1");
     assert!(has.contains("10.9.0.99/24") && !has.contains("10.9.0.11/24"), "{has}");
+}
+
+/// Asked of ovs-vswitchd, not of its database.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_vlan_that_comes_or_goes_later_does_so_in_the_switch() {
+    let node = Node::start().await;
+    let _wire = Wire::bare(&node, "eth1").await;
+    let underlay = Agent::new(&node).start(&node);
+    for trunks in [&[0][..], &[0, 5], &[0, 7], &[0, 5, 7], &[0]] {
+        let trunks = trunks.iter().copied().collect();
+        let wish = Wish { network: "net1".into(), nic: "eth1".into(), trunks, ..Wish::default() };
+        underlay.ensure(&wish).await.unwrap();
+        assert!(node.ovs.applied().await);
+        let trace = ["ofproto/trace", "br-net1", "in_port=eth1,dl_vlan=5"];
+        let trace = node.server.root().run("usr/bin/ovs-appctl", node.server.directory(), &trace).unwrap();
+        assert_eq!(trace.contains("actions: drop"), !wish.trunks.contains(&5), "{wish:?}: {trace}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn without_an_api_server_a_network_heals_by_its_record_and_keeps_its_vlans() {
+    let node = Node::start().await;
+    let _wire = Wire::plug(&node, "eth1").await;
+    let before = plain(&carried(&node.namespace, "eth1"));
+    let wish = Wish { network: "net1".into(), nic: "eth1".into(), trunks: [0, 7].into(), ..Wish::default() };
+    Agent::new(&node).start(&node).ensure(&wish).await.unwrap();
+    sh(&node.namespace, "ip addr flush dev br-net1 scope global");
+    assert!(Agent::cut_off().start(&node).pass().await);
+    assert_eq!(plain(&carried(&node.namespace, "br-net1")), before);
+    assert_eq!(node.ovs.view().port("eth1").unwrap().get("trunks"), Some(&ovsdb::Value::integers([0, 7])));
 }

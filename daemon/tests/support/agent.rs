@@ -92,8 +92,11 @@ impl Machine {
     pub async fn boot() -> Self {
         let mut machine = Self::bare().await;
         let (host, ovs) = (&machine.host, &machine.ovs);
-        let bridge =
-            BridgeSpec { name: BR_INT.into(), datapath_type: "netdev".into(), ..BridgeSpec::default() };
+        let bridge = BridgeSpec {
+            name: BR_INT.into(),
+            datapath_type: super::datapath().into(),
+            ..BridgeSpec::default()
+        };
         ovs.apply(|view| plan::ensure_bridge(view, &bridge)).await.unwrap();
         veth(host, "gw-port", &machine.gateway, "gw").await;
         host.ethtool.tx_checksum_off("gw-port").unwrap();
@@ -136,7 +139,7 @@ impl Machine {
         ovs.connected().await;
         make_root(&ovs).await;
         wait_view(&ovs, "the root row", |view| view.root().is_some()).await;
-        let ids = [("system-id", "chassis-1"), ("ovn-bridge-datapath-type", "netdev")];
+        let ids = [("system-id", "chassis-1"), ("ovn-bridge-datapath-type", super::datapath())];
         let ids = ids.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
         ovs.apply(|view| plan::set_root_external_ids(view, &ids)).await.unwrap();
         let (api, url) = FakeApi::start(&underlay, "172.30.0.1");

@@ -1,5 +1,5 @@
 //! A node for integration tests: network namespaces of its own, the real
-//! ovsdb-server and ovs-vswitchd (userspace datapath) in them, and the agent's
+//! ovsdb-server and ovs-vswitchd (see [`datapath`]) in them, and the agent's
 //! own parts over it. Needs root and `WEIR_OVS_ROOT`. Everything ends with the
 //! value: namespaces hang on open descriptors only, nothing has a name outside.
 #![allow(dead_code, unreachable_pub, clippy::unwrap_used, clippy::expect_used, clippy::panic)]
@@ -29,9 +29,23 @@ use daemon::ovs::{BR_INT, BridgeSpec, Ovs, PortSpec, View, plan};
 use daemon::plug::{Locks, NodeNetwork, Patience, Plugger};
 use daemon::sys::{EthtoolSocket, Namespace};
 use nix::sched::{CloneFlags, unshare};
-use ovsdb::testing::real::Server;
+use ovsdb::testing::real::{Root, Server};
 use ovsdb::{AtomMap, Operation, Value};
 use tokio::sync::watch;
+
+/// The datapath of the tests' bridges: `netdev`, which every machine has, or with `WEIR_DATAPATH=system` the kernel's.
+pub fn datapath() -> &'static str {
+    match std::env::var("WEIR_DATAPATH").as_deref() {
+        Ok("system") => "system",
+        Ok("netdev") | Err(_) => "netdev",
+        Ok(other) => panic!("WEIR_DATAPATH is system or netdev, not {other}"),
+    }
+}
+
+/// Whether [`datapath`] is the userspace one.
+pub fn userspace() -> bool {
+    datapath() == "netdev"
+}
 
 /// A new network namespace that lives as long as the handle.
 pub fn new_namespace() -> Namespace {
@@ -100,6 +114,19 @@ pub fn start_vswitchd(namespace: &Namespace, server: &Server) -> Process {
     Process(namespace.run(move || command.spawn()).unwrap().unwrap())
 }
 
+/// Deletes a device in `holder`. An internal port of the kernel's datapath goes only by the datapath, which is in `host`.
+pub async fn delete_device(host: &Namespace, holder: &Namespace, name: &str) {
+    let inside = Netlink::in_namespace(holder).await.unwrap();
+    let link = inside.require_link(name).await.unwrap();
+    if link.kind.as_deref() != Some("openvswitch") {
+        return inside.delete_link(name).await.unwrap();
+    }
+    let root = Root::from_env().unwrap();
+    let delete =
+        move || root.run("usr/bin/ovs-dpctl", &std::env::temp_dir(), &["del-if", "ovs-system", &link.name]);
+    host.run(delete).unwrap().unwrap();
+}
+
 /// Makes the database's root row, as `ovs-vsctl init` does.
 pub async fn make_root(ovs: &Ovs) {
     let ids = Value::string_map([("system-id", "chassis-1")]);
@@ -109,6 +136,11 @@ pub async fn make_root(ovs: &Ovs) {
 impl Node {
     /// A node with `br-int` and a gateway at 10.16.0.1 and fd00::1 behind it.
     pub async fn start() -> Self {
+        Self::on(datapath()).await
+    }
+
+    /// The same for a test of what only one datapath does.
+    pub async fn on(datapath: &str) -> Self {
         let namespace = new_namespace();
         let server = Server::vswitch().unwrap();
         let vswitchd = Some(start_vswitchd(&namespace, &server));
@@ -118,7 +150,7 @@ impl Node {
         make_root(&ovs).await;
         wait_view(&ovs, "the root row", |view| view.root().is_some()).await;
         let bridge =
-            BridgeSpec { name: BR_INT.into(), datapath_type: "netdev".into(), ..BridgeSpec::default() };
+            BridgeSpec { name: BR_INT.into(), datapath_type: datapath.into(), ..BridgeSpec::default() };
         ovs.apply(|view| plan::ensure_bridge(view, &bridge)).await.unwrap();
         wait_view(&ovs, "br-int", |view| view.interface(BR_INT).is_some_and(|i| i.ofport().is_some())).await;
         let gateway = new_namespace();
@@ -136,8 +168,11 @@ impl Node {
             ..SubnetFacts::default()
         };
         cluster.subnets.replace(BTreeMap::from([(SUBNET.into(), subnet)]));
-        let (network, receiver) =
-            watch::channel(Some(NodeNetwork { mtu: MTU, userspace: true, node_networks: BTreeMap::new() }));
+        let (network, receiver) = watch::channel(Some(NodeNetwork {
+            mtu: MTU,
+            userspace: datapath == "netdev",
+            node_networks: BTreeMap::new(),
+        }));
         let plugger = Arc::new(new_plugger(cluster, &ovs, &host, receiver));
         Self { namespace, host, ovs, server, vswitchd, gateway, network, plugger }
     }

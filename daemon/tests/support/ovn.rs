@@ -17,7 +17,7 @@ pub struct Ovn {
     // Ended in this order.
     pub controller: Option<Process>,
     _northd: Process,
-    _databases: [Server; 2],
+    databases: [Server; 2],
 }
 
 fn map<const N: usize>(pairs: [(&str, &str); N]) -> Value {
@@ -73,6 +73,22 @@ pub fn start_controller(machine: &Machine) -> Process {
 impl Ovn {
     /// Starts everything; ovn-controller in the machine's namespace.
     pub async fn start(machine: &Machine) -> Self {
+        let central = Self::central().await;
+        let remote = central.southbound();
+        let ids = [("ovn-remote", remote.as_str()), ("ovn-encap-type", "geneve")];
+        let ids = ids.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
+        machine.ovs.apply(|view| plan::set_root_external_ids(view, &ids)).await.unwrap();
+        Self { controller: Some(start_controller(machine)), ..central }
+    }
+
+    /// Where ovn-controller connects to.
+    pub fn southbound(&self) -> String {
+        let [_, south] = &self.databases;
+        format!("unix:{}", south.socket().display())
+    }
+
+    /// Starts databases and northd.
+    pub async fn central() -> Self {
         let root = Root::from_env().unwrap();
         let north = Server::northbound().unwrap();
         let south = Server::start(&root.file("usr/share/ovn/ovn-sb.ovsschema").unwrap()).unwrap();
@@ -85,12 +101,6 @@ impl Ovn {
             .stdout(Stdio::null())
             .stderr(std::fs::File::create(north.directory().join("northd.log")).unwrap());
         let northd = Process(northd.spawn().unwrap());
-
-        let remote = unix(&south);
-        let ids = [("ovn-remote", remote.as_str()), ("ovn-encap-type", "geneve")];
-        let ids = ids.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
-        machine.ovs.apply(|view| plan::set_root_external_ids(view, &ids)).await.unwrap();
-        let controller = start_controller(machine);
 
         let mut options = Options::new(vec![north.endpoint()], "OVN_Northbound");
         options = options.table("Logical_Switch", ["name"]);
@@ -127,13 +137,7 @@ impl Ovn {
                 .build(),
         );
         northbound.transact(operations).await.unwrap();
-        Self {
-            northbound,
-            switch: pod_switch,
-            controller: Some(controller),
-            _northd: northd,
-            _databases: [north, south],
-        }
+        Self { northbound, switch: pod_switch, controller: None, _northd: northd, databases: [north, south] }
     }
 
     /// Any other rows.
@@ -143,7 +147,7 @@ impl Ovn {
 
     /// What `ovn-nbctl` says.
     pub fn nbctl(&self, arguments: &[&str]) -> String {
-        let [north, _] = &self._databases;
+        let [north, _] = &self.databases;
         let database = format!("--db=unix:{}", north.socket().display());
         let arguments: Vec<&str> =
             [database.as_str(), "--timeout=30"].iter().copied().chain(arguments.iter().copied()).collect();

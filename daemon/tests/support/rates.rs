@@ -10,7 +10,7 @@ use daemon::flags::Flags;
 use daemon::kube::{EventSink, PodFacts, Recorder};
 use daemon::netlink::Netlink;
 use daemon::plug::{Locks, Patience, Plugger};
-use daemon::qos::Effect;
+use daemon::qos::{Effect, Hold};
 use daemon::sys::Namespace;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
@@ -91,6 +91,11 @@ pub async fn until(what: &str, condition: impl AsyncFn() -> bool) {
         assert!(begin.elapsed() < LIMIT, "timed out: {what}");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
+}
+
+/// What limits what a pod sends through a veth: the userspace datapath takes packets before any filter could police them.
+pub fn egress_hold() -> Hold {
+    if super::userspace() { Hold::PodShaper } else { Hold::Police }
 }
 
 pub fn effect(node: &Node, name: &str) -> Option<Effect> {

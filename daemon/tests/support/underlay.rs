@@ -150,6 +150,11 @@ impl Agent {
         Self { cluster, status: watch::Sender::default() }
     }
 
+    /// One that has not reached the API server.
+    pub fn cut_off() -> Self {
+        Self { cluster: Arc::default(), status: watch::Sender::default() }
+    }
+
     /// What its loops work with.
     pub fn parts(&self, node: &Node) -> NodeParts {
         let (ovs, host) = (node.ovs.clone(), node.host.clone());
@@ -159,8 +164,13 @@ impl Agent {
 
     /// A process of it.
     pub fn start(&self, node: &Node) -> Underlay {
+        self.start_with(node, Managers::none())
+    }
+
+    /// The same on a host where others configure NICs too.
+    pub fn start_with(&self, node: &Node, managers: Managers) -> Underlay {
         let flags = Flags::parse_from(["x", &format!("--ovs-socket={}", node.server.socket().display())]);
-        Underlay::new(self.parts(node), Arc::new(flags), Managers::none())
+        Underlay::new(self.parts(node), Arc::new(flags), managers)
     }
 
     pub fn want(&self, name: &str, nic: &str) {
@@ -207,7 +217,8 @@ pub async fn until(what: &str, holds: impl FnMut() -> bool) {
 /// As [`until`], and shows what there is when it does not become true.
 pub async fn until_shown(what: &str, mut holds: impl FnMut() -> bool, shown: impl FnOnce() -> String) {
     // A disk that is busy holds databases up for long.
-    for _ in 0..12_000 {
+    let begin = std::time::Instant::now();
+    while begin.elapsed() < Duration::from_secs(150) {
         if holds() {
             return;
         }
