@@ -166,11 +166,13 @@ impl Bench {
             let installed = || {
                 self.machine.ovs.view().interfaces().any(|interface| {
                     interface.external_id("iface-id") == Some(&port)
+                        && interface.name() == daemon::plug::names::prepared_nic(&pod.facts.uid, "eth0")
                         && interface.external_id("ovn-installed") == Some("true")
                 })
             };
             let begin = Instant::now();
-            while !installed() && begin.elapsed() < Duration::from_secs(5) {
+            while !installed() {
+                assert!(begin.elapsed() < Duration::from_secs(30), "no port is made ready for {port}");
                 std::thread::sleep(Duration::from_millis(5));
             }
             // What the port's coming made work of is done.
@@ -264,6 +266,10 @@ async fn main() {
     print_memory(agent.0.id()).await;
     // Its ports are free again before the next one wants them.
     drop(agent);
+    // Or ports would be made ready for these, instead of those that are measured.
+    for pod in (self::before()..self::before() + 3 * CALLS).map(routed_pod) {
+        machine.api.delete("pods", &pod.namespace, &pod.name);
+    }
     let agent = machine.start_agent_with(&["--prepare-ports=true"]);
     machine.wait_ready().await;
     bench.settle().await;
