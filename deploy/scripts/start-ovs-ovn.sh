@@ -78,7 +78,8 @@ run ovs-vswitchd ovs-vswitchd "unix:$ovs_rundir/db.sock" \
     --pidfile="$ovs_rundir/ovs-vswitchd.pid" \
     -vconsole:info -vsyslog:off -vfile:off
 restore_flows
-run ovn-controller ovn-controller "unix:$ovs_rundir/db.sock" \
+# Started on the way out, it would have no pid file yet to be stopped by.
+[ -n "$stopping$ended" ] || run ovn-controller ovn-controller "unix:$ovs_rundir/db.sock" \
     --pidfile="$ovn_rundir/ovn-controller.pid" \
     -vconsole:info -vsyslog:off -vfile:off
 
