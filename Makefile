@@ -83,7 +83,7 @@ soak: soak-ovsdb soak-cni soak-controller soak-e2e ## Long runs of everything th
 soak-ovsdb: $(LAB) tools ## The OVSDB client on real clusters (WEIR_LEADER_CHANGES=200, WEIR_CUTS=40, ...)
 	@WEIR_OVS_ROOT="$$($(LAB) ovs-root)" $(CARGO) test -p ovsdb --tests --no-fail-fast -- --ignored --nocapture --test-threads=1 soak_
 
-soak-cni: $(LAB) tools ## A thousand ADDs and DELs, five hundred pods at once
+soak-cni: $(LAB) tools ## The first pings of a thousand ADDs, five hundred pods at once
 	@WEIR_OVS_ROOT="$$($(LAB) ovs-root)" $(CARGO) test -q -p daemon --test plug_endurance --test ovn -- --ignored --nocapture soak_
 
 soak-e2e: export WEIR_OUTAGE_SECONDS ?= 600

@@ -35,11 +35,12 @@ async fn k_113_k_114_annotations_limit_a_running_pod_and_bad_ones_are_told() {
     machine.route_pod(&pod);
     until(&machine, "the limits", async || !limits(&machine, &pod).await.is_null()).await;
     let found = limits(&machine, &pod).await;
-    assert_eq!(found["effect"], json!({"egress": "pod-shaper", "ingress": "htb"}), "{found}");
+    let egress = support::rates::egress_hold();
+    assert_eq!(found["effect"], json!({"egress": egress, "ingress": "htb"}), "{found}");
     until(&machine, "the event", async || machine.api.reasons().contains(&"PodQoSUpdated".into())).await;
     let metrics = machine.get("/metrics").await;
     for line in [
-        "weir_limited_interfaces{direction=\"egress\",mechanism=\"pod-shaper\"} 1",
+        format!("weir_limited_interfaces{{direction=\"egress\",mechanism=\"{egress}\"}} 1").as_str(),
         "weir_limited_interfaces{direction=\"ingress\",mechanism=\"htb\"} 1",
         "rest_client_request_latency_seconds_count{verb=\"GET\",url=\"/api/v1/pods\"}",
         "rest_client_requests_total{code=\"200\",method=\"GET\"",

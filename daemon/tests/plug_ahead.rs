@@ -9,7 +9,7 @@ use std::time::Duration;
 use daemon::kube::{Fact, PodFacts};
 use daemon::plug::lost::Suspects;
 use daemon::plug::{names, prepared};
-use daemon::qos::{Hold, Keeper};
+use daemon::qos::Keeper;
 use support::rates::{annotate, told};
 use support::{Node, addresses, answers, new_namespace, request, routed_pod, wait_view};
 use tokio_util::sync::CancellationToken;
@@ -181,9 +181,9 @@ async fn limits_of_a_port_that_waits_are_judged_at_its_add() {
         }
         let namespace = new_namespace();
         plugger.add(&request(&pod, &namespace, 1)).await.unwrap();
-        assert_eq!(plugger.limits.get(&port).unwrap().effect.egress, Hold::PodShaper);
+        assert_eq!(plugger.limits.get(&port).unwrap().effect.egress, support::rates::egress_hold());
         keeper.pass(true).await;
-        assert_eq!(plugger.limits.get(&port).unwrap().effect.egress, Hold::PodShaper);
+        assert_eq!(plugger.limits.get(&port).unwrap().effect.egress, support::rates::egress_hold());
     })
     .await;
     assert!(told.iter().all(|(reason, _)| !reason.contains("QoS")), "{told:?}");

@@ -243,10 +243,7 @@ async fn mending_dies_after_every_step() {
             for steps in 1.. {
                 let attempt = attempt(&node, 1, nic);
                 node.plugger.add(&attempt.request).await.unwrap();
-                // The handle would keep the namespace alive.
-                let inside = Netlink::in_namespace(&attempt.namespace).await.unwrap();
-                inside.delete_link("eth0").await.unwrap();
-                drop(inside);
+                support::delete_device(&node.namespace, &attempt.namespace, "eth0").await;
                 let died = killed_after(steps, node.plugger.replug(true)).await;
                 let what = format!("{nic}, mending died after step {steps} ({died:?}), then {then:?}");
                 settle(&node).await;
@@ -290,9 +287,7 @@ async fn limits_that_can_not_be_read_survive_mending_that_dies() {
             assert!(before.discipline.is_some());
             attempt.pod.annotations.insert(crds::keys::pod_key("ovn", "ingress_rate"), "much".into());
             node.route_pod(&attempt.pod);
-            let inside = Netlink::in_namespace(&attempt.namespace).await.unwrap();
-            inside.delete_link("eth0").await.unwrap();
-            drop(inside);
+            support::delete_device(&node.namespace, &attempt.namespace, "eth0").await;
             let died = killed_after(steps, node.plugger.replug(true)).await;
             let what = format!("{nic}, mending died after step {steps} ({died:?})");
             settle(&node).await;

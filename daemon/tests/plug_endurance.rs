@@ -146,8 +146,7 @@ async fn many_adds_and_dels_leave_the_agent_as_it_was() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long: make soak"]
-async fn soak_a_thousand_adds_and_dels() {
+async fn a_thousand_adds_and_dels_leak_nothing() {
     cycles(1000).await;
 }
 

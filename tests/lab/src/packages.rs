@@ -26,6 +26,7 @@ const PROGRAMS: &[(&str, &str)] = &[
     ("mount", "mount"),
     ("curl", "curl"),
     ("ping", "iputils-ping"),
+    ("iperf3", "iperf3"),
     ("tcpdump", "tcpdump"),
     ("strace", "strace"),
     ("jq", "jq"),
