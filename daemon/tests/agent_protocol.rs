@@ -83,7 +83,7 @@ async fn k_144_k_145_every_call_has_its_code_its_words_and_a_line_in_the_log() {
         assert!(log.lines().any(|line| told(&line)), "{path}\n{log}");
     }
     for (path, code) in [(add, 200), (add, 500), (check, 204), (del, 204)] {
-        let line = log.lines().find(|line| line.contains(path) && line.contains(&format!("{code}")));
+        let line = log.lines().find(|line| line.contains(path) && line.contains(&format!("status={code}")));
         let line = line.unwrap_or_else(|| panic!("{path} {code} is not in the log\n{log}"));
         assert!(line.contains("took_ms") && line.contains("pod-"), "{line}");
     }
