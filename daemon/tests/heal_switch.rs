@@ -147,7 +147,8 @@ async fn a_pod_with_wrong_annotations_keeps_its_network() {
         Some((policed, view.qos(&qos)?.map_get("other_config", "max-rate")?.to_owned()))
     };
     let as_before = Some((10_000, "20000000".to_owned()));
-    assert_eq!(limited(&machine.ovs.view()), as_before, "limits as before");
+    // The pair is up before its row is written.
+    heals(&machine, "limits as before", async || limited(&machine.ovs.view()) == as_before).await;
     for round in ["1", "2"] {
         // It sees the port whole in between: whatever changes in the switch makes it look.
         let ids = [("round".to_owned(), round.to_owned())].into();
@@ -160,7 +161,7 @@ async fn a_pod_with_wrong_annotations_keeps_its_network() {
                 && has_carrier(&namespace).await
         })
         .await;
-        assert_eq!(limited(&machine.ovs.view()), as_before, "limits as before");
+        heals(&machine, "limits as before", async || limited(&machine.ovs.view()) == as_before).await;
     }
 
     machine.vswitchd = None;
