@@ -15,7 +15,7 @@ pub use call::{Attachment, Outcome, Plugin};
 pub use namespace::Sandbox;
 pub use times::Times;
 
-use std::sync::{Arc, Barrier};
+use std::sync::{Barrier, OnceLock};
 use std::time::{Duration, Instant};
 
 /// What a series of calls came to.
@@ -80,24 +80,37 @@ pub fn one_by_one(
 
 /// Calls all at once.
 pub fn at_once(plugin: &Plugin, verb: &str, attachments: &[Attachment]) -> Series {
-    let barrier = Arc::new(Barrier::new(attachments.len() + 1));
-    std::thread::scope(|scope| {
-        let calls: Vec<_> = attachments
-            .iter()
-            .map(|attachment| {
-                let barrier = barrier.clone();
-                scope.spawn(move || {
-                    barrier.wait();
-                    plugin.call(verb, attachment)
-                })
-            })
-            .collect();
+    let barrier = Barrier::new(attachments.len());
+    // The first caller starts the clock: any other thread may get the processor only when calls are well on their way.
+    let begin = OnceLock::new();
+    let call = |attachment| {
         barrier.wait();
-        let begin = Instant::now();
-        let outcomes = calls
+        begin.get_or_init(Instant::now);
+        plugin.call(verb, attachment)
+    };
+    let outcomes = std::thread::scope(|scope| {
+        let calls: Vec<_> =
+            attachments.iter().map(|attachment| scope.spawn(move || call(attachment))).collect();
+        calls
             .into_iter()
             .map(|call| call.join().unwrap_or_else(|_| Outcome::failed("the caller panicked")))
-            .collect();
-        Series::of(outcomes, begin.elapsed())
-    })
+            .collect()
+    });
+    Series::of(outcomes, begin.get().map(Instant::elapsed).unwrap_or_default())
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_call_takes_longer_than_all_of_them() {
+        let plugin = Plugin::new("/bin/cat".as_ref(), &serde_json::json!({"name": "n"})).unwrap();
+        let attachments = vec![Attachment::eth0("c".into(), "/n".into(), ("ns".into(), "p".into())); 30];
+        for _ in 0..20 {
+            let series = at_once(&plugin, "ADD", &attachments);
+            assert!(series.failures.is_empty() && series.times.at(100) <= series.wall, "{series:?}");
+        }
+    }
 }

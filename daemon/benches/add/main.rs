@@ -4,10 +4,12 @@
 //! has to be answered.
 //!
 //! Prints tables: calls as their runtime sees them, and where the agent's time
-//! went. `WEIR_BENCH_PLUGIN` names another executable of the same contract.
+//! went; beside them the [`floor`] that kernel, OVS and OVN set.
+//! `WEIR_BENCH_PLUGIN` names another executable of the same contract.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout, dead_code)]
 
-#[path = "../tests/support/mod.rs"]
+mod floor;
+#[path = "../../tests/support/mod.rs"]
 mod support;
 
 use std::collections::BTreeMap;
@@ -18,6 +20,7 @@ use std::time::{Duration, Instant};
 
 use cni_bench::{Attachment, Plugin, Sandbox, Series, Times, at_once, one_by_one};
 use daemon::kube::PodFacts;
+use floor::Floor;
 use support::agent::Machine;
 use support::ovn::Ovn;
 use support::routed_pod;
@@ -116,6 +119,11 @@ fn phases(log: &str) -> String {
     times.iter().map(|(phase, times)| cell((phase, times))).collect::<Vec<_>>().join(", ")
 }
 
+/// Lets northd and ovn-controller come to rest; nothing tells from outside when.
+async fn settle() {
+    tokio::time::sleep(Duration::from_secs(2)).await;
+}
+
 struct Bench {
     machine: Arc<Machine>,
     ovn: Arc<Ovn>,
@@ -139,11 +147,6 @@ impl Bench {
         self.logged = log.len();
     }
 
-    /// Lets northd and ovn-controller come to rest; nothing tells from outside when.
-    async fn settle(&self) {
-        tokio::time::sleep(Duration::from_secs(2)).await;
-    }
-
     async fn route(&self, pods: &[Pod], ports: bool) {
         for pod in pods {
             if ports {
@@ -151,7 +154,7 @@ impl Bench {
             }
             self.machine.route_pod(&pod.facts);
         }
-        self.settle().await;
+        settle().await;
     }
 
     /// ADDs of pods whose ports were made ready: the agent hears of each pod a while before its ADD, as it does
@@ -266,13 +269,17 @@ async fn main() {
     print_memory(agent.0.id()).await;
     // Its ports are free again before the next one wants them.
     drop(agent);
+    let floor = Floor::new(&machine, (self::before()..self::before() + CALLS).map(routed_pod)).await;
+    println!("{}", floor.one_by_one().await.row("no agent: one row to ovn-installed"));
+    println!("{}", floor.at_once().await.row("no agent: 30 rows to the last ovn-installed"));
+    println!("{}", floor.moves().await.row("no agent: a link into another namespace"));
     // Or ports would be made ready for these, instead of those that are measured.
     for pod in (self::before()..self::before() + 3 * CALLS).map(routed_pod) {
         machine.api.delete("pods", &pod.namespace, &pod.name);
     }
     let agent = machine.start_agent_with(&["--prepare-ports=true"]);
     machine.wait_ready().await;
-    bench.settle().await;
+    settle().await;
     bench.logged = machine.log().len();
     bench.made_ready(3).await;
     println!("page faults of child processes during 120 calls: {forked}");
