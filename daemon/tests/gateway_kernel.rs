@@ -195,6 +195,65 @@ async fn k_124_what_kube_ovn_left_is_taken_away_without_a_pass() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn k_124_nat_rules_of_before_the_chains_go_and_their_likes_elsewhere_stay() {
+    if !may_run() {
+        return;
+    }
+    let families =
+        [("iptables", "ovn40", "inet", "192.0.2.7"), ("ip6tables", "ovn60", "inet6", "2001:db8::7")];
+    for (backend, (prefix, set, family, ip)) in
+        [Backend::Nft, Backend::Legacy].into_iter().flat_map(|backend| families.map(|of| (backend, of)))
+    {
+        let ns = Ns::new("old");
+        let program = format!("{prefix}-{}", backend.as_str());
+        let restore =
+            |batch: String| ns.exec(&format!("{program}-restore"), &["-w", "30", "--noflush"], Some(&batch));
+        let built_in = || {
+            let mut rules = ns.rules(&program);
+            rules.retain(|line| line.starts_with("-A") && !line.contains("OVN-"));
+            rules
+        };
+        for (name, kind) in
+            [("subnets", "net"), ("subnets-nat", "net"), ("services", "net"), ("local-pod-ip-nat", "ip")]
+        {
+            let create = format!("create {set}{name} hash:{kind} family {family} maxelem 1048576\n");
+            ns.exec("ipset", &["restore"], Some(&create));
+        }
+        let (is, not) = (format!("-m set --match-set {set}"), format!("-m set ! --match-set {set}"));
+        let site = "-A POSTROUTING -o eth9 -j MASQUERADE";
+        // K123c, d and i, and K124: anybody could have written these.
+        let likes = format!(
+            "*nat\n-A POSTROUTING ! -s {ip} {is}subnets dst -j MASQUERADE\n\
+             -A POSTROUTING -m mark --mark 0x40000/0x40000 -j MASQUERADE\n\
+             -A POSTROUTING -s {ip} {not}subnets dst -j SNAT --to-source {ip}\n\
+             -A POSTROUTING {not}subnets src {is}local-pod-ip-nat dst -j RETURN\n\
+             -A POSTROUTING -o ovn0 -m mark --mark 0x4000/0x4000 -j MASQUERADE\n{site}\nCOMMIT\n"
+        );
+        // K123a, b and e.
+        let own = format!(
+            "*nat\n-A POSTROUTING {is}subnets-nat src {not}subnets dst -j MASQUERADE\n\
+             -A POSTROUTING {is}local-pod-ip-nat src {not}subnets dst -j MASQUERADE\nCOMMIT\n\
+             *mangle\n-A PREROUTING -i ovn0 {is}subnets src {is}services dst -j MARK --set-xmark 0x40000/0x40000\n\
+             COMMIT\n"
+        );
+        let mut gateway = Gateway::with_backend(ns.tools(), None, backend);
+        restore(likes);
+        let before = built_in();
+        assert_eq!(gateway.reconcile(&inputs()).await.unwrap().problems, Vec::<String>::new());
+        assert_eq!((before.len(), built_in()), (6, before), "{program}");
+
+        restore(own.clone());
+        assert_eq!(gateway.reconcile(&inputs()).await.unwrap().problems, Vec::<String>::new());
+        assert_eq!(built_in(), [site], "{program}");
+
+        restore(own);
+        gateway.remove().await.unwrap();
+        assert_eq!(built_in(), [site], "{program}");
+        assert_eq!(ns.exec("ipset", &["save"], None), "");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rules_in_the_other_kind_of_iptables_are_taken_out() {
     if !may_run() {
         return;

@@ -106,18 +106,11 @@ fn table_change(name: Table, wanted: &WantedTable, saved: &SavedTable, learned: 
     for jump in &wanted.jumps {
         place(jump, saved.rules(&jump.from), &mut lines);
     }
-    for (chain, rules) in &saved.chains {
-        let obsolete = wanted.obsolete.get(chain);
-        for rule in rules {
-            let leads_nowhere = retired.iter().any(|chain| rule.is_plain_jump_to(chain));
-            // Rules inside our own chains went with the chain.
-            let in_built_in = !chain.starts_with("OVN-");
-            let is_obsolete = obsolete.is_some_and(|obsolete| obsolete.contains(rule))
-                || wanted.obsolete_counter.as_deref().is_some_and(|comment| rule.only_counts(comment));
-            if in_built_in && (leads_nowhere || is_obsolete) {
-                lines.push(format!("-D {chain} {rule}"));
-            }
-        }
+    // Rules inside our own chains went with the chain.
+    for (chain, rules) in saved.chains.iter().filter(|(chain, _)| !chain.starts_with("OVN-")) {
+        let obsolete = wanted.obsolete.get(chain).into_iter().flat_map(|obsolete| obsolete.among(rules));
+        let to_nowhere = rules.iter().filter(|rule| retired.iter().any(|chain| rule.is_plain_jump_to(chain)));
+        lines.extend(obsolete.chain(to_nowhere).map(|rule| format!("-D {chain} {rule}")));
     }
     lines.extend(retired.iter().map(|chain| format!("-X {chain}")));
     TableChange { table: name, lines, chains }

@@ -1,6 +1,7 @@
 use super::super::model::Tables;
 use super::super::ruleset::parse_rules;
 use super::*;
+use crate::firewall::Obsolete;
 use proptest::prelude::*;
 use std::collections::BTreeSet;
 
@@ -16,9 +17,11 @@ fn wanted() -> BTreeMap<Table, WantedTable> {
             comment: "kube-ovn prerouting rules".into(),
             before: Some("KUBE-SERVICES".into()),
         }],
-        obsolete: BTreeMap::from([("INPUT".into(), BTreeSet::from([Rule::new("-s obsolete -j ACCEPT")]))]),
+        obsolete: BTreeMap::from([(
+            "INPUT".into(),
+            Obsolete { rules: [Rule::new("-s obsolete -j ACCEPT")].into(), ..Obsolete::default() },
+        )]),
         retired: BTreeSet::from(["OVN-NAT-PSUBNET-*".into()]),
-        ..WantedTable::default()
     };
     BTreeMap::from([(Table::Nat, table)])
 }

@@ -24,6 +24,6 @@ pub use ipset::{
 };
 pub use probe::{Fingerprint, Probe};
 pub(crate) use ruleset::is_kept;
-pub use ruleset::{Jump, Rule, Saved, SavedTable, Table, WantedTable, parse_rules};
+pub use ruleset::{Jump, Obsolete, Rule, Saved, SavedTable, Table, WantedTable, parse_rules};
 
 pub use crds::net::Family;

@@ -58,8 +58,14 @@ impl Rule {
         self.0.rsplit_once("-j ").map(|(_, target)| target).filter(|target| !target.contains(' '))
     }
 
+    fn fits(&self, pattern: &Self) -> bool {
+        let mut words = self.0.split(' ');
+        let fits = |wanted| words.next().is_some_and(|word| wanted == "*" || wanted == word);
+        pattern.0.split(' ').all(fits) && words.next().is_none()
+    }
+
     /// Whether it does nothing but count what comes from or goes to a prefix: no target, and a comment that begins so.
-    pub(super) fn only_counts(&self, comment: &str) -> bool {
+    fn only_counts(&self, comment: &str) -> bool {
         let side = self.0.strip_prefix("-s ").or_else(|| self.0.strip_prefix("-d "));
         let Some((_, rest)) = side.and_then(|side| side.split_once(' ')) else { return false };
         rest.strip_prefix("-m comment --comment ")
@@ -138,6 +144,30 @@ impl Jump {
     }
 }
 
+/// What an older agent has put into one built-in chain.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Obsolete {
+    /// Rules that can only be its own.
+    pub rules: BTreeSet<Rule>,
+    /// Rules that somebody else could have written too: they count only in a chain that has one of `rules`. A word `*`
+    /// stands for any word.
+    pub companions: Vec<Rule>,
+    /// Rules that only count packets: what their comments begin with.
+    pub counter: Option<String>,
+}
+
+impl Obsolete {
+    /// Those of a chain's rules that go.
+    pub(super) fn among<'a>(&'a self, chain: &'a [Rule]) -> impl Iterator<Item = &'a Rule> {
+        let was_here = chain.iter().any(|rule| self.rules.contains(rule));
+        chain.iter().filter(move |rule| {
+            self.rules.contains(rule)
+                || was_here && self.companions.iter().any(|pattern| rule.fits(pattern))
+                || self.counter.as_deref().is_some_and(|comment| rule.only_counts(comment))
+        })
+    }
+}
+
 /// What we want in one table of one family.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WantedTable {
@@ -146,9 +176,7 @@ pub struct WantedTable {
     /// How packets get there.
     pub jumps: Vec<Jump>,
     /// Rules in built-in chains that an older agent put there and our chains replace.
-    pub obsolete: BTreeMap<String, BTreeSet<Rule>>,
-    /// The same of rules that only count: what their comments begin with.
-    pub obsolete_counter: Option<String>,
+    pub obsolete: BTreeMap<String, Obsolete>,
     /// Our chains that go when they are not wanted, with the jumps to them; a `*` at the end stands for any ending.
     pub retired: BTreeSet<String>,
 }

@@ -9,7 +9,8 @@ use std::time::{Duration, Instant};
 
 use tokio::sync::Mutex;
 
-use super::rules::{COUNTER, EGRESS_COUNTERS, INGRESS_COUNTERS};
+use super::matches::COUNTER;
+use super::rules::{EGRESS_COUNTERS, INGRESS_COUNTERS};
 use crate::firewall::{Backend, Error, Family, Tools};
 use crate::metrics::Metrics;
 

@@ -14,6 +14,8 @@ mod driver;
 mod facts;
 mod home;
 mod inputs;
+mod matches;
+mod obsolete;
 pub mod policy;
 mod routes;
 mod rules;

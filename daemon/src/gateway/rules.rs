@@ -12,14 +12,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use super::inputs::{Inputs, SubnetInput};
-use super::sets::{overlay, policy_sets, set_name};
+use super::matches::{
+    CLEAR, COUNTER, FORWARD, LOCAL_ONLY, MASQUERADE, NAT, Names, accepts, from, marked, no_end_points,
+    not_from, not_to, reject, rule, set_mark, to,
+};
+use super::obsolete;
+use super::sets::{overlay, policy_sets};
 use crate::firewall::{Family, Jump, Rule, Table, WantedTable};
-
-const NAT: &str = "0x90001/0x90001";
-const FORWARD: &str = "0x90002/0x90002";
-const MASQUERADE: &str = "0x4000/0x4000";
-const LOCAL_ONLY: &str = "0x80000/0x80000";
-const CLEAR: &str = "-j MARK --set-xmark 0x0/0xffffffff";
 
 /// `-m multiport` takes fifteen ports; a range counts twice.
 const MULTIPORT: usize = 15;
@@ -42,8 +41,6 @@ const CHAINS: [&str; 10] = [
 pub(super) const EGRESS_COUNTERS: &str = "OVN-SUBNET-EGRESS";
 /// The other direction.
 pub(super) const INGRESS_COUNTERS: &str = "OVN-SUBNET-INGRESS";
-/// What a counter's comment begins with; the subnet's name follows.
-pub(super) const COUNTER: &str = "ovn-subnet-gateway,";
 /// Longest comment that the packet filter takes.
 const COMMENT: usize = 255;
 
@@ -63,72 +60,11 @@ pub(super) fn unwanted(family: Family) -> BTreeMap<Table, WantedTable> {
     [Table::Nat, Table::Filter, Table::Mangle]
         .into_iter()
         .map(|table| {
-            let (obsolete, obsolete_counter) = match table {
-                Table::Filter => (obsolete_filter(family, &names), Some(COUNTER.to_owned())),
-                Table::Nat | Table::Mangle => (BTreeMap::new(), None),
-            };
+            let obsolete = obsolete::of(table, family, &names);
             let retired = CHAINS.iter().map(|chain| (*chain).to_owned()).collect();
-            (table, WantedTable { obsolete, obsolete_counter, retired, ..WantedTable::default() })
+            (table, WantedTable { obsolete, retired, ..WantedTable::default() })
         })
         .collect()
-}
-
-/// Match expressions on our sets.
-struct Names {
-    services: String,
-    subnets: String,
-    nat: String,
-    nat_policy: String,
-    distributed: String,
-    other_node: String,
-    other_node_addr: String,
-    underlay_pods: String,
-    underlay_hosts: String,
-}
-
-impl Names {
-    fn new(family: Family) -> Self {
-        let name = |id: &str| set_name(family, id);
-        Self {
-            services: name("services"),
-            subnets: name("subnets"),
-            nat: name("subnets-nat"),
-            nat_policy: name("subnets-nat-policy"),
-            distributed: name("subnets-distributed-gw"),
-            other_node: name("other-node"),
-            other_node_addr: name("other-node-addr"),
-            underlay_pods: name("underlay-pods"),
-            underlay_hosts: name("underlay-hosts"),
-        }
-    }
-}
-
-fn from(set: &str) -> String {
-    format!("-m set --match-set {set} src")
-}
-
-fn to(set: &str) -> String {
-    format!("-m set --match-set {set} dst")
-}
-
-fn not_from(set: &str) -> String {
-    format!("-m set ! --match-set {set} src")
-}
-
-fn not_to(set: &str) -> String {
-    format!("-m set ! --match-set {set} dst")
-}
-
-fn marked(mark: &str) -> String {
-    format!("-m mark --mark {mark}")
-}
-
-fn set_mark(mark: &str) -> String {
-    format!("-j MARK --set-xmark {mark}")
-}
-
-fn rule(parts: &[&str]) -> Rule {
-    Rule::new(parts.join(" "))
 }
 
 fn jump(from: &str, to: &str, kind: &str) -> Jump {
@@ -154,7 +90,7 @@ fn nat(inputs: &Inputs, family: Family, names: &Names) -> WantedTable {
         chains,
         jumps: vec![prerouting, jump("POSTROUTING", "OVN-POSTROUTING", "postrouting")],
         retired: BTreeSet::from(["OVN-NAT-PSUBNET-*".to_owned()]),
-        ..WantedTable::default()
+        obsolete: obsolete::of(Table::Nat, family, names),
     }
 }
 
@@ -317,8 +253,7 @@ fn filter(inputs: &Inputs, family: Family, names: &Names) -> WantedTable {
             jump("FORWARD", "OVN-FORWARD", "forward"),
             jump("OUTPUT", "OVN-OUTPUT", "output"),
         ],
-        obsolete: obsolete_filter(family, names),
-        obsolete_counter: Some(COUNTER.to_owned()),
+        obsolete: obsolete::of(Table::Filter, family, names),
         retired: BTreeSet::from([EGRESS_COUNTERS.to_owned(), INGRESS_COUNTERS.to_owned()]),
     }
 }
@@ -348,51 +283,6 @@ fn count(inputs: &Inputs, family: Family) -> (Vec<Rule>, BTreeMap<String, Vec<Ru
 
 fn ipvs(inputs: &Inputs, family: Family) -> bool {
     inputs.proxy_sets.contains(if family == Family::V4 { "KUBE-CLUSTER-IP" } else { "KUBE-6-CLUSTER-IP" })
-}
-
-fn accepts(names: &Names) -> Vec<Rule> {
-    [from(&names.subnets), to(&names.subnets), from(&names.services), to(&names.services)]
-        .iter()
-        .map(|expression| rule(&[expression, "-j ACCEPT"]))
-        .collect()
-}
-
-/// Refuses new connections to Services that nobody has taken on.
-fn no_end_points(family: Family, names: &Names) -> Rule {
-    rule(&[
-        "-m mark ! --mark 0x4000/0x4000",
-        &to(&names.services),
-        "-m conntrack --ctstate NEW",
-        &reject(family, "udp"),
-    ])
-}
-
-/// What Kube-OVN has, or had in an older version, in the built-in chains for the same purposes.
-fn obsolete_filter(family: Family, names: &Names) -> BTreeMap<String, BTreeSet<Rule>> {
-    let accepts: BTreeSet<Rule> = accepts(names).into_iter().collect();
-    let any = no_end_points(family, names);
-    let refusals = [rule(&["-p tcp", any.as_str()]), any];
-    let mut output: BTreeSet<Rule> = ["6081", "4789"]
-        .iter()
-        .map(|port| Rule::new(format!("-p udp -m udp --dport {port} {CLEAR}")))
-        .collect();
-    output.extend(refusals.clone());
-    let mut input = accepts.clone();
-    input.extend(refusals);
-    BTreeMap::from([
-        ("INPUT".to_owned(), input),
-        ("FORWARD".to_owned(), accepts),
-        ("OUTPUT".to_owned(), output),
-    ])
-}
-
-fn reject(family: Family, protocol: &str) -> String {
-    let with = match (protocol, family) {
-        ("tcp", _) => "tcp-reset",
-        (_, Family::V4) => "icmp-port-unreachable",
-        (_, Family::V6) => "icmp6-port-unreachable",
-    };
-    format!("-j REJECT --reject-with {with}")
 }
 
 /// Rules that refuse the ports, the cheapest matches first: nearly every packet is for another one.
@@ -458,6 +348,7 @@ fn mangle(inputs: &Inputs, family: Family, names: &Names) -> WantedTable {
     WantedTable {
         chains: BTreeMap::from([("OVN-POSTROUTING".to_owned(), rules)]),
         jumps: vec![jump("POSTROUTING", "OVN-POSTROUTING", "postrouting")],
+        obsolete: obsolete::of(Table::Mangle, family, names),
         ..WantedTable::default()
     }
 }
