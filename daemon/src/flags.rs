@@ -185,7 +185,8 @@ pub struct Flags {
     #[arg(long, default_value = "/run/kube-ovn/daemon.sock")]
     pub diagnostics_socket: PathBuf,
 
-    /// Where the namespace of the node's port in the external network has its name (Weir's addition).
+    /// Where network namespaces have their names: the pods', and that of the node's port in the external network (Weir's
+    /// addition).
     #[arg(long, default_value = "/run/netns")]
     pub netns_dir: PathBuf,
 

@@ -9,6 +9,10 @@ use rtnetlink::{LinkUnspec, LinkVlan};
 use super::{Error, Mac, Netlink, Result};
 use crate::steps;
 
+/// The group of a link that lacks its alias yet. The kernel ignores an alias in the request that makes a link, but not a
+/// group: by that the successor of a process that died in between knows the link for ours.
+const UNFINISHED: u32 = 0x7765_6973;
+
 /// What makes a link a VLAN link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct VlanLink {
@@ -114,6 +118,9 @@ impl Netlink {
         if let Some(mtu) = new.mtu {
             builder = builder.mtu(mtu);
         }
+        if new.alias.is_some() {
+            builder = builder.link_group(UNFINISHED);
+        }
         self.handle
             .link()
             .add(builder.build())
@@ -121,9 +128,21 @@ impl Netlink {
             .await
             .map_err(|error| Error::netlink(format!("create VLAN link {}", new.name), error))?;
         steps::done("create VLAN link").await;
-        // The kernel ignores an alias in the request that makes a link.
         let Some(alias) = new.alias else { return Ok(()) };
-        self.set_up_as(self.require_link(new.name).await?.index, alias).await
+        self.finish_vlan(self.require_link(new.name).await?.index, alias).await
+    }
+
+    /// Gives a link its alias if [`Netlink::add_vlan`] made it and did not get so far. Other links are left alone.
+    ///
+    /// # Errors
+    /// When the kernel refuses.
+    pub async fn finish_vlan(&self, index: u32, alias: &str) -> Result<()> {
+        let link = self.link_message(index).await?;
+        if !link.is_some_and(|link| link.attributes.contains(&LinkAttribute::Group(UNFINISHED))) {
+            return Ok(());
+        }
+        let message = LinkUnspec::new_with_index(index).alias(alias).link_group(0).build();
+        self.change(message, format!("give link {index} its alias")).await
     }
 
     /// Sets a link down.

@@ -361,7 +361,7 @@ impl Netlink {
         self.change(message, format!("set the queue length of link {index}")).await
     }
 
-    async fn change(&self, message: LinkMessage, operation: String) -> Result<()> {
+    pub(super) async fn change(&self, message: LinkMessage, operation: String) -> Result<()> {
         let set = self.handle.link().set(message).execute().await;
         if let Err(error) = set {
             return Err(Error::netlink(operation, error));

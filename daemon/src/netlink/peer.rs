@@ -17,12 +17,20 @@ impl Netlink {
     /// When the kernel can't be asked.
     pub async fn other_end(&self, link: &Link, there: &Namespace, inside: &Self) -> Result<Option<Link>> {
         let Some(peer) = link.peer else { return Ok(None) };
-        let number = self.peer_namespace(link.index).await?;
-        if number.is_none() || number != self.number_of(there).await? {
+        if !self.peer_is_in(link, there).await? {
             return Ok(None);
         }
         let mut links = inside.links().await?.into_iter();
         Ok(links.find(|end| end.index == peer && end.peer == Some(link.index)))
+    }
+
+    /// Whether the other end or the lower device of one of this namespace's links is in `there`, another namespace.
+    ///
+    /// # Errors
+    /// When the kernel can't be asked.
+    pub async fn peer_is_in(&self, link: &Link, there: &Namespace) -> Result<bool> {
+        let number = self.peer_namespace(link.index).await?;
+        Ok(number.is_some() && number == self.number_of(there).await?)
     }
 
     /// This namespace's number of the one that a link's other end is in; `None` if that is this one.

@@ -38,6 +38,7 @@ mod resume;
 mod run;
 mod settings;
 mod tunnel;
+mod uppers;
 pub mod vlans;
 
 pub(crate) use network::is_provider_bridge;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::journal::{Journal, Load};
 use super::run::Underlay;
 use super::{host_failed, not_yet, ovs_failed};
-use crate::netlink::{ExactRoute, Link, Placed};
+use crate::netlink::{ExactRoute, Link, Mac, Placed};
 use crate::node::NotYet;
 use crate::ovs::plan;
 use crate::sys::boot_id;
@@ -257,6 +257,46 @@ impl Underlay {
         // Also for what a process before this one asked for.
         crate::node::acted(&self.parts.ovs, super::STEP, name).await?;
         self.wait_link(name).await
+    }
+
+    /// An interface of the switch gets MAC and MTU of the one that it stands for, and comes up.
+    pub(super) async fn prepare_inner(
+        &self,
+        link: &Link,
+        mac: Option<Mac>,
+        mtu: u32,
+        load: &Load,
+    ) -> Result<(), NotYet> {
+        let host = &self.parts.host.netlink;
+        let error = |error: crate::netlink::Error| host_failed(&error);
+        if let Some(mac) = mac.filter(|mac| link.mac != Some(*mac)) {
+            host.set_mac(link.index, mac).await.map_err(error)?;
+        }
+        if link.mtu != mtu {
+            host.set_mtu(link.index, mtu).await.map_err(error)?;
+        }
+        if self.parts.ovs.view().is_userspace() {
+            let off = self.parts.host.ethtool.tx_checksum_off(&link.name);
+            off.map_err(|error| not_yet(format!("checksum offload of {}: {error}", link.name), ""))?;
+        }
+        if load.addresses.iter().any(crate::netlink::ExactAddress::is_ipv6) {
+            let file = format!("net/ipv6/conf/{}/disable_ipv6", link.name);
+            let allowed =
+                self.parts.host.namespace.run_async(move || crate::sys::write_sysctl(&file, "0")).await;
+            allowed
+                .and_then(|result| result)
+                .map_err(|error| not_yet(format!("IPv6 on {}: {error}", link.name), ""))?;
+            // Without duplicate detection, which would take a second: the NIC has the same one.
+            if let Some(mac) = mac
+                && let Ok(local) = ipnet::Ipv6Net::new(mac.link_local(), 64)
+            {
+                host.add_address(link.index, local.into(), true).await.map_err(error)?;
+            }
+        }
+        if !link.up {
+            host.set_up(link.index).await.map_err(error)?;
+        }
+        self.wait_served(&link.name).await
     }
 
     /// Changes the database.

@@ -178,8 +178,10 @@ impl Underlay {
             ));
         }
         // The datapath also holds a NIC that was renamed, or whose port has just left the database.
-        let datapath = self.link(KERNEL_DATAPATH).await?.map(|link| link.index);
-        if nic.controller.is_some() && nic.controller != datapath && view.port(&nic.name).is_none() {
+        if nic.controller.is_some()
+            && view.port(&nic.name).is_none()
+            && nic.controller != self.link(KERNEL_DATAPATH).await?.map(|link| link.index)
+        {
             return Err(not_yet(
                 format!("interface {} is a member of a bond or bridge", nic.name),
                 "name the bond itself as the interface of the provider network",
@@ -303,46 +305,6 @@ impl Underlay {
         let link = self.make_inner(&name, |view| plan::ensure_port(view, &local)).await?;
         self.prepare_inner(&link, Some(mac), nic.mtu, &journal.load).await?;
         Ok(Link { mac: Some(mac), mtu: nic.mtu, up: true, ..link })
-    }
-
-    /// An interface of the switch gets MAC and MTU of the one that it stands for, and comes up.
-    pub(super) async fn prepare_inner(
-        &self,
-        link: &Link,
-        mac: Option<Mac>,
-        mtu: u32,
-        load: &Load,
-    ) -> Result<(), NotYet> {
-        let host = &self.parts.host.netlink;
-        let error = |error: crate::netlink::Error| host_failed(&error);
-        if let Some(mac) = mac.filter(|mac| link.mac != Some(*mac)) {
-            host.set_mac(link.index, mac).await.map_err(error)?;
-        }
-        if link.mtu != mtu {
-            host.set_mtu(link.index, mtu).await.map_err(error)?;
-        }
-        if self.parts.ovs.view().is_userspace() {
-            let off = self.parts.host.ethtool.tx_checksum_off(&link.name);
-            off.map_err(|error| not_yet(format!("checksum offload of {}: {error}", link.name), ""))?;
-        }
-        if load.addresses.iter().any(crate::netlink::ExactAddress::is_ipv6) {
-            let file = format!("net/ipv6/conf/{}/disable_ipv6", link.name);
-            let allowed =
-                self.parts.host.namespace.run_async(move || crate::sys::write_sysctl(&file, "0")).await;
-            allowed
-                .and_then(|result| result)
-                .map_err(|error| not_yet(format!("IPv6 on {}: {error}", link.name), ""))?;
-            // Without duplicate detection, which would take a second: the NIC has the same one.
-            if let Some(mac) = mac
-                && let Ok(local) = ipnet::Ipv6Net::new(mac.link_local(), 64)
-            {
-                host.add_address(link.index, local.into(), true).await.map_err(error)?;
-            }
-        }
-        if !link.up {
-            host.set_up(link.index).await.map_err(error)?;
-        }
-        self.wait_served(&link.name).await
     }
 
     /// Who else configures the NIC lets go of it; the record says that it has to be handed back.

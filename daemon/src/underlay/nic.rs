@@ -8,8 +8,9 @@ use super::journal::Journal;
 use super::member::Wish;
 use super::network::is_made_by_switch;
 use super::run::Underlay;
+use super::vlans::{alias, parse_name};
 use super::{host_failed, not_yet};
-use crate::netlink::{Link, Mac};
+use crate::netlink::{Link, Mac, NewVlan};
 use crate::node::NotYet;
 use crate::ovs::View;
 
@@ -37,10 +38,10 @@ impl Underlay {
         };
         let own = match renamed {
             // The bridge may have its name already.
-            None if view.bridge(&wish.nic).is_none() => match self.link(&wish.nic).await? {
-                None => self.make_nic(wish).await?,
-                nic => nic,
-            },
+            None if view.bridge(&wish.nic).is_none() => {
+                self.make_nic(wish).await?;
+                self.link(&wish.nic).await?
+            }
             renamed => renamed,
         };
         let by_switch = view.interface(&wish.nic).is_some_and(|port| port.kind().starts_with("dpdk"));
@@ -53,6 +54,40 @@ impl Underlay {
                  the interface appears",
             )),
         }
+    }
+
+    /// Makes a NIC that is a VLAN of another one, if the network asks for that and it is not there.
+    async fn make_nic(&self, wish: &Wish) -> Result<(), NotYet> {
+        let Some((parent, id)) = parse_name(&wish.nic).filter(|_| wish.auto_create) else { return Ok(()) };
+        let (host, alias) = (&self.parts.host.netlink, alias(&wish.network));
+        if let Some(nic) = self.link(&wish.nic).await? {
+            return host.finish_vlan(nic.index, &alias).await.map_err(|error| host_failed(&error));
+        }
+        let Some(parent) = self.link(parent).await? else { return Ok(()) };
+        let new =
+            NewVlan { name: &wish.nic, parent: parent.index, id, mac: None, mtu: None, alias: Some(&alias) };
+        host.add_vlan(&new).await.map_err(|error| host_failed(&error))
+    }
+
+    /// NICs that were made for a network, and are neither its NIC nor a VLAN link that goes on working, go again (node
+    /// contract §3.5 step 4).
+    pub(super) async fn drop_made(&self, wish: &Wish, journal: &Journal) -> Result<(), NotYet> {
+        let host = &self.parts.host.netlink;
+        let alias = alias(&wish.network);
+        for link in host.links().await.map_err(|error| host_failed(&error))? {
+            let kept = [&wish.nic, &wish.device()].contains(&&link.name)
+                || wish.vlan_interfaces.contains(&link.name)
+                || journal.vlans.values().any(|sub| sub.name == link.name);
+            if link.kind.as_deref() == Some("vlan") && link.alias.as_ref() == Some(&alias) && !kept {
+                tracing::info!(
+                    network = wish.network,
+                    link = link.name,
+                    "takes away a NIC made for the network"
+                );
+                host.delete_link(&link.name).await.map_err(|error| host_failed(&error))?;
+            }
+        }
+        Ok(())
     }
 
     /// Whether the network's NIC is the recorded one under another name: the bridge goes on with it.

@@ -144,55 +144,7 @@ pub fn wanted(
     Ok(names)
 }
 
-/// Deleting a link deletes those on top of it, and leaves a bridge or bond without its member.
-fn check_unused(link: &Link, all: &[Link]) -> Result<(), NotYet> {
-    // The peer of other kinds may be an index of another namespace.
-    let stacked = ["vlan", "macvlan", "macvtap", "ipvlan", "ipvtap", "macsec"];
-    let user = all.iter().find(|other| {
-        let on_top = other.kind.as_deref().is_some_and(|kind| stacked.contains(&kind));
-        link.controller == Some(other.index) || on_top && other.peer == Some(link.index)
-    });
-    user.map_or(Ok(()), |user| {
-        Err(not_yet(
-            format!("VLAN link {} can't become a port of the bridge: {} uses it", link.name, user.name),
-            "list only the others in spec.vlanInterfaces, without spec.preserveVlanInterfaces; it goes on working as a link",
-        ))
-    })
-}
-
 impl Underlay {
-    /// Makes a NIC that is a VLAN of another one, if the network asks for that.
-    pub(super) async fn make_nic(&self, wish: &Wish) -> Result<Option<Link>, NotYet> {
-        let Some((parent, id)) = parse_name(&wish.nic).filter(|_| wish.auto_create) else { return Ok(None) };
-        let Some(parent) = self.link(parent).await? else { return Ok(None) };
-        let alias = alias(&wish.network);
-        let new =
-            NewVlan { name: &wish.nic, parent: parent.index, id, mac: None, mtu: None, alias: Some(&alias) };
-        self.parts.host.netlink.add_vlan(&new).await.map_err(|error| host_failed(&error))?;
-        self.link(&wish.nic).await
-    }
-
-    /// NICs that were made for a network, and are neither its NIC nor a VLAN link that goes on working, go again (node
-    /// contract §3.5 step 4).
-    pub(super) async fn drop_made(&self, wish: &Wish, journal: &Journal) -> Result<(), NotYet> {
-        let host = &self.parts.host.netlink;
-        let alias = alias(&wish.network);
-        for link in host.links().await.map_err(|error| host_failed(&error))? {
-            let kept = [&wish.nic, &wish.device()].contains(&&link.name)
-                || wish.vlan_interfaces.contains(&link.name)
-                || journal.vlans.values().any(|sub| sub.name == link.name);
-            if link.kind.as_deref() == Some("vlan") && link.alias.as_ref() == Some(&alias) && !kept {
-                tracing::info!(
-                    network = wish.network,
-                    link = link.name,
-                    "takes away a NIC made for the network"
-                );
-                host.delete_link(&link.name).await.map_err(|error| host_failed(&error))?;
-            }
-        }
-        Ok(())
-    }
-
     /// VLAN links of the node with their parents.
     async fn vlan_links(&self) -> Result<Vec<(Link, VlanLink)>, NotYet> {
         let host = &self.parts.host.netlink;
@@ -235,7 +187,9 @@ impl Underlay {
         }
         for (id, name) in &wanted {
             let link = on_nic.iter().find(|(link, _)| link.name == *name).map(|(link, _)| link);
-            link.map_or(Ok(()), |link| check_unused(link, &all))?;
+            if let Some(link) = link {
+                self.check_unused(link, &all).await?;
+            }
             self.vlan_port(wish, nic, (*id, name), link, journal).await?;
         }
         self.attach(wish, nic, journal).await
@@ -382,10 +336,9 @@ impl Underlay {
                         "rename it: that link has to be made again",
                     ));
                 }
-                // Of a process that died right after it had made the link.
-                if let (None, Some(alias)) = (&link.alias, &sub.alias) {
-                    let set = self.parts.host.netlink.set_up_as(link.index, alias).await;
-                    set.map_err(|error| host_failed(&error))?;
+                if let Some(alias) = &sub.alias {
+                    let finished = self.parts.host.netlink.finish_vlan(link.index, alias).await;
+                    finished.map_err(|error| host_failed(&error))?;
                 }
                 link
             }

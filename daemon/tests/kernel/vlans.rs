@@ -5,9 +5,9 @@ use ovsdb::Value;
 use rstest::rstest;
 
 use crate::assert_reaches;
-use crate::support::Node;
 use crate::support::death::{killed_after, settle};
-use crate::support::underlay::{Agent, Wire, carried, plain, sh};
+use crate::support::underlay::{Agent, Wire, carried, netns_dir, plain, sh};
+use crate::support::{Node, new_namespace, path_of};
 
 /// The wire's other end, untagged and in VLAN 5.
 const FAR: [&str; 4] = ["10.9.0.1", "fd09::1", "10.5.0.1", "fd05::1"];
@@ -104,6 +104,40 @@ async fn a_vlan_link_that_others_stand_on_is_not_deleted(#[case] theirs: &str) {
     assert!(!agent.start(&node).pass().await);
     sh(&node.namespace, "ip link show eth1.5; ip link del theirs");
     assert!(agent.start(&node).pass().await);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "make test-kernel"]
+async fn a_vlan_link_that_a_pod_stands_on_is_not_deleted() {
+    let (node, _wire, agent) = tagged().await;
+    let (pod, names) = (new_namespace(), netns_dir(&node));
+    let (path, names) = (path_of(&pod), names.display());
+    sh(&node.namespace, &format!("mkdir {names}; ln -s {path} {names}/cni-1; touch {names}/cni-dead"));
+    // One that stands on a link of the pod's own with the same index is no obstacle.
+    let index = node.host.netlink.require_link("eth1.5").await.unwrap().index;
+    sh(
+        &pod,
+        &format!("ip link add own index {index} type bridge; ip link add link own name top type macvlan"),
+    );
+    sh(&node.namespace, &format!("ip link add link eth1.5 name net1 netns {path} type macvlan"));
+    agent.put(preserving());
+    assert!(!agent.start(&node).pass().await);
+    sh(&pod, "ip link del net1");
+    assert!(agent.start(&node).pass().await);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "make test-kernel"]
+async fn a_nic_is_known_for_the_networks_own_after_a_death_while_it_was_made() {
+    let (node, _wire, agent) = tagged().await;
+    let network = ProviderNetworkFacts { default_interface: "eth1.7".into(), ..preserving() };
+    agent.put(ProviderNetworkFacts { auto_create_vlan_subinterfaces: true, ..network });
+    assert_eq!(killed_after(1, agent.start(&node).pass()).await.as_deref(), Some("create VLAN link"));
+    assert!(agent.start(&node).pass().await);
+    assert!(sh(&node.namespace, "ip link show eth1.7").contains("group default"));
+    agent.drop("net1");
+    assert!(agent.start(&node).pass().await);
+    assert_eq!(node.host.netlink.link("eth1.7").await.unwrap(), None);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -37,6 +37,11 @@ pub fn sh(namespace: &Namespace, script: &str) -> String {
     namespace.run(run).unwrap()
 }
 
+/// Where an [`Agent`] finds the namespaces of pods; a test that has some makes it.
+pub fn netns_dir(node: &Node) -> std::path::PathBuf {
+    node.server.directory().join("netns")
+}
+
 /// What the host configures on its NIC at boot: two addresses of a prefix and one of another, with label, broadcast and a
 /// route metric; IPv6; default routes; a table of its own with a rule; a route with an MTU.
 pub const CONFIGURE: &str = "ip addr add 10.9.0.11/24 brd 10.9.0.255 dev NIC
@@ -169,7 +174,8 @@ impl Agent {
 
     /// The same on a host where others configure NICs too.
     pub fn start_with(&self, node: &Node, managers: Managers) -> Underlay {
-        let flags = Flags::parse_from(["x", &format!("--ovs-socket={}", node.server.socket().display())]);
+        let socket = format!("--ovs-socket={}", node.server.socket().display());
+        let flags = Flags { netns_dir: netns_dir(node), ..Flags::parse_from(["x", &socket]) };
         Underlay::new(self.parts(node), Arc::new(flags), managers)
     }
 
@@ -218,7 +224,7 @@ pub async fn until(what: &str, holds: impl FnMut() -> bool) {
 pub async fn until_shown(what: &str, mut holds: impl FnMut() -> bool, shown: impl FnOnce() -> String) {
     // A disk that is busy holds databases up for long.
     let begin = std::time::Instant::now();
-    while begin.elapsed() < Duration::from_secs(150) {
+    while begin.elapsed() < Duration::from_secs(120) {
         if holds() {
             return;
         }
