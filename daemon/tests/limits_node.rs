@@ -5,15 +5,36 @@ mod support;
 
 use daemon::kube::NodeFacts;
 use daemon::ovs::{BR_INT, PortSpec, plan};
-use daemon::qos::Hold;
+use daemon::qos::{Hold, Keeper};
 use ovsdb::Value;
 use support::rates::{effect, is_near, keep_told, mbits, until};
 use support::{Node, wait_view};
 
 const SHAPER: &str = "ovn0_ifb";
 
+fn ovn0() -> PortSpec {
+    PortSpec {
+        bridge: BR_INT.into(),
+        name: "ovn0".into(),
+        kind: "internal".into(),
+        external_ids: [("iface-id".to_owned(), "node-n1".to_owned())].into(),
+        ..PortSpec::default()
+    }
+}
+
+fn facts(pairs: &[(&str, &str)]) -> NodeFacts {
+    NodeFacts {
+        name: "n1".into(),
+        annotations: pairs
+            .iter()
+            .map(|(key, value)| (crds::keys::pod_key("ovn", key), (*value).to_owned()))
+            .collect(),
+        ..NodeFacts::default()
+    }
+}
+
 /// Where the kernel polices nothing: the rate holds within 10%, changes, and what somebody takes away is back.
-async fn led_through_a_shaper(node: &Node, facts: &impl Fn(&[(&str, &str)]) -> NodeFacts) {
+async fn led_through_a_shaper(node: &Node) {
     let host = &node.host.netlink;
     let asked = facts(&[("ingress_rate", "20"), ("ingress_burst", "1"), ("egress_rate", "8")]);
     node.plugger.cluster.nodes.put("n1".into(), Some(asked));
@@ -49,22 +70,8 @@ async fn led_through_a_shaper(node: &Node, facts: &impl Fn(&[(&str, &str)]) -> N
 async fn k_131_the_nodes_annotations_limit_ovn0() {
     let node = Node::start().await;
     let _controller = node.play_ovn_controller();
-    let ovn0 = PortSpec {
-        bridge: BR_INT.into(),
-        name: "ovn0".into(),
-        kind: "internal".into(),
-        external_ids: [("iface-id".to_owned(), "node-n1".to_owned())].into(),
-        ..PortSpec::default()
-    };
+    let ovn0 = ovn0();
     node.ovs.apply(|view| plan::ensure_port(view, &ovn0)).await.unwrap();
-    let facts = |pairs: &[(&str, &str)]| NodeFacts {
-        name: "n1".into(),
-        annotations: pairs
-            .iter()
-            .map(|(key, value)| (crds::keys::pod_key("ovn", key), (*value).to_owned()))
-            .collect(),
-        ..NodeFacts::default()
-    };
     let nodes = &node.plugger.cluster.nodes;
     nodes.put("n1".into(), Some(facts(&[("ingress_rate", "50"), ("egress_rate", "8")])));
     let feed = support::underlay::changes(&node).await;
@@ -95,7 +102,7 @@ async fn k_131_the_nodes_annotations_limit_ovn0() {
     assert!(is_near(up, 8.0), "{up}");
     match &held.ingress {
         Hold::Police => assert!(down < 50.0 * 1.1, "{down}"),
-        Hold::NodeShaper => led_through_a_shaper(&node, &facts).await,
+        Hold::NodeShaper => led_through_a_shaper(&node).await,
         Hold::Missing(reason) => assert!(reason.contains("act_police") && down > 60.0, "{down} {reason}"),
         other => panic!("{other:?}"),
     }
@@ -110,4 +117,22 @@ async fn k_131_the_nodes_annotations_limit_ovn0() {
     assert!(host.link(SHAPER).await.unwrap().is_none(), "nothing of them stays");
     assert_eq!(host.ingress_led_to(link).await.unwrap(), None);
     wait_view(&node.ovs, "no rows", |view| view.all_qos().count() + view.all_queues().count() == 0).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn k_131_limits_are_missing_once_the_switch_has_failed_to_make_ovn0_and_not_before() {
+    let mut node = Node::start().await;
+    node.vswitchd = None;
+    let broken = PortSpec { kind: "unheard-of".into(), ..ovn0() };
+    node.ovs.apply(|view| plan::ensure_port(view, &broken)).await.unwrap();
+    node.plugger.cluster.nodes.put("n1".into(), Some(facts(&[("ingress_rate", "50")])));
+    let mut keeper = Keeper::new(node.plugger.clone());
+    assert!(keeper.pass(false).await.again);
+    assert_eq!(effect(&node, "ovn0"), None);
+
+    node.vswitchd = Some(support::start_vswitchd(&node.namespace, &node.server));
+    wait_view(&node.ovs, "the refusal", |view| view.interface("ovn0").unwrap().ofport() == Some(-1)).await;
+    keeper.pass(false).await;
+    let held = effect(&node, "ovn0").unwrap().ingress;
+    assert!(matches!(&held, Hold::Missing(why) if why.contains("has no device")), "{held:?}");
 }

@@ -234,8 +234,8 @@ impl Keeper {
         let plugger = self.plugger.clone();
         let before = plugger.limits.get(OVN0).map(|entry| entry.effect.crossed());
         let link = plugger.host.netlink.link(OVN0).await.map_err(|error| error.to_string())?;
-        if link.is_none() && wanted != PortQos::default() {
-            // Its row is there before its device.
+        if link.is_none() && interface.ofport().is_none() && wanted != PortQos::default() {
+            // Its row is there before ovs-vswitchd has tried to make its device.
             return Err(NOT_ACTED.to_owned());
         }
         let place = Place { name: OVN0, link: link.as_ref(), end: End::Node, userspace };
