@@ -148,18 +148,12 @@ pub async fn serve(
         let (probes, figures) = (health.clone().probes(), health.clone().figures());
         let (secure, stop) = (secure.clone(), stop.clone());
         async move {
-            let ended = match secure {
-                Some(Secure { config, access }) => {
-                    let guard = axum::middleware::from_fn_with_state(access, secure::guard);
-                    let whole = probes.clone().merge(figures.layer(guard));
-                    secure::serve(listener, config, whole, probes, stop).await
-                }
-                None => {
-                    let whole = probes.merge(figures);
-                    axum::serve(listener, whole).with_graceful_shutdown(stop.cancelled_owned()).await
-                }
+            let Some(Secure { config, access }) = secure else {
+                return secure::http(listener, probes.merge(figures), stop).await;
             };
-            if let Err(error) = ended {
+            let guard = axum::middleware::from_fn_with_state(access, secure::guard);
+            let whole = probes.clone().merge(figures.layer(guard));
+            if let Err(error) = secure::serve(listener, config, whole, probes, stop).await {
                 tracing::error!(%error, "the probe server ended");
             }
         }

@@ -143,6 +143,16 @@ async fn a_leader_that_slept_through_a_hand_over_writes_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn who_connects_to_the_probes_and_says_nothing_is_hung_up_on() {
+    let rig = Rig::new().await;
+    let controller = rig.start(&[]).await;
+    let mut silent = std::net::TcpStream::connect(controller.address()).unwrap();
+    silent.set_read_timeout(Some(std::time::Duration::from_secs(60))).unwrap();
+    assert_eq!(std::io::Read::read(&mut silent, &mut [0]).unwrap(), 0);
+    assert_eq!(controller.get("/livez").await.0, 200);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_follower_is_ready_and_writes_nothing() {
     let rig = Rig::new().await;
     rig.node("n1", "192.0.2.1");
