@@ -26,4 +26,4 @@ trap finish EXIT
 
 "$lab" --name "$name" demo --nodes 2 --family "$family"
 cargo build -q -p e2e --bins
-WEIR_E2E_LAB=$name cargo test -p e2e "${files[@]}" -- --test-threads=1 --nocapture
+WEIR_E2E_LAB=$name cargo test -p e2e --no-fail-fast "${files[@]}" -- --test-threads=1 --nocapture

@@ -35,7 +35,7 @@ async fn k_113_k_114_annotations_limit_a_running_pod_and_bad_ones_are_told() {
     machine.route_pod(&pod);
     until(&machine, "the limits", async || !limits(&machine, &pod).await.is_null()).await;
     let found = limits(&machine, &pod).await;
-    let egress = support::rates::egress_hold();
+    let egress = support::rates::egress_word();
     assert_eq!(found["effect"], json!({"egress": egress, "ingress": "htb"}), "{found}");
     until(&machine, "the event", async || machine.api.reasons().contains(&"PodQoSUpdated".into())).await;
     let metrics = machine.get("/metrics").await;

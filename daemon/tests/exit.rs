@@ -12,7 +12,7 @@ use daemon::exit::{Exit, OVNEXT, OVNEXT0, Place};
 use daemon::kube::{Cluster, OvnEipFacts, OwnNodeFacts, SubnetFacts};
 use daemon::netlink::{Netlink, Veth};
 use daemon::node::NodeStatus;
-use daemon::ovs::{BR_INT, BridgeSpec, PortSpec, plan};
+use daemon::ovs::{BR_INT, PortSpec, plan};
 use daemon::parts::NodeParts;
 use daemon::sys::{EthtoolSocket, Namespace};
 use ovsdb::{Operation, Uuid, Value};
@@ -165,11 +165,7 @@ async fn a_router_watches_the_node_and_a_vpc_leaves_by_it() {
     let machine = Machine::bare().await;
     let ovn = Ovn::start(&machine).await;
     // The physical network: its gateway, with somebody behind it.
-    let bridge = BridgeSpec {
-        name: "br-net1".into(),
-        datapath_type: support::datapath().into(),
-        ..BridgeSpec::default()
-    };
+    let bridge = support::bridge("br-net1");
     machine.ovs.apply(|view| plan::ensure_bridge(view, &bridge)).await.unwrap();
     let ids = [("ovn-bridge-mappings".to_owned(), "net1:br-net1".to_owned())].into();
     machine.ovs.apply(|view| plan::set_root_external_ids(view, &ids)).await.unwrap();

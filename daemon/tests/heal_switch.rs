@@ -161,7 +161,7 @@ async fn a_pod_with_wrong_annotations_keeps_its_network() {
                 && has_carrier(&namespace).await
         })
         .await;
-        heals(&machine, "limits as before", async || limited(&machine.ovs.view()) == as_before).await;
+        assert_eq!(limited(&machine.ovs.view()), as_before, "limits as before");
     }
 
     machine.vswitchd = None;
@@ -203,17 +203,18 @@ async fn k_160_disciplines_heal_on_both_ends() {
     let inside = Netlink::in_namespace(&namespace).await.unwrap();
     let (host, eth0) = (&machine.host.netlink, inside.require_link("eth0").await.unwrap().index);
     let end = host.require_link(&port).await.unwrap().index;
-    let shaped = async || match support::userspace() {
-        true => inside.qdiscs(eth0).await.unwrap().iter().any(|qdisc| qdisc.tbf.is_some()),
-        false => !host.policing_rates(end).await.unwrap().is_empty(),
-    };
+    let shaped = async || inside.qdiscs(eth0).await.unwrap().iter().any(|qdisc| qdisc.tbf.is_some());
     let ceiling = async || host.htb_ceiling(end, 1).await.unwrap();
     heals(&machine, "the limits", async || shaped().await && ceiling().await.is_some()).await;
-    match support::userspace() {
-        true => run(&namespace, "tc qdisc del dev eth0 root"),
-        false => run(&machine.namespace, &format!("tc qdisc del dev {port} ingress")),
-    };
-    heals(&machine, "what holds the pod's egress", shaped).await;
+    run(&namespace, "tc qdisc del dev eth0 root");
+    assert!(!shaped().await);
+    heals(&machine, "the pod's shaper", shaped).await;
+    if !support::userspace() {
+        let policed = async || !host.policing_rates(end).await.unwrap().is_empty();
+        assert!(policed().await);
+        run(&machine.namespace, &format!("tc qdisc del dev {port} ingress"));
+        heals(&machine, "the policing", policed).await;
+    }
     let before = ceiling().await;
     run(&machine.namespace, &format!("tc qdisc del dev {port} root"));
     heals(&machine, "the host's shaper", async || ceiling().await == before).await;

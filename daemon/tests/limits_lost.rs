@@ -16,7 +16,7 @@ use daemon::sys::Namespace;
 use nix::sys::signal::{Signal, kill};
 use ovsdb::{AtomMap, Operation};
 use support::death::{killed_after, settle};
-use support::rates::{annotate, effect, egress_hold, keep_told, restarted, root_qdisc, told, until};
+use support::rates::{annotate, effect, egress_word, keep_told, restarted, root_qdisc, told, until};
 use support::{Node, new_namespace, path_of, request, routed_pod, wait_view};
 
 fn tc(namespace: &Namespace, arguments: &'static str) {
@@ -61,7 +61,7 @@ async fn a_pod_that_is_gone_is_counted_no_more() {
     let counted = || {
         let text = node.plugger.metrics.render();
         let series =
-            format!("weir_limited_interfaces{{direction=\"egress\",mechanism=\"{}\"}} ", egress_hold());
+            format!("weir_limited_interfaces{{direction=\"egress\",mechanism=\"{}\"}} ", egress_word());
         let line = text.lines().find_map(|line| line.strip_prefix(&series)).unwrap();
         line.parse::<u32>().unwrap()
     };

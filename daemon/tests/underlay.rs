@@ -8,7 +8,7 @@ mod support;
 
 use daemon::kube::ProviderNetworkFacts;
 use daemon::netlink::Change;
-use daemon::ovs::{BridgeSpec, PortSpec, plan};
+use daemon::ovs::{PortSpec, plan};
 use support::underlay::{Agent, Wire, carried, changes, plain, sh, until, until_shown};
 use support::{Node, answers, start_vswitchd, wait_view};
 use tokio_util::sync::CancellationToken;
@@ -234,11 +234,7 @@ async fn what_belongs_to_others_is_refused_and_left_alone() {
     let node = Node::start().await;
     let _wire = Wire::plug(&node, "eth1").await;
     let agent = Agent::new(&node);
-    let foreign = BridgeSpec {
-        name: "br-ex".into(),
-        datapath_type: support::datapath().into(),
-        ..BridgeSpec::default()
-    };
+    let foreign = support::bridge("br-ex");
     node.ovs.apply(|view| plan::ensure_bridge(view, &foreign)).await.unwrap();
     let port = PortSpec { bridge: "br-ex".into(), name: "eth1".into(), ..PortSpec::default() };
     node.ovs.apply(|view| plan::ensure_port(view, &port)).await.unwrap();
@@ -255,11 +251,7 @@ async fn what_belongs_to_others_is_refused_and_left_alone() {
     assert!(error.to_string().contains("eth1 is a port of bridge br-ex"), "{error}");
     assert_eq!(carried(&node.namespace, "eth1"), before);
     // A bridge of that name that somebody else made.
-    let taken = BridgeSpec {
-        name: "br-net2".into(),
-        datapath_type: support::datapath().into(),
-        ..BridgeSpec::default()
-    };
+    let taken = support::bridge("br-net2");
     node.ovs.apply(|view| plan::ensure_bridge(view, &taken)).await.unwrap();
     let _other = Wire::bare(&node, "eth2").await;
     let wish = daemon::underlay::member::Wish { network: "net2".into(), nic: "eth2".into(), ..wish };

@@ -7,7 +7,7 @@ mod support;
 use std::time::Duration;
 
 use daemon::kube::{ExternalGatewayFacts, SubnetFacts, VlanFacts};
-use daemon::ovs::{BridgeSpec, PortSpec, plan};
+use daemon::ovs::{PortSpec, plan};
 use ovsdb::Value;
 use support::Node;
 use support::underlay::{Agent, Wire, carried, patch};
@@ -68,11 +68,7 @@ async fn k_133_k_190_the_external_gateway_comes_and_goes_and_nothing_of_others_d
     assert_eq!(mappings(&node), "net1:br-net1,other:br-other");
     assert!(node.ovs.view().bridge("br-external").is_none());
     // As Kube-OVN leaves it: known by its mapping alone.
-    let theirs = BridgeSpec {
-        name: "br-external".into(),
-        datapath_type: support::datapath().into(),
-        ..BridgeSpec::default()
-    };
+    let theirs = support::bridge("br-external");
     node.ovs.apply(|view| plan::ensure_bridge(view, &theirs)).await.unwrap();
     assert!(underlay.pass().await);
     assert!(node.ovs.view().bridge("br-external").is_some(), "nothing says that it is ours");
@@ -112,11 +108,7 @@ async fn k_133_anothers_bridge_and_a_nic_with_addresses_are_left_alone() {
     assert_eq!(carried(&node.namespace, "eth1"), before);
     assert!(node.ovs.view().bridge("br-external").is_none());
     // In somebody's bridge.
-    let foreign = BridgeSpec {
-        name: "br-ex".into(),
-        datapath_type: support::datapath().into(),
-        ..BridgeSpec::default()
-    };
+    let foreign = support::bridge("br-ex");
     node.ovs.apply(|view| plan::ensure_bridge(view, &foreign)).await.unwrap();
     let port = PortSpec { bridge: "br-ex".into(), name: "eth2".into(), ..PortSpec::default() };
     node.ovs.apply(|view| plan::ensure_port(view, &port)).await.unwrap();

@@ -13,7 +13,7 @@ use ovsdb::testing::real::Root;
 use crate::icmp;
 use crate::support::ovn::Ovn;
 use crate::support::underlay::{sh, until_shown};
-use crate::support::{new_namespace, path_of, routed_pod};
+use crate::support::{command_line, new_namespace, path_of, routed_pod};
 
 /// What the scripts run of the image.
 const PROGRAMS: [&str; 9] = [
@@ -43,10 +43,8 @@ impl Chassis {
         let (root, folder) = (Root::from_env().unwrap(), tempfile::tempdir().unwrap());
         for program in PROGRAMS {
             let command = root.command(program, folder.path()).unwrap();
-            let words = std::iter::once(command.get_program()).chain(command.get_args());
-            let words: Vec<_> = words.map(|word| word.to_str().unwrap()).collect();
             let file = folder.path().join(Path::new(program).file_name().unwrap());
-            fs::write(&file, format!("#!/bin/sh\nexec {} \"$@\"\n", words.join(" "))).unwrap();
+            fs::write(&file, format!("#!/bin/sh\nexec {} \"$@\"\n", command_line(&command))).unwrap();
             fs::set_permissions(&file, fs::Permissions::from_mode(0o755)).unwrap();
         }
         let (here, schemas) = (folder.path().display(), root.file("usr/share/openvswitch").unwrap());
@@ -66,13 +64,11 @@ impl Chassis {
         fs::read_to_string(self.folder.path().join("log")).unwrap()
     }
 
-    /// Starts the script, and waits until ovn-controller, its last daemon, talks to the switch.
+    /// Starts the script, and waits until ovn-controller, its last daemon, calls the southbound database.
     async fn start(&mut self, southbound: &str) {
         let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/scripts/start-ovs-ovn.sh");
         let mut command = Command::new("sh");
         command.arg("-c").arg(format!("{}; exec sh {}", self.environment, script.display()));
-        // An emulated processor computes ten times as long.
-        command.env("OVN_WAIT_BEFORE_CLEAR", "15000");
         command.env("OVN_SB_ADDR", southbound).stdout(Stdio::null());
         command.stderr(fs::File::create(self.folder.path().join("log")).unwrap());
         self.script = Some(self.namespace.run(move || command.spawn()).unwrap().unwrap());

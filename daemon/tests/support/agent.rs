@@ -9,7 +9,7 @@ use cni::api::{CniRequest, CniResponse};
 use daemon::hostnet::HostNet;
 use daemon::kube::PodFacts;
 use daemon::netlink::{Netlink, Veth};
-use daemon::ovs::{BR_INT, BridgeSpec, Ovs, PortSpec, plan};
+use daemon::ovs::{BR_INT, Ovs, PortSpec, plan};
 use daemon::sys::{EthtoolSocket, Namespace};
 use http_body_util::{BodyExt, Full};
 use ovsdb::testing::real::Server;
@@ -92,11 +92,7 @@ impl Machine {
     pub async fn boot() -> Self {
         let mut machine = Self::bare().await;
         let (host, ovs) = (&machine.host, &machine.ovs);
-        let bridge = BridgeSpec {
-            name: BR_INT.into(),
-            datapath_type: super::datapath().into(),
-            ..BridgeSpec::default()
-        };
+        let bridge = super::bridge(BR_INT);
         ovs.apply(|view| plan::ensure_bridge(view, &bridge)).await.unwrap();
         veth(host, "gw-port", &machine.gateway, "gw").await;
         host.ethtool.tx_checksum_off("gw-port").unwrap();

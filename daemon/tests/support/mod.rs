@@ -47,6 +47,17 @@ pub fn userspace() -> bool {
     datapath() == "netdev"
 }
 
+/// A plain bridge of [`datapath`].
+pub fn bridge(name: &str) -> BridgeSpec {
+    BridgeSpec { name: name.into(), datapath_type: datapath().into(), ..BridgeSpec::default() }
+}
+
+/// A command's words, for a shell; none of them may need quotes.
+pub fn command_line(command: &std::process::Command) -> String {
+    let words = std::iter::once(command.get_program()).chain(command.get_args());
+    words.map(|word| word.to_str().unwrap()).collect::<Vec<_>>().join(" ")
+}
+
 /// A new network namespace that lives as long as the handle.
 pub fn new_namespace() -> Namespace {
     std::thread::spawn(|| {

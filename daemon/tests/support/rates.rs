@@ -98,6 +98,11 @@ pub fn egress_hold() -> Hold {
     if super::userspace() { Hold::PodShaper } else { Hold::Police }
 }
 
+/// What users read of [`egress_hold`], in metrics and diagnostics.
+pub fn egress_word() -> &'static str {
+    if super::userspace() { "pod-shaper" } else { "police" }
+}
+
 pub fn effect(node: &Node, name: &str) -> Option<Effect> {
     node.plugger.limits.get(name).map(|entry| entry.effect)
 }

@@ -121,3 +121,14 @@ pub fn wait_seen_as(cluster: &Cluster, from: &Source, v4: bool, expected: &Node)
         Ok(if seen == expected { Look::Ready(()) } else { Look::NotYet(format!("seen as {seen}")) })
     })
 }
+
+/// A new Namespace with running pods `a` and `b`, on the first and the second node.
+pub fn two_pods<'a>(cluster: &'a Cluster, name: &str) -> Result<Namespace<'a>> {
+    let namespace = Namespace::create(cluster, name)?;
+    let placed = ["a", "b"].into_iter().zip(cluster.nodes()?);
+    let pods: Vec<Value> =
+        placed.map(|(pod, node)| shell_pod(&namespace, pod, &node.name, &json!({}))).collect();
+    namespace.apply(&pods)?;
+    namespace.wait_ready(2, PATIENCE)?;
+    Ok(namespace)
+}

@@ -3,11 +3,10 @@
 use anyhow::{Context, Result, ensure};
 use e2e::cluster::{Cluster, PATIENCE};
 use e2e::flow::netns;
-use e2e::network::{shell_pod, views};
-use e2e::workload::Namespace;
+use e2e::network::{two_pods, views};
 use lab::progress::{Look, say, wait_for};
 use lab::state::Node;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 /// A pod's network, with the programs of its node.
 struct Inside<'a> {
@@ -42,12 +41,7 @@ fn mbits(client: &Inside<'_>, server: &Inside<'_>, to: std::net::IpAddr) -> Resu
 fn k_160_iperf3_gets_a_pods_rates_within_a_tenth() -> Result<()> {
     let cluster = Cluster::open()?;
     let nodes = cluster.nodes()?;
-    let namespace = Namespace::create(&cluster, "limits")?;
-    namespace.apply(&[
-        shell_pod(&namespace, "a", &nodes[0].name, &json!({})),
-        shell_pod(&namespace, "b", &nodes[1].name, &json!({})),
-    ])?;
-    namespace.wait_ready(2, PATIENCE)?;
+    let namespace = two_pods(&cluster, "limits")?;
     let pods = views(&namespace)?;
     let inside = |n: usize| {
         netns(&cluster, &nodes[n], &pods[n]).map(|netns| Inside { cluster: &cluster, node: &nodes[n], netns })

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use anyhow::{Context, Result, ensure};
 use e2e::cluster::{Cluster, PATIENCE};
 use e2e::flow::netns;
-use e2e::network::{shell_pod, views};
+use e2e::network::{shell_pod, two_pods, views};
 use e2e::settings::{Changed, set_argument};
 use e2e::workload::Namespace;
 use lab::api;
@@ -54,12 +54,7 @@ fn mtu_of(cluster: &Cluster, pod: &PodView) -> Result<usize> {
 /// byte more do not.
 fn exact(cluster: &Cluster, what: &str, expected: usize) -> Result<()> {
     let nodes = cluster.nodes()?;
-    let namespace = Namespace::create(cluster, "exact")?;
-    namespace.apply(&[
-        shell_pod(&namespace, "a", &nodes[0].name, &json!({})),
-        shell_pod(&namespace, "b", &nodes[1].name, &json!({})),
-    ])?;
-    namespace.wait_ready(2, PATIENCE)?;
+    let namespace = two_pods(cluster, "exact")?;
     cluster.settle_flows()?;
     let views = views(&namespace)?;
     for pod in &views {

@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 use e2e::cluster::{Cluster, PATIENCE, SYSTEM};
 use e2e::drops::Drops;
 use e2e::flow::{Flow, Loss};
-use e2e::network::{reaches, shell_pod, view, views};
+use e2e::network::{reaches, shell_pod, two_pods, view, views};
 use e2e::settings::number;
 use e2e::workload::Namespace;
 use lab::api;
@@ -52,13 +52,7 @@ impl Drop for Away<'_> {
 
 /// Pods on both nodes, and pings between them in each family.
 fn talking<'a>(cluster: &'a Cluster, name: &str) -> Result<(Namespace<'a>, Vec<Flow>)> {
-    let nodes = cluster.nodes()?;
-    let namespace = Namespace::create(cluster, name)?;
-    namespace.apply(&[
-        shell_pod(&namespace, "a", &nodes[0].name, &json!({})),
-        shell_pod(&namespace, "b", &nodes[1].name, &json!({})),
-    ])?;
-    namespace.wait_ready(2, PATIENCE)?;
+    let namespace = two_pods(cluster, name)?;
     let views = views(&namespace)?;
     let mut flows = Vec::new();
     for v4 in cluster.lab.plan.family.select(true, false) {

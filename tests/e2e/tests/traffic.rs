@@ -3,14 +3,13 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use e2e::cluster::{Cluster, PATIENCE, SYSTEM};
+use e2e::cluster::{Cluster, SYSTEM};
 use e2e::drops::Drops;
 use e2e::flow::{Flow, Loss};
-use e2e::network::{shell_pod, views};
+use e2e::network::{two_pods, views};
 use e2e::workload::Namespace;
 use lab::checks::probe;
 use lab::progress::say;
-use serde_json::json;
 
 /// Pings between pods on both nodes in each family, and between the nodes beside them: past every switch of ours.
 struct Running {
@@ -54,12 +53,7 @@ fn no_outage(cluster: &Cluster, running: Running, what: &str) -> Result<()> {
 fn u19_traffic_goes_on_while_our_processes_start_anew() -> Result<()> {
     let cluster = Cluster::open()?;
     let nodes = cluster.nodes()?;
-    let namespace = Namespace::create(&cluster, "calm")?;
-    namespace.apply(&[
-        shell_pod(&namespace, "a", &nodes[0].name, &json!({})),
-        shell_pod(&namespace, "b", &nodes[1].name, &json!({})),
-    ])?;
-    namespace.wait_ready(2, PATIENCE)?;
+    let namespace = two_pods(&cluster, "calm")?;
     for (app, count) in [("kube-ovn-cni", nodes.len()), ("kube-ovn-controller", 1), ("ovn-central", 1)] {
         let running = start(&cluster, &namespace)?;
         std::thread::sleep(Duration::from_secs(1));
