@@ -1,7 +1,7 @@
 //! `--cleanup`: everything of ours leaves a node, and nothing else.
 //!
 //! In: the host, its switch, its files; no API server is needed. Out: a line for each thing that was taken away. Ours
-//! is what carries our mark: ports with our external ids, chains and sets of our names, the bridge whose journal says
+//! is what carries our mark: ports with our external ids, pairs, chains and sets of our names, the bridge whose journal says
 //! what it took over, the configuration and the executable that we installed. Interfaces that were moved into a bridge
 //! of ours get their addresses and routes back first. Every step can be repeated, so a clean-up that was cut off is
 //! called again; on a clean node it does nothing.
@@ -24,10 +24,11 @@ use crate::gateway::Gateway;
 use crate::hostnet::HostNet;
 use crate::install;
 use crate::kube::Cluster;
+use crate::netlink::Link;
 use crate::node::{Initialiser, Inputs, OVN0};
 use crate::ovs::{BR_INT, Interface, Ovs, View, plan};
 use crate::parts::NodeParts;
-use crate::plug::{notes, without_port};
+use crate::plug::{names, notes, without_port};
 use crate::qos::{NODE_SHAPER, NODE_SHAPER_ALIAS};
 use crate::underlay::Underlay;
 use crate::underlay::managers::Managers;
@@ -95,6 +96,14 @@ fn is_ours(interface: &Interface) -> bool {
     interface.is_pod_port() || join
 }
 
+/// Whether a link is a pod's pair without a port: its ADD was cut off, or the switch has lost its database.
+fn is_stray(view: &View, link: &Link) -> bool {
+    link.kind.as_deref() == Some("veth")
+        && names::is_of_a_container(&link.name)
+        && link.controller.is_none()
+        && view.interface(&link.name).is_none()
+}
+
 /// What can't be taken away is told in `left`; an error is what nothing can be done without.
 async fn switch(
     flags: &Flags,
@@ -113,7 +122,13 @@ async fn switch(
     let view = ovs.view();
     let rows = view.interfaces().filter(is_ours).map(|interface| interface.name().to_owned());
     // An agent that died while it made one again left a note, and perhaps a pair without a row.
-    let ports: BTreeSet<String> = rows.chain(notes::ports(&view)).collect();
+    let mut ports: BTreeSet<String> = rows.chain(notes::ports(&view)).collect();
+    match host.netlink.links().await {
+        Ok(links) => {
+            ports.extend(links.into_iter().filter(|link| is_stray(&view, link)).map(|link| link.name))
+        }
+        Err(error) => left.push(format!("pairs without a port: {error}")),
+    }
     for name in ports {
         match port(&ovs, host, &name).await {
             Ok(()) => done.push(format!("removed port {name}")),

@@ -9,7 +9,7 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use daemon::netlink::Veth;
-use daemon::ovs::{BridgeSpec, PortSpec, plan};
+use daemon::ovs::{PortSpec, plan};
 use serde_json::json;
 use support::agent::{Machine, call};
 use support::{addresses, answers, new_namespace, request, routed_pod};
@@ -116,11 +116,7 @@ async fn a_node_is_looked_at_served_and_left_as_it_was() {
     assert!(!conflist.exists() && !socket.exists() && !machine.file("bin/kube-ovn").exists());
     assert!(machine.file("bin/portmap").exists(), "the node's");
     // Somebody else's port has the mirror's name, on a bridge of theirs.
-    let theirs = BridgeSpec {
-        name: "br-site".into(),
-        datapath_type: support::datapath().into(),
-        ..BridgeSpec::default()
-    };
+    let theirs = support::bridge("br-site");
     machine.ovs.apply(|view| plan::ensure_bridge(view, &theirs)).await.unwrap();
     let port = PortSpec {
         bridge: "br-site".into(),
@@ -132,6 +128,23 @@ async fn a_node_is_looked_at_served_and_left_as_it_was() {
     let (left, told) = machine.run_agent("--cleanup");
     assert!(left && told.contains("nothing of ours is on this node"), "{told}");
     assert!(machine.ovs.view().port_names("br-site").contains("mirror0"), "not ours");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn pairs_without_a_port_go_and_those_of_others_stay() {
+    let machine = Machine::boot().await;
+    on_node(
+        &machine,
+        "for name in 0011223344ff_h 00112233_net1_h storage-link_h facade_h 5566778899aa_h; do
+            ip link add name $name type veth
+        done
+        ip link add theirs type bridge; ip link set 5566778899aa_h master theirs",
+    );
+    let (left, told) = machine.run_agent("--cleanup");
+    assert!(left, "{told}");
+    let links = machine.host.netlink.links().await.unwrap().into_iter().map(|link| link.name);
+    let staying: Vec<String> = links.filter(|name| name.ends_with("_h")).collect();
+    assert_eq!(staying, ["storage-link_h", "facade_h", "5566778899aa_h"]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -36,6 +36,15 @@ pub fn is_host_end(name: &str) -> bool {
     name.ends_with(HOST) || (name.starts_with("wp") && name.len() == 15)
 }
 
+/// Whether a name is a [`host_nic`] of a runtime's container, which nobody else would choose: it begins with the id's
+/// hexadecimal digits.
+pub fn is_of_a_container(name: &str) -> bool {
+    let id = name.strip_suffix(HOST).and_then(|rest| rest.split('_').next()).unwrap_or_default();
+    name.len() >= ID_LENGTH + HOST.len()
+        && id.len() >= ENOUGH
+        && id.bytes().all(|byte| byte.is_ascii_hexdigit())
+}
+
 /// The host end of a pair made ready for a pod before it has a container; kept
 /// for life.
 pub fn prepared_nic(pod_uid: &str, if_name: &str) -> String {
