@@ -1,5 +1,5 @@
-//! What the start script of ovs-ovn does with bridges of provider networks before ovs-vswitchd runs (`bridges.sh`), on a
-//! database that has outlived a boot. With the real ovsdb-server and ovs-vsctl.
+//! What the start script of ovs-ovn does to a database that has outlived a boot or a restart: bridges of provider networks
+//! (`bridges.sh`) and the wait for restored flows (`flows.sh`). With the real ovsdb-server and ovs-vsctl.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
@@ -9,14 +9,12 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use ovsdb::testing::real::Server;
-use support::new_namespace;
 use support::underlay::sh;
+use support::{command_line, new_namespace};
 
 fn vsctl(server: &Server) -> String {
     let command = server.root().command("usr/bin/ovs-vsctl", server.directory()).unwrap();
-    let words = std::iter::once(command.get_program()).chain(command.get_args());
-    let words: Vec<_> = words.map(|word| word.to_str().unwrap()).collect();
-    format!("{} --db=unix:{} --no-wait --timeout=30", words.join(" "), server.socket().display())
+    format!("{} --db=unix:{} --no-wait --timeout=30", command_line(&command), server.socket().display())
 }
 
 /// Bridges and their ports, a line each.
@@ -103,4 +101,22 @@ fn what_a_boot_gave_back_to_its_nic_does_not_go_to_the_switch() {
             "eth7: br-net7"
         ]
     );
+}
+
+#[test]
+fn the_wait_for_restored_flows_comes_and_goes_and_an_operators_stays() {
+    let (server, namespace) = (Server::vswitch().unwrap(), new_namespace());
+    let flows = Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/scripts/flows.sh");
+    let head = format!("set -u; vsctl='{}'; . {}", vsctl(&server), flows.display());
+    let after =
+        |script: &str| sh(&namespace, &format!("{head}; {script}; $vsctl get Open_vSwitch . external_ids"));
+    let (operator, theirs) = (
+        "$vsctl set Open_vSwitch . external_ids:ovn-ofctrl-wait-before-clear=8000",
+        "{ovn-ofctrl-wait-before-clear=\"8000\"}\n",
+    );
+    assert!(after("$vsctl init; set_wait_before_clear").contains("ovn-ofctrl-wait-before-clear=\"5000\""));
+    assert_eq!(after("drop_wait_before_clear"), "{}\n");
+    assert_eq!(after(&format!("set_wait_before_clear; {operator}; drop_wait_before_clear")), theirs);
+    assert_eq!(after("set_wait_before_clear"), theirs);
+    assert_eq!(after("drop_wait_before_clear"), theirs);
 }

@@ -39,17 +39,30 @@ release_datapath() {
 # Before ovn-controller starts. What was saved serves once: it is out of date as soon as that runs.
 restore_flows() {
     saved=$ovs_rundir/br-int.saved
-    $vsctl remove Open_vSwitch . external_ids ovn-ofctrl-wait-before-clear
+    drop_wait_before_clear
     [ -d "$saved" ] || return 0
     if await_bridge && load_tables "$saved"; then
-        # Or ovn-controller replaces them by the few that it has computed from the first rows that it hears of.
-        $vsctl set Open_vSwitch . external_ids:ovn-ofctrl-wait-before-clear="${OVN_WAIT_BEFORE_CLEAR:-5000}"
+        set_wait_before_clear
         say "restored $(wc -l < "$saved/flows") flows of br-int"
     else
         say "the flows of br-int could not be restored: pods wait for ovn-controller"
     fi
     rm -rf "$saved"
     release_datapath
+}
+
+# Or ovn-controller replaces restored flows by the few that it has computed from the first rows that it hears of.
+# An operator's own value stays; ours is known by its copy.
+set_wait_before_clear() {
+    [ -z "$($vsctl --if-exists get Open_vSwitch . external_ids:ovn-ofctrl-wait-before-clear)" ] || return 0
+    ours=${OVN_WAIT_BEFORE_CLEAR:-5000}
+    $vsctl set Open_vSwitch . external_ids:ovn-ofctrl-wait-before-clear="$ours" external_ids:weir-wait-before-clear="$ours"
+}
+
+drop_wait_before_clear() {
+    ours=$($vsctl --if-exists get Open_vSwitch . external_ids:weir-wait-before-clear)
+    [ -z "$ours" ] ||
+        $vsctl remove Open_vSwitch . external_ids ovn-ofctrl-wait-before-clear="$ours" weir-wait-before-clear
 }
 
 await_bridge() {
