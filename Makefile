@@ -12,7 +12,8 @@ E2E_LAB ?= e2e
 E2E_FILES ?= churn faults networks node restart security traffic
 # Tests of the agent that `make test-kernel` runs: those that the datapath matters to.
 KERNEL_FILES ?= kernel agent_traffic exit heal_switch leaving limits limits_lost limits_node mtu ovn plug plug_ahead \
-  plug_crash plug_kinds plug_mend shortcut underlay underlay_agent underlay_gateway underlay_obstacles underlay_pods
+  plug_bypass plug_crash plug_kinds plug_mend shortcut underlay underlay_agent underlay_gateway \
+  underlay_obstacles underlay_pods
 export CARGO_TERM_COLOR ?= never
 
 .PHONY: help lab lab-down test lint unit e2e test-kernel conformance bench bench-ovsdb soak soak-e2e fuzz tools shim shim-arm64 generate clean bootstrap shim shim-arm64

@@ -4,7 +4,12 @@
 use std::sync::Arc;
 
 use crate::netlink::{Error, Hints, Monitor, Netlink, Reachability, Result, Veth};
-use crate::sys::{EthtoolSocket, Namespace};
+use crate::sys::{EthtoolSocket, Namespace, write_sysctl};
+
+/// Family, key and value by which the host's stack ignores a link. On one without addresses the reverse-path filter
+/// drops in loose mode too; `arp_ignore` is for probes, which have no source to be filtered by.
+const SILENT: [(&str, &str, &str); 3] =
+    [("ipv4", "rp_filter", "2"), ("ipv4", "arp_ignore", "8"), ("ipv6", "disable_ipv6", "1")];
 
 /// The namespace that OVS runs in, the host's. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -47,19 +52,49 @@ impl HostNet {
     /// ovs-vswitchd ask the kernel about all its ports and read all routes
     /// again. On a node with a hundred ports one costs 10 ms (docs/performance.md).
     ///
-    /// So TX checksums are off from the start where the datapath needs it, and
-    /// the end is promiscuous, as ovs-vswitchd would make it.
+    /// So it is fit for the `userspace` datapath from the start where that is the
+    /// node's, and promiscuous, as ovs-vswitchd would make it.
     ///
     /// # Errors
     /// `EEXIST` when either name is taken.
-    pub async fn add_port_veth(&self, veth: &Veth<'_>, tx_checksum_off: bool) -> Result<()> {
+    pub async fn add_port_veth(&self, veth: &Veth<'_>, userspace: bool) -> Result<()> {
         self.netlink.add_veth_down(veth).await?;
-        if tx_checksum_off {
-            self.ethtool
-                .tx_checksum_off(veth.name)
-                .map_err(|source| Error::io(format!("checksum offload of {}", veth.name), source))?;
+        if userspace {
+            self.fit_for_userspace(veth.name).await?;
         }
         self.netlink.set_up_new_port(veth.name).await
+    }
+
+    /// The userspace datapath needs complete checksums from a pair's near end. And it reads copies of what arrives there:
+    /// the host would deliver and forward the originals, whatever OVN says of them.
+    ///
+    /// # Errors
+    /// When the link is missing or the kernel refuses.
+    pub async fn fit_for_userspace(&self, end: &str) -> Result<()> {
+        let off = self.ethtool.tx_checksum_off(end);
+        off.map_err(|source| Error::io(format!("checksum offload of {end}"), source))?;
+        self.silence(vec![end.to_owned()]).await
+    }
+
+    /// Keeps the host's stack from hearing and speaking on links; packet sockets see all as before. Only a difference is
+    /// written, and missing links are fine.
+    ///
+    /// # Errors
+    /// When the kernel refuses.
+    pub async fn silence(&self, links: Vec<String>) -> Result<()> {
+        let write = move || {
+            for link in &links {
+                for (family, key, value) in SILENT {
+                    let path = format!("net/{family}/conf/{link}/{key}");
+                    write_sysctl(&path, value).map_err(|source| Error::io(format!("set {path}"), source))?;
+                }
+            }
+            Ok(())
+        };
+        self.namespace
+            .run_async(write)
+            .await
+            .map_err(|source| Error::io("enter the host's namespace", source))?
     }
 
     /// A prober for neighbours.

@@ -1,4 +1,4 @@
-//! The loop that keeps settings of ports which live with their pods: limits and mirror.
+//! The loop that keeps settings of ports which live with their pods: limits, mirror, and the host's silence on their links.
 //!
 //! In: changes of pods, of this node, of the switch, and of the mirror's link. Out: passes of [`Keeper`] and of
 //! [`mirror::pass`]. Both are level-triggered: an event only says when to look, a slow pass looks at the kernel anyway.
@@ -13,6 +13,7 @@ use tokio_util::sync::CancellationToken;
 use crate::flags::Flags;
 use crate::mirror;
 use crate::netlink::Change;
+use crate::ovs::BR_INT;
 use crate::plug::Plugger;
 use crate::qos::{Keeper, NODE_SHAPER};
 
@@ -26,8 +27,21 @@ const RETRY: Duration = Duration::from_secs(2);
 /// The kernel is looked at this often even if nothing happened.
 const VERIFY: Duration = Duration::from_secs(60);
 
-/// Disciplines that others change all the time are looked at this often.
+/// Disciplines and settings that others change all the time are looked at this often.
 const TOUCHED: Duration = Duration::from_secs(2);
+
+/// Silences the links on which the host would hear pods past OVN: the mirror's, and with the userspace datapath the pods'
+/// own. Whether that is done.
+async fn silence(plugger: &Plugger, flags: &Flags) -> bool {
+    let view = plugger.ovs.view();
+    let ends =
+        view.interfaces().filter(|port| view.is_userspace() && port.is_pod_port() && port.kind().is_empty());
+    let mirror = view.port_names(BR_INT).take(&flags.mirror_iface);
+    let done = plugger.host.silence(ends.map(|end| end.name().to_owned()).chain(mirror).collect()).await;
+    let done =
+        done.inspect_err(|error| tracing::warn!(%error, "the host may hear pods past OVN; trying again"));
+    done.is_ok() && view.is_connected()
+}
 
 /// Runs until cancelled.
 pub async fn keep_ports(
@@ -42,6 +56,8 @@ pub async fn keep_ports(
     let (mut verified, mut told) = (None, None::<String>);
     // Somebody changed a queueing discipline.
     let mut touched = false;
+    // No setting of a link has changed since they were looked at.
+    let mut silent = false;
     loop {
         pods.mark_unchanged();
         nodes.mark_unchanged();
@@ -55,7 +71,10 @@ pub async fn keep_ports(
             tracing::warn!(problem, "the mirror can't be set up; trying again");
         }
         told = mirrored;
-        let again = told.is_some() || passed.again;
+        if verify || !silent {
+            silent = silence(&plugger, &flags).await;
+        }
+        let again = told.is_some() || passed.again || !silent;
         match (verify, passed.again) {
             (true, false) => verified = Some(Instant::now()),
             // What it could not do, the next one finds only if it looks as well.
@@ -88,6 +107,10 @@ pub async fn keep_ports(
                     Ok(Change::Lost) | Err(RecvError::Lagged(_)) => {
                         touched = true;
                         break;
+                    }
+                    Ok(Change::Setting(_)) => {
+                        silent = false;
+                        next = next.min(Instant::now() + TOUCHED);
                     }
                     Ok(Change::Traffic) => {
                         touched = true;

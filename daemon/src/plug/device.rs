@@ -49,6 +49,9 @@ impl Plugger {
         let here = self.host.netlink.link(name).await.map_err(failed)?;
         match (&here, &there) {
             (Some(here), Some(there)) if here.peer == Some(there.index) && there.peer == Some(here.index) => {
+                if target.userspace {
+                    self.host.fit_for_userspace(name).await.map_err(failed)?;
+                }
                 if !here.up {
                     self.host.netlink.set_up_port(here.index).await.map_err(failed)?;
                 }
@@ -68,18 +71,7 @@ impl Plugger {
                 self.host.add_port_veth(&veth, target.userspace).await.map_err(failed)?;
             }
         }
-        self.without_checksums(target)
-    }
-
-    /// The userspace datapath needs complete checksums from either end.
-    pub(super) fn without_checksums(&self, target: &Target<'_>) -> Result<(), PlugError> {
-        if !target.userspace {
-            return Ok(());
-        }
-        self.host
-            .ethtool
-            .tx_checksum_off(&target.port)
-            .map_err(|error| failed(format!("checksum offload of the host end: {error}")))
+        Ok(())
     }
 
     /// Puts an internal port's device into the pod. The port is in the
