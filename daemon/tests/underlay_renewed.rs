@@ -5,6 +5,8 @@
 
 mod support;
 
+use std::task::Poll;
+
 use daemon::kube::ProviderNetworkFacts;
 use daemon::ovs::{PortSpec, plan};
 use daemon::underlay::member::Wish;
@@ -203,4 +205,35 @@ async fn without_an_api_server_a_network_heals_by_its_record_and_keeps_its_vlans
     assert!(Agent::cut_off().start(&node).pass().await);
     assert_eq!(plain(&carried(&node.namespace, "br-net1")), before);
     assert_eq!(node.ovs.view().port("eth1").unwrap().get("trunks"), Some(&ovsdb::Value::integers([0, 7])));
+}
+
+/// Who switches IPv6 on is about to give the NIC an address. Here that happens at each of a pass's waits in turn.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn ipv6_that_is_switched_on_in_the_middle_of_a_pass_stays_on() {
+    const OFF: &str = "/proc/sys/net/ipv6/conf/eth1/disable_ipv6";
+    let node = Node::on("netdev").await;
+    let _wire = Wire::plug(&node, "eth1").await;
+    let agent = Agent::new(&node);
+    agent.want("net1", "eth1");
+    let mut underlay = agent.start(&node);
+    assert!(underlay.pass().await);
+    // How often a pass has to wait varies: the last wait is behind when many passes have ended before it.
+    let (mut at, mut short) = (1, 0);
+    while short < 20 {
+        let (mut pass, mut polls) = (std::pin::pin!(underlay.pass()), 0);
+        let ended = std::future::poll_fn(|context| {
+            polls += 1;
+            if polls == at { Poll::Ready(false) } else { pass.as_mut().poll(context).map(|_| true) }
+        });
+        if ended.await {
+            short += 1;
+            continue;
+        }
+        sh(&node.namespace, &format!("echo 0 > {OFF}"));
+        // A pass that has seen it waits for a lull, which is not waited out.
+        let _ = tokio::time::timeout(std::time::Duration::from_millis(100), pass).await;
+        assert_eq!(sh(&node.namespace, &format!("cat {OFF}; echo 1 > {OFF}")), "0\n", "at wait {at}");
+        (at, short) = (at + 1, 0);
+    }
+    assert!(at > 5, "{at}");
 }

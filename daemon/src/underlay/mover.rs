@@ -164,8 +164,10 @@ impl Underlay {
     /// about to put something on: it is left alone until it is quiet.
     pub(super) async fn silence(&self, nic: &Link, journal: &Journal) -> Result<(), NotYet> {
         let host = &self.parts.host;
-        let mut ipv6 = !journal.load.family(true).addresses.is_empty();
-        if ipv6 && (journal.moved || journal.renewing) && journal.settings.is_ipv6_on(host, &nic.name).await {
+        // Where it is off now it is not touched: who switches it on a moment later would get no lull.
+        let mut ipv6 = !journal.load.family(true).addresses.is_empty()
+            && journal.settings.is_ipv6_on(host, &nic.name).await;
+        if ipv6 && (journal.moved || journal.renewing) {
             tokio::time::sleep(LULL).await;
         }
         // The event of what came meanwhile brings another pass.
