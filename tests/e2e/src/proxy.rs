@@ -94,6 +94,8 @@ impl Drop for Proxy<'_> {
         let restore = self.cluster.master().and_then(|master| {
             let address = self.cluster.lab.plan.primary(plan::Net::Management, master.host());
             send_controller_to(self.cluster, address, UPSTREAM)?;
+            // Or the old pod would count as the one that is ready.
+            lab::install::wait_rollout(&self.cluster.lab, "deployment", "kube-ovn-controller")?;
             self.cluster.wait_system("kube-ovn-controller", 1)
         });
         if let Err(error) = restore {

@@ -169,7 +169,7 @@ for i in $(seq 0 $((COUNT - 1))); do
     status=0
     CNI_COMMAND=$ACTION CNI_CONTAINERID=burst$i CNI_NETNS=/run/netns/burst-$i CNI_IFNAME=eth0 CNI_PATH=/opt/cni/bin \
       CNI_ARGS="IgnoreUnknown=1;K8S_POD_NAMESPACE=burst;K8S_POD_NAME=p-$i;K8S_POD_INFRA_CONTAINER_ID=burst$i" \
-      /opt/cni/bin/kube-ovn <conf >out.$i 2>&1 || status=$?
+      /opt/cni/bin/kube-ovn <conf >out.$ACTION.$i 2>&1 || status=$?
     echo "$status $((($(date +%s%N) - begun) / 1000000))" >rc.$i
   ) &
 done
