@@ -106,7 +106,7 @@ async fn soak_the_first_pings_of_a_thousand_adds() {
         lost[0], lost[1]
     );
     losses.iter().for_each(|loss| println!("{loss}"));
-    // The userspace datapath drops what comes while it takes a port in (docs/performance.md).
+    // The userspace datapath drops what comes while it takes a port in.
     assert!(lost_again == 0 && lost[0] + lost[1] <= adds / 100, "{losses:#?}");
 }
 

@@ -20,9 +20,8 @@ use serde_json::json;
 /// flows. Generous, since the machine is shared; what is seen is printed.
 const FLOW_RESTORE: Duration = Duration::from_secs(10);
 
-/// Packets that a flood may miss: one for each of the two pods that are plugged under it. The userspace datapath loses one in
-/// about a third of the changes of its ports (31 of 22,500 pings while 50 ports came and went, none without), whoever makes
-/// them.
+/// Packets that a flood may miss: one for each of the two pods that are plugged under it. Tunnels of the userspace
+/// datapath may drop for a moment when any link comes or goes (docs/node-traffic.md).
 const PLUGGED: usize = 2;
 
 /// The databases are away until this is dropped.
