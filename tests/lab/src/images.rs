@@ -74,20 +74,14 @@ pub fn base_archives(cache: &Cache, programs: &Programs) -> Result<Vec<PathBuf>>
 
 /// A root file system of Debian's busybox (the dynamic one: the static one
 /// can't look names up), its libraries and a link per applet.
-fn busybox_root(root: &Path, busybox: &Path) -> Result<()> {
+pub(crate) fn busybox_root(root: &Path, busybox: &Path) -> Result<()> {
     for folder in ["bin", "etc", "tmp", "root", "proc", "sys", "dev", "var/run", "var/tmp", "usr", "www"] {
         fs::create_dir_all(root.join(folder))?;
     }
     for folder in ["tmp", "var/tmp"] {
         fs::set_permissions(root.join(folder), fs::Permissions::from_mode(0o1777))?;
     }
-    fs::copy(busybox, root.join("bin/busybox"))?;
-    let libraries = capture(command("ldd", [""; 0]).arg(busybox))?;
-    for library in libraries.split_whitespace().filter(|word| word.starts_with('/')) {
-        let target = root.join(library.trim_start_matches('/'));
-        fs::create_dir_all(target.parent().context("a library in no folder")?)?;
-        fs::copy(library, target)?;
-    }
+    copy_program(root, busybox, "busybox")?;
     let applets = capture(command("busybox", ["--list"]).env("LC_ALL", "C"))?;
     for applet in applets.lines().filter(|name| *name != "busybox") {
         symlink("busybox", root.join("bin").join(applet))?;
@@ -98,6 +92,21 @@ fn busybox_root(root: &Path, busybox: &Path) -> Result<()> {
         ("etc/nsswitch.conf", "passwd: files\ngroup: files\nhosts: files dns\n"),
     ] {
         fs::write(root.join(file), text)?;
+    }
+    Ok(())
+}
+
+/// Copies a program to `/bin/NAME` of a root file system, with its shared libraries.
+pub(crate) fn copy_program(root: &Path, program: &Path, name: &str) -> Result<()> {
+    let target = root.join("bin").join(name);
+    // Copying onto an applet's link would overwrite busybox.
+    crate::cache::remove(&target)?;
+    fs::copy(program, target)?;
+    let libraries = capture(command("ldd", [""; 0]).arg(program))?;
+    for library in libraries.split_whitespace().filter(|word| word.starts_with('/')) {
+        let target = root.join(library.trim_start_matches('/'));
+        fs::create_dir_all(target.parent().context("a library in no folder")?)?;
+        fs::copy(library, target)?;
     }
     Ok(())
 }

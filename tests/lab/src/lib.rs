@@ -8,22 +8,25 @@
 //!
 //! ```text
 //! packages ─▶ programs, debian ─▶ images      what a lab is made of (cache)
-//! plan ─▶ state ─▶ netns, cgroup, process     what the kernel holds of it
+//! plan ─▶ state ─▶ netns, vlan, cgroup, process   what the kernel holds of it
 //!           │
 //!           └─▶ control, node(+node_init), outside ─▶ life      the cluster
 //!                                                      │
-//!                                     install ─▶ checks, collect
+//!                                     install ─▶ checks, conformance, collect
 //! guest                                      a command under another kernel
 //! ```
 //!
 //! The library starts programs and reads files; it keeps nothing in memory
 //! between calls, so every command works on what an earlier one left.
 
+mod access_switch;
 pub mod api;
 pub mod cache;
+pub mod capture;
 pub mod cgroup;
 pub mod checks;
 pub mod collect;
+pub mod conformance;
 pub mod control;
 pub mod debian;
 pub mod demo;
@@ -47,6 +50,7 @@ pub mod run;
 pub mod seed;
 pub mod state;
 pub mod swap;
+pub mod vlan;
 
 use std::path::Path;
 

@@ -16,7 +16,7 @@ use crate::process::Process;
 use crate::programs::Programs;
 use crate::progress::{Look, quiet_step, say, wait_for};
 use crate::state::{self, Lab, Node, lock};
-use crate::{api, cache, cgroup, control, machine, netns, node, outside};
+use crate::{access_switch, api, cache, cgroup, control, machine, netns, node, outside};
 
 /// Makes a lab, or brings a lab that is up to the wished number of nodes. What
 /// a crash left behind of a lab of this name is removed first.
@@ -38,6 +38,7 @@ pub fn up(name: &str, nodes: u8, family: Family, programs: &Programs, cache: &Ca
         None => fresh(name, family, programs, cache)?,
     };
     control::start(&lab)?;
+    access_switch::start(&lab)?;
     outside::start(&lab)?;
     for node in lab.nodes()? {
         node::start(&lab, &node)?;

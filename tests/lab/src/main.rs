@@ -11,6 +11,7 @@ use anyhow::{Result, bail};
 use clap::{Parser, Subcommand};
 
 use lab::cache::Cache;
+use lab::conformance::{self, Suite};
 use lab::images::{self, Binaries, Wanted};
 use lab::plan::{Family, Net};
 use lab::progress::{begin, quiet_step};
@@ -78,7 +79,7 @@ enum Action {
     Node(NodeAction),
     /// Run a command inside a node
     Exec {
-        /// The node, or `outside` or `control` for the other two hosts
+        /// The node, or one of `outside`, `control`, `vlan100`, `vlan200` and `gateway`
         host: String,
         /// The command
         #[arg(last = true, required = true)]
@@ -116,6 +117,18 @@ enum Action {
         /// Take Weir's programs as they are in the target folder
         #[arg(long)]
         no_build: bool,
+    },
+    /// Run the Kubernetes e2e suite against a running lab, building it if it is missing
+    Conformance {
+        /// The suite to run (default: all, one after the other)
+        #[arg(long)]
+        suite: Option<Suite>,
+        /// Run the [sig-network] specs that match this regular expression instead
+        #[arg(long)]
+        focus: Option<String>,
+        /// How many specs run in parallel
+        #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u8).range(1..))]
+        procs: u8,
     },
     /// Write logs and states of everything into a folder
     Collect {
@@ -267,6 +280,9 @@ fn act(arguments: Arguments) -> Result<ExitCode> {
             let binaries = if no_build { Binaries::AsTheyAre } else { Binaries::Build };
             return show(&demo::prepare(name, nodes, family, binaries, &install::Options::default())?);
         }
+        Action::Conformance { suite, focus, procs } => {
+            conformance::run(&Lab::existing(name)?, suite, focus.as_deref(), procs)?;
+        }
         Action::Collect { folder } => collect::collect(&Lab::existing(name)?, &folder)?,
         Action::Ps => print!("{}", life::processes(&Lab::existing(name)?)?),
         Action::Control { action, component } => {
@@ -353,7 +369,7 @@ fn exec(lab: &Lab, host: &str, command: &[String]) -> Result<()> {
     let netns = match host {
         "outside" => Some("out"),
         "control" => Some("cp"),
-        _ => None,
+        _ => lab::vlan::is_host(host).then_some(host),
     };
     if let Some(netns) = netns {
         return process::become_placed(None, Some(&lab.plan.netns(netns)), command);

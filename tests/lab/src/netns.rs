@@ -10,7 +10,7 @@
 //!                             └── node eth0            └── node ...
 //! ```
 //!
-//! `br2` with everybody's eth2 is like `br1`.
+//! `br2` with everybody's eth2 is like `br1`, and also carries VLANs (see [`crate::vlan`]).
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -19,7 +19,8 @@ use anyhow::{Context, Result};
 use nix::sched::{CloneFlags, setns};
 
 use crate::plan::{HOST_CONTROL, HOST_MACHINE, HOST_OUTSIDE, Net, Plan};
-use crate::run::{capture, capture_with_input, command, run, succeeds};
+use crate::run::{capture_with_input, command, run, succeeds};
+use crate::vlan;
 
 /// Where `ip netns` keeps its names.
 const FOLDER: &str = "/run/netns";
@@ -43,7 +44,7 @@ pub fn claim(plan: &Plan) -> bool {
 }
 
 /// Runs a list of `ip` commands in a namespace (none: the machine's own).
-fn batch(netns: Option<&str>, lines: &[String]) -> Result<()> {
+pub(crate) fn batch(netns: Option<&str>, lines: &[String]) -> Result<()> {
     let mut ip = command("ip", [""; 0]);
     if let Some(netns) = netns {
         ip.args(["-n", netns]);
@@ -81,7 +82,8 @@ pub fn build(plan: &Plan) -> Result<()> {
     run("ip", ["netns", "add", &plan.netns("cp")])?;
     attach(plan, "cp", "cp", HOST_CONTROL, &[Net::Management])?;
     run("ip", ["netns", "add", &plan.netns("out")])?;
-    attach(plan, "out", "out", HOST_OUTSIDE, &Net::ALL)
+    attach(plan, "out", "out", HOST_OUTSIDE, &Net::ALL)?;
+    vlan::build(plan)
 }
 
 /// Makes a node's namespace with its NICs.
@@ -102,7 +104,7 @@ pub fn remove_node(plan: &Plan, node: &str, number: u8) -> Result<()> {
 }
 
 /// The switch's port of a member: `MEMBER-NET`.
-fn port(member: &str, net: Net) -> String {
+pub(crate) fn port(member: &str, net: Net) -> String {
     format!("{member}-{}", net.number())
 }
 
@@ -123,14 +125,10 @@ fn attach(plan: &Plan, what: &str, member: &str, host: u8, nets: &[Net]) -> Resu
     }
     batch(Some(&switches), &outer)?;
     for &net in nets.iter().filter(|net| **net != Net::Management) {
-        // A real NIC sends finished checksums; a veth would hand the promise of
-        // one to a userspace switch, which can't keep it.
-        let ethtool = |netns: &str, nic: &str| {
-            capture(&mut command("ip", ["netns", "exec", netns, "ethtool", "-K", nic, "tx", "off"]))
-        };
-        ethtool(&netns, &format!("eth{}", net.number()))?;
-        ethtool(&switches, &port(member, net))?;
+        disable_tx_checksum(&netns, &format!("eth{}", net.number()))?;
+        disable_tx_checksum(&switches, &port(member, net))?;
     }
+    inner.extend(vlan::routes(plan));
     batch(Some(&netns), &inner)?;
     if what != "out" {
         let gateways = plan.addresses(Net::Management, HOST_OUTSIDE);
@@ -141,8 +139,13 @@ fn attach(plan: &Plan, what: &str, member: &str, host: u8, nets: &[Net]) -> Resu
     Ok(())
 }
 
+/// A veth leaves checksums unfinished, and the userspace datapath forwards them that way.
+pub(crate) fn disable_tx_checksum(netns: &str, nic: &str) -> Result<()> {
+    run("ip", ["netns", "exec", netns, "ethtool", "-K", nic, "tx", "off"])
+}
+
 /// IPv6 addresses are usable at once: they are unique by construction.
-fn nodad(prefix: &str) -> &'static str {
+pub(crate) fn nodad(prefix: &str) -> &'static str {
     if prefix.contains(':') { " nodad" } else { "" }
 }
 

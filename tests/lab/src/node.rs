@@ -20,7 +20,7 @@ use crate::process::{Launch, Process};
 use crate::progress::{Look, wait_for};
 use crate::run::command;
 use crate::state::{Lab, Node, check_name, write_json};
-use crate::{api, cache, images, netns};
+use crate::{api, cache, images, netns, vlan};
 
 /// The pause image's name in containerd's configuration.
 pub const PAUSE_IMAGE: &str = "registry.k8s.io/pause:3.10.1";
@@ -30,7 +30,7 @@ pub fn add(lab: &Lab, name: Option<&str>) -> Result<Node> {
     let number = lab.free_number()?;
     let name = name.map_or_else(|| format!("n{number}"), str::to_owned);
     check_name(&name)?;
-    if ["net", "cp", "out", "run"].contains(&name.as_str()) {
+    if ["net", "cp", "out", "run"].contains(&name.as_str()) || vlan::is_host(&name) {
         bail!("{name} is the name of a part of the lab, not for a node");
     }
     let node = Node { name, number };

@@ -18,16 +18,18 @@ use crate::control;
 use crate::plan::{HOST_OUTSIDE, Net};
 use crate::run::command;
 use crate::state::Lab;
+use crate::vlan::Vlan;
 
 /// The port it serves on.
 pub const PORT: u16 = 80;
 /// The largest body that it makes or takes.
 const LIMIT: usize = 64 << 20;
 
-/// Starts the outside host's server (once).
+/// Starts the servers of the outside host and the VLAN hosts (once).
 pub fn start(lab: &Lab) -> Result<()> {
     let mut serve = command(&lab.program().to_string_lossy(), ["outside-serve"]);
-    control::launch(lab, "outside", "out", "out", &mut serve)
+    control::launch(lab, "outside", "out", "out", &mut serve)?;
+    Vlan::ALL.iter().try_for_each(|vlan| control::launch(lab, vlan.name(), vlan.name(), "out", &mut serve))
 }
 
 /// The outside host's addresses on the management network.

@@ -8,7 +8,7 @@
 //!
 //! | network | IPv4 | IPv6 | who is on it |
 //! |---|---|---|---|
-//! | management (eth0) | 198.18.I.0/24 | fd00:198:18:I::/64 | the machine .1, control plane .2, outside host .3, node N .10+N |
+//! | management (eth0) | 198.18.I.0/24 | fd00:198:18:I::/64 | the machine .1, control plane .2, outside host .3, VLAN gateway .4, node N .10+N |
 //! | underlay (eth1) | 198.19.I.0/24 | fd00:198:19:I::/64 | outside host .3, node N .10+N |
 //! | physical (eth2) | 198.19.(100+I).0/24 | fd00:198:20:I::/64 | outside host .3, node N .10+N |
 
@@ -103,6 +103,8 @@ pub const HOST_MACHINE: u8 = 1;
 pub const HOST_CONTROL: u8 = 2;
 /// Host number of the outside host on both networks.
 pub const HOST_OUTSIDE: u8 = 3;
+/// Host number of the VLAN gateway on the management network.
+pub const HOST_GATEWAY: u8 = 4;
 /// Node N has host number `HOST_NODES + N`.
 pub const HOST_NODES: u8 = 10;
 /// The largest node number that the addresses leave room for.
@@ -222,7 +224,7 @@ impl Plan {
 }
 
 /// Prefix length of a lab network.
-fn prefix(address: IpAddr) -> u8 {
+pub(crate) fn prefix(address: IpAddr) -> u8 {
     if address.is_ipv4() { 24 } else { 64 }
 }
 

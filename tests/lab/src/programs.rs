@@ -73,6 +73,16 @@ pub fn cni_tools(cache: &Cache) -> Result<PathBuf> {
     module(cache, "cnitools", "-s -w", &outputs)
 }
 
+/// Builds the Kubernetes e2e suite: `e2e.test`, `ginkgo` and `agnhost`.
+pub fn e2e_suite(cache: &Cache) -> Result<PathBuf> {
+    let outputs = [
+        ("e2e.test", "k8s.io/kubernetes/test/e2e"),
+        ("ginkgo", "github.com/onsi/ginkgo/v2/ginkgo"),
+        ("agnhost", "k8s.io/kubernetes/test/images/agnhost"),
+    ];
+    module(cache, "e2e", &kube_flags(), &outputs)
+}
+
 /// Builds what the cache lacks: minutes on a cold machine, nothing on a warm one.
 pub fn ensure(cache: &Cache) -> Result<Programs> {
     let module = |name: &str, flags: &str, outputs: &[(&str, &str)]| module(cache, name, flags, outputs);
@@ -123,8 +133,11 @@ fn build(
                 format!("  still building {shown} ({:.0} s)", since.as_secs_f64())
             });
             for (output, package) in outputs {
-                let mut go =
-                    command("nice", ["go", "build", "-trimpath", "-buildvcs=false", "-ldflags", flags]);
+                // Without -vet=off, `go test` first spends minutes on vetting all of Kubernetes.
+                let verb: &[&str] =
+                    if output.ends_with(".test") { &["test", "-c", "-vet=off"] } else { &["build"] };
+                let mut go = command("nice", ["go"]);
+                go.args(verb).args(["-trimpath", "-buildvcs=false", "-ldflags", flags]);
                 go.arg("-o").arg(draft.join(output)).arg(package).current_dir(module);
                 // Modules come ready: no toolchain of its own, no C compiler.
                 go.env("CGO_ENABLED", "0").env("GOTOOLCHAIN", "local").env("GOFLAGS", "-mod=readonly");
@@ -151,6 +164,7 @@ mod tests {
             std::fs::read_to_string(crate::source_folder().join("go").join(name).join("go.mod")).unwrap()
         };
         assert!(module("kube").contains(&format!("k8s.io/kubernetes v{KUBERNETES_VERSION}\n")));
+        assert!(module("e2e").contains(&format!("k8s.io/kubernetes v{KUBERNETES_VERSION}\n")));
         assert!(module("coredns").contains(&format!("github.com/coredns/coredns v{COREDNS_VERSION}\n")));
         assert!(kube_flags().contains("gitMinor=34 "));
     }

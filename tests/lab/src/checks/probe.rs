@@ -14,6 +14,7 @@ use crate::cache::hex;
 use crate::plan::{HOST_NODES, Net, socket};
 use crate::run::{capture, command};
 use crate::state::{Lab, Node};
+use crate::vlan::{self, Vlan};
 use crate::{api, node, outside};
 
 /// Where a question is asked from.
@@ -27,6 +28,10 @@ pub enum Source {
     Outside,
     /// The control plane's host.
     Control,
+    /// The outside host of a VLAN.
+    Vlan(Vlan),
+    /// The gateway between the VLANs and the nodes.
+    Gateway,
 }
 
 impl Source {
@@ -41,6 +46,8 @@ impl Source {
             Self::Node(name) => node::exec(lab, &lab.node(name)?, ["sh", "-c", script]),
             Self::Outside => netns("out"),
             Self::Control => netns("cp"),
+            Self::Vlan(vlan) => netns(vlan.name()),
+            Self::Gateway => netns(vlan::GATEWAY),
         }
     }
 
@@ -192,6 +199,13 @@ pub fn pod_view(pod: &Value) -> PodView {
             .collect(),
         ready: api::condition(pod, "Ready") == "True",
     }
+}
+
+/// The ClusterIPs of a Service.
+pub fn cluster_ips(lab: &Lab, namespace: &str, name: &str) -> Result<Vec<IpAddr>> {
+    let service = api::get(lab, &format!("/api/v1/namespaces/{namespace}/services/{name}"))?;
+    let addresses = service.pointer("/spec/clusterIPs").and_then(Value::as_array);
+    Ok(addresses.into_iter().flatten().filter_map(|address| address.as_str()?.parse().ok()).collect())
 }
 
 /// A node's management address of a family.
