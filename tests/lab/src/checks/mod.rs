@@ -4,8 +4,12 @@
 //! took. [`probe`] has the single questions (ping, fetch, ...), [`show`] the
 //! list that `lab show` asks; tests use both.
 
+mod example;
+mod policy;
 pub mod probe;
+mod services;
 pub mod show;
+mod underlay;
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -43,8 +43,9 @@ pub fn run(lab: &Lab) -> Result<Vec<Outcome>> {
     let stage = quiet_step("show: pods ready", || set_stage(lab))?;
     let checks = network_checks(&stage)?;
     let closing = cluster_checks(lab);
-    quiet_step(&format!("show: {} checks", checks.len() + closing.len()), || {
+    quiet_step("show: checks", || {
         let mut outcomes = ask_all(&checks);
+        outcomes.extend(super::example::run_all(lab)?);
         // Only now: while pods come and go, not every pod runs.
         outcomes.extend(ask_all(&closing));
         Ok(outcomes)
@@ -74,10 +75,7 @@ fn set_stage(lab: &Lab) -> Result<Stage<'_>> {
         let unwell = life::unwell_pods(lab)?.into_iter().filter(|pod| pod.starts_with("show/"));
         Ok(Look::NotYet(format!("{ready} of 5; {}", unwell.collect::<Vec<_>>().join("; "))))
     })?;
-    let service = api::get(lab, &format!("/api/v1/namespaces/{NAMESPACE}/services/backend"))?;
-    let addresses = service.pointer("/spec/clusterIPs").and_then(serde_json::Value::as_array);
-    let service =
-        addresses.into_iter().flatten().filter_map(|address| address.as_str()?.parse().ok()).collect();
+    let service = probe::cluster_ips(lab, NAMESPACE, "backend")?;
     let backend = backend.into_iter().next().context("no backend")?;
     Ok(Stage { lab, nodes, web: neighbours_first(web), backend, service })
 }
@@ -126,7 +124,7 @@ fn cluster_checks(lab: &Lab) -> Vec<Check<'_>> {
 }
 
 /// "IPv4" or "IPv6".
-fn label(v4: bool) -> &'static str {
+pub(super) fn label(v4: bool) -> &'static str {
     if v4 { "IPv4" } else { "IPv6" }
 }
 

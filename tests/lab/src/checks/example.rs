@@ -1,0 +1,113 @@
+//! Applies the manifests in `examples/`, runs their checks and removes them again.
+
+use std::fs;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result};
+
+use super::probe::{self, PodView};
+use super::{Outcome, policy, services, underlay};
+use crate::plan::Family;
+use crate::progress::{Look, at_once, wait_for};
+use crate::run::capture_with_input;
+use crate::state::Lab;
+use crate::{api, life, workspace_folder};
+
+/// How long a change may take to reach the datapath.
+pub(super) const CONVERGENCE: Duration = Duration::from_secs(30);
+
+/// Checks all examples in parallel.
+pub(super) fn run_all(lab: &Lab) -> Result<Vec<Outcome>> {
+    let outcomes = at_once(vec![
+        Box::new(|| Ok(run(lab, "services.yaml", services::check, |_| Ok(())))),
+        Box::new(|| Ok(run(lab, "underlay.yaml", underlay::check, underlay::wait_released))),
+        Box::new(|| Ok(run(lab, "network-policy.yaml", policy::check, |_| Ok(())))),
+    ])?;
+    Ok(outcomes.concat())
+}
+
+/// An error in set-up or removal becomes a failed row, so the other results are still shown.
+fn run(
+    lab: &Lab,
+    file: &str,
+    check: fn(&Lab) -> Result<Vec<Outcome>>,
+    wait_removed: fn(&Lab) -> Result<()>,
+) -> Vec<Outcome> {
+    let started = Instant::now();
+    let failed = |step: &str, error: anyhow::Error| Outcome {
+        name: format!("examples/{file}: {step}"),
+        good: false,
+        seen: format!("{error:#}"),
+        took: started.elapsed(),
+    };
+    let checked = apply(lab, file).and_then(|()| check(lab));
+    let mut outcomes = checked.unwrap_or_else(|error| vec![failed("set-up", error)]);
+    if let Err(error) = delete(lab, file).and_then(|()| wait_removed(lab)) {
+        outcomes.push(failed("removal", error));
+    }
+    outcomes
+}
+
+/// Applies an example with the lab's address families.
+pub(super) fn apply(lab: &Lab, file: &str) -> Result<()> {
+    api::apply(lab, &read(file, lab.plan.family)?)
+}
+
+/// Deletes an example's objects in reverse order and waits for each. Tries all, even after an error.
+pub(super) fn delete(lab: &Lab, file: &str) -> Result<()> {
+    let mut result = Ok(());
+    for object in read(file, lab.plan.family)?.rsplit("\n---\n") {
+        let mut kubectl = api::kubectl_command(lab);
+        kubectl.args(["delete", "--ignore-not-found", "--timeout=90s", "-f", "-"]);
+        result = result.and(capture_with_input(&mut kubectl, object.as_bytes()).map(drop));
+    }
+    result
+}
+
+/// Waits until all pods with the label `app` are Ready, and returns the first.
+pub(super) fn ready_pod(lab: &Lab, namespace: &str, app: &str) -> Result<PodView> {
+    wait_for(&format!("{namespace}/{app} to be Ready"), Duration::from_secs(120), || {
+        let pods = probe::pods(lab, namespace, app)?;
+        if pods.iter().all(|pod| pod.ready) {
+            return pods.into_iter().next().map(Look::Ready).context("no pod yet");
+        }
+        let mut waiting = life::unwell_pods(lab)?;
+        waiting.retain(|pod| pod.starts_with(namespace));
+        Ok(Look::NotYet(waiting.join("; ")))
+    })
+}
+
+fn read(file: &str, family: Family) -> Result<String> {
+    let path = workspace_folder().join("examples").join(file);
+    let text = fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
+    Ok(text.lines().map(|line| narrow(line, family).unwrap_or_else(|| line.to_owned()) + "\n").collect())
+}
+
+/// Reduces a dual-stack field of a Subnet to `family`; `None` for any other line.
+fn narrow(line: &str, family: Family) -> Option<String> {
+    let (key, value) = line.split_once(": ")?;
+    let (v4, v6) = value.trim_matches(['[', ']']).split_once(',')?;
+    let value = family.join(v4, v6.trim());
+    match key.trim() {
+        "cidrBlock" | "gateway" => Some(format!("{key}: {value}")),
+        "excludeIps" => Some(format!("{key}: [{value}]")),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn subnets_keep_only_the_families_of_the_lab() {
+        for (file, v4, v6) in
+            [("underlay.yaml", "192.0.2.", "2001:db8:"), ("services.yaml", "10.210.", "fd00:")]
+        {
+            for family in [Family::Ipv4, Family::Ipv6, Family::Dual] {
+                let text = read(file, family).unwrap();
+                assert_eq!((text.contains(v4), text.contains(v6)), (family.v4(), family.v6()), "{text}");
+            }
+        }
+    }
+}
