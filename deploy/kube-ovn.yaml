@@ -26,8 +26,14 @@ metadata:
   name: system:ovn
 rules:
   - apiGroups: [""]
-    resources: [pods, nodes, namespaces]
+    resources: [pods, nodes, namespaces, services]
     verbs: [get, list, watch, patch]
+  - apiGroups: [discovery.k8s.io]
+    resources: [endpointslices]
+    verbs: [get, list, watch]
+  - apiGroups: [networking.k8s.io]
+    resources: [networkpolicies, servicecidrs]
+    verbs: [get, list, watch]
   # Whose addresses are kept.
   - apiGroups: [apps]
     resources: [statefulsets, deployments]
@@ -47,6 +53,10 @@ rules:
   - apiGroups: [kubeovn.io]
     resources: [ippools, vips, provider-networks, vlans]
     verbs: [patch, update]
+  # The defaults of --network-type=vlan.
+  - apiGroups: [kubeovn.io]
+    resources: [provider-networks, vlans]
+    verbs: [create]
   # Conditions, also on kinds that are not acted on yet. Vips have no status
   # subresource: theirs is written with the object.
   - apiGroups: [kubeovn.io]

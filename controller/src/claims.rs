@@ -20,14 +20,19 @@ use ovsdb::{Atom, Row, Value};
 
 use crate::compile::routes::{OF_SPEC, ambiguous};
 use crate::compile::rows::{self, policy_key, route_key};
-use crate::compile::{bfd, querier, vip};
+use crate::compile::{bfd, querier, u2o, vip};
 use crate::facts::Table;
 use crate::io::Config;
 
 #[cfg(test)]
 pub(crate) mod legacy;
+mod policies;
+mod services;
 #[cfg(test)]
 mod tests;
+
+pub(crate) use policies::is_policy_group;
+pub(crate) use services::entry;
 
 /// The row that holds another one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,8 +57,7 @@ pub fn natural_key(table: Table, row: &Row, holder: Option<Holder<'_>>) -> Optio
         Table::Policy => policy_key(parent?, row.i64("priority")?, text("match")).into(),
         Table::Acl => {
             let holder = holder?;
-            // Versions of Kube-OVN before tiers left the default.
-            let tier = row.i64("tier").filter(|tier| *tier != 0).unwrap_or(rows::DEFAULT_TIER);
+            let tier = row.i64("tier").unwrap_or_default();
             let (direction, priority) = (text("direction"), row.i64("priority")?);
             rows::acl_key(holder.table, holder.name, direction, tier, priority, text("match")).into()
         }
@@ -63,7 +67,11 @@ pub fn natural_key(table: Table, row: &Row, holder: Option<Holder<'_>>) -> Optio
         }
         Table::HaChassis => rows::ha_chassis_key(parent?, row.str("chassis_name")?).into(),
         Table::Bfd => rows::bfd_key(row.str("logical_port")?, row.str("dst_ip")?).into(),
-        Table::LogicalRouter
+        Table::ChassisTemplateVar => row.str("chassis")?.into(),
+        Table::MeterBand => parent?.into(),
+        Table::LoadBalancer
+        | Table::Meter
+        | Table::LogicalRouter
         | Table::LogicalRouterPort
         | Table::LogicalSwitch
         | Table::LogicalSwitchPort
@@ -89,12 +97,22 @@ pub fn claim(config: &Config, table: Table, row: &Row, holder: Option<Holder<'_>
         Table::LogicalSwitch => row.vendor() && (is_switch(config, row.name()) || row.external()),
         Table::LogicalRouterPort => router_port(config, &row, parent),
         Table::LogicalSwitchPort => switch_port(config, &row, parent),
-        Table::PortGroup => port_group(&row),
-        Table::AddressSet => pool_set(&row) || nodes_set(&row),
-        Table::StaticRoute => static_route(config, &row, parent),
-        Table::Policy => policy(config, &row, parent),
-        Table::Acl => holder.is_some_and(|holder| acl(config, &row, holder)),
-        Table::DhcpOptions => dhcp_options(config, &row),
+        Table::PortGroup => port_group(&row) || row.u2o() || is_policy_group(row.0),
+        Table::AddressSet => {
+            pool_set(&row)
+                || nodes_set(&row)
+                || row.u2o()
+                || policies::address_set(&row)
+                || services::address_set(&row)
+        }
+        Table::LoadBalancer => services::load_balancer(config, &row),
+        Table::ChassisTemplateVar => services::marked(&row),
+        Table::Meter => policies::meter(row.name()),
+        Table::MeterBand => parent.is_some_and(policies::meter),
+        Table::StaticRoute => row.u2o() || static_route(config, &row, parent),
+        Table::Policy => row.u2o() || policy(config, &row, parent),
+        Table::Acl => holder.is_some_and(|holder| acl(&row, holder) || policies::acl(&row, holder)),
+        Table::DhcpOptions => dhcp_options(&row),
         Table::HaChassisGroup => {
             row.vendor()
                 && row.name().starts_with("bfd@")
@@ -170,6 +188,14 @@ impl Marked<'_> {
         let (mark, value) = rows::OF_EXTERNAL;
         self.is(mark, value)
     }
+    /// Part of the routing of a subnet with `u2oInterconnection`.
+    fn u2o(&self) -> bool {
+        let of = |owner, mark| self.id(owner).is_some() && self.is(mark, "true");
+        self.vendor()
+            && (of("subnet", u2o::POLICY)
+                || of("vpc", u2o::OVERLAY_CIDRS)
+                || (of("ls", "u2o") && of("lr", "u2o")))
+    }
     /// Beside vendor and subnet, every mark is a gateway node with its address.
     fn gateways(&self) -> bool {
         let marks = self.0.get("external_ids").into_iter().flat_map(ovsdb::Value::map_strings);
@@ -186,24 +212,29 @@ impl Marked<'_> {
 /// Switches that no Subnet stands for: of the external gateway, and of
 /// interconnection (contract §8.5).
 fn is_switch(config: &Config, name: &str) -> bool {
-    name != &*config.external_gateway_switch && !matches!(name, "ts" | "ovn-external")
+    name != &*config.external_gateway_switch && takes_pods(name)
+}
+
+/// The switch of the external gateway can also be an underlay subnet with pods.
+fn takes_pods(switch: &str) -> bool {
+    !matches!(switch, "ts" | "ovn-external")
 }
 
 /// ACLs of a switch: of a private subnet, and of a subnet's spec. Older versions of
 /// Kube-OVN did not leave the vendor's mark.
-fn acl(config: &Config, row: &Marked<'_>, holder: Holder<'_>) -> bool {
+fn acl(row: &Marked<'_>, holder: Holder<'_>) -> bool {
     holder.table == Table::LogicalSwitch
-        && is_switch(config, holder.name)
+        && takes_pods(holder.name)
         && row.is("parent", holder.name)
         && row.id("subnet").is_none_or(|subnet| subnet == holder.name)
         && row.only(&["vendor", "parent", "subnet"])
 }
 
 /// Options of a subnet; of a single port only those that we wrote.
-fn dhcp_options(config: &Config, row: &Marked<'_>) -> bool {
+fn dhcp_options(row: &Marked<'_>) -> bool {
     let (mark, value) = rows::OF_POD;
     row.vendor()
-        && row.id("ls").is_some_and(|switch| is_switch(config, switch))
+        && row.id("ls").is_some_and(takes_pods)
         && matches!(row.id("protocol"), Some("IPv4" | "IPv6"))
         && row.only(&["vendor", "ls", "protocol", "port", mark])
         && (row.id("port").is_none() || row.is(mark, value))
@@ -235,7 +266,8 @@ fn switch_port(config: &Config, row: &Marked<'_>, parent: Option<&str>) -> bool 
         return row.vendor() && (name == vip || name == format!("{vip}.v6") || row.id("pod").is_some());
     }
     let Some(switch) = parent.filter(|switch| row.vendor() && row.is("ls", switch)) else { return false };
-    if !is_switch(config, switch) {
+    let of_pods = takes_pods(switch) && matches!(row.text("type"), "" | "virtual") && !row.external();
+    if !is_switch(config, switch) && !of_pods {
         // Of the external gateway's own switch: ports of custom VPCs, and what carries our mark.
         let known = row.external()
             && row.only(&["vendor", "ls", "ipv4_network", "ipv6_network", rows::OF_EXTERNAL.0]);
@@ -244,6 +276,7 @@ fn switch_port(config: &Config, row: &Marked<'_>, parent: Option<&str>) -> bool 
     }
     match row.text("type") {
         "router" => to_router(row, switch).is_some(),
+        "localnet" => row.name() == names::localnet_port(switch),
         "" => match row.id("pod") {
             // An attachment is ours if it says so: one that Kube-OVN left and no pod lists
             // any more looks like one whose network we can't see.

@@ -180,6 +180,7 @@ impl Core {
                 Table::LogicalRouterPort => {
                     self.world.router_port_row(&key.key, self.commit.router_port(key));
                 }
+                Table::PortGroup => self.note_port_group(key),
                 Table::LogicalSwitch => self.world.switch_row(&key.key, self.commit.present(key)),
                 Table::GatewayChassis => self.world.gateway_row(&key.key, self.commit.gateway(key)),
                 Table::Bfd => self.world.session_row(&key.key, self.commit.session(key)),
@@ -226,20 +227,7 @@ impl Core {
             self.desired.keep(&keep, foreign);
             self.commit.touch_kept(&self.desired, &keep);
         }
-        for key in self.world.take_changed() {
-            self.engine.changed(&self.world, &key);
-        }
-        let mut units = BTreeSet::new();
-        while let Some(recompiled) = self.engine.run(&self.world, &self.schema) {
-            for change in recompiled {
-                let touched = self.desired.update(&change);
-                self.commit.touch(&self.desired, &change.unit, &touched);
-                if let Some(statement) = &change.statement {
-                    self.publish.unit(&change.unit, statement);
-                }
-                units.insert(change.unit);
-            }
-        }
+        let mut units = self.compile();
         if first {
             self.commit.start(&self.desired);
         }
@@ -259,6 +247,35 @@ impl Core {
             self.publish.set_failing(&unit, error, &self.engine, &self.world);
         }
         self.publish.touched(self.world.take_touched());
+    }
+
+    /// Compiles what is out of date and returns the units whose facts changed.
+    fn compile(&mut self) -> BTreeSet<UnitKey> {
+        let mut units = BTreeSet::new();
+        loop {
+            for key in self.world.take_changed() {
+                self.engine.changed(&self.world, &key);
+            }
+            let Some(recompiled) = self.engine.run(&self.world, &self.schema) else { return units };
+            for change in recompiled {
+                let touched = self.desired.update(&change);
+                self.commit.touch(&self.desired, &change.unit, &touched);
+                for key in touched.rows.iter().filter(|key| key.table == Table::PortGroup) {
+                    self.note_port_group(key);
+                }
+                if let Some(statement) = &change.statement {
+                    self.publish.unit(&change.unit, statement);
+                }
+                units.insert(change.unit);
+            }
+        }
+    }
+
+    /// Keeps NetworkPolicies, whose names tenants choose, away from all other port groups.
+    fn note_port_group(&mut self, key: &RowKey) {
+        let stated = self.desired.owners(key).any(|unit| !matches!(unit, UnitKey::NetworkPolicy(..)));
+        let foreign = self.commit.row(key).is_some_and(|row| !crate::claims::is_policy_group(row));
+        self.world.reserve_port_group(&key.key, stated || foreign);
     }
 
     /// A unit that lost a column to another one.

@@ -91,6 +91,11 @@ pub const OWN_REASONS: &[&str] = &[
     "ChassisConflict",
     // A node's port groups have the names of another's.
     "NodeNameConflict",
+    // OVN cannot serve a Service exactly as its spec asks.
+    "ServiceDegraded",
+    // A part of a NetworkPolicy cannot be parsed; NetworkPolicy is switched off.
+    "InvalidNetworkPolicy",
+    "NetworkPolicyDisabled",
 ];
 
 /// Events that may wait to be sent.

@@ -2,8 +2,9 @@
 //! carry out.
 //!
 //! A fact is a row of the northbound database (or part of one), a membership
-//! (one element of a set column that many units share), or fields of a
-//! Kubernetes object. Facts are plain data: references between rows are
+//! (one reference in a set column that many units share), an entry (the same for a string
+//! or a map key), or fields of a Kubernetes object.
+//! Facts are plain data: references between rows are
 //! symbolic (table and natural key) and become UUIDs only at commit.
 
 mod columns;
@@ -16,6 +17,7 @@ use ovsdb::Value;
 use serde::Serialize;
 
 use crate::strings::StringMap;
+use crate::view::SharedUnit;
 
 pub use columns::Columns;
 use columns::shared;
@@ -56,6 +58,14 @@ pub enum Table {
     GatewayChassis,
     /// `BFD`. Natural key: `<router port>|<peer>`.
     Bfd,
+    /// `Load_Balancer`. Natural key: name.
+    LoadBalancer,
+    /// `Chassis_Template_Var`. Natural key: chassis.
+    ChassisTemplateVar,
+    /// `Meter`. Natural key: name.
+    Meter,
+    /// `Meter_Band`. Natural key: the name of its meter.
+    MeterBand,
 }
 
 impl Table {
@@ -77,11 +87,15 @@ impl Table {
             Self::HaChassis => "HA_Chassis",
             Self::GatewayChassis => "Gateway_Chassis",
             Self::Bfd => "BFD",
+            Self::LoadBalancer => "Load_Balancer",
+            Self::ChassisTemplateVar => "Chassis_Template_Var",
+            Self::Meter => "Meter",
+            Self::MeterBand => "Meter_Band",
         }
     }
 
     /// All tables, in an order in which parents come before children.
-    pub const ALL: [Table; 15] = [
+    pub const ALL: [Table; 19] = [
         Self::NbGlobal,
         Self::LogicalRouter,
         Self::LogicalSwitch,
@@ -97,6 +111,10 @@ impl Table {
         Self::StaticRoute,
         Self::Policy,
         Self::Acl,
+        Self::LoadBalancer,
+        Self::ChassisTemplateVar,
+        Self::Meter,
+        Self::MeterBand,
     ];
 }
 
@@ -114,7 +132,26 @@ impl RowKey {
     pub fn new(table: Table, key: impl Into<Arc<str>>) -> Self {
         Self { table, key: key.into() }
     }
+
+    /// The column that units fill with [`EntryFact`]s, if this row has one.
+    pub(crate) fn entry_column(&self) -> Option<&'static str> {
+        match self.table {
+            Table::LoadBalancer => Some("vips"),
+            Table::ChassisTemplateVar => Some("variables"),
+            Table::AddressSet
+                if [SELECTOR_SET, CLUSTER_IP_SET].iter().any(|set| self.key.starts_with(set)) =>
+            {
+                Some("addresses")
+            }
+            _ => None,
+        }
+    }
 }
+
+/// Name prefix of the address sets of selected pods.
+pub(crate) const SELECTOR_SET: &str = "ovn.sel.";
+/// Name prefix of the address sets of ClusterIPs.
+pub(crate) const CLUSTER_IP_SET: &str = "weir_cluster_ips_";
 
 impl fmt::Display for RowKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -211,6 +248,18 @@ pub struct MemberFact {
     pub element: RowKey,
 }
 
+/// One map entry or string element in a row that many units share: a VIP of a load balancer,
+/// an address of an address set. Another fact states the row itself.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
+pub struct EntryFact {
+    /// The row.
+    pub row: RowKey,
+    /// The map key or set element.
+    pub key: Arc<str>,
+    /// The value in a map; `None` in a set.
+    pub value: Option<Arc<str>>,
+}
+
 /// Kinds of Kubernetes objects that publish writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 #[allow(missing_docs)]
@@ -235,6 +284,10 @@ pub enum Kind {
     Migration,
     /// A kind of kubeovn.io that this version does not act on yet, by plural.
     Other(&'static str),
+    Service,
+    EndpointSlice,
+    ServiceCidr,
+    NetworkPolicy,
 }
 
 /// Reference to a Kubernetes object.
@@ -274,6 +327,10 @@ impl fmt::Display for ObjectRef {
             Kind::ProviderNetwork => "ProviderNetwork",
             Kind::OvnEip => "OvnEip",
             Kind::Vlan => "Vlan",
+            Kind::Service => "Service",
+            Kind::EndpointSlice => "EndpointSlice",
+            Kind::ServiceCidr => "ServiceCIDR",
+            Kind::NetworkPolicy => "NetworkPolicy",
             Kind::StatefulSet => "StatefulSet",
             Kind::Deployment => "Deployment",
             Kind::Nad => "NetworkAttachmentDefinition",
@@ -407,6 +464,8 @@ pub enum Keep {
     Row(RowKey),
     /// All rows of the table whose `external_ids` has this pair.
     Marked(Table, &'static str, Arc<str>),
+    /// The entries with this key in all rows of the table.
+    Entry(Table, Arc<str>),
 }
 
 /// Everything that one unit states.
@@ -423,4 +482,10 @@ pub struct Facts {
     /// Rows that stay although no unit states them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub keeps: Vec<Keep>,
+    /// Entries.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub entries: Vec<EntryFact>,
+    /// Shared units that must exist for this one.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub needs: Vec<Arc<SharedUnit>>,
 }

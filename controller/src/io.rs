@@ -47,6 +47,15 @@ pub struct Config {
     pub pod_nic_type: Arc<str>,
     /// `--enable-lb`.
     pub enable_lb: bool,
+    /// Names of the default VPC's load balancers: TCP, UDP and SCTP, without and with session affinity.
+    pub cluster_load_balancers: [[Arc<str>; 3]; 2],
+    /// `--enable-ovn-lb-prefer-local`.
+    pub lb_prefer_local: bool,
+    /// `--enable-np`.
+    pub enable_np: bool,
+    /// `--np-enforcement=lax`.
+    pub np_lax: bool,
+    pub underlay: DefaultUnderlay,
     /// `--enable-ecmp`.
     pub enable_ecmp: bool,
     /// `--keep-vm-ip`: ports of virtual machines have the machine's name, and stay with it.
@@ -69,6 +78,25 @@ pub struct Config {
     pub seed: u64,
     /// This controller's version, for `NB_Global external_ids:kube-ovn-version`.
     pub version: Arc<str>,
+}
+
+/// The physical network of the default subnet with `--network-type=vlan`.
+#[derive(Clone, Debug, Default, Serialize)]
+pub struct DefaultUnderlay {
+    /// `--default-provider-name`, also the provider of any Vlan that names none.
+    pub provider: Arc<str>,
+    /// `--default-interface-name`.
+    pub interface: Arc<str>,
+    /// `--default-exchange-link-name`.
+    pub exchange_link_name: bool,
+    /// `--default-vlan-name`.
+    pub vlan: Arc<str>,
+    /// `--default-vlan-id`.
+    pub vlan_id: u16,
+    /// `--default-logical-gateway`.
+    pub logical_gateway: bool,
+    /// `--default-u2o-interconnection`.
+    pub u2o: bool,
 }
 
 /// What happens to the controller.

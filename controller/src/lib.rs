@@ -28,8 +28,10 @@ pub mod nb_io;
 pub mod objects;
 pub mod publish;
 pub mod run;
+mod selection;
 #[cfg(test)]
 mod sim;
+pub mod stores;
 pub mod strings;
 pub mod verify;
 pub mod view;

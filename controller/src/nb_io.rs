@@ -50,7 +50,7 @@ fn columns(table: Table) -> &'static [&'static str] {
             "external_ids",
         ],
         Table::Policy => &["priority", "match", "action", "nexthop", "nexthops", "options", "external_ids"],
-        Table::LogicalSwitch => &["name", "ports", "acls", "other_config", "external_ids"],
+        Table::LogicalSwitch => &["name", "ports", "acls", "load_balancer", "other_config", "external_ids"],
         Table::LogicalSwitchPort => &[
             "name",
             "type",
@@ -75,6 +75,7 @@ fn columns(table: Table) -> &'static [&'static str] {
             "tier",
             "log",
             "severity",
+            "meter",
             "options",
             "external_ids",
         ],
@@ -82,6 +83,10 @@ fn columns(table: Table) -> &'static [&'static str] {
         Table::HaChassisGroup => &["name", "ha_chassis", "external_ids"],
         Table::HaChassis => &["chassis_name", "priority", "external_ids"],
         Table::GatewayChassis => &["name", "chassis_name", "priority", "external_ids"],
+        Table::LoadBalancer => &["name", "vips", "protocol", "selection_fields", "options", "external_ids"],
+        Table::ChassisTemplateVar => &["chassis", "variables", "external_ids"],
+        Table::Meter => &["name", "unit", "bands", "external_ids"],
+        Table::MeterBand => &["action", "rate", "burst_size", "external_ids"],
         Table::Bfd => {
             &["logical_port", "dst_ip", "min_tx", "min_rx", "detect_mult", "status", "external_ids"]
         }

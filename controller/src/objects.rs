@@ -3,12 +3,19 @@
 //! Watches decode into these (a typed Pod costs 35 KiB of memory, a projected
 //! one a fraction), the world stores them, compile reads projections of them.
 
+mod policy;
+mod service;
+
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
 use crate::facts::{Kind, ObjectRef};
 pub use crate::strings::StringMap;
+pub use policy::PolicySpec;
+pub(crate) use policy::{Peer, PolicyRule, Ports};
+pub(crate) use service::Endpoint;
+pub use service::{Endpoints, NamedPort, Protocol, ServiceSpec};
 
 /// Metadata common to all kinds.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -66,6 +73,9 @@ pub struct Pod {
     pub phase: Arc<str>,
     /// `status.reason` (`Evicted`).
     pub reason: Arc<str>,
+    /// Container ports that have a name.
+    #[serde(default)]
+    pub named_ports: Arc<[NamedPort]>,
 }
 
 /// A node.
@@ -95,6 +105,15 @@ pub struct Custom<S, T> {
     pub spec: S,
     /// Status, default when absent.
     pub status: T,
+}
+
+/// An object of Kubernetes itself, parsed into what compile reads.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Parsed<S> {
+    /// Metadata.
+    pub meta: Meta,
+    /// The projection.
+    pub spec: Arc<S>,
 }
 
 /// Subnet.
@@ -322,6 +341,10 @@ pub enum Object {
     Machine(Kind, Arc<Machine>),
     Migration(Arc<Migration>),
     Other(&'static str, Arc<Other>),
+    Service(Arc<Parsed<ServiceSpec>>),
+    EndpointSlice(Arc<Parsed<Endpoints>>),
+    ServiceCidr(Arc<Parsed<Vec<ipnet::IpNet>>>),
+    NetworkPolicy(Arc<Parsed<PolicySpec>>),
 }
 
 impl Object {
@@ -339,6 +362,10 @@ impl Object {
             Self::ProviderNetwork(o) => &o.meta,
             Self::OvnEip(o) => &o.meta,
             Self::Vlan(o) => &o.meta,
+            Self::Service(o) => &o.meta,
+            Self::EndpointSlice(o) => &o.meta,
+            Self::ServiceCidr(o) => &o.meta,
+            Self::NetworkPolicy(o) => &o.meta,
             Self::Workload(_, o) => &o.meta,
             Self::Nad(o) => &o.meta,
             Self::Machine(_, o) => &o.meta,
@@ -383,6 +410,10 @@ impl Object {
             Self::ProviderNetwork(_) => Kind::ProviderNetwork,
             Self::OvnEip(_) => Kind::OvnEip,
             Self::Vlan(_) => Kind::Vlan,
+            Self::Service(_) => Kind::Service,
+            Self::EndpointSlice(_) => Kind::EndpointSlice,
+            Self::ServiceCidr(_) => Kind::ServiceCidr,
+            Self::NetworkPolicy(_) => Kind::NetworkPolicy,
             Self::Workload(kind, _) => *kind,
             Self::Nad(_) => Kind::Nad,
             Self::Machine(kind, _) => *kind,

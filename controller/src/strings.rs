@@ -13,6 +13,13 @@ use std::sync::Arc;
 
 use serde::de::{MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use sha2::{Digest, Sha256};
+
+/// 96 bits of SHA-256 in hex: a stable OVN identifier for a value, whatever text it holds.
+pub(crate) fn digest(value: &impl Serialize) -> String {
+    let hash = Sha256::digest(serde_json::to_vec(value).unwrap_or_default());
+    format!("{:024x}", hash.iter().take(12).fold(0u128, |number, byte| number << 8 | u128::from(*byte)))
+}
 
 type Pair = (Arc<str>, Arc<str>);
 

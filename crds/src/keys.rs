@@ -146,6 +146,20 @@ keys! {
     IC_GW_LABEL = "ic-gw";
     /// Service: the Subnet that its load balancer addresses are from.
     SERVICE_SUBNET = "service_external_ip_from_subnet";
+    /// Service: VIPs of the SwitchLBRule that owns it.
+    SWITCH_LB_VIP = "switch_lb_vip";
+    /// Service: VIPs of the RouterLBRule that owns it.
+    ROUTER_LB_VIP = "router_lb_vip";
+    /// NetworkPolicy: `true` logs the packets that it drops.
+    ENABLE_LOG = "enable_log";
+    /// NetworkPolicy: the verdicts to log, of `allow` and `drop`.
+    LOG_ACL_ACTIONS = "log_acl_actions";
+    /// NetworkPolicy: log lines per second.
+    ACL_LOG_METER_RATE = "acl_log_meter_rate";
+    /// NetworkPolicy: `standard` or `lax`.
+    POLICY_ENFORCEMENT = "network_policy_enforcement";
+    /// NetworkPolicy: the networks that it applies to, `ovn` or `<namespace>/<name>`.
+    POLICY_FOR = "network_policy_for";
     /// OvnEip: label, its type.
     OVN_EIP_TYPE_LABEL = "ovn_eip_type";
     /// OvnEip: label, its IPv4 address.

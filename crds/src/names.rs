@@ -64,6 +64,20 @@ pub fn mcast_querier(subnet: &str) -> String {
     format!("mcast-querier.{subnet}")
 }
 
+/// The prefix of [`u2o_interconnection`].
+pub const U2O_PREFIX: &str = "u2o-interconnection.";
+
+/// IP object of the router port that connects an underlay subnet to its VPC.
+pub fn u2o_interconnection(vpc: &str, subnet: &str) -> String {
+    format!("{U2O_PREFIX}{vpc}.{subnet}")
+}
+
+/// Port group of a NetworkPolicy. OVN identifiers cannot start with a digit.
+pub fn policy_group(namespace: &str, policy: &str) -> String {
+    let prefix = if policy.starts_with(|c: char| c.is_ascii_alphabetic()) { "" } else { "np" };
+    dot_form(&format!("{prefix}{policy}.{namespace}"))
+}
+
 /// OVS bridge of a provider network.
 pub fn provider_bridge(provider_network: &str) -> String {
     format!("br-{provider_network}")

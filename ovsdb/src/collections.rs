@@ -143,6 +143,12 @@ impl AtomMap {
     pub fn values(&self) -> impl Iterator<Item = &Atom> + '_ {
         self.iter().map(|(_, v)| v)
     }
+    /// Keys that a newer version of this map adds, removes or gives another value. As cheap as
+    /// [`AtomSet::delta`].
+    pub fn changed_keys(&self, newer: &AtomMap) -> AtomSet {
+        let (old, new) = self.0.delta(&newer.0);
+        old.into_iter().chain(new).map(|(key, _)| key).collect()
+    }
     /// Sets a key; returns its former value.
     pub fn insert(&mut self, key: Atom, value: Atom) -> Option<Atom> {
         self.0.insert((key, value)).map(|(_, v)| v)

@@ -19,7 +19,7 @@ pub(crate) enum Class {
     /// Of a class of this version, and wanted by nothing.
     Leftover,
     /// Claimed by its row, kept because of an object that this version does not serve:
-    /// an IP object of a virtual machine, an underlay subnet.
+    /// an IP object of a virtual machine, an underlay subnet whose Vlan is missing.
     Machine,
     /// Everything else.
     Foreign,
@@ -251,8 +251,8 @@ impl Legacy {
 
     fn other_ports(&mut self) {
         let address = &["02:00:00:00:00:09 10.16.0.9"];
-        self.port(Foreign, "ovn-default", "localnet.ovn-default", "localnet", &["unknown"], &[]);
-        self.port(Foreign, "underlay1", "localnet.underlay1", "localnet", &["unknown"], &[]);
+        self.port(Leftover, "ovn-default", "localnet.ovn-default", "localnet", &["unknown"], &[]);
+        self.port(Machine, "underlay1", "localnet.underlay1", "localnet", &["unknown"], &[]);
         self.port(Leftover, "ovn-default", "ovn-default-vip-10.16.0.200", "virtual", &[], &[]);
         let querier = "mcast-querier.ovn-default";
         self.port(
@@ -291,10 +291,10 @@ impl Legacy {
         group(Leftover, "node.gone", &[("node", "gone"), ("np", "node/gone")], &[]);
         let marks = [("subnet", "sub1"), ("node", "n-1"), ("np", "sub1/n-1")];
         group(Ours, "sub1.n.1", &marks, &[other]);
-        group(Foreign, "underlay1.n.1", &[("lr", "ovn-cluster"), ("ls", "underlay1"), ("u2o", "true")], &[]);
-        group(Foreign, "p.1.web", &[("np", "web/p-1")], &[port]);
+        group(Leftover, "underlay1.n.1", &[("lr", "ovn-cluster"), ("ls", "underlay1"), ("u2o", "true")], &[]);
+        group(Leftover, "p.1.web", &[("np", "web/p-1")], &[port]);
         // A policy of a namespace called `node`.
-        group(Foreign, "n.1.node", &[("np", "node/n-1")], &[]);
+        group(Leftover, "n.1.node", &[("np", "node/n-1")], &[]);
         group(Foreign, "anp.1", &[("anp", "anp-1")], &[]);
         group(Foreign, "cnp.1", &[("cnp", "cnp-1")], &[]);
         group(Foreign, "ovn.sg.sg1", &[("type", "security_group"), ("sg", "sg1")], &[port]);
@@ -302,16 +302,20 @@ impl Legacy {
         group(Foreign, deny, &[("type", "security_group"), ("sg", "kubeovn_deny_all")], &[port]);
         group(Foreign, "VEG.0123456789ab", &[("vpc-egress-gateway", "web/veg-1"), ("af", "4")], &[]);
         self.root(Foreign, PG, "by_hand", vec![("name", text("by_hand"))]);
-        for (group, what) in [("node.n.1", "node allow"), ("p.1.web", "policy drop")] {
+        for (class, group, what, priority) in [
+            (Leftover, "node.n.1", "node allow", 3000),
+            (Leftover, "p.1.web", "policy allow", 2001),
+            (Foreign, "ovn.sg.sg1", "group allow", 3000),
+        ] {
             let columns = vec![
                 ("action", text("allow-related")),
                 ("direction", text("to-lport")),
-                ("priority", Value::integer(3000)),
+                ("priority", Value::integer(priority)),
                 ("match", text("ip4.src == 192.0.2.11 && ip4.dst == $node.n.1_ip4")),
                 ("tier", Value::integer(2)),
                 ids(&[("parent", group)]),
             ];
-            self.child(Foreign, "ACL", what, (PG, group, "acls"), columns);
+            self.child(class, "ACL", what, (PG, group, "acls"), columns);
         }
     }
 }

@@ -94,7 +94,9 @@ fn what_units_state_is_what_kube_ovn_left() {
         }
     }
     // What a private subnet has beside (D56).
-    let more: Vec<String> = stated.keys().map(ToString::to_string).collect();
+    // The fixture has no load balancers of VPCs; `golden::kube_ovn` does.
+    let more: Vec<String> =
+        stated.keys().filter(|key| key.table != Table::LoadBalancer).map(ToString::to_string).collect();
     assert_eq!(
         more,
         [
@@ -130,10 +132,10 @@ fn rows_that_lost_a_mark_are_not_claimed() {
             database.must(&[remove.build()]);
             let after = database.replica();
             let changed = after.row(row.table, &row.uuid).expect("still there");
-            // Groups of nodes and ACLs had no vendor mark in older versions; ACLs of a private
+            // Groups of nodes, policies and ACLs had no vendor mark in older versions; ACLs of a private
             // subnet have no mark of the subnet.
             let node = changed.str("name").is_some_and(|name| name.starts_with("node."));
-            let optional = (mark == "vendor" && (node || table == Table::Acl))
+            let optional = (mark == "vendor" && (node || table == Table::Acl || marks == ["np", "vendor"]))
                 || (mark == "subnet" && table == Table::Acl);
             let rest: Vec<String> = marks.iter().filter(|other| **other != mark).cloned().collect();
             let optional = optional || (mark != "vendor" && entry(&rest));

@@ -106,7 +106,10 @@ impl Builder {
         for ((table, uuid), columns) in self.updates {
             operations.push(Operation::update(table.name()).by_uuid(uuid).columns(columns).build());
         }
-        for ((table, uuid), columns) in self.mutations {
+        // Rows that go are not mutated: a meter without its last band would be refused.
+        for ((table, uuid), columns) in
+            self.mutations.into_iter().filter(|(row, _)| !self.deletes.contains(row))
+        {
             let mut mutate = Operation::mutate(table.name()).by_uuid(uuid);
             for (column, change) in columns {
                 // Elements first come, then go: a set with a minimum stays above it.

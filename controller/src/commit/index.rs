@@ -17,7 +17,7 @@ use crate::verify::Differences;
 use crate::world::PortRow;
 
 /// Columns that hold strong references to rows of other tables: parent, column, child.
-pub const PARENT_COLUMNS: [(Table, &str, Table); 8] = [
+pub const PARENT_COLUMNS: [(Table, &str, Table); 9] = [
     (Table::LogicalRouter, "policies", Table::Policy),
     (Table::LogicalRouter, "ports", Table::LogicalRouterPort),
     (Table::LogicalRouter, "static_routes", Table::StaticRoute),
@@ -26,11 +26,15 @@ pub const PARENT_COLUMNS: [(Table, &str, Table); 8] = [
     (Table::PortGroup, "acls", Table::Acl),
     (Table::HaChassisGroup, "ha_chassis", Table::HaChassis),
     (Table::LogicalRouterPort, "gateway_chassis", Table::GatewayChassis),
+    (Table::Meter, "bands", Table::MeterBand),
 ];
 
 /// Set columns of weak references that units fill by memberships: holder, column,
 /// element.
-pub const MEMBER_COLUMNS: [(Table, &str, Table); 1] = [(Table::PortGroup, "ports", Table::LogicalSwitchPort)];
+pub const MEMBER_COLUMNS: [(Table, &str, Table); 2] = [
+    (Table::PortGroup, "ports", Table::LogicalSwitchPort),
+    (Table::LogicalSwitch, "load_balancer", Table::LoadBalancer),
+];
 
 /// The column of `parent` that holds rows of `child`.
 pub(super) fn child_column(parent: Table, child: Table) -> Option<&'static str> {
@@ -62,6 +66,8 @@ pub(super) struct Effects {
     pub rows: BTreeSet<RowKey>,
     /// Elements that came to or went from a member column: holder, column, element.
     pub members: BTreeSet<(RowKey, &'static str, RowKey)>,
+    /// Entries that came, went or changed: row and key.
+    pub entries: BTreeSet<(RowKey, Arc<str>)>,
     /// The columns of `NB_Global` changed.
     pub globals: bool,
 }
@@ -86,7 +92,14 @@ impl Index {
         let mut affected: BTreeSet<(Table, Uuid)> = BTreeSet::new();
         for change in changes {
             let Some(table) = table_of(&change.table) else { continue };
-            if !only_links(table, change) {
+            // The entries of a row that is new under its key are all compared anyway.
+            let known = self.key(&change.uuid);
+            let entries = known.as_ref().and_then(RowKey::entry_column);
+            if let Some((row, column)) = known.zip(entries) {
+                let keys = super::entries::changed_in(change, column);
+                effects.entries.extend(keys.into_iter().map(|key| (row.clone(), key)));
+            }
+            if !only_links(table, change, entries) {
                 affected.insert((table, change.uuid));
             }
             effects.globals |= table == Table::NbGlobal;
@@ -357,11 +370,12 @@ fn relate(
 
 /// Nothing of the row changed but what it holds: children or elements, which are judged by
 /// themselves. So is each pod's switch with each of its pods.
-fn only_links(table: Table, change: &RowChange) -> bool {
+fn only_links(table: Table, change: &RowChange, entries: Option<&str>) -> bool {
     let (Some(old), Some(new)) = (&change.old, &change.new) else { return false };
     let link = |name: &str| {
         let links = PARENT_COLUMNS.iter().chain(&MEMBER_COLUMNS);
-        links.into_iter().any(|(holder, column, _)| *holder == table && *column == name)
+        entries == Some(name)
+            || links.into_iter().any(|(holder, column, _)| *holder == table && *column == name)
     };
     let count = old.columns().count();
     count == new.columns().count()

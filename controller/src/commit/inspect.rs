@@ -72,6 +72,11 @@ impl Commit {
         self.index.find(key).next()
     }
 
+    /// The row with that natural key.
+    pub(crate) fn row(&self, key: &RowKey) -> Option<&Arc<ovsdb::Row>> {
+        self.index.row(key.table, &self.uuid_of(key)?)
+    }
+
     /// A row with that natural key is in the replica.
     pub fn present(&self, key: &RowKey) -> bool {
         self.index.find(key).next().is_some()
@@ -112,6 +117,10 @@ impl Commit {
                         format!("take {} out of {} {}", m.element, m.row, m.column)
                     }
                     Item::Member(m) => format!("put {} into {} {}", m.element, m.row, m.column),
+                    Item::Entry(row, key) if desired.entries().get(&row, &key).is_empty() => {
+                        format!("take {key} out of {row}")
+                    }
+                    Item::Entry(row, key) => format!("put {key} into {row}"),
                     Item::Stray(table, uuid) => match self.index.key(&uuid) {
                         Some(key) => format!("delete {key}"),
                         None => format!("delete {} {uuid}", table.name()),

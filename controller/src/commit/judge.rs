@@ -35,11 +35,24 @@ impl Commit {
             self.close(&Item::Stray(key.table, *uuid));
         }
         for uuid in &strays {
-            self.pending.open(Item::Stray(key.table, *uuid), Group::Stray(key.table, *uuid), true);
+            self.pending.open(
+                Item::Stray(key.table, *uuid),
+                self.stray_group(desired, key.table, *uuid),
+                true,
+            );
         }
         if !strays.is_empty() {
             self.strays.insert(key.clone(), strays);
         }
+    }
+
+    /// An old ACL goes in the transaction that writes its successors or deletes its parent,
+    /// so no packet meets a mix of old and new rules. A meter must keep a band to the end.
+    fn stray_group(&self, desired: &Desired, table: Table, uuid: Uuid) -> Group {
+        let parent = self.index.parent(&uuid).filter(|_| matches!(table, Table::Acl | Table::MeterBand));
+        let Some((table, uuid)) = parent else { return Group::Stray(table, uuid) };
+        let owner = self.index.key(&uuid).and_then(|key| desired.owner(&key));
+        owner.map_or(Group::Stray(table, uuid), |unit| Group::Unit(unit.clone()))
     }
 
     /// Whether a row is as it is wanted (`None` when no unit states it), and the rows
@@ -156,7 +169,7 @@ impl Commit {
         }
     }
 
-    fn close(&mut self, item: &Item) {
+    pub(super) fn close(&mut self, item: &Item) {
         if let Some(group) = self.pending.close(item) {
             self.settled(&group);
         }
@@ -168,6 +181,7 @@ impl Commit {
             match item {
                 Item::Row(key) => self.touch_row(desired, &key),
                 Item::Member(member) => self.touch_member(desired, member),
+                Item::Entry(row, key) => self.touch_entry(desired, &row, &key, None),
                 Item::Stray(table, uuid) => match self.index.key(&uuid) {
                     Some(key) => self.touch_row(desired, &key),
                     None => self.close(&Item::Stray(table, uuid)),

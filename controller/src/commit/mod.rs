@@ -10,6 +10,7 @@
 
 mod build;
 mod diff;
+mod entries;
 mod epoch;
 mod flights;
 mod index;
@@ -169,6 +170,7 @@ impl Commit {
     pub fn start(&mut self, desired: &Desired) {
         (self.live, self.starting) = (true, true);
         for key in desired.keys() {
+            self.touch_entries(desired, key);
             self.touch_row(desired, key);
         }
         let unstated: Vec<RowKey> = self.index.keys().filter(|key| !desired.states(key)).cloned().collect();
@@ -187,7 +189,11 @@ impl Commit {
     }
 
     fn absorb(&mut self, desired: &Desired, effects: &Effects) {
+        for (row, key) in &effects.entries {
+            self.touch_entry(desired, row, key, None);
+        }
         for key in &effects.rows {
+            self.touch_entries(desired, key);
             self.touch_row(desired, key);
             self.touch_memberships(desired, key);
             if self.index.find(key).next().is_some() {
@@ -211,6 +217,7 @@ impl Commit {
         for key in &touched.rows {
             self.touch_row(desired, key);
             self.touch_governed(desired, key);
+            self.touch_entries(desired, key);
             // Whose row it is decides who may be taken out of its sets, and where a row may
             // be taken out of.
             self.touch_memberships(desired, key);
@@ -221,12 +228,15 @@ impl Commit {
         for member in &touched.members {
             self.touch_member(desired, member.clone());
         }
+        for (row, key) in &touched.entries {
+            self.touch_entry(desired, row, key, Some(unit));
+        }
         for keep in &touched.keeps {
             self.touch_kept(desired, keep);
         }
         // New facts deserve a new attempt at once.
         let group = Group::Unit(unit.clone());
-        if (!touched.rows.is_empty() || !touched.members.is_empty())
+        if (!touched.rows.is_empty() || !touched.members.is_empty() || !touched.entries.is_empty())
             && self.pending.phase(&group) == Some(Phase::BackOff)
         {
             self.pending.set_ready(&group);
@@ -242,6 +252,12 @@ impl Commit {
         let keys = match keep {
             Keep::Row(key) => vec![key.clone()],
             Keep::Marked(table, name, value) => self.index.marked(*table, name, value),
+            Keep::Entry(table, key) => {
+                for row in self.index.beginning(*table, "") {
+                    self.touch_entry(desired, &row, key, None);
+                }
+                return;
+            }
         };
         for key in keys {
             self.touch_row(desired, &key);
@@ -273,6 +289,7 @@ impl Commit {
         self.pending.phase(&group).is_none()
             && facts.rows.iter().all(|fact| !self.pending.has(&Item::Row(fact.row.clone())))
             && facts.members.iter().all(|member| !self.pending.has(&Item::Member(member.clone())))
+            && facts.entries.iter().all(|e| !self.pending.has(&Item::Entry(e.row.clone(), e.key.clone())))
     }
 
     /// Units whose state may have changed since the last call.

@@ -1,12 +1,13 @@
 //! What is not yet as it should be, in atomic groups.
 //!
-//! An item is one row, one membership or one row too many. Items of one unit make a
+//! An item is one row, membership or entry, or one row too many. Items of one unit make a
 //! group that is never split over transactions. A group waits in one of a few
 //! phases; ready ones are taken by class, then in the order in which they came: the
 //! port path, then everything else that adds or changes, then what only takes away.
 //! So a new way is there before the old one goes.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use ovsdb::Uuid;
 
@@ -20,6 +21,8 @@ pub(super) enum Item {
     Row(RowKey),
     /// A membership, wanted or not.
     Member(MemberFact),
+    /// An entry by row and key, wanted or not.
+    Entry(RowKey, Arc<str>),
     /// A claimed row that nothing wants.
     Stray(Table, Uuid),
 }
@@ -31,7 +34,7 @@ pub(super) enum Group {
     Unit(UnitKey),
     /// A row too many.
     Stray(Table, Uuid),
-    /// Memberships to be removed of a row that no unit states.
+    /// Memberships to be removed of a row that no unit states, or stale entries of a row.
     Leftover(RowKey),
 }
 
@@ -153,6 +156,14 @@ impl Pending {
     /// The group of an open item.
     pub(super) fn group_of(&self, item: &Item) -> Option<&Group> {
         self.items.get(item)
+    }
+
+    /// The groups that change which rows are members of a row.
+    pub(super) fn changing_members<'a>(&'a self, row: &'a RowKey) -> impl Iterator<Item = &'a Group> {
+        let first = Item::Member(MemberFact { row: row.clone(), column: "", element: row.clone() });
+        self.items.range(first..).map_while(move |(item, group)| {
+            matches!(item, Item::Member(member) if member.row == *row).then_some(group)
+        })
     }
 
     /// Phase of an open group.

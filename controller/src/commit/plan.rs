@@ -13,6 +13,7 @@ use super::{Commit, Flight, epoch};
 use crate::desired::Desired;
 use crate::facts::{Column, MemberFact, RowFact, RowKey, Table};
 use crate::io::Output;
+use crate::view::UnitKey;
 
 /// Rows per transaction: enough to spread northd's and the server's fixed costs,
 /// small enough that nobody waits long.
@@ -136,11 +137,51 @@ impl Planner<'_> {
                     return;
                 }
             }
-            self.group(&group);
+            self.with_companions(group);
             if self.current.rows >= ROWS_PER_TRANSACTION {
                 self.cut();
             }
         }
+    }
+
+    /// Adds a group and those that should take effect at the same instant. After a failure
+    /// groups are retried without companions, so that the culprit ends up alone.
+    fn with_companions(&mut self, group: Group) {
+        let mut next = self.current.groups.len();
+        self.group(&group);
+        while let Some(added) = self.current.groups.get(next) {
+            next += 1;
+            for companion in self.companions(added) {
+                self.group(&companion);
+            }
+        }
+    }
+
+    /// A unit goes with the shared units that it needs. A policy's ACLs go with the ports that
+    /// join or leave its port group: no pod gets the old rules under the new selector.
+    fn companions(&self, group: &Group) -> BTreeSet<Group> {
+        let Commit { pending, index, .. } = &*self.commit;
+        let policy_of =
+            |row: &RowKey| self.desired.owner(row).filter(|unit| matches!(unit, UnitKey::NetworkPolicy(..)));
+        let needs = group.unit().into_iter().flat_map(|unit| self.desired.needs(unit));
+        let mut companions: BTreeSet<Group> = needs.map(Group::Unit).collect();
+        let mut parents = BTreeSet::new();
+        for item in pending.items(group) {
+            match item {
+                Item::Member(member) => companions.extend(policy_of(&member.row).cloned().map(Group::Unit)),
+                Item::Row(key) if key.table == Table::Acl => {
+                    parents.extend(self.desired.row(&key).and_then(|acl| Some(acl.parent.clone()?.0)))
+                }
+                Item::Stray(Table::Acl, uuid) => {
+                    parents.extend(index.parent(&uuid).and_then(|(_, parent)| index.key(&parent)))
+                }
+                _ => {}
+            }
+        }
+        for port_group in parents.iter().filter(|row| policy_of(row).is_some()) {
+            companions.extend(pending.changing_members(port_group).cloned());
+        }
+        companions
     }
 
     /// Ends the current transaction.
@@ -187,6 +228,10 @@ impl Planner<'_> {
                 match item {
                     Item::Row(key) => self.row(&key),
                     Item::Member(member) => self.member(member),
+                    // A new row comes with all its entries.
+                    Item::Entry(row, _)
+                        if self.placed.contains_key(&row) || self.reserved.contains_key(&row) => {}
+                    Item::Entry(row, key) => self.entry(&row, &key),
                     Item::Stray(table, uuid) => self.stray(table, uuid),
                 }
             }
@@ -263,6 +308,9 @@ impl Planner<'_> {
                     needs.insert(member.row.clone());
                     needs.insert(member.element.clone());
                 }
+                Item::Entry(row, _) => {
+                    needs.insert(row.clone());
+                }
                 Item::Member(_) | Item::Stray(..) => {}
             }
         }
@@ -337,6 +385,9 @@ impl Planner<'_> {
         }
         self.current.builder.insert(key.table, uuid, columns);
         self.placed.insert(key.clone(), (uuid, self.drafts.len()));
+        for entry in self.desired.entries().keys(key) {
+            self.entry(key, entry);
+        }
         if let Some((parent, column)) = &fact.parent
             && let Some(holder) = self.lookup(parent)
         {
@@ -368,6 +419,15 @@ impl Planner<'_> {
             self.current.builder.drop_reference(table, holder, member.column, element);
         }
         self.members.insert(member);
+    }
+
+    fn entry(&mut self, row: &RowKey, key: &Arc<str>) {
+        if let Some(change) = self.commit.entry_change(self.desired, row, key)
+            && let Some((uuid, column)) = self.lookup(row).zip(row.entry_column())
+        {
+            self.current.rows += 1;
+            self.current.builder.change(row.table, uuid, column, change);
+        }
     }
 
     fn stray(&mut self, table: Table, uuid: Uuid) {

@@ -37,6 +37,11 @@ impl Commit {
             found.same(|| format!("{key} is to be written"), &open, &(clean == Some(false)));
             let known: BTreeSet<Uuid> = self.strays.get(key).cloned().unwrap_or_default();
             found.same(|| format!("{key}: rows too many"), &known, &strays);
+            for entry in self.entry_keys(desired, key) {
+                let open = self.pending.has(&Item::Entry(key.clone(), entry.clone()));
+                let expected = self.entry_change(desired, key, &entry).is_some();
+                found.same(|| format!("entry {entry} of {key} is to be changed"), &open, &expected);
+            }
         }
         let members: BTreeSet<MemberFact> = desired.members().chain(self.index.members()).collect();
         for member in members {

@@ -6,11 +6,11 @@ use std::collections::BTreeMap;
 use crds::{SubnetSpec, keys, net};
 use ovsdb::Value;
 
-use super::rows;
+use super::{rows, u2o};
 use crate::facts::{Column, Facts, Gone, RowKey, Table};
 use crate::io::Config;
 use crate::ipam::mac;
-use crate::view::{Lease, PodView, SubnetView, View};
+use crate::view::{Lease, LeaseState, PodView, SubnetView, View};
 use crate::wishes::options;
 
 /// Names of the server in answers: an address that no host has.
@@ -38,6 +38,7 @@ pub(super) fn check(spec: &SubnetSpec) -> Option<String> {
 /// MTU of the subnet's hosts, bytes: what the tunnel leaves of 1,500.
 fn mtu(config: &Config, spec: &SubnetSpec) -> u32 {
     let tunnel = match &*config.network_type {
+        _ if !spec.vlan.is_empty() && !spec.logical_gateway && !spec.u2o_interconnection => 0,
         "vxlan" => 50,
         "stt" => 72,
         _ => 100,
@@ -51,7 +52,7 @@ pub(super) fn subnet_row(subnet: &str, v4: bool) -> RowKey {
 }
 
 /// States the rows of a subnet.
-pub(super) fn rows(config: &Config, name: &str, subnet: &SubnetView, facts: &mut Facts) {
+pub(super) fn rows(view: &dyn View, name: &str, subnet: &SubnetView, facts: &mut Facts) {
     let spec = &subnet.spec;
     if !spec.enable_dhcp {
         return;
@@ -60,26 +61,29 @@ pub(super) fn rows(config: &Config, name: &str, subnet: &SubnetView, facts: &mut
         let v4 = net.addr().is_ipv4();
         let text = if v4 { &spec.dhcp_v4_options } else { &spec.dhcp_v6_options };
         let options = options(text).unwrap_or_default();
-        row(config, (name, subnet), (v4, ""), options, facts);
+        row(view, (name, subnet), (v4, ""), options, facts);
     }
 }
 
 /// Says whether it could be stated: not without a block of that family that can be read.
 fn row(
-    config: &Config,
+    view: &dyn View,
     (subnet, seen): (&str, &SubnetView),
     (v4, port): (bool, &str),
     mut options: BTreeMap<String, String>,
     facts: &mut Facts,
 ) -> bool {
-    let spec = &seen.spec;
+    let (config, spec) = (view.config(), &seen.spec);
     let nets = net::parse_dual_cidrs(&spec.cidr_block).unwrap_or_default();
     let Some(net) = nets.iter().find(|net| net.addr().is_ipv4() == v4) else { return false };
     let mac = mac::format(mac::draw(config.seed, &["dhcp server", subnet, protocol(v4)], 0));
     // A server's identity stays what it is once hosts have leases from it.
     let mut initial: BTreeMap<&str, String> = BTreeMap::new();
     if v4 {
-        let gateway = net::parse_dual_ips(seen.gateway()).unwrap_or_default().v4;
+        let gateway = match u2o::allocation(view, subnet, seen) {
+            LeaseState::Held(router) => router.v4,
+            _ => net::parse_dual_ips(seen.gateway()).unwrap_or_default().v4,
+        };
         let defaults = [
             ("lease_time", Some("3600".to_owned())),
             ("router", gateway.map(|ip| ip.to_string())),
@@ -134,7 +138,7 @@ pub(super) fn port(
             pod.requests.get(annotation).and_then(|text| options(text).ok()).filter(|own| !own.is_empty());
         let (stated, target) = match own {
             Some(own) => (
-                row(view.config(), (&lease.subnet, subnet), (v4, &lease.port), own, facts),
+                row(view, (&lease.subnet, subnet), (v4, &lease.port), own, facts),
                 RowKey::new(Table::DhcpOptions, rows::dhcp_key(&lease.subnet, protocol(v4), &lease.port)),
             ),
             None => (subnet.spec.enable_dhcp && subnet.invalid.is_none(), subnet_row(&lease.subnet, v4)),

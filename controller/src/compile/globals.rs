@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::rows::{self, RowBuilder, root, top};
 use crate::facts::{Column, Facts, Fields, Gate, Kind, KubeFact, ObjectRef, RowKey, Table};
-use crate::io::Config;
+use crate::io::{Config, DefaultUnderlay};
 use crate::view::View;
 
 pub(super) fn compile(view: &dyn View) -> Facts {
@@ -15,11 +15,22 @@ pub(super) fn compile(view: &dyn View) -> Facts {
     let config = view.config();
     options(config).add(&mut facts);
     node_gate(view, &mut facts);
-    for (kind, name, body) in [
+    let mut objects = vec![
         (Kind::Vpc, &config.cluster_router, vpc(config)),
         (Kind::Subnet, &config.node_switch, join_subnet(config)),
         (Kind::Subnet, &config.default_ls, default_subnet(config)),
-    ] {
+    ];
+    if &*config.network_type == "vlan" {
+        let DefaultUnderlay { provider, interface, exchange_link_name, vlan, vlan_id, .. } = &config.underlay;
+        let spec = json!({ "defaultInterface": interface, "exchangeLinkName": exchange_link_name });
+        objects.push((Kind::ProviderNetwork, provider, object("ProviderNetwork", provider, spec)));
+        objects.push((
+            Kind::Vlan,
+            vlan,
+            object("Vlan", vlan, json!({ "id": vlan_id, "provider": provider })),
+        ));
+    }
+    for (kind, name, body) in objects {
         facts.kube.push(KubeFact {
             object: ObjectRef::cluster(kind, name.clone()),
             uid: None,
@@ -142,7 +153,7 @@ fn join_subnet(config: &Config) -> Value {
 fn default_subnet(config: &Config) -> Value {
     let gateway = gateway(&config.default_cidr, &config.default_gateway);
     let excludes: Vec<&str> = list(&gateway).chain(list(&config.default_exclude_ips)).collect();
-    let spec = json!({
+    let mut spec = json!({
         "vpc": &*config.cluster_router,
         "default": true,
         "provider": keys::DEFAULT_PROVIDER,
@@ -157,6 +168,11 @@ fn default_subnet(config: &Config) -> Value {
         "disableGatewayCheck": !config.default_gateway_check,
         "enableLb": config.enable_lb,
     });
+    if &*config.network_type == "vlan" {
+        spec["vlan"] = json!(config.underlay.vlan);
+        spec["logicalGateway"] = json!(config.underlay.logical_gateway);
+        spec["u2oInterconnection"] = json!(config.underlay.u2o);
+    }
     object("Subnet", &config.default_ls, spec)
 }
 

@@ -19,9 +19,14 @@
 //! | provider | status of a ProviderNetwork |
 //! | eip | port of an OvnEip, labels, status, finalizer |
 //! | vlan | status of a Vlan |
+//! | service | VIPs |
+//! | policy | port group, ACLs and meters of a NetworkPolicy |
+//! | shared | address sets, load balancers and routing that other units need |
 //! | kept | row and IP object of a port whose pod is gone and whose address stays |
 //! | other | a word on kinds that this version does not act on |
 
+mod acl;
+pub(crate) mod balancer;
 pub(crate) mod dhcp;
 mod eip;
 pub(crate) mod globals;
@@ -32,8 +37,10 @@ mod namespace;
 mod node;
 mod other;
 mod pod;
+pub(crate) mod policy;
 mod provider;
 pub(crate) mod rows;
+mod service;
 mod subnet;
 #[cfg(test)]
 pub(crate) mod tests;
@@ -42,11 +49,11 @@ mod vlan;
 mod vpc;
 
 pub(crate) use subnet::gateway::listed as gateway_nodes;
-pub(crate) use subnet::querier;
+pub(crate) use subnet::{querier, u2o};
 pub(crate) use vpc::{bfd, routes};
 
 use crate::facts::Facts;
-use crate::view::{UnitKey, View};
+use crate::view::{SharedUnit, UnitKey, View};
 
 /// Compiles one unit. A unit whose object is gone states nothing.
 pub fn compile(view: &dyn View, key: &UnitKey) -> Facts {
@@ -64,6 +71,21 @@ pub fn compile(view: &dyn View, key: &UnitKey) -> Facts {
         UnitKey::OvnEip(name) => eip::compile(view, name),
         UnitKey::Vlan(name) => vlan::compile(view, name),
         UnitKey::Kept(port) => kept::compile(view, port),
+        UnitKey::Service(namespace, name) => service::compile(view, namespace, name),
+        UnitKey::NetworkPolicy(namespace, name) => policy::compile(view, namespace, name),
+        UnitKey::Shared(unit) => shared(view, unit),
         UnitKey::Other(plural, namespace, name) => other::compile(view, plural, namespace, name),
     }
+}
+
+fn shared(view: &dyn View, unit: &SharedUnit) -> Facts {
+    let mut facts = Facts::default();
+    match unit {
+        SharedUnit::LoadBalancer(extra) => balancer::extra(view, extra, &mut facts),
+        SharedUnit::ClusterIps(vpc) => balancer::cluster_ips(view, vpc, &mut facts),
+        SharedUnit::ChassisVariables(chassis) => balancer::chassis_variables(chassis, &mut facts),
+        SharedUnit::AddressSets(name) => acl::address_sets(name, &mut facts),
+        SharedUnit::U2o(subnet) => u2o::routing(view, subnet, &mut facts),
+    }
+    facts
 }

@@ -7,11 +7,12 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use crds::net::DualIps;
 use crds::{keys, names};
 use ovsdb::Value;
 use serde_json::json;
 
-use super::rows;
+use super::{policy, rows};
 use crate::facts::{Facts, Fields, Gate, Keep, Kind, KubeFact, ObjectRef, RowKey, Table};
 use crate::io::Config;
 use crate::objects::StringMap;
@@ -56,11 +57,14 @@ pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
             facts.keeps.push(Keep::Row(RowKey::new(Table::LogicalSwitchPort, port)));
         }
         facts.keeps.push(Keep::Marked(Table::Policy, "node", name.clone()));
+        facts.keeps.push(Keep::Marked(Table::Acl, "parent", names::node_group(name).into()));
         return facts;
     };
     join_port(&config.node_switch, &lease, &mut facts);
     to_node(&config.cluster_router, name, &node, &lease, &mut facts);
     to_local_dns(config, name, &lease, &mut facts);
+    let sources = DualIps { v4: node.ipv4.or(lease.v4), v6: node.ipv6.or(lease.v6) };
+    policy::allow_node(view, name, sources.iter(), &mut facts);
     for subnet in overlays.iter().filter(|subnet| subnet.distributed) {
         from_pods(&config.cluster_router, subnet, name, &lease, &mut facts);
     }

@@ -8,12 +8,14 @@
 //! told the address; `routed` follows when it has one.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use crds::{keys, names};
 use ovsdb::Value;
 
-use super::{dhcp, rows};
+use super::subnet::localnet::{self, Segment};
+use super::{dhcp, policy, rows, u2o};
 use crate::facts::{
     Column, EventFact, Facts, Fields, Gate, Gone, Keep, Kind, KubeFact, ObjectRef, RowKey, Table,
 };
@@ -139,6 +141,19 @@ pub(super) fn compile(view: &dyn View, namespace: &Arc<str>, name: &Arc<str>) ->
     facts
 }
 
+/// The allocation of the pod's interface that has an address.
+pub(super) fn allocation_of(view: &dyn View, namespace: &str, name: &str, ip: IpAddr) -> Option<Arc<Lease>> {
+    let pod = view.pod(namespace, name)?;
+    let holds = |port: &str| match view.lease(port) {
+        LeaseState::Held(lease) if lease.ips().any(|own| own == ip) => Some(lease),
+        _ => None,
+    };
+    let base = pod.machine(view.config()).map_or(name, |machine| machine);
+    holds(&names::pod_port(base, namespace, keys::DEFAULT_PROVIDER)).or_else(|| {
+        view.interfaces(namespace, name)?.list.iter().find_map(|interface| holds(&interface.port))
+    })
+}
+
 fn refusal(view: &dyn View, object: &ObjectRef, pod: &PodView, port: &str, facts: &mut Facts) {
     if let LeaseState::Refused(reason, message) = view.lease(port) {
         rows::warning(facts, object, &pod.uid, &reason, &message);
@@ -166,6 +181,7 @@ fn interface(
     let (placed, serving) = (known(pod), nic.serving);
     if nic.ovn {
         logical_port(view, nic, &subnet, &lease, facts);
+        policy::join(view, object, nic.provider, &lease, facts);
         if let Some(problem) = wishes::problem(&pod.requests) {
             // One that has its address already: it goes on without.
             rows::warning(facts, object, &pod.uid, "ValidatePodNetworkFailed", &problem);
@@ -192,7 +208,23 @@ fn interface(
     if pod.terminating || subnet.invalid.is_some() {
         return None;
     }
-    let fields = annotations(view, nic, &subnet, &lease, placed);
+    let segment = match (nic.ovn && !subnet.spec.vlan.is_empty())
+        .then(|| localnet::segment(view, &subnet.spec))
+        .transpose()
+    {
+        Ok(segment) => segment,
+        Err(problem) => {
+            rows::warning(
+                facts,
+                object,
+                &pod.uid,
+                "GetVlanInfoFailed",
+                &format!("subnet {}: {problem}", lease.subnet),
+            );
+            return None;
+        }
+    };
+    let fields = annotations(view, nic, &subnet, segment, &lease, placed);
     rows::kube(facts, object, &pod.uid, Gate::Committed, fields);
     placed.then(|| details(nic.provider, &lease))
 }
@@ -288,7 +320,8 @@ fn north_gateway(
 }
 
 /// The groups of the pod's node; unit node makes them. Nodes route for the default
-/// VPC only, and not for pods whose traffic leaves by a next hop of their `own`.
+/// VPC only, and not for pods whose traffic leaves by a next hop of their `own`. They reach
+/// underlay pods of any VPC through the physical network.
 fn memberships(
     config: &Config,
     pod: &PodView,
@@ -297,12 +330,16 @@ fn memberships(
     own: bool,
     facts: &mut Facts,
 ) {
-    if *subnet.spec.vpc != *config.cluster_router || !subnet.is_ovn() {
+    let default_vpc = *subnet.spec.vpc == *config.cluster_router;
+    if (!default_vpc && subnet.spec.vlan.is_empty()) || !subnet.is_ovn() {
         return;
     }
     // The join subnet has no groups of its own: what is on it leaves through no gateway.
     // Nor are those of one that can't work stated: what is in them stays, and nobody waits for them.
-    let grouped = subnet.invalid.is_none() && subnet.spec.gateway_type != "centralized";
+    let distributed =
+        default_vpc && subnet.has_logical_gateway() && subnet.spec.gateway_type != "centralized";
+    let grouped =
+        subnet.invalid.is_none() && (distributed || u2o::uses_kube_proxy(config, &lease.subnet, subnet));
     if lease.subnet != config.node_switch && grouped && !own {
         facts.members.push(rows::member(&names::subnet_node_group(&lease.subnet, &pod.node), &lease.port));
     }
@@ -312,7 +349,14 @@ fn memberships(
 /// Written once. Without a node the marker is `allocated`; with one it is
 /// `routed`, which the daemon waits for, so that a pod told its address earlier
 /// gets exactly the missing key.
-fn annotations(view: &dyn View, nic: &Nic<'_>, subnet: &SubnetView, lease: &Lease, placed: bool) -> Fields {
+fn annotations(
+    view: &dyn View,
+    nic: &Nic<'_>,
+    subnet: &SubnetView,
+    segment: Option<Segment>,
+    lease: &Lease,
+    placed: bool,
+) -> Fields {
     let kind = nic.pod.requests.get(keys::POD_NIC_TYPE).filter(|kind| !kind.is_empty());
     let key = |default: &'static str| -> Arc<str> {
         match default.strip_prefix("ovn.kubernetes.io/") {
@@ -330,8 +374,14 @@ fn annotations(view: &dyn View, nic: &Nic<'_>, subnet: &SubnetView, lease: &Leas
     if nic.ovn {
         let kind = kind.cloned().unwrap_or_else(|| view.config().pod_nic_type.clone());
         values.insert(key(keys::LOGICAL_SWITCH), lease.subnet.clone());
-        values.insert(key(keys::LOGICAL_ROUTER), subnet.spec.vpc.as_str().into());
+        if subnet.has_logical_gateway() || subnet.is_u2o() {
+            values.insert(key(keys::LOGICAL_ROUTER), subnet.spec.vpc.as_str().into());
+        }
         values.insert(key(keys::POD_NIC_TYPE), kind);
+    }
+    if let Some(segment) = segment {
+        values.insert(key(keys::PROVIDER_NETWORK), segment.network);
+        values.insert(key(keys::VLAN_ID), segment.tag.unwrap_or(0).to_string().into());
     }
     if let Some(machine) = nic.machine {
         values.insert(key(keys::VIRTUAL_MACHINE), machine.name.clone());

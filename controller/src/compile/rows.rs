@@ -9,10 +9,11 @@ use crds::keys::VENDOR;
 use ovsdb::Value;
 
 use crate::facts::{
-    Column, Columns, EventFact, Facts, Fields, Gate, KubeFact, MemberFact, ObjectRef, RowFact, RowKey, Table,
+    Column, Columns, EntryFact, EventFact, Facts, Fields, Gate, KubeFact, MemberFact, ObjectRef, RowFact,
+    RowKey, Table,
 };
 use crate::objects::StringMap;
-use crate::view::Lease;
+use crate::view::{Lease, SharedUnit};
 
 /// Traffic to a subnet of ours is routed, whatever lower policies say.
 pub(crate) const TO_SUBNET: i64 = 31000;
@@ -47,6 +48,8 @@ pub(crate) fn acl_key(
     priority: i64,
     matching: &str,
 ) -> String {
+    // Versions of Kube-OVN before tiers left the default, 0.
+    let tier = if tier == 0 { DEFAULT_TIER } else { tier };
     format!("{}:{holder}|{direction}|{tier}|{priority}|{matching}", table.name())
 }
 
@@ -250,6 +253,22 @@ pub(crate) fn member(group: &str, port: &str) -> MemberFact {
     }
 }
 
+/// The address is in its family's set of a pair of address sets.
+pub(crate) fn address(sets: &str, ip: IpAddr) -> EntryFact {
+    EntryFact {
+        row: super::acl::address_set(sets, crds::net::Family::of(&ip)),
+        key: ip.to_string().into(),
+        value: None,
+    }
+}
+
+/// The unit needs a shared unit.
+pub(crate) fn need(facts: &mut Facts, unit: SharedUnit) {
+    if let Err(at) = facts.needs.binary_search_by(|other| (**other).cmp(&unit)) {
+        facts.needs.insert(at, Arc::new(unit));
+    }
+}
+
 /// Fields of a Kubernetes object.
 pub(crate) fn kube(facts: &mut Facts, object: &ObjectRef, uid: &Arc<str>, gate: Gate, fields: Fields) {
     facts.kube.push(KubeFact { object: object.clone(), uid: Some(uid.clone()), gate, fields });
@@ -314,7 +333,7 @@ pub(crate) fn joined(lease: &Lease, separator: &str) -> String {
 
 /// `<mac> <v4> <v6>` as in column `addresses` (contract §4.2).
 pub(crate) fn port_address(lease: &Lease) -> String {
-    format!("{} {}", lease.mac, joined(lease, " "))
+    format!("{} {}", lease.mac, joined(lease, " ")).trim_end().to_owned()
 }
 
 /// Whose addresses an IP object records.

@@ -17,6 +17,10 @@ pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
     let mut facts = Facts::default();
     let Some(vlan) = view.vlan(name) else { return facts };
     let object = ObjectRef::cluster(Kind::Vlan, name.clone());
+    if vlan.provider.is_empty() && !vlan.deleting {
+        let provider = [("provider".into(), json!(view.config().underlay.provider))];
+        rows::kube(&mut facts, &object, &vlan.uid, Gate::Now, Fields::Spec(provider.into()));
+    }
     let status = BTreeMap::from([
         ("subnets".into(), json!(vlan.subnets)),
         ("conflict".into(), json!(vlan.conflict.is_some())),

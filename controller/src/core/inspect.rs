@@ -133,6 +133,8 @@ impl Core {
                 "unit": unit,
                 "rows": rows.collect::<Vec<_>>(),
                 "memberships": facts.members,
+                "entries": facts.entries,
+                "needs": facts.needs,
                 "kubernetes": facts.kube,
                 "events": facts.events,
                 "keeps": facts.keeps,

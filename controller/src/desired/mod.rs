@@ -4,6 +4,7 @@
 //! memberships that changed, and on demand a row as all units together want it.
 //! Facts stay where they are (one `Arc` per unit), contributions point into them.
 
+mod entries;
 #[cfg(test)]
 mod tests;
 mod verify;
@@ -15,6 +16,7 @@ use std::sync::Arc;
 use crate::engine::Recompiled;
 use crate::facts::{Column, Facts, Keep, MemberFact, RowFact, RowKey, Table};
 use crate::view::UnitKey;
+use entries::Entries;
 
 /// A set column of references that units fill together.
 pub type Group = (RowKey, &'static str);
@@ -39,6 +41,8 @@ pub struct Touched {
     pub members: BTreeSet<MemberFact>,
     /// What is kept, or not any more.
     pub keeps: BTreeSet<Keep>,
+    /// Entries that came, went or changed: row and key.
+    pub entries: BTreeSet<(RowKey, Arc<str>)>,
 }
 
 #[derive(Clone)]
@@ -64,6 +68,9 @@ pub struct Desired {
     conflicts: BTreeMap<UnitKey, BTreeSet<Conflict>>,
     /// What stays although no unit states it, and for how many units' sake.
     keeps: BTreeMap<Keep, usize>,
+    entries: Entries,
+    /// The facts of the units that need shared units.
+    needs: BTreeMap<UnitKey, Arc<Facts>>,
 }
 
 impl Desired {
@@ -104,7 +111,28 @@ impl Desired {
             self.keep(keep, true);
             touched.keeps.insert(keep.clone());
         }
+        touched.entries = self.entries.update(unit, &old.entries, &new.entries);
+        if new.needs.is_empty() {
+            self.needs.remove(unit);
+        } else {
+            self.needs.insert(unit.clone(), new.clone());
+        }
         touched
+    }
+
+    /// The entries of all rows.
+    pub(crate) fn entries(&self) -> &Entries {
+        &self.entries
+    }
+
+    /// The shared units that a unit needs.
+    pub(crate) fn needs(&self, unit: &UnitKey) -> impl Iterator<Item = UnitKey> {
+        self.needs.get(unit).into_iter().flat_map(|facts| &facts.needs).cloned().map(UnitKey::Shared)
+    }
+
+    /// An entry that no unit states has to stay.
+    pub(crate) fn entry_kept(&self, table: Table, key: &Arc<str>) -> bool {
+        self.keeps.contains_key(&Keep::Entry(table, key.clone()))
     }
 
     /// Asks for something to be kept, or stops asking.

@@ -17,6 +17,8 @@ impl Desired {
         let (kept, anew) = (stated(self), stated(fresh));
         found.maps("row", kept.iter().map(|(k, v)| (k, v)), anew.iter().map(|(k, v)| (k, v)));
         found.maps("memberships in", &self.members, &fresh.members);
+        found.maps("entries of", &self.entries.0, &fresh.entries.0);
+        found.maps("needs of", &self.needs, &fresh.needs);
         found.maps("groups of", &self.groups_of, &fresh.groups_of);
         found.maps("conflicts of", &self.conflicts, &fresh.conflicts);
         found.maps("kept row", &self.keeps, &fresh.keeps);

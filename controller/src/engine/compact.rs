@@ -56,6 +56,11 @@ impl Compactor {
             self.common(&mut member.row);
             one_of(objects, &mut member.element.key);
         }
+        for entry in &mut facts.entries {
+            self.common(&mut entry.row);
+        }
+        facts.entries.shrink_to_fit();
+        facts.needs.shrink_to_fit();
         facts.rows.shrink_to_fit();
         facts.members.shrink_to_fit();
         facts.keeps.shrink_to_fit();

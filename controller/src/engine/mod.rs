@@ -19,11 +19,11 @@ mod slots;
 mod tests;
 mod verify;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::facts::{Facts, ObjectRef};
-use crate::view::{Compile, UnitKey};
+use crate::view::{Compile, SharedUnit, UnitKey};
 use crate::world::{ReadKey, World};
 
 use compact::Compactor;
@@ -112,6 +112,8 @@ pub struct Engine {
     units: Slots<UnitKey, Unit>,
     reads: Slots<ReadKey, Readers>,
     dirty: BTreeSet<UnitKey>,
+    /// How many units need each shared unit.
+    needed: BTreeMap<Arc<SharedUnit>, usize>,
     compactor: Compactor,
     compiled: u64,
     unchanged: u64,
@@ -126,6 +128,7 @@ impl Engine {
             units: Slots::default(),
             reads: Slots::default(),
             dirty: BTreeSet::new(),
+            needed: BTreeMap::new(),
             compactor: Compactor::default(),
             compiled: 0,
             unchanged: 0,
@@ -139,7 +142,9 @@ impl Engine {
         if let Some(readers) = self.reads.by_key(key) {
             self.dirty.extend(readers.iter().filter_map(|id| Some(self.units.get(id)?.0.clone())));
         }
-        if let Some(unit) = key.unit().filter(|unit| self.units.find(unit).is_some() || exists(world, unit)) {
+        if let Some(unit) =
+            key.unit().filter(|unit| self.units.find(unit).is_some() || self.exists(world, unit))
+        {
             self.dirty.insert(unit);
         }
     }
@@ -160,7 +165,8 @@ impl Engine {
         for _ in 0..PORTION {
             let Some(unit) = self.dirty.pop_first() else { break };
             let recorder = Recorder::new(world, schema);
-            let full = (self.compile)(&recorder, &unit);
+            let unneeded = matches!(&unit, UnitKey::Shared(shared) if !self.needed.contains_key(shared));
+            let full = if unneeded { Facts::default() } else { (self.compile)(&recorder, &unit) };
             let reads = recorder.into_reads();
             self.compiled += 1;
             match self.store(world, &unit, reads, full) {
@@ -177,7 +183,7 @@ impl Engine {
         world: &World,
         unit: &UnitKey,
         reads: Vec<ReadKey>,
-        full: Facts,
+        mut full: Facts,
     ) -> Option<Recompiled> {
         let known = self.units.find(unit);
         let before = known.and_then(|id| self.units.get_mut(id));
@@ -187,17 +193,17 @@ impl Engine {
             }
             None => (Arc::default(), Box::default(), 0, Box::default()),
         };
-        let gone = full == Facts::default() && !exists(world, unit);
+        let gone = full == Facts::default() && !self.exists(world, unit);
         let now = Fingerprints::of(&full);
-        let same = (old.rows == full.rows) && (old.members == full.members) && (old.keeps == full.keeps);
         let spoken = kube != now.kube || events != now.events;
-        let Facts { rows, members, keeps, kube: stated, events: said } = full;
+        let (stated, said) = (std::mem::take(&mut full.kube), std::mem::take(&mut full.events));
+        let same = *old == full;
         let new = if same {
             old.clone()
         } else {
-            let mut facts = Facts { rows, members, keeps, ..Facts::default() };
-            self.compactor.compact(&now.objects, &mut facts);
-            Arc::new(facts)
+            self.compactor.compact(&now.objects, &mut full);
+            self.count_needs(&old.needs, &mut full.needs);
+            Arc::new(full)
         };
         if gone {
             if let Some(id) = known {
@@ -230,6 +236,26 @@ impl Engine {
             facts: Arc::new(Facts { kube: stated, events: said, ..Facts::default() }),
         });
         (!same || spoken).then(|| Recompiled { unit: unit.clone(), old, new, statement })
+    }
+
+    /// Marks the shared units that gain their first user or lose their last.
+    fn count_needs(&mut self, old: &[Arc<SharedUnit>], new: &mut [Arc<SharedUnit>]) {
+        for shared in new {
+            let entry = self.needed.entry(shared.clone());
+            *shared = entry.key().clone();
+            if *entry.and_modify(|users| *users += 1).or_insert(1) == 1 {
+                self.dirty.insert(UnitKey::Shared(shared.clone()));
+            }
+        }
+        for shared in old {
+            match self.needed.get_mut(shared) {
+                Some(users) if *users > 1 => *users -= 1,
+                _ => {
+                    self.needed.remove(shared);
+                    self.dirty.insert(UnitKey::Shared(shared.clone()));
+                }
+            }
+        }
     }
 
     /// The unit read the same at its last run: nothing to link anew.
@@ -323,27 +349,30 @@ impl Engine {
     pub fn size(&self) -> (usize, usize, usize) {
         (self.units.len(), self.reads.len(), self.edges)
     }
-}
 
-/// The object that the unit is about exists (units that flags demand always do).
-fn exists(world: &World, unit: &UnitKey) -> bool {
-    match unit {
-        UnitKey::Globals => true,
-        UnitKey::Vpc(name) => *name == world.config().cluster_router || world.vpc(name).is_some(),
-        UnitKey::Subnet(name) => {
-            let config = world.config();
-            *name == config.node_switch || *name == config.default_ls || world.subnet(name).is_some()
+    /// The object that the unit is about exists (units that flags demand always do).
+    fn exists(&self, world: &World, unit: &UnitKey) -> bool {
+        match unit {
+            UnitKey::Globals => true,
+            UnitKey::Service(namespace, name) => world.stores().service(namespace, name).is_some(),
+            UnitKey::NetworkPolicy(namespace, name) => world.stores().policy(namespace, name).is_some(),
+            UnitKey::Shared(shared) => self.needed.contains_key(shared),
+            UnitKey::Vpc(name) => *name == world.config().cluster_router || world.vpc(name).is_some(),
+            UnitKey::Subnet(name) => {
+                let config = world.config();
+                *name == config.node_switch || *name == config.default_ls || world.subnet(name).is_some()
+            }
+            UnitKey::Node(name) => world.node(name).is_some(),
+            UnitKey::Namespace(name) => world.namespace(name).is_some(),
+            UnitKey::Pod(namespace, name) => world.pod(namespace, name).is_some(),
+            UnitKey::Ip(name) => world.orphan_ip(name).is_some(),
+            UnitKey::IpPool(name) => world.ippool(name).is_some(),
+            UnitKey::Vip(name) => world.vip(name).is_some(),
+            UnitKey::ProviderNetwork(name) => world.provider_network(name).is_some(),
+            UnitKey::OvnEip(name) => world.ovn_eip(name).is_some(),
+            UnitKey::Vlan(name) => world.vlan(name).is_some(),
+            UnitKey::Kept(port) => world.kept(port).is_some(),
+            UnitKey::Other(plural, namespace, name) => world.other(plural, namespace, name).is_some(),
         }
-        UnitKey::Node(name) => world.node(name).is_some(),
-        UnitKey::Namespace(name) => world.namespace(name).is_some(),
-        UnitKey::Pod(namespace, name) => world.pod(namespace, name).is_some(),
-        UnitKey::Ip(name) => world.orphan_ip(name).is_some(),
-        UnitKey::IpPool(name) => world.ippool(name).is_some(),
-        UnitKey::Vip(name) => world.vip(name).is_some(),
-        UnitKey::ProviderNetwork(name) => world.provider_network(name).is_some(),
-        UnitKey::OvnEip(name) => world.ovn_eip(name).is_some(),
-        UnitKey::Vlan(name) => world.vlan(name).is_some(),
-        UnitKey::Kept(port) => world.kept(port).is_some(),
-        UnitKey::Other(plural, namespace, name) => world.other(plural, namespace, name).is_some(),
     }
 }

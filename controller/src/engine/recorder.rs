@@ -9,6 +9,7 @@ use ovsdb::Schema;
 
 use crate::facts::RowKey;
 use crate::io::Config;
+use crate::stores::StoreReader;
 use crate::view::{
     EipView, Interfaces, IpPoolView, KeptView, Lease, LeaseState, MachineView, NodeGate, NodeView, Overlay,
     PodView, PoolUsage, ProviderView, Selecting, Standing, SubnetView, Usage, View, VipView, VlanView,
@@ -190,6 +191,9 @@ impl View for Recorder<'_> {
     fn kept(&self, port: &str) -> Option<Arc<KeptView>> {
         self.note(|| ReadKey::Kept(port.into()));
         self.world.kept(port)
+    }
+    fn stores(&self) -> StoreReader<'_> {
+        self.world.stores().recording(self.reads.as_ref())
     }
     fn has_column(&self, table: &str, column: &str) -> bool {
         self.note(|| ReadKey::Schema);

@@ -6,6 +6,7 @@ use super::{Engine, Fingerprints, Recompiled, Recorder, SchemaFacts};
 use crate::desired::Desired;
 use crate::facts::Facts;
 use crate::verify::Differences;
+use crate::view::UnitKey;
 use crate::world::{ReadKey, World};
 
 impl Engine {
@@ -19,6 +20,7 @@ impl Engine {
     pub fn verify(&self, world: &World, schema: &SchemaFacts, found: &mut Differences) -> Desired {
         let mut desired = Desired::default();
         let mut units = world.units();
+        units.extend(self.units().flat_map(|(_, facts)| &facts.needs).cloned().map(UnitKey::Shared));
         let demanded = units.len();
         units.extend(self.units.iter().map(|(unit, _)| unit.clone()));
         found.same(|| "units".into(), &self.units.len(), &demanded);
@@ -27,8 +29,7 @@ impl Engine {
             let full = (self.compile)(&recorder, &unit);
             let reads = recorder.into_reads();
             let now = Fingerprints::of(&full);
-            let Facts { rows, members, keeps, .. } = full;
-            let mut facts = Arc::new(Facts { rows, members, keeps, ..Facts::default() });
+            let mut facts = Arc::new(Facts { kube: Vec::new(), events: Vec::new(), ..full });
             match self.units.by_key(&unit) {
                 None => found.add(|| format!("unit {unit:?} is not kept; it states {facts:?}")),
                 Some(kept) => {

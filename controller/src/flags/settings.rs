@@ -14,7 +14,7 @@ use thiserror::Error;
 
 use super::addresses::{DualCidr, excludes, gateway};
 use super::{Flags, database};
-use crate::io::Config;
+use crate::io::{Config, DefaultUnderlay};
 use crate::lease::Timing;
 
 /// A setting that can't be used. The text names the flag or variable and the
@@ -135,13 +135,13 @@ fn core_config(flags: &Flags) -> Result<Config, SettingError> {
     }
     let network_type = flags.text("network-type");
     match network_type {
-        "geneve" | "vxlan" | "stt" => {}
-        "vlan" => {
-            let remedy = "use geneve, or stay on Kube-OVN until Weir's release notes name underlay networks";
-            return Err(wrong("--network-type", "underlay networks (`vlan`) are not served yet", remedy));
-        }
+        "geneve" | "vxlan" | "stt" | "vlan" => {}
         other => {
-            return Err(wrong("--network-type", format!("`{other}` is unknown"), "use geneve, vxlan or stt"));
+            return Err(wrong(
+                "--network-type",
+                format!("`{other}` is unknown"),
+                "use geneve, vxlan, stt or vlan",
+            ));
         }
     }
     let pod_nic_type = flags.text("pod-nic-type");
@@ -149,7 +149,9 @@ fn core_config(flags: &Flags) -> Result<Config, SettingError> {
         let problem = format!("`{pod_nic_type}` is not served");
         return Err(wrong("--pod-nic-type", problem, "use veth-pair or internal-port"));
     }
-    for name in ["default-ls", "node-switch", "cluster-router"] {
+    let underlay_names =
+        if network_type == "vlan" { &["default-provider-name", "default-vlan-name"][..] } else { &[] };
+    for name in ["default-ls", "node-switch", "cluster-router"].iter().chain(underlay_names) {
         let value = flags.text(name);
         let valid =
             !value.is_empty() && value.chars().all(|c| matches!(c, 'a'..='z' | '0'..='9' | '-' | '.'));
@@ -187,10 +189,10 @@ fn core_config(flags: &Flags) -> Result<Config, SettingError> {
             "use 0 to 10000, 100 is a good value",
         )
     })?;
-    let vlan = flags.number("external-gateway-vlanid");
-    let external_gateway_vlan = u16::try_from(vlan).ok().filter(|id| *id <= 4095).ok_or_else(|| {
-        wrong("--external-gateway-vlanid", format!("{vlan} is no VLAN id"), "use 0 (untagged) to 4095")
-    })?;
+    let enforcement = flags.text("np-enforcement");
+    if !matches!(enforcement, "standard" | "lax") {
+        return Err(wrong("--np-enforcement", format!("`{enforcement}` is unknown"), "use standard or lax"));
+    }
     let bfd = |name: &str, most: u32| {
         let value = flags.number(name);
         u32::try_from(value).ok().filter(|value| (1..=most).contains(value)).ok_or_else(|| {
@@ -211,7 +213,7 @@ fn core_config(flags: &Flags) -> Result<Config, SettingError> {
         default_gateway_check: flags.bool("default-gateway-check"),
         external_gateway_switch: text("external-gateway-switch"),
         external_gateway_net: text("external-gateway-net"),
-        external_gateway_vlan,
+        external_gateway_vlan: vlan_id(flags, "external-gateway-vlanid")?,
         bfd_min_tx: bfd("bfd-min-tx", 60_000)?,
         bfd_min_rx: bfd("bfd-min-rx", 60_000)?,
         bfd_detect_mult: bfd("detect-mult", 255)?,
@@ -219,6 +221,13 @@ fn core_config(flags: &Flags) -> Result<Config, SettingError> {
         network_type: text("network-type"),
         pod_nic_type: text("pod-nic-type"),
         enable_lb: flags.bool("enable-lb"),
+        cluster_load_balancers: ["", "-session"].map(|session| {
+            ["tcp", "udp", "sctp"].map(|protocol| text(&format!("cluster-{protocol}{session}-loadbalancer")))
+        }),
+        lb_prefer_local: flags.bool("enable-ovn-lb-prefer-local"),
+        enable_np: flags.bool("enable-np"),
+        np_lax: enforcement == "lax",
+        underlay: default_underlay(flags)?,
         enable_ecmp: flags.bool("enable-ecmp"),
         keep_vm_ip: flags.bool("keep-vm-ip"),
         live_migration: flags.bool("enable-live-migration-optimize"),
@@ -230,6 +239,47 @@ fn core_config(flags: &Flags) -> Result<Config, SettingError> {
         northd_backoff_ms,
         seed: rand::random(),
         version: format!("v{}", env!("CARGO_PKG_VERSION")).into(),
+    })
+}
+
+fn vlan_id(flags: &Flags, name: &str) -> Result<u16, SettingError> {
+    let id = flags.number(name);
+    u16::try_from(id)
+        .ok()
+        .filter(|id| *id <= 4095)
+        .ok_or_else(|| wrong(&format!("--{name}"), format!("{id} is no VLAN id"), "use 0 (untagged) to 4095"))
+}
+
+fn default_underlay(flags: &Flags) -> Result<DefaultUnderlay, SettingError> {
+    let provider = flags.text("default-provider-name").into();
+    if flags.text("network-type") != "vlan" {
+        return Ok(DefaultUnderlay { provider, ..DefaultUnderlay::default() });
+    }
+    let (logical_gateway, u2o) =
+        (flags.bool("default-logical-gateway"), flags.bool("default-u2o-interconnection"));
+    if logical_gateway && u2o {
+        return Err(wrong(
+            "--default-logical-gateway",
+            "conflicts with --default-u2o-interconnection",
+            "set only one of them",
+        ));
+    }
+    let interface = flags.text("default-interface-name");
+    if interface.is_empty() {
+        return Err(wrong(
+            "--network-type",
+            "vlan requires --default-interface-name",
+            "name the nodes' NIC on the physical network",
+        ));
+    }
+    Ok(DefaultUnderlay {
+        provider,
+        interface: interface.into(),
+        exchange_link_name: flags.bool("default-exchange-link-name"),
+        vlan: flags.text("default-vlan-name").into(),
+        vlan_id: vlan_id(flags, "default-vlan-id")?,
+        logical_gateway,
+        u2o,
     })
 }
 

@@ -191,6 +191,7 @@ fn check(bench: &Bench, legacy: &Legacy) {
         }
     }
     let named = |row: &Row| row.str("match").or(row.str("name")).unwrap_or_default().to_owned();
+    assert_eq!(made.extract_if(.., |row| &**row.table() == "Load_Balancer").count(), 12, "six for each VPC");
     made.sort_by_key(|row| (row.table().to_string(), named(row)));
     let made: Vec<_> = made.iter().map(|row| (row.table().to_string(), named(row))).collect();
     let beside: Vec<_> = BESIDE.map(|(table, name)| (table.to_owned(), name.to_owned())).into();
@@ -211,7 +212,11 @@ fn everything_outside_our_classes_stays_and_ours_is_not_touched() {
     // pods, nodes, namespaces and the IP objects of the living get nothing.
     let about = |words: &[&str]| {
         let writes = bench.api.writes.iter();
-        writes.filter(|w| words.iter().any(|word| w.contains(word))).cloned().collect::<Vec<_>>()
+        // Verb and object, not the messages in the patch.
+        writes
+            .filter(|w| words.iter().any(|word| w.split('{').next().unwrap().contains(word)))
+            .cloned()
+            .collect::<Vec<_>>()
     };
     assert_eq!(about(&[" Pod ", " Node ", " Namespace ", "create "]), Vec::<String>::new());
     let ips = about(&[" IP "]);
@@ -224,10 +229,10 @@ fn everything_outside_our_classes_stays_and_ours_is_not_touched() {
     }
     let (status, reason, _) =
         super::condition(&bench, &cluster(Kind::Subnet, "underlay1"), "Ready").expect("underlay1");
-    assert_eq!((&*status, &*reason), ("False", "NotYetSupported"));
+    assert_eq!((&*status, &*reason), ("False", "ValidateSubnetVlanFailed"));
     // A transaction for the token, those that delete leftovers, and what is expected beside.
     let operations: Vec<_> = bench.processes[process].transactions.iter().flatten().collect();
-    let foreign = |operation: &&&ovsdb::Operation| matches!(operation, ovsdb::Operation::Insert { table, .. } if !BESIDE.iter().any(|(t, _)| *t == &**table));
+    let foreign = |operation: &&&ovsdb::Operation| matches!(operation, ovsdb::Operation::Insert { table, .. } if &**table != "Load_Balancer" && !BESIDE.iter().any(|(t, _)| *t == &**table));
     assert_eq!(operations.iter().find(foreign), None);
 
     // And once more: silence.
@@ -256,25 +261,7 @@ fn an_owned_row_that_differs_is_repaired_and_nothing_else() {
 }
 
 pub(super) fn kind_of(name: &str) -> Kind {
-    match name {
-        "Namespace" => Kind::Namespace,
-        "Node" => Kind::Node,
-        "Pod" => Kind::Pod,
-        "StatefulSet" => Kind::StatefulSet,
-        "NetworkAttachmentDefinition" => Kind::Nad,
-        "VirtualMachine" => Kind::VirtualMachine,
-        "VirtualMachineInstance" => Kind::VirtualMachineInstance,
-        "Vpc" => Kind::Vpc,
-        "Subnet" => Kind::Subnet,
-        "IP" => Kind::Ip,
-        "IPPool" => Kind::IpPool,
-        "Vip" => Kind::Vip,
-        "OvnEip" => Kind::OvnEip,
-        "IptablesEIP" => Kind::Other(crate::objects::IPTABLES_EIPS),
-        "Vlan" => Kind::Vlan,
-        "ProviderNetwork" => Kind::ProviderNetwork,
-        other => panic!("no kind {other}"),
-    }
+    crate::kube_io::resource::Resource::find(name).expect(name).kind
 }
 
 /// What differs between two rows: `<table>.<column>`, of maps each key.
@@ -327,6 +314,7 @@ fn what_kube_ovn_left_is_taken_over_as_it_is() {
     assert_eq!(prefixes, [("Logical_Router_Static_Route", Some("10.50.0.0/24"))]);
     found.retain(|difference| !difference.starts_with("Logical_Router.static_routes"));
     let listed = [
+        "Load_Balancer.options:reject",
         "Logical_Router_Static_Route.external_ids:weir-route",
         "Logical_Switch_Port.external_ids:provider",
         "Logical_Switch_Port.external_ids:vip",

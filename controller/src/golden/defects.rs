@@ -309,11 +309,8 @@ fn fields_of_a_status_that_are_not_ours_stay() {
     let mut bench = two_nodes();
     add(&mut bench, &vpc("blue"), json!({}));
     for (object, theirs) in [
-        (
-            subnet("ovn-default"),
-            json!({ "u2oInterconnectionIP": "10.16.0.200", "u2oInterconnectionVPC": "blue" }),
-        ),
-        (vpc("blue"), json!({ "tcpLoadBalancer": "vpc-blue-tcp-load", "udpSessionLoadBalancer": "x" })),
+        (subnet("ovn-default"), json!({ "ofANewerVersion": "10.16.0.200" })),
+        (vpc("blue"), json!({ "ofANewerVersion": "x" })),
     ] {
         bench.api.edit(&object, json!({ "status": theirs }));
         bench.add_pod_with(&format!("a-{}", object.name), "n-1", json!({}));

@@ -157,6 +157,7 @@ pub(crate) fn rows(sources: bool) -> Vec<Operation> {
     routers(&mut rows, sources);
     ports(&mut rows);
     external(&mut rows);
+    balancers(&mut rows);
     vips(&mut rows);
     groups(&mut rows);
     policies(&mut rows);
@@ -182,15 +183,6 @@ fn switches(rows: &mut Rows) {
         ];
         rows.child("Logical_Router_Port", &router_port, ("Logical_Router", router, "ports"), columns);
     }
-    let balancer = vec![
-        ("protocol", Value::optional(Some("tcp"))),
-        ("vips", map(&[("10.96.0.20:80", "10.16.0.10:8080")])),
-        ids(&[]),
-    ];
-    let balancer = rows.root("Load_Balancer", "cluster-tcp-loadbalancer", balancer);
-    let switch = rows.uuid("Logical_Switch", "ovn-default");
-    let attach = Operation::mutate("Logical_Switch").by_uuid(switch);
-    rows.operations.push(attach.insert_set("load_balancer", Value::uuids([balancer])).build());
     let options = [
         ("lease_time", "3600"),
         ("router", "10.30.0.1"),
@@ -204,6 +196,37 @@ fn switches(rows: &mut Rows) {
         ids(&[("ls", "central"), ("protocol", "IPv4")]),
     ];
     rows.root("DHCP_Options", "central", columns);
+}
+
+/// Six load balancers for each VPC, on all its switches but join, with the VIP of a SwitchLBRule.
+fn balancers(rows: &mut Rows) {
+    let switches = SUBNETS[1..].iter().map(|subnet| (subnet.0, subnet.3)).chain([("wan", "ovn-cluster")]);
+    for vpc in ["ovn-cluster", "blue", "out"] {
+        for (protocol, session) in
+            ["tcp", "udp", "sctp"].into_iter().flat_map(|protocol| [(protocol, false), (protocol, true)])
+        {
+            let name = match vpc {
+                "ovn-cluster" => {
+                    format!("cluster-{protocol}{}-loadbalancer", if session { "-session" } else { "" })
+                }
+                _ => format!("vpc-{vpc}-{protocol}{}-load", if session { "-sess" } else { "" }),
+            };
+            let mut columns = vec![("protocol", Value::optional(Some(protocol))), ids(&[])];
+            if session {
+                columns.push(("selection_fields", Value::strings(["ip_src", "ipv6_src"])));
+                columns.push(("options", map(&[("affinity_timeout", "10800")])));
+            } else if protocol == "udp" {
+                columns.push(("options", map(&[("ct_flush", "true")])));
+            } else if name == "cluster-tcp-loadbalancer" {
+                columns.push(("vips", map(&[("10.96.0.20:80", "10.16.0.10:8080")])));
+            }
+            let balancer = rows.root("Load_Balancer", &name, columns);
+            for (switch, _) in switches.clone().filter(|(_, of)| *of == vpc) {
+                let attach = Operation::mutate("Logical_Switch").by_uuid(rows.uuid("Logical_Switch", switch));
+                rows.operations.push(attach.insert_set("load_balancer", Value::uuids([balancer])).build());
+            }
+        }
+    }
 }
 
 fn routers(rows: &mut Rows, sources: bool) {
@@ -460,6 +483,11 @@ pub(crate) fn objects() -> Vec<Thing> {
     workloads(&mut all);
     pods(&mut all);
     records(&mut all);
+    let rule = json!({
+        "metadata": { "annotations": { "ovn.kubernetes.io/switch_lb_vip": "10.96.0.20" } },
+        "spec": { "clusterIP": "None", "ports": [{ "port": 80 }] },
+    });
+    all.push(("Service", "web", "slr-a", rule));
     all
 }
 

@@ -23,12 +23,15 @@ mod multicast;
 mod nat;
 mod networks;
 mod pains;
+mod policies;
 mod pools;
 mod ports;
 mod providers;
 mod requests;
 mod retention;
 mod schema;
+mod services;
+mod underlay;
 mod vips;
 mod walls;
 mod worked;
@@ -90,4 +93,25 @@ fn condition(bench: &Bench, object: &ObjectRef, kind: &str) -> Option<(String, S
     let found = conditions.iter().find(|condition| condition["type"] == kind)?;
     let text = |key: &str| found[key].as_str().unwrap_or_default().to_owned();
     Some((text("status"), text("reason"), text("message")))
+}
+
+/// Restarts the controller with other flags.
+fn restart_with(bench: &mut Bench, change: impl FnOnce(&mut crate::io::Config)) {
+    let mut config = config(Families::V4);
+    change(&mut config);
+    bench.processes.iter_mut().for_each(|process| process.paused = true);
+    let process = bench.start_with(Core::new(config, compile));
+    bench.elect(process);
+    bench.settle();
+}
+
+/// Patches an object and returns the operations of each transaction that follows, without fences.
+fn edit(bench: &mut Bench, object: &ObjectRef, patch: Value) -> Vec<Vec<String>> {
+    let before = bench.processes.last().unwrap().transactions.len();
+    bench.api.edit(object, patch);
+    bench.settle();
+    let new = &bench.processes.last().unwrap().transactions[before..];
+    new.iter()
+        .map(|operations| operations[1..].iter().map(|operation| format!("{operation:?}")).collect())
+        .collect()
 }

@@ -60,6 +60,11 @@ impl Ipam {
     /// [`Error::InvalidSubnet`] when a field does not parse; the subnet then keeps
     /// its previous configuration, if it had one.
     pub fn set_subnet(&mut self, name: &str, spec: &crds::SubnetSpec) -> Result<(), Error> {
+        if spec.cidr_block.is_empty() && !spec.vlan.is_empty() {
+            // Only MACs are allocated.
+            self.set_layout(name, SubnetLayout { name: name.into(), cidr: "".into(), v4: None, v6: None });
+            return Ok(());
+        }
         let layout = SubnetLayout::parse(
             name,
             &spec.cidr_block,

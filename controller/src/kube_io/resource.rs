@@ -55,6 +55,29 @@ impl Resource {
         ),
     ];
 
+    const NETWORK_POLICY: Self = Self {
+        base: "/apis/networking.k8s.io/v1",
+        api_version: "networking.k8s.io/v1",
+        status_subresource: false,
+        ..Self::core(Kind::NetworkPolicy, "networkpolicies", "NetworkPolicy", true)
+    };
+
+    const NETWORKING: [Self; 4] = [
+        Self::core(Kind::Service, "services", "Service", true),
+        Self {
+            base: "/apis/discovery.k8s.io/v1",
+            api_version: "discovery.k8s.io/v1",
+            status_subresource: false,
+            ..Self::core(Kind::EndpointSlice, "endpointslices", "EndpointSlice", true)
+        },
+        Self {
+            base: Self::NETWORK_POLICY.base,
+            api_version: Self::NETWORK_POLICY.api_version,
+            ..Self::core(Kind::ServiceCidr, "servicecidrs", "ServiceCIDR", false)
+        },
+        Self::NETWORK_POLICY,
+    ];
+
     const NAD: Self = Self {
         kind: Kind::Nad,
         base: "/apis/k8s.cni.cncf.io/v1",
@@ -91,6 +114,9 @@ impl Resource {
             Kind::VirtualMachine | Kind::VirtualMachineInstance | Kind::Migration => {
                 return Self::KUBEVIRT.into_iter().find(|resource| resource.kind == kind);
             }
+            Kind::Service | Kind::EndpointSlice | Kind::ServiceCidr | Kind::NetworkPolicy => {
+                return Self::NETWORKING.into_iter().find(|resource| resource.kind == kind);
+            }
             Kind::Ip => "ips",
             Kind::IpPool => "ippools",
             Kind::Vip => "vips",
@@ -110,7 +136,8 @@ impl Resource {
     }
 
     /// All kinds that the controller watches: pods, nodes, namespaces, workloads that
-    /// keep addresses, networks of Multus, machines of KubeVirt, and every kind of kubeovn.io.
+    /// keep addresses, networks of Multus, machines of KubeVirt, Services, policies, and every
+    /// kind of kubeovn.io.
     pub fn watched() -> Vec<Self> {
         let mut all = vec![
             Self::core(Kind::Namespace, "namespaces", "Namespace", false),
@@ -121,6 +148,7 @@ impl Resource {
             Self::NAD,
         ];
         all.extend(Self::KUBEVIRT);
+        all.extend(Self::NETWORKING);
         all.extend(crds::KINDS.iter().map(|info| {
             let kind = match info.plural {
                 "subnets" => Kind::Subnet,
@@ -185,7 +213,7 @@ mod tests {
     #[test]
     fn every_kind_of_the_group_is_watched_once() {
         let watched = Resource::watched();
-        assert_eq!(watched.len(), crds::KINDS.len() + 9);
+        assert_eq!(watched.len(), crds::KINDS.len() + 13);
         for resource in &watched {
             assert_eq!(Resource::of(resource.kind).as_ref(), Some(resource));
             assert_eq!(Resource::find(resource.name).as_ref(), Some(resource));

@@ -130,7 +130,13 @@ pub(super) fn object_of(unit: &UnitKey) -> Option<ObjectRef> {
         UnitKey::OvnEip(name) => ObjectRef::cluster(Kind::OvnEip, name.clone()),
         UnitKey::Vlan(name) => ObjectRef::cluster(Kind::Vlan, name.clone()),
         UnitKey::Kept(port) => ObjectRef::cluster(Kind::Ip, port.clone()),
-        UnitKey::Globals | UnitKey::Other(..) => return None,
+        UnitKey::Service(namespace, name) => {
+            ObjectRef::namespaced(Kind::Service, namespace.clone(), name.clone())
+        }
+        UnitKey::NetworkPolicy(namespace, name) => {
+            ObjectRef::namespaced(Kind::NetworkPolicy, namespace.clone(), name.clone())
+        }
+        UnitKey::Globals | UnitKey::Other(..) | UnitKey::Shared(_) => return None,
     })
 }
 
@@ -155,6 +161,7 @@ pub(super) fn failure_event(unit: &UnitKey, error: &str, secured: bool, world: &
             _ => "ResetLogicalSwitchAclFailed",
         },
         (UnitKey::IpPool(_), _) => "ReconcileAddressSetFailed",
+        (UnitKey::Service(..) | UnitKey::NetworkPolicy(..), _) => "CommitFailed",
         _ => return None,
     };
     let message = format!("rows of {object} can't be written: {error}");

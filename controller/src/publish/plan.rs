@@ -60,7 +60,10 @@ impl Observed {
                 json::set(&mut content, &["spec"], value(serde_json::to_value(&o.spec)));
                 json::set(&mut content, &["status"], value(serde_json::to_value(&o.status)));
             }
-            Object::Vlan(o) => json::set(&mut content, &["status"], value(serde_json::to_value(&o.status))),
+            Object::Vlan(o) => {
+                json::set(&mut content, &["spec"], value(serde_json::to_value(&o.spec)));
+                json::set(&mut content, &["status"], value(serde_json::to_value(&o.status)));
+            }
             Object::Other(_, o) => {
                 let conditions = value(serde_json::to_value(&o.conditions));
                 json::set(&mut content, &["status", "conditions"], conditions);
@@ -70,6 +73,10 @@ impl Observed {
             | Object::Namespace(_)
             | Object::Workload(..)
             | Object::Nad(_)
+            | Object::Service(_)
+            | Object::EndpointSlice(_)
+            | Object::ServiceCidr(_)
+            | Object::NetworkPolicy(_)
             | Object::Machine(..)
             | Object::Migration(_) => {}
         }
@@ -369,12 +376,14 @@ fn has_status_subresource(kind: Kind) -> bool {
         | Kind::ProviderNetwork
         | Kind::OvnEip
         | Kind::Vlan
+        | Kind::Service
+        | Kind::ServiceCidr
         | Kind::StatefulSet
         | Kind::Deployment
         | Kind::VirtualMachine
         | Kind::VirtualMachineInstance
         | Kind::Migration => true,
-        Kind::Ip | Kind::Vip | Kind::Nad => false,
+        Kind::Ip | Kind::Vip | Kind::Nad | Kind::EndpointSlice | Kind::NetworkPolicy => false,
         Kind::Other(plural) => crds::KINDS
             .iter()
             .find(|info| info.plural == plural)

@@ -86,7 +86,8 @@ fn rows(replica: &Replica) -> BTreeMap<String, String> {
     // Parents have names; children without one are named after parent and content.
     for named in [true, false] {
         for row in replica.tables().flat_map(ovsdb::Table::rows) {
-            if row.str("name").is_some() == named {
+            // Names of ACLs are not unique.
+            if (row.str("name").is_some() && &**row.table() != "ACL") == named {
                 let name = if named {
                     row.str("name").unwrap().to_owned()
                 } else {
@@ -132,7 +133,17 @@ fn rows(replica: &Replica) -> BTreeMap<String, String> {
 
 fn described(row: &Row, parents: &BTreeMap<Uuid, Uuid>, names: &BTreeMap<Uuid, String>) -> String {
     let holder = parents.get(&row.uuid).and_then(|uuid| names.get(uuid)).map_or("", String::as_str);
-    let texts = ["route_table", "policy", "ip_prefix", "nexthop", "priority", "match", "direction", "cidr"];
+    let texts = [
+        "route_table",
+        "policy",
+        "ip_prefix",
+        "nexthop",
+        "priority",
+        "match",
+        "direction",
+        "cidr",
+        "chassis",
+    ];
     let parts = texts.iter().filter_map(|column| row.get(column)).map(|value| format!("{value:?}"));
     format!("of {holder}: {}", parts.collect::<Vec<_>>().join(" "))
 }
@@ -167,7 +178,7 @@ fn strip(object: &ObjectRef, value: &mut Value, by_owner: bool) {
         fields.retain(|_, value| value != "");
     }
     if let Some(list) = value["status"]["conditions"].as_array_mut() {
-        list.sort_by_key(|condition| condition["type"].to_string());
+        list.sort_by_key(|condition| (condition["type"].to_string(), condition["node"].to_string()));
     }
     // Ranges depend on which addresses are in use, counts do not.
     if by_owner

@@ -18,6 +18,7 @@ mod orders;
 mod real;
 mod restarts;
 mod soak;
+mod traffic;
 
 pub(crate) use api::Api;
 pub(crate) use bench::{Bench, Faults, config};

@@ -9,6 +9,7 @@
 
 mod addresses;
 mod networks;
+mod shared;
 mod workloads;
 
 use std::collections::BTreeSet;
@@ -17,6 +18,7 @@ use std::sync::Arc;
 use serde::Serialize;
 
 use crate::facts::{Facts, Kind, ObjectRef, RowKey};
+use crate::stores::StoreReader;
 
 pub(crate) use addresses::nat_port;
 pub use addresses::{EipType, EipView, IpPoolView, Lease, LeaseState, PoolUsage, Standing, Usage, VipView};
@@ -25,6 +27,7 @@ pub use networks::{
     NodeGate, Overlay, ProviderFold, ProviderNode, ProviderView, SubnetView, VlanView, VpcView,
     is_ovn_provider,
 };
+pub use shared::{Balancer, SharedUnit};
 pub use workloads::{
     INSTANCE, Interface, Interfaces, KeptView, MACHINE, MachineView, NodeView, Placement, PodView,
 };
@@ -63,6 +66,12 @@ pub enum UnitKey {
     Kept(Arc<str>),
     /// An object of a kind that is not acted on yet: (plural, namespace, name).
     Other(&'static str, Arc<str>, Arc<str>),
+    /// A Service by namespace and name: its VIPs.
+    Service(Arc<str>, Arc<str>),
+    /// A NetworkPolicy by namespace and name: its port group and ACLs.
+    NetworkPolicy(Arc<str>, Arc<str>),
+    /// Rows that exist while another unit needs them. Sorts last, so it compiles after its users.
+    Shared(Arc<SharedUnit>),
 }
 
 impl UnitKey {
@@ -81,7 +90,11 @@ impl UnitKey {
             Kind::ProviderNetwork => Self::ProviderNetwork(name),
             Kind::OvnEip => Self::OvnEip(name),
             Kind::Vlan => Self::Vlan(name),
-            Kind::StatefulSet
+            Kind::Service => Self::Service(object.namespace.clone(), name),
+            Kind::NetworkPolicy => Self::NetworkPolicy(object.namespace.clone(), name),
+            Kind::EndpointSlice
+            | Kind::ServiceCidr
+            | Kind::StatefulSet
             | Kind::Deployment
             | Kind::Nad
             | Kind::VirtualMachine
@@ -177,6 +190,10 @@ pub trait View {
     /// An object of a kind that is not acted on: its UID and whether its schema
     /// has conditions.
     fn other(&self, plural: &'static str, namespace: &str, name: &str) -> Option<Arc<str>>;
+    /// Services, NetworkPolicies and what they select.
+    fn stores(&self) -> StoreReader<'_> {
+        StoreReader::empty()
+    }
     /// Whether the northbound schema has that column.
     fn has_column(&self, table: &str, column: &str) -> bool;
 }

@@ -19,7 +19,7 @@ pub struct SubnetView {
     pub spec: Arc<crds::SubnetSpec>,
     /// Being deleted.
     pub deleting: bool,
-    /// It is one that this version acts on.
+    /// Pods can use it: every subnet but an external network without a Vlan.
     pub supported: bool,
     /// It is an external network (contract §5.4): its switch reaches the wire, and its
     /// addresses are those of OvnEips. What that takes: [`EXTERNAL_TAKES`].
@@ -39,6 +39,21 @@ impl SubnetView {
     /// The gateway that answers, of each family.
     pub fn gateway(&self) -> &str {
         self.serving.as_deref().unwrap_or(&self.spec.gateway)
+    }
+
+    /// Its gateway is a port of the VPC's router, not a router on the physical network.
+    pub(crate) fn has_logical_gateway(&self) -> bool {
+        self.spec.vlan.is_empty() || (self.spec.logical_gateway && !self.is_mac_only())
+    }
+
+    /// It has a physical gateway, and the VPC's router has another address in it.
+    pub(crate) fn is_u2o(&self) -> bool {
+        self.spec.u2o_interconnection && self.is_ovn() && !self.has_logical_gateway() && !self.is_mac_only()
+    }
+
+    /// Its ports get only a MAC; a DHCP server on the physical network assigns the IPs.
+    pub(crate) fn is_mac_only(&self) -> bool {
+        !self.spec.vlan.is_empty() && self.spec.cidr_block.is_empty()
     }
 
     /// Handled by OVN; of other providers only addresses are managed (contract,

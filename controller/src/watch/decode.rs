@@ -7,6 +7,8 @@
 //! schema already, and one odd object must not hide the others.
 
 mod machines;
+mod policy;
+mod service;
 #[cfg(test)]
 mod tests;
 mod wire;
@@ -21,8 +23,8 @@ use thiserror::Error;
 
 use crate::facts::Kind;
 use crate::objects::{
-    Custom, IPTABLES_EIPS, IpSpec, Meta, Nad, Namespace, NatAddress, Node, Object, Other, Owner, Pod,
-    StringMap, Workload,
+    Custom, IPTABLES_EIPS, IpSpec, Meta, Nad, NamedPort, Namespace, NatAddress, Node, Object, Other, Owner,
+    Parsed, Pod, StringMap, Workload,
 };
 use crate::strings::Shared;
 use wire::{
@@ -50,6 +52,7 @@ pub struct Decoder {
     maps: Shared<StringMap>,
     owners: Shared<Arc<[Owner]>>,
     finalizers: Shared<Arc<[Arc<str>]>>,
+    ports: Shared<Arc<[NamedPort]>>,
 }
 
 /// Strings, and label maps and lists, that are shared at most.
@@ -80,6 +83,7 @@ impl Decoder {
             maps: Shared::new(SHARED.1),
             owners: Shared::new(SHARED.1),
             finalizers: Shared::new(SHARED.1),
+            ports: Shared::new(SHARED.1),
         }
     }
 
@@ -219,6 +223,7 @@ impl Decoder {
                 let status: WirePodStatus = part(wire.status).map_err(|error| bad("status", error))?;
                 Object::Pod(Arc::new(Pod {
                     meta,
+                    named_ports: self.ports.one(spec.named_ports().cloned().collect()),
                     node: self.optional(spec.node_name),
                     host_network: spec.host_network.unwrap_or_default(),
                     restart_always: spec.restart_policy.as_deref().is_none_or(|policy| policy == "Always"),
@@ -261,6 +266,25 @@ impl Decoder {
             }
             Kind::OvnEip => Object::OvnEip(Arc::new(custom(meta, &wire.spec, &wire.status, &bad)?)),
             Kind::Vlan => Object::Vlan(Arc::new(custom(meta, &wire.spec, &wire.status, &bad)?)),
+            Kind::Service => {
+                let spec = part(wire.spec).map_err(|error| bad("spec", error))?;
+                Object::Service(parsed(
+                    self.service(&meta, spec, part(wire.status).unwrap_or_default()),
+                    meta,
+                ))
+            }
+            Kind::EndpointSlice => {
+                let slice = serde_json::from_str(json).map_err(|error| bad("endpoints", error))?;
+                Object::EndpointSlice(parsed(self.endpoints(slice), meta))
+            }
+            Kind::ServiceCidr => {
+                let spec = part(wire.spec).map_err(|error| bad("spec", error))?;
+                Object::ServiceCidr(parsed(service::cidrs(spec), meta))
+            }
+            Kind::NetworkPolicy => {
+                let spec = part(wire.spec).map_err(|error| bad("spec", error))?;
+                Object::NetworkPolicy(parsed(policy::policy(&meta, spec), meta))
+            }
             Kind::Nad => {
                 let spec: WireNad = part(wire.spec).map_err(|error| bad("spec", error))?;
                 Object::Nad(Arc::new(Nad { meta, kind: nad_kind(&spec.config.unwrap_or_default()) }))
@@ -293,6 +317,10 @@ impl Decoder {
             }
         })
     }
+}
+
+fn parsed<S>(spec: S, meta: Meta) -> Arc<Parsed<S>> {
+    Arc::new(Parsed { meta, spec: Arc::new(spec) })
 }
 
 /// A status that can't be read counts as none: it is ours to write, and the spec

@@ -100,6 +100,7 @@ fn required(kind: Kind) -> bool {
             | Kind::ProviderNetwork
             | Kind::OvnEip
             | Kind::Vlan
+            | Kind::ServiceCidr
             | Kind::Nad
             | Kind::Other(_)
     )

@@ -73,6 +73,7 @@ impl World {
             Owner::Querier(subnet) => {
                 self.ask_querier(subnet, request).map(|request| Some((request, None))).into()
             }
+            Owner::U2o(subnet) => self.ask_u2o(subnet, request).map(|request| Some((request, None))).into(),
             Owner::Pod(namespace, name) => self.ask_pod(port, namespace, name, meta, request).into(),
             Owner::Attachment(namespace, name, provider) => {
                 self.ask_attachment((namespace, name, provider), meta, request).into()
@@ -361,9 +362,8 @@ impl World {
                 "subnet {name} is being deleted and takes no new ports; name another one, or create it again"
             ));
         }
-        (!subnet.supported).then(|| {
-            format!("subnet {name} is of a kind that this version of Weir does not act on; name another one")
-        })
+        (!subnet.supported)
+            .then(|| format!("subnet {name} is an external network without spec.vlan and takes no pods"))
     }
 
     /// The namespace's subnets that can give addresses; all of them when none can,

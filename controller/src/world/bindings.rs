@@ -1,6 +1,6 @@
 //! Which subnets the pods of a namespace use (contract §2.2).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crds::keys;
@@ -8,6 +8,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 
 use crate::io::Config;
 use crate::objects::StringMap;
+use crate::selection::Labels;
 use crate::view::{SubnetView, VpcView};
 
 /// Namespaces of the cluster itself stay on the cluster's subnet, whatever VPC
@@ -65,17 +66,5 @@ fn default_of_vpc<'a>(
 /// Kubernetes label selector semantics; an empty selector selects everything, an
 /// unknown operator nothing.
 pub(crate) fn matches(selector: &LabelSelector, labels: &StringMap) -> bool {
-    let value = |key: &str| labels.get(key).map(|v| &**v);
-    let equal = selector.match_labels.iter().flatten().all(|(k, v)| value(k) == Some(v));
-    equal
-        && selector.match_expressions.iter().flatten().all(|e| {
-            let listed = |v: &str| e.values.iter().flatten().collect::<BTreeSet<_>>().contains(&v.to_owned());
-            match &*e.operator {
-                "In" => value(&e.key).is_some_and(listed),
-                "NotIn" => !value(&e.key).is_some_and(listed),
-                "Exists" => value(&e.key).is_some(),
-                "DoesNotExist" => value(&e.key).is_none(),
-                _ => false,
-            }
-        })
+    Labels::from(selector).matches(labels)
 }

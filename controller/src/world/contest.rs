@@ -125,7 +125,7 @@ pub(super) fn project(around: &Surroundings<'_>) -> ByName<SubnetView> {
             SubnetView {
                 uid: subnet.meta.uid.clone(),
                 deleting: subnet.meta.deleting_at.is_some(),
-                supported: subnets::supported(&spec) && !external,
+                supported: !external || !spec.vlan.is_empty(),
                 external,
                 spec: Arc::new(spec),
                 invalid,
@@ -151,8 +151,14 @@ fn place(spec: &crds::SubnetSpec) -> Place {
     (spec.vpc.clone(), spec.vlan.clone())
 }
 
+/// Where the subnet's CIDR must be unique: on its VLAN, and on the router if it is connected to it.
+fn segments(spec: &crds::SubnetSpec) -> impl Iterator<Item = Place> {
+    let routed = !spec.vlan.is_empty() && (spec.logical_gateway || spec.u2o_interconnection);
+    [place(spec)].into_iter().chain(routed.then(|| (spec.vpc.clone(), String::new())))
+}
+
 fn overlay_of_default(config: &Config, spec: &crds::SubnetSpec) -> bool {
-    *spec.vpc == *config.cluster_router && spec.vlan.is_empty()
+    *spec.vpc == *config.cluster_router && (spec.vlan.is_empty() || spec.logical_gateway)
 }
 
 /// With what the subnet collides, and the remedy. What came later than a served
@@ -216,7 +222,9 @@ fn collision(
                     spec.cidr_block
                 ));
             }
-            if let Some((ip, node)) = nets.iter().find_map(|net| inside(nodes, &net)) {
+            if let Some((ip, node)) =
+                nets.iter().filter(|_| spec.vlan.is_empty()).find_map(|net| inside(nodes, &net))
+            {
                 return Some(format!(
                     "address {ip} of node {node} is inside cidrBlock {}, so pods could not reach the node; choose \
                      another block",
@@ -225,7 +233,7 @@ fn collision(
             }
         }
     }
-    let others = taken.nets.get(&place(spec)).into_iter().flatten();
+    let others = segments(spec).filter_map(|place| taken.nets.get(&place)).flatten();
     let (_, other) = others.into_iter().find(|(other, _)| other.overlaps(&nets))?;
     Some(format!("cidrBlock {} overlaps that of subnet {other}; choose another block", spec.cidr_block))
 }
@@ -273,7 +281,9 @@ impl Taken {
 
     fn take(&mut self, config: &Config, name: &Arc<str>, spec: &crds::SubnetSpec) {
         let nets = net::parse_dual_cidrs(&spec.cidr_block).unwrap_or_default();
-        self.nets.entry(place(spec)).or_default().push((nets, name.clone()));
+        for place in segments(spec) {
+            self.nets.entry(place).or_default().push((nets, name.clone()));
+        }
         self.ports.extend(ports(name, spec).map(|port| (port, name.clone())));
         if overlay_of_default(config, spec) {
             self.groups.insert(names::dot_form(name), name.clone());

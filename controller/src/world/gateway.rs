@@ -30,7 +30,10 @@ impl World {
     }
 
     fn judge_gateway(&mut self, subnet: &Arc<str>, view: Arc<SubnetView>, said: Option<Arc<str>>) {
-        let waits = view.supported && view.is_ovn() && self.ipam.gateway_contested(subnet);
+        let waits = view.supported
+            && view.has_logical_gateway()
+            && view.is_ovn()
+            && self.ipam.gateway_contested(subnet);
         let serving = if waits { said.or_else(|| self.routers_ip(subnet, &view)) } else { None };
         let ips = net::parse_dual_ips(serving.as_deref().unwrap_or_default()).unwrap_or_default();
         self.ipam.serve_gateways(subnet, &ips);

@@ -15,7 +15,9 @@ impl World {
 
     pub(super) fn store(&mut self, unix_s: i64, object: Object) {
         let reference = object.reference();
-        if let Some(old) = self.find(&reference) {
+        let old = self.find(&reference);
+        self.stores.update(old.as_ref(), Some(&object));
+        if let Some(old) = old {
             self.account(reference.kind, old.meta(), false);
         }
         self.account(reference.kind, object.meta(), true);
@@ -32,6 +34,10 @@ impl World {
             Object::ProviderNetwork(network) => self.set_provider(network),
             Object::OvnEip(eip) => self.set_eip(eip),
             Object::Vlan(vlan) => self.set_vlan(vlan),
+            Object::Service(_)
+            | Object::EndpointSlice(_)
+            | Object::ServiceCidr(_)
+            | Object::NetworkPolicy(_) => {}
             Object::Nad(nad) => self.set_nad(nad),
             Object::Machine(kind, machine) => self.set_machine(kind, machine),
             Object::Migration(migration) => self.set_migration(migration),
@@ -58,6 +64,7 @@ impl World {
 
     pub(super) fn drop_object(&mut self, object: &ObjectRef) {
         let Some(old) = self.find(object) else { return };
+        self.stores.update(Some(&old), None);
         self.account(object.kind, old.meta(), false);
         self.touched.insert(object.clone());
         let name = &object.name;
@@ -83,6 +90,7 @@ impl World {
             Kind::ProviderNetwork => self.remove_provider(name),
             Kind::OvnEip => self.remove_eip(name),
             Kind::Vlan => self.remove_vlan(name),
+            Kind::Service | Kind::EndpointSlice | Kind::ServiceCidr | Kind::NetworkPolicy => {}
             Kind::Nad => self.remove_nad(&(object.namespace.clone(), name.clone())),
             kind @ (Kind::StatefulSet | Kind::Deployment) => {
                 self.remove_workload(&(kind, object.namespace.clone(), name.clone()));

@@ -31,6 +31,8 @@ pub(super) enum Owner {
     Attachment(Arc<str>, Arc<str>, Arc<str>),
     /// The multicast querier of that subnet.
     Querier(Arc<str>),
+    /// The router port of an underlay subnet with `u2oInterconnection`.
+    U2o(Arc<str>),
 }
 
 /// Whose port it was: namespace and name of the pod, provider.
@@ -197,7 +199,7 @@ impl World {
             Owner::Vip(name) => Some(&self.vips.objects.get(name)?.meta),
             Owner::Eip(name) => Some(&self.eips.objects.get(name)?.meta),
             Owner::Nat(name) => Some(&self.nat_eip(name)?.meta),
-            Owner::Querier(subnet) => Some(&self.subnets.get(subnet)?.meta),
+            Owner::Querier(subnet) | Owner::U2o(subnet) => Some(&self.subnets.get(subnet)?.meta),
         }
     }
 
@@ -333,12 +335,15 @@ impl World {
     ) {
         let uid = self.owner_meta(owner).map(|meta| meta.uid.clone()).unwrap_or_default();
         let serves = held.as_ref().is_some_and(|lease| lease.owner == uid);
-        if serves && !self.leases.moving.contains(port) {
+        let moving = self.leases.moving.contains(port);
+        // This address follows the subnet's spec in place, and stays if the new one is refused.
+        let follows_spec = matches!(owner, Owner::U2o(_)) && !moving;
+        if serves && !moving && !follows_spec {
             self.leases.refused.remove(port);
             return;
         }
         let ask = self.ask(port, owner, &uid);
-        if let Some(lease) = held {
+        if let Some(lease) = held.filter(|_| !follows_spec) {
             let inherited = match &ask {
                 Ask::Demand(demand) => {
                     fits(&lease, &demand.request) && self.ipam.allocate(&demand.request).is_ok()

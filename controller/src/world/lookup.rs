@@ -35,6 +35,9 @@ impl World {
             Kind::ProviderNetwork => cluster(&mut self.providers.objects.keys()),
             Kind::OvnEip => cluster(&mut self.eips.objects.keys()),
             Kind::Vlan => cluster(&mut self.vlans.objects.keys()),
+            Kind::Service | Kind::EndpointSlice | Kind::ServiceCidr | Kind::NetworkPolicy => {
+                self.stores.names(kind)
+            }
             Kind::Nad => self
                 .attachments
                 .nads
@@ -75,6 +78,9 @@ impl World {
             Kind::ProviderNetwork => Object::ProviderNetwork(self.providers.objects.get(name)?.clone()),
             Kind::OvnEip => Object::OvnEip(self.eips.objects.get(name)?.clone()),
             Kind::Vlan => Object::Vlan(self.vlans.objects.get(name)?.clone()),
+            Kind::Service | Kind::EndpointSlice | Kind::ServiceCidr | Kind::NetworkPolicy => {
+                self.stores.find(object)?
+            }
             Kind::Nad => {
                 let key = (object.namespace.clone(), name.clone());
                 Object::Nad(self.attachments.nads.get(&key)?.clone())

@@ -37,6 +37,7 @@ mod stays;
 mod subnets;
 #[cfg(test)]
 mod tests;
+mod u2o;
 mod usage;
 mod verify;
 mod vips;
@@ -53,6 +54,7 @@ use crate::facts::{Kind, ObjectRef, RowKey};
 use crate::io::Config;
 use crate::ipam::{Ipam, mac};
 use crate::objects::{IPTABLES_EIPS, Ip, Namespace, Node, Other, Pod, StringMap, Subnet, Vpc};
+use crate::stores::{StoreReader, Stores};
 use crate::view::{NodeGate, NodeView, Overlay, PodView, Selecting, SubnetView, Usage, VpcView};
 
 pub(crate) use news::details;
@@ -63,7 +65,7 @@ pub(crate) use sessions::{FIRST, LOWERED, RAISED, TURN};
 
 /// Kinds that must have been listed once before anything is compiled. Kinds that
 /// this version does not act on may be missing from the API server.
-pub const NEEDED: [Kind; 22] = [
+pub const NEEDED: [Kind; 26] = [
     Kind::Pod,
     Kind::Node,
     Kind::Namespace,
@@ -81,6 +83,10 @@ pub const NEEDED: [Kind; 22] = [
     Kind::VirtualMachine,
     Kind::VirtualMachineInstance,
     Kind::Migration,
+    Kind::Service,
+    Kind::EndpointSlice,
+    Kind::ServiceCidr,
+    Kind::NetworkPolicy,
     // Only which address they hold.
     Kind::Other(IPTABLES_EIPS),
     // Only what they use of OvnEips.
@@ -124,6 +130,7 @@ pub struct World {
     attachments: attachments::Attachments,
     machines: machines::Machines,
     others: BTreeMap<OtherKey, Arc<Other>>,
+    stores: Stores,
 
     node_names: Arc<BTreeSet<Arc<str>>>,
     /// Nodes whose port groups have the names of another's, by name, and that one.
@@ -204,6 +211,7 @@ impl World {
             attachments: attachments::Attachments::default(),
             machines: machines::Machines::default(),
             others: BTreeMap::new(),
+            stores: Stores::new(),
             node_names: Arc::default(),
             namesakes: BTreeMap::new(),
             vpc_subnets: BTreeMap::new(),
@@ -244,8 +252,9 @@ impl World {
 
     /// For [`crate::core::Core::take_apart`].
     pub(crate) fn take_apart(self) -> Vec<(&'static str, Box<dyn std::any::Any>)> {
-        let Self { pods, ips, leases, ipam, .. } = self;
+        let Self { pods, ips, leases, ipam, stores, .. } = self;
         vec![
+            ("Services, policies and labels", Box::new(stores)),
             ("pods", Box::new(pods)),
             ("IP objects", Box::new(ips)),
             ("book of leases", Box::new(leases)),
@@ -265,7 +274,18 @@ impl World {
 
     /// Projections that changed since the last call.
     pub fn take_changed(&mut self) -> BTreeSet<ReadKey> {
+        self.changed.extend(self.stores.take_changed());
         std::mem::take(&mut self.changed)
+    }
+
+    /// See [`crate::view::View::stores`].
+    pub(crate) fn stores(&self) -> StoreReader<'_> {
+        self.stores.reader()
+    }
+
+    /// See [`Stores::reserve_port_group`].
+    pub(crate) fn reserve_port_group(&mut self, name: &Arc<str>, reserved: bool) {
+        self.stores.reserve_port_group(name, reserved);
     }
 
     /// What there is to tell about changes since the last call.

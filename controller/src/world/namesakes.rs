@@ -21,6 +21,8 @@ impl World {
             format!("node {node}; give the pod another name")
         } else if let Some(subnet) = self.subnets_namesake(&port, namespace, base) {
             format!("Subnet {subnet}; give the pod another name")
+        } else if let Some(Owner::U2o(subnet)) = self.leases.wanted.get(&*port) {
+            format!("the router of Subnet {subnet}; give the pod another name")
         } else {
             let Owner::Attachment(of, pod, provider) = self.leases.wanted.get(&*port)? else { return None };
             format!("interface {provider} of pod {of}/{pod}; give one of the pods another name")

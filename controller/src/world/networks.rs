@@ -167,7 +167,8 @@ impl World {
     }
 
     fn forget_subnet(&mut self, name: Arc<str>) {
-        self.subnet_views.remove(&name);
+        let old = self.subnet_views.remove(&name);
+        self.want_u2o(&name, old.as_deref());
         self.want_querier(&name);
         self.select_nodes(&Selecting::Gateways(name.clone()));
         self.changed.insert(ReadKey::Subnet(name.clone()));
@@ -212,6 +213,7 @@ impl World {
         }
         self.subnet_views.insert(name.clone(), Arc::new(view));
         self.project_gateway(&name);
+        self.want_u2o(&name, old);
         self.want_querier(&name);
         self.select_nodes(&Selecting::Gateways(name.clone()));
         self.changed.insert(ReadKey::Subnet(name.clone()));
@@ -324,6 +326,7 @@ impl World {
     fn list_overlays(&mut self) {
         let served = self.subnet_views.iter().filter(|(_, view)| {
             view.supported
+                && view.has_logical_gateway()
                 && view.invalid.is_none()
                 && view.is_ovn()
                 && *view.spec.vpc == *self.config.cluster_router
@@ -344,14 +347,17 @@ impl World {
 
     /// Which addresses of nodes private subnets let in.
     fn open_gate(&mut self) {
-        let private = self
-            .overlays
-            .iter()
-            .filter(|overlay| self.subnet_views.get(&overlay.name).is_some_and(|view| view.spec.private));
+        let private = self.subnet_views.values().filter(|view| {
+            view.spec.private
+                && view.supported
+                && view.invalid.is_none()
+                && view.is_ovn()
+                && *view.spec.vpc == *self.config.cluster_router
+        });
         let (mut v4, mut v6) = (false, false);
-        for overlay in private {
-            v4 |= overlay.nets.v4.is_some();
-            v6 |= overlay.nets.v6.is_some();
+        for nets in private.filter_map(|view| net::parse_dual_cidrs(&view.spec.cidr_block).ok()) {
+            v4 |= nets.v4.is_some();
+            v6 |= nets.v6.is_some();
         }
         let mut gate = NodeGate { v4: v4.then(BTreeSet::new), v6: v6.then(BTreeSet::new) };
         if v4 || v6 {

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use crate::facts::RowKey;
+use crate::stores::StoreKey;
 use crate::view::{Selecting, UnitKey};
 
 /// One readable projection.
@@ -76,6 +77,8 @@ pub enum ReadKey {
     /// [`crate::view::View::has_column`]: the schema as a whole, which changes
     /// with the server's version only.
     Schema,
+    /// [`crate::view::View::stores`].
+    Store(StoreKey),
 }
 
 impl ReadKey {
@@ -95,7 +98,14 @@ impl ReadKey {
             Self::Vlan(name) => UnitKey::Vlan(name.clone()),
             Self::Kept(port) => UnitKey::Kept(port.clone()),
             Self::Other(plural, namespace, name) => UnitKey::Other(plural, namespace.clone(), name.clone()),
-            Self::Lease(_)
+            Self::Store(StoreKey::Service((namespace, name))) => {
+                UnitKey::Service(namespace.clone(), name.clone())
+            }
+            Self::Store(StoreKey::Policy((namespace, name))) => {
+                UnitKey::NetworkPolicy(namespace.clone(), name.clone())
+            }
+            Self::Store(_)
+            | Self::Lease(_)
             | Self::Usage(_)
             | Self::NodeNames
             | Self::VpcSubnets(_)

@@ -92,6 +92,7 @@ impl World {
             Owner::Querier(subnet) => {
                 self.subnets.get(subnet).is_some_and(|subnet| super::querier::has(subnet))
             }
+            Owner::U2o(subnet) => self.u2o_in_status(port, subnet).is_some(),
             Owner::Eip(name) => self.eips.objects.get(name).is_some_and(|eip| self.eip_told(eip).is_some()),
             // It says so itself; no address is chosen for one that does not.
             Owner::Nat(_) => true,
@@ -140,7 +141,12 @@ fn belongs_elsewhere(ip: &Ip) -> bool {
         let rest = ip.meta.name.strip_prefix(&*default);
         // An attachment has its provider at the end.
         let querier = *ip.meta.name == *names::mcast_querier(&spec.subnet);
-        querier || rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
+        querier || is_u2o(ip) || rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
     };
     !named
+}
+
+/// It records the address of an underlay subnet's router port.
+pub(super) fn is_u2o(ip: &Ip) -> bool {
+    ip.meta.name == ip.spec.pod_name && ip.meta.name.starts_with(names::U2O_PREFIX)
 }

@@ -42,15 +42,13 @@ impl World {
         let wanted = |port: &Arc<str>| self.leases.wanted.contains_key(port);
         let mut order: Vec<Lease> = Vec::new();
         for (port, owner) in &self.leases.wanted {
-            let provider = match owner {
-                Owner::Attachment(_, _, provider) => provider,
-                _ => keys::DEFAULT_PROVIDER,
-            };
-            if let Owner::Querier(subnet) = owner {
-                order.extend(self.querier_told(subnet));
-                continue;
-            }
-            order.extend(self.owner_meta(owner).and_then(|meta| self.of_annotations(port, meta, provider)));
+            let annotated = |provider| self.of_annotations(port, self.owner_meta(owner)?, provider);
+            order.extend(match owner {
+                Owner::Querier(subnet) => self.querier_told(subnet),
+                Owner::U2o(subnet) => self.u2o_in_status(port, subnet),
+                Owner::Attachment(_, _, provider) => annotated(provider),
+                _ => annotated(keys::DEFAULT_PROVIDER),
+            });
         }
         for vip in self.vips.objects.values().filter(|vip| !self.vips.used_by.contains_key(&vip.meta.name)) {
             order.extend(self.vip_told(vip));
@@ -122,7 +120,7 @@ impl World {
         let owner = self.served(&port);
         let mac = self.mac_or_drawn(&spec.mac_address, &spec.subnet, &port, &owner);
         lease(port.clone(), &spec.subnet, &spec.v4_ip_address, &spec.v6_ip_address, &mac)
-            .or_else(|| lease(port.clone(), &spec.subnet, &spec.ip_address, "", &mac))
+            .or_else(|| self.recorded(&port, &spec.subnet, &spec.ip_address, &mac))
             .map(|lease| Lease { owner, ..lease })
             .filter(|lease| self.no_claim_to_gateway(lease))
     }
@@ -162,11 +160,26 @@ impl World {
         self.subnet_views.get(subnet).is_none_or(|view| view.is_ovn())
     }
 
+    /// A recorded allocation, which on a subnet without a CIDR is only a MAC.
+    fn recorded(&self, port: &Arc<str>, subnet: &str, ips: &str, mac: &str) -> Option<Lease> {
+        lease(port.clone(), subnet, ips, "", mac).or_else(|| {
+            let mac_only = self.subnet_views.get(subnet)?.is_mac_only();
+            mac_only.then(|| Lease {
+                port: port.clone(),
+                subnet: subnet.into(),
+                v4: None,
+                v6: None,
+                mac: mac.into(),
+                owner: Arc::default(),
+            })
+        })
+    }
+
     fn of_row(&self, row: &PortRow) -> Option<Lease> {
         let mut words = row.addresses.first()?.split_ascii_whitespace();
         let mac = words.next().filter(|word| mac::parse(word).is_some())?;
         let ips = words.collect::<Vec<_>>().join(",");
-        let lease = lease(row.name.clone(), &row.switch, &ips, "", mac)?;
+        let lease = self.recorded(&row.name, &row.switch, &ips, mac)?;
         Some(Lease { owner: self.served(&row.name), ..lease })
     }
 
@@ -190,7 +203,7 @@ impl World {
             switch => switch.into(),
         };
         let mac = self.mac_or_drawn(mac, &switch, port, &meta.uid);
-        let lease = lease(port.clone(), &switch, ips, "", &mac)?;
+        let lease = self.recorded(port, &switch, ips, &mac)?;
         Some(Lease { owner: meta.uid.clone(), ..lease }).filter(|lease| self.no_claim_to_gateway(lease))
     }
 

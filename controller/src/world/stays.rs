@@ -34,7 +34,7 @@ impl World {
             return None;
         }
         let (home, _) = self.vpcs.iter().find(|(_, stored)| lists(&stored.object))?;
-        let used = self.ips.values().any(|ip| *ip.spec.subnet == **name);
+        let used = self.ips.values().any(|ip| *ip.spec.subnet == **name && !super::records::is_u2o(ip));
         used.then(|| home.clone())
     }
 

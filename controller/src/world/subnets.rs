@@ -52,12 +52,6 @@ pub(crate) fn normalise(config: &Config, name: &str, spec: &SubnetSpec) -> (Subn
     (spec, problem)
 }
 
-/// This version serves overlays, and addresses of foreign providers. Underlay
-/// subnets are left as they are.
-pub(crate) fn supported(spec: &SubnetSpec) -> bool {
-    spec.vlan.is_empty()
-}
-
 /// It can be an external network: the router on the wire is its gateway (contract §5.4,
 /// §5.6). That of the flag needs no Vlan, since flags name its physical network.
 pub(crate) fn external(config: &Config, name: &str, spec: &SubnetSpec) -> bool {

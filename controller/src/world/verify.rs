@@ -66,6 +66,8 @@ impl World {
                 anew.into_iter().flatten().map(|(name, stored)| (name, &stored.view)),
             );
         }
+        self.stores.verify(&fresh.stores, found);
+        found.maps("Vlan", &self.vlans.views, &fresh.vlans.views);
         found.maps("node", views(&self.nodes), views(&fresh.nodes));
         found.maps("namespace", views(&self.namespaces), views(&fresh.namespaces));
         found.maps("VPC", views(&self.vpcs), views(&fresh.vpcs));

@@ -21,7 +21,16 @@ use serde_json::{Value, json};
 use tokio::sync::broadcast;
 
 /// Collections that exist unless removed.
-const INSTALLED: &[&str] = &["/api/v1/pods", "/api/v1/nodes", "/api/v1/namespaces", "/api/v1/events"];
+const INSTALLED: &[&str] = &[
+    "/api/v1/pods",
+    "/api/v1/nodes",
+    "/api/v1/namespaces",
+    "/api/v1/events",
+    "/api/v1/services",
+    "/apis/discovery.k8s.io/v1/endpointslices",
+    "/apis/networking.k8s.io/v1/networkpolicies",
+    "/apis/networking.k8s.io/v1/servicecidrs",
+];
 
 #[derive(Clone)]
 pub struct FakeApi {

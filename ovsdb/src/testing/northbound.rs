@@ -1,8 +1,7 @@
 //! The tables of `OVN_Northbound` 7.11 that a controller's tests meet.
 //!
 //! Written down from the facts of that schema (an integration test compares every
-//! column here with a real server's); sampling, mirrors and template variables
-//! are left out.
+//! column here with a real server's); sampling and mirrors are left out.
 
 use super::builder::{ColumnBuilder, SchemaBuilder, TableBuilder, boolean, integer, reference, string, weak};
 use crate::schema::Schema;
@@ -273,6 +272,13 @@ fn balancing(schema: SchemaBuilder) -> SchemaBuilder {
         })
         .table("Load_Balancer_Group", |t| {
             t.root().unique(["name"]).scalar("name", string()).set("load_balancer", weak("Load_Balancer"))
+        })
+        .table("Chassis_Template_Var", |t| {
+            t.root()
+                .unique(["chassis"])
+                .scalar("chassis", string())
+                .strings("variables")
+                .strings("external_ids")
         })
         .table("Load_Balancer_Health_Check", |t| {
             t.scalar("vip", string()).strings("options").strings("external_ids")

@@ -63,20 +63,20 @@ impl Legacy {
             (Leftover, 29000, "ip6.src == $ovn.default.n.1_ip6", "fd00:100:64::2", &default),
             (Ours, 31000, "ip4.dst == 10.17.0.0/16", "", &[("subnet", "sub1")]),
             (
-                Foreign,
+                Leftover,
                 31000,
                 "ip4.dst == $underlay1.u2o_exclude_ip.ip4 && ip4.src == 10.19.0.0/16",
                 "10.19.0.1",
                 &u2o,
             ),
-            (Foreign, 30060, "ip4.src == 10.19.0.0/16 && ip4.dst == 10.19.0.0/16", "", &u2o),
-            (Foreign, 30050, "ip4.src == 10.19.0.0/16", "10.19.0.1", &u2o),
+            (Leftover, 30060, "ip4.src == 10.19.0.0/16 && ip4.dst == 10.19.0.0/16", "", &u2o),
+            (Leftover, 30050, "ip4.src == 10.19.0.0/16", "10.19.0.1", &u2o),
             (Leftover, 30000, "ip4.src == $node.n.1_ip4 && ip4.dst == 169.254.20.10", join, &dns),
             (Foreign, 30000, "ip4.dst == 169.254.20.11", join, &dns),
             (Foreign, 29500, "ip4.dst == 10.99.0.0/16", "", &[("origin", "connected")]),
-            (Foreign, 29400, "ip4.dst == 10.19.0.0/16", "", &u2o),
+            (Leftover, 29400, "ip4.dst == 10.19.0.0/16", "", &u2o),
             (
-                Foreign,
+                Leftover,
                 29400,
                 "ip4.src == $ovn.cluster.u2o_overlay_cidrs.ip4 && ip4.dst == 10.19.0.0/16",
                 "",
@@ -103,7 +103,7 @@ impl Legacy {
                 join,
                 &[("subnet", "ovn-default"), ("n-1", "100.64.0.2")],
             ),
-            (Foreign, 29000, "ip4.src == 10.19.0.0/16", "10.19.0.1", &u2o),
+            (Leftover, 29000, "ip4.src == 10.19.0.0/16", "10.19.0.1", &u2o),
             // spec.policyRoutes of the default VPC, also with numbers and matches like ours.
             (Ours, 100, "ip4.src == 10.16.0.0/24", "172.16.0.1", &[]),
             (Leftover, 31000, "ip4.dst == 10.20.0.0/16", "", &[]),
@@ -162,7 +162,7 @@ impl Legacy {
         ];
         self.root(Ours, "NB_Global", "global", columns);
         let balancer = vec![
-            ("name", text("cluster-tcp-loadbalancer")),
+            ("name", text("dnat-rule")),
             ("protocol", Value::optional(Some("tcp"))),
             ("vips", map(&[("10.96.0.20:80", "10.16.0.5:8080")])),
             ids(&[]),
@@ -177,7 +177,7 @@ impl Legacy {
             ids(&[("np", "web/p-1/ingress")]),
             ("addresses", set(&["10.16.0.5"])),
         ];
-        self.root(Foreign, "Address_Set", peers, columns);
+        self.root(Leftover, "Address_Set", peers, columns);
         let nat = vec![
             ("type", text("dnat_and_snat")),
             ("external_ip", text("172.16.0.5")),

@@ -14,7 +14,7 @@ use crds::{SubnetSpec, names, net};
 use ipnet::IpNet;
 use ovsdb::Value;
 
-use super::super::rows;
+use super::super::{acl, rows};
 use crate::facts::{Facts, RowKey, Table};
 use crate::view::View;
 
@@ -141,22 +141,13 @@ fn private(view: &dyn View, name: &str, spec: &SubnetSpec, facts: &mut Facts) {
 }
 
 fn add(name: &str, facts: &mut Facts, acl: Acl<'_>) {
-    let key = rows::acl_key(
-        Table::LogicalSwitch,
-        name,
-        acl.direction,
-        rows::DEFAULT_TIER,
-        acl.priority,
-        &acl.matching,
-    );
+    let (switch, rank) = (RowKey::new(Table::LogicalSwitch, name), (rows::DEFAULT_TIER, acl.priority));
     let marks = [("parent", name), ("subnet", name)];
-    let mut row = rows::child(Table::Acl, &key, RowKey::new(Table::LogicalSwitch, name), "acls")
-        .whole("direction", Value::string(acl.direction))
-        .whole("priority", Value::integer(acl.priority))
-        .whole("match", Value::string(acl.matching))
-        .whole("action", Value::string(acl.action))
-        .whole("tier", Value::integer(rows::DEFAULT_TIER))
-        .ids(if acl.of_spec { &marks } else { &marks[..1] });
+    let mut row = acl::row(&switch, acl.direction, rank, &acl.matching, acl.action).ids(if acl.of_spec {
+        &marks
+    } else {
+        &marks[..1]
+    });
     if acl.action == "drop" && !acl.of_spec {
         row = row
             .whole("log", Value::boolean(true))

@@ -147,6 +147,9 @@ fn egress_gateway(spec: &SubnetSpec) -> Option<String> {
 }
 
 fn interconnection(spec: &SubnetSpec) -> Option<String> {
+    if spec.cidr_block.is_empty() && (spec.logical_gateway || spec.u2o_interconnection || spec.enable_dhcp) {
+        return Some("logicalGateway, u2oInterconnection and enableDHCP require a cidrBlock".into());
+    }
     if spec.logical_gateway && spec.u2o_interconnection {
         return Some("logicalGateway and u2oInterconnection exclude each other; remove one of them".into());
     }

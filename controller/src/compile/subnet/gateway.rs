@@ -36,7 +36,9 @@ struct Ready {
 
 /// The subnet leaves by nodes that it names.
 pub(super) fn centralized(view: &dyn View, subnet: &SubnetView) -> bool {
-    subnet.spec.gateway_type == "centralized" && *subnet.spec.vpc == *view.config().cluster_router
+    subnet.has_logical_gateway()
+        && subnet.spec.gateway_type == "centralized"
+        && *subnet.spec.vpc == *view.config().cluster_router
 }
 
 /// States the policies. Without a usable node those that exist stay: a gateway that

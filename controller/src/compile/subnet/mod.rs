@@ -1,23 +1,23 @@
 //! A Subnet: switch, router ports, policies (contract §4.2, §4.3), defaulted spec,
 //! finalizer, conditions, status. Normalisation and what it collides with are the
-//! world's business; underlay subnets are left as they are.
+//! world's business.
 
 mod acls;
 mod checks;
-mod external;
 pub(crate) mod gateway;
+pub(super) mod localnet;
 pub(crate) mod querier;
-pub(super) use external::network_problem;
+pub(super) use localnet::network_problem;
 mod spec;
 mod status;
 mod topology;
+pub(crate) mod u2o;
 
 use std::sync::Arc;
 
-use crds::keys;
+use crds::{keys, names};
 
-use super::dhcp;
-use super::rows::{self, NOT_YET};
+use super::{balancer, dhcp, rows};
 use crate::facts::{Facts, Fields, Gate, Kind, ObjectRef};
 use crate::io::Config;
 use crate::view::{SubnetView, Usage, View};
@@ -29,6 +29,8 @@ struct Outcome {
     acl: Option<String>,
     gateway: gateway::Gateway,
     querier: querier::Querier,
+    /// Why the router port of an underlay subnet has no address.
+    u2o: Option<String>,
 }
 
 /// Reason of conditions and events about a spec that is wrong (contract §8.8).
@@ -52,7 +54,7 @@ pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
     let Some(subnet) = view.subnet(name) else {
         // One that flags name is on its way back (unit globals).
         if *name == config.node_switch || *name == config.default_ls {
-            topology::keep(&config.cluster_router, name, &[], &mut facts);
+            topology::keep(config, &config.cluster_router, name, &[], &mut facts);
         }
         return facts;
     };
@@ -61,18 +63,27 @@ pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
     let mut outcome = Outcome::default();
     if subnet.supported && subnet.invalid.is_none() && subnet.is_ovn() {
         outcome.querier = querier::rows(view, name, &subnet, &mut facts);
-        let contested = !usage.contested_gateways.is_empty();
-        topology::rows(config, name, &subnet, (outcome.querier.config.clone(), contested), &mut facts);
+        topology::switch(config, name, outcome.querier.config.clone(), &mut facts);
+        if subnet.has_logical_gateway() {
+            topology::logical_gateway(config, name, &subnet, &usage, &mut facts);
+        }
+        if !subnet.spec.vlan.is_empty() {
+            localnet::rows(view, name, &subnet.spec, &mut facts);
+        }
+        outcome.u2o = u2o::rows(view, &object, &subnet, &mut facts);
+        balancer::attach_standard(config, name, &subnet.spec, &mut facts);
         topology::vips(view, name, &subnet, &usage, &mut facts);
-        dhcp::rows(config, name, &subnet, &mut facts);
+        dhcp::rows(view, name, &subnet, &mut facts);
         outcome.acl = acls::rows(view, name, &subnet.spec, &mut facts);
         if gateway::centralized(view, &subnet) {
             outcome.gateway = gateway::rows(view, name, &subnet, &mut facts);
         }
     } else if subnet.external && subnet.invalid.is_none() {
-        external::rows(view, name, &subnet.spec, &mut facts);
+        topology::switch(config, name, None, &mut facts);
+        localnet::rows(view, name, &subnet.spec, &mut facts);
     } else if subnet.is_ovn() {
-        topology::keep(&subnet.spec.vpc, name, &subnet.spec.vips, &mut facts);
+        topology::keep(config, &subnet.spec.vpc, name, &subnet.spec.vips, &mut facts);
+        u2o::keep(name, &subnet, &mut facts);
     }
     if let Some((reason, message)) = &subnet.invalid {
         for kind in ["Validated", "Ready"] {
@@ -94,6 +105,7 @@ pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
         .or_else(own)
         .or_else(|| checks::contested_gateway(&subnet, &usage).as_ref().map(named))
         .or_else(|| checks::contested(&usage).as_ref().map(named))
+        .or_else(|| outcome.u2o.as_ref().map(named))
         .or_else(|| outcome.querier.problem.as_ref().map(named));
     match &problem {
         Some(message) => {
@@ -107,37 +119,24 @@ pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
             rows::condition(&mut facts, &object, &subnet.uid, Gate::Now, ("Validated", true), why);
         }
     }
-    if subnet.external {
-        external::fields(view, &object, &subnet, &usage, problem.as_deref(), &mut facts);
-        return facts;
-    }
-    if !subnet.supported {
-        let message = underlay(name);
-        rows::condition(&mut facts, &object, &subnet.uid, Gate::Now, ("Ready", false), (NOT_YET, &message));
-        // One that was an external network, or that nobody has an address of.
-        if subnet.deleting {
-            finalizer(&object, &subnet, &usage, &mut facts);
-        }
-        return facts;
-    }
     object_fields(view, &object, &subnet, &usage, &outcome, &mut facts);
     let acl = outcome.acl.as_ref().map(named);
     let problem = problem.as_deref().map(|problem| (refusal(config, &subnet), problem));
+    let vlan = subnet.is_ovn().then(|| network_problem(view, &subnet.spec)).flatten().as_ref().map(named);
+    if let Some(message) = &vlan {
+        rows::warning(&mut facts, &object, &subnet.uid, localnet::WRONG_VLAN, message);
+    }
+    let problem = problem.or(vlan.as_deref().map(|message| (localnet::WRONG_VLAN, message)));
     readiness(&object, &subnet, &usage, (problem, acl.as_deref(), &outcome.gateway), &mut facts);
     facts
 }
 
-fn underlay(name: &str) -> String {
-    format!(
-        "this version of Weir does not act on underlay subnets (spec.vlan) such as {name}; what exists in OVN for it \
-         is left as it is, until a Vpc or an OvnEip names it as external network. Use an overlay subnet, or a version \
-         that supports underlay subnets"
-    )
-}
-
 /// Contract §3.7: a subnet on its way out waits until no address of it is used.
 fn finalizer(object: &ObjectRef, subnet: &SubnetView, usage: &Usage, facts: &mut Facts) {
-    let used = usage.v4_using > 0 || usage.v6_using > 0 || !usage.holders.is_empty();
+    // The router port of an underlay subnet serves the last pod and goes with the subnet.
+    let router = names::u2o_interconnection(&subnet.spec.vpc, &object.name);
+    let own = usage.holders.iter().filter(|holder| ***holder == *router).count();
+    let used = usage.v4_using.max(usage.v6_using) > own as u128 || usage.holders.len() > own;
     rows::kube(facts, object, &subnet.uid, Gate::Now, Fields::Finalizer(used || !subnet.deleting));
 }
 

@@ -89,7 +89,8 @@ fn link_local(text: &str) -> Option<Ipv6Addr> {
     Some(Ipv6Addr::from([0xfe, 0x80, 0, 0, 0, 0, 0, 0, a ^ 2, b, c, 0xff, 0xfe, d, e, f]))
 }
 
-fn ip_object(name: &Arc<str>, subnet: &SubnetView, lease: &Lease, facts: &mut Facts) {
+/// The IP object of an address that the subnet holds itself.
+pub(super) fn ip_object(name: &Arc<str>, subnet: &SubnetView, lease: &Lease, facts: &mut Facts) {
     let owner = json!({
         "apiVersion": crds::API_VERSION, "kind": "Subnet", "name": &**name, "uid": &*subnet.uid,
     });

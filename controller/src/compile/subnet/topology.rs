@@ -9,61 +9,74 @@ use std::sync::Arc;
 use crds::{names, net};
 use ovsdb::Value;
 
-use super::super::{dhcp, rows};
-use super::external;
+use super::super::dhcp;
+use super::super::rows::{self, RowBuilder};
+use super::localnet;
 use crate::facts::{Column, Facts, Keep, RowKey, Table};
 use crate::io::Config;
 use crate::ipam::mac;
-use crate::view::{LeaseState, SubnetView, Usage, View};
+use crate::view::{Balancer, LeaseState, SubnetView, Usage, View};
 
-/// `other` is `other_config` of the switch, where something is said about it; `contested` says that
-/// a port has the gateway's address: what the router has stays then.
-pub(super) fn rows(
-    config: &Config,
-    name: &Arc<str>,
-    subnet: &SubnetView,
-    (other, contested): (Option<Column>, bool),
-    facts: &mut Facts,
-) {
-    let spec = &subnet.spec;
-    let router = &*spec.vpc;
-    let switch = RowKey::new(Table::LogicalSwitch, name.clone());
-    let nets = net::parse_dual_cidrs(&spec.cidr_block).unwrap_or_default();
-    let gateways = net::parse_dual_ips(subnet.gateway()).unwrap_or_default();
-    let (switch_port, router_port) = (names::switch_port(name, router), names::router_port(router, name));
-    let marks = external::marks(config, name);
-    let mut row = rows::root(Table::LogicalSwitch, name).ids(marks);
-    if let Some(other) = other {
+/// The logical switch, with its `other_config` where Weir manages that.
+pub(super) fn switch(config: &Config, name: &str, other_config: Option<Column>, facts: &mut Facts) {
+    let mut row = rows::root(Table::LogicalSwitch, name).ids(localnet::marks(config, name));
+    if let Some(other) = other_config {
         row = row.column("other_config", other);
     }
     row.add(facts);
-    rows::named(Table::LogicalSwitchPort, &switch_port, switch, "ports")
+}
+
+/// States the switch's port to the router and returns the router's, still without addresses.
+pub(super) fn router_port(
+    config: &Config,
+    name: &str,
+    subnet: &SubnetView,
+    table: &str,
+    facts: &mut Facts,
+) -> RowBuilder {
+    let router = &*subnet.spec.vpc;
+    let (switch_port, router_port) = (names::switch_port(name, router), names::router_port(router, name));
+    rows::named(Table::LogicalSwitchPort, &switch_port, RowKey::new(Table::LogicalSwitch, name), "ports")
         .whole("type", Value::string("router"))
         .whole("addresses", Value::strings(["router"]))
         .keys("options", [("router-port", &router_port)])
-        .ids(&[&[("ls", &**name)][..], marks].concat())
+        .ids(&[&[("ls", name)][..], localnet::marks(config, name)].concat())
         .add(facts);
-    // The MAC stays what it is: hosts have it in their neighbour tables.
-    let mac = mac::format(mac::draw(config.seed, &["router port", &router_port], 0));
     let mut port = rows::named(
         Table::LogicalRouterPort,
         &router_port,
         RowKey::new(Table::LogicalRouter, router),
         "ports",
     )
-    .initial("mac", Value::string(mac))
-    .column("options", route_table(&spec.route_table))
+    .column("options", route_table(table))
     .ids(&[("lr", router)]);
-    let networks = Value::strings(gateways.with_prefix(&nets));
-    let contested = contested || subnet.serving.is_some();
-    port = if contested { port.initial("networks", networks) } else { port.whole("networks", networks) };
-    for (column, value) in dhcp::advertisements(spec) {
+    for (column, value) in dhcp::advertisements(&subnet.spec) {
         port = port.column(column, value);
     }
-    port.add(facts);
+    port
+}
+
+/// Makes the VPC's router the subnet's gateway. While a port has the gateway's address, the
+/// router keeps the one that it has.
+pub(super) fn logical_gateway(
+    config: &Config,
+    name: &str,
+    subnet: &SubnetView,
+    usage: &Usage,
+    facts: &mut Facts,
+) {
+    let spec = &subnet.spec;
+    let nets = net::parse_dual_cidrs(&spec.cidr_block).unwrap_or_default();
+    let gateways = net::parse_dual_ips(subnet.gateway()).unwrap_or_default();
+    // The MAC stays what it is: hosts have it in their neighbour tables.
+    let mac = mac::format(mac::draw(config.seed, &["router port", &names::router_port(&spec.vpc, name)], 0));
+    let port = router_port(config, name, subnet, &spec.route_table, facts).initial("mac", Value::string(mac));
+    let networks = Value::strings(gateways.with_prefix(&nets));
+    let contested = !usage.contested_gateways.is_empty() || subnet.serving.is_some();
+    if contested { port.initial("networks", networks) } else { port.whole("networks", networks) }.add(facts);
     for net in nets.iter() {
         let matching = format!("{}.dst == {net}", rows::ip_field(&net.addr()));
-        rows::policy(facts, router, rows::TO_SUBNET, &matching, None, &[("subnet", name)]);
+        rows::policy(facts, &spec.vpc, rows::TO_SUBNET, &matching, None, &[("subnet", name)]);
     }
 }
 
@@ -111,8 +124,11 @@ pub(super) fn vips(view: &dyn View, name: &Arc<str>, subnet: &SubnetView, usage:
 }
 
 /// Everything that units state for a subnet, whatever it says now: one that can't be
-/// read, or that this version lacks, must not tear down the network of running pods.
-pub(super) fn keep(router: &str, name: &Arc<str>, vips: &[String], facts: &mut Facts) {
+/// read must not tear down the network of running pods.
+pub(super) fn keep(config: &Config, router: &str, name: &Arc<str>, vips: &[String], facts: &mut Facts) {
+    if config.enable_lb {
+        facts.keeps.extend(Balancer::standard(router).map(|balancer| Keep::Row(balancer.row(config))));
+    }
     for vip in vips {
         let port = format!("{name}-vip-{}", vip.trim());
         facts.keeps.push(Keep::Row(RowKey::new(Table::LogicalSwitchPort, port)));

@@ -59,6 +59,13 @@ pub(crate) fn config(families: Families) -> Config {
         network_type: "geneve".into(),
         pod_nic_type: "veth-pair".into(),
         enable_lb: true,
+        cluster_load_balancers: ["", "-session"].map(|session| {
+            ["tcp", "udp", "sctp"].map(|protocol| format!("cluster-{protocol}{session}-loadbalancer").into())
+        }),
+        lb_prefer_local: false,
+        enable_np: true,
+        np_lax: false,
+        underlay: crate::io::DefaultUnderlay { provider: "provider".into(), ..Default::default() },
         enable_ecmp: false,
         port_security: false,
         keep_vm_ip: true,

@@ -158,6 +158,7 @@ fn a_broken_subnet_tears_nothing_down() {
     for row in healthy.iter().flat_map(|facts| &facts.rows) {
         let stated = broken.iter().flat_map(|facts| &facts.rows).any(|r| r.row == row.row);
         let kept = keeps.iter().any(|keep| match keep {
+            Keep::Entry(..) => false,
             Keep::Row(key) => *key == row.row,
             Keep::Marked(table, key, value) => {
                 *table == row.row.table
@@ -175,13 +176,9 @@ fn a_broken_subnet_tears_nothing_down() {
 fn objects_that_are_not_acted_on_say_so() {
     let mut cluster = Cluster::worked_example(Families::V4);
     cluster.add_more();
-    let subnet = cluster.subnet_mut("sub1");
-    subnet.supported = false;
-    for unit in [
-        UnitKey::Subnet("sub1".into()),
-        UnitKey::Other("vlans", "".into(), "p1".into()),
-        UnitKey::Other("bgp-confs", "".into(), "b1".into()),
-    ] {
+    for unit in
+        [UnitKey::Other("vlans", "".into(), "p1".into()), UnitKey::Other("bgp-confs", "".into(), "b1".into())]
+    {
         let facts = compile(&cluster, &unit);
         assert!(facts.rows.is_empty() && facts.members.is_empty(), "{unit:?}");
         assert!(facts.kube.iter().all(|fact| matches!(fact.fields, Fields::Condition { .. })), "{unit:?}");
@@ -268,7 +265,7 @@ fn a_node_without_a_lease_keeps_what_it_has() {
     cluster.leases.remove("node-n-1");
     let facts = compile(&cluster, &UnitKey::Node("n-1".into()));
     assert_eq!(facts.rows.len(), 2, "its groups: pods do not wait for its join port");
-    assert_eq!(facts.keeps.len(), 2);
+    assert_eq!(facts.keeps.len(), 3, "port, router policies, ACLs");
     assert!(facts.kube.is_empty());
 }
 
@@ -292,7 +289,7 @@ fn deletion_of_objects() {
     assert_eq!(held.rows, free.rows);
     cluster.subnets.clear();
     let gone = compile(&cluster, &UnitKey::Subnet("ovn-default".into()));
-    assert_eq!((gone.rows.len(), gone.keeps.len()), (0, 10));
+    assert_eq!((gone.rows.len(), gone.keeps.len()), (0, 16));
 }
 
 #[test]

@@ -52,6 +52,7 @@ pub(crate) fn render(facts: &Facts) -> String {
     for keep in &facts.keeps {
         let _ = match keep {
             Keep::Row(row) => writeln!(out, "keep {row}"),
+            Keep::Entry(table, key) => writeln!(out, "keep {} entry {key}", table.name()),
             Keep::Marked(table, key, value) => writeln!(out, "keep {} with {key}={value}", table.name()),
         };
     }

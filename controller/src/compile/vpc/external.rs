@@ -264,7 +264,9 @@ fn sessions(view: &dyn View, router: &Arc<str>, name: &Arc<str>, facts: &mut Fac
     }
     let subnets = view.vpc_subnets(router);
     let all: Vec<_> = subnets.iter().filter_map(|name| Some((name, view.subnet(name)?))).collect();
-    let served = |subnet: &SubnetView| subnet.supported && subnet.invalid.is_none() && subnet.is_ovn();
+    let served = |subnet: &SubnetView| {
+        subnet.supported && subnet.has_logical_gateway() && subnet.invalid.is_none() && subnet.is_ovn()
+    };
     let blocks = |subnet: &SubnetView| net::parse_dual_cidrs(&subnet.spec.cidr_block).unwrap_or_default();
     for (subnet, view) in all.iter().filter(|(_, view)| served(view)) {
         if !view.spec.enable_ecmp && !config.enable_ecmp {

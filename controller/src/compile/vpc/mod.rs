@@ -16,7 +16,7 @@ use serde_json::json;
 
 use super::rows;
 use crate::facts::{Column, Facts, Fields, Gate, Kind, ObjectRef, Table};
-use crate::view::{View, VpcView};
+use crate::view::{Balancer, View, VpcView};
 
 /// Reason of conditions and events about entries that are wrong.
 const INVALID: &str = "ValidateVpcFailed";
@@ -38,6 +38,9 @@ pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
     }
     let spec = vpc.as_ref().map(|vpc| vpc.spec.clone()).unwrap_or_default();
     router(view, name, &spec, &mut facts);
+    if view.config().enable_lb {
+        Balancer::standard(name).for_each(|balancer| balancer.add(view, &mut facts));
+    }
     let outcome = vpc.as_ref().map(|vpc| external::rows(view, name, vpc, &mut facts)).unwrap_or_default();
     let mut problems = routes::rows(view, name, &spec, &outcome, &mut facts);
     problems.extend(policies::rows(name, &spec, &mut facts));
@@ -106,7 +109,11 @@ fn status(
         ("vpcPeerings", json!(peers)),
         ("bfdPort", json!({ "name": bfd.name, "ip": bfd.ip, "nodes": bfd.nodes })),
     ];
-    let fields: BTreeMap<_, _> = fields.into_iter().map(|(field, value)| (field.into(), value)).collect();
+    let mut fields: BTreeMap<_, _> = fields.into_iter().map(|(field, value)| (field.into(), value)).collect();
+    for balancer in Balancer::standard(&object.name) {
+        let name = if config.enable_lb { balancer.row(config).key } else { "".into() };
+        fields.insert(balancer.status_field().into(), json!(name));
+    }
     rows::kube(facts, object, &vpc.uid, Gate::Committed, Fields::Status(fields));
 }
 

@@ -219,7 +219,13 @@ fn default_routes(
     }
 }
 
-fn base(router: &str, table: &str, policy: &'static str, prefix: &str, nexthop: &str) -> rows::RowBuilder {
+pub(crate) fn base(
+    router: &str,
+    table: &str,
+    policy: &'static str,
+    prefix: &str,
+    nexthop: &str,
+) -> rows::RowBuilder {
     let key = rows::route_key(router, table, policy, prefix, nexthop);
     rows::child(Table::StaticRoute, &key, RowKey::new(Table::LogicalRouter, router), "static_routes")
         .whole("ip_prefix", Value::string(prefix))

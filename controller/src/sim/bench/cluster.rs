@@ -1,5 +1,8 @@
 //! What simulated clusters are made of: flags, namespaces, nodes, pods.
 
+use std::sync::Arc;
+
+use ovsdb::Row;
 use serde_json::json;
 
 use super::Bench;
@@ -66,6 +69,25 @@ impl Bench {
         owners: serde_json::Value,
     ) {
         self.create_pod(name, node, json!({ "annotations": annotations, "ownerReferences": owners }));
+    }
+
+    /// All rows of a table.
+    pub(crate) fn rows(&self, table: &str) -> Vec<Arc<Row>> {
+        self.db.replica().table(table).unwrap().rows().cloned().collect()
+    }
+
+    /// A row by name.
+    pub(crate) fn row(&self, table: &str, name: &str) -> Option<Arc<Row>> {
+        self.rows(table).into_iter().find(|row| row.str("name") == Some(name))
+    }
+
+    /// The ports of a port group, sorted.
+    pub(crate) fn ports_of(&self, group: &Row) -> Vec<String> {
+        let replica = self.db.replica();
+        let name = |uuid| replica.row("Logical_Switch_Port", &uuid).unwrap().str("name").unwrap().to_owned();
+        let mut ports: Vec<_> = group.get("ports").unwrap().set_uuids().map(name).collect();
+        ports.sort();
+        ports
     }
 
     /// An object was warned in an event that has all these words.

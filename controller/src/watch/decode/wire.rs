@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-use crate::objects::NadKind;
+use crate::objects::{NadKind, NamedPort};
 
 #[derive(Deserialize)]
 pub(super) struct Wire<'a> {
@@ -49,6 +49,28 @@ pub(super) struct WirePodSpec {
     pub(super) node_name: Option<String>,
     pub(super) host_network: Option<bool>,
     pub(super) restart_policy: Option<String>,
+    containers: Option<Vec<WireContainer>>,
+    init_containers: Option<Vec<WireContainer>>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct WireContainer {
+    ports: Option<Vec<NamedPort>>,
+    restart_policy: Option<String>,
+}
+
+impl WirePodSpec {
+    /// Named ports of containers and sidecars.
+    pub(super) fn named_ports(&self) -> impl Iterator<Item = &NamedPort> {
+        let sidecars = self
+            .init_containers
+            .iter()
+            .flatten()
+            .filter(|init| init.restart_policy.as_deref() == Some("Always"));
+        let containers = self.containers.iter().flatten().chain(sidecars);
+        containers.flat_map(|container| container.ports.iter().flatten()).filter(|port| !port.name.is_empty())
+    }
 }
 
 #[derive(Default, Deserialize)]

@@ -1,0 +1,85 @@
+//! Projections of Services and EndpointSlices.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+/// A transport protocol.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "UPPERCASE")]
+#[allow(missing_docs)]
+pub enum Protocol {
+    #[default]
+    Tcp,
+    Udp,
+    Sctp,
+}
+
+impl Protocol {
+    pub(crate) const ALL: [Self; 3] = [Self::Tcp, Self::Udp, Self::Sctp];
+
+    /// The name in OVN.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Tcp => "tcp",
+            Self::Udp => "udp",
+            Self::Sctp => "sctp",
+        }
+    }
+}
+
+/// A port of a container, a Service or an EndpointSlice.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(default)]
+pub struct NamedPort {
+    pub(crate) name: Arc<str>,
+    pub(crate) protocol: Protocol,
+    #[serde(alias = "containerPort")]
+    pub(crate) port: u16,
+}
+
+/// What load balancers depend on in a Service.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ServiceSpec {
+    pub(crate) uid: Arc<str>,
+    /// Empty for headless and ExternalName Services, and for those of another proxy.
+    pub(crate) cluster_ips: Box<[IpAddr]>,
+    /// Addresses in `status.loadBalancer`.
+    pub(crate) ingress_ips: Box<[IpAddr]>,
+    /// VIPs of the SwitchLBRule or RouterLBRule that owns the Service.
+    pub(crate) rule_ips: Box<[IpAddr]>,
+    pub(crate) ports: Box<[NamedPort]>,
+    /// Session affinity timeout in seconds.
+    pub(crate) affinity: Option<u32>,
+    pub(crate) internal_local: bool,
+    pub(crate) external_local: bool,
+    pub(crate) publish_not_ready: bool,
+    /// Annotation `logical_router`: the VPC, whatever the endpoints say.
+    pub(crate) router: Option<Arc<str>>,
+    /// Annotation `vpc`: the VPC where the endpoints say nothing.
+    pub(crate) vpc: Option<Arc<str>>,
+}
+
+impl ServiceSpec {
+    /// Kubernetes' default timeout of session affinity, in seconds.
+    pub(crate) const DEFAULT_AFFINITY: u16 = 10_800;
+}
+
+/// The content of an EndpointSlice.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Endpoints {
+    pub(crate) ports: Box<[NamedPort]>,
+    pub(crate) endpoints: Box<[Endpoint]>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Endpoint {
+    pub(crate) ip: IpAddr,
+    pub(crate) ready: bool,
+    /// Terminating and still serving.
+    pub(crate) draining: bool,
+    pub(crate) node: Option<Arc<str>>,
+    /// A pod in the slice's namespace.
+    pub(crate) pod: Option<Arc<str>>,
+}
