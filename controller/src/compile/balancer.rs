@@ -24,12 +24,18 @@ impl Balancer {
     /// The six load balancers that every VPC has, in the order of [`Config::cluster_load_balancers`].
     pub(crate) fn standard(vpc: &str) -> impl Iterator<Item = Self> {
         [None, Some(ServiceSpec::DEFAULT_AFFINITY)].into_iter().flat_map(move |affinity| {
-            Protocol::ALL.map(|protocol| Self { vpc: vpc.into(), protocol, affinity, template: None })
+            Protocol::ALL.map(|protocol| Self {
+                vpc: vpc.into(),
+                protocol,
+                affinity,
+                template: None,
+                retransmits: false,
+            })
         })
     }
 
     pub(super) fn is_standard(&self) -> bool {
-        self.template.is_none() && self.custom_timeout().is_none()
+        self.template.is_none() && self.custom_timeout().is_none() && !self.retransmits
     }
 
     fn custom_timeout(&self) -> Option<u16> {
@@ -46,6 +52,7 @@ impl Balancer {
         };
         name.extend(self.custom_timeout().map(|seconds| format!("-{seconds}s")));
         name.extend(self.template.map(|family| format!("-local-{family}")));
+        name.extend(self.retransmits.then_some("-retransmits"));
         RowKey::new(Table::LoadBalancer, name)
     }
 
@@ -66,7 +73,7 @@ impl Balancer {
             None => options.extend(timeout.as_deref().map(|seconds| ("affinity_timeout", seconds))),
         }
         // Moves UDP flows off a removed backend. With affinity it would also end other Services' sessions.
-        if self.protocol == Protocol::Udp && self.affinity.is_none() {
+        if self.protocol == Protocol::Udp && self.affinity.is_none() && !self.retransmits {
             options.push(("ct_flush", "true"));
         }
         // A hash of the client would pick the same backend again after a Service's own timeout.

@@ -158,21 +158,42 @@ impl<'a> Service<'a> {
             None => u16::try_from(seconds).unwrap_or(u16::MAX),
         });
         for port in &self.spec.ports {
-            let balancer = Balancer { vpc: vpc.clone(), protocol: port.protocol, affinity, template };
+            let balancer = Balancer {
+                vpc: vpc.clone(),
+                protocol: port.protocol,
+                affinity,
+                template,
+                retransmits: false,
+            };
             let (vip, targets) = match reach {
                 Reach::Cluster => (SocketAddr::new(ip, port.port).to_string(), self.targets(port, &backends)),
                 _ => self.per_node(vpc, ip, port, reach, &backends),
             };
             self.set(balancer.row(self.view.config()), &vip, &targets);
+            if affinity.is_some() && template.is_none() {
+                self.pass_retransmits(&balancer, &targets);
+            }
             if !balancer.is_standard() {
                 rows::need(&mut self.facts, SharedUnit::LoadBalancer(balancer));
             }
         }
     }
 
+    /// OVN drops the packet from which it learns a client's backend. The userspace datapath translates
+    /// its retransmissions before the affinity lookup, so OVN would learn from each one and drop it
+    /// too. A VIP that maps the backend to itself takes them past that stage.
+    fn pass_retransmits(&mut self, sticky: &Balancer, targets: &str) {
+        let balancer = Balancer { affinity: None, retransmits: true, ..sticky.clone() };
+        for target in targets.split_terminator(',') {
+            self.set(balancer.row(self.view.config()), target, target);
+        }
+        rows::need(&mut self.facts, SharedUnit::LoadBalancer(balancer));
+    }
+
     /// States each node's backends as template variables, and returns the VIP and backends that
     /// refer to them. The VIP is a variable too, since a template cannot hold an IPv6 literal.
-    /// A node without the variables translates nothing, and so rejects the connection.
+    /// A node without backends gets an empty list: ovn-controller 25.03 can miss the removal of
+    /// a variable and keep its flows.
     fn per_node(
         &mut self,
         vpc: &str,
@@ -185,23 +206,16 @@ impl<'a> Service<'a> {
         let [vip_variable, targets_variable] =
             ["vip", "backends"].map(|what| format!("{}{what}_{id}", balancer::VARIABLE));
         let mut by_node: BTreeMap<Arc<str>, Vec<Backend<'_>>> = BTreeMap::new();
-        let mut fallback = String::new();
-        if reach == Reach::PreferLocal {
-            by_node.extend(self.view.node_names().iter().map(|node| (node.clone(), Vec::new())));
-            fallback = self.targets(port, backends);
-        }
+        let fallback = if reach == Reach::PreferLocal { self.targets(port, backends) } else { String::new() };
         for backend in backends {
             by_node.entry(backend.0.node.clone().unwrap_or_default()).or_default().push(*backend);
         }
-        for (node, local) in by_node {
-            let local = self.targets(port, &local);
-            let Some(targets) = [&local, &fallback].into_iter().find(|targets| !targets.is_empty()) else {
-                continue;
-            };
-            let Some(chassis) = self.view.node(&node).and_then(|node| node.chassis.clone()) else { continue };
+        for node in self.view.node_names().iter() {
+            let local = self.targets(port, &by_node.remove(node).unwrap_or_default());
+            let Some(chassis) = self.view.node(node).and_then(|node| node.chassis.clone()) else { continue };
             let row = RowKey::new(Table::ChassisTemplateVar, chassis.clone());
             self.set(row.clone(), &vip_variable, &ip.to_string());
-            self.set(row, &targets_variable, targets);
+            self.set(row, &targets_variable, if local.is_empty() { &fallback } else { &local });
             rows::need(&mut self.facts, SharedUnit::ChassisVariables(chassis));
         }
         (format!("^{vip_variable}:{}", port.port), format!("^{targets_variable}"))

@@ -69,12 +69,14 @@ fn vips_follow_families_affinity_and_deletion() {
         let spec = json!({ "sessionAffinity": "ClientIP", "sessionAffinityConfig": config });
         assert_eq!(edit(&mut bench, &service(), json!({ "spec": spec })).len(), 1, "VIPs move atomically");
         let name = format!("cluster-tcp-session-loadbalancer{suffix}");
-        assert_eq!(vips(&bench), [format!("{name} {v4}"), format!("{name} {v6}")]);
+        let retransmits =
+            ["10.16.0.5:8080", "[fd00::5]:8080"].map(|to| format!("{TCP}-retransmits {to}={to}"));
+        assert_eq!(vips(&bench), [retransmits, [format!("{name} {v4}"), format!("{name} {v6}")]].concat());
         assert_eq!(
             bench.row("Load_Balancer", &name).unwrap().map_get("options", "affinity_timeout"),
             Some(timeout)
         );
-        assert_eq!(attached(&bench, "ovn-default"), 6 + usize::from(!suffix.is_empty()));
+        assert_eq!(attached(&bench, "ovn-default"), 7 + usize::from(!suffix.is_empty()));
         assert_eq!(bench.warned(&service(), &["65535"]), seconds > 65_535);
     }
 
@@ -225,7 +227,7 @@ fn local_traffic_policies_give_each_node_its_own_backends() {
     edit(&mut bench, &service(), json!({ "spec": { "internalTrafficPolicy": "Local" } }));
     assert_eq!(
         [variables(&bench, "chassis-n-1"), variables(&bench, "chassis-n-2")],
-        ["10.16.0.5:8080 10.96.0.9", ""]
+        ["10.16.0.5:8080 10.96.0.9", " 10.96.0.9"]
     );
 
     let balanced = json!({

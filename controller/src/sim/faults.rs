@@ -186,7 +186,7 @@ fn other_peoples_rows_stay_byte_by_byte() {
             ("ports", Value::uuids([port.0])),
         ],
     );
-    let balancer = child("Load_Balancer", 16, vec![("name", "cluster-tcp-loadbalancer".into())]);
+    let balancer = child("Load_Balancer", 16, vec![("name", "dnat-rule".into())]);
     let foreign: Vec<_> = [&nat, &hand, &route, &port, &acl, &group, &balancer].map(|(uuid, _)| *uuid).into();
     let mut operations: Vec<Operation> =
         [nat.1, hand.1.clone(), route.1, port.1, acl.1, group.1, balancer.1].into();

@@ -30,4 +30,6 @@ pub struct Balancer {
     pub(crate) affinity: Option<u16>,
     /// `ipv4` or `ipv6` if backends differ by node; OVN's templates serve one family per row.
     pub(crate) template: Option<&'static str>,
+    /// Maps the backends of Services with affinity to themselves, for retransmitted first packets.
+    pub(crate) retransmits: bool,
 }

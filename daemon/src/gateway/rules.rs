@@ -133,6 +133,9 @@ fn nat_postrouting(inputs: &Inputs, family: Family, names: &Names, random: &str)
     rules.extend([
         rule(&[&marked(MASQUERADE), masquerade]),
         rule(&[&from(&names.subnets), &to(&names.subnets), masquerade]),
+        // A NodePort with externalTrafficPolicy Local or a hostPort, called by another node: OVN would
+        // route the reply straight to that node, past the DNAT here.
+        rule(&[&from(&names.other_node), &to(&names.subnets), "-m conntrack --ctstate DNAT", masquerade]),
         rule(&[&marked(LOCAL_ONLY), &to(&names.distributed), "-j RETURN"]),
         rule(&[&marked(LOCAL_ONLY), masquerade]),
         // Answers to connections that came in routed: translating them would break them.

@@ -19,7 +19,7 @@ use crate::view::{LeaseState, SharedUnit, SubnetView, View};
 /// External ids of the router policies and address sets, as Kube-OVN writes them.
 pub(crate) const POLICY: &str = "isU2ORoutePolicy";
 pub(crate) const OVERLAY_CIDRS: &str = "isU2OOverlayCIDRs";
-/// Name prefix of the route table of a subnet in a custom VPC.
+/// Name prefix of the route table that leads to a subnet's physical gateway.
 const ROUTE_TABLE: &str = "weir_u2o_";
 
 // Priorities of router policies.
@@ -125,7 +125,9 @@ pub(crate) fn routing(view: &dyn View, name: &Arc<str>, facts: &mut Facts) {
                 &ids,
             );
         }
-        if let Some(table) = own_table(config, name, &subnet) {
+        // OVN solicits an IPv6 next hop at the right multicast address only if some route has it.
+        if gateway.is_ipv6() || own_table(config, name, &subnet).is_some() {
+            let table = format!("{ROUTE_TABLE}{name}");
             let default = if gateway.is_ipv4() { "0.0.0.0/0" } else { "::/0" };
             routes::base(router, &table, "dst-ip", default, &gateway.to_string()).ids(&ids).add(facts);
         }
