@@ -40,17 +40,17 @@ fn config() -> Config {
 
 /// Objects as text, as an API server keeps them.
 #[derive(Default)]
-struct Api {
-    objects: BTreeMap<ObjectRef, String>,
+pub struct Api {
+    pub objects: BTreeMap<ObjectRef, String>,
     version: u64,
     /// One a kind for its whole life, as watches have them: it shares what is equal.
     decoders: BTreeMap<Kind, Decoder>,
     /// By what it is and what it is about.
-    writes: BTreeMap<String, u64>,
+    pub writes: BTreeMap<String, u64>,
 }
 
 impl Api {
-    fn put(&mut self, object: &ObjectRef, mut body: Value) -> Object {
+    pub fn put(&mut self, object: &ObjectRef, mut body: Value) -> Object {
         self.version += 1;
         body["metadata"]["name"] = (*object.name).into();
         if !object.namespace.is_empty() {
@@ -120,18 +120,18 @@ impl Api {
 }
 
 /// One core and what it costs.
-struct Line {
-    core: Core,
+pub struct Line {
+    pub core: Core,
     inputs: VecDeque<Input>,
     now_ms: u64,
-    spent: Duration,
+    pub spent: Duration,
     longest: Duration,
     allocations: usize,
     bytes: usize,
 }
 
 impl Line {
-    fn new() -> Self {
+    pub fn new() -> Self {
         Self {
             core: Core::new(config(), controller::compile::compile),
             inputs: VecDeque::new(),
@@ -143,7 +143,7 @@ impl Line {
         }
     }
 
-    fn load(&mut self, api: &Api, db: &Database, epoch: &str) {
+    pub fn load(&mut self, api: &Api, db: &Database, epoch: &str) {
         for kind in NEEDED {
             self.inputs.push_back(Input::Listed(kind, api.list(kind)));
         }
@@ -153,7 +153,7 @@ impl Line {
         self.inputs.push_back(Input::Elected { epoch: epoch.into() });
     }
 
-    fn run(&mut self, api: &mut Api, db: &mut Database) {
+    pub fn run(&mut self, api: &mut Api, db: &mut Database) {
         let mut wake = None;
         loop {
             let input = match (self.inputs.pop_front(), wake.take()) {
@@ -213,7 +213,7 @@ impl Line {
     }
 }
 
-fn add(line: &mut Line, api: &mut Api, object: ObjectRef, body: Value) {
+pub fn add(line: &mut Line, api: &mut Api, object: ObjectRef, body: Value) {
     line.inputs.push_back(Input::Applied(api.put(&object, body)));
 }
 
