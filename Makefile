@@ -8,15 +8,17 @@ CARGO ?= cargo
 LAB := target/debug/lab
 # Clusters of different tasks stand side by side.
 E2E_LAB ?= e2e
-# What of the end-to-end tests `make test` has time for; `make conformance` runs all.
-E2E_FILES ?= churn faults networks node restart security traffic
+# The end-to-end tests that `make test` has time for; `make conformance SUITE=dual` runs all.
+E2E_FILES ?= churn faults networks node policies restart security services::cluster_ips traffic underlay::physical
+# network and netpol are Kubernetes' e2e suite; dual, ipv4 and ipv6 are Weir's, on a lab of that family.
+SUITE ?= network netpol
 # Tests of the agent that `make test-kernel` runs: those that the datapath matters to.
 KERNEL_FILES ?= kernel agent_traffic exit heal_switch leaving limits limits_lost limits_node mtu ovn plug plug_ahead \
   plug_bypass plug_crash plug_kinds plug_mend shortcut underlay underlay_agent underlay_gateway \
   underlay_obstacles underlay_pods
 export CARGO_TERM_COLOR ?= never
 
-.PHONY: help lab lab-down test lint unit e2e test-kernel conformance bench bench-ovsdb soak soak-e2e fuzz tools shim shim-arm64 generate clean bootstrap shim shim-arm64
+.PHONY: help lab lab-down check test lint unit e2e test-kernel conformance bench bench-ovsdb soak soak-e2e fuzz tools shim shim-arm64 generate clean bootstrap shim shim-arm64
 
 help: ## This list
 	@grep -hE '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 20
@@ -37,13 +39,20 @@ lab-down: $(LAB) ## End what `make lab` started
 tools: $(LAB) ## Install and build what tests need (cached for all clones)
 	@$(LAB) tools
 
-test: lint unit shim-arm64 e2e ## All tests: lints, unit, integration, end to end
+check: lint ## The fast loop: lints and the unit tests that need neither OVS nor a lab
+	@$(CARGO) test -q --workspace --exclude e2e --lib -- --skip real::
+
+test: ## All tests: lints, unit, integration, end to end
+	@for stage in lint unit e2e; do \
+	  SECONDS=0; $(MAKE) --no-print-directory $$stage || exit; echo "== $$SECONDS s: $$stage"; done
 
 lint: bootstrap ## Format, clippy, dependency policy, generated files
 	@echo "== format"
 	@$(CARGO) fmt --all --check
 	@echo "== clippy"
 	@$(CARGO) clippy -q --workspace --all-targets -- -D warnings
+	@echo "== shellcheck"
+	@shellcheck scripts/e2e.sh scripts/bootstrap.sh
 	@echo "== documentation of the OVSDB client"
 	@RUSTDOCFLAGS=-Dwarnings $(CARGO) doc -q -p ovsdb --no-deps
 	@echo "== dependency policy"
@@ -60,12 +69,12 @@ e2e: $(LAB) tools ## End-to-end tests on a lab of their own
 test-kernel: $(LAB) ## The agent on Debian's kernel in QEMU: its datapath, VLANs, bonds, netem, NetworkManager
 	@WEIR_OVS_ROOT="$$($(LAB) ovs-root)" WEIR_NM_ROOT="$$($(LAB) nm-root)" WEIR_DATAPATH=system \
 	  $(CARGO) test --config 'target."cfg(unix)".runner = ["$(abspath $(LAB))", "guest", "--"]' \
-	  --workspace --exclude e2e --no-fail-fast $(addprefix --test ,$(KERNEL_FILES)) \
-	  -- --include-ignored --skip soak_ --skip measure_
+	  --workspace --exclude e2e --no-fail-fast --test integration \
+	  -- --include-ignored --skip soak_ --skip measure_ $(addsuffix ::,$(KERNEL_FILES))
 
-conformance: $(LAB) tools ## All end-to-end tests, on clusters of IPv4, of IPv6 and of both
-	@for family in dual ipv4 ipv6; do \
-	  echo "== end-to-end tests, $$family"; scripts/e2e.sh $(LAB) $(E2E_LAB)-$$family $$family || exit 1; done
+conformance: $(LAB) tools ## Kubernetes' e2e suite (SUITE=network, netpol) or all of Weir's (SUITE=dual, ipv4, ipv6)
+	@for suite in $(SUITE); do \
+	  echo "== end-to-end tests, $$suite"; scripts/e2e.sh $(LAB) $(E2E_LAB)-$$suite $$suite || exit 1; done
 
 bench: bench-ovsdb bench-cni bench-controller ## All benches; figures are in docs/performance.md and docs/ovsdb.md
 
@@ -75,17 +84,17 @@ bench-ovsdb: $(LAB) tools ## The OVSDB client side by side with ovn-nbctl and Py
 bench-cni: $(LAB) tools shim ## ADD and DEL measured from exec to exit, on a node with the real OVS and OVN
 	@WEIR_OVS_ROOT="$$($(LAB) ovs-root)" WEIR_BENCH_PLUGIN="$(CURDIR)/target/dist/kube-ovn" $(CARGO) bench -q -p daemon --bench add
 
-bench-controller: $(LAB) tools ## The controller at scale: 150,000 pods (WEIR_BENCH_PODS, _NODES, _SUBNETS); IPAM alone
+bench-controller: $(LAB) tools ## The controller at scale: 150,000 pods (WEIR_BENCH_PODS, _NODES, _SUBNETS), 10,000 Services and policies; IPAM
 	@$(CARGO) bench -p controller --bench ipam
 	@WEIR_OVS_ROOT="$$($(LAB) ovs-root)" $(CARGO) bench -p controller --bench scale
 
-soak: soak-ovsdb soak-cni soak-controller soak-e2e ## Long runs of everything that can be run for long
+soak: soak-ovsdb soak-cni soak-controller soak-e2e shim-arm64 ## Long runs of everything that can be run for long
 
 soak-ovsdb: $(LAB) tools ## The OVSDB client on real clusters (WEIR_LEADER_CHANGES=200, WEIR_CUTS=40, ...)
 	@WEIR_OVS_ROOT="$$($(LAB) ovs-root)" $(CARGO) test -p ovsdb --tests --no-fail-fast -- --ignored --nocapture --test-threads=1 soak_
 
 soak-cni: $(LAB) tools ## The first pings of a thousand ADDs, five hundred pods at once
-	@WEIR_OVS_ROOT="$$($(LAB) ovs-root)" $(CARGO) test -q -p daemon --test plug_endurance --test ovn -- --ignored --nocapture soak_
+	@WEIR_OVS_ROOT="$$($(LAB) ovs-root)" $(CARGO) test -q -p daemon --test integration -- --ignored --nocapture --test-threads=1 soak_
 
 soak-e2e: export WEIR_OUTAGE_SECONDS ?= 600
 soak-e2e: export WEIR_RECREATIONS ?= 1000

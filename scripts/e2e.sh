@@ -1,17 +1,21 @@
 #!/usr/bin/env bash
 # Brings up a lab of its own, runs the end-to-end tests on it, and ends it.
-# usage: e2e.sh LAB-PROGRAM LAB-NAME [FAMILY [TEST-FILE...]]
+# usage: e2e.sh LAB-PROGRAM LAB-NAME [SUITE [TEST...]]
 #
-# FAMILY is ipv4, ipv6 or dual (the default), a TEST-FILE one of tests/e2e/tests
-# without its ending; by default all are run.
+# SUITE is network or netpol for Kubernetes' tests, or the lab's family for Weir's own:
+# ipv4, ipv6 or dual (the default). A TEST is a module of tests/e2e/tests, or MODULE::PREFIX
+# for some of its tests; by default all are run.
 #
 # On failure the logs of everything are collected below target/e2e-logs. With
 # KEEP=1 the cluster stays for a look around.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-lab=$1 name=$2 family=${3:-dual}
-files=()
-for file in "${@:4}"; do files+=(--test "$file"); done
+lab=$1 name=$2 suite=${3:-dual}
+filters=()
+for test in "${@:4}"; do
+  [[ $test == *::* ]] || test+=::
+  filters+=("$test")
+done
 
 finish() {
   status=$?
@@ -24,6 +28,11 @@ finish() {
 }
 trap finish EXIT
 
-"$lab" --name "$name" demo --nodes 2 --family "$family"
-cargo build -q -p e2e --bins
-WEIR_E2E_LAB=$name cargo test -p e2e --no-fail-fast "${files[@]}" -- --test-threads=1 --nocapture
+if [[ $suite == network || $suite == netpol ]]; then
+  "$lab" --name "$name" demo --nodes 2
+  "$lab" --name "$name" conformance --suite "$suite"
+else
+  "$lab" --name "$name" demo --nodes 2 --family "$suite"
+  cargo build -q -p e2e --bins
+  WEIR_E2E_LAB=$name cargo test -p e2e --no-fail-fast -- --test-threads=1 --nocapture "${filters[@]}"
+fi

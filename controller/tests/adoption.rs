@@ -1,46 +1,25 @@
 //! Taking over a cluster of Kube-OVN with the real OVN: a real northbound database with
 //! Kube-OVN's rows, northd, and two nodes with ovn-controller and ovs-vswitchd. The binary
 //! becomes the leader, and the flows of every node stay as they are, byte for byte.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
-mod fake;
 #[path = "../src/golden/kube_ovn.rs"]
 mod kube_ovn;
-mod rig;
 
 use std::time::Duration;
 
+use controller::kube_io::resource::Resource;
 use ovsdb::{Options, Session};
-use rig::Rig;
-use rig::chassis::Chassis;
-use rig::ovn::Ovn;
 use serde_json::json;
+
+use crate::rig;
+use crate::rig::Rig;
+use crate::rig::chassis::Chassis;
+use crate::rig::ovn::Ovn;
 
 /// Where objects of a kind are created.
 fn collection(kind: &str, namespace: &str) -> String {
-    let (base, plural) = match kind {
-        "Namespace" => ("/api/v1", "namespaces"),
-        "Node" => ("/api/v1", "nodes"),
-        "Pod" => ("/api/v1", "pods"),
-        "StatefulSet" => ("/apis/apps/v1", "statefulsets"),
-        "NetworkAttachmentDefinition" => ("/apis/k8s.cni.cncf.io/v1", "network-attachment-definitions"),
-        "VirtualMachine" => ("/apis/kubevirt.io/v1", "virtualmachines"),
-        "VirtualMachineInstance" => ("/apis/kubevirt.io/v1", "virtualmachineinstances"),
-        "Vpc" => ("/apis/kubeovn.io/v1", "vpcs"),
-        "Subnet" => ("/apis/kubeovn.io/v1", "subnets"),
-        "IP" => ("/apis/kubeovn.io/v1", "ips"),
-        "IPPool" => ("/apis/kubeovn.io/v1", "ippools"),
-        "Vip" => ("/apis/kubeovn.io/v1", "vips"),
-        "OvnEip" => ("/apis/kubeovn.io/v1", "ovn-eips"),
-        "IptablesEIP" => ("/apis/kubeovn.io/v1", "iptables-eips"),
-        "Vlan" => ("/apis/kubeovn.io/v1", "vlans"),
-        "ProviderNetwork" => ("/apis/kubeovn.io/v1", "provider-networks"),
-        other => panic!("no collection of {other}"),
-    };
-    match namespace {
-        "" => format!("{base}/{plural}"),
-        namespace => format!("{base}/namespaces/{namespace}/{plural}"),
-    }
+    let resource = Resource::find(kind).expect(kind);
+    if namespace.is_empty() { resource.collection() } else { resource.parent(namespace) }
 }
 
 async fn cluster() -> Rig {

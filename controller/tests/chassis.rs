@@ -1,16 +1,13 @@
 //! Chassis in a real southbound database: tagged with their nodes, and one per node
 //! (`pain.md` U54).
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-mod fake;
-mod rig;
 
 use std::collections::BTreeMap;
 
 use ovsdb::testing::real::{Root, Server};
 use ovsdb::{Event, Operation, Options, Session, Uuid, Value as Column};
-use rig::{NODES, Rig, eventually};
 use serde_json::json;
+
+use crate::rig::{NODES, Rig, eventually};
 
 struct Southbound(Server);
 

@@ -1,5 +1,4 @@
 //! The diagnostics API over a real unix socket.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;

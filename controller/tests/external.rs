@@ -1,15 +1,12 @@
 //! External networks of VPCs mean what they should: the binary fills a real northbound database, a real ovn-northd
 //! compiles it and lives through every way of taking it away, and packets are traced through the result.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-mod fake;
-mod rig;
 
 use std::time::Duration;
 
-use rig::ovn::{Ovn, end, packet};
-use rig::{NODES, PODS, Rig, eventually};
 use serde_json::{Value, json};
+
+use crate::rig::ovn::{Ovn, end, packet};
+use crate::rig::{NODES, PODS, Rig, eventually};
 
 fn path(plural: &str) -> String {
     format!("/apis/kubeovn.io/v1/{plural}")

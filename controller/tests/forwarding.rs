@@ -2,16 +2,14 @@
 //! ovn-northd compiles it, and packets are traced through the result. In each
 //! family: pod to pod, pod to every node, pod to the world by its own node, node
 //! to pod.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-mod fake;
-mod rig;
 
 use std::time::Duration;
 
-use rig::ovn::{End, Ovn, end, packet};
-use rig::{NODES, Rig};
 use serde_json::json;
+
+use crate::rig;
+use crate::rig::ovn::{End, Ovn, end, packet};
+use crate::rig::{NODES, Rig};
 
 async fn ways(v4: bool, v6: bool) {
     let pick = |a: &str, b: &str| {

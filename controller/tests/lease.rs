@@ -1,18 +1,16 @@
 //! The election against an API server in memory, with paused time.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-mod fake;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use controller::kube_io::client::Api;
 use controller::lease::{self, Authority, Candidate, Change, Timing};
-use fake::{FakeApi, Faults};
 use serde_json::json;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
+
+use crate::fake::{FakeApi, Faults};
 
 const LEASE: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/kube-ovn-controller";
 

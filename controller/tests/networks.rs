@@ -1,16 +1,13 @@
 //! What subnets and VPCs mean: the binary fills a real northbound database from
 //! objects as users write them, a real ovn-northd compiles it, and packets are traced
 //! through the result.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-mod fake;
-mod rig;
 
 use std::time::Duration;
 
-use rig::ovn::{End, Ovn, end, packet};
-use rig::{Controller, NODES, PODS, Rig, eventually};
 use serde_json::{Value, json};
+
+use crate::rig::ovn::{End, Ovn, end, packet};
+use crate::rig::{Controller, NODES, PODS, Rig, eventually};
 
 const SUBNETS: &str = "/apis/kubeovn.io/v1/subnets";
 const VPCS: &str = "/apis/kubeovn.io/v1/vpcs";

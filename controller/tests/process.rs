@@ -1,16 +1,15 @@
 //! The whole binary against an API server in memory (over TCP) and a real
 //! ovsdb-server: pods get their network, a restart writes nothing, signals and lost
 //! leaderships end it in order.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-mod fake;
-mod rig;
 
 use std::time::Duration;
 
 use nix::sys::signal::Signal;
-use rig::{PODS, Rig, eventually};
 use serde_json::json;
+
+use crate::fake;
+use crate::rig;
+use crate::rig::{PODS, Rig, eventually};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn pods_get_their_network_and_a_restart_writes_nothing() {

@@ -3,14 +3,10 @@
 //!
 //! `WEIR_SCALE_PODS` sets the number (300 by default), `WEIR_CONTROLLER` another
 //! binary, for instance a release build.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-mod fake;
-mod rig;
 
 use std::time::Instant;
 
-use rig::{PODS, Rig, eventually};
+use crate::rig::{PODS, Rig, eventually};
 
 fn pods() -> usize {
     std::env::var("WEIR_SCALE_PODS").ok().and_then(|text| text.parse().ok()).unwrap_or(300)

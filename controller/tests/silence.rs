@@ -1,16 +1,13 @@
 //! Packets to the API server vanish without a word: no RST, no error, links stay
 //! up. Real kernel namespaces, real sockets, the whole binary; needs root, as the
 //! lab does. (The database is on a unix socket here, so only the API server is cut.)
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-mod fake;
-mod rig;
 
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use rig::{BINARY, Controller, PODS, Rig, eventually};
 use serde_json::json;
+
+use crate::rig::{BINARY, Controller, PODS, Rig, eventually};
 
 /// How long the silence lasts. Longer than every timer that could notice it.
 const SILENCE: Duration = Duration::from_secs(20);

@@ -1,8 +1,5 @@
 //! Watches against an API server in memory, with paused time: what is lost, mute,
 //! missing, bad or refused on the way must not be lost, mute or missing here.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-mod fake;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -12,10 +9,11 @@ use controller::io::Input;
 use controller::kube_io::client::Api;
 use controller::kube_io::resource::Resource;
 use controller::watch::{Delivery, WINDOW, WINDOW_GRACE, WatchStatus, Watches};
-use fake::{FakeApi, Faults};
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
+
+use crate::fake::{FakeApi, Faults};
 
 struct Rig {
     api: FakeApi,

@@ -2,18 +2,18 @@
 //! restarts of the agent and of OVS, and what it does not do (start processes
 //! on the pod path).
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-mod support;
-
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use daemon::netlink::MAIN_TABLE;
 use daemon::plug::names;
 use serde_json::{Value, json};
-use support::agent::{Machine, call};
-use support::{Process, addresses, answers, new_namespace, request, routed_pod, start_vswitchd, wait_view};
+
+use crate::support;
+use crate::support::agent::{Machine, call};
+use crate::support::{
+    Process, addresses, answers, new_namespace, request, routed_pod, start_vswitchd, wait_view,
+};
 
 fn set<const N: usize>(items: [&str; N]) -> Vec<String> {
     items.map(str::to_owned).to_vec()

@@ -1,15 +1,13 @@
 //! Flags that open ports and files, on the real process.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-mod support;
 
 use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;
 
-use support::agent::{Machine, until};
-use support::tls;
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
+
+use crate::support::agent::{Machine, until};
+use crate::support::tls;
 
 fn connect(machine: &Machine, port: u16) -> TcpStream {
     let stream =

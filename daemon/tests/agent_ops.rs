@@ -1,16 +1,14 @@
 //! Operating the agent: readiness, a stop, metrics by the contract's names, events without what is unique to a sandbox,
 //! and what it waits for at its start.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-mod support;
 
 use std::process::Command;
 use std::time::Duration;
 
 use daemon::netlink::{Netlink, Veth};
 use serde_json::{Value, json};
-use support::agent::{Machine, call, until};
-use support::{addresses, new_namespace, request, routed_pod, wait_view};
+
+use crate::support::agent::{Machine, call, until};
+use crate::support::{addresses, new_namespace, request, routed_pod, wait_view};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn k_057_k_006_what_is_missing_is_named_and_waited_for() {

@@ -1,12 +1,11 @@
 //! The CNI socket as its callers see it: codes, bodies and log lines of every kind of call.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-mod support;
 
 use cni::api::{CniRequest, CniResponse};
 use serde_json::{Value, json};
-use support::agent::{Machine, call, pod_object};
-use support::{new_namespace, request, routed_pod};
+
+use crate::support;
+use crate::support::agent::{Machine, call, pod_object};
+use crate::support::{new_namespace, request, routed_pod};
 
 async fn ask(machine: &Machine, path: &str, body: &Value) -> (u16, CniResponse) {
     let (code, body) = call(&machine.file("cni.sock"), "POST", path, body).await.unwrap();

@@ -1,10 +1,8 @@
 //! Routes of the node and sets of the gateway follow every kind of Subnet, and the node's own gateway.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-mod support;
 
 use serde_json::json;
-use support::agent::{Machine, until};
+
+use crate::support::agent::{Machine, until};
 
 /// A Subnet of the default VPC with some fields of its own.
 fn subnet(name: &str, cidr: &str, fields: &serde_json::Value) -> serde_json::Value {

@@ -1,14 +1,12 @@
 //! What the agent says of the programs beside it: STATUS, and the findings of its start.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-mod support;
 
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
-use support::agent::{Machine, call};
-use support::ovn::{Ovn, start_controller};
-use support::start_vswitchd;
+
+use crate::support::agent::{Machine, call};
+use crate::support::ovn::{Ovn, start_controller};
+use crate::support::start_vswitchd;
 
 async fn status(machine: &Machine) -> (u16, Value) {
     match call(&machine.file("cni.sock"), "GET", "/api/v1/status", &json!({})).await {

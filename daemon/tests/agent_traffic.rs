@@ -1,15 +1,14 @@
 //! Traffic settings through the whole agent: limits by annotation, complaints as events, external egress gateways, the
 //! host's settings; and that a quiet node is not written to.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-mod support;
 
 use daemon::kube::PodFacts;
 use daemon::netlink::{Change, Monitor, Netlink};
 use futures::FutureExt;
 use serde_json::json;
-use support::agent::{Machine, until};
-use support::{new_namespace, request, routed_pod, wait_view};
+
+use crate::support;
+use crate::support::agent::{Machine, until};
+use crate::support::{new_namespace, request, routed_pod, wait_view};
 
 fn annotate(pod: &mut PodFacts, key: &str, value: &str) {
     pod.annotations.insert(crds::keys::pod_key("ovn", key), value.into());

@@ -3,10 +3,6 @@
 //! `portmap`, and as the IPAM of `macvlan`. Needs `WEIR_CNI_TOOLS` (`make
 //! tools`, `lab cni-tools`).
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-mod support;
-
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
@@ -15,8 +11,9 @@ use daemon::netlink::Netlink;
 use daemon::ovs::{BR_INT, plan};
 use daemon::sys::Namespace;
 use serde_json::{Value, json};
-use support::agent::Machine;
-use support::{MTU, addresses, new_namespace, path_of, routed_pod};
+
+use crate::support::agent::Machine;
+use crate::support::{MTU, addresses, new_namespace, path_of, routed_pod};
 
 /// The executable that `cargo` builds beside this test's programs.
 fn executable() -> PathBuf {

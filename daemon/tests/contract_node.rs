@@ -1,14 +1,12 @@
 //! What the node contract says of nodes and what other files' tests do not look at (docs/node-checks.md).
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-mod support;
 
 use daemon::netlink::Veth;
 use serde_json::json;
-use support::agent::{Machine, until};
-use support::heal::run;
-use support::new_namespace;
-use support::underlay::sh;
+
+use crate::support::agent::{Machine, until};
+use crate::support::heal::run;
+use crate::support::new_namespace;
+use crate::support::underlay::sh;
 
 /// §4.1, §5.1 `--non-primary-cni-mode`: another plugin has the host's firewall and the node's condition. What an agent in
 /// primary mode left is taken away once, what others have stays, routes to pods are kept as ever.

@@ -1,7 +1,4 @@
 //! What the node contract says of pods' interfaces and what other files' tests do not look at (docs/node-checks.md).
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-mod support;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,7 +8,9 @@ use daemon::kube::{NodeFacts, PodFacts, SubnetFacts};
 use daemon::netlink::{Netlink, Route, Veth};
 use daemon::plug::{NodeNetwork, Stage, names};
 use daemon::sys::Namespace;
-use support::{MTU, Node, SUBNET, addresses, new_namespace, request, routed_pod};
+
+use crate::support;
+use crate::support::{MTU, Node, SUBNET, addresses, new_namespace, request, routed_pod};
 
 fn annotate(pod: &mut PodFacts, provider: &str, pairs: &[(&str, &str)]) {
     for (key, value) in pairs {

@@ -1,9 +1,5 @@
 //! The node's port in an external network: with the real OVN a router watches it by BFD and a VPC leaves by it; what
 //! somebody takes away comes back; the agent may die after every step.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-mod icmp;
-mod support;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,11 +13,14 @@ use daemon::parts::NodeParts;
 use daemon::sys::{EthtoolSocket, Namespace};
 use ovsdb::{Operation, Uuid, Value};
 use serde_json::json;
-use support::agent::{Machine, until};
-use support::death::{killed_after, settle};
-use support::ovn::Ovn;
-use support::underlay::sh;
-use support::{Node, addresses, new_namespace, start_vswitchd, wait_view};
+
+use crate::icmp;
+use crate::support;
+use crate::support::agent::{Machine, until};
+use crate::support::death::{killed_after, settle};
+use crate::support::ovn::Ovn;
+use crate::support::underlay::sh;
+use crate::support::{Node, addresses, new_namespace, start_vswitchd, wait_view};
 
 fn map<const N: usize>(pairs: [(&str, &str); N]) -> Value {
     Value::string_map(pairs)

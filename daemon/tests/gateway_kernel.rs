@@ -1,7 +1,4 @@
 //! The gateway against the real kernel, with both kinds of iptables, in namespaces that the test makes.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)] // tests fail by panicking
-
-mod wires;
 
 use std::io::ErrorKind;
 use std::net::{IpAddr, SocketAddr, TcpListener, UdpSocket};
@@ -10,7 +7,8 @@ use std::time::Duration;
 use daemon::firewall::{Backend, Tools};
 use daemon::gateway::{Gateway, JoinInput, SubnetInput};
 use daemon::netlink::Netlink;
-use wires::{Ns, Wires, inputs, may_run};
+
+use crate::wires::{Ns, Wires, inputs, may_run};
 
 /// What kube-proxy, another plugin, an administrator and an older Kube-OVN have on a node.
 fn occupy(ns: &Ns, backend: Backend) {

@@ -1,9 +1,5 @@
 //! Ways through the gateway with real packets: external egress gateways, centralized subnets, the node-local DNS cache,
 //! underlay pods, counters; and what a small change costs.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)] // tests fail by panicking
-
-mod icmp;
-mod wires;
 
 use std::io::ErrorKind;
 use std::net::{IpAddr, TcpListener};
@@ -14,7 +10,9 @@ use daemon::gateway::policy::{ExternalEgress, PROTOCOL};
 use daemon::gateway::{Clamp, Counters, Gateway, Inputs, NatPolicy, SubnetInput, UnderlayInput};
 use daemon::metrics::Metrics;
 use daemon::netlink::Netlink;
-use wires::{Ns, Wires, inputs, may_run};
+
+use crate::icmp;
+use crate::wires::{Ns, Wires, inputs, may_run};
 
 async fn gateway(ns: &Ns, backend: Backend) -> Gateway {
     let netlink = Netlink::in_namespace(&ns.handle()).await.unwrap();

@@ -1,17 +1,15 @@
 //! What somebody deletes or changes by hand comes back within seconds, without waiting for the minute's verification: one
 //! test for each kind of object, on the whole agent with the real OVS. Here: what the host and its files have; `heal_switch.rs` has the switch's rows and devices.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-mod support;
 
 use std::process::Command;
 use std::time::{Duration, Instant};
 
 use daemon::netlink::MAIN_TABLE;
 use daemon::sys::write_sysctl;
-use support::agent::Machine;
-use support::heal::{heals, node, node_after, plugged, run};
-use support::{Process, addresses, answers};
+
+use crate::support::agent::Machine;
+use crate::support::heal::{heals, node, node_after, plugged, run};
+use crate::support::{Process, addresses, answers};
 
 async fn rules_heal(machine: &Machine, kind: &str) {
     let saved = || {

@@ -1,8 +1,5 @@
 //! What somebody deletes or changes by hand comes back within seconds, without waiting for the minute's verification: one
 //! test for each kind of object, on the whole agent with the real OVS. Here: rows and devices of the switch.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-mod support;
 
 use std::time::Duration;
 
@@ -12,9 +9,11 @@ use daemon::ovs::{Interface, View};
 use daemon::sys::Namespace;
 use ovsdb::{Operation, Value};
 use serde_json::json;
-use support::agent::Machine;
-use support::heal::{heals, node, plugged, run};
-use support::{addresses, answers, new_namespace, request, routed_pod, start_vswitchd};
+
+use crate::support;
+use crate::support::agent::Machine;
+use crate::support::heal::{heals, node, plugged, run};
+use crate::support::{addresses, answers, new_namespace, request, routed_pod, start_vswitchd};
 
 fn remove_port(view: &View, name: &str) -> Vec<Operation> {
     daemon::ovs::plan::remove_port(view, name)

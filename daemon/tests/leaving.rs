@@ -1,18 +1,16 @@
 //! What a person does to a node with an agent: looks at it before, removes files of ours while it runs, changes the
 //! log's level, and takes Weir off it for good.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-mod support;
-
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use daemon::netlink::Veth;
 use daemon::ovs::{PortSpec, plan};
 use serde_json::json;
-use support::agent::{Machine, call};
-use support::{addresses, answers, new_namespace, request, routed_pod};
+
+use crate::support;
+use crate::support::agent::{Machine, call};
+use crate::support::{addresses, answers, new_namespace, request, routed_pod};
 
 /// Runs a script on the node and returns what it printed.
 fn on_node(machine: &Machine, script: &'static str) -> String {

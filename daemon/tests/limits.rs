@@ -1,8 +1,4 @@
 //! Limits and mirror of ports against a real ovs-vswitchd, with measured rates.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-mod icmp;
-mod support;
 
 use daemon::netlink::Netlink;
 use daemon::ovs::{BR_INT, Discipline, PortQos};
@@ -10,8 +6,12 @@ use daemon::plug::names;
 use daemon::qos::{Effect, Hold};
 use daemon::sys::Namespace;
 use ovsdb::Value;
-use support::rates::{annotate, effect, egress_hold, is_near, keep, mbits, restarted, root_qdisc, until};
-use support::{Node, new_namespace, request, routed_pod, wait_view};
+
+use crate::icmp;
+use crate::support::rates::{
+    annotate, effect, egress_hold, is_near, keep, mbits, restarted, root_qdisc, until,
+};
+use crate::support::{Node, new_namespace, request, routed_pod, wait_view};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn k_160_k_163_rates_hold_both_ways_and_change_while_the_pod_lives() {

@@ -1,8 +1,5 @@
 //! Limits where something is not as the agent left it: filters of others, a switch that hangs, namespaces and pods that
 //! are gone. Against a real ovs-vswitchd.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-mod support;
 
 use std::time::Duration;
 
@@ -15,9 +12,10 @@ use daemon::qos::{End, Hold, Keeper, PodEnd, settle as hold};
 use daemon::sys::Namespace;
 use nix::sys::signal::{Signal, kill};
 use ovsdb::{AtomMap, Operation};
-use support::death::{killed_after, settle};
-use support::rates::{annotate, effect, egress_word, keep_told, restarted, root_qdisc, told, until};
-use support::{Node, new_namespace, path_of, request, routed_pod, wait_view};
+
+use crate::support::death::{killed_after, settle};
+use crate::support::rates::{annotate, effect, egress_word, keep_told, restarted, root_qdisc, told, until};
+use crate::support::{Node, new_namespace, path_of, request, routed_pod, wait_view};
 
 fn tc(namespace: &Namespace, arguments: &'static str) {
     let run = || std::process::Command::new("tc").args(arguments.split(' ')).status().unwrap().success();

@@ -1,14 +1,13 @@
 //! Limits of the node's own port against a real ovs-vswitchd (userspace datapath), with measured rates.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-mod support;
 
 use daemon::kube::NodeFacts;
 use daemon::ovs::{BR_INT, PortSpec, plan};
 use daemon::qos::{Hold, Keeper};
 use ovsdb::Value;
-use support::rates::{effect, is_near, keep_told, mbits, until};
-use support::{Node, wait_view};
+
+use crate::support;
+use crate::support::rates::{effect, is_near, keep_told, mbits, until};
+use crate::support::{Node, wait_view};
 
 const SHAPER: &str = "ovn0_ifb";
 

@@ -1,9 +1,5 @@
 //! The MTU of pods fits the tunnel: across two nodes with real ovs-vswitchds a packet of exactly the
 //! pods' MTU that may not be fragmented arrives, one byte more does not leave, for each encapsulation over each family.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-mod icmp;
-mod support;
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -13,9 +9,12 @@ use daemon::netlink::{Netlink, Veth};
 use daemon::node::tunnel::pod_mtu;
 use daemon::ovs::{BR_INT, BridgeSpec, PortSpec, plan};
 use daemon::plug::NodeNetwork;
-use icmp::End;
 use ovsdb::{AtomMap, Operation};
-use support::{Node, new_namespace, request, routed_pod, wait_view};
+
+use crate::icmp;
+use crate::icmp::End;
+use crate::support;
+use crate::support::{Node, new_namespace, request, routed_pod, wait_view};
 
 const UNDERLAY: u32 = 1500;
 

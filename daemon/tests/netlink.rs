@@ -1,5 +1,4 @@
 //! The netlink wrapper against a real kernel, in namespaces of its own.
-#![allow(clippy::unwrap_used)]
 
 use std::net::IpAddr;
 use std::time::Duration;

@@ -1,16 +1,15 @@
 //! The whole agent with the real OVN: ports are installed by ovn-controller,
 //! gateways are answered for by logical flows.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-mod icmp;
-mod support;
 
 use std::time::{Duration, Instant};
 
 use daemon::sys::Namespace;
-use support::agent::Machine;
-use support::ovn::Ovn;
-use support::{Process, new_namespace, request, routed_pod};
+
+use crate::icmp;
+use crate::support;
+use crate::support::agent::Machine;
+use crate::support::ovn::Ovn;
+use crate::support::{Process, new_namespace, request, routed_pod};
 
 /// One ping out of a namespace; whether it was answered.
 fn ping(namespace: &Namespace, address: &str) -> bool {
@@ -31,7 +30,7 @@ async fn wait_join(machine: &Machine) {
 }
 
 /// A node with the real OVN and a ready agent, which lives as long as the last value.
-async fn ready() -> (Machine, Ovn, Process) {
+pub(crate) async fn ready() -> (Machine, Ovn, Process) {
     let machine = Machine::bare().await;
     let ovn = Ovn::start(&machine).await;
     let agent = machine.start_agent();

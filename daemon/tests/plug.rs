@@ -1,7 +1,5 @@
 //! ADD, DEL, CHECK and GC against a real ovs-vswitchd and real namespaces.
 
-mod support;
-
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -10,7 +8,9 @@ use daemon::kube::{Fact, PodFacts};
 use daemon::netlink::Netlink;
 use daemon::plug::lost::Suspects;
 use daemon::plug::{Stage, names};
-use support::{MTU, Node, addresses, answers, new_namespace, request, routed_pod, wait_view};
+
+use crate::support;
+use crate::support::{MTU, Node, addresses, answers, new_namespace, request, routed_pod, wait_view};
 
 fn host_nic(request: &cni::api::CniRequest) -> String {
     names::host_nic(&request.container_id, &request.if_name)

@@ -1,18 +1,16 @@
 //! Ports made ready ahead of ADD, against a real ovs-vswitchd.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-mod support;
-
 use std::time::Duration;
 
 use daemon::kube::{Fact, PodFacts};
 use daemon::plug::lost::Suspects;
 use daemon::plug::{names, prepared};
 use daemon::qos::Keeper;
-use support::rates::{annotate, told};
-use support::{Node, addresses, answers, new_namespace, request, routed_pod, wait_view};
 use tokio_util::sync::CancellationToken;
+
+use crate::support;
+use crate::support::rates::{annotate, told};
+use crate::support::{Node, addresses, answers, new_namespace, request, routed_pod, wait_view};
 
 async fn made_ready(node: &Node, n: u8) -> (PodFacts, String) {
     let pod = routed_pod(n);

@@ -2,18 +2,15 @@
 //! addresses' former owners would go on asking for those. (k_: node contract
 //! §2.4, step 3; D77: in a lull of the calls.)
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-mod support;
-
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use daemon::netlink::Netlink;
 use daemon::sys::{ArpMessage, ArpSocket};
-use support::death::{killed_after, settle};
-use support::{Node, new_namespace, request, routed_pod, wait_view};
+
+use crate::support::death::{killed_after, settle};
+use crate::support::{Node, new_namespace, request, routed_pod, wait_view};
 
 /// Waits for the gratuitous ARP of an address; what else is heard is passed over.
 async fn heard(socket: &tokio::io::unix::AsyncFd<ArpSocket>, address: Ipv4Addr) -> [u8; 6] {

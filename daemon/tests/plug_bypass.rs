@@ -1,16 +1,15 @@
 //! A pod reaches its node through the switch or not at all. The userspace datapath reads copies of a pair's packets,
 //! and leaves the originals to the host's own stack.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-mod support;
 
 use std::net::UdpSocket;
 
 use daemon::sys::Namespace;
 use rstest::rstest;
-use support::rates::{keep_told, until};
-use support::underlay::{changes, sh};
-use support::{Node, new_namespace, request, routed_pod};
+
+use crate::support;
+use crate::support::rates::{keep_told, until};
+use crate::support::underlay::{changes, sh};
+use crate::support::{Node, new_namespace, request, routed_pod};
 
 /// The node's own addresses, to which no flow leads, and those of everybody on the link.
 const NODE: [&str; 4] = ["192.0.2.1", "2001:db8::1", "255.255.255.255", "ff02::1"];

@@ -2,10 +2,6 @@
 //! and whatever the runtime does then, the state converges and nothing is
 //! left. Against a real ovs-vswitchd and real namespaces.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-mod support;
-
 use std::time::Duration;
 
 use cni::api::{CheckRequest, CniRequest, ExpectedState};
@@ -14,8 +10,10 @@ use daemon::netlink::Netlink;
 use daemon::ovs::qos;
 use daemon::plug::lost::Suspects;
 use daemon::sys::Namespace;
-use support::death::{killed_after, settle};
-use support::{Node, addresses, answers, new_namespace, request, routed_pod};
+
+use crate::support;
+use crate::support::death::{killed_after, settle};
+use crate::support::{Node, addresses, answers, new_namespace, request, routed_pod};
 
 /// What happens after the restart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

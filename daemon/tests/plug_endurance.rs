@@ -1,17 +1,15 @@
 //! Many calls: a burst of pods in bounded memory, and a long row of ADD and
 //! DEL that leaves the agent as it was. The agent is the real process.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-mod support;
-
 use std::time::{Duration, Instant};
 
 use cni::api::CniRequest;
 use daemon::kube::PodFacts;
 use daemon::sys::Namespace;
-use support::agent::Machine;
-use support::{new_namespace, path_of};
+
+use crate::support;
+use crate::support::agent::Machine;
+use crate::support::{new_namespace, path_of};
 
 /// Pod number `n` of many, in 10.16.0.0/16 from 10.16.1.0 on.
 fn pod(n: u16) -> PodFacts {
@@ -146,7 +144,8 @@ async fn many_adds_and_dels_leave_the_agent_as_it_was() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_thousand_adds_and_dels_leak_nothing() {
+#[ignore = "long: make soak"]
+async fn soak_a_thousand_adds_and_dels_leak_nothing() {
     cycles(1000).await;
 }
 
@@ -183,7 +182,8 @@ async fn burst(count: u16) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn u_57_two_hundred_pods_at_once() {
+#[ignore = "long: make soak"]
+async fn soak_two_hundred_pods_at_once() {
     burst(200).await;
 }
 

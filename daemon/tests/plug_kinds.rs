@@ -1,10 +1,6 @@
 //! Internal ports, several interfaces per pod, underlay subnets: against a
 //! real ovs-vswitchd and real namespaces.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-mod support;
-
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -16,8 +12,10 @@ use daemon::plug::lost::Suspects;
 use daemon::plug::{Stage, names};
 use daemon::sys::Namespace;
 use ovsdb::Operation;
-use support::heal::mend;
-use support::{
+
+use crate::support;
+use crate::support::heal::mend;
+use crate::support::{
     Node, SUBNET, addresses, answers, new_namespace, request, routed_pod, start_vswitchd, wait_view,
 };
 

@@ -1,10 +1,6 @@
 //! What the agent gives back to running pods, and to which: sandboxes that are gone and whose path leads elsewhere, pods that
 //! are on their way out, mending that breaks off. Against a real ovs-vswitchd and real namespaces.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-mod support;
-
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -19,12 +15,14 @@ use daemon::plug::replug;
 use daemon::steps::{Death, dying};
 use daemon::sys::{Namespace, read_sysctl, write_sysctl};
 use ovsdb::Operation;
-use support::death::{killed_after, settle};
-use support::heal::hear;
-use support::rates::until;
-use support::{Node, addresses, answers, new_namespace, path_of, request, routed_pod};
 use tokio::sync::broadcast;
 use tokio_util::sync::CancellationToken;
+
+use crate::support;
+use crate::support::death::{killed_after, settle};
+use crate::support::heal::hear;
+use crate::support::rates::until;
+use crate::support::{Node, addresses, answers, new_namespace, path_of, request, routed_pod};
 
 const NICS: [&str; 2] = ["veth-pair", "internal-port"];
 

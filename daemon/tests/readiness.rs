@@ -1,9 +1,5 @@
 //! Who waits for the agent's readiness is woken by whatever was missing, against a real switch.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-mod support;
-
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,8 +9,9 @@ use daemon::kube::Cluster;
 use daemon::node::NodeStatus;
 use daemon::readiness::Readiness;
 use futures::FutureExt;
-use support::Node;
 use tokio::sync::watch;
+
+use crate::support::Node;
 
 /// The kinds, each as the first list of its watch loads it.
 const KINDS: [fn(&Cluster); 10] = [

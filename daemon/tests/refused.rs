@@ -1,13 +1,11 @@
 //! An API server that refuses what it showed before, or does not show yet: nothing on the node is taken for unwanted.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-mod support;
 
 use daemon::exit::OVNEXT0;
 use ovsdb::Uuid;
 use serde_json::{Value, json};
-use support::agent::{Machine, call, until};
-use support::underlay::{Wire, carried, sh};
+
+use crate::support::agent::{Machine, call, until};
+use crate::support::underlay::{Wire, carried, sh};
 
 const KINDS: [&str; 3] = ["provider-networks", "vlans", "ovn-eips"];
 

@@ -1,10 +1,6 @@
 //! Services at addresses of a physical network (contract §4.9), with a real switch: what comes in by the NIC arrives at
 //! `br-int` with a router port's MAC, and what others have in the bridge stays.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-mod support;
-
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
 use std::net::{IpAddr, TcpListener, TcpStream, UdpSocket};
@@ -16,10 +12,12 @@ use daemon::openflow::{Flow, Protocol, Session, flow};
 use daemon::parts::NodeParts;
 use daemon::shortcut::Shortcut;
 use daemon::sys::{Namespace, PacketSocket};
-use support::api::FakeApi;
-use support::underlay::{Agent, Wire, changes, patch, sh, until};
-use support::{Node, new_namespace, start_vswitchd, wait_view};
 use tokio_util::sync::CancellationToken;
+
+use crate::support;
+use crate::support::api::FakeApi;
+use crate::support::underlay::{Agent, Wire, changes, patch, sh, until};
+use crate::support::{Node, new_namespace, start_vswitchd, wait_view};
 
 const V4: &str = "10.9.0.50";
 const V6: &str = "fd09::50";

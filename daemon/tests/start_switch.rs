@@ -1,16 +1,13 @@
 //! What the start script of ovs-ovn does to a database that has outlived a boot or a restart: bridges of provider networks
 //! (`bridges.sh`) and the wait for restored flows (`flows.sh`). With the real ovsdb-server and ovs-vsctl.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-mod support;
-
 use std::path::Path;
 use std::process::{Command, Stdio};
 
 use ovsdb::testing::real::Server;
-use support::underlay::sh;
-use support::{command_line, new_namespace};
+
+use crate::support::underlay::sh;
+use crate::support::{command_line, new_namespace};
 
 fn vsctl(server: &Server) -> String {
     let command = server.root().command("usr/bin/ovs-vsctl", server.directory()).unwrap();

@@ -1,17 +1,15 @@
 //! Provider networks on a node with a real switch: the NIC in its bridge and home again, with everything that it
 //! carries, while a machine on the physical network pings the node every millisecond.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-mod icmp;
-mod support;
-
 use daemon::kube::ProviderNetworkFacts;
 use daemon::netlink::Change;
 use daemon::ovs::{PortSpec, plan};
-use support::underlay::{Agent, Wire, carried, changes, plain, sh, until, until_shown};
-use support::{Node, answers, start_vswitchd, wait_view};
 use tokio_util::sync::CancellationToken;
+
+use crate::icmp;
+use crate::support;
+use crate::support::underlay::{Agent, Wire, carried, changes, plain, sh, until, until_shown};
+use crate::support::{Node, answers, start_vswitchd, wait_view};
 
 fn mappings(node: &Node) -> String {
     node.ovs.view().root_external_id("ovn-bridge-mappings").unwrap_or_default().to_owned()

@@ -1,14 +1,11 @@
 //! The whole agent and a provider network: labels and events that the controller reads, exclusion by label, and
 //! `--cleanup`.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-mod support;
-
 use serde_json::json;
-use support::addresses;
-use support::agent::Machine;
-use support::underlay::{Wire, carried, until};
+
+use crate::support::addresses;
+use crate::support::agent::Machine;
+use crate::support::underlay::{Wire, carried, until};
 
 fn network(spec: serde_json::Value) -> serde_json::Value {
     json!({"metadata": {"name": "net1", "uid": "u"}, "spec": spec})

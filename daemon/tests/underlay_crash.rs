@@ -2,14 +2,11 @@
 //! moments the node has its addresses and its default route, and whatever the next process is told to do, it comes to
 //! the right end. Against a real ovs-vswitchd.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-mod support;
-
 use daemon::kube::ProviderNetworkFacts;
-use support::Node;
-use support::death::{killed_after, settle};
-use support::underlay::{Agent, CONFIGURE, Wire, carried, plain, reachable, sh};
+
+use crate::support::Node;
+use crate::support::death::{killed_after, settle};
+use crate::support::underlay::{Agent, CONFIGURE, Wire, carried, plain, reachable, sh};
 
 const RECORD: &str = "weir-nic-net1";
 

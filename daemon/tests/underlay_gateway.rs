@@ -1,16 +1,14 @@
 //! A node as a gateway: interconnection, the external gateway's bridge, static MAC entries; with a real switch.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-mod support;
-
 use std::time::Duration;
 
 use daemon::kube::{ExternalGatewayFacts, SubnetFacts, VlanFacts};
 use daemon::ovs::{PortSpec, plan};
 use ovsdb::Value;
-use support::Node;
-use support::underlay::{Agent, Wire, carried, patch};
+
+use crate::support;
+use crate::support::Node;
+use crate::support::underlay::{Agent, Wire, carried, patch};
 
 const EXTERNAL: (&str, &str) = (crds::keys::EXTERNAL_GW_LABEL, "true");
 

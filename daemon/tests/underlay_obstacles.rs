@@ -1,16 +1,14 @@
 //! Provider networks where something is in the way: a route that the kernel refuses, names that have changed, ports of
 //! somebody else, leftovers. With a real switch.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-mod support;
-
 use std::collections::BTreeMap;
 
 use daemon::kube::{ExternalGatewayFacts, ProviderNetworkFacts};
 use daemon::ovs::{BridgeSpec, PortSpec, plan};
-use support::underlay::{Agent, CONFIGURE, Wire, carried, plain, sh};
-use support::{Node, answers, start_vswitchd, wait_view};
+
+use crate::support;
+use crate::support::underlay::{Agent, CONFIGURE, Wire, carried, plain, sh};
+use crate::support::{Node, answers, start_vswitchd, wait_view};
 
 const RECORD: &str = "weir-nic-net1";
 

@@ -1,14 +1,11 @@
 //! Pods on the physical network, through a provider bridge whose NIC carries the node's own address: MTU, gateway check,
 //! duplicate detection, and the way to the node itself. The switch is real; OVN's part is a pair of patch ports.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-mod icmp;
-mod support;
-
 use daemon::kube::{NodeFacts, PodFacts, SubnetFacts, VlanFacts};
-use support::underlay::{Agent, Wire, patch, sh};
-use support::{Node, addresses, new_namespace, request, routed_pod};
+
+use crate::icmp;
+use crate::support::underlay::{Agent, Wire, patch, sh};
+use crate::support::{Node, addresses, new_namespace, request, routed_pod};
 
 /// Pod `n` at 10.9.0.(20+n) and fd09::(20+n).
 fn pod_on_the_lan(n: u8) -> PodFacts {

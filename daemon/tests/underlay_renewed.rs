@@ -1,18 +1,15 @@
 //! What a bridge carries follows the host: what came beside the other addresses can be taken away again, and what the host
 //! has given up stays given up, whatever happens in between. With a real switch.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-mod support;
-
 use std::task::Poll;
 
 use daemon::kube::ProviderNetworkFacts;
 use daemon::ovs::{PortSpec, plan};
 use daemon::underlay::member::Wish;
-use support::death::{killed_after, settle};
-use support::underlay::{Agent, CONFIGURE, Wire, carried, plain, sh};
-use support::{Node, wait_view};
+
+use crate::support::death::{killed_after, settle};
+use crate::support::underlay::{Agent, CONFIGURE, Wire, carried, plain, sh};
+use crate::support::{Node, wait_view};
 
 fn network(vlans: bool) -> ProviderNetworkFacts {
     ProviderNetworkFacts {

@@ -1,18 +1,15 @@
 //! The tunnel NIC of the userspace datapath in its bridge and home again: by the steps of provider networks, so a death
 //! after any of them loses nothing; and what an older agent recorded is taken over. Against a real ovs-vswitchd.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-mod support;
-
 use std::collections::BTreeMap;
 
 use daemon::node::NotYet;
 use daemon::ovs::{BridgeSpec, PortSpec, plan};
 use daemon::underlay::{Underlay, tunnel_is_recorded};
-use support::Node;
-use support::death::{killed_after, settle};
-use support::underlay::{Agent, Wire, carried, plain, reachable, sh};
+
+use crate::support::Node;
+use crate::support::death::{killed_after, settle};
+use crate::support::underlay::{Agent, Wire, carried, plain, reachable, sh};
 
 const BRIDGE: &str = "br-phy";
 const RECORD: &str = "weir-tunnel-nic";

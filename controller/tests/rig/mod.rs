@@ -66,6 +66,13 @@ impl Rig {
         Self { api, database, folder, address }
     }
 
+    /// Creates an object of any kind that the controller watches.
+    pub fn apply(&self, object: Value) {
+        let resource =
+            controller::kube_io::resource::Resource::find(object["kind"].as_str().unwrap()).unwrap();
+        self.api.create(&resource.parent(object["metadata"]["namespace"].as_str().unwrap_or("shop")), object);
+    }
+
     pub fn node(&self, name: &str, ip: &str) {
         self.api.create(
             NODES,

@@ -77,6 +77,27 @@ impl<'a> Ovn<'a> {
         self.root.run("usr/bin/ovn-trace", self.southbound.directory(), &arguments).unwrap()
     }
 
+    /// Whether the first packet of a connection leaves by a port.
+    pub fn delivers(&self, packet: &str, port: &str) -> bool {
+        let database = format!("--db={}", self.southbound());
+        let arguments = [&[&*database, "--minimal"][..], &["--ct=new"; 8], &[packet]].concat();
+        let trace = self.root.run("usr/bin/ovn-trace", self.southbound.directory(), &arguments).unwrap();
+        assert!(trace.starts_with('#'), "{packet}: {trace}");
+        trace.contains(&format!("output(\"{port}\")"))
+    }
+
+    /// How often northd has recomputed all logical flows.
+    pub fn recomputes(&self) -> u64 {
+        let socket = self.southbound.directory().join("northd.ctl");
+        let arguments = ["-t", socket.to_str().unwrap(), "inc-engine/show-stats", "lflow", "recompute"];
+        self.root
+            .run("usr/bin/ovn-appctl", self.southbound.directory(), &arguments)
+            .unwrap()
+            .trim()
+            .parse()
+            .unwrap()
+    }
+
     /// What northd tells hosts about multicast: columns of every `IP_Multicast` row.
     pub fn multicast(&self) -> String {
         let database = format!("--db=unix:{}", self.southbound.socket().display());

@@ -2,7 +2,7 @@
 
 use rstest::rstest;
 
-use crate::assert_reaches;
+use super::assert_reaches;
 use crate::support::underlay::{Agent, CONFIGURE, carried, plain, sh};
 use crate::support::{Node, new_namespace, path_of};
 

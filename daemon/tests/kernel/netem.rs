@@ -48,5 +48,5 @@ async fn delays_and_losses_reach_the_kernel_change_and_end() {
 
     node.route_pod(&routed_pod(1));
     until("the end of netem", async || held().is_none() && !shown().contains("netem")).await;
-    crate::assert_reaches(&namespace, &["10.16.0.1"], "without losses");
+    super::assert_reaches(&namespace, &["10.16.0.1"], "without losses");
 }

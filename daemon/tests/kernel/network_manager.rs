@@ -8,7 +8,7 @@ use daemon::underlay::managers::Managers;
 use rstest::rstest;
 use tokio_util::sync::CancellationToken;
 
-use crate::assert_reaches;
+use super::assert_reaches;
 use crate::support::underlay::{Agent, Wire, carried, changes, plain, sh, until, until_shown};
 use crate::support::{Node, Process};
 

@@ -152,7 +152,7 @@ async fn u19_a_switch_needs_either_its_saved_flows_or_the_database() {
     assert!(before.contains("meter:") && before.contains("group:"), "{before}");
     a.stop();
     a.start("unix:/nowhere").await;
-    crate::assert_reaches(&a.pod, &["10.16.0.12"], &a.log());
+    super::assert_reaches(&a.pod, &["10.16.0.12"], &a.log());
     let after = a.sh(tables);
     assert_eq!(before.lines().find(|line| !after.contains(line)), None);
 
@@ -161,5 +161,5 @@ async fn u19_a_switch_needs_either_its_saved_flows_or_the_database() {
     a.start(&ovn.southbound()).await;
     ovn.nbctl(&["--wait=hv", "sync"]);
     assert!(a.log().contains("could not be restored"), "{}", a.log());
-    crate::assert_reaches(&a.pod, &["10.16.0.12"], &a.log());
+    super::assert_reaches(&a.pod, &["10.16.0.12"], &a.log());
 }

@@ -4,7 +4,7 @@ use daemon::kube::ProviderNetworkFacts;
 use ovsdb::Value;
 use rstest::rstest;
 
-use crate::assert_reaches;
+use super::assert_reaches;
 use crate::support::death::{killed_after, settle};
 use crate::support::underlay::{Agent, Wire, carried, netns_dir, plain, sh};
 use crate::support::{Node, new_namespace, path_of};

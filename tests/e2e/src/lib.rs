@@ -8,10 +8,11 @@
 //!                              ├─▶ inventory  everything that exists, to compare before and after
 //!                              ├─▶ settings   other arguments of controller and agents for a while
 //!                              ├─▶ document   the commands of a page of `docs/`, carried out
-//!                              └─▶ network, flow, frames  subnets, pods that talk, what they lose, what they forge├── network, flow, frames  subnets, pods that talk, what they lose, what they forge
-//!                              └─▶ network, flow, frames  subnets, pods that talk, what they lose, what they forge├── drops      what switches and kernel say to have dropped
-//!                              └─▶ network, flow, frames  subnets, pods that talk, what they lose, what they forge├── loss       nodes that die and come back
-//!                              └─▶ network, flow, frames  subnets, pods that talk, what they lose, what they forge└── machines   KubeVirt's kinds, and what its own controllers would do
+//!                              ├─▶ network, flow, frames  subnets, pods that talk, what they lose, what they forge
+//!                              ├─▶ servers    HTTP pods, Services and policies
+//!                              ├─▶ drops      what switches and kernel say to have dropped
+//!                              ├─▶ loss       nodes that die and come back
+//!                              └─▶ machines   KubeVirt's kinds, and what its own controllers would do
 //! ```
 //!
 //! The tests themselves are in `tests/`. They share one cluster (its name is in
@@ -29,5 +30,6 @@ pub mod loss;
 pub mod machines;
 pub mod network;
 pub mod proxy;
+pub mod servers;
 pub mod settings;
 pub mod workload;

@@ -119,7 +119,7 @@ impl Drop for Foreign<'_> {
                 let keys = ["ovn-bridge-mappings", "ovn-chassis-mac-mappings"];
                 let args = ["ovs-vsctl", "remove", "Open_vSwitch", ".", "external_ids"];
                 self.0.in_switch(&node, &[&args[..], &keys].concat())?;
-                self.0.sh(&node, "ip route del 198.51.100.0/24 2>/dev/null; true")?;
+                self.0.sh(&node, "ip route del 203.0.113.0/24 2>/dev/null; true")?;
             }
             Ok(())
         })();
@@ -198,7 +198,7 @@ fn a_nic_moves_into_its_provider_network_and_home_again() -> Result<()> {
     for node in &nodes {
         if cluster.lab.plan.family.v4() {
             let world = cluster.lab.plan.v4(Net::Physical, HOST_OUTSIDE);
-            cluster.sh(node, &format!("ip route replace 198.51.100.0/24 via {world} dev {NIC} metric 77"))?;
+            cluster.sh(node, &format!("ip route replace 203.0.113.0/24 via {world} dev {NIC} metric 77"))?;
         }
         before.push(carried(&cluster, node, NIC)?);
         ensure!(!before.last().is_none_or(|all| all.addresses.is_empty()), "{} has no {NIC}", node.name);

@@ -1,0 +1,135 @@
+//! The controller on states that Kube-OVN and earlier releases stored, with a real ovsdb-server and northd.
+
+use std::sync::Arc;
+
+use ovsdb::{Replica, Row};
+use serde_json::{Value, json};
+
+use crate::rig::ovn::{End, Ovn, end, packet};
+use crate::rig::{Controller, Rig, eventually};
+
+const PODS: &str = "/api/v1/namespaces/bench/pods";
+const IPS: &str = "/apis/kubeovn.io/v1/ips";
+
+fn northbound(rig: &Rig) -> Replica {
+    rig.database.dump("OVN_Northbound").unwrap()
+}
+
+fn rows(replica: &Replica) -> impl Iterator<Item = &Arc<Row>> {
+    replica.tables().flat_map(|table| table.rows())
+}
+
+fn backends(rig: &Rig) -> String {
+    rows(&northbound(rig)).filter_map(|row| row.map_get("vips", "10.100.0.1:80")).collect()
+}
+
+/// Starts on a stored state and checks that no address changes. Returns the rows that were deleted.
+async fn open(state: &str) -> (Rig, Controller, Vec<Arc<Row>>) {
+    let read = |file: &str| -> Value {
+        let path = format!("{}/tests/stored/{state}/{file}.json", env!("CARGO_MANIFEST_DIR"));
+        serde_json::from_slice(&std::fs::read(path).unwrap()).unwrap()
+    };
+    let rig = Rig::new().await;
+    let result = rig.database.call("transact", &read("northbound")).unwrap();
+    assert!(!result.to_string().contains("error"), "{result}");
+    read("objects").as_array().unwrap().iter().for_each(|object| rig.apply(object.clone()));
+    let (before, ips, pods) = (northbound(&rig), rig.api.all(IPS), rig.api.all("/api/v1/pods"));
+
+    let controller = rig.start(&[]).await;
+    controller.writing().await;
+    controller.quiet().await;
+    let now = |collection: &str, old: &Value| {
+        rig.api.get(&format!("{collection}/{}", old["metadata"]["name"].as_str().unwrap())).unwrap()
+    };
+    for ip in &ips {
+        assert_eq!(now(IPS, ip)["spec"], ip["spec"]);
+    }
+    for pod in pods.iter().filter(|pod| pod["metadata"]["annotations"]["ovn.kubernetes.io/routed"] == "true")
+    {
+        assert_eq!(now(PODS, pod), *pod);
+    }
+    let (after, mut deleted) = (northbound(&rig), Vec::new());
+    for old in rows(&before) {
+        match after.row(old.table(), &old.uuid) {
+            Some(new) if old.table().ends_with("_Port") => {
+                for column in ["addresses", "mac", "networks", "tag"] {
+                    assert_eq!(old.get(column), new.get(column), "{old:?}");
+                }
+            }
+            Some(_) => {}
+            None => deleted.push(old.clone()),
+        }
+    }
+    (rig, controller, deleted)
+}
+
+async fn add_pod(rig: &Rig, name: &str, app: &str, subnet: &str) -> End {
+    let metadata = json!({ "name": name, "labels": { "app": app }, "annotations": { "ovn.kubernetes.io/logical_switch": subnet } });
+    rig.api.create(PODS, json!({ "metadata": metadata, "spec": { "nodeName": "fake-000" } }));
+    let annotations = || rig.api.get(&format!("{PODS}/{name}")).unwrap()["metadata"]["annotations"].clone();
+    eventually("the pod is routed", async || annotations()["ovn.kubernetes.io/routed"] == "true").await;
+    end(&format!("{name}.bench"), &annotations())
+}
+
+/// The Service, both policies and the underlay subnet follow new pods.
+async fn assert_maintained(rig: &Rig, controller: Controller) {
+    assert_eq!(backends(rig), "10.16.0.5:8080");
+    let web = add_pod(rig, "new-web", "bench", "ovn-default").await;
+    let other = add_pod(rig, "new-other", "other", "ovn-default").await;
+    let underlay = add_pod(rig, "new-underlay", "bench", "wire").await;
+    assert_eq!(underlay.ips, ["10.33.0.4"], "after the gateway, the router and the stored pod");
+    let ovn = Ovn::start(&rig.database);
+    ovn.sync();
+    ovn.sync();
+
+    let recomputes = ovn.recomputes();
+    let slice = "/apis/discovery.k8s.io/v1/namespaces/bench/endpointslices/web-1";
+    rig.api.patch(slice, json!({ "endpoints": [{ "addresses": web.ips }] }));
+    eventually("the VIP has the new backend", async || backends(rig) == format!("{}:8080", web.ips[0])).await;
+    ovn.sync();
+    assert_eq!(ovn.recomputes(), recomputes, "northd handles a backend change incrementally");
+
+    let router = ovn.router_mac("ovn-cluster-wire");
+    let reaches = |to: &End, port: u16| {
+        let packet =
+            packet(&underlay, &router, &to.ips[0]).replace("tcp.dst == 80", &format!("tcp.dst == {port}"));
+        ovn.delivers(&packet, &to.port)
+    };
+    assert_eq!([reaches(&web, 8080), reaches(&web, 80), reaches(&other, 8080)], [true, false, false]);
+
+    controller.quiet().await;
+    controller.stop().await;
+    let again = rig.start(&[]).await;
+    again.writing().await;
+    again.quiet().await;
+    assert_eq!(again.transactions().await, 1, "only the epoch token");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn kube_ovn_is_taken_over_and_maintained() {
+    let (rig, controller, deleted) = open("kube-ovn-1.16.2").await;
+    for row in deleted {
+        let id = |key| row.map_get("external_ids", key);
+        let rewritten = match &**row.table() {
+            "ACL" => {
+                id("parent").is_some_and(|group| group.ends_with(".bench"))
+                    && row.str("action") != Some("drop")
+            }
+            "Address_Set" => {
+                id("np").or(id("isU2OOverlayCIDRs")).is_some()
+                    || row.str("name") == Some("wire.u2o_exclude_ip.ip6")
+            }
+            "Logical_Router_Static_Route" => row.str("policy") == Some("src-ip"),
+            _ => false,
+        };
+        assert!(rewritten, "lost {row:?}");
+    }
+    assert_maintained(&rig, controller).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn storage_format_1_opens_whole() {
+    let (rig, controller, deleted) = open("weir-381d3c4").await;
+    assert!(deleted.is_empty(), "lost {deleted:?}");
+    assert_maintained(&rig, controller).await;
+}

@@ -1,0 +1,50 @@
+//! The integration tests as one program, which builds much faster than one per file.
+//! Select a file by its module: `cargo test --test integration NAME::`.
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
+
+mod agent;
+mod agent_flags;
+mod agent_ops;
+mod agent_protocol;
+mod agent_routes;
+mod agent_status;
+mod agent_traffic;
+mod cnitool;
+mod contract_node;
+mod contract_pods;
+mod exit;
+mod gateway_kernel;
+mod gateway_paths;
+mod heal;
+mod heal_switch;
+mod icmp;
+mod kernel;
+mod leaving;
+mod limits;
+mod limits_lost;
+mod limits_node;
+mod mtu;
+mod netlink;
+mod ovn;
+mod plug;
+mod plug_ahead;
+mod plug_announce;
+mod plug_bypass;
+mod plug_crash;
+mod plug_endurance;
+mod plug_kinds;
+mod plug_mend;
+mod readiness;
+mod refused;
+mod shortcut;
+mod start_switch;
+mod support;
+mod underlay;
+mod underlay_agent;
+mod underlay_crash;
+mod underlay_gateway;
+mod underlay_obstacles;
+mod underlay_pods;
+mod underlay_renewed;
+mod underlay_tunnel;
+mod wires;

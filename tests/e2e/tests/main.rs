@@ -1,0 +1,26 @@
+//! The integration tests as one program, which builds much faster than one per file.
+//! Select a file by its module: `cargo test --test integration NAME::`.
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
+
+mod adoption;
+mod churn;
+mod course;
+mod diagnostics;
+mod external;
+mod families;
+mod faults;
+mod gateways;
+mod limits;
+mod machines;
+mod mtu;
+mod networks;
+mod node;
+mod outage;
+mod policies;
+mod provider;
+mod restart;
+mod scale;
+mod security;
+mod services;
+mod traffic;
+mod underlay;
