@@ -31,7 +31,8 @@ for p in meta["packages"]:
 if bad:
     sys.exit("check-deps: licences not allowed:\n  " + "\n  ".join(bad))
 rooms = {"ovsdb": set(), "crds": set(), "secure": set(), "cni": {"crds"}, "daemon": {"cni", "ovsdb", "crds", "secure"},
-         "controller": {"ovsdb", "crds", "secure"}, "cli": {"crds", "ovsdb"}, "lab": set(), "e2e": {"lab", "crds", "ovsdb"}}
+         "ovn-syntax": set(), "controller": {"ovsdb", "ovn-syntax", "crds", "secure"},
+         "cli": {"crds", "ovsdb"}, "lab": set(), "e2e": {"lab", "crds", "ovsdb"}}
 ours = set(rooms)
 for p in meta["packages"]:
     if p["source"] is None and p["name"] in ours:
