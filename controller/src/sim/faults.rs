@@ -181,8 +181,8 @@ fn other_peoples_rows_stay_byte_by_byte() {
         "Port_Group",
         15,
         vec![
-            ("name", "p.1.web".into()),
-            ("external_ids", ids(&[("np", "web/p-1"), ("vendor", "kube-ovn")])),
+            ("name", "ovn.sg.web".into()),
+            ("external_ids", ids(&[("sg", "web"), ("type", "security_group"), ("vendor", "kube-ovn")])),
             ("ports", Value::uuids([port.0])),
         ],
     );
