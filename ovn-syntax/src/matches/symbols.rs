@@ -81,8 +81,8 @@ const SYMBOLS: &[(Type, &str)] = &[
     (Ordinal(128), "xxreg0 xxreg1"),
 ];
 
-/// OVN's parser knows these, but no packet field stands behind them: evaluating a match
-/// on one crashes OVN.
+/// OVN's parser knows these, but they are not packet fields: ovn-trace crashes when it
+/// evaluates a match on one.
 const ACTION_ONLY: [&str; 2] = ["icmp4.frag_mtu", "icmp6.frag_mtu"];
 
 fn symbols() -> impl Iterator<Item = (&'static str, Type)> {
