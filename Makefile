@@ -112,7 +112,7 @@ soak-controller: bootstrap ## The simulator with many seeds (WEIR_SIM_SEEDS=1000
 
 # Needs a nightly toolchain and a C++ compiler.
 fuzz: export FUZZ_SECONDS ?= 3600
-fuzz: ## Fuzzers of the OVSDB client, FUZZ_SECONDS=3600 each (nightly toolchain)
+fuzz: ## Fuzzers of the OVSDB client and the OVN text parsers, FUZZ_SECONDS=3600 each (nightly toolchain)
 	@scripts/fuzz.sh
 
 shim: ## The CNI executable, linked statically

@@ -1,24 +1,31 @@
 #!/bin/bash
-# Runs the fuzzers of the OVSDB client side by side, each for FUZZ_SECONDS.
-# What they find is left below ovsdb/fuzz/artifacts; the corpus in the tree is only read.
+# Runs the fuzzers of the OVSDB client and of ovn-syntax side by side, each for FUZZ_SECONDS.
+# What they find is left below CRATE/fuzz/artifacts; the corpus in the tree is only read.
 set -euo pipefail
-cd "$(dirname "$0")/../ovsdb/fuzz"
+cd "$(dirname "$0")/.."
 seconds=${FUZZ_SECONDS:-3600}
 sanitizer=${FUZZ_SANITIZER:-address}
 command -v cargo-fuzz >/dev/null || cargo install --locked cargo-fuzz
-cargo +nightly fuzz build --fuzz-dir . --sanitizer "$sanitizer"
+folders=(ovsdb/fuzz ovn-syntax/fuzz)
+for folder in "${folders[@]}"; do
+  (cd "$folder" && cargo +nightly fuzz build --fuzz-dir . --sanitizer "$sanitizer")
+done
 declare -A running
-for target in framer notation delta; do
-  mkdir -p "findings/$target" "artifacts/$target"
-  cargo +nightly fuzz run --fuzz-dir . --sanitizer "$sanitizer" "$target" "findings/$target" "corpus/$target" -- \
-    -max_total_time="$seconds" -print_final_stats=1 >"findings/$target.log" 2>&1 &
-  running[$target]=$!
+for folder in "${folders[@]}"; do
+  for source in "$folder"/fuzz_targets/*.rs; do
+    target=$(basename "$source" .rs)
+    log=$folder/findings/$target.log
+    mkdir -p "$folder/findings/$target" "$folder/artifacts/$target"
+    (cd "$folder" && exec cargo +nightly fuzz run --fuzz-dir . --sanitizer "$sanitizer" "$target" \
+      "findings/$target" "corpus/$target" -- -max_total_time="$seconds" -print_final_stats=1) >"$log" 2>&1 &
+    running[$log]=$!
+  done
 done
 failed=0
-for target in "${!running[@]}"; do
-  if wait "${running[$target]}"; then verdict=clean; else verdict=FAILED; failed=1; fi
-  runs=$(sed -n 's/^stat::number_of_executed_units: *//p' "findings/$target.log")
-  coverage=$(grep -o 'cov: [0-9]* ft: [0-9]*' "findings/$target.log" | tail -n 1)
-  echo "$target: $verdict after ${runs:-?} runs, ${coverage:-no coverage} (ovsdb/fuzz/findings/$target.log)"
+for log in "${!running[@]}"; do
+  if wait "${running[$log]}"; then verdict=clean; else verdict=FAILED; failed=1; fi
+  runs=$(sed -n 's/^stat::number_of_executed_units: *//p' "$log")
+  coverage=$(grep -o 'cov: [0-9]* ft: [0-9]*' "$log" | tail -n 1) || true
+  echo "$(basename "$log" .log): $verdict after ${runs:-?} runs, ${coverage:-no coverage} ($log)"
 done
 exit $failed
