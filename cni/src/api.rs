@@ -129,6 +129,9 @@ pub struct CniRequest {
     /// The hardware address that the runtime asks for (`runtimeConfig.mac`). Empty in DEL. Weir's addition.
     #[serde(deserialize_with = "null_as_default", skip_serializing_if = "String::is_empty")]
     pub runtime_mac: String,
+    /// What was ignored in the network configuration, for an event on the pod. Empty in DEL. Weir's addition.
+    #[serde(deserialize_with = "null_as_default", skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 /// One address of an ADD's answer.

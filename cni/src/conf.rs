@@ -4,6 +4,7 @@
 
 use crate::api::{Attachment, DEFAULT_PROVIDER, Dns, PLUGIN_TYPE, Route};
 use crate::error::{CniError, code};
+use crate::keys;
 use crate::version::{self, Version};
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
@@ -23,6 +24,8 @@ pub struct NetConf {
     pub provider: String,
     /// Extra routes.
     pub routes: Vec<Route>,
+    /// What was ignored in them.
+    pub warnings: Vec<String>,
     /// Resolver settings.
     pub dns: Dns,
     /// PCI address of a virtual function.
@@ -98,8 +101,8 @@ struct Server {
     server_socket: String,
     #[serde(default, deserialize_with = "lenient")]
     provider: String,
-    #[serde(default, deserialize_with = "lenient")]
-    routes: Vec<Route>,
+    #[serde(default)]
+    routes: Value,
 }
 
 /// What the runtime adds for capabilities; those of other plugins in the chain are none of ours.
@@ -121,12 +124,36 @@ struct RawAttachment {
 
 /// Reads only `cniVersion`, for VERSION and for printing errors about a configuration that is otherwise wrong.
 pub fn version_text(stdin: &[u8]) -> Option<String> {
-    #[derive(Deserialize)]
-    struct OnlyVersion {
-        #[serde(rename = "cniVersion")]
-        cni_version: Option<String>,
+    read_json(stdin).ok()?.get("cniVersion")?.as_str().filter(|text| !text.is_empty()).map(str::to_owned)
+}
+
+/// The configuration with its keys spelt as [`Raw`] has them.
+fn read_json(stdin: &[u8]) -> Result<Value, serde_json::Error> {
+    const SERVER: &[&str] = &["server_socket", "provider", "routes"];
+    const OTHERS: &[&str] = &[
+        "cniVersion",
+        "name",
+        "type",
+        "dns",
+        "deviceID",
+        "vf_driver",
+        "vhost_user_socket_volume_name",
+        "vhost_user_socket_name",
+        "vhost_user_socket_consumption",
+        "runtimeConfig",
+        "ipam",
+        "prevResult",
+    ];
+    let mut json: Value = serde_json::from_slice(stdin)?;
+    keys::fold(&mut json, SERVER);
+    keys::fold(&mut json, OTHERS);
+    let dns: &[&str] = &["nameservers", "domain", "search", "options"];
+    for (key, known) in [("ipam", SERVER), ("dns", dns), ("runtimeConfig", &["ips", "mac"])] {
+        if let Some(object) = json.get_mut(key) {
+            keys::fold(object, known);
+        }
     }
-    serde_json::from_slice::<OnlyVersion>(stdin).ok()?.cni_version.filter(|text| !text.is_empty())
+    Ok(json)
 }
 
 /// Reads and checks a configuration.
@@ -134,11 +161,13 @@ pub fn version_text(stdin: &[u8]) -> Option<String> {
 /// # Errors
 /// Code 6: no JSON object of the right shape. Code 1: a version we don't speak. Code 7: name or socket missing.
 pub fn parse(stdin: &[u8]) -> Result<NetConf, CniError> {
-    let raw: Raw = serde_json::from_slice(stdin).map_err(|error| {
+    let undecodable = |error: serde_json::Error| {
         CniError::new(code::DECODING_FAILURE, "failed to load netconf")
             .details(error.to_string())
             .remedy("correct the network configuration (/etc/cni/net.d, or the NetworkAttachmentDefinition)")
-    })?;
+    };
+    let json = read_json(stdin).map_err(undecodable)?;
+    let raw = Raw::deserialize(&json).map_err(undecodable)?;
     let version = Version::parse(&raw.cni_version).ok_or_else(|| {
         CniError::new(code::INCOMPATIBLE_VERSION, "incompatible CNI versions").details(format!(
             "config is {:?}, plugin supports {:?}",
@@ -159,7 +188,7 @@ pub fn parse(stdin: &[u8]) -> Result<NetConf, CniError> {
             None => Server::default(),
         }
     };
-    if server.server_socket.is_empty() {
+    if server.server_socket.trim().is_empty() {
         let place = if raw.plugin == PLUGIN_TYPE { "server_socket" } else { "ipam.server_socket" };
         return Err(CniError::new(code::INVALID_CONFIG, "Invalid Configuration")
             .details(format!("{place} is missing"))
@@ -167,7 +196,7 @@ pub fn parse(stdin: &[u8]) -> Result<NetConf, CniError> {
     }
 
     // The reference library writes `null` for an empty list, so the key's presence is what counts.
-    let has_list = has_key(stdin, "cni.dev/valid-attachments") || has_key(stdin, "cni.dev/attachments");
+    let has_list = json.get("cni.dev/valid-attachments").or(json.get("cni.dev/attachments")).is_some();
     let valid_attachments = has_list.then(|| {
         let listed = raw.valid_attachments.or(raw.attachments).unwrap_or_default();
         listed
@@ -178,13 +207,17 @@ pub fn parse(stdin: &[u8]) -> Result<NetConf, CniError> {
             })
             .collect()
     });
+    let mut warnings = Vec::new();
+    let routes = keys::routes(server.routes, &mut warnings).map_err(undecodable)?;
+    let provider = server.provider.trim();
     Ok(NetConf {
         version,
         name: raw.name,
         plugin: raw.plugin,
-        server_socket: server.server_socket,
-        provider: if server.provider.is_empty() { DEFAULT_PROVIDER.to_owned() } else { server.provider },
-        routes: server.routes,
+        server_socket: server.server_socket.trim().to_owned(),
+        provider: if provider.is_empty() { DEFAULT_PROVIDER } else { provider }.to_owned(),
+        routes,
+        warnings,
         dns: raw.dns,
         device_id: raw.device_id,
         vf_driver: raw.vf_driver,
@@ -196,11 +229,6 @@ pub fn parse(stdin: &[u8]) -> Result<NetConf, CniError> {
         prev_result: raw.prev_result,
         valid_attachments,
     })
-}
-
-fn has_key(stdin: &[u8], key: &str) -> bool {
-    serde_json::from_slice::<std::collections::BTreeMap<String, &serde_json::value::RawValue>>(stdin)
-        .is_ok_and(|object| object.contains_key(key))
 }
 
 fn check_name(name: &str) -> Result<(), CniError> {
@@ -267,6 +295,23 @@ mod tests {
             assert!(conf.runtime_ips.is_empty() && conf.runtime_mac.is_empty(), "{nothing}");
         }
         assert_eq!(parse_with(r#"{"ips":"10.1.2.3"}"#).unwrap_err().code, 6);
+    }
+
+    #[test]
+    fn keys_are_read_in_any_case() {
+        let text = r#"{"CNIVersion":"1.0.0","name":"blue","Name":"other","Type":"kube-ovn","Server_Socket":"/s",
+            "Provider":"blue.team.ovn\n","DNS":{"Domain":"d"},"deviceId":"x",
+            "Routes":[{"Dst":"10.73.0.0/24"},{"dest":"10.74.0.0/24","gw":"10.0.0.1"}]}"#;
+        let conf = parse(text.as_bytes()).unwrap();
+        assert_eq!(
+            [conf.name, conf.provider, conf.dns.domain, conf.device_id],
+            ["blue", "blue.team.ovn", "d", "x"]
+        );
+        assert_eq!(conf.routes, [Route { dst: "10.73.0.0/24".into(), gw: String::new() }]);
+        assert!(conf.warnings[0].contains("dest"), "{:?}", conf.warnings);
+        assert_eq!(version_text(text.as_bytes()).as_deref(), Some("1.0.0"));
+        let text = r#"{"name":"n","type":"macvlan","IPAM":{"server_socket":"/s","PROVIDER":"lan.team"}}"#;
+        assert_eq!(parse(text.as_bytes()).unwrap().provider, "lan.team");
     }
 
     #[test]

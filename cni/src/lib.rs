@@ -15,6 +15,7 @@ pub mod client;
 pub mod conf;
 pub mod environment;
 pub mod error;
+pub mod keys;
 pub mod netns;
 pub mod plugin;
 pub mod result;

@@ -123,6 +123,7 @@ fn del(environment: &Environment, conf: &NetConf) -> Result<Option<Value>, CniEr
         vhost_user_socket_name: String::new(),
         runtime_ips: Vec::new(),
         runtime_mac: String::new(),
+        warnings: Vec::new(),
         // A sandbox may be removed by its id alone.
         ..request(environment, conf, environment.pod())
     };
@@ -233,6 +234,7 @@ fn request(environment: &Environment, conf: &NetConf, pod: PodArgs) -> CniReques
         network: conf.name.clone(),
         runtime_ips: conf.runtime_ips.clone(),
         runtime_mac: conf.runtime_mac.clone(),
+        warnings: conf.warnings.clone(),
     }
 }
 
