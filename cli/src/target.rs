@@ -1,5 +1,6 @@
 //! Where the diagnostics of a controller or node agent are.
 
+use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 
 use anyhow::Result;
@@ -24,6 +25,10 @@ pub(crate) enum Target {
 /// Finds out whom the options mean. Inside a controller's pod that is the
 /// controller itself, without any cluster access.
 pub(crate) fn find(cluster: &Cluster, whom: &Whom) -> Result<Target> {
+    find_near(cluster, whom, Path::new(CONTROLLER_SOCKET))
+}
+
+fn find_near(cluster: &Cluster, whom: &Whom, local: &Path) -> Result<Target> {
     if let Some(socket) = &whom.socket {
         return Ok(Target::Local(socket.clone()));
     }
@@ -31,8 +36,9 @@ pub(crate) fn find(cluster: &Cluster, whom: &Whom) -> Result<Target> {
         let pod = cluster.pod("app=kube-ovn-cni", Some(node))?;
         return Ok(Target::Pod(Container { pod, container: "cni-server" }, DAEMON_SOCKET));
     }
-    if Path::new(CONTROLLER_SOCKET).exists() {
-        return Ok(Target::Local(CONTROLLER_SOCKET.into()));
+    // The file outlives a controller that was killed.
+    if UnixStream::connect(local).is_ok() {
+        return Ok(Target::Local(local.into()));
     }
     let pod = leader(cluster)?;
     Ok(Target::Pod(Container { pod, container: "kube-ovn-controller" }, CONTROLLER_SOCKET))
@@ -77,6 +83,19 @@ mod tests {
     use rstest::rstest;
 
     use super::*;
+
+    #[test]
+    fn a_local_socket_counts_only_while_something_listens() {
+        let folder = tempfile::tempdir().unwrap();
+        let socket = folder.path().join("controller.sock");
+        let cluster = Cluster::new("echo".into(), "kube-system".into());
+        let whom = Whom { socket: None, node: None, json: false };
+        let listener = std::os::unix::net::UnixListener::bind(&socket).unwrap();
+        assert_eq!(find_near(&cluster, &whom, &socket).unwrap(), Target::Local(socket.clone()));
+        drop(listener);
+        assert!(socket.exists());
+        assert!(matches!(find_near(&cluster, &whom, &socket).unwrap(), Target::Pod(..)));
+    }
 
     #[rstest]
     #[case("c-abc", "c-xyz c-abc", Some("c-abc"))]
