@@ -127,7 +127,7 @@ spec:
             periodSeconds: 15
             timeoutSeconds: 15
           livenessProbe:
-            exec: {command: ["/kube-ovn/healthcheck.sh", "central"]}
+            exec: {command: ["/kube-ovn/healthcheck.sh", "central", "live"]}
             periodSeconds: 15
             failureThreshold: 5
             timeoutSeconds: 15
@@ -195,7 +195,7 @@ spec:
             periodSeconds: 15
             timeoutSeconds: 15
           livenessProbe:
-            exec: {command: ["/kube-ovn/healthcheck.sh", "ovs"]}
+            exec: {command: ["/kube-ovn/healthcheck.sh", "ovs", "live"]}
             periodSeconds: 15
             failureThreshold: 5
             timeoutSeconds: 15

@@ -1,12 +1,12 @@
 //! The start scripts of the image: they parse, and the supervisor that they share
-//! ends everything when one daemon ends or when it is asked to.
+//! restarts a daemon that dies and ends everything when it is asked to.
 
 // Helpers of tests are tests too, which the lint can't see.
 #![allow(clippy::unwrap_used)]
 
-use std::io::{BufRead, BufReader};
+use std::io::{BufRead, BufReader, Lines};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, ChildStdout, Command, Stdio};
 
 fn scripts() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/scripts")
@@ -41,6 +41,7 @@ supervise stop
 struct Supervised {
     child: Child,
     daemons: Vec<String>,
+    output: Lines<BufReader<ChildStdout>>,
     _folder: tempfile::TempDir,
 }
 
@@ -54,11 +55,11 @@ fn start() -> Supervised {
         .stderr(Stdio::null())
         .spawn()
         .unwrap();
-    let lines = BufReader::new(child.stdout.take().unwrap()).lines().take(2);
-    let mut daemons: Vec<String> = lines.map(|line| line.unwrap()).collect();
+    let mut output = BufReader::new(child.stdout.take().unwrap()).lines();
+    let mut daemons: Vec<String> = output.by_ref().take(2).map(|line| line.unwrap()).collect();
     daemons.sort();
     let daemons = daemons.iter().map(|line| line.split(' ').nth(1).unwrap().to_owned()).collect();
-    Supervised { child, daemons, _folder: folder }
+    Supervised { child, daemons, output, _folder: folder }
 }
 
 fn signal(signal: &str, pid: &str) {
@@ -79,9 +80,17 @@ fn asked_to_end_it_ends_well() {
 }
 
 #[test]
-fn one_daemons_end_ends_all_with_an_error() {
+fn only_the_daemon_that_died_is_restarted() {
     let mut it = start();
+    for how in ["KILL", "TERM"] {
+        signal(how, &it.daemons[1]);
+        let line = it.output.next().unwrap().unwrap();
+        it.daemons[1] = line.strip_prefix("two ").unwrap().to_owned();
+        assert!(!gone(&it.daemons[0]));
+    }
+    // Asked to end during the pause before a restart, it starts nothing more.
     signal("KILL", &it.daemons[1]);
-    assert_eq!(it.child.wait().unwrap().code(), Some(1));
-    assert!(it.daemons.iter().all(|pid| gone(pid)));
+    signal("TERM", &it.child.id().to_string());
+    assert_eq!(it.child.wait().unwrap().code(), Some(0));
+    assert!(it.daemons.iter().all(|pid| gone(pid)) && it.output.next().is_none());
 }

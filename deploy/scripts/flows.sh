@@ -68,7 +68,7 @@ drop_wait_before_clear() {
 await_bridge() {
     deadline=$(($(date +%s) + 30))
     until ofctl probe br-int 2> /dev/null; do
-        [ -z "$stopping$ended" ] && [ "$(date +%s)" -lt "$deadline" ] || return
+        [ -z "$stopping" ] && [ "$(date +%s)" -lt "$deadline" ] || return
         sleep 0.1
     done
 }

@@ -1,17 +1,28 @@
 #!/bin/sh
-# Probes of the OVN and OVS pods: `healthcheck.sh central` or `healthcheck.sh ovs`.
+# Probes of the OVN and OVS pods: `healthcheck.sh central|ovs [live]`.
 # Asks the daemons over their control sockets; a remote that can't be reached is not
 # this pod's fault and does not count.
+#
+# With `live`, for the liveness probe, a daemon that is not running passes: the start
+# script restarts it, and a failure would restart the others too. One that hangs fails.
 set -eu
 
 ovs_rundir=${OVS_RUNDIR:-/var/run/openvswitch}
 ovn_rundir=${OVN_RUNDIR:-/var/run/ovn}
+probe=${2:-}
 
-# ask SOCKET COMMAND…
-ask() {
-    socket=$1
-    shift
-    ovs-appctl --timeout=4 -t "$socket" "$@"
+# expect PATTERN SOCKET COMMAND…
+expect() {
+    pattern=$1
+    socket=$2
+    shift 2
+    status=0
+    answer=$(ovs-appctl --timeout=4 -t "$socket" "$@") || status=$?
+    # ovs-appctl exits with 1 if it cannot connect, and by SIGALRM if it gets no answer.
+    if [ "$probe" = live ] && [ "$status" = 1 ]; then
+        return
+    fi
+    [ "$status" = 0 ] && echo "$answer" | grep -q "$pattern"
 }
 
 # of FOLDER DAEMON: the control socket of a running daemon.
@@ -19,19 +30,21 @@ of() {
     echo "$1/$2.$(cat "$1/$2.pid").ctl"
 }
 
-case ${1:-} in
-central)
-    ask "$ovn_rundir/ovnnb_db.ctl" ovsdb-server/get-db-storage-status OVN_Northbound | grep -q 'status: ok'
-    ask "$ovn_rundir/ovnsb_db.ctl" ovsdb-server/get-db-storage-status OVN_Southbound | grep -q 'status: ok'
-    ask "$(of "$ovn_rundir" ovn-northd)" status | grep -q 'active'
+case ${1:-},$probe in
+central, | central,live)
+    expect 'status: ok' "$ovn_rundir/ovnnb_db.ctl" ovsdb-server/get-db-storage-status OVN_Northbound
+    expect 'status: ok' "$ovn_rundir/ovnsb_db.ctl" ovsdb-server/get-db-storage-status OVN_Southbound
+    # It stands by while the southbound database restarts.
+    if [ "$probe" = live ]; then state=Status; else state=active; fi
+    expect "$state" "$(of "$ovn_rundir" ovn-northd)" status
     ;;
-ovs)
-    ask "$(of "$ovs_rundir" ovsdb-server)" version > /dev/null
-    ask "$(of "$ovs_rundir" ovs-vswitchd)" version > /dev/null
-    ask "$(of "$ovn_rundir" ovn-controller)" version > /dev/null
+ovs, | ovs,live)
+    expect . "$(of "$ovs_rundir" ovsdb-server)" version
+    expect . "$(of "$ovs_rundir" ovs-vswitchd)" version
+    expect . "$(of "$ovn_rundir" ovn-controller)" version
     ;;
 *)
-    echo "usage: ${0##*/} central|ovs" >&2
+    echo "usage: ${0##*/} central|ovs [live]" >&2
     exit 2
     ;;
 esac

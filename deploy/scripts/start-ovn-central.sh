@@ -47,6 +47,10 @@ database() {
         -vconsole:info -vsyslog:off -vfile:off
 }
 
+before_restart() {
+    [ "$1" != ovn-northd ] || rm -f "$rundir"/ovn-northd.*.ctl
+}
+
 stop() {
     end "$rundir/ovn-northd.pid"
     end "$rundir/ovnnb_db.pid"

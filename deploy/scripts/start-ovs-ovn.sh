@@ -5,7 +5,8 @@
 #   NODE_NAME           name of the chassis' host
 #   OVN_SB_ADDR         southbound database, tcp:a:6642,tcp:b:6642
 #   OVS_DATAPATH_TYPE   system (the kernel's) or netdev (userspace)
-#   TUNNEL_TYPE         geneve, vxlan or stt
+#   TUNNEL_TYPE         geneve, vxlan or stt (removed in OVN 25.09)
+#   HW_OFFLOAD          true or false: sets other_config:hw-offload; unset leaves it alone
 #   OVN_WAIT_BEFORE_CLEAR   milliseconds that restored flows serve while ovn-controller computes its own
 set -eu
 cd "$(dirname "$0")"
@@ -41,12 +42,33 @@ set_up() {
         external_ids:ovn-encap-type="${TUNNEL_TYPE:-geneve}" \
         external_ids:ovn-bridge=br-int \
         external_ids:ovn-bridge-datapath-type="$datapath"
+    case ${HW_OFFLOAD:-} in
+    '') ;;
+    true | false) $vsctl set Open_vSwitch . other_config:hw-offload="$HW_OFFLOAD" ;;
+    *) say "HW_OFFLOAD=$HW_OFFLOAD is ignored: it must be true or false" ;;
+    esac
     links=/sys/class/net
     free_nics
     # Made here and not left to ovn-controller, which waits for an encapsulation
     # address: the agent puts the node's own port on it before that.
     $vsctl --may-exist add-br br-int \
         -- set Bridge br-int datapath_type="$datapath" fail_mode=secure other_config:disable-in-band=true
+}
+
+before_restart() {
+    case $1 in
+    ovsdb-server) rm -f "$ovs_rundir"/ovsdb-server.*.ctl ;;
+    ovs-vswitchd)
+        rm -f "$ovs_rundir"/ovs-vswitchd.*.ctl
+        # Its tables are empty: ovn-controller is to fill them at once.
+        drop_wait_before_clear
+        ;;
+    ovn-controller)
+        rm -f "$ovn_rundir"/ovn-controller.*.ctl
+        # The installed flows serve until the new process has computed all of its own.
+        set_wait_before_clear
+        ;;
+    esac
 }
 
 stop() {
@@ -78,8 +100,7 @@ run ovs-vswitchd ovs-vswitchd "unix:$ovs_rundir/db.sock" \
     --pidfile="$ovs_rundir/ovs-vswitchd.pid" \
     -vconsole:info -vsyslog:off -vfile:off
 restore_flows
-# Started on the way out, it would have no pid file yet to be stopped by.
-[ -n "$stopping$ended" ] || run ovn-controller ovn-controller "unix:$ovs_rundir/db.sock" \
+run ovn-controller ovn-controller "unix:$ovs_rundir/db.sock" \
     --pidfile="$ovn_rundir/ovn-controller.pid" \
     -vconsole:info -vsyslog:off -vfile:off
 

@@ -1,50 +1,89 @@
-# Shared by the start scripts: several daemons in one container, none of them
-# detached. When one ends, the others are stopped and the container fails with it,
-# so that the kubelet restarts all of them together. Source it, then:
+# shellcheck shell=sh
+# Shared by the start scripts: several daemons in one container, none of them detached.
+# A daemon that dies is restarted alone; the others keep running. Source it, then:
 #
-#   run NAME COMMAND…      start a daemon in the background
-#   supervise STOP         wait; on SIGTERM, SIGINT or when a daemon ended, call the
-#                          function STOP (which asks the daemons to end), wait again
+#   run NAME COMMAND…      start a daemon in the background and keep it running
+#   supervise STOP         wait for SIGTERM or SIGINT, then call the function STOP,
+#                          which asks the daemons to end, and wait for them
 #
-# POSIX sh has no "wait for any": each daemon's subshell tells the main shell by
-# SIGUSR1, which interrupts `wait`. A signal that comes just before `wait` would be
-# noticed only with the next one, hence the tick.
+# A script may redefine `before_restart NAME` before it calls `run`.
 
 stopping=''
-ended=''
-tick=''
+runners=''
 
 trap 'stopping=yes' TERM INT
-trap 'ended=yes' USR1
 
 say() {
     echo "$(date -u +%Y-%m-%dT%H:%M:%SZ) ${0##*/}: $*" >&2
 }
 
+before_restart() {
+    :
+}
+
 run() {
-    (
-        # Stays to report the end; a daemon starts with the signal's default.
-        trap : TERM INT
-        name=$1
-        shift
-        status=0
-        "$@" || status=$?
+    keep_running "$@" &
+    runners="$runners $!"
+}
+
+# One subshell per daemon. SIGTERM: do not restart it any more. SIGUSR1: also end it.
+keep_running() {
+    name=$1
+    shift
+    child=''
+    pause=0
+    trap 'stopping=yes' TERM INT
+    trap 'stopping=yes; end_child' USR1
+    while [ -z "$stopping" ]; do
+        began=$(date +%s)
+        wait_for "$@"
         say "$name ended with status $status"
-        kill -s USR1 $$
-    ) &
+        [ -z "$stopping" ] && kill -0 $$ 2> /dev/null || return 0
+        # At once after a crash; with pauses of 1, 3 and then 7 s if it keeps crashing.
+        [ $(($(date +%s) - began)) -lt 30 ] || pause=0
+        say "restarting $name in $pause s"
+        wait_for sleep "$pause"
+        pause=$((pause < 7 ? pause * 2 + 1 : 7))
+        [ -n "$stopping" ] || before_restart "$name" || true
+    done
+}
+
+# Runs a command to its end and sets `status`. In the background, so that traps run meanwhile.
+wait_for() {
+    "$@" &
+    child=$!
+    [ -z "$stopping" ] || end_child
+    while :; do
+        status=0
+        wait "$child" || status=$?
+        kill -0 "$child" 2> /dev/null || break
+    done
+    child=''
+}
+
+end_child() {
+    [ -z "$child" ] || kill "$child" 2> /dev/null || true
+}
+
+tell_runners() {
+    for runner in $runners; do
+        kill -s "$1" "$runner" 2> /dev/null || true
+    done
 }
 
 supervise() {
-    while [ -z "$stopping$ended" ]; do
+    # A signal that comes just before `wait` is noticed with the next tick.
+    while [ -z "$stopping" ]; do
         sleep 10 &
         tick=$!
         wait "$tick" || true
-        kill "$tick" 2>/dev/null || true
+        kill "$tick" 2> /dev/null || true
     done
-    [ -n "$stopping" ] || say "a daemon ended by itself, stopping the others"
+    tell_runners TERM
     "$1" || true
+    # A daemon that has just been restarted has no pid file for STOP to find.
+    tell_runners USR1
     until wait; do :; done
-    [ -n "$stopping" ]
 }
 
 # Waits until a database server answers on its socket.
@@ -52,7 +91,7 @@ await() {
     tries=0
     until ovsdb-client --timeout=5 list-dbs "unix:$1" > /dev/null 2>&1; do
         tries=$((tries + 1))
-        if [ -n "$stopping$ended" ] || [ "$tries" -gt 600 ]; then
+        if [ -n "$stopping" ] || [ "$tries" -gt 600 ]; then
             say "no database server answers on $1"
             exit 1
         fi

@@ -163,3 +163,52 @@ async fn u19_a_switch_needs_either_its_saved_flows_or_the_database() {
     assert!(a.log().contains("could not be restored"), "{}", a.log());
     super::assert_reaches(&a.pod, &["10.16.0.12"], &a.log());
 }
+
+/// Runs on either datapath: both pods are on one node.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_daemon_that_dies_is_restarted_alone() {
+    let (ovn, mut a, other) = (Ovn::central().await, Chassis::new("a"), new_namespace());
+    a.environment += &format!(" HW_OFFLOAD=false OVS_DATAPATH_TYPE={}", crate::support::datapath());
+    ovn.add_policy(&[ovn.add_pod(&routed_pod(1)).await, ovn.add_pod(&routed_pod(2)).await]).await;
+    a.start(&ovn.southbound()).await;
+    assert_eq!(a.sh("ovs-vsctl get Open_vSwitch . other_config:hw-offload").trim(), "\"false\"");
+    a.sh("ip link add eth1 type veth peer name peer1");
+    a.plug(1);
+    a.sh(&format!(
+        "ip link add other up type veth peer name eth0 address 0a:58:0a:10:00:0c netns {}
+        ovs-vsctl add-port br-int other -- set Interface other external_ids:iface-id=pod-2.web",
+        path_of(&other)
+    ));
+    sh(&other, "ip addr add 10.16.0.12/16 dev eth0; ip link set eth0 up");
+    let reaches = || (0..60).any(|_| icmp::ping(&a.pod, "10.16.0.12", 1) == 1);
+    assert!(reaches(), "{}", a.log());
+
+    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/scripts/healthcheck.sh");
+    let passes = |probe: &str| {
+        a.sh(&format!("sh {} ovs {probe} && echo yes || true", script.display())).contains("yes")
+    };
+    let daemons = ["ovn-controller", "ovsdb-server", "ovs-vswitchd"];
+    let pids = || daemons.map(|name| fs::read_to_string(a.folder.path().join(format!("{name}.pid"))).ok());
+    let signal = |name: &str, signal: &str| a.sh(&format!("kill -s {signal} $(cat $OVS_RUNDIR/{name}.pid)"));
+    // The second crash of ovn-controller is followed by a pause.
+    for (round, dead) in [0, 0, 1, 2].into_iter().enumerate() {
+        let (before, stream) = (pids(), icmp::stream(&a.pod, "10.16.0.12"));
+        signal(daemons[dead], "KILL");
+        assert!(passes("live"), "{}", a.log());
+        until_shown("it runs again", || pids()[dead] != before[dead] && passes(""), || a.log()).await;
+        ovn.nbctl(&["--wait=hv", "sync"]);
+        let stream = stream.end();
+        assert!((0..3).all(|n| n == dead || pids()[n] == before[n]), "round {round}\n{}", a.log());
+        // The userspace datapath needs the other two: ovs-vswitchd does not forward while it has no database.
+        assert!(
+            daemons[dead] != "ovn-controller" || stream.lost() == 0,
+            "round {round}: {stream:?}\n{}",
+            a.log()
+        );
+        assert!(reaches(), "round {round}\n{}", a.log());
+    }
+    signal("ovn-controller", "STOP");
+    let hung = passes("live");
+    signal("ovn-controller", "CONT");
+    assert!(!hung, "a daemon that hangs fails the liveness probe");
+}
