@@ -20,6 +20,7 @@ RUN set -eu; \
     ln -s /kube-ovn/weir /usr/local/bin/weir; \
     ln -s /kube-ovn/weir /usr/local/bin/kubectl-ko; \
     ln -s /kube-ovn/kube-ovn-controller /usr/local/bin/kube-ovn-controller; \
+    ln -s /kube-ovn/kube-ovn-daemon /usr/local/bin/kube-ovn-daemon; \
     ln -s weir /kube-ovn/kubectl-ko
 
 WORKDIR /kube-ovn

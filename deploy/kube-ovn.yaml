@@ -121,15 +121,12 @@ metadata:
   name: system:kube-ovn-cni
 rules:
   - apiGroups: [kubeovn.io]
-    resources: [subnets, vlans, provider-networks, ovn-eips]
+    resources: [subnets, ips, vlans, provider-networks, ovn-eips]
     verbs: [get, list, watch]
   # The node says that it is ready for its port in an external network.
   - apiGroups: [kubeovn.io]
     resources: [ovn-eips/status]
     verbs: [patch]
-  - apiGroups: [kubeovn.io]
-    resources: [ips]
-    verbs: [get, list, watch, patch, update]
   - apiGroups: [""]
     resources: [pods, services, configmaps]
     verbs: [get, list, watch]

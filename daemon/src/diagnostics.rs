@@ -132,7 +132,10 @@ impl Source {
             ..CniRequest::default()
         };
         let add = pod.as_ref().map(|pod| match wanted::readiness(&request, pod) {
-            wanted::Readiness::Ready(wanted) => json!({"ready": format!("{wanted:?}")}),
+            wanted::Readiness::Ready(wanted) => match self.plugger.confirm(&wanted, pod) {
+                Ok(wanted) => json!({"ready": format!("{wanted:?}")}),
+                Err(reason) => json!({"waits": crate::plug::Stage::WaitAddress.as_str(), "reason": reason}),
+            },
             wanted::Readiness::Waiting(stage, reason) => json!({"waits": stage.as_str(), "reason": reason}),
             wanted::Readiness::Failed(error) => json!({"fails": error.to_string()}),
         });

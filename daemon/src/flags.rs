@@ -163,7 +163,7 @@ pub struct Flags {
     #[arg(long, value_parser = parse_addresses, default_value = "")]
     pub node_local_dns_ip: Addresses,
     /// TCP ports of nodes that pods may not reach, as `6641-6648,10665`; empty refuses none (Weir's addition).
-    #[arg(long, value_parser = parse_ports, default_value = "6641-6648,7471,10660-10661,10665")]
+    #[arg(long, value_parser = parse_ports, default_value = "6641-6648,7471")]
     pub refused_tcp_ports: Ports,
     /// UDP ports of nodes that pods may not reach; empty refuses none (Weir's addition).
     #[arg(long, value_parser = parse_ports, default_value = "4789,6081")]

@@ -20,7 +20,7 @@ use crate::frame;
 use crate::gateway::{Clamp, Config, Counters, Gateway, Home, Inputs, JoinInput, Objects};
 use crate::heal;
 use crate::install::{enable_forwarding, loosen_reverse_path};
-use crate::kube::{Cluster, EventType, Loaded, NodeFacts, ObjectRef, PodFacts, SubnetFacts};
+use crate::kube::{Cluster, EventType, IpFacts, Loaded, NodeFacts, ObjectRef, PodFacts, SubnetFacts};
 use crate::netlink::{self, ALL_LINKS, Change, MAIN_TABLE, Route, waiting};
 use crate::node::{Join, NodeStatus, OVN0};
 use crate::plug::Plugger;
@@ -68,6 +68,8 @@ struct Watched {
     any: frame::Objects,
     /// Pods come and go all the time; only policy routing speaks of single ones.
     pods: watch::Receiver<Loaded<PodFacts>>,
+    /// Their IP objects, likewise.
+    ips: watch::Receiver<Loaded<IpFacts>>,
     /// They are not all there yet.
     awaits_pods: bool,
 }
@@ -78,13 +80,15 @@ impl Watched {
             .and(cluster.nodes.subscribe())
             .and(cluster.subnets.subscribe())
             .and(cluster.service_cidrs.subscribe())
+            .and(cluster.fetched_ips.subscribe())
             .and(cluster.own_node.subscribe());
-        Self { any, pods: cluster.pods.subscribe(), awaits_pods: true }
+        Self { any, pods: cluster.pods.subscribe(), ips: cluster.ips.subscribe(), awaits_pods: true }
     }
 
     fn mark_unchanged(&mut self) {
         self.any.mark_unchanged();
         self.pods.mark_unchanged();
+        self.ips.mark_unchanged();
     }
 
     /// Waits until an object comes, goes or changes; `false` when nobody watches any more.
@@ -92,6 +96,7 @@ impl Watched {
         tokio::select! {
             watched = self.any.changed() => watched,
             changed = self.pods.changed(), if by_pod => changed.is_ok(),
+            changed = self.ips.changed(), if by_pod => changed.is_ok(),
         }
     }
 }
@@ -130,7 +135,7 @@ impl HostLoop {
         loop {
             objects.mark_unchanged();
             // Without them the rules of all that run here would be leftovers.
-            objects.awaits_pods = !cluster.pods.synced();
+            objects.awaits_pods = !(cluster.pods.synced() && cluster.ips.synced());
             let ready = cluster.nodes.synced()
                 && cluster.subnets.synced()
                 && cluster.service_cidrs.get().settled()
@@ -234,7 +239,9 @@ impl HostLoop {
         let Some(node) = nodes.objects.get(self.plugger.node.as_str()) else { return Ok(None) };
         let needed = subnets.objects.values().any(|subnet| selects_gateways(subnet));
         let Some(labels) = self.labels(needed) else { return Ok(None) };
-        let pods = cluster.pods.get();
+        let (pods, watched, fetched) = (cluster.pods.get(), cluster.ips.get(), cluster.fetched_ips.get());
+        let unwatched = fetched.objects.iter().filter(|(name, _)| !watched.objects.contains_key(*name));
+        let ips = watched.objects.iter().chain(unwatched).map(|(_, ip)| &**ip).collect();
         let join = self.join(node).await;
         let staying = self.staying(&subnets, join.as_ref()).await?;
         let inputs = Inputs::gather(Objects {
@@ -249,6 +256,7 @@ impl HostLoop {
             tunnel_peers: self.plugger.ovs.view().tunnel_peers(),
             proxy_sets: gateway.proxy_sets().clone(),
             pods: pods.objects.values().map(|pod| &**pod).collect(),
+            ips,
             node_labels: labels,
             staying,
             config: self.config(),
@@ -340,7 +348,7 @@ impl HostLoop {
             self.plugger.metrics.host_changes(1);
             self.feed.say("host", json!({"report": report}));
         }
-        let problems: BTreeSet<String> = report.problems.into_iter().collect();
+        let problems: BTreeSet<String> = report.problems.into_iter().chain(inputs.problems.clone()).collect();
         for problem in problems.difference(told) {
             tracing::warn!(problem, "the host's state is not as wanted");
             self.warn_of(problem);

@@ -62,3 +62,11 @@ pub mod sys;
 pub mod told;
 pub mod trim;
 pub mod underlay;
+
+/// Property tests try the same cases in every run, unless `PROPTEST_RNG_SEED` asks for others.
+#[cfg(test)]
+fn seeded() -> proptest::test_runner::Config {
+    use proptest::test_runner::{Config, RngSeed};
+    let config = Config::default();
+    if config.rng_seed == RngSeed::Random { Config { rng_seed: RngSeed::Fixed(1), ..config } } else { config }
+}

@@ -12,7 +12,7 @@ use crate::ovs::{BR_INT, Interface, OvsError, PlanError, PortSpec, plan};
 use crate::plug::Plugger;
 
 /// Annotation that asks for it, by its last part.
-const KEY: &str = "mirror";
+pub(crate) const KEY: &str = "mirror";
 
 /// One pass.
 ///
@@ -50,7 +50,7 @@ async fn try_pass(plugger: &Plugger, flags: &Flags) -> Result<(), OvsError> {
             for interface in view.interfaces().filter(Interface::is_pod_port) {
                 let wanted = pod_of(&interface, &pods).and_then(|pod| {
                     let provider = provider_of(&interface, &pod)?;
-                    Some(pod.annotation(&provider, KEY) == Some("true"))
+                    Some(pod.boolean(&provider, KEY) == Ok(Some(true)))
                 });
                 // A pod that is not known is not judged.
                 let Some(wanted) = wanted else { continue };

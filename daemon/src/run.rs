@@ -80,7 +80,14 @@ pub async fn run(flags: Flags) -> anyhow::Result<()> {
 
     let mtu_before = mtu::before(&host.netlink).await;
 
-    let cluster = Arc::new(Cluster::default());
+    let mut cluster = Cluster::default();
+    // The plugin fails if the host's end of the pair has a queueing discipline already.
+    let conflist = crate::install::conflist::content(&flags.cni_conf_file, &flags.bind_socket);
+    if conflist.is_ok_and(|content| crate::install::conflist::handles_bandwidth(&content)) {
+        tracing::info!("Kubernetes' bandwidth annotations are left to the chained plugin");
+        cluster = cluster.without_bandwidth();
+    }
+    let cluster = Arc::new(cluster);
     // Calls that still run at the end may wait for what the watches bring.
     let watching = CancellationToken::new();
     let _watching = watching.clone().drop_guard();

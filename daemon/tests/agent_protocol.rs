@@ -136,6 +136,7 @@ async fn a_pod_that_the_watch_does_not_know_yet_is_waited_for_and_one_that_does_
     // A static pod: the runtime knows it by its file's UID, the API server by its mirror's.
     let mut mirror = pod_object(&routed_pod(6));
     mirror["metadata"]["annotations"]["kubernetes.io/config.mirror"] = json!("uid-of-the-file");
+    machine.api.put("ips", crate::support::ip_objects(&routed_pod(6)).remove(0));
     machine.api.put("pods", mirror);
     let mut call = request(&routed_pod(6), &namespace, 6);
     call.pod_uid = "uid-of-the-file".into();

@@ -5,7 +5,7 @@ use serde_json::json;
 use crate::support::agent::{Machine, until};
 
 /// A Subnet of the default VPC with some fields of its own.
-fn subnet(name: &str, cidr: &str, fields: &serde_json::Value) -> serde_json::Value {
+pub(crate) fn subnet(name: &str, cidr: &str, fields: &serde_json::Value) -> serde_json::Value {
     let mut spec = json!({
         "cidrBlock": cidr, "natOutgoing": true, "gatewayType": "distributed", "provider": "ovn", "vpc": "ovn-cluster",
     });
@@ -20,7 +20,7 @@ fn subnet(name: &str, cidr: &str, fields: &serde_json::Value) -> serde_json::Val
 }
 
 /// The IPv4 routes to pods with their gateways.
-async fn routes(machine: &Machine) -> Vec<String> {
+pub(crate) async fn routes(machine: &Machine) -> Vec<String> {
     let ovn0 = machine.host.netlink.require_link("ovn0").await.unwrap().index;
     let all = machine.host.netlink.routes().await.unwrap();
     let mut shown: Vec<String> = all
@@ -33,7 +33,7 @@ async fn routes(machine: &Machine) -> Vec<String> {
 }
 
 /// The routes to the prefixes with these second numbers.
-fn via(gateway: &str, numbers: &[u8]) -> Vec<String> {
+pub(crate) fn via(gateway: &str, numbers: &[u8]) -> Vec<String> {
     numbers.iter().map(|number| format!("10.{number}.0.0/16 {gateway}")).collect()
 }
 

@@ -209,3 +209,18 @@ async fn a_start_tells_what_it_found_and_contradicting_flags_end_it() {
     let text = String::from_utf8_lossy(&nowhere.stdout).into_owned();
     assert!(!nowhere.status.success() && text.contains("fatal: ovs:"), "{text}");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn bandwidth_annotations_are_left_to_a_chained_plugin() {
+    let machine = Machine::boot().await;
+    let plugins = json!([{"type": "kube-ovn"}, {"type": "bandwidth", "capabilities": {"bandwidth": true}}]);
+    std::fs::write(machine.file("chain"), json!({"name": "kube-ovn", "plugins": plugins}).to_string())
+        .unwrap();
+    let _agent = machine.start_agent_with(&[&format!("--cni-conf-file={}", machine.file("chain").display())]);
+    machine.wait_ready().await;
+    let (mut pod, namespace) = (routed_pod(1), new_namespace());
+    pod.annotations.insert("kubernetes.io/ingress-bandwidth".into(), "1M".into());
+    machine.route_pod(&pod);
+    machine.add(&request(&pod, &namespace, 1)).await;
+    assert!(limits(&machine, &pod).await.is_null());
+}

@@ -60,6 +60,7 @@ async fn the_interface_has_the_contracts_properties() {
     subnets.put(SUBNET.into(), Some(subnet));
     let (mut pod, namespace) = (routed_pod(2), new_namespace());
     annotate(&mut pod, "ovn", &[("virtualmachine", "vm-7")]);
+    pod.vmi = Some("vm-7".into());
     node.route_pod(&pod);
     let call = request(&pod, &namespace, 1);
     node.plugger.add(&call).await.unwrap();

@@ -43,6 +43,7 @@ fn objects(machine: &Machine) {
     let subnet = json!({
         "metadata": {"name": "ext", "uid": "uid-ext"},
         "spec": {"cidrBlock": "172.18.0.0/24", "gateway": "172.18.0.1", "vlan": "v-0", "vpc": "ovn-cluster"},
+        "status": {"conditions": [{"type": "Validated", "status": "True"}]},
     });
     machine.api.put("subnets", subnet);
     machine.api.put("ovn-eips", eip("lrp", "out-ext", "172.18.0.10", "02:00:00:00:00:10", true));

@@ -339,7 +339,7 @@ async fn refuses_and_translates(backend: Backend) {
         Err(error) => panic!("{ip} {port}: {error}"),
     };
     for port in ports {
-        let forbidden = !matches!(port, 10250 | 6443);
+        let forbidden = !matches!(port, 10250 | 6443 | 10660 | 10661 | 10665);
         // The node's own addresses, in the join subnet too, and the other node's.
         for ip in
             ["172.30.0.11", "100.64.0.2", "172.30.0.12", "fd00:172::11", "fd00:100:64::2", "fd00:172::12"]

@@ -175,6 +175,60 @@ async fn k_123i_a_centralized_subnet_leaves_with_its_own_address() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_host_port_hides_its_client_only_where_the_reply_would_leave_by_another_node() {
+    if !may_run() {
+        return;
+    }
+    for backend in [Backend::Nft, Backend::Legacy] {
+        let wires = Wires::new();
+        let mut gateway = gateway(&wires.node, backend).await;
+        let listener = wires.pod.listen(8080);
+        for (tool, node, pod, outside) in [
+            ("iptables", "172.30.0.11", "10.16.0.5:8080", "172.30.0.99"),
+            ("ip6tables", "fd00:172::11", "[fd00:10:16::5]:8080", "fd00:172::99"),
+        ] {
+            // As portmap does it.
+            for chain in ["PREROUTING", "OUTPUT"] {
+                let rule =
+                    format!("-w -t nat -A {chain} -p tcp --dport 28012 -j DNAT --to-destination {pod}");
+                let words: Vec<&str> = rule.split(' ').collect();
+                wires.node.exec(&format!("{tool}-{}", backend.as_str()), &words, None);
+            }
+            wires.outside.ip(&format!("route add {node} dev eth0 src {outside}"));
+            let keeps_address = |client: &Ns| {
+                let stream = client.connect(node.parse().unwrap(), 28012).unwrap();
+                listener.accept().unwrap().1.ip().to_canonical() == stream.local_addr().unwrap().ip()
+            };
+            let allows = |cidrs: &[&str]| Some(cidrs.iter().map(|cidr| cidr.parse().unwrap()).collect());
+            for (remote_gateway, nat_outgoing, private_allows, kept) in [
+                (false, true, None, true),
+                (false, false, None, true),
+                (true, true, None, false),
+                (true, false, None, false),
+                (true, true, allows(&["172.30.0.0/24", "fd00:172::/64"]), false),
+                (true, true, allows(&["0.0.0.0/0", "::/0"]), false),
+                // OVN has to see this client in order to drop it.
+                (true, true, allows(&["192.0.2.0/24"]), true),
+            ] {
+                let mut inputs = inputs();
+                let subnet = inputs.subnets[0].clone();
+                inputs.subnets[0] = SubnetInput {
+                    distributed: false,
+                    remote_gateway,
+                    nat_outgoing,
+                    private_allows,
+                    ..subnet
+                };
+                let report = gateway.reconcile(&inputs).await.unwrap();
+                assert_eq!((report.problems, report.learned), (Vec::<String>::new(), Vec::<String>::new()));
+                assert_eq!(keeps_address(&wires.outside), kept, "{tool} {:?}", inputs.subnets[0]);
+                assert!(keeps_address(&wires.node), "{tool} {:?}", inputs.subnets[0]);
+            }
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nat_policies_are_first_match() {
     if !may_run() {
         return;

@@ -2,6 +2,7 @@
 //! Select a file by its module: `cargo test --test integration NAME::`.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
+mod accepted_spec;
 mod agent;
 mod agent_flags;
 mod agent_ops;
@@ -47,4 +48,5 @@ mod underlay_obstacles;
 mod underlay_pods;
 mod underlay_renewed;
 mod underlay_tunnel;
+mod untrusted_pods;
 mod wires;

@@ -14,7 +14,8 @@ use tokio::sync::watch;
 use crate::support::Node;
 
 /// The kinds, each as the first list of its watch loads it.
-const KINDS: [fn(&Cluster); 10] = [
+const KINDS: [fn(&Cluster); 11] = [
+    |cluster| cluster.ips.replace(BTreeMap::new()),
     |cluster| cluster.pods.replace(BTreeMap::new()),
     |cluster| cluster.nodes.replace(BTreeMap::new()),
     |cluster| cluster.subnets.replace(BTreeMap::new()),

@@ -59,6 +59,7 @@ async fn refused_watches_and_a_start_during_refusals_take_nothing_from_the_node(
     let subnet = json!({
         "metadata": {"name": "ext", "uid": "uid-ext"},
         "spec": {"cidrBlock": "172.18.0.0/24", "gateway": "172.18.0.1", "vlan": "v-0", "vpc": "ovn-cluster"},
+        "status": {"conditions": [{"type": "Validated", "status": "True"}]},
     });
     machine.api.put("subnets", subnet);
     eip(&machine);

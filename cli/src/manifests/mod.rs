@@ -46,7 +46,7 @@ pub(crate) enum Tunnel {
     Geneve,
     /// UDP 4789
     Vxlan,
-    /// TCP 7471
+    /// TCP 7471; removed in OVN 25.09
     Stt,
 }
 

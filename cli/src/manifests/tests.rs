@@ -257,7 +257,7 @@ const NEEDS: &[(&str, &str, &str, &[&str])] = &[
     ("kube-ovn-cni", "kubeovn.io", "subnets", &["list", "watch"]),
     ("kube-ovn-cni", "kubeovn.io", "provider-networks", &["list", "watch"]),
     ("kube-ovn-cni", "kubeovn.io", "vlans", &["list", "watch"]),
-    ("kube-ovn-cni", "kubeovn.io", "ips", &["get", "patch", "update"]),
+    ("kube-ovn-cni", "kubeovn.io", "ips", &["get", "list", "watch"]),
     ("kube-ovn-cni", "kubeovn.io", "ovn-eips", &["list", "watch"]),
     ("kube-ovn-cni", "kubeovn.io", "ovn-eips/status", &["patch"]),
 ];

@@ -142,7 +142,9 @@ impl Exit {
         if !eips.synced || !subnets.synced || !self.parts.ovs.view().is_connected() {
             return true;
         }
-        let wish = Wish::read(&self.parts.node, &eips.objects, |name| subnets.objects.get(name).cloned());
+        let wish = Wish::read(&self.parts.node, &eips.objects, |name| {
+            subnets.objects.get(name).filter(|subnet| subnet.in_force()).cloned()
+        });
         let result = match wish {
             Ok(Some(wish)) => self.ensure(&wish).await,
             Ok(None) => self.leave().await,

@@ -11,7 +11,7 @@ use super::inputs::{
 };
 use super::policy::ExternalEgress;
 use crate::firewall::Family;
-use crate::kube::{NodeFacts, PodFacts, ServiceCidrFacts, SubnetFacts};
+use crate::kube::{IpFacts, NodeFacts, PodFacts, ServiceCidrFacts, SubnetFacts};
 
 /// The objects and flags that a node's gateway follows from.
 #[derive(Clone, Debug)]
@@ -38,6 +38,8 @@ pub struct Objects<'a> {
     pub proxy_sets: BTreeSet<String>,
     /// Pods of this node, for policy routing.
     pub pods: Vec<&'a PodFacts>,
+    /// Their IP objects.
+    pub ips: Vec<&'a IpFacts>,
     /// This node's labels, where a Subnet selects its gateways by labels.
     pub node_labels: BTreeMap<String, String>,
     /// UIDs of Subnets that [stay](super::Home) in the default VPC.
@@ -55,12 +57,13 @@ impl Objects<'_> {
 impl Inputs {
     /// Parses and selects.
     pub fn gather(objects: Objects<'_>) -> Self {
+        let mut problems = Vec::new();
         let subnets: Vec<SubnetInput> = objects
             .subnets
             .iter()
             // Subnets of other plugins, whose addresses we only manage, have no router of ours.
             .filter(|subnet| objects.serves(subnet))
-            .map(|subnet| subnet_input(subnet, &objects))
+            .map(|subnet| subnet_input(subnet, &objects, &mut problems))
             .collect();
         let ready: BTreeSet<_> = objects
             .service_cidrs
@@ -76,8 +79,10 @@ impl Inputs {
         let others: Vec<_> = objects.nodes.iter().filter(|node| node.name != objects.node.name).collect();
         let other_node_ips: BTreeSet<IpAddr> =
             others.iter().flat_map(|node| node.internal_ips.iter().copied()).collect();
-        let mut other_node_addresses: BTreeSet<IpAddr> =
-            others.iter().flat_map(|node| node_networks(node)).collect();
+        let mut other_node_addresses: BTreeSet<IpAddr> = others
+            .iter()
+            .flat_map(|node| crate::node::tunnel::node_networks(Some(node)).into_values())
+            .collect();
         other_node_addresses.extend(&objects.tunnel_peers);
         // The families of the cluster are those of the join subnet, from the first day of a migration to dual stack.
         let families: BTreeSet<Family> = subnets
@@ -99,14 +104,25 @@ impl Inputs {
             join: objects.join,
             proxy_sets: objects.proxy_sets,
             config: objects.config,
+            problems,
         }
     }
 }
 
-fn subnet_input(subnet: &SubnetFacts, objects: &Objects<'_>) -> SubnetInput {
+fn subnet_input(subnet: &SubnetFacts, objects: &Objects<'_>, problems: &mut Vec<String>) -> SubnetInput {
     let node = &objects.node.name;
     // No node is the active one where the controller shares between all of them, and where none is ready.
     let active = subnet.enable_ecmp || subnet.activate_gateway.is_empty() || subnet.activate_gateway == *node;
+    let mut nat_policy = Vec::new();
+    for (index, rule) in subnet.nat_policy_rules.iter().enumerate() {
+        match NatPolicy::parse(rule) {
+            Ok(rule) => nat_policy.push(rule),
+            Err(why) => problems.push(format!(
+                "Subnet {}: status.natOutgoingPolicyRules[{index}] is ignored: {why}",
+                subnet.name
+            )),
+        }
+    }
     SubnetInput {
         name: subnet.name.clone(),
         uid: subnet.uid.clone(),
@@ -118,21 +134,22 @@ fn subnet_input(subnet: &SubnetFacts, objects: &Objects<'_>) -> SubnetInput {
         validated: subnet.validated || subnet.kept.is_some(),
         nat_outgoing: subnet.nat_outgoing,
         distributed: subnet.gateway_type == "distributed",
+        remote_gateway: subnet.gateway_type == "centralized" && !is_only_gateway(subnet, node),
+        private_allows: subnet
+            .private
+            .then(|| subnet.allow_subnets.iter().flat_map(|text| prefixes(text)).collect()),
         join: subnet.name == objects.node_switch,
         egress_ips: if active { designated(&subnet.gateway_node, node) } else { Vec::new() },
-        nat_policy: subnet
-            .nat_policy_rules
-            .iter()
-            .filter(|rule| matches!(rule.action.as_str(), "nat" | "forward"))
-            .map(|rule| NatPolicy {
-                id: rule.id.clone(),
-                translate: rule.action == "nat",
-                sources: prefixes(&rule.sources),
-                destinations: prefixes(&rule.destinations),
-            })
-            .collect(),
+        nat_policy,
         external_egress: external_egress(subnet, objects),
     }
+}
+
+/// Whether all that leaves a centralized subnet goes through this node.
+fn is_only_gateway(subnet: &SubnetFacts, node: &str) -> bool {
+    let mut listed = subnet.gateway_node.split(',').filter(|entry| !entry.trim().is_empty());
+    let alone = is_named(&subnet.gateway_node, node) && listed.all(|entry| is_named(entry, node));
+    alone || (!subnet.enable_ecmp && subnet.activate_gateway == node)
 }
 
 fn external_egress(subnet: &SubnetFacts, objects: &Objects<'_>) -> Option<ExternalEgress> {
@@ -147,26 +164,15 @@ fn external_egress(subnet: &SubnetFacts, objects: &Objects<'_>) -> Option<Extern
             && subnet.gateway_node_selectors.iter().any(|selector| selects(selector, &objects.node_labels))
     };
     // One that is being deleted still sends, for as long as its grace lasts.
-    let local_pods = objects.pods.iter().filter(|pod| distributed && !pod.finished);
+    let is_local = |ip: &IpFacts| objects.pods.iter().any(|pod| !pod.finished && ip.belongs_to(pod));
+    let local = objects.ips.iter().filter(|ip| distributed && ip.subnet == subnet.name && is_local(ip));
     Some(ExternalEgress {
         gateways,
         table: subnet.policy_routing_table_id,
         priority: subnet.policy_routing_priority,
         gateway_here: is_named(&subnet.gateway_node, &objects.node.name) || selected(),
-        local_pods: local_pods.flat_map(|pod| addresses_in(pod, &subnet.name)).collect(),
+        local_pods: local.flat_map(|ip| ip.addresses.iter().copied()).collect(),
     })
-}
-
-/// A pod's addresses in a subnet, by whichever attachment.
-fn addresses_in(pod: &PodFacts, subnet: &str) -> Vec<IpAddr> {
-    pod.annotations
-        .iter()
-        .filter_map(|(key, value)| {
-            let provider = key.strip_suffix(".kubernetes.io/logical_switch")?;
-            (value == subnet).then(|| pod.annotation(provider, "ip_address"))?
-        })
-        .flat_map(|ips| ips.split(',').filter_map(|ip| ip.trim().parse().ok()))
-        .collect()
 }
 
 /// Kubernetes' label selector; an empty one selects everything, an unknown operator nothing.
@@ -206,16 +212,6 @@ fn underlay<'a>(subnets: impl Iterator<Item = &'a SubnetFacts>) -> UnderlayInput
         underlay.hosts.extend(subnet.exclude_ips.iter().flat_map(|text| range(text)));
     }
     underlay
-}
-
-/// Addresses of a node in further tunnel networks: annotation `node_networks`, a JSON object of name → address.
-fn node_networks(node: &NodeFacts) -> Vec<IpAddr> {
-    node.annotation("ovn.kubernetes.io/node_networks")
-        .and_then(|text| serde_json::from_str::<std::collections::BTreeMap<String, String>>(text).ok())
-        .into_iter()
-        .flat_map(std::collections::BTreeMap::into_values)
-        .filter_map(|ip| ip.parse().ok())
-        .collect()
 }
 
 #[cfg(test)]
@@ -262,6 +258,7 @@ mod tests {
             tunnel_peers: BTreeSet::from(["172.32.0.12".parse().unwrap()]),
             proxy_sets: BTreeSet::new(),
             pods: Vec::new(),
+            ips: Vec::new(),
             node_labels: BTreeMap::new(),
             staying: BTreeSet::new(),
             config: Config::default(),
@@ -292,7 +289,7 @@ mod tests {
         );
     }
 
-    fn gathered(subnets: &[SubnetFacts], pods: &[PodFacts], labels: &[(&str, &str)]) -> Inputs {
+    fn gathered(subnets: &[SubnetFacts], pods: &[(PodFacts, IpFacts)], labels: &[(&str, &str)]) -> Inputs {
         let node = NodeFacts { name: "n1".into(), ..NodeFacts::default() };
         Inputs::gather(Objects {
             subnets: subnets.iter().collect(),
@@ -305,7 +302,8 @@ mod tests {
             join: None,
             tunnel_peers: BTreeSet::new(),
             proxy_sets: BTreeSet::new(),
-            pods: pods.iter().collect(),
+            pods: pods.iter().map(|(pod, _)| pod).collect(),
+            ips: pods.iter().map(|(_, ip)| ip).collect(),
             node_labels: labels.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned())).collect(),
             staying: BTreeSet::new(),
             config: Config::default(),
@@ -327,6 +325,71 @@ mod tests {
         );
         let names: Vec<&str> = inputs.subnets.iter().map(|subnet| subnet.name.as_str()).collect();
         assert_eq!(names, ["second", "first"]);
+    }
+
+    #[test]
+    fn a_gateway_is_remote_unless_this_node_is_the_only_one_in_use() {
+        for (kind, nodes, active, ecmp, remote) in [
+            ("distributed", "", "", false, false),
+            ("centralized", "n1,n2", "n1", false, false),
+            ("centralized", "n1:172.30.0.100, n1:fd00::1", "", true, false),
+            ("centralized", "n2", "n2", false, true),
+            ("centralized", "n1,n2", "n2", false, true),
+            ("centralized", "n1,n2", "n1", true, true),
+            ("centralized", "", "", true, true),
+        ] {
+            let subnet = SubnetFacts {
+                gateway_type: kind.into(),
+                gateway_node: nodes.into(),
+                activate_gateway: active.into(),
+                enable_ecmp: ecmp,
+                ..SubnetFacts::default()
+            };
+            assert_eq!(
+                gathered(&[subnet], &[], &[]).subnets[0].remote_gateway,
+                remote,
+                "{nodes} {active} {ecmp}"
+            );
+        }
+    }
+
+    proptest::proptest! {
+        #![proptest_config(crate::seeded())]
+
+        /// Whatever a Subnet says, ipset and iptables only get hex digits and parsed addresses from it.
+        #[test]
+        fn text_of_a_subnet_never_reaches_the_firewall(
+            id in "[0-9a-f]{12}|[0-9a-f]{0,14}(§|\n| -j §|\"§)?",
+            list in "(10\\.1\\.0\\.[0-9]{1,3}(/[0-9]{1,2})?|fd00::1|,| |\n|§){0,4}",
+        ) {
+            let rule = crate::kube::NatPolicyRule {
+                id: id.clone(),
+                action: "nat".into(),
+                sources: list.clone(),
+                destinations: "192.0.2.0/24".into(),
+            };
+            let subnet = SubnetFacts {
+                name: "join".into(),
+                uid: format!("00000000000{id}"),
+                cidr_block: format!("10.1.0.0/16,{list}"),
+                gateway_type: "centralized".into(),
+                gateway_node: format!("n2,n1:{list}"),
+                private: true,
+                allow_subnets: vec![list.clone()],
+                nat_outgoing: true,
+                nat_policy_rules: vec![rule],
+                ..SubnetFacts::default()
+            };
+            let inputs = gathered(&[subnet], &[], &[]);
+            let rules = &inputs.subnets[0].nat_policy;
+            proptest::prop_assert_eq!(rules.len() + inputs.problems.len(), 1);
+            let widened = rules.iter().any(|rule| rule.sources.is_empty()) && list.contains(['§', '1']);
+            proptest::prop_assert!(!widened);
+            let sets = super::super::sets::wanted(&inputs);
+            let all = format!("{:?} {sets:?}", super::super::rules::wanted(&inputs, Family::V4));
+            proptest::prop_assert!(!all.contains('§') && !all.contains("\\n"), "{}", all);
+            proptest::prop_assert!(sets.keys().all(|name| name.len() <= 31));
+        }
     }
 
     #[test]
@@ -358,17 +421,22 @@ mod tests {
             policy_routing_priority: 900,
             ..SubnetFacts::default()
         };
-        let pod = |name: &str, provider: &str, ip: &str| PodFacts {
-            name: name.into(),
-            annotations: BTreeMap::from([
-                (crds::keys::pod_key(provider, "logical_switch"), "out".to_owned()),
-                (crds::keys::pod_key(provider, "ip_address"), ip.to_owned()),
-            ]),
-            ..PodFacts::default()
+        // The annotations claim an address that the IP object does not have.
+        let pod = |name: &str, subnet: &str, ips: &str| {
+            let claims = [("logical_switch", "out"), ("ip_address", "10.17.0.99")];
+            let annotations =
+                claims.map(|(key, value)| (crds::keys::pod_key("ovn", key), value.to_owned())).into();
+            let addresses = ips.split(',').map(|ip| ip.parse().unwrap()).collect();
+            let ip = IpFacts { owner: name.into(), subnet: subnet.into(), addresses, ..IpFacts::default() };
+            (PodFacts { name: name.into(), annotations, ..PodFacts::default() }, ip)
         };
-        let finished = PodFacts { finished: true, ..pod("finished", "ovn", "10.17.0.9") };
-        let leaving = PodFacts { deleting: true, ..pod("b", "net.web.ovn", "10.17.0.6") };
-        let pods = [pod("a", "ovn", "10.17.0.5,fd00::5"), leaving, finished];
+        let mut pods = [
+            pod("a", "out", "10.17.0.5,fd00::5"),
+            pod("leaving", "out", "10.17.0.6"),
+            pod("finished", "out", "10.17.0.9"),
+            pod("elsewhere", "tenant", "10.17.0.7"),
+        ];
+        (pods[1].0.deleting, pods[2].0.finished) = (true, true);
         let egress = |subnet: &SubnetFacts, labels: &[(&str, &str)]| {
             gathered(std::slice::from_ref(subnet), &pods, labels).subnets[0].external_egress.clone()
         };

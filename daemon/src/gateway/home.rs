@@ -2,6 +2,7 @@
 //!
 //! A Subnet whose spec names another VPC (D110) or another CNI's provider (D149) is left where it is while addresses of it
 //! are in use. The controller says so ([`Kept`]); until it has, the agent goes by what it knew or finds. Pure.
+//! None of this is needed for a Subnet with an accepted spec, which names the place where it is.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -9,7 +10,7 @@ use std::time::{Duration, Instant};
 use ipnet::IpNet;
 
 use super::inputs::prefixes;
-use crate::kube::{Kept, SubnetFacts};
+use crate::kube::{Acceptance, Kept, SubnetFacts};
 use crate::plug::wanted::is_ovn_provider;
 
 /// So long after an agent's start the controller may not have judged a spec that was edited before. What names another
@@ -20,6 +21,7 @@ const VERDICT: Duration = Duration::from_secs(600);
 /// spec.
 pub(super) fn is_here(subnet: &SubnetFacts, cluster_router: &str) -> bool {
     match subnet.kept {
+        _ if !subnet.in_force() => false,
         Some(kept) => kept == Kept::InDefaultVpc,
         None => subnet.in_default_vpc(cluster_router) && is_ovn_provider(&subnet.provider),
     }
@@ -81,8 +83,10 @@ impl Home {
 
 /// Those in use whose spec names another place, and of which the controller has not said where they stay.
 fn unjudged<'a>(subnets: &[&'a SubnetFacts], cluster_router: &str) -> impl Iterator<Item = &'a SubnetFacts> {
-    let elsewhere =
-        |subnet: &&SubnetFacts| subnet.in_use && subnet.kept.is_none() && !is_here(subnet, cluster_router);
+    let elsewhere = |subnet: &&SubnetFacts| {
+        let judged = subnet.acceptance != Acceptance::Unrecorded || subnet.kept.is_some();
+        subnet.in_use && !judged && !is_here(subnet, cluster_router)
+    };
     subnets.iter().copied().filter(elsewhere)
 }
 
@@ -138,6 +142,11 @@ mod tests {
             assert!(!stays(&mut new, &moved, &none, 3), "it was never here");
             assert!(!stays(&mut new, &moved, &routes, 9_001), "the route is a leftover");
         }
+        // An accepted move is final.
+        let moved = SubnetFacts { acceptance: Acceptance::Accepted, ..subnet("tenant", "ovn") };
+        let mut home = Home::new(start);
+        home.staying(&[&here], "ovn-cluster", &routes, start);
+        assert!(home.staying(&[&moved], "ovn-cluster", &routes, start).is_empty());
         // A tenant's Subnet may have the prefix of one here.
         let (tenant, twin) = (subnet("tenant", "ovn"), SubnetFacts { uid: "twin".into(), ..here.clone() });
         let staying = Home::new(start).staying(&[&tenant, &twin], "ovn-cluster", &routes, start);

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::policy::ExternalEgress;
 use crate::firewall::Family;
+use crate::kube::NatPolicyRule;
 
 /// Everything that the wanted state depends on.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -39,6 +40,8 @@ pub struct Inputs {
     pub underlay: UnderlayInput,
     /// Settings.
     pub config: Config,
+    /// Input that was left out, for events.
+    pub problems: Vec<String>,
 }
 
 /// Where underlay pods may be, as far as their packets can be told from those of hosts.
@@ -88,6 +91,10 @@ pub struct SubnetInput {
     pub nat_outgoing: bool,
     /// `gatewayType` is `distributed`.
     pub distributed: bool,
+    /// Centralized, and what its pods send to the outside may leave through another node.
+    pub remote_gateway: bool,
+    /// For a private subnet, the CIDRs that may reach it.
+    pub private_allows: Option<Vec<IpNet>>,
     /// It is the join subnet.
     pub join: bool,
     /// Source address that this node gives to what leaves a centralized subnet (`gatewayNode: n:ip`), where this node
@@ -119,6 +126,35 @@ pub struct NatPolicy {
     pub destinations: Vec<IpNet>,
 }
 
+impl NatPolicy {
+    /// Parses a rule of a Subnet's status. A rule is taken whole or not at all: without one of its lists it would match
+    /// more than was meant.
+    pub(super) fn parse(rule: &NatPolicyRule) -> Result<Self, &'static str> {
+        // It becomes part of ipset names and iptables rules.
+        if !(1..=12).contains(&rule.id.len()) || !rule.id.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+            return Err("ruleID must be 1 to 12 hex digits");
+        }
+        let translate = match rule.action.to_ascii_lowercase().as_str() {
+            "nat" => true,
+            "forward" => false,
+            _ => return Err("action must be nat or forward"),
+        };
+        let list = |text: &str| {
+            let parts = text.split(',').map(str::trim).filter(|part| !part.is_empty());
+            parts
+                .map(prefix)
+                .collect::<Option<Vec<_>>>()
+                .ok_or("srcIPs and dstIPs must list addresses or CIDRs")
+        };
+        Ok(Self {
+            id: rule.id.clone(),
+            translate,
+            sources: list(&rule.sources)?,
+            destinations: list(&rule.destinations)?,
+        })
+    }
+}
+
 /// Addresses of `ovn0`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JoinInput {
@@ -133,7 +169,7 @@ pub struct JoinInput {
 /// Settings that come from flags.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Config {
-    /// TCP ports of nodes that pods may not reach: databases of OVN and metrics of our own programs.
+    /// TCP ports of nodes that pods may not reach: the databases of OVN, and STT.
     pub refused_tcp: Vec<(u16, u16)>,
     /// UDP ports of nodes that pods may not reach: a pod that can send to a tunnel's port can forge any sender.
     pub refused_udp: Vec<(u16, u16)>,
@@ -159,9 +195,8 @@ pub struct Clamp {
 impl Default for Config {
     fn default() -> Self {
         Self {
-            // Northbound, southbound, their raft ports, and the four of the interconnection; controller, monitor, daemon;
-            // STT.
-            refused_tcp: vec![(6641, 6648), (7471, 7471), (10660, 10661), (10665, 10665)],
+            // Northbound, southbound, their raft ports, and the four of the interconnection; STT.
+            refused_tcp: vec![(6641, 6648), (7471, 7471)],
             // VXLAN, Geneve.
             refused_udp: vec![(4789, 4789), (6081, 6081)],
             random_fully: true,
@@ -174,9 +209,11 @@ impl Default for Config {
 
 /// `v4,v6` as prefixes; what is none is left out.
 pub(crate) fn prefixes(text: &str) -> Vec<IpNet> {
-    let one =
-        |part: &str| part.parse::<IpNet>().ok().or_else(|| Some(IpNet::from(part.parse::<IpAddr>().ok()?)));
-    text.split(',').map(str::trim).filter_map(one).map(|net| net.trunc()).collect()
+    text.split(',').map(str::trim).filter_map(prefix).collect()
+}
+
+fn prefix(text: &str) -> Option<IpNet> {
+    text.parse().ok().or_else(|| text.parse::<IpAddr>().ok().map(IpNet::from)).map(|net| net.trunc())
 }
 
 /// This node's address in `gatewayNode` (`n1:ip,n2:[v6],n1:v6`): everything behind the first colon of an entry that
@@ -187,14 +224,14 @@ pub(super) fn designated(gateway_node: &str, node: &str) -> Vec<IpAddr> {
         .filter_map(|entry| {
             let (name, address) = entry.trim().split_once(':')?;
             let address = address.trim().trim_start_matches('[').trim_end_matches(']');
-            if name == node { address.parse().ok() } else { None }
+            if name.trim() == node { address.parse().ok() } else { None }
         })
         .collect()
 }
 
 /// Whether a node is named in `gatewayNode`, with an address or without.
 pub(super) fn is_named(gateway_node: &str, node: &str) -> bool {
-    gateway_node.split(',').any(|entry| entry.trim().split(':').next() == Some(node))
+    gateway_node.split(',').any(|entry| entry.split(':').next().map(str::trim) == Some(node))
 }
 
 /// An address or a range `a..b` as prefixes; what is neither is left out.

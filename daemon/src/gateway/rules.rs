@@ -3,7 +3,7 @@
 //! Where it differs from Kube-OVN, on purpose:
 //! - the rules that Kube-OVN puts straight into the built-in filter chains live in chains of ours (`OVN-INPUT`,
 //!   `OVN-FORWARD`, `OVN-OUTPUT`), so that they have an order, change atomically and go without a trace;
-//! - pods are refused the ports of the databases, of the metrics and of the tunnels on every node. A pod reaches a remote
+//! - pods are refused the ports of the databases and of the tunnels on every node. A pod reaches a remote
 //!   node through its own node, which gives the packet its own address on the way out: the remote node can't tell, so
 //!   its own node refuses, in FORWARD, before the translation;
 //! - a NAT policy is first-match, as documented, since a rule that matched ends its chain.
@@ -136,6 +136,9 @@ fn nat_postrouting(inputs: &Inputs, family: Family, names: &Names, random: &str)
         // A NodePort with externalTrafficPolicy Local or a hostPort, called by another node: OVN would
         // route the reply straight to that node, past the DNAT here.
         rule(&[&from(&names.other_node), &to(&names.subnets), "-m conntrack --ctstate DNAT", masquerade]),
+    ]);
+    rules.extend(replies_to_this_node(inputs, family));
+    rules.extend([
         rule(&[&marked(LOCAL_ONLY), &to(&names.distributed), "-j RETURN"]),
         rule(&[&marked(LOCAL_ONLY), masquerade]),
         // Answers to connections that came in routed: translating them would break them.
@@ -150,6 +153,28 @@ fn nat_postrouting(inputs: &Inputs, family: Family, names: &Names, random: &str)
         rules.push(rule(&[&format!("-s {cidr}"), &not_to(&names.subnets), &snat]));
     }
     rules.push(rule(&[&from(&names.nat), &not_to(&names.subnets), masquerade]));
+    rules
+}
+
+/// Masquerades DNATed connections to subnets whose gateway is another node, or the reply would leave there and miss the
+/// reverse DNAT. OVN routes replies to this node's own addresses here anyway.
+///
+/// A private subnet admits the join address, so only clients that it allows are given that address.
+fn replies_to_this_node(inputs: &Inputs, family: Family) -> Vec<Rule> {
+    let dnat = "-m addrtype ! --src-type LOCAL -m conntrack --ctstate DNAT -j OVN-MASQUERADE";
+    let mut rules = Vec::new();
+    for subnet in overlay(inputs).filter(|subnet| subnet.remote_gateway) {
+        let Some(cidr) = cidr_of(subnet, family) else { continue };
+        let allowed: Option<BTreeSet<_>> = subnet
+            .private_allows
+            .as_ref()
+            .map(|nets| nets.iter().filter(|net| Family::of(&net.addr()) == family).collect());
+        // iptables-save prints no source for a /0.
+        match allowed.filter(|nets| nets.iter().all(|net| net.prefix_len() > 0)) {
+            Some(nets) => rules.extend(nets.iter().map(|net| rule(&[&format!("-s {net} -d {cidr}"), dnat]))),
+            None => rules.push(rule(&[&format!("-d {cidr}"), dnat])),
+        }
+    }
     rules
 }
 

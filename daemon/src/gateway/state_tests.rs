@@ -86,6 +86,8 @@ fn any_inputs() -> impl Strategy<Value = Inputs> {
             validated: !(flags[3] && flags[4]),
             nat_outgoing: flags[5],
             distributed: flags[6],
+            remote_gateway: !flags[6] && !flags[7],
+            private_allows: flags[2].then(|| vec!["192.0.2.0/24".parse().unwrap()]),
             join: number == 0,
             egress_ips: if flags[7] { vec!["172.30.0.100".parse().unwrap()] } else { vec![] },
             nat_policy,

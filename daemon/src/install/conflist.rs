@@ -46,6 +46,14 @@ pub fn content(file: &Path, socket: &Path) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
+/// Whether the configuration chains a plugin to which the runtime passes pods' bandwidth annotations.
+pub(crate) fn handles_bandwidth(content: &[u8]) -> bool {
+    let conf: Value = serde_json::from_slice(content).unwrap_or_default();
+    let mut plugins = conf.get("plugins").and_then(Value::as_array).into_iter().flatten();
+    plugins
+        .any(|plugin| plugin["type"] != cni::api::PLUGIN_TYPE && plugin["capabilities"]["bandwidth"] == true)
+}
+
 /// Puts the configuration into the runtime's folder, readable by root alone. Nothing is written if it is there.
 ///
 /// # Errors

@@ -5,6 +5,7 @@
 //! reader that its connection is dead, and the server's retransmissions back
 //! off for minutes. Keepalive probes find out within ten seconds instead, and
 //! the user timeout does the same for requests that wait for an answer.
+//! A server that is reachable but stuck or overloaded is [`Paced`]'s business.
 
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -17,6 +18,7 @@ use hyper_util::rt::TokioExecutor;
 use kube::client::{Body, ClientBuilder, ConfigExt};
 use kube::{Client, Config};
 
+use super::paced::Paced;
 use crate::metrics::Metrics;
 
 /// Idle time after which a connection is probed.
@@ -60,7 +62,7 @@ fn build(config: Config, metrics: Arc<Metrics>) -> anyhow::Result<Client> {
     let https = config.rustls_https_connector_with_connector(http)?;
     let service = HyperClient::builder(TokioExecutor::new()).build::<_, Body>(https);
     let service = tower::ServiceExt::<hyper::Request<Body>>::map_err(service, Into::<tower::BoxError>::into);
-    let service = Metered { inner: service, metrics };
+    let service = Paced::new(Metered { inner: service, metrics });
     let builder = ClientBuilder::new(service, config.default_namespace.clone());
     // Layers wrap from the inside: authentication, then the server's base URI.
     Ok(match config.auth_layer()? {
@@ -105,7 +107,7 @@ where
 }
 
 /// A path without names, which would make every object a series of its own.
-fn template(path: &str) -> String {
+pub(super) fn template(path: &str) -> String {
     let mut parts: Vec<&str> = path.split('/').collect();
     // "", "api", version … or "", "apis", group, version …
     let first = if parts.get(1) == Some(&"apis") { 4 } else { 3 };

@@ -7,7 +7,7 @@ use kube::runtime::watcher;
 use kube::{Api, Client};
 use tokio_util::sync::CancellationToken;
 
-use super::facts::{NodeFacts, PodFacts, ServiceCidrFacts, SubnetFacts};
+use super::facts::{BANDWIDTH, IpFacts, NodeFacts, PodFacts, ServiceCidrFacts, SubnetFacts};
 use super::reflect::{Followed, Reflection, Unknown, WatchStatus};
 use super::underlay::{
     ExternalGatewayFacts, OvnEipFacts, OwnNodeFacts, ProviderNetworkFacts, ServiceFacts, VlanFacts,
@@ -19,6 +19,10 @@ use crate::frame::Objects;
 pub struct Cluster {
     /// Pods of this node that have a network of their own.
     pub pods: Reflection<PodFacts>,
+    /// IP objects labelled with this node.
+    pub ips: Reflection<IpFacts>,
+    /// IP objects of this node's pods that had to be fetched by name, such as that of a VM migrating here. Not watched.
+    pub fetched_ips: Reflection<IpFacts>,
     /// All nodes.
     pub nodes: Reflection<NodeFacts>,
     /// All subnets.
@@ -43,6 +47,8 @@ impl Default for Cluster {
     fn default() -> Self {
         Self {
             pods: Reflection::new("pods"),
+            ips: Reflection::new("ips").selector_optional(),
+            fetched_ips: Reflection::new("ips"),
             nodes: Reflection::new("nodes"),
             subnets: Reflection::new("subnets"),
             service_cidrs: Reflection::new("servicecidrs").optional(),
@@ -51,15 +57,23 @@ impl Default for Cluster {
             own_node: Reflection::new("own-node"),
             external_gateway: Reflection::new("configmaps").optional(),
             ovn_eips: Reflection::new("ovn-eips").optional(),
-            services: Reflection::new("services").optional(),
+            services: Reflection::new("services").optional().selector_optional(),
         }
     }
 }
 
 impl Cluster {
-    fn all(&self) -> [&dyn Followed; 10] {
+    /// Hides Kubernetes' bandwidth annotations from the agent, because a chained plugin acts on them.
+    #[must_use]
+    pub(crate) fn without_bandwidth(self) -> Self {
+        let hide = |pod: &mut PodFacts| pod.annotations.retain(|key, _| !BANDWIDTH.contains(&key.as_str()));
+        Self { pods: self.pods.edited(hide), ..self }
+    }
+
+    fn all(&self) -> [&dyn Followed; 11] {
         [
             &self.pods,
+            &self.ips,
             &self.nodes,
             &self.subnets,
             &self.service_cidrs,
@@ -129,6 +143,9 @@ pub fn spawn_watches(
         }};
     }
     follow!(pods, resource("", "v1", "Pod", "pods"), mine);
+    // A node name of more than 63 characters is no label value; all IP objects are watched then.
+    let local = watcher::Config::default().labels(&format!("{}={node}", crds::keys::NODE_NAME_LABEL));
+    follow!(ips, resource(crds::GROUP, "v1", "IP", "ips"), local);
     follow!(nodes, resource("", "v1", "Node", "nodes"), all.clone());
     follow!(subnets, resource(crds::GROUP, "v1", "Subnet", "subnets"), all.clone());
     follow!(service_cidrs, resource("networking.k8s.io", "v1", "ServiceCIDR", "servicecidrs"), all.clone());
@@ -146,7 +163,7 @@ pub fn spawn_watches(
     let ports = format!("{} in (lrp,lsp)", crds::keys::OVN_EIP_TYPE_LABEL);
     let ports = watcher::Config::default().labels(&ports);
     follow!(ovn_eips, resource(crds::GROUP, "v1", "OvnEip", "ovn-eips"), ports);
-    // The API server keeps addresses in the status of this type only.
+    // The API server keeps addresses in the status of this type only. It can select by type since Kubernetes 1.31.
     let outside = watcher::Config::default().fields("spec.type=LoadBalancer");
     follow!(services, resource("", "v1", "Service", "services"), outside);
     tasks

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use serde_json::Value;
 
-use super::facts::{NodeFacts, PodFacts, PodKey, ServiceCidrFacts, SubnetFacts};
+use super::facts::{IpFacts, NodeFacts, PodFacts, PodKey, ServiceCidrFacts, SubnetFacts};
 use super::underlay::{
     ExternalGatewayFacts, OvnEipFacts, OwnNodeFacts, ProviderNetworkFacts, ServiceFacts, VlanFacts,
 };
@@ -40,6 +40,7 @@ macro_rules! cluster_fact {
 }
 
 cluster_fact!(
+    IpFacts,
     NodeFacts,
     SubnetFacts,
     ServiceCidrFacts,

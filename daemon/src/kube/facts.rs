@@ -7,6 +7,8 @@ use std::sync::Arc;
 
 use serde_json::Value;
 
+use crate::netlink::Mac;
+
 /// Namespace and name of a pod or a Service.
 pub type PodKey = (Arc<str>, Arc<str>);
 
@@ -29,7 +31,12 @@ pub struct PodFacts {
     pub ends: Option<jiff::Timestamp>,
     /// Succeeded or Failed: its sandbox has no network any more.
     pub finished: bool,
+    /// Name of the KubeVirt VirtualMachineInstance that owns it.
+    pub vmi: Option<String>,
 }
+
+/// Kubernetes' standard annotations that limit what a pod receives and sends.
+pub const BANDWIDTH: [&str; 2] = ["kubernetes.io/ingress-bandwidth", "kubernetes.io/egress-bandwidth"];
 
 impl PodFacts {
     /// Whether a call with this UID (`K8S_POD_UID`; empty when the runtime gives none) is about this pod.
@@ -48,12 +55,55 @@ impl PodFacts {
         !self.finished && (!self.deleting || in_grace())
     }
 
-    /// The annotation `<provider>.kubernetes.io/<key>`, unless empty.
+    /// The annotation `<provider>.kubernetes.io/<key>`, trimmed, unless empty.
     pub fn annotation(&self, provider: &str, key: &str) -> Option<&str> {
         self.annotations
             .get(&crds::keys::pod_key(provider, key))
-            .map(String::as_str)
+            .map(|value| value.trim())
             .filter(|value| !value.is_empty())
+    }
+
+    /// A boolean annotation, in any letter case.
+    ///
+    /// # Errors
+    /// The text of an event, when it is neither true nor false.
+    pub fn boolean(&self, provider: &str, key: &str) -> Result<Option<bool>, String> {
+        let Some(text) = self.annotation(provider, key) else { return Ok(None) };
+        text.to_ascii_lowercase().parse().map(Some).map_err(|_| {
+            let (key, text) = (crds::keys::pod_key(provider, key), format!("{text:.40}"));
+            format!("annotation {key}: {text:?} is neither true nor false and is ignored")
+        })
+    }
+}
+
+/// An IP object: the controller's record of a logical switch port's addresses. Pod authors cannot write it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct IpFacts {
+    /// Namespace of the pod; empty for a node's port.
+    pub namespace: String,
+    /// Name of the pod or the virtual machine.
+    pub owner: String,
+    /// It belongs to a virtual machine.
+    pub vm: bool,
+    /// Subnet.
+    pub subnet: String,
+    /// Addresses.
+    pub addresses: Vec<IpAddr>,
+    /// MAC.
+    pub mac: Option<Mac>,
+    /// Being deleted.
+    pub deleting: bool,
+}
+
+impl IpFacts {
+    /// Whether it was allocated to this pod. The object's name does not tell: pod names may contain dots.
+    pub fn belongs_to(&self, pod: &PodFacts) -> bool {
+        let named = match (&pod.vmi, self.vm) {
+            (Some(vmi), true) => self.owner == *vmi || self.owner == pod.name,
+            (None, true) => false,
+            (_, false) => self.owner == pod.name,
+        };
+        named && self.namespace == pod.namespace
     }
 }
 
@@ -86,9 +136,9 @@ pub struct NodeFacts {
 }
 
 impl NodeFacts {
-    /// An annotation, unless empty.
+    /// An annotation, trimmed, unless empty.
     pub fn annotation(&self, key: &str) -> Option<&str> {
-        self.annotations.get(key).map(String::as_str).filter(|value| !value.is_empty())
+        self.annotations.get(key).map(|value| value.trim()).filter(|value| !value.is_empty())
     }
 }
 
@@ -126,9 +176,36 @@ impl Kept {
     }
 }
 
-/// A Subnet.
+/// Which spec of a Subnet is in force.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Acceptance {
+    /// `status.acceptedSpec`, whatever the conditions say.
+    Accepted,
+    /// `spec`: the status comes from Kube-OVN or an older controller, which write no `acceptedSpec`.
+    #[default]
+    Unrecorded,
+    /// None: the controller has not validated the Subnet yet.
+    Pending,
+    /// None: the controller has never accepted it.
+    Rejected,
+}
+
+impl Acceptance {
+    fn of(subnet: &Value) -> Self {
+        match subnet.pointer("/status/acceptedSpec").and_then(Value::as_object) {
+            Some(spec) if spec.is_empty() => Self::Rejected,
+            Some(_) => Self::Accepted,
+            None if list(subnet, "/status/conditions").is_empty() => Self::Pending,
+            None => Self::Unrecorded,
+        }
+    }
+}
+
+/// A Subnet, with the spec that is in force. Without one it has no CIDR and no settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SubnetFacts {
+    /// Where the spec comes from.
+    pub acceptance: Acceptance,
     /// Name.
     pub name: String,
     /// UID.
@@ -151,6 +228,10 @@ pub struct SubnetFacts {
     pub gateway_node_selectors: Vec<Value>,
     /// Addresses and ranges that are no pods'.
     pub exclude_ips: Vec<String>,
+    /// Isolated from everything but `allow_subnets`.
+    pub private: bool,
+    /// CIDRs that may reach a private subnet.
+    pub allow_subnets: Vec<String>,
     /// Equal-cost routes over gateway nodes.
     pub enable_ecmp: bool,
     /// Translate the source of traffic that leaves.
@@ -185,7 +266,7 @@ pub struct SubnetFacts {
     pub u2o_interconnection_mac: String,
     /// Status: it has addresses in use.
     pub in_use: bool,
-    /// Status: the Validated condition is True.
+    /// Status: the spec was accepted, or the Validated condition is True.
     pub validated: bool,
     /// Status: it is kept where it was.
     pub kept: Option<Kept>,
@@ -194,6 +275,11 @@ pub struct SubnetFacts {
 }
 
 impl SubnetFacts {
+    /// Whether it has a spec that nodes may act on.
+    pub fn in_force(&self) -> bool {
+        matches!(self.acceptance, Acceptance::Accepted | Acceptance::Unrecorded)
+    }
+
     /// Underlay: pods sit on the physical network.
     pub fn is_underlay(&self) -> bool {
         !self.vlan.is_empty() && !self.logical_gateway
@@ -216,6 +302,14 @@ pub struct ServiceCidrFacts {
 
 pub(super) fn text(value: &Value, pointer: &str) -> String {
     value.pointer(pointer).and_then(Value::as_str).unwrap_or_default().to_owned()
+}
+
+fn trimmed(value: &Value, pointer: &str) -> String {
+    text(value, pointer).trim().to_owned()
+}
+
+fn strings(value: &Value, pointer: &str) -> Vec<String> {
+    list(value, pointer).iter().filter_map(Value::as_str).map(|text| text.trim().to_owned()).collect()
 }
 
 pub(super) fn flag(value: &Value, pointer: &str) -> bool {
@@ -264,10 +358,33 @@ impl PodFacts {
             annotations: map(value, "/metadata/annotations", |key| {
                 (key.contains(".kubernetes.io/") && !key.starts_with("kubectl.kubernetes.io/"))
                     || key.starts_with("kubevirt.io/")
+                    || BANDWIDTH.contains(&key)
             }),
             deleting: value.pointer("/metadata/deletionTimestamp").is_some(),
             ends: text(value, "/metadata/deletionTimestamp").parse().ok(),
             finished: matches!(text(value, "/status/phase").as_str(), "Succeeded" | "Failed"),
+            vmi: list(value, "/metadata/ownerReferences")
+                .iter()
+                .filter(|owner| text(owner, "/apiVersion").starts_with("kubevirt.io/"))
+                .find(|owner| text(owner, "/kind") == "VirtualMachineInstance")
+                .map(|owner| text(owner, "/name")),
+        })
+    }
+}
+
+impl IpFacts {
+    /// From the object as the API server sends it.
+    pub(super) fn project(value: &Value) -> Result<Self, String> {
+        named(value)?;
+        let addresses = text(value, "/spec/ipAddress");
+        Ok(Self {
+            namespace: text(value, "/spec/namespace"),
+            owner: text(value, "/spec/podName"),
+            vm: text(value, "/spec/podType") == "VirtualMachine",
+            subnet: text(value, "/spec/subnet"),
+            addresses: addresses.split(',').filter_map(|ip| ip.trim().parse().ok()).collect(),
+            mac: text(value, "/spec/macAddress").parse().ok(),
+            deleting: value.pointer("/metadata/deletionTimestamp").is_some(),
         })
     }
 }
@@ -301,48 +418,62 @@ impl NodeFacts {
 impl SubnetFacts {
     /// From the object as the API server sends it.
     pub(super) fn project(value: &Value) -> Result<Self, String> {
+        let (name, uid, acceptance) = (named(value)?, text(value, "/metadata/uid"), Acceptance::of(value));
+        let spec = match acceptance {
+            Acceptance::Accepted => &value["status"]["acceptedSpec"],
+            Acceptance::Unrecorded => &value["spec"],
+            // The provider is kept so that an ADD for it waits instead of failing.
+            Acceptance::Pending => {
+                let provider = trimmed(value, "/spec/provider");
+                return Ok(Self { name, uid, acceptance, provider, ..Self::default() });
+            }
+            Acceptance::Rejected => return Ok(Self { name, uid, acceptance, ..Self::default() }),
+        };
+        // The controller leaves a very long list out of acceptedSpec.
+        let excluding = if spec.get("excludeIps").is_some() { spec } else { &value["spec"] };
+        let validated = condition(value, "Validated").filter(|_| acceptance == Acceptance::Unrecorded);
         Ok(Self {
-            name: named(value)?,
-            uid: text(value, "/metadata/uid"),
+            name,
+            uid,
+            acceptance,
             deleting: value.pointer("/metadata/deletionTimestamp").is_some(),
-            vpc: text(value, "/spec/vpc"),
-            cidr_block: text(value, "/spec/cidrBlock"),
-            gateway: text(value, "/spec/gateway"),
-            provider: text(value, "/spec/provider"),
-            gateway_type: text(value, "/spec/gatewayType"),
-            gateway_node: text(value, "/spec/gatewayNode"),
-            gateway_node_selectors: list(value, "/spec/gatewayNodeSelectors").to_vec(),
-            exclude_ips: list(value, "/spec/excludeIps")
-                .iter()
-                .filter_map(Value::as_str)
-                .map(str::to_owned)
-                .collect(),
-            enable_ecmp: flag(value, "/spec/enableEcmp"),
-            nat_outgoing: flag(value, "/spec/natOutgoing"),
-            external_egress_gateway: text(value, "/spec/externalEgressGateway"),
-            policy_routing_priority: number(value, "/spec/policyRoutingPriority"),
-            policy_routing_table_id: number(value, "/spec/policyRoutingTableID"),
-            mtu: number(value, "/spec/mtu"),
-            vlan: text(value, "/spec/vlan"),
-            logical_gateway: flag(value, "/spec/logicalGateway"),
-            disable_gateway_check: flag(value, "/spec/disableGatewayCheck"),
-            u2o_interconnection: flag(value, "/spec/u2oInterconnection"),
-            enable_lb: value.pointer("/spec/enableLb").and_then(Value::as_bool),
-            node_network: text(value, "/spec/nodeNetwork"),
-            external_lb_addresses: flag(value, "/spec/enableExternalLBAddress"),
+            vpc: trimmed(spec, "/vpc"),
+            cidr_block: trimmed(spec, "/cidrBlock"),
+            gateway: trimmed(spec, "/gateway"),
+            provider: trimmed(spec, "/provider"),
+            gateway_type: trimmed(spec, "/gatewayType"),
+            gateway_node: trimmed(spec, "/gatewayNode"),
+            gateway_node_selectors: list(spec, "/gatewayNodeSelectors").to_vec(),
+            exclude_ips: strings(excluding, "/excludeIps"),
+            private: flag(spec, "/private"),
+            allow_subnets: strings(spec, "/allowSubnets"),
+            enable_ecmp: flag(spec, "/enableEcmp"),
+            nat_outgoing: flag(spec, "/natOutgoing"),
+            external_egress_gateway: trimmed(spec, "/externalEgressGateway"),
+            policy_routing_priority: number(spec, "/policyRoutingPriority"),
+            policy_routing_table_id: number(spec, "/policyRoutingTableID"),
+            mtu: number(spec, "/mtu"),
+            vlan: trimmed(spec, "/vlan"),
+            logical_gateway: flag(spec, "/logicalGateway"),
+            disable_gateway_check: flag(spec, "/disableGatewayCheck"),
+            u2o_interconnection: flag(spec, "/u2oInterconnection"),
+            enable_lb: spec.pointer("/enableLb").and_then(Value::as_bool),
+            node_network: trimmed(spec, "/nodeNetwork"),
+            external_lb_addresses: flag(spec, "/enableExternalLBAddress"),
             activate_gateway: text(value, "/status/activateGateway"),
             u2o_interconnection_ip: text(value, "/status/u2oInterconnectionIP"),
             u2o_interconnection_mac: text(value, "/status/u2oInterconnectionMAC"),
             in_use: ["/status/v4usingIPs", "/status/v6usingIPs"]
                 .iter()
                 .any(|path| value.pointer(path).and_then(Value::as_f64).is_some_and(|count| count > 0.0)),
-            validated: condition(value, "Validated").is_some_and(|c| text(c, "/status") == "True"),
-            kept: condition(value, "Validated").and_then(|c| Kept::from_reason(&text(c, "/reason"))),
+            validated: acceptance == Acceptance::Accepted
+                || validated.is_some_and(|c| text(c, "/status") == "True"),
+            kept: validated.and_then(|c| Kept::from_reason(&text(c, "/reason"))),
             nat_policy_rules: list(value, "/status/natOutgoingPolicyRules")
                 .iter()
                 .map(|rule| NatPolicyRule {
                     id: text(rule, "/ruleID"),
-                    action: text(rule, "/action"),
+                    action: trimmed(rule, "/action"),
                     sources: text(rule, "/match/srcIPs"),
                     destinations: text(rule, "/match/dstIPs"),
                 })
@@ -356,7 +487,7 @@ impl ServiceCidrFacts {
     pub(super) fn project(value: &Value) -> Result<Self, String> {
         named(value)?;
         Ok(Self {
-            cidrs: list(value, "/spec/cidrs").iter().filter_map(Value::as_str).map(str::to_owned).collect(),
+            cidrs: strings(value, "/spec/cidrs"),
             ready: condition(value, "Ready").is_some_and(|c| text(c, "/status") == "True"),
         })
     }
@@ -396,6 +527,53 @@ mod tests {
         assert_eq!(subnet(1), subnet(2));
         assert!(subnet(1).in_use && !subnet(0).in_use);
         assert!(subnet(1).validated && !subnet(1).is_underlay() && subnet(1).in_default_vpc("ovn-cluster"));
+    }
+
+    #[test]
+    fn a_subnet_is_read_from_the_spec_that_is_in_force() {
+        let subnet = |status: Value| {
+            let spec = json!({"cidrBlock": "10.78.0.0/16\n", "natOutgoing": true, "vlan": "v", "excludeIps": ["10.78.1.9"]});
+            SubnetFacts::project(&json!({"metadata": {"name": "s"}, "spec": spec, "status": status})).unwrap()
+        };
+        let failed =
+            json!([{"type": "Validated", "status": "False", "reason": crds::keys::KEPT_IN_OTHER_VPC}]);
+
+        let accepted = subnet(json!({"conditions": failed, "acceptedSpec": {"cidrBlock": "10.78.1.0/24"}}));
+        assert_eq!((accepted.cidr_block.as_str(), accepted.nat_outgoing), ("10.78.1.0/24", false));
+        assert!(
+            accepted.in_force() && accepted.validated && accepted.kept.is_none() && !accepted.is_underlay()
+        );
+        assert_eq!(accepted.exclude_ips, ["10.78.1.9"]);
+        assert!(subnet(json!({"acceptedSpec": {"excludeIps": []}})).exclude_ips.is_empty());
+
+        let older = subnet(json!({"conditions": failed}));
+        assert_eq!((older.cidr_block.as_str(), older.kept), ("10.78.0.0/16", Some(Kept::Elsewhere)));
+        assert!(older.in_force() && !older.validated);
+
+        for (status, acceptance) in [
+            (json!({"conditions": failed, "acceptedSpec": {}}), Acceptance::Rejected),
+            (json!({"conditions": []}), Acceptance::Pending),
+            (Value::Null, Acceptance::Pending),
+        ] {
+            assert_eq!(
+                subnet(status),
+                SubnetFacts { name: "s".into(), acceptance, ..SubnetFacts::default() }
+            );
+        }
+    }
+
+    #[test]
+    fn booleans_are_trimmed_and_read_in_any_case() {
+        let mirror = |text: &str| {
+            let metadata = json!({"name": "p", "annotations": {"ovn.kubernetes.io/mirror": text}});
+            PodFacts::project(&json!({"metadata": metadata})).unwrap().boolean("ovn", "mirror")
+        };
+        for (text, value) in
+            [("True", Some(true)), ("true\n", Some(true)), (" FALSE", Some(false)), (" ", None)]
+        {
+            assert_eq!(mirror(text), Ok(value), "{text:?}");
+        }
+        assert!(mirror("yes").unwrap_err().contains("ovn.kubernetes.io/mirror: \"yes\""));
     }
 
     /// The runtime calls a static pod by the UID that the kubelet made from its file; the API server gives the mirror

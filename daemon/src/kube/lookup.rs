@@ -1,4 +1,4 @@
-//! Pods asked for by name, where the watch does not tell of one.
+//! Pods and IP objects asked for by name, where the watch does not tell of one.
 //!
 //! In: namespace and name. Out: what decides whether waiting for the watch makes sense. The answer is the API server's
 //! own (a read without a resource version is never older than the question), so that "no such pod" is final.
@@ -12,7 +12,7 @@ use serde_json::Value;
 use tokio::sync::Semaphore;
 
 use super::cluster::resource;
-use super::facts::PodFacts;
+use super::facts::{IpFacts, PodFacts};
 use super::patch::KubeError;
 
 /// Questions on their way at the same time: a burst of pods must not become a burst of requests.
@@ -31,7 +31,7 @@ pub struct FoundPod {
     pub host_network: bool,
 }
 
-/// Asks for single pods.
+/// Asks for single pods and their IP objects.
 #[derive(Clone)]
 pub struct PodLookup {
     client: Client,
@@ -49,23 +49,44 @@ impl PodLookup {
     /// # Errors
     /// When the API server refuses or does not answer in time: then nothing is known.
     pub async fn pod(&self, namespace: &str, name: &str) -> Result<Option<FoundPod>, KubeError> {
+        let pods = Api::namespaced_with(self.client.clone(), namespace, &resource("", "v1", "Pod", "pods"));
+        let found = self.get(pods, name, |pod| {
+            Ok(FoundPod {
+                facts: PodFacts::project(pod)?,
+                node: pod.pointer("/spec/nodeName").and_then(Value::as_str).unwrap_or_default().to_owned(),
+                host_network: pod.pointer("/spec/hostNetwork") == Some(&Value::Bool(true)),
+            })
+        });
+        found.await.map_err(|error| KubeError::new("ask for the pod", error))
+    }
+
+    /// The IP object of that name; `None` if there is none.
+    ///
+    /// # Errors
+    /// As [`PodLookup::pod`].
+    pub async fn ip(&self, name: &str) -> Result<Option<IpFacts>, KubeError> {
+        // Pod authors choose parts of the name, and it becomes a URL path.
+        if !name.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-' | b'.')) {
+            return Ok(None);
+        }
+        let ips = Api::all_with(self.client.clone(), &resource(crds::GROUP, "v1", "IP", "ips"));
+        self.get(ips, name, IpFacts::project)
+            .await
+            .map_err(|error| KubeError::new("get the IP object", error))
+    }
+
+    async fn get<T>(
+        &self,
+        api: Api<DynamicObject>,
+        name: &str,
+        project: impl Fn(&Value) -> Result<T, String>,
+    ) -> Result<Option<T>, kube::Error> {
         // The semaphore is never closed.
         let _permit = self.at_once.acquire().await.ok();
-        let pods = resource("", "v1", "Pod", "pods");
-        let pods = Api::<DynamicObject>::namespaced_with(self.client.clone(), namespace, &pods);
-        let answer = tokio::time::timeout(PATIENCE, pods.get_opt(name)).await;
-        let late = |_| kube::Error::Service("no answer in time".into());
-        let pod = answer
-            .map_err(late)
-            .and_then(|answer| answer)
-            .map_err(|error| KubeError::new("ask for the pod", error))?;
-        let Some(pod) = pod else { return Ok(None) };
-        let unread = |error: String| KubeError::new("ask for the pod", kube::Error::Service(error.into()));
-        let pod = serde_json::to_value(pod).map_err(|error| unread(error.to_string()))?;
-        Ok(Some(FoundPod {
-            facts: PodFacts::project(&pod).map_err(unread)?,
-            node: pod.pointer("/spec/nodeName").and_then(Value::as_str).unwrap_or_default().to_owned(),
-            host_network: pod.pointer("/spec/hostNetwork") == Some(&Value::Bool(true)),
-        }))
+        let answer = tokio::time::timeout(PATIENCE, api.get_opt(name)).await;
+        let answer = answer.map_err(|_| kube::Error::Service("no answer in time".into()))?;
+        let Some(object) = answer? else { return Ok(None) };
+        let object = serde_json::to_value(object).map_err(kube::Error::SerdeError)?;
+        project(&object).map(Some).map_err(|error| kube::Error::Service(error.into()))
     }
 }

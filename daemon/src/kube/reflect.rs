@@ -80,6 +80,10 @@ pub struct Reflection<T: Fact> {
     kind: &'static str,
     /// The agent can do without the kind.
     optional: bool,
+    /// The selector only saves work: without it the result is the same.
+    selector_optional: bool,
+    /// Applied to each object that the watch delivers.
+    edit: fn(&mut T),
     bounds: Bounds,
     state: watch::Sender<Loaded<T>>,
     meter: std::sync::Mutex<Meter>,
@@ -139,6 +143,8 @@ impl<T: Fact> Reflection<T> {
         Self {
             kind,
             optional: false,
+            selector_optional: false,
+            edit: |_| (),
             bounds: Bounds::default(),
             state: watch::Sender::default(),
             meter: std::sync::Mutex::default(),
@@ -150,6 +156,19 @@ impl<T: Fact> Reflection<T> {
     pub fn optional(mut self) -> Self {
         self.optional = true;
         self
+    }
+
+    /// If the API server rejects the selector, all objects of the kind are watched.
+    #[must_use]
+    pub(super) fn selector_optional(mut self) -> Self {
+        self.selector_optional = true;
+        self
+    }
+
+    /// Edits each object that the watch delivers.
+    #[must_use]
+    pub(super) fn edited(self, edit: fn(&mut T)) -> Self {
+        Self { edit, ..self }
     }
 
     /// A snapshot.
@@ -250,8 +269,10 @@ impl<T: Fact> Reflection<T> {
         config: watcher::Config,
         cancel: CancellationToken,
     ) {
-        let start = || watcher(api.clone(), config.clone());
-        let mut stream = pin!(start());
+        // Nodes that started together do not renew their watches together.
+        let mut config = config.timeout(rand::random_range(WATCH_SECONDS));
+        let start = |config: &watcher::Config| watcher(api.clone(), config.clone());
+        let mut stream = pin!(start(&config));
         let mut listing: Option<BTreeMap<T::Key, T>> = None;
         let mut pause = RETRY_MIN;
         let mut refusals = Refusals::new(self.bounds);
@@ -282,6 +303,15 @@ impl<T: Fact> Reflection<T> {
                 }
                 Some(Err(error)) => error,
             };
+            let status = refusal::status(&error);
+            if self.selector_optional
+                && status == Some(refusal::BAD_REQUEST)
+                && config.field_selector.take().or(config.label_selector.take()).is_some()
+            {
+                tracing::info!(kind = self.kind, error = %error, "the selector is not supported; watching all objects");
+                stream.set(start(&config));
+                continue;
+            }
             let refused = refusal::code(&error);
             self.measure(|meter| (meter.breaks, meter.refused) = (meter.breaks + 1, refused));
             let verdict = match refused.filter(|_| self.optional) {
@@ -294,7 +324,7 @@ impl<T: Fact> Reflection<T> {
                         tracing::warn!(kind = self.kind, error = %error, "the watch broke; trying again");
                     }
                     broken.get_or_insert_with(Instant::now);
-                    let most = if refused.is_some() { RETRY_REFUSED } else { RETRY_MAX };
+                    let most = if status.is_some() { RETRY_REFUSED } else { RETRY_MAX };
                     let now = pause;
                     pause = (pause * 2).min(most);
                     now
@@ -316,13 +346,13 @@ impl<T: Fact> Reflection<T> {
                     }
                     self.replace(BTreeMap::new());
                     // A watch that goes on where it was would not tell of what is there when the kind comes.
-                    stream.set(start());
+                    stream.set(start(&config));
                     self.bounds.again
                 }
             };
             tokio::select! {
                 () = cancel.cancelled() => return,
-                () = tokio::time::sleep(wait) => {}
+                () = tokio::time::sleep(wait.mul_f64(rand::random_range(0.5..=1.0))) => {}
             }
         }
     }
@@ -353,7 +383,10 @@ impl<T: Fact> Reflection<T> {
     fn take(&self, object: Watched<T>) -> Option<(T::Key, Option<T>)> {
         let key = object.key();
         match (key, object.fact) {
-            (Some(key), Ok(fact)) => Some((key, Some(fact))),
+            (Some(key), Ok(mut fact)) => {
+                (self.edit)(&mut fact);
+                Some((key, Some(fact)))
+            }
             (key, Err(error)) => {
                 self.measure(|meter| meter.undecodable += 1);
                 tracing::warn!(kind = self.kind, object = ?key, error, "an object can't be decoded; left out");
@@ -365,11 +398,13 @@ impl<T: Fact> Reflection<T> {
 }
 
 /// First pause after a break, doubled up to [`RETRY_MAX`]: an outage's end is
-/// noticed soon.
+/// noticed soon. Each pause is shortened at random by up to a half.
 const RETRY_MIN: Duration = Duration::from_millis(100);
 const RETRY_MAX: Duration = Duration::from_secs(2);
-/// The same for refusals: they come at once and cost the server little, but from every node.
+/// The same when the server answers with an error: it is up, and hears from every node.
 const RETRY_REFUSED: Duration = Duration::from_secs(10);
+/// How long the server keeps one watch open. The client library allows less than 295.
+const WATCH_SECONDS: std::ops::Range<u32> = 200..290;
 
 #[cfg(test)]
 #[path = "reflect_tests.rs"]

@@ -135,6 +135,30 @@ async fn a_kind_that_comes_goes_and_comes_again_is_listed_each_time() {
     until(|| names(&kind) == ["b"]).await;
 }
 
+/// Kubernetes 1.29 and 1.30 cannot select Services by type.
+#[tokio::test]
+async fn services_are_watched_without_a_selector_that_the_server_rejects() {
+    let service = tower::service_fn(async |request: Request<Body>| {
+        let query = request.uri().query().unwrap_or_default();
+        let (code, body) = if query.contains("spec.type") {
+            (
+                400,
+                json!({"kind": "Status", "status": "Failure", "reason": "BadRequest", "message": "", "code": 400}),
+            )
+        } else if query.contains("watch=") {
+            std::future::pending().await
+        } else {
+            (200, json!({"metadata": {"resourceVersion": "1"}, "items": []}))
+        };
+        Response::builder().status(code).body(Body::from(body.to_string().into_bytes()))
+    });
+    let cluster = Arc::new(crate::kube::Cluster::default());
+    let scope = crate::kube::WatchScope { node: "n1", external_gateway_namespace: "kube-system" };
+    let client = Client::new(service, "default");
+    let _watches = crate::kube::spawn_watches(&client, scope, &cluster, &CancellationToken::new());
+    until(|| cluster.services.synced() && cluster.unknown().is_empty()).await;
+}
+
 fn node(name: &str, address: &str) -> NodeFacts {
     NodeFacts { name: name.into(), internal_ips: vec![address.parse().unwrap()], ..NodeFacts::default() }
 }

@@ -17,6 +17,8 @@ use super::reflect::Loaded;
 
 /// The agent may not see the kind.
 pub(super) const FORBIDDEN: u16 = 403;
+/// The server does not understand the request, its selector for example.
+pub(super) const BAD_REQUEST: u16 = 400;
 /// There is no such kind.
 const NOT_FOUND: u16 = 404;
 
@@ -98,10 +100,15 @@ impl Refusals {
 
 /// The status of a refusal; `None` if the server, or the network, has another trouble.
 pub(super) fn code(error: &watcher::Error) -> Option<u16> {
+    status(error).filter(|code| matches!(*code, FORBIDDEN | NOT_FOUND))
+}
+
+/// The HTTP status with which a list or a watch was answered, if it was.
+pub(super) fn status(error: &watcher::Error) -> Option<u16> {
     use watcher::Error::{InitialListFailed, WatchStartFailed};
     match error {
         InitialListFailed(kube::Error::Api(status)) | WatchStartFailed(kube::Error::Api(status)) => {
-            Some(status.code).filter(|code| matches!(*code, FORBIDDEN | NOT_FOUND))
+            Some(status.code)
         }
         _ => None,
     }

@@ -171,11 +171,14 @@ pub fn choose(flags: &Flags, host: &HostView, link: &Link, wish: &Wish) -> Resul
     })
 }
 
-/// The node's address in each node network; junk counts as empty (§3.2).
+/// The node's address in each node network; junk is left out, and ADD reports the network as not found.
 pub fn node_networks(node: Option<&NodeFacts>) -> BTreeMap<String, IpAddr> {
     node.and_then(|node| node.annotation(crds::keys::NODE_NETWORKS))
-        .and_then(|json| serde_json::from_str(json).ok())
-        .unwrap_or_default()
+        .and_then(|json| serde_json::from_str::<BTreeMap<String, String>>(json).ok())
+        .into_iter()
+        .flatten()
+        .filter_map(|(name, ip)| Some((name, ip.trim().parse().ok()?)))
+        .collect()
 }
 
 /// The keys of `Open_vSwitch:external_ids` that the agent owns here.

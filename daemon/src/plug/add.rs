@@ -97,6 +97,10 @@ impl Plugger {
                     let pod = pod.clone();
                     self.recorder.record(pod, EventType::Warning, "PodNetworkOptionIgnored", message);
                 }
+                if !wanted.warnings.is_empty() {
+                    let message = wanted.warnings.join("; ");
+                    self.recorder.record(pod.clone(), EventType::Warning, "PodNetworkOptionIgnored", message);
+                }
                 if !wanted.unsupported.is_empty() {
                     let message = format!(
                         "these annotations have no effect in this version: {}; remove them",
@@ -140,21 +144,18 @@ impl Plugger {
                 return Err(failed("another call for this container has not come to its end"));
             }
         };
-        let bound = self.bound_subnet(request)?;
+        self.require_provider(request)?;
         let (mut wanted, deadline) = tokio::select! {
             ready = self.wait_ready(request) => ready?,
             () = running.cancelled.cancelled() => return Err(unwanted()),
         };
         let deadline = deadline.min(end);
-        if wanted.subnet.is_empty() {
-            wanted.subnet = bound.unwrap_or_default();
-        }
+        let subnet = self.wait_subnet(&wanted.subnet, deadline).await?;
         let routes_wanted = wanted.routes.clone();
         if !wanted.is_ovn {
             self.delegate(request, &wanted).await?;
             return Ok((answer(&wanted, "", 0, api_routes(&routes_wanted)), wanted));
         }
-        let subnet = self.wait_subnet(&wanted.subnet, deadline).await?;
         let network = self.wait_network(deadline).await?;
         phase.done("controller");
         // A repeated call keeps what the first one made.

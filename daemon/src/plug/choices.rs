@@ -22,7 +22,7 @@ pub(super) fn validate(request: &CniRequest) -> Result<(), PlugError> {
         return invalid("net_ns is needed");
     }
     if request.if_name.len() > 15
-        || request.if_name.contains(['/', ' ', ':'])
+        || request.if_name.contains(|c: char| !c.is_ascii_graphic() || matches!(c, '/' | ':' | '%'))
         || request.if_name.starts_with('.')
     {
         return invalid("if_name is no interface name");

@@ -11,7 +11,7 @@ use super::locks::RunningAdd;
 use super::origin::Origin;
 use super::replug::superseded;
 use super::target::Target;
-use super::wanted::{NicKind, Readiness, readiness_again};
+use super::wanted::NicKind;
 use super::{Plugger, notes, port};
 use crate::kube::{EventType, ObjectRef};
 use crate::netlink::Netlink;
@@ -37,19 +37,14 @@ impl Plugger {
             return Ok(false);
         }
         let Some(pod) = self.served_pod(request) else { return Ok(false) };
-        let wanted = match readiness_again(request, &pod, origin.limits.clone()) {
-            // An annotation that was changed since is obeyed by the pod's successor.
-            Readiness::Ready(mut wanted) => {
-                wanted.nic = if origin.internal { NicKind::Internal } else { NicKind::Veth };
-                *wanted
-            }
-            Readiness::Failed(error) => return Err(error),
-            Readiness::Waiting(stage, reason) => return Err(PlugError::new(stage, reason)),
-        };
+        let mut wanted = self.wanted_again(request, &pod, &origin.limits).await?;
+        // An annotation that was changed since is obeyed by the pod's successor.
+        wanted.nic = if origin.internal { NicKind::Internal } else { NicKind::Veth };
         let subnets = self.cluster.subnets.get();
         let subnet = subnets
             .objects
             .get(wanted.subnet.as_str())
+            .filter(|subnet| subnet.in_force())
             .ok_or_else(|| failed(format!("subnet {:?} is not known", wanted.subnet)))?;
         let network = self.network.borrow().clone();
         let network = network.ok_or_else(|| failed("the node's network is not initialised yet"))?;

@@ -7,6 +7,7 @@
 //! reverse, DEL works from the container id alone. No process is started.
 
 mod add;
+mod allocation;
 mod announce;
 mod check;
 mod choices;

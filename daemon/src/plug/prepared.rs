@@ -237,9 +237,14 @@ impl Plugger {
             ..CniRequest::default()
         };
         let Readiness::Ready(wanted) = readiness(&request, pod) else { return None };
+        let wanted = self.confirm(&wanted, pod).ok()?;
         let plain = wanted.is_ovn && wanted.nic == NicKind::Veth && !wanted.migrating;
-        let known = self.cluster.subnets.get().objects.contains_key(wanted.subnet.as_str());
-        (plain && known).then(|| (uid.to_owned(), request, *wanted))
+        let known = self
+            .cluster
+            .subnets
+            .object(&wanted.subnet.as_str().into())
+            .is_some_and(|subnet| subnet.in_force());
+        (plain && known).then(|| (uid.to_owned(), request, wanted))
     }
 
     /// Makes pair and port. `None`: the pod has, or had, an interface elsewhere,
@@ -306,13 +311,14 @@ impl Shape {
 
 /// Makes ports ready until cancelled.
 pub async fn run(plugger: Arc<Plugger>, cancel: CancellationToken) {
-    let mut pods = plugger.cluster.pods.subscribe();
+    let (mut pods, mut ips) = (plugger.cluster.pods.subscribe(), plugger.cluster.ips.subscribe());
     loop {
         tokio::select! {
             () = cancel.cancelled() => return,
             () = plugger.ovs.connected() => {}
         }
         pods.mark_unchanged();
+        ips.mark_unchanged();
         let next = plugger.prepare().await;
         let idle = async {
             match next {
@@ -323,6 +329,7 @@ pub async fn run(plugger: Arc<Plugger>, cancel: CancellationToken) {
         tokio::select! {
             () = cancel.cancelled() => return,
             changed = pods.changed() => if changed.is_err() { return },
+            changed = ips.changed() => if changed.is_err() { return },
             () = idle => {}
         }
     }

@@ -283,7 +283,7 @@ fn encap_ip(subnet: &SubnetFacts, network: &NodeNetwork) -> Result<Option<IpAddr
     network.node_networks.get(&subnet.node_network).copied().map(Some).ok_or_else(|| {
         PlugError::new(
             Stage::EncapIp,
-            format!("this node has no address in node network {}", subnet.node_network),
+            format!("node network {} not found: this node has no address in it", subnet.node_network),
         )
         .remedy("set the node's annotation ovn.kubernetes.io/node_networks")
     })

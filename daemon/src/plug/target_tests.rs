@@ -17,6 +17,7 @@ fn wanted(addresses: &[&str]) -> Wanted {
             .collect(),
         default_route: true,
         routes: Vec::new(),
+        warnings: Vec::new(),
         bad_routes: Vec::new(),
         is_ovn: true,
         qos: crate::ovs::PortQos::default(),
@@ -155,6 +156,7 @@ fn a_node_network_must_be_known() {
         Target::new(&request, &wanted, &subnet, network, None, true).map(|target| target.encap_ip)
     };
     assert_eq!(target(&network).unwrap_err().stage, Stage::EncapIp);
+    assert!(target(&network).unwrap_err().message.contains("not found"));
     let ip: IpAddr = "10.9.0.1".parse().unwrap();
     network.node_networks.insert("storage".into(), ip);
     assert_eq!(target(&network).unwrap(), Some(ip));

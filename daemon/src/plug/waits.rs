@@ -1,4 +1,4 @@
-//! What an ADD waits for before it makes anything: the pod's annotations, its
+//! What an ADD waits for before it makes anything: the pod's annotations and IP object, its
 //! subnet, the node's own network. All of it comes by watch channels.
 
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use super::locks::RunningAdd;
 use super::target::node_unknown;
 use super::wanted::{Readiness, Wanted, check_provider, readiness};
 use super::{ASK_AT_LEAST, NodeNetwork, Plugger};
-use crate::kube::{Fact, FoundPod, Loaded, NodeFacts, PodFacts, SubnetFacts};
+use crate::kube::{Acceptance, Fact, FoundPod, Loaded, NodeFacts, PodFacts, SubnetFacts};
 
 /// DEL came for an interface that ADD still makes.
 pub(super) fn unwanted() -> PlugError {
@@ -59,14 +59,14 @@ impl Plugger {
         self.pod(request).filter(|pod| pod.may_serve() && pod.is_called(&request.pod_uid))
     }
 
-    /// The subnet that the request's provider is bound to.
-    pub(super) fn bound_subnet(&self, request: &CniRequest) -> Result<Option<String>, PlugError> {
+    /// Fails if no subnet has the request's provider.
+    pub(super) fn require_provider(&self, request: &CniRequest) -> Result<(), PlugError> {
         let subnets = self.cluster.subnets.get();
         if !subnets.synced {
-            // Not known is not "no": the annotations decide.
-            return Ok(None);
+            // Not known is not "no": the IP object decides.
+            return Ok(());
         }
-        check_provider(request, subnets.objects.values().map(|subnet| &**subnet))
+        check_provider(request, subnets.objects.values().map(|subnet| &**subnet)).map(drop)
     }
 
     /// Waits until the watch tells of the pod, as long as it can: whether the pod exists is the API server's to say.
@@ -111,8 +111,8 @@ impl Plugger {
         }
     }
 
-    /// Waits for the controller's annotations; a pod that vanishes meanwhile ends the wait. With them comes until when
-    /// the rest of what an ADD needs to know is waited for.
+    /// Waits for annotations that the IP object confirms; a pod that vanishes meanwhile ends the wait. With them comes
+    /// until when the rest of what an ADD needs to know is waited for.
     pub(super) async fn wait_ready(
         &self,
         request: &CniRequest,
@@ -122,26 +122,47 @@ impl Plugger {
         self.wait_known(request, &mut pods).await?;
         let started = Instant::now();
         let deadline = tokio::time::Instant::now() + self.patience.annotations;
+        let mut ips = self.cluster.ips.subscribe();
+        // When to ask the API server for an IP object that the watch does not deliver.
+        let (mut fetch_at, mut pause) = (None, self.patience.unknown_pod);
         loop {
+            ips.mark_unchanged();
             let pod = pods.borrow_and_update().objects.get(&key).cloned();
-            let state = match pod.filter(|pod| pod.is_called(&request.pod_uid)) {
-                Some(pod) => readiness(request, &pod),
-                None => {
-                    let gone = PlugError::new(Stage::GetPod, "the pod was deleted while ADD waited");
-                    Readiness::Failed(gone)
-                }
+            let Some(pod) = pod.filter(|pod| pod.is_called(&request.pod_uid)) else {
+                return Err(PlugError::new(Stage::GetPod, "the pod was deleted while ADD waited"));
             };
-            let (stage, reason) = match state {
+            let mut wake = deadline;
+            let (stage, reason) = match readiness(request, &pod) {
                 Readiness::Ready(wanted) => {
-                    self.metrics.waited_for_annotations(started.elapsed(), wanted.default_route);
-                    return Ok((*wanted, deadline));
+                    let now = tokio::time::Instant::now();
+                    let due = fetch_at.get_or_insert(if wanted.migrating { now } else { now + pause });
+                    let confirmed = if now >= *due {
+                        pause = (pause * 2).min(ASK_AT_LEAST);
+                        *due = now + pause;
+                        self.confirm_or_fetch(&wanted, &pod).await
+                    } else {
+                        self.confirm(&wanted, &pod)
+                    };
+                    wake = wake.min(*due);
+                    match confirmed {
+                        Ok(wanted) => {
+                            self.metrics.waited_for_annotations(started.elapsed(), wanted.default_route);
+                            return Ok((wanted, deadline));
+                        }
+                        Err(reason) => (Stage::WaitAddress, reason),
+                    }
                 }
                 Readiness::Failed(error) => return Err(error),
                 Readiness::Waiting(stage, reason) => (stage, reason),
             };
-            if timeout_at(deadline, pods.changed()).await.is_err() {
+            if tokio::time::Instant::now() >= deadline {
                 self.metrics.gave_up_waiting(stage, started.elapsed());
                 return Err(PlugError::new(stage, format!("{reason} (waited {:.0?})", started.elapsed())));
+            }
+            tokio::select! {
+                _ = pods.changed() => {}
+                _ = ips.changed() => {}
+                () = tokio::time::sleep_until(wake) => {}
             }
         }
     }
@@ -168,11 +189,15 @@ impl Plugger {
     ) -> Result<Arc<SubnetFacts>, PlugError> {
         let mut subnets = self.cluster.subnets.subscribe();
         loop {
-            if let Some(subnet) = subnets.borrow_and_update().objects.get(name) {
-                return Ok(subnet.clone());
-            }
+            let subnet = subnets.borrow_and_update().objects.get(name).cloned();
+            let problem = match subnet {
+                Some(subnet) if subnet.in_force() => return Ok(subnet),
+                Some(subnet) if subnet.acceptance == Acceptance::Pending => "has not been validated yet",
+                Some(_) => "was rejected by the controller; see its conditions",
+                None => "is not known",
+            };
             if timeout_at(deadline, subnets.changed()).await.is_err() {
-                return Err(PlugError::new(Stage::GetSubnet, format!("subnet {name:?} is not known")));
+                return Err(PlugError::new(Stage::GetSubnet, format!("subnet {name:?} {problem}")));
             }
         }
     }

@@ -42,6 +42,8 @@ pub struct Wanted {
     pub routes: Vec<(Option<IpNet>, Option<IpAddr>)>,
     /// Routes that are none, for the event.
     pub bad_routes: Vec<String>,
+    /// Other input that was ignored, for the event.
+    pub warnings: Vec<String>,
     /// The provider is OVN's and the interface is ours to make.
     pub is_ovn: bool,
     /// Limits of its traffic.
@@ -120,7 +122,7 @@ pub fn check_provider<'a>(
         })
 }
 
-/// Reads the pod's annotations.
+/// Reads the pod's annotations. They are untrusted until the IP object confirms them.
 pub fn readiness(request: &CniRequest, pod: &PodFacts) -> Readiness {
     ready(read(request, pod, None))
 }
@@ -190,25 +192,28 @@ fn read(request: &CniRequest, pod: &PodFacts, as_before: Option<PortQos>) -> Res
 
     obeys_runtime(request, &addresses, mac).map_err(Stop::Fail)?;
 
-    let default_route = match get("default_route") {
-        Some("true") => true,
-        Some("false") => false,
-        _ => if_name == "eth0",
-    };
+    let mut warnings = request.warnings.clone();
+    let default_route = pod.boolean(provider, "default_route").unwrap_or_else(|warning| {
+        warnings.push(warning);
+        None
+    });
+    let default_route = default_route.unwrap_or(if_name == "eth0");
     if !mac_only && default_route && is_ovn_provider(base) && get("routed") != Some("true") {
         return Err(Stop::Wait(Stage::WaitRoute, "the controller has not routed the pod yet".into()));
     }
 
     let annotated: Vec<ApiRoute> = match pod.annotation(base, "routes") {
         None => Vec::new(),
-        Some(json) => match serde_json::from_str(json) {
-            Ok(routes) => routes,
-            Err(_) if as_before.is_some() => Vec::new(),
-            Err(error) => {
-                let message = format!("annotation routes: {error}");
-                return Err(Stop::Fail(PlugError::new(Stage::ParseRoutes, message)));
+        Some(json) => {
+            match serde_json::from_str(json).and_then(|json| cni::keys::routes(json, &mut warnings)) {
+                Ok(routes) => routes,
+                Err(_) if as_before.is_some() => Vec::new(),
+                Err(error) => {
+                    let message = format!("annotation routes: {error}");
+                    return Err(Stop::Fail(PlugError::new(Stage::ParseRoutes, message)));
+                }
             }
-        },
+        }
     };
     let (mut routes, mut bad_routes) = (Vec::new(), Vec::new());
     for route in request.routes.iter().chain(&annotated) {
@@ -225,7 +230,7 @@ fn read(request: &CniRequest, pod: &PodFacts, as_before: Option<PortQos>) -> Res
         port_name = format!("{port_name}.{if_name}");
     }
     // Before anything is made: the runtime asks again, and finds the annotation corrected.
-    let limits = match (limits::read(get), as_before) {
+    let limits = match (limits::read_pod(pod, provider, if_name == "eth0"), as_before) {
         (Ok(limits), _) => limits,
         (Err(_), Some(qos)) => limits::Limits { qos, ..limits::Limits::default() },
         (Err(error), None) => {
@@ -258,6 +263,7 @@ fn read(request: &CniRequest, pod: &PodFacts, as_before: Option<PortQos>) -> Res
         default_route,
         routes,
         bad_routes,
+        warnings,
         is_ovn: is_ours && is_ovn_provider(base_provider(base, if_name)),
         qos: limits.qos,
         qos_notes: limits.notes,
@@ -317,11 +323,11 @@ fn parse_list<T: std::str::FromStr>(text: &str) -> Result<Vec<T>, &str> {
 /// A route with neither part, or a part that does not parse, is left out and
 /// told of (node contract §2.4 step 7).
 fn parse_route(route: &ApiRoute) -> Option<(Option<IpNet>, Option<IpAddr>)> {
-    let destination = match route.dst.as_str() {
+    let destination = match route.dst.trim() {
         "" => None,
         text => Some(text.parse::<IpNet>().ok()?.trunc()),
     };
-    let gateway = match route.gw.as_str() {
+    let gateway = match route.gw.trim() {
         "" => None,
         text => Some(text.parse().ok()?),
     };

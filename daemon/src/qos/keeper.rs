@@ -14,7 +14,7 @@ use crate::kube::{EventType, NodeFacts, ObjectRef, PodFacts};
 use crate::netlink::Link;
 use crate::node::OVN0;
 use crate::ovs::{Interface, PortQos, View, qos as rows};
-use crate::plug::{CONTAINER_ID, NETNS, Plugger};
+use crate::plug::{CONTAINER_ID, IF_NAME, NETNS, Plugger};
 
 /// Event reasons (node contract §2.8).
 const UPDATED: &str = "PodQoSUpdated";
@@ -81,7 +81,15 @@ impl Keeper {
             let Some(pod) = pod_of(&interface, &pods) else { continue };
             let Some(provider) = provider_of(&interface, &pod) else { continue };
             let object = ObjectRef::pod(&pod.namespace, &pod.name, &pod.uid);
-            let limits = limits::read(|key| pod.annotation(&provider, key));
+            // Kube-OVN's ports do not record the interface's name.
+            let primary = interface
+                .external_id(IF_NAME)
+                .map_or(provider == crds::keys::DEFAULT_PROVIDER, |name| name == "eth0");
+            let limits = limits::read_pod(&pod, &provider, primary).map(|mut limits| {
+                // The mirror's pass keeps no state, so its warning is sent from here, once.
+                limits.notes.extend(pod.boolean(&provider, crate::mirror::KEY).err());
+                limits
+            });
             let limits = self.read(&interface, object.clone(), INVALID, limits).map(|limits| limits.qos);
             let Some(wanted) = limits.or_else(|| rows::read(&view, interface.name())) else { continue };
             if !self.is_due(&view, interface.name(), &wanted, verify) {

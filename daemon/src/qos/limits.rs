@@ -7,6 +7,7 @@
 use std::fmt::Display;
 use std::str::FromStr;
 
+use crate::kube::{BANDWIDTH, PodFacts};
 use crate::ovs::{Discipline, PortQos};
 
 /// An annotation that can't be obeyed.
@@ -47,7 +48,54 @@ pub fn read<'a>(get: impl Fn(&'static str) -> Option<&'a str>) -> Result<Limits,
     read_as(get, |key| key)
 }
 
-/// The same for the node's own port, by rates and bursts alone. Its device is the host's: what is filtered on the way in
+/// The limits of a pod's interface. On the `primary` one, Kubernetes' bandwidth annotations stand in for a missing
+/// `ingress_rate` or `egress_rate`.
+///
+/// # Errors
+/// As [`read`]. A bad bandwidth annotation is only a note.
+pub fn read_pod(pod: &PodFacts, provider: &str, primary: bool) -> Result<Limits, Invalid> {
+    let mut notes = Vec::new();
+    let [ingress, egress] = BANDWIDTH.map(|key| {
+        let text = pod.annotations.get(key).filter(|_| primary)?.trim();
+        let rate = quantity(text).map(|bits| bits / 1e6).filter(|rate| (0.001..=MAX_RATE).contains(rate));
+        if rate.is_none() {
+            let text = format!("{text:.40}");
+            notes.push(format!(
+                "annotation {key}: {text:?} is ignored; give bit/s from 1k to 4T, such as 10M"
+            ));
+        }
+        rate.map(|rate| rate.to_string())
+    });
+    let mut limits = read(|key| {
+        pod.annotation(provider, key).or(match key {
+            "ingress_rate" => ingress.as_deref(),
+            "egress_rate" => egress.as_deref(),
+            _ => None,
+        })
+    })?;
+    limits.notes.extend(notes);
+    Ok(limits)
+}
+
+/// A Kubernetes quantity, such as `10M`, `1.5Gi` or `1e6`.
+fn quantity(text: &str) -> Option<f64> {
+    let number = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
+    let factor = match text.strip_prefix(number)? {
+        "" => 1.0,
+        "k" => 1e3,
+        "M" => 1e6,
+        "G" => 1e9,
+        "T" => 1e12,
+        "Ki" => 1024f64,
+        "Mi" => 1024f64.powi(2),
+        "Gi" => 1024f64.powi(3),
+        "Ti" => 1024f64.powi(4),
+        _ => return None,
+    };
+    Some(number.parse::<f64>().ok()? * factor)
+}
+
+/// The same as [`read`] for the node's own port, by rates and bursts alone. Its device is the host's: what is filtered on the way in
 /// there, the node receives, and what waits in its queue, the node sends; the other way round than with a pod.
 ///
 /// # Errors

@@ -77,7 +77,40 @@ fn k_164_what_is_no_number_is_an_error_that_names_it() {
     }
 }
 
+fn pod(annotations: &[(&str, &str)]) -> PodFacts {
+    let annotations: std::collections::BTreeMap<_, _> = annotations.iter().copied().collect();
+    let object = serde_json::json!({"metadata": {"name": "p", "annotations": annotations}});
+    crate::kube::Fact::decode(&object).unwrap()
+}
+
+#[test]
+fn kubernetes_bandwidth_annotations_limit_the_primary_interface() {
+    let [ingress, egress] = BANDWIDTH;
+    let both = pod(&[(ingress, "1M"), (egress, "2500k\n")]);
+    assert_eq!(read_pod(&both, "ovn", true), of(&[("ingress_rate", "1"), ("egress_rate", "2.5")]));
+    assert_eq!(read_pod(&both, "net.web.ovn", false), of(&[]));
+    for (text, kbit) in [("1Mi", 1048), ("1e6", 1000), ("1G", 1_000_000), ("64000", 64)] {
+        assert_eq!(read_pod(&pod(&[(egress, text)]), "ovn", true).unwrap().qos.policing_rate, kbit, "{text}");
+    }
+    for own in ["5", "0"] {
+        let pod = pod(&[(ingress, "1M"), ("ovn.kubernetes.io/ingress_rate", own)]);
+        assert_eq!(read_pod(&pod, "ovn", true), of(&[("ingress_rate", own)]), "Kube-OVN's wins");
+    }
+    for bad in ["10Mbps", "10", "1m", "-1M", "", "inf", "1P"] {
+        let limits = read_pod(&pod(&[(ingress, bad)]), "ovn", true).unwrap();
+        assert!(limits.qos == PortQos::default() && limits.notes[0].contains(ingress), "{bad}");
+    }
+}
+
 proptest! {
+    #![proptest_config(crate::seeded())]
+
+    #[test]
+    fn a_bandwidth_gives_a_limit_or_a_note(text in "[0-9.e+-]{0,6}[kMGTi]{0,2}|\\PC{0,8}") {
+        let limits = read_pod(&pod(&[(BANDWIDTH[1], &text)]), "ovn", true).unwrap();
+        prop_assert_eq!(limits.qos.policing_rate > 0, limits.notes.is_empty());
+    }
+
     /// A limit that is asked for is never read as none, and nothing that can be read is out of its column's range.
     #[test]
     fn a_limit_stays_a_limit(rate in 1e-6f64..4_294_967.0, burst in proptest::option::of(0f64..1e6)) {

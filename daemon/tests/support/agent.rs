@@ -288,6 +288,7 @@ impl Machine {
 
     /// Lets the controller have routed a pod.
     pub fn route_pod(&self, pod: &PodFacts) {
+        super::ip_objects(pod).into_iter().for_each(|ip| self.api.put("ips", ip));
         self.api.put("pods", pod_object(pod));
     }
 }

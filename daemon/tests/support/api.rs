@@ -98,6 +98,7 @@ impl FakeApi {
             .route("/api/v1/{plural}", get(list_core))
             .route("/apis/{group}/v1/{plural}", get(list_group).post(review))
             .route("/api/v1/namespaces/{namespace}/pods/{name}", get(get_pod))
+            .route("/apis/kubeovn.io/v1/ips/{name}", get(get_ip))
             .route("/api/v1/nodes/{name}", patch(patch_node))
             .route("/api/v1/nodes/{name}/status", patch(patch_node))
             .route("/apis/{group}/v1/{plural}/{name}/status", patch(patch_object))
@@ -328,6 +329,11 @@ async fn get_pod(State(api): State<FakeApi>, Path((namespace, name)): Path<(Stri
             (StatusCode::NOT_FOUND, axum::Json(status)).into_response()
         }
     }
+}
+
+async fn get_ip(State(api): State<FakeApi>, Path(name): Path<String>) -> Response {
+    api.0.state.lock().unwrap().asked.push(("ips".to_owned(), name.clone()));
+    api.get("ips", "", &name).map_or_else(|| refusal(404), |ip| axum::Json(ip).into_response())
 }
 
 async fn patch_node(State(api): State<FakeApi>, Path(name): Path<String>, body: Bytes) -> Response {

@@ -22,7 +22,7 @@ use std::time::Duration;
 
 use cni::api::CniRequest;
 use daemon::hostnet::HostNet;
-use daemon::kube::{Cluster, Fact, PodFacts, Recorder, SubnetFacts};
+use daemon::kube::{Cluster, Fact, IpFacts, PodFacts, Recorder, SubnetFacts};
 use daemon::metrics::Metrics;
 use daemon::netlink::{Netlink, Veth};
 use daemon::ovs::{BR_INT, BridgeSpec, Ovs, PortSpec, View, plan};
@@ -169,6 +169,7 @@ impl Node {
 
         let cluster = Arc::new(Cluster::default());
         cluster.pods.replace(BTreeMap::new());
+        cluster.ips.replace(BTreeMap::new());
         cluster.nodes.replace(BTreeMap::new());
         cluster.service_cidrs.replace(BTreeMap::new());
         let subnet = SubnetFacts {
@@ -213,6 +214,15 @@ impl Node {
 
     /// Lets the controller have routed a pod.
     pub fn route_pod(&self, pod: &PodFacts) {
+        for ip in ip_objects(pod) {
+            let name = ip["metadata"]["name"].as_str().unwrap();
+            self.plugger.cluster.ips.put(name.into(), Some(IpFacts::decode(&ip).unwrap()));
+        }
+        self.write_pod(pod);
+    }
+
+    /// Lets a user have created or edited a pod.
+    pub fn write_pod(&self, pod: &PodFacts) {
         self.plugger.cluster.pods.put(PodFacts::key(&pod.namespace, &pod.name), Some(pod.clone()));
     }
 
@@ -353,6 +363,26 @@ pub fn routed_pod(n: u8) -> PodFacts {
         annotations: annotations.map(|(key, value)| (crds::keys::pod_key("ovn", key), value)).into(),
         ..PodFacts::default()
     }
+}
+
+/// The IP objects that the controller writes along with the pod's annotations.
+pub fn ip_objects(pod: &PodFacts) -> Vec<serde_json::Value> {
+    let providers = pod.annotations.keys().filter_map(|key| key.strip_suffix(".kubernetes.io/mac_address"));
+    let object = |provider| {
+        let get = |key| pod.annotation(provider, key).unwrap_or_default();
+        let owner = pod.vmi.as_ref().unwrap_or(&pod.name);
+        serde_json::json!({
+            "metadata": {
+                "name": crds::names::pod_port(owner, &pod.namespace, provider),
+                "labels": {crds::keys::NODE_NAME_LABEL: "n1"},
+            },
+            "spec": {
+                "namespace": pod.namespace, "podName": owner, "podType": pod.vmi.as_ref().map_or("", |_| "VirtualMachine"),
+                "subnet": get("logical_switch"), "ipAddress": get("ip_address"), "macAddress": get("mac_address"),
+            },
+        })
+    };
+    providers.map(object).collect()
 }
 
 /// An ADD of the pod in a namespace; container ids differ by `generation`.

@@ -150,6 +150,24 @@ fn routes_come_from_the_request_and_the_annotation() {
 }
 
 #[test]
+fn a_misspelt_route_key_never_makes_a_default_route() {
+    let read = |routes| ready(readiness(&request(), &pod("ovn", &with("routes", routes))));
+    let wanted = read("[{\"Dst\":\" 10.73.0.0/24\",\"GW\":\"10.16.0.7 \"}]\n");
+    assert_eq!(wanted.routes, [("10.73.0.0/24".parse().ok(), "10.16.0.7".parse().ok())]);
+    assert!(wanted.warnings.is_empty());
+    let wanted = read(r#"[{"dest":"10.73.0.0/24","gw":"10.16.0.7"}]"#);
+    assert!(wanted.routes.is_empty() && wanted.warnings[0].contains("\"dest\""), "{wanted:?}");
+}
+
+#[test]
+fn default_route_is_a_boolean_in_any_case() {
+    let read = |text| ready(readiness(&request(), &pod("ovn", &with("default_route", text))));
+    assert!(!read("False\n").default_route);
+    let wanted = read("no");
+    assert!(wanted.default_route && wanted.warnings[0].contains("default_route"), "{wanted:?}");
+}
+
+#[test]
 fn a_second_interface_of_one_attachment_carries_its_name() {
     let mut request = request();
     request.provider = "nad.web.ovn".into();
