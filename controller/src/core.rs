@@ -173,9 +173,13 @@ impl Core {
     /// Leases depend on which ports are in the database.
     fn note_ports(&mut self, keys: &BTreeSet<RowKey>) {
         for key in keys {
+            if matches!(key.table, Table::AddressSet | Table::PortGroup) {
+                self.world.set_in_database(key, self.commit.present(key));
+            }
             match key.table {
                 Table::LogicalSwitchPort => {
                     self.world.port_row(key.key.clone(), self.commit.present(key));
+                    self.world.lasting_port(&key.key, self.commit.outlives_pod(key));
                 }
                 Table::LogicalRouterPort => {
                     self.world.router_port_row(&key.key, self.commit.router_port(key));

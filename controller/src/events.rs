@@ -96,6 +96,13 @@ pub const OWN_REASONS: &[&str] = &[
     // A part of a NetworkPolicy cannot be parsed; NetworkPolicy is switched off.
     "InvalidNetworkPolicy",
     "NetworkPolicyDisabled",
+    // A spec has a field that no schema names, or a value that can match nothing.
+    "UnknownField",
+    "IneffectiveValue",
+    // A subnet names a gateway node that does not exist.
+    "InvalidGatewayNode",
+    // A route of a VPC has a next hop, or a match, that OVN cannot use.
+    "RouteNotEffective",
 ];
 
 /// Events that may wait to be sent.

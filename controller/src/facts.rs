@@ -433,6 +433,8 @@ pub enum Fields {
     Created(serde_json::Value),
     /// The object must be deleted (finalizer removed first).
     Absent,
+    /// `status.acceptedSpec` is exactly this.
+    AcceptedSpec(serde_json::Value),
 }
 
 /// An event to record on a Kubernetes object (never part of the desired state:

@@ -281,7 +281,8 @@ mod tests {
     fn asked_are_gateways_that_others_can_stand_in_for() {
         let subnet = |name: &str, kind: &str, nodes: &str, gateway: &str| {
             let meta = Meta { name: name.into(), ..Meta::default() };
-            let mut subnet = Subnet { meta, spec: Default::default(), status: Default::default() };
+            let mut subnet =
+                Subnet { unknown_fields: None, meta, spec: Default::default(), status: Default::default() };
             subnet.spec.gateway_type = kind.into();
             subnet.spec.gateway_node = nodes.into();
             subnet.spec.gateway = gateway.into();

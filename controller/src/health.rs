@@ -2,7 +2,7 @@
 //!
 //! Flows in: state of watches, database and core loop. Flows out: `/livez` and
 //! `/healthz` (the loop around the core still turns), `/readyz` (every watch has
-//! loaded and the database is connected, for leader and follower alike; the answer
+//! loaded, the database is connected and the Lease is accessible, for leader and follower alike; the answer
 //! names what is missing), `/metrics` (with `--secure-serving` by TLS alone, to those who may).
 
 use std::net::SocketAddr;
@@ -17,6 +17,7 @@ use axum::routing::get;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
+use crate::lease::Authority;
 use crate::metrics::{Metrics, Shared};
 use crate::watch::{Statuses, plural};
 
@@ -32,6 +33,8 @@ pub struct Health {
     pub watches: Statuses,
     /// Metrics, when they are served.
     pub metrics: Option<Arc<Metrics>>,
+    /// State of the leader election.
+    pub election: Authority,
     /// Set when the process is going down: not ready any more.
     pub stopping: CancellationToken,
 }
@@ -53,6 +56,7 @@ impl Health {
             let problem = database.last_error.map(|error| format!(": {error}")).unwrap_or_default();
             reasons.push(format!("northbound database is not loaded{problem}"));
         }
+        reasons.extend(self.election.obstacle());
         if self.stopping.is_cancelled() {
             reasons.push("shutting down".to_owned());
         }

@@ -105,6 +105,9 @@ pub struct Custom<S, T> {
     pub spec: S,
     /// Status, default when absent.
     pub status: T,
+    /// A warning about fields of the spec that no schema names.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unknown_fields: Option<Arc<str>>,
 }
 
 /// An object of Kubernetes itself, parsed into what compile reads.
@@ -393,6 +396,20 @@ impl Object {
             if new == old {
                 *new = old.clone();
             }
+        }
+    }
+
+    /// See [`Custom::unknown_fields`].
+    pub(crate) fn unknown_fields(&self) -> Option<&Arc<str>> {
+        match self {
+            Self::Subnet(o) => o.unknown_fields.as_ref(),
+            Self::Vpc(o) => o.unknown_fields.as_ref(),
+            Self::IpPool(o) => o.unknown_fields.as_ref(),
+            Self::Vip(o) => o.unknown_fields.as_ref(),
+            Self::ProviderNetwork(o) => o.unknown_fields.as_ref(),
+            Self::OvnEip(o) => o.unknown_fields.as_ref(),
+            Self::Vlan(o) => o.unknown_fields.as_ref(),
+            _ => None,
         }
     }
 

@@ -13,12 +13,27 @@ use std::sync::Arc;
 
 use serde::de::{MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde_json::Value;
 use sha2::{Digest, Sha256};
 
 /// 96 bits of SHA-256 in hex: a stable OVN identifier for a value, whatever text it holds.
 pub(crate) fn digest(value: &impl Serialize) -> String {
     let hash = Sha256::digest(serde_json::to_vec(value).unwrap_or_default());
     format!("{:024x}", hash.iter().take(12).fold(0u128, |number, byte| number << 8 | u128::from(*byte)))
+}
+
+/// Parses JSON with its keys in lower case: Go programs such as Multus ignore the case of keys.
+pub(crate) fn json_ignoring_case(text: &str) -> serde_json::Result<Value> {
+    fn lower(value: Value) -> Value {
+        match value {
+            Value::Object(fields) => {
+                fields.into_iter().map(|(key, value)| (key.to_lowercase(), lower(value))).collect()
+            }
+            Value::Array(items) => items.into_iter().map(lower).collect(),
+            other => other,
+        }
+    }
+    serde_json::from_str(text).map(lower)
 }
 
 type Pair = (Arc<str>, Arc<str>);

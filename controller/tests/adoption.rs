@@ -1,6 +1,7 @@
 //! Taking over a cluster of Kube-OVN with the real OVN: a real northbound database with
 //! Kube-OVN's rows, northd, and two nodes with ovn-controller and ovs-vswitchd. The binary
-//! becomes the leader, and the flows of every node stay as they are, byte for byte.
+//! becomes the leader, and the flows of every node stay as they are, byte for byte. Only the policies
+//! that make the default VPC's peering and source route work are added.
 
 #[path = "../src/golden/kube_ovn.rs"]
 mod kube_ovn;
@@ -71,6 +72,11 @@ async fn real_flows_of_every_node_stay_as_they_are() {
     controller.quiet().await;
     let after = settled();
     for ((before, after), (node, _)) in before.iter().zip(&after).zip(kube_ovn::ON_NODE) {
+        let added = |flow: &&String| {
+            flow.contains("priority=29001,")
+                || (flow.contains("priority=1,") && flow.contains("nw_src=10.16.0.10,"))
+        };
+        let after = &after.iter().filter(|flow| !added(flow)).cloned().collect::<Vec<_>>();
         let only = |a: &[String], b: &[String]| {
             a.iter().filter(|line| !b.contains(line)).take(20).cloned().collect::<Vec<_>>().join("\n")
         };

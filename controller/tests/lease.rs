@@ -136,3 +136,19 @@ async fn a_stolen_lease_deposes() {
     assert!(matches!(change, Some(Change::Deposed(_))));
     assert_eq!(holder(&api), "thief", "nobody else's Lease is released");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_forbidden_lease_is_an_obstacle_and_an_outage_is_none() {
+    let api = FakeApi::new();
+    api.faults(Faults { forbid: Some("leases".into()), ..Faults::default() });
+    let mut member = Member::start(&api, "a_1");
+    tokio::time::sleep(Duration::from_secs(5)).await;
+    assert!(
+        member.authority.obstacle().unwrap().contains("no access to Lease kube-system/kube-ovn-controller")
+    );
+    api.faults(Faults::default());
+    member.elected(Duration::from_secs(5)).await;
+    api.faults(Faults { refuse: Some(503), ..Faults::default() });
+    tokio::time::sleep(Duration::from_secs(5)).await;
+    assert_eq!(member.authority.obstacle(), None);
+}

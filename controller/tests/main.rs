@@ -13,6 +13,7 @@ mod networks;
 mod policies;
 mod process;
 mod rig;
+mod routing;
 mod scale;
 mod silence;
 mod stored;

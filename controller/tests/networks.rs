@@ -13,7 +13,7 @@ const SUBNETS: &str = "/apis/kubeovn.io/v1/subnets";
 const VPCS: &str = "/apis/kubeovn.io/v1/vpcs";
 
 /// Two nodes, the objects, a controller.
-async fn cluster(vpcs: &[(&str, Value)], subnets: &[(&str, Value)]) -> (Rig, Controller) {
+pub(crate) async fn cluster(vpcs: &[(&str, Value)], subnets: &[(&str, Value)]) -> (Rig, Controller) {
     let rig = Rig::new().await;
     rig.node("n-1", "192.0.2.11");
     rig.node("n-2", "192.0.2.12");
@@ -28,7 +28,7 @@ async fn cluster(vpcs: &[(&str, Value)], subnets: &[(&str, Value)]) -> (Rig, Con
 }
 
 /// A pod on a subnet, once it is routed.
-async fn pod(rig: &Rig, name: &str, node: &str, subnet: &str, address: &str) -> End {
+pub(crate) async fn pod(rig: &Rig, name: &str, node: &str, subnet: &str, address: &str) -> End {
     rig.api.create(
         PODS,
         json!({
@@ -41,26 +41,26 @@ async fn pod(rig: &Rig, name: &str, node: &str, subnet: &str, address: &str) -> 
     end(&format!("{name}.shop"), &rig.routed(name).await)
 }
 
-fn node(rig: &Rig, name: &str) -> End {
+pub(crate) fn node(rig: &Rig, name: &str) -> End {
     let object = rig.api.get(&format!("{NODES}/{name}")).unwrap();
     end(&format!("node-{name}"), &object["metadata"]["annotations"])
 }
 
 /// The packet comes out at that port, and nowhere else; with `None` nowhere at all.
 #[track_caller]
-fn goes(ovn: &Ovn<'_>, switch: &str, packet: &str, port: Option<&End>) {
+pub(crate) fn goes(ovn: &Ovn<'_>, switch: &str, packet: &str, port: Option<&End>) {
     let trace = ovn.trace(switch, packet);
     let outputs: Vec<&str> = trace.lines().filter(|line| line.contains("output(")).map(str::trim).collect();
     let wanted: Vec<String> = port.map(|end| format!("output(\"{}\");", end.port)).into_iter().collect();
     assert_eq!(outputs, wanted, "{packet}\n{trace}");
 }
 
-async fn stop(controller: Controller) {
+pub(crate) async fn stop(controller: Controller) {
     tokio::time::timeout(Duration::from_secs(20), controller.stop()).await.unwrap();
 }
 
-/// Subnets of the default VPC reach each other; a private one reaches all, and is
-/// entered by itself, by nodes (by both of their addresses) and by what it allows.
+/// Subnets of the default VPC reach each other; a private one exchanges traffic with
+/// itself and what it allows, and nodes enter it by both of their addresses.
 #[tokio::test(flavor = "multi_thread")]
 async fn real_private_subnets_truth_table() {
     let subnets = [
@@ -89,9 +89,9 @@ async fn real_private_subnets_truth_table() {
         ("open", &open, &friend, true),
         ("friend", &friend, &walled, true),
         ("open", &open, &walled, false),
-        ("walled", &walled, &open, true),
+        ("walled", &walled, &open, false),
         ("walled", &walled, &friend, true),
-        ("walled", &walled, &ruled, true),
+        ("walled", &walled, &ruled, false),
         ("ruled", &ruled, &walled, false),
         ("open", &open, &ruled, false),
         ("friend", &friend, &ruled, true),
@@ -99,6 +99,7 @@ async fn real_private_subnets_truth_table() {
         let packet = packet(from, &gateway(switch), &to.ips[0]);
         goes(&ovn, switch, &packet, passes.then_some(to));
     }
+    goes(&ovn, "walled", &packet(&walled, &gateway("walled"), "198.51.100.7"), None);
     goes(&ovn, "walled", &packet(&beside, &walled.mac, &walled.ips[0]), Some(&walled));
     goes(&ovn, "join", &packet(&host, &gateway("join"), &walled.ips[0]), Some(&walled));
     // Nodes speak with their own addresses; whoever speaks with another one stays outside.

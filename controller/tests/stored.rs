@@ -130,6 +130,11 @@ async fn kube_ovn_is_taken_over_and_maintained() {
 #[tokio::test(flavor = "multi_thread")]
 async fn storage_format_1_opens_whole() {
     let (rig, controller, deleted) = open("weir-381d3c4").await;
-    assert!(deleted.is_empty(), "lost {deleted:?}");
+    // Only the ACL that let the pods of a private subnet out.
+    let deleted: Vec<_> = deleted.iter().map(|row| (row.str("match"), row.str("action"))).collect();
+    assert_eq!(deleted, [(Some(r#"outport == "walled-ovn-cluster""#), Some("allow-stateless"))]);
+    for subnet in rig.api.all("/apis/kubeovn.io/v1/subnets") {
+        assert_eq!(subnet["status"]["acceptedSpec"]["cidrBlock"], subnet["spec"]["cidrBlock"]);
+    }
     assert_maintained(&rig, controller).await;
 }

@@ -388,3 +388,14 @@ async fn watches_end_when_told() {
     rig.stop.cancel();
     rig.watches.ended().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn retry_after_is_honoured() {
+    let api = FakeApi::new();
+    api.faults(Faults { refuse: Some(429), ..Faults::default() });
+    let mut rig = Rig::start(api, &[Kind::Pod]);
+    rig.silent_for(Duration::from_secs(59)).await;
+    assert_eq!(rig.api.requests().len(), 2, "one request in each 30 seconds");
+    rig.api.faults(Faults::default());
+    assert_eq!(listed(rig.next().await), names(&[]));
+}

@@ -204,6 +204,19 @@ pub fn usable_v6(net: &Ipv6Net) -> (Ipv6Addr, Ipv6Addr) {
     (Ipv6Addr::from_bits(first + inset), Ipv6Addr::from_bits(last - inset))
 }
 
+/// The fewest CIDRs that cover `net` without `except`.
+pub fn subtract(net: IpNet, except: &[IpNet]) -> Vec<IpNet> {
+    if except.iter().any(|other| other.contains(&net)) {
+        return Vec::new();
+    }
+    let inside: Vec<IpNet> = except.iter().filter(|other| net.contains(*other)).copied().collect();
+    if inside.is_empty() {
+        return vec![net];
+    }
+    let halves = net.subnets(net.prefix_len() + 1).into_iter().flatten();
+    halves.flat_map(|half| subtract(half, &inside)).collect()
+}
+
 /// An inclusive range of addresses of one family.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct IpRange {
@@ -214,11 +227,11 @@ pub struct IpRange {
 }
 
 impl IpRange {
-    /// Parses `ip` or `a..b`.
+    /// Parses `ip`, `a..b`, or `a-b` as statuses print it.
     pub fn parse(text: &str) -> Result<Self, NetError> {
         let address =
             |part: &str| part.trim().parse::<IpAddr>().map_err(|_| NetError::Address(part.trim().to_owned()));
-        let Some((first, last)) = text.split_once("..") else {
+        let Some((first, last)) = text.split_once("..").or_else(|| text.split_once('-')) else {
             let ip = address(text)?;
             return Ok(Self { first: ip, last: ip });
         };
@@ -300,6 +313,7 @@ mod tests {
     #[rstest]
     #[case("10.0.0.1", "10.0.0.1", "10.0.0.1", true)]
     #[case("10.0.0.1..10.0.0.9", "10.0.0.1..10.0.0.9", "10.0.0.5", true)]
+    #[case("10.0.0.1 - 10.0.0.9\n", "10.0.0.1..10.0.0.9", "10.0.0.5", true)]
     #[case("fd00::1..fd00::ff", "fd00::1..fd00::ff", "10.0.0.5", false)]
     fn ranges(#[case] text: &str, #[case] normal: &str, #[case] ip: &str, #[case] inside: bool) {
         let range = IpRange::parse(text).unwrap();

@@ -78,6 +78,10 @@ spec:
             x-kubernetes-preserve-unknown-fields: true
           status:
             properties:
+              acceptedSpec:
+                description: The last spec that passed validation. It stays in effect while an edit is rejected.
+                type: object
+                x-kubernetes-preserve-unknown-fields: true
               conditions:
                 description: Latest observations of the object's state.
                 items:

@@ -82,6 +82,7 @@ spec:
                       - allow-stateless
                       - drop
                       - reject
+                      - pass
                       type: string
                     direction:
                       enum:
@@ -100,7 +101,7 @@ spec:
                 description: 'With acls: allow traffic within the subnet.'
                 type: boolean
               allowSubnets:
-                description: CIDRs that may enter a private subnet.
+                description: CIDRs that a private subnet may exchange traffic with.
                 items:
                   type: string
                 type: array
@@ -253,15 +254,10 @@ spec:
                   - 255
                 type: integer
               private:
-                description: Refuse traffic from other subnets.
+                description: Exchange no traffic with other subnets or the outside.
                 type: boolean
               protocol:
-                description: Address family, derived from cidrBlock.
-                enum:
-                - IPv4
-                - IPv6
-                - Dual
-                - Mac
+                description: IPv4, IPv6, Dual or Mac, derived from cidrBlock.
                 type: string
               provider:
                 description: Provider, ovn by default.
@@ -293,6 +289,10 @@ spec:
             x-kubernetes-preserve-unknown-fields: true
           status:
             properties:
+              acceptedSpec:
+                description: The last spec that passed validation. It stays in effect while an edit is rejected.
+                type: object
+                x-kubernetes-preserve-unknown-fields: true
               activateGateway:
                 type: string
               conditions:

@@ -59,9 +59,9 @@ impl Endpoint {
         }
         let host_and_port = || -> Option<(String, u16)> {
             let (host, port) = match rest.strip_prefix('[') {
-                Some(v6) => {
-                    let (host, port) = v6.split_once(']')?;
-                    host.parse::<std::net::Ipv6Addr>().ok()?;
+                Some(bracketed) => {
+                    let (host, port) = bracketed.split_once(']')?;
+                    host.parse::<std::net::IpAddr>().ok()?;
                     (host, port.strip_prefix(':').or(port.is_empty().then_some(""))?)
                 }
                 None => rest.split_once(':').unwrap_or((rest, "")),
@@ -148,6 +148,7 @@ mod tests {
     #[case("unix:/var/run/ovn/ovnnb_db.sock", "unix:/var/run/ovn/ovnnb_db.sock")]
     #[case("tcp:10.0.0.1:6641", "tcp:10.0.0.1:6641")]
     #[case("tcp:[fd00::1]:6641", "tcp:[fd00::1]:6641")]
+    #[case("tcp:[10.0.0.1]:6641", "tcp:10.0.0.1:6641")]
     #[case("tcp:[fd00::1]", "tcp:[fd00::1]:6640")]
     #[case(" tcp:ovn-nb:6641 ", "tcp:ovn-nb:6641")]
     #[case("tcp:h", "tcp:h:6640")]

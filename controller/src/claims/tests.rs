@@ -99,11 +99,7 @@ fn what_units_state_is_what_kube_ovn_left() {
         stated.keys().filter(|key| key.table != Table::LoadBalancer).map(ToString::to_string).collect();
     assert_eq!(
         more,
-        [
-            "Address_Set weir_nodes_v4",
-            "ACL Logical_Switch:sub1|to-lport|2|1001|outport == \"sub1-ovn-cluster\"",
-            "ACL Logical_Switch:sub1|to-lport|2|3000|ip4.src == $weir_nodes_v4",
-        ],
+        ["Address_Set weir_nodes_v4", "ACL Logical_Switch:sub1|to-lport|2|3000|ip4.src == $weir_nodes_v4",],
         "Kube-OVN has no such rows"
     );
 }

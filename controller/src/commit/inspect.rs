@@ -82,6 +82,12 @@ impl Commit {
         self.index.find(key).next().is_some()
     }
 
+    /// A port of that name is in the database that will stay when a pod of that name is gone.
+    pub(crate) fn outlives_pod(&self, key: &RowKey) -> bool {
+        self.index.find(key).any(|uuid| !self.index.claimed(&uuid))
+            || self.row(key).is_some_and(|row| row.str("type").is_some_and(|kind| !kind.is_empty()))
+    }
+
     /// The replica, once loaded.
     pub fn replica(&self) -> Option<&Replica> {
         self.index.replica()

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use crds::{SubnetSpec, keys, net};
+use ovn_syntax::{DhcpOptions, Family, RaConfigs};
 use ovsdb::Value;
 
 use super::{rows, u2o};
@@ -11,7 +12,6 @@ use crate::facts::{Column, Facts, Gone, RowKey, Table};
 use crate::io::Config;
 use crate::ipam::mac;
 use crate::view::{Lease, LeaseState, PodView, SubnetView, View};
-use crate::wishes::options;
 
 /// Names of the server in answers: an address that no host has.
 const SERVER: &str = "169.254.0.254";
@@ -22,17 +22,10 @@ fn protocol(v4: bool) -> &'static str {
     if v4 { "IPv4" } else { "IPv6" }
 }
 
-/// What is wrong with the options of a spec.
-pub(super) fn check(spec: &SubnetSpec) -> Option<String> {
-    let fields = [
-        ("dhcpV4Options", &spec.dhcp_v4_options, spec.enable_dhcp),
-        ("dhcpV6Options", &spec.dhcp_v6_options, spec.enable_dhcp),
-        ("ipv6RAConfigs", &spec.ipv6_ra_configs, spec.enable_ipv6_ra),
-    ];
-    fields.into_iter().filter(|(_, _, on)| *on).find_map(|(field, text, _)| {
-        let error = options(text).err()?;
-        Some(format!("{field}: {error}; write option=value,option=value"))
-    })
+/// The options of a text, or of as much of it as is valid, as OVN needs them.
+fn options(v4: bool, text: &str) -> BTreeMap<String, String> {
+    let (options, _) = DhcpOptions::parse(if v4 { Family::V4 } else { Family::V6 }, text);
+    options.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect()
 }
 
 /// MTU of the subnet's hosts, bytes: what the tunnel leaves of 1,500.
@@ -60,8 +53,7 @@ pub(super) fn rows(view: &dyn View, name: &str, subnet: &SubnetView, facts: &mut
     for net in net::parse_dual_cidrs(&spec.cidr_block).unwrap_or_default().iter() {
         let v4 = net.addr().is_ipv4();
         let text = if v4 { &spec.dhcp_v4_options } else { &spec.dhcp_v6_options };
-        let options = options(text).unwrap_or_default();
-        row(view, (name, subnet), (v4, ""), options, facts);
+        row(view, (name, subnet), (v4, ""), options(v4, text), facts);
     }
 }
 
@@ -134,8 +126,7 @@ pub(super) fn port(
         if !present || !subnet.is_ovn() {
             continue;
         }
-        let own =
-            pod.requests.get(annotation).and_then(|text| options(text).ok()).filter(|own| !own.is_empty());
+        let own = pod.requests.get(annotation).map(|text| options(v4, text)).filter(|own| !own.is_empty());
         let (stated, target) = match own {
             Some(own) => (
                 row(view, (&lease.subnet, subnet), (v4, &lease.port), own, facts),
@@ -156,7 +147,8 @@ pub(super) fn advertisements(spec: &SubnetSpec) -> [(&'static str, Column); 2] {
     let nets = net::parse_dual_cidrs(&spec.cidr_block).unwrap_or_default();
     let on = spec.enable_ipv6_ra && nets.v6.is_some();
     let text = if spec.ipv6_ra_configs.trim().is_empty() { RA_DEFAULTS } else { &*spec.ipv6_ra_configs };
-    let configs = options(text).unwrap_or_default();
+    let (configs, _) = RaConfigs::parse(text);
+    let configs = configs.iter().map(|(name, value)| (name.to_string(), value.to_string()));
     let configs = if on { Value::string_map(configs) } else { Value::empty_map() };
     let prefix = nets.v6.filter(|_| on).map(|net| net.prefix_len().to_string());
     [("ipv6_ra_configs", Column::Whole(configs)), ("ipv6_prefix", Column::Whole(Value::strings(prefix)))]

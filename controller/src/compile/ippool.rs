@@ -9,6 +9,7 @@ use serde_json::json;
 
 use super::rows;
 use crate::facts::{Facts, Fields, Gate, Keep, Kind, ObjectRef, RowKey, Table};
+use crate::validate;
 use crate::view::{IpPoolView, PoolUsage, Usage, View};
 
 pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
@@ -22,9 +23,15 @@ pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
             .ids(&[("ippool", name)])
             .add(&mut facts);
     }
-    if let Some((reason, message)) = &pool.invalid {
+    if pool.invalid.is_some() {
         // What policies refer to stays while the pool is being put right.
         facts.keeps.push(Keep::Row(RowKey::new(Table::AddressSet, set)));
+    }
+    if let Some(record) = &pool.record {
+        rows::kube(&mut facts, &object, &pool.uid, Gate::Now, Fields::AcceptedSpec(record.clone()));
+    }
+    let rejected = pool.rejected.clone().map(|message| ("UpdateIPAMFailed".into(), message));
+    if let Some((reason, message)) = &pool.invalid.clone().or(rejected) {
         for (kind, status) in [("Ready", false), ("Error", true)] {
             rows::condition(&mut facts, &object, &pool.uid, Gate::Now, (kind, status), (reason, message));
         }
@@ -32,6 +39,14 @@ pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
     } else if let Some(ips) = &pool.fill {
         let fields = BTreeMap::from([("ips".into(), json!(ips))]);
         rows::kube(&mut facts, &object, &pool.uid, Gate::Now, Fields::Spec(fields));
+    }
+    let outside = pool
+        .outside
+        .map(|ip| format!("ips: {ip} is outside subnet {}; only the addresses inside are used", pool.subnet));
+    let warnings: Vec<String> =
+        outside.into_iter().chain(validate::fields::namespaces(&pool.namespaces)).collect();
+    if let Some(warning) = validate::summary(&warnings) {
+        rows::warning(&mut facts, &object, &pool.uid, rows::NO_EFFECT, &warning);
     }
     let usage = view.pool_usage(name);
     status(&object, &pool, &usage, &mut facts);
@@ -42,7 +57,7 @@ fn status(object: &ObjectRef, pool: &IpPoolView, usage: &PoolUsage, facts: &mut 
     let used = usage.usage.v4_using > 0 || usage.usage.v6_using > 0;
     rows::kube(facts, object, &pool.uid, Gate::Now, Fields::Finalizer(used || !pool.deleting));
     rows::kube(facts, object, &pool.uid, Gate::Now, Fields::Status(counters(&usage.usage)));
-    if pool.invalid.is_some() {
+    if pool.invalid.is_some() || pool.rejected.is_some() {
         return;
     }
     if pool.deleting && used {

@@ -52,11 +52,30 @@ pub(crate) use subnet::gateway::listed as gateway_nodes;
 pub(crate) use subnet::{querier, u2o};
 pub(crate) use vpc::{bfd, routes};
 
-use crate::facts::Facts;
+use crate::facts::{Facts, Kind, ObjectRef};
 use crate::view::{SharedUnit, UnitKey, View};
 
 /// Compiles one unit. A unit whose object is gone states nothing.
 pub fn compile(view: &dyn View, key: &UnitKey) -> Facts {
+    let mut facts = unit(view, key);
+    let (kind, name) = match key {
+        UnitKey::Subnet(name) => (Kind::Subnet, name),
+        UnitKey::Vpc(name) => (Kind::Vpc, name),
+        UnitKey::IpPool(name) => (Kind::IpPool, name),
+        UnitKey::Vip(name) => (Kind::Vip, name),
+        UnitKey::ProviderNetwork(name) => (Kind::ProviderNetwork, name),
+        UnitKey::OvnEip(name) => (Kind::OvnEip, name),
+        UnitKey::Vlan(name) => (Kind::Vlan, name),
+        _ => return facts,
+    };
+    let object = ObjectRef::cluster(kind, name.clone());
+    if let Some((uid, warning)) = view.stores().unknown_fields(&object) {
+        rows::warning(&mut facts, &object, uid, "UnknownField", warning);
+    }
+    facts
+}
+
+fn unit(view: &dyn View, key: &UnitKey) -> Facts {
     match key {
         UnitKey::Globals => globals::compile(view),
         UnitKey::Vpc(name) => vpc::compile(view, name),

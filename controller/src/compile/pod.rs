@@ -20,10 +20,10 @@ use crate::facts::{
     Column, EventFact, Facts, Fields, Gate, Gone, Keep, Kind, KubeFact, ObjectRef, RowKey, Table,
 };
 use crate::io::Config;
+use crate::port_options;
 use crate::view::{
     INSTANCE, Interface, Interfaces, Lease, LeaseState, MACHINE, Placement, PodView, SubnetView, View,
 };
-use crate::wishes;
 use crate::world::details;
 
 /// One interface as the functions below see it.
@@ -182,7 +182,9 @@ fn interface(
     if nic.ovn {
         logical_port(view, nic, &subnet, &lease, facts);
         policy::join(view, object, nic.provider, &lease, facts);
-        if let Some(problem) = wishes::problem(&pod.requests) {
+        for problem in
+            port_options::problem(&pod.requests).into_iter().chain(port_options::warnings(&pod.requests))
+        {
             // One that has its address already: it goes on without.
             rows::warning(facts, object, &pod.uid, "ValidatePodNetworkFailed", &problem);
         }
@@ -205,7 +207,9 @@ fn interface(
         gate: Gate::Now,
         fields: Fields::Object(rows::ip_object(&lease, &owner, None)),
     });
-    if pod.terminating || subnet.invalid.is_some() {
+    // The allocation may still be a predecessor's, not yet compared with this pod's request.
+    let own = [pod, serving].iter().any(|pod| pod.uid == lease.owner);
+    if pod.terminating || subnet.invalid.is_some() || !own {
         return None;
     }
     let segment = match (nic.ovn && !subnet.spec.vlan.is_empty())
@@ -231,25 +235,13 @@ fn interface(
 
 fn logical_port(view: &dyn View, nic: &Nic<'_>, subnet: &SubnetView, lease: &Lease, facts: &mut Facts) {
     let pod = nic.serving;
-    let on = |key: &str| pod.requests.get(key).is_some_and(|value| &**value == "true");
     let address = rows::port_address(lease);
-    let vips: Vec<&str> = pod
-        .requests
-        .get(keys::PORT_VIPS)
-        .into_iter()
-        .flat_map(|list| list.split(','))
-        .map(str::trim)
-        .filter(|vip| !vip.is_empty())
-        .collect();
-    // The flag decides for pods that say nothing (`pain.md` U67).
-    let secure = match pod.requests.get(keys::PORT_SECURITY).map(|value| &**value) {
-        Some("true") => true,
-        Some("false") => false,
-        _ => view.config().port_security,
-    };
-    let security = secure.then(|| [&[&*address], &vips[..]].concat().join(" "));
+    let vips: Vec<String> = port_options::vips(&pod.requests).flatten().map(|vip| vip.to_string()).collect();
+    let secure = port_options::flag(&pod.requests, keys::PORT_SECURITY);
+    let secure = secure.map_or(view.config().port_security, |flag| flag.unwrap_or(true));
+    let security = secure.then(|| [std::slice::from_ref(&address), &vips].concat().join(" "));
     let mut addresses = vec![address.clone()];
-    if on(keys::LAYER2_FORWARD) {
+    if port_options::flag(&pod.requests, keys::LAYER2_FORWARD) == Some(Ok(true)) {
         addresses.push("unknown".into());
     }
     let id = format!("{}/{}", nic.namespace, nic.name);
@@ -304,7 +296,7 @@ fn north_gateway(
 ) -> bool {
     let text = nic.serving.requests.get(keys::NORTH_GATEWAY).map_or("", |text| text.trim());
     let default = nic.provider == keys::DEFAULT_PROVIDER && *subnet.spec.vpc == *config.cluster_router;
-    let Some(hops) = wishes::north_gateway(text).ok().filter(|_| default) else { return false };
+    let Some(hops) = port_options::north_gateway(text).ok().filter(|_| default) else { return false };
     let mut all = true;
     for ip in lease.ips() {
         match hops.iter().find(|hop| hop.is_ipv4() == ip.is_ipv4()) {

@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use crds::keys::VENDOR;
+use ovn_syntax::Match;
 use ovsdb::Value;
 
 use crate::facts::{
@@ -13,7 +14,8 @@ use crate::facts::{
     RowKey, Table,
 };
 use crate::objects::StringMap;
-use crate::view::{Lease, SharedUnit};
+use crate::validate::subnet::MAX_LABEL;
+use crate::view::{Lease, SharedUnit, View};
 
 /// Traffic to a subnet of ours is routed, whatever lower policies say.
 pub(crate) const TO_SUBNET: i64 = 31000;
@@ -192,34 +194,21 @@ impl RowBuilder {
     }
 }
 
-/// What is obviously wrong with an OVN match expression. OVN itself says what is
-/// wrong with the rest, in northd's log only.
-pub(crate) fn check_match(text: &str) -> Result<(), String> {
-    if text.trim().is_empty() {
-        return Err("match is empty; write an OVN match expression such as ip4.src == 10.0.0.0/8".to_owned());
-    }
-    let (mut open, mut quoted) = (Vec::new(), false);
-    for c in text.chars() {
-        match c {
-            '"' => quoted = !quoted,
-            _ if quoted => {}
-            '(' | '{' => open.push(c),
-            ')' | '}' => {
-                let opening = if c == ')' { '(' } else { '{' };
-                if open.pop() != Some(opening) {
-                    return Err(format!("match has a {c:?} without its {opening:?}"));
-                }
-            }
-            c if c.is_control() => {
-                return Err("match has a line break or another control character".to_owned());
-            }
-            _ => {}
-        }
-    }
-    if quoted {
-        return Err("match has a quote that is not closed".to_owned());
-    }
-    open.last().map_or(Ok(()), |c| Err(format!("match has a {c:?} that is not closed")))
+/// The reason of a warning about a value that is legal but has no effect.
+pub(crate) const NO_EFFECT: &str = "IneffectiveValue";
+
+/// Names an address set or port group that a match needs and OVN lacks. OVN ignores such a rule.
+pub(crate) fn missing_set(view: &dyn View, matching: &Match) -> Option<String> {
+    let exists = |table, name: &str| view.stores().in_database(table, name);
+    let generated = |name: &str| {
+        let group = name.strip_suffix("_ip4").or_else(|| name.strip_suffix("_ip6"));
+        name == "svc_monitor_mac" || group.is_some_and(|group| exists(Table::PortGroup, group))
+    };
+    let set = matching.address_sets().find(|name| !exists(Table::AddressSet, name) && !generated(name));
+    let group = || matching.port_groups().find(|name| !exists(Table::PortGroup, name));
+    let missing =
+        set.map(|name| format!("address set ${name}")).or_else(|| Some(format!("port group @{}", group()?)));
+    Some(format!("{} does not exist, so the rule matches nothing", missing?))
 }
 
 /// A policy of a router that lets through (`nexthop` `None`) or reroutes.
@@ -316,12 +305,24 @@ pub(crate) fn warning(facts: &mut Facts, object: &ObjectRef, uid: &Arc<str>, rea
 /// Something that went well. Publish tells it only of objects that it writes to, so that
 /// a restart repeats nothing.
 pub(crate) fn success(facts: &mut Facts, object: &ObjectRef, uid: &Arc<str>, gate: Gate, reason: &str) {
+    normal(facts, object, uid, gate, reason, "");
+}
+
+/// The same with a message.
+pub(crate) fn normal(
+    facts: &mut Facts,
+    object: &ObjectRef,
+    uid: &Arc<str>,
+    gate: Gate,
+    reason: &str,
+    message: &str,
+) {
     facts.events.push(EventFact {
         object: object.clone(),
         uid: Some(uid.clone()),
         warning: false,
         reason: reason.into(),
-        message: "".into(),
+        message: message.into(),
         gate,
     });
 }
@@ -378,6 +379,8 @@ pub(crate) fn ip_object(
     if !node.is_empty() {
         labels.insert(crds::keys::NODE_NAME_LABEL, node);
     }
+    // The API server would refuse the whole object.
+    labels.retain(|key, value| key.len() <= MAX_LABEL && value.len() <= MAX_LABEL);
     let mut object = serde_json::json!({
         "apiVersion": crds::API_VERSION,
         "kind": "IP",

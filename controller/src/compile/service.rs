@@ -86,7 +86,8 @@ impl<'a> Service<'a> {
     }
 
     fn has_router(&self, vpc: &Arc<str>) -> bool {
-        *vpc == self.view.config().cluster_router || self.view.vpc(vpc).is_some_and(|vpc| !vpc.mirrored)
+        *vpc == self.view.config().cluster_router
+            || self.view.vpc(vpc).is_some_and(|vpc| !vpc.mirrored && !vpc.never_accepted)
     }
 
     /// The VPCs that serve the Service, each with the backends that it can reach.

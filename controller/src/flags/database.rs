@@ -22,20 +22,21 @@ struct Database {
     variable: &'static str,
     /// Host and port of its Service.
     service: (&'static str, &'static str),
-    port: u16,
+    /// The port with `OVN_DB_IPS`, and the variable that changes it.
+    port: (u16, &'static str),
 }
 
 const NORTHBOUND: Database = Database {
     flag: "--ovn-nb-addr",
     variable: "OVN_NB_ADDR",
     service: ("OVN_NB_SERVICE_HOST", "OVN_NB_SERVICE_PORT"),
-    port: 6641,
+    port: (6641, "KUBE_OVN_NB_PORT"),
 };
 const SOUTHBOUND: Database = Database {
     flag: "--ovn-sb-addr",
     variable: "OVN_SB_ADDR",
     service: ("OVN_SB_SERVICE_HOST", "OVN_SB_SERVICE_PORT"),
-    port: 6642,
+    port: (6642, "KUBE_OVN_SB_PORT"),
 };
 
 /// Where the northbound database is.
@@ -75,6 +76,10 @@ fn endpoints(
     } else if let Some(given) = env(database.variable) {
         given
     } else if let Some(ips) = env("OVN_DB_IPS") {
+        let (default, variable) = database.port;
+        let port = env(variable).map_or(Ok(default), |text| {
+            text.parse().map_err(|_| wrong(variable, format!("`{text}` is not a port"), "give a number"))
+        })?;
         let mut list = Vec::new();
         for ip in ips.split(',').map(|ip| ip.trim().trim_matches(['[', ']'])) {
             let ip: IpAddr = ip.parse().map_err(|_| {
@@ -84,11 +89,11 @@ fn endpoints(
                     "give a comma list of the members' addresses",
                 )
             })?;
-            list.push(format!("{scheme}:{}", SocketAddr::new(ip, database.port)));
+            list.push(format!("{scheme}:{}", SocketAddr::new(ip, port)));
         }
         list.join(",")
     } else if let Some(host) = env(database.service.0) {
-        let port = env(database.service.1).unwrap_or_else(|| database.port.to_string());
+        let port = env(database.service.1).unwrap_or_else(|| database.port.0.to_string());
         if host.contains(':') {
             format!("{scheme}:[{host}]:{port}")
         } else {
@@ -139,6 +144,7 @@ mod tests {
     #[case("ssl:9.9.9.9:1", &[], false, "ssl:9.9.9.9:1")]
     #[case("ssl:9.9.9.9:1,unix:/s", &[], true, "ssl:9.9.9.9:1,unix:/s")]
     #[case("", &[("OVN_DB_IPS", "1.1.1.1,fd00::1")], true, "ssl:1.1.1.1:6641,ssl:[fd00::1]:6641")]
+    #[case("", &[("OVN_DB_IPS", "1.1.1.1"), ("KUBE_OVN_NB_PORT", "7641")], true, "ssl:1.1.1.1:7641")]
     #[case("", &[("OVN_NB_SERVICE_HOST", "10.96.0.9")], true, "ssl:10.96.0.9:6641")]
     #[case("", &[("OVN_NB_SERVICE_HOST", "fd00::9")], true, "ssl:[fd00::9]:6641")]
     fn encrypted_databases_come_with_the_mounted_files(

@@ -156,11 +156,7 @@ fn without(row: &Row, gone: &BTreeSet<ovsdb::Uuid>) -> Vec<(String, Column)> {
 }
 
 /// What a private subnet has beside what Kube-OVN made (D56), as table and name or match.
-const BESIDE: [(&str, &str); 3] = [
-    ("ACL", "ip4.src == $weir_nodes_v4"),
-    ("ACL", "outport == \"sub1-ovn-cluster\""),
-    ("Address_Set", "weir_nodes_v4"),
-];
+const BESIDE: [(&str, &str); 2] = [("ACL", "ip4.src == $weir_nodes_v4"), ("Address_Set", "weir_nodes_v4")];
 
 /// The rows that Kube-OVN did not make.
 fn made(legacy: &Legacy, after: &ovsdb::Replica) -> Vec<std::sync::Arc<Row>> {
@@ -312,10 +308,13 @@ fn what_kube_ovn_left_is_taken_over_as_it_is() {
     // Deviation D40, and nothing else.
     let prefixes: Vec<_> = gone.iter().map(|row| (&**row.table(), row.str("ip_prefix"))).collect();
     assert_eq!(prefixes, [("Logical_Router_Static_Route", Some("10.50.0.0/24"))]);
-    found.retain(|difference| !difference.starts_with("Logical_Router.static_routes"));
+    found.retain(|difference| {
+        !["static_routes", "policies"]
+            .iter()
+            .any(|column| difference.starts_with(&format!("Logical_Router.{column}")))
+    });
     let listed = [
         "Load_Balancer.options:reject",
-        "Logical_Router_Static_Route.external_ids:weir-route",
         "Logical_Switch_Port.external_ids:provider",
         "Logical_Switch_Port.external_ids:vip",
         "Logical_Switch_Port.options:weir-gateways",
@@ -324,10 +323,19 @@ fn what_kube_ovn_left_is_taken_over_as_it_is() {
         "NB_Global.options:northd-backoff-interval-ms",
     ];
     assert_eq!(found.iter().map(String::as_str).collect::<Vec<_>>(), listed);
-    for table in after.tables() {
-        let new: Vec<_> = table.rows().filter(|row| before.row(table.name(), &row.uuid).is_none()).collect();
-        assert!(new.is_empty(), "made without need: {new:?}");
-    }
+    // Policies for the default VPC's peering, and for a source route that would hide the join subnet.
+    let new = after
+        .tables()
+        .flat_map(|table| table.rows().filter(|row| before.row(table.name(), &row.uuid).is_none()));
+    let new: BTreeSet<_> =
+        new.map(|row| row.str("match").and_then(|text| text.split(" && ").next())).collect();
+    assert_eq!(
+        new,
+        ["ip4.dst == 169.254.0.0/30", "ip4.dst == 172.30.0.0/16", "ip4.src == {10.16.0.10/32}"]
+            .map(Some)
+            .into(),
+        "made without need"
+    );
     // Pods, nodes, namespaces, records: nobody writes to them.
     let quiet = ["patch Pod ", "patch Node ", "patch Namespace ", "patch IP ", "create ", "delete "];
     let writes = bench.api.writes.iter().filter(|write| quiet.iter().any(|word| write.starts_with(word)));
@@ -353,14 +361,14 @@ fn what_kube_ovn_left_is_taken_over_as_it_is() {
     assert!(given.is_some_and(|given| given != ip), "{given:?}");
 }
 
-/// Without the route to the physical gateway the router drops what pods of such a subnet send outside, before it asks
-/// the policy that would lead it there (contract §5.6); where the spec leads, Kube-OVN's own route goes (D40).
+/// OVN needs a route before it applies policies. Kube-OVN's source routes stay where there is no other,
+/// and a default route replaces one that would hide a larger subnet. An underlay subnet has its own.
 #[test]
 fn a_route_that_alone_leads_out_of_a_custom_vpc_stays() {
     use super::networks::{add, subnet, two_nodes, vpc};
     let mut bench = two_nodes();
     let way = json!([{ "policy": "policyDst", "cidr": "0.0.0.0/0", "nextHopIP": "10.60.0.254" }]);
-    add(&mut bench, &vpc("blue"), json!({ "staticRoutes": way.clone() }));
+    add(&mut bench, &vpc("blue"), json!({ "staticRoutes": way }));
     add(&mut bench, &vpc("green"), json!({}));
     let under =
         json!({ "vpc": "blue", "cidrBlock": "10.50.0.0/24", "vlan": "v", "u2oInterconnection": true });
@@ -396,11 +404,16 @@ fn a_route_that_alone_leads_out_of_a_custom_vpc_stays() {
             .into_iter()
             .collect()
     };
-    assert_eq!(there(&bench), ["10.50.0.0/24", "10.70.0.0/24"]);
+    assert_eq!(there(&bench), ["10.70.0.0/24"]);
     restart(&mut bench, Families::V4);
-    assert_eq!(there(&bench), ["10.50.0.0/24", "10.70.0.0/24"]);
-    // Another way leads out now.
-    bench.api.edit(&vpc("green"), json!({ "spec": { "staticRoutes": way } }));
-    bench.settle();
-    assert_eq!(there(&bench), ["10.50.0.0/24"]);
+    assert_eq!(there(&bench), ["10.70.0.0/24"]);
+    add(&mut bench, &subnet("large"), json!({ "vpc": "green", "cidrBlock": "10.71.0.0/16" }));
+    assert!(there(&bench).is_empty());
+    let routes = bench.rows("Logical_Router_Static_Route");
+    for gateway in ["10.50.0.1", "10.70.0.1"] {
+        let default = |row: &&std::sync::Arc<Row>| {
+            (row.str("ip_prefix"), row.str("nexthop")) == (Some("0.0.0.0/0"), Some(gateway))
+        };
+        assert_eq!(routes.iter().filter(default).count(), 1, "{gateway}");
+    }
 }

@@ -403,7 +403,7 @@ fn each_condition_is_there_and_agrees_with_the_others() {
         ),
         ("bad", format!("False {WRONG}"), format!("False {WRONG}"), format!("True {WRONG}")),
         ("odd", format!("False {WRONG}"), format!("False {WRONG}"), format!("True {WRONG}")),
-        ("acl", valid.clone(), format!("False {ACL}"), format!("True {ACL}")),
+        ("acl", format!("False {ACL}"), format!("False {ACL}"), format!("True {ACL}")),
         ("lost", valid.clone(), "False NoReadyGateway".to_owned(), "True NoReadyGateway".to_owned()),
     ] {
         assert_eq!(said(&bench, &subnet(name)), [validated, ready, error], "{name}");

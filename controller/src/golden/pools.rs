@@ -337,8 +337,9 @@ fn a_pool_that_became_invalid_in_use_tells_the_truth_and_goes() {
     bench.settle();
     bench.pass(2_000);
     assert_eq!(status(&bench, "p")["v4UsingIPs"], 1);
-    // One that it lists is in use, though another entry is wrong.
-    bench.api.edit(&pool("p"), json!({ "spec": { "ips": ["10.16.7.4", "10.99.0.1"] } }));
+    // One that it lists is in use, though the spec is wrong and no accepted one is on record.
+    let spec = json!({ "ips": ["10.16.7.4"], "preAllocate": true });
+    bench.api.edit(&pool("p"), json!({ "spec": spec, "status": { "acceptedSpec": null } }));
     bench.settle();
     bench.pass(2_000);
     assert_eq!(super::condition(&bench, &pool("p"), "Ready").unwrap().0, "False");

@@ -194,9 +194,13 @@ fn a_subnet_that_is_named_and_cannot_serve_is_refused_by_name_and_heals() {
     bench.api.edit(&subnet("s"), json!({ "spec": spec }));
     bench.settle();
     assert!(served(&bench, "a-0"));
-    // One that became invalid takes no new pods; those that it has stay.
-    bench.api.edit(&subnet("s"), json!({ "spec": { "cidrBlock": "10.60.0.0/99" } }));
-    bench.settle();
+    // One that is invalid, with no accepted spec on record, takes no new pods; those that it has stay.
+    bench.processes[0].paused = true;
+    bench.api.edit(
+        &subnet("s"),
+        json!({ "spec": { "cidrBlock": "10.60.0.0/99" }, "status": { "acceptedSpec": null } }),
+    );
+    super::restart(&mut bench, Families::V4);
     bench.add_pod_with("a-1", "n-1", ask.clone());
     bench.settle();
     assert!(said(&bench, "a-1").contains("10.60.0.0/99") && !served(&bench, "a-1"));

@@ -24,12 +24,12 @@ fn workload(kind: Kind, name: &str) -> ObjectRef {
     ObjectRef::namespaced(kind, "web", name)
 }
 
-fn add(bench: &mut Bench, kind: Kind, name: &str, spec: Value) {
+pub(super) fn add(bench: &mut Bench, kind: Kind, name: &str, spec: Value) {
     bench.api.create(&workload(kind, name), json!({ "spec": spec })).unwrap();
 }
 
 /// A pod of a StatefulSet or of a Deployment's ReplicaSet.
-fn add_pod(bench: &mut Bench, kind: Kind, of: &str, name: &str, node: &str, annotations: Value) {
+pub(super) fn add_pod(bench: &mut Bench, kind: Kind, of: &str, name: &str, node: &str, annotations: Value) {
     let uid = bench.api.get(&workload(kind, of)).map(|set| set["metadata"]["uid"].clone());
     let (owner, hash) = match kind {
         Kind::StatefulSet => (("StatefulSet", of.to_owned()), None),
@@ -48,7 +48,7 @@ fn add_pod(bench: &mut Bench, kind: Kind, of: &str, name: &str, node: &str, anno
     bench.api.create(&pod(name), body).unwrap();
 }
 
-fn address(bench: &Bench, name: &str) -> (String, String) {
+pub(super) fn address(bench: &Bench, name: &str) -> (String, String) {
     let of = |key: &str| bench.api.annotation(&pod(name), key).unwrap_or_default().to_owned();
     (of(IP), of(MAC))
 }

@@ -44,6 +44,8 @@ fn walk(value: &Value, schema: &Value, path: &str, found: &mut Vec<String>) {
         let inner = schema["properties"].get(name).or_else(|| schema.get("additionalProperties"));
         match inner {
             Some(inner) => walk(child, inner, &format!("{path}.{name}"), found),
+            None if schema.get("properties").is_none()
+                && schema["x-kubernetes-preserve-unknown-fields"] == true => {}
             None => found.push(format!("{path}.{name}: unknown")),
         }
     }

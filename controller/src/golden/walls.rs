@@ -38,10 +38,10 @@ fn nodes_enter_private_subnets_by_one_set_of_their_addresses(
         all.join(",")
     };
     assert_eq!(content(&bench), families.pick("192.0.2.11", "2001:db8::11"));
-    // Wall, way out, and for each family itself, join and nodes.
+    // The drop, and for each family itself, join and nodes.
     let acls = |bench: &Bench| bench.db.replica().table("ACL").unwrap().len();
     let one = acls(&bench);
-    assert_eq!(one, 2 + 3 * sets.len());
+    assert_eq!(one, 1 + 3 * sets.len());
     // A node costs an element of the set, no row and no other unit of subnets.
     let rows = bench.db.replica().table("ACL").unwrap().len();
     super::add_node(&mut bench, families, "n-2", 12);

@@ -220,12 +220,8 @@ impl Ipam {
     /// The first entry of a list that is free; the one that the port has, if it has
     /// one already.
     fn choose(&mut self, request: &Request) -> Result<Arc<Lease>, Error> {
-        let has = |choice: &&Choice| {
-            let held = self.leases.get(&request.port);
-            held.is_some_and(|l| {
-                (choice.v4.is_none() || choice.v4 == l.v4) && (choice.v6.is_none() || choice.v6 == l.v6)
-            })
-        };
+        let has =
+            |choice: &&Choice| self.leases.get(&request.port).is_some_and(|held| choice.is_held_by(held));
         let first = request.choices.iter().find(has).copied();
         let mut error = None;
         for choice in first.into_iter().chain(request.choices.iter().copied()) {

@@ -107,7 +107,7 @@ fn ends(text: &str) -> Result<(IpAddr, IpAddr), String> {
         let net: IpNet = text.parse().map_err(|_| wrong())?;
         return Ok((net.network(), net.broadcast()));
     }
-    let Some((first, last)) = text.split_once("..") else {
+    let Some((first, last)) = text.split_once("..").or_else(|| text.split_once('-')) else {
         let ip = address(text)?;
         return Ok((ip, ip));
     };
@@ -133,6 +133,7 @@ mod tests {
     #[case(&["10.0.0.1..10.0.0.6"], &["10.0.0.1", "10.0.0.2/31", "10.0.0.4/31", "10.0.0.6"])]
     #[case(&["fd00::/64", "10.0.0.9"], &["10.0.0.9", "fd00::/64"])]
     #[case(&["0.0.0.0/0", "::/0"], &["0.0.0.0/0", "::/0"])]
+    #[case(&["10.0.0.8-10.0.0.11"], &["10.0.0.8/30"])]
     #[case(&[" ", ""], &[])]
     fn lists_become_the_fewest_cidrs(#[case] given: &[&str], #[case] cidrs: &[&str]) {
         assert_eq!(Ranges::parse(given.iter().copied()).unwrap().cidrs(), cidrs);
@@ -141,7 +142,7 @@ mod tests {
     #[rstest]
     #[case("10.0.0.9..10.0.0.1", "lower address first")]
     #[case("10.0.0.9..fd00::1", "two families")]
-    #[case("10.0.0.9-10.0.0.12", "10.16.0.5..10.16.0.9")]
+    #[case("10.0.0.9~10.0.0.12", "10.16.0.5..10.16.0.9")]
     #[case("10.0.0.0/33", "CIDR")]
     fn what_is_wrong_is_said(#[case] text: &str, #[case] needle: &str) {
         let error = Ranges::parse([text]).unwrap_err();

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use crds::keys;
 
 use super::mac::{self, Mac};
+use crate::view::Lease;
 
 /// An address family.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -51,6 +52,12 @@ pub struct Choice {
     pub v4: Option<Ipv4Addr>,
     /// IPv6 address.
     pub v6: Option<Ipv6Addr>,
+}
+
+impl Choice {
+    pub(crate) fn is_held_by(&self, lease: &Lease) -> bool {
+        (self.v4.is_none() || self.v4 == lease.v4) && (self.v6.is_none() || self.v6 == lease.v6)
+    }
 }
 
 /// A request for the address of one port.
@@ -98,7 +105,7 @@ impl Request {
         let asked = choice(keys::IP_ADDRESS, ip_address.unwrap_or_default())?;
         (self.v4, self.v6) = (asked.v4.or(self.v4), asked.v6.or(self.v6));
         self = self.with_mac("annotation mac_address", mac_address)?;
-        self.family = match ip_family {
+        self.family = match ip_family.map(|text| text.trim().to_ascii_lowercase()).as_deref() {
             None | Some("") => self.family,
             Some("ipv4") => Some(Family::V4),
             Some("ipv6") => Some(Family::V6),
@@ -115,7 +122,7 @@ impl Request {
 impl Request {
     /// Reads a MAC address into the request; `source` is named in errors.
     pub fn with_mac(mut self, source: &str, text: Option<&str>) -> Result<Self, Error> {
-        if let Some(text) = text.filter(|t| !t.is_empty()) {
+        if let Some(text) = text.map(str::trim).filter(|t| !t.is_empty()) {
             let mac = mac::parse(text).filter(|m| mac::is_usable(*m));
             self.mac = Some(mac.ok_or_else(|| {
                 Error::InvalidRequest(format!(
@@ -204,7 +211,8 @@ pub fn entry_of(list: &[Choice], ordinal: u64) -> Result<Choice, Error> {
 }
 
 /// Why IPAM refuses. Every message names the subnet, what was asked and the
-/// remedy; nothing has changed in any pool when one of these is returned.
+/// remedy; nothing has changed in any pool when one of these is returned. The words in
+/// parentheses are Kube-OVN's, which scripts look for in events.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// None of the subnets is known.
@@ -238,7 +246,7 @@ pub enum Error {
     /// Nothing of the pools is free.
     #[error(
         "IPPool {pools} of subnet {subnet} has no free {family} address; delete pods that are not needed, or add \
-         addresses to the pool"
+         addresses to the pool (NoAvailableAddress)"
     )]
     PoolExhausted {
         /// The pools.
@@ -251,7 +259,7 @@ pub enum Error {
     /// Every entry of a list of addresses is taken.
     #[error(
         "all {entries} addresses of annotation ip_pool are in use, the first by {holder}; add addresses to the \
-         list, or delete pods that are not needed"
+         list, or delete pods that are not needed (NoAvailableAddress)"
     )]
     ListExhausted {
         /// Entries of the list.
@@ -283,7 +291,7 @@ pub enum Error {
     /// A requested address is not a usable one of the subnet.
     #[error(
         "requested address {address} is not a host address of subnet {subnet} ({cidr}); request one inside \
-         the block that is neither its first nor its last"
+         the block that is neither its first nor its last (AddressOutOfRange)"
     )]
     OutOfRange {
         /// The subnet.
@@ -296,7 +304,7 @@ pub enum Error {
     /// A requested address or MAC is taken.
     #[error(
         "requested address {address} of subnet {subnet} is in use by {holder}; request another one or \
-         release that one"
+         release that one (AddressConflict)"
     )]
     Conflict {
         /// The subnet.
@@ -309,7 +317,7 @@ pub enum Error {
     /// Nothing is free.
     #[error(
         "subnet {subnet} ({cidr}) has no free {family} address; delete pods that are not needed, shorten \
-         excludeIps, or use a larger subnet"
+         excludeIps, or use a larger subnet (NoAvailableAddress)"
     )]
     Exhausted {
         /// The subnet.

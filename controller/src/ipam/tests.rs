@@ -115,7 +115,7 @@ fn unreadable_requests_name_the_remedy() {
         (Some("10.16.0.5,10.16.0.6"), None, None, "at most one IPv4"),
         (None, Some("01:00:00:00:00:01"), None, "unicast"),
         (None, Some("zz"), None, "02:00:00"),
-        (None, None, Some("IPv4"), "ipv4 or ipv6"),
+        (None, None, Some("v4"), "ipv4 or ipv6"),
     ] {
         let error = base().with_annotations(ip, mac, family).unwrap_err();
         assert!(error.to_string().contains(needle), "{error}");

@@ -20,8 +20,8 @@
 //!    proxy, so every request has a deadline here, and every watch a window (see
 //!    [`crate::watch`]).
 
-use std::sync::{Arc, OnceLock};
-use std::time::{Duration, Instant};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::time::Duration;
 
 use http_body_util::BodyExt;
 use hyper_util::client::legacy::Client as HttpClient;
@@ -30,6 +30,7 @@ use hyper_util::rt::{TokioExecutor, TokioTimer};
 use kube::client::{Body, ClientBuilder, ConfigExt};
 use serde::Deserialize;
 use thiserror::Error;
+use tokio::time::Instant;
 use tower::{BoxError, ServiceExt as _};
 
 use crate::metrics::Metrics;
@@ -46,6 +47,8 @@ pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const USER_AGENT: &str = concat!("kube-ovn-controller/", env!("CARGO_PKG_VERSION"), " (weir)");
 /// How long an unused connection is kept.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
+/// The longest `Retry-After` that is honoured.
+const MAX_RETRY_AFTER: Duration = Duration::from_secs(60);
 
 /// Why a request failed.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
@@ -137,12 +140,14 @@ impl ApiError {
 pub struct Api {
     client: kube::Client,
     metrics: Arc<OnceLock<Arc<Metrics>>>,
+    /// When the API server's last `Retry-After` ends.
+    retry_at: Arc<Mutex<Option<Instant>>>,
 }
 
 impl Api {
     /// A client over any service, for tests.
     pub fn new(client: kube::Client) -> Self {
-        Self { client, metrics: Arc::default() }
+        Self { client, metrics: Arc::default(), retry_at: Arc::default() }
     }
 
     /// The client of the `kube` crate below.
@@ -155,6 +160,15 @@ impl Api {
     #[must_use]
     pub fn observed(self, metrics: Arc<OnceLock<Arc<Metrics>>>) -> Self {
         Self { metrics, ..self }
+    }
+
+    /// Waits until the API server's last `Retry-After` is over, and a random quarter longer. Lists,
+    /// watches and writes do so; Lease renewals do not, since a late one ends the leadership.
+    pub(crate) async fn back_off(&self) {
+        let retry_at = *self.retry_at.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(left) = retry_at.and_then(|at| at.checked_duration_since(Instant::now())) {
+            tokio::time::sleep(left.mul_f64(rand::random_range(1.0..1.25))).await;
+        }
     }
 
     /// Connects as `config` says (nothing is sent yet).
@@ -291,7 +305,13 @@ impl Api {
             }
         };
         let request = request.body(Body::from(body)).map_err(|error| ApiError::Decode(error.to_string()))?;
-        self.client.send(request).await.map_err(|error| ApiError::Transport(chain(&error)))
+        let answer = self.client.send(request).await.map_err(|error| ApiError::Transport(chain(&error)))?;
+        let seconds = answer.headers().get("retry-after").and_then(|value| value.to_str().ok()?.parse().ok());
+        if let Some(pause) = seconds.map(Duration::from_secs) {
+            let mut retry_at = self.retry_at.lock().unwrap_or_else(PoisonError::into_inner);
+            *retry_at = (*retry_at).max(Some(Instant::now() + pause.min(MAX_RETRY_AFTER)));
+        }
+        Ok(answer)
     }
 }
 

@@ -77,6 +77,7 @@ impl Writer {
 
     async fn perform(&self, write: &KubeWrite) -> Result<(), KubeError> {
         let _permit = self.permits.acquire().await.map_err(|error| KubeError::Retry(error.to_string()))?;
+        self.api.back_off().await;
         // Asked at the last moment: a process that was paused while it waited must not write.
         if !self.authority.valid() {
             return Err(KubeError::Retry("not the leader".to_owned()));

@@ -11,8 +11,8 @@
 
 pub mod elector;
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use serde::Deserialize;
@@ -51,11 +51,17 @@ pub enum Change {
 pub struct Authority {
     start: Instant,
     until_ms: Arc<AtomicU64>,
+    /// Why this process cannot take part in the election.
+    obstacle: Arc<Mutex<Option<String>>>,
 }
 
 impl Default for Authority {
     fn default() -> Self {
-        Self { start: Instant::now(), until_ms: Arc::new(AtomicU64::new(0)) }
+        Self {
+            start: Instant::now(),
+            until_ms: Arc::new(AtomicU64::new(0)),
+            obstacle: Arc::new(Mutex::new(Some("the Lease has not been read yet".into()))),
+        }
     }
 }
 
@@ -68,6 +74,15 @@ impl Authority {
     /// Milliseconds since the start, the clock of the election.
     pub fn now_ms(&self) -> u64 {
         u64::try_from(self.start.elapsed().as_millis()).unwrap_or(u64::MAX)
+    }
+
+    /// Why this process could never lead. An API server that is down is no such reason.
+    pub fn obstacle(&self) -> Option<String> {
+        self.obstacle.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    fn set_obstacle(&self, obstacle: Option<String>) {
+        *self.obstacle.lock().unwrap_or_else(PoisonError::into_inner) = obstacle;
     }
 
     /// Takes the permission away.
@@ -109,6 +124,7 @@ pub async fn run(
     let lease = LeaseObject { api, namespace, identity: identity.clone(), timing };
     let mut elector = Elector::new(identity.clone(), timing);
     let mut announced = String::new();
+    let mut may_write = true;
     loop {
         let now = authority.now_ms();
         let next = elector.next(now);
@@ -134,8 +150,14 @@ pub async fn run(
                 }
             }
             Next::Read => match lease.read().await {
-                Ok(record) => elector.read(authority.now_ms(), record),
+                Ok(record) => {
+                    if may_write {
+                        authority.set_obstacle(None);
+                    }
+                    elector.read(authority.now_ms(), record);
+                }
                 Err(error) => {
+                    lease.note_denial(&error, &authority);
                     warn!(%error, "the Lease could not be read");
                     elector.failed(authority.now_ms(), false);
                 }
@@ -144,6 +166,8 @@ pub async fn run(
                 let was_leading = elector.leading();
                 match lease.write(&attempt, &identity).await {
                     Ok(record) => {
+                        may_write = true;
+                        authority.set_obstacle(None);
                         elector.wrote(now, authority.now_ms(), record);
                         if !was_leading {
                             // Permission first: the core may write as soon as it hears of it.
@@ -158,6 +182,7 @@ pub async fn run(
                         }
                     }
                     Err(error) => {
+                        may_write = !lease.note_denial(&error, &authority);
                         let conflict = error.is_conflict();
                         if conflict {
                             debug!(%error, "somebody else wrote the Lease");
@@ -217,6 +242,18 @@ struct WireSpec {
 impl LeaseObject {
     fn path(&self) -> String {
         format!("/apis/coordination.k8s.io/v1/namespaces/{}/leases", self.namespace)
+    }
+
+    /// Makes the process unready if the API server denied a request, and says whether it did.
+    fn note_denial(&self, error: &ApiError, authority: &Authority) -> bool {
+        let denied = matches!(error.code(), Some(401 | 403));
+        if denied {
+            let namespace = &self.namespace;
+            authority.set_obstacle(Some(format!(
+                "no access to Lease {namespace}/{LEASE_NAME}: {error}; grant get, create and patch on leases"
+            )));
+        }
+        denied
     }
 
     fn decode(body: &[u8]) -> Result<Record, ApiError> {

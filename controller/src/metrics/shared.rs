@@ -196,7 +196,7 @@ impl Shared {
         let mut subnets = self.subnets.lock().unwrap_or_else(PoisonError::into_inner);
         match input {
             Input::Applied(Object::Subnet(subnet)) => {
-                subnets.insert(subnet.meta.name.clone(), subnet.clone());
+                subnets.insert(subnet.meta.name.clone(), in_effect(subnet));
             }
             Input::Deleted(object) if object.kind == Kind::Subnet => {
                 subnets.remove(&object.name);
@@ -205,7 +205,7 @@ impl Shared {
                 *subnets = objects
                     .iter()
                     .filter_map(|object| match object {
-                        Object::Subnet(subnet) => Some((subnet.meta.name.clone(), subnet.clone())),
+                        Object::Subnet(subnet) => Some((subnet.meta.name.clone(), in_effect(subnet))),
                         _ => None,
                     })
                     .collect();
@@ -213,4 +213,12 @@ impl Shared {
             _ => {}
         }
     }
+}
+
+/// The subnet with its accepted spec, which metrics and gateway probes follow.
+fn in_effect(subnet: &Arc<Subnet>) -> Arc<Subnet> {
+    let record = subnet.status.accepted_spec.as_ref().filter(|record| record.get("provider").is_some());
+    let spec = record.and_then(|record| crate::validate::accepted::restore(record, &subnet.spec));
+    spec.filter(|spec| *spec != subnet.spec)
+        .map_or_else(|| subnet.clone(), |spec| Arc::new(Subnet { spec, ..(**subnet).clone() }))
 }

@@ -22,6 +22,13 @@ pub(super) fn apply(target: &mut Value, patch: &Value) {
     }
 }
 
+/// The merge patch that turns `old` into exactly `new`.
+pub(super) fn replacing(old: Option<&Value>, new: &Value) -> Value {
+    let (Some(Value::Object(old)), Value::Object(new)) = (old, new) else { return new.clone() };
+    let removed = old.keys().map(|key| (key.clone(), Value::Null));
+    removed.chain(new.iter().map(|(key, value)| (key.clone(), replacing(old.get(key), value)))).collect()
+}
+
 /// Applying the patch would change nothing. Objects are stored without fields
 /// that hold their default, so an absent field equals its default.
 pub(super) fn holds(target: Option<&Value>, patch: &Value) -> bool {

@@ -138,7 +138,10 @@ pub(super) fn plan<'a>(
         }
         return plan;
     };
-    let mut draft = Draft { observed, patch: Value::Null, finalizer: None };
+    // Without a status subresource, writing the generation would raise it.
+    let generation =
+        has_status_subresource(kind).then_some(observed.generation).filter(|number| *number != 0);
+    let mut draft = Draft { observed, generation, patch: Value::Null, finalizer: None };
     for fields in &facts {
         draft.take(fields, now, absent, &mut plan);
     }
@@ -152,6 +155,8 @@ pub(super) fn plan<'a>(
 
 struct Draft<'a> {
     observed: &'a Observed,
+    /// `observedGeneration` of conditions, which `kubectl wait` compares with the object's.
+    generation: Option<i64>,
     patch: Value,
     finalizer: Option<bool>,
 }
@@ -220,6 +225,12 @@ impl Draft<'_> {
                     values.iter().any(|(key, value)| !json::holds(self.at(&["status", key]), value));
                 for (key, value) in values.iter().filter(|_| differs) {
                     self.put(&["status", key], value.clone());
+                }
+            }
+            Fields::AcceptedSpec(spec) => {
+                let path = ["status", "acceptedSpec"];
+                if self.at(&path) != Some(spec) {
+                    self.put(&path, json::replacing(self.at(&path), spec));
                 }
             }
             Fields::Condition { r#type, status, reason, message } => {
@@ -307,6 +318,7 @@ impl Draft<'_> {
         let old = place.and_then(|at| list.get(at)).cloned().unwrap_or_default();
         let text = |key: &str| old.get(key).and_then(Value::as_str).unwrap_or_default().to_owned();
         if place.is_some()
+            && old.get("observedGeneration").and_then(Value::as_i64) == self.generation
             && (text("status"), text("reason"), text("message"))
                 == (status.to_owned(), reason.to_owned(), message.to_owned())
         {
@@ -318,7 +330,7 @@ impl Draft<'_> {
             &mut new,
             &json!({
                 "type": kind, "status": status, "reason": reason, "message": message,
-                "observedGeneration": self.observed.generation,
+                "observedGeneration": self.generation,
                 "lastUpdateTime": now, "lastTransitionTime": since,
             }),
         );

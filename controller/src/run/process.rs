@@ -77,10 +77,12 @@ pub async fn run(settings: Settings, compile: Compile) -> Result<ExitCode, Strin
 
     // Probes first: a controller that can't reach anything yet must be able to say so.
     let servers_stop = CancellationToken::new();
+    let authority = Authority::default();
     let health = Health {
         shared: shared.clone(),
         watches: watches.statuses.clone(),
         metrics: settings.metrics.then(|| metrics.clone()),
+        election: authority.clone(),
         stopping: stop.clone(),
     };
     let listeners = health::bind(&settings.listen).await?;
@@ -93,7 +95,6 @@ pub async fn run(settings: Settings, compile: Compile) -> Result<ExitCode, Strin
     tokio::spawn(health::serve(listeners, health.clone(), secure, servers_stop.clone()));
 
     let identity: Arc<OnceLock<String>> = Arc::default();
-    let authority = Authority::default();
     let (queries_out, queries) = mpsc::channel(64);
     let view = Arc::new(Diagnostics {
         started: Instant::now(),

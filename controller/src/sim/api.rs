@@ -104,6 +104,10 @@ impl Api {
         let value = self.objects.get_mut(object).unwrap();
         let before = value.clone();
         merge(value, &patch);
+        if value["spec"] != before["spec"] {
+            value["metadata"]["generation"] =
+                (before["metadata"]["generation"].as_i64().unwrap_or(1) + 1).into();
+        }
         if *value != before {
             self.note(object);
         }

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use crds::names;
 use ipnet::IpNet;
 
-use crate::facts::{Kind, ObjectRef};
+use crate::facts::{Kind, ObjectRef, RowKey};
 use crate::objects::{Endpoints, Meta, Object, PolicySpec, Protocol, ServiceSpec};
 use crate::selection::{Index, Name, Selectable, Selection, Target};
 use crate::verify::Differences;
@@ -38,6 +38,8 @@ pub enum StoreKey {
     PortGroupUsers(Arc<str>),
     PortNumbers(PortName),
     Memberships(Name),
+    UnknownFields(ObjectRef),
+    InDatabase(RowKey),
 }
 
 pub(crate) struct Stores {
@@ -50,6 +52,10 @@ pub(crate) struct Stores {
     any_policy: Store<(), (), ()>,
     /// Who wants a port group name: policies, and `None` for anything else.
     port_group_users: Store<Arc<str>, Option<Box<Name>>, ()>,
+    /// The UID of an object with unknown spec fields, and the warning.
+    unknown_fields: Store<ObjectRef, (), (Arc<str>, Arc<str>)>,
+    /// The address sets and port groups in the northbound database.
+    in_database: Store<RowKey, (), ()>,
     port_numbers: Index<PortName, u16>,
     selection: Selection,
     /// Changes that the two indexes reported.
@@ -66,6 +72,8 @@ impl Stores {
             policies: Store::new(StoreKey::Policy),
             any_policy: Store::new(|()| StoreKey::AnyPolicy),
             port_group_users: Store::new(StoreKey::PortGroupUsers),
+            unknown_fields: Store::new(StoreKey::UnknownFields),
+            in_database: Store::new(StoreKey::InDatabase),
             port_numbers: Index::default(),
             selection: Selection::default(),
             changed: Vec::new(),
@@ -77,6 +85,10 @@ impl Stores {
         let Some(object) = new.or(old) else { return };
         let (meta, exists) = (object.meta(), new.is_some());
         let name = (meta.namespace.clone(), meta.name.clone());
+        if [old, new].into_iter().flatten().any(|object| object.unknown_fields().is_some()) {
+            let warning = new.and_then(Object::unknown_fields).map(|text| (meta.uid.clone(), text.clone()));
+            self.unknown_fields.set(object.reference(), (), warning);
+        }
         match object {
             Object::Pod(_) => return self.set_pod(&name, old.and_then(selectable), new.and_then(selectable)),
             Object::Namespace(_) => {
@@ -144,6 +156,10 @@ impl Stores {
         self.port_group_users.set(name.clone(), None, reserved.then_some(()));
     }
 
+    pub(crate) fn set_in_database(&mut self, row: &RowKey, present: bool) {
+        self.in_database.set(row.clone(), (), present.then_some(()));
+    }
+
     pub(crate) fn take_changed(&mut self) -> impl Iterator<Item = ReadKey> {
         let lists = [
             &mut self.services.changed,
@@ -152,6 +168,8 @@ impl Stores {
             &mut self.policies.changed,
             &mut self.any_policy.changed,
             &mut self.port_group_users.changed,
+            &mut self.unknown_fields.changed,
+            &mut self.in_database.changed,
             &mut self.changed,
         ];
         lists.into_iter().flat_map(std::mem::take).map(ReadKey::Store)
@@ -171,6 +189,7 @@ impl Stores {
         self.slices.verify(&fresh.slices, found);
         self.service_cidrs.verify(&fresh.service_cidrs, found);
         self.policies.verify(&fresh.policies, found);
+        self.unknown_fields.verify(&fresh.unknown_fields, found);
         found.same(|| "named ports".into(), &self.port_numbers, &fresh.port_numbers);
         if self.selection != fresh.selection {
             found.add(|| "the selector index differs from a full rebuild".into());

@@ -7,6 +7,7 @@ use std::sync::{Arc, LazyLock};
 use ipnet::IpNet;
 
 use super::{Store, StoreKey, Stores};
+use crate::facts::{ObjectRef, RowKey, Table};
 use crate::objects::{Endpoints, PolicySpec, ServiceSpec};
 use crate::selection::{Membership, PodSelector, Scope};
 use crate::world::ReadKey;
@@ -74,6 +75,16 @@ impl<'a> StoreReader<'a> {
     /// How many objects want a port group of this name.
     pub(crate) fn port_group_users(self, name: &str) -> usize {
         self.read(&self.stores.port_group_users, name.into()).count()
+    }
+
+    /// The UID of an object with unknown spec fields, and the warning.
+    pub(crate) fn unknown_fields(self, object: &ObjectRef) -> Option<&'a (Arc<str>, Arc<str>)> {
+        self.read(&self.stores.unknown_fields, object.clone()).next()
+    }
+
+    /// Whether the northbound database has this address set or port group.
+    pub(crate) fn in_database(self, table: Table, name: &str) -> bool {
+        self.read(&self.stores.in_database, RowKey::new(table, name)).next().is_some()
     }
 
     /// The numbers that a selector's named port can have. They do not depend on labels, so a

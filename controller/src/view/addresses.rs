@@ -24,6 +24,12 @@ pub struct IpPoolView {
     pub namespaces: Vec<Arc<str>>,
     /// `spec.ips` as they have to be, if the controller has to change them.
     pub fill: Option<Vec<Arc<str>>>,
+    /// `status.acceptedSpec`, if the object's spec is valid.
+    pub record: Option<serde_json::Value>,
+    /// Why the object's spec is not the one in effect.
+    pub rejected: Option<Arc<str>>,
+    /// The first of its addresses that the subnet does not have.
+    pub outside: Option<IpAddr>,
     /// Its addresses as the fewest CIDRs, while it has an address set.
     pub address_set: Option<Vec<Arc<str>>>,
     /// Why it can't be used, if it can't: reason and message.

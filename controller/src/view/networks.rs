@@ -6,6 +6,8 @@ use std::sync::Arc;
 
 use crds::net::DualNets;
 
+use crate::validate::Problem;
+
 /// What a subnet has to be like to be an external network, in the words of conditions.
 pub(crate) const EXTERNAL_TAKES: &str =
     "that takes a vlan, a cidrBlock, and neither logicalGateway nor u2oInterconnection";
@@ -15,7 +17,7 @@ pub(crate) const EXTERNAL_TAKES: &str =
 pub struct SubnetView {
     /// UID.
     pub uid: Arc<str>,
-    /// The spec after normalisation and defaulting (contract §1.1).
+    /// The last accepted spec, normalised and defaulted; the object's own while `invalid`.
     pub spec: Arc<crds::SubnetSpec>,
     /// Being deleted.
     pub deleting: bool,
@@ -28,6 +30,12 @@ pub struct SubnetView {
     pub invalid: Option<(Arc<str>, Arc<str>)>,
     /// What is wrong beside, in view of other objects: it says so and serves on.
     pub problem: Option<Arc<str>>,
+    /// Why the object's spec is not the one in effect: reason and message.
+    pub rejected: Option<(Arc<str>, Arc<str>)>,
+    /// Problems of the spec in effect, which an earlier release accepted.
+    pub tolerated: Arc<[Problem]>,
+    /// No spec of this object has ever been in effect.
+    pub never_accepted: bool,
     /// The object names another VPC than the one of `spec`, where it stays while it is used.
     pub stays: bool,
     /// The gateway that serves, while a port has the address that `spec` says: the port was there
@@ -134,8 +142,12 @@ pub struct VpcView {
     /// Mirrored from a router that is not ours (label `vpc_external`): nobody acts
     /// on it (contract §1.4).
     pub mirrored: bool,
-    /// The spec as it is.
+    /// The last accepted spec.
     pub spec: Arc<crds::VpcSpec>,
+    /// Why the object's spec is not the one in effect.
+    pub rejected: Option<Arc<str>>,
+    /// No spec of this object has ever been in effect, so it has no router.
+    pub never_accepted: bool,
 }
 
 impl VpcView {
@@ -147,6 +159,7 @@ impl VpcView {
             deleting: vpc.meta.deleting_at.is_some(),
             mirrored: mirrored.is_some_and(|value| &**value == "true"),
             spec: Arc::new(vpc.spec.clone()),
+            ..Self::default()
         }
     }
 }

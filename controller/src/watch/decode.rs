@@ -27,6 +27,7 @@ use crate::objects::{
     Parsed, Pod, StringMap, Workload,
 };
 use crate::strings::Shared;
+use crate::validate::fields;
 use wire::{
     Wire, WireConditions, WireMeta, WireNad, WireNatStatus, WireNodeStatus, WirePodSpec, WirePodStatus,
     WireTyped, WireUser, WireWorkload, nad_kind, pods,
@@ -252,20 +253,26 @@ impl Decoder {
                 }))
             }
             Kind::Namespace => Object::Namespace(Arc::new(Namespace { meta })),
-            Kind::Subnet => Object::Subnet(Arc::new(custom(meta, &wire.spec, &wire.status, &bad)?)),
-            Kind::Vpc => Object::Vpc(Arc::new(custom(meta, &wire.spec, &wire.status, &bad)?)),
+            Kind::Subnet => {
+                Object::Subnet(Arc::new(custom(self.kind, meta, &wire.spec, &wire.status, &bad)?))
+            }
+            Kind::Vpc => Object::Vpc(Arc::new(custom(self.kind, meta, &wire.spec, &wire.status, &bad)?)),
             Kind::Ip => {
                 let spec: crds::IpSpec = part(wire.spec).map_err(|error| bad("spec", error))?;
                 let spec = IpSpec::new(spec, |text| self.share(text));
-                Object::Ip(Arc::new(Custom { meta, spec, status: () }))
+                Object::Ip(Arc::new(Custom { meta, spec, status: (), unknown_fields: None }))
             }
-            Kind::IpPool => Object::IpPool(Arc::new(custom(meta, &wire.spec, &wire.status, &bad)?)),
-            Kind::Vip => Object::Vip(Arc::new(custom(meta, &wire.spec, &wire.status, &bad)?)),
+            Kind::IpPool => {
+                Object::IpPool(Arc::new(custom(self.kind, meta, &wire.spec, &wire.status, &bad)?))
+            }
+            Kind::Vip => Object::Vip(Arc::new(custom(self.kind, meta, &wire.spec, &wire.status, &bad)?)),
             Kind::ProviderNetwork => {
-                Object::ProviderNetwork(Arc::new(custom(meta, &wire.spec, &wire.status, &bad)?))
+                Object::ProviderNetwork(Arc::new(custom(self.kind, meta, &wire.spec, &wire.status, &bad)?))
             }
-            Kind::OvnEip => Object::OvnEip(Arc::new(custom(meta, &wire.spec, &wire.status, &bad)?)),
-            Kind::Vlan => Object::Vlan(Arc::new(custom(meta, &wire.spec, &wire.status, &bad)?)),
+            Kind::OvnEip => {
+                Object::OvnEip(Arc::new(custom(self.kind, meta, &wire.spec, &wire.status, &bad)?))
+            }
+            Kind::Vlan => Object::Vlan(Arc::new(custom(self.kind, meta, &wire.spec, &wire.status, &bad)?)),
             Kind::Service => {
                 let spec = part(wire.spec).map_err(|error| bad("spec", error))?;
                 Object::Service(parsed(
@@ -326,6 +333,7 @@ fn parsed<S>(spec: S, meta: Meta) -> Arc<Parsed<S>> {
 /// A status that can't be read counts as none: it is ours to write, and the spec
 /// is what matters.
 fn custom<S, T>(
+    kind: Kind,
     meta: Meta,
     spec: &Option<&RawValue>,
     status: &Option<&RawValue>,
@@ -339,6 +347,9 @@ where
         meta,
         spec: part(*spec).map_err(|error| bad("spec", error))?,
         status: part(*status).unwrap_or_default(),
+        unknown_fields: spec
+            .and_then(|spec| fields::unknown(super::plural(kind), spec.get()))
+            .map(Into::into),
     })
 }
 

@@ -160,6 +160,7 @@ impl Watch {
                         Err(Closed) => return,
                     };
                     tokio::time::sleep(pause).await;
+                    self.api.back_off().await;
                 }
             }
         }
@@ -205,7 +206,8 @@ impl Watch {
             return self.absent(&error).await.map(|()| pause);
         }
         self.failures += 1;
-        if self.version.is_some() && self.failures >= WATCH_ATTEMPTS {
+        // A list would only add to the load of a server that asks for less.
+        if self.failures >= WATCH_ATTEMPTS && error.code() != Some(429) {
             self.version = None;
         }
         let remedy = match error.code() {

@@ -14,7 +14,11 @@ use super::{World, attachments, networks, project, retain};
 use crate::facts::Kind;
 use crate::ipam::{self, Choice, Error, PoolRequest, Request, entry_of, pool_request};
 use crate::objects::Meta;
-use crate::wishes;
+use crate::port_options;
+use crate::view::PodView;
+
+/// The longest name of a Kubernetes object.
+const MAX_NAME: usize = 253;
 
 /// A request, and the port whose lease is handed over if it has one.
 pub(super) struct Demand {
@@ -54,6 +58,13 @@ impl World {
             ..Request::default()
         };
         let ask: Ask = match owner {
+            Owner::Pod(..) | Owner::Attachment(..) if port.len() > MAX_NAME && !self.told(port) => {
+                Ask::Refuse(Error::InvalidRequest(format!(
+                    "the name of its IP object would have {} characters, and the limit is {MAX_NAME}; shorten the \
+                     pod's name",
+                    port.len()
+                )))
+            }
             Owner::Node(_) => {
                 // What a node's annotations say is our own answer, never a request.
                 let request = Request { subnets: vec![self.config.node_switch.clone()], ..request };
@@ -119,6 +130,11 @@ impl World {
         due && self.subnets.get(name).is_some_and(|subnet| !networks::guarded(subnet))
     }
 
+    /// A pod gets a new address once it is scheduled. Whether it inherits one is decided at once.
+    fn is_early(&self, pod: &PodView, port: &str) -> bool {
+        pod.terminating || (pod.node.is_empty() && self.ipam.lease(port).is_none())
+    }
+
     fn ask_pod(
         &self,
         port: &Arc<str>,
@@ -129,13 +145,13 @@ impl World {
     ) -> Asked {
         let Some(pod) = self.pod(namespace, name) else { return Ok(None) };
         let told = project::allocated(meta);
-        if !told && (pod.node.is_empty() || pod.terminating) {
+        if !told && self.is_early(&pod, &request.port) {
             return Ok(None);
         }
         if !told && let Some(error) = ipam::unsupported(&pod.requests) {
             return Err(error);
         }
-        if let Some(problem) = wishes::problem(&pod.requests).filter(|_| !told) {
+        if let Some(problem) = port_options::problem(&pod.requests).filter(|_| !told) {
             return Err(Error::InvalidRequest(problem));
         }
         let text = |key: &str| meta.annotations.get(key).map_or("", |value| value.trim());
@@ -183,7 +199,7 @@ impl World {
             match pool_request(text(keys::IP_POOL))? {
                 PoolRequest::Named(pool) => self.named_pool(&mut request, pool, chosen)?,
                 PoolRequest::List(list) => {
-                    list_of(&mut request, meta, name, list)?;
+                    self.list_of(&mut request, meta, name, list)?;
                     others(&mut request.subnets);
                 }
             }
@@ -203,7 +219,7 @@ impl World {
     ) -> Asked {
         let Some(pod) = self.pod(namespace, name) else { return Ok(None) };
         let told = attachments::told(meta, provider);
-        if !told && (pod.node.is_empty() || pod.terminating) {
+        if !told && self.is_early(&pod, &request.port) {
             return Ok(None);
         }
         if told {
@@ -225,7 +241,7 @@ impl World {
         if let Some(error) = ipam::unsupported(&interface.requests) {
             return Err(error);
         }
-        if let Some(problem) = wishes::problem(&interface.requests) {
+        if let Some(problem) = port_options::problem(&interface.requests) {
             return Err(Error::InvalidRequest(format!("interface {provider}: {problem}")));
         }
         let text = |key: &str| interface.requests.get(key).map_or("", |value| value.trim());
@@ -248,7 +264,7 @@ impl World {
         if text(keys::IP_ADDRESS).is_empty() && !text(keys::IP_POOL).is_empty() {
             match pool_request(text(keys::IP_POOL))? {
                 PoolRequest::Named(pool) => self.named_pool(&mut request, pool, !switch.is_empty())?,
-                PoolRequest::List(list) => list_of(&mut request, meta, name, list)?,
+                PoolRequest::List(list) => self.list_of(&mut request, meta, name, list)?,
             }
         }
         let from = self.spare_of(meta, provider, &request);
@@ -376,19 +392,34 @@ impl World {
         let usable: Vec<_> = bound.iter().filter(usable).cloned().collect();
         if usable.is_empty() { bound.to_vec() } else { usable }
     }
-}
 
-/// A list of addresses: a StatefulSet's pod has the entry of its ordinal.
-fn list_of(request: &mut Request, meta: &Meta, name: &str, list: Vec<Choice>) -> Result<(), Error> {
-    let set = retain::workload_of(meta).filter(|(key, _)| key.0 == Kind::StatefulSet);
-    match set.and_then(|_| retain::ordinal(name)) {
-        Some(ordinal) => {
-            let entry = entry_of(&list, ordinal)?;
-            (request.v4, request.v6) = (entry.v4, entry.v6);
-        }
-        None => request.choices = list,
+    /// A list of addresses: a StatefulSet's pod has the entry of its position among the replicas.
+    fn list_of(
+        &self,
+        request: &mut Request,
+        meta: &Meta,
+        name: &str,
+        list: Vec<Choice>,
+    ) -> Result<(), Error> {
+        let set = retain::workload_of(meta).filter(|(key, _)| key.0 == Kind::StatefulSet);
+        let Some(((set, _), ordinal)) = set.zip(retain::ordinal(name)) else {
+            request.choices = list;
+            return Ok(());
+        };
+        let start = self.retention.workloads.get(&set).map_or(0, |set| set.start);
+        let position = ordinal.checked_sub(start).unwrap_or(ordinal);
+        // Kube-OVN ignores `ordinals.start`. A set that got its addresses that way keeps counting so.
+        let holds_by_ordinal = |ordinal: u64| {
+            let port = request.port.replacen(name, &format!("{}-{ordinal}", set.2), 1);
+            let held = self.ipam.lease(&port).zip(entry_of(&list, ordinal).ok());
+            held.is_some_and(|(lease, entry)| entry.is_held_by(lease))
+        };
+        let inherited =
+            holds_by_ordinal(ordinal) || (holds_by_ordinal(position) && ordinal < list.len() as u64);
+        let entry = entry_of(&list, if inherited { ordinal } else { position })?;
+        (request.v4, request.v6) = (entry.v4, entry.v6);
+        Ok(())
     }
-    Ok(())
 }
 
 /// What an object that was told its address has.

@@ -13,6 +13,7 @@ use serde::Deserialize;
 use super::leases::Owner;
 use super::{ReadKey, World};
 use crate::objects::{Meta, Nad, NadKind, StringMap};
+use crate::strings::json_ignoring_case;
 use crate::view::{Interface, Interfaces};
 
 /// Namespace and name.
@@ -44,7 +45,8 @@ struct Selection {
 fn selections(text: &str) -> Result<Vec<Selection>, String> {
     let text = text.trim();
     if text.starts_with('[') {
-        let list: Vec<Selection> = serde_json::from_str(text).map_err(|error| error.to_string())?;
+        let list = json_ignoring_case(text).and_then(serde_json::from_value);
+        let list: Vec<Selection> = list.map_err(|error| error.to_string())?;
         if list.iter().any(|selection| selection.name.is_empty()) {
             return Err("an element has no name".into());
         }
@@ -53,11 +55,11 @@ fn selections(text: &str) -> Result<Vec<Selection>, String> {
     let parts = text.split(',').map(str::trim).filter(|part| !part.is_empty());
     let list = parts.map(|part| {
         let (rest, interface) = match part.split_once('@') {
-            Some((rest, interface)) => (rest, Some(interface.to_owned())),
+            Some((rest, interface)) => (rest, Some(interface.trim().to_owned())),
             None => (part, None),
         };
         let (namespace, name) = match rest.split_once('/') {
-            Some((namespace, name)) => (Some(namespace.to_owned()), name),
+            Some((namespace, name)) => (Some(namespace.trim().to_owned()), name),
             None => (None, rest),
         };
         if name.is_empty() || name.contains('/') {
@@ -65,7 +67,7 @@ fn selections(text: &str) -> Result<Vec<Selection>, String> {
                 "{part:?} is no network; write name, namespace/name or namespace/name@interface"
             ));
         }
-        Ok(Selection { name: name.to_owned(), namespace, interface, ..Selection::default() })
+        Ok(Selection { name: name.trim().to_owned(), namespace, interface, ..Selection::default() })
     });
     list.collect()
 }
@@ -208,7 +210,8 @@ impl World {
         }
         interfaces.default = !all.iter().any(|(_, default)| *default);
         let target = |selection: &Selection| -> Name {
-            let namespace = selection.namespace.as_deref().unwrap_or(&meta.namespace);
+            let namespace =
+                selection.namespace.as_deref().filter(|name| !name.is_empty()).unwrap_or(&meta.namespace);
             (namespace.into(), selection.name.as_str().into())
         };
         for (selection, _) in &all {

@@ -81,7 +81,6 @@ impl World {
                 let old = self.subnets.remove(name);
                 self.subnet_names(old.as_deref(), None);
                 self.subnets_stale = true;
-                self.vlans.stale = true;
             }
             Kind::Vpc => self.remove_vpc(name),
             Kind::Ip => self.remove_ip(name),

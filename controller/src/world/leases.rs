@@ -1,11 +1,10 @@
 //! The life of address leases.
 //!
-//! A lease is given before its port is compiled, once every watch and the replica
-//! are loaded and the leases that exist already were put back (truth: annotations,
-//! then port rows, then IP objects; [`World::restore_leases`] says why). It is freed when nothing alive wants the
-//! port, no row of the port is left in the replica, and the IP object is gone. A
-//! successor of the same name inherits it; one that asks for something else waits
-//! until the old lease is freed, so that no address is ever in two rows.
+//! A lease is given before its port is compiled, once every watch and the replica are loaded and
+//! the existing leases are restored ([`World::restore_leases`]). It is freed when nothing alive wants
+//! the port, no row of the port is left in the replica, and the IP object is gone. A new pod of the
+//! same name inherits it only if a retention rule applies and it satisfies the pod's request. Any
+//! other waits until the old lease is freed, so that no address is ever in two rows.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -14,7 +13,7 @@ use crds::{keys, names};
 
 use super::ask::{Ask, Demand};
 use super::{ReadKey, World};
-use crate::ipam::{Error, Family, Ipam, Request, mac};
+use crate::ipam::{Choice, Error, Family, Ipam, Request, mac};
 use crate::objects::Meta;
 use crate::view::{Lease, LeaseState};
 
@@ -56,6 +55,8 @@ pub(super) struct Book {
     pub(super) wanted: BTreeMap<Arc<str>, Owner>,
     /// Names of port rows in the replica.
     pub(super) rows: BTreeSet<Arc<str>>,
+    /// Those of them that do not go with a pod, so that its successor can't wait for that.
+    pub(super) lasting: BTreeSet<Arc<str>>,
     /// Those of them that had their subnet's gateway when leases were restored, as they were then.
     pub(super) at_gateway: BTreeMap<Arc<str>, Lease>,
     /// Ports whose successor asks for something else than the old lease.
@@ -346,7 +347,9 @@ impl World {
         if let Some(lease) = held.filter(|_| !follows_spec) {
             let inherited = match &ask {
                 Ask::Demand(demand) => {
-                    fits(&lease, &demand.request) && self.ipam.allocate(&demand.request).is_ok()
+                    self.may_inherit(&lease, owner)
+                        && self.fits(&lease, &demand.request)
+                        && self.ipam.allocate(&demand.request).is_ok()
                 }
                 Ask::Wait => {
                     self.leases.waiting.insert(port.clone());
@@ -452,22 +455,22 @@ impl World {
             }
         }
     }
-}
 
-pub(super) fn fits(lease: &Lease, request: &Request) -> bool {
-    let family = match request.family {
-        Some(Family::V4) => lease.v6.is_none(),
-        Some(Family::V6) => lease.v4.is_none(),
-        None => true,
-    };
-    family
-        && request.subnets.contains(&lease.subnet)
-        && request.v4.is_none_or(|ip| lease.v4 == Some(ip))
-        && request.v6.is_none_or(|ip| lease.v6 == Some(ip))
-        && (request.choices.is_empty()
-            || request.choices.iter().any(|choice| {
-                (choice.v4.is_none() || choice.v4 == lease.v4)
-                    && (choice.v6.is_none() || choice.v6 == lease.v6)
-            }))
-        && request.mac.is_none_or(|wish| mac::parse(&lease.mac) == Some(wish))
+    pub(super) fn fits(&self, lease: &Lease, request: &Request) -> bool {
+        let family = match request.family {
+            Some(Family::V4) => lease.v6.is_none(),
+            Some(Family::V6) => lease.v4.is_none(),
+            None => true,
+        };
+        let pooled = request.pools.get(&lease.subnet).is_none_or(|pools| {
+            let mut of = lease.ips().filter_map(|ip| self.ipam.pool_of(&lease.subnet, ip));
+            of.any(|pool| pools.contains(pool))
+        });
+        family
+            && pooled
+            && request.subnets.contains(&lease.subnet)
+            && Choice { v4: request.v4, v6: request.v6 }.is_held_by(lease)
+            && (request.choices.is_empty() || request.choices.iter().any(|choice| choice.is_held_by(lease)))
+            && request.mac.is_none_or(|wish| mac::parse(&lease.mac) == Some(wish))
+    }
 }

@@ -34,6 +34,7 @@ mod restore;
 mod retain;
 mod sessions;
 mod stays;
+mod subnet_conflicts;
 mod subnets;
 #[cfg(test)]
 mod tests;
@@ -43,6 +44,7 @@ mod verify;
 mod vips;
 mod virtuals;
 mod vlans;
+mod vpcs;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -286,6 +288,11 @@ impl World {
     /// See [`Stores::reserve_port_group`].
     pub(crate) fn reserve_port_group(&mut self, name: &Arc<str>, reserved: bool) {
         self.stores.reserve_port_group(name, reserved);
+    }
+
+    /// An address set or port group came to the database or left it.
+    pub(crate) fn set_in_database(&mut self, row: &RowKey, present: bool) {
+        self.stores.set_in_database(row, present);
     }
 
     /// What there is to tell about changes since the last call.

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use crds::{keys, net};
 
 use super::World;
-use super::leases::{Owner, fits};
+use super::leases::Owner;
 use crate::ipam::{Error, Family, Request};
 use crate::objects::{IPTABLES_EIPS, NatAddress, Other};
 use crate::view::nat_port;
@@ -52,7 +52,7 @@ impl World {
         // No port of a switch has it, so what it has no more is free at once.
         let asked = self.ask_for_nat(&name, Request::default());
         if let Some(lease) = self.ipam.lease(&port).cloned()
-            && !matches!(&asked, Ok(Some(request)) if fits(&lease, request))
+            && !matches!(&asked, Ok(Some(request)) if self.fits(&lease, request))
         {
             self.free(&lease);
             self.changed.insert(super::ReadKey::Lease(port.clone()));

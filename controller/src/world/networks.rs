@@ -9,7 +9,7 @@ use crds::{keys, names, net};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 
 use super::contest::{self, Surroundings};
-use super::{ReadKey, Stored, World, bindings, eips, querier};
+use super::{ReadKey, Stored, World, bindings, eips, querier, vpcs};
 use crate::facts::RowKey;
 use crate::ipam::mac;
 use crate::objects::{StringMap, Subnet, Vpc};
@@ -42,11 +42,11 @@ impl World {
         }
         let decides = |subnet: &Subnet| {
             let meta = &subnet.meta;
-            (meta.uid.clone(), meta.created_at, meta.deleting_at.is_some(), contest::is_validated(subnet))
+            let history = (contest::is_validated(subnet), contest::was_accepted(subnet));
+            (meta.uid.clone(), meta.created_at, meta.deleting_at.is_some(), history)
         };
         let same = old.is_some_and(|old| decides(&old) == decides(&subnet) && old.spec == subnet.spec);
         self.subnets_stale |= !same;
-        self.vlans.stale |= !same;
     }
 
     /// The gateway nodes that give no answer are these.
@@ -63,7 +63,7 @@ impl World {
 
     pub(super) fn set_vpc(&mut self, vpc: Arc<Vpc>) {
         let name = vpc.meta.name.clone();
-        let view = Arc::new(VpcView::of(&vpc));
+        let view = Arc::new(vpcs::project(&self.config, &vpc, self.vpcs.get(&name).map(|old| &*old.view)));
         let lists = vpc.status.subnets.clone();
         let old = self.vpcs.insert(name.clone(), Stored { object: vpc, view: view.clone() });
         self.subnets_stale |= old.as_ref().is_none_or(|old| old.object.status.subnets != lists);
@@ -81,8 +81,7 @@ impl World {
         if old.view == view {
             return;
         }
-        self.subnets_stale |=
-            old.view.mirrored != view.mirrored || old.view.spec.vpc_peerings != view.spec.vpc_peerings;
+        self.subnets_stale = true;
         let binds = |view: &VpcView| (view.spec.namespaces.clone(), view.spec.default_subnet.clone());
         self.bindings_stale |= binds(&old.view) != binds(&view) || old.view.mirrored != view.mirrored;
         self.changed.insert(ReadKey::Vpc(name));
@@ -111,7 +110,8 @@ impl World {
         }
         self.project_providers();
         if std::mem::take(&mut self.subnets_stale) {
-            self.judge_all();
+            // What was decided before everything was listed may rest on half of the cluster.
+            self.judge_all(self.leases.started);
         }
         self.project_vlans();
         if std::mem::take(&mut self.bindings_stale) {
@@ -121,7 +121,7 @@ impl World {
         }
     }
 
-    fn judge_all(&mut self) {
+    pub(super) fn judge_all(&mut self, remember: bool) {
         let vpc = |name: &str| self.vpc(name);
         let stays_in = |subnet: &Subnet, asked: &str| self.stays_in(subnet, asked);
         let stays_ours = |subnet: &Subnet| self.stays_ours(subnet);
@@ -131,7 +131,7 @@ impl World {
             vpc: &vpc,
             nodes: &self.nodes_by_ip,
             node_names: &self.node_names,
-            before: &self.subnet_views,
+            before: remember.then_some(&self.subnet_views),
             externals: &self.externals,
             stays_in: &stays_in,
             stays_ours: &stays_ours,
@@ -163,6 +163,7 @@ impl World {
             self.index_networks();
         }
         self.list_overlays();
+        self.vlans.stale = true;
         self.bindings_stale |= rebind;
     }
 

@@ -7,12 +7,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crds::{names, net};
+use crds::{IpPoolSpec, names, net};
+use ipnet::IpNet;
 
 use super::renew::renew;
 use super::{ByName, ReadKey, World};
 use crate::ipam::{PoolSpec, Ranges};
 use crate::objects::IpPool;
+use crate::validate::accepted;
 use crate::view::{IpPoolView, PoolUsage};
 
 /// Reason of conditions about a pool that can't be used (contract §8.8).
@@ -49,12 +51,17 @@ fn is_ready(pool: &IpPool) -> bool {
     pool.status.conditions.iter().any(|c| c.r#type == "Ready" && c.status == "True")
 }
 
+fn accepted_spec(pool: &IpPool) -> Option<IpPoolSpec> {
+    accepted::restore(pool.status.accepted_spec.as_ref()?, &pool.spec)
+}
+
 impl World {
     pub(super) fn set_pool(&mut self, pool: Arc<IpPool>) {
         let (name, subnet) = (pool.meta.name.clone(), Arc::<str>::from(&*pool.spec.subnet));
         let old = self.pools.objects.insert(name.clone(), pool.clone());
-        let decides =
-            |pool: &IpPool| (pool.meta.uid.clone(), pool.meta.deleting_at.is_some(), is_ready(pool));
+        let decides = |pool: &IpPool| {
+            (pool.meta.uid.clone(), pool.meta.deleting_at.is_some(), is_ready(pool), accepted_spec(pool))
+        };
         if old.as_ref().is_some_and(|old| decides(old) == decides(&pool) && old.spec == pool.spec) {
             return;
         }
@@ -116,12 +123,29 @@ impl World {
         }
         let mut broken = BTreeSet::new();
         let mut changed = false;
-        // Of two that overlap the one that works already wins.
-        order.sort_by_key(|pool| (!is_ready(pool), pool.meta.name.clone()));
+        // Of two that overlap, an accepted spec beats an edit, and that a new pool.
+        order.sort_by_cached_key(|pool| {
+            let accepted = accepted_spec(pool);
+            (
+                accepted.is_none(),
+                accepted.as_ref() != Some(&pool.spec),
+                !is_ready(pool),
+                pool.meta.name.clone(),
+            )
+        });
         let mut carved: BTreeMap<Arc<str>, PoolSpec> = BTreeMap::new();
         for pool in order {
             let name = pool.meta.name.clone();
-            let checked = self.check_pool(subnet, &pool, &carved);
+            let mut checked = self.check_pool(subnet, &pool, &carved);
+            let (mut pool, mut rejected) = (pool, None);
+            if let (Err(problem), Some(spec)) = (&checked, accepted_spec(&pool)) {
+                let last = IpPool { spec: IpPoolSpec { pre_allocate: false, ..spec }, ..(*pool).clone() };
+                if let Ok(usable) = self.check_pool(subnet, &last, &carved) {
+                    rejected =
+                        Some(format!("IPPool {name}: {problem}. {}", accepted::STAYS_IN_EFFECT).into());
+                    (pool, checked) = (Arc::new(last), Ok(usable));
+                }
+            }
             let (spec, fill, problem) = match checked {
                 Ok((spec, fill)) => (Some(spec), fill, None),
                 Err(problem) => (None, None, Some(problem)),
@@ -142,6 +166,9 @@ impl World {
                 subnet: subnet.clone(),
                 namespaces: pool.spec.namespaces.iter().map(|n| n.as_str().into()).collect(),
                 fill,
+                record: (spec.is_some() && rejected.is_none()).then(|| accepted::record(&pool.spec)),
+                rejected,
+                outside: spec.as_ref().and_then(|spec| spec.ranges.outside(&self.blocks(subnet))),
                 address_set: set.map(|spec| spec.ranges.cidrs().into_iter().map(Into::into).collect()),
                 invalid: problem.map(|problem| (FAILED.into(), format!("IPPool {name}: {problem}").into())),
             };
@@ -166,6 +193,12 @@ impl World {
         self.leases.retry_refused();
     }
 
+    fn blocks(&self, subnet: &str) -> Vec<IpNet> {
+        let nets =
+            self.subnet_views.get(subnet).and_then(|view| net::parse_dual_cidrs(&view.spec.cidr_block).ok());
+        nets.unwrap_or_default().iter().collect()
+    }
+
     /// What IPAM gets of a pool, and `spec.ips` if addresses had to be chosen.
     fn check_pool(
         &self,
@@ -188,9 +221,11 @@ impl World {
         }
         let mut ranges =
             Ranges::parse(spec.ips.iter().map(String::as_str)).map_err(|error| format!("ips: {error}"))?;
-        let blocks: Vec<_> =
-            net::parse_dual_cidrs(&view.spec.cidr_block).unwrap_or_default().iter().collect();
-        if let Some(ip) = ranges.outside(&blocks) {
+        let blocks = self.blocks(subnet);
+        let inside = Ranges::parse(
+            blocks.iter().map(ToString::to_string).collect::<Vec<_>>().iter().map(String::as_str),
+        )?;
+        if let Some(ip) = ranges.outside(&blocks).filter(|_| ranges.meets(&inside).is_none()) {
             return Err(format!(
                 "ips: {ip} is outside cidrBlock {} of subnet {subnet}; write addresses inside",
                 view.spec.cidr_block

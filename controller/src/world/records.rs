@@ -59,6 +59,15 @@ impl World {
         }
     }
 
+    /// Whether a port has a row that does not go with a pod.
+    pub(crate) fn lasting_port(&mut self, name: &Arc<str>, lasting: bool) {
+        if lasting {
+            self.leases.lasting.insert(name.clone());
+        } else {
+            self.leases.lasting.remove(name);
+        }
+    }
+
     /// A router port of the replica has this MAC address and these addresses, or is gone: no port
     /// of its switch may ask for the same MAC (contract §3.3).
     pub fn router_port_row(&mut self, name: &str, row: Option<(&str, DualIps)>) {

@@ -1,7 +1,7 @@
 //! Leases that exist already: read from annotations, port rows and IP objects, and
 //! put back into IPAM.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use crds::{keys, net};
 
 use super::leases::Owner;
 use super::{ReadKey, World, attachments, retain};
-use crate::ipam::mac;
+use crate::ipam::{Family, Request, mac};
 use crate::objects::{Ip, Meta};
 use crate::view::Lease;
 
@@ -29,10 +29,10 @@ impl World {
     /// and again when we become the leader: what a follower learned on the way may
     /// be half of what the leader before did.
     ///
-    /// What an owner was told comes first, since its network lives by it. Then rows,
-    /// which only a leader behind the fence can have written. IP objects come last:
-    /// a leader that had lost its lease without knowing may have created them. Within
-    /// each the living go before leftovers.
+    /// Pod authors can write annotations, so those count only as far as the port's row or IP object
+    /// confirms them. Rows come before IP objects, which a deposed leader may have created, and ports
+    /// that are wanted before leftovers. Unconfirmed annotations come last, and are checked like any
+    /// request for an address.
     pub fn restore_leases(&mut self, rows: &[PortRow]) {
         (self.leases.started, self.leases.stale) = (true, false);
         let at_gateway = rows.iter().filter_map(|row| self.of_row(row));
@@ -41,15 +41,38 @@ impl World {
         self.restore_vips();
         let wanted = |port: &Arc<str>| self.leases.wanted.contains_key(port);
         let mut order: Vec<Lease> = Vec::new();
+        let mut annotated = Vec::new();
         for (port, owner) in &self.leases.wanted {
-            let annotated = |provider| self.of_annotations(port, self.owner_meta(owner)?, provider);
-            order.extend(match owner {
-                Owner::Querier(subnet) => self.querier_told(subnet),
-                Owner::U2o(subnet) => self.u2o_in_status(port, subnet),
-                Owner::Attachment(_, _, provider) => annotated(provider),
-                _ => annotated(keys::DEFAULT_PROVIDER),
-            });
+            let Some(meta) = self.owner_meta(owner) else { continue };
+            let mut of_pod = |provider| {
+                annotated
+                    .extend(self.of_annotations(port, meta, provider).map(|lease| (meta.created_at, lease)))
+            };
+            match owner {
+                Owner::Pod(..) => of_pod(keys::DEFAULT_PROVIDER),
+                Owner::Attachment(_, _, provider) => of_pod(provider),
+                Owner::Querier(subnet) => order.extend(self.querier_told(subnet)),
+                Owner::U2o(subnet) => order.extend(self.u2o_in_status(port, subnet)),
+                _ => order.extend(self.of_annotations(port, meta, keys::DEFAULT_PROVIDER)),
+            }
         }
+        annotated.sort_by_key(|(created_at, _)| *created_at);
+        let by_name: HashMap<&str, &PortRow> = rows.iter().map(|row| (&*row.name, row)).collect();
+        let (mut recorded, mut unconfirmed) = (Vec::new(), Vec::new());
+        for (_, lease) in annotated {
+            let same = |other: Lease| {
+                (&other.subnet, other.v4, other.v6) == (&lease.subnet, lease.v4, lease.v6)
+                    && (mac::parse(&other.mac) == mac::parse(&lease.mac) || !self.of_ovn(&lease.subnet))
+            };
+            if by_name.get(&*lease.port).and_then(|row| self.of_row(row)).is_some_and(same) {
+                order.push(lease);
+            } else if self.ips.get(&lease.port).and_then(|ip| self.of_ip(ip)).is_some_and(same) {
+                recorded.push(lease);
+            } else {
+                unconfirmed.push(lease);
+            }
+        }
+        order.extend(recorded);
         for vip in self.vips.objects.values().filter(|vip| !self.vips.used_by.contains_key(&vip.meta.name)) {
             order.extend(self.vip_told(vip));
         }
@@ -73,6 +96,7 @@ impl World {
             self.restore(lease);
         }
         self.restore_nat();
+        unconfirmed.iter().for_each(|lease| self.request_again(lease));
         self.restore_gateways();
         for (port, old) in before {
             if self.ipam.lease(&port) != Some(&old) {
@@ -108,6 +132,23 @@ impl World {
     pub(super) fn restore(&mut self, lease: Lease) {
         if self.ipam.lease(&lease.port).is_none() && self.ipam.restore(&lease).is_ok() {
             self.changed.insert(ReadKey::Lease(lease.port));
+        }
+    }
+
+    /// Gives a pod what its annotations say, if a new pod could ask for the same.
+    fn request_again(&mut self, lease: &Lease) {
+        let family = match (lease.v4, lease.v6) {
+            (Some(_), None) => Some(Family::V4),
+            (None, Some(_)) => Some(Family::V6),
+            _ => None,
+        };
+        let request = Request::new(lease.port.clone(), lease.owner.clone(), lease.subnet.clone());
+        let request =
+            Request { v4: lease.v4, v6: lease.v6, family, ..request }.with_mac("", Some(&lease.mac));
+        if self.ipam.lease(&lease.port).is_none()
+            && request.and_then(|request| self.ipam.allocate(&request)).is_ok()
+        {
+            self.changed.insert(ReadKey::Lease(lease.port.clone()));
         }
     }
 

@@ -15,6 +15,7 @@ use std::sync::Arc;
 use crds::{keys, names, net};
 
 use super::crowds::{Crowds, Standing};
+use super::leases::Owner;
 use super::{ByName, ReadKey, World};
 use crate::facts::Kind;
 use crate::ipam::{Error, PoolRequest, Request, pool_request};
@@ -232,6 +233,9 @@ impl World {
                 && old.meta.deleting_at.is_some() == workload.meta.deleting_at.is_some()
         });
         if !same {
+            if workload.start != 0 {
+                self.leases.retry_refused();
+            }
             self.queue_idle(&key);
         }
     }
@@ -331,6 +335,26 @@ impl World {
             self.changed.insert(ReadKey::Kept(port.clone()));
         }
         is_kept
+    }
+
+    /// Whether an owner may take over a lease that is not known to be its own.
+    pub(super) fn may_inherit(&self, lease: &Lease, owner: &Owner) -> bool {
+        let (Owner::Pod(..) | Owner::Attachment(..), Some(pod)) = (owner, self.owner_meta(owner)) else {
+            return true;
+        };
+        let ip = self.ips.get(&lease.port);
+        let kept = |ip: &Arc<Ip>| {
+            let forever = ip.meta.annotations.get(keys::IP_RETAIN).is_some_and(|policy| &**policy == "never");
+            forever || reserved(ip) || made_by_user(ip)
+        };
+        // A leader may have stopped between writing the IP object and annotating the pod.
+        let own = lease.owner.is_empty()
+            && !self.leases.moving.contains(&lease.port)
+            && ip.is_none_or(|ip| ip.meta.created_at >= pod.created_at);
+        own || lease.owner == pod.uid
+            || self.leases.lasting.contains(&lease.port)
+            || self.retention.records.contains_key(&lease.port)
+            || ip.is_some_and(kept)
     }
 
     /// The address of a port that nobody wants is kept for somebody.
@@ -464,7 +488,7 @@ impl World {
         let crowd = self.retention.crowds.of(&workload, provider)?;
         let fits = |port: &&Arc<str>| {
             let lease = self.ipam.lease(port);
-            !self.leases.has_row(port) && lease.is_some_and(|lease| super::leases::fits(lease, request))
+            !self.leases.has_row(port) && lease.is_some_and(|lease| self.fits(lease, request))
         };
         crowd.idle().find(fits).cloned()
     }

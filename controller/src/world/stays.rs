@@ -17,7 +17,7 @@ fn provider_of(ip: &Ip) -> &str {
 
 /// The object names a provider that is not OVN's.
 fn names_another_cni(subnet: &Subnet) -> bool {
-    let asked = &subnet.spec.provider;
+    let asked = subnet.spec.provider.trim();
     !asked.is_empty() && !is_ovn_provider(asked)
 }
 

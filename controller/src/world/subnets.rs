@@ -9,17 +9,22 @@ use crds::net::{self, IpRange};
 use crds::{SubnetSpec, keys};
 
 use crate::io::Config;
+use crate::validate::{Problem, subnet::INVALID};
 use crate::view::is_ovn_provider;
 
 /// Why a subnet cannot work: reason and message of its condition.
 pub(super) type Invalid = (Arc<str>, Arc<str>);
 
-/// Reason of conditions about a spec that is wrong (contract §8.8).
-pub(super) const REASON: &str = "ValidateLogicalSwitchFailed";
-
 /// The spec with every default filled in, and what is wrong with it by itself.
 pub(crate) fn normalise(config: &Config, name: &str, spec: &SubnetSpec) -> (SubnetSpec, Option<Invalid>) {
     let mut spec = spec.clone();
+    let words =
+        [&mut spec.provider, &mut spec.vpc, &mut spec.vlan, &mut spec.gateway_type, &mut spec.node_network];
+    for text in
+        words.into_iter().chain(&mut spec.allow_subnets).chain(&mut spec.vips).chain(&mut spec.namespaces)
+    {
+        *text = text.trim().to_owned();
+    }
     if spec.provider.is_empty() {
         spec.provider = keys::DEFAULT_PROVIDER.into();
     }
@@ -46,10 +51,12 @@ pub(crate) fn normalise(config: &Config, name: &str, spec: &SubnetSpec) -> (Subn
     if ovn && spec.enable_lb.is_none() && *name != *config.node_switch {
         spec.enable_lb = Some(config.enable_lb);
     }
-    let problem = addresses(&mut spec)
-        .err()
-        .map(|detail| -> Invalid { (REASON.into(), format!("subnet {name}: {detail}").into()) });
+    let problem = addresses(&mut spec).err().map(|detail| invalid(name, INVALID, Problem::from(detail)));
     (spec, problem)
+}
+
+pub(super) fn invalid(name: &str, reason: &str, detail: impl std::fmt::Display) -> Invalid {
+    (reason.into(), format!("subnet {name}: {detail}").into())
 }
 
 /// It can be an external network: the router on the wire is its gateway (contract §5.4,
@@ -91,7 +98,9 @@ fn addresses(spec: &mut SubnetSpec) -> Result<(), String> {
 fn excludes(given: &[String], gateways: &[IpAddr]) -> Result<Vec<String>, String> {
     let mut ranges = Vec::new();
     for text in given.iter().filter(|text| !text.trim().is_empty()) {
-        ranges.push(IpRange::parse(text).map_err(|e| format!("excludeIps: {e}"))?);
+        ranges.push(IpRange::parse(text).map_err(|e| {
+            format!("excludeIps: {e}; write addresses, or ranges such as 10.16.0.2..10.16.0.9")
+        })?);
     }
     ranges.sort_by_key(|range| (range.first, Reverse(range.last)));
     let mut merged: Vec<IpRange> = Vec::new();

@@ -21,7 +21,12 @@ fn meta(name: &str) -> Meta {
 
 fn subnet(name: &str, spec: SubnetSpec) -> Object {
     let meta = Meta { finalizers: [keys::FINALIZER.into()].into(), ..meta(name) };
-    Object::Subnet(Arc::new(Custom { meta, spec, status: crds::SubnetStatus::default() }))
+    Object::Subnet(Arc::new(Custom {
+        unknown_fields: None,
+        meta,
+        spec,
+        status: crds::SubnetStatus::default(),
+    }))
 }
 
 #[test]
@@ -109,7 +114,7 @@ fn ip(port: &str, pod: &str, address: &str) -> Object {
         ..IpSpec::default()
     };
     let meta = Meta { finalizers: [keys::FINALIZER.into()].into(), ..meta(port) };
-    Object::Ip(Arc::new(Custom { meta, spec: spec.into(), status: () }))
+    Object::Ip(Arc::new(Custom { unknown_fields: None, meta, spec: spec.into(), status: () }))
 }
 
 fn world(objects: Vec<Object>) -> World {
@@ -145,17 +150,19 @@ fn told(address: &'static str) -> Vec<(&'static str, &'static str)> {
 }
 
 #[test]
-fn the_living_keep_their_address_against_leftovers() {
+fn an_annotation_alone_waits_for_a_leftover_to_go() {
     let mut world = world(vec![ip("a-gone.web", "a-gone", "10.16.0.7"), pod("b", &told("10.16.0.7"))]);
     world.restore_leases(&[]);
     world.settle_leases(true);
-    assert_eq!(held(&world, "b.web").unwrap().v4, Some("10.16.0.7".parse().unwrap()));
-    assert_eq!(held(&world, "a-gone.web"), None);
+    assert_eq!(held(&world, "b.web"), None);
     assert!(world.orphan_ip("a-gone.web").is_some());
+    world.delete(&ObjectRef::cluster(Kind::Ip, "a-gone.web"));
+    world.settle_leases(true);
+    assert_eq!(held(&world, "b.web").unwrap().v4, Some("10.16.0.7".parse().unwrap()));
 }
 
 #[test]
-fn truth_comes_from_annotations_then_rows_then_objects() {
+fn rows_beat_ip_objects_and_both_beat_annotations() {
     let row = PortRow {
         name: "a.web".into(),
         switch: "ovn-default".into(),
@@ -163,7 +170,8 @@ fn truth_comes_from_annotations_then_rows_then_objects() {
     };
     let record = ip("a.web", "a", "10.16.0.12");
     for (pod, rows, expected) in [
-        (pod("a", &told("10.16.0.10")), vec![row.clone()], "10.16.0.10"),
+        (pod("a", &told("10.16.0.10")), vec![row.clone()], "10.16.0.11"),
+        (pod("a", &told("10.16.0.10")), vec![], "10.16.0.12"),
         (pod("a", &[]), vec![row], "10.16.0.11"),
         (pod("a", &[]), vec![], "10.16.0.12"),
     ] {
@@ -253,7 +261,12 @@ fn a_subnet_gives_addresses_once_our_finalizer_is_on_it() {
         let finalizers = finalizers.iter().map(|f| (*f).into()).collect();
         let meta = Meta { finalizers, ..meta("ovn-default") };
         let spec = spec("10.16.0.0/16");
-        Object::Subnet(Arc::new(Custom { meta, spec, status: crds::SubnetStatus::default() }))
+        Object::Subnet(Arc::new(Custom {
+            unknown_fields: None,
+            meta,
+            spec,
+            status: crds::SubnetStatus::default(),
+        }))
     };
     let mut world = world(vec![pod("a-0", &[])]);
     world.apply(0, bare(&["another's"]));
@@ -272,13 +285,13 @@ fn a_status_makes_nobody_look_at_refused_ports_again() {
         let spec = serde_json::json!({ "subnet": "ovn-default", "ips": [ips] });
         let status = serde_json::json!({ "v4UsingIPRange": using });
         let (spec, status) = (serde_json::from_value(spec).unwrap(), serde_json::from_value(status).unwrap());
-        Object::IpPool(Arc::new(Custom { meta: meta("p"), spec, status }))
+        Object::IpPool(Arc::new(Custom { unknown_fields: None, meta: meta("p"), spec, status }))
     };
     let vip = |ready: bool, ip: &str| {
         let spec = serde_json::json!({ "subnet": "ovn-default", "v4ip": ip });
         let status = serde_json::json!({ "ready": ready });
         let (spec, status) = (serde_json::from_value(spec).unwrap(), serde_json::from_value(status).unwrap());
-        Object::Vip(Arc::new(Custom { meta: meta("v"), spec, status }))
+        Object::Vip(Arc::new(Custom { unknown_fields: None, meta: meta("v"), spec, status }))
     };
     let refused = pod("a-0", &[(keys::IP_ADDRESS, "10.99.0.1")]);
     let mut world = world(vec![refused, pool("", "10.16.7.4"), vip(false, "10.16.7.9")]);
@@ -304,7 +317,12 @@ fn a_status_makes_nobody_look_at_refused_ports_again() {
 fn pools_beside_one_that_lacks_addresses_are_verified() {
     let pool = |name: &str, spec: serde_json::Value| {
         let spec = serde_json::from_value(spec).unwrap();
-        Object::IpPool(Arc::new(Custom { meta: meta(name), spec, status: crds::IpPoolStatus::default() }))
+        Object::IpPool(Arc::new(Custom {
+            unknown_fields: None,
+            meta: meta(name),
+            spec,
+            status: crds::IpPoolStatus::default(),
+        }))
     };
     let mut world = World::new(Arc::new(config()));
     world.list(0, Kind::Subnet, vec![subnet("s", spec("10.30.0.0/24"))]);

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use super::leases::Owner;
 use super::{Stored, World};
 use crate::facts::Kind;
+use crate::objects::Object;
 use crate::verify::Differences;
 use crate::view::UnitKey;
 
@@ -36,18 +37,27 @@ impl World {
         self.foreign_ports.iter()
     }
 
+    /// Which spec of a Vpc was accepted last is known here before its status says so.
+    fn with_history(&self, object: Object) -> Object {
+        let Object::Vpc(vpc) = &object else { return object };
+        let Some(view) = self.vpc(&vpc.meta.name).filter(|view| !view.never_accepted) else { return object };
+        let mut vpc = (**vpc).clone();
+        vpc.status.accepted_spec = serde_json::to_value(&view.spec).ok();
+        Object::Vpc(Arc::new(vpc))
+    }
+
     /// Compares with a world made anew from the same objects.
     pub fn verify(&self, unix_s: i64, found: &mut Differences) {
         let mut fresh = World::new(self.config.clone());
         // No object says who is silent.
         fresh.silent = self.silent.clone();
         for kind in &self.listed {
-            let objects = self.names(*kind).iter().filter_map(|object| self.find(object)).collect();
-            fresh.list(unix_s, *kind, objects);
+            let objects = self.names(*kind).iter().filter_map(|object| self.find(object)).collect::<Vec<_>>();
+            fresh.list(unix_s, *kind, objects.into_iter().map(|object| self.with_history(object)).collect());
         }
         // Which of two subnets was there first is history until their status says so.
         fresh.subnet_views = self.subnet_views.clone();
-        fresh.subnets_stale = true;
+        fresh.judge_all(true);
         fresh.judge_subnets();
         fresh.index_networks();
         // So is which addresses pools have chosen, until their objects say so.

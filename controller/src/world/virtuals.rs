@@ -4,13 +4,13 @@
 //! Each interface of a pod lists its own; what counts are the ports that OVN has.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
 use std::sync::Arc;
 
 use crds::{keys, names};
 
 use super::{ByName, ReadKey, World};
 use crate::objects::StringMap;
+use crate::port_options::{self, PortVip};
 
 /// Namespace and name.
 type Name = (Arc<str>, Arc<str>);
@@ -27,8 +27,10 @@ pub(super) struct Virtuals {
 }
 
 fn listed(requests: &StringMap) -> impl Iterator<Item = Arc<str>> + '_ {
-    let parts = requests.get(keys::PORT_VIPS).into_iter().flat_map(|list| list.split(','));
-    parts.filter_map(|part| part.trim().parse::<IpAddr>().ok()).map(|ip| ip.to_string().into())
+    port_options::vips(requests)
+        .flatten()
+        .filter(|vip| matches!(vip, PortVip::Address(_)))
+        .map(|vip| vip.to_string().into())
 }
 
 impl Virtuals {

@@ -48,7 +48,7 @@ impl World {
             return;
         }
         let mut users: BTreeMap<&str, BTreeSet<Arc<str>>> = BTreeMap::new();
-        for (name, subnet) in self.subnets.iter().filter(|(_, subnet)| !subnet.spec.vlan.is_empty()) {
+        for (name, subnet) in self.subnet_views.iter().filter(|(_, subnet)| !subnet.spec.vlan.is_empty()) {
             users.entry(&subnet.spec.vlan).or_default().insert(name.clone());
         }
         let mut all: Vec<&Arc<Vlan>> = self.vlans.objects.values().collect();

@@ -375,7 +375,11 @@ impl FakeApi {
             })
         };
         let code = StatusCode::from_u16(code).unwrap();
-        Response::builder().status(code).body(Body::from(answer.to_string())).unwrap()
+        let mut response = Response::builder().status(code);
+        if code == StatusCode::TOO_MANY_REQUESTS {
+            response = response.header("retry-after", "30");
+        }
+        response.body(Body::from(answer.to_string())).unwrap()
     }
 
     /// What discovery says about a group and version that has kinds.

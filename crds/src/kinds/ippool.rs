@@ -53,6 +53,8 @@ object! {
         }
         /// Ready, Error.
         pub conditions: Vec<Condition>,
+        /// The spec in effect.
+        pub accepted_spec: Option<serde_json::Value>,
     }
 }
 

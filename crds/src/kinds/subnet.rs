@@ -14,7 +14,7 @@ object! {
             pub gateway_node: String,
             /// Nodes translate the source address of traffic that leaves.
             pub nat_outgoing: bool,
-            /// Refuse traffic from other subnets.
+            /// Exchange no traffic with other subnets or the outside.
             pub private: bool,
         }
         /// Owning VPC; empty is the default VPC.
@@ -44,7 +44,7 @@ object! {
         pub policy_routing_table_id: u32,
         /// MTU of pods in bytes, 0 derives it.
         pub mtu: u32,
-        /// CIDRs that may enter a private subnet.
+        /// CIDRs that a private subnet may exchange traffic with.
         pub allow_subnets: Vec<String>,
         /// Vlan object; makes it an underlay subnet.
         pub vlan: String,
@@ -123,7 +123,7 @@ object! {
         /// OVN match expression.
         #[serde(rename = "match")]
         pub r#match: String,
-        /// `allow`, `allow-related`, `allow-stateless`, `drop`, `reject`.
+        /// `allow`, `allow-related`, `allow-stateless`, `drop`, `reject`, `pass`.
         pub action: String,
     }
 }
@@ -223,6 +223,8 @@ object! {
         }
         /// Validated, Ready, Error.
         pub conditions: Vec<Condition>,
+        /// The spec in effect, with its defaults; empty if every spec so far was rejected.
+        pub accepted_spec: Option<serde_json::Value>,
         /// The rules with their ids.
         pub nat_outgoing_policy_rules: Vec<NatOutgoingPolicyRuleStatus>,
     }

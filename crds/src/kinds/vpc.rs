@@ -141,6 +141,8 @@ object! {
         }
         /// Validated, Ready, Error.
         pub conditions: Vec<Condition>,
+        /// The spec in effect.
+        pub accepted_spec: Option<serde_json::Value>,
     }
 }
 

@@ -21,6 +21,16 @@ impl Schema {
         Value::Object(self.0.clone())
     }
 
+    /// The names of an object's fields.
+    pub fn fields(&self) -> impl Iterator<Item = &str> {
+        self.0
+            .get("properties")
+            .and_then(Value::as_object)
+            .into_iter()
+            .flat_map(Map::keys)
+            .map(String::as_str)
+    }
+
     /// Human-readable meaning, shown by `kubectl explain`.
     pub(crate) fn about(self, text: &str) -> Self {
         self.with("description", text)

@@ -13,10 +13,7 @@ pub(super) fn subnet() -> Definition {
     let spec = object([
         ("default", flag().about("Subnet of namespaces that have no other.")),
         ("vpc", text().about("Owning VPC, ovn-cluster by default. Immutable once set.")),
-        (
-            "protocol",
-            text().one_of(&["IPv4", "IPv6", "Dual", "Mac"]).about("Address family, derived from cidrBlock."),
-        ),
+        ("protocol", text().about("IPv4, IPv6, Dual or Mac, derived from cidrBlock.")),
         ("namespaces", texts().about("Namespaces bound by name.")),
         ("namespaceSelectors", list(label_selector()).about("Namespaces bound by label.")),
         ("cidrBlock", text().about("One CIDR per family, comma separated.")),
@@ -32,8 +29,8 @@ pub(super) fn subnet() -> Definition {
         // 252 to 255 are the kernel's own tables.
         ("policyRoutingTableID", int().range(1, 2_147_483_647).none_of(json!([252, 253, 254, 255]))),
         ("mtu", int().range(68, 65535).about("MTU of pods, derived by default.")),
-        ("private", flag().about("Refuse traffic from other subnets.")),
-        ("allowSubnets", texts().about("CIDRs that may enter a private subnet.")),
+        ("private", flag().about("Exchange no traffic with other subnets or the outside.")),
+        ("allowSubnets", texts().about("CIDRs that a private subnet may exchange traffic with.")),
         ("vlan", text().about("Vlan; makes it an underlay subnet.")),
         ("vips", texts().about("Virtual addresses.")),
         ("logicalGateway", flag().about("Underlay subnet whose gateway is a logical router port.")),
@@ -50,7 +47,10 @@ pub(super) fn subnet() -> Definition {
                 ("direction", text().one_of(&["from-lport", "to-lport"])),
                 ("priority", int().range(0, 32767)),
                 ("match", text()),
-                ("action", text().one_of(&["allow", "allow-related", "allow-stateless", "drop", "reject"])),
+                (
+                    "action",
+                    text().one_of(&["allow", "allow-related", "allow-stateless", "drop", "reject", "pass"]),
+                ),
             ])),
         ),
         ("allowEWTraffic", flag().about("With acls: allow traffic within the subnet.")),
@@ -67,6 +67,7 @@ pub(super) fn subnet() -> Definition {
     ]);
     let status = object([
         ("conditions", conditions()),
+        ("acceptedSpec", accepted_spec()),
         ("v4availableIPs", number()),
         ("v4availableIPrange", text()),
         ("v4usingIPs", number()),
@@ -105,6 +106,11 @@ pub(super) fn subnet() -> Definition {
     // OVN identifiers made from the name can't begin with a digit.
     definition.metadata = Some(object([("name", text().pattern("^[^0-9]"))]));
     definition
+}
+
+fn accepted_spec() -> Schema {
+    foreign_object()
+        .about("The last spec that passed validation. It stays in effect while an edit is rejected.")
 }
 
 fn nat_rule(more: impl IntoIterator<Item = (&'static str, Schema)>) -> Schema {
@@ -158,6 +164,7 @@ pub(super) fn ippool() -> Definition {
     .required(&["subnet"]);
     let status = object([
         ("conditions", conditions()),
+        ("acceptedSpec", accepted_spec()),
         ("v4AvailableIPs", number()),
         ("v4AvailableIPRange", text()),
         ("v4UsingIPs", number()),
@@ -216,6 +223,7 @@ pub(super) fn vpc() -> Definition {
     ]);
     let status = object([
         ("conditions", conditions()),
+        ("acceptedSpec", accepted_spec()),
         ("standby", flag()),
         ("default", flag()),
         ("defaultLogicalSwitch", text()),

@@ -1,21 +1,19 @@
-//! ACLs on a subnet's switch (contract §4.8, §6.5): a private subnet's wall with its
-//! gates, and the ACLs of the spec. All of a subnet's ACLs change in one transaction,
-//! so that a wall is never down for a moment.
+//! ACLs on a subnet's switch: those of a private subnet, and those of the spec. They change in one
+//! transaction, so a private subnet is never open in between.
 //!
-//! Two gates are ours. The wall stands before every port of the switch, also the one to
-//! the router, through which the subnet's own pods talk to others. And nodes come with
-//! their own addresses, not with those of the join subnet: in the contract ACLs of port
-//! groups let them in, two to four a node and only while there are NetworkPolicies; here
-//! one ACL a subnet and family refers to a set of all nodes' addresses (unit globals).
+//! A private subnet drops what goes to any port of its switch. That includes the port to the router,
+//! which isolates it in both directions. Nodes may enter with their own addresses too: one ACL per
+//! family refers to a set of all of them.
 
 use std::collections::BTreeSet;
 
-use crds::{SubnetSpec, names, net};
+use crds::{SubnetSpec, net};
 use ipnet::IpNet;
 use ovsdb::Value;
 
 use super::super::{acl, rows};
-use crate::facts::{Facts, RowKey, Table};
+use crate::facts::{Facts, Keep, RowKey, Table};
+use crate::validate;
 use crate::view::View;
 
 /// Nodes enter a private subnet.
@@ -27,6 +25,9 @@ const GATE: i64 = 1001;
 /// Nothing else may.
 const WALL: i64 = 1000;
 
+/// Where `pass` ends.
+const LAST_TIER: i64 = 3;
+
 /// One ACL.
 struct Acl<'a> {
     direction: &'a str,
@@ -37,42 +38,39 @@ struct Acl<'a> {
     of_spec: bool,
 }
 
-/// States the ACLs; says which entries of the spec are wrong.
-pub(super) fn rows(view: &dyn View, name: &str, spec: &SubnetSpec, facts: &mut Facts) -> Option<String> {
+/// States the ACLs, and returns the entries that refer to a set that does not exist.
+pub(super) fn rows(view: &dyn View, name: &str, spec: &SubnetSpec, facts: &mut Facts) -> Vec<String> {
     if spec.private {
         private(view, name, spec, facts);
     }
-    let mut problem = None;
-    let mut seen = BTreeSet::new();
-    for (index, acl) in spec.acls.iter().enumerate() {
-        let matching = acl.r#match.trim();
-        let checked = check(acl).and_then(|()| {
-            let key = (&acl.direction, acl.priority, matching);
-            if seen.insert(key) {
-                Ok(())
-            } else {
-                Err("an entry before it has the same direction, priority and match".into())
-            }
-        });
-        match checked {
-            Ok(()) => add(
+    let (mut inert, mut passing) = (Vec::new(), BTreeSet::new());
+    for (index, (acl, parsed)) in spec.acls.iter().zip(validate::subnet::acls(spec)).enumerate() {
+        let (direction, priority) = (&*acl.direction, i64::from(acl.priority));
+        let Ok(matching) = parsed else {
+            // An earlier release may have written it.
+            let key = rows::acl_key(
+                Table::LogicalSwitch,
                 name,
-                facts,
-                Acl {
-                    direction: &acl.direction,
-                    priority: i64::from(acl.priority),
-                    matching: matching.to_owned(),
-                    action: &acl.action,
-                    of_spec: true,
-                },
-            ),
-            Err(error) => {
-                problem.get_or_insert(format!(
-                    "acls[{index}] (priority {}, match {matching:?}): {error}",
-                    acl.priority
-                ));
-            }
-        }
+                direction,
+                rows::DEFAULT_TIER,
+                priority,
+                acl.r#match.trim(),
+            );
+            facts.keeps.push(Keep::Row(RowKey::new(Table::Acl, key)));
+            continue;
+        };
+        inert.extend(rows::missing_set(view, &matching).map(|missing| format!("acls[{index}]: {missing}")));
+        passing.extend((acl.action == "pass").then_some(direction));
+        add(
+            name,
+            facts,
+            Acl { direction, priority, matching: matching.to_string(), action: &acl.action, of_spec: true },
+        );
+    }
+    // OVN 25.03.0 does not commit a connection that only matched `pass`, and then drops its replies.
+    for direction in passing {
+        acl::row(&RowKey::new(Table::LogicalSwitch, name), direction, (LAST_TIER, 0), "ip", "allow-related")
+            .add(facts);
     }
     if !spec.acls.is_empty() && spec.allow_ew_traffic {
         for net in nets(spec) {
@@ -86,7 +84,7 @@ pub(super) fn rows(view: &dyn View, name: &str, spec: &SubnetSpec, facts: &mut F
             }
         }
     }
-    problem
+    inert
 }
 
 fn nets(spec: &SubnetSpec) -> Vec<IpNet> {
@@ -107,9 +105,6 @@ fn private(view: &dyn View, name: &str, spec: &SubnetSpec, facts: &mut Facts) {
         of_spec: false,
     };
     add(name, facts, Acl { action: "drop", ..gate(WALL, "ip".to_owned()) });
-    // Stateless: OVN tracks no connections on ports to routers.
-    let out = format!("outport == {:?}", names::switch_port(name, &spec.vpc));
-    add(name, facts, Acl { action: "allow-stateless", ..gate(GATE, out) });
     let config = view.config();
     let join = view.subnet(&config.node_switch).filter(|join| join.invalid.is_none());
     let join = join.map_or_else(|| config.node_switch_cidr.to_string(), |join| join.spec.cidr_block.clone());
@@ -132,7 +127,7 @@ fn private(view: &dyn View, name: &str, spec: &SubnetSpec, facts: &mut Facts) {
             once(gate(FROM_NODES, format!("{}.src == ${nodes}", rows::ip_field(&net.addr()))), facts);
         }
         once(gate(GATE, between(net, net)), facts);
-        let allowed = spec.allow_subnets.iter().filter_map(|text| text.trim().parse::<IpNet>().ok());
+        let allowed = spec.allow_subnets.iter().filter_map(|text| text.parse::<IpNet>().ok());
         for allowed in allowed.map(|net| net.trunc()).filter(|allowed| same_family(allowed, net)) {
             let matching = format!("({}) || ({})", between(net, &allowed), between(&allowed, net));
             once(gate(GATE, matching), facts);
@@ -155,20 +150,4 @@ fn add(name: &str, facts: &mut Facts, acl: Acl<'_>) {
             .whole("name", Value::optional(Some(rows::acl_name(name))));
     }
     row.add(facts);
-}
-
-fn check(acl: &crds::Acl) -> Result<(), String> {
-    if !matches!(&*acl.direction, "from-lport" | "to-lport") {
-        return Err(format!("direction {:?} is unknown; write from-lport or to-lport", acl.direction));
-    }
-    if !matches!(&*acl.action, "allow" | "allow-related" | "allow-stateless" | "drop" | "reject") {
-        return Err(format!(
-            "action {:?} is unknown; write allow, allow-related, allow-stateless, drop or reject",
-            acl.action
-        ));
-    }
-    if !(0..=32767).contains(&acl.priority) {
-        return Err("priority must be between 0 and 32767".to_owned());
-    }
-    rows::check_match(&acl.r#match)
 }

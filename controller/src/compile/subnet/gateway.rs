@@ -10,19 +10,22 @@ use ovsdb::Value;
 
 use super::super::rows;
 use crate::facts::{Column, Facts, Gone, Keep, RowKey, Table};
+use crate::validate;
 use crate::view::{LeaseState, Selecting, SubnetView, View};
 
 /// Reason of a subnet that names no node that there is (contract §8.8).
 const NONE_NAMED: &str = "NoReadyGateway";
 /// Reason of a subnet of whose gateway nodes none is ready.
 const NONE_READY: &str = "NoActiveGatewayFound";
+/// Reason of a subnet that has a gateway, but also a wrong entry in `gatewayNode`.
+const WRONG_NODE: &str = "InvalidGatewayNode";
 
 /// What became of the gateway.
 #[derive(Default)]
 pub(super) struct Gateway {
     /// The node that is used, if only one is.
     pub active: Option<Arc<str>>,
-    /// Why there is none: reason and message.
+    /// What is wrong: reason and message.
     pub problem: Option<(&'static str, String)>,
 }
 
@@ -72,7 +75,29 @@ pub(super) fn rows(view: &dyn View, name: &Arc<str>, subnet: &SubnetView, facts:
             policy(&config.cluster_router, name, &matching, &hops, facts);
         }
     }
-    Gateway { active: used.first().filter(|_| !shared).map(|gateway| gateway.node.clone()), problem: None }
+    let problem = validate::summary(&mistakes(view, &subnet.spec.gateway_node));
+    Gateway {
+        active: used.first().filter(|_| !shared).map(|gateway| gateway.node.clone()),
+        problem: problem.map(|problem| (WRONG_NODE, format!("subnet {name}: {problem}"))),
+    }
+}
+
+/// Entries of `gatewayNode` with an unknown node or a malformed egress address.
+fn mistakes(view: &dyn View, text: &str) -> Vec<String> {
+    let mut mistakes = Vec::new();
+    for entry in text.split(',').map(str::trim).filter(|entry| !entry.is_empty()) {
+        let (node, address) =
+            entry.split_once(':').map_or((entry, None), |(node, ip)| (node.trim(), Some(ip.trim())));
+        if view.node(node).is_none() {
+            mistakes.push(format!("gatewayNode: node {node} not found"));
+        }
+        if let Some(address) = address.filter(|address| address.parse::<IpAddr>().is_err()) {
+            mistakes.push(format!(
+                "gatewayNode: the egress address {address:?} of node {node} is not an IP address"
+            ));
+        }
+    }
+    mistakes
 }
 
 /// Next hops of one policy are exchanged in one change: the new one is there before

@@ -16,37 +16,27 @@ pub(crate) mod u2o;
 use std::sync::Arc;
 
 use crds::{keys, names};
+use serde_json::json;
 
 use super::{balancer, dhcp, rows};
 use crate::facts::{Facts, Fields, Gate, Kind, ObjectRef};
-use crate::io::Config;
+use crate::validate::subnet::{INVALID, INVALID_ACL};
+use crate::validate::{self, accepted};
 use crate::view::{SubnetView, Usage, View};
 
 /// What became of the rows that can fail by the spec.
 #[derive(Default)]
 struct Outcome {
-    /// An entry of `acls` that is wrong.
-    acl: Option<String>,
+    /// Entries of `acls` that match nothing.
+    acls: Vec<String>,
     gateway: gateway::Gateway,
     querier: querier::Querier,
     /// Why the router port of an underlay subnet has no address.
     u2o: Option<String>,
 }
 
-/// Reason of conditions and events about a spec that is wrong (contract §8.8).
-const INVALID: &str = "ValidateLogicalSwitchFailed";
-
-/// Reason of a subnet that has an entry of `acls` which is wrong (contract §8.8).
-const WRONG_ACL: &str = "SetLogicalSwitchAclsFailed";
-
-/// Reason of conditions about what is wrong. Nodes go by that of one that stays where it is used.
-fn refusal(config: &Config, subnet: &SubnetView) -> &'static str {
-    match subnet.stays {
-        false => INVALID,
-        true if *subnet.spec.vpc == *config.cluster_router => keys::KEPT_IN_DEFAULT_VPC,
-        true => keys::KEPT_IN_OTHER_VPC,
-    }
-}
+/// The reason and message of a condition.
+type Why = (&'static str, String);
 
 pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
     let mut facts = Facts::default();
@@ -74,7 +64,7 @@ pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
         balancer::attach_standard(config, name, &subnet.spec, &mut facts);
         topology::vips(view, name, &subnet, &usage, &mut facts);
         dhcp::rows(view, name, &subnet, &mut facts);
-        outcome.acl = acls::rows(view, name, &subnet.spec, &mut facts);
+        outcome.acls = acls::rows(view, name, &subnet.spec, &mut facts);
         if gateway::centralized(view, &subnet) {
             outcome.gateway = gateway::rows(view, name, &subnet, &mut facts);
         }
@@ -86,49 +76,30 @@ pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
         u2o::keep(name, &subnet, &mut facts);
     }
     if let Some((reason, message)) = &subnet.invalid {
-        for kind in ["Validated", "Ready"] {
-            rows::condition(&mut facts, &object, &subnet.uid, Gate::Now, (kind, false), (reason, message));
+        reject(&object, &subnet, (reason, message), &mut facts);
+        if subnet.never_accepted {
+            rows::kube(&mut facts, &object, &subnet.uid, Gate::Now, Fields::AcceptedSpec(json!({})));
         }
-        rows::error(&mut facts, &object, &subnet.uid, Some((reason, message)), "");
-        rows::warning(&mut facts, &object, &subnet.uid, reason, message);
         if subnet.deleting {
             finalizer(&object, &subnet, &usage, &mut facts);
         }
         return facts;
     }
-    let named = |problem: &String| format!("subnet {name}: {problem}");
-    let own = || subnet.problem.as_deref().map(str::to_owned);
-    // The reason speaks of it.
-    let stays = subnet.stays.then(own).flatten();
-    let problem = stays
-        .or_else(|| checks::check(view, name, &subnet.spec))
-        .or_else(own)
-        .or_else(|| checks::contested_gateway(&subnet, &usage).as_ref().map(named))
-        .or_else(|| checks::contested(&usage).as_ref().map(named))
-        .or_else(|| outcome.u2o.as_ref().map(named))
-        .or_else(|| outcome.querier.problem.as_ref().map(named));
-    match &problem {
-        Some(message) => {
-            let why = (refusal(config, &subnet), &**message);
-            rows::condition(&mut facts, &object, &subnet.uid, Gate::Now, ("Validated", false), why);
-            rows::warning(&mut facts, &object, &subnet.uid, INVALID, message);
-        }
-        None => {
-            let why = ("ValidateLogicalSwitchSuccess", "");
-            rows::success(&mut facts, &object, &subnet.uid, Gate::Now, why.0);
-            rows::condition(&mut facts, &object, &subnet.uid, Gate::Now, ("Validated", true), why);
-        }
-    }
     object_fields(view, &object, &subnet, &usage, &outcome, &mut facts);
-    let acl = outcome.acl.as_ref().map(named);
-    let problem = problem.as_deref().map(|problem| (refusal(config, &subnet), problem));
-    let vlan = subnet.is_ovn().then(|| network_problem(view, &subnet.spec)).flatten().as_ref().map(named);
-    if let Some(message) = &vlan {
-        rows::warning(&mut facts, &object, &subnet.uid, localnet::WRONG_VLAN, message);
+    if let Some(warning) = checks::warnings(&subnet.spec) {
+        rows::warning(&mut facts, &object, &subnet.uid, rows::NO_EFFECT, &warning);
     }
-    let problem = problem.or(vlan.as_deref().map(|message| (localnet::WRONG_VLAN, message)));
-    readiness(&object, &subnet, &usage, (problem, acl.as_deref(), &outcome.gateway), &mut facts);
+    conditions(view, &object, &subnet, &usage, outcome, &mut facts);
     facts
+}
+
+/// Says that the subnet has no spec in effect.
+fn reject(object: &ObjectRef, subnet: &SubnetView, (reason, message): (&str, &str), facts: &mut Facts) {
+    for kind in ["Validated", "Ready"] {
+        rows::condition(facts, object, &subnet.uid, Gate::Now, (kind, false), (reason, message));
+    }
+    rows::error(facts, object, &subnet.uid, Some((reason, message)), "");
+    rows::warning(facts, object, &subnet.uid, reason, message);
 }
 
 /// Contract §3.7: a subnet on its way out waits until no address of it is used.
@@ -150,7 +121,9 @@ fn object_fields(
 ) {
     let (config, uid) = (view.config(), &subnet.uid);
     finalizer(object, subnet, usage, facts);
-    if !subnet.deleting {
+    rows::kube(facts, object, uid, Gate::Now, Fields::AcceptedSpec(accepted::record(&subnet.spec)));
+    // Defaults of the accepted spec would overwrite a rejected edit.
+    if !subnet.deleting && subnet.rejected.is_none() {
         rows::kube(facts, object, uid, Gate::Now, Fields::Spec(spec::defaults(config, &object.name, subnet)));
     }
     rows::kube(facts, object, uid, Gate::Now, Fields::Status(status::counters(usage)));
@@ -159,42 +132,67 @@ fn object_fields(
     rows::kube(facts, object, uid, Gate::Committed, Fields::Status(network));
 }
 
-/// Ready once its rows are in the database, unless the spec asks for what is wrong.
-fn readiness(
+/// `Validated` says whether the object's spec is in effect, `Ready` whether all of it works.
+fn conditions(
+    view: &dyn View,
     object: &ObjectRef,
     subnet: &SubnetView,
     usage: &Usage,
-    (problem, acl, gateway): (Option<(&str, &str)>, Option<&str>, &gateway::Gateway),
+    outcome: Outcome,
     facts: &mut Facts,
 ) {
-    let held = status::held(usage);
-    let wrong = problem
-        .or_else(|| acl.map(|acl| (WRONG_ACL, acl)))
-        .or_else(|| gateway.problem.as_ref().map(|(reason, message)| (*reason, message.as_str())));
-    rows::error(facts, object, &subnet.uid, wrong, success(subnet));
-    let (gate, ready, why) = match (problem, &held) {
-        (_, Some(held)) if subnet.deleting => {
-            rows::warning(facts, object, &subnet.uid, status::IN_USE, held);
-            (Gate::Now, false, (status::IN_USE, &**held))
-        }
-        (Some(problem), _) => (Gate::Now, false, problem),
-        (None, _) if acl.is_some() => {
-            let message = acl.unwrap_or_default();
-            rows::warning(facts, object, &subnet.uid, WRONG_ACL, message);
-            (Gate::Now, false, (WRONG_ACL, message))
-        }
-        _ if gateway.problem.is_some() => {
-            let (reason, message) = gateway.problem.as_ref().map_or((INVALID, ""), |(r, m)| (*r, m.as_str()));
-            rows::warning(facts, object, &subnet.uid, reason, message);
-            (Gate::Now, false, (reason, message))
-        }
-        (None, _) => (Gate::Committed, true, (success(subnet), "")),
-    };
-    if ready {
-        rows::success(facts, object, &subnet.uid, gate, why.0);
+    let (uid, named) = (&subnet.uid, |problem: String| format!("subnet {}: {problem}", object.name));
+    let rejected = subnet.rejected.as_ref().map(|(reason, message)| {
+        let reason = if **reason == *INVALID_ACL { INVALID_ACL } else { INVALID };
+        (reason, format!("{message}. {}", accepted::STAYS_IN_EFFECT))
+    });
+    let invalid: Option<Why> = rejected.or_else(|| {
+        let waiting = checks::contested_gateway(subnet, usage)
+            .or_else(|| checks::contested(usage))
+            .or(outcome.u2o)
+            .or(outcome.querier.problem);
+        Some((INVALID, subnet.problem.as_deref().map(str::to_owned).or(waiting.map(named))?))
+    });
+    let tolerated =
+        subnet.tolerated.first().map(validate::subnet::reason).zip(validate::summary(&subnet.tolerated));
+    let vlan = subnet.is_ovn().then(|| network_problem(view, &subnet.spec)).flatten();
+    let unready = [
+        tolerated,
+        vlan.map(|problem| (localnet::WRONG_VLAN, problem)),
+        validate::summary(&outcome.acls).map(|problem| (INVALID_ACL, problem)),
+    ];
+    let unready = unready.into_iter().flatten().map(|(reason, problem)| (reason, named(problem)));
+    let mut problems: Vec<Why> =
+        invalid.iter().cloned().chain(unready).chain(outcome.gateway.problem).collect();
+    for (reason, message) in &problems {
+        rows::warning(facts, object, uid, reason, message);
     }
-    rows::condition(facts, object, &subnet.uid, gate, ("Ready", ready), why);
+    // Daemons that do not know `acceptedSpec` read from the reason where a subnet stays.
+    if let Some((reason, _)) = problems.first_mut().filter(|_| subnet.stays) {
+        let default = *subnet.spec.vpc == *view.config().cluster_router;
+        *reason = if default { keys::KEPT_IN_DEFAULT_VPC } else { keys::KEPT_IN_OTHER_VPC };
+    }
+    let first = problems.first().map(|(reason, message)| (*reason, &**message));
+    let validated = first.filter(|_| invalid.is_some()).unwrap_or(("ValidateLogicalSwitchSuccess", ""));
+    if invalid.is_none() {
+        rows::success(facts, object, uid, Gate::Now, validated.0);
+    }
+    rows::condition(facts, object, uid, Gate::Now, ("Validated", invalid.is_none()), validated);
+    rows::error(facts, object, uid, first, success(subnet));
+    let held = status::held(usage).filter(|_| subnet.deleting);
+    if let Some(held) = &held {
+        rows::warning(facts, object, uid, status::IN_USE, held);
+    }
+    if let Some(why) = held.as_deref().map(|held| (status::IN_USE, held)).or(first) {
+        return rows::condition(facts, object, uid, Gate::Now, ("Ready", false), why);
+    }
+    let note = if subnet.spec.private && subnet.is_ovn() { PRIVATE } else { "" };
+    rows::normal(facts, object, uid, Gate::Committed, success(subnet), note);
+    rows::condition(facts, object, uid, Gate::Committed, ("Ready", true), (success(subnet), ""));
 }
+
+const PRIVATE: &str = "pods of this private subnet reach DNS and the API server only if allowSubnets covers the \
+                       endpoints of those Services";
 
 /// The reason of a subnet that is ready (contract §8.8).
 fn success(subnet: &SubnetView) -> &'static str {

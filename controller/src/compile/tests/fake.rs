@@ -233,6 +233,9 @@ impl Cluster {
             external: false,
             invalid: None,
             problem: None,
+            rejected: None,
+            tolerated: Arc::default(),
+            never_accepted: false,
             stays: false,
             serving: None,
         };
@@ -253,7 +256,7 @@ impl Cluster {
             v4,
             v6,
             mac: format!("02:00:00:00:00:{mac:02x}").into(),
-            owner: "uid".into(),
+            owner: "pod-uid".into(),
         };
         self.leases.insert(port.into(), LeaseState::Held(Arc::new(lease)));
     }

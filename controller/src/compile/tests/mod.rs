@@ -225,18 +225,20 @@ fn fields_that_are_missing_show() {
 }
 
 #[test]
-fn a_spec_that_breaks_a_rule_says_so_and_serves_on() {
+fn a_tolerated_problem_is_reported_and_removes_nothing() {
     let mut cluster = Cluster::worked_example(Families::V4);
     let healthy = compile(&cluster, &UnitKey::Subnet("ovn-default".into()));
     let mut spec = (*cluster.subnet_mut("ovn-default").spec).clone();
     spec.external_egress_gateway = "192.0.2.1".into();
+    cluster.subnet_mut("ovn-default").tolerated =
+        crate::validate::subnet::problems("ovn-default", &spec).into();
     cluster.subnet_mut("ovn-default").spec = Arc::new(spec);
     let facts = compile(&cluster, &UnitKey::Subnet("ovn-default".into()));
     assert_eq!(facts.rows, healthy.rows);
     let text = render(&facts);
-    assert!(text.contains("Validated=false ValidateLogicalSwitchFailed"), "{text}");
+    assert!(text.contains("Validated=true"), "{text}");
     assert!(text.contains("Ready=false ValidateLogicalSwitchFailed"), "{text}");
-    assert_eq!(facts.events.len(), 1);
+    assert_eq!(facts.events.iter().filter(|event| event.warning).count(), 1);
 }
 
 #[test]

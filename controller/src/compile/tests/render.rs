@@ -86,6 +86,7 @@ fn fields(fields: &Fields) -> String {
         Fields::NodeConditions(nodes) => format!("conditions of nodes {nodes:?}"),
         Fields::Object(value) => format!("object {}", pretty(value)),
         Fields::Created(value) => format!("made once {}", pretty(value)),
+        Fields::AcceptedSpec(_) => "accepted spec".into(),
         Fields::Absent => "absent".into(),
     }
 }

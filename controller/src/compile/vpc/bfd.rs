@@ -5,12 +5,13 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use crds::{BfdPortStatus, VpcSpec, net};
+use crds::{BfdPortStatus, VpcSpec};
 use ovsdb::Value;
 
 use super::super::rows;
 use crate::facts::{Column, Facts, Keep, RowKey, Table};
 use crate::ipam::mac;
+use crate::validate;
 use crate::view::{Selecting, View};
 
 /// Without a selector at most so many nodes host the port.
@@ -35,17 +36,7 @@ pub(super) fn rows(
         return BfdPortStatus::default();
     };
     let name = name(router);
-    let ips = match net::parse_dual_ips(&port.ip) {
-        Ok(ips) if !ips.is_empty() => ips,
-        Ok(_) => {
-            problems.push("bfdPort: ip is empty; write one address, or one of each family".to_owned());
-            return keep(&name, facts);
-        }
-        Err(error) => {
-            problems.push(format!("bfdPort: ip: {error}; write one address, or one of each family"));
-            return keep(&name, facts);
-        }
-    };
+    let Ok(ips) = validate::vpc::bfd_addresses(port) else { return keep(&name, facts) };
     let chosen = view.selected_nodes(&Selecting::Bfd(router.clone()));
     let limit = if port.node_selector.is_some() { usize::MAX } else { HOSTS };
     let mut known = BTreeSet::new();

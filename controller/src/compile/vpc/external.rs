@@ -11,8 +11,8 @@ use serde_json::json;
 use sha2::{Digest, Sha256};
 
 use super::super::{rows, subnet};
-use super::routes::Made;
-use crate::facts::{Facts, Fields, Gate, Keep, Kind, KubeFact, ObjectRef, RowKey, Table};
+use super::routes::Route;
+use crate::facts::{Column, Facts, Fields, Gate, Keep, Kind, KubeFact, ObjectRef, RowKey, Table};
 use crate::view::{
     EXTERNAL_TAKES, EipType, Lease, LeaseState, Selecting, Standing, SubnetView, View, VpcView,
 };
@@ -30,7 +30,7 @@ pub(super) struct Outcome {
     /// What to know beside.
     pub(super) notes: Vec<String>,
     /// Routes through nodes that answer.
-    pub(super) routes: Vec<Made>,
+    pub(super) routes: Vec<Route>,
     /// Gateways of the networks to which default routes give way.
     pub(super) gateways: BTreeSet<std::net::IpAddr>,
 }
@@ -263,37 +263,23 @@ fn sessions(view: &dyn View, router: &Arc<str>, name: &Arc<str>, facts: &mut Fac
         next.push((ip, key));
     }
     let subnets = view.vpc_subnets(router);
-    let all: Vec<_> = subnets.iter().filter_map(|name| Some((name, view.subnet(name)?))).collect();
+    let all: Vec<_> = subnets.iter().filter_map(|name| view.subnet(name)).collect();
     let served = |subnet: &SubnetView| {
         subnet.supported && subnet.has_logical_gateway() && subnet.invalid.is_none() && subnet.is_ovn()
     };
     let blocks = |subnet: &SubnetView| net::parse_dual_cidrs(&subnet.spec.cidr_block).unwrap_or_default();
-    for (subnet, view) in all.iter().filter(|(_, view)| served(view)) {
+    for view in all.iter().filter(|view| served(view)) {
         if !view.spec.enable_ecmp && !config.enable_ecmp {
             continue;
         }
         for block in blocks(view).iter() {
             for (ip, session) in next.iter().filter(|(ip, _)| ip.is_ipv4() == block.addr().is_ipv4()) {
-                outcome.routes.push(Made {
-                    table: view.spec.route_table.clone(),
-                    prefix: block.to_string(),
-                    nexthop: *ip,
-                    bfd: session.clone(),
+                outcome.routes.push(Route {
+                    source: true,
+                    symmetric: true,
+                    bfd: Some(Column::Refs([session.clone()].into())),
+                    ..Route::to(&view.spec.route_table, block, *ip)
                 });
-            }
-            let shorter = all.iter().find(|(other, of)| {
-                other != subnet
-                    && served(of)
-                    && blocks(of).iter().any(|net| {
-                        net.addr().is_ipv4() == block.addr().is_ipv4()
-                            && net.prefix_len() < block.prefix_len()
-                    })
-            });
-            if let Some((other, _)) = shorter {
-                outcome.notes.push(format!(
-                    "Subnet {subnet}: what it sends to Subnet {other}, whose block has a shorter prefix, leaves by the \
-                     external network too, since OVN prefers longer prefixes, of sources too; give both blocks one length"
-                ));
             }
         }
     }

@@ -1,12 +1,13 @@
-//! A Vpc: its router, the routes and policies of its spec, its half of each peering
-//! (contract §1.4, §4.3), finalizer and status. An entry of the spec that is wrong
-//! is named in a condition and left out; the others are served.
+//! A Vpc: its router, the routes and policies of its accepted spec, its half of each peering,
+//! finalizer and status.
 
 pub(crate) mod bfd;
 pub(super) mod external;
 mod peerings;
 mod policies;
 pub(crate) mod routes;
+mod tables;
+mod topology;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,7 +17,9 @@ use serde_json::json;
 
 use super::rows;
 use crate::facts::{Column, Facts, Fields, Gate, Kind, ObjectRef, Table};
+use crate::validate::{self, accepted};
 use crate::view::{Balancer, View, VpcView};
+use topology::Topology;
 
 /// Reason of conditions and events about entries that are wrong.
 const INVALID: &str = "ValidateVpcFailed";
@@ -24,16 +27,33 @@ const INVALID: &str = "ValidateVpcFailed";
 const IN_USE: &str = "SubnetsExist";
 /// Reason of one whose external network lacks something.
 const NO_EXTERNAL: &str = "ExternalNetworkNotReady";
+/// Reason of one with a route or policy that OVN ignores.
+const INERT: &str = "RouteNotEffective";
+
+/// What there is to say about the spec in effect.
+#[derive(Default)]
+struct Findings {
+    invalid: Vec<String>,
+    /// What external networks lack.
+    lacks: Vec<String>,
+    inert: Vec<String>,
+    notes: Vec<String>,
+}
 
 pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
     let mut facts = Facts::default();
     let default = *name == view.config().cluster_router;
-    let vpc = view.vpc(name);
+    let (vpc, object) = (view.vpc(name), ObjectRef::cluster(Kind::Vpc, name.clone()));
     match &vpc {
         // The default router outlives its object: without it no pod reaches another,
         // and the object comes back at once (unit globals).
         None if !default => return facts,
         Some(vpc) if vpc.mirrored => return facts,
+        Some(vpc) if vpc.never_accepted => {
+            rows::kube(&mut facts, &object, &vpc.uid, Gate::Now, Fields::Finalizer(false));
+            conditions(view, &object, vpc, Findings::default(), &mut facts);
+            return facts;
+        }
         _ => {}
     }
     let spec = vpc.as_ref().map(|vpc| vpc.spec.clone()).unwrap_or_default();
@@ -42,15 +62,22 @@ pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
         Balancer::standard(name).for_each(|balancer| balancer.add(view, &mut facts));
     }
     let outcome = vpc.as_ref().map(|vpc| external::rows(view, name, vpc, &mut facts)).unwrap_or_default();
-    let mut problems = routes::rows(view, name, &spec, &outcome, &mut facts);
-    problems.extend(policies::rows(name, &spec, &mut facts));
-    let waiting = peerings::rows(view, name, &spec, &mut facts, &mut problems);
-    let bfd = bfd::rows(view, name, &spec, &mut facts, &mut problems);
+    let mut found = Findings { lacks: outcome.lacks.clone(), ..Findings::default() };
+    found.invalid.extend(validate::summary(&validate::vpc::problems(name, &spec)));
+    let topology = Topology::of(view, name, &spec);
+    let routes = routes::collect(view, (name, &spec), (&topology, &outcome), &mut found.inert);
+    routes::rows(view, (name, &spec), &topology, &routes, &mut facts);
+    policies::rows(view, (name, &spec), &topology, &mut found.inert, &mut facts);
+    found.notes =
+        [peerings::rows(view, name, &spec, &mut facts, &mut found.invalid), outcome.notes.clone()].concat();
+    if default {
+        peerings::bypass_gateways(name, &topology, &routes, &mut facts);
+    }
+    let bfd = bfd::rows(view, name, &spec, &mut facts, &mut found.invalid);
     if let Some(vpc) = vpc {
-        let object = ObjectRef::cluster(Kind::Vpc, name.clone());
         status(view, &object, &vpc, &bfd, &outcome, &mut facts);
-        let waiting = [waiting, outcome.notes.clone()].concat();
-        conditions(view, &object, &vpc, (&problems, &outcome.lacks, &waiting), &mut facts);
+        found.invalid.extend(default_subnet(view, &object, &vpc));
+        conditions(view, &object, &vpc, found, &mut facts);
     }
     facts
 }
@@ -86,6 +113,7 @@ fn status(
     let subnets = view.vpc_subnets(&object.name);
     let used = !subnets.is_empty();
     rows::kube(facts, object, &vpc.uid, Gate::Now, Fields::Finalizer(used || !vpc.deleting));
+    rows::kube(facts, object, &vpc.uid, Gate::Now, Fields::AcceptedSpec(accepted::record(&vpc.spec)));
     let first = if default { &*config.default_ls } else { &*vpc.spec.default_subnet };
     let peers: std::collections::BTreeSet<&str> =
         vpc.spec.vpc_peerings.iter().map(|peering| &*peering.remote_vpc).collect();
@@ -117,42 +145,40 @@ fn status(
     rows::kube(facts, object, &vpc.uid, Gate::Committed, Fields::Status(fields));
 }
 
-fn conditions(
-    view: &dyn View,
-    object: &ObjectRef,
-    vpc: &VpcView,
-    (problems, lacks, waiting): (&[String], &[String], &[String]),
-    facts: &mut Facts,
-) {
+fn conditions(view: &dyn View, object: &ObjectRef, vpc: &VpcView, found: Findings, facts: &mut Facts) {
     let say = |facts: &mut Facts, gate, kind, status, why| {
         rows::condition(facts, object, &vpc.uid, gate, (kind, status), why);
     };
-    let mut problems = problems.to_vec();
-    problems.extend(default_subnet(view, object, vpc));
-    let problem = problems.join("; ");
-    if problems.is_empty() {
-        say(facts, Gate::Now, "Validated", true, ("ValidateVpcSuccess", ""));
-    } else {
-        say(facts, Gate::Now, "Validated", false, (INVALID, &problem));
-        rows::warning(facts, object, &vpc.uid, INVALID, &problem);
-    }
-    let lacking = lacks.join(". ");
-    let wrong = (!problems.is_empty()).then_some((INVALID, &*problem));
-    let wrong = wrong.or((!lacks.is_empty()).then_some((NO_EXTERNAL, &*lacking)));
+    let invalid: Vec<String> = vpc.rejected.iter().map(ToString::to_string).chain(found.invalid).collect();
+    let problems = [
+        (INVALID, invalid.join("; ")),
+        (NO_EXTERNAL, found.lacks.join(". ")),
+        (INERT, validate::summary(&found.inert).unwrap_or_default()),
+    ];
+    let wrong = problems
+        .iter()
+        .find(|(_, message)| !message.is_empty())
+        .map(|(reason, message)| (*reason, &**message));
+    let validated = wrong.filter(|_| !invalid.is_empty()).unwrap_or(("ValidateVpcSuccess", ""));
+    say(facts, Gate::Now, "Validated", invalid.is_empty(), validated);
     rows::error(facts, object, &vpc.uid, wrong, "ReconcileSuccess");
     let subnets = view.vpc_subnets(&object.name);
-    if vpc.deleting && !subnets.is_empty() {
+    let in_use = (vpc.deleting && !subnets.is_empty()).then(|| {
         let names = subnets.iter().map(|name| &**name).collect::<Vec<_>>().join(", ");
-        let message = format!("being deleted, waits for its subnets {names}; delete them");
-        say(facts, Gate::Now, "Ready", false, (IN_USE, &message));
-        rows::warning(facts, object, &vpc.uid, IN_USE, &message);
-    } else if !problems.is_empty() {
-        say(facts, Gate::Now, "Ready", false, (INVALID, &problem));
-    } else if !lacks.is_empty() {
-        say(facts, Gate::Now, "Ready", false, (NO_EXTERNAL, &lacking));
-        rows::warning(facts, object, &vpc.uid, NO_EXTERNAL, &lacking);
-    } else {
-        say(facts, Gate::Committed, "Ready", true, ("ReconcileSuccess", &waiting.join("; ")));
+        format!("being deleted, waits for its subnets {names}; delete them")
+    });
+    let notes = found.notes.join("; ");
+    match in_use.as_deref().map(|message| (IN_USE, message)).or(wrong) {
+        Some((reason, message)) => {
+            say(facts, Gate::Now, "Ready", false, (reason, message));
+            rows::warning(facts, object, &vpc.uid, reason, message);
+        }
+        None => say(facts, Gate::Committed, "Ready", true, ("ReconcileSuccess", &notes)),
+    }
+    if let Some(warning) =
+        validate::summary(&validate::fields::namespaces(&vpc.spec.namespaces).collect::<Vec<_>>())
+    {
+        rows::warning(facts, object, &vpc.uid, rows::NO_EFFECT, &warning);
     }
 }
 

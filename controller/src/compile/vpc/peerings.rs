@@ -3,13 +3,16 @@
 
 use std::collections::BTreeSet;
 
-use crds::{VpcPeering, VpcSpec, names};
+use crds::{VpcSpec, names};
 use ipnet::IpNet;
 use ovsdb::Value;
 
 use super::super::rows;
+use super::routes::Route;
+use super::topology::{Kind, Topology};
 use crate::facts::{Facts, RowKey, Table};
 use crate::ipam::mac;
+use crate::validate;
 use crate::view::View;
 
 /// States our halves; adds wrong entries to `problems`, and says which peerings
@@ -22,20 +25,11 @@ pub(super) fn rows(
     problems: &mut Vec<String>,
 ) -> Vec<String> {
     let mut waiting = Vec::new();
-    let mut seen = BTreeSet::new();
-    for (index, entry) in spec.vpc_peerings.iter().enumerate() {
+    for (index, (entry, nets)) in
+        spec.vpc_peerings.iter().zip(validate::vpc::peerings(router, spec)).enumerate()
+    {
+        let Ok(nets) = nets else { continue };
         let place = format!("vpcPeerings[{index}] ({})", entry.remote_vpc);
-        let nets = match check(router, entry) {
-            Ok(_) if !seen.insert(&entry.remote_vpc) => {
-                problems.push(format!("{place}: an entry before it has the same remoteVpc; remove one"));
-                continue;
-            }
-            Ok(nets) => nets,
-            Err(problem) => {
-                problems.push(format!("{place}: {problem}"));
-                continue;
-            }
-        };
         let remote = &*entry.remote_vpc;
         let port = names::router_port(router, remote);
         if let Some(subnet) = subnet_of(view, &port) {
@@ -54,7 +48,7 @@ pub(super) fn rows(
         }
         let mac = mac::format(mac::draw(view.config().seed, &["router port", &port], 0));
         rows::named(Table::LogicalRouterPort, &port, RowKey::new(Table::LogicalRouter, router), "ports")
-            .whole("networks", Value::strings(nets))
+            .whole("networks", Value::strings(nets.iter().map(ToString::to_string)))
             .whole("peer", Value::optional(Some(names::router_port(remote, router))))
             .initial("mac", Value::string(mac))
             .ids(&[("lr", router)])
@@ -73,25 +67,14 @@ fn subnet_of<'a>(view: &dyn View, port: &'a str) -> Option<&'a str> {
     parts.into_iter().find(of_both).map(|(_, subnet)| subnet)
 }
 
-/// The networks of our half, or what is wrong with the entry.
-fn check(router: &str, entry: &VpcPeering) -> Result<Vec<String>, String> {
-    if entry.remote_vpc.is_empty() {
-        return Err("remoteVpc is empty; name a Vpc".to_owned());
+/// In the default VPC, a policy sends all traffic of pods to a node. This exempts what is routed to a peer.
+pub(super) fn bypass_gateways(router: &str, topology: &Topology, routes: &[Route], facts: &mut Facts) {
+    let links = || topology.ports.iter().filter(|port| port.kind == Kind::Peer).flat_map(|port| &port.nets);
+    let to_peer =
+        routes.iter().filter(|route| !route.source && links().any(|net| net.contains(&route.nexthop)));
+    let to = |net: &IpNet| format!("{}.dst == {net}", rows::ip_field(&net.addr()));
+    let routed = to_peer.filter_map(|route| topology.in_table(&route.table, &to(&route.prefix)));
+    for matching in links().map(to).chain(routed).collect::<BTreeSet<String>>() {
+        rows::policy(facts, router, rows::GATEWAY + 1, &matching, None, &[]);
     }
-    if *entry.remote_vpc == *router {
-        return Err("a Vpc can't be its own peer; name another one".to_owned());
-    }
-    let parts = entry.local_connect_ip.split(',').map(str::trim).filter(|part| !part.is_empty());
-    let nets: Result<Vec<String>, String> = parts
-        .map(|part| {
-            let net = part.parse::<IpNet>();
-            net.map(|net| net.to_string())
-                .map_err(|_| format!("localConnectIP {part:?} is no CIDR such as 169.254.0.1/30"))
-        })
-        .collect();
-    let nets = nets?;
-    if nets.is_empty() {
-        return Err("localConnectIP is empty; write one CIDR, or one of each family".to_owned());
-    }
-    Ok(nets)
 }

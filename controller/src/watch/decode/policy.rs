@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use crds::keys;
+use crds::net::subtract;
 use ipnet::IpNet;
 use k8s_openapi::api::networking::v1::{IPBlock, NetworkPolicyPeer, NetworkPolicyPort, NetworkPolicySpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
@@ -129,18 +130,6 @@ fn cidrs(block: &IPBlock) -> Result<Vec<IpNet>, String> {
     let parse = |text: &String| text.parse::<IpNet>().map(|net| net.trunc()).map_err(|_| text.clone());
     let except: Vec<IpNet> = block.except.iter().flatten().map(parse).collect::<Result<_, _>>()?;
     Ok(subtract(parse(&block.cidr)?, &except))
-}
-
-fn subtract(net: IpNet, except: &[IpNet]) -> Vec<IpNet> {
-    if except.iter().any(|other| other.contains(&net)) {
-        return Vec::new();
-    }
-    let inside: Vec<IpNet> = except.iter().filter(|other| net.contains(*other)).copied().collect();
-    if inside.is_empty() {
-        return vec![net];
-    }
-    let halves = net.subnets(net.prefix_len() + 1).into_iter().flatten();
-    halves.flat_map(|half| subtract(half, &inside)).collect()
 }
 
 #[cfg(test)]

@@ -123,7 +123,7 @@ pub(super) struct WireNad {
 
 /// What a CNI configuration (one plug-in, or a list of them) has to do with us.
 pub(super) fn nad_kind(config: &str) -> NadKind {
-    let config: serde_json::Value = serde_json::from_str(config).unwrap_or_default();
+    let config = crate::strings::json_ignoring_case(config).unwrap_or_default();
     let listed = config.get("plugins").and_then(|plugins| plugins.as_array());
     let plugins: Vec<&serde_json::Value> = listed.map_or_else(|| vec![&config], |list| list.iter().collect());
     let is = |value: Option<&serde_json::Value>| value.is_some_and(|value| value == "kube-ovn");
