@@ -9,7 +9,8 @@ LAB := target/debug/lab
 # Clusters of different tasks stand side by side.
 E2E_LAB ?= e2e
 # The end-to-end tests that `make test` has time for; `make conformance SUITE=dual` runs all.
-E2E_FILES ?= churn faults networks node policies restart security services::cluster_ips traffic underlay::physical
+E2E_FILES ?= churn faults networks node policies restart routing security services::cluster_ips traffic \
+  underlay::physical validation
 # network and netpol are Kubernetes' e2e suite; dual, ipv4 and ipv6 are Weir's, on a lab of that family.
 SUITE ?= network netpol
 # Tests of the agent that `make test-kernel` runs: those that the datapath matters to.

@@ -28,20 +28,22 @@ pub fn eventually<T>(what: &str, mut check: impl FnMut() -> Result<T>) -> Result
     wait_for(what, Duration::from_secs(45), || check().map(Look::Ready))
 }
 
+/// The manifest of a server. The label `app` is the name up to its first dash.
+pub fn server(namespace: &Namespace<'_>, name: &str, node: &str, annotations: &Value) -> Value {
+    let mut pod = shell_pod(namespace, name, node, annotations);
+    pod["metadata"]["labels"] = json!({ "app": name.split('-').next() });
+    pod["spec"]["containers"][0]["command"] = json!(["sh", "-c", SERVE]);
+    pod["spec"]["containers"][0]["ports"] = json!([{ "name": "http", "containerPort": PORT }]);
+    pod
+}
+
 /// Starts servers, given by name, node and annotations, and waits until all pods of the
-/// namespace are ready. The label `app` is the name up to its first dash.
+/// namespace are ready.
 pub fn start<const N: usize>(
     namespace: &Namespace<'_>,
     servers: [(&str, &str, Value); N],
 ) -> Result<[PodView; N]> {
-    let pods = servers.each_ref().map(|(name, node, annotations)| {
-        let mut pod = shell_pod(namespace, name, "", annotations);
-        pod["metadata"]["labels"] = json!({ "app": name.split('-').next() });
-        pod["spec"]["nodeSelector"] = json!({ "kubernetes.io/hostname": node });
-        pod["spec"]["containers"][0]["command"] = json!(["sh", "-c", SERVE]);
-        pod["spec"]["containers"][0]["ports"] = json!([{ "name": "http", "containerPort": PORT }]);
-        pod
-    });
+    let pods = servers.each_ref().map(|(name, node, annotations)| server(namespace, name, node, annotations));
     namespace.apply(&pods)?;
     namespace.wait_ready(namespace.pods()?.len(), PATIENCE)?;
     let all = views(namespace)?;

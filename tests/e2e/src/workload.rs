@@ -31,13 +31,14 @@ impl<'a> Namespace<'a> {
         Ok(Self { cluster, name: name.to_owned() })
     }
 
-    /// A pod manifest with the pause image on a node.
+    /// A pod manifest with the pause image that the scheduler places: on that node, if one is named.
     pub fn pod(&self, name: &str, node: &str) -> Value {
+        let selector = if node.is_empty() { json!({}) } else { json!({"kubernetes.io/hostname": node}) };
         json!({
             "apiVersion": "v1", "kind": "Pod",
             "metadata": {"name": name, "namespace": self.name},
             "spec": {
-                "nodeName": node,
+                "nodeSelector": selector,
                 "terminationGracePeriodSeconds": 0,
                 "tolerations": [{"operator": "Exists"}],
                 "automountServiceAccountToken": false,

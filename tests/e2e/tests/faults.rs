@@ -1,9 +1,12 @@
-//! Connections that die without a word, and leaders that sleep.
+//! Connections that die without a word, leaders that sleep, and processes that crash.
 
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use e2e::cluster::{Cluster, PATIENCE, SYSTEM};
+use e2e::flow::Flow;
+use e2e::network::{two_pods, views};
+use e2e::servers::eventually;
 use e2e::workload::Namespace;
 use lab::api;
 use lab::netns;
@@ -171,5 +174,28 @@ fn a_leader_that_slept_through_a_hand_over_writes_nothing() -> Result<()> {
     for node in &nodes[1..] {
         cluster.kubectl(&["label", "node", &node.name, "kube-ovn/role-"])?;
     }
+    Ok(())
+}
+
+#[test]
+fn a_crash_of_ovn_controller_costs_no_packet_and_no_container() -> Result<()> {
+    let cluster = Cluster::open()?;
+    let namespace = two_pods(&cluster, "crash")?;
+    let (pods, node) = (views(&namespace)?, cluster.lab.node("n2")?);
+    let process = |name| cluster.process(&node, name);
+    let (switch, restarts) = (process("ovs-vswitchd")?, cluster.restarts()?);
+    let crashed = process("ovn-controller")?.context("no ovn-controller")?;
+    let flow = Flow::start(&cluster, &pods[0], pods[1].addresses[0])?;
+    cluster.sh(&node, &format!("kill -KILL {crashed}"))?;
+    eventually("another ovn-controller", || {
+        process("ovn-controller")?.filter(|pid| *pid != crashed).context("none")
+    })?;
+    cluster.settle_flows()?;
+    let loss = flow.end()?;
+    ensure!(loss.lost == 0, "{loss}");
+    ensure!(
+        (process("ovs-vswitchd")?, cluster.restarts()?) == (switch, restarts),
+        "more than one process restarted"
+    );
     Ok(())
 }

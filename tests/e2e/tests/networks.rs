@@ -29,7 +29,7 @@ fn families(cluster: &Cluster) -> Vec<bool> {
 }
 
 #[test]
-fn private_subnets_are_entered_by_themselves_and_their_friends_alone() -> Result<()> {
+fn private_subnets_exchange_traffic_only_with_themselves_and_allowed_subnets() -> Result<()> {
     let cluster = Cluster::open()?;
     let nodes = cluster.nodes()?;
     let mut made = Made::new(&cluster);
@@ -61,12 +61,12 @@ fn private_subnets_are_entered_by_themselves_and_their_friends_alone() -> Result
     let mut asked = 0;
     for from in subnets {
         for to in subnets {
-            let expected = match to {
-                "closed" => from == "closed",
-                "picky" => from == "picky" || from == "open",
-                // A wall keeps out, not in: what its pods open themselves comes back.
+            let allows = |subnet, other| match subnet {
+                "closed" => other == "closed",
+                "picky" => other == "picky" || other == "open",
                 _ => true,
             };
+            let expected = allows(from, to) && allows(to, from);
             for v4 in families(&cluster) {
                 // From the first node to the second: through both hosts' pipelines.
                 let source = view(&views, &format!("{from}-0"))?.source();
@@ -216,9 +216,6 @@ fn static_and_stateful_addresses_survive_the_loss_of_their_node() -> Result<()> 
         let mut pod = shell_pod(&namespace, "x", "", &annotations);
         pod["metadata"]["labels"] = json!({"app": "steady"});
         let spec = &mut pod["spec"];
-        if let Some(spec) = spec.as_object_mut() {
-            spec.remove("nodeName");
-        }
         // The second node if it can be had.
         spec["affinity"] = json!({"nodeAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": [{
             "weight": 100,

@@ -6,11 +6,11 @@ use std::net::IpAddr;
 use anyhow::{Result, ensure};
 use e2e::cluster::{Cluster, PATIENCE};
 use e2e::frames::{self, Mac, arp_answer, nd_answer, udp};
-use e2e::network::{shell_pod, view, views};
+use e2e::network::{shell_pod, two_pods, view, views};
 use e2e::settings::{Changed, set_argument};
 use e2e::workload::Namespace;
 use lab::api;
-use lab::checks::probe::PodView;
+use lab::checks::probe::{self, PodView};
 use lab::progress::say;
 use serde_json::json;
 
@@ -138,4 +138,18 @@ fn wait_security(cluster: &Cluster, port: &str, on: bool) -> Result<()> {
         })
     })?;
     cluster.settle_flows()
+}
+
+#[test]
+fn a_pod_can_scrape_the_controller_and_the_daemons() -> Result<()> {
+    let cluster = Cluster::open()?;
+    let namespace = two_pods(&cluster, "scrape")?;
+    let from = views(&namespace)?[0].source();
+    for (app, port) in [("kube-ovn-controller", 10660), ("kube-ovn-cni", 10665)] {
+        for pod in cluster.system_pods(app)? {
+            let url = probe::url(probe::pod_view(&pod).addresses[0], port, "/metrics");
+            ensure!(probe::fetch(&cluster.lab, &from, &url)?.contains("weir_"), "{url} has no metrics");
+        }
+    }
+    Ok(())
 }

@@ -175,6 +175,7 @@ pub fn weir_archive(cache: &Cache, programs: &Programs, binaries: Binaries) -> R
     for name in ["portmap", "loopback"] {
         files.push((name.to_owned(), programs.cni.join(name)));
     }
+    files.push(("macvlan".to_owned(), crate::programs::cni_tools(cache)?.join("macvlan")));
     let mut key = Key::default()
         .text("debian", debian::SUITE)
         .file("Dockerfile", &deploy.join("Dockerfile"))?

@@ -19,9 +19,8 @@ pub const NAMESPACE: &str = "show";
 /// The port that its web pods serve on.
 pub const PORT: u16 = 8080;
 
-/// Ports that no pod may reach on any node: the databases with their raft
-/// ports, the controller's and the daemon's.
-pub const GUARDED_PORTS: [u16; 6] = [6641, 6642, 6643, 6644, 10660, 10665];
+/// Ports that no pod may reach on any node: the databases with their raft ports.
+pub const GUARDED_PORTS: [u16; 4] = [6641, 6642, 6643, 6644];
 
 /// Where the databases listen.
 const DATABASE_PORTS: [u16; 2] = [6641, 6642];
@@ -244,7 +243,7 @@ fn guards<'a>(stage: &'a Stage<'_>, v4: bool, checks: &mut Vec<Check<'a>>) {
         for web in stage.web.iter().take(1) {
             let (from, to) = (web.source(), probe::node_address(lab, node, v4));
             checks.push(Check::new(
-                format!("{family} pod may not reach databases, metrics of {}", node.name),
+                format!("{family} pod may not reach the databases on {}", node.name),
                 move || {
                     let open = probe::open_ports(lab, &from, to, &GUARDED_PORTS)?;
                     ensure!(open.is_empty(), "ports {open:?} of {to} are open to pods");
