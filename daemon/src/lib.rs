@@ -1,67 +1,47 @@
-//! Weir's node agent: plugs pods into Open vSwitch and keeps the host's
-//! network state as wanted. The binary is `kube-ovn-daemon`.
+//! `kube-ovn-daemon`, the per-node daemon: attaches pods to Open vSwitch and reconciles the host network.
 //!
-//! ```text
-//!                 ┌─────────────── run ───────────────┐
-//! API server ─▶ kube (watches, snapshots) ─┐          │
-//! OVS database ◀─▶ ovs (views, plans) ─────┼─▶ plug ◀─┼─ server ◀─ CNI executable
-//! kernel ◀─▶ netlink, sys (hostnet) ───────┼─▶ node   │  (chassis, tunnel NIC, ovn0, condition)
-//!                                          ├─▶ hostloop ─▶ gateway, firewall; lost interfaces
-//!                                          ├─▶ underlay (provider networks, external gateway)
-//!                                          └─▶ portloop ─▶ qos, mirror
-//!                          heal notices what others change: the loops look again
-//!                          readiness, health, metrics, diagnostics look at all of them
-//!                          preflight looks at the node once, at the start or for --check
-//! ```
+//! The modules are declared in dependency order. Each imports only those above it; `make lint` checks this.
 //!
-//! Everything waits on watch channels: for the controller's annotations, for
-//! `ovn-installed`, for links. Deciding is pure ([`plug::wanted`],
-//! [`ovs::plan`], [`node::tunnel`], [`node::phy`], [`gateway`]); doing is small and
-//! idempotent, so that any of it can be repeated after a crash. No process is
-//! started on the path of a pod. `unsafe` lives in [`sys`] alone.
+//! | Module | Contents |
+//! |---|---|
+//! | [`base`] | flags, task supervision, Unix sockets, failpoints |
+//! | [`host`] | system calls, netlink, iptables, ipset, installed files, drift detection |
+//! | [`telemetry`] | metrics and logs |
+//! | [`kube`] | watches of Kubernetes objects, patches and events |
+//! | [`ovs`] | the local OVS database and OpenFlow |
+//! | [`gateway`] | NAT rules, ipsets and routes |
+//! | [`pod`] | CNI commands, QoS and mirroring |
+//! | [`node`] | reconcile loops: initialisation, underlay, external port, host state |
+//! | [`api`] | the CNI socket, health checks and diagnostics |
+//! | [`run`] | startup, `--check` and `--cleanup` |
+//!
+//! Nothing polls for the controller's annotations, `ovn-installed` or links: all waits are on watch channels.
+//! Desired state is computed by pure functions and applied in small idempotent steps, so any step can be
+//! repeated after a crash. CNI commands start no subprocess. Only [`host::sys`] uses `unsafe`.
 
-pub mod attachments;
-pub mod changes;
-pub mod cleanup;
-pub mod conncheck;
-pub mod daemons;
-pub mod diagnostics;
-pub mod exit;
-pub mod firewall;
-pub mod flags;
-pub mod frame;
-pub mod gateway;
-pub mod heal;
-pub mod health;
-pub mod hostloop;
-pub mod hostnet;
-pub mod install;
-pub mod keep;
+pub mod base;
+
+pub mod host;
+
+pub mod telemetry;
+
 pub mod kube;
-pub mod logs;
-pub mod metrics;
-pub mod mirror;
-pub mod mtu;
-pub mod netlink;
-pub mod node;
-pub mod openflow;
+
 pub mod ovs;
-pub mod parts;
-pub mod plug;
-pub mod portloop;
-pub mod preflight;
-pub mod qos;
-pub mod readiness;
+
+pub mod gateway;
+
+pub mod pod;
+
+pub mod node;
+
+pub mod api;
+
 pub mod run;
-pub mod server;
-pub mod shortcut;
-pub mod socket;
-pub mod steps;
-pub mod supervise;
-pub mod sys;
-pub mod told;
-pub mod trim;
-pub mod underlay;
+
+mod compat;
+#[doc(hidden)]
+pub use compat::in_root::*;
 
 /// Property tests try the same cases in every run, unless `PROPTEST_RNG_SEED` asks for others.
 #[cfg(test)]

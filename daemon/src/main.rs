@@ -3,12 +3,12 @@
 use std::process::ExitCode;
 
 use clap::Parser;
-use daemon::flags::Flags;
+use daemon::base::flags::Flags;
 
 fn main() -> ExitCode {
-    daemon::sys::bound_heap();
+    daemon::host::sys::bound_heap();
     let flags = Flags::parse();
-    daemon::logs::start(&flags);
+    daemon::telemetry::logs::start(&flags);
     let check = flags.check;
     let outcome = if flags.install_cni_config {
         daemon::run::prepare_node(&flags)
@@ -48,8 +48,8 @@ fn clean_up(flags: &Flags) -> ExitCode {
         }
     };
     let cleaned = runtime.block_on(async {
-        let host = daemon::hostnet::HostNet::own().await?;
-        daemon::cleanup::run(flags, host).await
+        let host = daemon::host::hostnet::HostNet::own().await?;
+        daemon::run::cleanup::run(flags, host).await
     });
     match cleaned {
         Ok(done) if done.is_empty() => println!("nothing of ours is on this node"),

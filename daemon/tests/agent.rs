@@ -5,8 +5,8 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use daemon::netlink::MAIN_TABLE;
-use daemon::plug::names;
+use daemon::host::netlink::MAIN_TABLE;
+use daemon::pod::plug::names;
 use serde_json::{Value, json};
 
 use crate::support;

@@ -4,7 +4,7 @@
 use std::process::Command;
 use std::time::Duration;
 
-use daemon::netlink::{Netlink, Veth};
+use daemon::host::netlink::{Netlink, Veth};
 use serde_json::{Value, json};
 
 use crate::support::agent::{Machine, call, until};

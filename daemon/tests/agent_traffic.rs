@@ -1,8 +1,8 @@
 //! Traffic settings through the whole agent: limits by annotation, complaints as events, external egress gateways, the
 //! host's settings; and that a quiet node is not written to.
 
+use daemon::host::netlink::{Change, Monitor, Netlink};
 use daemon::kube::PodFacts;
-use daemon::netlink::{Change, Monitor, Netlink};
 use futures::FutureExt;
 use serde_json::json;
 
@@ -125,7 +125,7 @@ async fn k_130_external_egress_follows_the_subnet_and_its_pods() {
         assert!(!matches!(change, Change::Rule | Change::Lost), "the rule was taken away and came back");
     }
     // Forwarding, turned off behind the agent's back, comes with the next pass.
-    machine.namespace.run(|| daemon::sys::write_sysctl("net/ipv4/ip_forward", "0").unwrap()).unwrap();
+    machine.namespace.run(|| daemon::host::sys::write_sysctl("net/ipv4/ip_forward", "0").unwrap()).unwrap();
     machine.del(&request(&pod, &namespace, 1)).await;
     machine.api.delete("pods", "web", "pod-1");
     until(&machine, "the rule's end", async || rules().await.is_empty()).await;

@@ -6,10 +6,10 @@
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
+use daemon::host::netlink::Netlink;
+use daemon::host::sys::Namespace;
 use daemon::kube::PodFacts;
-use daemon::netlink::Netlink;
 use daemon::ovs::{BR_INT, plan};
-use daemon::sys::Namespace;
 use serde_json::{Value, json};
 
 use crate::support::agent::Machine;
@@ -192,7 +192,7 @@ async fn every_version_of_the_specification_as_libcni_calls_it() {
 }
 
 /// C040: the host's end is told as the host has it, without sandbox; addresses point at the pod's.
-async fn host_end(machine: &Machine, result: &Value) -> daemon::netlink::Link {
+async fn host_end(machine: &Machine, result: &Value) -> daemon::host::netlink::Link {
     let told = &result["interfaces"][1];
     let name = told["name"].as_str().expect("the host's end has a name");
     let link = machine.host.netlink.require_link(name).await.unwrap();
@@ -281,9 +281,9 @@ async fn k_005_a_host_port_by_the_chained_portmap_reaches_the_pod() {
     machine.namespace.run(|| std::fs::write("/proc/sys/net/ipv4/ip_forward", "1").unwrap()).unwrap();
     machine.gateway.run(|| std::fs::write("/proc/sys/net/ipv4/ip_forward", "1").unwrap()).unwrap();
     let inside = Netlink::in_namespace(&machine.gateway).await.unwrap();
-    let back = daemon::netlink::Route {
+    let back = daemon::host::netlink::Route {
         gateway: Some("100.64.0.2".parse().unwrap()),
-        ..daemon::netlink::Route::new("172.30.0.0/24".parse().unwrap())
+        ..daemon::host::netlink::Route::new("172.30.0.0/24".parse().unwrap())
     };
     inside.replace_route(&back).await.unwrap();
     let runtime = Runtime::new(&machine);

@@ -1,6 +1,6 @@
 //! What the node contract says of nodes and what other files' tests do not look at (docs/node-checks.md).
 
-use daemon::netlink::Veth;
+use daemon::host::netlink::Veth;
 use serde_json::json;
 
 use crate::support::agent::{Machine, until};

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use daemon::host::netlink::{Netlink, Route, Veth};
+use daemon::host::sys::Namespace;
 use daemon::kube::{NodeFacts, PodFacts, SubnetFacts};
-use daemon::netlink::{Netlink, Route, Veth};
-use daemon::plug::{NodeNetwork, Stage, names};
-use daemon::sys::Namespace;
+use daemon::pod::plug::{NodeNetwork, Stage, names};
 
 use crate::support;
 use crate::support::{MTU, Node, SUBNET, addresses, new_namespace, request, routed_pod};

@@ -4,13 +4,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use daemon::exit::{Exit, OVNEXT, OVNEXT0, Place};
+use daemon::host::netlink::{Netlink, Veth};
+use daemon::host::sys::{EthtoolSocket, Namespace};
 use daemon::kube::{Cluster, OvnEipFacts, OwnNodeFacts, SubnetFacts};
-use daemon::netlink::{Netlink, Veth};
-use daemon::node::NodeStatus;
+use daemon::node::context::NodeParts;
+use daemon::node::external_port::{Exit, OVNEXT, OVNEXT0, Place};
+use daemon::node::init::NodeStatus;
 use daemon::ovs::{BR_INT, PortSpec, plan};
-use daemon::parts::NodeParts;
-use daemon::sys::{EthtoolSocket, Namespace};
 use ovsdb::{Operation, Uuid, Value};
 use serde_json::json;
 

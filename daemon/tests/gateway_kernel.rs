@@ -4,9 +4,9 @@ use std::io::ErrorKind;
 use std::net::{IpAddr, SocketAddr, TcpListener, UdpSocket};
 use std::time::Duration;
 
-use daemon::firewall::{Backend, Tools};
 use daemon::gateway::{Gateway, JoinInput, SubnetInput};
-use daemon::netlink::Netlink;
+use daemon::host::firewall::{Backend, Tools};
+use daemon::host::netlink::Netlink;
 
 use crate::wires::{Ns, Wires, inputs, may_run};
 
@@ -315,7 +315,7 @@ async fn the_hosts_kind_of_iptables_is_found() {
     let hint = "*mangle\n:KUBE-KUBELET-CANARY - [0:0]\nCOMMIT\n";
     for backend in [Backend::Nft, Backend::Legacy] {
         let ns = Ns::new("hint");
-        let families = [daemon::firewall::Family::V4];
+        let families = [daemon::host::firewall::Family::V4];
         assert_eq!(Backend::detect(&ns.tools(), &families, true).await.unwrap(), Backend::Nft);
         let restore = format!("iptables-{}-restore", backend.as_str());
         ns.exec(&restore, &["-w", "30", "--noflush"], Some(hint));
@@ -460,13 +460,13 @@ fn forwarding_keeps_what_routers_say() {
     if !may_run() {
         return;
     }
-    use daemon::firewall::Family;
+    use daemon::host::firewall::Family;
     use std::collections::BTreeSet;
     let ns = Ns::new("sysctl");
     ns.ip("link add eth0 type veth peer name eth1");
     let read = |path: &str| ns.exec("cat", &[&format!("/proc/sys/net/{path}")], None).trim().to_owned();
     let enable = |families: BTreeSet<Family>| {
-        ns.handle().run(move || daemon::install::enable_forwarding(&families).unwrap()).unwrap()
+        ns.handle().run(move || daemon::host::install::enable_forwarding(&families).unwrap()).unwrap()
     };
     ns.exec("sh", &["-c", "echo 0 > /proc/sys/net/ipv6/conf/eth1/accept_ra"], None);
     assert_eq!(enable(BTreeSet::from([Family::V4])), ["net/ipv4/ip_forward=1"]);
@@ -476,6 +476,6 @@ fn forwarding_keeps_what_routers_say() {
     assert_eq!(read("ipv6/conf/eth0/accept_ra"), "2", "it had listened");
     assert_eq!(read("ipv6/conf/eth1/accept_ra"), "0", "it had not");
     assert!(enable(BTreeSet::from([Family::V4, Family::V6])).is_empty());
-    ns.handle().run(|| daemon::install::loosen_reverse_path("eth0").unwrap()).unwrap();
+    ns.handle().run(|| daemon::host::install::loosen_reverse_path("eth0").unwrap()).unwrap();
     assert_eq!(read("ipv4/conf/eth0/rp_filter"), "2");
 }

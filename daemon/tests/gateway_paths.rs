@@ -5,11 +5,11 @@ use std::io::ErrorKind;
 use std::net::{IpAddr, TcpListener};
 use std::sync::Arc;
 
-use daemon::firewall::Backend;
 use daemon::gateway::policy::{ExternalEgress, PROTOCOL};
 use daemon::gateway::{Clamp, Counters, Gateway, Inputs, NatPolicy, SubnetInput, UnderlayInput};
-use daemon::metrics::Metrics;
-use daemon::netlink::Netlink;
+use daemon::host::firewall::Backend;
+use daemon::host::netlink::Netlink;
+use daemon::telemetry::metrics::Metrics;
 
 use crate::icmp;
 use crate::wires::{Ns, Wires, inputs, may_run};
@@ -486,7 +486,8 @@ async fn the_lock_of_the_packet_filter_is_waited_for() {
         nix::fcntl::Flock::lock(file, nix::fcntl::FlockArg::LockExclusive).map_err(|(_, e)| e).unwrap();
     let lock = format!("XTABLES_LOCKFILE={}", path.display());
     let words = ["env".to_owned(), lock, "ip".into(), "netns".into(), "exec".into(), ns.0.clone()];
-    let mut gateway = Gateway::with_backend(daemon::firewall::Tools::behind(words), None, Backend::Legacy);
+    let mut gateway =
+        Gateway::with_backend(daemon::host::firewall::Tools::behind(words), None, Backend::Legacy);
     let release = std::thread::spawn(move || {
         std::thread::sleep(std::time::Duration::from_millis(1500));
         drop(held);

@@ -4,8 +4,8 @@
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use daemon::netlink::MAIN_TABLE;
-use daemon::sys::write_sysctl;
+use daemon::host::netlink::MAIN_TABLE;
+use daemon::host::sys::write_sysctl;
 
 use crate::support::agent::Machine;
 use crate::support::heal::{heals, node, node_after, plugged, run};

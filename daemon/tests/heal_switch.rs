@@ -3,10 +3,10 @@
 
 use std::time::Duration;
 
+use daemon::host::netlink::Netlink;
+use daemon::host::sys::Namespace;
 use daemon::kube::PodFacts;
-use daemon::netlink::Netlink;
 use daemon::ovs::{Interface, View};
-use daemon::sys::Namespace;
 use ovsdb::{Operation, Value};
 use serde_json::json;
 

@@ -4,7 +4,7 @@
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use daemon::netlink::Veth;
+use daemon::host::netlink::Veth;
 use daemon::ovs::{PortSpec, plan};
 use serde_json::json;
 

@@ -1,10 +1,10 @@
 //! Limits and mirror of ports against a real ovs-vswitchd, with measured rates.
 
-use daemon::netlink::Netlink;
+use daemon::host::netlink::Netlink;
+use daemon::host::sys::Namespace;
 use daemon::ovs::{BR_INT, Discipline, PortQos};
-use daemon::plug::names;
-use daemon::qos::{Effect, Hold};
-use daemon::sys::Namespace;
+use daemon::pod::plug::names;
+use daemon::pod::qos::{Effect, Hold};
 use ovsdb::Value;
 
 use crate::icmp;

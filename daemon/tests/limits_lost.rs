@@ -3,13 +3,13 @@
 
 use std::time::Duration;
 
-use daemon::hostnet::HostNet;
+use daemon::host::hostnet::HostNet;
+use daemon::host::netlink::{Netlink, Veth};
+use daemon::host::sys::Namespace;
 use daemon::kube::PodFacts;
-use daemon::netlink::{Netlink, Veth};
 use daemon::ovs::{self, PortQos, View};
-use daemon::plug::names;
-use daemon::qos::{End, Hold, Keeper, PodEnd, settle as hold};
-use daemon::sys::Namespace;
+use daemon::pod::plug::names;
+use daemon::pod::qos::{End, Hold, Keeper, PodEnd, settle as hold};
 use nix::sys::signal::{Signal, kill};
 use ovsdb::{AtomMap, Operation};
 
@@ -265,7 +265,7 @@ async fn limits_survive_an_agent_that_dies_while_they_are_set_up() {
 }
 
 fn wanted_of(pod: &PodFacts) -> PortQos {
-    daemon::qos::limits::read(|key| pod.annotation("ovn", key)).unwrap().qos
+    daemon::pod::qos::limits::read(|key| pod.annotation("ovn", key)).unwrap().qos
 }
 
 /// A pass that has to wait for the switch is followed by one that looks again: what it had begun nobody else would notice
@@ -292,7 +292,7 @@ async fn what_a_look_could_not_set_right_is_looked_at_again_soon() {
     kill(vswitchd, Signal::SIGSTOP).unwrap();
     host.delete_root_qdisc(index, 1).await.unwrap();
     let (asked, _) = node.ovs.view().configurations();
-    changes.send(daemon::netlink::Change::Traffic).unwrap();
+    changes.send(daemon::host::netlink::Change::Traffic).unwrap();
     wait_view(&node.ovs, "both writes", |view| view.configurations().0 >= asked + 2).await;
     // The pass has given up waiting for the switch.
     tokio::time::sleep(Duration::from_secs(11)).await;

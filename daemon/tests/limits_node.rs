@@ -2,7 +2,7 @@
 
 use daemon::kube::NodeFacts;
 use daemon::ovs::{BR_INT, PortSpec, plan};
-use daemon::qos::{Hold, Keeper};
+use daemon::pod::qos::{Hold, Keeper};
 use ovsdb::Value;
 
 use crate::support;
@@ -74,7 +74,7 @@ async fn k_131_the_nodes_annotations_limit_ovn0() {
     let nodes = &node.plugger.cluster.nodes;
     nodes.put("n1".into(), Some(facts(&[("ingress_rate", "50"), ("egress_rate", "8")])));
     let feed = support::underlay::changes(&node).await;
-    tokio::spawn(daemon::heal::listen(node.host.clone(), feed.clone()));
+    tokio::spawn(daemon::host::drift::listen(node.host.clone(), feed.clone()));
     let _keeper = keep_told(&node.plugger, &[], feed);
     until("the node's limits", async || effect(&node, "ovn0").is_some()).await;
     let interface = node.interface("ovn0").unwrap();

@@ -4,11 +4,11 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use daemon::flags::NetworkType;
-use daemon::netlink::{Netlink, Veth};
-use daemon::node::tunnel::pod_mtu;
+use daemon::base::flags::NetworkType;
+use daemon::host::netlink::{Netlink, Veth};
+use daemon::node::init::tunnel::pod_mtu;
 use daemon::ovs::{BR_INT, BridgeSpec, PortSpec, plan};
-use daemon::plug::NodeNetwork;
+use daemon::pod::plug::NodeNetwork;
 use ovsdb::{AtomMap, Operation};
 
 use crate::icmp;

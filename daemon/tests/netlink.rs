@@ -3,9 +3,9 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
-use daemon::hostnet::HostNet;
-use daemon::netlink::{Change, Netlink, Route, Rule, Veth};
-use daemon::sys::Namespace;
+use daemon::host::hostnet::HostNet;
+use daemon::host::netlink::{Change, Netlink, Route, Rule, Veth};
+use daemon::host::sys::Namespace;
 use nix::sched::{CloneFlags, unshare};
 
 fn new_namespace() -> Namespace {
@@ -111,7 +111,7 @@ async fn neighbours_answer_or_not() {
         .run(|| {
             for family in ["ipv4", "ipv6"] {
                 let key = format!("net/{family}/neigh/host-end/base_reachable_time_ms");
-                daemon::sys::write_sysctl(&key, "10").unwrap();
+                daemon::host::sys::write_sysctl(&key, "10").unwrap();
             }
         })
         .unwrap();

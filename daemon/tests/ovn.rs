@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-use daemon::sys::Namespace;
+use daemon::host::sys::Namespace;
 
 use crate::icmp;
 use crate::support;

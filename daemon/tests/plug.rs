@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use cni::api::{Attachment, CheckRequest, ExpectedState, GcRequest};
+use daemon::host::netlink::Netlink;
 use daemon::kube::{Fact, PodFacts};
-use daemon::netlink::Netlink;
-use daemon::plug::lost::Suspects;
-use daemon::plug::{Stage, names};
+use daemon::pod::plug::orphans::Suspects;
+use daemon::pod::plug::{Stage, names};
 
 use crate::support;
 use crate::support::{MTU, Node, addresses, answers, new_namespace, request, routed_pod, wait_view};
@@ -57,7 +57,8 @@ async fn add_gives_a_pod_everything_and_del_takes_it_away() {
     assert!(answers(&node.gateway, "gw", "10.16.0.11").await);
     assert!(answers(&node.gateway, "gw", "fd00::11").await);
     assert_eq!(node.host.ethtool.tx_checksum(&host_nic(&request)).unwrap(), !support::userspace());
-    let inside = namespace.run(|| daemon::sys::EthtoolSocket::open().unwrap().tx_checksum("eth0").unwrap());
+    let inside =
+        namespace.run(|| daemon::host::sys::EthtoolSocket::open().unwrap().tx_checksum("eth0").unwrap());
     assert_eq!(inside.unwrap(), !support::userspace());
 
     let check = CheckRequest {
@@ -148,7 +149,7 @@ async fn k_192_a_left_over_veth_is_no_obstacle() {
     let (pod, namespace) = (routed_pod(17), new_namespace());
     node.route_pod(&pod);
     let request = request(&pod, &namespace, 1);
-    let left = daemon::netlink::Veth {
+    let left = daemon::host::netlink::Veth {
         name: &host_nic(&request),
         peer: "left",
         peer_mac: None,
@@ -168,7 +169,7 @@ async fn an_interface_of_another_plugin_is_not_touched() {
     let (pod, namespace) = (routed_pod(4), new_namespace());
     node.route_pod(&pod);
     let inside = Netlink::in_namespace(&namespace).await.unwrap();
-    let veth = daemon::netlink::Veth {
+    let veth = daemon::host::netlink::Veth {
         name: "eth0",
         peer: "other",
         peer_mac: None,
@@ -473,7 +474,7 @@ async fn an_add_that_queues_ends_with_del_and_in_time() {
     let (pod, namespace) = (routed_pod(25), new_namespace());
     node.route_pod(&pod);
     let request = request(&pod, &namespace, 1);
-    let add = |plugger: &std::sync::Arc<daemon::plug::Plugger>| {
+    let add = |plugger: &std::sync::Arc<daemon::pod::plug::Plugger>| {
         let (plugger, call) = (plugger.clone(), request.clone());
         tokio::spawn(async move { plugger.add(&call).await })
     };

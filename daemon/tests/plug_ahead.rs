@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use daemon::kube::{Fact, PodFacts};
-use daemon::plug::lost::Suspects;
-use daemon::plug::{names, prepared};
-use daemon::qos::Keeper;
+use daemon::pod::plug::orphans::Suspects;
+use daemon::pod::plug::{names, prepared};
+use daemon::pod::qos::Keeper;
 use tokio_util::sync::CancellationToken;
 
 use crate::support;

@@ -6,8 +6,8 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use daemon::netlink::Netlink;
-use daemon::sys::{ArpMessage, ArpSocket};
+use daemon::host::netlink::Netlink;
+use daemon::host::sys::{ArpMessage, ArpSocket};
 
 use crate::support::death::{killed_after, settle};
 use crate::support::{Node, new_namespace, request, routed_pod, wait_view};
@@ -74,7 +74,7 @@ async fn host_ends_have_no_address() {
     node.route_pod(&pod);
     let request = request(&pod, &namespace, 1);
     node.plugger.add(&request).await.unwrap();
-    let name = daemon::plug::names::host_nic(&request.container_id, "eth0");
+    let name = daemon::pod::plug::names::host_nic(&request.container_id, "eth0");
     wait_view(&node.ovs, "the port is up", |view| {
         view.interface(&name).is_some_and(|interface| interface.link_state() == Some("up"))
     })
@@ -103,7 +103,7 @@ async fn a_port_is_complete_before_the_switch_hears_of_it() {
         let died = killed_after(steps, node.plugger.add(&request)).await;
         settle(&node).await;
         if !node.pod_ports().is_empty() {
-            let name = daemon::plug::names::host_nic(&request.container_id, "eth0");
+            let name = daemon::pod::plug::names::host_nic(&request.container_id, "eth0");
             let link = node.host.netlink.require_link(&name).await.unwrap();
             assert!(link.up && link.running, "{died:?}: {link:?}");
             seen += 1;

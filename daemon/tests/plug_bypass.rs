@@ -3,7 +3,7 @@
 
 use std::net::UdpSocket;
 
-use daemon::sys::Namespace;
+use daemon::host::sys::Namespace;
 use rstest::rstest;
 
 use crate::support;
@@ -77,7 +77,7 @@ async fn an_end_that_the_node_listens_on_is_silenced_at_the_start_and_when_it_ha
     sh(&node.namespace, &open);
     until("the node hears", async || heard(&node, &pod, &end) == NODE).await;
     let feed = changes(&node).await;
-    tokio::spawn(daemon::heal::listen(node.host.clone(), feed.clone()));
+    tokio::spawn(daemon::host::drift::listen(node.host.clone(), feed.clone()));
     let _keeper = keep_told(&node.plugger, &[], feed);
     until("silence at the start", async || heard(&node, &pod, &end).is_empty()).await;
     sh(&node.namespace, &open);
@@ -88,7 +88,7 @@ async fn an_end_that_the_node_listens_on_is_silenced_at_the_start_and_when_it_ha
 async fn the_node_does_not_take_mirrored_packets_for_its_own() {
     let node = Node::start().await;
     let feed = changes(&node).await;
-    tokio::spawn(daemon::heal::listen(node.host.clone(), feed.clone()));
+    tokio::spawn(daemon::host::drift::listen(node.host.clone(), feed.clone()));
     let _keeper = keep_told(&node.plugger, &["--enable-mirror=true"], feed);
     let read = "cd /proc/sys/net; cat ipv4/conf/mirror0/rp_filter ipv6/conf/mirror0/disable_ipv6 || true";
     until("a silent mirror0", async || sh(&node.namespace, read) == "2\n1\n").await;

@@ -5,11 +5,11 @@
 use std::time::Duration;
 
 use cni::api::{CheckRequest, CniRequest, ExpectedState};
+use daemon::host::netlink::Netlink;
+use daemon::host::sys::Namespace;
 use daemon::kube::{Fact, PodFacts};
-use daemon::netlink::Netlink;
 use daemon::ovs::qos;
-use daemon::plug::lost::Suspects;
-use daemon::sys::Namespace;
+use daemon::pod::plug::orphans::Suspects;
 
 use crate::support;
 use crate::support::death::{killed_after, settle};

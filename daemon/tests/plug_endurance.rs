@@ -4,8 +4,8 @@
 use std::time::{Duration, Instant};
 
 use cni::api::CniRequest;
+use daemon::host::sys::Namespace;
 use daemon::kube::PodFacts;
-use daemon::sys::Namespace;
 
 use crate::support;
 use crate::support::agent::Machine;

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cni::api::{CheckRequest, CniRequest, ExpectedState};
+use daemon::host::netlink::Netlink;
+use daemon::host::sys::Namespace;
 use daemon::kube::{Fact, PodFacts, SubnetFacts};
-use daemon::netlink::Netlink;
 use daemon::ovs::{BR_INT, PortSpec, plan};
-use daemon::plug::lost::Suspects;
-use daemon::plug::{Stage, names};
-use daemon::sys::Namespace;
+use daemon::pod::plug::orphans::Suspects;
+use daemon::pod::plug::{Stage, names};
 use ovsdb::Operation;
 
 use crate::support;

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use daemon::daemons::Daemons;
+use daemon::api::readiness::Readiness;
 use daemon::kube::Cluster;
-use daemon::node::NodeStatus;
-use daemon::readiness::Readiness;
+use daemon::node::daemons::Daemons;
+use daemon::node::init::NodeStatus;
 use futures::FutureExt;
 use tokio::sync::watch;
 

@@ -1,6 +1,6 @@
 //! An API server that refuses what it showed before, or does not show yet: nothing on the node is taken for unwanted.
 
-use daemon::exit::OVNEXT0;
+use daemon::node::external_port::OVNEXT0;
 use ovsdb::Uuid;
 use serde_json::{Value, json};
 

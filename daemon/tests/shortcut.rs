@@ -6,12 +6,12 @@ use std::io::{Read, Write};
 use std::net::{IpAddr, TcpListener, TcpStream, UdpSocket};
 use std::time::{Duration, Instant};
 
+use daemon::host::netlink::{Netlink, Veth};
+use daemon::host::sys::{Namespace, PacketSocket};
 use daemon::kube::{EventSink, ServiceFacts, SubnetFacts, VlanFacts};
-use daemon::netlink::{Netlink, Veth};
-use daemon::openflow::{Flow, Protocol, Session, flow};
-use daemon::parts::NodeParts;
-use daemon::shortcut::Shortcut;
-use daemon::sys::{Namespace, PacketSocket};
+use daemon::node::context::NodeParts;
+use daemon::node::underlay_lb::Shortcut;
+use daemon::ovs::openflow::{Flow, Protocol, Session, flow};
 use tokio_util::sync::CancellationToken;
 
 use crate::support;

@@ -1,8 +1,8 @@
 //! Provider networks on a node with a real switch: the NIC in its bridge and home again, with everything that it
 //! carries, while a machine on the physical network pings the node every millisecond.
 
+use daemon::host::netlink::Change;
 use daemon::kube::ProviderNetworkFacts;
-use daemon::netlink::Change;
 use daemon::ovs::{PortSpec, plan};
 use tokio_util::sync::CancellationToken;
 
@@ -240,10 +240,10 @@ async fn what_belongs_to_others_is_refused_and_left_alone() {
     let mut underlay = agent.start(&node);
     agent.want("net1", "eth1");
     assert!(!underlay.pass().await);
-    let wish = daemon::underlay::member::Wish {
+    let wish = daemon::node::underlay::member::Wish {
         network: "net1".into(),
         nic: "eth1".into(),
-        ..daemon::underlay::member::Wish::default()
+        ..daemon::node::underlay::member::Wish::default()
     };
     let error = underlay.ensure(&wish).await.unwrap_err();
     assert!(error.to_string().contains("eth1 is a port of bridge br-ex"), "{error}");
@@ -252,7 +252,7 @@ async fn what_belongs_to_others_is_refused_and_left_alone() {
     let taken = support::bridge("br-net2");
     node.ovs.apply(|view| plan::ensure_bridge(view, &taken)).await.unwrap();
     let _other = Wire::bare(&node, "eth2").await;
-    let wish = daemon::underlay::member::Wish { network: "net2".into(), nic: "eth2".into(), ..wish };
+    let wish = daemon::node::underlay::member::Wish { network: "net2".into(), nic: "eth2".into(), ..wish };
     let error = underlay.ensure(&wish).await.unwrap_err();
     assert!(error.to_string().contains("br-net2 was made by somebody else"), "{error}");
     agent.drop("net1");

@@ -34,11 +34,11 @@ async fn k_151_pods_of_a_vlan_subnet_are_on_the_physical_network() {
     agent.want("net1", "eth1");
     let mut underlay = agent.start(&node);
     assert!(underlay.pass().await);
-    let wish = daemon::underlay::member::Wish {
+    let wish = daemon::node::underlay::member::Wish {
         network: "net1".into(),
         nic: "eth1".into(),
         trunks: [0].into(),
-        ..daemon::underlay::member::Wish::default()
+        ..daemon::node::underlay::member::Wish::default()
     };
     let ready = underlay.ensure(&wish).await.unwrap();
     assert_eq!(ready.mtu, 1450);

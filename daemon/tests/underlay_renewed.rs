@@ -4,8 +4,8 @@
 use std::task::Poll;
 
 use daemon::kube::ProviderNetworkFacts;
+use daemon::node::underlay::member::Wish;
 use daemon::ovs::{PortSpec, plan};
-use daemon::underlay::member::Wish;
 
 use crate::support::death::{killed_after, settle};
 use crate::support::underlay::{Agent, CONFIGURE, Wire, carried, plain, sh};

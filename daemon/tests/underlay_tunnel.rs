@@ -3,9 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use daemon::node::NotYet;
+use daemon::node::init::NotYet;
+use daemon::node::underlay::{Underlay, tunnel_is_recorded};
 use daemon::ovs::{BridgeSpec, PortSpec, plan};
-use daemon::underlay::{Underlay, tunnel_is_recorded};
 
 use crate::support::Node;
 use crate::support::death::{killed_after, settle};

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use daemon::host::netlink::Netlink;
 use daemon::kube::PodFacts;
-use daemon::netlink::Netlink;
-use daemon::plug::Stage;
+use daemon::pod::plug::Stage;
 use serde_json::json;
 
 use crate::support::agent::{Machine, pod_object, until};

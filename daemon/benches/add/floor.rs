@@ -6,10 +6,10 @@
 use std::time::{Duration, Instant};
 
 use cni_bench::{Series, Times};
+use daemon::host::netlink::{Netlink, Veth};
+use daemon::host::sys::Namespace;
 use daemon::kube::PodFacts;
-use daemon::netlink::{Netlink, Veth};
 use daemon::ovs::{BR_INT, Installed, PortSpec, View, plan};
-use daemon::sys::Namespace;
 
 use crate::support::agent::Machine;
 use crate::support::{new_namespace, userspace, wait_view};

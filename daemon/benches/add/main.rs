@@ -169,7 +169,7 @@ impl Bench {
             let installed = || {
                 self.machine.ovs.view().interfaces().any(|interface| {
                     interface.external_id("iface-id") == Some(&port)
-                        && interface.name() == daemon::plug::names::prepared_nic(&pod.facts.uid, "eth0")
+                        && interface.name() == daemon::pod::plug::names::prepared_nic(&pod.facts.uid, "eth0")
                         && interface.external_id("ovn-installed") == Some("true")
                 })
             };

@@ -11,27 +11,14 @@ use tokio::sync::Mutex;
 
 use super::matches::COUNTER;
 use super::rules::{EGRESS_COUNTERS, INGRESS_COUNTERS};
-use crate::firewall::{Backend, Error, Family, Tools};
-use crate::metrics::Metrics;
+use crate::host::firewall::{Backend, Error, Family, Tools};
+use crate::telemetry::metrics::{Counted, Metrics};
 
 /// Questions in quick succession get one answer.
 const INTERVAL: Duration = Duration::from_secs(2);
 
 /// What the two kinds of iptables say about a chain that does not exist.
 const NO_CHAIN: [&str; 2] = ["No chain/target/match by that name", "is incompatible, use 'nft' tool"];
-
-/// One counter.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Counted {
-    /// Subnet.
-    pub subnet: String,
-    /// Its prefix.
-    pub cidr: String,
-    /// `egress` or `ingress`, as the subnet's pods see it.
-    pub direction: &'static str,
-    /// `IPv4` or `IPv6`.
-    pub protocol: &'static str,
-}
 
 /// Packets and bytes.
 type Amount = (u64, u64);

@@ -8,10 +8,10 @@ use serde::Serialize;
 use super::inputs::Inputs;
 use super::rules;
 use super::state::{HostChanges, HostState, Observed};
-use crate::firewall::{
+use crate::host::firewall::{
     Backend, Family, Learned, Result, Tools, diff, legacy_tables_in_use, parse_rules, parse_save, render,
 };
-use crate::netlink::Netlink;
+use crate::host::netlink::Netlink;
 
 /// What a pass did.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
@@ -207,7 +207,10 @@ impl Gateway {
             let changes = nothing.changes(&observed, &BTreeMap::new());
             self.route_policies(&netlink, &nothing, &changes, &mut report).await;
             if let Some(problem) = report.problems.pop() {
-                return Err(crate::firewall::Error::Failed { program: "netlink".into(), message: problem });
+                return Err(crate::host::firewall::Error::Failed {
+                    program: "netlink".into(),
+                    message: problem,
+                });
             }
         }
         self.remove_sets().await
@@ -295,7 +298,7 @@ impl Gateway {
                 }
             }
         }
-        let failed = |error: crate::netlink::Error| crate::firewall::Error::Failed {
+        let failed = |error: crate::host::netlink::Error| crate::host::firewall::Error::Failed {
             program: "netlink".into(),
             message: error.to_string(),
         };
@@ -306,7 +309,7 @@ impl Gateway {
         Ok(observed)
     }
 
-    async fn read_sets(&self) -> Result<(crate::firewall::SavedSets, BTreeSet<String>)> {
+    async fn read_sets(&self) -> Result<(crate::host::firewall::SavedSets, BTreeSet<String>)> {
         let sets = parse_save(&self.tools.run("ipset", &["save"], None).await?);
         sets.count();
         let proxy = sets.others.iter().filter(|name| name.starts_with("KUBE-")).cloned().collect();

@@ -10,7 +10,7 @@ use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
 use super::policy::ExternalEgress;
-use crate::firewall::Family;
+use crate::host::firewall::Family;
 use crate::kube::NatPolicyRule;
 
 /// Everything that the wanted state depends on.

@@ -1,7 +1,7 @@
 //! Marks, matches and targets that both wanted and obsolete rules are made of, as `iptables-save` prints them.
 
 use super::sets::set_name;
-use crate::firewall::{Family, Rule};
+use crate::host::firewall::{Family, Rule};
 
 pub(super) const NAT: &str = "0x90001/0x90001";
 pub(super) const FORWARD: &str = "0x90002/0x90002";

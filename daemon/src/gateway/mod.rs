@@ -10,11 +10,11 @@
 //! sets that rules are going to use come first, sets that rules have used go last.
 
 mod counters;
+mod default_vpc;
 mod driver;
-mod facts;
-mod home;
 mod inputs;
 mod matches;
+mod objects;
 mod obsolete;
 pub mod policy;
 mod routes;
@@ -22,12 +22,13 @@ mod rules;
 mod sets;
 mod state;
 
-pub use counters::{Counted, Counters};
+pub use crate::telemetry::metrics::Counted;
+pub use counters::Counters;
+pub use default_vpc::Home;
 pub use driver::{Gateway, Report};
-pub use facts::Objects;
-pub(crate) use facts::selects;
-pub use home::Home;
 pub(crate) use inputs::prefixes;
 pub use inputs::{Clamp, Config, Inputs, JoinInput, NatPolicy, SubnetInput, UnderlayInput};
+pub use objects::Objects;
+pub(crate) use objects::selects;
 pub use routes::{HostRoute, RouteChanges};
 pub use state::{FamilyRules, HostChanges, HostState, Observed};

@@ -9,7 +9,7 @@ use super::matches::{
     rule, set_mark, to,
 };
 use super::sets::set_name;
-use crate::firewall::{Family, Obsolete, Rule, Table};
+use crate::host::firewall::{Family, Obsolete, Rule, Table};
 
 /// What Kube-OVN 1.7 marks a pod's packets to Services with.
 const OLD_MASQUERADE: &str = "0x40000/0x40000";

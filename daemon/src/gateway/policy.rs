@@ -15,11 +15,11 @@ use std::net::IpAddr;
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
-use super::home::is_here;
+use super::default_vpc::is_here;
 use super::inputs::{Inputs, SubnetInput};
-use crate::firewall::Family;
+use crate::host::firewall::Family;
+use crate::host::netlink::{MAIN_TABLE, Route, Rule, protocol};
 use crate::kube::SubnetFacts;
-use crate::netlink::{MAIN_TABLE, Route, Rule, protocol};
 
 /// Protocol number of our rules and routes (none that `iproute2` knows).
 pub const PROTOCOL: u8 = 0x57;

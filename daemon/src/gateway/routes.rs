@@ -9,8 +9,8 @@ use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
 use super::inputs::{Inputs, SubnetInput};
-use crate::firewall::Family;
-use crate::netlink::{MAIN_TABLE, Route, RouteKind, Scope, protocol};
+use crate::host::firewall::Family;
+use crate::host::netlink::{MAIN_TABLE, Route, RouteKind, Scope, protocol};
 
 /// A wanted route over `ovn0`, in a form that can be shown.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -18,7 +18,7 @@ use super::matches::{
 };
 use super::obsolete;
 use super::sets::{overlay, policy_sets};
-use crate::firewall::{Family, Jump, Rule, Table, WantedTable};
+use crate::host::firewall::{Family, Jump, Rule, Table, WantedTable};
 
 /// `-m multiport` takes fifteen ports; a range counts twice.
 const MULTIPORT: usize = 15;

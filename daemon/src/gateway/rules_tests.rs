@@ -1,7 +1,7 @@
 use super::*;
-use crate::firewall::{Learned, Saved, diff, parse_rules, render};
 use crate::gateway::inputs::{Clamp, NatPolicy, SubnetInput, UnderlayInput};
 use crate::gateway::sets;
+use crate::host::firewall::{Learned, Saved, diff, parse_rules, render};
 
 fn subnet(name: &str, cidrs: &[&str]) -> SubnetInput {
     SubnetInput {
@@ -85,7 +85,7 @@ fn k_123_rules_of_a_dual_stack_node() {
 
 #[test]
 fn k_120_sets_of_a_dual_stack_node() {
-    let plan = crate::firewall::plan_sets(&sets::wanted(&example()), &Default::default(), |_| false);
+    let plan = crate::host::firewall::plan_sets(&sets::wanted(&example()), &Default::default(), |_| false);
     golden("sets.txt", &plan.before);
 }
 

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use ipnet::IpNet;
 
 use super::inputs::{Inputs, SubnetInput};
-use crate::firewall::{Family, SetSpec};
+use crate::host::firewall::{Family, SetSpec};
 
 /// Name of a set: `ovn40subnets`, `ovn60subnets` …
 pub(super) fn set_name(family: Family, id: &str) -> String {

@@ -9,10 +9,10 @@ use super::inputs::Inputs;
 use super::policy::{self, Policies, PolicyRoute, PolicyRule};
 use super::routes::{self, HostRoute, RouteChanges};
 use super::{rules, sets};
-use crate::firewall::{
+use crate::host::firewall::{
     Family, Learned, Saved, SavedSets, SetPlan, SetSpec, Table, TableChange, WantedTable, diff, plan_sets,
 };
-use crate::netlink::{Route, Rule};
+use crate::host::netlink::{Route, Rule};
 
 /// Wanted tables of one family.
 pub type FamilyRules = BTreeMap<Table, WantedTable>;
@@ -106,7 +106,7 @@ pub struct Observed {
     /// Rules of the families in use that could be read.
     pub rules: BTreeMap<Family, Saved>,
     /// What could not be read; what belongs to it is left as it is.
-    pub unread: Vec<crate::firewall::Error>,
+    pub unread: Vec<crate::host::firewall::Error>,
     /// The sets are among that.
     pub sets_unread: bool,
     /// Routes of all tables.

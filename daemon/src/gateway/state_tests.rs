@@ -1,7 +1,7 @@
 use super::*;
-use crate::firewall::model::{Tables, restore_sets};
 use crate::gateway::inputs::{JoinInput, NatPolicy, SubnetInput};
 use crate::gateway::policy::ExternalEgress;
+use crate::host::firewall::model::{Tables, restore_sets};
 use proptest::prelude::*;
 
 /// A host as far as the gateway touches it.

@@ -19,7 +19,7 @@ use kube::client::{Body, ClientBuilder, ConfigExt};
 use kube::{Client, Config};
 
 use super::paced::Paced;
-use crate::metrics::Metrics;
+use crate::telemetry::metrics::Metrics;
 
 /// Idle time after which a connection is probed.
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(4);

@@ -7,12 +7,12 @@ use kube::runtime::watcher;
 use kube::{Api, Client};
 use tokio_util::sync::CancellationToken;
 
-use super::facts::{BANDWIDTH, IpFacts, NodeFacts, PodFacts, ServiceCidrFacts, SubnetFacts};
+use super::Subscriptions;
 use super::reflect::{Followed, Reflection, Unknown, WatchStatus};
 use super::underlay::{
     ExternalGatewayFacts, OvnEipFacts, OwnNodeFacts, ProviderNetworkFacts, ServiceFacts, VlanFacts,
 };
-use crate::frame::Objects;
+use super::views::{BANDWIDTH, IpFacts, NodeFacts, PodFacts, ServiceCidrFacts, SubnetFacts};
 
 /// Everything that the agent watches.
 #[derive(Debug)]
@@ -97,8 +97,8 @@ impl Cluster {
     }
 
     /// Wakes on every change of every kind.
-    pub fn objects(&self) -> Objects {
-        self.all().into_iter().fold(Objects::default(), |objects, kind| kind.add_to(objects))
+    pub fn objects(&self) -> Subscriptions {
+        self.all().into_iter().fold(Subscriptions::default(), |objects, kind| kind.add_to(objects))
     }
 
     /// How the watches are doing. Walks over all objects: for people who ask.

@@ -12,8 +12,8 @@ use serde_json::Value;
 use tokio::sync::Semaphore;
 
 use super::cluster::resource;
-use super::facts::{IpFacts, PodFacts};
 use super::patch::KubeError;
+use super::views::{IpFacts, PodFacts};
 
 /// Questions on their way at the same time: a burst of pods must not become a burst of requests.
 const AT_ONCE: usize = 8;

@@ -18,10 +18,10 @@ use kube::runtime::watcher;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use super::fact::Fact;
+use super::Subscriptions;
+use super::projection::Fact;
 use super::refusal::{self, Bounds, Refusals, Verdict};
 use super::watched::Watched;
-use crate::frame::Objects;
 
 /// A snapshot of one kind.
 #[derive(Debug)]
@@ -115,7 +115,7 @@ pub(super) trait Followed {
     /// How it is doing.
     fn status(&self) -> WatchStatus;
     /// Has it wake those who follow these kinds.
-    fn add_to(&self, objects: Objects) -> Objects;
+    fn add_to(&self, objects: Subscriptions) -> Subscriptions;
 }
 
 impl<T: Fact> Followed for Reflection<T> {
@@ -132,7 +132,7 @@ impl<T: Fact> Followed for Reflection<T> {
         Self::status(self)
     }
 
-    fn add_to(&self, objects: Objects) -> Objects {
+    fn add_to(&self, objects: Subscriptions) -> Subscriptions {
         objects.and(self.subscribe())
     }
 }

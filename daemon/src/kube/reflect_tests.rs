@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::super::cluster::resource;
-use super::super::facts::{NodeFacts, SubnetFacts};
+use super::super::views::{NodeFacts, SubnetFacts};
 use super::*;
 
 /// What an API server answers, one request after another: a status with a body.

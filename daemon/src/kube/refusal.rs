@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use kube::runtime::watcher;
 
-use super::fact::Fact;
+use super::projection::Fact;
 use super::reflect::Loaded;
 
 /// The agent may not see the kind.
@@ -116,7 +116,7 @@ pub(super) fn status(error: &watcher::Error) -> Option<u16> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::facts::SubnetFacts;
+    use super::super::views::SubnetFacts;
     use super::*;
 
     /// Verdicts of a row of refusals: seconds since the start, status.

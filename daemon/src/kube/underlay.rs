@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
-use super::facts::{flag, list, map, named, text};
+use super::views::{flag, list, map, named, text};
 
 /// A ProviderNetwork: a physical network that some nodes are bridged to.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -8,6 +8,7 @@
 
 mod goal;
 pub mod mirror;
+pub mod openflow;
 pub mod plan;
 pub mod qos;
 mod root;
@@ -23,7 +24,7 @@ use ovsdb::{
 };
 use tokio::sync::{oneshot, watch};
 
-use crate::metrics::Metrics;
+use crate::telemetry::metrics::Metrics;
 
 #[cfg(test)]
 pub(crate) use plan::tests::database as test_database;
@@ -33,6 +34,9 @@ pub use view::{Installed, Interface, View};
 
 /// The integration bridge.
 pub const BR_INT: &str = "br-int";
+
+/// The node's interface in the join subnet.
+pub const OVN0: &str = "ovn0";
 
 /// How long a change waits for the database to come (back): longer than a
 /// restart of OVS, shorter than a runtime's patience.
@@ -223,7 +227,7 @@ impl Ovs {
             outcome => outcome?,
         };
         let raced = changes.iter().zip(&results).any(|(changes, result)| *changes && result.count == Some(0));
-        crate::steps::done("commit").await;
+        crate::base::failpoint::done("commit").await;
         if raced { Err(OvsError::Raced) } else { Ok(()) }
     }
 

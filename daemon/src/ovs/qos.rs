@@ -2,7 +2,7 @@
 //!
 //! In: a view and the wanted [`PortQos`]. Out: operations, none if the rows say it already. Pure. The switch's directions
 //! are the pod's reversed: what the switch takes in, the pod sends. Whether the kernel carries a row out is another
-//! question, see [`crate::qos`].
+//! question, see [`crate::pod::qos`].
 
 use std::collections::BTreeMap;
 

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU16, Ordering};
 use std::time::{Duration, Instant};
 
-use daemon::netlink::Mac;
-use daemon::sys::{Namespace, PacketSocket};
+use daemon::host::netlink::Mac;
+use daemon::host::sys::{Namespace, PacketSocket};
 use socket2::{Domain, Protocol, Socket, Type};
 
 static IDENTIFIER: AtomicU16 = AtomicU16::new(1);

@@ -8,7 +8,7 @@ mod network_manager;
 mod restart;
 mod vlans;
 
-use daemon::sys::Namespace;
+use daemon::host::sys::Namespace;
 
 /// All these answer a namespace that has to ask for its neighbours first.
 fn assert_reaches(from: &Namespace, addresses: &[&str], what: &str) {

@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use daemon::plug::names;
-use daemon::qos::Hold;
+use daemon::pod::plug::names;
+use daemon::pod::qos::Hold;
 
 use crate::icmp::ping;
 use crate::support::rates::{annotate, effect, keep, until};

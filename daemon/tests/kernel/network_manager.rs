@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use daemon::kube::ProviderNetworkFacts;
-use daemon::underlay::managers::Managers;
+use daemon::node::underlay::managers::Managers;
 use rstest::rstest;
 use tokio_util::sync::CancellationToken;
 

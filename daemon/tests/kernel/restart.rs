@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
-use daemon::sys::Namespace;
+use daemon::host::sys::Namespace;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use ovsdb::testing::real::Root;

@@ -6,11 +6,11 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use cni::api::{CniRequest, CniResponse};
-use daemon::hostnet::HostNet;
+use daemon::host::hostnet::HostNet;
+use daemon::host::netlink::{Netlink, Veth};
+use daemon::host::sys::{EthtoolSocket, Namespace};
 use daemon::kube::PodFacts;
-use daemon::netlink::{Netlink, Veth};
 use daemon::ovs::{BR_INT, Ovs, PortSpec, plan};
-use daemon::sys::{EthtoolSocket, Namespace};
 use http_body_util::{BodyExt, Full};
 use ovsdb::testing::real::Server;
 use serde_json::json;
@@ -61,9 +61,9 @@ async fn give_eth1(host: &HostNet, nets: &[&str]) {
     give(&host.netlink, "eth1", nets).await;
     let index = host.netlink.require_link("eth1").await.unwrap().index;
     for gateway in ["10.9.0.1", "fd09::1"] {
-        let route = daemon::netlink::Route {
+        let route = daemon::host::netlink::Route {
             link: Some(index),
-            ..daemon::netlink::Route::default_via(gateway.parse().unwrap())
+            ..daemon::host::netlink::Route::default_via(gateway.parse().unwrap())
         };
         host.netlink.replace_route(&route).await.unwrap();
     }

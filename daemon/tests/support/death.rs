@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use daemon::base::failpoint::{Death, dying};
 use daemon::ovs::plan;
-use daemon::steps::{Death, dying};
 use tokio::sync::Notify;
 
 use super::Node;

@@ -4,12 +4,12 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use cni::api::CniRequest;
-use daemon::changes::Changes;
+use daemon::base::changes::Changes;
+use daemon::host::netlink::Change;
+use daemon::host::sys::Namespace;
 use daemon::kube::PodFacts;
-use daemon::netlink::Change;
 use daemon::ovs::View;
-use daemon::plug::replug;
-use daemon::sys::Namespace;
+use daemon::pod::plug::replug;
 use tokio::sync::broadcast;
 use tokio_util::sync::{CancellationToken, DropGuard};
 

@@ -21,13 +21,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cni::api::CniRequest;
-use daemon::hostnet::HostNet;
+use daemon::host::hostnet::HostNet;
+use daemon::host::netlink::{Netlink, Veth};
+use daemon::host::sys::{EthtoolSocket, Namespace};
 use daemon::kube::{Cluster, Fact, IpFacts, PodFacts, Recorder, SubnetFacts};
-use daemon::metrics::Metrics;
-use daemon::netlink::{Netlink, Veth};
 use daemon::ovs::{BR_INT, BridgeSpec, Ovs, PortSpec, View, plan};
-use daemon::plug::{Locks, NodeNetwork, Patience, Plugger};
-use daemon::sys::{EthtoolSocket, Namespace};
+use daemon::pod::plug::{Locks, NodeNetwork, Patience, Plugger};
+use daemon::telemetry::metrics::Metrics;
 use nix::sched::{CloneFlags, unshare};
 use ovsdb::testing::real::{Root, Server};
 use ovsdb::{AtomMap, Operation, Value};
@@ -420,8 +420,11 @@ pub async fn addresses(namespace: &Namespace, name: &str) -> Vec<String> {
 /// Whether a neighbour answers from inside a namespace.
 pub async fn answers(namespace: &Namespace, interface: &str, address: &str) -> bool {
     let runtime = tokio::runtime::Handle::current();
-    let mut reach =
-        namespace.run_async(move || daemon::netlink::Reachability::open_on(&runtime)).await.unwrap().unwrap();
+    let mut reach = namespace
+        .run_async(move || daemon::host::netlink::Reachability::open_on(&runtime))
+        .await
+        .unwrap()
+        .unwrap();
     let link = Netlink::in_namespace(namespace).await.unwrap().require_link(interface).await.unwrap();
     let address: IpAddr = address.parse().unwrap();
     reach.resolve(link.index, address, Duration::from_secs(5)).await.unwrap().is_some()

@@ -6,12 +6,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use clap::Parser;
-use daemon::flags::Flags;
+use daemon::base::flags::Flags;
+use daemon::host::netlink::Netlink;
+use daemon::host::sys::Namespace;
 use daemon::kube::{EventSink, PodFacts, Recorder};
-use daemon::netlink::Netlink;
-use daemon::plug::{Locks, Patience, Plugger};
-use daemon::qos::{Effect, Hold};
-use daemon::sys::Namespace;
+use daemon::pod::plug::{Locks, Patience, Plugger};
+use daemon::pod::qos::{Effect, Hold};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::Node;
@@ -73,13 +73,13 @@ pub fn keep(plugger: &Arc<Plugger>, arguments: &[&str]) -> DropGuard {
 pub fn keep_told(
     plugger: &Arc<Plugger>,
     arguments: &[&str],
-    changes: tokio::sync::broadcast::Sender<daemon::netlink::Change>,
+    changes: tokio::sync::broadcast::Sender<daemon::host::netlink::Change>,
 ) -> DropGuard {
     let cancel = CancellationToken::new();
     let flags = Flags::parse_from(["kube-ovn-daemon"].iter().chain(arguments));
     let (plugger, stop) = (plugger.clone(), cancel.clone());
     tokio::spawn(async move {
-        daemon::portloop::keep_ports(plugger, Arc::new(flags), changes.subscribe(), stop).await;
+        daemon::pod::portloop::keep_ports(plugger, Arc::new(flags), changes.subscribe(), stop).await;
     });
     cancel.drop_guard()
 }

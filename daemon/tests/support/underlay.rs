@@ -6,15 +6,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Parser;
-use daemon::flags::Flags;
-use daemon::hostnet::HostNet;
+use daemon::base::flags::Flags;
+use daemon::host::hostnet::HostNet;
+use daemon::host::netlink::{Change, Netlink, Veth};
+use daemon::host::sys::{EthtoolSocket, Namespace};
 use daemon::kube::{OwnNodeFacts, ProviderNetworkFacts};
-use daemon::netlink::{Change, Netlink, Veth};
-use daemon::node::NodeStatus;
-use daemon::parts::NodeParts;
-use daemon::sys::{EthtoolSocket, Namespace};
-use daemon::underlay::Underlay;
-use daemon::underlay::managers::Managers;
+use daemon::node::context::NodeParts;
+use daemon::node::init::NodeStatus;
+use daemon::node::underlay::Underlay;
+use daemon::node::underlay::managers::Managers;
 use ovsdb::{Operation, Uuid, Value};
 use tokio::sync::{broadcast, watch};
 

@@ -7,9 +7,9 @@ use std::process::Command;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use daemon::firewall::Tools;
 use daemon::gateway::{Inputs, SubnetInput};
-use daemon::sys::Namespace;
+use daemon::host::firewall::Tools;
+use daemon::host::sys::Namespace;
 
 static NUMBER: AtomicU32 = AtomicU32::new(0);
 
@@ -156,7 +156,7 @@ impl Wires {
         node.handle()
             .run(|| {
                 for path in ["net/ipv4/ip_forward", "net/ipv6/conf/all/forwarding"] {
-                    daemon::sys::write_sysctl(path, "1").unwrap();
+                    daemon::host::sys::write_sysctl(path, "1").unwrap();
                 }
             })
             .unwrap();

@@ -1,0 +1,47 @@
+//! Waiting for changes to several watched kinds at once.
+
+use futures::future::{BoxFuture, select_all};
+use tokio::sync::watch;
+
+use super::{Fact, Loaded};
+
+trait Source: Send {
+    fn mark_unchanged(&mut self);
+    fn changed(&mut self) -> BoxFuture<'_, bool>;
+}
+
+impl<T: Fact> Source for watch::Receiver<Loaded<T>> {
+    fn mark_unchanged(&mut self) {
+        watch::Receiver::mark_unchanged(self);
+    }
+
+    fn changed(&mut self) -> BoxFuture<'_, bool> {
+        Box::pin(async { watch::Receiver::changed(self).await.is_ok() })
+    }
+}
+
+/// The kinds of objects that a loop follows.
+#[derive(Default)]
+pub struct Subscriptions(Vec<Box<dyn Source>>);
+
+impl Subscriptions {
+    /// One kind more.
+    #[must_use]
+    pub fn and<T: Fact>(mut self, kind: watch::Receiver<Loaded<T>>) -> Self {
+        self.0.push(Box::new(kind));
+        self
+    }
+
+    /// What was is known.
+    pub fn mark_unchanged(&mut self) {
+        self.0.iter_mut().for_each(|kind| kind.mark_unchanged());
+    }
+
+    /// Waits until an object comes, goes or changes; `false` when nobody watches any more.
+    pub async fn changed(&mut self) -> bool {
+        if self.0.is_empty() {
+            return std::future::pending().await;
+        }
+        select_all(self.0.iter_mut().map(|kind| kind.changed())).await.0
+    }
+}

@@ -1,0 +1,196 @@
+//! Which interface carries tunnels, with which address, and what MTU is left
+//! for pods (node contract §3.2). Pure.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+use regex::Regex;
+
+use super::NotYet;
+use crate::base::flags::{Flags, NetworkType};
+use crate::host::netlink::{Address, Link, MAIN_TABLE, Route, Scope};
+use crate::kube::NodeFacts;
+pub use crate::kube::node_networks;
+
+/// The host's network as read by netlink.
+#[derive(Clone, Debug, Default)]
+pub struct HostView {
+    /// Links.
+    pub links: Vec<Link>,
+    /// Addresses.
+    pub addresses: Vec<Address>,
+    /// Routes.
+    pub routes: Vec<Route>,
+}
+
+impl HostView {
+    /// The link of that name.
+    pub fn link(&self, name: &str) -> Option<&Link> {
+        self.links.iter().find(|link| link.name == name)
+    }
+
+    /// Addresses of a link.
+    pub fn addresses_of(&self, index: u32) -> impl Iterator<Item = &Address> {
+        self.addresses.iter().filter(move |address| address.index == index)
+    }
+
+    /// The link that owns an address, of those that may carry tunnels. The loopback if no other does: where each node
+    /// tells its address to its neighbours by a routing protocol, it is there.
+    pub fn link_with(&self, ip: IpAddr) -> Option<&Link> {
+        let owners = self.addresses.iter().filter(|address| address.net.addr() == ip);
+        let links = owners.filter_map(|owner| self.links.iter().find(|link| link.index == owner.index));
+        links.filter(|link| !never_carries_tunnels(link)).min_by_key(|link| is_loopback(link))
+    }
+}
+
+/// The choice.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Tunnel {
+    /// Interface.
+    pub interface: String,
+    /// Encapsulation address.
+    pub encap_ip: IpAddr,
+    /// MTU of pods in bytes.
+    pub mtu: u32,
+}
+
+/// What names the tunnel's NIC.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Wish {
+    /// A name, or regular expressions.
+    Named(String),
+    /// The interface that owns the node's own address.
+    OwnerOf(IpAddr),
+}
+
+/// Who names the NIC: the node's annotation, then `--iface`, then the node's
+/// own address. That is what the agent's environment says, as long as a link
+/// has it or the Node lists it: the environment is of the pod's start, and the
+/// Node is told of a new address. A link that flaps loses its IPv6 addresses
+/// for a moment, which is no reason for tunnels to change their family.
+///
+/// # Errors
+/// When the node's address is not known either.
+pub fn wish(flags: &Flags, host: &HostView, node: Option<&NodeFacts>) -> Result<Wish, NotYet> {
+    let annotated = node.and_then(|node| node.annotation(crds::keys::TUNNEL_INTERFACE));
+    if let Some(name) = annotated {
+        return Ok(Wish::Named(name.to_owned()));
+    }
+    if !flags.iface.is_empty() {
+        return Ok(Wish::Named(flags.iface.clone()));
+    }
+    let told = flags.pod_ip();
+    let listed = |ip: &IpAddr| node.is_some_and(|node| node.internal_ips.contains(ip));
+    let internal = || {
+        let ips = &node?.internal_ips;
+        let ipv6 = told.is_some_and(|ip| ip.is_ipv6());
+        ips.iter().find(|ip| ip.is_ipv6() == ipv6).or_else(|| ips.first()).copied()
+    };
+    let own = told.filter(|ip| host.link_with(*ip).is_some() || listed(ip)).or_else(internal).or(told);
+    own.map(Wish::OwnerOf).ok_or_else(|| {
+        NotYet::new("tunnel", "neither --iface nor the node's address is known", "set --iface or POD_IP")
+    })
+}
+
+/// The loopback carries tunnels only where it is named, or where the node's address is.
+pub(super) fn is_loopback(link: &Link) -> bool {
+    link.name == "lo"
+}
+
+/// Links that carry no tunnels, whoever names them: our own and OVS's, and those on which kube-proxy and the node-local
+/// DNS cache keep addresses that exist on every node.
+pub(super) fn never_carries_tunnels(link: &Link) -> bool {
+    const NAMES: [&str; 7] =
+        ["ovn0", "ovnext0", "mirror0", "kube-ipvs0", "nodelocaldns", "genev_sys_6081", "vxlan_sys_4789"];
+    // Pods' ends of our veth pairs and OVS's own devices.
+    let ours = link.name.ends_with("_h") || link.name.starts_with("ovs-") || link.name == crate::ovs::BR_INT;
+    NAMES.contains(&link.name.as_str()) || ours
+}
+
+/// The link that a wish means: an exact name, else the first link in kernel
+/// order that one of the expressions matches, never the loopback.
+pub fn find_link<'a>(host: &'a HostView, wish: &Wish) -> Option<&'a Link> {
+    match wish {
+        Wish::OwnerOf(ip) => host.link_with(*ip),
+        Wish::Named(text) => host.link(text).filter(|link| !never_carries_tunnels(link)).or_else(|| {
+            let patterns: Vec<Regex> = text
+                .split(',')
+                .map(str::trim)
+                .filter(|pattern| !pattern.is_empty())
+                .filter_map(|pattern| Regex::new(&format!("^(?:{pattern})$")).ok())
+                .collect();
+            let named = |link: &&Link| patterns.iter().any(|pattern| pattern.is_match(&link.name));
+            host.links.iter().filter(|link| !never_carries_tunnels(link) && !is_loopback(link)).find(named)
+        }),
+    }
+}
+
+/// The encapsulation address on a link: the first that is no host address
+/// (unless `--host-tunnel-src`), not link-local, not loopback, and a preferred
+/// source if the link's on-link routes have any.
+pub fn encap_ip(host: &HostView, link: &Link, host_source_allowed: bool) -> Option<IpAddr> {
+    let sources: Vec<IpAddr> = host
+        .routes
+        .iter()
+        .filter(|route| route.table == MAIN_TABLE && route.link == Some(link.index))
+        .filter(|route| route.scope == Scope::Link)
+        .filter_map(|route| route.source)
+        .collect();
+    host.addresses_of(link.index)
+        .filter(|address| !address.link_scope && !address.net.addr().is_loopback())
+        .filter(|address| host_source_allowed || address.net.prefix_len() < address.net.max_prefix_len())
+        .map(|address| address.net.addr())
+        .find(|ip| sources.is_empty() || sources.contains(ip))
+}
+
+/// MTU of pods: the flag, else what the encapsulation leaves of the link's.
+pub fn pod_mtu(flag: u32, kind: NetworkType, link_mtu: u32, encap_ip: IpAddr) -> u32 {
+    if flag > 0 { flag } else { link_mtu.saturating_sub(kind.overhead(encap_ip.is_ipv6())) }
+}
+
+/// The choice on the link that carries tunnels (a bridge, with the userspace
+/// datapath).
+///
+/// # Errors
+/// When the link has no usable address.
+pub fn choose(flags: &Flags, host: &HostView, link: &Link, wish: &Wish) -> Result<Tunnel, NotYet> {
+    let encap = match wish {
+        Wish::OwnerOf(ip) if host.addresses_of(link.index).any(|a| a.net.addr() == *ip) => Some(*ip),
+        _ => encap_ip(host, link, flags.host_tunnel_src),
+    };
+    let encap_ip = encap.ok_or_else(|| {
+        NotYet::new(
+            "tunnel",
+            format!("interface {} has no address for tunnels", link.name),
+            "give it an address with a prefix shorter than a host's, or set --host-tunnel-src",
+        )
+    })?;
+    Ok(Tunnel {
+        interface: link.name.clone(),
+        encap_ip,
+        mtu: pod_mtu(flags.mtu, flags.network_type, link.mtu, encap_ip),
+    })
+}
+
+/// The keys of `Open_vSwitch:external_ids` that the agent owns here.
+pub fn external_ids(
+    tunnel: &Tunnel,
+    node_networks: &BTreeMap<String, IpAddr>,
+    checksum: bool,
+) -> BTreeMap<String, String> {
+    let default = tunnel.encap_ip.to_string();
+    let mut others: Vec<IpAddr> =
+        node_networks.values().copied().filter(|ip| *ip != tunnel.encap_ip).collect();
+    others.sort_unstable();
+    others.dedup();
+    let all = std::iter::once(default.clone()).chain(others.iter().map(ToString::to_string));
+    BTreeMap::from([
+        ("ovn-encap-ip".to_owned(), all.collect::<Vec<_>>().join(",")),
+        ("ovn-encap-ip-default".to_owned(), default),
+        ("ovn-encap-csum".to_owned(), checksum.to_string()),
+    ])
+}
+
+#[cfg(test)]
+#[path = "tunnel_tests.rs"]
+pub(super) mod tests;

@@ -1,0 +1,156 @@
+//! Which link is a network's NIC: by its name, or by what it is once somebody has given it another one.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+
+use super::journal::Journal;
+use super::member::Wish;
+use super::network::is_made_by_switch;
+use super::run::Underlay;
+use super::vlans::{alias, parse_name};
+use super::{host_failed, not_yet};
+use crate::host::netlink::{Link, Mac, NewVlan};
+use crate::node::init::NotYet;
+use crate::ovs::View;
+
+/// What a NIC is. By this and its MAC it is told from links that have the same one: VLANs on it, members of a bond.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Make {
+    /// The kernel's kind, empty for hardware.
+    pub kind: String,
+    /// Id of a VLAN link.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub vlan: Option<u16>,
+}
+
+/// The MAC that a bridge was given.
+pub(super) fn hwaddr(view: &View, bridge: &str) -> Option<Mac> {
+    view.bridge(bridge)?.map_get("other_config", "hwaddr")?.parse().ok()
+}
+
+impl Underlay {
+    /// The NIC, by whatever name it has now; `None` for one that only the switch knows (DPDK).
+    pub(super) async fn nic(&self, view: &View, wish: &Wish) -> Result<Option<Link>, NotYet> {
+        let renamed = match wish.exchange && view.bridge(&wish.device()).is_none() {
+            true => self.link(&wish.device()).await?,
+            false => None,
+        };
+        let own = match renamed {
+            // The bridge may have its name already.
+            None if view.bridge(&wish.nic).is_none() => {
+                self.make_nic(wish).await?;
+                self.link(&wish.nic).await?
+            }
+            renamed => renamed,
+        };
+        let by_switch = view.interface(&wish.nic).is_some_and(|port| port.kind().starts_with("dpdk"));
+        match own {
+            Some(nic) => Ok(Some(nic)),
+            None if by_switch && view.is_userspace() => Ok(None),
+            None => Err(not_yet(
+                format!("this node has no interface {}", wish.nic),
+                "correct spec.defaultInterface or spec.customInterfaces, or exclude the node; it goes on by itself when \
+                 the interface appears",
+            )),
+        }
+    }
+
+    /// Makes a NIC that is a VLAN of another one, if the network asks for that and it is not there.
+    async fn make_nic(&self, wish: &Wish) -> Result<(), NotYet> {
+        let Some((parent, id)) = parse_name(&wish.nic).filter(|_| wish.auto_create) else { return Ok(()) };
+        let (host, alias) = (&self.parts.host.netlink, alias(&wish.network));
+        if let Some(nic) = self.link(&wish.nic).await? {
+            return host.finish_vlan(nic.index, &alias).await.map_err(|error| host_failed(&error));
+        }
+        let Some(parent) = self.link(parent).await? else { return Ok(()) };
+        let new =
+            NewVlan { name: &wish.nic, parent: parent.index, id, mac: None, mtu: None, alias: Some(&alias) };
+        host.add_vlan(&new).await.map_err(|error| host_failed(&error))
+    }
+
+    /// NICs that were made for a network, and are neither its NIC nor a VLAN link that goes on working, go again (node
+    /// contract §3.5 step 4).
+    pub(super) async fn drop_made(&self, wish: &Wish, journal: &Journal) -> Result<(), NotYet> {
+        let host = &self.parts.host.netlink;
+        let alias = alias(&wish.network);
+        for link in host.links().await.map_err(|error| host_failed(&error))? {
+            let kept = [&wish.nic, &wish.device()].contains(&&link.name)
+                || wish.vlan_interfaces.contains(&link.name)
+                || journal.vlans.values().any(|sub| sub.name == link.name);
+            if link.kind.as_deref() == Some("vlan") && link.alias.as_ref() == Some(&alias) && !kept {
+                tracing::info!(
+                    network = wish.network,
+                    link = link.name,
+                    "takes away a NIC made for the network"
+                );
+                host.delete_link(&link.name).await.map_err(|error| host_failed(&error))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether the network's NIC is the recorded one under another name: the bridge goes on with it.
+    pub(super) async fn is_renamed(&self, view: &View, old: &Journal, wish: &Wish) -> Result<bool, NotYet> {
+        if old.nic == wish.nic || old.exchange || wish.exchange || self.link(&old.nic).await?.is_some() {
+            return Ok(false);
+        }
+        let mac = self.link(&wish.nic).await?.and_then(|nic| nic.mac);
+        Ok(mac.is_some() && mac == self.mac_of(view, &wish.bridge()).await?)
+    }
+
+    /// What a link is.
+    pub(super) async fn make_of(&self, link: &Link) -> Result<Make, NotYet> {
+        let kind = link.kind.clone().unwrap_or_default();
+        let vlan = match kind.as_str() {
+            "vlan" => self.parts.host.netlink.vlan_link(link.index).await,
+            _ => Ok(None),
+        };
+        let vlan = vlan.map_err(|error| host_failed(&error))?;
+        Ok(Make { kind, vlan: vlan.map(|vlan| vlan.id) })
+    }
+
+    /// MAC of a bridge, which is its NIC's; from its row while the switch has not made its interface.
+    async fn mac_of(&self, view: &View, bridge: &str) -> Result<Option<Mac>, NotYet> {
+        let link = self.link(bridge).await?.filter(|link| is_made_by_switch(view, link));
+        Ok(link.and_then(|link| link.mac).or_else(|| hwaddr(view, bridge)))
+    }
+
+    /// The NIC of a bridge under another name than the recorded one; `None` for one that is gone.
+    ///
+    /// # Errors
+    /// When it could be either of two.
+    pub(super) async fn renamed(
+        &self,
+        view: &View,
+        bridge: &str,
+        old: &Journal,
+    ) -> Result<Option<Link>, NotYet> {
+        let Some(mac) = self.mac_of(view, bridge).await? else { return Ok(None) };
+        let links = self.parts.host.netlink.links().await.map_err(|error| host_failed(&error))?;
+        let by_switch: BTreeSet<u32> =
+            links.iter().filter(|link| is_made_by_switch(view, link)).map(|link| link.index).collect();
+        let mut found: Option<Link> = None;
+        for link in links {
+            let is_port = link.controller.is_none_or(|controller| by_switch.contains(&controller));
+            if link.mac != Some(mac) || by_switch.contains(&link.index) || !is_port {
+                continue;
+            }
+            // Of a record of before it is not known: whatever is no VLAN.
+            let make = self.make_of(&link).await?;
+            if old.make.as_ref().map_or(make.kind != "vlan", |old| *old == make) {
+                if let Some(other) = found {
+                    return Err(not_yet(
+                        format!("{} and {} both have MAC {mac} of bridge {bridge}", other.name, link.name),
+                        format!("name the one that was {} so again", old.nic),
+                    ));
+                }
+                found = Some(link);
+            }
+        }
+        if let Some(link) = &found {
+            tracing::info!(bridge, from = old.nic, to = link.name, "the NIC has another name");
+        }
+        Ok(found)
+    }
+}

@@ -1,0 +1,71 @@
+use super::*;
+
+fn wish(names: &[&str], preserve: bool) -> Wish {
+    Wish {
+        network: "net1".into(),
+        nic: "eth0".into(),
+        vlan_interfaces: names.iter().map(|name| (*name).to_owned()).collect(),
+        preserve_vlans: preserve,
+        ..Wish::default()
+    }
+}
+
+#[test]
+fn ports_have_the_contracts_names() {
+    assert_eq!(port_name("br-net1", 100), "br-net1-vlan100");
+    let long = port_name("br-net1", 1000);
+    assert!(long.starts_with("kv1000-") && long.len() == 15, "{long}");
+    assert_ne!(long, port_name("br-net2", 1000));
+    assert_eq!(base32(b"foobar"), "mzxw6ytboi");
+}
+
+#[test]
+fn names_tell_parent_and_id() {
+    assert_eq!(parse_name("bond0.5"), Some(("bond0", 5)));
+    for name in ["eth0", "eth0.", ".5", "eth0.0", "eth0.4095", "eth0.x"] {
+        assert_eq!(parse_name(name), None, "{name}");
+    }
+}
+
+#[test]
+fn a_link_that_the_host_makes_again_counts() {
+    use crate::host::netlink::exact::tests::carried;
+    let load = |addresses: &[&str]| Load::of(&carried(addresses, &[]), 7);
+    let nets = |load: &Load| load.addresses.iter().map(ToString::to_string).collect::<Vec<_>>();
+    let mut sub = SubInterface { name: "eth0.5".into(), ..SubInterface::default() };
+    sub.renew(&load(&["10.5.0.11/24", "fd05::11/64"]));
+    assert_eq!(
+        (nets(&sub.load), sub.stale.is_empty()),
+        (nets(&load(&["10.5.0.11/24", "fd05::11/64"])), true)
+    );
+    // A process died before it deleted the link.
+    let before = sub.clone();
+    sub.renew(&before.load);
+    assert_eq!(sub, before);
+    sub.renew(&load(&["10.5.0.99/24"]));
+    assert_eq!(nets(&sub.load), ["10.5.0.99/24", "fd05::11/64"]);
+    assert_eq!(nets(&sub.stale), ["10.5.0.11/24"]);
+    let text = serde_json::to_string(&sub).unwrap();
+    assert_eq!(serde_json::from_str::<SubInterface>(&text).unwrap(), sub);
+}
+
+#[test]
+fn the_spec_says_which_vlans_go_on_working() {
+    let on_nic = [("eth0.5".to_owned(), 5), ("storage".to_owned(), 6)];
+    let others = BTreeSet::from(["eth0.5".to_owned(), "storage".to_owned(), "eth1.7".to_owned()]);
+    let none = BTreeMap::new();
+    let ids = |wish: &Wish, recorded: &BTreeMap<u16, SubInterface>| {
+        wanted(wish, &on_nic, &others, recorded).map(|names| names.into_keys().collect::<Vec<_>>())
+    };
+    assert_eq!(ids(&wish(&[], false), &none).unwrap(), Vec::<u16>::new());
+    assert_eq!(ids(&wish(&["storage", "late"], false), &none).unwrap(), [6]);
+    assert_eq!(ids(&wish(&[], true), &none).unwrap(), [5], "only those named after the NIC");
+    let error = ids(&wish(&["eth1.7"], false), &none).unwrap_err();
+    assert!(error.to_string().contains("eth1.7"), "{error}");
+    // The link is gone since it is a port.
+    let recorded = BTreeMap::from([(9, SubInterface { name: "eth0.9".into(), ..SubInterface::default() })]);
+    assert_eq!(ids(&wish(&["eth0.9"], true), &recorded).unwrap(), [5, 9]);
+    let twice = BTreeMap::from([(5, SubInterface { name: "other".into(), ..SubInterface::default() })]);
+    let error = ids(&wish(&["eth0.5", "other"], false), &twice).unwrap_err();
+    assert!(error.to_string().contains("both VLAN 5"), "{error}");
+}

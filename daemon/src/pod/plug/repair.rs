@@ -1,0 +1,121 @@
+//! One interface of a running pod that may have lost a part: looked at, and given back what it lacks ([`super::replug`] says
+//! whose turn it is).
+//!
+//! In: what the port was made of, the pod's namespace, the container's lock. Out: the port as it was, or why not.
+
+use ovsdb::Uuid;
+
+use super::add::{Made, Phases, failed};
+use super::desired::NicKind;
+use super::error::PlugError;
+use super::locks::RunningAdd;
+use super::origin::Origin;
+use super::replug::superseded;
+use super::target::Target;
+use super::{Plugger, journal, port};
+use crate::host::netlink::Netlink;
+use crate::host::sys::Namespace;
+use crate::kube::{EventType, ObjectRef};
+use crate::ovs::{View, plan};
+
+/// A port that may have to be mended.
+pub(super) struct Broken<'a> {
+    pub(super) port: &'a str,
+    pub(super) origin: &'a Origin,
+    /// The row that it had when it was last whole, if somebody saw it.
+    pub(super) row: Option<Uuid>,
+    pub(super) namespace: &'a Namespace,
+}
+
+impl Plugger {
+    /// Whether the port needed mending and was mended; the container's lock is held.
+    pub(super) async fn mend(&self, broken: &Broken<'_>, running: &RunningAdd) -> Result<bool, PlugError> {
+        let &Broken { port, origin, namespace, .. } = broken;
+        let request = &origin.request;
+        let view = self.ovs.view();
+        if self.own.has_removed(port) || superseded(&view, request, port) {
+            return Ok(false);
+        }
+        let Some(pod) = self.served_pod(request) else { return Ok(false) };
+        let mut wanted = self.wanted_again(request, &pod, &origin.limits).await?;
+        // An annotation that was changed since is obeyed by the pod's successor.
+        wanted.nic = if origin.internal { NicKind::Internal } else { NicKind::Veth };
+        let subnets = self.cluster.subnets.get();
+        let subnet = subnets
+            .objects
+            .get(wanted.subnet.as_str())
+            .filter(|subnet| subnet.in_force())
+            .ok_or_else(|| failed(format!("subnet {:?} is not known", wanted.subnet)))?;
+        let network = self.network.borrow().clone();
+        let network = network.ok_or_else(|| failed("the node's network is not initialised yet"))?;
+        let nodes = self.cluster.nodes.get();
+        let node = nodes.objects.get(self.node.as_str()).map(|node| &**node);
+        let mut target = Target::new(request, &wanted, subnet, &network, node, false)?.of_a_running_pod();
+        target.take_port(port);
+        target.namespace.clone_from(&origin.namespace);
+        // Whatever its marks say by now.
+        let row = view.interface(port).map(|row| row.uuid());
+        target.has_its_row = row.is_some() && row == broken.row;
+        let waited = if self.has_device(&view, broken, &target).await? {
+            let as_wanted = plan::ensure_port(&view, &port::spec(&target)).map_err(failed)?.is_empty();
+            if row.is_some() && as_wanted {
+                return Ok(false);
+            }
+            self.ensure_port(&target).await?;
+            tokio::select! {
+                waited = self.wait_installed(port, self.patience.installed) => waited,
+                // A DEL wants the container.
+                () = running.cancelled.cancelled() => return Ok(false),
+            }
+        } else {
+            // An older agent's row did not say where it was.
+            target.namespace = namespace.identity();
+            let spec = port::spec(&target);
+            self.ovs.apply(|view| journal::write(view, &spec)).await.map_err(failed)?;
+            let mut phase = Phases::start(&request.container_id);
+            let (mut container, link) =
+                self.make(&target, namespace, &mut Made::default(), &mut phase).await?;
+            self.forget_notes(request).await?;
+            // Its gateway's silence, and all else that an ADD has to tell, are no news to a running pod.
+            let waited = tokio::select! {
+                waited = self.settle(&target, &container, &link, self.patience.installed) => waited,
+                () = running.cancelled.cancelled() => return Ok(false),
+            };
+            if let Some(announcement) =
+                container.announcement(&link, target.interface.mac, &target.interface.addresses)
+            {
+                self.announce(announcement);
+            }
+            waited
+        };
+        waited?;
+        self.remember(&target);
+        let object = ObjectRef::pod(&request.pod_namespace, &request.pod_name, &wanted.pod_uid);
+        let message = format!("interface={} node={}", request.if_name, self.node);
+        self.recorder.record(object, EventType::Normal, "PodNetworkRestored", message);
+        Ok(true)
+    }
+
+    /// Whether the device is there and is not a half of something.
+    async fn has_device(
+        &self,
+        view: &View,
+        broken: &Broken<'_>,
+        target: &Target<'_>,
+    ) -> Result<bool, PlugError> {
+        let request = target.request;
+        // An agent that died while it made it left nobody knows what.
+        if journal::of(view, &request.container_id, &request.if_name).next().is_some() {
+            return Ok(false);
+        }
+        let here = self.host.netlink.link(&target.port).await.map_err(failed)?.is_some();
+        if !broken.origin.internal {
+            return Ok(here);
+        }
+        if here || view.interface(&target.port).is_none() {
+            return Ok(false);
+        }
+        let inside = Netlink::in_namespace(broken.namespace).await.map_err(failed)?;
+        Ok(inside.link(&request.if_name).await.map_err(failed)?.is_some())
+    }
+}

@@ -1,0 +1,4 @@
+//! Prometheus metrics and logging.
+
+pub mod logs;
+pub mod metrics;
