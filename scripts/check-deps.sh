@@ -3,7 +3,7 @@
 # - one TLS crypto provider (ring): a second one arrives through default features;
 # - permissive licences only;
 # - everything from the registry, nothing from git;
-# - rooms depend in one direction (docs/architecture.md).
+# - crates, and the folders within a crate, depend in one direction (docs/architecture.md).
 set -euo pipefail
 cd "$(dirname "$0")/.."
 fail() { echo "check-deps: $*" >&2; exit 1; }
@@ -30,14 +30,39 @@ for p in meta["packages"]:
         bad.append(f'{p["name"]} {p["version"]}: {licence or "no licence"}')
 if bad:
     sys.exit("check-deps: licences not allowed:\n  " + "\n  ".join(bad))
-rooms = {"ovsdb": set(), "crds": set(), "secure": set(), "cni": {"crds"}, "daemon": {"cni", "ovsdb", "crds", "secure"},
-         "ovn-syntax": set(), "controller": {"ovsdb", "ovn-syntax", "crds", "secure"},
-         "cli": {"crds", "ovsdb"}, "lab": set(), "e2e": {"lab", "crds", "ovsdb"}}
-ours = set(rooms)
+may_use = {"ovsdb": set(), "crds": set(), "secure": set(), "ovn-syntax": set(), "runtime": set(), "lab": set(),
+           "cni": {"crds"}, "cli": {"crds", "ovsdb"}, "e2e": {"lab", "crds", "ovsdb"},
+           "daemon": {"cni", "crds", "ovsdb", "runtime", "secure"},
+           "controller-core": {"crds", "ovn-syntax", "ovsdb"},
+           "controller": {"controller-core", "crds", "ovsdb", "runtime", "secure"}}
 for p in meta["packages"]:
-    if p["source"] is None and p["name"] in ours:
-        deps = {d["name"] for d in p["dependencies"] if d["kind"] in (None, "normal") and d["name"] in ours}
-        if deps - rooms[p["name"]]:
-            sys.exit(f'check-deps: {p["name"]} may not depend on {sorted(deps - rooms[p["name"]])}')
+    if p["source"] is None and p["name"] in may_use:
+        deps = {d["name"] for d in p["dependencies"] if d["kind"] in (None, "normal")}
+        forbidden = (deps & set(may_use)) - may_use[p["name"]]
+        if p["name"] == "controller-core":
+            forbidden |= deps & {"tokio", "kube", "hyper", "nix"}
+        if forbidden:
+            sys.exit(f'check-deps: {p["name"]} may not depend on {sorted(forbidden)}')
+P
+
+# A top-level module imports only those that lib.rs declares before it. Tests and comments are exempt.
+python3 - controller/core/src controller/src daemon/src <<'P'
+import pathlib, re, sys
+bad = []
+for src in map(pathlib.Path, sys.argv[1:]):
+    order = re.findall(r"^(?:pub(?:\(crate\))? )?mod (\w+);", (src / "lib.rs").read_text(), re.M)
+    for path in sorted(src.rglob("*.rs")):
+        parts = path.relative_to(src).with_suffix("").parts
+        if parts[0] not in order or parts[0] == "compat" or any(part.endswith("tests") for part in parts):
+            continue
+        code = re.split(r"^#\[cfg\(test\)\]\n(?:pub\S* )?mod \w+ \{", path.read_text(), flags=re.M)[0]
+        code = re.sub(r"^\s*//.*", "", code, flags=re.M)
+        root = "::".join(["super"] * (len(parts) - (parts[-1] == "mod")))
+        used = set(re.findall(rf"(?<![\w:])(?:crate|{root})::(\w+)", code))
+        for group in re.findall(r"\buse crate::\{([^;]*)\};", code):
+            used |= set(re.findall(r"(?:^|,)\s*(\w+)", re.sub(r"\{[^{}]*\}", "", group)))
+        bad += [f"{path} imports {name}" for name in sorted(used - {"compat", *order[: order.index(parts[0]) + 1]})]
+if bad:
+    sys.exit("check-deps: imports against the order of lib.rs:\n  " + "\n  ".join(bad))
 P
 echo "check-deps: fine"

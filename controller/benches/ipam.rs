@@ -12,7 +12,7 @@ mod cpu;
 
 use std::hint::black_box;
 
-use controller::ipam::{Ipam, Request};
+use controller_core::ipam::{Ipam, Request};
 use criterion::{Criterion, criterion_group, criterion_main};
 
 fn ipam(cidr: &str, leases: u32, scattered: bool) -> Ipam {

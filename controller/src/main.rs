@@ -5,7 +5,7 @@ use std::process::ExitCode;
 
 use controller::flags::Flags;
 use controller::flags::settings::Settings;
-use controller::logs;
+use controller::telemetry::logs;
 
 /// A pod passes as many small pieces of memory through the process as its objects have
 /// strings. With the C library's allocator a third of the processor's time goes there
@@ -61,7 +61,8 @@ fn start(flags: &Flags) -> Result<ExitCode, String> {
         .enable_all()
         .build()
         .map_err(|error| format!("runtime: {error}"))?;
-    let code = runtime.block_on(controller::run::process::run(settings, controller::compile::compile))?;
+    let code =
+        runtime.block_on(controller::run::process::run(settings, controller_core::compile::compile))?;
     // Whatever still sleeps somewhere must not hold the exit up.
     runtime.shutdown_timeout(std::time::Duration::from_millis(200));
     Ok(code)

@@ -3,12 +3,12 @@
 //! becomes the leader, and the flows of every node stay as they are, byte for byte. Only the policies
 //! that make the default VPC's peering and source route work are added.
 
-#[path = "../src/golden/kube_ovn.rs"]
+#[path = "../core/src/tests/golden/kube_ovn.rs"]
 mod kube_ovn;
 
 use std::time::Duration;
 
-use controller::kube_io::resource::Resource;
+use controller_core::model::resource::Resource;
 use ovsdb::{Options, Session};
 use serde_json::json;
 

@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use controller::diagnostics::{self, Source};
-use controller::facts::{Kind, ObjectRef};
+use controller::api::diagnostics::{self, Source};
+use controller_core::model::facts::{Kind, ObjectRef};
 use futures::future::BoxFuture;
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};

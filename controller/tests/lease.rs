@@ -3,8 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use controller::kube_io::client::Api;
-use controller::lease::{self, Authority, Candidate, Change, Timing};
+use controller::kube::client::Api;
+use controller::kube::leader_election as lease;
+use controller::kube::leader_election::{Authority, Candidate, Change, Timing};
 use serde_json::json;
 use tokio::sync::mpsc;
 use tokio::time::Instant;

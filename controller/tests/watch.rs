@@ -4,11 +4,11 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use controller::facts::{Kind, ObjectRef};
-use controller::io::Input;
-use controller::kube_io::client::Api;
-use controller::kube_io::resource::Resource;
-use controller::watch::{Delivery, WINDOW, WINDOW_GRACE, WatchStatus, Watches};
+use controller::kube::client::Api;
+use controller::kube::watch::{Delivery, WINDOW, WINDOW_GRACE, WatchStatus, Watches};
+use controller_core::model::facts::{Kind, ObjectRef};
+use controller_core::model::io::Input;
+use controller_core::model::resource::Resource;
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;

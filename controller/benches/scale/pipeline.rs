@@ -4,12 +4,12 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use controller::core::Core;
-use controller::facts::{Kind, ObjectRef};
-use controller::io::{Config, Input, KubeError, KubeWrite, Output};
-use controller::objects::Object;
-use controller::watch::decode::Decoder;
-use controller::world::NEEDED;
+use controller_core::model::decode::Decoder;
+use controller_core::model::facts::{Kind, ObjectRef};
+use controller_core::model::io::{Config, Input, KubeError, KubeWrite, Output};
+use controller_core::model::objects::Object;
+use controller_core::pipeline::Core;
+use controller_core::world::NEEDED;
 use ovsdb::testing::{Database, northbound};
 use serde_json::{Value, json};
 use stats_alloc::Region;
@@ -133,7 +133,7 @@ pub struct Line {
 impl Line {
     pub fn new() -> Self {
         Self {
-            core: Core::new(config(), controller::compile::compile),
+            core: Core::new(config(), controller_core::compile::compile),
             inputs: VecDeque::new(),
             now_ms: 0,
             spent: Duration::ZERO,
@@ -195,7 +195,7 @@ impl Line {
     }
 
     /// Prints a step and starts the next one.
-    fn report(&mut self, what: &str, pods: usize, before: &controller::core::Counters) {
+    fn report(&mut self, what: &str, pods: usize, before: &controller_core::pipeline::Counters) {
         let now = self.core.counters();
         println!(
             "{what:<34} {:>9.3} CPU-s {:>9.1} us a pod, longest input {:>7.3} s, {:>8.1} allocations a pod, {:>7.0} B a pod, \
@@ -425,7 +425,11 @@ pub fn relabelled(pods: usize) -> (u64, u64, BTreeMap<String, u64>) {
         add(&mut line, &mut api, object, body);
     }
     line.run(&mut api, &mut db);
-    line.report(&format!("namespace with {pods} pods"), pods, &controller::core::Counters::default());
+    line.report(
+        &format!("namespace with {pods} pods"),
+        pods,
+        &controller_core::pipeline::Counters::default(),
+    );
     api.writes.clear();
     let before = line.core.counters();
     let mut body: Value = serde_json::from_str(&api.objects[&namespace]).unwrap();

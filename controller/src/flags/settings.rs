@@ -14,8 +14,8 @@ use thiserror::Error;
 
 use super::addresses::{DualCidr, excludes, gateway};
 use super::{Flags, database};
-use crate::io::{Config, DefaultUnderlay};
-use crate::lease::Timing;
+use crate::kube::leader_election::Timing;
+use controller_core::model::io::{Config, DefaultUnderlay};
 
 /// A setting that can't be used. The text names the flag or variable and the
 /// remedy.

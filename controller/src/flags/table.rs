@@ -212,7 +212,7 @@ pub const FLAGS: &[Flag] = &[
     f(LEAD, "leader-elect-retry-period", SECONDS, "2s", Active,
       "Time between attempts to get or renew the Lease (Kube-OVN: 6s)"),
     f(LOG, "v", Number, "0", Active,
-      "Verbosity: 0-3 info, 4-5 debug, 6 and more trace (env WEIR_LOG takes a filter such as `info,controller::watch=debug`)"),
+      "Verbosity: 0-3 info, 4-5 debug, 6 and more trace (env WEIR_LOG takes a filter such as `info,controller::kube::watch=debug`)"),
     f(LOG, "log-format", Text, "text", Active, "Weir: text or json (env WEIR_LOG_FORMAT)"),
     f(LOG, "log-perm", Text, "640", Inert(&[], KLOG), "Permissions of the log file"),
     f(LOG, "logtostderr", Bool, "true", Klog, "klog: log to standard error"),

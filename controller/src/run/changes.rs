@@ -9,8 +9,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use serde_json::{Value, json};
 use tokio::sync::broadcast;
 
-use crate::io::{Input, KubeWrite, Output};
-use crate::watch::plural;
+use crate::kube::watch::plural;
+use controller_core::model::io::{Input, KubeWrite, Output};
 
 /// Changes kept for a slow subscriber.
 const KEPT: usize = 4_096;

@@ -25,16 +25,16 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info};
 
-use crate::core::Core;
-use crate::events::Recorder;
-use crate::facts::ObjectRef;
-use crate::io::{Input, KubeError, Output};
-use crate::kube_io::Writer;
-use crate::lease::{Authority, Change};
-use crate::metrics::{Metrics, Shared, Snapshot};
-use crate::nb_io::Translator;
-use crate::watch::{Delivery, Refresher, plural};
+use crate::kube::events::Recorder;
+use crate::kube::leader_election::{Authority, Change};
+use crate::kube::watch::{Delivery, Refresher, plural};
+use crate::kube::writer::Writer;
+use crate::ovn::northbound::Translator;
+use crate::telemetry::metrics::{Metrics, Shared, Snapshot};
 use changes::Changes;
+use controller_core::model::facts::ObjectRef;
+use controller_core::model::io::{Input, KubeError, Output};
+use controller_core::pipeline::Core;
 
 /// A batch ends after this time, so that diagnostics and the heartbeat are served
 /// under any load.
@@ -85,7 +85,7 @@ pub struct Sources {
     /// Answers to Kubernetes writes.
     pub replies: mpsc::UnboundedReceiver<(u64, Result<(), KubeError>)>,
     /// Gateway nodes that give no answer.
-    pub silent: mpsc::Receiver<crate::gateways::Silent>,
+    pub silent: mpsc::Receiver<controller_core::model::io::UnreachableNodes>,
     /// Diagnostics.
     pub queries: mpsc::Receiver<Query>,
 }

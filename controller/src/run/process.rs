@@ -19,21 +19,22 @@ use tracing::{error, info, warn};
 
 use super::changes::Changes;
 use super::{Engine, Exit, Query, Sinks, Sources};
-use crate::chassis;
-use crate::core::Core;
-use crate::diagnostics;
-use crate::events::Recorder;
-use crate::facts::ObjectRef;
+use crate::api::diagnostics;
+use crate::api::health::{self, Health};
 use crate::flags::settings::Settings;
-use crate::health::{self, Health};
-use crate::kube_io::Writer;
-use crate::kube_io::client::{Api, load_config};
-use crate::kube_io::resource::Resource;
-use crate::lease::{self, Authority, Candidate};
-use crate::metrics::{Metrics, Shared};
-use crate::nb_io;
-use crate::view::Compile;
-use crate::watch::{Statuses, Watches, plural};
+use crate::kube::client::{Api, load_config};
+use crate::kube::events::Recorder;
+use crate::kube::leader_election as lease;
+use crate::kube::leader_election::{Authority, Candidate};
+use crate::kube::watch::{Statuses, Watches, plural};
+use crate::kube::writer::Writer;
+use crate::ovn::chassis;
+use crate::ovn::northbound as nb_io;
+use crate::telemetry::metrics::{Metrics, Shared};
+use controller_core::compile::Compile;
+use controller_core::model::facts::ObjectRef;
+use controller_core::model::resource::Resource;
+use controller_core::pipeline::Core;
 
 /// Deliveries of watches that may wait for the core.
 const WATCH_QUEUE: usize = 1_024;
@@ -53,7 +54,7 @@ pub async fn run(settings: Settings, compile: Compile) -> Result<ExitCode, Strin
     let latency: Arc<OnceLock<Arc<Metrics>>> = Arc::default();
     let api = Api::connect(&config)
         .map_err(|error| {
-            format!("API server: {}; check the credentials", crate::kube_io::client::chain(&error))
+            format!("API server: {}; check the credentials", crate::kube::client::chain(&error))
         })?
         .observed(latency.clone());
     let nb_options = nb_io::options(&settings)?;
@@ -69,7 +70,7 @@ pub async fn run(settings: Settings, compile: Compile) -> Result<ExitCode, Strin
     drop(deliver);
     let metrics = Arc::new(Metrics::new().with_state(shared.clone(), watches.statuses.clone()));
     let _ = latency.set(metrics.clone());
-    let unhonoured = crate::compile::globals::unhonoured(&settings.core);
+    let unhonoured = controller_core::compile::unhonoured_options(&settings.core);
     if !unhonoured.is_empty() {
         warn!(options = ?unhonoured, "stock OVN does not honour these options; they need Kube-OVN's patched OVN, see docs/compatibility.md");
         metrics.patched_options(&unhonoured);
@@ -160,7 +161,13 @@ pub async fn run(settings: Settings, compile: Compile) -> Result<ExitCode, Strin
 
     let (silent_out, silent) = mpsc::channel(4);
     let join = settings.core.node_switch.clone();
-    tokio::spawn(crate::gateways::run(shared.clone(), gateways_authority, join, silent_out, stop.clone()));
+    tokio::spawn(crate::ovn::gateway_probe::run(
+        shared.clone(),
+        gateways_authority,
+        join,
+        silent_out,
+        stop.clone(),
+    ));
     let engine = Engine::new(Core::new(settings.core.clone(), compile), sinks, shared, metrics, changes);
     let sources = Sources { watches: watches_in, database, leadership, replies, silent, queries };
     // On a thread of its own: a long compile must delay neither probes nor the renewal of the Lease.

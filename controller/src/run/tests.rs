@@ -1,12 +1,23 @@
 //! The loop around the core, with servers that never answer.
 
 use super::*;
-use crate::sim::config;
+
+fn config() -> controller_core::model::io::Config {
+    let environment = [
+        ("POD_NAME", "a"),
+        ("POD_NAMESPACE", "kube-system"),
+        ("OVN_DB_IPS", "127.0.0.1"),
+        ("POD_IPS", "127.0.0.1"),
+    ];
+    let environment = |name: &str| environment.iter().find(|(n, _)| *n == name).map(|(_, v)| (*v).to_owned());
+    let flags = crate::flags::Flags::parse_from(["controller"]).unwrap();
+    crate::flags::settings::Settings::new(&flags, environment).unwrap().core
+}
 
 fn engine(authority: &Authority) -> (Engine, Sources) {
     let metrics = Arc::new(Metrics::new());
     let at = "http://127.0.0.1:1".parse().unwrap();
-    let api = crate::kube_io::client::Api::connect(&kube::Config::new(at)).unwrap();
+    let api = crate::kube::client::Api::connect(&kube::Config::new(at)).unwrap();
     let (session, database) = Session::connect(ovsdb::Options::default());
     let (replies_out, replies) = mpsc::unbounded_channel();
     let sinks = Sinks {
@@ -16,7 +27,7 @@ fn engine(authority: &Authority) -> (Engine, Sources) {
         authority: authority.clone(),
         refresher: Refresher::default(),
     };
-    let core = Core::new(config(), |_, _| crate::facts::Facts::default());
+    let core = Core::new(config(), |_, _| controller_core::model::facts::Facts::default());
     let engine = Engine::new(core, sinks, Shared::default(), metrics, Changes::default());
     let sources = Sources {
         watches: mpsc::channel(1).1,

@@ -69,7 +69,7 @@ impl Rig {
     /// Creates an object of any kind that the controller watches.
     pub fn apply(&self, object: Value) {
         let resource =
-            controller::kube_io::resource::Resource::find(object["kind"].as_str().unwrap()).unwrap();
+            controller_core::model::resource::Resource::find(object["kind"].as_str().unwrap()).unwrap();
         self.api.create(&resource.parent(object["metadata"]["namespace"].as_str().unwrap_or("shop")), object);
     }
 

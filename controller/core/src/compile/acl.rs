@@ -1,0 +1,151 @@
+//! ACL rows, and the compiler from rules to OVN matches. A rule holds only typed values and
+//! names of address sets, so no user's text reaches a match. Tier, priority and action are
+//! the caller's, which lets every kind of policy use it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
+
+use crds::net::Family;
+use ipnet::IpNet;
+use ovsdb::Value;
+
+use super::rows::{self, RowBuilder};
+use crate::model::facts::{Column, Facts, RowKey, Table};
+use crate::model::objects::Protocol;
+
+pub(super) const FAMILIES: [Family; 2] = [Family::V4, Family::V6];
+
+/// The match field of a family.
+pub(super) fn ip(family: Family) -> &'static str {
+    match family {
+        Family::V4 => "ip4",
+        Family::V6 => "ip6",
+    }
+}
+
+/// One family's address set of a pair with a common name.
+pub(super) fn address_set(name: &str, family: Family) -> RowKey {
+    RowKey::new(Table::AddressSet, format!("{name}.{}", ip(family)))
+}
+
+/// States a pair of address sets that other units fill.
+pub(super) fn address_sets(name: &str, facts: &mut Facts) {
+    for family in FAMILIES {
+        rows::root(Table::AddressSet, &address_set(name, family).key).ids(&[]).add(facts);
+    }
+}
+
+/// An ACL of a logical switch or port group.
+pub(super) fn row(
+    parent: &RowKey,
+    direction: &str,
+    (tier, priority): (i64, i64),
+    matching: &str,
+    action: &str,
+) -> RowBuilder {
+    let key = rows::acl_key(parent.table, &parent.key, direction, tier, priority, matching);
+    rows::child(Table::Acl, &key, parent.clone(), "acls")
+        .whole("direction", Value::string(direction))
+        .whole("priority", Value::integer(priority))
+        .whole("match", Value::string(matching))
+        .whole("action", Value::string(action))
+        .whole("tier", Value::integer(tier))
+        .ids(&[("parent", &parent.key)])
+}
+
+/// The direction of traffic as a pod sees it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Direction {
+    Ingress,
+    Egress,
+}
+
+impl Direction {
+    /// An ACL for this direction. Egress ACLs apply after load balancing, so they see backends, not VIPs.
+    pub(super) fn acl(self, parent: &RowKey, rank: (i64, i64), matching: &str, action: &str) -> RowBuilder {
+        match self {
+            Self::Ingress => row(parent, "to-lport", rank, matching, action),
+            Self::Egress => row(parent, "from-lport", rank, matching, action)
+                .column("options", Column::keys([("apply-after-lb", "true")])),
+        }
+    }
+
+    /// Restricts a match to the ports of a port group.
+    pub(super) fn of_group(self, group: &RowKey, matching: &str) -> String {
+        let port = if self == Self::Ingress { "outport" } else { "inport" };
+        format!("{port} == @{} && {matching}", group.key)
+    }
+}
+
+/// A union of address sets, by their common names, and CIDRs.
+#[derive(Clone, Default)]
+pub(super) struct Addresses {
+    pub(super) sets: BTreeSet<String>,
+    pub(super) cidrs: BTreeSet<IpNet>,
+}
+
+impl Addresses {
+    /// `None` if no address of the family can match.
+    fn clause(&self, family: Family, side: &str) -> Option<String> {
+        let cidrs = self.cidrs.iter().filter(|net| Family::of(&net.addr()) == family);
+        if cidrs.clone().any(|net| net.prefix_len() == 0) {
+            return Some(ip(family).into());
+        }
+        let sets = self.sets.iter().map(|name| format!("${}", address_set(name, family).key));
+        let all: Vec<String> = sets.chain(cidrs.map(ToString::to_string)).collect();
+        (!all.is_empty()).then(|| format!("{}.{side} == {{{}}}", ip(family), all.join(", ")))
+    }
+}
+
+/// Every port of a protocol.
+pub(super) const ALL_PORTS: RangeInclusive<u16> = 0..=u16::MAX;
+
+/// IP traffic whose source is in all `sources`, whose destination is in all `destinations`,
+/// and that goes to one of the `ports`, if any are listed.
+#[derive(Clone, Default)]
+pub(super) struct Rule {
+    pub(super) sources: Vec<Addresses>,
+    pub(super) destinations: Vec<Addresses>,
+    pub(super) ports: BTreeMap<Protocol, Vec<RangeInclusive<u16>>>,
+}
+
+impl Rule {
+    /// One match per family and protocol. Each clause tests one field, so OVN turns it into a
+    /// conjunction whose flows are the sum, not the product, of the clauses.
+    pub(super) fn matches(&self) -> Vec<(Option<Family>, String)> {
+        let mut network = Vec::new();
+        if self.sources.is_empty() && self.destinations.is_empty() {
+            network.push((None, "ip".to_owned()));
+        } else {
+            for family in FAMILIES {
+                let sources = self.sources.iter().map(|addresses| addresses.clause(family, "src"));
+                let destinations = self.destinations.iter().map(|addresses| addresses.clause(family, "dst"));
+                let clauses: Option<Vec<String>> = sources.chain(destinations).collect();
+                network.extend(clauses.map(|clauses| (Some(family), clauses.join(" && "))));
+            }
+        }
+        if self.ports.is_empty() {
+            return network;
+        }
+        let transport: Vec<String> =
+            self.ports.iter().map(|(protocol, ranges)| ports(protocol.name(), ranges)).collect();
+        network
+            .iter()
+            .flat_map(|(family, network)| {
+                transport.iter().map(move |ports| (*family, format!("{network} && {ports}")))
+            })
+            .collect()
+    }
+}
+
+fn ports(protocol: &str, ranges: &[RangeInclusive<u16>]) -> String {
+    let clause = |range: &RangeInclusive<u16>| match (range.start(), range.end()) {
+        (first, last) if first == last => format!("{protocol}.dst == {first}"),
+        (first, last) => format!("{first} <= {protocol}.dst <= {last}"),
+    };
+    match ranges {
+        _ if ranges.contains(&ALL_PORTS) => protocol.into(),
+        [one] => clause(one),
+        _ => format!("({})", ranges.iter().map(clause).collect::<Vec<_>>().join(" || ")),
+    }
+}

@@ -1,0 +1,164 @@
+//! The `Load_Balancer` rows of a VPC and their attachment to its switches. Services fill in the VIPs.
+
+use std::sync::Arc;
+
+use crds::{SubnetSpec, keys};
+use ovsdb::Value;
+
+use super::acl::{self, Direction, FAMILIES};
+use super::rows;
+use crate::compile::View;
+use crate::model::facts::{CLUSTER_IP_SET, Facts, MemberFact, RowKey, Table};
+use crate::model::io::Config;
+use crate::model::objects::{Protocol, ServiceSpec};
+use crate::model::strings::digest;
+use crate::model::view::Balancer;
+
+/// External id of the rows for Services that Kube-OVN does not have.
+pub(crate) const OF_SERVICES: (&str, &str) = ("weir-owner", "services");
+/// Name prefix of Weir's template variables.
+pub(crate) const VARIABLE: &str = "weir_";
+/// Tier and priority of the ACLs about ClusterIPs: ahead of all policies.
+const RANK: (i64, i64) = (0, 1000);
+
+impl Balancer {
+    /// The six load balancers that every VPC has, in the order of [`Config::cluster_load_balancers`].
+    pub(crate) fn standard(vpc: &str) -> impl Iterator<Item = Self> {
+        [None, Some(ServiceSpec::DEFAULT_AFFINITY)].into_iter().flat_map(move |affinity| {
+            Protocol::ALL.map(|protocol| Self {
+                vpc: vpc.into(),
+                protocol,
+                affinity,
+                template: None,
+                retransmits: false,
+            })
+        })
+    }
+
+    pub(super) fn is_standard(&self) -> bool {
+        self.template.is_none() && self.custom_timeout().is_none() && !self.retransmits
+    }
+
+    fn custom_timeout(&self) -> Option<u16> {
+        self.affinity.filter(|seconds| *seconds != ServiceSpec::DEFAULT_AFFINITY)
+    }
+
+    /// Kube-OVN's name, with a suffix for what Kube-OVN has no row for.
+    pub(crate) fn row(&self, config: &Config) -> RowKey {
+        let session = self.affinity.is_some();
+        let mut name = if self.vpc == config.cluster_router {
+            config.cluster_load_balancers[usize::from(session)][self.protocol as usize].to_string()
+        } else {
+            format!("vpc-{}-{}{}-load", self.vpc, self.protocol.name(), if session { "-sess" } else { "" })
+        };
+        name.extend(self.custom_timeout().map(|seconds| format!("-{seconds}s")));
+        name.extend(self.template.map(|family| format!("-local-{family}")));
+        name.extend(self.retransmits.then_some("-retransmits"));
+        RowKey::new(Table::LoadBalancer, name)
+    }
+
+    /// The field of a Vpc's status that names it.
+    pub(super) fn status_field(&self) -> String {
+        format!(
+            "{}{}LoadBalancer",
+            self.protocol.name(),
+            if self.affinity.is_some() { "Session" } else { "" }
+        )
+    }
+
+    pub(super) fn add(&self, view: &dyn View, facts: &mut Facts) {
+        let timeout = self.affinity.map(|seconds| seconds.to_string());
+        let mut options = vec![("reject", "true")];
+        match self.template {
+            Some(family) => options.extend([("template", "true"), ("address-family", family)]),
+            None => options.extend(timeout.as_deref().map(|seconds| ("affinity_timeout", seconds))),
+        }
+        // Moves UDP flows off a removed backend. With affinity it would also end other Services' sessions.
+        if self.protocol == Protocol::Udp && self.affinity.is_none() && !self.retransmits {
+            options.push(("ct_flush", "true"));
+        }
+        // A hash of the client would pick the same backend again after a Service's own timeout.
+        let mut hashed = Vec::new();
+        if self.affinity == Some(ServiceSpec::DEFAULT_AFFINITY) {
+            hashed.push("ip_src");
+            // OVN 25.03 added both this column and the hash field.
+            hashed.extend(view.has_column("Logical_Router_Policy", "chain").then_some("ipv6_src"));
+        }
+        rows::root(Table::LoadBalancer, &self.row(view.config()).key)
+            .whole("protocol", Value::optional(Some(self.protocol.name())))
+            .whole("selection_fields", Value::strings(hashed))
+            .keys("options", options)
+            .ids(if self.is_standard() { &[] } else { &[OF_SERVICES] })
+            .add(facts);
+    }
+
+    fn attach(&self, config: &Config, switch: RowKey) -> MemberFact {
+        MemberFact { row: switch, column: "load_balancer", element: self.row(config) }
+    }
+}
+
+/// OVN serves Services to the subnet's pods.
+pub(super) fn enabled(config: &Config, name: &str, spec: &SubnetSpec) -> bool {
+    config.enable_lb && spec.enable_lb == Some(true) && *name != *config.node_switch
+}
+
+/// Attaches the standard load balancers in the transaction that creates the switch: OVN 25.03.0
+/// can miss the hairpin flows of one that is attached later.
+pub(super) fn attach_standard(config: &Config, name: &str, spec: &SubnetSpec, facts: &mut Facts) {
+    if enabled(config, name, spec) {
+        let switch = RowKey::new(Table::LogicalSwitch, name);
+        facts
+            .members
+            .extend(Balancer::standard(&spec.vpc).map(|balancer| balancer.attach(config, switch.clone())));
+    }
+}
+
+/// The switches of a VPC that have its load balancers.
+fn switches(view: &dyn View, vpc: &str) -> Vec<RowKey> {
+    let served = |name: &&Arc<str>| {
+        view.subnet(name).is_some_and(|subnet| {
+            subnet.supported && subnet.invalid.is_none() && enabled(view.config(), name, &subnet.spec)
+        })
+    };
+    view.vpc_subnets(vpc)
+        .iter()
+        .filter(served)
+        .map(|name| RowKey::new(Table::LogicalSwitch, name.clone()))
+        .collect()
+}
+
+/// A load balancer beyond the standard ones.
+pub(super) fn extra(view: &dyn View, balancer: &Balancer, facts: &mut Facts) {
+    balancer.add(view, facts);
+    facts.members.extend(
+        switches(view, &balancer.vpc).into_iter().map(|switch| balancer.attach(view.config(), switch)),
+    );
+}
+
+/// The common name of the address sets of a VPC's ClusterIPs.
+pub(super) fn cluster_ip_sets(vpc: &str) -> String {
+    format!("{CLUSTER_IP_SET}{}", digest(&vpc))
+}
+
+/// Rejects what is still addressed to a ClusterIP after load balancing, which would otherwise
+/// leave by the default route. Lets a pod reach itself through a Service: OVN gives such
+/// packets the VIP as their source and sets a flag that no pod can forge.
+pub(super) fn cluster_ips(view: &dyn View, vpc: &str, facts: &mut Facts) {
+    let sets = cluster_ip_sets(vpc);
+    acl::address_sets(&sets, facts);
+    for switch in switches(view, vpc) {
+        for family in FAMILIES {
+            let matching = format!("{}.dst == ${}", acl::ip(family), acl::address_set(&sets, family).key);
+            Direction::Egress.acl(&switch, RANK, &matching, "reject").add(facts);
+        }
+        Direction::Ingress.acl(&switch, RANK, "ip && flags.loopback == 1", "allow-related").add(facts);
+    }
+}
+
+/// A chassis has one row of variables. One that someone else created stays theirs.
+pub(super) fn chassis_variables(chassis: &str, facts: &mut Facts) {
+    rows::top(RowKey::new(Table::ChassisTemplateVar, chassis))
+        .whole("chassis", Value::string(chassis))
+        .initial("external_ids", Value::string_map([("vendor", keys::VENDOR), OF_SERVICES]))
+        .add(facts);
+}

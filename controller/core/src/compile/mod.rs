@@ -1,0 +1,113 @@
+//! Compile: from projections of Kubernetes objects to facts, one pure function
+//! per kind of unit.
+//!
+//! Flows in: a [`View`] whose every read the engine records. Flows out: [`Facts`].
+//! No clock, no I/O, no order dependence, no panic, no iteration over pods. Names,
+//! priorities and external_ids are the contract's (§2, §4, §5); one file per kind:
+//!
+//! | unit | states |
+//! |---|---|
+//! | globals | `NB_Global` options, the default Vpc and Subnets as objects |
+//! | vpc | router, static and policy routes, its half of peerings, BFD port, status |
+//! | subnet | switch, router ports, ACLs, DHCP, policies of its CIDR and of its central gateway, virtual ports, defaults, status |
+//! | node | join port, policies to and by the node, its port groups, annotations |
+//! | namespace | annotations |
+//! | pod | port, memberships, IP object, annotations |
+//! | ip | end of an IP object that outlived its port |
+//! | ippool | address set, status, finalizer of an IPPool |
+//! | vip | port, status, finalizer of a Vip |
+//! | provider | status of a ProviderNetwork |
+//! | eip | port of an OvnEip, labels, status, finalizer |
+//! | vlan | status of a Vlan |
+//! | service | VIPs |
+//! | policy | port group, ACLs and meters of a NetworkPolicy |
+//! | shared | address sets, load balancers and routing that other units need |
+//! | kept | row and IP object of a port whose pod is gone and whose address stays |
+//! | other | a word on kinds that this version does not act on |
+
+mod acl;
+pub(crate) mod balancer;
+pub(crate) mod dhcp;
+mod eip;
+pub(crate) mod globals;
+mod ip;
+mod ippool;
+mod namespace;
+mod node;
+mod other;
+mod pod;
+pub(crate) mod policy;
+mod provider;
+mod retained;
+pub(crate) mod rows;
+mod service;
+mod subnet;
+#[cfg(test)]
+pub(crate) mod tests;
+mod view;
+pub(crate) mod vip;
+mod vlan;
+mod vpc;
+
+pub use globals::unhonoured as unhonoured_options;
+pub use subnet::gateway::listed as gateway_nodes;
+pub(crate) use subnet::{querier, u2o};
+pub use view::{Compile, View};
+pub(crate) use vpc::{bfd, routes};
+
+use crate::model::facts::{Facts, Kind, ObjectRef};
+use crate::model::view::{SharedUnit, UnitKey};
+
+/// Compiles one unit. A unit whose object is gone states nothing.
+pub fn compile(view: &dyn View, key: &UnitKey) -> Facts {
+    let mut facts = unit(view, key);
+    let (kind, name) = match key {
+        UnitKey::Subnet(name) => (Kind::Subnet, name),
+        UnitKey::Vpc(name) => (Kind::Vpc, name),
+        UnitKey::IpPool(name) => (Kind::IpPool, name),
+        UnitKey::Vip(name) => (Kind::Vip, name),
+        UnitKey::ProviderNetwork(name) => (Kind::ProviderNetwork, name),
+        UnitKey::OvnEip(name) => (Kind::OvnEip, name),
+        UnitKey::Vlan(name) => (Kind::Vlan, name),
+        _ => return facts,
+    };
+    let object = ObjectRef::cluster(kind, name.clone());
+    if let Some((uid, warning)) = view.stores().unknown_fields(&object) {
+        rows::warning(&mut facts, &object, uid, "UnknownField", warning);
+    }
+    facts
+}
+
+fn unit(view: &dyn View, key: &UnitKey) -> Facts {
+    match key {
+        UnitKey::Globals => globals::compile(view),
+        UnitKey::Vpc(name) => vpc::compile(view, name),
+        UnitKey::Subnet(name) => subnet::compile(view, name),
+        UnitKey::Node(name) => node::compile(view, name),
+        UnitKey::Namespace(name) => namespace::compile(view, name),
+        UnitKey::Pod(namespace, name) => pod::compile(view, namespace, name),
+        UnitKey::Ip(name) => ip::compile(view, name),
+        UnitKey::IpPool(name) => ippool::compile(view, name),
+        UnitKey::Vip(name) => vip::compile(view, name),
+        UnitKey::ProviderNetwork(name) => provider::compile(view, name),
+        UnitKey::OvnEip(name) => eip::compile(view, name),
+        UnitKey::Vlan(name) => vlan::compile(view, name),
+        UnitKey::Kept(port) => retained::compile(view, port),
+        UnitKey::Service(namespace, name) => service::compile(view, namespace, name),
+        UnitKey::NetworkPolicy(namespace, name) => policy::compile(view, namespace, name),
+        UnitKey::Shared(unit) => shared(view, unit),
+        UnitKey::Other(plural, namespace, name) => other::compile(view, plural, namespace, name),
+    }
+}
+
+fn shared(view: &dyn View, unit: &SharedUnit) -> Facts {
+    let mut facts = Facts::default();
+    match unit {
+        SharedUnit::LoadBalancer(extra) => balancer::extra(view, extra, &mut facts),
+        SharedUnit::ClusterIps(vpc) => balancer::cluster_ips(view, vpc, &mut facts),
+        SharedUnit::ChassisVariables(chassis) => balancer::chassis_variables(chassis, &mut facts),
+        SharedUnit::AddressSets(name) => acl::address_sets(name, &mut facts),
+        SharedUnit::U2o(subnet) => u2o::routing(view, subnet, &mut facts),
+    }
+    facts
+}

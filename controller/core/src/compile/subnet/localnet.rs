@@ -1,0 +1,89 @@
+//! The localnet port, which connects the switch of an underlay subnet or external network to
+//! the physical network. It carries the VLAN tag; pods send untagged frames.
+
+use std::sync::Arc;
+
+use crds::{SubnetSpec, names, net};
+use ovsdb::Value;
+
+use super::super::rows;
+use crate::compile::View;
+use crate::model::facts::{Facts, Keep, RowKey, Table};
+use crate::model::io::Config;
+
+/// Reason of a subnet whose Vlan can't be used.
+pub(super) const WRONG_VLAN: &str = "ValidateSubnetVlanFailed";
+
+/// A subnet's place on the physical network.
+pub(crate) struct Segment {
+    /// The provider network.
+    pub(crate) network: Arc<str>,
+    /// The VLAN; `None` is untagged.
+    pub(crate) tag: Option<i64>,
+}
+
+/// Resolves the subnet's Vlan. An external network without one is where the flags say.
+pub(crate) fn segment(view: &dyn View, spec: &SubnetSpec) -> Result<Segment, String> {
+    if spec.vlan.is_empty() {
+        let config = view.config();
+        let tag = Some(i64::from(config.external_gateway_vlan)).filter(|id| *id != 0);
+        return Ok(Segment { network: config.external_gateway_net.clone(), tag });
+    }
+    let name = &spec.vlan;
+    let Some(vlan) = view.vlan(name) else {
+        return Err(format!("there is no Vlan {name}; create it, or name another one"));
+    };
+    if let Some(other) = &vlan.conflict {
+        return Err(format!(
+            "Vlan {name} has id {} of ProviderNetwork {} as Vlan {other} does, which was first; give it another id",
+            vlan.id, vlan.provider
+        ));
+    }
+    if vlan.provider.is_empty() {
+        return Err(format!("Vlan {name} names no provider; write the name of a ProviderNetwork"));
+    }
+    if !(0..=4095).contains(&vlan.id) {
+        return Err(format!("Vlan {name}: id {} is no VLAN id; write 0 (untagged) to 4095", vlan.id));
+    }
+    Ok(Segment { network: vlan.provider.clone(), tag: Some(i64::from(vlan.id)).filter(|id| *id != 0) })
+}
+
+/// Why the subnet cannot reach its physical network.
+pub(crate) fn network_problem(view: &dyn View, spec: &SubnetSpec) -> Option<String> {
+    segment(view, spec).map_or_else(Some, |Segment { network, .. }| {
+        (!spec.vlan.is_empty() && view.provider_network(&network).is_none()).then(|| {
+            format!("there is no ProviderNetwork {network}, which Vlan {} names; create it", spec.vlan)
+        })
+    })
+}
+
+/// Marks of a subnet's rows: the switch of the flag may also follow from Kube-OVN's
+/// ConfigMap, whose rows look the same.
+pub(super) fn marks(config: &Config, name: &str) -> &'static [(&'static str, &'static str)] {
+    if *name == *config.external_gateway_switch { &[rows::OF_EXTERNAL] } else { &[] }
+}
+
+pub(super) fn rows(view: &dyn View, name: &Arc<str>, spec: &SubnetSpec, facts: &mut Facts) {
+    let marks = marks(view.config(), name);
+    let switch = RowKey::new(Table::LogicalSwitch, name.clone());
+    let port = names::localnet_port(name);
+    let Ok(segment) = segment(view, spec) else {
+        facts.keeps.push(Keep::Row(RowKey::new(Table::LogicalSwitchPort, port)));
+        return;
+    };
+    let nets = net::parse_dual_cidrs(&spec.cidr_block).unwrap_or_default();
+    let (v4, v6) = (nets.v4.map(|net| net.to_string()), nets.v6.map(|net| net.to_string()));
+    let blocks = [("ipv4_network", &v4), ("ipv6_network", &v6)];
+    let blocks = blocks.iter().filter_map(|(key, net)| Some((*key, net.as_deref()?)));
+    let ids: Vec<(&str, &str)> =
+        [("ls", &**name)].into_iter().chain(blocks).chain(marks.iter().copied()).collect();
+    let serving = view.router_gateways(name);
+    let serving = serving.as_deref().map(|serving| (rows::SERVING, serving));
+    rows::named(Table::LogicalSwitchPort, &port, switch, "ports")
+        .whole("type", Value::string("localnet"))
+        .whole("addresses", Value::strings(["unknown"]))
+        .whole("tag", Value::optional(segment.tag))
+        .keys("options", [Some(("network_name", &*segment.network)), serving].into_iter().flatten())
+        .ids(&ids)
+        .add(facts);
+}

@@ -1,0 +1,150 @@
+//! A subnet's place in the network: its switch, the pair of ports that joins it to
+//! its VPC's router, and the policy that keeps traffic to it inside (contract §4.2,
+//! §4.3).
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use crds::{names, net};
+use ovsdb::Value;
+
+use super::super::dhcp;
+use super::super::rows::{self, RowBuilder};
+use super::localnet;
+use crate::compile::View;
+use crate::ipam::mac;
+use crate::model::facts::{Column, Facts, Keep, RowKey, Table};
+use crate::model::io::Config;
+use crate::model::view::{Balancer, LeaseState, SubnetView, Usage};
+
+/// The logical switch, with its `other_config` where Weir manages that.
+pub(super) fn switch(config: &Config, name: &str, other_config: Option<Column>, facts: &mut Facts) {
+    let mut row = rows::root(Table::LogicalSwitch, name).ids(localnet::marks(config, name));
+    if let Some(other) = other_config {
+        row = row.column("other_config", other);
+    }
+    row.add(facts);
+}
+
+/// States the switch's port to the router and returns the router's, still without addresses.
+pub(super) fn router_port(
+    config: &Config,
+    name: &str,
+    subnet: &SubnetView,
+    table: &str,
+    facts: &mut Facts,
+) -> RowBuilder {
+    let router = &*subnet.spec.vpc;
+    let (switch_port, router_port) = (names::switch_port(name, router), names::router_port(router, name));
+    rows::named(Table::LogicalSwitchPort, &switch_port, RowKey::new(Table::LogicalSwitch, name), "ports")
+        .whole("type", Value::string("router"))
+        .whole("addresses", Value::strings(["router"]))
+        .keys("options", [("router-port", &router_port)])
+        .ids(&[&[("ls", name)][..], localnet::marks(config, name)].concat())
+        .add(facts);
+    let mut port = rows::named(
+        Table::LogicalRouterPort,
+        &router_port,
+        RowKey::new(Table::LogicalRouter, router),
+        "ports",
+    )
+    .column("options", route_table(table))
+    .ids(&[("lr", router)]);
+    for (column, value) in dhcp::advertisements(&subnet.spec) {
+        port = port.column(column, value);
+    }
+    port
+}
+
+/// Makes the VPC's router the subnet's gateway. While a port has the gateway's address, the
+/// router keeps the one that it has.
+pub(super) fn logical_gateway(
+    config: &Config,
+    name: &str,
+    subnet: &SubnetView,
+    usage: &Usage,
+    facts: &mut Facts,
+) {
+    let spec = &subnet.spec;
+    let nets = net::parse_dual_cidrs(&spec.cidr_block).unwrap_or_default();
+    let gateways = net::parse_dual_ips(subnet.gateway()).unwrap_or_default();
+    // The MAC stays what it is: hosts have it in their neighbour tables.
+    let mac = mac::format(mac::draw(config.seed, &["router port", &names::router_port(&spec.vpc, name)], 0));
+    let port = router_port(config, name, subnet, &spec.route_table, facts).initial("mac", Value::string(mac));
+    let networks = Value::strings(gateways.with_prefix(&nets));
+    let contested = !usage.contested_gateways.is_empty() || subnet.serving.is_some();
+    if contested { port.initial("networks", networks) } else { port.whole("networks", networks) }.add(facts);
+    for net in nets.iter() {
+        let matching = format!("{}.dst == {net}", rows::ip_field(&net.addr()));
+        rows::policy(facts, &spec.vpc, rows::TO_SUBNET, &matching, None, &[("subnet", name)]);
+    }
+}
+
+fn route_table(name: &str) -> Column {
+    if name.is_empty() {
+        Column::map_without([] as [(&str, &str); 0], &["route_table"])
+    } else {
+        Column::keys([("route_table", name)])
+    }
+}
+
+/// One port per virtual address; the pods that list the address take turns in
+/// answering for it (contract §4.2). One that some port has for itself waits for that
+/// port's end: two ports may not answer for one address. Nor does one answer for the gateway.
+pub(super) fn vips(view: &dyn View, name: &Arc<str>, subnet: &SubnetView, usage: &Usage, facts: &mut Facts) {
+    let spec = &subnet.spec;
+    let gateways = net::parse_dual_ips(subnet.gateway()).unwrap_or_default();
+    let nets = net::parse_dual_cidrs(&spec.cidr_block).unwrap_or_default();
+    let vips = spec.vips.iter().filter_map(|text| text.trim().parse::<IpAddr>().ok());
+    let virtual_here = |ip: &IpAddr| nets.contains(ip) && gateways.iter().all(|gateway| gateway != *ip);
+    let vips: BTreeSet<IpAddr> = vips.filter(virtual_here).collect();
+    for ip in vips {
+        let address = ip.to_string();
+        if usage.contested_vips.iter().any(|(contested, _)| *contested == ip) {
+            let port = format!("{name}-vip-{address}");
+            facts.keeps.push(Keep::Row(RowKey::new(Table::LogicalSwitchPort, port)));
+            continue;
+        }
+        let ports = view.vip_ports(&address);
+        let here =
+            |port: &&Arc<str>| matches!(view.lease(port), LeaseState::Held(lease) if lease.subnet == *name);
+        let parents = ports.iter().filter(here).map(|port| &**port).collect::<Vec<_>>().join(",");
+        let options = if parents.is_empty() {
+            Column::map_without([("virtual-ip", &*address)], &["virtual-parents"])
+        } else {
+            Column::keys([("virtual-ip", &*address), ("virtual-parents", &*parents)])
+        };
+        let switch = RowKey::new(Table::LogicalSwitch, name.clone());
+        rows::named(Table::LogicalSwitchPort, &format!("{name}-vip-{address}"), switch, "ports")
+            .whole("type", Value::string("virtual"))
+            .column("options", options)
+            .ids(&[("ls", name)])
+            .add(facts);
+    }
+}
+
+/// Everything that units state for a subnet, whatever it says now: one that can't be
+/// read must not tear down the network of running pods.
+pub(super) fn keep(config: &Config, router: &str, name: &Arc<str>, vips: &[String], facts: &mut Facts) {
+    if config.enable_lb {
+        facts.keeps.extend(Balancer::standard(router).map(|balancer| Keep::Row(balancer.row(config))));
+    }
+    for vip in vips {
+        let port = format!("{name}-vip-{}", vip.trim());
+        facts.keeps.push(Keep::Row(RowKey::new(Table::LogicalSwitchPort, port)));
+    }
+    facts.keeps.extend([
+        Keep::Row(RowKey::new(Table::LogicalSwitch, name.clone())),
+        Keep::Row(RowKey::new(Table::LogicalSwitchPort, names::switch_port(name, router))),
+        Keep::Row(RowKey::new(Table::LogicalSwitchPort, names::mcast_querier(name))),
+        Keep::Row(RowKey::new(Table::LogicalSwitchPort, names::localnet_port(name))),
+        Keep::Row(RowKey::new(Table::LogicalRouterPort, names::router_port(router, name))),
+        // Its router too, should the VPC be gone.
+        Keep::Row(RowKey::new(Table::LogicalRouter, router)),
+        Keep::Marked(Table::Policy, "subnet", name.clone()),
+        Keep::Marked(Table::PortGroup, "subnet", name.clone()),
+        Keep::Marked(Table::Acl, "parent", name.clone()),
+        Keep::Marked(Table::DhcpOptions, "ls", name.clone()),
+    ]);
+}

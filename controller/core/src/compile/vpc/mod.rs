@@ -1,0 +1,200 @@
+//! A Vpc: its router, the routes and policies of its accepted spec, its half of each peering,
+//! finalizer and status.
+
+pub(crate) mod bfd;
+pub(super) mod external;
+mod peerings;
+mod policies;
+pub(crate) mod routes;
+mod tables;
+mod topology;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use crds::BfdPortStatus;
+use serde_json::json;
+
+use super::rows;
+use crate::compile::View;
+use crate::model::facts::{Column, Facts, Fields, Gate, Kind, ObjectRef, Table};
+use crate::model::validate::{self, accepted};
+use crate::model::view::{Balancer, VpcView};
+use topology::Topology;
+
+/// Reason of conditions and events about entries that are wrong.
+const INVALID: &str = "ValidateVpcFailed";
+/// Reason of the condition of a Vpc that waits for its subnets to be gone.
+const IN_USE: &str = "SubnetsExist";
+/// Reason of one whose external network lacks something.
+const NO_EXTERNAL: &str = "ExternalNetworkNotReady";
+/// Reason of one with a route or policy that OVN ignores.
+const INERT: &str = "RouteNotEffective";
+
+/// What there is to say about the spec in effect.
+#[derive(Default)]
+struct Findings {
+    invalid: Vec<String>,
+    /// What external networks lack.
+    lacks: Vec<String>,
+    inert: Vec<String>,
+    notes: Vec<String>,
+}
+
+pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
+    let mut facts = Facts::default();
+    let default = *name == view.config().cluster_router;
+    let (vpc, object) = (view.vpc(name), ObjectRef::cluster(Kind::Vpc, name.clone()));
+    match &vpc {
+        // The default router outlives its object: without it no pod reaches another,
+        // and the object comes back at once (unit globals).
+        None if !default => return facts,
+        Some(vpc) if vpc.mirrored => return facts,
+        Some(vpc) if vpc.never_accepted => {
+            rows::kube(&mut facts, &object, &vpc.uid, Gate::Now, Fields::Finalizer(false));
+            conditions(view, &object, vpc, Findings::default(), &mut facts);
+            return facts;
+        }
+        _ => {}
+    }
+    let spec = vpc.as_ref().map(|vpc| vpc.spec.clone()).unwrap_or_default();
+    router(view, name, &spec, &mut facts);
+    if view.config().enable_lb {
+        Balancer::standard(name).for_each(|balancer| balancer.add(view, &mut facts));
+    }
+    let outcome = vpc.as_ref().map(|vpc| external::rows(view, name, vpc, &mut facts)).unwrap_or_default();
+    let mut found = Findings { lacks: outcome.lacks.clone(), ..Findings::default() };
+    found.invalid.extend(validate::summary(&validate::vpc::problems(name, &spec)));
+    let topology = Topology::of(view, name, &spec);
+    let routes = routes::collect(view, (name, &spec), (&topology, &outcome), &mut found.inert);
+    routes::rows(view, (name, &spec), &topology, &routes, &mut facts);
+    policies::rows(view, (name, &spec), &topology, &mut found.inert, &mut facts);
+    found.notes =
+        [peerings::rows(view, name, &spec, &mut facts, &mut found.invalid), outcome.notes.clone()].concat();
+    if default {
+        peerings::bypass_gateways(name, &topology, &routes, &mut facts);
+    }
+    let bfd = bfd::rows(view, name, &spec, &mut facts, &mut found.invalid);
+    if let Some(vpc) = vpc {
+        status(view, &object, &vpc, &bfd, &outcome, &mut facts);
+        found.invalid.extend(default_subnet(view, &object, &vpc));
+        conditions(view, &object, &vpc, found, &mut facts);
+    }
+    facts
+}
+
+fn router(view: &dyn View, name: &str, spec: &crds::VpcSpec, facts: &mut Facts) {
+    // With external networks, peers, or an underlay that it routes for, OVN must learn
+    // neighbours from ARP requests.
+    let subnets = view.vpc_subnets(name);
+    let learns = spec.enable_external
+        || !spec.extra_external_subnets.is_empty()
+        || !spec.vpc_peerings.is_empty()
+        || subnets.iter().any(|s| view.subnet(s).is_some_and(|s| s.spec.u2o_interconnection));
+    let options = [("mac_binding_age_threshold", "300"), ("dynamic_neigh_routers", "true")];
+    const LEARNING: &str = "always_learn_from_arp_request";
+    let options = if learns {
+        Column::map_without(options, &[LEARNING])
+    } else {
+        Column::keys(options.into_iter().chain([(LEARNING, "false")]))
+    };
+    rows::root(Table::LogicalRouter, name).ids(&[]).column("options", options).add(facts);
+}
+
+fn status(
+    view: &dyn View,
+    object: &ObjectRef,
+    vpc: &VpcView,
+    bfd: &BfdPortStatus,
+    outcome: &external::Outcome,
+    facts: &mut Facts,
+) {
+    let config = view.config();
+    let default = object.name == config.cluster_router;
+    let subnets = view.vpc_subnets(&object.name);
+    let used = !subnets.is_empty();
+    rows::kube(facts, object, &vpc.uid, Gate::Now, Fields::Finalizer(used || !vpc.deleting));
+    rows::kube(facts, object, &vpc.uid, Gate::Now, Fields::AcceptedSpec(accepted::record(&vpc.spec)));
+    let first = if default { &*config.default_ls } else { &*vpc.spec.default_subnet };
+    let peers: std::collections::BTreeSet<&str> =
+        vpc.spec.vpc_peerings.iter().map(|peering| &*peering.remote_vpc).collect();
+    let switch = &config.external_gateway_switch;
+    let extra: Vec<&str> = vpc
+        .spec
+        .extra_external_subnets
+        .iter()
+        .map(|name| &**name)
+        .filter(|name| outcome.connected.contains(*name))
+        .collect();
+    let fields = [
+        ("enableExternal", json!(vpc.spec.enable_external && outcome.connected.contains(switch))),
+        ("extraExternalSubnets", json!(extra)),
+        ("enableBfd", json!(outcome.bfd)),
+        ("standby", json!(true)),
+        ("default", json!(default)),
+        ("defaultLogicalSwitch", json!(first)),
+        ("router", json!(&*object.name)),
+        ("subnets", json!(*subnets)),
+        ("vpcPeerings", json!(peers)),
+        ("bfdPort", json!({ "name": bfd.name, "ip": bfd.ip, "nodes": bfd.nodes })),
+    ];
+    let mut fields: BTreeMap<_, _> = fields.into_iter().map(|(field, value)| (field.into(), value)).collect();
+    for balancer in Balancer::standard(&object.name) {
+        let name = if config.enable_lb { balancer.row(config).key } else { "".into() };
+        fields.insert(balancer.status_field().into(), json!(name));
+    }
+    rows::kube(facts, object, &vpc.uid, Gate::Committed, Fields::Status(fields));
+}
+
+fn conditions(view: &dyn View, object: &ObjectRef, vpc: &VpcView, found: Findings, facts: &mut Facts) {
+    let say = |facts: &mut Facts, gate, kind, status, why| {
+        rows::condition(facts, object, &vpc.uid, gate, (kind, status), why);
+    };
+    let invalid: Vec<String> = vpc.rejected.iter().map(ToString::to_string).chain(found.invalid).collect();
+    let problems = [
+        (INVALID, invalid.join("; ")),
+        (NO_EXTERNAL, found.lacks.join(". ")),
+        (INERT, validate::summary(&found.inert).unwrap_or_default()),
+    ];
+    let wrong = problems
+        .iter()
+        .find(|(_, message)| !message.is_empty())
+        .map(|(reason, message)| (*reason, &**message));
+    let validated = wrong.filter(|_| !invalid.is_empty()).unwrap_or(("ValidateVpcSuccess", ""));
+    say(facts, Gate::Now, "Validated", invalid.is_empty(), validated);
+    rows::error(facts, object, &vpc.uid, wrong, "ReconcileSuccess");
+    let subnets = view.vpc_subnets(&object.name);
+    let in_use = (vpc.deleting && !subnets.is_empty()).then(|| {
+        let names = subnets.iter().map(|name| &**name).collect::<Vec<_>>().join(", ");
+        format!("being deleted, waits for its subnets {names}; delete them")
+    });
+    let notes = found.notes.join("; ");
+    match in_use.as_deref().map(|message| (IN_USE, message)).or(wrong) {
+        Some((reason, message)) => {
+            say(facts, Gate::Now, "Ready", false, (reason, message));
+            rows::warning(facts, object, &vpc.uid, reason, message);
+        }
+        None => say(facts, Gate::Committed, "Ready", true, ("ReconcileSuccess", &notes)),
+    }
+    if let Some(warning) =
+        validate::summary(&validate::fields::namespaces(&vpc.spec.namespaces).collect::<Vec<_>>())
+    {
+        rows::warning(facts, object, &vpc.uid, rows::NO_EFFECT, &warning);
+    }
+}
+
+/// The subnet that the VPC's namespaces get first must be there, and the VPC's.
+fn default_subnet(view: &dyn View, object: &ObjectRef, vpc: &VpcView) -> Option<String> {
+    let name = &*vpc.spec.default_subnet;
+    if name.is_empty() {
+        return None;
+    }
+    match view.subnet(name) {
+        None => Some(format!("defaultSubnet: there is no Subnet {name}; create it, or name another one")),
+        Some(subnet) if *subnet.spec.vpc != *object.name => Some(format!(
+            "defaultSubnet: Subnet {name} is in Vpc {}; name one of this Vpc's",
+            subnet.spec.vpc
+        )),
+        Some(_) => None,
+    }
+}

@@ -1,0 +1,93 @@
+//! Decoding of Services, EndpointSlices and ServiceCIDRs.
+
+use std::net::IpAddr;
+
+use crds::keys;
+use ipnet::IpNet;
+use k8s_openapi::api::core::v1 as core;
+use k8s_openapi::api::discovery::v1 as discovery;
+use k8s_openapi::api::networking::v1::ServiceCIDRSpec;
+use serde::Deserialize;
+
+use super::Decoder;
+use crate::model::objects::{Endpoint, Endpoints, Meta, NamedPort, Protocol, ServiceSpec};
+
+/// Label of Services that another proxy serves.
+const PROXY_NAME: &str = "service.kubernetes.io/service-proxy-name";
+
+#[derive(Deserialize)]
+pub(super) struct WireSlice {
+    ports: Option<Vec<discovery::EndpointPort>>,
+    endpoints: Option<Vec<discovery::Endpoint>>,
+}
+
+/// The API server admits no other protocols than these three.
+pub(super) fn protocol(name: Option<&str>) -> Protocol {
+    match name {
+        Some("UDP") => Protocol::Udp,
+        Some("SCTP") => Protocol::Sctp,
+        _ => Protocol::Tcp,
+    }
+}
+
+pub(super) fn cidrs(spec: ServiceCIDRSpec) -> Vec<IpNet> {
+    spec.cidrs.iter().flatten().filter_map(|cidr| cidr.parse().ok()).collect()
+}
+
+fn ips(texts: impl IntoIterator<Item = impl AsRef<str>>) -> Box<[IpAddr]> {
+    texts.into_iter().filter_map(|text| text.as_ref().trim().parse().ok()).collect()
+}
+
+impl Decoder {
+    fn port(&mut self, name: Option<String>, transport: Option<String>, port: i32) -> Option<NamedPort> {
+        let port = u16::try_from(port).ok().filter(|port| *port != 0)?;
+        Some(NamedPort { name: self.optional(name), protocol: protocol(transport.as_deref()), port })
+    }
+
+    pub(super) fn service(
+        &mut self,
+        meta: &Meta,
+        spec: core::ServiceSpec,
+        status: core::ServiceStatus,
+    ) -> ServiceSpec {
+        let annotation = |key| meta.annotations.get(key).filter(|value| !value.is_empty());
+        let rules = [keys::SWITCH_LB_VIP, keys::ROUTER_LB_VIP].into_iter().filter_map(annotation);
+        let cluster_ips = spec.cluster_ips.unwrap_or_else(|| spec.cluster_ip.into_iter().collect());
+        let ingress = status.load_balancer.and_then(|status| status.ingress).into_iter().flatten();
+        let ingress = ingress.filter(|ingress| ingress.ip_mode.as_deref() != Some("Proxy"));
+        let timeout = spec.session_affinity_config.and_then(|config| config.client_ip?.timeout_seconds);
+        let timeout = timeout.map_or(ServiceSpec::DEFAULT_AFFINITY.into(), i32::unsigned_abs);
+        let ports = spec.ports.into_iter().flatten();
+        ServiceSpec {
+            uid: meta.uid.clone(),
+            cluster_ips: if meta.labels.contains_key(PROXY_NAME) { Box::default() } else { ips(cluster_ips) },
+            ingress_ips: ips(ingress.filter_map(|ingress| ingress.ip)),
+            rule_ips: ips(rules.flat_map(|list| list.split(','))),
+            ports: ports.filter_map(|port| self.port(port.name, port.protocol, port.port)).collect(),
+            affinity: (spec.session_affinity.as_deref() == Some("ClientIP")).then_some(timeout),
+            internal_local: spec.internal_traffic_policy.as_deref() == Some("Local"),
+            external_local: spec.external_traffic_policy.as_deref() == Some("Local"),
+            publish_not_ready: spec.publish_not_ready_addresses.unwrap_or_default(),
+            router: annotation(keys::LOGICAL_ROUTER).cloned(),
+            vpc: annotation(keys::VPC).cloned(),
+        }
+    }
+
+    pub(super) fn endpoints(&mut self, slice: WireSlice) -> Endpoints {
+        let ports = slice.ports.into_iter().flatten();
+        let ports = ports.filter_map(|port| self.port(port.name, port.protocol, port.port?)).collect();
+        let endpoints = slice.endpoints.into_iter().flatten().filter_map(|endpoint| {
+            let conditions = endpoint.conditions.unwrap_or_default();
+            let pod = endpoint.target_ref.filter(|target| target.kind.as_deref() == Some("Pod"));
+            Some(Endpoint {
+                // As in kube-proxy, only the first address counts, and a host name does not.
+                ip: endpoint.addresses.first()?.parse().ok()?,
+                ready: conditions.ready != Some(false),
+                draining: conditions.terminating == Some(true) && conditions.serving != Some(false),
+                node: endpoint.node_name.map(|node| self.share(&node)),
+                pod: pod.and_then(|pod| pod.name).map(Into::into),
+            })
+        });
+        Endpoints { ports, endpoints: endpoints.collect() }
+    }
+}

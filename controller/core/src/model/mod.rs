@@ -1,0 +1,16 @@
+//! The data that the stages exchange: objects, views, facts, and the pipeline's inputs and outputs.
+
+pub mod decode;
+pub mod facts;
+pub mod io;
+pub mod keys;
+pub(crate) mod labels;
+pub mod objects;
+pub(crate) mod port_options;
+pub mod reasons;
+pub mod resource;
+pub(crate) mod selector;
+pub mod strings;
+pub mod validate;
+pub mod verify;
+pub mod view;

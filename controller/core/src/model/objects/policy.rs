@@ -1,0 +1,85 @@
+//! The projection of a NetworkPolicy.
+
+use std::sync::Arc;
+
+use ipnet::IpNet;
+
+use super::Protocol;
+use crate::model::selector::PodSelector;
+
+/// A NetworkPolicy with its annotations parsed.
+#[derive(Clone, Debug, PartialEq)]
+pub struct PolicySpec {
+    pub(crate) uid: Arc<str>,
+    pub(crate) subject: PodSelector,
+    /// `None` if the policy does not isolate this direction.
+    pub(crate) ingress: Option<Box<[PolicyRule]>>,
+    pub(crate) egress: Option<Box<[PolicyRule]>>,
+    /// `None` leaves it to `--np-enforcement`.
+    pub(crate) lax: Option<bool>,
+    pub(crate) log_drops: bool,
+    pub(crate) log_allows: bool,
+    /// Log lines per second; 0 is unlimited.
+    pub(crate) log_rate: u32,
+    /// What could not be parsed, and what applies instead.
+    pub(crate) problems: Vec<String>,
+}
+
+/// Traffic with any of the peers on any of the ports. An empty list matches everything.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct PolicyRule {
+    pub(crate) peers: Box<[Peer]>,
+    pub(crate) ports: Box<[(Protocol, Ports)]>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum Peer {
+    Pods(PodSelector),
+    /// An `ipBlock` with its exceptions subtracted.
+    Cidrs(Vec<IpNet>),
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum Ports {
+    All,
+    Range(u16, u16),
+    Named(Arc<str>),
+}
+
+impl PolicySpec {
+    /// The selectors whose address sets the rules refer to.
+    pub(crate) fn address_selectors(&self) -> Vec<PodSelector> {
+        let mut selectors = Vec::new();
+        for (rules, ingress) in [(&self.ingress, true), (&self.egress, false)] {
+            for rule in rules.iter().flatten() {
+                selectors.extend(rule.pods().cloned());
+                for (protocol, ports) in &rule.ports {
+                    let Ports::Named(name) = ports else { continue };
+                    let destinations = if ingress { vec![self.subject.clone()] } else { rule.destinations() };
+                    selectors.extend(destinations.iter().map(|pods| pods.with_port(name, *protocol)));
+                }
+            }
+        }
+        selectors
+    }
+}
+
+impl PolicyRule {
+    /// The peers that are selectors.
+    pub(crate) fn pods(&self) -> impl Iterator<Item = &PodSelector> {
+        self.peers.iter().filter_map(|peer| match peer {
+            Peer::Pods(pods) => Some(pods),
+            Peer::Cidrs(_) => None,
+        })
+    }
+
+    /// The pods on which an egress rule resolves port names. A CIDR may contain any pod.
+    pub(crate) fn destinations(&self) -> Vec<PodSelector> {
+        if self.only_pods() { self.pods().cloned().collect() } else { vec![PodSelector::all()] }
+    }
+
+    /// The rule has peers, and all are selectors.
+    pub(crate) fn only_pods(&self) -> bool {
+        !self.peers.is_empty() && self.pods().count() == self.peers.len()
+    }
+}

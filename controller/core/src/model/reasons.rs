@@ -1,0 +1,111 @@
+//! The reasons of events.
+
+/// Reasons of Kube-OVN's events (contract §8.8): tools and people look for them.
+pub const KUBE_OVN_REASONS: &[&str] = &[
+    // pods
+    "ValidatePodNetworkFailed",
+    "AcquireAddressFailed",
+    "GetVlanInfoFailed",
+    "CreateOVNPortFailed",
+    "SetOVNPortL2ForwardFailed",
+    "PodNetworkAllocationFailed",
+    "PodNetworkAllocated",
+    "PodNetworkUpdated",
+    "PodNetworkUpdateFailed",
+    "PodNetworkReleased",
+    "PodNetworkReleaseFailed",
+    "PodSecurityUpdated",
+    "PodSecurityUpdateFailed",
+    // subnets
+    "ValidateLogicalSwitchFailed",
+    "ValidateLogicalSwitchSuccess",
+    "ValidateSubnetVlanFailed",
+    "SetPrivateLogicalSwitchSuccess",
+    "SetPrivateLogicalSwitchFailed",
+    "ResetLogicalSwitchAclSuccess",
+    "ResetLogicalSwitchAclFailed",
+    "SetLogicalSwitchAclsFailed",
+    "AddLbToLogicalSwitchFailed",
+    "SetNonOvnSubnetSuccess",
+    "ReconcileCentralizedGatewaySuccess",
+    "NoActiveGatewayFound",
+    "NoReadyGateway",
+    "ChangeToDistributedGw",
+    "SubnetGatewayTypeChanged",
+    "SubnetGatewayNodeChanged",
+    // pools and nodes
+    "UpdateIPAMSucceeded",
+    "UpdateIPAMFailed",
+    "ReconcileAddressSetFailed",
+    "NodeAddressConflictWithSubnet",
+];
+
+/// Reasons that Kube-OVN has no name for.
+pub const OWN_REASONS: &[&str] = &[
+    // The object asks for something that this version does not do.
+    "NotYetSupported",
+    // Rows can't be written to the database.
+    "CommitFailed",
+    // A rollout waits for addresses that its own old pods hold.
+    "RolloutDeadlock",
+    // A subnet can't change or go because of the addresses named.
+    "AddressesInUse",
+    // The spec of a Vip or OvnEip asks for other addresses than it has.
+    "AddressImmutable",
+    // VPCs have conditions upstream, and no events.
+    "ValidateVpcFailed",
+    // A VPC can't go because of the subnets named.
+    "SubnetsExist",
+    // What an external network of a VPC lacks; who uses an OvnEip, or has the name of its port;
+    // which Vlan was there first.
+    "ExternalNetworkNotReady",
+    "InUse",
+    "NameInUse",
+    "Conflict",
+    // A node's former chassis was deleted; two nodes announce one chassis.
+    "DuplicateChassis",
+    "ChassisConflict",
+    // A node's port groups have the names of another's.
+    "NodeNameConflict",
+    // OVN cannot serve a Service exactly as its spec asks.
+    "ServiceDegraded",
+    // A part of a NetworkPolicy cannot be parsed; NetworkPolicy is switched off.
+    "InvalidNetworkPolicy",
+    "NetworkPolicyDisabled",
+    // A spec has a field that no schema names, or a value that can match nothing.
+    "UnknownField",
+    "IneffectiveValue",
+    // A subnet names a gateway node that does not exist.
+    "InvalidGatewayNode",
+    // A route of a VPC has a next hop, or a match, that OVN cannot use.
+    "RouteNotEffective",
+];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reasons_are_camel_case_and_listed_once() {
+        let all: Vec<&str> = KUBE_OVN_REASONS.iter().chain(OWN_REASONS).copied().collect();
+        let distinct: std::collections::BTreeSet<&str> = all.iter().copied().collect();
+        assert_eq!(distinct.len(), all.len());
+        assert!(
+            all.iter().all(|r| r.starts_with(char::is_uppercase) && r.chars().all(char::is_alphanumeric))
+        );
+    }
+
+    #[test]
+    fn reasons_match_kube_ovn() {
+        let expected = "ValidatePodNetworkFailed AcquireAddressFailed GetVlanInfoFailed CreateOVNPortFailed \
+            SetOVNPortL2ForwardFailed PodNetworkAllocationFailed PodNetworkAllocated PodNetworkUpdated \
+            PodNetworkUpdateFailed PodNetworkReleased PodNetworkReleaseFailed PodSecurityUpdated PodSecurityUpdateFailed \
+            ValidateLogicalSwitchFailed ValidateLogicalSwitchSuccess ValidateSubnetVlanFailed \
+            SetPrivateLogicalSwitchSuccess SetPrivateLogicalSwitchFailed ResetLogicalSwitchAclSuccess \
+            ResetLogicalSwitchAclFailed SetLogicalSwitchAclsFailed AddLbToLogicalSwitchFailed SetNonOvnSubnetSuccess \
+            ReconcileCentralizedGatewaySuccess NoActiveGatewayFound NoReadyGateway ChangeToDistributedGw \
+            SubnetGatewayTypeChanged SubnetGatewayNodeChanged UpdateIPAMSucceeded UpdateIPAMFailed \
+            ReconcileAddressSetFailed NodeAddressConflictWithSubnet";
+        assert_eq!(KUBE_OVN_REASONS, expected.split_whitespace().collect::<Vec<_>>());
+    }
+}

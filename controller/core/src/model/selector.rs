@@ -1,0 +1,55 @@
+//! Selectors of pods.
+
+use std::sync::Arc;
+
+use serde::Serialize;
+
+use super::facts::SELECTOR_SET;
+use super::labels::Labels;
+use super::objects::Protocol;
+use super::strings::digest;
+
+/// The namespaces that a selector covers.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+pub(crate) enum Scope {
+    Namespace(Arc<str>),
+    Namespaces(Labels),
+}
+
+/// Selects interfaces of pods.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+pub(crate) struct PodSelector {
+    pub(crate) scope: Scope,
+    pub(crate) labels: Labels,
+    /// Only interfaces of these providers; `None` is all.
+    pub(crate) providers: Option<Arc<[String]>>,
+    /// Only pods with a container port of this name, grouped by its number.
+    pub(crate) port: Option<(Arc<str>, Protocol)>,
+}
+
+impl PodSelector {
+    pub(crate) fn all() -> Self {
+        Self {
+            scope: Scope::Namespaces(Labels::default()),
+            labels: Labels::default(),
+            providers: None,
+            port: None,
+        }
+    }
+
+    pub(crate) fn with_port(&self, name: &Arc<str>, protocol: Protocol) -> Self {
+        Self { port: Some((name.clone(), protocol)), ..self.clone() }
+    }
+
+    /// The common name of its address sets, which equal selectors share. With a named port
+    /// there are sets for each port number.
+    pub(crate) fn set_name(&self, port: Option<u16>) -> String {
+        format!("{SELECTOR_SET}{}", digest(&(self, port)))
+    }
+
+    /// A network that a pod joins twice has the interface name behind its provider.
+    pub(crate) fn covers(&self, provider: &str) -> bool {
+        let base = provider.rsplit_once('.').map(|(base, _)| base);
+        self.providers.as_ref().is_none_or(|all| all.iter().any(|p| p == provider || Some(&**p) == base))
+    }
+}

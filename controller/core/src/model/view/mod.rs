@@ -1,0 +1,115 @@
+//! What compile may look at, and the units that it compiles.
+//!
+//! A unit is the smallest thing that is compiled: one pod's port, one subnet,
+//! one node. `compile(view, key)` is a pure function: no clock, no I/O, no
+//! iteration over everything. Each read (absence too) is recorded by the engine,
+//! and the unit is compiled again when what it read changes. Reads are of
+//! *projections*: a field that is in no projection (status, heartbeats, our own
+//! annotations) recompiles nothing.
+
+mod addresses;
+mod networks;
+mod shared;
+mod workloads;
+
+use std::sync::Arc;
+
+use serde::Serialize;
+
+use crate::model::facts::{Kind, ObjectRef};
+
+pub(crate) use addresses::nat_port;
+pub use addresses::{EipType, EipView, IpPoolView, Lease, LeaseState, PoolUsage, Standing, Usage, VipView};
+pub(crate) use networks::EXTERNAL_TAKES;
+pub use networks::{
+    NodeGate, Overlay, ProviderFold, ProviderNode, ProviderView, SubnetView, VlanView, VpcView,
+    is_ovn_provider,
+};
+pub use shared::{Balancer, SharedUnit};
+pub use workloads::{
+    INSTANCE, Interface, Interfaces, KeptView, MACHINE, MachineView, NodeView, Placement, PodView,
+};
+
+/// The key of a unit.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
+pub enum UnitKey {
+    /// `NB_Global` options and external_ids that the flags decide.
+    Globals,
+    /// A Vpc by name: router and default routes.
+    Vpc(Arc<str>),
+    /// A Subnet by name: switch, router ports, policies, status, defaulting.
+    Subnet(Arc<str>),
+    /// A Node by name: join port, policies, its port groups, annotations.
+    Node(Arc<str>),
+    /// A Namespace by name: its annotations.
+    Namespace(Arc<str>),
+    /// A pod's default interface by namespace and name: port, memberships, IP
+    /// object, annotations.
+    Pod(Arc<str>, Arc<str>),
+    /// An IP object that outlived its owner (its port is gone): finalizer and
+    /// deletion.
+    Ip(Arc<str>),
+    /// An IPPool by name: its address set, status and finalizer.
+    IpPool(Arc<str>),
+    /// A Vip by name: its port, status and finalizer.
+    Vip(Arc<str>),
+    /// A ProviderNetwork by name: its status.
+    ProviderNetwork(Arc<str>),
+    /// An OvnEip by name: its port, labels, status and finalizer.
+    OvnEip(Arc<str>),
+    /// A Vlan by name: its status.
+    Vlan(Arc<str>),
+    /// A port that no pod has now and whose address is kept, by name: its row and
+    /// IP object.
+    Kept(Arc<str>),
+    /// An object of a kind that is not acted on yet: (plural, namespace, name).
+    Other(&'static str, Arc<str>, Arc<str>),
+    /// A Service by namespace and name: its VIPs.
+    Service(Arc<str>, Arc<str>),
+    /// A NetworkPolicy by namespace and name: its port group and ACLs.
+    NetworkPolicy(Arc<str>, Arc<str>),
+    /// Rows that exist while another unit needs them. Sorts last, so it compiles after its users.
+    Shared(Arc<SharedUnit>),
+}
+
+impl UnitKey {
+    /// The unit that is about an object; `None` for kinds that have none of their own.
+    pub fn of(object: &ObjectRef) -> Option<Self> {
+        let name = object.name.clone();
+        Some(match object.kind {
+            Kind::Pod => Self::Pod(object.namespace.clone(), name),
+            Kind::Node => Self::Node(name),
+            Kind::Namespace => Self::Namespace(name),
+            Kind::Subnet => Self::Subnet(name),
+            Kind::Vpc => Self::Vpc(name),
+            Kind::Ip => Self::Ip(name),
+            Kind::IpPool => Self::IpPool(name),
+            Kind::Vip => Self::Vip(name),
+            Kind::ProviderNetwork => Self::ProviderNetwork(name),
+            Kind::OvnEip => Self::OvnEip(name),
+            Kind::Vlan => Self::Vlan(name),
+            Kind::Service => Self::Service(object.namespace.clone(), name),
+            Kind::NetworkPolicy => Self::NetworkPolicy(object.namespace.clone(), name),
+            Kind::EndpointSlice
+            | Kind::ServiceCidr
+            | Kind::StatefulSet
+            | Kind::Deployment
+            | Kind::Nad
+            | Kind::VirtualMachine
+            | Kind::VirtualMachineInstance
+            | Kind::Migration => return None,
+            Kind::Other(plural) => Self::Other(plural, object.namespace.clone(), name),
+        })
+    }
+}
+
+/// Who chooses nodes by their labels.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Selecting {
+    /// A centralized subnet, its gateways.
+    Gateways(Arc<str>),
+    /// A Vpc, the hosts of its BFD port.
+    Bfd(Arc<str>),
+    /// Whoever has external networks: gateway nodes, by their label.
+    External,
+}

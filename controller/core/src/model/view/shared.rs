@@ -1,0 +1,35 @@
+//! Keys of the units that belong to no single object.
+
+use std::sync::Arc;
+
+use serde::Serialize;
+
+use crate::model::objects::Protocol;
+
+/// A unit that exists while others list it in [`crate::model::facts::Facts::needs`].
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
+pub enum SharedUnit {
+    /// A load balancer beyond the six that every VPC has.
+    LoadBalancer(Balancer),
+    /// The ClusterIPs of a VPC, and the ACLs that go with them.
+    ClusterIps(Arc<str>),
+    /// The template variables of a chassis.
+    ChassisVariables(Arc<str>),
+    /// The IPv4 and IPv6 address sets of selected pods, by their common name.
+    AddressSets(Arc<str>),
+    /// The routing between an underlay subnet and its VPC.
+    U2o(Arc<str>),
+}
+
+/// What the VIPs of one `Load_Balancer` row have in common.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
+pub struct Balancer {
+    pub(crate) vpc: Arc<str>,
+    pub(crate) protocol: Protocol,
+    /// Session affinity timeout in seconds.
+    pub(crate) affinity: Option<u16>,
+    /// `ipv4` or `ipv6` if backends differ by node; OVN's templates serve one family per row.
+    pub(crate) template: Option<&'static str>,
+    /// Maps the backends of Services with affinity to themselves, for retransmitted first packets.
+    pub(crate) retransmits: bool,
+}

@@ -1,0 +1,44 @@
+//! Objects that differ from their facts must be known to do so, and those of which nobody states
+//! anything must be forgotten.
+
+use super::plan::Observed;
+use super::writes::{first_write, rfc3339};
+use super::{Publish, Source};
+use crate::model::facts::ObjectRef;
+use crate::model::verify::Differences;
+
+impl Publish {
+    /// Looks at every object that is neither to be looked at nor waited for: nothing
+    /// may be left to write to it, nor be remembered of one without facts.
+    pub fn verify(&self, unix_s: i64, source: &Source<'_>, found: &mut Differences) {
+        if !self.active {
+            return;
+        }
+        let now = rfc3339(unix_s);
+        self.last.take();
+        let waiting = |object: &ObjectRef| {
+            self.places.contains_key(object)
+                || self.states.get(object).is_some_and(|state| {
+                    state.in_flight.is_some()
+                        || state.believed.is_some()
+                        || state.blocked_until.is_some()
+                        || state.gone.is_some()
+                })
+        };
+        for object in self.states.keys() {
+            if !self.units_of.contains_key(object) && !waiting(object) {
+                found.add(|| format!("{object} is remembered, and nobody states anything of it"));
+            }
+        }
+        for object in self.units_of.keys() {
+            if waiting(object) {
+                continue;
+            }
+            let seen = source.world.find(object).map(|o| Observed::of(&o));
+            let plan = self.plan(object, seen.as_ref(), &now, source);
+            if let Some(write) = first_write(object, seen.as_ref(), &plan, false) {
+                found.add(|| format!("{object} differs and nobody looks: {write:?}"));
+            }
+        }
+    }
+}

@@ -1,0 +1,192 @@
+//! Services, EndpointSlices, ServiceCIDRs and NetworkPolicies, with the indexes over them.
+//!
+//! The stores record what changes and [`StoreReader`] records what a unit reads, under the
+//! same [`StoreKey`]s. Anything that combines several objects is derived in compile.
+
+mod reader;
+mod store;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use crds::names;
+use ipnet::IpNet;
+
+use crate::model::facts::{Kind, ObjectRef, RowKey};
+use crate::model::keys::Name;
+use crate::model::keys::ReadKey;
+use crate::model::keys::{PortName, StoreKey};
+use crate::model::objects::{Endpoints, Meta, Object, PolicySpec, ServiceSpec};
+use crate::model::verify::Differences;
+use crate::selection::{Index, Selectable, Selection, Target};
+pub use reader::StoreReader;
+use store::Store;
+
+/// Label of an EndpointSlice that names its Service.
+const SERVICE_NAME: &str = "kubernetes.io/service-name";
+
+pub(crate) struct Stores {
+    objects: BTreeMap<ObjectRef, Object>,
+    services: Store<Name, (), Arc<ServiceSpec>>,
+    /// By Service, then by the slice's name.
+    slices: Store<Name, Arc<str>, Arc<Endpoints>>,
+    service_cidrs: Store<(), Arc<str>, Arc<Vec<IpNet>>>,
+    policies: Store<Name, (), Arc<PolicySpec>>,
+    any_policy: Store<(), (), ()>,
+    /// Who wants a port group name: policies, and `None` for anything else.
+    port_group_users: Store<Arc<str>, Option<Box<Name>>, ()>,
+    /// The UID of an object with unknown spec fields, and the warning.
+    unknown_fields: Store<ObjectRef, (), (Arc<str>, Arc<str>)>,
+    /// The address sets and port groups in the northbound database.
+    in_database: Store<RowKey, (), ()>,
+    port_numbers: Index<PortName, u16>,
+    selection: Selection,
+    /// Changes that the two indexes reported.
+    changed: Vec<StoreKey>,
+}
+
+impl Stores {
+    pub(crate) fn new() -> Self {
+        Self {
+            objects: BTreeMap::new(),
+            services: Store::new(StoreKey::Service),
+            slices: Store::new(StoreKey::Endpoints),
+            service_cidrs: Store::new(|()| StoreKey::ServiceCidrs),
+            policies: Store::new(StoreKey::Policy),
+            any_policy: Store::new(|()| StoreKey::AnyPolicy),
+            port_group_users: Store::new(StoreKey::PortGroupUsers),
+            unknown_fields: Store::new(StoreKey::UnknownFields),
+            in_database: Store::new(StoreKey::InDatabase),
+            port_numbers: Index::default(),
+            selection: Selection::default(),
+            changed: Vec::new(),
+        }
+    }
+
+    /// Takes the creation, update or deletion of an object of any kind.
+    pub(crate) fn update(&mut self, old: Option<&Object>, new: Option<&Object>) {
+        let Some(object) = new.or(old) else { return };
+        let (meta, exists) = (object.meta(), new.is_some());
+        let name = (meta.namespace.clone(), meta.name.clone());
+        if [old, new].into_iter().flatten().any(|object| object.unknown_fields().is_some()) {
+            let warning = new.and_then(Object::unknown_fields).map(|text| (meta.uid.clone(), text.clone()));
+            self.unknown_fields.set(object.reference(), (), warning);
+        }
+        match object {
+            Object::Pod(_) => return self.set_pod(&name, old.and_then(selectable), new.and_then(selectable)),
+            Object::Namespace(_) => {
+                let pods = self.selection.set_namespace(&meta.name, exists.then(|| meta.labels.clone()));
+                return self.changed.extend(pods.into_iter().map(StoreKey::Memberships));
+            }
+            Object::Service(service) => self.services.set(name, (), exists.then(|| service.spec.clone())),
+            Object::ServiceCidr(cidr) => {
+                self.service_cidrs.set((), name.1, exists.then(|| cidr.spec.clone()))
+            }
+            Object::NetworkPolicy(policy) => self.set_policy(name, exists.then(|| policy.spec.clone())),
+            Object::EndpointSlice(slice) => {
+                let service = service_of(meta);
+                if let Some(former) =
+                    old.map(|old| service_of(old.meta())).filter(|former| *former != service)
+                {
+                    self.slices.set(former, name.1.clone(), None);
+                }
+                self.slices.set(service, name.1, exists.then(|| slice.spec.clone()));
+            }
+            _ => return,
+        }
+        self.objects.remove(&object.reference());
+        self.objects.extend(new.map(|new| (new.reference(), new.clone())));
+    }
+
+    fn set_pod(&mut self, name: &Name, old: Option<Selectable>, new: Option<Selectable>) {
+        if old == new {
+            return;
+        }
+        // Additions first, so that what stays never disappears in between.
+        for (pod, add) in [(&new, true), (&old, false)] {
+            for port in pod.iter().flat_map(|(_, ports)| &**ports) {
+                for namespace in [Some(name.0.clone()), None] {
+                    let key = (namespace, port.name.clone(), port.protocol);
+                    if self.port_numbers.count(key.clone(), port.port, add) {
+                        self.changed.push(StoreKey::PortNumbers(key));
+                    }
+                }
+            }
+        }
+        self.changed.extend(self.selection.set_pod(name, new).into_iter().map(StoreKey::Memberships));
+    }
+
+    fn set_policy(&mut self, name: Name, new: Option<Arc<PolicySpec>>) {
+        let old = self.policies.group(name.clone()).next().cloned();
+        for (policy, add) in [(&new, true), (&old, false)] {
+            let Some(policy) = policy else { continue };
+            let subject = Target { selector: policy.subject.clone(), policy: Some(name.clone()) };
+            let peers =
+                policy.address_selectors().into_iter().map(|selector| Target { selector, policy: None });
+            for target in peers.chain([subject]) {
+                self.changed
+                    .extend(self.selection.count_target(target, add).into_iter().map(StoreKey::Memberships));
+            }
+        }
+        let group = names::policy_group(&name.0, &name.1).into();
+        self.port_group_users.set(group, Some(name.clone().into()), new.is_some().then_some(()));
+        self.policies.set(name, (), new);
+        self.any_policy.set((), (), (!self.policies.is_empty()).then_some(()));
+    }
+
+    /// Records whether something other than a NetworkPolicy has a port group of this name.
+    pub(crate) fn reserve_port_group(&mut self, name: &Arc<str>, reserved: bool) {
+        self.port_group_users.set(name.clone(), None, reserved.then_some(()));
+    }
+
+    pub(crate) fn set_in_database(&mut self, row: &RowKey, present: bool) {
+        self.in_database.set(row.clone(), (), present.then_some(()));
+    }
+
+    pub(crate) fn take_changed(&mut self) -> impl Iterator<Item = ReadKey> {
+        let lists = [
+            &mut self.services.changed,
+            &mut self.slices.changed,
+            &mut self.service_cidrs.changed,
+            &mut self.policies.changed,
+            &mut self.any_policy.changed,
+            &mut self.port_group_users.changed,
+            &mut self.unknown_fields.changed,
+            &mut self.in_database.changed,
+            &mut self.changed,
+        ];
+        lists.into_iter().flat_map(std::mem::take).map(ReadKey::Store)
+    }
+
+    pub(crate) fn find(&self, object: &ObjectRef) -> Option<Object> {
+        self.objects.get(object).cloned()
+    }
+
+    pub(crate) fn names(&self, kind: Kind) -> BTreeSet<ObjectRef> {
+        self.objects.keys().filter(|object| object.kind == kind).cloned().collect()
+    }
+
+    /// Compares with stores that were filled at once from the same objects.
+    pub(crate) fn verify(&self, fresh: &Self, found: &mut Differences) {
+        self.services.verify(&fresh.services, found);
+        self.slices.verify(&fresh.slices, found);
+        self.service_cidrs.verify(&fresh.service_cidrs, found);
+        self.policies.verify(&fresh.policies, found);
+        self.unknown_fields.verify(&fresh.unknown_fields, found);
+        found.same(|| "named ports".into(), &self.port_numbers, &fresh.port_numbers);
+        if self.selection != fresh.selection {
+            found.add(|| "the selector index differs from a full rebuild".into());
+        }
+    }
+}
+
+fn selectable(object: &Object) -> Option<Selectable> {
+    match object {
+        Object::Pod(pod) if !pod.host_network => Some((pod.meta.labels.clone(), pod.named_ports.clone())),
+        _ => None,
+    }
+}
+
+fn service_of(slice: &Meta) -> Name {
+    (slice.namespace.clone(), slice.labels.get(SERVICE_NAME).cloned().unwrap_or_default())
+}

@@ -1,0 +1,261 @@
+//! Which spec of each Subnet is in effect.
+//!
+//! Accepted specs take their CIDRs and names first. A new or edited spec replaces the accepted one
+//! only if it is valid and conflicts with none of the others, so it never disturbs a network in use.
+//! Among specs of equal standing the older object wins. The loser names the winner, and is accepted
+//! when that one is gone.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use crds::SubnetSpec;
+
+use super::networks::guarded;
+use super::subnet_conflicts::{Taken, collision, overlay_of_default};
+use super::subnets::{self, Invalid};
+use crate::model::io::Config;
+use crate::model::objects::Subnet;
+use crate::model::validate::subnet::INVALID;
+use crate::model::validate::{self, Problem, accepted};
+use crate::model::view::{SubnetView, VpcView};
+
+type ByName<T> = BTreeMap<Arc<str>, T>;
+
+/// What subnets are judged by.
+pub(super) struct Surroundings<'a> {
+    pub config: &'a Config,
+    pub subnets: &'a ByName<Arc<Subnet>>,
+    /// Of a Vpc by name.
+    pub vpc: &'a dyn Fn(&str) -> Option<Arc<VpcView>>,
+    /// InternalIPs of nodes, with their nodes.
+    pub nodes: &'a BTreeMap<IpAddr, Arc<str>>,
+    /// Names of all nodes.
+    pub node_names: &'a BTreeSet<Arc<str>>,
+    /// What was decided last.
+    pub before: Option<&'a ByName<Arc<SubnetView>>>,
+    /// The VPC in which a subnet is that names another one, if that is so: a VPC whose status lists it,
+    /// while it has addresses in use (contract §1.1: the VPC of a subnet is immutable).
+    pub stays_in: &'a dyn Fn(&Subnet, &str) -> Option<Arc<str>>,
+    /// The provider that a subnet of OVN keeps which names one that is not OVN's, if that is so: while
+    /// it has addresses in use there.
+    pub stays_ours: &'a dyn Fn(&Subnet) -> Option<Arc<str>>,
+    /// Subnets that are named as external networks.
+    pub externals: &'a ByName<usize>,
+}
+
+/// A normalised spec, with what is wrong with it by itself.
+#[derive(Clone)]
+struct Checked {
+    spec: Arc<SubnetSpec>,
+    problems: Arc<[Problem]>,
+}
+
+impl Checked {
+    fn new(name: &str, spec: SubnetSpec) -> Self {
+        Self { problems: validate::subnet::problems(name, &spec).into(), spec: Arc::new(spec) }
+    }
+}
+
+/// One Subnet under validation.
+struct Candidate<'a> {
+    subnet: &'a Subnet,
+    requested: Checked,
+    /// Why the requested spec can't be normalised.
+    unreadable: Option<Invalid>,
+    /// Why its VPC or provider can't change.
+    stays: Option<String>,
+    accepted: Option<Checked>,
+    /// What is wrong with the accepted spec in view of other objects.
+    problem: Option<String>,
+    /// Why the requested spec is not accepted.
+    rejected: Option<Invalid>,
+}
+
+/// All subnets' projections.
+pub(super) fn project(around: &Surroundings<'_>) -> ByName<SubnetView> {
+    let mut candidates: Vec<_> =
+        around.subnets.values().map(|subnet| Candidate::new(around, subnet)).collect();
+    candidates.sort_by_key(|Candidate { subnet, .. }| {
+        let meta = &subnet.meta;
+        (!is_fixed(around.config, &meta.name), !is_validated(subnet), meta.created_at, &meta.uid)
+    });
+    // An accepted edit may free what an earlier candidate was waiting for.
+    loop {
+        let mut taken = Taken::default();
+        candidates.iter_mut().for_each(|candidate| candidate.reserve(around, &mut taken));
+        let mut changed = false;
+        candidates.iter_mut().for_each(|candidate| changed |= candidate.review(around, &mut taken));
+        if !changed {
+            return candidates
+                .into_iter()
+                .map(|one| (one.subnet.meta.name.clone(), one.view(around)))
+                .collect();
+        }
+    }
+}
+
+impl<'a> Candidate<'a> {
+    fn new(around: &Surroundings<'_>, subnet: &'a Subnet) -> Self {
+        let name = &subnet.meta.name;
+        let (spec, unreadable, stays) = requested(around, subnet);
+        let before = around.before.and_then(|views| views.get(name));
+        let before = before.filter(|view| view.invalid.is_none() && view.uid == subnet.meta.uid);
+        let before = before.map(|view| Checked { spec: view.spec.clone(), problems: view.tolerated.clone() });
+        let same = before.clone().filter(|before| *before.spec == spec);
+        let requested = same.unwrap_or_else(|| Checked::new(name, spec));
+        let accepted = before.or_else(|| match &subnet.status.accepted_spec {
+            Some(record) => {
+                let spec = accepted::restore(record, &*requested.spec).filter(|_| was_accepted(subnet))?;
+                let (spec, unreadable) = subnets::normalise(around.config, name, &spec);
+                unreadable.is_none().then(|| Checked::new(name, spec))
+            }
+            None => {
+                // An earlier release, or Kube-OVN, served it.
+                let inherited =
+                    was_accepted(subnet) || (guarded(subnet) && !subnet.status.conditions.is_empty());
+                let fixed = is_fixed(around.config, name)
+                    && collision(around, &Taken::default(), name, &requested.spec, false).is_none();
+                (unreadable.is_none() && (inherited || fixed)).then(|| requested.clone())
+            }
+        });
+        Self { subnet, requested, unreadable, stays, accepted, problem: None, rejected: None }
+    }
+
+    /// Takes the CIDRs and names of the accepted spec.
+    fn reserve(&mut self, around: &Surroundings<'_>, taken: &mut Taken) {
+        let name = &self.subnet.meta.name;
+        self.accepted
+            .take_if(|own| ovn(&own.spec) && collision(around, taken, name, &own.spec, true).is_some());
+        let Some(Checked { spec, .. }) = &self.accepted else { return };
+        let grouped = ovn(spec) && overlay_of_default(around.config, spec);
+        self.problem = misfit(around, taken, name, spec)
+            .or_else(|| grouped.then(|| taken.shared_group(name, around.node_names)).flatten());
+        taken.take(around.config, name, spec);
+    }
+
+    /// Accepts the requested spec if it is new and good, and says whether it did.
+    fn review(&mut self, around: &Surroundings<'_>, taken: &mut Taken) -> bool {
+        let name = &self.subnet.meta.name;
+        self.rejected = None;
+        if self.unreadable.is_none()
+            && self.accepted.as_ref().is_some_and(|own| own.spec == self.requested.spec)
+        {
+            return false;
+        }
+        taken.release(name);
+        self.rejected = self.unreadable.clone().or_else(|| self.objection(around, taken));
+        if self.rejected.is_none() {
+            self.accepted = Some(self.requested.clone());
+        }
+        if let Some(accepted) = &self.accepted {
+            taken.take(around.config, name, &accepted.spec);
+        }
+        self.rejected.is_none()
+    }
+
+    fn objection(&self, around: &Surroundings<'_>, taken: &Taken) -> Option<Invalid> {
+        let (name, spec, accepted) = (&self.subnet.meta.name, &self.requested.spec, self.accepted.as_ref());
+        if let Some(stays) = self.stays.as_ref().filter(|_| accepted.is_some()) {
+            return Some(subnets::invalid(name, INVALID, stays));
+        }
+        let added = validate::added(&self.requested.problems, accepted.map_or(&[], |own| &own.problems));
+        if let Some((first, message)) = added.first().zip(validate::summary(&added)) {
+            return Some(subnets::invalid(name, validate::subnet::reason(first), message));
+        }
+        let unmoved = accepted.is_some_and(|Checked { spec: own, .. }| {
+            (&own.cidr_block, &own.vpc, &own.vlan) == (&spec.cidr_block, &spec.vpc, &spec.vlan)
+        });
+        let conflict = ovn(spec).then(|| collision(around, taken, name, spec, unmoved)).flatten();
+        let known = accepted.and_then(|own| misfit(around, taken, name, &own.spec));
+        let misfit = misfit(around, taken, name, spec).filter(|text| known.as_ref() != Some(text));
+        conflict.or(misfit).map(|text| subnets::invalid(name, INVALID, text))
+    }
+
+    fn view(self, around: &Surroundings<'_>) -> SubnetView {
+        let (meta, in_effect) = (&self.subnet.meta, self.accepted.is_some());
+        let Checked { spec, problems } = self.accepted.unwrap_or(self.requested);
+        let external =
+            around.externals.contains_key(&meta.name) && subnets::external(around.config, &meta.name, &spec);
+        let problem = self.stays.clone().or(self.problem).filter(|_| in_effect);
+        let (rejected, invalid) = if in_effect { (self.rejected, None) } else { (None, self.rejected) };
+        SubnetView {
+            uid: meta.uid.clone(),
+            deleting: meta.deleting_at.is_some(),
+            supported: !external || !spec.vlan.is_empty(),
+            external,
+            spec,
+            invalid,
+            problem: problem.map(|text| subnets::invalid(&meta.name, INVALID, text).1),
+            rejected,
+            tolerated: problems,
+            never_accepted: !in_effect && !was_accepted(self.subnet),
+            stays: self.stays.is_some(),
+            serving: None,
+        }
+    }
+}
+
+/// The object's spec, normalised. While it has addresses in use it keeps its VPC and stays in OVN;
+/// the last value then says so.
+fn requested(around: &Surroundings<'_>, subnet: &Subnet) -> (SubnetSpec, Option<Invalid>, Option<String>) {
+    let provider = (around.stays_ours)(subnet);
+    let given = provider
+        .as_ref()
+        .map(|provider| SubnetSpec { provider: provider.to_string(), ..subnet.spec.clone() });
+    let (mut spec, unreadable) =
+        subnets::normalise(around.config, &subnet.meta.name, given.as_ref().unwrap_or(&subnet.spec));
+    let provider = provider.map(|provider| {
+        let asked = &subnet.spec.provider;
+        format!(
+            "provider is {asked}, but it has addresses in use in OVN and stays there; write {provider}, or delete \
+             what uses them first"
+        )
+    });
+    let vpc = ovn(&spec).then(|| (around.stays_in)(subnet, &spec.vpc)).flatten().map(|home| {
+        let asked = std::mem::replace(&mut spec.vpc, home.to_string());
+        format!(
+            "vpc is {asked}, but it has addresses in use in Vpc {home} and stays there; write that, or delete \
+             what uses them first"
+        )
+    });
+    (spec, unreadable, vpc.or(provider))
+}
+
+/// What rejects an edit, but is only reported if another object's change brings it about.
+fn misfit(around: &Surroundings<'_>, taken: &Taken, name: &Arc<str>, spec: &SubnetSpec) -> Option<String> {
+    let vpc = (around.vpc)(&spec.vpc).filter(|_| *spec.vpc != *around.config.cluster_router);
+    let allowed = vpc.as_ref().map(|vpc| &vpc.spec.namespaces).filter(|allowed| !allowed.is_empty());
+    let foreign =
+        allowed.and_then(|allowed| spec.namespaces.iter().find(|namespace| !allowed.contains(namespace)));
+    let foreign = foreign.map(|namespace| {
+        format!(
+            "namespace {namespace} is not in spec.namespaces of Vpc {}; add it there, or remove it here",
+            spec.vpc
+        )
+    });
+    foreign.or_else(|| taken.table(name, spec))
+}
+
+/// The controller's flags name it.
+fn is_fixed(config: &Config, name: &str) -> bool {
+    *name == *config.node_switch || *name == *config.default_ls
+}
+
+/// Its status says that some spec of it has been in effect.
+pub(super) fn was_accepted(subnet: &Subnet) -> bool {
+    let status = &subnet.status;
+    match &status.accepted_spec {
+        Some(record) => record.as_object().is_some_and(|fields| !fields.is_empty()),
+        None => is_validated(subnet) || status.v4_using_ips.get() > 0 || status.v6_using_ips.get() > 0,
+    }
+}
+
+fn ovn(spec: &SubnetSpec) -> bool {
+    crate::model::view::is_ovn_provider(&spec.provider)
+}
+
+/// Its condition says that it was found good.
+pub(super) fn is_validated(subnet: &Subnet) -> bool {
+    subnet.status.conditions.iter().any(|c| c.r#type == "Validated" && c.status == "True")
+}

@@ -1,0 +1,58 @@
+//! The address of the router port of an underlay subnet with `u2oInterconnection`. It is
+//! recorded in the subnet's status and in an IP object.
+
+use std::sync::Arc;
+
+use crds::{names, net};
+
+use super::allocations::Owner;
+use super::{World, restore};
+use crate::ipam::{Error, Request};
+use crate::model::view::{Lease, SubnetView};
+
+impl World {
+    /// Requests or releases the address after a change of the subnet.
+    pub(super) fn want_u2o(&mut self, subnet: &Arc<str>, old: Option<&SubnetView>) {
+        let port = |view: &SubnetView| -> Option<Arc<str>> {
+            view.is_u2o().then(|| names::u2o_interconnection(&view.spec.vpc, subnet).into())
+        };
+        let new = self.subnet_views.get(subnet).and_then(|view| port(view));
+        if let Some(old) = old.and_then(port).filter(|old| Some(old) != new.as_ref()) {
+            self.leases.wanted.remove(&old);
+            self.reconsider_name(&old);
+            self.leases.changed(old);
+        }
+        if let Some(new) = new {
+            self.claim(&new, Owner::U2o(subnet.clone()));
+            self.leases.changed(new);
+        }
+    }
+
+    /// The allocation in the subnet's status.
+    pub(super) fn u2o_in_status(&self, port: &str, subnet: &str) -> Option<Lease> {
+        let object = self.subnets.get(subnet)?;
+        let status = &object.status;
+        let lease = restore::lease(
+            port.into(),
+            subnet,
+            &status.u2o_interconnection_ip,
+            "",
+            &status.u2o_interconnection_mac,
+        )?;
+        (port == names::u2o_interconnection(&status.u2o_interconnection_vpc, subnet))
+            .then(|| Lease { owner: object.meta.uid.clone(), ..lease })
+    }
+
+    /// Per family the address in the spec, else the current one, else any.
+    pub(super) fn ask_u2o(&self, subnet: &Arc<str>, request: Request) -> Result<Request, Error> {
+        let subnets = self.serving(&request.port, "u2oInterconnection", vec![subnet.clone()])?;
+        let spec = self.subnet(subnet).map(|view| view.spec.clone()).unwrap_or_default();
+        let asked = net::parse_dual_ips(&spec.u2o_interconnection_ip)
+            .map_err(|error| Error::InvalidRequest(format!("u2oInterconnectionIP: {error}")))?;
+        let nets = net::parse_dual_cidrs(&spec.cidr_block).unwrap_or_default();
+        let held = self.ipam.lease(&request.port);
+        let v4 = asked.v4.or_else(|| nets.v4.and(held?.v4));
+        let v6 = asked.v6.or_else(|| nets.v6.and(held?.v6));
+        Ok(Request { subnets, v4, v6, ..request })
+    }
+}

@@ -1,0 +1,132 @@
+//! The projections and indexes kept step by step against a world that lists the
+//! same objects once. Leases are no function of objects: what exists already is the
+//! truth about them, so they are not made anew.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use super::allocations::Owner;
+use super::{Stored, World};
+use crate::model::facts::Kind;
+use crate::model::objects::Object;
+use crate::model::verify::Differences;
+use crate::model::view::UnitKey;
+
+impl World {
+    /// Every unit that exists because an object (or the flags) says so.
+    pub fn units(&self) -> BTreeSet<UnitKey> {
+        let config = &self.config;
+        let mut units: BTreeSet<UnitKey> = [
+            UnitKey::Globals,
+            UnitKey::Vpc(config.cluster_router.clone()),
+            UnitKey::Subnet(config.node_switch.clone()),
+            UnitKey::Subnet(config.default_ls.clone()),
+        ]
+        .into();
+        let kinds: Vec<Kind> = self.listed.iter().copied().filter(|kind| *kind != Kind::Ip).collect();
+        for object in kinds.into_iter().flat_map(|kind| self.names(kind)) {
+            units.extend(UnitKey::of(&object));
+        }
+        units.extend(self.orphans.keys().map(|name| UnitKey::Ip(name.clone())));
+        units.extend(self.retention.kept.keys().map(|port| UnitKey::Kept(port.clone())));
+        units
+    }
+
+    /// Ports whose rows stay although no unit states them.
+    pub fn foreign_ports(&self) -> impl Iterator<Item = &Arc<str>> {
+        self.foreign_ports.iter()
+    }
+
+    /// Which spec of a Vpc was accepted last is known here before its status says so.
+    fn with_history(&self, object: Object) -> Object {
+        let Object::Vpc(vpc) = &object else { return object };
+        let Some(view) = self.vpc(&vpc.meta.name).filter(|view| !view.never_accepted) else { return object };
+        let mut vpc = (**vpc).clone();
+        vpc.status.accepted_spec = serde_json::to_value(&view.spec).ok();
+        Object::Vpc(Arc::new(vpc))
+    }
+
+    /// Compares with a world made anew from the same objects.
+    pub fn verify(&self, unix_s: i64, found: &mut Differences) {
+        let mut fresh = World::new(self.config.clone());
+        // No object says who is silent.
+        fresh.silent = self.silent.clone();
+        for kind in &self.listed {
+            let objects = self.names(*kind).iter().filter_map(|object| self.find(object)).collect::<Vec<_>>();
+            fresh.list(unix_s, *kind, objects.into_iter().map(|object| self.with_history(object)).collect());
+        }
+        // Which of two subnets was there first is history until their status says so.
+        fresh.subnet_views = self.subnet_views.clone();
+        fresh.judge_all(true);
+        fresh.judge_subnets();
+        fresh.index_networks();
+        // So is which addresses pools have chosen, until their objects say so.
+        for subnet in &self.pools.lacking {
+            let chosen = self.pools.views.iter().filter(|(_, v)| v.subnet == *subnet && v.fill.is_some());
+            let chosen = chosen.filter(|(name, _)| self.pools.objects.contains_key(*name));
+            fresh.pools.views.extend(chosen.map(|(name, view)| (name.clone(), view.clone())));
+            fresh.project_pools(subnet);
+        }
+        found.same(|| "namespaces with pods".into(), &self.pods.len(), &fresh.pods.len());
+        for (namespace, pods) in &self.pods {
+            let anew = fresh.pods.get(namespace);
+            found.maps(
+                &format!("pod of {namespace}"),
+                pods.iter().map(|(name, stored)| (name, &stored.view)),
+                anew.into_iter().flatten().map(|(name, stored)| (name, &stored.view)),
+            );
+        }
+        self.stores.verify(&fresh.stores, found);
+        found.maps("Vlan", &self.vlans.views, &fresh.vlans.views);
+        found.maps("node", views(&self.nodes), views(&fresh.nodes));
+        found.maps("namespace", views(&self.namespaces), views(&fresh.namespaces));
+        found.maps("VPC", views(&self.vpcs), views(&fresh.vpcs));
+        found.maps("subnet", &self.subnet_views, &fresh.subnet_views);
+        let leaving = self.subnet_views.iter().filter(|(_, view)| view.deleting);
+        let leaving: BTreeSet<Arc<str>> = leaving.map(|(name, _)| name.clone()).collect();
+        found.same(|| "subnets on their way out".into(), &self.leaving, &leaving);
+        found.maps("subnets of namespace", &self.bindings, &fresh.bindings);
+        found.same(|| "names of nodes".into(), &self.node_names, &fresh.node_names);
+        found.maps("subnets of VPC", &self.vpc_subnets, &fresh.vpc_subnets);
+        found.same(|| "overlays".into(), &self.overlays, &fresh.overlays);
+        found.same(|| "addresses that private subnets let in".into(), &self.node_gate, &fresh.node_gate);
+        found.maps("subnet of router port", &self.router_ports, &fresh.router_ports);
+        found.same(|| "addresses of nodes".into(), &self.node_ips, &fresh.node_ips);
+        found.same(|| "checksums".into(), &self.sums, &fresh.sums);
+        // Who carries a Vip is known from leases, so a Vip may not want its port here.
+        let wanted = |world: &World| -> BTreeMap<Arc<str>, Owner> {
+            let all = world.leases.wanted.iter().filter(|(_, owner)| !matches!(owner, Owner::Vip(_)));
+            all.map(|(port, owner)| (port.clone(), owner.clone())).collect()
+        };
+        found.same(|| "ports wanted".into(), &wanted(self), &wanted(&fresh));
+        found.maps("ports of virtual address", self.virtuals.all(), fresh.virtuals.all());
+        found.maps("provider network", &self.providers.views, &fresh.providers.views);
+        // Whether a pool can choose, and what is said when it can't, depends on leases.
+        let lacks = |name: &Arc<str>| {
+            let chooses = self.pools.objects.get(name).is_some_and(|pool| pool.spec.pre_allocate);
+            chooses && self.pools.views.get(name).is_some_and(|view| view.invalid.is_some())
+        };
+        let settled = |world: &World| -> BTreeMap<Arc<str>, Arc<crate::model::view::IpPoolView>> {
+            let views = world.pools.views.iter().filter(|(name, _)| !lacks(name));
+            views.map(|(name, view)| (name.clone(), view.clone())).collect()
+        };
+        found.maps("IPPool", &settled(self), &settled(&fresh));
+        let machines = |world: &World| -> BTreeMap<String, Arc<crate::model::view::MachineView>> {
+            let views = world.machines.views.iter();
+            views.map(|((namespace, name), view)| (format!("{namespace}/{name}"), view.clone())).collect()
+        };
+        found.maps("machine", &machines(self), &machines(&fresh));
+        found.maps("IPPools of namespace", &self.pools.by_namespace, &fresh.pools.by_namespace);
+        if self.usage_settled() {
+            for (subnet, kept) in &self.usage {
+                // Who holds addresses is only asked for while the subnet is being deleted.
+                let kept = crate::model::view::Usage { holders: Vec::new(), ..(**kept).clone() };
+                found.same(|| format!("usage of {subnet}"), &kept, &self.ipam.usage(subnet));
+            }
+        }
+    }
+}
+
+fn views<T, V>(stored: &super::ByName<Stored<T, V>>) -> impl Iterator<Item = (&Arc<str>, &Arc<V>)> {
+    stored.iter().map(|(name, stored)| (name, &stored.view))
+}
