@@ -1,4 +1,4 @@
-//! What happens on the node, as a feed for diagnostics.
+//! A broadcast feed of changes on the node, for diagnostics subscribers.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -6,11 +6,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use serde_json::{Value, json};
 use tokio::sync::broadcast;
 
-/// Changes that a slow subscriber may lag behind.
+/// How many changes a slow subscriber may lag behind.
 const BUFFER: usize = 256;
 
-/// The feed. Cheap to clone; saying something that nobody listens to costs
-/// nothing.
+/// The change feed. Cheap to clone; publishing costs nothing without subscribers.
 #[derive(Clone, Debug)]
 pub struct Changes {
     sender: broadcast::Sender<Arc<Value>>,
@@ -24,7 +23,7 @@ impl Default for Changes {
 }
 
 impl Changes {
-    /// Says that something changed; `details` must be an object.
+    /// Publishes a change. `details` must be a JSON object.
     pub fn say(&self, change: &str, details: Value) {
         if self.sender.receiver_count() == 0 {
             return;
@@ -37,11 +36,11 @@ impl Changes {
         if let (Some(value), Value::Object(details)) = (value.as_object_mut(), details) {
             value.extend(details);
         }
-        // The last listener may have gone between the check and now.
+        // The last subscriber may have left since the check.
         let _ = self.sender.send(Arc::new(value));
     }
 
-    /// Listens.
+    /// Subscribes to the feed.
     pub fn subscribe(&self) -> broadcast::Receiver<Arc<Value>> {
         self.sender.subscribe()
     }

@@ -1,27 +1,24 @@
-//! Where a call can die: after every single change that it made to the kernel
-//! or to the switch.
+//! Failpoints for crash tests, one after every change to the kernel or to OVS.
 //!
-//! In production [`done`] is one look at an empty task-local. A test runs a
-//! call under [`dying`] and lets it end for good after any step, as a process
-//! that is killed there would: no destructor rolls back, nothing follows. The
-//! changes themselves pass through [`crate::host::netlink`] and [`crate::ovs`], so
-//! those two say when one is done; callers need not know.
+//! In production [`done`] only reads an unset task-local. A test runs a call under [`dying`] to stop it permanently
+//! after any step, as if the process were killed: no destructor rolls back. The failpoints are in
+//! [`crate::host::netlink`] and [`crate::ovs`], so their callers need none.
 
 use std::sync::Arc;
 
-/// Told of each step by name; `true` means that the process dies here.
+/// Called with the name of each completed step; returns `true` to simulate a crash there.
 pub type Death = Arc<dyn Fn(&str) -> bool + Send + Sync>;
 
 tokio::task_local! {
     static DEATH: Death;
 }
 
-/// Runs `work` so that it never gets past a step at which `death` says so.
+/// Runs `work`, stopping it at the first step for which `death` returns `true`.
 pub async fn dying<T>(death: Death, work: impl Future<Output = T>) -> T {
     DEATH.scope(death, work).await
 }
 
-/// Work for a task of its own that dies with the one that starts it.
+/// Wraps `work` so that a spawned task inherits the current task's failpoint hook.
 pub(crate) fn inherited<T>(work: impl Future<Output = T>) -> impl Future<Output = T> {
     let death = DEATH.try_with(Clone::clone).ok();
     async move {
@@ -32,7 +29,7 @@ pub(crate) fn inherited<T>(work: impl Future<Output = T>) -> impl Future<Output 
     }
 }
 
-/// A change was made.
+/// Marks a step as completed.
 pub(crate) async fn done(step: &str) {
     if DEATH.try_with(|death| death(step)).unwrap_or(false) {
         std::future::pending::<()>().await;
@@ -47,7 +44,7 @@ mod tests {
     use futures::FutureExt;
 
     #[tokio::test]
-    async fn nothing_follows_the_step_at_which_the_process_dies() {
+    async fn nothing_runs_after_the_failpoint() {
         done("outside of a test").await;
         let seen = Arc::new(Mutex::new(Vec::new()));
         let log = seen.clone();

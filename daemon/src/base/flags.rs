@@ -1,10 +1,7 @@
-//! The command line of `kube-ovn-daemon`, compatible with Kube-OVN's.
+//! The command line of `kube-ovn-daemon`.
 //!
-//! In: arguments in Go's style (`--flag=value`, `--flag value`, `--bool`,
-//! `--bool=false`) and the environment. Out: [`Flags`]. Every flag of Kube-OVN
-//! is accepted (node contract §5.1), klog's too; one that has no effect yet
-//! and is set to something else than its default is reported by
-//! [`Flags::without_effect`].
+//! Every Kube-OVN and klog flag is accepted, in Go syntax (`--flag=value`, `--flag value`, `--bool`,
+//! `--bool=false`). [`Flags::without_effect`] reports flags that are set but not implemented.
 
 mod values;
 
@@ -18,24 +15,24 @@ use values::{go_bool, parse_addresses, parse_ports};
 
 /// All flags, with Kube-OVN's names and defaults.
 #[derive(Clone, Debug, Parser)]
-#[command(name = "kube-ovn-daemon", version, about = "Weir's node agent", args_override_self = true)]
+#[command(name = "kube-ovn-daemon", version, about = "Weir's node daemon: attaches pods to Open vSwitch and configures the host network", args_override_self = true)]
 pub struct Flags {
-    /// Copy the conflist into place and exit.
+    /// Install the CNI plugins, enable IP forwarding and exit.
     #[arg(long, value_parser = go_bool, default_value = "false", num_args = 0..=1, require_equals = true, default_missing_value = "true", action = clap::ArgAction::Set)]
     pub install_cni_config: bool,
-    /// Folder that the container runtime reads network configurations from.
+    /// Directory from which the container runtime reads CNI configuration.
     #[arg(long, default_value = "/etc/cni/net.d")]
     pub cni_conf_dir: PathBuf,
-    /// The conflist to copy.
+    /// CNI configuration list to install; a built-in one is used if the file is missing.
     #[arg(long, default_value = "/kube-ovn/01-kube-ovn.conflist")]
     pub cni_conf_file: PathBuf,
-    /// Its name in the runtime's folder.
+    /// File name of the installed CNI configuration.
     #[arg(long, default_value = "01-kube-ovn.conflist")]
     pub cni_conf_name: String,
-    /// Folder of the runtime's plugins (Weir's addition).
+    /// Directory of the CNI plugin binaries (Weir only).
     #[arg(long, default_value = "/opt/cni/bin")]
     pub cni_bin_dir: PathBuf,
-    /// Tunnel interface: a name, or regular expressions separated by commas.
+    /// Tunnel interface: a name, or comma-separated regular expressions.
     #[arg(long, default_value = "")]
     pub iface: String,
     /// Allow /32 and /128 addresses as tunnel source.
@@ -47,10 +44,10 @@ pub struct Flags {
     /// MTU of pods in bytes; 0 derives it from the tunnel interface.
     #[arg(long, default_value_t = 0)]
     pub mtu: u32,
-    /// Encapsulation.
+    /// Tunnel encapsulation.
     #[arg(long, value_enum, default_value = "geneve")]
     pub network_type: NetworkType,
-    /// Checksums on tunnel packets.
+    /// Enable UDP checksums on tunnel packets.
     #[arg(long, value_parser = go_bool, default_value = "true", num_args = 0..=1, require_equals = true, default_missing_value = "true", action = clap::ArgAction::Set)]
     pub encap_checksum: bool,
     /// Mirror all pod traffic.
@@ -59,49 +56,49 @@ pub struct Flags {
     /// Interface that receives the mirrored traffic.
     #[arg(long, default_value = "mirror0")]
     pub mirror_iface: String,
-    /// Socket that the CNI executable talks to.
+    /// Unix socket on which CNI requests are served.
     #[arg(long, default_value = "/run/openvswitch/kube-ovn-daemon.sock")]
     pub bind_socket: PathBuf,
-    /// Socket of the local OVS database; empty means the usual one.
+    /// Socket of the local OVS database; empty means /run/openvswitch/db.sock.
     #[arg(long, default_value = "")]
     pub ovs_socket: String,
-    /// Kubeconfig; empty means the pod's service account.
+    /// Path of a kubeconfig; empty uses the pod's service account.
     #[arg(long, default_value = "")]
     pub kubeconfig: String,
-    /// Service CIDRs, used until the ServiceCIDR API answers.
+    /// Service CIDRs, used until the ServiceCIDR API is available.
     #[arg(long, default_value = "10.96.0.0/12")]
     pub service_cluster_ip_range: String,
     /// Name of the default VPC's router.
     #[arg(long, default_value = "ovn-cluster")]
     pub cluster_router: String,
-    /// Name of the join switch.
+    /// Name of the join subnet.
     #[arg(long, default_value = "join")]
     pub node_switch: String,
     /// Name of the default provider network.
     #[arg(long, default_value = "provider")]
     pub default_provider_name: String,
-    /// Its default interface.
+    /// Default interface of the default provider network.
     #[arg(long, default_value = "")]
     pub default_interface_name: String,
     /// Namespace of the external gateway's ConfigMap.
     #[arg(long, default_value = "kube-system")]
     pub external_gateway_config_ns: String,
-    /// External switch.
+    /// Name of the external gateway's logical switch.
     #[arg(long, default_value = "external")]
     pub external_gateway_switch: String,
-    /// Profiling endpoints.
+    /// Serve profiling endpoints (not implemented).
     #[arg(long, value_parser = go_bool, default_value = "false", num_args = 0..=1, require_equals = true, default_missing_value = "true", action = clap::ArgAction::Set)]
     pub enable_pprof: bool,
-    /// Port of metrics and health.
+    /// Port for metrics and health checks.
     #[arg(long, default_value_t = 10665)]
     pub pprof_port: u16,
-    /// HTTPS with authentication for metrics.
+    /// Serve metrics over HTTPS with authentication.
     #[arg(long, value_parser = go_bool, default_value = "false", num_args = 0..=1, require_equals = true, default_missing_value = "true", action = clap::ArgAction::Set)]
     pub secure_serving: bool,
-    /// Lowest TLS version.
+    /// Minimum TLS version.
     #[arg(long, default_value = "")]
     pub tls_min_version: String,
-    /// Highest TLS version.
+    /// Maximum TLS version.
     #[arg(long, default_value = "")]
     pub tls_max_version: String,
     /// TLS cipher suites.
@@ -110,87 +107,84 @@ pub struct Flags {
     /// Serve metrics.
     #[arg(long, value_parser = go_bool, default_value = "true", num_args = 0..=1, require_equals = true, default_missing_value = "true", action = clap::ArgAction::Set)]
     pub enable_metrics: bool,
-    /// MAC learning on provider bridges.
+    /// Enable MAC learning fallback on provider bridges.
     #[arg(long, value_parser = go_bool, default_value = "false", num_args = 0..=1, require_equals = true, default_missing_value = "true", action = clap::ArgAction::Set)]
     pub mac_learning_fallback: bool,
-    /// Look for address conflicts before ADD.
+    /// Detect IP conflicts by ARP before attaching a pod to an underlay subnet.
     #[arg(long, value_parser = go_bool, default_value = "true", num_args = 0..=1, require_equals = true, default_missing_value = "true", action = clap::ArgAction::Set)]
     pub enable_arp_detect_ip_conflict: bool,
-    /// Make ports of pods ready before their ADD comes (Weir's addition).
+    /// Create pod ports before their CNI ADD arrives (Weir only).
     #[arg(long, value_parser = go_bool, default_value = "true", num_args = 0..=1, require_equals = true, default_missing_value = "true", action = clap::ArgAction::Set)]
     pub prepare_ports: bool,
-    /// kubelet's folder.
+    /// Root directory of the kubelet.
     #[arg(long, default_value = "/var/lib/kubelet")]
     pub kubelet_dir: PathBuf,
-    /// Echo listeners for the pinger.
+    /// Run TCP and UDP echo listeners for connectivity checks.
     #[arg(long, value_parser = go_bool, default_value = "false", num_args = 0..=1, require_equals = true, default_missing_value = "true", action = clap::ArgAction::Set)]
     pub enable_verbose_conn_check: bool,
-    /// Their TCP port.
+    /// TCP port of the echo listener.
     #[arg(long, default_value_t = 8100)]
     pub tcp_conn_check_port: u16,
-    /// Their UDP port.
+    /// UDP port of the echo listener.
     #[arg(long, default_value_t = 8101)]
     pub udp_conn_check_port: u16,
-    /// Transparent proxy for kubelet probes in custom VPCs.
+    /// Proxy kubelet probes to pods in custom VPCs (not implemented).
     #[arg(long, value_parser = go_bool, default_value = "false", num_args = 0..=1, require_equals = true, default_missing_value = "true", action = clap::ArgAction::Set)]
     pub enable_tproxy: bool,
-    /// Concurrent ovs-vsctl processes upstream.
+    /// Maximum number of concurrent ovs-vsctl processes (no effect).
     #[arg(long, default_value_t = 100)]
     pub ovs_vsctl_concurrency: u32,
-    /// IPsec between nodes.
+    /// Encrypt tunnels with IPsec (not implemented).
     #[arg(long, value_parser = go_bool, default_value = "false", num_args = 0..=1, require_equals = true, default_missing_value = "true", action = clap::ArgAction::Set)]
     pub enable_ovn_ipsec: bool,
-    /// IPsec certificates from cert-manager.
+    /// Get IPsec certificates from cert-manager (not implemented).
     #[arg(long, value_parser = go_bool, default_value = "false", num_args = 0..=1, require_equals = true, default_missing_value = "true", action = clap::ArgAction::Set)]
     pub cert_manager_ipsec_cert: bool,
-    /// cert-manager's issuer.
+    /// Name of the cert-manager issuer for IPsec certificates.
     #[arg(long, default_value = "kube-ovn")]
     pub cert_manager_issuer_name: String,
     /// Lifetime of IPsec certificates in seconds.
     #[arg(long, default_value_t = 63_072_000)]
     pub ovn_ipsec_cert_duration: u64,
-    /// TX checksum offload off on the VXLAN device.
+    /// Disable TX checksum offload on the VXLAN device.
     #[arg(long, value_parser = go_bool, default_value = "false", num_args = 0..=1, require_equals = true, default_missing_value = "true", action = clap::ArgAction::Set)]
     pub set_vxlan_tx_off: bool,
-    /// Mode of log files, octal.
+    /// Permissions of log files, in octal.
     #[arg(long, default_value = "640")]
     pub log_perm: String,
-    /// Another plugin is the cluster's own network.
+    /// Run as a secondary CNI; another plugin provides the cluster network.
     #[arg(long, value_parser = go_bool, default_value = "false", num_args = 0..=1, require_equals = true, default_missing_value = "true", action = clap::ArgAction::Set)]
     pub non_primary_cni_mode: bool,
 
-    /// Addresses of the node-local DNS cache, separated by commas: pods' traffic to them stays untranslated.
+    /// Comma-separated IPs of the node-local DNS cache; pod traffic to them is not masqueraded.
     #[arg(long, value_parser = parse_addresses, default_value = "")]
     pub node_local_dns_ip: Addresses,
-    /// TCP ports of nodes that pods may not reach, as `6641-6648,10665`; empty refuses none (Weir's addition).
+    /// Node TCP ports to block for pods, such as `6641-6648,10665`; empty blocks none (Weir only).
     #[arg(long, value_parser = parse_ports, default_value = "6641-6648,7471")]
     pub refused_tcp_ports: Ports,
-    /// UDP ports of nodes that pods may not reach; empty refuses none (Weir's addition).
+    /// Node UDP ports to block for pods; empty blocks none (Weir only).
     #[arg(long, value_parser = parse_ports, default_value = "4789,6081")]
     pub refused_udp_ports: Ports,
-    /// Clamp the segment size of TCP connections that leave by the tunnel's interface to what fits the pods' MTU
-    /// (Weir's addition).
+    /// Clamp the MSS of TCP connections that leave through the tunnel interface to the pod MTU (Weir only).
     #[arg(long, value_parser = go_bool, default_value = "false", num_args = 0..=1, require_equals = true, default_missing_value = "true", action = clap::ArgAction::Set)]
     pub clamp_mss: bool,
-    /// Look at the node, the switch and the flags, print what would keep pods from working, and exit: 1 if anything is
-    /// fatal (Weir's addition).
+    /// Check the node, OVS and the flags, print any problems and exit, with status 1 if one is fatal (Weir only).
     #[arg(long, value_parser = go_bool, default_value = "false", num_args = 0..=1, require_equals = true, default_missing_value = "true", action = clap::ArgAction::Set)]
     pub check: bool,
-    /// Take everything of ours off this node and exit: rules, sets, routes, ports, bridges, configuration. Interfaces
-    /// get their addresses back; what others made stays (Weir's addition).
+    /// Remove Weir's rules, ipsets, routes, ports, bridges and CNI configuration from this node, move IPs back to
+    /// their NICs and exit (Weir only).
     #[arg(long, value_parser = go_bool, default_value = "false", num_args = 0..=1, require_equals = true, default_missing_value = "true", action = clap::ArgAction::Set)]
     pub cleanup: bool,
 
-    /// Socket of the JSON-RPC diagnostics (Weir's addition).
+    /// Unix socket of the JSON-RPC diagnostics API (Weir only).
     #[arg(long, default_value = "/run/kube-ovn/daemon.sock")]
     pub diagnostics_socket: PathBuf,
 
-    /// Where network namespaces have their names: the pods', and that of the node's port in the external network (Weir's
-    /// addition).
+    /// Directory of named network namespaces (Weir only).
     #[arg(long, default_value = "/run/netns")]
     pub netns_dir: PathBuf,
 
-    /// What Kubernetes tells the pod about itself.
+    /// Values from the downward API.
     #[command(flatten)]
     pub env: Env,
     /// klog's flags.
@@ -198,25 +192,25 @@ pub struct Flags {
     pub klog: Klog,
 }
 
-/// The environment.
+/// Environment variables.
 #[derive(Clone, Debug, clap::Args)]
 pub struct Env {
     /// Name of this node; the host name if unset.
     #[arg(long = "node-name", env = "NODE_NAME", hide = true)]
     pub node_name: Option<String>,
-    /// The same, as older manifests have it.
+    /// The node name as older manifests set it.
     #[arg(long = "kube-node-name", env = "KUBE_NODE_NAME", hide = true)]
     pub kube_node_name: Option<String>,
-    /// Name of the agent's own pod.
+    /// Name of the daemon's own pod.
     #[arg(long = "pod-name", env = "POD_NAME", hide = true)]
     pub pod_name: Option<String>,
-    /// Its namespace.
+    /// Namespace of the daemon's pod.
     #[arg(long = "pod-namespace", env = "POD_NAMESPACE", hide = true)]
     pub pod_namespace: Option<String>,
-    /// Its address, the node's.
+    /// Primary IP of the daemon's pod, which is the node's.
     #[arg(long = "pod-ip", env = "POD_IP", hide = true)]
     pub pod_ip: Option<String>,
-    /// Its addresses.
+    /// All IPs of the daemon's pod, comma-separated.
     #[arg(long = "pod-ips", env = "POD_IPS", hide = true)]
     pub pod_ips: Option<String>,
     /// Serve metrics on `POD_IPS` only.
@@ -224,23 +218,22 @@ pub struct Env {
     pub enable_bind_local_ip: Option<String>,
 }
 
-/// klog's flags: `v` sets the verbosity, `log_file` with `logtostderr=false` names a file. Otherwise logs go to standard
-/// error, and the container runtime keeps them.
+/// klog's flags. Logs go to standard error unless `log_file` is set together with `logtostderr=false`.
 #[derive(Clone, Debug, clap::Args)]
 pub struct Klog {
-    /// Verbosity; 4 and more logs debug messages.
+    /// Log verbosity; 4 or more enables debug messages.
     #[arg(short = 'v', long = "v", default_value_t = 0)]
     pub verbosity: u8,
-    /// To standard error alone (the default).
+    /// Log to standard error only (the default).
     #[arg(long = "logtostderr", hide = true, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub log_to_stderr: Option<String>,
-    /// To standard error beside the file.
+    /// Log to standard error as well as to the file.
     #[arg(long = "alsologtostderr", hide = true, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub also_log_to_stderr: Option<String>,
-    /// The file.
+    /// Path of the log file.
     #[arg(long = "log_file", alias = "log-file", hide = true)]
     pub log_file: Option<String>,
-    /// Megabytes after which the file starts anew; 0 is no bound.
+    /// Size in megabytes at which the log file is rotated; 0 means no limit.
     #[arg(long = "log_file_max_size", alias = "log-file-max-size", hide = true)]
     pub log_file_max_size: Option<String>,
     /// Accepted for compatibility.
@@ -274,7 +267,7 @@ impl Klog {
         flag.as_deref().map_or(default, |text| go_bool(text).unwrap_or(default))
     }
 
-    /// `--logtostderr`: no files.
+    /// Whether `--logtostderr` disables the log file.
     pub fn only_stderr(&self) -> bool {
         Self::is_set(&self.log_to_stderr, true)
     }
@@ -285,7 +278,7 @@ impl Klog {
     }
 }
 
-/// A flag that was set and does nothing.
+/// A flag that is set but has no effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ineffective {
     /// The flag, without dashes.
@@ -305,7 +298,7 @@ impl Flags {
         name.unwrap_or_default().to_lowercase()
     }
 
-    /// The endpoint of the local OVS database, as `ovsdb` writes endpoints.
+    /// The endpoint of the local OVS database, in the syntax of the `ovsdb` crate.
     pub fn ovs_endpoint(&self) -> String {
         match self.ovs_socket.as_str() {
             "" => "unix:/run/openvswitch/db.sock".to_owned(),
@@ -319,8 +312,7 @@ impl Flags {
         self.env.pod_ip.as_deref()?.parse().ok()
     }
 
-    /// Flags set to something else than their default that have no effect in
-    /// this version, each with the remedy.
+    /// Flags that differ from their default but have no effect in this version, each with a remedy.
     pub fn without_effect(&self) -> Vec<Ineffective> {
         let mut found = Vec::new();
         let mut check = |set: bool, flag, remedy| {
@@ -331,7 +323,7 @@ impl Flags {
         check(
             !self.default_interface_name.is_empty() || self.default_provider_name != "provider",
             "default-interface-name, default-provider-name",
-            "the controller reads them; the node agent never did",
+            "set them on the controller; the daemon does not use them",
         );
         check(
             self.enable_pprof,
@@ -349,23 +341,23 @@ impl Flags {
         check(
             self.kubelet_dir != *"/var/lib/kubelet",
             "kubelet-dir",
-            "only vhost-user ports need it, and they are not made yet",
+            "it is only used for vhost-user ports, which are not supported yet",
         );
         check(
             !self.enable_verbose_conn_check
                 && (self.tcp_conn_check_port != 8100 || self.udp_conn_check_port != 8101),
             "tcp-conn-check-port, udp-conn-check-port",
-            "nothing listens there; add --enable-verbose-conn-check",
+            "the listeners are disabled; add --enable-verbose-conn-check",
         );
         check(
             self.enable_tproxy,
             "enable-tproxy",
-            "kubelet's probes don't reach custom VPCs yet; use exec probes there",
+            "kubelet probes cannot reach custom VPCs yet; use exec probes there",
         );
         check(
             self.ovs_vsctl_concurrency != 100,
             "ovs-vsctl-concurrency",
-            "no ovs-vsctl is run, so there is nothing to limit; remove the flag",
+            "the daemon does not run ovs-vsctl; remove the flag",
         );
         check(
             self.enable_ovn_ipsec
@@ -378,7 +370,7 @@ impl Flags {
         check(
             self.log_perm != "640" && (self.klog.only_stderr() || self.klog.log_file.is_none()),
             "log-perm",
-            "no log file is written, as logs go to standard error; give --logtostderr=false and --log_file",
+            "logs go to standard error; set --logtostderr=false and --log_file to write a file",
         );
         found
     }

@@ -5,7 +5,7 @@ fn parse(arguments: &[&str]) -> Flags {
 }
 
 #[test]
-fn defaults_are_upstreams() {
+fn defaults_match_kube_ovn() {
     let flags = parse(&[]);
     assert!(!flags.install_cni_config);
     assert!(flags.encap_checksum && flags.enable_metrics && flags.enable_arp_detect_ip_conflict);
@@ -44,7 +44,7 @@ fn the_last_of_a_repeated_flag_wins() {
     assert_eq!(parse(&["--mtu=1300", "--mtu=1400"]).mtu, 1400);
 }
 
-/// The contract's table of §5.1, line by line.
+/// Kube-OVN's flags and their defaults.
 const CONTRACT: [(&str, &str); 44] = [
     ("install-cni-config", "false"),
     ("cni-conf-dir", "/etc/cni/net.d"),
@@ -93,7 +93,7 @@ const CONTRACT: [(&str, &str); 44] = [
 ];
 
 #[test]
-fn every_flag_of_the_contract_is_there_with_its_default() {
+fn every_kube_ovn_flag_is_accepted_with_its_default() {
     let command = <Flags as clap::CommandFactory>::command();
     for (name, default) in CONTRACT {
         let argument = command.get_arguments().find(|argument| argument.get_long() == Some(name));
@@ -101,7 +101,7 @@ fn every_flag_of_the_contract_is_there_with_its_default() {
         let values: Vec<_> =
             argument.get_default_values().iter().map(|value| value.to_str().unwrap()).collect();
         assert_eq!(values.join(","), default, "--{name}");
-        // In both forms of Go's flags.
+        // In both Go syntaxes.
         let value = match default {
             "false" | "true" => "false",
             "" => "a",
@@ -110,16 +110,16 @@ fn every_flag_of_the_contract_is_there_with_its_default() {
         };
         parse(&[&format!("--{name}={value}")]);
         match default {
-            // A value behind a blank would be an argument of its own, as in Go.
+            // As in Go, a boolean's value after a space is a separate argument.
             "false" | "true" => parse(&[&format!("--{name}")]),
             _ => parse(&[&format!("--{name}"), value]),
         };
     }
 }
 
-/// No flag of the contract is passed over in silence: what has no effect when it is set says so, with the remedy.
+/// No flag is silently ignored.
 #[test]
-fn a_flag_that_does_nothing_says_so() {
+fn flags_without_effect_are_reported() {
     let told = |arguments: &[&str]| -> Vec<&str> {
         parse(arguments).without_effect().iter().map(|flag| flag.flag).collect()
     };
@@ -134,7 +134,7 @@ fn a_flag_that_does_nothing_says_so() {
         ("cert-manager-ipsec-cert", "true"),
         ("cert-manager-issuer-name", "other"),
         ("ovn-ipsec-cert-duration", "1"),
-        // Without the flag that they belong to.
+        // Set without the flag that they depend on.
         ("tls-min-version", "TLS12"),
         ("tls-max-version", "TLS13"),
         ("tls-cipher-suites", "TLS_AES_128_GCM_SHA256"),
@@ -153,9 +153,9 @@ fn a_flag_that_does_nothing_says_so() {
     assert_eq!(told(&["--log_file=/x", "--logtostderr=false", "--log-perm=600"]), Vec::<&str>::new());
 }
 
-/// The environment of the contract's pod.
+/// The environment of Kube-OVN's kube-ovn-cni pod.
 #[test]
-fn every_variable_of_the_contract_is_read() {
+fn every_kube_ovn_variable_is_read() {
     let command = <Flags as clap::CommandFactory>::command();
     let read: Vec<_> = command.get_arguments().filter_map(|argument| argument.get_env()?.to_str()).collect();
     for name in ["NODE_NAME", "POD_NAME", "POD_NAMESPACE", "POD_IP", "POD_IPS", "ENABLE_BIND_LOCAL_IP"] {
@@ -164,7 +164,7 @@ fn every_variable_of_the_contract_is_read() {
 }
 
 #[test]
-fn overheads_are_the_contracts() {
+fn overheads_match_kube_ovn() {
     assert_eq!(NetworkType::Geneve.overhead(false), 100);
     assert_eq!(NetworkType::Geneve.overhead(true), 120);
     assert_eq!(NetworkType::Vxlan.overhead(false), 50);
@@ -195,7 +195,7 @@ fn refused_ports_are_ranges_and_can_be_none() {
 }
 
 #[test]
-fn k_048_the_dns_cache_has_addresses() {
+fn node_local_dns_ips_are_parsed() {
     let flags = parse(&["--node-local-dns-ip=169.254.20.10,fd00::10"]);
     assert_eq!(flags.node_local_dns_ip.0.len(), 2);
     assert!(parse(&["--node-local-dns-ip="]).node_local_dns_ip.0.is_empty());
@@ -203,7 +203,7 @@ fn k_048_the_dns_cache_has_addresses() {
 }
 
 #[test]
-fn k_049_the_node_is_named_by_either_variable() {
+fn the_node_is_named_by_either_variable() {
     let named = |arguments: &[&str]| parse(arguments).node_name();
     assert_eq!(named(&["--node-name=", "--kube-node-name=Older"]), "older");
     assert_eq!(named(&["--node-name=new", "--kube-node-name=older"]), "new");

@@ -1,15 +1,14 @@
-//! Lines of loops that look at everything again and again: each is told once until it changes.
+//! Deduplication of log lines from reconcile loops: each line is logged once until it changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, PoisonError};
 
-/// What was told, by what it is about.
+/// The lines last logged, by subject.
 #[derive(Debug, Default)]
 pub struct Told(Mutex<BTreeMap<String, BTreeSet<String>>>);
 
 impl Told {
-    /// Those of `lines`, which are all that is to be said about `what` now, that were not there the last time. One that was
-    /// left out in between is told again.
+    /// Records `lines` as the complete current set for `what` and returns those that were not in the previous set.
     pub fn news(&self, what: &str, lines: impl IntoIterator<Item = String>) -> Vec<String> {
         let lines: BTreeSet<String> = lines.into_iter().collect();
         let mut told = self.0.lock().unwrap_or_else(PoisonError::into_inner);
@@ -26,7 +25,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_is_told_once_until_it_changes() {
+    fn a_line_is_logged_once_until_it_changes() {
         let told = Told::default();
         let say = |what: &str, lines: &[&str]| told.news(what, lines.iter().map(|line| (*line).to_owned()));
         assert_eq!(say("a", &["x", "y"]), ["x", "y"]);

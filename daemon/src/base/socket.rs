@@ -1,4 +1,4 @@
-//! Unix sockets that are never half there.
+//! Atomic creation of Unix sockets.
 
 use std::io;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use tokio::net::UnixListener;
 
-/// A bound socket file; removed on drop if it is still ours.
+/// A bound socket file, removed on drop unless another process has replaced it.
 #[derive(Debug)]
 pub struct SocketFile {
     path: PathBuf,
@@ -17,19 +17,16 @@ impl Drop for SocketFile {
     fn drop(&mut self) {
         let ours = std::fs::symlink_metadata(&self.path).is_ok_and(|meta| meta.ino() == self.inode);
         if ours {
-            // Gone meanwhile is as good.
             let _ = std::fs::remove_file(&self.path);
         }
     }
 }
 
-/// Binds `path` for root only. The socket is bound under another name,
-/// restricted, then renamed into place: a predecessor's file is replaced in
-/// one step, and no client ever meets a socket that is not listening.
+/// Binds `path` with mode 0600. The socket is bound under a temporary name and renamed into place, so an old file is
+/// replaced atomically and clients never find a socket that is not listening.
 ///
 /// # Errors
-/// When the folder can't be made or written, or the path is too long (107
-/// bytes with the suffix).
+/// If the directory cannot be created or written, or the path is too long (107 bytes with the suffix).
 pub fn bind(path: &Path) -> io::Result<(UnixListener, SocketFile)> {
     if let Some(parent) = path.parent() {
         std::fs::create_dir_all(parent)?;

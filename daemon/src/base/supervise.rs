@@ -1,15 +1,14 @@
-//! The agent's tasks: none of them ends unnoticed.
+//! Supervision of the daemon's tasks.
 //!
-//! A panic ends one task, not the process, so a loop that died would leave a node whose probes are well and of which
-//! nothing is kept. Whoever runs the agent waits for a [`Tasks::fault`] beside the signals and ends the process then: the
-//! next one begins with a look at everything.
+//! A panic ends only its task, so a dead loop would leave a node that passes its probes but is no longer reconciled.
+//! The main task therefore waits on [`Tasks::fault`] and exits; the restarted daemon reconciles everything.
 
 use std::collections::HashMap;
 
 use anyhow::Context;
 use tokio::task::{Id, JoinSet};
 
-/// Tasks by name; they end with it.
+/// A set of named tasks, aborted on drop.
 #[derive(Debug, Default)]
 pub struct Tasks {
     set: JoinSet<()>,
@@ -17,12 +16,12 @@ pub struct Tasks {
 }
 
 impl Tasks {
-    /// One that goes on until the agent is stopped.
+    /// Spawns a task that must run until shutdown.
     pub fn keep(&mut self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
         self.add(name, true, task);
     }
 
-    /// One that may come to its end.
+    /// Spawns a task that is allowed to finish.
     pub fn once(&mut self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
         self.add(name, false, task);
     }
@@ -32,7 +31,7 @@ impl Tasks {
         self.names.insert(id, (name, lasts));
     }
 
-    /// Waits for a task that panics, or that ends and should not have. Pending for ever as long as all is well.
+    /// Waits until a task panics or finishes unexpectedly.
     pub async fn fault(&mut self) -> anyhow::Error {
         while let Some(ended) = self.set.join_next_with_id().await {
             let id = match &ended {
@@ -41,24 +40,24 @@ impl Tasks {
             };
             let (name, lasts) = self.names.remove(&id).unwrap_or(("a task", true));
             match ended {
-                Err(error) => return anyhow::anyhow!("{name} broke off: {error}"),
-                Ok(_) if lasts => return anyhow::anyhow!("{name} ended by itself"),
+                Err(error) => return anyhow::anyhow!("{name} failed: {error}"),
+                Ok(_) if lasts => return anyhow::anyhow!("{name} exited unexpectedly"),
                 Ok(_) => {}
             }
         }
         std::future::pending().await
     }
 
-    /// Waits until all have ended. A panic of one is in the log.
+    /// Waits for all tasks to finish. Panics have already been logged.
     pub async fn end(&mut self) {
         while self.set.join_next().await.is_some() {}
     }
 }
 
-/// Waits until the agent is asked to end, or can't go on: a server or a task broke off, and nothing would do its work.
+/// Waits for a shutdown request or for the failure of a server or task.
 ///
 /// # Errors
-/// What broke off.
+/// The failure.
 pub async fn until_end(
     asked: impl Future<Output = ()>,
     servers: &mut JoinSet<std::io::Result<()>>,
@@ -68,15 +67,16 @@ pub async fn until_end(
     tokio::select! {
         () = asked => Ok(()),
         Some(ended) = servers.join_next() => {
-            ended.context("a server ended")?.context("a server ended")?;
-            anyhow::bail!("a server ended")
+            ended.context("a server exited")?.context("a server exited")?;
+            anyhow::bail!("a server exited")
         }
         fault = tasks.fault() => Err(fault),
         fault = last.fault() => Err(fault),
     }
 }
 
-/// A loop and what tells it when to look, as one task: if either breaks off, both do. They end with the loop.
+/// Runs a loop (`work`) and its trigger (`look`) as one task, so that a panic in either ends both. Returns when the
+/// loop does.
 pub async fn beside(look: impl Future<Output = ()>, work: impl Future<Output = ()>) {
     let look = async {
         look.await;
@@ -96,7 +96,7 @@ mod tests {
     use futures::FutureExt;
 
     #[tokio::test]
-    async fn a_task_that_panics_or_ends_too_early_is_told_and_others_are_not() {
+    async fn only_panics_and_unexpected_exits_are_faults() {
         let mut tasks = Tasks::default();
         tasks.keep("the host's loop", pending());
         tasks.once("a look", ready(()));
@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_works_beside_a_loop_does_not_end_unnoticed_either() {
+    async fn a_panic_in_a_companion_task_is_a_fault() {
         let mut tasks = Tasks::default();
         tasks.keep("the host's loop", beside(async { panic!("a test") }, pending()));
         assert!(tasks.fault().await.to_string().starts_with("the host's loop broke off"));

@@ -1,7 +1,6 @@
-//! What passes this node between each subnet and the world: the packet filter's counters as metrics (node contract §4.13).
+//! Per-subnet gateway traffic metrics, read from iptables counters on each scrape.
 //!
-//! In: the two counter chains of both families, read when somebody asks for metrics. Out: sums of what was added since the
-//! agent started; a first sample only sets the start, and a counter that was reset counts from there.
+//! The totals start at zero when the daemon starts and survive counter resets.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,10 +13,10 @@ use super::rules::{EGRESS_COUNTERS, INGRESS_COUNTERS};
 use crate::host::firewall::{Backend, Error, Family, Tools};
 use crate::telemetry::metrics::{Counted, Metrics};
 
-/// Questions in quick succession get one answer.
+/// Scrapes within this interval share one sample.
 const INTERVAL: Duration = Duration::from_secs(2);
 
-/// What the two kinds of iptables say about a chain that does not exist.
+/// The errors with which the two backends report a missing chain.
 const NO_CHAIN: [&str; 2] = ["No chain/target/match by that name", "is incompatible, use 'nft' tool"];
 
 /// Packets and bytes.
@@ -40,12 +39,12 @@ struct State {
 }
 
 impl Counters {
-    /// Counters that are read by `tools` and told to `metrics`. Nothing is read before [`Counters::follow`].
+    /// Creates the sampler. It reads nothing until [`Counters::follow`] is called.
     pub fn new(tools: Tools, metrics: Arc<Metrics>) -> Self {
         Self { tools, metrics, state: Mutex::default() }
     }
 
-    /// The chains exist: in this kind of iptables, for these families.
+    /// Sets the backend and families to read, once the chains exist.
     pub async fn follow(&self, backend: Backend, families: Vec<Family>) {
         self.state.lock().await.source = Some((backend, families));
     }
@@ -66,9 +65,9 @@ impl Counters {
                     // Without subnets there is no chain.
                     Err(Error::Failed { message, .. })
                         if NO_CHAIN.iter().any(|text| message.contains(text)) => {}
-                    // Somebody holds the lock, say: they go on from where they were.
+                    // The lock may be held, for example. Reuse the last sample.
                     Err(error) => {
-                        tracing::debug!(error = %error, chain, "counters can't be read");
+                        tracing::debug!(error = %error, chain, "failed to read iptables counters");
                         found.extend(state.before(direction(chain), protocol(family)));
                     }
                 }
@@ -88,7 +87,7 @@ impl State {
         last.map(|(counted, amount)| (counted.clone(), *amount)).collect()
     }
 
-    /// Adds a sample; returns what is not counted any more.
+    /// Adds a sample and returns the counters that no longer exist.
     fn add(&mut self, found: BTreeMap<Counted, Amount>) -> Vec<Counted> {
         let gone: Vec<Counted> =
             self.sums.keys().filter(|counted| !found.contains_key(*counted)).cloned().collect();
@@ -96,7 +95,7 @@ impl State {
         for (counted, now) in &found {
             let sum = self.sums.entry(counted.clone()).or_default();
             if let Some(before) = self.last.get(counted) {
-                // Lower than before: the rule was made anew meanwhile.
+                // A lower value means that the rule was recreated.
                 let since = |now: u64, before: u64| if now >= before { now - before } else { now };
                 sum.0 += since(now.0, before.0);
                 sum.1 += since(now.1, before.1);
@@ -153,7 +152,7 @@ mod tests {
         assert!(found.keys().all(|counted| (counted.direction, counted.protocol) == ("egress", "IPv4")));
     }
 
-    /// A tool that refuses as long as a file says so.
+    /// A fake iptables that fails while a marker file exists.
     fn tools(folder: &std::path::Path) -> Tools {
         let script = folder.join("tool");
         std::fs::write(folder.join("says"), "").unwrap();
@@ -167,7 +166,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn counters_that_cant_be_read_once_go_on() {
+    async fn counters_survive_a_failed_read() {
         let folder = tempfile::tempdir().unwrap();
         let counters = Counters::new(tools(folder.path()), Arc::new(Metrics::new("n1")));
         counters.follow(Backend::Nft, vec![Family::V4]).await;
@@ -187,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_sample_and_resets_count_nothing_that_was_before() {
+    fn earlier_traffic_is_not_counted_after_a_start_or_reset() {
         let counted = parse(TEXT, EGRESS_COUNTERS, Family::V4).into_keys().next().unwrap();
         let mut state = State::default();
         let mut sum = |now: Option<Amount>| {

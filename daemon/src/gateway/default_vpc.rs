@@ -1,8 +1,8 @@
-//! Which Subnets the nodes serve: those of OVN in the default VPC, by their spec or because they stay there.
+//! Decides which Subnets the node serves: OVN subnets in the default VPC.
 //!
-//! A Subnet whose spec names another VPC (D110) or another CNI's provider (D149) is left where it is while addresses of it
-//! are in use. The controller says so ([`Kept`]); until it has, the agent goes by what it knew or finds. Pure.
-//! None of this is needed for a Subnet with an accepted spec, which names the place where it is.
+//! A Subnet whose spec moves it to another VPC or another CNI's provider is pinned where it is while it has IPs in
+//! use, so that running pods keep working. The controller reports this in a condition ([`Kept`]); until it does, the
+//! daemon relies on what it saw earlier or on the host's routes. A Subnet with an accepted spec needs none of this.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -13,12 +13,11 @@ use super::inputs::prefixes;
 use crate::kube::is_ovn_provider;
 use crate::kube::{Acceptance, Kept, SubnetFacts};
 
-/// So long after an agent's start the controller may not have judged a spec that was edited before. What names another
-/// VPC as validated after that has moved while no agent was there, and its route is a leftover.
+/// How long after startup the controller may still not have validated an earlier edit. After that, a validated
+/// Subnet in another VPC is assumed to have moved while the daemon was down, and its route to be stale.
 const VERDICT: Duration = Duration::from_secs(600);
 
-/// Whether a Subnet is OVN's in the VPC of router `cluster_router`, the default one: what the controller says of it, else its
-/// spec.
+/// Whether a Subnet is an OVN subnet in the default VPC (`cluster_router`), by its pinning or else its spec.
 pub(super) fn is_here(subnet: &SubnetFacts, cluster_router: &str) -> bool {
     match subnet.kept {
         _ if !subnet.in_force() => false,
@@ -27,22 +26,22 @@ pub(super) fn is_here(subnet: &SubnetFacts, cluster_router: &str) -> bool {
     }
 }
 
-/// What this agent has seen of where Subnets are.
+/// Remembers which Subnets were seen in the default VPC.
 #[derive(Debug)]
 pub struct Home {
-    /// UIDs of those that it has found here and that have not been judged since.
+    /// UIDs of those seen there that the controller has not pinned since.
     known: BTreeSet<String>,
-    /// Since when it looks.
+    /// When tracking began.
     since: Instant,
 }
 
 impl Home {
-    /// Of an agent that begins to look now.
+    /// Starts tracking at `now`.
     pub fn new(now: Instant) -> Self {
         Self { known: BTreeSet::new(), since: now }
     }
 
-    /// Whether it depends on the host's routes which Subnets stay.
+    /// Whether [`Self::staying`] needs the host's routes.
     pub fn depends_on_routes(&self, subnets: &[&SubnetFacts], cluster_router: &str, now: Instant) -> bool {
         let doubtful = |subnet: &SubnetFacts| {
             !self.known.contains(&subnet.uid) && (self.is_early(now) || !subnet.validated)
@@ -54,7 +53,8 @@ impl Home {
         now.duration_since(self.since) < VERDICT
     }
 
-    /// UIDs of Subnets that stay here although nobody has said so yet. `routed`: destinations of the host's routes to pods.
+    /// UIDs of Subnets to keep serving although the controller has not pinned them yet. `routed` holds the
+    /// destinations of the host's routes to pods.
     pub fn staying(
         &mut self,
         subnets: &[&SubnetFacts],
@@ -63,7 +63,7 @@ impl Home {
         now: Instant,
     ) -> BTreeSet<String> {
         let here: Vec<_> = subnets.iter().filter(|subnet| is_here(subnet, cluster_router)).collect();
-        // A tenant may have the prefix of a Subnet here; the route is that one's.
+        // A custom VPC may reuse the CIDR of a default VPC Subnet, which then owns the route.
         let taken: BTreeSet<IpNet> = here.iter().flat_map(|subnet| prefixes(&subnet.cidr_block)).collect();
         let found = |subnet: &&SubnetFacts| {
             let cidrs = prefixes(&subnet.cidr_block);
@@ -74,14 +74,14 @@ impl Home {
             unjudged(subnets, cluster_router).partition(|subnet| self.known.contains(&subnet.uid));
         let uid = |subnet: &SubnetFacts| subnet.uid.clone();
         let staying = known.iter().copied().chain(others.into_iter().filter(found)).map(uid).collect();
-        // Once it is judged the controller's word counts.
+        // Once a Subnet is pinned, the controller's condition decides.
         let named = here.into_iter().copied().filter(|subnet| subnet.kept.is_none());
         self.known = named.chain(known).map(uid).collect();
         staying
     }
 }
 
-/// Those in use whose spec names another place, and of which the controller has not said where they stay.
+/// Subnets in use whose spec points elsewhere and that the controller has not pinned.
 fn unjudged<'a>(subnets: &[&'a SubnetFacts], cluster_router: &str) -> impl Iterator<Item = &'a SubnetFacts> {
     let elsewhere = |subnet: &&SubnetFacts| {
         let judged = subnet.acceptance != Acceptance::Unrecorded || subnet.kept.is_some();
@@ -121,7 +121,7 @@ mod tests {
             let refused = SubnetFacts { validated: false, ..moved.clone() };
             let kept = SubnetFacts { kept: Some(Kept::InDefaultVpc), ..refused.clone() };
             let free = SubnetFacts { in_use: false, ..moved.clone() };
-            // An agent that was there when the spec was edited.
+            // A daemon that saw the edit.
             let mut seeing = Home::new(start);
             assert!(stays(&mut seeing, &here, &none, 0));
             assert!(stays(&mut seeing, &moved, &none, 9_000), "the controller has yet to say so");
@@ -134,7 +134,7 @@ mod tests {
                 stays(&mut seeing, &here, &none, 0) && !stays(&mut seeing, &free, &routes, 1),
                 "nobody uses it"
             );
-            // One that has started since.
+            // A daemon that started after it.
             let mut new = Home::new(start);
             assert!(stays(&mut new, &kept, &none, 1), "a new node, or the route is lost");
             assert!(stays(&mut new, &moved, &routes, 2), "the controller has yet to say so");
@@ -147,17 +147,17 @@ mod tests {
         let mut home = Home::new(start);
         home.staying(&[&here], "ovn-cluster", &routes, start);
         assert!(home.staying(&[&moved], "ovn-cluster", &routes, start).is_empty());
-        // A tenant's Subnet may have the prefix of one here.
+        // A custom VPC's Subnet may reuse a CIDR of the default VPC.
         let (tenant, twin) = (subnet("tenant", "ovn"), SubnetFacts { uid: "twin".into(), ..here.clone() });
         let staying = Home::new(start).staying(&[&tenant, &twin], "ovn-cluster", &routes, start);
         assert_eq!(staying, BTreeSet::new());
-        // One of a tenant's whose spec names the default VPC.
+        // A Subnet pinned in a custom VPC whose spec names the default VPC.
         let elsewhere = SubnetFacts { kept: Some(Kept::Elsewhere), ..here };
         assert!(!is_here(&elsewhere, "ovn-cluster"));
     }
 
     #[test]
-    fn the_controllers_word_is_read_from_the_conditions_reason() {
+    fn pinning_is_read_from_the_condition_reason() {
         let of = |reason: &str| {
             let conditions = serde_json::json!([{"type": "Validated", "status": "False", "reason": reason}]);
             let object = serde_json::json!({"metadata": {"name": "s"}, "status": {"conditions": conditions}});

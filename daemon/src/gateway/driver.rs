@@ -1,4 +1,4 @@
-//! Reads the host, compares, writes.
+//! Reads the host's gateway state and applies the difference to the desired one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -13,17 +13,17 @@ use crate::host::firewall::{
 };
 use crate::host::netlink::Netlink;
 
-/// What a pass did.
+/// The result of one reconcile pass.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Report {
-    /// What was written; empty on a quiet host.
+    /// What was written.
     pub changes: HostChanges,
-    /// What could not be made right, in words with a remedy; empty when all is well.
+    /// What could not be reconciled, with remedies.
     pub problems: Vec<String>,
-    /// Something failed that may succeed soon. Without it, problems stand until somebody acts on them: the next pass
-    /// can wait for a change or the verification.
+    /// A failure may be transient. Otherwise the problems need an operator, and the next pass can wait for a change
+    /// or the resync.
     pub retry: bool,
-    /// Chains that this host's iptables prints in another notation than ours (for the log, once).
+    /// Chains that this host's iptables prints in a different notation, to be logged once.
     pub learned: Vec<String>,
 }
 
@@ -34,27 +34,27 @@ impl Report {
     }
 }
 
-/// Keeps one host's gateway state. One instance per host; calls are made one after the other.
+/// Reconciles one host's gateway state.
 #[derive(Debug)]
 pub struct Gateway {
     tools: Tools,
     netlink: Option<Netlink>,
     backend: Backend,
     learned: BTreeMap<Family, Learned>,
-    /// The other kind of iptables was looked through for rules of ours.
+    /// Managed rules have been removed from the unused iptables backend.
     other_cleaned: bool,
     legacy_in_use: bool,
     proxy_sets: BTreeSet<String>,
-    /// Tables of external egress gateways that this agent has filled.
+    /// The external egress routing tables that this daemon has written.
     tables: BTreeSet<u32>,
-    /// The firewall is somebody else's.
+    /// Manage routes only, not the firewall.
     routes_only: bool,
 }
 
 const BOTH: [Family; 2] = [Family::V4, Family::V6];
 
 impl Gateway {
-    /// Finds out which iptables the host uses. `netlink` is of the host's namespace; without it routes are left alone.
+    /// Detects the host's iptables backend. Without `netlink`, routes are left alone.
     ///
     /// # Errors
     /// When the iptables programs can't be run.
@@ -67,7 +67,7 @@ impl Gateway {
         Ok(gateway)
     }
 
-    /// The same with the kind of iptables given.
+    /// Like [`Self::new`], with a given backend.
     pub fn with_backend(tools: Tools, netlink: Option<Netlink>, backend: Backend) -> Self {
         Self {
             tools,
@@ -82,8 +82,8 @@ impl Gateway {
         }
     }
 
-    /// Non-primary mode: rules and sets of ours go, and none is made any more. Routes to pods are kept as ever: without
-    /// them nobody on this node reaches a pod of ours.
+    /// Switches to non-primary mode: removes the managed rules and ipsets and stops creating them. Routes are still
+    /// reconciled, as the node needs them to reach Weir's pods.
     ///
     /// # Errors
     /// When a program fails; call it again.
@@ -97,16 +97,16 @@ impl Gateway {
 
     fn wanted(&self, inputs: &Inputs, observed: &Observed) -> HostState {
         let wanted = HostState::wanted(inputs);
-        // Rules need their sets: they wait for them.
+        // Rules cannot be written without their ipsets.
         if self.routes_only || observed.sets_unread { wanted.without_firewall() } else { wanted }
     }
 
-    /// The kind of iptables in use.
+    /// The iptables backend in use.
     pub fn backend(&self) -> Backend {
         self.backend
     }
 
-    /// Sets of kube-proxy's ipvs mode that the last pass saw; they belong into the next [`Inputs`].
+    /// The kube-proxy IPVS sets seen in the last pass, for the next [`Inputs`].
     pub fn proxy_sets(&self) -> &BTreeSet<String> {
         &self.proxy_sets
     }
@@ -123,17 +123,17 @@ impl Gateway {
         }
     }
 
-    /// Makes the host agree with the inputs. Idempotent: on a host that agrees nothing is written.
+    /// Brings the host to the state that follows from `inputs`, writing only what differs.
     ///
     /// # Errors
-    /// When the host can't be read. What can't be written is in [`Report::problems`]; the rest is done nevertheless.
+    /// If the host cannot be read. Write failures go into [`Report::problems`] and do not stop the pass.
     pub async fn reconcile(&mut self, inputs: &Inputs) -> Result<Report> {
         let observed = self.observe(inputs).await?;
         Ok(self.apply(&observed, inputs).await)
     }
 
-    /// [`reconcile`](Self::reconcile) with what was [observed](Self::observe) before: inputs gathered afterwards know the
-    /// pod of every rule that a running ADD made until then.
+    /// The write half of [`reconcile`](Self::reconcile). Gather `inputs` after [observing](Self::observe), so that
+    /// they include the pod of every rule that a concurrent ADD created.
     pub async fn apply(&mut self, observed: &Observed, inputs: &Inputs) -> Report {
         let wanted = self.wanted(inputs, observed);
         let changes = wanted.changes(observed, &self.learned);
@@ -194,7 +194,7 @@ impl Gateway {
         Ok(())
     }
 
-    /// Takes all rules, chains and sets of ours off the host, in both kinds of iptables, and rules of policy routing.
+    /// Removes all managed rules, chains and ipsets from both backends, and the policy routing rules.
     ///
     /// # Errors
     /// When a program fails; call it again.
@@ -216,7 +216,7 @@ impl Gateway {
         self.remove_sets().await
     }
 
-    /// Routes before the rules that lead to them; rules go before the routes that they led to.
+    /// Adds routes before the rules that use them, and deletes in the opposite order.
     async fn route_policies(
         &mut self,
         netlink: &Netlink,
@@ -227,8 +227,9 @@ impl Gateway {
         for route in &changes.policy_routes {
             if let Err(error) = netlink.replace_route(&route.to_netlink()).await {
                 report.problems.push(format!(
-                    "table {}: the external egress gateway {} can't be used: {error}; remedy: a Subnet's \
-                     spec.externalEgressGateway has to be in a network that this node is connected to",
+                    "table {}: failed to use external egress gateway {}: {error}; remedy: set the \
+                     Subnet's spec.externalEgressGateway to an IP in a network that this node is \
+                     connected to",
                     route.table, route.gateway
                 ));
                 report.retry = true;
@@ -252,7 +253,7 @@ impl Gateway {
         }
     }
 
-    /// Whether the host has no chain, rule or set of ours, in either kind of iptables.
+    /// Whether the host has no managed chain, rule or ipset in either backend.
     ///
     /// # Errors
     /// When the host can't be read.
@@ -276,8 +277,8 @@ impl Gateway {
         Ok(true)
     }
 
-    /// Reads the host, rules of the families of `inputs`. What of the firewall can't be read is in [`Observed::unread`]:
-    /// one family without its tools keeps nobody from the other.
+    /// Reads the host's state for the families in `inputs`. Firewall read failures go into [`Observed::unread`], so
+    /// that one family's missing tools do not block the other.
     ///
     /// # Errors
     /// When the host's routes can't be read.
@@ -333,7 +334,7 @@ impl Gateway {
         report: &mut Report,
     ) {
         let (changes, Some(wanted)) = (changes.rules(family), wanted.rules(family)) else { return };
-        // A table that is refused keeps none of the others from being right.
+        // One batch per table, so that a rejected table does not block the others.
         let mut written = Vec::new();
         for change in changes {
             match self.restore(self.backend, family, &render(std::slice::from_ref(change))).await {
@@ -353,13 +354,13 @@ impl Gateway {
         }
     }
 
-    /// Waits for the lock that all users of iptables share, at most 30 s.
+    /// Runs `iptables-restore`, waiting up to 30 s for the xtables lock.
     async fn restore(&self, backend: Backend, family: Family, batch: &str) -> Result<()> {
         let program = backend.program(family, "restore");
         self.tools.run(&program, &["--noflush", "-w", "30"], Some(batch)).await.map(drop)
     }
 
-    /// Rules of ours in the kind of iptables that the host does not use: left by an earlier agent, they would act twice.
+    /// Removes managed rules from the unused backend, where leftovers of an earlier daemon would apply twice.
     async fn clean_other(&self) -> Result<()> {
         if self.backend == Backend::Nft && !self.legacy_in_use {
             return Ok(());
@@ -371,7 +372,7 @@ impl Gateway {
         for family in BOTH {
             let saved = match self.tools.run(&backend.program(family, "save"), &[], None).await {
                 Ok(saved) => parse_rules(&saved),
-                // A host without this kind, or without IPv6, has nothing of ours in it.
+                // A host without this backend or without IPv6 has nothing to clean.
                 Err(_) if backend != self.backend || family == Family::V6 => continue,
                 Err(error) => return Err(error),
             };

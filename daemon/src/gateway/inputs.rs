@@ -1,7 +1,7 @@
-//! What the node's gateway state follows from: a value made of the watched objects, with everything parsed.
+//! [`Inputs`]: everything that the gateway state depends on, parsed from watched objects and flags.
 //!
-//! In: facts of Subnets, Nodes and ServiceCIDRs, flags. Out: [`Inputs`], compared as a whole by the caller to see
-//! whether anything changed. Text that can't be parsed is left out here; its own object carries the complaint.
+//! Callers compare it as a whole to detect changes. Unparsable values are skipped; the controller reports them on
+//! their objects.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -30,9 +30,9 @@ pub struct Inputs {
     pub node_ips: Vec<IpAddr>,
     /// InternalIPs of all other nodes.
     pub other_node_ips: BTreeSet<IpAddr>,
-    /// More addresses under which other nodes answer (tunnel end points): only used to refuse pods.
+    /// Further IPs of other nodes (tunnel endpoints), used only to block pod access.
     pub other_node_addresses: BTreeSet<IpAddr>,
-    /// This node's way into the overlay, once `ovn0` is up.
+    /// This node's join interface, once `ovn0` is up.
     pub join: Option<JoinInput>,
     /// Sets of kube-proxy's ipvs mode that exist on this host, from [`super::Gateway::proxy_sets`].
     pub proxy_sets: BTreeSet<String>,
@@ -44,12 +44,12 @@ pub struct Inputs {
     pub problems: Vec<String>,
 }
 
-/// Where underlay pods may be, as far as their packets can be told from those of hosts.
+/// The address ranges of underlay pods, as far as they can be distinguished from hosts.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UnderlayInput {
     /// Prefixes of underlay subnets, in any VPC.
     pub pods: BTreeSet<IpNet>,
-    /// Addresses in them that are no pods': gateways, excluded ones.
+    /// IPs in those ranges that are not pods: gateways and excluded IPs.
     pub hosts: BTreeSet<IpNet>,
 }
 
@@ -85,9 +85,9 @@ pub struct SubnetInput {
     pub u2o: bool,
     /// Load balancers are attached (`spec.enableLb`).
     pub enable_lb: bool,
-    /// The Validated condition is True, or says that the Subnet is kept here.
+    /// The Subnet is validated or pinned.
     pub validated: bool,
-    /// Translate the source of what leaves.
+    /// Masquerade outgoing traffic.
     pub nat_outgoing: bool,
     /// `gatewayType` is `distributed`.
     pub distributed: bool,
@@ -97,17 +97,16 @@ pub struct SubnetInput {
     pub private_allows: Option<Vec<IpNet>>,
     /// It is the join subnet.
     pub join: bool,
-    /// Source address that this node gives to what leaves a centralized subnet (`gatewayNode: n:ip`), where this node
-    /// is one of its active gateways.
+    /// The SNAT address for a centralized subnet (`gatewayNode: n:ip`), if this node is an active gateway.
     pub egress_ips: Vec<IpAddr>,
     /// Exceptions from `natOutgoing`, in their order.
     pub nat_policy: Vec<NatPolicy>,
-    /// An external gateway for what leaves untranslated.
+    /// The external gateway for egress without NAT.
     pub external_egress: Option<ExternalEgress>,
 }
 
 impl SubnetInput {
-    /// Its exceptions count: where nothing is translated, there is nothing to except.
+    /// Whether its NAT policy applies, which requires `natOutgoing`.
     pub(super) fn has_nat_policy(&self) -> bool {
         self.nat_outgoing && !self.deleting && !self.nat_policy.is_empty()
     }
@@ -127,8 +126,8 @@ pub struct NatPolicy {
 }
 
 impl NatPolicy {
-    /// Parses a rule of a Subnet's status. A rule is taken whole or not at all: without one of its lists it would match
-    /// more than was meant.
+    /// Parses a rule from a Subnet's status. It is rejected as a whole if any part is invalid, because a partial
+    /// rule would match too much.
     pub(super) fn parse(rule: &NatPolicyRule) -> Result<Self, &'static str> {
         // It becomes part of ipset names and iptables rules.
         if !(1..=12).contains(&rule.id.len()) || !rule.id.bytes().all(|byte| byte.is_ascii_hexdigit()) {
@@ -169,9 +168,9 @@ pub struct JoinInput {
 /// Settings that come from flags.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Config {
-    /// TCP ports of nodes that pods may not reach: the databases of OVN, and STT.
+    /// Node TCP ports blocked for pods: the OVN databases and STT.
     pub refused_tcp: Vec<(u16, u16)>,
-    /// UDP ports of nodes that pods may not reach: a pod that can send to a tunnel's port can forge any sender.
+    /// Node UDP ports blocked for pods. A pod that can reach a tunnel port can spoof any sender.
     pub refused_udp: Vec<(u16, u16)>,
     /// Masquerade with random ports (`--random-fully`, in every iptables since 1.6.2).
     pub random_fully: bool,
@@ -179,7 +178,7 @@ pub struct Config {
     pub node_local_dns: Vec<IpAddr>,
     /// Clamp the segment size of TCP connections that leave by this link.
     pub clamp: Option<Clamp>,
-    /// Count what passes the node between each subnet and the world.
+    /// Count gateway traffic per subnet.
     pub counters: bool,
 }
 
@@ -207,7 +206,7 @@ impl Default for Config {
     }
 }
 
-/// `v4,v6` as prefixes; what is none is left out.
+/// Parses a comma-separated list of CIDRs or IPs, skipping invalid entries.
 pub(crate) fn prefixes(text: &str) -> Vec<IpNet> {
     text.split(',').map(str::trim).filter_map(prefix).collect()
 }
@@ -234,7 +233,7 @@ pub(super) fn is_named(gateway_node: &str, node: &str) -> bool {
     gateway_node.split(',').any(|entry| entry.split(':').next().map(str::trim) == Some(node))
 }
 
-/// An address or a range `a..b` as prefixes; what is neither is left out.
+/// Converts an IP or a range `a..b` to prefixes; empty if invalid.
 pub(super) fn range(text: &str) -> Vec<IpNet> {
     match text.split_once("..") {
         None => prefixes(text),

@@ -1,4 +1,4 @@
-//! Marks, matches and targets that both wanted and obsolete rules are made of, as `iptables-save` prints them.
+//! Packet marks, matches and targets shared by desired and obsolete rules, in `iptables-save` notation.
 
 use super::sets::set_name;
 use crate::host::firewall::{Family, Rule};
@@ -12,7 +12,7 @@ pub(super) const CLEAR: &str = "-j MARK --set-xmark 0x0/0xffffffff";
 /// What a counter's comment begins with; the subnet's name follows.
 pub(super) const COUNTER: &str = "ovn-subnet-gateway,";
 
-/// Names of our sets of one family.
+/// The names of the managed ipsets of one family.
 pub(super) struct Names {
     pub(super) services: String,
     pub(super) subnets: String,
@@ -77,7 +77,7 @@ pub(super) fn accepts(names: &Names) -> Vec<Rule> {
         .collect()
 }
 
-/// Refuses new connections to Services that nobody has taken on.
+/// Rejects new connections to Services without endpoints.
 pub(super) fn no_end_points(family: Family, names: &Names) -> Rule {
     rule(&[
         "-m mark ! --mark 0x4000/0x4000",

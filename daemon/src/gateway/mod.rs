@@ -1,13 +1,12 @@
-//! The node's gateway state: ipsets, rules of the packet filter, routes to pods.
+//! The node's gateway state: ipsets, iptables rules and routes to pods.
 //!
 //! ```text
-//! watched objects ─▶ Inputs ─▶ HostState (wanted) ─┐
-//! host: ipset save, iptables-save, route dump ─────┴▶ HostChanges ─▶ ipset restore, iptables-restore, netlink
+//! watched objects ─▶ Inputs ─▶ HostState ───────┐
+//! host: ipset save, iptables-save, route dump ──┴─▶ HostChanges ─▶ ipset restore, iptables-restore, netlink
 //! ```
 //!
-//! Level-triggered: every pass reads the host, compares, and writes only a difference, in batches; so the same pass
-//! serves a change of an object and the slow verification that puts back what somebody deleted. The order matters:
-//! sets that rules are going to use come first, sets that rules have used go last.
+//! Every pass reads the host and writes only the difference, so the same code handles object changes and drift. Sets
+//! are created before the rules that use them and destroyed after.
 
 mod counters;
 mod default_vpc;

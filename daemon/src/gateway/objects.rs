@@ -42,7 +42,7 @@ pub struct Objects<'a> {
     pub ips: Vec<&'a IpFacts>,
     /// This node's labels, where a Subnet selects its gateways by labels.
     pub node_labels: BTreeMap<String, String>,
-    /// UIDs of Subnets that [stay](super::Home) in the default VPC.
+    /// UIDs of Subnets that are [still served](super::Home) although their spec points elsewhere.
     pub staying: BTreeSet<String>,
     /// Settings.
     pub config: Config,
@@ -61,7 +61,7 @@ impl Inputs {
         let subnets: Vec<SubnetInput> = objects
             .subnets
             .iter()
-            // Subnets of other plugins, whose addresses we only manage, have no router of ours.
+            // Subnets for which Weir only does IPAM have no OVN router.
             .filter(|subnet| objects.serves(subnet))
             .map(|subnet| subnet_input(subnet, &objects, &mut problems))
             .collect();
@@ -71,7 +71,7 @@ impl Inputs {
             .filter(|cidr| cidr.ready)
             .flat_map(|cidr| cidr.cidrs.iter().flat_map(|text| prefixes(text)))
             .collect();
-        // Family by family: a cluster on its way to dual stack may have an object for one only.
+        // Fall back per family: a cluster migrating to dual stack may have a ServiceCIDR for only one.
         let told: BTreeSet<Family> = ready.iter().map(|cidr| Family::of(&cidr.addr())).collect();
         let flag = prefixes(objects.service_cluster_ip_range);
         let flag = flag.into_iter().filter(|cidr| !told.contains(&Family::of(&cidr.addr())));
@@ -82,7 +82,7 @@ impl Inputs {
         let mut other_node_addresses: BTreeSet<IpAddr> =
             others.iter().flat_map(|node| crate::kube::node_networks(Some(node)).into_values()).collect();
         other_node_addresses.extend(&objects.tunnel_peers);
-        // The families of the cluster are those of the join subnet, from the first day of a migration to dual stack.
+        // The join subnet defines the cluster's families, including during a migration to dual stack.
         let families: BTreeSet<Family> = subnets
             .iter()
             .filter(|subnet| subnet.join)
@@ -109,7 +109,7 @@ impl Inputs {
 
 fn subnet_input(subnet: &SubnetFacts, objects: &Objects<'_>, problems: &mut Vec<String>) -> SubnetInput {
     let node = &objects.node.name;
-    // No node is the active one where the controller shares between all of them, and where none is ready.
+    // There is no single active gateway with ECMP, or when none is ready.
     let active = subnet.enable_ecmp || subnet.activate_gateway.is_empty() || subnet.activate_gateway == *node;
     let mut nat_policy = Vec::new();
     for (index, rule) in subnet.nat_policy_rules.iter().enumerate() {
@@ -161,7 +161,7 @@ fn external_egress(subnet: &SubnetFacts, objects: &Objects<'_>) -> Option<Extern
         subnet.gateway_node.trim().is_empty()
             && subnet.gateway_node_selectors.iter().any(|selector| selects(selector, &objects.node_labels))
     };
-    // One that is being deleted still sends, for as long as its grace lasts.
+    // A terminating pod still sends during its grace period.
     let is_local = |ip: &IpFacts| objects.pods.iter().any(|pod| !pod.finished && ip.belongs_to(pod));
     let local = objects.ips.iter().filter(|ip| distributed && ip.subnet == subnet.name && is_local(ip));
     Some(ExternalEgress {
@@ -201,7 +201,7 @@ pub(crate) fn selects(selector: &Value, labels: &BTreeMap<String, String>) -> bo
         })
 }
 
-/// Where underlay pods may be. Addresses that no pod gets are not theirs.
+/// Collects the ranges of underlay pods, and the IPs in them that no pod gets.
 fn underlay<'a>(subnets: impl Iterator<Item = &'a SubnetFacts>) -> UnderlayInput {
     let mut underlay = UnderlayInput::default();
     for subnet in subnets {
@@ -217,7 +217,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn gathers_what_counts() {
+    fn gathers_the_relevant_objects() {
         let subnet = |name: &str, vpc: &str, cidr: &str| SubnetFacts {
             name: name.into(),
             vpc: vpc.into(),
@@ -309,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn subnets_of_other_plugins_are_none_of_ours() {
+    fn subnets_of_other_plugins_are_skipped() {
         let subnet = |name: &str, provider: &str| SubnetFacts {
             name: name.into(),
             provider: provider.into(),
@@ -391,7 +391,7 @@ mod tests {
     }
 
     #[test]
-    fn underlay_pods_are_told_from_hosts() {
+    fn underlay_pods_are_distinguished_from_hosts() {
         let subnet = SubnetFacts {
             name: "vlan10".into(),
             vpc: "custom".into(),

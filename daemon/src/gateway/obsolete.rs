@@ -1,6 +1,7 @@
-//! Rules that Kube-OVN has, or had before its chains `OVN-*`, in the built-in chains (node contract §4.4; K123, K124).
+//! Rules that Kube-OVN puts, or used to put, directly into the built-in chains.
 //!
-//! Left there, they would translate what our chains have let pass, and hold on to our sets when the node is cleaned up.
+//! If left there, they would masquerade traffic that the managed chains exempt, and keep the ipsets in use during
+//! cleanup.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +15,7 @@ use crate::host::firewall::{Family, Obsolete, Rule, Table};
 /// What Kube-OVN 1.7 marks a pod's packets to Services with.
 const OLD_MASQUERADE: &str = "0x40000/0x40000";
 
-/// What goes from a table, by chain.
+/// The obsolete rules of a table, by chain.
 pub(super) fn of(table: Table, family: Family, names: &Names) -> BTreeMap<String, Obsolete> {
     let chains = match table {
         Table::Filter => filter(family, names),

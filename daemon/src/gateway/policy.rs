@@ -1,13 +1,11 @@
-//! Policy routing of subnets with an external egress gateway (node contract §4.5).
+//! Policy routing for subnets with an external egress gateway.
 //!
-//! What leaves such a subnet is not translated and goes to that gateway: a default route in a table of the subnet's own,
-//! and rules that send there what comes from its pods. With a distributed gateway one rule per pod of this node; with a
-//! centralized one, one rule for the whole prefix, on the gateway nodes.
+//! Such a subnet's egress is not masqueraded. It follows a default route in the subnet's own table, selected by one
+//! rule per local pod (distributed) or one rule for the whole CIDR on the gateway nodes (centralized).
 //!
-//! In: [`Inputs`], the host's rules and routes. Out: what is missing, what goes. Pure. Rules and routes that we make carry
-//! a protocol number of our own, by which those of a subnet that went while the agent was down are found. Those of
-//! Kube-OVN and of our older versions are replaced: rules without a number where they point from a subnet's prefix into
-//! its table, `static` default routes where a subnet has, or rules of ours name, the table.
+//! Weir's rules and routes carry [`PROTOCOL`], so those of a Subnet deleted while the daemon was down can be found.
+//! Those of Kube-OVN and older versions are replaced: rules without a protocol from a subnet's CIDR to its table,
+//! and `static` default routes in tables that a subnet or a managed rule uses.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -21,7 +19,7 @@ use crate::host::firewall::Family;
 use crate::host::netlink::{MAIN_TABLE, Route, Rule, protocol};
 use crate::kube::SubnetFacts;
 
-/// Protocol number of our rules and routes (none that `iproute2` knows).
+/// The protocol number of managed rules and routes; unassigned in `iproute2`.
 pub const PROTOCOL: u8 = 0x57;
 /// Tables that are the system's: local, main, default, unspecified.
 const SYSTEM_TABLES: [u32; 4] = [0, 253, MAIN_TABLE, 255];
@@ -29,7 +27,7 @@ const SYSTEM_TABLES: [u32; 4] = [0, 253, MAIN_TABLE, 255];
 /// Usual name of the default VPC.
 const DEFAULT_VPC: &str = "ovn-cluster";
 
-/// Where what leaves a subnet goes.
+/// A subnet's external egress settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ExternalEgress {
     /// Gateways, one a family.
@@ -44,14 +42,14 @@ pub struct ExternalEgress {
     pub local_pods: BTreeSet<IpAddr>,
 }
 
-/// A rule in a form that can be shown.
+/// A policy routing rule.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct PolicyRule {
     /// Priority.
     pub priority: u32,
-    /// What comes from here …
+    /// Source prefix.
     pub source: IpNet,
-    /// … looks here.
+    /// Routing table.
     pub table: u32,
 }
 
@@ -88,21 +86,20 @@ impl PolicyRoute {
     }
 }
 
-/// What a host is to have.
+/// The desired policy routing state.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Policies {
     /// Rules.
     pub rules: BTreeSet<PolicyRule>,
     /// Routes.
     pub routes: BTreeSet<PolicyRoute>,
-    /// Prefixes of the subnets by (table, priority): whose rules are ours to judge.
+    /// (table, priority, CIDR) of each subnet; matching rules are managed.
     pub prefixes: BTreeSet<(u32, u32, IpNet)>,
-    /// What can't be had, with the remedy.
+    /// Invalid settings, with remedies.
     pub problems: Vec<String>,
 }
 
-/// What the wanted state is. A table serves one gateway a family: of two subnets that want different ones the first by
-/// name has it.
+/// Computes the desired state. A table has one gateway per family; on a conflict the first Subnet by name wins.
 pub(super) fn wanted(inputs: &Inputs) -> Policies {
     let mut policies = Policies::default();
     let mut taken: BTreeMap<(u32, Family), (IpAddr, &str)> = BTreeMap::new();
@@ -128,8 +125,8 @@ pub(super) fn wanted(inputs: &Inputs) -> Policies {
             let (first, owner) = *taken.entry((table, family)).or_insert((*gateway, subnet.name.as_str()));
             if first != *gateway {
                 policies.problems.push(format!(
-                    "Subnet {}: routing table {table} leads to {first}, for Subnet {owner}, and can't lead to {gateway} \
-                     too; give it another spec.policyRoutingTableID",
+                    "Subnet {}: routing table {table} already routes to {first} for Subnet {owner} and \
+                     cannot also route to {gateway}; use another spec.policyRoutingTableID",
                     subnet.name
                 ));
                 continue;
@@ -152,8 +149,8 @@ pub(super) fn wanted(inputs: &Inputs) -> Policies {
     policies
 }
 
-/// Rules that a pod's first packet needs, for ADD, which must not wait for the host's loop; the loop keeps them and
-/// takes them away. A default VPC of another name (`--cluster-router`) has to wait for the loop.
+/// The rules that a pod's first packet needs. ADD creates them rather than waiting for the host loop, which
+/// maintains and removes them. With a non-default `--cluster-router`, only the loop creates them.
 pub fn rules_of_pod(subnet: &SubnetFacts, addresses: &[IpNet]) -> Vec<PolicyRule> {
     let (table, priority) = (subnet.policy_routing_table_id, subnet.policy_routing_priority);
     let applies = !subnet.external_egress_gateway.is_empty()
@@ -172,7 +169,7 @@ pub fn rules_of_pod(subnet: &SubnetFacts, addresses: &[IpNet]) -> Vec<PolicyRule
     addresses.map(|net| PolicyRule { priority, source: IpNet::from(net.addr()), table }).collect()
 }
 
-/// What a host needs, in the order in which it is done.
+/// Policy routing changes, in the order in which they are applied.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct PolicyChanges {
     pub(super) add_routes: Vec<PolicyRoute>,
@@ -181,7 +178,7 @@ pub(super) struct PolicyChanges {
     pub(super) delete_routes: Vec<Route>,
 }
 
-/// Compares. `known` are tables that were wanted before.
+/// Computes the changes. `known` holds the tables that earlier passes wrote.
 pub(super) fn diff(
     wanted: &Policies,
     rules: &[Rule],
@@ -209,7 +206,7 @@ pub(super) fn diff(
         match as_wanted(rule).filter(|_| rule.protocol == PROTOCOL) {
             Some(found) if present.insert(found) => {}
             Some(_) => changes.delete_rules.push(rule.clone()),
-            // Its successor of ours is there before it goes.
+            // Its replacement is added before it is deleted.
             None if rule.protocol == PROTOCOL || of_kube_ovn => changes.delete_rules.push(rule.clone()),
             None => {}
         }
@@ -223,7 +220,7 @@ pub(super) fn diff(
         .chain(rules.iter().filter(|rule| rule.protocol == PROTOCOL).map(|rule| rule.table))
         .chain(changes.delete_rules.iter().map(|rule| rule.table))
         .collect();
-    // A default route of another protocol is somebody else's.
+    // A default route with another protocol is not managed.
     let ours = |route: &Route| match route.protocol {
         PROTOCOL => true,
         protocol::STATIC => tables.contains(&route.table),
@@ -238,7 +235,7 @@ pub(super) fn diff(
         |have: &Route, route: &PolicyRoute| have.table == route.table && have.gateway == Some(route.gateway);
     let marked = |route: &PolicyRoute| ours.iter().any(|have| have.protocol == PROTOCOL && is(have, route));
     changes.add_routes = wanted.routes.iter().filter(|route| !marked(route)).cloned().collect();
-    // One that is as wanted but for its protocol is replaced in place.
+    // A route that differs only in its protocol is replaced in place.
     let goes = |have: &&&Route| !wanted.routes.iter().any(|route| is(have, route));
     changes.delete_routes = ours.iter().filter(goes).map(|route| (*route).clone()).collect();
     changes

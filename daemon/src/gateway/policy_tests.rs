@@ -32,7 +32,7 @@ fn shown(policies: &Policies) -> (Vec<String>, Vec<String>) {
 }
 
 #[test]
-fn k_112_one_rule_for_each_pod_or_one_for_the_prefix() {
+fn one_rule_per_pod_or_one_for_the_cidr() {
     let mut distributed =
         subnet("a", &["10.17.0.0/16", "fd00:17::/64"], egress(&["172.30.0.9", "fd00::9"], 1000));
     distributed.distributed = true;
@@ -55,7 +55,7 @@ fn k_112_one_rule_for_each_pod_or_one_for_the_prefix() {
 }
 
 #[test]
-fn what_cant_be_routed_is_told_with_a_remedy() {
+fn invalid_settings_are_reported_with_a_remedy() {
     let other = |name: &str, gateway: &str, table| {
         let egress = ExternalEgress { gateway_here: true, ..egress(&[gateway], table) };
         subnet(name, &["10.17.0.0/16"], egress)
@@ -82,7 +82,7 @@ fn what_cant_be_routed_is_told_with_a_remedy() {
 }
 
 #[test]
-fn only_our_own_rules_and_routes_go() {
+fn only_managed_rules_and_routes_are_deleted() {
     let mut central = subnet("a", &["10.18.0.0/16"], egress(&["172.30.0.8"], 1001));
     central.external_egress.as_mut().unwrap().gateway_here = true;
     let want = wanted(&inputs(vec![central]));
@@ -120,7 +120,7 @@ fn only_our_own_rules_and_routes_go() {
         ["172.30.0.7", "172.30.0.5", "172.30.0.3"],
         "what has no number of ours is not ours in a table that no rule of ours ever named"
     );
-    // One of Kube-OVN's, or of an older agent, that leads to the right gateway gets our number in place.
+    // A correct route of Kube-OVN or an older version gets Weir's protocol number in place.
     let right = diff(&want, &[], &[route(1001, "172.30.0.8", STATIC)], &BTreeSet::new());
     assert_eq!((right.add_routes.len(), right.delete_routes.len()), (1, 0));
     // Nothing is left to do afterwards.

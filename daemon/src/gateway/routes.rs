@@ -1,6 +1,4 @@
-//! Routes of the host to pods, through `ovn0` (node contract §3.4).
-//!
-//! In: [`Inputs`] and the main routing table. Out: routes to set and to delete. Pure; [`super::Gateway`] applies it.
+//! Computes the host's routes to pods through `ovn0`. [`super::Gateway`] applies them.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -12,7 +10,7 @@ use super::inputs::{Inputs, SubnetInput};
 use crate::host::firewall::Family;
 use crate::host::netlink::{MAIN_TABLE, Route, RouteKind, Scope, protocol};
 
-/// A wanted route over `ovn0`, in a form that can be shown.
+/// A desired route through `ovn0`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HostRoute {
     /// Destination.
@@ -25,7 +23,7 @@ pub struct HostRoute {
     pub link: u32,
     /// The join subnet's own route.
     pub join: bool,
-    /// Its Subnet is not found good: a route that is there stays, for its pods run on; none is added.
+    /// The Subnet is not validated: keep an existing route for its running pods, but do not add one.
     pub only_kept: bool,
 }
 
@@ -56,7 +54,7 @@ pub(super) fn wanted(inputs: &Inputs) -> Vec<HostRoute> {
     let routed = |subnet: &&SubnetInput| !subnet.underlay || (subnet.u2o && !subnet.enable_lb);
     let is_good = |subnet: &SubnetInput| subnet.validated || subnet.join;
     let mut subnets: Vec<&SubnetInput> = inputs.subnets.iter().filter(routed).collect();
-    // Of two with one prefix the good one has it.
+    // If two Subnets share a CIDR, the validated one wins.
     subnets.sort_by_key(|subnet| is_good(subnet));
     for subnet in subnets {
         let only_kept = !is_good(subnet);
@@ -93,7 +91,7 @@ pub(super) fn wanted(inputs: &Inputs) -> Vec<HostRoute> {
     routes.into_values().collect()
 }
 
-/// What the routing table needs.
+/// Changes to the main routing table.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RouteChanges {
     /// To add or replace.
@@ -142,7 +140,7 @@ pub(super) fn diff(wanted: &[HostRoute], link: u32, present: &[Route]) -> RouteC
             IpNet::V4(net) => net.addr().is_link_local(),
             IpNet::V6(net) => net.addr().is_unicast_link_local() || net.addr().is_multicast(),
         };
-        // Connected prefixes are the kernel's, they follow the addresses of the link.
+        // The kernel manages connected routes.
         let connected =
             have.gateway.is_none() && (have.scope == Scope::Link || have.destination.addr().is_ipv6());
         if !on_ovn0(have) || link_local || connected {
@@ -198,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn k_111_routes_to_overlay_and_connected_subnets() {
+    fn routes_to_overlay_and_u2o_subnets() {
         let routes = wanted(&inputs());
         let shown: Vec<String> = routes
             .iter()
@@ -225,7 +223,7 @@ mod tests {
         let changes = diff(&wanted, 7, &host);
         assert_eq!(changes.set.len(), 5);
         host.extend(changes.set.iter().map(HostRoute::to_netlink));
-        // What the kernel has besides: its link-local and connected routes, other links, other tables.
+        // Unrelated routes: link-local, connected, other links and other tables.
         host.push(Route { link: Some(7), ..Route::new("fe80::/64".parse().unwrap()) });
         host.push(Route { link: Some(2), ..Route::default_via("172.30.0.1".parse().unwrap()) });
         host.push(Route { link: Some(7), table: 100, ..Route::new("10.99.0.0/16".parse().unwrap()) });
@@ -233,13 +231,13 @@ mod tests {
     }
 
     #[test]
-    fn k_111_a_subnet_that_is_not_good_any_more_keeps_its_route() {
+    fn a_subnet_that_becomes_invalid_keeps_its_route() {
         let good = inputs();
         let host: Vec<Route> = diff(&wanted(&good), 7, &[]).set.iter().map(HostRoute::to_netlink).collect();
         let mut bad = inputs();
         bad.subnets.iter_mut().for_each(|subnet| subnet.validated = false);
         assert_eq!(diff(&wanted(&bad), 7, &host), RouteChanges::default());
-        // It follows the gateway; it is not added; another link's wins without a complaint.
+        // The route follows the gateway, is not added, and silently yields to another link's.
         bad.join.as_mut().unwrap().gateways[0] = "100.64.0.254".parse().unwrap();
         assert_eq!(diff(&wanted(&bad), 7, &host).set.len(), 2);
         let shown: Vec<String> =
@@ -248,7 +246,7 @@ mod tests {
         let taken = Route { link: Some(2), ..Route::new("10.16.0.0/16".parse().unwrap()) };
         let changes = diff(&wanted(&bad), 7, &[host.clone(), vec![taken]].concat());
         assert_eq!((changes.delete.len(), changes.conflicts.len()), (1, 0));
-        // Of two with one prefix the good one decides; one that is gone leaves nothing.
+        // Of two Subnets with one CIDR the validated one decides; a deleted one leaves no route.
         let twin = SubnetInput { validated: false, ..good.subnets[0].clone() };
         for at in [0, 1] {
             let mut both = inputs();
@@ -260,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn k_111_a_gone_subnets_route_goes_and_a_wrong_one_is_replaced() {
+    fn stale_routes_are_deleted_and_wrong_ones_replaced() {
         let mut host: Vec<Route> =
             diff(&wanted(&inputs()), 7, &[]).set.iter().map(HostRoute::to_netlink).collect();
         let mut less = inputs();

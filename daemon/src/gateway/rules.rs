@@ -1,12 +1,12 @@
-//! The wanted rules of one family (node contract §4.3, §4.4), as data.
+//! The desired iptables rules of one family.
 //!
-//! Where it differs from Kube-OVN, on purpose:
-//! - the rules that Kube-OVN puts straight into the built-in filter chains live in chains of ours (`OVN-INPUT`,
-//!   `OVN-FORWARD`, `OVN-OUTPUT`), so that they have an order, change atomically and go without a trace;
-//! - pods are refused the ports of the databases and of the tunnels on every node. A pod reaches a remote
-//!   node through its own node, which gives the packet its own address on the way out: the remote node can't tell, so
-//!   its own node refuses, in FORWARD, before the translation;
-//! - a NAT policy is first-match, as documented, since a rule that matched ends its chain.
+//! They differ from Kube-OVN's on purpose:
+//!
+//! - Filter rules live in dedicated chains (`OVN-INPUT`, `OVN-FORWARD`, `OVN-OUTPUT`), so they are ordered, updated
+//!   atomically and removed cleanly.
+//! - Pods cannot reach the database and tunnel ports of any node. A pod's own node blocks this in FORWARD, because
+//!   after masquerading the remote node cannot tell that a pod sent the packet.
+//! - NAT policies are first-match, as documented: a matching rule returns from its chain.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -23,7 +23,7 @@ use crate::host::firewall::{Family, Jump, Rule, Table, WantedTable};
 /// `-m multiport` takes fifteen ports; a range counts twice.
 const MULTIPORT: usize = 15;
 
-/// All chains we ever make. Other people's names start with `OVN-` too.
+/// Every chain that the daemon creates. Other programs use the `OVN-` prefix too.
 const CHAINS: [&str; 10] = [
     "OVN-PREROUTING",
     "OVN-INPUT",
@@ -37,9 +37,9 @@ const CHAINS: [&str; 10] = [
     INGRESS_COUNTERS,
 ];
 
-/// Chains that count what leaves and enters each subnet over this node.
+/// The chain that counts each subnet's egress through this node.
 pub(super) const EGRESS_COUNTERS: &str = "OVN-SUBNET-EGRESS";
-/// The other direction.
+/// The chain that counts its ingress.
 pub(super) const INGRESS_COUNTERS: &str = "OVN-SUBNET-INGRESS";
 /// Longest comment that the packet filter takes.
 const COMMENT: usize = 255;
@@ -54,7 +54,7 @@ pub(super) fn wanted(inputs: &Inputs, family: Family) -> BTreeMap<Table, WantedT
     ])
 }
 
-/// Tables that want nothing of ours: what uninstalling and the unused kind of iptables get.
+/// Tables without any managed rule, for cleanup and for the unused backend.
 pub(super) fn unwanted(family: Family) -> BTreeMap<Table, WantedTable> {
     let names = Names::new(family);
     [Table::Nat, Table::Filter, Table::Mangle]
@@ -141,7 +141,7 @@ fn nat_postrouting(inputs: &Inputs, family: Family, names: &Names, random: &str)
     rules.extend([
         rule(&[&marked(LOCAL_ONLY), &to(&names.distributed), "-j RETURN"]),
         rule(&[&marked(LOCAL_ONLY), masquerade]),
-        // Answers to connections that came in routed: translating them would break them.
+        // Do not masquerade replies to connections that were routed in.
         Rule::new("-p tcp -m tcp --tcp-flags SYN NONE -m conntrack --ctstate NEW -j RETURN"),
         rule(&[&not_from(&names.subnets), &not_from(&names.other_node), &to(&names.nat), "-j RETURN"]),
         rule(&[&from(&names.nat_policy), &not_to(&names.subnets), "-j OVN-NAT-POLICY"]),
@@ -239,10 +239,10 @@ fn short_uid(uid: &str) -> Option<&str> {
 
 fn filter(inputs: &Inputs, family: Family, names: &Names) -> WantedTable {
     let accepts: Vec<Rule> = accepts(names);
-    // What comes by ovn0 comes from pods, whatever source it claims; what comes by another link, by its source. Not from
-    // this node to itself over the loopback link, even with its address in the join subnet as source.
+    // Anything arriving on ovn0 is from a pod, whatever its source; on other links match by source. Exclude
+    // loopback, where the node may use its join IP as the source.
     let mut input = refusals(inputs, family, "-i ovn0", "");
-    // A Subnet whose prefix has nodes' addresses in it (an underlay one without its vlan) must not cut their tunnels.
+    // A Subnet whose CIDR contains node IPs (an underlay one without its vlan) must not block their tunnels.
     let pods = format!("{} {}", from(&names.subnets), not_from(&names.other_node_addr));
     input.extend(refusals(inputs, family, "! -i lo", &pods));
     // Underlay pods come by the physical network, with their own source.
@@ -256,7 +256,7 @@ fn filter(inputs: &Inputs, family: Family, names: &Names) -> WantedTable {
     forward.extend(refusals(inputs, family, "", &format!("{pods} {other_nodes}")));
     let mut output = Vec::new();
     if ipvs(inputs, family) {
-        // A Service without end points: ipvs would hand the packet to the host's own stack or let it leave.
+        // For a Service without endpoints, IPVS would pass the packet to the host stack or forward it.
         let reject = no_end_points(family, names);
         let reject = rule(&["-p tcp", reject.as_str()]);
         input.push(reject.clone());
@@ -286,8 +286,8 @@ fn filter(inputs: &Inputs, family: Family, names: &Names) -> WantedTable {
     }
 }
 
-/// Counters of what passes the node between each subnet and the world, and the jumps to them. Only what goes through
-/// `ovn0` looks at them, and no further than its own subnet.
+/// The per-subnet counting chains and the jumps to them. Only `ovn0` traffic enters them, and it returns at its own
+/// subnet's rule.
 fn count(inputs: &Inputs, family: Family) -> (Vec<Rule>, BTreeMap<String, Vec<Rule>>) {
     let mut subnets: Vec<(&str, String)> = overlay(inputs)
         .filter(|_| inputs.config.counters)
@@ -313,7 +313,7 @@ fn ipvs(inputs: &Inputs, family: Family) -> bool {
     inputs.proxy_sets.contains(if family == Family::V4 { "KUBE-CLUSTER-IP" } else { "KUBE-6-CLUSTER-IP" })
 }
 
-/// Rules that refuse the ports, the cheapest matches first: nearly every packet is for another one.
+/// Rules that reject the blocked ports, cheapest match first.
 fn refusals(inputs: &Inputs, family: Family, interface: &str, who: &str) -> Vec<Rule> {
     let mut rules = Vec::new();
     for (protocol, ports) in [("tcp", &inputs.config.refused_tcp), ("udp", &inputs.config.refused_udp)] {

@@ -76,7 +76,7 @@ fn golden(name: &str, text: &str) {
 }
 
 #[test]
-fn k_123_rules_of_a_dual_stack_node() {
+fn rules_of_a_dual_stack_node() {
     for (family, name) in [(Family::V4, "rules-v4.txt"), (Family::V6, "rules-v6.txt")] {
         let changes = diff(&wanted(&example(), family), &Saved::default(), &Learned::default());
         golden(name, &render(&changes));
@@ -84,7 +84,7 @@ fn k_123_rules_of_a_dual_stack_node() {
 }
 
 #[test]
-fn k_120_sets_of_a_dual_stack_node() {
+fn sets_of_a_dual_stack_node() {
     let plan = crate::host::firewall::plan_sets(&sets::wanted(&example()), &Default::default(), |_| false);
     golden("sets.txt", &plan.before);
 }
@@ -101,7 +101,7 @@ fn rules_with_kube_proxy_in_ipvs_mode() {
 }
 
 #[test]
-fn k_134_segments_are_clamped_only_when_asked_for() {
+fn mss_is_clamped_only_when_enabled() {
     let mut inputs = example();
     let clamp = |inputs: &Inputs, family| {
         let mangle = &wanted(inputs, family)[&Table::Mangle];
@@ -157,7 +157,7 @@ fn every_set_that_a_rule_names_is_wanted() {
 }
 
 #[test]
-fn refusals_stand_before_the_accepts() {
+fn rejects_precede_accepts() {
     for family in [Family::V4, Family::V6] {
         let filter = &wanted(&example(), family)[&Table::Filter];
         for chain in ["OVN-INPUT", "OVN-FORWARD"] {
@@ -170,7 +170,7 @@ fn refusals_stand_before_the_accepts() {
 }
 
 #[test]
-fn k_124_kube_ovns_own_filter_rules_are_replaced() {
+fn kube_ovn_filter_rules_are_replaced() {
     let saved = parse_rules(
         "*filter\n:INPUT ACCEPT [0:0]\n-A INPUT -m set --match-set ovn40subnets src -j ACCEPT\n\
          -A INPUT -j KUBE-FIREWALL\n-A INPUT -s 10.0.0.0/8 -j ACCEPT\nCOMMIT\n",
@@ -180,9 +180,9 @@ fn k_124_kube_ovns_own_filter_rules_are_replaced() {
     assert_eq!(batch.matches("\n-D ").count(), 1);
 }
 
-/// Read back as the tools print them; what only counts has no fixed text.
+/// As iptables-save prints them; counting rules have no fixed text.
 #[test]
-fn k_124_kube_ovns_refusals_and_counters_go_too() {
+fn kube_ovn_rejects_and_counters_are_removed() {
     for (family, set, with) in
         [(Family::V4, "ovn40", "icmp-port-unreachable"), (Family::V6, "ovn60", "icmp6-port-unreachable")]
     {

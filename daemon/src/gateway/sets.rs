@@ -1,5 +1,5 @@
-//! The wanted ipsets (node contract §4.2), and some of our own for the ports that pods are refused: `other-node-addr`, every
-//! address of other nodes; `underlay-pods`, prefixes of underlay subnets, and `underlay-hosts`, what in them is no pod.
+//! The desired ipsets: Kube-OVN's, and three more for blocking node ports. `other-node-addr` holds every IP of other
+//! nodes, `underlay-pods` the underlay CIDRs, and `underlay-hosts` the non-pod IPs in them.
 
 use std::collections::BTreeMap;
 
@@ -21,8 +21,8 @@ pub(super) fn policy_sets(family: Family, rule: &str) -> (String, String) {
     (set_name(family, &format!("natpr-{rule}-src")), set_name(family, &format!("natpr-{rule}-dst")))
 }
 
-/// Whether an unwanted set of ours goes: only those of NAT policy rules come and go, all others are always wanted or
-/// belong to a feature that we don't have.
+/// Whether an undesired set is destroyed. Only NAT policy sets are; the others belong to Kube-OVN features that Weir
+/// lacks.
 pub(super) fn is_retired(name: &str) -> bool {
     ["ovn40natpr-", "ovn60natpr-"].iter().any(|prefix| name.starts_with(prefix))
 }
@@ -46,7 +46,7 @@ pub(super) fn wanted(inputs: &Inputs) -> BTreeMap<String, SetSpec> {
         add("underlay-pods", inputs.underlay.pods.iter().copied().collect());
         let own = inputs.node_ips.iter().chain(&inputs.other_node_ips).chain(&inputs.other_node_addresses);
         let hosts_there = own.map(|ip| IpNet::from(*ip)).chain(inputs.underlay.hosts.iter().copied());
-        // Only addresses that the other set would take for pods'.
+        // Only IPs that `underlay-pods` would match.
         let confusable = |net: &IpNet| inputs.underlay.pods.iter().any(|pods| pods.contains(net));
         add("underlay-hosts", hosts_there.filter(confusable).collect());
         add("subnets-nat", of(&|subnet| !subnet.deleting && subnet.nat_outgoing));

@@ -1,4 +1,4 @@
-//! The wanted state of a host as one value, and what a host lacks of it. Both can be shown (`explain`).
+//! The desired state of a host and its difference from the observed state. Both are shown by `explain`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,7 +17,7 @@ use crate::host::netlink::{Route, Rule};
 /// Wanted tables of one family.
 pub type FamilyRules = BTreeMap<Table, WantedTable>;
 
-/// Everything wanted of a host.
+/// The desired state of a host.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HostState {
     /// ipsets by name.
@@ -59,7 +59,7 @@ impl HostState {
         }
     }
 
-    /// What the host lacks, given what was read from it. Pure.
+    /// The changes that bring `host` to this state.
     pub fn changes(&self, host: &Observed, learned: &BTreeMap<Family, Learned>) -> HostChanges {
         let nothing_learned = Learned::default();
         let table_changes = |family: Family| match (self.rules(family), host.rules.get(&family)) {
@@ -105,9 +105,9 @@ pub struct Observed {
     pub sets: SavedSets,
     /// Rules of the families in use that could be read.
     pub rules: BTreeMap<Family, Saved>,
-    /// What could not be read; what belongs to it is left as it is.
+    /// Read failures; the affected state is left alone.
     pub unread: Vec<crate::host::firewall::Error>,
-    /// The sets are among that.
+    /// The ipsets could not be read.
     pub sets_unread: bool,
     /// Routes of all tables.
     pub routes: Vec<Route>,
@@ -134,11 +134,11 @@ pub struct HostChanges {
     pub route_conflicts: Vec<IpNet>,
     /// Rules of external egress gateways to add.
     pub policy_rules: Vec<PolicyRule>,
-    /// Those that go.
+    /// Rules to delete.
     pub policy_rules_deleted: Vec<PolicyRule>,
     /// Default routes of their tables to set.
     pub policy_routes: Vec<PolicyRoute>,
-    /// Those that go.
+    /// Default routes to delete.
     pub policy_routes_deleted: Vec<PolicyRoute>,
     #[serde(skip)]
     pub(super) delete: Vec<Route>,

@@ -4,7 +4,7 @@ use crate::gateway::policy::ExternalEgress;
 use crate::host::firewall::model::{Tables, restore_sets};
 use proptest::prelude::*;
 
-/// A host as far as the gateway touches it.
+/// A model of the host state that the gateway manages.
 struct Host {
     sets: SavedSets,
     rules: BTreeMap<Family, Tables>,
@@ -128,7 +128,7 @@ fn any_inputs() -> impl Strategy<Value = Inputs> {
 }
 
 proptest! {
-    /// Whatever comes after whatever: one pass is enough, a second has nothing to do, and nobody else is touched.
+    /// For any sequence of inputs, one pass converges, a second writes nothing and foreign state is untouched.
     #[test]
     fn one_pass_is_enough(history in prop::collection::vec(any_inputs(), 1..4)) {
         let mut host = Host::new();
@@ -142,7 +142,7 @@ proptest! {
             prop_assert!(again.is_empty(), "{again:?}");
             prop_assert_eq!(host.rules.values().map(Tables::foreign).collect::<Vec<_>>(), foreign.clone());
         }
-        // The order of objects is no input.
+        // The order of objects does not matter.
         let mut reversed = history[0].clone();
         reversed.subnets.reverse();
         let (a, b) = (HostState::wanted(&history[0]), HostState::wanted(&reversed));
@@ -151,7 +151,7 @@ proptest! {
 }
 
 #[test]
-fn the_state_can_be_shown() {
+fn the_state_serializes() {
     let inputs = Inputs { ipv4: true, ..Inputs::default() };
     let wanted = HostState::wanted(&inputs);
     let text = serde_json::to_string(&wanted).unwrap();

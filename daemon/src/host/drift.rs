@@ -1,19 +1,18 @@
-//! Who notices that somebody changed what is ours.
+//! Drift detection: notices external changes to state that the daemon manages.
 //!
-//! | what | noticed by |
+//! | State | Detected through |
 //! |---|---|
-//! | links, addresses, routes, rules | rtnetlink ([`Monitor`](crate::host::netlink::Monitor)) |
-//! | chains and rules of the packet filter (`iptables-nft`, `nft`) | nfnetlink ([`Hints`](crate::host::netlink::Hints)) |
-//! | the same of `iptables-legacy` | their content without counters, every [`LOOK`]; of tables above 1 MiB their length |
-//! | sets | their elements by netlink, every [`LOOK`] |
-//! | settings | rtnetlink's reports of link settings |
-//! | queueing disciplines, of pods too | rtnetlink's reports of all namespaces behind our links |
-//! | rows of the switch, ports of pods | its database ([`replug`](crate::pod::plug::replug), [`portloop`](crate::pod::portloop)) |
-//! | the port `ovnext0` | its database, rtnetlink of both namespaces ([`exit`](crate::node::external_port)) |
-//! | socket and configuration | inotify ([`keep`](crate::api::file_guard)) |
+//! | links, addresses, routes, rules | rtnetlink ([`Monitor`](super::netlink::Monitor)) |
+//! | `iptables-nft` chains and rules | nfnetlink ([`Hints`](super::netlink::Hints)) |
+//! | `iptables-legacy` tables | a hash without counters every [`LOOK`]; only the size above 1 MiB |
+//! | ipsets | a netlink dump every [`LOOK`] |
+//! | link sysctls | rtnetlink netconf notifications |
+//! | qdiscs, including those in pods | rtnetlink notifications from peer namespaces |
+//! | OVS rows and pod ports | the OVS database (`pod::plug::replug`, `pod::portloop`) |
+//! | `ovnext0` | the OVS database and rtnetlink (`node::external_port`) |
+//! | the CNI socket and configuration | inotify (`api::file_guard`) |
 //!
-//! In: these. Out: [`Change`]s. The loops that hear of them look, and write only a difference. Everything is looked at
-//! once a minute anyway.
+//! Each [`Change`] wakes the reconcile loops, which write only what differs. They also run once a minute regardless.
 
 use std::time::Duration;
 
@@ -24,42 +23,41 @@ use crate::host::firewall::{Backend, Fingerprint, Probe};
 use crate::host::hostnet::HostNet;
 use crate::host::netlink::Change;
 
-/// How often sets and legacy tables are looked at. A look takes well below a millisecond.
+/// Polling interval for ipsets and legacy tables. One poll takes well under a millisecond.
 pub const LOOK: Duration = Duration::from_secs(2);
-/// A legacy table that changes at every look is somebody else's work: it is looked at this often then.
+/// Polling interval for a legacy table that another program changes constantly.
 const LOOK_BUSY: Duration = Duration::from_secs(30);
-/// After so many looks in a row that found a change: somebody who works at rules by hand is at it for a while, and what is
-/// repaired is a change too.
+/// Consecutive changed polls before backing off. Manual edits come in runs, and each repair counts as a change too.
 const IN_A_ROW: u32 = 10;
 /// Pause after a failure.
 const RETRY: Duration = Duration::from_secs(10);
 
-/// Hands on what the kernel reports; subscribes again when a socket dies.
+/// Forwards kernel notifications to `changes`, resubscribing if a socket fails.
 pub async fn listen(host: HostNet, changes: broadcast::Sender<Change>) {
     loop {
         match host.hints().await {
             Ok(mut hints) => {
                 let error = loop {
                     match hints.next().await {
-                        // Nobody listens at shutdown.
+                        // There are no receivers during shutdown.
                         Ok(change) => drop(changes.send(change)),
                         Err(error) => break error,
                     }
                 };
-                tracing::warn!(%error, "the kernel's reports ended; subscribing again");
+                tracing::warn!(%error, "kernel notification socket failed; resubscribing");
                 for missed in
                     [Change::Filter, Change::Traffic, Change::Setting(crate::host::netlink::ALL_LINKS)]
                 {
                     let _ = changes.send(missed);
                 }
             }
-            Err(error) => tracing::warn!(%error, "the kernel's reports can't be had; trying again"),
+            Err(error) => tracing::warn!(%error, "failed to subscribe to kernel notifications; retrying"),
         }
         tokio::time::sleep(RETRY).await;
     }
 }
 
-/// Looks at what nobody reports, until cancelled.
+/// Polls the state for which the kernel sends no notifications, until cancelled.
 pub async fn look(
     host: HostNet,
     backend: Backend,
@@ -73,7 +71,7 @@ pub async fn look(
                 Ok(mut probe) => keep_looking(&mut probe, &changes).await,
                 Err(error) => error,
             };
-            tracing::warn!(%error, "changes of sets by others are noticed late: the kernel can't be asked");
+            tracing::warn!(%error, "failed to poll ipsets and iptables; external changes will be detected late");
             tokio::time::sleep(RETRY).await;
         }
     };
@@ -110,14 +108,14 @@ async fn keep_looking(probe: &mut Probe, changes: &broadcast::Sender<Change>) ->
     }
 }
 
-/// How often to look at what others change too: rarely while they keep changing it.
+/// Backs off polling while a table keeps changing.
 #[derive(Debug, Default)]
 struct Pace {
     before: Option<Vec<u64>>,
-    /// Looks to leave out, and how many were left out last time.
+    /// Polls still to skip, and the length of the last pause in polls.
     left: u32,
     pause: u32,
-    /// Looks in a row that found a change.
+    /// Consecutive polls that found a change.
     row: u32,
 }
 
@@ -133,7 +131,7 @@ impl Pace {
         self.before = Some(now);
         let most = u32::try_from(LOOK_BUSY.as_secs() / LOOK.as_secs()).unwrap_or(1);
         self.row = if differs { self.row.saturating_add(1) } else { 0 };
-        // The first changes after a silence are followed up at once.
+        // The first changes after a quiet period cause no backoff.
         self.pause = if self.row > IN_A_ROW { (self.pause * 2 + 1).min(most) } else { 0 };
         self.left = self.pause - u32::from(self.pause > 0);
         differs
@@ -145,7 +143,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_changes_all_the_time_is_looked_at_rarely() {
+    fn polling_backs_off_while_a_table_keeps_changing() {
         let mut pace = Pace::default();
         let mut looks = 0;
         for second in 0..1000u32 {
@@ -155,7 +153,7 @@ mod tests {
             }
         }
         assert!((60..90).contains(&looks), "{looks}");
-        // A silence later, the next change is seen at the next look.
+        // After a quiet period, the next poll sees the next change.
         for _ in 0..40 {
             if pace.is_due() {
                 pace.differs(vec![]);

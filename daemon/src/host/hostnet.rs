@@ -1,17 +1,16 @@
-//! The host's network: one handle with everything that is bound to its
-//! namespace.
+//! Handles on the host's network namespace.
 
 use std::sync::Arc;
 
 use crate::host::netlink::{Error, Hints, Monitor, Netlink, Reachability, Result, Veth};
 use crate::host::sys::{EthtoolSocket, Namespace, write_sysctl};
 
-/// Family, key and value by which the host's stack ignores a link. On one without addresses the reverse-path filter
-/// drops in loose mode too; `arp_ignore` is for probes, which have no source to be filtered by.
+/// Sysctls (family, key, value) that make the host stack ignore a link. On a link without addresses even the loose
+/// reverse-path filter drops everything; `arp_ignore` covers ARP probes, which have no source to filter on.
 const SILENT: [(&str, &str, &str); 3] =
     [("ipv4", "rp_filter", "2"), ("ipv4", "arp_ignore", "8"), ("ipv6", "disable_ipv6", "1")];
 
-/// The namespace that OVS runs in, the host's. Cheap to clone.
+/// The host's network namespace, in which OVS runs. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct HostNet {
     /// The namespace itself.
@@ -47,13 +46,11 @@ impl HostNet {
         Self::open(namespace).await
     }
 
-    /// Makes a pair whose near end is a port of the switch, up and with all that
-    /// a port needs, before the switch hears of it: each change of a port makes
-    /// ovs-vswitchd ask the kernel about all its ports and read all routes
-    /// again. On a node with a hundred ports one costs 10 ms (docs/performance.md).
+    /// Creates a veth pair and fully configures its host end (up, promiscuous, and set up for the userspace datapath
+    /// if `userspace`) before it is added to OVS.
     ///
-    /// So it is fit for the `userspace` datapath from the start where that is the
-    /// node's, and promiscuous, as ovs-vswitchd would make it.
+    /// Every later change to a port makes ovs-vswitchd query all ports and reread all routes, which costs 10 ms on a
+    /// node with 100 ports (docs/performance.md).
     ///
     /// # Errors
     /// `EEXIST` when either name is taken.
@@ -65,19 +62,19 @@ impl HostNet {
         self.netlink.set_up_new_port(veth.name).await
     }
 
-    /// The userspace datapath needs complete checksums from a pair's near end. And it reads copies of what arrives there:
-    /// the host would deliver and forward the originals, whatever OVN says of them.
+    /// Prepares a host end for the userspace datapath, which needs complete checksums and only reads copies of
+    /// packets. The link is isolated from the host stack, which would otherwise forward the originals and bypass
+    /// OVN.
     ///
     /// # Errors
     /// When the link is missing or the kernel refuses.
     pub async fn fit_for_userspace(&self, end: &str) -> Result<()> {
         let off = self.ethtool.tx_checksum_off(end);
-        off.map_err(|source| Error::io(format!("checksum offload of {end}"), source))?;
+        off.map_err(|source| Error::io(format!("disable checksum offload on {end}"), source))?;
         self.silence(vec![end.to_owned()]).await
     }
 
-    /// Keeps the host's stack from hearing and speaking on links; packet sockets see all as before. Only a difference is
-    /// written, and missing links are fine.
+    /// Isolates links from the host's IP stack; packet sockets are unaffected. Missing links are ignored.
     ///
     /// # Errors
     /// When the kernel refuses.
@@ -97,7 +94,7 @@ impl HostNet {
             .map_err(|source| Error::io("enter the host's namespace", source))?
     }
 
-    /// A prober for neighbours.
+    /// Opens a neighbour prober.
     ///
     /// # Errors
     /// As [`HostNet::open`].
@@ -109,7 +106,7 @@ impl HostNet {
             .map_err(|source| Error::io("enter the host's namespace", source))?
     }
 
-    /// Reports of the packet filter, of settings and of queueing disciplines.
+    /// Subscribes to nftables, sysctl and qdisc notifications.
     ///
     /// # Errors
     /// As [`HostNet::open`].
@@ -119,10 +116,10 @@ impl HostNet {
             .run_async(move || Hints::open_on(&runtime))
             .await
             .and_then(|opened| opened)
-            .map_err(|source| Error::io("listen to the kernel's reports", source))
+            .map_err(|source| Error::io("subscribe to kernel notifications", source))
     }
 
-    /// A monitor of changes.
+    /// Subscribes to link, address, route and rule changes.
     ///
     /// # Errors
     /// As [`HostNet::open`].

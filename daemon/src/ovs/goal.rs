@@ -1,7 +1,7 @@
-//! What the rows of limits come to, while the switch needs them to say something else first.
+//! Records the target QoS of a port during a two-step update.
 //!
-//! Kept in an external id of the interface, written and taken away with those rows: an agent that dies on the way leaves it
-//! for the next one, which may find annotations that can't be read. Pure.
+//! It is stored in an external ID of the interface, in the same transaction as the intermediate rows. After a crash
+//! the next daemon finds it there, even if the pod's annotations have become invalid.
 
 use ovsdb::{Atom, Operation};
 
@@ -15,9 +15,9 @@ pub(super) fn of(interface: &Interface) -> Option<PortQos> {
     serde_json::from_str(interface.external_id(KEY)?).ok()
 }
 
-/// `None` takes it away.
+/// Records `goal`; `None` removes it.
 pub(super) fn set(interface: &Interface, goal: Option<&PortQos>, operations: &mut Vec<Operation>) {
-    // Numbers and strings always make JSON.
+    // Serializing numbers and strings cannot fail.
     let wanted = goal.and_then(|goal| serde_json::to_string(goal).ok());
     let row = Operation::mutate("Interface").by_uuid(interface.uuid());
     match (interface.external_id(KEY), wanted) {

@@ -1,8 +1,6 @@
-//! The mirror `m0` of `br-int` (node contract §2.9): traffic of all ports, or of the pods that ask for it, is copied to
-//! an internal port.
+//! Plans the mirror `m0` on `br-int`, which copies the traffic of all ports or of selected pods to an internal port.
 //!
-//! In: a view, the output port, what is wanted. Out: operations, none if it is so already. Only `m0` is touched, mirrors
-//! of others stay; members of `m0` that are no pods' ports are somebody's wish and stay too.
+//! Other mirrors, and members of `m0` that are not pod ports, are left alone.
 
 use std::collections::BTreeSet;
 
@@ -19,19 +17,19 @@ pub const NAME: &str = "m0";
 pub enum Selection<'a> {
     /// Everything on the bridge.
     All,
-    /// What goes to these ports, by name; others of the second set are not to be members.
+    /// Traffic to selected ports.
     Towards {
-        /// Members.
+        /// The ports to mirror.
         members: &'a BTreeSet<String>,
-        /// Ports whose membership is ours to decide.
+        /// Ports that are removed from the mirror unless they are in `members`.
         managed: &'a BTreeSet<String>,
     },
 }
 
-/// Makes the mirror as wanted. The output port has to exist.
+/// Creates or updates the mirror. Does nothing until the output port exists.
 ///
 /// # Errors
-/// Without the bridge. Without the output port there is nothing to do yet.
+/// If the bridge is missing.
 pub fn ensure(
     view: &View,
     bridge: &str,
@@ -60,7 +58,7 @@ pub fn ensure(
         ]);
     };
     let mut operations = Vec::new();
-    // Of several of our name, one is enough (K171).
+    // Remove duplicates.
     let extra: Vec<Uuid> = mirrors.copied().collect();
     if !extra.is_empty() {
         operations.push(
@@ -94,7 +92,7 @@ pub fn ensure(
     Ok(operations)
 }
 
-/// Takes the mirror away that copies to `output`; a mirror of that name with another output is somebody else's.
+/// Removes the mirror, unless it has a different output port and so belongs to someone else.
 pub fn remove(view: &View, bridge: &str, output: &str) -> Vec<Operation> {
     let (Some(row), Some(output)) = (view.bridge(bridge), view.port(output).map(|port| port.uuid)) else {
         return Vec::new();

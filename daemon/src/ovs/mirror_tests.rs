@@ -42,7 +42,7 @@ fn members(database: &Database) -> Vec<String> {
 }
 
 #[test]
-fn k_171_pods_come_and_go_one_by_one() {
+fn pods_are_added_and_removed_individually() {
     let mut database = switch();
     mirror_towards(&mut database, &["a_h"]);
     assert_eq!(members(&database), ["a_h"]);
@@ -53,7 +53,7 @@ fn k_171_pods_come_and_go_one_by_one() {
 }
 
 #[test]
-fn members_and_mirrors_of_others_stay() {
+fn foreign_members_and_mirrors_are_kept() {
     let mut database = switch();
     mirror_towards(&mut database, &["a_h"]);
     let before = view(&database);
@@ -73,7 +73,7 @@ fn members_and_mirrors_of_others_stay() {
 }
 
 #[test]
-fn all_and_some_change_into_each_other() {
+fn switches_between_all_ports_and_selected_ports() {
     let mut database = switch();
     let all = |database: &Database| {
         database.replica().table("Mirror").unwrap().rows().next().unwrap().bool("select_all")
@@ -85,7 +85,7 @@ fn all_and_some_change_into_each_other() {
 }
 
 #[test]
-fn k_171_one_mirror_of_the_name_is_enough() {
+fn duplicate_mirrors_are_removed() {
     let mut database = switch();
     mirror_towards(&mut database, &[]);
     let (bridge, second) = (view(&database).bridge("br-int").unwrap().uuid, Uuid::new_v4());

@@ -1,10 +1,7 @@
-//! The local Open vSwitch by its database: one session, typed views, pure
-//! transactions.
+//! The client of the local Open vSwitch database.
 //!
-//! In: the session's events, and wishes ([`PortSpec`], [`BridgeSpec`]). Out:
-//! [`View`]s behind a watch channel, which requests wait on (`ovn-installed`
-//! is an event here, never a poll), and the operations that make a wish true
-//! ([`plan`]). No process is started.
+//! One session publishes [`View`]s through a watch channel, so waits (for `ovn-installed`, say) never poll. Pure
+//! planners in [`plan`] turn a desired [`PortSpec`] or [`BridgeSpec`] into operations. `ovs-vsctl` is not used.
 
 mod goal;
 pub mod mirror;
@@ -38,33 +35,31 @@ pub const BR_INT: &str = "br-int";
 /// The node's interface in the join subnet.
 pub const OVN0: &str = "ovn0";
 
-/// How long a change waits for the database to come (back): longer than a
-/// restart of OVS, shorter than a runtime's patience.
+/// How long a change waits for the database: longer than an OVS restart, shorter than a runtime's CNI timeout.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// Why the switch could not be changed.
+/// A failure to change the OVS database.
 #[derive(Debug, thiserror::Error)]
 pub enum OvsError {
     /// The transaction failed.
-    #[error("the OVS database refused: {0}")]
+    #[error("OVS database transaction failed: {0}")]
     Transact(#[from] ovsdb::TransactError),
-    /// What the wish builds on is not there.
+    /// A prerequisite of the change is missing.
     #[error(transparent)]
     Plan(#[from] PlanError),
     /// There was no connection for too long.
     #[error("no connection to the local OVS database for {PATIENCE:?}")]
     NotConnected,
-    /// A row that the transaction changed was gone when it ran, or what it must not overwrite had changed.
-    #[error("the OVS database changed meanwhile")]
+    /// A row that the transaction changes was deleted, or a precondition no longer held.
+    #[error("the OVS database was changed concurrently")]
     Raced,
 }
 
-/// What a transaction came to.
+/// The result of a transaction.
 type Outcome = Result<Vec<OperationResult>, TransactError>;
 
-/// Transactions whose replies are on their way. Replies are taken from the
-/// session's ordered stream, after the updates that they caused: when a commit
-/// returns, the view shows it.
+/// Transactions awaiting a reply. Replies arrive in order after the updates they caused, so the view reflects a
+/// commit by the time it returns.
 #[derive(Default)]
 struct Pending {
     next: AtomicU64,
@@ -82,7 +77,7 @@ impl Pending {
     fn settle(&self, tag: u64, outcome: Outcome) {
         let sender = self.waiting.lock().unwrap_or_else(PoisonError::into_inner).remove(&tag);
         if let Some(sender) = sender {
-            // The call may have been given up.
+            // The caller may have been cancelled.
             let _ = sender.send(outcome);
         }
     }
@@ -98,7 +93,7 @@ pub struct Ovs {
 }
 
 impl Ovs {
-    /// Starts the session. Connecting, and connecting again, goes on behind it.
+    /// Starts the session, which connects and reconnects in the background.
     pub fn connect(endpoints: Vec<Endpoint>) -> Self {
         let mut options = Options::new(endpoints, "Open_vSwitch")
             .table(
@@ -150,25 +145,25 @@ impl Ovs {
                         tracing::info!(?endpoint, "connected to the OVS database");
                     }
                     Event::Disconnected { reason } => {
-                        tracing::warn!(reason, "the OVS database is gone; connecting again");
+                        tracing::warn!(reason, "lost the OVS database connection; reconnecting");
                         sender.send_modify(View::disconnected);
                     }
-                    Event::Resync { reason } => tracing::warn!(reason, "the OVS database is read again"),
+                    Event::Resync { reason } => tracing::warn!(reason, "resyncing the OVS database"),
                     Event::Reply { tag, result } => replies.settle(tag, result),
                     Event::SchemaChanged { schema, present, absent } => {
                         tracing::warn!(schema = %schema.version, ?present, ?absent, "the OVS database's schema changed");
                     }
-                    // None is asked for.
+                    // No lock is requested.
                     Event::Lock { .. } => {}
                 }
             }
-            // Nobody will answer any more.
+            // Fail the transactions that are still pending.
             replies.waiting.lock().unwrap_or_else(PoisonError::into_inner).clear();
         });
         Self { session, views, pending, metrics: None }
     }
 
-    /// Measures transactions.
+    /// Records transaction latencies in `metrics`.
     #[must_use]
     pub fn measured(mut self, metrics: Arc<Metrics>) -> Self {
         self.metrics = Some(metrics);
@@ -197,14 +192,11 @@ impl Ovs {
         let _ = views.wait_for(View::is_connected).await;
     }
 
-    /// Runs a transaction; nothing is sent when there is nothing to do. On
-    /// return the view shows what was committed. Every
-    /// operation that changes an existing row must have found it, since a
-    /// mutation of a missing row succeeds silently.
+    /// Runs a transaction, unless it is empty. The view reflects the commit on return.
     ///
     /// # Errors
-    /// [`OvsError::Raced`] when a row was missing, or an operation that waits
-    /// for what it knows did not find it so: look again, then decide.
+    /// [`OvsError::Raced`] if a `wait` failed, or an update or mutation matched no row (which OVSDB treats as
+    /// success). The caller should plan again.
     pub async fn commit(&self, operations: Vec<Operation>) -> Result<(), OvsError> {
         if operations.is_empty() {
             return Ok(());
@@ -222,7 +214,7 @@ impl Ovs {
             metrics.ovs_request(outcome.is_ok(), started.elapsed());
         }
         let results: Vec<OperationResult> = match outcome {
-            // What a plan builds on had changed already (`plan::edit_root_external_ids`).
+            // A precondition failed; see `plan::edit_root_external_ids`.
             Err(error) if error.kind == TransactErrorKind::WaitTimedOut => return Err(OvsError::Raced),
             outcome => outcome?,
         };
@@ -231,8 +223,7 @@ impl Ovs {
         if raced { Err(OvsError::Raced) } else { Ok(()) }
     }
 
-    /// Waits until ovs-vswitchd has acted on everything that asked for it ([`plan::ask_for_applying`]); `false` if it
-    /// takes too long.
+    /// Waits until ovs-vswitchd has applied all changes marked with [`plan::ask_for_applying`]. `false` on timeout.
     pub async fn applied(&self) -> bool {
         let (asked, _) = self.view().configurations();
         let mut views = self.views.clone();
@@ -240,9 +231,8 @@ impl Ovs {
         tokio::time::timeout(PATIENCE, wait).await.is_ok_and(|view| view.is_ok())
     }
 
-    /// Takes a port out of the switch and waits until ovs-vswitchd has let go of its device; `false` if it takes too
-    /// long. A port that comes back under the same name at once would be taken for the same, and its new device not be
-    /// opened.
+    /// Removes a port and waits until ovs-vswitchd has released its device; `false` on timeout. Without the wait, a
+    /// port re-added under the same name would be taken for the old one and its new device never opened.
     ///
     /// # Errors
     /// When the database refuses.
@@ -251,8 +241,7 @@ impl Ovs {
         Ok(self.applied().await)
     }
 
-    /// Makes a wish true: plans against the current view and commits; plans
-    /// again when the database had changed meanwhile.
+    /// Plans against the current view and commits, replanning after a concurrent change.
     ///
     /// # Errors
     /// When the plan is impossible, or the database refuses.
@@ -269,7 +258,7 @@ impl Ovs {
                 Err(OvsError::Raced) if attempts < 3 => attempts += 1,
                 result => return result,
             }
-            // The update that explains the race may still be on its way.
+            // The concurrent update may not have arrived yet.
             let mut views = self.views.clone();
             let _ = tokio::time::timeout(Duration::from_millis(100), views.changed()).await;
         }

@@ -1,5 +1,4 @@
-//! Wishes for the local OVS database, turned into transactions. Pure: a view
-//! in, operations out; an empty list means that the wish is true already.
+//! Pure planners that turn a desired port or bridge into OVSDB operations. An empty list means it is up to date.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,16 +11,16 @@ pub use super::root::{
 };
 use super::view::View;
 
-/// The wish builds on something that is not there.
+/// A missing or conflicting prerequisite.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PlanError {
     /// The bridge does not exist (yet).
-    #[error("there is no bridge {0}")]
+    #[error("bridge {0} does not exist")]
     NoBridge(String),
     /// The database has no root row: ovs-vswitchd never ran.
     #[error("the OVS database is not initialised")]
     NoRoot,
-    /// Someone else's port has the name.
+    /// A port of this name is on another bridge.
     #[error("port {0} is on bridge {1}")]
     OnOtherBridge(String, String),
 }
@@ -150,9 +149,8 @@ pub fn remove_bridge(view: &View, name: &str) -> Result<Vec<Operation>, PlanErro
         .collect())
 }
 
-/// Makes a port, or makes it as wished. Another interface that carries the
-/// same `iface-id` loses it: of several sandboxes of one pod only the newest
-/// owns the logical port.
+/// Creates or updates a port. Removes its `iface-id` from any other interface, so that only a pod's newest sandbox
+/// owns the logical switch port.
 ///
 /// # Errors
 /// When the bridge is missing, or the port is on another one.
@@ -220,7 +218,7 @@ fn insert_port(bridge: Uuid, spec: &PortSpec, operations: &mut Vec<Operation>) {
         .push(Operation::mutate("Bridge").by_uuid(bridge).insert_set("ports", Value::uuids([port])).build());
 }
 
-/// What the wish says of the Port row's VLANs.
+/// The VLAN columns of the Port row.
 fn port_columns(spec: &PortSpec) -> Vec<(&'static str, Value)> {
     let mut columns = Vec::new();
     columns.extend(spec.tag.map(|tag| ("tag", Value::integers([i64::from(tag)]))));
@@ -270,7 +268,7 @@ fn update_port(view: &View, spec: &PortSpec, operations: &mut Vec<Operation>) {
         operations.push(Operation::update("Interface").by_uuid(interface.uuid()).columns(columns).build());
     }
     if let Some(qos) = &spec.qos {
-        // By the marks that the interface is going to have.
+        // Use the external IDs that the interface is about to get.
         let marks = qos::marks(|key| {
             spec.external_ids.get(key).cloned().or_else(|| interface.external_id(key).map(str::to_owned))
         });
@@ -295,8 +293,7 @@ pub fn remove_port(view: &View, name: &str) -> Vec<Operation> {
     operations
 }
 
-/// Removes a port, so that [`super::Ovs::applied`] tells when ovs-vswitchd has
-/// let go of its device.
+/// Removes a port such that [`super::Ovs::applied`] waits for ovs-vswitchd to release its device.
 pub fn forget_port(view: &View, name: &str) -> Vec<Operation> {
     let mut operations = remove_port(view, name);
     if !operations.is_empty() {

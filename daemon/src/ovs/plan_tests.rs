@@ -125,7 +125,7 @@ fn only_the_newest_sandbox_owns_the_logical_port() {
 }
 
 #[test]
-fn what_a_port_builds_on_must_be_there() {
+fn missing_prerequisites_are_errors() {
     let mut database = database();
     let mut spec = pod_port("a_h", "a.web");
     spec.bridge = "br-none".into();
@@ -162,7 +162,7 @@ fn a_bridge_is_made_changed_and_removed() {
 }
 
 #[test]
-fn the_switchs_own_keys_are_left_alone() {
+fn keys_set_by_ovs_are_left_alone() {
     let mut database = database();
     let ids = |pairs: &[(&str, &str)]| {
         pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect::<BTreeMap<_, _>>()

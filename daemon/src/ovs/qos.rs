@@ -1,8 +1,7 @@
-//! Rows that limit a port: policing on its Interface, a QoS with its Queue on its Port (node contract §2.8).
+//! Plans the rows that rate-limit a port: policing on its Interface, and a QoS with a Queue on its Port.
 //!
-//! In: a view and the wanted [`PortQos`]. Out: operations, none if the rows say it already. Pure. The switch's directions
-//! are the pod's reversed: what the switch takes in, the pod sends. Whether the kernel carries a row out is another
-//! question, see [`crate::pod::qos`].
+//! OVS directions are the reverse of the pod's: OVS ingress is pod egress. Whether the kernel enforces the rows is
+//! checked in `pod::qos`.
 
 use std::collections::BTreeMap;
 
@@ -11,9 +10,9 @@ use ovsdb::{Atom, AtomMap, Operation, Row, Uuid, Value};
 use super::goal;
 use super::view::{Interface, View};
 
-/// Type of a QoS that shapes.
+/// The QoS type for shaping.
 pub const HTB: &str = "linux-htb";
-/// Type of a QoS that delays and loses.
+/// The QoS type for delay and loss.
 pub const NETEM: &str = "linux-netem";
 
 /// Limits of one port, in the units of the columns.
@@ -27,7 +26,7 @@ pub struct PortQos {
     pub discipline: Option<Discipline>,
 }
 
-/// What a QoS row says.
+/// The content of a QoS row.
 #[derive(Clone, Copy, Debug, PartialEq, serde::Serialize, serde::Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Discipline {
@@ -60,7 +59,7 @@ impl Discipline {
         }
     }
 
-    /// `QoS:other_config`. The shaper's rate stands here too, as older agents wrote it (K162).
+    /// `QoS:other_config`. The rate is set here as well as on the queue, as Kube-OVN does.
     fn config(&self) -> BTreeMap<String, String> {
         let pairs = match self {
             Self::Htb { max_rate, .. } => vec![("max-rate", max_rate.to_string())],
@@ -90,11 +89,11 @@ impl Discipline {
     }
 }
 
-/// Keys that are ours to set and to take away; others in the same column are somebody else's.
+/// The managed `other_config` keys; others are left alone.
 const CONFIG_KEYS: [&str; 5] = ["max-rate", "latency", "jitter", "limit", "loss"];
 const QUEUE_KEYS: [&str; 2] = ["max-rate", "burst"];
 
-/// Owner's marks on QoS and Queue rows, by which they are found again.
+/// The external IDs that identify the owner of QoS and Queue rows.
 pub(super) fn marks(external_id: impl Fn(&str) -> Option<String>) -> BTreeMap<String, String> {
     let mut marks = BTreeMap::new();
     if let Some(id) = external_id("iface-id") {
@@ -142,7 +141,7 @@ fn insert_queue(
     [(Atom::from(0i64), Atom::from(queue))].into_iter().collect()
 }
 
-/// The limits that a port's rows ask for, somebody else's apart, or come to ([`set_first`]).
+/// The limits in a port's managed rows, or the target recorded by [`set_first`].
 pub fn of(view: &View, name: &str) -> PortQos {
     if let Some(goal) = view.interface(name).as_ref().and_then(goal::of) {
         return goal;
@@ -178,13 +177,12 @@ fn discipline_of(view: &View, port: &Row) -> Option<Discipline> {
     }
 }
 
-/// Makes the rows of a port that exists say what is wanted.
+/// Sets the limits of an existing port.
 pub fn set(view: &View, name: &str, wanted: &PortQos) -> Vec<Operation> {
     say(view, name, wanted, None)
 }
 
-/// Makes them say something else first, for the switch to act on, and keeps beside it what they come to by the next
-/// [`set`]: who finds them in between, [`of`] tells that.
+/// Writes the intermediate limits `first` and records `wanted`, which [`of`] returns until the next [`set`].
 pub fn set_first(view: &View, name: &str, first: &PortQos, wanted: &PortQos) -> Vec<Operation> {
     say(view, name, first, Some(wanted))
 }
@@ -198,7 +196,7 @@ fn say(view: &View, name: &str, said: &PortQos, goal: Option<&PortQos>) -> Vec<O
     operations
 }
 
-/// As [`of`]; `None` if it is nothing that [`set`] writes.
+/// Like [`of`], but `None` if the rows are not in the form that [`set`] writes.
 pub fn read(view: &View, name: &str) -> Option<PortQos> {
     let (port, interface) = (view.port(name)?, view.interface(name)?);
     let read = of(view, name);
@@ -209,10 +207,10 @@ pub fn read(view: &View, name: &str) -> Option<PortQos> {
     (!unreadable && set(view, name, &read).is_empty()).then_some(read)
 }
 
-/// What a port's rows have to say, and ovs-vswitchd to act on, before they can say what is wanted; `None` if they can at
-/// once. It takes other values of a `linux-netem` for itself and tells the kernel nothing of them
-/// (`netem_qdisc_set` of its `netdev-linux.c`), so that it has to let go of the old ones first. Rows that come and go in
-/// one transaction are one change to it.
+/// The intermediate limits that ovs-vswitchd must apply before `wanted`, if any.
+///
+/// ovs-vswitchd does not pass changed `linux-netem` values to the kernel (`netem_qdisc_set` in `netdev-linux.c`), so
+/// the old QoS has to be removed first. That takes a separate transaction, or it sees only one change.
 pub fn before(view: &View, name: &str, wanted: &PortQos) -> Option<PortQos> {
     let config = wanted.discipline.filter(|discipline| discipline.kind() == NETEM)?.config();
     let qos = qos_of(view, view.port(name)?).filter(|qos| qos.str("type") == Some(NETEM) && is_ours(qos))?;
@@ -222,7 +220,7 @@ pub fn before(view: &View, name: &str, wanted: &PortQos) -> Option<PortQos> {
     (!same).then(|| PortQos { discipline: None, ..wanted.clone() })
 }
 
-/// As [`set`], with the owner's marks given.
+/// Like [`set`], with explicit owner IDs.
 pub(super) fn set_marked(
     view: &View,
     name: &str,
@@ -233,7 +231,7 @@ pub(super) fn set_marked(
     say_marked(view, name, marks, (wanted, None), operations);
 }
 
-/// Makes rows say `said`, and beside them what that comes to, if it is not that.
+/// Writes the limits and records the target, if there is one.
 fn say_marked(
     view: &View,
     name: &str,
@@ -264,7 +262,7 @@ fn qos_of<'a>(view: &'a View, port: &Row) -> Option<&'a Row> {
     view.qos(&port.get("qos")?.set_uuids().next()?)
 }
 
-/// Whether the port's QoS was made for its port, by us or by Kube-OVN; another one is somebody else's.
+/// Whether Weir or Kube-OVN created this row.
 fn is_ours(qos: &Row) -> bool {
     qos.map_get("external_ids", "iface-id").is_some() || qos.map_get("external_ids", "pod").is_some()
 }
@@ -288,7 +286,7 @@ fn set_discipline(
         (Some(wanted), Some(qos)) if qos.str("type") == Some(wanted.kind()) && is_ours(qos) => {
             edit(view, qos, marks, wanted, operations);
         }
-        // Another kind, or somebody else's row, which is let go but not deleted.
+        // Replace a QoS of another type. A foreign one is detached but not deleted.
         (Some(wanted), present) => {
             if present.is_some_and(is_ours) {
                 remove(view, port, operations);
@@ -301,8 +299,8 @@ fn set_discipline(
     }
 }
 
-/// Takes our keys away where somebody else's would be lost with the rows; `false` if nothing else is in them. A
-/// `linux-netem` has no other keys that mean anything, and goes only as a whole ([`before`]).
+/// Removes only the managed keys if the rows also hold foreign ones; returns `false` if they do not. A `linux-netem`
+/// QoS is always removed whole (see [`before`]).
 fn strip(view: &View, qos: &Row, operations: &mut Vec<Operation>) -> bool {
     if qos.str("type") == Some(NETEM) {
         return false;
@@ -378,8 +376,8 @@ fn set_keys(
     }
 }
 
-/// Deletes a port's QoS and queues. They are roots, so nothing collects them; the port lets go first, for it is
-/// collected only after references are checked.
+/// Deletes a port's QoS and queues, which are root rows and not garbage-collected. The reference is cleared first,
+/// because references are checked before the port is collected.
 pub(super) fn remove(view: &View, port: &Row, operations: &mut Vec<Operation>) {
     let qos: Vec<Uuid> = port.get("qos").into_iter().flat_map(Value::set_uuids).collect();
     if qos.is_empty() {
@@ -397,8 +395,7 @@ fn delete(view: &View, qos: &Uuid, operations: &mut Vec<Operation>) {
     operations.extend(queues.map(|uuid| Operation::delete("Queue").by_uuid(uuid).build()));
 }
 
-/// Deletes rows that were made for pods' ports and hang on nothing any more: left by an agent that died, or by one that
-/// lost its pod.
+/// Deletes pod QoS and Queue rows that nothing refers to, such as those left by a crash.
 pub fn sweep(view: &View) -> Vec<Operation> {
     let used: std::collections::BTreeSet<Uuid> =
         view.ports().filter_map(|port| port.get("qos")).flat_map(Value::set_uuids).collect();

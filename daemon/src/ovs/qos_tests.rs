@@ -37,7 +37,7 @@ fn config(row: &Row) -> Vec<String> {
 }
 
 #[test]
-fn k_162_the_rate_stands_on_the_qos_and_on_queue_0() {
+fn the_rate_is_set_on_the_qos_and_on_queue_0() {
     let mut database = database();
     carry_out(&mut database, |view| ensure_port(view, &spec(shaped(HTB_2M))));
     let (qos, queue) = rows(&database);
@@ -66,7 +66,7 @@ fn what_was_written_is_read_as_it_was() {
 }
 
 #[test]
-fn k_164_a_change_edits_the_rows_and_the_end_removes_them() {
+fn a_change_edits_the_rows_and_no_limit_removes_them() {
     let mut database = database();
     carry_out(&mut database, |view| ensure_port(view, &spec(shaped(HTB_2M))));
     let before = rows(&database).0.unwrap().uuid;
@@ -83,7 +83,7 @@ fn k_164_a_change_edits_the_rows_and_the_end_removes_them() {
 }
 
 #[test]
-fn a_port_takes_its_rows_along() {
+fn removing_a_port_removes_its_qos_rows() {
     for discipline in [HTB_2M, Discipline::Netem { latency: 1000, jitter: 0, limit: 0, loss: 0.5 }] {
         let mut database = database();
         carry_out(&mut database, |view| ensure_port(view, &spec(shaped(discipline))));
@@ -128,9 +128,9 @@ fn rows_are_read_as_they_were_written() {
     assert_eq!(read(&view(&database), "a_h"), None);
 }
 
-/// Other values reach the kernel only if the switch has let go of the old ones.
+/// New netem values reach the kernel only after OVS has removed the old ones.
 #[test]
-fn another_netem_comes_after_none() {
+fn a_netem_change_takes_two_steps() {
     let mut database = database();
     let netem = |latency| shaped(Discipline::Netem { latency, jitter: 0, limit: 0, loss: 0.0 });
     carry_out(&mut database, |view| ensure_port(view, &spec(netem(10_000))));
@@ -142,7 +142,7 @@ fn another_netem_comes_after_none() {
     let policed = PortQos { policing_rate: 1000, policing_burst: 800, ..netem(20_000) };
     let first = before(&view(&database), "a_h", &policed).unwrap();
     assert_eq!(first, PortQos { discipline: None, ..policed.clone() });
-    // A key that nobody reads keeps nothing in place.
+    // A foreign key does not preserve a netem row.
     let pairs: AtomMap = [(Atom::from("x"), Atom::from("1"))].into_iter().collect();
     database.must(&[Operation::mutate("QoS").by_uuid(old).set_map("other_config", pairs).build()]);
     carry_out(&mut database, |view| Ok(set(view, "a_h", &first)));
@@ -152,13 +152,13 @@ fn another_netem_comes_after_none() {
     let new = rows(&database).0.unwrap();
     assert_ne!(new.uuid, old);
     assert_eq!(config(&new), ["latency=20000"]);
-    // From and to a shaper of another type the switch does both itself.
+    // OVS handles a change of QoS type itself.
     carry_out(&mut database, |view| Ok(set(view, "a_h", &shaped(HTB_2M))));
     assert_eq!(before(&view(&database), "a_h", &policed), None);
 }
 
 #[test]
-fn a_queue_that_holds_more_than_ours_stays() {
+fn a_queue_with_foreign_keys_is_kept() {
     let mut database = database();
     carry_out(&mut database, |view| ensure_port(view, &spec(shaped(HTB_2M))));
     let queue = rows(&database).1.unwrap();
@@ -171,7 +171,7 @@ fn a_queue_that_holds_more_than_ours_stays() {
 }
 
 #[test]
-fn somebody_elses_qos_is_let_go_and_kept() {
+fn a_foreign_qos_is_detached_but_kept() {
     let mut database = database();
     carry_out(&mut database, |view| ensure_port(view, &spec(PortQos::default())));
     let (port, theirs) = (view(&database).port("a_h").unwrap().uuid, Uuid::new_v4());
@@ -195,7 +195,7 @@ fn policing_is_set_and_taken_away() {
         view(database).interface("a_h").unwrap().column(name).and_then(Value::as_i64)
     };
     assert_eq!(column(&database, "ingress_policing_rate"), Some(1000));
-    // Another wish about the same port that says nothing of limits.
+    // A spec without `qos` leaves the limits alone.
     let mut other = spec(PortQos::default());
     other.qos = None;
     carry_out(&mut database, |view| ensure_port(view, &other));
@@ -221,9 +221,9 @@ fn rows_of_dead_ports_are_swept_and_others_kept() {
     assert!(rows(&database).0.is_some() && rows(&database).1.is_some());
 }
 
-/// An agent that dies between the two tells by the rows what was wanted.
+/// After a crash between the two steps, the target can be read from the rows.
 #[test]
-fn rows_that_say_something_else_first_tell_what_they_come_to() {
+fn intermediate_rows_record_the_target() {
     let mut database = database();
     let netem = Discipline::Netem { latency: 5000, jitter: 0, limit: 7, loss: 1.5 };
     carry_out(&mut database, |view| ensure_port(view, &spec(shaped(HTB_2M))));
@@ -240,7 +240,7 @@ fn rows_that_say_something_else_first_tell_what_they_come_to() {
     assert_eq!(read(&view(&database), "a_h"), Some(wanted.clone()));
     assert_eq!(set(&view(&database), "a_h", &wanted), []);
     assert_eq!(count(&database), before - 1, "it is said no more");
-    // Who makes the port as wanted ends it too.
+    // `ensure_port` clears the record too.
     carry_out(&mut database, |view| Ok(set_first(view, "a_h", &first, &wanted)));
     carry_out(&mut database, |view| ensure_port(view, &spec(shaped(HTB_2M))));
     assert_eq!(of(&view(&database), "a_h"), shaped(HTB_2M));

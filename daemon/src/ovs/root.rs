@@ -1,5 +1,4 @@
-//! Wishes for maps of the root row and of bridges, and the question whether the switch has acted. Pure, as [`super::plan`],
-//! which hands them on.
+//! Planners for the external IDs of the root row and of bridges, and for `next_cfg`. Re-exported by [`super::plan`].
 
 use std::collections::BTreeMap;
 
@@ -26,8 +25,8 @@ pub fn set_root_external_ids(
         .collect())
 }
 
-/// Changes keys of `Open_vSwitch:external_ids` by what they are now (`None` takes one away), and only if nobody changed
-/// any meanwhile: the transaction fails then.
+/// Compare-and-swap on `Open_vSwitch:external_ids`: `edit` computes new values from the current ones (`None` removes
+/// a key), and the transaction fails if any key changed meanwhile.
 ///
 /// # Errors
 /// Without a root row.
@@ -63,10 +62,10 @@ pub fn edit_root_external_ids(
     Ok(operations)
 }
 
-/// A wish with [`ask_for_applying`] in it, if there is anything to do.
+/// Appends [`ask_for_applying`] to a non-empty plan.
 ///
 /// # Errors
-/// Those of the wish.
+/// Those of the plan.
 pub fn and_apply(
     view: &View,
     wish: impl FnOnce(&View) -> Result<Vec<Operation>, PlanError>,
@@ -78,7 +77,7 @@ pub fn and_apply(
     Ok(operations)
 }
 
-/// Asks ovs-vswitchd to tell, by `cur_cfg`, when it has acted on the transaction that this is part of.
+/// Increments `next_cfg`, so that `cur_cfg` shows when ovs-vswitchd has applied this transaction.
 pub fn ask_for_applying(view: &View) -> Option<Operation> {
     let root = view.root()?;
     Some(
@@ -86,7 +85,7 @@ pub fn ask_for_applying(view: &View) -> Option<Operation> {
     )
 }
 
-/// Takes keys of `Open_vSwitch:external_ids` away.
+/// Removes keys from `Open_vSwitch:external_ids`.
 ///
 /// # Errors
 /// Without a root row.
@@ -102,7 +101,7 @@ pub fn delete_root_external_ids(view: &View, keys: &[&str]) -> Result<Vec<Operat
     ])
 }
 
-/// Takes keys of a bridge's external ids away; of a missing one there are none.
+/// Removes keys from a bridge's external IDs, if the bridge exists.
 pub fn forget_bridge_ids(view: &View, name: &str, keys: &[&str]) -> Vec<Operation> {
     let Some(bridge) = view.bridge(name) else { return Vec::new() };
     let there = keys.iter().copied().filter(|key| bridge.map_get("external_ids", key).is_some());

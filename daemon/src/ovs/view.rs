@@ -13,7 +13,7 @@ pub struct View {
     connected: bool,
 }
 
-/// What became of a port that ovn-controller has to install.
+/// Whether ovn-controller has installed a port's flows.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Installed {
     /// `external_ids:ovn-installed` is `true`.
@@ -26,7 +26,7 @@ pub enum Installed {
     Missing,
 }
 
-/// An Interface row, as far as we use it.
+/// An Interface row.
 #[derive(Clone)]
 pub struct Interface(Arc<Row>);
 
@@ -56,7 +56,7 @@ impl Interface {
         self.0.get(name)
     }
 
-    /// What ovs-vswitchd complains about.
+    /// The `error` column, set by ovs-vswitchd.
     pub fn error(&self) -> Option<&str> {
         self.optional("error")
     }
@@ -76,7 +76,7 @@ impl Interface {
         self.0.str("type").unwrap_or_default()
     }
 
-    /// One of ours: plugged for a pod by Kube-OVN or Weir.
+    /// Whether Kube-OVN or Weir created it for a pod.
     pub fn is_pod_port(&self) -> bool {
         self.external_id("vendor") == Some(crds::keys::VENDOR)
             && self.external_id("pod_name").is_some()
@@ -122,7 +122,7 @@ impl View {
         self.replica.as_ref().is_some_and(|replica| replica.schema().column(table, column).is_some())
     }
 
-    /// Numbers of the last change that was asked to be told of, and of the last one that ovs-vswitchd acted on.
+    /// `next_cfg` and `cur_cfg`: the last change requested and the last that ovs-vswitchd applied.
     pub fn configurations(&self) -> (i64, i64) {
         let number = |column| self.root().and_then(|root| root.i64(column)).unwrap_or_default();
         (number("next_cfg"), number("cur_cfg"))
@@ -169,8 +169,7 @@ impl View {
         self.table("Interface").into_iter().flat_map(Table::rows).cloned().map(Interface)
     }
 
-    /// Addresses at the other ends of tunnels: other nodes, by an address that
-    /// no Node object has when tunnels use a network of their own.
+    /// The remote IPs of all tunnels. With a dedicated tunnel network they appear in no Node object.
     pub fn tunnel_peers(&self) -> BTreeSet<IpAddr> {
         self.table("Interface")
             .into_iter()
@@ -189,8 +188,7 @@ impl View {
         ports.set_uuids().filter_map(|uuid| table?.get(&uuid)?.str("name").map(str::to_owned)).collect()
     }
 
-    /// Whether pods are switched in userspace: `br-int` says so, or is told to
-    /// become so (`ovn-bridge-datapath-type`).
+    /// Whether `br-int` uses the userspace datapath, or will because of `ovn-bridge-datapath-type`.
     pub fn is_userspace(&self) -> bool {
         self.bridge(super::BR_INT).and_then(|row| row.str("datapath_type")) == Some("netdev")
             || self.root_external_id("ovn-bridge-datapath-type") == Some("netdev")

@@ -1,8 +1,6 @@
-//! Which pod, and which of its attachments, a port of the switch serves.
+//! Maps an OVS interface to its pod and to the provider under which the pod's annotations describe it.
 //!
-//! In: an interface of the switch, the pods of this node. Out: the pod and the provider under which its annotations
-//! speak of this interface. Pure. Ports of Kube-OVN have no `ifname` and no UID among their external ids; they are
-//! recognised by their `iface-id`.
+//! Kube-OVN's ports have no `ifname` or UID in their external IDs and are recognised by `iface-id`.
 
 use std::sync::Arc;
 
@@ -13,7 +11,7 @@ use crate::pod::plug::{IF_NAME, POD_UID};
 /// Annotations that every attachment has.
 const MARKS: [&str; 3] = ["ip_address", "allocated", "mac_address"];
 
-/// The pod of an interface, unless it is gone or another one of its name.
+/// The pod of an interface, unless it was deleted or recreated.
 pub fn pod_of(interface: &Interface, pods: &Loaded<PodFacts>) -> Option<Arc<PodFacts>> {
     let key = PodFacts::key(interface.external_id("pod_namespace")?, interface.external_id("pod_name")?);
     let pod = pods.objects.get(&key)?;
@@ -21,8 +19,8 @@ pub fn pod_of(interface: &Interface, pods: &Loaded<PodFacts>) -> Option<Arc<PodF
     same.then(|| pod.clone())
 }
 
-/// The provider by which the pod's annotations speak of the interface: `ovn`, `<nad>.<ns>.ovn`, or either with the
-/// interface's name behind it when the pod has the attachment more than once.
+/// The provider prefix of the interface's annotations: `ovn` or `<nad>.<ns>.ovn`, followed by the interface name if
+/// the pod has the attachment more than once.
 pub fn provider_of(interface: &Interface, pod: &PodFacts) -> Option<String> {
     let id = interface.external_id("iface-id")?;
     let suffix = interface.external_id(IF_NAME).map(|name| format!(".{name}"));
@@ -88,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn attachments_are_told_apart() {
+    fn attachments_are_distinguished() {
         let pod = pod(&["ovn", "net.web.ovn", "twice.web.ovn.net1", "twice.web.ovn.net2", "ovn.net3"]);
         for (id, ifname, provider) in [
             ("a.web", Some("eth0"), Some("ovn")),
@@ -107,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn a_machines_port_has_the_machines_name() {
+    fn a_vm_port_is_named_after_the_vm() {
         let mut pod = pod(&["ovn"]);
         pod.annotations.insert(crds::keys::VIRTUAL_MACHINE.into(), "vm".into());
         assert_eq!(provider_of(&interface(&[("iface-id", "vm.web")]), &pod).as_deref(), Some("ovn"));

@@ -1,7 +1,4 @@
-//! The traffic mirror (node contract §2.9): port `mirror0`, mirror `m0`, and which pods are in it.
-//!
-//! In: flags, pods as watched, the switch's rows. Out: rows, the port's link set up. Level-triggered, so membership is
-//! the same after any restart; nothing is written when it is so already.
+//! Reconciles traffic mirroring: the port `mirror0`, the mirror `m0` and its member pods.
 
 use std::collections::BTreeSet;
 
@@ -11,13 +8,13 @@ use crate::ovs::{BR_INT, Interface, OvsError, PlanError, PortSpec, plan};
 use crate::pod::attachments::{pod_of, provider_of};
 use crate::pod::plug::Plugger;
 
-/// Annotation that asks for it, by its last part.
+/// The suffix of the annotation that enables mirroring.
 pub(crate) const KEY: &str = "mirror";
 
-/// One pass.
+/// Runs one reconcile pass.
 ///
 /// # Errors
-/// When the switch can't be changed. A bridge that is not there yet is no error: ovn-controller makes it in its time.
+/// If OVS cannot be updated. A missing `br-int` is not an error: ovn-controller creates it.
 pub async fn pass(plugger: &Plugger, flags: &Flags) -> Result<(), OvsError> {
     match try_pass(plugger, flags).await {
         Err(OvsError::Plan(PlanError::NoBridge(_))) => Ok(()),
@@ -39,7 +36,7 @@ async fn try_pass(plugger: &Plugger, flags: &Flags) -> Result<(), OvsError> {
     };
     plugger.ovs.apply(|view| plan::ensure_port(view, &spec)).await?;
     let pods = plugger.cluster.pods.get();
-    // Without a complete list of pods nobody is to lose a membership.
+    // Do not remove members based on an incomplete pod list.
     if !flags.enable_mirror && !pods.synced {
         return Ok(());
     }
@@ -52,7 +49,7 @@ async fn try_pass(plugger: &Plugger, flags: &Flags) -> Result<(), OvsError> {
                     let provider = provider_of(&interface, &pod)?;
                     Some(pod.boolean(&provider, KEY) == Ok(Some(true)))
                 });
-                // A pod that is not known is not judged.
+                // Leave ports of unknown pods alone.
                 let Some(wanted) = wanted else { continue };
                 managed.insert(interface.name().to_owned());
                 if wanted {
@@ -71,7 +68,7 @@ async fn try_pass(plugger: &Plugger, flags: &Flags) -> Result<(), OvsError> {
     Ok(())
 }
 
-/// The port's link has to be up, or what is mirrored is thrown away.
+/// Sets the output link up; otherwise mirrored packets are dropped.
 async fn set_up(plugger: &Plugger, output: &str) {
     let host = &plugger.host.netlink;
     let done = match host.link(output).await {
@@ -80,6 +77,6 @@ async fn set_up(plugger: &Plugger, output: &str) {
         Err(error) => Err(error),
     };
     if let Err(error) = done {
-        tracing::warn!(link = output, error = %error, "the mirror's port can't be set up");
+        tracing::warn!(link = output, error = %error, "failed to set the mirror interface up");
     }
 }

@@ -1,7 +1,5 @@
-//! The loop that keeps settings of ports which live with their pods: limits, mirror, and the host's silence on their links.
-//!
-//! In: changes of pods, of this node, of the switch, and of the mirror's link. Out: passes of [`Keeper`] and of
-//! [`mirror::pass`]. Both are level-triggered: an event only says when to look, a slow pass looks at the kernel anyway.
+//! The loop that reconciles per-port settings: QoS ([`Keeper`]), mirroring ([`mirror::pass`]) and isolation from the
+//! host stack.
 
 use std::sync::Arc;
 
@@ -17,21 +15,20 @@ use crate::pod::mirror;
 use crate::pod::plug::Plugger;
 use crate::pod::qos::{Keeper, NODE_SHAPER};
 
-/// Events of one cause come in bunches.
+/// The debounce delay.
 const GATHER: Duration = Duration::from_millis(50);
-/// While CNI calls run, passes are that far apart: they would take the
-/// processor from the calls.
+/// The minimum interval between passes while CNI calls run, to leave them the CPU.
 const BUSY: Duration = Duration::from_secs(1);
-/// Pause after a pass that could not do everything.
+/// The delay before retrying an incomplete pass.
 const RETRY: Duration = Duration::from_secs(2);
-/// The kernel is looked at this often even if nothing happened.
+/// The interval at which kernel state is verified.
 const VERIFY: Duration = Duration::from_secs(60);
 
-/// Disciplines and settings that others change all the time are looked at this often.
+/// The minimum interval between checks triggered by qdisc or sysctl changes.
 const TOUCHED: Duration = Duration::from_secs(2);
 
-/// Silences the links on which the host would hear pods past OVN: the mirror's, and with the userspace datapath the pods'
-/// own. Whether that is done.
+/// Isolates the mirror link and, with the userspace datapath, pod veths from the host stack. Returns whether it
+/// succeeded.
 async fn silence(plugger: &Plugger, flags: &Flags) -> bool {
     let view = plugger.ovs.view();
     let ends =
@@ -39,7 +36,7 @@ async fn silence(plugger: &Plugger, flags: &Flags) -> bool {
     let mirror = view.port_names(BR_INT).take(&flags.mirror_iface);
     let done = plugger.host.silence(ends.map(|end| end.name().to_owned()).chain(mirror).collect()).await;
     let done =
-        done.inspect_err(|error| tracing::warn!(%error, "the host may hear pods past OVN; trying again"));
+        done.inspect_err(|error| tracing::warn!(%error, "failed to isolate pod veths from the host stack; traffic may bypass OVN; retrying"));
     done.is_ok() && view.is_connected()
 }
 
@@ -54,9 +51,9 @@ pub async fn keep_ports(
     let (mut pods, mut nodes) = (plugger.cluster.pods.subscribe(), plugger.cluster.nodes.subscribe());
     let (mut views, mut network) = (plugger.ovs.subscribe(), plugger.network.clone());
     let (mut verified, mut told) = (None, None::<String>);
-    // Somebody changed a queueing discipline.
+    // A qdisc changed.
     let mut touched = false;
-    // No setting of a link has changed since they were looked at.
+    // The isolation sysctls are known to be in place.
     let mut silent = false;
     loop {
         pods.mark_unchanged();
@@ -68,7 +65,7 @@ pub async fn keep_ports(
         let passed = keeper.pass(verify).await;
         let mirrored = mirror::pass(&plugger, &flags).await.map_err(|error| error.to_string()).err();
         if let Some(problem) = mirrored.as_ref().filter(|problem| told.as_ref() != Some(problem)) {
-            tracing::warn!(problem, "the mirror can't be set up; trying again");
+            tracing::warn!(problem, "failed to set up the mirror; retrying");
         }
         told = mirrored;
         if verify || !silent {
@@ -77,7 +74,7 @@ pub async fn keep_ports(
         let again = told.is_some() || passed.again || !silent;
         match (verify, passed.again) {
             (true, false) => verified = Some(Instant::now()),
-            // What it could not do, the next one finds only if it looks as well.
+            // The retry must verify the kernel state again.
             (true, true) => touched = true,
             (false, _) => {}
         }
@@ -114,7 +111,7 @@ pub async fn keep_ports(
                     }
                     Ok(Change::Traffic) => {
                         touched = true;
-                        // Our own changes are reported too, and others' may come all the time.
+                        // Rate-limit: the daemon's own changes are reported too, and others may be constant.
                         next = next.min(verified.map_or_else(Instant::now, |at| at + TOUCHED));
                     }
                     Ok(_) => {}
@@ -124,7 +121,7 @@ pub async fn keep_ports(
         }
         let first = Instant::now();
         sleep(GATHER).await;
-        // A call settles its own port, and a pass looks at all of them.
+        // ADD configures its own port, so wait for a pause in CNI calls.
         while plugger.idle() < GATHER && first.elapsed() < BUSY {
             sleep(GATHER).await;
         }

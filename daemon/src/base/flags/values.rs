@@ -1,10 +1,10 @@
-//! Values of flags, and how they are read.
+//! Flag value types and their parsers.
 
 use std::net::IpAddr;
 
 use clap::ValueEnum;
 
-/// How packets travel between nodes.
+/// The tunnel encapsulation between nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum NetworkType {
     /// Geneve, UDP 6081.
@@ -13,12 +13,12 @@ pub enum NetworkType {
     Vxlan,
     /// STT, TCP 7471.
     Stt,
-    /// No tunnels: pods on the physical network; sized as geneve.
+    /// No tunnels: pods are on the physical network. The MTU is computed as for Geneve.
     Vlan,
 }
 
 impl NetworkType {
-    /// Bytes of a packet that the encapsulation takes (node contract §3.2).
+    /// Encapsulation overhead in bytes, with Kube-OVN's values.
     pub fn overhead(self, encap_is_ipv6: bool) -> u32 {
         let base = match self {
             Self::Geneve | Self::Vlan => 100,
@@ -38,7 +38,7 @@ pub(super) fn go_bool(text: &str) -> Result<bool, String> {
     }
 }
 
-/// Ports and ranges of ports, first and last.
+/// Inclusive port ranges.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Ports(pub Vec<(u16, u16)>);
 
@@ -48,19 +48,19 @@ pub(super) fn parse_ports(text: &str) -> Result<Ports, String> {
         let port = |text: &str| text.trim().parse::<u16>().ok().filter(|port| *port > 0);
         match (port(first), port(last)) {
             (Some(first), Some(last)) if first <= last => Ok((first, last)),
-            _ => Err(format!("{part:?} is no port and no range of ports; write 6641-6648,10665")),
+            _ => Err(format!("{part:?} is not a port or port range; example: 6641-6648,10665")),
         }
     };
     let parts = text.split(',').map(str::trim).filter(|part| !part.is_empty());
     parts.map(one).collect::<Result<_, _>>().map(Ports)
 }
 
-/// Addresses.
+/// A list of IP addresses.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Addresses(pub Vec<IpAddr>);
 
 pub(super) fn parse_addresses(text: &str) -> Result<Addresses, String> {
-    let one = |part: &str| part.parse().map_err(|_| format!("{part:?} is no address"));
+    let one = |part: &str| part.parse().map_err(|_| format!("{part:?} is not an IP address"));
     let parts = text.split(',').map(str::trim).filter(|part| !part.is_empty());
     parts.map(one).collect::<Result<_, _>>().map(Addresses)
 }

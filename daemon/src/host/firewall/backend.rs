@@ -1,5 +1,5 @@
-//! Which of the two iptables kinds a host uses. Rules of ours in the other one would be seen by nobody who looks, and
-//! could act twice.
+//! Detection of the host's iptables backend. Rules in the other backend would be invisible to operators and could
+//! apply twice.
 
 use std::path::Path;
 
@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Family, Result, Tools};
 
-/// The two implementations.
+/// An iptables backend.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Backend {
@@ -18,7 +18,7 @@ pub enum Backend {
 }
 
 impl Backend {
-    /// Its name in program names.
+    /// The backend's name as it appears in program names.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Nft => "nft",
@@ -26,7 +26,7 @@ impl Backend {
         }
     }
 
-    /// The other one.
+    /// The other backend.
     #[must_use]
     pub fn other(self) -> Self {
         match self {
@@ -35,7 +35,7 @@ impl Backend {
         }
     }
 
-    /// `iptables-nft-save` and its like; `verb` is `save` or `restore`.
+    /// A program name such as `iptables-nft-save`; `verb` is `save` or `restore`.
     pub fn program(self, family: Family, verb: &str) -> String {
         let prefix = match family {
             Family::V4 => "iptables",
@@ -44,7 +44,7 @@ impl Backend {
         format!("{prefix}-{}-{verb}", self.as_str())
     }
 
-    /// `iptables-nft` and its like: the program for single questions.
+    /// The name of the single-command program, such as `iptables-nft`.
     pub fn command(self, family: Family) -> String {
         let prefix = match family {
             Family::V4 => "iptables",
@@ -53,8 +53,8 @@ impl Backend {
         format!("{prefix}-{}", self.as_str())
     }
 
-    /// Decides as Kubernetes' own images do: kubelet's hint chains say which kind it uses; without them the kind with
-    /// more rules wins; on a tie the newer one.
+    /// Detects the backend as Kubernetes' images do: by the kubelet's hint chains, else by which has more rules,
+    /// else nft.
     ///
     /// # Errors
     /// When `iptables-nft-save` can't be run. A host without legacy tables (or programs) is an nft host.
@@ -67,7 +67,7 @@ impl Backend {
             for family in families {
                 let saved = match tools.run(&backend.program(*family, "save"), &[], None).await {
                     Ok(saved) => saved,
-                    // A kernel without IPv6 need not stop anybody.
+                    // Tolerate a kernel without IPv6 or legacy tables.
                     Err(_) if backend == Self::Legacy || *family == Family::V6 => continue,
                     Err(error) => return Err(error),
                 };
@@ -84,14 +84,14 @@ impl Backend {
     }
 }
 
-/// Chains that kubelet keeps for exactly this question.
+/// Whether the kubelet's backend hint chains are present.
 fn has_hint(saved: &str) -> bool {
     saved
         .lines()
         .any(|line| line.starts_with(":KUBE-IPTABLES-HINT ") || line.starts_with(":KUBE-KUBELET-CANARY "))
 }
 
-/// Whether any legacy table is loaded, asked without loading one: merely listing a table with the legacy program would.
+/// Whether any legacy table is loaded. Reads `/proc`, because listing a table with the legacy program would load it.
 pub fn legacy_tables_in_use(proc_net: &Path) -> bool {
     ["ip_tables_names", "ip6_tables_names"]
         .iter()

@@ -1,4 +1,4 @@
-//! Runs `ipset` and the iptables family, with input, a deadline and the output of failures.
+//! Runs `ipset` and the iptables programs with a timeout.
 
 use std::process::Stdio;
 use std::time::Duration;
@@ -6,21 +6,21 @@ use std::time::Duration;
 use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
 
-/// The lock of iptables may be held by kube-proxy for seconds on a large cluster; far beyond that something hangs.
+/// On a large cluster kube-proxy can hold the iptables lock for seconds.
 const DEADLINE: Duration = Duration::from_secs(60);
 
-/// A program that could not be run or said no.
+/// A failure to run a program.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// It is not installed or not executable.
-    #[error("{program} can't be started: {reason}; it belongs into the agent's image")]
+    #[error("failed to start {program}: {reason}; it must be installed in the daemon's image")]
     Start {
         /// The program.
         program: String,
-        /// The system's words.
+        /// The OS error.
         reason: String,
     },
-    /// It ended with a failure.
+    /// It exited with a failure status.
     #[error("{program}: {message}")]
     Failed {
         /// The program with its arguments.
@@ -28,8 +28,8 @@ pub enum Error {
         /// What it wrote to standard error.
         message: String,
     },
-    /// It did not end in time.
-    #[error("{program} did not end within {} s", DEADLINE.as_secs())]
+    /// It timed out.
+    #[error("{program} timed out after {} s", DEADLINE.as_secs())]
     Hangs {
         /// The program with its arguments.
         program: String,
@@ -46,12 +46,12 @@ pub struct Tools {
 }
 
 impl Tools {
-    /// Programs found by `PATH`, in the agent's own namespace.
+    /// Runs programs from `PATH` in the daemon's namespace.
     pub fn system() -> Self {
         Self::default()
     }
 
-    /// The same, each started by the words of `prefix`.
+    /// Runs each program behind the command `prefix`.
     pub fn behind<S: Into<String>>(prefix: impl IntoIterator<Item = S>) -> Self {
         Self { prefix: prefix.into_iter().map(Into::into).collect() }
     }
@@ -91,7 +91,7 @@ impl Tools {
             .map_err(start)?;
         let stdin = child.stdin.take();
         let work = async {
-            // Written while output is read: neither side can fill a pipe and wait for the other.
+            // Write while reading the output, so that a full pipe cannot deadlock.
             let feed = async {
                 if let (Some(mut stdin), Some(input)) = (stdin, input) {
                     // A program that stops reading says why on standard error.

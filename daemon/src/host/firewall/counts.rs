@@ -1,4 +1,4 @@
-//! What `ipset` is run for, counted for the whole process: Kube-OVN's library has metrics of that.
+//! Process-wide counters of `ipset` use, for metrics that Kube-OVN also exports.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -11,7 +11,7 @@ static LINES: AtomicU64 = AtomicU64::new(0);
 static SETS: AtomicU64 = AtomicU64::new(0);
 static OURS: [AtomicU64; 2] = [const { AtomicU64::new(0) }; 2];
 
-/// The counts.
+/// A snapshot of the counters.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct IpsetCounts {
     /// Runs of the program.
@@ -22,7 +22,7 @@ pub struct IpsetCounts {
     pub lines: u64,
     /// Sets of the host, everybody's.
     pub sets: u64,
-    /// Ours by family: `inet`, `inet6`.
+    /// Managed sets by family: `inet`, `inet6`.
     pub ours: [u64; 2],
 }
 
@@ -49,7 +49,7 @@ pub(super) fn ran<T>(program: &str, input: Option<&str>, result: &Result<T>) {
     LINES.fetch_add(u64::try_from(lines).unwrap_or(u64::MAX), Ordering::Relaxed);
 }
 
-/// The host's sets were read.
+/// Records the number of sets on the host.
 pub(super) fn read(saved: &SavedSets) {
     let count = |number: usize| u64::try_from(number).unwrap_or(u64::MAX);
     SETS.store(count(saved.ours.len() + saved.others.len()), Ordering::Relaxed);

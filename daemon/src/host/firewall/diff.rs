@@ -1,9 +1,8 @@
-//! The batch for `iptables-restore --noflush` between a saved table and a wanted one.
+//! Computes the `iptables-restore --noflush` batch that turns a saved table into the desired one.
 //!
-//! Our chains are changed only if their rules differ: a few rules in place, which keeps the counters of all others, or the
-//! whole chain; either is an atomic step, in which no packet sees a half. In
-//! built-in chains only our own jumps are touched, by their text, never by an index found earlier; the one index used
-//! is where a jump is inserted. The rest of the table is not even named.
+//! A managed chain is changed only if it differs: rule by rule, which preserves the counters of the other rules, or
+//! as a whole. Either way the update is atomic. In built-in chains only Weir's jumps are touched, and they are
+//! deleted by text, never by a possibly stale index. The batch does not mention anything else.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,27 +10,27 @@ use serde::{Deserialize, Serialize};
 
 use super::ruleset::{Jump, Rule, Saved, SavedTable, Table, WantedTable};
 
-/// What a table needs.
+/// The changes to one table.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TableChange {
     /// The table.
     pub table: Table,
     /// Lines of the batch between `*table` and `COMMIT`.
     pub lines: Vec<String>,
-    /// Our chains that are written.
+    /// The managed chains that are written.
     pub chains: Vec<String>,
 }
 
-/// How this host's tools print chains that we wrote: some versions use another notation than ours. A chain is right if
-/// it is as wanted, or as it was printed just after we had written exactly that.
+/// How this host's iptables prints the chains that the daemon wrote; some versions use a different notation. A chain
+/// is up to date if it equals the desired rules or what was printed right after writing them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Learned {
     printed: BTreeMap<(Table, String), (Vec<Rule>, Vec<Rule>)>,
 }
 
 impl Learned {
-    /// Compares what was wanted with what is printed now, right after `changes` were written. Returns the chains whose
-    /// notation differs.
+    /// Records how the chains in `changes` are printed right after writing them. Returns those whose notation
+    /// differs.
     pub fn learn(
         &mut self,
         wanted: &BTreeMap<Table, WantedTable>,
@@ -66,7 +65,7 @@ impl Learned {
     }
 }
 
-/// Plans the way from the host's tables to the wanted ones. Tables that are right don't appear.
+/// Computes the changes from the saved tables to the desired ones, omitting tables that are up to date.
 pub fn diff(wanted: &BTreeMap<Table, WantedTable>, saved: &Saved, learned: &Learned) -> Vec<TableChange> {
     let nothing = SavedTable::default();
     wanted
@@ -106,7 +105,7 @@ fn table_change(name: Table, wanted: &WantedTable, saved: &SavedTable, learned: 
     for jump in &wanted.jumps {
         place(jump, saved.rules(&jump.from), &mut lines);
     }
-    // Rules inside our own chains went with the chain.
+    // Rules in managed chains are removed with their chain.
     for (chain, rules) in saved.chains.iter().filter(|(chain, _)| !chain.starts_with("OVN-")) {
         let obsolete = wanted.obsolete.get(chain).into_iter().flat_map(|obsolete| obsolete.among(rules));
         let to_nowhere = rules.iter().filter(|rule| retired.iter().any(|chain| rule.is_plain_jump_to(chain)));
@@ -116,8 +115,8 @@ fn table_change(name: Table, wanted: &WantedTable, saved: &SavedTable, learned: 
     TableChange { table: name, lines, chains }
 }
 
-/// The lines that turn a chain into the wanted one rule by rule; `None` if rewriting it is simpler: nothing much is kept,
-/// the order of what is kept differs, or equal rules make "which one" a question.
+/// Rule-by-rule edits that turn a chain into the desired one. Returns `None` if it should be rewritten instead: few
+/// rules are kept, their order differs, or there are duplicates.
 fn in_place(chain: &str, wanted: &[Rule], printed: &[Rule]) -> Option<Vec<String>> {
     let (old, new): (BTreeSet<&Rule>, BTreeSet<&Rule>) = (printed.iter().collect(), wanted.iter().collect());
     if old.len() != printed.len() || new.len() != wanted.len() {
@@ -129,7 +128,7 @@ fn in_place(chain: &str, wanted: &[Rule], printed: &[Rule]) -> Option<Vec<String
     }
     let mut lines: Vec<String> =
         printed.iter().filter(|rule| !new.contains(rule)).map(|rule| format!("-D {chain} {rule}")).collect();
-    // In order: each one's predecessors are in place when it comes.
+    // Insert in order, so that each rule's predecessors are already in place.
     lines.extend(
         wanted
             .iter()
@@ -140,7 +139,7 @@ fn in_place(chain: &str, wanted: &[Rule], printed: &[Rule]) -> Option<Vec<String
     Some(lines)
 }
 
-/// Makes sure that there is exactly one jump, early enough.
+/// Ensures that there is exactly one jump, ahead of its anchor.
 fn place(jump: &Jump, rules: &[Rule], lines: &mut Vec<String>) {
     let ours: Vec<usize> = rules
         .iter()
@@ -154,7 +153,7 @@ fn place(jump: &Jump, rules: &[Rule], lines: &mut Vec<String>) {
         ([only], None) if rules.get(*only).is_some() => return,
         ([only], Some(anchor)) if *only < anchor => return,
         ([], _) => 0,
-        // Duplicates: the first one's place is kept. All of ours before it: none, so the index holds after deletion.
+        // Of duplicates keep the first position. No deleted rule precedes it, so the index stays valid.
         ([first, ..], Some(anchor)) => (*first).min(anchor),
         ([first, ..], None) => *first,
     };

@@ -80,7 +80,7 @@ fn duplicates_become_one() {
 }
 
 #[test]
-fn what_an_older_agent_left_goes() {
+fn rules_of_older_versions_are_removed() {
     let mut host = Tables::with_nat(&[
         ("INPUT", "-j KUBE-FIREWALL"),
         ("INPUT", "-s obsolete -j ACCEPT"),
@@ -95,7 +95,7 @@ fn what_an_older_agent_left_goes() {
 }
 
 #[test]
-fn removal_leaves_only_what_others_made() {
+fn removal_leaves_only_foreign_rules() {
     let mut host = Tables::with_nat(&[("PREROUTING", "-j FIRST"), ("PREROUTING", PORTALS)]);
     let before = host.clone();
     settle(&mut host);
@@ -105,7 +105,7 @@ fn removal_leaves_only_what_others_made() {
     assert_eq!(host, before);
 }
 
-/// The lines of a change between two contents of one chain, after it was carried out on the model.
+/// The batch between two versions of a chain, verified against the model.
 fn edit(before: &[&str], after: &[&str]) -> Vec<String> {
     let mut host = Tables::with_nat(&[]);
     host.nat_mut().insert("OVN-X".into(), before.iter().map(|rule| (*rule).to_owned()).collect());
@@ -125,7 +125,7 @@ fn one_rule_costs_one_line() {
     let replaced = ["-s 1 -j A", "-s 9 -j B", "-s 3 -j A", "-s 4 -j A"];
     assert_eq!(edit(&chain, &replaced), ["-D OVN-X -s 2 -j A", "-I OVN-X 2 -s 9 -j B"]);
     assert_eq!(edit(&chain, &[]).len(), 4);
-    // Another order, equal rules, hardly anything in common: the whole chain.
+    // A different order, duplicates or little overlap rewrite the whole chain.
     for (before, after) in [
         (vec!["-s 1 -j A", "-s 2 -j A"], vec!["-s 2 -j A", "-s 1 -j A"]),
         (vec!["-s 1 -j A", "-s 1 -j A"], vec!["-s 1 -j A"]),

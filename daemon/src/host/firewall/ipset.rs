@@ -1,8 +1,7 @@
-//! ipsets: what is wanted, what `ipset save` says, and the `ipset restore` script between the two.
+//! Parses `ipset save` and computes the `ipset restore` script that reaches the desired sets.
 //!
-//! A few differing elements are added and deleted one by one, so that a change of one object costs its own elements. A set
-//! that differs much, or in its settings, is filled under a temporary name and swapped in: rules that use it see the old
-//! content or the new, never a part.
+//! Small differences are applied element by element. A set with large differences or other settings is filled under
+//! a temporary name and swapped in, so rules never see a partial set.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
@@ -12,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Family;
 
-/// As many changes are made one by one, whatever the size of the set.
+/// Up to this many changes are always applied individually.
 const FEW: usize = 8;
 /// Elements a set may hold.
 const MAX_ELEMENTS: u32 = 1_048_576;
@@ -49,8 +48,7 @@ pub struct SetSpec {
 }
 
 impl SetSpec {
-    /// A set of prefixes of one family; others are left out. The kernel's type can't hold a prefix of length 0, which is
-    /// written as its two halves.
+    /// A set of the prefixes of one family. `hash:net` cannot hold a /0, so that is stored as two /1s.
     pub fn nets(family: Family, entries: impl IntoIterator<Item = IpNet>) -> Self {
         let ipv6 = family == Family::V6;
         let entries = entries
@@ -103,7 +101,7 @@ pub struct SavedSet {
     pub max_elements: Option<u32>,
     /// Elements that are addresses or prefixes.
     pub entries: BTreeSet<IpNet>,
-    /// Elements of any other shape: their presence alone is a difference.
+    /// Elements of any other form; a set that has them is out of date.
     pub odd: BTreeSet<String>,
 }
 
@@ -121,23 +119,23 @@ impl SavedSet {
     }
 }
 
-/// The host's sets: ours with content, everybody else's by name.
+/// The host's sets: managed ones with their content, the others by name.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SavedSets {
-    /// Sets whose name starts as ours do.
+    /// Sets with one of Weir's name prefixes.
     pub ours: BTreeMap<String, SavedSet>,
     /// Names of all others.
     pub others: BTreeSet<String>,
 }
 
 impl SavedSets {
-    /// For the metrics.
+    /// Updates the set count metrics.
     pub fn count(&self) {
         super::counts::read(self);
     }
 }
 
-/// Whether a name is one of ours, a temporary one included: `ovn40…`, `ovn60…`, `ovn4t…`, `ovn6t…`.
+/// Whether Weir manages the set: `ovn40…`, `ovn60…`, or the temporary `ovn4t…` and `ovn6t…`.
 pub(super) fn is_ours(name: &str) -> bool {
     ["ovn40", "ovn60"].iter().any(|prefix| name.starts_with(prefix)) || is_temporary(name)
 }
@@ -154,7 +152,7 @@ fn temporary(name: &str) -> String {
     }
 }
 
-/// Reads the output of `ipset save`. Lines it does not know say nothing about our sets and are skipped.
+/// Parses the output of `ipset save`, skipping unknown lines.
 pub fn parse_save(text: &str) -> SavedSets {
     let mut sets = SavedSets::default();
     for line in text.lines() {
@@ -196,20 +194,20 @@ pub fn parse_save(text: &str) -> SavedSets {
     sets
 }
 
-/// What changes in one set, for people.
+/// The changes to one set, for diagnostics.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SetChange {
     /// Name of the set.
     pub set: String,
     /// It does not exist yet.
     pub created: bool,
-    /// Elements that come.
+    /// Elements to add.
     pub added: BTreeSet<IpNet>,
-    /// Elements that go.
+    /// Elements to remove.
     pub removed: BTreeSet<IpNet>,
 }
 
-/// A set of our name but another type, which no swap can replace while a rule uses it.
+/// A set with a managed name but the wrong type, which cannot be swapped while a rule uses it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[error(
     "ipset {set} has type {found}, not {wanted}; remedy: remove the rules that use it, then `ipset destroy {set}`"
@@ -219,7 +217,7 @@ pub struct SetConflict {
     pub set: String,
     /// Its type and family.
     pub found: String,
-    /// Ours.
+    /// The required type and family.
     pub wanted: String,
 }
 
@@ -230,23 +228,23 @@ pub struct SetPlan {
     pub before: String,
     /// To run after it: sets that no rule uses any more.
     pub after: String,
-    /// The content, set by set.
+    /// The changes by set.
     pub changes: Vec<SetChange>,
-    /// Sets that go.
+    /// Sets to destroy.
     pub destroyed: Vec<String>,
-    /// Sets that can't be made right.
+    /// Sets that cannot be reconciled.
     pub conflicts: Vec<SetConflict>,
 }
 
 impl SetPlan {
-    /// Whether nothing is to be done (conflicts are not something to do).
+    /// Whether there is nothing to run; conflicts do not count.
     pub fn is_empty(&self) -> bool {
         self.before.is_empty() && self.after.is_empty()
     }
 }
 
-/// Plans the way from the host's sets to the wanted ones. A set of ours that is not wanted goes only if `retire` says
-/// so: the sets of features that we don't have are kept.
+/// Plans the changes from the saved sets to the desired ones. An undesired managed set is destroyed only if `retire`
+/// accepts it, which preserves the sets of Kube-OVN features that Weir lacks.
 pub fn plan_sets(
     wanted: &BTreeMap<String, SetSpec>,
     saved: &SavedSets,
@@ -293,7 +291,7 @@ pub fn plan_sets(
         }
     }
     for name in saved.ours.keys().filter(|name| !wanted.contains_key(*name)) {
-        // A temporary set is what a crash left, unless it was just used (then it is gone already).
+        // A temporary set is left over from a crash, unless this plan has already reused and destroyed it.
         let used = plan.before.contains(&format!("destroy {name}\n"));
         if !used && (is_temporary(name) || retire(name)) {
             let _ = writeln!(plan.after, "destroy {name}");

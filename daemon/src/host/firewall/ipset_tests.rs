@@ -50,7 +50,7 @@ fn a_different_set_is_swapped_and_leftovers_of_a_crash_go() {
     saved.ours.insert("ovn4tother".into(), SavedSet::default());
     saved.ours.insert("ovn40natpr-x-src".into(), SavedSet::default());
     saved.ours.insert("ovn40unknown".into(), SavedSet::default());
-    // The settings differ: nothing in place would mend that.
+    // Different settings cannot be fixed in place.
     saved.ours.get_mut("ovn40subnets").unwrap().max_elements = Some(65536);
     let plan =
         plan_sets(&wanted("ovn40subnets", nets(&["10.17.0.0/16"])), &saved, |name| name.contains("natpr-"));
@@ -74,7 +74,7 @@ fn a_small_change_costs_its_own_elements() {
     next[3] = "192.168.0.0/24".into();
     let plan = plan_sets(&wanted("ovn40subnets", all(&next)), &saved, |_| false);
     assert_eq!(plan.before, "add ovn40subnets 192.168.0.0/24\ndel ovn40subnets 10.3.0.0/16\n");
-    // Another world: one swap.
+    // Entirely different content takes one swap.
     let plan = plan_sets(&wanted("ovn40subnets", all(&many[..20])), &saved, |_| false);
     assert!(plan.before.contains("swap ovn4tsubnets ovn40subnets"), "{}", plan.before);
 }
@@ -89,7 +89,7 @@ fn another_type_is_a_conflict_with_a_remedy() {
 }
 
 #[test]
-fn everything_is_written_as_two_halves() {
+fn a_zero_length_prefix_is_written_as_two_halves() {
     assert_eq!(nets(&["0.0.0.0/0"]).entries, nets(&["0.0.0.0/1", "128.0.0.0/1"]).entries);
     assert!(SetSpec::nets(Family::V6, ["10.0.0.0/8".parse().unwrap()]).entries.is_empty());
 }

@@ -1,9 +1,8 @@
-//! The kernel's packet filter by the system's batch tools: ipsets by `ipset save|restore`, rules by
-//! `iptables-save|iptables-restore --noflush`.
+//! Declarative ipsets and iptables rules, applied with `ipset restore` and `iptables-restore --noflush`.
 //!
-//! In: wanted sets ([`SetSpec`]) and wanted chains ([`WantedTable`]). Out: the smallest batch that makes the host agree,
-//! or nothing. Pure except for [`Tools`], which runs the programs; this is not on the path of a pod, so starting a
-//! process is allowed here. Nothing of anybody else's is moved, rewritten or flushed (pain list U62).
+//! Computes the smallest batch that brings the host to the desired sets ([`SetSpec`]) and chains ([`WantedTable`]).
+//! Only [`Tools`] and [`Probe`] do I/O. Subprocesses are acceptable here because no CNI command waits for them.
+//! Other programs' rules and sets are never moved, rewritten or flushed.
 
 mod backend;
 mod command;

@@ -1,4 +1,4 @@
-//! A host made of text, for tests: what the tools print, and what they do with our batches. It refuses what they would.
+//! An in-memory model of iptables and ipset for tests. It rejects the batches that the real tools would.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)] // tests fail by panicking
 
 use std::collections::BTreeMap;
@@ -62,7 +62,7 @@ impl Tables {
         }
     }
 
-    /// Rules that are not ours, by their text.
+    /// The unmanaged rules, as text.
     pub(crate) fn foreign(&self) -> Vec<(String, String)> {
         let ours = |rule: &String| rule.contains("-j OVN-") || rule.contains("obsolete");
         self.0
@@ -93,7 +93,7 @@ fn one_line(chains: &mut BTreeMap<String, Vec<String>>, line: &str) {
     if verb != "-D"
         && let Some((_, target)) = rule.rsplit_once("-j ")
     {
-        assert!(!target.starts_with("OVN-") || chains.contains_key(target), "{line} leads nowhere");
+        assert!(!target.starts_with("OVN-") || chains.contains_key(target), "{line} jumps to a missing chain");
     }
     let rules = chains.get_mut(chain).expect("the chain exists");
     match verb {
@@ -110,7 +110,7 @@ fn one_line(chains: &mut BTreeMap<String, Vec<String>>, line: &str) {
     }
 }
 
-/// What the tool does with a script, as far as ours use it.
+/// Applies the subset of `ipset restore` syntax that the daemon uses.
 pub(crate) fn restore_sets(sets: &mut SavedSets, script: &str) {
     for line in script.lines() {
         let words: Vec<&str> = line.split_ascii_whitespace().collect();

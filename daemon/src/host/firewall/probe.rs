@@ -1,8 +1,6 @@
-//! A cheap look at the parts of the packet filter whose changes nobody reports: the content of our sets, and of the
-//! tables of `iptables-legacy`. No process, no write.
+//! Cheap polling of what the kernel sends no notifications for: managed ipsets and `iptables-legacy` tables.
 //!
-//! In: sockets of one namespace. Out: [`Fingerprint`]s, which are equal as long as nothing was changed. The order of a
-//! set's elements and the references to it are no part of it.
+//! Produces [`Fingerprint`]s without starting a process. Element order and reference counts do not affect them.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -33,11 +31,10 @@ const NAMES_ONLY: u32 = 1 << 1;
 /// `NLA_F_NET_BYTEORDER`.
 const NETWORK_ORDER: u16 = 0x4000;
 const CHUNK: usize = 1 << 16;
-/// What of the filter is ours.
+/// The tables that contain managed chains.
 const TABLES: [&str; 3] = ["filter", "mangle", "nat"];
 
-/// Of longer tables (in bytes; about 5,000 rules) only the length is looked at: reading them every other second would cost
-/// more than it is worth.
+/// For tables above this size in bytes (about 5,000 rules) only the size is compared, as reading them is too costly.
 const MOST_RULES: u32 = 1 << 20;
 
 /// Hash of each set's type and elements, by name.
@@ -47,12 +44,12 @@ pub type Fingerprint = BTreeMap<String, u64>;
 #[derive(Debug)]
 pub struct Probe {
     sets: Socket,
-    /// For each family: the kernel's list of legacy tables that are in use, and the socket to ask of them.
+    /// Per family: the kernel's list of loaded legacy tables, and a socket to query them.
     tables: Vec<(File, TablesSocket)>,
 }
 
 impl Probe {
-    /// Opens everything in the calling thread's namespace; the tables of `iptables-legacy` only if they are asked for.
+    /// Opens the sockets in the calling thread's namespace; those for `iptables-legacy` only if `legacy`.
     ///
     /// # Errors
     /// When a socket can't be opened.
@@ -75,7 +72,7 @@ impl Probe {
         Ok(Self { sets, tables })
     }
 
-    /// Our sets as they are now.
+    /// Fingerprints the managed sets.
     ///
     /// # Errors
     /// When the kernel refuses.
@@ -108,7 +105,7 @@ impl Probe {
         Ok(fingerprint)
     }
 
-    /// What there is in the legacy tables that are in use: a rule that is added, taken away or exchanged shows.
+    /// Hashes the rules of each loaded legacy table.
     ///
     /// # Errors
     /// When the kernel refuses.
@@ -123,7 +120,7 @@ impl Probe {
                 socket.info(table)?.hash(&mut hasher);
                 match socket.rules(table, MOST_RULES) {
                     Ok(rules) => rules.hash(&mut hasher),
-                    // Somebody changes it right now: the next look sees what it has become.
+                    // The table is being changed; the next poll sees the result.
                     Err(error) if error.raw_os_error() == Some(libc::EAGAIN) => {}
                     Err(error) => return Err(error),
                 }
@@ -144,14 +141,14 @@ impl Probe {
         let mut request = Vec::new();
         put_message(&mut request, LIST, DUMP, &body);
         let mut buffer = Vec::with_capacity(CHUNK);
-        // What an earlier dump that failed may have left.
+        // Drain what a failed dump may have left.
         while self.sets.recv(&mut buffer, 0).is_ok() {
             buffer.clear();
         }
         self.sets.send(&request, 0)?;
         loop {
             buffer.clear();
-            // The kernel answers before the call that asks returns: there is nothing to wait for.
+            // The kernel has replied by the time `send` returns, so this does not block.
             self.sets.recv(&mut buffer, 0)?;
             for message in messages(&buffer) {
                 match message.kind {

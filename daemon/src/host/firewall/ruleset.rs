@@ -1,4 +1,4 @@
-//! Rules as text, in the exact form in which `iptables-save` prints them; wanted tables and saved ones.
+//! Desired and saved iptables tables, with rules in the exact text form of `iptables-save`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -9,11 +9,11 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Table {
-    /// Accept, refuse.
+    /// `filter`.
     Filter,
-    /// Header changes.
+    /// `mangle`.
     Mangle,
-    /// Address translation.
+    /// `nat`.
     Nat,
 }
 
@@ -64,7 +64,7 @@ impl Rule {
         pattern.0.split(' ').all(fits) && words.next().is_none()
     }
 
-    /// Whether it does nothing but count what comes from or goes to a prefix: no target, and a comment that begins so.
+    /// Whether this is a counting rule: one prefix match, no target, and a comment that starts with `comment`.
     fn only_counts(&self, comment: &str) -> bool {
         let side = self.0.strip_prefix("-s ").or_else(|| self.0.strip_prefix("-d "));
         let Some((_, rest)) = side.and_then(|side| side.split_once(' ')) else { return false };
@@ -84,7 +84,7 @@ impl Rule {
     }
 }
 
-/// What stands behind the comment of `-m comment --comment …`.
+/// The text after the comment in `-m comment --comment …`.
 fn after_comment(matches: &str) -> &str {
     let comment = matches.strip_prefix("-m comment --comment ").unwrap_or_default();
     let end = match comment.strip_prefix('"') {
@@ -125,16 +125,16 @@ pub(crate) fn quoted(text: &str) -> String {
     quoted
 }
 
-/// A jump from a built-in chain into one of ours: exactly one, put first when it is missing, never moved without need.
+/// A jump from a built-in chain to a managed one. It is inserted first if missing and moved only when necessary.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Jump {
     /// The built-in chain.
     pub from: String,
-    /// Ours.
+    /// The managed chain.
     pub to: String,
     /// Its comment.
     pub comment: String,
-    /// If the built-in chain jumps to this one, ours has to stand before it.
+    /// A chain whose jump, if present, this one must precede.
     pub before: Option<String>,
 }
 
@@ -144,20 +144,19 @@ impl Jump {
     }
 }
 
-/// What an older agent has put into one built-in chain.
+/// Rules that Kube-OVN or an older version put into a built-in chain.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Obsolete {
-    /// Rules that can only be its own.
+    /// Rules that nothing else would have written.
     pub rules: BTreeSet<Rule>,
-    /// Rules that somebody else could have written too: they count only in a chain that has one of `rules`. A word `*`
-    /// stands for any word.
+    /// Generic rules, removed only from a chain that also has one of `rules`. `*` matches any word.
     pub companions: Vec<Rule>,
-    /// Rules that only count packets: what their comments begin with.
+    /// The comment prefix of counting rules.
     pub counter: Option<String>,
 }
 
 impl Obsolete {
-    /// Those of a chain's rules that go.
+    /// The obsolete rules in `chain`.
     pub(super) fn among<'a>(&'a self, chain: &'a [Rule]) -> impl Iterator<Item = &'a Rule> {
         let was_here = chain.iter().any(|rule| self.rules.contains(rule));
         chain.iter().filter(move |rule| {
@@ -168,16 +167,16 @@ impl Obsolete {
     }
 }
 
-/// What we want in one table of one family.
+/// The desired state of one table of one family.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WantedTable {
-    /// Our chains with all their rules.
+    /// The managed chains and their rules.
     pub chains: BTreeMap<String, Vec<Rule>>,
-    /// How packets get there.
+    /// Jumps to them from built-in chains.
     pub jumps: Vec<Jump>,
-    /// Rules in built-in chains that an older agent put there and our chains replace.
+    /// Obsolete rules by built-in chain.
     pub obsolete: BTreeMap<String, Obsolete>,
-    /// Our chains that go when they are not wanted, with the jumps to them; a `*` at the end stands for any ending.
+    /// Chains to delete, along with jumps to them, unless they are in `chains`. A trailing `*` matches any suffix.
     pub retired: BTreeSet<String>,
 }
 
@@ -191,12 +190,12 @@ impl WantedTable {
     }
 }
 
-/// One table of the host: built-in chains and ours with their rules, all others by name.
+/// A saved table: built-in and managed chains with their rules, the others by name.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SavedTable {
     /// Chains with rules.
     pub chains: BTreeMap<String, Vec<Rule>>,
-    /// Names of chains that are neither built in nor ours.
+    /// Names of chains that are neither built in nor managed.
     pub foreign: BTreeSet<String>,
 }
 
@@ -216,10 +215,10 @@ pub struct Saved {
 
 const BUILT_IN: [&str; 5] = ["PREROUTING", "INPUT", "FORWARD", "OUTPUT", "POSTROUTING"];
 
-/// Chains of this prefix are ours.
+/// The name prefix of managed chains.
 const PREFIX: &str = "OVN-";
 
-/// Reads the output of `iptables-save`. The rules of other people's chains are not kept: there may be tens of thousands.
+/// Parses `iptables-save` output. Rules in foreign chains are dropped, as there may be tens of thousands.
 pub fn parse_rules(text: &str) -> Saved {
     let mut saved = Saved::default();
     let mut table: Option<&mut SavedTable> = None;
@@ -245,7 +244,7 @@ pub fn parse_rules(text: &str) -> Saved {
     saved
 }
 
-/// Whether a chain is ours or built in: what we look at.
+/// Whether a chain is managed or built in.
 pub(crate) fn is_kept(chain: &str) -> bool {
     chain.starts_with(PREFIX) || BUILT_IN.contains(&chain)
 }
@@ -270,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn only_plain_jumps_are_ours() {
+    fn only_plain_jumps_are_managed() {
         let ours = |text: &str| Rule::new(text).is_plain_jump_to("OVN-INPUT");
         assert!(ours("-j OVN-INPUT"));
         assert!(ours("-m comment --comment \"kube-ovn \\\"input\\\" rules\" -j OVN-INPUT"));
@@ -282,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn rules_that_only_count_are_known_by_their_comments() {
+    fn counting_rules_are_recognised_by_their_comments() {
         let counts = |text: &str| Rule::new(text).only_counts("ovn-subnet-gateway,");
         assert!(counts("-s 10.16.0.0/16 -m comment --comment \"ovn-subnet-gateway,ovn-default\""));
         assert!(counts("-d fd00::/112 -m comment --comment \"ovn-subnet-gateway,a.b\""));

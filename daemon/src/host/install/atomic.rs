@@ -1,11 +1,11 @@
-//! Files that other programs read at any time: whole or not there.
+//! Atomic file replacement.
 
 use std::fs::{self, File, OpenOptions, Permissions};
 use std::io::{self, Read, Write};
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
-/// What became of a file.
+/// The result of [`replace`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
     /// It was there with this content and mode.
@@ -16,7 +16,7 @@ pub enum Outcome {
     Written,
 }
 
-/// A moment at which a crash may happen; tests let it.
+/// A point at which tests can simulate a crash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Step {
     Swept,
@@ -28,14 +28,13 @@ enum Step {
     FolderSynced,
 }
 
-/// A part of the content between two moments of [`Step::PartWritten`].
+/// Bytes written per [`Step::PartWritten`].
 const PART: usize = 64 << 10;
 
-/// Marks our temporary files. Container runtimes read no file with such an ending.
+/// Infix of temporary file names. Container runtimes ignore files with such an extension.
 const MARK: &str = ".weir-tmp-";
 
-/// Makes `target` hold exactly `content` with permission bits `mode`: written beside it, forced to disk, renamed over
-/// it. Leftovers of earlier crashes are removed.
+/// Atomically gives `target` this content and mode (write, fsync, rename), removing leftovers of earlier crashes.
 ///
 /// # Errors
 /// Any failure of the file system; the old file is then still there.
@@ -50,7 +49,7 @@ pub fn replace(target: &Path, content: &[u8], mode: u32) -> io::Result<Outcome> 
     }
     let temporary = temporary(target)?;
     write(target, &temporary, content, mode, &mut no_crash).inspect_err(|_| {
-        // The error that matters is the first one.
+        // Report the original error.
         let _ = fs::remove_file(&temporary);
     })?;
     Ok(Outcome::Written)
@@ -77,7 +76,7 @@ fn holds(target: &Path, content: &[u8]) -> io::Result<bool> {
 
 fn name_of(target: &Path) -> io::Result<String> {
     target.file_name().and_then(|name| name.to_str()).map(str::to_owned).ok_or_else(|| {
-        io::Error::new(io::ErrorKind::InvalidInput, format!("{} names no file", target.display()))
+        io::Error::new(io::ErrorKind::InvalidInput, format!("{} has no file name", target.display()))
     })
 }
 
@@ -103,7 +102,7 @@ fn write(
     let folder = folder_of(target);
     sweep(folder, &name_of(target)?)?;
     at(Step::Swept)?;
-    // Readable by root alone until it is whole.
+    // Readable only by root until complete.
     let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(temporary)?;
     at(Step::Created)?;
     for part in content.chunks(PART) {
@@ -161,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn u_21_a_crash_anywhere_leaves_the_old_file_or_the_new() {
+    fn a_crash_anywhere_leaves_the_old_file_or_the_new() {
         let (old, new) = (vec![b'o'; 3 * PART], vec![b'n'; 3 * PART + 7]);
         for old in [None, Some(&old)] {
             let mut moment = 0;
@@ -190,7 +189,7 @@ mod tests {
                 } else {
                     assert_eq!(present.as_ref(), old, "{last:?}");
                 }
-                // Whoever reads the folder as container runtimes do sees at most the one file.
+                // A container runtime that reads the directory sees at most one file.
                 let visible = fs::read_dir(dir.path())
                     .unwrap()
                     .filter(|entry| {
@@ -199,7 +198,7 @@ mod tests {
                     })
                     .count();
                 assert_eq!(visible, usize::from(present.is_some()));
-                // The next start puts it right and clears up.
+                // The next start repairs the file and cleans up.
                 replace(&target, &new, 0o600).unwrap();
                 assert_eq!(fs::read(&target).unwrap(), new);
                 if !renamed {
@@ -211,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn leftovers_of_other_files_are_not_ours_to_sweep() {
+    fn temporary_files_of_other_targets_are_left_alone() {
         let dir = tempfile::tempdir().unwrap();
         let (ours, others) = (dir.path().join(".f.weir-tmp-00"), dir.path().join(".g.weir-tmp-00"));
         fs::write(&ours, "x").unwrap();

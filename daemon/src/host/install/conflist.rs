@@ -1,5 +1,4 @@
-//! The network configuration that makes a node Ready (node contract §1.5): put into place last, when the agent can
-//! serve, and rolled out when it changed.
+//! The CNI configuration list. Installing it makes the node Ready, so that happens last, once the daemon can serve.
 
 use std::io;
 use std::path::Path;
@@ -8,8 +7,8 @@ use serde_json::{Value, json};
 
 use super::atomic::{Outcome, replace};
 
-/// The shipped configuration: us, then `portmap` for host ports. Version 0.3.1, since the node's own `portmap` and an old
-/// runtime have to understand it too.
+/// The built-in configuration: `kube-ovn`, then `portmap` for host ports. It uses CNI version 0.3.1 because the
+/// node's own `portmap` and old runtimes must understand it.
 pub fn shipped(socket: &Path) -> Vec<u8> {
     let conf = json!({
         "name": "kube-ovn",
@@ -22,11 +21,10 @@ pub fn shipped(socket: &Path) -> Vec<u8> {
     format!("{conf:#}\n").into_bytes()
 }
 
-/// The configuration to install: the file of the image or the user's mount (`--cni-conf-file`) if there is one, else
-/// the shipped one.
+/// The configuration to install: `--cni-conf-file` if it exists, else the built-in one.
 ///
 /// # Errors
-/// When the file is no list of plugins: a node keeps what it has rather than getting that.
+/// If the file is not a valid configuration list; the node then keeps its current one.
 pub fn content(file: &Path, socket: &Path) -> io::Result<Vec<u8>> {
     let bytes = match std::fs::read(file) {
         Ok(bytes) => bytes,
@@ -34,14 +32,14 @@ pub fn content(file: &Path, socket: &Path) -> io::Result<Vec<u8>> {
         Err(error) => return Err(error),
     };
     let invalid = |why: &str| {
-        io::Error::new(io::ErrorKind::InvalidData, format!("{}: {why}; it is not installed", file.display()))
+        io::Error::new(io::ErrorKind::InvalidData, format!("{}: {why}; not installing it", file.display()))
     };
     let conf: Value = serde_json::from_slice(&bytes).map_err(|error| invalid(&error.to_string()))?;
     let has_name = conf.get("name").and_then(Value::as_str).is_some_and(|name| !name.is_empty());
     let plugins = conf.get("plugins").and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default();
     let all_typed = plugins.iter().all(|plugin| plugin.get("type").is_some_and(Value::is_string));
     if !has_name || plugins.is_empty() || !all_typed {
-        return Err(invalid("a configuration list has a name and plugins with types"));
+        return Err(invalid("a configuration list needs a name and plugins that each have a type"));
     }
     Ok(bytes)
 }
@@ -54,7 +52,7 @@ pub(crate) fn handles_bandwidth(content: &[u8]) -> bool {
         .any(|plugin| plugin["type"] != cni::api::PLUGIN_TYPE && plugin["capabilities"]["bandwidth"] == true)
 }
 
-/// Puts the configuration into the runtime's folder, readable by root alone. Nothing is written if it is there.
+/// Installs the configuration with mode 0600, unless it is up to date.
 ///
 /// # Errors
 /// When the file can't be written; the old one is then still there.
@@ -63,7 +61,7 @@ pub fn install(folder: &Path, name: &str, content: &[u8]) -> io::Result<Outcome>
     replace(&folder.join(name), content, 0o600)
 }
 
-/// Takes the configuration away (uninstalling): the node becomes NotReady.
+/// Removes the configuration, which makes the node NotReady.
 ///
 /// # Errors
 /// When the file can't be removed; a missing one is a success.
@@ -83,7 +81,7 @@ mod tests {
     const SOCKET: &str = "/run/openvswitch/kube-ovn-daemon.sock";
 
     #[test]
-    fn the_shipped_configuration_is_one_that_our_plugin_takes() {
+    fn the_plugin_accepts_the_built_in_configuration() {
         let conf: Value = serde_json::from_slice(&shipped(Path::new(SOCKET))).unwrap();
         assert_eq!(conf["plugins"][1], json!({"type": "portmap", "capabilities": {"portMappings": true}}));
         assert_eq!((&conf["name"], &conf["cniVersion"]), (&json!("kube-ovn"), &json!("0.3.1")), "K003");

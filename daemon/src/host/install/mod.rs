@@ -1,11 +1,7 @@
-//! What the agent puts onto a node's disk and into its kernel settings before it can serve: plugins, the network
-//! configuration, sysctls.
+//! Installation of CNI plugins, the CNI configuration and sysctls on the node.
 //!
-//! In: the image's folder, the node's folders. Out: files that are always whole, the old or the new one, whatever
-//! crashes when (pain list U21); nothing is written that is there already.
-//!
-//! Two callers: the init container ([`prepare_node`]: plugins and sysctls), and the agent, which puts the network
-//! configuration into place last, when it can serve ([`conflist`]): that is what makes a node Ready.
+//! Files are replaced atomically and only if they differ. The init container calls [`prepare_node`] for the plugins
+//! and sysctls. The daemon installs the [`conflist`] once it can serve, which makes the node Ready.
 
 mod atomic;
 pub mod conflist;
@@ -22,14 +18,14 @@ pub use sysctl::{enable_forwarding, loosen_reverse_path};
 
 use crate::host::firewall::Family;
 
-/// Where kubectl looks for its plugins; the node's, if that folder is mounted (node contract §5.2).
+/// Where the kubectl plugin is installed, if the node's directory is mounted there.
 const KUBECTL_FOLDER: &str = "/usr/local/bin";
 
-/// Installs the plugins from `source` into `plugins` and turns forwarding on for the families in `pod_ips`
-/// (the environment variable `POD_IPS`). Returns what was done, for the log.
+/// Installs the plugins from `source` into `plugins` and enables forwarding for the families in `pod_ips`
+/// (`POD_IPS`). Returns log lines.
 ///
 /// # Errors
-/// When our own plugin can't be installed, or a kernel setting is refused for another reason than missing rights.
+/// If the `kube-ovn` plugin cannot be installed, or a sysctl fails for a reason other than permissions.
 pub fn prepare_node(source: &Path, plugins: &Path, pod_ips: &str) -> io::Result<Vec<String>> {
     let mut done = Vec::new();
     for installed in install_plugins(source, plugins)? {

@@ -1,4 +1,4 @@
-//! CNI plugins on the node: ours is always the image's, the common ones are the node's own where it has them.
+//! Installs CNI plugin binaries. `kube-ovn` is always replaced; the node's own standard plugins are kept.
 
 use std::fs;
 use std::io;
@@ -9,33 +9,33 @@ use super::atomic::{Outcome, replace};
 /// Replaced with every version.
 const OURS: &str = "kube-ovn";
 
-/// Installed only into a folder that is the node's.
+/// Installed only into a directory mounted from the node.
 const KUBECTL: &str = "kubectl-ko";
 
-/// Installed only where the node has none: its owner chose their version. The image need not carry all of them.
+/// Installed only if the node lacks them, as its owner chose their version. They are optional in the image.
 const COMMON: [&str; 4] = ["loopback", "portmap", "macvlan", "ipvlan"];
 
-/// What became of a plugin.
+/// The result of installing one plugin.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Installed {
     /// Its name.
     pub name: &'static str,
-    /// In words.
+    /// What was done, for the log.
     pub what: &'static str,
 }
 
-/// Copies the plugins of the image's folder into the node's.
+/// Copies plugins from the image to the node.
 ///
 /// # Errors
-/// When our own plugin is missing in the image, or a file can't be written.
+/// If the image lacks the `kube-ovn` plugin or a file cannot be written.
 pub fn install_plugins(source: &Path, target: &Path) -> io::Result<Vec<Installed>> {
     let mut done = Vec::new();
     for name in COMMON {
         let file = target.join(name);
-        // An empty file is what an installer without care leaves after a crash; a dangling link is nothing either.
+        // An empty file (left by a crashed installer) or a dangling link counts as missing.
         let present = fs::metadata(&file).is_ok_and(|meta| meta.len() > 0);
         let what = if present {
-            "the node's own is kept"
+            "already present, kept"
         } else {
             match fs::read(source.join(name)) {
                 Ok(content) => {
@@ -48,7 +48,6 @@ pub fn install_plugins(source: &Path, target: &Path) -> io::Result<Vec<Installed
         };
         done.push(Installed { name, what });
     }
-    // Last: the configuration that names all of them follows only if this worked.
     let content = fs::read(source.join(OURS))
         .map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", source.join(OURS).display())))?;
     let what = match replace(&target.join(OURS), &content, 0o755)? {
@@ -60,7 +59,7 @@ pub fn install_plugins(source: &Path, target: &Path) -> io::Result<Vec<Installed
     Ok(done)
 }
 
-/// Installs `kubectl-ko` into `target`, if that is the node's folder: in the image's own it is there already.
+/// Installs `kubectl-ko` into `target` if that is mounted from the node.
 ///
 /// # Errors
 /// When it can't be written.
@@ -99,7 +98,7 @@ mod tests {
     use std::os::unix::fs::PermissionsExt;
 
     #[test]
-    fn ours_is_replaced_and_theirs_are_kept() {
+    fn only_the_kube_ovn_plugin_is_replaced() {
         let (image, node) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         for name in ["kube-ovn", "loopback", "portmap"] {
             fs::write(image.path().join(name), format!("new {name}")).unwrap();
@@ -122,12 +121,12 @@ mod tests {
     }
 
     #[test]
-    fn the_kubectl_plugin_is_put_into_the_nodes_folder_alone() {
+    fn the_kubectl_plugin_is_installed_only_into_a_mounted_directory() {
         let (image, node) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         assert_eq!(copy_kubectl(image.path(), node.path()).unwrap(), None, "none in the image");
         fs::write(image.path().join("weir"), "tool").unwrap();
         std::os::unix::fs::symlink("weir", image.path().join("kubectl-ko")).unwrap();
-        // A folder of the image: nothing is to be doubled there.
+        // Nothing is installed into the image's own directory.
         assert_eq!(install_kubectl(image.path(), node.path()).unwrap(), None);
         assert!(
             is_mounted(Path::new("/proc")) && !is_mounted(Path::new("/none")) && !is_mounted(Path::new("/"))
@@ -141,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn an_image_without_our_plugin_is_an_error_that_names_it() {
+    fn an_image_without_the_plugin_is_an_error_that_names_it() {
         let (image, node) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         let error = install_plugins(image.path(), node.path()).unwrap_err();
         assert!(error.to_string().contains("/kube-ovn: "), "{error}");

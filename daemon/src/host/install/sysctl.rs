@@ -1,8 +1,8 @@
-//! Kernel settings of a node (node contract §5.2), narrower than Kube-OVN's: it turns the reverse-path filter off for all
-//! links, we loosen it on `ovn0` alone; it turns IPv6 forwarding on, which makes the kernel ignore router advertisements,
-//! and a node that has its default route from one loses it: we keep that.
+//! Node sysctls, set in the calling thread's network namespace.
 //!
-//! All of it concerns the network namespace of the calling thread.
+//! The changes are narrower than Kube-OVN's. The reverse-path filter is loosened on `ovn0` only, not disabled
+//! everywhere. Enabling IPv6 forwarding makes the kernel ignore router advertisements, so `accept_ra` is raised to
+//! preserve a default route learned from them.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -11,10 +11,10 @@ use std::io;
 use crate::host::firewall::Family;
 use crate::host::sys::{SysctlOutcome, write_sysctl};
 
-/// Lets the node forward packets. Returns the settings that were changed, as `path=value`.
+/// Enables IP forwarding. Returns the changed settings as `path=value`.
 ///
 /// # Errors
-/// When the kernel refuses for another reason than missing rights or a missing family.
+/// If a write fails for a reason other than permissions or an unsupported family.
 pub fn enable_forwarding(families: &BTreeSet<Family>) -> io::Result<Vec<String>> {
     let mut changed = Vec::new();
     if families.contains(&Family::V4) {
@@ -23,7 +23,7 @@ pub fn enable_forwarding(families: &BTreeSet<Family>) -> io::Result<Vec<String>>
     if families.contains(&Family::V6) {
         if read("net/ipv6/conf/all/forwarding").as_deref() == Some("0") {
             for link in listening_links() {
-                // 2: listen to routers although forwarding.
+                // 2: accept router advertisements even when forwarding.
                 set(&format!("net/ipv6/conf/{link}/accept_ra"), "2", &mut changed)?;
             }
         }
@@ -32,11 +32,11 @@ pub fn enable_forwarding(families: &BTreeSet<Family>) -> io::Result<Vec<String>>
     Ok(changed)
 }
 
-/// Lets packets come in by `link` (`ovn0`) whose way back is another one, as with a gateway on another node. The kernel
-/// takes the greater of this value and that for all links, so 2 (loose) wins over a strict default (1).
+/// Allows asymmetric routing on `link` (`ovn0`), as with a gateway on another node. The kernel uses the greater of
+/// this value and the one for all links, so 2 (loose) overrides a strict default (1).
 ///
 /// # Errors
-/// When the kernel refuses for another reason than missing rights.
+/// If the write fails for a reason other than permissions.
 pub fn loosen_reverse_path(link: &str) -> io::Result<SysctlOutcome> {
     write_sysctl(&format!("net/ipv4/conf/{link}/rp_filter"), "2")
 }
@@ -52,7 +52,7 @@ fn read(path: &str) -> Option<String> {
     fs::read_to_string(format!("/proc/sys/{path}")).ok().map(|text| text.trim().to_owned())
 }
 
-/// Links that take router advertisements now and would stop.
+/// Links that would stop accepting router advertisements once forwarding is on.
 fn listening_links() -> Vec<String> {
     let Ok(links) = fs::read_dir("/proc/sys/net/ipv6/conf") else { return Vec::new() };
     links

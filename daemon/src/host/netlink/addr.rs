@@ -25,7 +25,7 @@ pub struct Address {
     pub tentative: bool,
     /// IPv6: duplicate detection found another owner.
     pub duplicate: bool,
-    /// Came without a lifetime, so it was configured and not learnt.
+    /// Has no lifetime, so it was configured statically.
     pub permanent: bool,
     /// A second address of the same prefix (IPv4), or a temporary one (IPv6).
     pub secondary: bool,
@@ -85,8 +85,8 @@ impl Netlink {
         self.list("list addresses", request, read).await
     }
 
-    /// Adds an address; one that is there is a success. `no_dad` skips
-    /// duplicate detection of IPv6, for addresses that OVN vouches for.
+    /// Adds an address unless it exists. `no_dad` skips IPv6 duplicate address detection, for addresses allocated in
+    /// OVN.
     ///
     /// # Errors
     /// When the link is missing or the kernel refuses.

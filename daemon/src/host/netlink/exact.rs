@@ -1,8 +1,8 @@
-//! Addresses and routes with everything the kernel tells of them, for moving them to another link and back.
+//! Lossless copies of addresses and routes, for moving them to another link and back.
 //!
-//! In: dumps of the kernel. Out: [`ExactAddress`] and [`ExactRoute`], which know no link until they are put on one, can
-//! be written down as text (a journal survives a restart), and are equal when the kernel would not tell them apart.
-//! What says how an address fares (lifetimes, duplicate detection) is no part of it.
+//! [`ExactAddress`] and [`ExactRoute`] are independent of a link, serialize to text for the journal, and are equal
+//! when the kernel would treat them as the same. Transient state (lifetimes, duplicate address detection) is
+//! omitted.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -29,13 +29,13 @@ pub struct ExactAddress {
 /// How an address is put on a link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Placed {
-    /// As it was: with its label, and the kernel makes the on-link route if it did before.
+    /// On its original link: with its label, and with a kernel-created prefix route if it had one.
     AsItWas,
-    /// On another link: no label; of IPv6 no on-link route, which is a route to be moved like all others.
+    /// On another link: without a label and, for IPv6, without a prefix route, which is moved like any other route.
     Elsewhere,
 }
 
-/// A route that leaves by one link of interest, which is called 0 in it.
+/// A route through the link being moved, whose index is stored as 0.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "Written", into = "Written")]
 pub struct ExactRoute {
@@ -44,7 +44,7 @@ pub struct ExactRoute {
     others: BTreeMap<u32, String>,
 }
 
-/// As text: what people read, and the kernel's own words.
+/// The serialized form: a readable description and the netlink message in hex.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct Written {
     is: String,
@@ -80,7 +80,7 @@ impl TryFrom<Written> for ExactAddress {
     fn try_from(written: Written) -> std::result::Result<Self, String> {
         let message =
             AddressMessage::parse(unhex(&written.raw)?.as_slice()).map_err(|error| error.to_string())?;
-        Self::of(&message, None).ok_or_else(|| format!("{:?} is no address", written.is))
+        Self::of(&message, None).ok_or_else(|| format!("{:?} is not an address", written.is))
     }
 }
 
@@ -96,14 +96,14 @@ impl TryFrom<Written> for ExactRoute {
         let bytes = unhex(&written.raw)?;
         // The parser trusts the length of the header.
         if bytes.len() < 12 {
-            return Err(format!("{:?} is no route", written.is));
+            return Err(format!("{:?} is not a route", written.is));
         }
         let message = RouteMessage::parse(bytes.as_slice()).map_err(|error| error.to_string())?;
         Ok(Self { message, others: written.others })
     }
 }
 
-/// Flags of an address that its owner chose.
+/// The address flags that are configuration rather than state.
 fn chosen() -> AddressFlags {
     AddressFlags::Noprefixroute
         | AddressFlags::Nodad
@@ -113,8 +113,8 @@ fn chosen() -> AddressFlags {
 }
 
 impl ExactAddress {
-    /// From the kernel's message, without link and fate; `None` for what is no address of a link. A label that is the
-    /// link's own name is none.
+    /// Strips the link and transient state from a kernel message, and a label that equals the link name. Returns
+    /// `None` if it holds no address.
     fn of(message: &AddressMessage, name: Option<&String>) -> Option<Self> {
         let net = Address::from_message(message)?.net;
         let mut kept = message.clone();
@@ -171,7 +171,7 @@ impl ExactAddress {
     pub(super) fn on(&self, link: u32, placed: Placed) -> AddressMessage {
         self.with(link, placed, |flags| {
             if self.is_ipv6() {
-                // The node has it already: nobody else may.
+                // The node already owns the address, so skip duplicate address detection.
                 *flags |= AddressFlags::Nodad;
                 if placed == Placed::Elsewhere {
                     *flags |= AddressFlags::Noprefixroute;
@@ -180,7 +180,7 @@ impl ExactAddress {
         })
     }
 
-    /// Skipping duplicate detection leaves a mark that this address did not have.
+    /// The message that clears the `nodad` flag again, if the original address lacked it.
     pub(super) fn unmarked(&self, link: u32) -> Option<AddressMessage> {
         let message = self.with(link, Placed::AsItWas, |_| {});
         (self.is_ipv6() && message != self.on(link, Placed::AsItWas)).then_some(message)
@@ -213,7 +213,7 @@ impl std::fmt::Display for ExactRoute {
     }
 }
 
-/// A route over one hop is a plain route: so is one whose other hops were others'.
+/// Turns a multipath route with a single remaining hop into a plain route.
 fn flatten(message: &mut RouteMessage) {
     let hop = message.attributes.iter_mut().find_map(|attribute| match attribute {
         RouteAttribute::MultiPath(hops) if hops.len() == 1 => hops.pop(),
@@ -229,8 +229,8 @@ fn flatten(message: &mut RouteMessage) {
 }
 
 impl ExactRoute {
-    /// From the kernel's message: routes to elsewhere (no local ones, no clones, no link-local prefixes) that leave by
-    /// `link`. `names` knows the other links.
+    /// Converts a unicast route through `link`, excluding local, cloned and link-local routes. `names` maps the
+    /// indexes of other links.
     fn of(message: &RouteMessage, link: u32, names: &BTreeMap<u32, String>) -> Option<Self> {
         if message.header.kind != RouteType::Unicast || message.header.flags.contains(RouteFlags::Cloned) {
             return None;
@@ -253,7 +253,7 @@ impl ExactRoute {
             }
             RouteAttribute::MultiPath(hops) => {
                 leaves |= hops.iter().any(|hop| hop.interface_index == link);
-                // Of IPv6 each hop is a route of its own.
+                // In IPv6 each hop is a separate route.
                 hops.retain(|hop| !ipv6 || hop.interface_index == link);
                 for hop in hops {
                     hop.flags &= RouteNextHopFlags::Onlink;
@@ -275,7 +275,7 @@ impl ExactRoute {
         leaves.then_some(Self { message, others })
     }
 
-    /// What it says.
+    /// The route's main fields.
     pub fn summary(&self) -> Option<Route> {
         Route::from_message(&self.message)
     }
@@ -285,13 +285,13 @@ impl ExactRoute {
         self.message.header.address_family == AddressFamily::Inet6
     }
 
-    /// Next hops of it.
+    /// The route's next hops.
     pub fn gateways(&self) -> Vec<IpAddr> {
         let Some(route) = self.summary() else { return Vec::new() };
         route.gateway.into_iter().chain(route.multipath.iter().filter_map(|hop| hop.0)).collect()
     }
 
-    /// Without a preferred source that none of `addresses` is: the kernel refuses, and deletes, such routes.
+    /// Drops the preferred source unless it is one of `addresses`; the kernel rejects and deletes such routes.
     #[must_use]
     pub fn from_one_of(mut self, addresses: &[ExactAddress]) -> Self {
         let source = self.summary().and_then(|route| route.source);
@@ -301,13 +301,13 @@ impl ExactRoute {
         self
     }
 
-    /// Where it comes in the order of making: the kernel wants a gateway's own route first.
+    /// Sort key for creation: the route to a gateway must exist before routes through it.
     pub fn order(&self) -> (u8, bool) {
         (u8::MAX - u8::from(self.message.header.scope), !self.gateways().is_empty())
     }
 
-    /// On a link; `None` when another link of it is gone. `by_id` names a route by its next hop object, as the kernel
-    /// wants it for a deletion; else the object is left behind with the old link.
+    /// The message for this route on `link`, or `None` if another of its links is gone. `by_id` keeps the nexthop
+    /// object ID, which deletion requires; otherwise the object stays with the old link.
     pub(super) fn on(&self, link: u32, links: &BTreeMap<String, u32>, by_id: bool) -> Option<RouteMessage> {
         let mut message = self.message.clone();
         for attribute in &mut message.attributes {
@@ -339,7 +339,7 @@ impl ExactRoute {
     }
 }
 
-/// What the links of a namespace carry, as the kernel tells it.
+/// A snapshot of all addresses and routes in a namespace.
 #[derive(Clone, Debug, Default)]
 pub struct Carried {
     pub(super) addresses: Vec<AddressMessage>,
@@ -362,7 +362,7 @@ impl Carried {
             .collect()
     }
 
-    /// Routes of all tables that leave by a link, in the order of making.
+    /// The routes through a link in all tables, in creation order.
     pub fn routes(&self, link: u32) -> Vec<ExactRoute> {
         let mut routes: Vec<ExactRoute> =
             self.routes.iter().filter_map(|message| ExactRoute::of(message, link, &self.names)).collect();

@@ -5,7 +5,7 @@ use super::*;
 
 const NIC: u32 = 7;
 
-/// An address as the kernel tells it of link 7.
+/// A kernel address message for link 7.
 pub(crate) fn address_message(net: &str) -> AddressMessage {
     let net: IpNet = net.parse().unwrap();
     let mut message = match net.addr() {
@@ -27,7 +27,7 @@ pub(crate) fn address_message(net: &str) -> AddressMessage {
     message
 }
 
-/// A route as the kernel tells it of link 7.
+/// A kernel route message for link 7.
 pub(crate) fn route_message(destination: &str, gateway: Option<&str>, protocol: u8) -> RouteMessage {
     let route = Route {
         gateway: gateway.map(|gateway| gateway.parse().unwrap()),
@@ -47,7 +47,7 @@ pub(crate) fn route_message(destination: &str, gateway: Option<&str>, protocol: 
     builder.build()
 }
 
-/// What link 7 carries.
+/// A snapshot with link 7.
 pub(crate) fn carried(addresses: &[&str], routes: &[(&str, Option<&str>, u8)]) -> Carried {
     Carried {
         addresses: addresses.iter().map(|net| address_message(net)).collect(),
@@ -61,7 +61,7 @@ fn written<T: Serialize + for<'a> Deserialize<'a>>(value: &T) -> T {
 }
 
 #[test]
-fn an_address_keeps_what_its_owner_chose_and_forgets_its_fate() {
+fn an_address_keeps_its_configuration_and_drops_transient_state() {
     let all = carried(&["10.9.0.11/24", "fd09::11/64", "fe80::1/64", "169.254.3.4/16"], &[]);
     let [v4, v6]: [ExactAddress; 2] = all.addresses(NIC).try_into().unwrap();
     assert!(all.addresses(8).is_empty());
@@ -79,7 +79,7 @@ fn an_address_keeps_what_its_owner_chose_and_forgets_its_fate() {
 }
 
 #[test]
-fn a_route_knows_no_link_until_it_is_put_on_one() {
+fn a_route_is_independent_of_its_link() {
     let all =
         carried(&[], &[("0.0.0.0/0", Some("10.9.0.1"), 4), ("fd99::/64", None, 2), ("fe80::/64", None, 2)]);
     let routes = all.routes(NIC);
@@ -107,7 +107,7 @@ fn a_route_knows_no_link_until_it_is_put_on_one() {
 }
 
 #[test]
-fn of_several_hops_only_ours_moves() {
+fn only_the_hop_on_the_moved_link_changes() {
     let hop = |link, gateway: &str| {
         let builder = rtnetlink::RouteNextHopBuilder::new_ipv4();
         builder.interface(link).via(gateway.parse::<IpAddr>().unwrap()).unwrap().build()
@@ -131,7 +131,7 @@ fn of_several_hops_only_ours_moves() {
 }
 
 #[test]
-fn of_ipv6_a_hop_among_others_is_the_plain_route() {
+fn an_ipv6_multipath_hop_equals_the_plain_route() {
     let hop = |link| {
         let builder = rtnetlink::RouteNextHopBuilder::new_ipv6().interface(link);
         builder.via("fd09::1".parse::<IpAddr>().unwrap()).unwrap().build()
@@ -156,7 +156,7 @@ fn junk_is_an_error_and_no_panic() {
         "3",
     ] {
         assert!(serde_json::from_str::<ExactAddress>(junk).is_err(), "{junk}");
-        // Twelve bytes of nothing are a route to nowhere; less is none.
+        // Twelve zero bytes parse as an empty route; fewer are an error.
         if junk.len() < 40 {
             assert!(serde_json::from_str::<ExactRoute>(junk).is_err(), "{junk}");
         }

@@ -1,10 +1,9 @@
-//! What the kernel says of things that have no place in [`Monitor`](super::Monitor)'s library: the packet filter,
-//! settings of links, queueing disciplines.
+//! Kernel notifications that [`Monitor`](super::Monitor)'s library does not cover: nftables, link sysctls and
+//! qdiscs.
 //!
-//! In: multicast groups of three sockets. Out: [`Change`]s that only say where to look. Only the beginnings of messages
-//! are read, with the numbers of `linux/netfilter/nfnetlink.h`, `nf_tables.h`, `rtnetlink.h` and `netconf.h`.
-//!
-//! `iptables-legacy` and `ipset` report nothing; [`crate::host::drift`] looks at those.
+//! The resulting [`Change`]s only say what to recheck. Only the start of each message is parsed, with constants from
+//! `linux/netfilter/nfnetlink.h`, `nf_tables.h`, `rtnetlink.h` and `netconf.h`. `iptables-legacy` and `ipset` send
+//! no notifications; [`crate::host::drift`] polls them.
 
 use std::io;
 
@@ -29,7 +28,7 @@ const TRAFFIC: std::ops::RangeInclusive<u16> = 36..=45;
 const GENERIC: usize = 4;
 /// `NETCONFA_IFINDEX`.
 const NETCONFA_IFINDEX: u16 = 1;
-/// Large rule sets of others are reported rule by rule.
+/// Large, because other programs' rule sets are reported rule by rule.
 const BUFFER: usize = 1 << 20;
 /// More than the kernel puts into one report.
 const CHUNK: usize = 1 << 14;
@@ -47,8 +46,7 @@ pub struct Hints {
 type Read = fn(&Message<'_>) -> Option<Change>;
 
 impl Hints {
-    /// Subscribes in the calling thread's namespace. Queueing disciplines are heard of from the namespaces behind this
-    /// one's links too: those of pods.
+    /// Subscribes in the calling thread's namespace. Qdisc notifications also come from peer (pod) namespaces.
     ///
     /// # Errors
     /// When a socket can't be opened.
@@ -60,15 +58,15 @@ impl Hints {
             for group in groups {
                 socket.socket_ref().add_membership(*group)?;
             }
-            // What does not fit is told as a loss; a smaller buffer is no reason to do without.
+            // Best effort: an overflow is reported as a change.
             let _ =
                 socket.socket_ref().set_rx_buf_sz(libc::c_int::try_from(BUFFER).unwrap_or(libc::c_int::MAX));
             Ok::<_, io::Error>(socket)
         };
         let traffic = open(NETLINK_ROUTE, &[TC])?;
-        // Without the right to it, only the host's own are heard of.
+        // Without the privilege, only the host's qdiscs are reported.
         if let Err(error) = traffic.socket_ref().set_listen_all_namespaces(true) {
-            tracing::debug!(%error, "changes of pods' queueing disciplines are not heard of");
+            tracing::debug!(%error, "failed to subscribe to qdisc changes in pods");
         }
         Ok(Self {
             filter: open(NETLINK_NETFILTER, &[NFTABLES])?,
@@ -104,7 +102,7 @@ impl Hints {
                         }
                     }
                 }
-                // The kernel had more to say than the buffer holds.
+                // The receive buffer overflowed.
                 Err(error) if error.raw_os_error() == Some(libc::ENOBUFS) => return Ok(lost),
                 Err(error) => return Err(error),
             }
@@ -112,11 +110,10 @@ impl Hints {
     }
 }
 
-/// What the kernel calls the settings for all links together.
+/// The interface index that stands for all links in netconf messages.
 pub const ALL_LINKS: i32 = -1;
 
-/// A change of the packet filter that may concern our chains: they themselves, the built-in chains that lead to them, or
-/// their tables. Others' chains change all the time.
+/// Reports changes to managed chains, built-in chains and their tables. Other chains change constantly.
 fn filter(message: &Message<'_>) -> Option<Change> {
     if message.kind >> 8 != SUBSYSTEM {
         return None;
@@ -174,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn only_our_chains_and_what_leads_to_them_concern_us() {
+    fn only_managed_and_built_in_chains_are_reported() {
         for chain in ["OVN-POSTROUTING", "PREROUTING", "FORWARD"] {
             assert_eq!(told(8, &[(1, "nat"), (2, chain)]), Some(Change::Filter), "{chain}");
             assert_eq!(told(5, &[(1, "nat"), (3, chain)]), Some(Change::Filter), "{chain}");
@@ -187,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn messages_cut_anywhere_are_no_panic() {
+    fn truncated_messages_do_not_panic() {
         let mut bytes = Vec::new();
         let mut body = vec![2, 0, 0, 0];
         put_attribute(&mut body, NETCONFA_IFINDEX, &7i32.to_ne_bytes());

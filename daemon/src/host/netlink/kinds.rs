@@ -1,4 +1,4 @@
-//! What only some kinds of links have: VLAN links, bonds, second names.
+//! VLAN links, bonds and alternative names.
 
 use futures::StreamExt;
 use rtnetlink::packet_route::link::{
@@ -9,8 +9,8 @@ use rtnetlink::{LinkUnspec, LinkVlan};
 use super::{Error, Mac, Netlink, Result};
 use crate::base::failpoint;
 
-/// The group of a link that lacks its alias yet. The kernel ignores an alias in the request that makes a link, but not a
-/// group: by that the successor of a process that died in between knows the link for ours.
+/// The link group of a VLAN link whose alias is not set yet. The kernel ignores an alias in the creating request but
+/// not a group, so the group identifies the link as Weir's after a crash between the two requests.
 const UNFINISHED: u32 = 0x7765_6973;
 
 /// What makes a link a VLAN link.
@@ -132,7 +132,7 @@ impl Netlink {
         self.finish_vlan(self.require_link(new.name).await?.index, alias).await
     }
 
-    /// Gives a link its alias if [`Netlink::add_vlan`] made it and did not get so far. Other links are left alone.
+    /// Sets the alias of a link that an interrupted [`Netlink::add_vlan`] created. Other links are left alone.
     ///
     /// # Errors
     /// When the kernel refuses.
@@ -142,7 +142,7 @@ impl Netlink {
             return Ok(());
         }
         let message = LinkUnspec::new_with_index(index).alias(alias).link_group(0).build();
-        self.change(message, format!("give link {index} its alias")).await
+        self.change(message, format!("set the alias of link {index}")).await
     }
 
     /// Sets a link down.
@@ -161,17 +161,17 @@ impl Netlink {
         Ok(())
     }
 
-    /// Takes a second name of a link away; a missing one is a success.
+    /// Removes an alternative name; a missing one is a success.
     ///
     /// # Errors
     /// Any other refusal.
     pub async fn delete_altname(&self, index: u32, name: &str) -> Result<()> {
         match self.handle.link().property_del(index).alt_ifname(&[name]).execute().await {
             Ok(()) => {}
-            // The library takes the acknowledgement for a refusal.
+            // The library reports the acknowledgement as an error.
             Err(rtnetlink::Error::NetlinkError(message)) if message.code.is_none() => {}
             Err(error) => {
-                let error = Error::netlink(format!("take name {name} off link {index}"), error);
+                let error = Error::netlink(format!("remove altname {name} from link {index}"), error);
                 let absent = error.is_missing() || error.errno() == Some(libc::EINVAL);
                 return if absent { Ok(()) } else { Err(error) };
             }

@@ -11,7 +11,7 @@ use super::{Error, Mac, Netlink, Result};
 use crate::base::failpoint;
 use crate::host::sys::Namespace;
 
-/// The group of links that are to be deleted: a number that nobody else uses.
+/// The link group used for batch deletion.
 const DOOMED: u32 = 0x7765_6972;
 
 /// What the daemon uses of a link.
@@ -37,8 +37,7 @@ pub struct Link {
     pub controller: Option<u32>,
     /// Transmit queue length in packets.
     pub tx_queue_len: u32,
-    /// The alias (`ip link set … alias`), by which ours are recognised under
-    /// any name and in any namespace.
+    /// The alias (`ip link set … alias`), which identifies Weir's links under any name and in any namespace.
     pub alias: Option<String>,
 }
 
@@ -94,7 +93,7 @@ impl Link {
     }
 }
 
-/// The change that makes a link the switch's.
+/// Configures a link as an OVS port.
 fn as_port(message: LinkMessageBuilder<LinkUnspec>) -> LinkMessage {
     let mode = AfSpecInet6::AddrGenMode(In6AddrGenMode::None);
     let family = LinkAttribute::AfSpecUnspec(vec![AfSpecUnspec::Inet6(vec![mode])]);
@@ -164,9 +163,8 @@ impl Netlink {
         self.make_port(|| LinkUnspec::new_with_name(name), format!("set port {name} up")).await
     }
 
-    /// Sets a link up whose packets are the switch's: it is promiscuous, and the
-    /// host gives it no link-local address. With one, a node has three routes more a pod, and
-    /// ovs-vswitchd reads all routes again after each change of one.
+    /// Sets an OVS port's link up, promiscuous and without an IPv6 link-local address. That address would add three
+    /// routes per pod, and ovs-vswitchd rereads all routes whenever one changes.
     ///
     /// # Errors
     /// When the link is missing or the kernel refuses.
@@ -180,7 +178,7 @@ impl Netlink {
         operation: String,
     ) -> Result<()> {
         match self.change(as_port(link()), operation.clone()).await {
-            // A kernel without IPv6, or a link without: no such address either.
+            // IPv6 is unavailable, so there is no link-local address anyway.
             Err(error) if error.errno() == Some(libc::EAFNOSUPPORT) => {
                 self.change(link().up().promiscuous(true).build(), operation).await
             }
@@ -236,12 +234,11 @@ impl Netlink {
         Ok(())
     }
 
-    /// Deletes several links in one go; missing ones are fine. The kernel waits
-    /// for all processors once per request, tens of milliseconds with its big
-    /// lock held: for a hundred links one request is as fast as for one.
+    /// Deletes several links in one request, ignoring missing ones. Each request holds the RTNL lock for tens of
+    /// milliseconds while the kernel waits for all CPUs, whether it deletes one link or a hundred.
     ///
     /// # Errors
-    /// The first refusal; of the other links those that could be are deleted.
+    /// The first error; the other links are still deleted.
     pub async fn delete_links(&self, names: &[String]) -> Result<()> {
         if let [name] = names {
             return self.delete_link(name).await;
@@ -262,7 +259,7 @@ impl Netlink {
                 Ok(()) => failpoint::done("delete links").await,
                 Err(error) => {
                     let error = Error::netlink("delete links", error);
-                    // Their other ends went with a namespace meanwhile.
+                    // They may have been deleted with their peers' namespace.
                     if !error.is_missing() {
                         result = result.and(Err(error));
                     }
@@ -309,7 +306,7 @@ impl Netlink {
         self.change(message.build(), format!("move link {index} ({alias}) into the pod's namespace")).await
     }
 
-    /// Gives a link a second name that it is found by.
+    /// Adds an alternative name to a link.
     ///
     /// # Errors
     /// When the link is missing or the kernel refuses; one that is there is a success.
@@ -317,7 +314,7 @@ impl Netlink {
         match self.handle.link().property_add(index).alt_ifname(&[name]).execute().await {
             Ok(()) => {}
             Err(error) => {
-                let error = Error::netlink(format!("name link {index} {name} too"), error);
+                let error = Error::netlink(format!("add altname {name} to link {index}"), error);
                 return if error.is_existing() { Ok(()) } else { Err(error) };
             }
         }

@@ -1,9 +1,7 @@
-//! The kernel's network state by rtnetlink, wrapped in one place.
+//! A wrapper around rtnetlink.
 //!
-//! In: plain requests ([`Route`], [`Veth`] …) on a [`Netlink`] handle that is
-//! bound to one namespace for life. Out: plain values and typed [`Error`]s.
-//! The rest of the daemon sees no type of the netlink crates, which break
-//! their interface every few weeks.
+//! A [`Netlink`] handle is bound to one namespace. The netlink crates break their API often, so their types do not
+//! leave this module.
 
 mod addr;
 mod error;
@@ -53,7 +51,7 @@ pub struct Netlink {
     dumps: std::sync::Arc<tokio::sync::Mutex<()>>,
     /// Ends the socket's driver task with the last clone.
     _driver: std::sync::Arc<Driver>,
-    /// Cancelled when the driver ends: nothing would be answered any more.
+    /// Cancelled when the driver task ends, after which all requests fail.
     ended: CancellationToken,
 }
 
@@ -88,7 +86,7 @@ impl Netlink {
         Ok(Self::driven(handle, connection, runtime))
     }
 
-    /// Waits until the socket's driver has ended, which it does not by itself: every request would fail from then on.
+    /// Resolves if the socket's driver task ends unexpectedly.
     pub fn ended(&self) -> impl Future<Output = ()> + Send + use<> {
         self.ended.clone().cancelled_owned()
     }
@@ -121,8 +119,8 @@ impl Netlink {
             .map_err(|source| Error::io("enter the namespace", source))?
     }
 
-    /// Runs a dump when the socket is free for one, and to its end even if nobody waits for it any more: the kernel
-    /// would refuse the next one while it still tells this one.
+    /// Runs one dump at a time, and to completion even if the caller is cancelled: the kernel rejects a new dump
+    /// while one is in progress.
     async fn dump<T, F>(&self, work: impl FnOnce(rtnetlink::Handle) -> F + Send + 'static) -> Result<T>
     where
         T: Send + 'static,
@@ -133,7 +131,7 @@ impl Netlink {
             let _dump = this.dumps.lock().await;
             work(this.handle.clone()).await
         });
-        task.await.map_err(|ended| Error::io("list what the kernel has", std::io::Error::other(ended)))?
+        task.await.map_err(|ended| Error::io("run a netlink dump", std::io::Error::other(ended)))?
     }
 
     /// Runs one dump, and keeps what `read` makes of its messages.
@@ -156,7 +154,7 @@ impl Netlink {
         .await
     }
 
-    /// Sends a message that the library has no builder for, and waits for the kernel's word on it.
+    /// Sends a message that the library has no builder for and waits for the acknowledgement.
     async fn acknowledged(&self, message: RouteNetlinkMessage, flags: u16, operation: String) -> Result<()> {
         let mut request = NetlinkMessage::from(message);
         request.header.flags = NLM_F_REQUEST | NLM_F_ACK | flags;
@@ -180,7 +178,7 @@ mod tests {
     use futures::FutureExt;
 
     #[tokio::test]
-    async fn the_end_of_a_sockets_driver_is_told() {
+    async fn the_end_of_the_driver_task_is_reported() {
         let netlink = Netlink::open().unwrap();
         assert!(netlink.links().await.unwrap().iter().any(|link| link.name == "lo"));
         assert!(netlink.ended().now_or_never().is_none());

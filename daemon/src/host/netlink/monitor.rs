@@ -26,9 +26,9 @@ pub enum Change {
     RouteGone(Route),
     /// A policy rule changed.
     Rule,
-    /// Something of the packet filter changed that may be ours.
+    /// A managed or built-in iptables chain may have changed.
     Filter,
-    /// A set of ours changed.
+    /// A managed ipset changed.
     Sets,
     /// A setting (sysctl) of the link of this index changed, or of [all links](super::ALL_LINKS).
     Setting(i32),
@@ -38,7 +38,7 @@ pub enum Change {
     Lost,
 }
 
-/// The changes that wait in a feed of them; none is waited for. [`Change::Lost`] stands for those that a slow reader missed.
+/// Drains the pending changes without waiting. [`Change::Lost`] stands for those missed by lagging.
 pub fn waiting(changes: &mut broadcast::Receiver<Change>) -> impl Iterator<Item = Change> {
     std::iter::from_fn(|| match changes.try_recv() {
         Ok(change) => Some(change),

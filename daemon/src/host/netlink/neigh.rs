@@ -1,9 +1,7 @@
-//! Is a neighbour there? Asked of the kernel's own ARP and ND.
+//! Neighbour reachability checks through the kernel's own ARP and ND.
 //!
-//! A neighbour entry with the `use` flag makes the kernel resolve the address
-//! at once, by ARP or ND, with its own retransmission; the answer comes as an
-//! event. No raw socket, one code for both families, and the entry is warm for
-//! the pod's first packet. A link that takes another one's place gets its entries.
+//! Setting the `use` flag on a neighbour entry makes the kernel resolve it at once and report the result as an
+//! event. This needs no raw socket, works for both families and leaves the entry warm for the pod's first packet.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -21,20 +19,18 @@ use rtnetlink::{MulticastGroup, new_multicast_connection};
 
 use super::{Error, Mac, Netlink, Result};
 
-/// How often a question is repeated.
+/// How often a probe is repeated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Pace {
     /// The kernel's own: every second. For links that carry traffic.
     Gentle,
-    /// Soon, then ever slower. OVS drops packets while it is being changed, and
-    /// a second is long for a pod that starts. For links that nobody uses yet:
-    /// the entry is made anew each time.
+    /// With exponential backoff from a short delay, because OVS drops packets while it is reconfigured and a second
+    /// is long for a starting pod. Only for unused links: each probe recreates the entry.
     Brisk,
 }
 
 impl Pace {
-    /// Pause before the first repetition. The kernel repeats a question every
-    /// second itself; after longer without any event something else happened.
+    /// The delay before the first retry. The kernel itself retransmits every second.
     fn first(self) -> Duration {
         match self {
             Self::Gentle => Duration::from_millis(1500),
@@ -62,7 +58,7 @@ impl Reachability {
         Ok(Self { netlink: Netlink::driven(handle, connection, runtime), events })
     }
 
-    /// The socket that the questions go through, for other requests in the same namespace.
+    /// The underlying socket, for other requests in the same namespace.
     pub fn netlink(&self) -> &Netlink {
         &self.netlink
     }
@@ -90,7 +86,7 @@ impl Reachability {
         pace: Pace,
     ) -> Result<BTreeMap<IpAddr, Mac>> {
         let mut found = BTreeMap::new();
-        // Events from before the questions are no answers to them.
+        // Discard events that predate the probes.
         while let Some(Some(_)) = self.events.next().now_or_never() {}
         let asked = tokio::time::timeout(patience, async {
             let mut pause = pace.first();
@@ -102,7 +98,7 @@ impl Reachability {
                         found.insert(*address, mac);
                     }
                 }
-                // A link that loses its carrier loses its entries without a word.
+                // A link that loses its carrier drops its entries without an event.
                 let answers = self.answers(index, addresses, &mut found);
                 match tokio::time::timeout(pause, answers).await {
                     Ok(result) => result?,
@@ -118,7 +114,7 @@ impl Reachability {
         }
     }
 
-    /// As [`Reachability::resolve_all`], but what was confirmed before does not count: each has to answer now.
+    /// Like [`Reachability::resolve_all`], but requires a fresh reply from each address.
     ///
     /// # Errors
     /// When the kernel refuses a request.
@@ -137,12 +133,12 @@ impl Reachability {
         self.resolve_all(index, addresses, patience, Pace::Gentle).await
     }
 
-    /// Asks for one address, unless the kernel knows it for sure already.
+    /// Probes one address, unless it is already reachable.
     async fn question(&self, index: u32, address: IpAddr, pace: Pace) -> Result<Option<Mac>> {
         let entry = self.entry(index, address).await?;
         match entry.as_ref().map(verdict) {
             Some(Verdict::Reachable(mac)) => return Ok(Some(mac)),
-            // The kernel would send the next question in a second.
+            // The kernel would wait a second before retransmitting.
             Some(Verdict::Unknown) if pace == Pace::Brisk => {
                 self.forget(entry).await?;
                 self.ask(index, address).await?;
@@ -201,7 +197,7 @@ impl Reachability {
         match self.netlink.handle.neighbours().del(entry).execute().await {
             Ok(()) => Ok(()),
             Err(error) => {
-                let error = Error::netlink("forget a neighbour", error);
+                let error = Error::netlink("delete a neighbour entry", error);
                 if error.is_missing() { Ok(()) } else { Err(error) }
             }
         }
@@ -212,7 +208,7 @@ impl Reachability {
         self.request(index, address, NeighbourState::None, NeighbourFlags::Use).await
     }
 
-    /// Makes the kernel ask the known owner whether he is still there.
+    /// Makes the kernel reconfirm a known entry.
     async fn probe(&self, index: u32, address: IpAddr) -> Result<()> {
         self.request(index, address, NeighbourState::Probe, NeighbourFlags::empty()).await
     }
@@ -238,8 +234,8 @@ impl Reachability {
 }
 
 impl Netlink {
-    /// Tells link `to` the neighbours that link `from` knows and it does not. Static entries stay static; the others
-    /// are stale, so that the kernel uses them at once and confirms them later.
+    /// Copies the neighbour entries that link `to` lacks from link `from`. Static entries stay static; the others
+    /// become stale, so the kernel uses them at once and confirms them later.
     ///
     /// # Errors
     /// When the kernel refuses.
@@ -259,13 +255,13 @@ impl Netlink {
             };
             let entry = self.handle.neighbours().add(to, address).link_layer_address(&mac.0).state(state);
             let added = entry.flags(header.flags & NeighbourFlags::Router).replace().execute().await;
-            added.map_err(|error| Error::netlink(format!("tell link {to} of neighbour {address}"), error))?;
+            added.map_err(|error| Error::netlink(format!("copy neighbour {address} to link {to}"), error))?;
         }
         Ok(())
     }
 }
 
-/// What the kernel thinks of an entry.
+/// The state of a neighbour entry.
 enum Verdict {
     /// Confirmed lately.
     Reachable(Mac),

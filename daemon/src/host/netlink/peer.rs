@@ -1,4 +1,4 @@
-//! Where the other end of a link is.
+//! Finding the peer of a link in another namespace.
 
 use futures::StreamExt;
 use netlink_packet_core::{NLM_F_REQUEST, NetlinkMessage, NetlinkPayload};
@@ -10,8 +10,8 @@ use super::{Error, Link, Netlink, Result};
 use crate::host::sys::Namespace;
 
 impl Netlink {
-    /// The other end of one of this namespace's pairs, if it is in `there`, another namespace that `inside` reaches.
-    /// The index alone would not tell: most pods' interfaces have the same.
+    /// The peer of `link` if it is in the namespace `there`, whose socket is `inside`. The index alone is not
+    /// enough, as most pod interfaces have the same one.
     ///
     /// # Errors
     /// When the kernel can't be asked.
@@ -33,7 +33,7 @@ impl Netlink {
         Ok(number.is_some() && number == self.number_of(there).await?)
     }
 
-    /// This namespace's number of the one that a link's other end is in; `None` if that is this one.
+    /// The nsid of the namespace that holds a link's peer; `None` if the peer is local.
     async fn peer_namespace(&self, index: u32) -> Result<Option<i32>> {
         let mut stream = std::pin::pin!(self.handle.link().get().match_index(index).execute());
         let error = |error| Error::netlink(format!("read link {index}"), error);
@@ -44,9 +44,9 @@ impl Netlink {
         }))
     }
 
-    /// This namespace's number of another one; `None` if it has given it none.
+    /// The nsid of another namespace, if one is assigned.
     async fn number_of(&self, namespace: &Namespace) -> Result<Option<i32>> {
-        let what = "number a namespace";
+        let what = "get a namespace ID";
         let descriptor = u32::try_from(namespace.raw_fd())
             .map_err(|_| Error::io(what.to_owned(), std::io::Error::from_raw_os_error(libc::EBADF)))?;
         let mut message = NsidMessage::default();

@@ -1,4 +1,4 @@
-//! Puts addresses and routes on links and takes them off, exactly as they are told ([`super::exact`]).
+//! Adds and removes the exact addresses and routes of [`super::exact`].
 
 use netlink_packet_core::{NLM_F_APPEND, NLM_F_CREATE, NLM_F_REPLACE};
 use rtnetlink::packet_route::RouteNetlinkMessage;
@@ -8,7 +8,7 @@ use super::{Carried, Error, ExactAddress, ExactRoute, Netlink, Placed, Result};
 use crate::base::failpoint;
 
 impl Netlink {
-    /// What all links carry.
+    /// Takes a snapshot of all addresses and routes.
     ///
     /// # Errors
     /// When the kernel refuses a dump.
@@ -19,7 +19,7 @@ impl Netlink {
         Ok(Carried { addresses, routes: self.route_messages().await?, names })
     }
 
-    /// Puts an address on a link, for ever; one that is there is a success.
+    /// Adds an address with an infinite lifetime, unless it exists.
     ///
     /// # Errors
     /// When the link is missing or the kernel refuses.
@@ -33,7 +33,7 @@ impl Netlink {
         }
         if let Some(message) = address.unmarked(link).filter(|_| placed == Placed::AsItWas) {
             let message = RouteNetlinkMessage::NewAddress(message);
-            self.acknowledged(message, NLM_F_REPLACE, format!("settle address {address} of link {link}"))
+            self.acknowledged(message, NLM_F_REPLACE, format!("restore the flags of address {address} on link {link}"))
                 .await?;
         }
         failpoint::done("place address").await;
@@ -54,8 +54,7 @@ impl Netlink {
         Ok(())
     }
 
-    /// Puts a route on a link, behind those of the same destination: nothing that is there is replaced. One that is
-    /// there is a success.
+    /// Appends a route after those with the same destination, replacing nothing. An existing route is a success.
     ///
     /// # Errors
     /// When the kernel refuses, or another link of the route is gone.

@@ -1,5 +1,4 @@
-//! What comes in by a link, led through another one (an `ifb`): the root discipline there can hold it back before the
-//! host sees it.
+//! Ingress redirection through an `ifb` link, whose root qdisc can then shape incoming traffic.
 
 use futures::StreamExt;
 use netlink_packet_core::{
@@ -17,11 +16,11 @@ use super::tc::{RATE_AT, attribute, kind_of, long, option, signed, word};
 use super::{Error, Netlink, Result};
 use crate::base::failpoint;
 
-/// Priority of our filter, by which it is known.
+/// The priority that identifies Weir's filter.
 const PRIORITY: u16 = 0x5745;
 /// All packets.
 const ETH_P_ALL: u16 = 3;
-/// Where filters of the `ingress` discipline hang.
+/// The parent handle of ingress filters.
 const INGRESS: TcHandle = TcHandle { major: u16::MAX, minor: 0 };
 
 /// Attributes of a filter `basic`: its actions, and policing as older kernels take it.
@@ -34,16 +33,16 @@ const TCA_POLICE_RATE64: u16 = 8;
 /// Where `struct tc_police` has its `tc_ratespec`.
 const POLICE_RATE: usize = 20;
 
-/// A filter of what comes in.
+/// An ingress filter.
 struct Filter {
     priority: u16,
-    /// The link that it leads to.
+    /// The redirect target.
     to: Option<u32>,
-    /// Bytes a second that it lets pass.
+    /// The policing rate in bytes per second.
     police: Option<u64>,
 }
 
-/// The link that a filter's action leads to.
+/// The link that a filter redirects to.
 fn target(message: &TcMessage) -> Option<u32> {
     let options = message.attributes.iter().filter_map(|attribute| match attribute {
         TcAttribute::Options(options) => Some(options),
@@ -64,8 +63,7 @@ fn target(message: &TcMessage) -> Option<u32> {
     })
 }
 
-/// The rate of a policing of all packets, by which ovs-vswitchd limits: a filter `matchall` or `basic` with action
-/// `police`.
+/// The rate of a `matchall` or `basic` filter with a `police` action, which is how ovs-vswitchd polices.
 fn policed(message: &TcMessage) -> Option<u64> {
     match kind_of(message) {
         "basic" => option(message, TCA_BASIC_POLICE).and_then(|police| police_rate(&police)).or_else(|| {
@@ -114,7 +112,7 @@ fn police_rate(options: &[u8]) -> Option<u64> {
 }
 
 impl Netlink {
-    /// Makes a link that packets can be led through; it is up on return.
+    /// Creates an `ifb` link and sets it up.
     ///
     /// # Errors
     /// `EEXIST` when the name is taken, `EOPNOTSUPP` when the kernel has no such links.
@@ -157,8 +155,7 @@ impl Netlink {
         .await
     }
 
-    /// Rates, in bytes a second, by which what comes in by a link is policed: the switch's, or somebody else's. Other
-    /// filters are no limit.
+    /// The rates, in bytes per second, of all ingress policers on a link, whoever installed them.
     ///
     /// # Errors
     /// When the kernel refuses the dump.
@@ -166,7 +163,7 @@ impl Netlink {
         Ok(self.ingress_filters(index).await?.iter().filter_map(|filter| filter.police).collect())
     }
 
-    /// The link that what comes in by a link is led through by us.
+    /// The link to which Weir's filter redirects a link's ingress.
     ///
     /// # Errors
     /// When the kernel refuses the dump.
@@ -175,17 +172,17 @@ impl Netlink {
         Ok(filters.iter().filter(|filter| filter.priority == PRIORITY).find_map(|filter| filter.to))
     }
 
-    /// Leads everything that comes in by a link through another one, once; it comes in by the first afterwards.
+    /// Redirects all ingress of a link through `to`, after which it re-enters through the original link.
     ///
     /// # Errors
     /// When the kernel lacks the discipline (`ingress`), the filter (`u32`) or the action (`mirred`).
     pub async fn lead_ingress(&self, index: u32, to: u32) -> Result<()> {
         let (link, operation) =
-            (signed(index)?, format!("lead what comes in by link {index} through link {to}"));
+            (signed(index)?, format!("redirect the ingress of link {index} to link {to}"));
         let error = |error| Error::netlink(operation.clone(), error);
         match self.handle.qdisc().add(link).ingress().execute().await.map_err(error) {
             Err(error) if !error.is_existing() => return Err(error),
-            // The switch's policing puts it there too.
+            // OVS policing also creates the qdisc.
             _ => {}
         }
         self.unlead(index).await?;
@@ -196,7 +193,7 @@ impl Netlink {
         Ok(())
     }
 
-    /// What comes in by a link comes in directly again.
+    /// Removes the ingress redirect.
     ///
     /// # Errors
     /// When the kernel refuses.
@@ -207,8 +204,8 @@ impl Netlink {
             let mut message = TcMessage::with_index(signed(index)?);
             message.header.parent = TcHandle::INGRESS;
             let message = RouteNetlinkMessage::DelQueueDiscipline(message);
-            match self.acknowledged(message, 0, format!("end the filters of link {index}")).await {
-                // The switch was quicker.
+            match self.acknowledged(message, 0, format!("delete the ingress qdisc of link {index}")).await {
+                // OVS removed it first.
                 Err(error) if error.is_missing() || error.errno() == Some(libc::EINVAL) => {}
                 result => result?,
             }
@@ -222,7 +219,7 @@ impl Netlink {
         message.header.parent = INGRESS;
         message.header.info = TcHandle { major: PRIORITY, minor: ETH_P_ALL.to_be() }.into();
         let message = RouteNetlinkMessage::DelTrafficFilter(message);
-        match self.acknowledged(message, 0, format!("end the leading of link {index}")).await {
+        match self.acknowledged(message, 0, format!("delete the ingress redirect of link {index}")).await {
             Err(error) if error.is_missing() || error.errno() == Some(libc::EINVAL) => Ok(()),
             result => result,
         }
@@ -241,7 +238,7 @@ mod tests {
         bytes
     }
 
-    /// A filter as the kernel tells it, read as the library reads it: these tests run where it has none that polices.
+    /// Parses a hand-built filter message, because the test kernel may lack the police action.
     fn filter(kind: &str, options: &[u8]) -> TcMessage {
         let bytes = nla(2, options);
         let option = NlaBuffer::new_checked(bytes.as_slice()).unwrap();

@@ -245,7 +245,7 @@ impl Netlink {
         Ok(self.route_messages().await?.iter().filter_map(Route::from_message).collect())
     }
 
-    /// Routes of both families and all tables, as the kernel tells of them.
+    /// The raw route messages of both families and all tables.
     pub(super) async fn route_messages(&self) -> Result<Vec<RouteMessage>> {
         let families =
             [RouteMessageBuilder::<Ipv4Addr>::new().build(), RouteMessageBuilder::<Ipv6Addr>::new().build()];

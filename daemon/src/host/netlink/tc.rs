@@ -1,7 +1,6 @@
-//! Queueing disciplines: what a link has, and one of ours at the root (`tbf`).
+//! Reading qdiscs, and setting a root `tbf`.
 //!
-//! The library knows few kinds; the options of the others are read and written here as the kernel's headers
-//! (`linux/pkt_sched.h`) lay them out.
+//! The netlink library knows few qdisc kinds, so options are encoded here following `linux/pkt_sched.h`.
 
 use netlink_packet_core::{DefaultNla, Emitable, NLM_F_CREATE, NLM_F_REPLACE, Nla, NlaBuffer, NlasIterator};
 use rtnetlink::packet_route::RouteNetlinkMessage;
@@ -24,7 +23,7 @@ const RATESPEC: usize = 12;
 pub(super) const RATE_AT: usize = 8;
 /// Length of `struct tc_netem_qopt`: words latency, limit, loss, gap, duplicate, jitter. Attributes follow.
 const NETEM: usize = 24;
-/// Nanoseconds of a tick, in which the kernel's older fields tell times.
+/// Nanoseconds per scheduler tick, the unit of the older time fields.
 const TICK: u64 = 64;
 
 /// A token bucket.
@@ -150,7 +149,7 @@ impl Tbf {
         bytes
     }
 
-    /// Whether the kernel's rounding of `self` is what it shows as `shown`.
+    /// Whether `shown` equals `self` up to the kernel's rounding.
     pub fn is_shown_as(&self, shown: &Self) -> bool {
         let tolerance =
             (self.burst / 100).max(64).max(u32::try_from(self.rate / 1_000_000).unwrap_or(u32::MAX));
@@ -230,7 +229,7 @@ impl Netlink {
         ];
         let flags = NLM_F_CREATE | NLM_F_REPLACE;
         let message = RouteNetlinkMessage::NewQueueDiscipline(message);
-        self.acknowledged(message, flags, format!("limit what leaves by link {index}")).await
+        self.acknowledged(message, flags, format!("set a tbf qdisc on link {index}")).await
     }
 
     /// Removes the discipline at the root of a link; a missing one is a success.
@@ -242,7 +241,7 @@ impl Netlink {
         message.header.parent = TcHandle::ROOT;
         message.header.handle = TcHandle { major, minor: 0 };
         let message = RouteNetlinkMessage::DelQueueDiscipline(message);
-        match self.acknowledged(message, 0, format!("end the limit of link {index}")).await {
+        match self.acknowledged(message, 0, format!("delete the root qdisc of link {index}")).await {
             Err(error) if error.is_missing() || error.errno() == Some(libc::EINVAL) => Ok(()),
             result => result,
         }
@@ -279,7 +278,7 @@ mod tests {
         }
     }
 
-    /// As the kernel lays it out, which has no netem where these tests run: the struct, then attributes.
+    /// Built by hand because the test kernel may lack netem: the struct, then attributes.
     fn netem(words: [u32; 6], exact: &[(u16, u64)]) -> TcMessage {
         let mut bytes: Vec<u8> = words.iter().flat_map(|word| word.to_ne_bytes()).collect();
         for (kind, value) in exact {
@@ -299,7 +298,7 @@ mod tests {
         let words = [1_562_500, 2000, u32::MAX / 2, 0, 0, 78_125];
         let read = Netem { latency: 100_000_000, jitter: 5_000_000, limit: 2000, loss: u32::MAX / 2 };
         assert_eq!(Netem::read(&netem(words, &[])), Some(read));
-        // What ticks of 32 bits can't tell, newer kernels tell in ns; the order of attributes is theirs.
+        // Newer kernels report times that overflow 32-bit ticks in ns, with attributes in any order.
         let exact = [(1, 0), (TCA_NETEM_JITTER64, 7), (TCA_NETEM_LATENCY64, 400_000_000_000)];
         let read = Netem { latency: 400_000_000_000, jitter: 7, ..read };
         assert_eq!(Netem::read(&netem([u32::MAX, 2000, u32::MAX / 2, 0, 0, 0], &exact)), Some(read));

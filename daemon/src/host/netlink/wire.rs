@@ -1,6 +1,4 @@
-//! Netlink messages as bytes, for families that the libraries don't know.
-//!
-//! In: buffers. Out: [`Message`]s and their attributes, and the other way. Nothing here trusts a length.
+//! Raw netlink encoding for families that the libraries do not cover. All lengths are checked.
 
 /// Length of `struct nlmsghdr`.
 const HEADER: usize = 16;
@@ -71,7 +69,7 @@ pub(crate) fn put_message(bytes: &mut Vec<u8>, kind: u16, flags: u16, body: &[u8
     bytes.extend(length.to_ne_bytes());
     bytes.extend(kind.to_ne_bytes());
     bytes.extend(flags.to_ne_bytes());
-    // Sequence number and sender: there is one question at a time, and the kernel knows who asks.
+    // Sequence number and port ID are unused: there is one request at a time.
     bytes.extend([0; 8]);
     bytes.extend(body);
     bytes.resize(align(bytes.len()), 0);

@@ -1,4 +1,4 @@
-//! The two frames that announce an address to its neighbours. Pure.
+//! ARP and ND frames for announcing and probing addresses.
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 
@@ -19,7 +19,10 @@ pub fn gratuitous_arp(mac: [u8; 6], address: Ipv4Addr) -> Vec<u8> {
     frame
 }
 
-/// A question whether anybody has `address`, from nobody (RFC 5227 §2.1.1).
+/// An ARP probe for `address` (RFC 5227
+///
+/// # Errors
+/// 2.1.1).
 pub fn arp_probe(mac: [u8; 6], address: Ipv4Addr) -> Vec<u8> {
     let mut frame = gratuitous_arp(mac, address);
     // The sender's address.

@@ -1,15 +1,13 @@
-//! How much memory the C library's allocator keeps.
+//! Tuning of the glibc allocator.
 //!
-//! By default it opens a heap for every thread (namespaces are entered on
-//! threads that live for a moment), and raises the size from which it gives
-//! memory back with every large block that it sees. An agent that shares its
-//! node with pods wants neither.
+//! By default it creates an arena per thread (and namespaces are entered on short-lived threads), and raises its
+//! trim threshold after each large allocation. Both waste memory that pods could use.
 
 #[cfg(target_env = "gnu")]
 mod gnu {
     /// Heaps: one per worker thread.
     const ARENAS: libc::c_int = 2;
-    /// Blocks from this size on are the kernel's, and go back to it when freed.
+    /// Allocations of at least this size use `mmap` and are returned when freed.
     const MAPPED: libc::c_int = 64 * 1024;
     /// Free memory at a heap's end that goes back to the kernel.
     const TRIM: libc::c_int = 128 * 1024;
@@ -24,7 +22,7 @@ mod gnu {
         }
     }
 
-    /// Gives free pages back to the kernel, wherever in the heaps they are. Milliseconds.
+    /// Returns free pages to the kernel. Takes milliseconds.
     pub fn trim_heap() {
         // SAFETY: takes a number; may be called at any time from any thread.
         unsafe { libc::malloc_trim(0) };
@@ -33,10 +31,10 @@ mod gnu {
 
 #[cfg(not(target_env = "gnu"))]
 mod other {
-    /// Only the GNU library keeps that much.
+    /// Does nothing without glibc.
     pub fn bound_heap() {}
 
-    /// Only the GNU library keeps that much.
+    /// Does nothing without glibc.
     pub fn trim_heap() {}
 }
 

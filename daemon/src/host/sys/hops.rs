@@ -1,4 +1,4 @@
-//! Datagrams with the hop limit that they came with.
+//! Receiving datagrams with their TTL or hop limit.
 
 use std::io::{self, IoSliceMut};
 use std::net::SocketAddr;
@@ -8,18 +8,18 @@ use nix::cmsg_space;
 use nix::sys::socket::{ControlMessageOwned, MsgFlags, SockaddrStorage, recvmsg, setsockopt, sockopt};
 use socket2::Socket;
 
-/// A datagram: its length (what does not fit is cut off), who sent it, and its TTL or hop limit.
+/// Metadata of a received datagram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Datagram {
     /// Bytes that were read.
     pub length: usize,
     /// The sender.
     pub from: Option<SocketAddr>,
-    /// TTL or hop limit, if the socket tells it ([`tell_hops`]).
+    /// TTL or hop limit, if enabled with [`tell_hops`].
     pub hops: Option<u32>,
 }
 
-/// Lets a UDP socket tell the TTL (`v4`) or hop limit of what it receives.
+/// Makes a UDP socket report the TTL (`v4`) or hop limit of received datagrams.
 ///
 /// # Errors
 /// As `setsockopt`.
@@ -71,7 +71,7 @@ mod tests {
                 socket.bind(&any.parse::<SocketAddr>().unwrap().into())?;
                 Ok(socket)
             };
-            // A machine without IPv6 has nothing to show.
+            // Skip on machines without IPv6.
             let Ok(listener) = open() else { continue };
             let sender = open().unwrap();
             tell_hops(&listener, v4).unwrap();

@@ -1,4 +1,4 @@
-//! The kernel's word on changes in a folder.
+//! Directory watches with inotify.
 
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, RawFd};
@@ -7,7 +7,7 @@ use std::path::Path;
 use nix::sys::inotify::{AddWatchFlags, InitFlags, Inotify};
 use tokio::io::unix::AsyncFd;
 
-/// What tokio wants of a descriptor.
+/// Adapter for tokio's `AsyncFd`.
 struct Descriptor(Inotify);
 
 impl AsRawFd for Descriptor {
@@ -16,7 +16,7 @@ impl AsRawFd for Descriptor {
     }
 }
 
-/// Watches one folder for names that come, go or are written, and for its own end.
+/// Watches a directory for removed, renamed or written entries, and for its own removal.
 pub struct FolderWatch(AsyncFd<Descriptor>);
 
 impl FolderWatch {
@@ -47,7 +47,7 @@ impl FolderWatch {
         Ok(())
     }
 
-    /// Forgets what happened so far; the caller looks at the folder itself.
+    /// Discards pending events; the caller rereads the directory.
     pub fn drain(&self) {
         while self.0.get_ref().0.read_events().is_ok_and(|events| !events.is_empty()) {}
         // Nothing is left to read: the next wait is for something new.

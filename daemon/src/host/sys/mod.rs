@@ -1,12 +1,7 @@
-//! The only place in Weir where `unsafe` is allowed: system calls that no safe
-//! wrapper offers.
+//! System calls without a safe wrapper. This is the only module in Weir that may use `unsafe`.
 //!
-//! In: names and namespace handles. Out: plain results. What lives here:
-//! network namespaces ([`Namespace`]; entered only on short-lived helper
-//! threads, because a thread's namespace sticks to it), the ethtool ioctl
-//! (checksum offload), raw Ethernet frames (address announcements), sysctl
-//! files of another namespace, hop limits of datagrams (safe, beside the frames), counts of legacy packet-filter tables, and the
-//! allocator's limits. Nothing here knows Kubernetes or OVS.
+//! Network namespaces ([`Namespace`]) are entered only on short-lived helper threads, because `setns` affects the
+//! whole thread.
 #![allow(unsafe_code)]
 
 mod ethtool;

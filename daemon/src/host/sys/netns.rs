@@ -16,7 +16,7 @@ use super::boot_id;
 #[derive(Clone, Debug)]
 pub struct Namespace {
     file: Arc<File>,
-    /// Device and inode: what tells two namespaces apart.
+    /// Device and inode, which identify a namespace.
     id: (u64, u64),
 }
 
@@ -36,8 +36,8 @@ impl Namespace {
     /// network namespace (an unmounted leftover of one is an empty file).
     pub fn open(path: &Path) -> io::Result<Self> {
         let file = File::open(path)?;
-        // NS_GET_NSTYPE tells namespaces from plain files. SAFETY: the
-        // descriptor is open, the request takes no pointer.
+        // NS_GET_NSTYPE distinguishes namespaces from plain files.
+        // SAFETY: the descriptor is open, the request takes no pointer.
         let kind = unsafe { libc::ioctl(file.as_raw_fd(), libc::NS_GET_NSTYPE as _) };
         if kind != libc::CLONE_NEWNET {
             return Err(io::Error::new(
@@ -70,8 +70,8 @@ impl Namespace {
         Self::open(Path::new("/proc/thread-self/ns/net"))
     }
 
-    /// What tells the namespace from another one that somebody finds at its path later, also after the machine was booted
-    /// anew. `None` where the kernel does not say which boot this is.
+    /// An ID that distinguishes this namespace from a later one at the same path, even across reboots. `None` if the
+    /// boot ID is unavailable.
     pub fn identity(&self) -> Option<String> {
         // Inode numbers of namespaces count from the same number in each boot.
         Some(boot_id()).filter(|boot| !boot.is_empty()).map(|boot| format!("{boot}/{}", self.id.1))
@@ -112,7 +112,7 @@ impl Namespace {
         std::thread::Builder::new().name("netns".into()).spawn(move || {
             let result = namespace.enter().map(|()| work());
             drop(namespace);
-            // The receiver is gone when the request was cancelled: nothing to tell.
+            // The receiver is gone if the request was cancelled.
             let _ = tx.send(result);
         })?;
         rx.await.unwrap_or_else(|_| Err(io::Error::other("the thread in the namespace panicked")))

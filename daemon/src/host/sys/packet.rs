@@ -95,7 +95,7 @@ impl ArpSocket {
         Ok(Self { socket, sender: PacketSocket::open()?, index })
     }
 
-    /// Lets the current tokio runtime say when a message is there.
+    /// Registers the socket with the current tokio runtime.
     ///
     /// # Errors
     /// When the runtime can't watch the socket.

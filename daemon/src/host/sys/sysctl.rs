@@ -5,7 +5,7 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::LazyLock;
 
-/// What became of a write.
+/// The result of a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SysctlOutcome {
     /// The file already held the value.
@@ -36,7 +36,7 @@ pub fn write_sysctl(path: &str, value: &str) -> io::Result<SysctlOutcome> {
     }
 }
 
-/// What tells one boot of this machine from another; empty where the kernel does not say.
+/// The kernel's boot ID, or an empty string if it is unavailable.
 pub fn boot_id() -> &'static str {
     static BOOT: LazyLock<String> =
         LazyLock::new(|| read_sysctl("kernel/random/boot_id").unwrap_or_default());

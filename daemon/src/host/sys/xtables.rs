@@ -1,4 +1,4 @@
-//! The packet filter's tables as `iptables-legacy` sees them, without a process: it has no reports of changes.
+//! Reads `iptables-legacy` tables through `getsockopt`, for cheap polling.
 
 use std::io;
 use std::os::fd::AsRawFd;
@@ -32,7 +32,7 @@ const ENTRY_V4: Entry = Entry { next: 90, counters: 96 };
 /// `struct ip6t_entry`: 136 bytes.
 const ENTRY_V6: Entry = Entry { next: 142, counters: 152 };
 
-/// A socket for questions to one family's tables in the namespace it was opened in.
+/// A socket for querying one family's tables in the namespace it was opened in.
 #[derive(Debug)]
 pub struct TablesSocket {
     socket: Socket,
@@ -60,11 +60,10 @@ impl TablesSocket {
         self.ask(GET_INFO, table, None, LENGTH)
     }
 
-    /// The rules of a table without their counters, `None` if there are more than `most` bytes of them. It costs time in
-    /// proportion to them.
+    /// The rules of a table without their counters, or `None` if they exceed `most` bytes.
     ///
     /// # Errors
-    /// As `getsockopt`; `EAGAIN` while somebody else changes the table.
+    /// As `getsockopt`; `EAGAIN` while the table is being changed.
     pub fn rules(&self, table: &str, most: u32) -> io::Result<Option<Vec<u8>>> {
         let info = self.info(table)?;
         let size = info.last_chunk().map_or(0, |size| u32::from_ne_bytes(*size));
@@ -77,7 +76,7 @@ impl TablesSocket {
         Ok(Some(rules))
     }
 
-    /// A question in which the table's name, and `size` behind it, come first; the answer has `length` bytes at most.
+    /// Sends a query that starts with the table name and `size`; the reply has at most `length` bytes.
     fn ask(&self, option: libc::c_int, table: &str, size: Option<u32>, length: usize) -> io::Result<Vec<u8>> {
         let mut buffer = vec![0u8; length];
         let name = table.as_bytes().get(..table.len().min(NAME - 1)).unwrap_or_default();
@@ -101,7 +100,7 @@ impl TablesSocket {
     }
 }
 
-/// Sets the counters of all rules to zero: packets are no change.
+/// Zeroes all rule counters, so that traffic does not look like a change.
 fn forget_counters(mut rules: &mut [u8], entry: Entry) {
     while let Some(next) = rules.get(entry.next..entry.next + 2).and_then(|next| next.first_chunk()) {
         let next = usize::from(u16::from_ne_bytes(*next));
@@ -138,7 +137,7 @@ mod tests {
             };
             assert_eq!(table(3, 2), table(9, 2));
             assert_ne!(table(3, 2), table(3, 4));
-            // Nonsense ends the walk.
+            // Malformed data ends the walk.
             for end in 0..length {
                 forget_counters(&mut rule(1, 1)[..end].to_vec(), entry);
             }

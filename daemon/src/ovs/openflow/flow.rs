@@ -1,8 +1,7 @@
-//! Flows and their bytes. Pure.
+//! Encoding and decoding of flows.
 //!
-//! One shape is written: packets of a transport protocol to one address and port that came in by one port in one VLAN get
-//! another destination MAC and leave by one port, with the tag that they had. What is read may be anything; what has not that shape is kept as bytes, by
-//! which it can be taken away.
+//! Only one form is written: match an input port, VLAN, protocol, destination IP and port; set the destination MAC
+//! and output to one port, keeping the VLAN tag. Any other flow is kept as raw bytes so that it can be deleted.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -14,7 +13,7 @@ use crate::host::netlink::Mac;
 pub(super) const ANY: u32 = u32::MAX;
 /// All tables.
 pub(super) const ALL_TABLES: u8 = 0xff;
-/// No packet waits in the switch for the flow.
+/// No buffered packet accompanies the flow.
 const NO_BUFFER: u32 = u32::MAX;
 /// The class of OpenFlow's own match fields.
 const OPENFLOW_BASIC: u16 = 0x8000;
@@ -70,9 +69,9 @@ impl Protocol {
 /// A flow of table 0.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Flow {
-    /// Whose it is.
+    /// Identifies the flow's owner.
     pub cookie: u64,
-    /// The highest that matches counts.
+    /// The matching flow with the highest priority wins.
     pub priority: u16,
     /// OpenFlow number of the port that packets come in by.
     pub in_port: u32,
@@ -90,7 +89,7 @@ pub struct Flow {
     pub output: u32,
 }
 
-/// A flow as the switch tells of it.
+/// A flow as reported by OVS.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Seen {
     /// Its table.
@@ -101,11 +100,11 @@ pub struct Seen {
     pub cookie: u64,
     /// The bytes of its match.
     matching: Vec<u8>,
-    /// The flow, if it has the shape that is written and stays for ever.
+    /// The decoded flow, if it has the supported form and no timeout.
     pub flow: Option<Flow>,
 }
 
-/// What has to go and what has to come. A flow that is there twice is there once too often.
+/// The flows to delete (including duplicates) and the flows to add.
 pub fn difference<'a>(have: &'a [Seen], wanted: &'a BTreeSet<Flow>) -> (Vec<&'a Seen>, Vec<&'a Flow>) {
     let mut there: BTreeSet<&Flow> = BTreeSet::new();
     let gone = have.iter().filter(|seen| match &seen.flow {
@@ -121,7 +120,7 @@ fn oxm(out: &mut Writer, field: u8, value: &[u8]) {
     out.u16(OPENFLOW_BASIC).u8(field << 1).u8(length).bytes(value);
 }
 
-/// The match field of a VLAN: id and presence of the tag, or that there is no id. Its bytes with the mask behind them.
+/// Writes the VLAN match: a tag with this ID, or for 0 a masked match on "no ID".
 fn vlan(out: &mut Writer, id: u16) {
     match id & VLAN_ID {
         0 => {
@@ -164,7 +163,7 @@ impl Flow {
         out.u16(SET_FIELD).u16(16);
         oxm(&mut out, field::ETH_DST, &self.mac.0);
         out.zeros(2);
-        // How much of a packet goes to a controller: to none.
+        // max_len is 0, as the output is not a controller.
         out.u16(OUTPUT).u16(16).u32(self.output).u16(0).zeros(6);
         out.0
     }
@@ -210,7 +209,7 @@ impl Flow {
             mac,
             output: reader.u32()?,
         };
-        // Nothing else in match and actions.
+        // Reject flows with any further match field or action.
         let own = flow.matching();
         let whole = self::fields(&own).as_ref() == Some(&fields);
         (whole && flow.actions().as_slice() == instructions.get(8..)?).then_some(flow)
@@ -278,7 +277,7 @@ impl Seen {
         // Flags, importance.
         reader.take(2 + 2 + 2)?;
         let cookie = reader.u64()?;
-        // How much passed it.
+        // Packet and byte counters.
         reader.take(8 + 8)?;
         let 1 = reader.u16()? else { return None };
         let length = usize::from(reader.u16()?);
@@ -307,7 +306,7 @@ mod tests {
         )
     }
 
-    /// As the switch tells of it: what `add` carries, in other places.
+    /// Encodes a flow as OVS reports it in a statistics reply.
     fn told(flow: &Flow, timeout: u16) -> Vec<u8> {
         let added = flow.add();
         let rest = &added[40..];
@@ -332,7 +331,7 @@ mod tests {
         }
 
         #[test]
-        fn no_bytes_make_it_panic(bytes: Vec<u8>) {
+        fn arbitrary_bytes_do_not_panic(bytes: Vec<u8>) {
             let _ = Seen::read_all(&bytes);
         }
 
@@ -352,7 +351,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mask_that_is_missing_or_too_much_is_no_flow_of_ours() {
+    fn a_missing_or_extra_mask_is_not_a_supported_flow() {
         for vlan in [0, 5] {
             let flow = Flow {
                 cookie: 1,

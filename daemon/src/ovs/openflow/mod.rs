@@ -1,13 +1,7 @@
-//! The part of OpenFlow 1.4 that the agent speaks with the bridges of the local switch (Open Networking Foundation,
-//! OpenFlow Switch Specification 1.4.0).
+//! A minimal OpenFlow 1.4 client for local bridges (ONF OpenFlow Switch Specification 1.4.0).
 //!
-//! In: flows with certain cookies. Out: the ones that are there, a difference carried out as one atomic bundle, and
-//! news of changes. Everything else in the bridge's tables is others' and never read or written: the switch is asked
-//! for cookies, and what goes is named one by one.
-//!
-//! ```text
-//! flow (typed flows, their bytes) ─▶ wire (messages) ─▶ session (a bridge's management socket)
-//! ```
+//! It lists flows by cookie, applies a difference as one atomic bundle and monitors changes. Flows with other
+//! cookies are never read or written.
 
 pub mod flow;
 mod session;
@@ -16,27 +10,28 @@ mod wire;
 pub use flow::{Flow, Protocol, Seen};
 pub use session::Session;
 
-/// What went wrong between us and a bridge.
+/// An OpenFlow failure.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The socket.
+    /// A socket error.
     #[error("bridge {bridge}: {source}")]
     Socket {
         /// The bridge.
         bridge: String,
-        /// What the system says.
+        /// The OS error.
         source: std::io::Error,
     },
-    /// The switch speaks other versions only.
+    /// The bridge does not support OpenFlow 1.4.
     #[error(
-        "bridge {bridge} speaks no OpenFlow 1.4; add OpenFlow14 to its column `protocols`, or clear the column"
+        "bridge {bridge} does not support OpenFlow 1.4; add OpenFlow14 to its `protocols` column, or \
+         clear the column"
     )]
     Version {
         /// The bridge.
         bridge: String,
     },
-    /// The switch refuses (specification, §7.4.4).
-    #[error("bridge {bridge} refuses: OpenFlow error type {kind} code {code}")]
+    /// The bridge returned an OpenFlow error.
+    #[error("bridge {bridge} returned OpenFlow error type {kind} code {code}")]
     Refused {
         /// The bridge.
         bridge: String,
@@ -45,14 +40,14 @@ pub enum Error {
         /// Its code.
         code: u16,
     },
-    /// No answer in time.
-    #[error("bridge {bridge} does not answer; is ovs-vswitchd busy?")]
+    /// The request timed out.
+    #[error("bridge {bridge} timed out; is ovs-vswitchd busy?")]
     Silent {
         /// The bridge.
         bridge: String,
     },
-    /// Not understood.
-    #[error("bridge {bridge}: {what} is not understood")]
+    /// A message could not be parsed.
+    #[error("bridge {bridge}: failed to parse {what}")]
     Malformed {
         /// The bridge.
         bridge: String,

@@ -1,4 +1,4 @@
-//! A conversation with one bridge, by its management socket.
+//! An OpenFlow session on a bridge's management socket.
 
 use std::path::Path;
 use std::time::Duration;
@@ -10,23 +10,23 @@ use super::Error;
 use super::flow::{ALL_TABLES, ANY, Flow, Seen, match_field};
 use super::wire::{Message, Reader, VERSION, Writer, kind};
 
-/// How long the switch may take to answer.
+/// Timeout for each reply.
 const PATIENCE: Duration = Duration::from_secs(5);
 
 const FLOW_STATS: u16 = 1;
 const FLOW_MONITOR: u16 = 16;
-/// More parts of an answer follow.
+/// Flag: more parts of the reply follow.
 const MORE: u16 = 1;
-/// Flows that come, go and change.
+/// Monitor flags: added, removed and modified flows.
 const ALL_CHANGES: u16 = 2 | 4 | 8;
 
 const OPEN: u16 = 0;
 const COMMIT: u16 = 4;
 const COMMITTED: u16 = 5;
-/// All of it or nothing, in its order.
+/// Bundle flags: atomic and ordered.
 const ATOMIC_ORDERED: u16 = 1 | 2;
 
-/// The conversation. It is over after an error, and when a request is let go before its answer.
+/// An OpenFlow session. It is unusable after an error or a cancelled request.
 #[derive(Debug)]
 pub struct Session {
     bridge: String,
@@ -36,10 +36,10 @@ pub struct Session {
 }
 
 impl Session {
-    /// Connects to the bridge; its socket is in `folder`.
+    /// Connects to the bridge's socket in `folder`.
     ///
     /// # Errors
-    /// When nobody answers there, or not in our version.
+    /// If the connection fails or the bridge lacks OpenFlow 1.4.
     pub async fn open(folder: &Path, bridge: &str) -> Result<Self, Error> {
         let failed = |source| Error::Socket { bridge: bridge.to_owned(), source };
         let connect = UnixStream::connect(folder.join(format!("{bridge}.mgmt")));
@@ -72,7 +72,7 @@ impl Session {
             let answer = self.answer(xid, kind::MULTIPART_REPLY).await?;
             let mut reader = Reader(&answer.body);
             let (Some(FLOW_STATS), Some(flags), Some(_)) = (reader.u16(), reader.u16(), reader.u32()) else {
-                return Err(self.malformed("an answer about flows"));
+                return Err(self.malformed("a flow statistics reply"));
             };
             all.extend(Seen::read_all(reader.0).ok_or_else(|| self.malformed("a flow"))?);
             if flags & MORE == 0 {
@@ -81,10 +81,10 @@ impl Session {
         }
     }
 
-    /// Takes flows away and adds others; packets see all of it or nothing.
+    /// Atomically deletes and adds flows.
     ///
     /// # Errors
-    /// When the switch refuses, and then nothing has changed, or does not answer, and then it is not known.
+    /// If the bridge rejects the bundle, nothing has changed. After a timeout the outcome is unknown.
     pub async fn exchange(&mut self, gone: &[&Seen], new: &[&Flow]) -> Result<(), Error> {
         let control = |kind: u16| {
             let mut body = Writer::default();
@@ -99,8 +99,8 @@ impl Session {
             add.u32(1).zeros(2).u16(ATOMIC_ORDERED).bytes(&Message::new(kind::FLOW_MOD, xid, body).encode());
             messages.push(Message::new(kind::BUNDLE_ADD, xid, add.0));
         }
-        // A message that the switch does not take is not in the bundle, which it would carry out all the same. One that
-        // is never committed ends with the session.
+        // OVS would commit the bundle without a message that it rejected, so check for errors first. An uncommitted
+        // bundle is discarded with the session.
         let barrier = self.next();
         messages.push(Message::new(kind::BARRIER_REQUEST, barrier, Vec::new()));
         self.send(&messages).await?;
@@ -110,12 +110,12 @@ impl Session {
         let mut reader = Reader(&answer.body);
         match (reader.u32(), reader.u16()) {
             (Some(1), Some(COMMITTED)) => Ok(()),
-            _ => Err(self.malformed("an answer about a bundle")),
+            _ => Err(self.malformed("a bundle reply")),
         }
     }
 
-    /// Asks to be told of every change to the bridge's flows; [`Session::changed`] waits for one. `false` if the switch
-    /// can't (before 2.16); the end of the session is still noticed.
+    /// Subscribes to flow changes; see [`Session::changed`]. Returns `false` if unsupported (OVS before 2.16), in
+    /// which case only the end of the session is detected.
     ///
     /// # Errors
     /// When the switch does not answer.
@@ -167,7 +167,8 @@ impl Session {
         sent.map_err(|source| Error::Socket { bridge: self.bridge.clone(), source })
     }
 
-    /// The answer to `xid`. An error is the answer to any of our messages: one of a bundle fails all of it.
+    /// Waits for the reply to `xid`. An error for any message fails the request, as it may belong to the same
+    /// bundle.
     async fn answer(&mut self, xid: u32, wanted: u8) -> Result<Message, Error> {
         loop {
             let message = self.patient_read().await?;
@@ -185,7 +186,7 @@ impl Session {
         tokio::time::timeout(PATIENCE, self.read()).await.unwrap_or(Err(silent))
     }
 
-    /// The next message; questions whether we live are answered.
+    /// Reads the next message, answering echo requests.
     async fn read(&mut self) -> Result<Message, Error> {
         loop {
             let split = Message::split(&self.buffer).map_err(|what| self.malformed(what))?;

@@ -1,4 +1,4 @@
-//! Messages and their bytes. Pure.
+//! OpenFlow message framing.
 
 /// The version that is spoken: OpenFlow 1.4.
 pub(super) const VERSION: u8 = 5;
@@ -22,10 +22,10 @@ pub(super) mod kind {
 /// A message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Message {
-    /// Version of its header: of a greeting the highest that the sender speaks.
+    /// The header's version; in a HELLO, the highest that the sender supports.
     pub(super) version: u8,
     pub(super) kind: u8,
-    /// An answer carries its question's.
+    /// The transaction ID, which a reply echoes.
     pub(super) xid: u32,
     pub(super) body: Vec<u8>,
 }
@@ -62,7 +62,7 @@ impl Message {
         (self.kind == kind::ERROR).then_some((reader.u16()?, reader.u16()?))
     }
 
-    /// Whether its sender, which greets, speaks our version.
+    /// Whether this HELLO offers OpenFlow 1.4.
     pub(super) fn speaks(&self) -> bool {
         let mut reader = Reader(&self.body);
         while let (Some(element), Some(length)) = (reader.u16(), reader.u16()) {
@@ -151,7 +151,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn a_greeting_says_which_versions_are_spoken() {
+    fn hello_negotiates_the_version() {
         let hello =
             |version, body: &[u8]| Message { version, kind: kind::HELLO, xid: 1, body: body.to_vec() };
         assert!(hello(5, &[]).speaks() && hello(6, &[]).speaks() && !hello(4, &[]).speaks());
@@ -174,7 +174,7 @@ mod tests {
         }
 
         #[test]
-        fn no_bytes_make_it_panic(bytes: Vec<u8>) {
+        fn arbitrary_bytes_do_not_panic(bytes: Vec<u8>) {
             if let Ok(Some((message, length))) = Message::split(&bytes) {
                 prop_assert!(length <= bytes.len());
                 let _ = (message.speaks(), message.error());

@@ -1,7 +1,4 @@
-//! ADD (node contract §2.2 to §2.4): the order of the steps.
-//!
-//! In: a request. Out: the interface, or nothing: what a failed call made is
-//! taken away again, last thing first.
+//! CNI ADD. A failed call rolls back what it created, in reverse order.
 
 use std::path::Path;
 use std::time::Instant;
@@ -21,16 +18,16 @@ use crate::host::sys::Namespace;
 use crate::kube::{EventType, ObjectRef};
 use crate::ovs::{Interface, View};
 
-/// What this call made and would have to take away again.
+/// What this call created and must roll back on failure.
 #[derive(Debug, Default)]
 pub(super) struct Made {
     pub(super) link: bool,
     pub(super) port: bool,
-    /// Both were made ready ahead; the link waits in the agent's namespace.
+    /// Both were prepared ahead of the ADD; the pod's end waits in the staging namespace.
     pub(super) ahead: bool,
 }
 
-/// The port that an earlier call of this container made, whatever its name.
+/// The port that an earlier ADD created for this interface, whatever its name.
 fn own_port(view: &View, request: &CniRequest) -> Option<Interface> {
     view.interfaces().find(|interface| {
         names::is_marked(interface, &request.container_id, &request.if_name)
@@ -38,7 +35,7 @@ fn own_port(view: &View, request: &CniRequest) -> Option<Interface> {
     })
 }
 
-/// Where an ADD's time goes, for the debug log.
+/// Logs the duration of each phase of an ADD at debug level.
 pub(super) struct Phases<'a> {
     container: &'a str,
     pub(super) begun: Instant,
@@ -63,18 +60,18 @@ pub(super) fn failed(error: impl std::fmt::Display) -> PlugError {
     PlugError::new(Stage::ConfigureNic, error.to_string())
 }
 
-/// As many others are being made that this one's turn did not come.
+/// The error for an ADD that timed out in the queue.
 fn busy() -> PlugError {
-    failed("too many interfaces are being made at the same time").remedy(
-        "the runtime tries again; if it stays, see why other pods' ADDs take so long: the agent's log says",
+    failed("too many interfaces are being created concurrently").remedy(
+        "the runtime will retry; if this persists, check the kube-ovn-cni log for slow ADDs",
     )
 }
 
 impl Plugger {
-    /// Plugs a pod's interface and answers when its first packet will pass.
+    /// Creates a pod's interface and returns once its first packet will be delivered.
     ///
     /// # Errors
-    /// Everything that this call made is gone again then.
+    /// On failure, everything that this call created has been removed.
     pub async fn add(&self, request: &CniRequest) -> Result<CniResponse, PlugError> {
         let _running = self.begin();
         let result = self.try_add(request).await;
@@ -89,8 +86,8 @@ impl Plugger {
                 self.recorder.record(pod.clone(), EventType::Normal, "PodNetworkConfigured", message);
                 if !wanted.bad_routes.is_empty() {
                     let message = format!(
-                        "these routes are left out, for they have neither a prefix as destination nor an address as gateway, \
-                         or something else there: {}; correct annotation routes, or the network configuration's",
+                        "ignoring routes without a valid destination CIDR or gateway IP: {}; correct the \
+                         routes annotation or the network configuration",
                         wanted.bad_routes.join(", ")
                     );
                     tracing::warn!(pod = request.pod_name, namespace = request.pod_namespace, message);
@@ -109,7 +106,7 @@ impl Plugger {
                     self.recorder.record(pod, EventType::Warning, "PodNetworkOptionIgnored", message);
                 }
             }
-            // Nobody reads the events of a pod that goes, and none can be of a pod without a name.
+            // No event for a terminating or unnamed pod.
             Err(_) if known.is_some_and(|pod| pod.deleting) || request.pod_name.is_empty() => {}
             Err(error) => {
                 let message = self.failure(error, request);
@@ -119,7 +116,7 @@ impl Plugger {
         result.map(|(response, _)| response).map_err(|error| error.about(request))
     }
 
-    /// What an event says of a failure (node contract §2.2), with the remedy behind it.
+    /// The event message for a failure: Kube-OVN's fields, then the remedy.
     pub(super) fn failure(&self, error: &PlugError, request: &CniRequest) -> String {
         format!(
             "stage={} error={} provider={} interface={} node={} remedy={}",
@@ -141,7 +138,7 @@ impl Plugger {
             lock = self.locks.lock(&request.container_id) => lock,
             () = running.cancelled.cancelled() => return Err(unwanted()),
             () = tokio::time::sleep_until(end) => {
-                return Err(failed("another call for this container has not come to its end"));
+                return Err(failed("timed out waiting for another CNI call for this container"));
             }
         };
         self.require_provider(request)?;
@@ -158,7 +155,7 @@ impl Plugger {
         }
         let network = self.wait_network(deadline).await?;
         phase.done("controller");
-        // A repeated call keeps what the first one made.
+        // A repeated ADD keeps what the first one created.
         let view = self.ovs.view();
         let existing = own_port(&view, request);
         if let Some(existing) = &existing {
@@ -191,7 +188,7 @@ impl Plugger {
         let abandoned = self.abandoned(request, &uid, &running);
         tokio::pin!(abandoned);
         let permit = tokio::select! {
-            // The semaphore is never closed; without a permit the call would go on all the same.
+            // The semaphore is never closed.
             permit = self.at_once.acquire() => Ok(permit.ok()),
             error = &mut abandoned => Err(error),
             () = tokio::time::sleep_until(end) => Err(busy()),
@@ -213,7 +210,7 @@ impl Plugger {
         }
     }
 
-    /// IPAM for another plugin: nothing is made, but its default route gets way.
+    /// IPAM for another plugin: creates nothing, but removes default routes that would conflict with that plugin's.
     async fn delegate(&self, request: &CniRequest, wanted: &Wanted) -> Result<(), PlugError> {
         let families: Vec<bool> = [false, true]
             .into_iter()
@@ -238,16 +235,15 @@ impl Plugger {
 
     pub(super) fn open_namespace(&self, request: &CniRequest) -> Result<Namespace, PlugError> {
         let namespace = Namespace::open(Path::new(&request.net_ns))
-            .map_err(|error| failed(format!("open the pod's namespace: {error}")).code(8))?;
+            .map_err(|error| failed(format!("failed to open the pod's network namespace: {error}")).code(8))?;
         if namespace == self.host.namespace {
-            return Err(failed("the pod's namespace is the host's own").code(8));
+            return Err(failed("the pod's network namespace is the host's").code(8));
         }
         Ok(namespace)
     }
 
-    /// Makes the interface and waits until its first packet will pass. Changes
-    /// always run to their end, or a roll-back could overtake them; only waits
-    /// end early when nobody wants the result.
+    /// Creates the interface and waits until it can pass traffic. Only waits are cancelled by `abandoned`; changes
+    /// run to completion, so a rollback cannot overtake them.
     async fn plug(
         &self,
         target: &Target<'_>,
@@ -269,8 +265,7 @@ impl Plugger {
         Ok((link.mtu, routes?, host))
     }
 
-    /// The host's end of the pair, for the answer; the switch has an internal port's. One that is gone is somebody
-    /// else's to mend ([`super::replug`]), and no reason to fail here.
+    /// The host end of the veth pair, for the CNI result. If it has vanished, [`super::replug`] repairs it.
     async fn host_end(&self, target: &Target<'_>) -> Option<HostEnd> {
         if target.wanted.nic == NicKind::Internal {
             return None;
@@ -280,7 +275,7 @@ impl Plugger {
         Some(HostEnd { name: link.name, mac, mtu: i64::from(link.mtu) })
     }
 
-    /// Makes device, port and the pod's side; nothing here waits for OVN.
+    /// Creates the device and OVS port and configures the pod side, without waiting for OVN.
     pub(super) async fn make(
         &self,
         target: &Target<'_>,
@@ -302,10 +297,10 @@ impl Plugger {
                     self.make_pair(target, namespace, made).await?;
                 }
                 phase.done("link");
-                // Up before the switch hears of it: the carrier of its own end comes with that.
+                // Set it up before OVS sees the port, as this also gives the host end its carrier.
                 let link = container.bring_up(&target.interface, !target.late).await?;
                 phase.done("up");
-                // The switch and the routes know nothing of each other: at once.
+                // The OVS port and the routes are independent.
                 let (port, routed) = tokio::join!(self.ensure_port(target), route(&link));
                 phase.done("port");
                 port.and(routed)?;
@@ -326,8 +321,7 @@ impl Plugger {
         }
     }
 
-    /// Makes the pair, and sees to it that the switch opens it: a port that was
-    /// there before has the device of before.
+    /// Creates the veth pair. An existing OVS port is removed first if it still refers to an earlier device.
     async fn make_pair(
         &self,
         target: &Target<'_>,
@@ -348,8 +342,7 @@ impl Plugger {
         Ok(())
     }
 
-    /// Takes away what the failed call made, last thing first. Errors are
-    /// logged; the runtime's DEL and the clean-up of lost interfaces follow.
+    /// Rolls back a failed ADD. Errors are only logged, as the runtime's DEL and orphan cleanup follow.
     async fn roll_back(&self, target: &Target<'_>, made: &Made) {
         let port = target.port.as_str();
         if made.port {
@@ -358,12 +351,12 @@ impl Plugger {
         if made.port
             && let Err(error) = self.ovs.apply(|view| Ok(without_port(view, port))).await
         {
-            tracing::warn!(error = %error, "roll-back of the OVS port failed");
+            tracing::warn!(error = %error, "failed to roll back the OVS port");
         }
         if made.link
             && let Err(error) = self.reaper.delete(&self.host.netlink, port).await
         {
-            tracing::warn!(error = %error, "roll-back of the veth pair failed");
+            tracing::warn!(error = %error, "failed to roll back the veth pair");
         }
     }
 }

@@ -13,9 +13,10 @@ use super::{Plugger, names};
 use crate::kube::{IpFacts, PodFacts, SubnetFacts};
 use crate::ovs::PortQos;
 
-/// `wanted` with the subnet of the IP object, if that confirms it.
+/// Returns `wanted` with the IP object's subnet if that object confirms it.
 ///
-/// A difference is not overruled: the IP object may still be that of the pod's predecessor.
+/// A mismatch is an error rather than overridden, because the IP object may still belong to an earlier pod of the
+/// same name.
 fn confirm(wanted: &Wanted, pod: &PodFacts, ip: Option<&IpFacts>) -> Result<Wanted, String> {
     let name = &wanted.port_name;
     let Some(ip) = ip.filter(|ip| !ip.deleting) else {
@@ -69,8 +70,8 @@ impl Plugger {
         confirm(wanted, pod, self.cluster.ips.object(&wanted.port_name.as_str().into()).as_deref())
     }
 
-    /// The same, asking the API server if need be. The watch misses an IP object that is labelled with another node, as
-    /// during a VM's migration, or with none, as Kube-OVN's controller leaves it.
+    /// Like [`Self::confirm`], falling back to the API server. The watch misses IP objects labelled with another
+    /// node (during VM migration) or with none (from Kube-OVN's controller).
     pub(super) async fn confirm_or_fetch(&self, wanted: &Wanted, pod: &PodFacts) -> Result<Wanted, String> {
         let watched = self.confirm(wanted, pod);
         let (Err(reason), Some(lookup)) = (&watched, &self.lookup) else { return watched };

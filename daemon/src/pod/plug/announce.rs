@@ -1,12 +1,8 @@
-//! Telling neighbours where a new pod's addresses are, once the calls let them
-//! hear it.
+//! Deferred gratuitous ARP and neighbour advertisements for new pods.
 //!
-//! The switch floods an announcement to every port of the subnet and keeps a
-//! flow for it with as many outputs for ten seconds. Whatever changes a flow of
-//! OVN's, as every ADD does, makes ovs-vswitchd work out each of those again: on
-//! a node with 110 pods that was most of the processor time of an ADD. Nobody
-//! waits for an announcement: the new pod finds everyone, and only who knew the
-//! address's former owner has something to learn.
+//! OVS floods an announcement to every port of the subnet and caches that flow for ten seconds. Each ADD makes
+//! ovs-vswitchd revalidate these flows, which took most of an ADD's CPU time on a node with 110 pods. Delaying is
+//! harmless: only neighbours that cached the IP's previous owner need the announcement.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -16,13 +12,13 @@ use tokio::time::Instant;
 use super::Plugger;
 use super::container::Announcement;
 
-/// The calls are over when none has run for so long.
+/// How long no CNI call must have run before announcing.
 const LULL: Duration = Duration::from_millis(50);
-/// No announcement comes later.
+/// The maximum delay.
 const LATEST: Duration = Duration::from_secs(3);
 
 impl Plugger {
-    /// Sends it in the next lull of the calls, within three seconds.
+    /// Sends an announcement at the next pause in CNI calls, within three seconds.
     pub(super) fn announce(&self, announcement: Announcement) {
         let running = self.running.clone();
         tokio::spawn(async move {

@@ -13,7 +13,7 @@ use crate::host::sys::Namespace;
 use crate::ovs::{Interface, View};
 
 fn missing(message: impl Into<String>) -> PlugError {
-    PlugError::new(Stage::ConfigureNic, message).remedy("delete the pod; its successor gets a new interface")
+    PlugError::new(Stage::ConfigureNic, message).remedy("delete the pod so that it is recreated with a new interface")
 }
 
 fn refused(error: impl std::fmt::Display) -> PlugError {
@@ -24,15 +24,14 @@ fn refused(error: impl std::fmt::Display) -> PlugError {
 fn port(view: &View, request: &CniRequest) -> Option<Interface> {
     let ports = ports_of_call(view, request);
     let mut found: Vec<Interface> = ports.iter().filter_map(|port| view.interface(port)).collect();
-    // A row with the container's own marks is newer than one by name alone.
+    // Prefer a row with this container's external IDs to one matched by name only.
     found.sort_by_key(|interface| !names::is_marked(interface, &request.container_id, &request.if_name));
     found.into_iter().next()
 }
 
 impl Plugger {
-    /// Compares the switch's side and the pod's side with what ADD answered.
-    /// Additions of later plugins are no fault. A port that OVN is still at
-    /// work on (right after ADD, or after a restart of the switch) is waited for.
+    /// Compares the OVS port and the pod's interface with the ADD result, ignoring additions by later plugins. Waits
+    /// for a port that OVN is still installing (after ADD or an OVS restart).
     ///
     /// # Errors
     /// The first thing that is not as expected.
@@ -43,13 +42,13 @@ impl Plugger {
     async fn compare(&self, check: &CheckRequest) -> Result<(), PlugError> {
         let request = &check.request;
         if request.cni_type != PLUGIN_TYPE && !request.cni_type.is_empty() {
-            // We are another plugin's IPAM: the interface is its own to check.
+            // Weir only did IPAM; the other plugin checks its interface.
             return Ok(());
         }
         let _lock = self.locks.lock(&request.container_id).await;
         if !self.switch_is_known().await {
-            return Err(PlugError::new(Stage::ConfigureNic, "the local OVS database is not there").remedy(
-                "see whether ovsdb-server runs on this node; nothing is known to be wrong with the pod",
+            return Err(PlugError::new(Stage::ConfigureNic, "not connected to the local OVS database").remedy(
+                "check that ovsdb-server is running on this node; the pod itself may be fine",
             ));
         }
         let port = port(&self.ovs.view(), request).ok_or_else(|| missing("the OVS port is gone"))?;
@@ -81,7 +80,7 @@ impl Plugger {
         let host = self.host.netlink.link(name).await.map_err(refused)?;
         let host = host.ok_or_else(|| missing(format!("the host has no interface {name}")))?;
         if host.peer != Some(inside.index) || inside.peer != Some(host.index) {
-            return Err(missing(format!("{} of the pod is not the other end of {name}", inside.name)));
+            return Err(missing(format!("{} in the pod is not the veth peer of {name}", inside.name)));
         }
         if host.up { Ok(()) } else { Err(missing(format!("{name} on the host is down"))) }
     }
@@ -95,7 +94,7 @@ async fn check_inside(inside: &Netlink, link: &Link, expected: &ExpectedState) -
     if !expected.mac_address.is_empty() && !expected.mac_address.eq_ignore_ascii_case(&mac) {
         return Err(missing(format!("the MAC is {mac} instead of {}", expected.mac_address)));
     }
-    // A later plugin of the chain (tuning) may have made it smaller, and does not say so in the result.
+    // A later plugin (tuning) may have lowered it without updating the result.
     if expected.mtu > 0 && expected.mtu < i64::from(link.mtu) {
         return Err(missing(format!("the MTU is {} instead of {}", link.mtu, expected.mtu)));
     }
@@ -108,7 +107,7 @@ async fn check_inside(inside: &Netlink, link: &Link, expected: &ExpectedState) -
     let routes = inside.routes().await.map_err(refused)?;
     for route in &expected.routes {
         if !routes.iter().any(|have| have.link == Some(link.index) && is_route(have, route)) {
-            return Err(missing(format!("the route to {:?} by {:?} is gone", route.dst, route.gw)));
+            return Err(missing(format!("the route to {:?} via {:?} is gone", route.dst, route.gw)));
         }
     }
     Ok(())

@@ -1,4 +1,4 @@
-//! The pure parts of ADD: checks of the request, choices, the answer.
+//! The pure parts of ADD: request validation and building the response.
 
 use std::net::IpAddr;
 
@@ -9,27 +9,27 @@ use super::desired::Wanted;
 use super::error::{PlugError, Stage};
 use super::names;
 
-/// What is in a request must make names and paths.
+/// Validates the request fields that become names and paths.
 pub(super) fn validate(request: &CniRequest) -> Result<(), PlugError> {
     let invalid = |message: &str| Err(PlugError::new(Stage::ValidateRequest, message).code(4));
     if !is_container_id(&request.container_id) {
         return invalid("container_id is empty or has characters other than letters, digits, '_', '.', '-'");
     }
     if request.pod_name.is_empty() || request.pod_namespace.is_empty() {
-        return invalid("pod_name and pod_namespace are needed");
+        return invalid("pod_name and pod_namespace are required");
     }
     if request.net_ns.is_empty() {
-        return invalid("net_ns is needed");
+        return invalid("net_ns is required");
     }
     if request.if_name.len() > 15
         || request.if_name.contains(|c: char| !c.is_ascii_graphic() || matches!(c, '/' | ':' | '%'))
         || request.if_name.starts_with('.')
     {
-        return invalid("if_name is no interface name");
+        return invalid("if_name is not a valid interface name");
     }
     let ours = request.cni_type == PLUGIN_TYPE || request.cni_type.is_empty();
     match hardware(request) {
-        // Another plugin makes the interface, for which we only give addresses.
+        // Hardware fields are fine if another plugin creates the interface.
         Some(what) if ours => Err(PlugError::new(
             Stage::ValidateRequest,
             format!("{what} are not supported by this version of Weir"),
@@ -40,7 +40,7 @@ pub(super) fn validate(request: &CniRequest) -> Result<(), PlugError> {
     }
 }
 
-/// What a request wants that no veth pair or internal port can be.
+/// The unsupported device type that a request asks for, if any.
 fn hardware(request: &CniRequest) -> Option<&'static str> {
     if !request.device_id.is_empty() || !request.vf_driver.is_empty() {
         return Some("SR-IOV virtual functions (deviceID, vf_driver)");
@@ -56,7 +56,7 @@ pub(super) fn is_container_id(id: &str) -> bool {
         && id.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '_' | '.' | '-'))
 }
 
-/// Container id, namespace and host names would make every event unique.
+/// Redacts sandbox-specific names, which would prevent events from being aggregated.
 pub(super) fn redact(message: &str, request: &CniRequest) -> String {
     names::all(&request.container_id, &request.if_name)
         .iter()
@@ -128,9 +128,9 @@ mod tests {
         }
     }
 
-    /// K142: accepted as fields, and refused in words where they would have to be acted on.
+    /// The fields are parsed, but rejected if Weir would have to create such a device.
     #[test]
-    fn k_142_hardware_is_refused_with_the_remedy() {
+    fn hardware_devices_are_rejected_with_a_remedy() {
         validate(&plain()).unwrap();
         let requests = [
             CniRequest { device_id: "0000:01:00.2".into(), ..plain() },
@@ -142,7 +142,7 @@ mod tests {
             let error = validate(&request).unwrap_err();
             assert_eq!((error.code, error.stage), (7, Stage::ValidateRequest));
             assert!(error.message.contains("not supported") && !error.remedy.is_empty(), "{error}");
-            // As the IPAM of a plugin for such devices we have nothing to do with them.
+            // They are accepted when Weir only does IPAM.
             validate(&CniRequest { cni_type: "sriov".into(), ..request }).unwrap();
         }
     }

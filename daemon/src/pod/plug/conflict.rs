@@ -1,10 +1,9 @@
-//! Does somebody else own the pod's address already? Asked on underlay
-//! subnets only: there addresses come from a physical network that others use
-//! too; on an overlay OVN itself guarantees that there is no second owner.
+//! Duplicate address detection for underlay subnets, whose physical network has other users.
 //!
-//! IPv4 by probes (RFC 5227 §2.1, with short intervals: a neighbour answers
-//! within milliseconds or is not there); IPv6 by the kernel's own duplicate
-//! address detection, whose verdict comes as an event.
+//! IPv4 uses ARP probes (RFC 5227
+//!
+//! # Errors
+//! 2.1) with short intervals, since a neighbour answers within milliseconds. IPv6 uses the kernel's own detection.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
@@ -21,10 +20,10 @@ use crate::host::sys::{ArpMessage, ArpSocket, Namespace, arp_probe};
 const PROBES: u32 = 3;
 const PAUSE: Duration = Duration::from_millis(150);
 
-/// Probes for the IPv4 ones of the addresses; they must not be on the link yet.
+/// Probes the IPv4 addresses, which must not be on the link yet.
 ///
 /// # Errors
-/// Somebody owns one of them; its MAC is in the message.
+/// If one is in use; the message names its owner's MAC.
 pub(crate) async fn probe(
     namespace: &Namespace,
     link: &Link,
@@ -59,7 +58,7 @@ pub(crate) async fn probe(
     Ok(())
 }
 
-/// Waits for a message of somebody who has, or wants, one of the addresses.
+/// Waits for an ARP message from another host that has or is probing one of the addresses.
 async fn owner(
     socket: &AsyncFd<ArpSocket>,
     mac: Mac,
@@ -94,10 +93,10 @@ fn taken(address: IpAddr, by: &str) -> PlugError {
         .remedy("exclude the address from the subnet (spec.excludeIps), or free it; then delete the pod")
 }
 
-/// Waits until the kernel has found the IPv6 addresses unique.
+/// Waits for IPv6 duplicate address detection to finish.
 ///
 /// # Errors
-/// Somebody else has one, or the kernel does not come to an end in time.
+/// If an address is a duplicate, or on timeout.
 pub(super) async fn wait_preferred(
     namespace: &Namespace,
     container: &Container,
@@ -122,12 +121,12 @@ pub(super) async fn wait_preferred(
                 return Ok(());
             }
             if changes.next().await.is_none() {
-                return Err(failed("the kernel's reports about the pod's addresses ended"));
+                return Err(failed("the netlink monitor in the pod closed"));
             }
         }
     };
     tokio::time::timeout(patience, wait).await.unwrap_or_else(|_| {
-        Err(failed(format!("the kernel has not found the IPv6 addresses unique within {patience:?}")))
+        Err(failed(format!("IPv6 duplicate address detection did not finish within {patience:?}")))
     })
 }
 
@@ -136,7 +135,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_others_with_our_address_are_a_conflict() {
+    fn only_another_host_with_the_same_ip_is_a_conflict() {
         let own: Mac = "0a:00:00:00:00:01".parse().unwrap();
         let other: Mac = "0a:00:00:00:00:02".parse().unwrap();
         let address: Ipv4Addr = "10.0.0.5".parse().unwrap();
@@ -149,7 +148,7 @@ mod tests {
         for (message, expected) in [
             (message(other, "10.0.0.5", "10.0.0.5"), Some((address, other))),
             (message(other, "0.0.0.0", "10.0.0.5"), Some((address, other))),
-            // Somebody asks for us, or for another.
+            // Requests for this IP or another one are not conflicts.
             (message(other, "10.0.0.9", "10.0.0.5"), None),
             (message(other, "0.0.0.0", "10.0.0.9"), None),
             (message(own, "0.0.0.0", "10.0.0.5"), None),

@@ -1,9 +1,7 @@
-//! The pod's side of an interface: sysctls, addresses, routes, announcement,
-//! gateway check (node contract §2.4).
+//! The pod side of an interface: sysctls, addresses, routes, announcements and the gateway check.
 //!
-//! One short-lived thread enters the namespace, writes what only a thread
-//! inside can write, and opens the sockets; all the rest runs on the main
-//! runtime over those sockets.
+//! One short-lived thread enters the namespace to write sysctls and open sockets. Everything else runs on the main
+//! runtime through those sockets.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -20,7 +18,7 @@ use crate::host::sys::{
     EthtoolSocket, Namespace, PacketSocket, gratuitous_arp, unsolicited_neighbour_advertisement, write_sysctl,
 };
 
-/// What the interface has to look like.
+/// The desired configuration of the interface.
 #[derive(Clone, Debug)]
 pub struct Interface {
     /// Name.
@@ -35,7 +33,7 @@ pub struct Interface {
     pub default_gateways: Vec<IpAddr>,
     /// Extra routes.
     pub routes: Vec<(Option<IpNet>, Option<IpAddr>)>,
-    /// OVN vouches for the addresses: no duplicate detection.
+    /// Skip duplicate address detection, as OVN guarantees uniqueness.
     pub no_dad: bool,
     /// The device's alias: its name before it came into the pod.
     pub alias: String,
@@ -48,11 +46,11 @@ pub struct Container {
     pub netlink: Netlink,
     reach: Reachability,
     packets: io::Result<PacketSocket>,
-    /// Where TX checksums have to be off.
+    /// Present if TX checksum offload must be disabled.
     ethtool: Option<EthtoolSocket>,
 }
 
-/// Frames that tell neighbours where addresses are now.
+/// Gratuitous ARP and neighbour advertisement frames, ready to send.
 #[derive(Debug)]
 pub struct Announcement {
     socket: PacketSocket,
@@ -61,27 +59,24 @@ pub struct Announcement {
 }
 
 impl Announcement {
-    /// Sends them. Best effort: caches of an address's former owner expire anyway.
+    /// Sends the frames. Best effort: stale neighbour entries expire anyway.
     pub fn send(&self) {
         for frame in &self.frames {
             if let Err(error) = self.socket.send(self.link, frame) {
-                tracing::debug!(error = %error, "an address could not be announced");
+                tracing::debug!(error = %error, "failed to announce an address");
             }
         }
     }
 }
 
-/// What could not be done on the way in.
 fn failed(error: impl std::fmt::Display) -> PlugError {
     PlugError::new(Stage::ConfigureNic, error.to_string())
 }
 
 impl Container {
-    /// Enters the namespace once: IPv6 on, router advertisements off (for
-    /// `all`, `default` and the interface, `interface` being the device's own
-    /// name), sockets open. An interface that comes later takes it from
-    /// `default`. With `tx_checksum_off`, which the userspace datapath needs,
-    /// [`Container::bring_up`] turns that offload off.
+    /// Enters the namespace to enable IPv6, disable router advertisements (for `all`, `default` and `interface`) and
+    /// open sockets. With `tx_checksum_off`, which the userspace datapath needs, [`Container::bring_up`] disables
+    /// that offload.
     ///
     /// # Errors
     /// When the namespace can't be entered or a sysctl not be set.
@@ -111,8 +106,7 @@ impl Container {
         entered
     }
 
-    /// Makes the interface as wanted, whatever it was before. Link-local
-    /// addresses are left alone.
+    /// Applies the desired configuration, leaving link-local addresses alone.
     ///
     /// # Errors
     /// When the interface is missing or the kernel refuses.
@@ -122,10 +116,8 @@ impl Container {
         Ok(link)
     }
 
-    /// Brings the interface up with its MAC, its MTU and, if `addressed`, its
-    /// addresses. They come before the link is up: the kernel then reports all
-    /// their multicast groups at once, before the switch listens, which would
-    /// flood each report to all its ports.
+    /// Sets the MAC, MTU and, if `addressed`, the addresses, then brings the interface up. In this order the kernel
+    /// sends its multicast reports at once, before OVS is listening and would flood each of them.
     ///
     /// # Errors
     /// When the interface is missing or the kernel refuses.
@@ -133,7 +125,7 @@ impl Container {
         self.try_bring_up(wanted, addressed).await.map_err(failed)
     }
 
-    /// Gives the interface, up already, its routes.
+    /// Adds the routes to an interface that is up.
     ///
     /// # Errors
     /// When the kernel refuses.
@@ -146,7 +138,7 @@ impl Container {
         if let Some(ethtool) = &self.ethtool {
             ethtool
                 .tx_checksum_off(&link.name)
-                .map_err(|source| netlink::Error::io(format!("checksum offload of {}", link.name), source))?;
+                .map_err(|source| netlink::Error::io(format!("disable checksum offload on {}", link.name), source))?;
         }
         if link.mac != Some(wanted.mac) {
             self.netlink.set_mac(link.index, wanted.mac).await?;
@@ -157,8 +149,8 @@ impl Container {
             self.netlink.set_mtu(link.index, mtu).await?;
             link.mtu = mtu;
         }
-        // The kernel asks for neighbours with the link-local address, which
-        // duplicate detection would hold back for a second or two.
+        // Neighbour solicitations need the link-local address, which duplicate detection would delay by a second or
+        // two.
         if wanted.no_dad
             && wanted.addresses.iter().any(|net| net.addr().is_ipv6())
             && let Ok(local) = Ipv6Net::new(wanted.mac.link_local(), 64)
@@ -201,16 +193,15 @@ impl Container {
         }
         for (destination, gateway) in &wanted.routes {
             let Some(route) = extra_route(*destination, *gateway, link.index) else { continue };
-            // As upstream: a route that the kernel refuses is no reason to fail the pod.
+            // As in Kube-OVN, a rejected extra route does not fail the pod.
             if let Err(error) = self.netlink.replace_route(&route).await {
-                tracing::warn!(error = %error, "an extra route of a pod was refused");
+                tracing::warn!(error = %error, "failed to add an extra route to a pod");
             }
         }
         Ok(())
     }
 
-    /// What tells neighbours where the addresses are now; once, and nothing
-    /// when the kernel gave no socket for it.
+    /// Builds the announcement of `addresses`. `None` on a second call or without a packet socket.
     pub fn announcement(&mut self, link: &Link, mac: Mac, addresses: &[IpNet]) -> Option<Announcement> {
         let taken = Err(io::Error::from(io::ErrorKind::NotConnected));
         let socket = std::mem::replace(&mut self.packets, taken).ok()?;
@@ -236,7 +227,7 @@ impl Container {
         Ok(gateways.iter().filter(|gateway| !found.contains_key(gateway)).copied().collect())
     }
 
-    /// The routes of the interface, as the answer reports them (§2.4 step 8).
+    /// The interface's routes, for the CNI result.
     ///
     /// # Errors
     /// When the kernel refuses the dump.

@@ -1,4 +1,4 @@
-//! DEL (node contract §2.5), by container id alone.
+//! CNI DEL.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -15,9 +15,8 @@ use crate::kube::{EventType, Fact, ObjectRef, PodFacts};
 use crate::ovs::{Interface, View, plan};
 
 impl Plugger {
-    /// Unplugs an interface. Its ports follow from container id and interface, so neither pod, namespace nor API server are needed, and
-    /// a late call for an old sandbox can't touch a newer one. What is gone
-    /// already is fine.
+    /// Removes an interface; anything already gone is ignored. Ports are found by container ID and interface name,
+    /// so DEL needs no pod, namespace or API server, and a late DEL cannot affect a newer sandbox.
     ///
     /// # Errors
     /// When the kernel or the switch refuses; the runtime tries again.
@@ -29,7 +28,7 @@ impl Plugger {
         let _running = self.begin();
         self.locks.cancel_add(&request.container_id, &request.if_name);
         let _lock = self.locks.lock(&request.container_id).await;
-        // Without its rows a port that has another name than the usual would be left.
+        // The database is needed to find ports with non-default names.
         self.switch_is_known().await;
         let had = AtomicBool::new(false);
         let (ports, result) = self
@@ -65,7 +64,7 @@ impl Plugger {
         self.unplug_all(|_| ports.to_vec()).await.1
     }
 
-    /// The same for the ports that `find` finds whenever the switch is looked at; says which they were.
+    /// Like [`Self::unplug`] for the ports that `find` returns on any attempt. Returns their names too.
     async fn unplug_all(&self, find: impl Fn(&View) -> Vec<String>) -> (Vec<String>, Result<(), PlugError>) {
         let error = |error: &dyn std::fmt::Display| PlugError::new(Stage::DeleteNic, error.to_string());
         let all = Mutex::new(BTreeSet::new());
@@ -75,10 +74,10 @@ impl Plugger {
             all.lock().unwrap_or_else(PoisonError::into_inner).extend(ports.iter().cloned());
             ports
         };
-        // There are links without ports, also while the switch is away.
+        // Links can exist without ports, and OVS may be down.
         look(&self.ovs.view());
-        // The port first: ovn-controller releases the logical port while the
-        // link still stands, as upstream.
+        // Remove the port first, as Kube-OVN does, so ovn-controller releases the logical port while the link
+        // exists.
         let wish =
             |view: &View| Ok(look(view).iter().flat_map(|port| without_port(view, port)).collect::<Vec<_>>());
         let begin = Instant::now();
@@ -99,22 +98,22 @@ impl Plugger {
     }
 }
 
-/// Takes a port away, and what was noted of it.
+/// Removes a port and its journal entry.
 pub(crate) fn without_port(view: &View, port: &str) -> Vec<Operation> {
     let mut operations = plan::remove_port(view, port);
     operations.extend(journal::erase(view, std::iter::once(port)));
     operations
 }
 
-/// The ports that an interface may have: by its names, where no other interface has them, and by what ADD wrote into the
-/// row. Names that Kube-OVN cuts to a few digits of the id say little: `is_pods` tells whether such a row is the pod's.
+/// The possible ports of an interface: its default names unless another interface has them, and rows with its
+/// external IDs. Kube-OVN's truncated names are ambiguous, so `is_pods` confirms those rows.
 pub(super) fn ports_of(
     view: &View,
     container_id: &str,
     if_name: &str,
     is_pods: impl Fn(&Interface) -> bool,
 ) -> Vec<String> {
-    // Without a row there may be a link all the same.
+    // A link can exist without a row.
     let mut ports = vec![names::free(view, container_id, if_name, names::HOST)];
     let internal = names::free(view, container_id, if_name, names::INTERNAL);
     if view.port(&internal).is_some() {

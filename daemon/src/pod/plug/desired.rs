@@ -1,8 +1,7 @@
-//! What an ADD has to make, read from the pod's annotations. Pure.
+//! Derives the desired interface from a CNI request and the pod's annotations.
 //!
-//! In: the request, the pod and the subnets as watched. Out: [`Readiness`]:
-//! everything needed, or what is still missing, or why it can never work. The
-//! caller asks again whenever a watch delivers something.
+//! The result is a [`Readiness`]: complete, still waiting for the controller, or failed. The caller re-evaluates it
+//! on every watch event.
 
 use std::net::IpAddr;
 
@@ -17,7 +16,7 @@ use crate::kube::{PodFacts, SubnetFacts};
 use crate::ovs::PortQos;
 use crate::pod::qos::limits;
 
-/// Everything that the annotations say about one interface.
+/// The desired state of one pod interface.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Wanted {
     /// UID of the pod.
@@ -39,19 +38,19 @@ pub struct Wanted {
     pub gateways: Vec<IpAddr>,
     /// Whether the default route goes through this interface.
     pub default_route: bool,
-    /// Extra routes: destination (absent: default) and gateway.
+    /// Invalid routes, for an event.
     pub routes: Vec<(Option<IpNet>, Option<IpAddr>)>,
     /// Routes that are none, for the event.
     pub bad_routes: Vec<String>,
     /// Other input that was ignored, for the event.
     pub warnings: Vec<String>,
-    /// The provider is OVN's and the interface is ours to make.
+    /// The provider is OVN and Weir creates the interface.
     pub is_ovn: bool,
     /// Limits of its traffic.
     pub qos: PortQos,
-    /// What of the limits can't be had, with the remedy.
+    /// Requested limits that cannot be applied, with remedies.
     pub qos_notes: Vec<String>,
-    /// Things asked for that this version doesn't do.
+    /// Annotations that this version does not support.
     pub unsupported: Vec<String>,
     /// Provider of the request, never empty.
     pub provider: String,
@@ -59,8 +58,8 @@ pub struct Wanted {
     pub nic: NicKind,
     /// Provider network of an underlay pod.
     pub provider_network: Option<String>,
-    /// The pod receives a virtual machine that still runs elsewhere: its
-    /// address answers there, and its gateway not yet here.
+    /// The pod is the target of a VM migration: its IP is still live on the source, and its gateway does not answer
+    /// here yet.
     pub migrating: bool,
 }
 
@@ -77,14 +76,14 @@ pub enum NicKind {
 /// Annotation by which KubeVirt marks the pod that a machine migrates to.
 const MIGRATION_JOB: &str = "kubevirt.io/migrationJobName";
 
-/// How far the controller is with a pod.
+/// Whether the controller has finished annotating a pod.
 #[derive(Clone, Debug)]
 pub enum Readiness {
     /// Everything is there.
     Ready(Box<Wanted>),
-    /// Wait; the stage and the text are for the failure at the deadline.
+    /// Not yet; the stage and message are reported on timeout.
     Waiting(Stage, String),
-    /// Waiting is useless.
+    /// A permanent failure.
     Failed(PlugError),
 }
 
@@ -121,8 +120,8 @@ pub fn readiness(request: &CniRequest, pod: &PodFacts) -> Readiness {
     ready(read(request, pod, None))
 }
 
-/// The same for a pod that runs and lost a part of its interface. What somebody wrote into the annotations since must not
-/// cost it its network: limits that can't be read stay `as_before`, and such routes are none.
+/// Like [`readiness`], for repairing a running pod. Annotations that have become invalid must not cost it its
+/// network: invalid limits stay `as_before` and invalid routes are dropped.
 pub fn readiness_again(request: &CniRequest, pod: &PodFacts, as_before: PortQos) -> Readiness {
     ready(read(request, pod, Some(as_before)))
 }
@@ -161,12 +160,12 @@ fn read(request: &CniRequest, pod: &PodFacts, as_before: Option<PortQos>) -> Res
         && get("mac_address").is_some()
         && get("cidr").is_none();
     if ip.is_empty() && !mac_only {
-        return Err(wait("the controller has given no address yet"));
+        return Err(wait("the controller has not allocated an IP yet"));
     }
-    let mac = get("mac_address").ok_or_else(|| wait("the controller has given no MAC yet"))?;
+    let mac = get("mac_address").ok_or_else(|| wait("the controller has not allocated a MAC yet"))?;
     let mac: Mac = mac.parse().map_err(|error| wait(format!("annotation mac_address: {error}")))?;
     let all_cidrs = parse_list::<IpNet>(get("cidr").unwrap_or_default())
-        .map_err(|text| wait(format!("annotation cidr: {text:?} is no prefix")))?;
+        .map_err(|text| wait(format!("annotation cidr: {text:?} is not a CIDR")))?;
     let (mut addresses, mut cidrs) = (Vec::new(), Vec::new());
     for ip in parse_list::<IpAddr>(ip).map_err(|text| wait(format!("annotation ip_address: {text:?}")))? {
         let family = all_cidrs.iter().find(|cidr| cidr.addr().is_ipv6() == ip.is_ipv6());
@@ -180,7 +179,7 @@ fn read(request: &CniRequest, pod: &PodFacts, as_before: Option<PortQos>) -> Res
         cidrs.push(cidr.trunc());
     }
     let mut gateways = parse_list::<IpAddr>(get("gateway").unwrap_or_default()).map_err(|text| {
-        Stop::Fail(PlugError::new(Stage::ParseAddress, format!("annotation gateway: {text:?} is no address")))
+        Stop::Fail(PlugError::new(Stage::ParseAddress, format!("annotation gateway: {text:?} is not an IP address")))
     })?;
     gateways.retain(|gateway| addresses.iter().any(|net| net.addr().is_ipv6() == gateway.is_ipv6()));
 
@@ -223,7 +222,8 @@ fn read(request: &CniRequest, pod: &PodFacts, as_before: Option<PortQos>) -> Res
     if append {
         port_name = format!("{port_name}.{if_name}");
     }
-    // Before anything is made: the runtime asks again, and finds the annotation corrected.
+    // Fail before creating anything, so that a pod never runs without the limit it asked for. The runtime retries
+    // and picks up a corrected annotation.
     let limits = match (limits::read_pod(pod, provider, if_name == "eth0"), as_before) {
         (Ok(limits), _) => limits,
         (Err(_), Some(qos)) => limits::Limits { qos, ..limits::Limits::default() },
@@ -232,14 +232,14 @@ fn read(request: &CniRequest, pod: &PodFacts, as_before: Option<PortQos>) -> Res
             return Err(Stop::Fail(refused.remedy(error.remedy)));
         }
     };
-    // An older executable does not say of what type it is.
+    // Older CNI binaries send no type.
     let is_ours = request.cni_type.is_empty() || request.cni_type == PLUGIN_TYPE;
     let mut unsupported = Vec::new();
     let nic = match get("pod_nic_type") {
         Some("internal-port") => NicKind::Internal,
         None | Some("veth-pair") => NicKind::Veth,
-        // Virtual functions and vhost-user ports are asked for by the request,
-        // which is refused; the annotation alone gets a pod with a veth pair.
+        // SR-IOV and vhost-user are selected by request fields, which are rejected. The annotation alone yields a
+        // veth pair.
         Some(_) => {
             unsupported.push(crds::keys::pod_key(provider, "pod_nic_type"));
             NicKind::Veth
@@ -269,21 +269,20 @@ fn read(request: &CniRequest, pod: &PodFacts, as_before: Option<PortQos>) -> Res
     })
 }
 
-/// Addresses are given by the controller, which OVN's flows follow. What the runtime asks for beside it must agree, or the
-/// pod would run with other addresses than its owner believes.
+/// Checks that the IPs and MAC in `runtimeConfig` match the controller's allocation, on which OVN's flows are based.
 ///
 /// # Errors
-/// What does not agree, with how to ask for it.
+/// The mismatch, and how to request a specific address.
 fn obeys_runtime(request: &CniRequest, addresses: &[IpNet], mac: Mac) -> Result<(), PlugError> {
     let refused = |what: &str, asked: &str, given: String| {
         PlugError::new(
             Stage::ValidateRequest,
-            format!("runtimeConfig.{what} asks for {asked}, and the controller gave {given}"),
+            format!("runtimeConfig.{what} requests {asked}, but the controller allocated {given}"),
         )
         .code(7)
         .remedy(
-            "ask by the pod's annotations ip_address and mac_address of this network, or by ips and mac of its element in \
-             k8s.v1.cni.cncf.io/networks, before the pod is created",
+            "before creating the pod, set this network's ip_address and mac_address annotations, or ips \
+             and mac in its k8s.v1.cni.cncf.io/networks entry",
         )
     };
     for text in &request.runtime_ips {
@@ -297,7 +296,7 @@ fn obeys_runtime(request: &CniRequest, addresses: &[IpNet], mac: Mac) -> Result<
             ));
         }
     }
-    // Of an interface of another plugin we give no MAC.
+    // Weir does not set the MAC of another plugin's interface.
     let ours = request.cni_type.is_empty() || request.cni_type == PLUGIN_TYPE;
     let asked = Some(request.runtime_mac.as_str()).filter(|asked| ours && !asked.is_empty());
     match asked {
@@ -314,8 +313,7 @@ fn parse_list<T: std::str::FromStr>(text: &str) -> Result<Vec<T>, &str> {
         .collect()
 }
 
-/// A route with neither part, or a part that does not parse, is left out and
-/// told of (node contract §2.4 step 7).
+/// Parses a route; `None` if it is empty or invalid.
 fn parse_route(route: &ApiRoute) -> Option<(Option<IpNet>, Option<IpAddr>)> {
     let destination = match route.dst.trim() {
         "" => None,

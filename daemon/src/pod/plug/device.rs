@@ -1,9 +1,6 @@
-//! The device itself: a veth pair, or an internal port of the switch that is
-//! moved into the pod.
+//! Creates the pod's device: a veth pair, or an OVS internal port moved into the pod.
 //!
-//! In: a [`Target`] and the pod's namespace. Out: the device in the pod under
-//! its name, its other side in the host's namespace or inside the switch.
-//! Either converges: what a crashed call left half-made is kept or made anew.
+//! Both are idempotent: what a crashed call left behind is reused or recreated.
 
 use std::path::Path;
 use std::time::Duration;
@@ -17,12 +14,11 @@ use super::{Plugger, names};
 use crate::host::netlink::{Link, Netlink, Veth};
 use crate::host::sys::Namespace;
 
-/// An internal port whose device is nowhere is made anew this often.
+/// Attempts to get a device for an internal port.
 const ATTEMPTS: u32 = 2;
 
 impl Plugger {
-    /// Makes the veth pair, or keeps the one that an earlier call made. What a
-    /// crashed call left half-made is removed first.
+    /// Creates the veth pair, reusing a complete one from an earlier call and replacing a partial one.
     pub(super) async fn ensure_veth(
         &self,
         target: &Target<'_>,
@@ -56,8 +52,7 @@ impl Plugger {
                     self.host.netlink.set_up_port(here.index).await.map_err(failed)?;
                 }
             }
-            // Of a call that died after it had put a port made ready into the
-            // pod, and before the row said so.
+            // Left by a call that crashed after moving a prepared port into the pod but before updating its row.
             (None, Some(there)) if is_ours(there, target) => {
                 inside.delete_link(&target.interface.name).await.map_err(failed)?;
                 made.link = true;
@@ -74,9 +69,8 @@ impl Plugger {
         Ok(())
     }
 
-    /// Puts an internal port's device into the pod. The port is in the
-    /// database already; ovs-vswitchd makes its device in the host's namespace,
-    /// also after its own restart, when the one in the pod died with it.
+    /// Moves an internal port's device into the pod. ovs-vswitchd creates it in the host namespace, and again after
+    /// each restart.
     pub(super) async fn ensure_internal(
         &self,
         target: &Target<'_>,
@@ -110,28 +104,25 @@ impl Plugger {
                         Err(error) if error.is_missing() && attempt < ATTEMPTS => continue,
                         Err(error) => return Err(failed(error)),
                     }
-                    // The kernel's datapath would take a renamed device for a
-                    // port that nobody wants.
+                    // Use an altname: the kernel datapath would treat a renamed device as a stale port.
                     let moved = inside.require_link(&target.port).await.map_err(failed)?;
                     return inside.add_altname(moved.index, &target.interface.name).await.map_err(failed);
                 }
                 (None, None) if attempt < ATTEMPTS => {
-                    // Someone deleted the device; ovs-vswitchd makes another
-                    // only for another row.
+                    // The device was deleted, and ovs-vswitchd creates another only for a new row.
                     self.forget_port(&target.port).await?;
                     self.ensure_port(target).await?;
                 }
                 (None, None) => break,
             }
         }
-        Err(failed(format!("ovs-vswitchd made no device for internal port {}", target.port))
-            .remedy("look at ovs-vswitchd's log on this node"))
+        Err(failed(format!("ovs-vswitchd did not create a device for internal port {}", target.port))
+            .remedy("check the ovs-vswitchd log on this node"))
     }
 }
 
-/// Deletes the device of an internal port from its pod, if one of the ports is that. Usually it goes with
-/// the port; not while ovs-vswitchd is down. Best effort: it goes with the
-/// namespace at the latest.
+/// Deletes an internal port's device from the pod, which is needed only while ovs-vswitchd is down. Best effort: it
+/// disappears with the namespace anyway.
 pub(super) async fn delete_inside(request: &CniRequest, ports: &[String]) {
     let internal: Vec<&String> = ports.iter().filter(|port| port.ends_with(names::INTERNAL)).collect();
     if internal.is_empty() {
@@ -143,7 +134,7 @@ pub(super) async fn delete_inside(request: &CniRequest, ports: &[String]) {
         && link.alias.as_ref().is_some_and(|alias| internal.contains(&alias))
         && let Err(error) = inside.delete_link(&request.if_name).await
     {
-        tracing::debug!(error = %error, "an internal port's device could not be deleted from its pod");
+        tracing::debug!(error = %error, "failed to delete an internal port's device from its pod");
     }
 }
 

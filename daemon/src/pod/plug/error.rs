@@ -1,8 +1,8 @@
-//! Why an ADD or DEL failed, in terms of the contract.
+//! Errors of CNI commands.
 
 use cni::api::{CniRequest, CniResponse};
 
-/// Where it failed (node contract §8, Events).
+/// The stage at which a command failed, as named in Kube-OVN's events.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stage {
     /// The request itself.
@@ -21,9 +21,9 @@ pub enum Stage {
     WaitRoute,
     /// The subnet is not known.
     GetSubnet,
-    /// The subnet's address between underlay and overlay is not known.
+    /// The subnet's underlay-to-overlay IP is not known.
     U2oAddress,
-    /// This node is not known, whose label has the MTU of a provider network.
+    /// The Node, whose label holds the provider network's MTU, is not known.
     GetNode,
     /// The MTU is not known.
     Mtu,
@@ -62,31 +62,33 @@ impl Stage {
         }
     }
 
-    /// What helps where the failure itself knows nothing better.
+    /// The default remedy for a failure at this stage.
     fn remedy(self, request: &CniRequest) -> String {
         let pod = format!("-n {} get pod {}", request.pod_namespace, request.pod_name);
         match self {
-            Self::ValidateRequest => "this is the container runtime's call: see its CNI configuration and log".into(),
-            Self::Provider => "see `kubectl get subnets`: one of them must have this spec.provider".into(),
+            Self::ValidateRequest => "the container runtime sent an invalid request; check its CNI configuration and log".into(),
+            Self::Provider => "check `kubectl get subnets`: one of them must have this spec.provider".into(),
             Self::GetPod => format!(
-                "see whether `kubectl {pod} -o wide` shows it on this node; if it does, the node agent's watch lags \
-                 behind: see its log"
+                "check that `kubectl {pod} -o wide` shows the pod on this node; if it does, check the \
+                 kube-ovn-cni log for a lagging watch"
             ),
             Self::ParseAddress | Self::ParseRoutes => {
-                format!("correct the annotations that `kubectl {pod} -o yaml` shows, or make the pod anew")
+                format!("correct the annotations that `kubectl {pod} -o yaml` shows, or recreate the pod")
             }
             Self::WaitAddress | Self::WaitRoute => {
-                "see the pod's events and `kubectl -n kube-system logs deploy/kube-ovn-controller`".into()
+                "check the pod's events and `kubectl -n kube-system logs deploy/kube-ovn-controller`".into()
             }
             Self::GetSubnet | Self::U2oAddress => {
-                "see `kubectl get subnets` and the annotation logical_switch of the pod".into()
+                "check `kubectl get subnets` and the pod's logical_switch annotation".into()
             }
             Self::GetNode => {
-                "see whether `kubectl get nodes` shows this node under the agent's NODE_NAME, and the agent's log".into()
+                "check that `kubectl get nodes` lists this node under the daemon's NODE_NAME, and check \
+                 the kube-ovn-cni log".into()
             }
-            Self::Mtu | Self::EncapIp => "see `weir status` of the node agent, or its /readyz".into(),
+            Self::Mtu | Self::EncapIp => "check the daemon's `weir status` or /readyz".into(),
             Self::ConfigureNic | Self::Egress | Self::RemoveDefaultRoute | Self::DeleteNic => {
-                "the runtime tries again; if it stays, see the logs of kube-ovn-cni and ovs-vswitchd on this node".into()
+                "the runtime will retry; if this persists, check the kube-ovn-cni and ovs-vswitchd logs \
+                 on this node".into()
             }
         }
     }
@@ -104,13 +106,13 @@ impl Stage {
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{}: {message}", stage.as_str())]
 pub struct PlugError {
-    /// Where.
+    /// The failed stage.
     pub stage: Stage,
-    /// Why.
+    /// The cause.
     pub message: String,
     /// CNI error code; 0 leaves it to the executable (11, try again later).
     pub code: u32,
-    /// What a person can do about it; may be empty.
+    /// What an operator can do; may be empty.
     pub remedy: String,
 }
 
@@ -134,15 +136,14 @@ impl PlugError {
         self
     }
 
-    /// The same as the caller has to read it: with the interface and the pod that it is about, and never without a
-    /// remedy. For the answer; an event hangs on its pod.
+    /// Prefixes the message with the pod and interface and fills in a default remedy, for the CNI response.
     #[must_use]
     pub fn about(mut self, request: &CniRequest) -> Self {
         if self.remedy.is_empty() {
             self.remedy = self.stage.remedy(request);
         }
         let pod = match request.pod_name.as_str() {
-            // DEL need not know more.
+            // A DEL may carry only the container ID.
             "" => format!("container {}", request.container_id),
             name => format!("pod {}/{name}", request.pod_namespace),
         };
@@ -175,7 +176,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn k_144_only_what_the_caller_got_wrong_is_its_fault() {
+    fn only_invalid_requests_are_client_errors() {
         for (stage, status) in [
             (Stage::ValidateRequest, 400),
             (Stage::Provider, 400),

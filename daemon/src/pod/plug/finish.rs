@@ -1,5 +1,4 @@
-//! What an interface that was made has to wait for before its first packet passes (node contract §2.3 steps 10 and 11,
-//! §2.4 steps 3 and 9): OVN, the way to the physical network, addresses that are nobody else's, gateways.
+//! The last steps of ADD: waiting for OVN and the localnet port, duplicate address detection and the gateway check.
 
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
@@ -15,7 +14,7 @@ use crate::kube::{EventType, ObjectRef};
 use crate::pod::qos::PodEnd;
 
 impl Plugger {
-    /// Waits for OVN, then sees to limits and routing rules.
+    /// Waits for OVN, then applies QoS and policy routing rules.
     pub(super) async fn settle(
         &self,
         target: &Target<'_>,
@@ -35,8 +34,7 @@ impl Plugger {
         Ok(())
     }
 
-    /// Waits for OVN, gives the addresses that had to wait for it, asks the
-    /// gateways, tells the neighbours.
+    /// Waits for OVN, adds deferred addresses, checks the gateways and announces the addresses.
     pub(super) async fn finish(
         &self,
         target: &Target<'_>,
@@ -88,7 +86,7 @@ impl Plugger {
         };
         let message = format!("gateway {gateway} does not answer (waited {patience:?})");
         if target.one_family_answers(&silent) {
-            // The pod can work with one family; another ADD would not bring the other.
+            // The pod can work with one family, and a retry would not fix the other.
             let request = target.request;
             let pod = ObjectRef::pod(&request.pod_namespace, &request.pod_name, &target.wanted.pod_uid);
             tracing::warn!(pod = request.pod_name, namespace = request.pod_namespace, message);

@@ -1,4 +1,4 @@
-//! GC: everything of one network that the runtime does not know goes.
+//! CNI GC: removes a network's attachments that the runtime no longer knows.
 
 use std::collections::BTreeSet;
 
@@ -9,16 +9,16 @@ use super::error::{PlugError, Stage};
 use super::{CONTAINER_ID, NETWORK, Plugger, names};
 use crate::ovs::{Interface, View};
 
-/// Ports of the request's network that no valid attachment names. A port that
-/// an older Kube-OVN made says no network; it belongs to the default one.
+/// Ports of the request's network that match no valid attachment. Kube-OVN's ports record no network and count as
+/// the default one.
 fn stale_ports(view: &View, request: &GcRequest) -> Vec<(String, Option<String>)> {
     let valid: BTreeSet<String> = request
         .valid_attachments
         .iter()
-        // Which pod's it is the list does not say: one that may be valid is.
+        // The list has no pod names, so keep every port that may be valid.
         .flat_map(|attachment| ports_of(view, &attachment.container_id, &attachment.if_name, |_| true))
         .collect();
-    // A port made ready for a pod has no container yet, and an end of its own.
+    // Skip prepared ports: they have no container yet and expire on their own.
     let plugged = |interface: &Interface| {
         interface.external_id(CONTAINER_ID).is_some()
             || [names::HOST, names::INTERNAL].iter().any(|end| interface.name().ends_with(end))
@@ -42,15 +42,15 @@ fn stale_ports(view: &View, request: &GcRequest) -> Vec<(String, Option<String>)
 }
 
 impl Plugger {
-    /// Removes what the runtime does not know any more. A container with a
-    /// call in flight is newer than the runtime's list, and left alone.
+    /// Removes stale attachments. A container with a call in progress is newer than the runtime's list and is
+    /// skipped.
     ///
     /// # Errors
-    /// The first refusal; the rest is removed all the same.
+    /// The first error; the remaining ports are still removed.
     pub async fn gc(&self, request: &GcRequest) -> Result<(), PlugError> {
         if !self.switch_is_known().await {
-            return Err(PlugError::new(Stage::DeleteNic, "the local OVS database is not there")
-                .remedy("see whether ovsdb-server runs on this node; the runtime tries again")
+            return Err(PlugError::new(Stage::DeleteNic, "not connected to the local OVS database")
+                .remedy("check that ovsdb-server is running on this node; the runtime will retry")
                 .about_network(&request.network));
         }
         let mut result = Ok(());
@@ -62,7 +62,7 @@ impl Plugger {
                 },
                 None => None,
             };
-            tracing::info!(port = host_nic, "garbage collection removes a port");
+            tracing::info!(port = host_nic, "CNI GC is removing a port");
             if let Err(error) = self.unplug(std::slice::from_ref(&host_nic)).await {
                 result = result.and(Err(error.about_network(&request.network)));
             }

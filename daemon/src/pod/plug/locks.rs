@@ -1,6 +1,4 @@
-//! One lock per container, so that its calls run one after another while
-//! other containers' run in parallel; and a way for a DEL to end an ADD that
-//! still runs, instead of waiting for what nobody wants any more.
+//! Per-container locks that serialize CNI calls, and cancellation of running ADDs by a DEL.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
@@ -15,20 +13,20 @@ pub struct Locks {
     running: Arc<Mutex<Running>>,
 }
 
-/// Tokens of ADDs, by a number of their own, by container and interface.
+/// Cancellation tokens of ADDs, by container and interface, then by sequence number.
 #[derive(Debug, Default)]
 struct Running {
     last: u64,
     adds: HashMap<(String, String), BTreeMap<u64, CancellationToken>>,
 }
 
-/// An ADD that runs, or waits for the container's lock. Forgotten when dropped.
+/// A running or queued ADD, unregistered on drop.
 #[derive(Debug)]
 pub struct RunningAdd {
     all: Arc<Mutex<Running>>,
     key: (String, String),
     number: u64,
-    /// Cancelled when a DEL wants the container.
+    /// Cancelled by a DEL of the same interface.
     pub cancelled: CancellationToken,
 }
 
@@ -55,7 +53,7 @@ impl Locks {
         self.entry(container).try_lock_owned().ok()
     }
 
-    /// Registers an ADD, before it waits for the lock: a DEL ends all that came before it, and none that come after.
+    /// Registers an ADD before it takes the lock, so that a DEL cancels exactly the ADDs that preceded it.
     pub fn running(&self, container: &str, interface: &str) -> RunningAdd {
         let (key, cancelled) = ((container.to_owned(), interface.to_owned()), CancellationToken::new());
         let mut running = self.running.lock().unwrap_or_else(PoisonError::into_inner);
@@ -65,7 +63,7 @@ impl Locks {
         RunningAdd { all: self.running.clone(), key, number, cancelled }
     }
 
-    /// Tells all ADDs of the interface to give up.
+    /// Cancels all ADDs of the interface.
     pub fn cancel_add(&self, container: &str, interface: &str) {
         let running = self.running.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(adds) = running.adds.get(&(container.to_owned(), interface.to_owned())) {
@@ -90,7 +88,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn one_container_at_a_time_others_freely() {
+    async fn calls_are_serialized_per_container() {
         let locks = Locks::default();
         let held = locks.lock("a").await;
         assert!(locks.try_lock("a").is_none());
@@ -101,14 +99,14 @@ mod tests {
     }
 
     #[test]
-    fn a_running_add_can_be_told_to_give_up_and_one_that_waits_too() {
+    fn running_and_queued_adds_can_be_cancelled() {
         let locks = Locks::default();
         let [add, queued] = [locks.running("a", "eth0"), locks.running("a", "eth0")];
         locks.cancel_add("a", "net1");
         assert!(!add.cancelled.is_cancelled());
         locks.cancel_add("a", "eth0");
         assert!(add.cancelled.is_cancelled() && queued.cancelled.is_cancelled());
-        // Of another sandbox's life, as it were.
+        // An ADD that arrives after the DEL is not cancelled.
         let next = locks.running("a", "eth0");
         drop((add, queued));
         assert!(!next.cancelled.is_cancelled());

@@ -1,10 +1,7 @@
-//! Plugging pods: ADD, DEL, CHECK, GC.
+//! The CNI commands ADD, DEL, CHECK and GC.
 //!
-//! In: requests of the CNI executable, snapshots of pods and subnets, views of
-//! the local OVS database. Out: a veth pair, an OVS port, addresses and
-//! routes; answers and events. Calls are serialised per container and run in
-//! parallel otherwise; a repeated ADD converges, a failed one is rolled back in
-//! reverse, DEL works from the container id alone. No process is started.
+//! Calls are serialized per container and otherwise run in parallel. ADD is idempotent and rolls back on failure;
+//! DEL needs only the container ID. No subprocess is started.
 
 mod add;
 mod allocation;
@@ -50,7 +47,7 @@ use crate::kube::{Cluster, PodLookup, Recorder};
 use crate::ovs::Ovs;
 use crate::telemetry::metrics::Metrics;
 
-/// What the node's initialisation has found out and every ADD needs.
+/// The results of node initialisation that ADD needs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeNetwork {
     /// MTU of pods in subnets that don't set one.
@@ -61,19 +58,18 @@ pub struct NodeNetwork {
     pub node_networks: std::collections::BTreeMap<String, IpAddr>,
 }
 
-/// As many interfaces are made at the same time; further calls queue.
+/// The maximum number of interfaces created concurrently; further calls queue.
 const AT_ONCE: usize = 128;
 
-/// How long a call waits for the switch's database before it looks at it: longer than a restart of OVS.
+/// How long a call waits for the OVS database; longer than an OVS restart.
 const SWITCH: Duration = Duration::from_secs(10);
 
-/// How long calls wait.
+/// Timeouts of CNI calls.
 #[derive(Clone, Copy, Debug)]
 pub struct Patience {
-    /// For a pod that exists to come by the watch, which lags on a busy machine.
+    /// For the watch to deliver an existing pod; it lags on a busy node.
     pub watch: Duration,
-    /// Until the API server is asked whether a pod that the watch does not know exists; doubled from question to
-    /// question, up to [`ASK_AT_LEAST`].
+    /// Before querying the API server for a pod that the watch lacks. Doubles up to 5 s.
     pub unknown_pod: Duration,
     /// For the pod's address and route, together, once the pod is known.
     pub annotations: Duration,
@@ -81,20 +77,19 @@ pub struct Patience {
     pub installed: Duration,
     /// For an answer of the gateways.
     pub gateway: Duration,
-    /// For the kernel's verdict that IPv6 addresses are unique.
+    /// For IPv6 duplicate address detection.
     pub unique: Duration,
-    /// For all of an ADD: less than its caller waits, or nobody would read why it failed.
+    /// For the whole ADD. Shorter than the caller's timeout, so that the error reaches it.
     pub whole: Duration,
 }
 
 impl Patience {
-    /// The same for what the switch has to do.
+    /// The time left for OVS after `spent`; at least a second.
     fn for_switch(&self, spent: Duration) -> Duration {
         self.whole.saturating_sub(spent).max(Duration::from_secs(1)).min(self.installed)
     }
 
-    /// How long the gateways, which come last, may be silent when a call has run for `spent` already. Never nothing: a
-    /// question takes a moment.
+    /// The time left for the gateway check after `spent`; at least a second.
     fn for_gateway(&self, spent: Duration) -> Duration {
         self.whole
             .saturating_sub(spent)
@@ -102,7 +97,7 @@ impl Patience {
     }
 }
 
-/// The longest pause between two questions about an unknown pod (node contract §2.4: every 5 s).
+/// The longest interval between queries for an unknown pod.
 const ASK_AT_LEAST: Duration = Duration::from_secs(5);
 
 // `whole` stays below what the CNI executable waits (`cni::plugin::ADD_TIMEOUT`), and that below kubelet's.
@@ -113,8 +108,7 @@ impl Default for Patience {
             unknown_pod: Duration::from_millis(500),
             annotations: Duration::from_secs(20),
             installed: Duration::from_secs(30),
-            // A burst of hundreds of pods keeps the switch of a busy machine busy for a minute; Kube-OVN asks 200 times,
-            // a second apart.
+            // A burst of hundreds of pods can keep OVS busy for a minute. Kube-OVN tries 200 times, a second apart.
             gateway: Duration::from_secs(60),
             unique: Duration::from_secs(5),
             whole: Duration::from_secs(100),
@@ -122,7 +116,7 @@ impl Default for Patience {
     }
 }
 
-/// Everything that calls share.
+/// The state shared by all CNI calls.
 pub struct Plugger {
     /// This node.
     pub node: String,
@@ -132,7 +126,7 @@ pub struct Plugger {
     pub ovs: Ovs,
     /// The host's network.
     pub host: HostNet,
-    /// What initialisation has found out; `None` until then.
+    /// The results of node initialisation; `None` until it finishes.
     pub network: watch::Receiver<Option<NodeNetwork>>,
     /// Events.
     pub recorder: Recorder,
@@ -142,20 +136,20 @@ pub struct Plugger {
     pub patience: Patience,
     /// Asks for pods that the watch does not know; without it such pods are just waited for.
     pub lookup: Option<PodLookup>,
-    /// Look for other owners of addresses on underlay subnets.
+    /// Detect duplicate addresses on underlay subnets.
     pub detect_conflicts: bool,
-    /// Ports made ready ahead of ADD.
+    /// Ports prepared ahead of ADD.
     pub prepared: prepared::Prepared,
-    /// Interfaces that are being made at the same time: each costs sockets, a
-    /// thread for a moment and buffers, and a node may start hundreds of pods at once.
+    /// Limits concurrent ADDs: each costs sockets, buffers and briefly a thread, and hundreds of pods may start at
+    /// once.
     pub at_once: tokio::sync::Semaphore,
     /// Deletes links.
     pub(crate) reaper: reaper::Reaper,
     /// One call per container.
     pub locks: Locks,
-    /// What holds the limits of ports.
+    /// The QoS status of each port.
     pub limits: crate::pod::qos::Book,
-    /// Ports that we made and removed ourselves.
+    /// Ports that the daemon itself created or removed.
     pub(crate) own: port_cache::Own,
     /// Calls running now.
     pub(crate) running: Arc<AtomicUsize>,
@@ -174,7 +168,7 @@ impl Drop for Running<'_> {
 }
 
 impl Plugger {
-    /// Everything that calls share.
+    /// Creates the shared state.
     #[allow(clippy::too_many_arguments)]
     pub fn new(
         node: String,
@@ -209,7 +203,7 @@ impl Plugger {
         }
     }
 
-    /// Waits until the switch's database has been loaded: what is not in an empty view may be there.
+    /// Waits until the OVS database is loaded; before that, a missing row means nothing.
     async fn switch_is_known(&self) -> bool {
         tokio::time::timeout(SWITCH, self.ovs.connected()).await.is_ok()
     }
@@ -222,7 +216,7 @@ impl Plugger {
 
 /// External id that holds the path of the pod's namespace.
 pub const NETNS: &str = "pod_netns";
-/// External id that tells the namespace that was at that path from others (Weir's addition).
+/// External id that identifies that namespace if the path is reused (Weir only).
 pub const NETNS_ID: &str = "netns_id";
 /// External id that holds the pod's UID (Weir's addition).
 pub const POD_UID: &str = "pod_uid";
@@ -234,25 +228,24 @@ pub const IF_NAME: &str = "ifname";
 pub const NETWORK: &str = "cni_network";
 /// External id that holds the provider of the attachment (Weir's addition).
 pub const PROVIDER: &str = "cni_provider";
-/// External id that holds the routes of the network configuration, as JSON:
-/// the interface may have to be made again (Weir's addition).
+/// External id that holds the network configuration's routes as JSON, for repairs (Weir only).
 pub const ROUTES: &str = "cni_routes";
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// Who waits longest gives up last: the agent answers in words before the executable stops listening.
+    /// The daemon returns an error before the CNI binary times out.
     #[test]
     fn all_waits_of_an_add_end_before_its_caller_gives_up() {
         let patience = Patience::default();
         assert!(patience.whole < cni::plugin::ADD_TIMEOUT);
-        // Without a queue every wait has its whole length, and the gateways what is left.
+        // Without queueing each wait gets its full timeout, and the gateway check the rest.
         let before = patience.watch + patience.annotations + patience.installed + patience.unique;
         assert!(patience.for_gateway(before) >= Duration::from_secs(10));
         assert_eq!(patience.for_gateway(Duration::ZERO), patience.gateway);
         assert_eq!(patience.for_gateway(Duration::from_secs(1000)), Duration::from_secs(1));
-        // After a queue the switch has what is left.
+        // After queueing, OVS gets the remaining time.
         assert_eq!(patience.for_switch(Duration::ZERO), patience.installed);
         assert_eq!(patience.for_switch(Duration::from_secs(90)), Duration::from_secs(10));
         assert_eq!(patience.for_switch(Duration::from_secs(1000)), Duration::from_secs(1));

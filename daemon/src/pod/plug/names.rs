@@ -1,27 +1,24 @@
-//! Names of a pod's interfaces on the host (node contract §2.3).
+//! Host-side names of pod interfaces, compatible with Kube-OVN's.
 //!
-//! They are cut to what a Linux interface's name has room for, so two containers can come to one name. A name whose row
-//! in the switch is another interface's is never taken ([`free`]); who looks for an interface's ports asks the rows'
-//! marks first, see [`super::del::ports_of`].
+//! Names are truncated to the Linux limit and can collide. A name whose OVS row belongs to another interface is
+//! never reused ([`free`]), and lookups go by external IDs ([`super::del::ports_of`]).
 
 use super::{CONTAINER_ID, IF_NAME};
 use crate::ovs::{Interface, View};
 
-/// How much of a container id and an interface's name fits between a name's
-/// other parts: a Linux interface's name has at most 15 characters.
+/// Characters available for the container ID and interface name within the 15-character limit.
 const ID_LENGTH: usize = 12;
-/// With fewer digits of the id, containers of one node would come to equal names (four: one node of 110 pods in eleven).
+/// The fewest ID digits that make collisions rare. With four, one in eleven nodes with 110 pods would have one.
 const ENOUGH: usize = 5;
 
-/// What names of host ends end in.
+/// The suffix of veth host ends.
 pub const HOST: &str = "_h";
-/// What names of internal ports end in.
+/// The suffix of internal ports.
 pub const INTERNAL: &str = "_c";
 
-/// The host end of a pod's veth pair: for `eth0` the first 12 characters of
-/// the container id and `_h`; for other interfaces the id is cut so that the
-/// interface's name fits. KubeVirt's 14-character `pod…` names are cut first.
-/// Where too little of the id would be left, a hash of both stands for them.
+/// The host end of a pod's veth pair. For `eth0` it is the first 12 characters of the container ID and `_h`; other
+/// interfaces shorten the ID to fit their name, after KubeVirt's 14-character `pod…` names are shortened. If too
+/// little of the ID would remain, a hash of both is used.
 pub fn host_nic(container_id: &str, if_name: &str) -> String {
     usual(container_id, if_name, HOST)
 }
@@ -36,8 +33,7 @@ pub fn is_host_end(name: &str) -> bool {
     name.ends_with(HOST) || (name.starts_with("wp") && name.len() == 15)
 }
 
-/// Whether a name is a [`host_nic`] of a runtime's container, which nobody else would choose: it begins with the id's
-/// hexadecimal digits.
+/// Whether a name is certainly a [`host_nic`]: it starts with the hex digits of a container ID.
 pub fn is_of_a_container(name: &str) -> bool {
     let id = name.strip_suffix(HOST).and_then(|rest| rest.split('_').next()).unwrap_or_default();
     name.len() >= ID_LENGTH + HOST.len()
@@ -45,14 +41,13 @@ pub fn is_of_a_container(name: &str) -> bool {
         && id.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
-/// The host end of a pair made ready for a pod before it has a container; kept
-/// for life.
+/// The host end of a prepared veth pair, which keeps this name after ADD.
 pub fn prepared_nic(pod_uid: &str, if_name: &str) -> String {
     let hash = fnv1a(format!("{pod_uid}/{if_name}").as_bytes());
     format!("wp{:013x}", hash & 0x000f_ffff_ffff_ffff)
 }
 
-/// Whether a row is marked as the port of this interface.
+/// Whether a row's external IDs name this interface.
 pub(super) fn is_marked(row: &Interface, container_id: &str, if_name: &str) -> bool {
     row.external_id(CONTAINER_ID) == Some(container_id) && row.external_id(IF_NAME) == Some(in_pod(if_name))
 }
@@ -62,7 +57,7 @@ pub(super) fn in_pod(if_name: &str) -> &str {
     if if_name.is_empty() { "eth0" } else { if_name }
 }
 
-/// Whether a row is marked as the port of another interface, of this container or of another one.
+/// Whether a row's external IDs name a different interface.
 pub(super) fn is_anothers(row: &Interface, container_id: &str, if_name: &str) -> bool {
     let differs = |key, own| row.external_id(key).is_some_and(|mark| mark != own);
     differs(CONTAINER_ID, container_id) || differs(IF_NAME, in_pod(if_name))
@@ -77,7 +72,7 @@ pub(super) fn free(view: &View, container_id: &str, if_name: &str, suffix: &str)
     }
 }
 
-/// As Kube-OVN and older versions name a port of which we would have a hash.
+/// The truncated name that Kube-OVN and older versions use where this version uses a hash.
 pub(super) fn cut(container_id: &str, if_name: &str, suffix: &str) -> Option<String> {
     let short = short(if_name);
     let room = ID_LENGTH.saturating_sub(short.len());
@@ -85,7 +80,7 @@ pub(super) fn cut(container_id: &str, if_name: &str, suffix: &str) -> Option<Str
         .then(|| format!("{}_{short}{suffix}", prefix(container_id, room)))
 }
 
-/// All names that this module may have given an interface's devices, for who must not name them.
+/// Every name that an interface's devices may have, for redaction.
 pub(super) fn all(container_id: &str, if_name: &str) -> Vec<String> {
     let with = |suffix| [usual(container_id, if_name, suffix), hashed(container_id, if_name, suffix)];
     let cut = [HOST, INTERNAL].into_iter().filter_map(|suffix| cut(container_id, if_name, suffix));
@@ -159,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn k_15a_two_containers_with_a_long_interface_name_get_two_names() {
+    fn long_interface_names_do_not_collide() {
         let long = ["eight-ch", "fronthaul10", "twelve-chars", "thirteen-char", "averylongname12"];
         for if_name in long {
             let names = [ID, "0123456789abcdef0123456789abcdee"].map(|id| host_nic(id, if_name));
@@ -167,7 +162,7 @@ mod tests {
             assert!(names.iter().all(|name| name.len() <= 15 && name.ends_with("_h")), "{names:?}");
             assert_ne!(host_nic(ID, if_name), container_nic(ID, if_name));
         }
-        // What stays stays: names are in the database.
+        // The names must never change, as they are stored in OVS.
         assert_eq!(host_nic(ID, "twelve-chars"), hashed(ID, "twelve-chars", HOST));
         assert_eq!(cut(ID, "fronthaul10", HOST).as_deref(), Some("0_fronthaul10_h"));
         for if_name in ["eth0", "net1", "seven-c", "twelve-chars"] {

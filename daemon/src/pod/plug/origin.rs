@@ -1,6 +1,4 @@
-//! What a pod's port was made of: all that is needed to make it again.
-//!
-//! In: the port's row while it is there, or the note of one that is being made again ([`super::journal`]).
+//! The parameters that a pod's port was created with, read from its row or from [`super::journal`].
 
 use cni::api::{CniRequest, PLUGIN_TYPE};
 
@@ -9,21 +7,21 @@ use super::{CONTAINER_ID, IF_NAME, NETNS, NETNS_ID, NETWORK, POD_UID, PROVIDER, 
 use crate::host::sys::Namespace;
 use crate::ovs::{Interface, PortQos, PortSpec, View, qos};
 
-/// What a port was made of.
+/// Everything needed to recreate a port.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Origin {
     /// The call that made it.
     pub(super) request: CniRequest,
-    /// What its namespace is told from others by, if that was noted.
+    /// The identity of its namespace, if recorded.
     pub(super) namespace: Option<String>,
     /// The device is made by ovs-vswitchd.
     pub(super) internal: bool,
-    /// Limits that its rows ask for: what holds where annotations can't be read.
+    /// The limits in its rows, used if the annotations are invalid.
     pub(super) limits: PortQos,
 }
 
 impl Origin {
-    /// As the row tells. `None`: a port that Weir has not made.
+    /// Reads the origin from a row; `None` if Weir did not create the port.
     pub(super) fn of(view: &View, interface: &Interface) -> Option<Self> {
         Some(Self {
             request: request_of(interface)?,
@@ -33,7 +31,7 @@ impl Origin {
         })
     }
 
-    /// Of a port that a call makes.
+    /// The origin of a port being created.
     pub(super) fn new(spec: &PortSpec, request: &CniRequest) -> Self {
         Self {
             request: request.clone(),
@@ -49,8 +47,7 @@ impl Origin {
     }
 }
 
-/// The call that made a port, as far as the row tells. `None`: a port that
-/// Weir has not made.
+/// Reconstructs the ADD request from a row; `None` if Weir did not create the port.
 pub(super) fn request_of(interface: &Interface) -> Option<CniRequest> {
     request_from(|key| interface.external_id(key).map(str::to_owned))
 }

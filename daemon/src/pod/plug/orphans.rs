@@ -1,12 +1,8 @@
-//! Clean-up of interfaces whose sandbox is gone (node contract §4.12, without
-//! its faults).
+//! Removal of orphaned interfaces, whose sandbox is gone.
 //!
-//! A container may die without a DEL: while the agent was down, or with the
-//! runtime's state lost. Its veth goes with its namespace; the OVS port stays
-//! and would keep the logical port's `iface-id`. Looked at whenever a link
-//! vanishes or the pods change, and slowly otherwise. A pod that lives in its
-//! namespace keeps its port, whatever else is gone: that is [`super::replug`]'s
-//! to mend, and the row is all that tells how.
+//! A container can die without a DEL, while the daemon is down or when the runtime loses its state. Its veth
+//! vanishes with its namespace, but the OVS port would keep the `iface-id`. A pod whose namespace still exists keeps
+//! its port, which [`super::replug`] needs for the repair.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -26,15 +22,15 @@ use crate::host::netlink::Change;
 use crate::kube::{Fact, Loaded, PodFacts};
 use crate::ovs::{Interface, View};
 
-/// Everything is looked at this often even if nothing happened.
+/// The resync interval.
 const VERIFY: Duration = Duration::from_secs(60);
-/// Pause before a lost interface is looked at for the second time.
+/// The delay before a suspected orphan is checked again.
 const SECOND_LOOK: Duration = Duration::from_secs(2);
 
-/// Why an interface may go.
+/// Whether an interface is orphaned, and why.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Verdict {
-    /// In use, or not ours to judge.
+    /// In use, or not managed by Weir.
     Keep,
     /// The kernel's link is gone: nothing can use the port any more.
     LinkGone,
@@ -42,18 +38,18 @@ enum Verdict {
     PodGone,
 }
 
-/// What the node shows of one interface.
+/// The observed state of one interface.
 #[derive(Clone, Copy, Debug)]
 struct Seen {
     /// The host's end exists.
     link: bool,
-    /// The pod's namespace exists, or that can't be told.
+    /// The pod's namespace exists or could not be checked.
     namespace: bool,
     /// Another sandbox of the pod has the logical port.
     superseded: bool,
 }
 
-/// Judges one interface; the pods' list has to be complete.
+/// Classifies one interface. Keeps everything until the pod list is synced.
 fn verdict(interface: &Interface, pods: &Loaded<PodFacts>, seen: Seen) -> Verdict {
     match interface.kind() {
         "" | "internal" if interface.is_pod_port() && pods.synced => {}
@@ -65,9 +61,8 @@ fn verdict(interface: &Interface, pods: &Loaded<PodFacts>, seen: Seen) -> Verdic
     );
     let uid = interface.external_id(POD_UID).unwrap_or_default();
     let pod = pods.objects.get(&key).filter(|pod| pod.is_called(uid));
-    // An internal port's device is in the pod: on the host nothing shows it,
-    // and the switch calls its link down. It lives with its namespace. So does
-    // a pair that can be made again.
+    // An internal port's device is inside the pod, invisible on the host and reported as down, so it lives as long
+    // as the namespace. The same goes for a veth pair that can be repaired.
     let mended =
         !seen.superseded && request_of(interface).is_some() && pod.is_some_and(|pod| pod.may_serve());
     let gone = match interface.kind() {
@@ -81,14 +76,13 @@ fn verdict(interface: &Interface, pods: &Loaded<PodFacts>, seen: Seen) -> Verdic
     }
 }
 
-/// What was seen lost once; a second look confirms it.
+/// Interfaces found orphaned once, awaiting confirmation.
 #[derive(Debug, Default)]
 pub struct Suspects(BTreeMap<String, ()>);
 
 impl Plugger {
-    /// One pass. An interface is removed when two passes in a row found it
-    /// lost, so that a namespace in the middle of something is not disturbed.
-    /// Returns the names removed, and whether suspects remain.
+    /// Runs one pass. An interface is removed only if two consecutive passes find it orphaned, to avoid racing with
+    /// a namespace in transition. Returns the removed names and whether suspects remain.
     pub async fn clean_lost(&self, suspects: &mut Suspects) -> (Vec<String>, bool) {
         let view = self.ovs.view();
         if !view.is_connected() || !self.cluster.pods.get().synced {
@@ -97,7 +91,7 @@ impl Plugger {
         let links: BTreeSet<String> = match self.host.netlink.links().await {
             Ok(links) => links.into_iter().map(|link| link.name).collect(),
             Err(error) => {
-                tracing::warn!(error = %error, "the links can't be listed; lost interfaces stay");
+                tracing::warn!(error = %error, "failed to list links; skipping orphan cleanup");
                 return (Vec::new(), false);
             }
         };
@@ -116,7 +110,7 @@ impl Plugger {
                 },
                 None => None,
             };
-            // A call that had the lock since may have made another of the name.
+            // A CNI call may have recreated the port meanwhile.
             if self.ovs.view().interface(&name).is_none_or(|now| now.uuid() != interface.uuid()) {
                 continue;
             }
@@ -124,12 +118,12 @@ impl Plugger {
                 port = name,
                 pod = interface.external_id("pod_name"),
                 namespace = interface.external_id("pod_namespace"),
-                "removes a lost interface"
+                "removing an orphaned interface"
             );
             match self.unplug(std::slice::from_ref(&name)).await {
                 Ok(()) => removed.push(name),
                 Err(error) => {
-                    tracing::warn!(error = %error, "a lost interface could not be removed");
+                    tracing::warn!(error = %error, "failed to remove an orphaned interface");
                     found.insert(name, ());
                 }
             }
@@ -142,7 +136,7 @@ impl Plugger {
         (removed, remain)
     }
 
-    /// Removes the notes of interfaces that nobody will make again.
+    /// Erases the journal entries of interfaces that will never be repaired.
     async fn clean_notes(&self, view: &View) {
         for note in journal::all(view) {
             let request = &note.origin.request;
@@ -153,7 +147,7 @@ impl Plugger {
             let Some(_lock) = self.locks.try_lock(&request.container_id) else { continue };
             let erase = |view: &View| Ok(journal::erase(view, std::iter::once(note.port.as_str())));
             if let Err(error) = self.ovs.apply(erase).await {
-                tracing::warn!(port = note.port, error = %error, "the note of an interface could not be removed");
+                tracing::warn!(port = note.port, error = %error, "failed to erase a repair journal entry");
             }
         }
     }
@@ -173,7 +167,7 @@ impl Plugger {
     }
 }
 
-/// Takes lost interfaces away until cancelled.
+/// Removes orphaned interfaces until cancelled.
 pub async fn run(
     plugger: Arc<Plugger>,
     mut changes: broadcast::Receiver<Change>,
@@ -183,7 +177,6 @@ pub async fn run(
     let mut pods = plugger.cluster.pods.subscribe();
     let mut suspects = Suspects::default();
     loop {
-        // Without the switch's view nothing can be judged.
         tokio::select! {
             () = cancel.cancelled() => return,
             () = plugger.ovs.connected() => {}
@@ -200,7 +193,7 @@ pub async fn run(
             tokio::select! {
                 () = cancel.cancelled() => return,
                 () = &mut sleep => break,
-                // A second look comes by time alone: the first needs it to pass.
+                // While there are suspects, only the timer may trigger the confirming pass.
                 changed = pods.changed(), if !remain => { if changed.is_err() { return } break }
                 change = changes.recv() => match change {
                     Ok(Change::LinkGone(link)) if !remain && is_host_end(&link.name) => break,
@@ -210,7 +203,7 @@ pub async fn run(
                 },
             }
         }
-        // Pods come and go in bunches.
+        // Debounce.
         tokio::time::sleep(Duration::from_millis(500)).await;
     }
 }
@@ -262,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn k_071_only_what_nothing_can_use_is_lost() {
+    fn only_unusable_interfaces_are_orphans() {
         let judge = |kind, pods: &Loaded<PodFacts>, link, namespace| {
             verdict(&interface(kind, true, &[]), pods, seen(link, namespace))
         };
@@ -287,9 +280,9 @@ mod tests {
         assert_eq!(verdict(&others, &gone, seen(false, false)), Verdict::Keep, "another's");
     }
 
-    /// D73: the row is all that tells how to make the pair again.
+    /// The row is needed to recreate the pair.
     #[test]
-    fn a_pair_that_can_be_made_again_is_not_lost() {
+    fn a_repairable_pair_is_not_an_orphan() {
         let marks = [(CONTAINER_ID, "c"), (IF_NAME, "eth0"), (NETNS, "/n"), (PROVIDER, "ovn")];
         let row = interface("", true, &marks);
         let alive = pods(Some("u-1"), true);

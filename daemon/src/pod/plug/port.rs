@@ -1,4 +1,4 @@
-//! The OVS port of a pod's interface, and waiting for the switch.
+//! The OVS port of a pod's interface, and waits for OVS and OVN.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use super::{
 };
 use crate::ovs::{BR_INT, Installed, PortSpec, View, plan};
 
-/// The wish for the port.
+/// The desired OVS port.
 pub(super) fn spec(target: &Target<'_>) -> PortSpec {
     let (request, wanted) = (target.request, target.wanted);
     let mut ids = BTreeMap::from([
@@ -25,7 +25,7 @@ pub(super) fn spec(target: &Target<'_>) -> PortSpec {
         (POD_UID.to_owned(), wanted.pod_uid.clone()),
         (PROVIDER.to_owned(), wanted.provider.clone()),
     ]);
-    // A port made ready ahead of ADD has no container yet.
+    // A prepared port has no container yet.
     if !request.container_id.is_empty() {
         ids.extend([
             (NETNS.to_owned(), request.net_ns.clone()),
@@ -59,7 +59,7 @@ pub(super) fn spec(target: &Target<'_>) -> PortSpec {
 }
 
 impl Plugger {
-    /// Whether the port's name is this interface's to use.
+    /// Checks that no other interface has the port's name.
     ///
     /// # Errors
     /// The row of that name is another interface's.
@@ -74,17 +74,17 @@ impl Plugger {
         let Some(row) = anothers else { return Ok(()) };
         let mark = |key| row.external_id(key).unwrap_or_default();
         let message = format!(
-            "OVS port {} is interface {} of pod {}/{}, container {}",
+            "OVS port {} belongs to interface {} of pod {}/{}, container {}",
             target.port,
             mark(IF_NAME),
             mark("pod_namespace"),
             mark("pod_name"),
             mark(CONTAINER_ID)
         );
-        Err(failed(message).remedy("the runtime tries again, and the interface gets another name"))
+        Err(failed(message).remedy("the runtime will retry, and the interface will get another name"))
     }
 
-    /// Makes the port, or makes it as wanted.
+    /// Creates or updates the port.
     pub(super) async fn ensure_port(&self, target: &Target<'_>) -> Result<(), PlugError> {
         self.is_free(target)?;
         let spec = spec(target);
@@ -92,12 +92,12 @@ impl Plugger {
         self.ovs.apply(|view| plan::ensure_port(view, &spec)).await.map_err(failed)
     }
 
-    /// The pod has its port.
+    /// Adds the finished port to the port cache.
     pub(super) fn remember(&self, target: &Target<'_>) {
         self.own.made(&self.ovs.view(), &spec(target), target.request);
     }
 
-    /// The interface is whole: nothing has to be made again.
+    /// Erases the interface's repair journal entries.
     pub(super) async fn forget_notes(&self, request: &CniRequest) -> Result<(), PlugError> {
         let noted =
             |view: &View| journal::of(view, &request.container_id, &request.if_name).collect::<Vec<_>>();
@@ -113,8 +113,8 @@ impl Plugger {
         if self.ovs.forget_port(port).await.map_err(failed)? {
             return Ok(());
         }
-        Err(failed(format!("ovs-vswitchd has not let go of {port} yet"))
-            .remedy("look at ovs-vswitchd's log on this node"))
+        Err(failed(format!("ovs-vswitchd has not released {port} yet"))
+            .remedy("check the ovs-vswitchd log on this node"))
     }
 
     /// Waits for ovn-controller to have installed the port's flows.
@@ -123,10 +123,10 @@ impl Plugger {
             Installed::Yes => Progress::Done,
             Installed::Missing => Progress::Never("the OVS port was removed while ADD waited".into()),
             Installed::Waiting => Progress::NotYet("ovn-controller has not installed it".into()),
-            Installed::Broken(error) => Progress::NotYet(format!("ovs-vswitchd can't use it: {error}")),
+            Installed::Broken(error) => Progress::NotYet(format!("ovs-vswitchd cannot use it: {error}")),
         });
         waited.await.map_err(|error| {
-            error.remedy("look at ovn-controller's log on this node and at the logical switch port")
+            error.remedy("check the ovn-controller log on this node and the logical switch port")
         })
     }
 
@@ -136,22 +136,21 @@ impl Plugger {
             None => Progress::Never("the OVS port was removed while ADD waited".into()),
             Some(interface) if interface.ofport() > Some(0) => Progress::Done,
             Some(interface) => Progress::NotYet(match interface.error() {
-                Some(error) => format!("ovs-vswitchd can't use it: {error}"),
+                Some(error) => format!("ovs-vswitchd cannot use it: {error}"),
                 None => "ovs-vswitchd has not opened it".into(),
             }),
         });
-        waited.await.map_err(|error| error.remedy("look at ovs-vswitchd's log on this node"))
+        waited.await.map_err(|error| error.remedy("check the ovs-vswitchd log on this node"))
     }
 
-    /// Waits for the patch port by which an underlay subnet reaches the
-    /// physical network: before, questions about its addresses go nowhere.
+    /// Waits for the patch port that connects an underlay subnet to the physical network, which probes need.
     pub(super) async fn wait_localnet(&self, patch: &str, patience: Duration) -> Result<(), PlugError> {
         let waited = self.wait_port(patch, patience, |view| match view.interface(patch) {
             Some(_) => Progress::Done,
-            None => Progress::NotYet("ovn-controller has not made it".into()),
+            None => Progress::NotYet("ovn-controller has not created it".into()),
         });
         waited.await.map_err(|error| {
-            error.remedy("is the subnet's provider network ready on this node, with its bridge mapped?")
+            error.remedy("check that the subnet's ProviderNetwork is ready on this node and its bridge is mapped")
         })
     }
 
@@ -184,7 +183,7 @@ impl Plugger {
     }
 }
 
-/// How far the switch is with a port.
+/// The state of a port that is being waited for.
 enum Progress {
     Done,
     NotYet(String),

@@ -1,7 +1,4 @@
-//! What the agent remembers of pods' ports, so that one that somebody takes out of the switch, or whose marks somebody
-//! changes, can be told from one that we removed.
-//!
-//! In: views of the switch, and our own doings. Out: ports that somebody else touched, with what they were made of.
+//! A cache of pod ports, to distinguish external removals and edits from the daemon's own.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, PoisonError};
@@ -13,7 +10,7 @@ use super::origin::Origin;
 use super::{CONTAINER_ID, IF_NAME, NETNS, NETNS_ID, NETWORK, POD_UID, PROVIDER, ROUTES};
 use crate::ovs::{Interface, PortSpec, View, qos};
 
-/// External ids that are ours to set.
+/// The managed external IDs.
 const MARKS: [&str; 14] = [
     "iface-id",
     "vendor",
@@ -31,7 +28,7 @@ const MARKS: [&str; 14] = [
     ROUTES,
 ];
 
-/// What we did ourselves since the last look.
+/// The daemon's own port changes since the last scan.
 #[derive(Debug, Default)]
 pub struct Own(Mutex<Doings>);
 
@@ -46,19 +43,19 @@ impl Own {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// We are about to remove a port.
+    /// Records that the daemon is about to remove a port.
     pub(super) fn removes(&self, port: &str) {
         let mut doings = self.doings();
         doings.made.remove(port);
         doings.removed.insert(port.to_owned());
     }
 
-    /// We make a port (again).
+    /// Records that the daemon is creating a port.
     pub(super) fn makes(&self, port: &str) {
         self.doings().removed.remove(port);
     }
 
-    /// A pod has its port: it is known from now on, also if somebody removes or changes it before it was looked at.
+    /// Records a finished port, so that it is known even if it is changed or removed before the next scan.
     pub(super) fn made(&self, view: &View, spec: &PortSpec, request: &CniRequest) {
         let marks = MARKS.iter().map(|key| spec.external_ids.get(*key).cloned()).collect();
         let row = view.interface(&spec.name).map(|row| row.uuid());
@@ -75,7 +72,7 @@ impl Own {
 #[derive(Clone, Debug)]
 pub(super) struct Seen {
     pub(super) origin: Origin,
-    /// Its row: under the same name there may be another one's later.
+    /// The row's UUID; the name may be reused later.
     pub(super) row: Option<Uuid>,
     marks: Vec<Option<String>>,
 }
@@ -89,8 +86,7 @@ fn marks(interface: &Interface) -> Vec<Option<String>> {
 pub struct Memory(BTreeMap<String, Seen>);
 
 impl Memory {
-    /// Takes a view in. Returns ports that are gone without our doing, and ports whose marks differ from before; what
-    /// has to become of them is for the caller to find out.
+    /// Updates the cache from `view`. Returns ports that were removed externally or whose external IDs changed.
     pub(super) fn look(&mut self, view: &View, own: &Own) -> BTreeMap<String, Seen> {
         let mut touched = BTreeMap::new();
         let mut now = BTreeMap::new();
@@ -113,7 +109,7 @@ impl Memory {
             } else {
                 touched.insert(interface.name().to_owned(), before.clone());
                 seen.marks = marks(&interface);
-                // A call of ours that makes it otherwise leaves a whole row behind.
+                // If an ADD changed it, the row is complete and gives the new origin.
                 seen.origin = Origin::of(view, &interface).unwrap_or(seen.origin);
             }
             seen.row = row;
@@ -129,7 +125,7 @@ impl Memory {
         touched
     }
 
-    /// What was told of could not be mended: the next look tells it again.
+    /// Restores an entry after a failed repair, so that the next scan reports it again.
     pub(super) fn put_back(&mut self, port: &str, seen: Seen) {
         self.0.insert(port.to_owned(), seen);
     }
@@ -177,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn what_others_take_away_is_told_and_what_we_take_is_not() {
+    fn only_external_removals_are_reported() {
         let (mut database, own, mut memory) = (database(), Own::default(), Memory::default());
         let look = |memory: &mut Memory, database: &Database| {
             let touched = memory.look(&View::new(database.replica()), &own);
@@ -193,7 +189,7 @@ mod tests {
         assert_eq!(look(&mut memory, &database), ["b_h"]);
         assert!(!own.has_removed("a_h"), "a removal is forgotten once it was seen");
         assert!(look(&mut memory, &database).is_empty(), "it is told once");
-        // One that we made goes before anybody has looked.
+        // A new port is removed before the first scan.
         let request = CniRequest { container_id: "d".into(), ..CniRequest::default() };
         let ids = std::collections::BTreeMap::from([("iface-id".to_owned(), "d.web".to_owned())]);
         let spec = PortSpec { name: "d_h".into(), external_ids: ids, ..PortSpec::default() };
@@ -203,7 +199,7 @@ mod tests {
         made(&database);
         own.removes("d_h");
         assert!(look(&mut memory, &database).is_empty(), "we removed it");
-        // Or is changed before.
+        // Or changed before it.
         made(&database);
         database.must(&[Operation::insert("Interface").column("name", "d_h").build()]);
         assert_eq!(look(&mut memory, &database), ["d_h"]);
@@ -217,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn changed_marks_are_told_and_the_switchs_own_are_not() {
+    fn only_changes_to_managed_external_ids_are_reported() {
         let (mut database, own, mut memory) = (database(), Own::default(), Memory::default());
         insert(&mut database, "a_h", &[]);
         memory.look(&View::new(database.replica()), &own);
@@ -228,7 +224,7 @@ mod tests {
         insert(&mut database, "a_h", &[("iface-id", "other")]);
         let touched = memory.look(&View::new(database.replica()), &own);
         assert_eq!(touched["a_h"].origin.request.container_id, "c");
-        // A row that lost all its marks is still known.
+        // A row that lost all its external IDs is still known.
         delete(&mut database, "a_h");
         database.must(&[Operation::insert("Interface").column("name", "a_h").build()]);
         assert_eq!(memory.look(&View::new(database.replica()), &own).len(), 1);

@@ -1,16 +1,11 @@
-//! Ports made ready ahead of ADD.
+//! Ports prepared ahead of ADD.
 //!
-//! Once the controller has routed a pod of this node, everything about its
-//! interface is known except the sandbox. So the veth pair, the OVS port and
-//! with it OVN's flows are made while the runtime still makes the sandbox; ADD
-//! then moves the waiting end into the pod, names the container in the row,
-//! and finds the flows installed.
+//! Once the controller has routed a pod, everything about its interface is known except the sandbox. The veth pair,
+//! the OVS port (`wp<hash>`) and OVN's flows are therefore created while the runtime builds the sandbox. ADD only
+//! moves the pod's end out of a staging namespace and records the container in the row.
 //!
-//! In: the pods of this node, the switch's view. Out: ports named `wp<hash>`
-//! with one end in a namespace that only this process has; [`Prepared::claim`]
-//! hands one to the ADD of its pod. What no ADD claims is taken away: when the
-//! pod goes or has waited too long, or, if this process ends, by the clean-up
-//! of lost interfaces, since the namespace and the pair in it end with it.
+//! An unclaimed port is removed when its pod is deleted or after a timeout. If the daemon exits, the staging
+//! namespace and the pair vanish with it, and orphan cleanup removes the port.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -31,23 +26,22 @@ use crate::host::sys::{EthtoolSocket, Namespace};
 use crate::kube::PodFacts;
 use crate::ovs::{View, plan};
 
-/// A port that no ADD has claimed for so long goes again.
+/// How long an unclaimed port is kept.
 const WAIT: Duration = Duration::from_secs(60);
-/// As many ports wait at most. Moving a waiting end into its pod makes the
-/// kernel wait for all processors with its big lock held (17 ms where this was
-/// measured), which making a pair in the pod does not: one pod gains 12 ms of
-/// 50, of thirty at once each that was made ready costs the others 17.
+/// The maximum number of prepared ports. Moving a link between namespaces holds the RTNL lock while the kernel waits
+/// for all CPUs (17 ms as measured). A single pod saves 12 ms of 50, but in a burst of 30 each prepared port delays
+/// the others by 17 ms.
 const CAP: usize = 2;
 /// The interface that every pod has; others are known only to its ADD.
 const INTERFACE: &str = "eth0";
 
-/// Where the other ends wait.
+/// The namespace in which pod ends wait.
 struct Home {
     namespace: Namespace,
     netlink: Netlink,
 }
 
-/// What a port was made with. An ADD that wants something else makes its own.
+/// The settings of a prepared port. An ADD that needs others creates its own port.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Shape {
     port_name: String,
@@ -55,7 +49,7 @@ struct Shape {
     mtu: Option<u32>,
 }
 
-/// A port of a pod: held while it is being made or handed over.
+/// A pod's prepared port, locked while it is created or claimed.
 #[derive(Debug, Default)]
 struct Slot(Option<Shape>);
 
@@ -69,7 +63,7 @@ pub struct Prepared {
 #[derive(Default)]
 struct Inner {
     slots: HashMap<String, (Arc<tokio::sync::Mutex<Slot>>, Instant)>,
-    /// Pods that had their chance: claimed, dropped, or plugged without.
+    /// Pods for which no port will be prepared again.
     done: HashSet<String>,
 }
 
@@ -99,7 +93,7 @@ impl Prepared {
             .await
     }
 
-    /// Takes a pod's slot; from now on none is made for it.
+    /// Takes a pod's slot and prevents another from being created.
     fn take(&self, uid: &str) -> Option<Arc<tokio::sync::Mutex<Slot>>> {
         let mut inner = self.inner();
         inner.done.insert(uid.to_owned());
@@ -108,8 +102,7 @@ impl Prepared {
 }
 
 impl Plugger {
-    /// The port that waits for this interface, if it is as wanted. Waits for
-    /// one that is being made.
+    /// Claims the prepared port if it matches `target`, waiting for one that is being created.
     pub(super) async fn claim(&self, target: &Target<'_>) -> Option<String> {
         let uid = &target.wanted.pod_uid;
         if target.interface.name != INTERFACE || target.wanted.provider != crds::keys::DEFAULT_PROVIDER {
@@ -141,13 +134,12 @@ impl Plugger {
 
     async fn take_away(&self, port: &str) {
         if let Err(error) = self.unplug(&[port.to_owned()]).await {
-            // The clean-up of lost interfaces comes by later.
-            tracing::warn!(port, error = %error, "a port that nobody claimed could not be removed");
+            // Orphan cleanup will retry.
+            tracing::warn!(port, error = %error, "failed to remove an unclaimed prepared port");
         }
     }
 
-    /// One pass: drops ports that nobody will claim, makes those that are due.
-    /// Says when the next waiting port has waited long enough.
+    /// Removes expired ports and prepares new ones. Returns when the next one expires.
     pub async fn prepare(&self) -> Option<Instant> {
         let pods = self.cluster.pods.get();
         let by_uid: BTreeMap<&str, &Arc<PodFacts>> =
@@ -185,7 +177,7 @@ impl Plugger {
             .filter_map(|(uid, pod)| self.due(uid, pod))
             .filter(|(uid, _, wanted)| {
                 let taken = is_taken(&view, wanted) && !self.prepared.inner().slots.contains_key(uid);
-                // It has its interface: most pods, after a restart of the agent.
+                // The pod already has its interface, as after a daemon restart.
                 taken.then(|| self.prepared.take(uid)).is_none()
             })
             .collect();
@@ -200,14 +192,14 @@ impl Plugger {
                 inner.slots.insert(uid.clone(), (slot.clone(), Instant::now()));
                 slot
             };
-            // Held before anyone can see it: a claim waits for the result.
+            // Lock before starting, so that a claim waits for the result.
             let guard = slot.try_lock_owned().ok()?;
             Some(async move {
                 let mut guard = guard;
                 match self.make_ready(request, wanted).await {
                     Ok(made) => guard.0 = made,
                     Err(error) => {
-                        tracing::debug!(pod = request.pod_name, error = %error, "a port could not be made ready");
+                        tracing::debug!(pod = request.pod_name, error = %error, "failed to prepare a port");
                         self.take_away(&names::prepared_nic(uid, INTERFACE)).await;
                     }
                 }
@@ -247,8 +239,7 @@ impl Plugger {
         (plain && known).then(|| (uid.to_owned(), request, wanted))
     }
 
-    /// Makes pair and port. `None`: the pod has, or had, an interface elsewhere,
-    /// or is of a kind that is not made ready.
+    /// Creates the pair and the port. `None` if the pod already has an interface or needs duplicate detection.
     async fn make_ready(&self, request: &CniRequest, wanted: &Wanted) -> Result<Option<Shape>, PlugError> {
         let network = self.network.borrow().clone();
         let subnets = self.cluster.subnets.get();
@@ -278,7 +269,7 @@ impl Plugger {
         }
         let spec = port::spec(&target);
         let committed = self.ovs.apply(|view| {
-            // ADD takes the logical port from others; we never do.
+            // Unlike ADD, never take the logical port from another interface.
             if is_taken(view, wanted) {
                 return Ok(Vec::new());
             }
@@ -309,7 +300,7 @@ impl Shape {
     }
 }
 
-/// Makes ports ready until cancelled.
+/// Prepares ports until cancelled.
 pub async fn run(plugger: Arc<Plugger>, cancel: CancellationToken) {
     let (mut pods, mut ips) = (plugger.cluster.pods.subscribe(), plugger.cluster.ips.subscribe());
     loop {

@@ -1,9 +1,7 @@
-//! Deletes links for many calls at once.
+//! Batched link deletion.
 //!
-//! The kernel takes tens of milliseconds for a deletion, one after another,
-//! and hardly more for many in one request. So while one request runs, what
-//! else is to be deleted gathers for the next: a node that is drained is done
-//! in two or three of them.
+//! A deletion takes the kernel tens of milliseconds, and hardly longer for many links at once. Links are therefore
+//! queued while a request runs, and draining a node takes only two or three requests.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -38,7 +36,7 @@ impl Reaper {
         if lead {
             tokio::spawn(crate::base::failpoint::inherited(self.clone().keep_working(netlink.clone())));
         }
-        receiver.await.unwrap_or_else(|_| Err("the deletion was given up".into()))
+        receiver.await.unwrap_or_else(|_| Err("the deletion was aborted".into()))
     }
 
     fn take(&self) -> Option<Waiting> {
@@ -48,12 +46,12 @@ impl Reaper {
         queue.running.then_some(batch)
     }
 
-    /// In tasks of their own: others depend on them, whatever becomes of this call. Where one breaks off, the calls that it
-    /// was at work for are told so, and those that gathered meanwhile have another.
+    /// Runs the worker in its own task, as other calls depend on it. After a panic the current batch fails and a new
+    /// worker takes the queue.
     async fn keep_working(self, netlink: Netlink) {
         let work = || tokio::spawn(crate::base::failpoint::inherited(self.clone().work(netlink.clone())));
         while work().await.is_err_and(|ended| ended.is_panic()) {
-            tracing::error!("what deletes links broke off; it begins anew");
+            tracing::error!("the link deletion task panicked; restarting it");
         }
     }
 
@@ -64,10 +62,10 @@ impl Reaper {
             for (name, sender) in names.iter().zip(senders) {
                 let result = match &together {
                     Ok(()) => Ok(()),
-                    // Whose fault was it?
+                    // Retry individually to attribute the error.
                     Err(_) => netlink.delete_link(name).await.map_err(|error| error.to_string()),
                 };
-                // The call may have been given up.
+                // The caller may have been cancelled.
                 let _ = sender.send(result);
             }
         }

@@ -1,7 +1,4 @@
-//! One interface of a running pod that may have lost a part: looked at, and given back what it lacks ([`super::replug`] says
-//! whose turn it is).
-//!
-//! In: what the port was made of, the pod's namespace, the container's lock. Out: the port as it was, or why not.
+//! Repair of one interface of a running pod. [`super::replug`] schedules it.
 
 use ovsdb::Uuid;
 
@@ -18,17 +15,17 @@ use crate::host::sys::Namespace;
 use crate::kube::{EventType, ObjectRef};
 use crate::ovs::{View, plan};
 
-/// A port that may have to be mended.
+/// A port that may need repair.
 pub(super) struct Broken<'a> {
     pub(super) port: &'a str,
     pub(super) origin: &'a Origin,
-    /// The row that it had when it was last whole, if somebody saw it.
+    /// Its row when it was last seen intact, if known.
     pub(super) row: Option<Uuid>,
     pub(super) namespace: &'a Namespace,
 }
 
 impl Plugger {
-    /// Whether the port needed mending and was mended; the container's lock is held.
+    /// Repairs the port if necessary and returns whether it did. The caller holds the container's lock.
     pub(super) async fn mend(&self, broken: &Broken<'_>, running: &RunningAdd) -> Result<bool, PlugError> {
         let &Broken { port, origin, namespace, .. } = broken;
         let request = &origin.request;
@@ -38,7 +35,7 @@ impl Plugger {
         }
         let Some(pod) = self.served_pod(request) else { return Ok(false) };
         let mut wanted = self.wanted_again(request, &pod, &origin.limits).await?;
-        // An annotation that was changed since is obeyed by the pod's successor.
+        // A changed NIC type takes effect only for a new pod.
         wanted.nic = if origin.internal { NicKind::Internal } else { NicKind::Veth };
         let subnets = self.cluster.subnets.get();
         let subnet = subnets
@@ -53,7 +50,7 @@ impl Plugger {
         let mut target = Target::new(request, &wanted, subnet, &network, node, false)?.of_a_running_pod();
         target.take_port(port);
         target.namespace.clone_from(&origin.namespace);
-        // Whatever its marks say by now.
+        // The row belongs to this interface even if its external IDs were edited.
         let row = view.interface(port).map(|row| row.uuid());
         target.has_its_row = row.is_some() && row == broken.row;
         let waited = if self.has_device(&view, broken, &target).await? {
@@ -64,11 +61,11 @@ impl Plugger {
             self.ensure_port(&target).await?;
             tokio::select! {
                 waited = self.wait_installed(port, self.patience.installed) => waited,
-                // A DEL wants the container.
+                // Cancelled by a DEL.
                 () = running.cancelled.cancelled() => return Ok(false),
             }
         } else {
-            // An older agent's row did not say where it was.
+            // Rows of older versions have no namespace identity.
             target.namespace = namespace.identity();
             let spec = port::spec(&target);
             self.ovs.apply(|view| journal::write(view, &spec)).await.map_err(failed)?;
@@ -76,7 +73,7 @@ impl Plugger {
             let (mut container, link) =
                 self.make(&target, namespace, &mut Made::default(), &mut phase).await?;
             self.forget_notes(request).await?;
-            // Its gateway's silence, and all else that an ADD has to tell, are no news to a running pod.
+            // Skip the gateway check and ADD's warnings: the pod is already running.
             let waited = tokio::select! {
                 waited = self.settle(&target, &container, &link, self.patience.installed) => waited,
                 () = running.cancelled.cancelled() => return Ok(false),
@@ -96,7 +93,7 @@ impl Plugger {
         Ok(true)
     }
 
-    /// Whether the device is there and is not a half of something.
+    /// Whether the device exists and was fully configured.
     async fn has_device(
         &self,
         view: &View,
@@ -104,7 +101,7 @@ impl Plugger {
         target: &Target<'_>,
     ) -> Result<bool, PlugError> {
         let request = target.request;
-        // An agent that died while it made it left nobody knows what.
+        // A journal entry means that a repair was interrupted at an unknown point.
         if journal::of(view, &request.container_id, &request.if_name).next().is_some() {
             return Ok(false);
         }

@@ -1,12 +1,12 @@
-//! Interfaces of running pods that lost a part get it back: the device, the port in the switch, or its marks.
+//! The loop that repairs running pods' interfaces after their device, OVS port or external IDs are lost.
 //!
-//! With the userspace datapath an internal port's device belongs to one ovs-vswitchd: after its restart there is a new
-//! device in the host's namespace and a dead one in the pod. A veth pair knows no such thing, but somebody may delete it,
-//! or take its port out of the switch. Looked at when a device comes or goes, when the switch's rows change without our
-//! doing, when the database comes back, and slowly otherwise; everything that the interface was made of is in the row's
-//! external ids (or was, see [`Memory`]) and in the pod's annotations. What is inside a running pod is its own: where the
-//! device is there, only the switch's side is put right. Each port is mended in a task of its own: what one waits for
-//! (OVN, a device that does not open) holds up no other, and what can't be mended now is looked at again soon.
+//! With the userspace datapath, restarting ovs-vswitchd leaves a dead internal port device in the pod and a new one
+//! on the host. A veth pair or OVS port can also be deleted externally. The interface is rebuilt from the row's
+//! external IDs (or the [`Memory`]) and the pod's annotations. If the device still exists only the OVS side is
+//! repaired, because the pod may have changed its own addresses and routes.
+//!
+//! Link events, row changes, reconnects and a periodic resync trigger a check. Each port is repaired in its own
+//! task, so a slow one delays no other, and failures are retried.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -31,11 +31,11 @@ use crate::base::changes::Changes;
 use crate::host::netlink::{Change, waiting};
 use crate::ovs::{Interface, View};
 
-/// All ports are looked at this often even if nothing happened.
+/// The resync interval.
 const VERIFY: Duration = Duration::from_secs(60);
-/// Pause after a pass that could not mend everything.
+/// The delay before retrying a failed repair.
 const RETRY: Duration = Duration::from_secs(2);
-/// Devices come in bunches, and go into their pods a moment later by themselves.
+/// The debounce delay: devices appear in bursts, and ADD moves them into their pods moments later.
 const GATHER: Duration = Duration::from_millis(100);
 
 /// Whether a row is an internal port of a pod.
@@ -55,39 +55,39 @@ pub(super) fn superseded(view: &View, request: &CniRequest, port: &str) -> bool 
     })
 }
 
-/// What a pass came to.
+/// The result of one pass.
 #[derive(Debug, Default)]
 pub struct Replugged {
-    /// Ports that were mended.
+    /// Ports that were repaired.
     pub done: Vec<String>,
-    /// Ports that could not be mended.
+    /// Ports whose repair failed.
     pub failed: Vec<String>,
 }
 
-/// What became of one port.
+/// The result of one repair task.
 struct Ended {
     port: String,
-    /// Where the switch's rows told of it.
+    /// The cache entry, if a row change triggered the repair.
     seen: Option<Seen>,
-    /// Whether it needed mending and was mended.
+    /// Whether a repair was needed.
     mended: Result<bool, PlugError>,
 }
 
-/// A task that looks at a port, and mends it.
+/// A running repair task.
 struct Task {
     id: tokio::task::Id,
-    /// Where the switch's rows told of it: that is told once.
+    /// The cache entry, if a row change triggered the repair; restored on failure.
     seen: Option<Seen>,
 }
 
-/// Finds ports that lost something and mends them.
+/// Finds and repairs broken ports.
 struct Mender {
     plugger: Arc<Plugger>,
     memory: Memory,
     tasks: JoinSet<Result<bool, PlugError>>,
-    /// The tasks by the ports that they are at work on.
+    /// Running tasks by port.
     at_work: BTreeMap<String, Task>,
-    /// Ports to be looked at again soon.
+    /// Ports to retry soon.
     again: BTreeSet<String>,
 }
 
@@ -102,13 +102,13 @@ impl Mender {
         }
     }
 
-    /// Whether anything can be told: which pods live is not known before all are loaded.
+    /// Whether OVS is connected and the pod list is synced.
     fn can_tell(&self, view: &View) -> bool {
         view.is_connected() && self.plugger.cluster.pods.get().synced
     }
 
-    /// Looks at the devices of pods' ports; with `thorough`, and of the ports in `again`, internal ones that are neither in
-    /// the pod nor on the host are noticed too. `false`: it could not look.
+    /// Checks the devices of pod ports. Internal ports with no device on the host are inspected only if `thorough`
+    /// or listed in `again`. Returns `false` if the check could not run.
     async fn devices(&mut self, thorough: bool, again: &BTreeSet<String>) -> bool {
         let view = self.plugger.ovs.view();
         if !self.can_tell(&view) {
@@ -117,7 +117,7 @@ impl Mender {
         let host: BTreeSet<String> = match self.plugger.host.netlink.links().await {
             Ok(links) => links.into_iter().map(|link| link.name).collect(),
             Err(error) => {
-                tracing::warn!(error = %error, "the links can't be listed; ports stay as they are");
+                tracing::warn!(error = %error, "failed to list links; skipping port repair");
                 return false;
             }
         };
@@ -133,7 +133,7 @@ impl Mender {
                 suspects.insert(name, origin);
             }
         }
-        // Of an agent that died while it mended.
+        // Repairs that a crash interrupted.
         suspects.extend(journal::all(&view).map(|note| (note.port, note.origin)));
         for (port, origin) in suspects {
             self.begin(&port, origin, None);
@@ -141,7 +141,7 @@ impl Mender {
         true
     }
 
-    /// Looks at the switch's rows: ports that others removed or changed since the last look.
+    /// Starts repairs for ports that were removed or changed externally since the last scan.
     fn rows(&mut self) {
         let view = self.plugger.ovs.view();
         if !view.is_connected() {
@@ -163,25 +163,25 @@ impl Mender {
         }
     }
 
-    /// Starts to mend a port, if it has to be and nobody else is at work on it.
+    /// Starts a repair task, unless the port or its container is busy.
     fn begin(&mut self, port: &str, origin: Origin, seen: Option<Seen>) {
         if self.at_work.contains_key(port) {
-            // This may be the task's own doing, or somebody's since.
+            // The change may be the running task's own, or a newer one.
             return self.put_back(port, seen);
         }
         let namespace = match origin.open(&self.plugger.host.namespace) {
             Ok(namespace) => namespace,
-            // The sandbox is gone, or DEL is on its way: nothing to mend.
+            // The sandbox is gone or being deleted.
             Err(Absent::Gone) => return,
             Err(Absent::Unknown(error)) => {
-                tracing::warn!(port, error = %error, "a pod's namespace can't be opened");
+                tracing::warn!(port, error = %error, "failed to open a pod's network namespace");
                 return self.put_back(port, seen);
             }
         };
-        // A DEL that comes from now on ends the waits.
+        // A DEL from now on cancels the waits.
         let request = &origin.request;
         let running = self.plugger.locks.running(&request.container_id, &request.if_name);
-        // An ADD or DEL of the container knows better.
+        // Yield to a running ADD or DEL.
         let Some(lock) = self.plugger.locks.try_lock(&request.container_id) else {
             return self.put_back(port, seen);
         };
@@ -189,7 +189,7 @@ impl Mender {
         let row = seen.as_ref().and_then(|seen| seen.row);
         let task = self.tasks.spawn(crate::base::failpoint::inherited(async move {
             let _lock = lock;
-            // What breaks off here has done nothing yet, and knows as the only one what there is to do.
+            // A panic here must not lose the repair, as this task holds the only record of it.
             crate::base::failpoint::done("take up a port").await;
             let broken = Broken { port: &name, origin: &origin, row, namespace: &namespace };
             plugger.mend(&broken, &running).await
@@ -197,12 +197,12 @@ impl Mender {
         self.at_work.insert(port.to_owned(), Task { id: task.id(), seen });
     }
 
-    /// The next port that a task is through with; `None` without tasks.
+    /// Waits for the next task to finish; `None` if there are none.
     async fn next(&mut self) -> Option<Ended> {
         loop {
             let (id, mended) = match self.tasks.join_next_with_id().await? {
                 Ok((id, mended)) => (id, mended),
-                Err(error) => (error.id(), Err(failed(format!("its task broke off: {error}")))),
+                Err(error) => (error.id(), Err(failed(format!("the repair task failed: {error}")))),
             };
             let port = self.at_work.iter().find(|(_, task)| task.id == id).map(|(port, _)| port.clone());
             let Some((port, task)) = port.and_then(|port| self.at_work.remove_entry(&port)) else { continue };
@@ -210,12 +210,12 @@ impl Mender {
         }
     }
 
-    /// Takes in what became of a port; the port if it was mended.
+    /// Handles a task's result and returns the port if it was repaired.
     fn end(&mut self, ended: Ended) -> Option<String> {
         match ended.mended {
             Ok(mended) => mended.then_some(ended.port),
             Err(error) => {
-                tracing::warn!(port = ended.port, error = %error, "a port of a running pod could not be mended");
+                tracing::warn!(port = ended.port, error = %error, "failed to repair a running pod's port");
                 self.put_back(&ended.port, ended.seen);
                 None
             }
@@ -224,8 +224,7 @@ impl Mender {
 }
 
 impl Plugger {
-    /// One pass over the devices of pods' ports, to its end. With `thorough`, internal devices that are neither in the
-    /// pod nor on the host are noticed too.
+    /// Runs one pass to completion. `thorough` also inspects internal ports that have no device on the host.
     pub async fn replug(self: &Arc<Self>, thorough: bool) -> Replugged {
         let mut mender = Mender::new(self.clone());
         mender.devices(thorough, &BTreeSet::new()).await;
@@ -237,7 +236,7 @@ impl Plugger {
     }
 }
 
-/// Mends ports until cancelled.
+/// Repairs ports until cancelled.
 pub async fn run(
     plugger: Arc<Plugger>,
     mut changes: broadcast::Receiver<Change>,
@@ -246,7 +245,7 @@ pub async fn run(
 ) {
     let mut views = plugger.ovs.subscribe();
     let mut mender = Mender::new(plugger.clone());
-    // Devices of ports: whether to look at them, and how.
+    // `Some(thorough)` if a device check is due.
     let mut devices = Some(true);
     let mut verify = Instant::now() + VERIFY;
     let mut retry = None;
@@ -283,7 +282,7 @@ pub async fn run(
                 }
                 Some(ended) = mender.next() => {
                     if let Some(port) = mender.end(ended) {
-                        tracing::info!(port, "a pod has its port again");
+                        tracing::info!(port, "repaired a pod's port");
                         feed.say("replug", json!({"ports": [port]}));
                     }
                     if retry.is_none() && !mender.again.is_empty() {
@@ -314,11 +313,11 @@ pub async fn run(
     }
 }
 
-/// Whether a change of the host's links asks for a look at devices, and at all of them.
+/// `Some(thorough)` if a link change calls for a device check.
 fn look_for(change: &Change, plugger: &Plugger) -> Option<bool> {
     match change {
         Change::LinkChanged(link) if link.name.ends_with(INTERNAL) => Some(false),
-        // DEL takes the port before the link.
+        // DEL removes the port before the link.
         Change::LinkGone(link) if is_host_end(&link.name) => {
             plugger.ovs.view().port(&link.name).is_some().then_some(false)
         }

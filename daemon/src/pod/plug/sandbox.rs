@@ -1,9 +1,7 @@
-//! A pod's namespace, found by what was noted of it.
+//! Safely reopens a pod's namespace from the path and identity recorded by ADD.
 //!
-//! In: the path and the identity that ADD wrote into the port's row. Out: the namespace, or why it is not to be had. All who
-//! go into a namespace of which no call tells them just now come by here. The path alone says little: with a runtime that
-//! names a namespace by a process (`/proc/<pid>/ns/net`) it leads into another container's, or the host's own, once the
-//! process has ended and its number was given again, as after each boot of the machine.
+//! All access outside a CNI call goes through here. The path alone is not enough: once a PID is reused,
+//! `/proc/<pid>/ns/net` leads into another container's namespace or the host's.
 
 use std::io;
 use std::path::Path;
@@ -12,17 +10,17 @@ use super::{NETNS, NETNS_ID};
 use crate::host::sys::Namespace;
 use crate::ovs::Interface;
 
-/// Why there is no namespace to go into.
+/// Why a namespace could not be opened.
 #[derive(Debug)]
 pub(crate) enum Absent {
     /// It is gone: nothing is at its path, or something else.
     Gone,
-    /// The agent could not look (no descriptor free, no right to), which says nothing.
+    /// It could not be checked (out of descriptors, no permission) and may still exist.
     Unknown(io::Error),
 }
 
-/// Opens the namespace that was at `path`. Without an `identity`, which Kube-OVN and older agents have not noted, whatever
-/// namespace is there counts as it, the host's own excepted.
+/// Opens the namespace that was at `path`. Without an `identity` (Kube-OVN and older versions record none), any
+/// namespace there but the host's is accepted.
 pub(crate) fn open(path: &str, identity: Option<&str>, host: &Namespace) -> Result<Namespace, Absent> {
     let namespace = Namespace::open(Path::new(path)).map_err(|error| match says_gone(&error) {
         true => Absent::Gone,
@@ -35,7 +33,7 @@ pub(crate) fn open(path: &str, identity: Option<&str>, host: &Namespace) -> Resu
     if another || namespace == *host { Err(Absent::Gone) } else { Ok(namespace) }
 }
 
-/// The namespace of the pod that a port is for; one that waits for its pod's ADD has none.
+/// The namespace of a port's pod. A prepared port has none.
 pub(crate) fn of(interface: &Interface, host: &Namespace) -> Result<Namespace, Absent> {
     match interface.external_id(NETNS).filter(|path| !path.is_empty()) {
         Some(path) => open(path, interface.external_id(NETNS_ID), host),
@@ -43,20 +41,20 @@ pub(crate) fn of(interface: &Interface, host: &Namespace) -> Result<Namespace, A
     }
 }
 
-/// Whether a port's namespace is there, or may be.
+/// Whether a port's namespace may still exist.
 pub(super) fn may_stand(port: &str, opened: Result<Namespace, Absent>) -> bool {
     match opened {
         Ok(_) => true,
         Err(Absent::Gone) => false,
         Err(Absent::Unknown(error)) => {
-            tracing::warn!(port, error = %error, "a pod's namespace can't be opened; its port stays");
+            tracing::warn!(port, error = %error, "failed to open a pod's network namespace; keeping its port");
             true
         }
     }
 }
 
-/// Whether what opening a namespace came to says that it is gone: nothing is there, a plain file, which is what is
-/// left of one that was unmounted, or a socket, where the path was that of a descriptor.
+/// Whether an open error means that the namespace is gone: the path is missing, a plain file (left by an unmount) or
+/// a socket (a reused descriptor path).
 fn says_gone(error: &io::Error) -> bool {
     let nothing = matches!(
         error.kind(),
@@ -88,9 +86,9 @@ mod tests {
         }
     }
 
-    /// A path of /proc leads elsewhere once the number of its process was given again.
+    /// A /proc path leads elsewhere once the PID is reused.
     #[test]
-    fn what_is_at_the_path_of_a_namespace_that_is_gone_is_not_it() {
+    fn a_reused_path_is_not_the_same_namespace() {
         let (pods, anothers, host) =
             (Namespace::fresh().unwrap(), Namespace::fresh().unwrap(), Namespace::current().unwrap());
         let path = |namespace: &Namespace| format!("/proc/self/fd/{}", namespace.raw_fd());

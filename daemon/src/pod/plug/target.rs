@@ -1,9 +1,5 @@
-//! One interface to be made, everything decided. Pure.
-//!
-//! In: the request, what the annotations say ([`Wanted`]), subnet, node and
-//! what initialisation has found out. Out: [`Target`], which the executing
-//! parts ([`super::device`], [`super::container`], [`super::port`]) make true;
-//! or why it can't be.
+//! Combines the request, annotations ([`Wanted`]), Subnet and Node into the [`Target`] that [`super::device`],
+//! [`super::container`] and [`super::port`] create.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -25,17 +21,16 @@ const IPV6_MIN_MTU: u32 = 1280;
 /// How the gateways are checked before the answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum GatewayCheck {
-    /// A silent gateway fails the ADD.
+    /// An unreachable gateway fails the ADD.
     Required,
-    /// Asked once, to warm the neighbour's entry.
+    /// Probed once, to warm the neighbour cache.
     BestEffort,
-    /// Not asked.
+    /// Not probed.
     Off,
 }
 
 impl GatewayCheck {
-    /// How long silent gateways are waited for when `patience` is for those
-    /// that have to answer.
+    /// The timeout for this mode, given that of a required check.
     pub(super) fn patience(self, patience: Duration) -> Duration {
         match self {
             Self::Required => patience,
@@ -44,11 +39,10 @@ impl GatewayCheck {
     }
 }
 
-/// An interface to be made.
+/// A fully resolved interface to create.
 #[derive(Clone, Debug)]
 pub(super) struct Target<'a> {
-    /// The call; its routes and network are recorded for those who make the
-    /// interface again.
+    /// The request; its routes and network are recorded for repairs.
     pub request: &'a CniRequest,
     /// The annotations.
     pub wanted: &'a Wanted,
@@ -60,27 +54,26 @@ pub(super) struct Target<'a> {
     pub encap_ip: Option<IpAddr>,
     /// The pod's side.
     pub interface: Interface,
-    /// Addresses that have to answer before the pod is told to go ahead.
+    /// The gateways to check.
     pub gateways: Vec<IpAddr>,
-    /// How much they have to.
+    /// How strictly to check them.
     pub check: GatewayCheck,
-    /// Addresses and routes come when the port is connected to the physical network: that is not OVN's, and somebody
-    /// there may have them.
+    /// Add addresses and routes only once the port is connected to the physical network, where they may be in use.
     pub late: bool,
-    /// Ask that network for other owners of the IPv4 ones. (IPv6 always has the kernel's own detection.)
+    /// Probe for duplicate IPv4 addresses. IPv6 always uses the kernel's detection.
     pub detect: bool,
     /// Routing rules on the host that the pod's first packet needs.
     pub rules: Vec<PolicyRule>,
     /// The port by which the subnet reaches the physical network.
     pub localnet: Option<String>,
-    /// What tells the pod's namespace from others, once it is known.
+    /// The identity of the pod's namespace, once known.
     pub namespace: Option<String>,
-    /// The row of the port's name is known to be this interface's, even if somebody wrote another's marks into it.
+    /// The row with the port's name belongs to this interface, even if its external IDs were edited.
     pub has_its_row: bool,
 }
 
 impl<'a> Target<'a> {
-    /// Decides.
+    /// Resolves the settings.
     ///
     /// # Errors
     /// Stages `get-subnet`, `u2o-address`, `get-node`, `mtu`, `encap-ip`: what is missing or contradicts itself.
@@ -115,8 +108,7 @@ impl<'a> Target<'a> {
                 addresses: wanted.addresses.clone(),
                 default_gateways: default_gateways(wanted, &u2o),
                 routes: wanted.routes.clone(),
-                // OVN vouches for its own addresses; a machine on the move has
-                // its address at the source still.
+                // OVN guarantees overlay addresses, and a migrating VM still has its address on the source.
                 no_dad: !underlay || wanted.migrating,
                 alias: names::container_nic(&request.container_id, &wanted.if_name),
             },
@@ -136,8 +128,8 @@ impl<'a> Target<'a> {
         })
     }
 
-    /// Each address has the gateway of its family, where gateways have to answer (node contract §2.4 step 9): without, a
-    /// pod would start that no other network can reach by that family. Not asked of a pod that runs already.
+    /// Checks that each address has a gateway of its family if the gateway check is required; otherwise the pod
+    /// would be unreachable in that family. Not applied to running pods.
     ///
     /// # Errors
     /// Stage `configure-nic`, with the addresses and gateways that do not fit.
@@ -153,24 +145,24 @@ impl<'a> Target<'a> {
             if addresses.len() != gateways.len() {
                 let subnet = &self.wanted.subnet;
                 let message = format!(
-                    "of {family} the pod has the addresses {addresses:?} and the gateways {gateways:?} of subnet {subnet}: \
-                     each address needs one"
+                    "the pod has {family} addresses {addresses:?} but gateways {gateways:?} in subnet \
+                     {subnet}: each address needs one"
                 );
                 return Err(PlugError::new(Stage::ConfigureNic, message).code(7).remedy(format!(
-                    "name one gateway for each family of spec.cidrBlock in spec.gateway of subnet {subnet} and make the pod \
-                     anew, or set spec.disableGatewayCheck there"
+                    "set one gateway per family of spec.cidrBlock in spec.gateway of subnet {subnet} and \
+                     recreate the pod, or set spec.disableGatewayCheck"
                 )));
             }
         }
         Ok(())
     }
 
-    /// The same for a pod that runs, and has its addresses: nothing is asked before it has them again.
+    /// Disables duplicate detection and the gateway check, for repairing a running pod.
     pub(super) fn of_a_running_pod(self) -> Self {
         Self { late: false, detect: false, check: GatewayCheck::Off, ..self }
     }
 
-    /// Whether all gateways of at least one family answer, when those in `silent` do not: with that the pod can work.
+    /// Whether all gateways of at least one family answered, which is enough for the pod to work.
     pub(super) fn one_family_answers(&self, silent: &[IpAddr]) -> bool {
         [false, true].into_iter().any(|ipv6| {
             let mut own = self.gateways.iter().filter(|ip| ip.is_ipv6() == ipv6).peekable();
@@ -178,7 +170,7 @@ impl<'a> Target<'a> {
         })
     }
 
-    /// Takes the port that is there, or is free, whatever its name.
+    /// Uses `name` as the port name.
     pub(super) fn take_port(&mut self, name: &str) {
         if let Some(stem) = [names::HOST, names::INTERNAL].iter().find_map(|end| name.strip_suffix(end)) {
             self.interface.alias = format!("{stem}{}", names::INTERNAL);
@@ -186,8 +178,7 @@ impl<'a> Target<'a> {
         name.clone_into(&mut self.port);
     }
 
-    /// The name of the device in the pod's namespace before anything names it
-    /// there: what its sysctl folder is called.
+    /// The device's real name in the pod, which also names its sysctl directory.
     pub(super) fn device_inside(&self) -> &str {
         // The kernel's datapath knows an internal port by its device's name.
         if self.wanted.nic == NicKind::Internal && !self.userspace {
@@ -229,24 +220,23 @@ fn default_gateways(wanted: &Wanted, u2o: &[IpAddr]) -> Vec<IpAddr> {
         .collect()
 }
 
-/// The provider network whose MTU the pod gets, if it is that one's to say.
+/// The provider network that determines the pod's MTU, if any.
 pub(super) fn physical_network<'a>(wanted: &'a Wanted, subnet: &SubnetFacts) -> Option<&'a str> {
     let routed = subnet.logical_gateway || subnet.u2o_interconnection;
     wanted.provider_network.as_deref().filter(|_| subnet.mtu == 0 && !routed)
 }
 
-/// No MTU can be told without the node.
+/// The error for a missing Node object.
 pub(super) fn node_unknown() -> PlugError {
     PlugError::new(
         Stage::GetNode,
-        "this node is not known, whose label tells the MTU of the provider network",
+        "this node is not known, so the provider network's MTU cannot be read from its label",
     )
 }
 
-/// The subnet's MTU; else that of the provider network on this node, for pods
-/// that sit on it; else that of the tunnels (node contract §2.2 step 8).
+/// The Subnet's MTU, else the provider network's for underlay pods, else the tunnel MTU.
 ///
-/// A provider network's is asked of the node; a node that has no label of it leaves the kernel's default.
+/// A provider network's MTU comes from a node label. Without the label the result is 0, the kernel's default.
 fn mtu(
     wanted: &Wanted,
     subnet: &SubnetFacts,
@@ -261,8 +251,8 @@ fn mtu(
         Some(label) => match node.ok_or_else(node_unknown)?.labels.get(&label) {
             None => 0,
             Some(text) => text.parse().ok().filter(|mtu| *mtu > 0).ok_or_else(|| {
-                PlugError::new(Stage::Mtu, format!("label {label} of this node is {text:?}, which is no MTU"))
-                    .remedy("remove the label; the node agent writes it again")
+                PlugError::new(Stage::Mtu, format!("label {label} of this node is {text:?}, which is not an MTU"))
+                    .remedy("remove the label; the daemon will set it again")
             })?,
         },
     };

@@ -63,7 +63,7 @@ fn decide(
 #[case(0, None, Some("9000"), Some(1400))]
 #[case(0, Some("physnet"), Some("9000"), Some(9000))]
 #[case(0, Some("other"), Some("9000"), None)]
-fn the_mtu_comes_from_the_first_that_knows(
+fn mtu_sources_have_a_fixed_precedence(
     #[case] subnet_mtu: u32,
     #[case] provider: Option<&str>,
     #[case] label: Option<&str>,
@@ -77,7 +77,7 @@ fn the_mtu_comes_from_the_first_that_knows(
 }
 
 #[test]
-fn a_node_that_is_not_known_tells_no_mtu() {
+fn an_unknown_node_is_an_error() {
     let mut wanted = wanted(&["10.16.0.5/16"]);
     decide(&wanted, &underlay(), None).unwrap();
     wanted.provider_network = Some("physnet".into());
@@ -113,7 +113,7 @@ fn each_address_has_its_gateway(#[case] addresses: &[&str], #[case] gateways: &[
             "{error}"
         );
     }
-    // Nobody is asked: nothing has to be there.
+    // Without a required check no gateway is needed.
     let silent = SubnetFacts { disable_gateway_check: true, ..SubnetFacts::default() };
     decide(&wanted, &silent, None).unwrap().has_its_gateways().unwrap();
     wanted.migrating = true;
@@ -133,14 +133,14 @@ fn a_subnet_that_is_routed_has_the_tunnels_mtu() {
 #[case("junk")]
 #[case("0")]
 #[case("-5")]
-fn a_label_that_is_no_mtu_is_an_error(#[case] label: &str) {
+fn an_invalid_mtu_label_is_an_error(#[case] label: &str) {
     let mut wanted = wanted(&["10.16.0.5/16"]);
     wanted.provider_network = Some("physnet".into());
     assert_eq!(decide(&wanted, &underlay(), Some(&node(label))).unwrap_err().stage, Stage::Mtu);
 }
 
 #[test]
-fn u_44_ipv6_below_its_smallest_mtu_is_refused_with_the_reason() {
+fn ipv6_below_the_minimum_mtu_is_rejected() {
     let subnet = SubnetFacts { name: "s".into(), mtu: 1200, ..SubnetFacts::default() };
     let error = decide(&wanted(&["10.16.0.5/16", "fd00::5/112"]), &subnet, None).unwrap_err();
     assert!(error.message.contains("1280") && !error.remedy.is_empty(), "{error}");
@@ -163,7 +163,7 @@ fn a_node_network_must_be_known() {
 }
 
 #[test]
-fn u2o_pods_leave_by_the_interconnection_and_both_gateways_are_asked() {
+fn u2o_pods_route_through_the_interconnection_ip_and_check_both_gateways() {
     let mut subnet = SubnetFacts { u2o_interconnection: true, ..underlay() };
     let wanted = wanted(&["10.16.0.5/16"]);
     assert_eq!(decide(&wanted, &subnet, None).unwrap_err().stage, Stage::U2oAddress);
@@ -179,7 +179,7 @@ fn u2o_pods_leave_by_the_interconnection_and_both_gateways_are_asked() {
 }
 
 #[test]
-fn one_family_is_enough_for_a_pod_of_two() {
+fn one_family_is_enough_for_a_dual_stack_pod() {
     let mut subnet = SubnetFacts { u2o_interconnection: true, ..underlay() };
     subnet.u2o_interconnection_ip = "10.16.0.9,fd00::9".into();
     let target = decide(&wanted(&["10.16.0.5/16", "fd00::5/112"]), &subnet, None).unwrap();
@@ -196,7 +196,7 @@ fn one_family_is_enough_for_a_pod_of_two() {
 }
 
 #[test]
-fn duplicates_are_looked_for_where_they_can_be() {
+fn duplicate_detection_runs_only_on_underlay_subnets() {
     let wanted = wanted(&["10.16.0.5/16"]);
     let overlay = decide(&wanted, &SubnetFacts::default(), None).unwrap();
     assert!(!overlay.detect && overlay.interface.no_dad && overlay.localnet.is_none());
@@ -212,7 +212,7 @@ fn duplicates_are_looked_for_where_they_can_be() {
 }
 
 #[test]
-fn a_machine_on_the_move_has_its_address_elsewhere_still() {
+fn a_migrating_vm_skips_duplicate_detection() {
     let mut wanted = wanted(&["10.16.0.5/16"]);
     wanted.migrating = true;
     let target = decide(&wanted, &underlay(), None).unwrap();
@@ -223,7 +223,7 @@ fn a_machine_on_the_move_has_its_address_elsewhere_still() {
 #[rstest]
 #[case(false, GatewayCheck::Required)]
 #[case(true, GatewayCheck::BestEffort)]
-fn the_gateways_silence_counts_unless_the_subnet_says_otherwise(
+fn the_gateway_check_is_required_unless_disabled(
     #[case] disabled: bool,
     #[case] expected: GatewayCheck,
 ) {
@@ -237,7 +237,7 @@ fn the_gateways_silence_counts_unless_the_subnet_says_otherwise(
 }
 
 #[test]
-fn k_157_internal_ports_have_the_contracts_name() {
+fn internal_ports_are_named_as_in_kube_ovn() {
     let mut wanted = wanted(&["10.16.0.5/16"]);
     assert_eq!(decide(&wanted, &SubnetFacts::default(), None).unwrap().port, "0123456789ab_h");
     wanted.nic = NicKind::Internal;

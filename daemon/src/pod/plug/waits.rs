@@ -1,5 +1,5 @@
-//! What an ADD waits for before it makes anything: the pod's annotations and IP object, its
-//! subnet, the node's own network. All of it comes by watch channels.
+//! What ADD waits for before creating anything: the pod's annotations and IP object, its Subnet and node
+//! initialisation.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -15,34 +15,34 @@ use super::target::node_unknown;
 use super::{ASK_AT_LEAST, NodeNetwork, Plugger};
 use crate::kube::{Acceptance, Fact, FoundPod, Loaded, NodeFacts, PodFacts, SubnetFacts};
 
-/// DEL came for an interface that ADD still makes.
+/// The error for an ADD that a DEL cancelled.
 pub(super) fn unwanted() -> PlugError {
-    PlugError::new(Stage::ConfigureNic, "DEL came while ADD was running")
+    PlugError::new(Stage::ConfigureNic, "ADD was cancelled by DEL")
 }
 
-/// Why the watch will never tell of a pod, by what the API server says of it.
+/// Fails if the API server's answer shows that the watch will never deliver the pod.
 fn never_comes(request: &CniRequest, found: Option<&FoundPod>, node: &str) -> Result<(), PlugError> {
     let refused = |message: String, remedy: &str| Err(PlugError::new(Stage::GetPod, message).remedy(remedy));
-    let again = "nothing is to be done: the runtime asks again only while the kubelet wants the pod";
+    let again = "no action is needed: the runtime retries only while the kubelet wants the pod";
     let Some(found) = found else {
-        return refused("the API server knows no such pod; it was deleted".into(), again);
+        return refused("the pod does not exist on the API server; it was deleted".into(), again);
     };
     let uid = request.pod_uid.as_str();
     if !found.facts.is_called(uid) {
         let message =
-            format!("the pod (uid {uid}) is gone; another one has its name (uid {})", found.facts.uid);
+            format!("the pod (uid {uid}) was replaced by another of the same name (uid {})", found.facts.uid);
         return refused(message, again);
     }
     if !found.node.is_empty() && found.node != node {
         return refused(
             format!("the pod belongs to node {}, not to {node}", found.node),
-            "if this is that node, the agent's NODE_NAME is wrong: see its environment",
+            "if this is that node, correct the daemon's NODE_NAME",
         );
     }
     if found.host_network {
         return refused(
             "the pod uses the node's network (hostNetwork)".into(),
-            "the runtime must not call a network plugin for it: see its log",
+            "the runtime must not call a CNI plugin for it; check its log",
         );
     }
     Ok(())
@@ -54,7 +54,7 @@ impl Plugger {
         self.cluster.pods.object(&PodFacts::key(&request.pod_namespace, &request.pod_name))
     }
 
-    /// The pod of a request that has made an interface, while somebody may use that.
+    /// The request's pod, if it may still use its network.
     pub(super) fn served_pod(&self, request: &CniRequest) -> Option<Arc<PodFacts>> {
         self.pod(request).filter(|pod| pod.may_serve() && pod.is_called(&request.pod_uid))
     }
@@ -63,13 +63,13 @@ impl Plugger {
     pub(super) fn require_provider(&self, request: &CniRequest) -> Result<(), PlugError> {
         let subnets = self.cluster.subnets.get();
         if !subnets.synced {
-            // Not known is not "no": the IP object decides.
+            // The subnets are not listed yet; the IP object decides.
             return Ok(());
         }
         check_provider(request, subnets.objects.values().map(|subnet| &**subnet)).map(drop)
     }
 
-    /// Waits until the watch tells of the pod, as long as it can: whether the pod exists is the API server's to say.
+    /// Waits for the watch to deliver the pod, checking with the API server that it exists.
     async fn wait_known(
         &self,
         request: &CniRequest,
@@ -95,7 +95,7 @@ impl Plugger {
                 Ok(Some(found)) => never_comes(request, found.as_ref(), &self.node)?,
                 Ok(None) => {}
                 Err(error) => {
-                    tracing::warn!(pod = request.pod_name, error = %error, "whether the pod exists is not known");
+                    tracing::warn!(pod = request.pod_name, error = %error, "failed to check whether the pod exists");
                 }
             }
             if tokio::time::Instant::now() >= deadline {
@@ -111,8 +111,8 @@ impl Plugger {
         }
     }
 
-    /// Waits for annotations that the IP object confirms; a pod that vanishes meanwhile ends the wait. With them comes
-    /// until when the rest of what an ADD needs to know is waited for.
+    /// Waits for annotations that the IP object confirms, or until the pod is deleted. Also returns the deadline for
+    /// ADD's remaining lookups.
     pub(super) async fn wait_ready(
         &self,
         request: &CniRequest,
@@ -167,8 +167,7 @@ impl Plugger {
         }
     }
 
-    /// Ends when nobody wants the interface any more: the pod is being deleted,
-    /// or gone, or another one of its name; or DEL came.
+    /// Resolves when the ADD is no longer needed: the pod was deleted or replaced, or a DEL arrived.
     pub(super) async fn abandoned(&self, request: &CniRequest, uid: &str, running: &RunningAdd) -> PlugError {
         let key = PodFacts::key(&request.pod_namespace, &request.pod_name);
         let mut pods = self.cluster.pods.subscribe();
@@ -202,7 +201,7 @@ impl Plugger {
         }
     }
 
-    /// This node, whose labels tell the MTUs of provider networks.
+    /// Waits for this Node, whose labels hold the provider networks' MTUs.
     pub(super) async fn wait_node(
         &self,
         deadline: tokio::time::Instant,
@@ -226,7 +225,7 @@ impl Plugger {
         let waited = timeout_at(deadline, network.wait_for(Option::is_some)).await;
         waited.ok().and_then(|network| network.ok()?.clone()).ok_or_else(|| {
             PlugError::new(Stage::Mtu, "the node's network is not initialised yet")
-                .remedy("see `status` of the node agent, or its /readyz")
+                .remedy("check the daemon's `weir status` or /readyz")
         })
     }
 }
@@ -236,7 +235,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_the_api_server_says_decides_whether_a_pod_will_come() {
+    fn the_api_server_decides_whether_to_keep_waiting_for_a_pod() {
         let request = |uid: &str| CniRequest { pod_uid: uid.into(), ..CniRequest::default() };
         let facts = PodFacts { uid: "u".into(), ..PodFacts::default() };
         let found = FoundPod { facts: facts.clone(), node: "n1".into(), ..FoundPod::default() };

@@ -1,11 +1,11 @@
-//! What becomes of limits in the kernel, and the shaper at the pod's end.
+//! Verifies that the kernel enforces a port's limits, and shapes at the pod's end.
 //!
-//! The switch polices what a pod sends with a filter on the host's end of the link. That has no effect where the kernel
-//! lacks the filter, and none with the userspace datapath, which takes packets before any filter sees them. Then a token
-//! bucket on the pod's own end holds the same rate: it delays instead of dropping, and the pod's owner can't change it
-//! without the right to administer the pod's network. The bucket is there beside policing too, which alone drops whole
-//! offloaded packets of up to 64 KiB and leaves TCP far below its rate. The node's own port has no such end: without
-//! policing, what it receives is led through an `ifb` with the bucket.
+//! OVS polices pod egress with a filter on the host end. That does nothing if the kernel lacks the filter, or with
+//! the userspace datapath, which reads packets before any filter. A token bucket on the pod's end then enforces the
+//! rate; the pod cannot change it without `CAP_NET_ADMIN`. The bucket is installed alongside working policing too,
+//! which on its own drops whole 64 KiB offloaded packets and leaves TCP far below the rate.
+//!
+//! The node's port has no such end, so without policing its ingress is redirected through an `ifb` with the bucket.
 
 use std::fmt;
 
@@ -14,44 +14,44 @@ use serde::Serialize;
 use crate::host::netlink::{Link, Netem, Netlink, Result, Tbf};
 use crate::ovs::{Discipline, PortQos};
 
-/// Major number of our discipline's handle: another one at the same place is somebody else's.
+/// The handle major number that identifies Weir's qdisc.
 const MAJOR: u16 = 0x5745;
-/// The link that what the node's own port receives is led through where nothing polices it.
+/// The `ifb` link that shapes the node's ingress when policing is unavailable.
 pub(crate) const NODE_SHAPER: &str = "ovn0_ifb";
-/// Its alias, by which it is known as ours.
+/// The alias that identifies that link as Weir's.
 pub(crate) const NODE_SHAPER_ALIAS: &str = "weir: limits what ovn0 receives";
-/// How long a packet may wait in the pod's shaper, as a share of a second.
+/// The shaper queues at most 1/`QUEUE_SHARE` of a second of traffic.
 const QUEUE_SHARE: u64 = 20;
-/// Packets that may wait in a `netem` of ovs-vswitchd's where nothing is said of that.
+/// ovs-vswitchd's default `netem` queue limit in packets.
 const NETEM_LIMIT: u64 = 1000;
 /// Room for the Ethernet header and a tag.
 const HEADER: u32 = 18;
 
-/// How one direction of a port is limited.
+/// The mechanism that enforces the limit in one direction.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Hold {
-    /// Nothing is asked for.
+    /// No limit is requested.
     Unlimited,
-    /// By the switch's policing: a filter on the host's end.
+    /// OVS policing: a filter on the host end.
     Police,
-    /// By a token bucket at the pod's own end.
+    /// A token bucket on the pod's end.
     PodShaper,
-    /// By a token bucket on a link that what the node receives is led through.
+    /// A token bucket on the node's `ifb` link.
     NodeShaper,
-    /// By the switch's shaping: `htb` on the host's end.
+    /// OVS shaping: `htb` on the host end.
     Htb,
     /// Delays and losses: `netem` on the host's end.
     Netem,
-    /// Asked for and not in effect, for this reason.
+    /// Requested but not enforced, for this reason.
     Missing(String),
 }
 
 impl Hold {
-    /// All words for metrics.
+    /// All metric label values.
     pub const WORDS: [&'static str; 7] = crate::telemetry::metrics::QOS_MECHANISMS;
 
-    /// A word for metrics.
+    /// The metric label value.
     pub fn as_str(&self) -> &'static str {
         match self {
             Self::Unlimited => "unlimited",
@@ -84,15 +84,14 @@ pub struct Effect {
 }
 
 impl Effect {
-    /// The same as the other side of the link sees it.
+    /// Swaps the directions.
     #[must_use]
     pub fn crossed(self) -> Self {
         Self { egress: self.ingress, ingress: self.egress }
     }
 
-    /// The wish without what the switch should hold and does not (any more). If ovs-vswitchd is told that first, and the
-    /// whole wish afterwards, it sets the rest up anew. The wish itself where nothing is lost, or where that did not
-    /// help before: the same was missing.
+    /// `wanted` without the limits that OVS should enforce but does not. Writing this and then `wanted` makes
+    /// ovs-vswitchd reinstall them. A limit that was already missing for the same reason is not retried.
     #[must_use]
     pub fn without_lost(&self, before: Option<&Self>, wanted: &PortQos) -> PortQos {
         let mut kept = wanted.clone();
@@ -109,7 +108,7 @@ impl Effect {
         kept
     }
 
-    /// Reasons of what is not in effect.
+    /// The directions that are not enforced, with reasons.
     pub fn missing(&self) -> impl Iterator<Item = (&'static str, &str)> {
         [("egress", &self.egress), ("ingress", &self.ingress)].into_iter().filter_map(|(direction, hold)| {
             match hold {
@@ -136,7 +135,7 @@ pub struct PodEnd<'a> {
 pub enum End<'a> {
     /// A pod's own end, which can be shaped.
     Pod(PodEnd<'a>),
-    /// A pod's end that can't be reached: its namespace is gone, or is somebody else's by now.
+    /// A pod's end whose namespace is gone or was replaced.
     Lost,
     /// The node itself: its own port.
     Node,
@@ -145,7 +144,7 @@ pub enum End<'a> {
 /// Shaper of the pod's end for a policing rate.
 fn shaper(wanted: &PortQos, mtu: u32) -> Tbf {
     let rate = u64::from(wanted.policing_rate) * 125;
-    // A burst below a packet would let none pass; below a tick of the kernel's clock it would not reach the rate.
+    // The burst must cover a packet, and a clock tick's worth of traffic to reach the rate.
     let least = u64::from(2 * (mtu + HEADER)).max(rate / 250);
     let burst = (u64::from(wanted.policing_burst) * 125).max(least);
     let limit = (rate / QUEUE_SHARE).max(u64::from(16 * (mtu + HEADER))) + burst;
@@ -153,11 +152,11 @@ fn shaper(wanted: &PortQos, mtu: u32) -> Tbf {
     Tbf { rate, burst: narrow(burst), limit: narrow(limit) }
 }
 
-/// Looks at what holds the limits of a port whose rows are applied, and puts the shaper into the pod, changes it or takes
-/// it away. `host_end` is the switch's device, `None` where it is not in the host's namespace. Idempotent.
+/// Determines how a port's applied limits are enforced, and adds, updates or removes the pod's shaper. `host_end` is
+/// `None` if the OVS device is not in the host namespace.
 ///
 /// # Errors
-/// When the kernel can't be asked. What it refuses is in the answer.
+/// If kernel state cannot be read. Rejected changes are reported in the result.
 pub async fn settle(
     host: &Netlink,
     host_end: Option<&Link>,
@@ -179,7 +178,7 @@ async fn egress(
     wanted: &PortQos,
 ) -> Result<Hold> {
     let limited = wanted.policing_rate > 0;
-    // What the userspace datapath reads from a veth no filter has seen; what it hands to a tap passes the stack.
+    // The userspace datapath reads from a veth before any filter, but what it writes to a tap passes the stack.
     let filters_count = !userspace || matches!(end, End::Node);
     let policed = match host_end {
         Some(link) if limited && filters_count => {
@@ -195,7 +194,7 @@ async fn egress(
         (_, true, true) => return Ok(Hold::Police),
         (End::Lost, ..) => {
             return Ok(Hold::Missing(
-                "the switch's policing has no effect here, and the pod's own end can't be reached; delete the pod"
+                "OVS policing has no effect here, and the pod's namespace is unreachable; delete the pod"
                     .to_owned(),
             ));
         }
@@ -204,7 +203,7 @@ async fn egress(
     Ok(if policed { Hold::Police } else { shaped })
 }
 
-/// Puts the shaper on a pod's own end, changes it or takes it away.
+/// Adds, updates or removes the shaper on a pod's end.
 async fn shape_pod(end: PodEnd<'_>, wanted: &PortQos) -> Result<Hold> {
     let root = end.netlink.qdiscs(end.index).await?.into_iter().find(|qdisc| qdisc.root);
     let ours = root.as_ref().filter(|qdisc| qdisc.major == MAJOR);
@@ -216,7 +215,7 @@ async fn shape_pod(end: PodEnd<'_>, wanted: &PortQos) -> Result<Hold> {
     }
     if let Some(foreign) = root.as_ref().filter(|qdisc| qdisc.major != 0 && qdisc.major != MAJOR) {
         return Ok(Hold::Missing(format!(
-            "the pod has a queueing discipline of its own ({} {:x}:) at the place of ours; remove it",
+            "the pod has its own root qdisc ({} {:x}:); remove it",
             foreign.kind, foreign.major
         )));
     }
@@ -227,13 +226,12 @@ async fn shape_pod(end: PodEnd<'_>, wanted: &PortQos) -> Result<Hold> {
     match end.netlink.set_tbf(end.index, MAJOR, &shaper).await {
         Ok(()) => Ok(Hold::PodShaper),
         Err(error) => Ok(Hold::Missing(format!(
-            "the switch's policing has no effect here, and the pod's end can't be shaped: {error}; load module sch_tbf"
+            "OVS policing has no effect here, and shaping in the pod failed: {error}; load module sch_tbf"
         ))),
     }
 }
 
-/// What the node's own port receives comes out of the switch, where no discipline waits: without policing it is led
-/// through a link of ours that has one.
+/// Limits what the node receives. Without policing, the traffic is redirected through an `ifb` link with a shaper.
 async fn node_egress(
     host: &Netlink,
     port: Option<&Link>,
@@ -253,21 +251,22 @@ async fn node_egress(
         return Ok(if policed { Hold::Police } else { Hold::Unlimited });
     }
     let Some(port) = port else {
-        return Ok(Hold::Missing("the node's own port has no device; is ovs-vswitchd running?".to_owned()));
+        return Ok(Hold::Missing("the node's port has no device; is ovs-vswitchd running?".to_owned()));
     };
     if there.is_some() && ours.is_none() {
-        return Ok(Hold::Missing(format!("link {NODE_SHAPER} is somebody else's; rename it")));
+        return Ok(Hold::Missing(format!("link {NODE_SHAPER} is not managed by Weir; rename it")));
     }
     match lead(host, port, ours, wanted).await {
         Ok(()) => Ok(Hold::NodeShaper),
         Err(error) => Ok(Hold::Missing(format!(
-            "this kernel has no policing filter (cls_basic or cls_matchall, act_police), and the other way fails: \
-             {error}; load these modules, or ifb, sch_ingress, cls_u32, act_mirred and sch_tbf, or limit the pods instead"
+            "this kernel has no policing filter (cls_basic or cls_matchall, act_police), and the ifb \
+             fallback failed: {error}; load these modules, or ifb, sch_ingress, cls_u32, act_mirred and \
+             sch_tbf, or limit the pods instead"
         ))),
     }
 }
 
-/// Nothing is led before the bucket stands, and nothing is touched that is as it should be.
+/// Sets up the `ifb` link and its shaper, then the redirect.
 async fn lead(host: &Netlink, port: &Link, ours: Option<&Link>, wanted: &PortQos) -> Result<()> {
     let shaping = match ours {
         Some(link) => link.clone(),
@@ -295,8 +294,7 @@ async fn ingress(host: &Netlink, host_end: Option<&Link>, wanted: &PortQos) -> R
     let Some(discipline) = wanted.discipline else { return Ok(Hold::Unlimited) };
     let Some(link) = host_end else {
         return Ok(Hold::Missing(
-            "the switch's device is inside the pod, where nothing shapes what comes in; use a veth \
-             (pod_nic_type veth-pair)"
+            "an internal port's ingress cannot be shaped; use a veth (pod_nic_type veth-pair)"
                 .to_owned(),
         ));
     };
@@ -309,7 +307,7 @@ async fn ingress(host: &Netlink, host_end: Option<&Link>, wanted: &PortQos) -> R
                     Hold::Missing(format!("the kernel shapes to {} bit/s instead", ceiling.saturating_mul(8)))
                 }
                 None => Hold::Missing(
-                    "ovs-vswitchd has not set up htb; look at its log, load module sch_htb".to_owned(),
+                    "ovs-vswitchd has not set up htb; check its log and load module sch_htb".to_owned(),
                 ),
             })
         }
@@ -318,20 +316,20 @@ async fn ingress(host: &Netlink, host_end: Option<&Link>, wanted: &PortQos) -> R
             let shown = qdiscs.iter().find(|qdisc| qdisc.root && qdisc.kind == "netem");
             Ok(match shown.map(|qdisc| qdisc.netem) {
                 Some(Some(shown)) => netem(&discipline, &shown),
-                Some(None) => Hold::Missing("what the kernel tells of its netem can't be read".to_owned()),
+                Some(None) => Hold::Missing("failed to parse the netem qdisc".to_owned()),
                 None => Hold::Missing("this kernel has no netem; load module sch_netem".to_owned()),
             })
         }
     }
 }
 
-/// Whether a rate is the wanted one: the switch rounds to its own units.
+/// Whether two rates are equal up to OVS's rounding.
 fn is_near(shown: u64, wanted: u64) -> bool {
     shown.abs_diff(wanted) <= wanted / 50 + 1
 }
 
-/// Whether the kernel's delays and losses are the wanted ones: ovs-vswitchd keeps an older one that it finds, and
-/// cannot carry all values.
+/// Compares the kernel's netem with the desired one; ovs-vswitchd keeps an existing qdisc and cannot express all
+/// values.
 fn netem(wanted: &Discipline, shown: &Netem) -> Hold {
     let &Discipline::Netem { latency, jitter, limit, loss } = wanted else { return Hold::Netem };
     // The kernel rounds to ticks of 64 ns.
@@ -343,9 +341,10 @@ fn netem(wanted: &Discipline, shown: &Netem) -> Hold {
     if in_time && lost && limit == u64::from(shown.limit) {
         return Hold::Netem;
     }
-    let hint = if lost || loss.fract() == 0.0 { "" } else { "OVS takes whole percents of loss; " };
+    let hint = if lost || loss.fract() == 0.0 { "" } else { "OVS supports only whole percents of loss; " };
     Hold::Missing(format!(
-        "{hint}the kernel delays by {} ms (jitter {} ms), loses {:.2} percent and lets {} packets wait instead",
+        "{hint}the kernel has latency {} ms (jitter {} ms), loss {:.2} percent and a limit of {} packets \
+         instead",
         shown.latency as f64 / 1e6,
         shown.jitter as f64 / 1e6,
         f64::from(shown.loss) * 100.0 / f64::from(u32::MAX),

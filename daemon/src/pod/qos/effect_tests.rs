@@ -16,7 +16,7 @@ fn the_pods_shaper_lets_packets_pass_at_any_rate() {
 }
 
 #[test]
-fn every_word_is_listed() {
+fn every_metric_label_is_listed() {
     let all = [
         Hold::Unlimited,
         Hold::Police,
@@ -30,7 +30,7 @@ fn every_word_is_listed() {
 }
 
 #[test]
-fn what_was_lost_is_set_up_anew_once() {
+fn a_lost_limit_is_reinstalled_once() {
     let htb = PortQos { discipline: Some(Discipline::Htb { max_rate: 8, burst: 8 }), ..PortQos::default() };
     let missing = || Hold::Missing("x".into());
     let effect = |egress, ingress| Effect { egress, ingress };
@@ -63,7 +63,7 @@ fn shown(latency: u64, jitter: u64, limit: u32, loss: f64) -> Netem {
 }
 
 #[test]
-fn a_netem_of_other_values_is_missing() {
+fn a_netem_with_other_values_counts_as_missing() {
     let wanted = Discipline::Netem { latency: 20_000, jitter: 1000, limit: 0, loss: 3.0 };
     let right = shown(20_000, 1000, 1000, 3.0);
     assert_eq!(netem(&wanted, &right), Hold::Netem);
@@ -87,7 +87,7 @@ fn a_netem_of_other_values_is_missing() {
 }
 
 #[test]
-fn losses_that_the_switch_does_not_carry_are_missing() {
+fn fractional_loss_counts_as_missing() {
     for (asked, carried) in [(0.5, 0.0), (12.5, 12.0), (12.5, 0.0)] {
         let wanted = Discipline::Netem { latency: 0, jitter: 0, limit: 0, loss: asked };
         let hold = netem(&wanted, &shown(0, 0, 1000, carried));

@@ -1,8 +1,8 @@
-//! From annotations to limits (node contract §2.8). Pure.
+//! Parses QoS annotations.
 //!
-//! Rates are in Mbit/s and bursts in Mbit, as the pod sees them; delays in ms, losses in percent. A value that can't be
-//! meant is an error that names it: a pod that asked for a limit must not run without one unnoticed. Only a burst that
-//! can't be read falls back to its default, as in Kube-OVN, and is told of.
+//! Rates are in Mbit/s and bursts in Mbit, from the pod's point of view; delays are in ms and loss in percent. An
+//! invalid value is an error, so that a pod never silently runs without its limit. Only an invalid burst falls back
+//! to the default, as in Kube-OVN, with a warning.
 
 use std::fmt::Display;
 use std::str::FromStr;
@@ -10,13 +10,13 @@ use std::str::FromStr;
 use crate::kube::{BANDWIDTH, PodFacts};
 use crate::ovs::{Discipline, PortQos};
 
-/// An annotation that can't be obeyed.
+/// An invalid annotation.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("annotation {key}: {value:?} {problem}; {remedy}")]
 pub struct Invalid {
     /// The annotation's last part (`egress_rate` …).
     pub key: &'static str,
-    /// What it says.
+    /// Its value.
     pub value: String,
     /// What is wrong with it.
     pub problem: String,
@@ -27,9 +27,9 @@ pub struct Invalid {
 /// Limits that annotations ask for.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Limits {
-    /// The rows.
+    /// The OVS settings.
     pub qos: PortQos,
-    /// What is asked for and can't be had together, or was replaced by a default; with the remedy.
+    /// Warnings about conflicting or defaulted values, with remedies.
     pub notes: Vec<String>,
 }
 
@@ -43,7 +43,7 @@ pub const KEYS: [&str; 8] =
 /// Reads the limits of one interface; `get` looks an annotation up by its last part.
 ///
 /// # Errors
-/// The first annotation that can't be obeyed.
+/// The first invalid annotation.
 pub fn read<'a>(get: impl Fn(&'static str) -> Option<&'a str>) -> Result<Limits, Invalid> {
     read_as(get, |key| key)
 }
@@ -95,8 +95,8 @@ fn quantity(text: &str) -> Option<f64> {
     Some(number.parse::<f64>().ok()? * factor)
 }
 
-/// The same as [`read`] for the node's own port, by rates and bursts alone. Its device is the host's: what is filtered on the way in
-/// there, the node receives, and what waits in its queue, the node sends; the other way round than with a pod.
+/// Like [`read`] for the node's port, which supports only rates and bursts. Its device is the host's own, so the
+/// directions are the reverse of a pod's.
 ///
 /// # Errors
 /// As [`read`].
@@ -128,7 +128,7 @@ fn read_as<'a>(
     let delays = Discipline::Netem {
         latency: milliseconds("latency", get("latency"))?,
         jitter: milliseconds("jitter", get("jitter"))?,
-        // More neither the switch nor the kernel can count.
+        // OVS and the kernel use 32 bits.
         limit: number::<u32>("limit", get("limit"), "a number of packets up to 4294967295")?
             .map_or(0, u64::from),
         loss: percent("loss", get("loss"))?,
@@ -147,8 +147,8 @@ fn read_as<'a>(
             });
             if delays.is_some() {
                 limits.notes.push(
-                    "latency, limit, loss and jitter have no effect beside ingress_rate: a port has one queueing \
-                     discipline; remove either"
+                    "latency, limit, loss and jitter have no effect together with ingress_rate, because a \
+                     port has only one qdisc; remove either"
                         .to_owned(),
                 );
             }

@@ -6,7 +6,7 @@ fn of(pairs: &[(&'static str, &'static str)]) -> Result<Limits, Invalid> {
 }
 
 #[test]
-fn k_161_the_pods_egress_is_policed_in_kbit() {
+fn pod_egress_is_policed_in_kbit() {
     let qos = of(&[("egress_rate", "1")]).unwrap().qos;
     assert_eq!((qos.policing_rate, qos.policing_burst, qos.discipline), (1000, 800, None));
     let burst = |text| of(&[("egress_rate", "10"), ("egress_burst", text)]).unwrap();
@@ -16,12 +16,12 @@ fn k_161_the_pods_egress_is_policed_in_kbit() {
     assert_eq!(unreadable.qos.policing_burst, 8000);
     assert!(unreadable.notes[0].contains("egress_burst"), "{:?}", unreadable.notes);
     assert_eq!(of(&[("egress_burst", "5")]).unwrap().qos, PortQos::default(), "no rate, no burst");
-    // Less than a unit is a limit nevertheless.
+    // A rate below one unit is still a limit.
     assert_eq!(of(&[("egress_rate", "0.0001")]).unwrap().qos.policing_rate, 1);
 }
 
 #[test]
-fn k_162_the_pods_ingress_is_shaped_in_bit() {
+fn pod_ingress_is_shaped_in_bits() {
     let htb = |pairs: &[(&'static str, &'static str)]| of(pairs).unwrap().qos.discipline.unwrap();
     assert_eq!(htb(&[("ingress_rate", "3")]), Discipline::Htb { max_rate: 3_000_000, burst: 300_000 });
     assert_eq!(
@@ -32,7 +32,7 @@ fn k_162_the_pods_ingress_is_shaped_in_bit() {
 }
 
 #[test]
-fn k_131_the_nodes_own_port_is_limited_the_other_way_round() {
+fn node_port_directions_are_reversed() {
     let node = |pairs: &[(&'static str, &'static str)]| {
         read_node(|key| pairs.iter().find(|(name, _)| *name == key).map(|(_, value)| *value))
     };

@@ -90,7 +90,7 @@ fn a_wrong_annotation_may_still_be_corrected(#[case] key: &'static str, #[case] 
 }
 
 #[test]
-fn c_027_what_the_runtime_asks_for_is_what_the_pod_has_or_an_error() {
+fn runtime_config_must_match_the_allocation() {
     let asked = |ips: &[&str], mac: &str, cni_type: &str| {
         let request = CniRequest {
             runtime_ips: ips.iter().map(|ip| (*ip).to_owned()).collect(),
@@ -189,14 +189,14 @@ fn a_delegating_plugin_gets_addresses_only() {
     assert!(!wanted.is_ovn);
 }
 
-/// An executable of an older Kube-OVN says no type.
+/// Older Kube-OVN binaries send no type.
 #[test]
-fn a_call_without_a_type_is_ours() {
+fn a_call_without_a_type_is_handled_by_weir() {
     let request = CniRequest { cni_type: String::new(), ..request() };
     assert!(ready(readiness(&request, &pod("ovn", READY))).is_ovn);
 }
 
-/// D73: as long as the pod lives it keeps its network.
+/// A pod keeps its network for as long as it runs.
 #[test]
 fn wrong_annotations_do_not_keep_a_running_pod_from_its_interface() {
     let mut annotations = READY.to_vec();
@@ -206,7 +206,7 @@ fn wrong_annotations_do_not_keep_a_running_pod_from_its_interface() {
     let before = PortQos { policing_rate: 3000, policing_burst: 2400, discipline: None };
     let wanted = ready(readiness_again(&request, &pod, before.clone()));
     assert_eq!((wanted.qos, wanted.routes), (before, Vec::new()));
-    // Limits that can be read are as they say.
+    // Valid limits are applied.
     let wanted = ready(readiness_again(&request, &self::pod("ovn", READY), wanted_limits()));
     assert_eq!(wanted.qos, PortQos::default());
 }
@@ -222,7 +222,7 @@ fn a_virtual_machine_keeps_its_port() {
 }
 
 #[test]
-fn rates_become_the_contracts_columns() {
+fn rates_become_ovs_columns() {
     let mut annotations = READY.to_vec();
     annotations.extend([("egress_rate", "3"), ("ingress_rate", "2"), ("loss", "1.5")]);
     let wanted = ready(readiness(&request(), &pod("ovn", &annotations)));
@@ -233,7 +233,7 @@ fn rates_become_the_contracts_columns() {
 }
 
 #[test]
-fn k_164_a_limit_that_cant_be_read_fails_the_add() {
+fn an_invalid_limit_fails_the_add() {
     let mut annotations = READY.to_vec();
     annotations.push(("egress_rate", "abc"));
     match readiness(&request(), &pod("ovn", &annotations)) {
@@ -262,15 +262,15 @@ fn providers_must_have_a_subnet() {
 }
 
 proptest::proptest! {
-    /// Whatever the annotations say, the answer is an answer.
+    /// Arbitrary annotations never cause a panic.
     #[test]
-    fn no_annotation_can_hurt(values in proptest::collection::vec(("[a-z_]{1,14}|ip_address|cidr|gateway|mac_address|routes|routed", ".{0,40}"), 0..12)) {
+    fn arbitrary_annotations_do_not_panic(values in proptest::collection::vec(("[a-z_]{1,14}|ip_address|cidr|gateway|mac_address|routes|routed", ".{0,40}"), 0..12)) {
         let annotations: Vec<(&str, &str)> =
             values.iter().map(|(key, value)| (key.as_str(), value.as_str())).collect();
         let _ = readiness(&request(), &pod("ovn", &annotations));
     }
 
-    /// Nor can a combination of well-formed ones that do not fit together.
+    /// Nor do well-formed but inconsistent ones.
     #[test]
     fn addresses_always_lie_in_their_prefix(
         ip in "10\\.1[67]\\.0\\.[1-9]|fd0[01]::[1-9]",
