@@ -1,4 +1,4 @@
-//! `kube-ovn-daemon`: the node agent's entry point.
+//! The entry point of `kube-ovn-daemon`.
 
 use std::process::ExitCode;
 
@@ -38,7 +38,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// `--cleanup`: for a person, who reads standard output.
+/// Runs `--cleanup` and prints what it did.
 fn clean_up(flags: &Flags) -> ExitCode {
     let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime,
@@ -52,7 +52,7 @@ fn clean_up(flags: &Flags) -> ExitCode {
         daemon::run::cleanup::run(flags, host).await
     });
     match cleaned {
-        Ok(done) if done.is_empty() => println!("nothing of ours is on this node"),
+        Ok(done) if done.is_empty() => println!("nothing to clean up on this node"),
         Ok(done) => done.iter().for_each(|line| println!("{line}")),
         Err(error) => {
             eprintln!("{error:#}");

@@ -1,4 +1,4 @@
-//! The agent acts on a Subnet's accepted spec, and not at all on a Subnet that has none.
+//! The daemon acts on a Subnet's accepted spec, and not at all on a Subnet that has none.
 
 use std::time::Duration;
 

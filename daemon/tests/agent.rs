@@ -1,6 +1,4 @@
-//! The whole agent as a process: start, tunnel NIC on its bridge, pods,
-//! restarts of the agent and of OVS, and what it does not do (start processes
-//! on the pod path).
+//! The daemon as a process: startup, the tunnel bridge, pods, restarts of the daemon and of OVS.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -24,14 +22,14 @@ fn tunnel_link() -> &'static str {
     if support::userspace() { "br-phy" } else { "eth1" }
 }
 
-/// The interfaces that the switch made for the node go.
+/// Deletes the interfaces that OVS created for the node.
 async fn lose_devices(machine: &Machine) {
     for device in support::userspace().then_some("br-phy").into_iter().chain(["ovn0"]) {
         support::delete_device(&machine.namespace, &machine.namespace, device).await;
     }
 }
 
-/// Everything that initialisation promises about the node.
+/// Asserts everything that node initialisation sets up.
 async fn assert_node_is_set_up(machine: &Machine) {
     let phy = addresses(&machine.namespace, tunnel_link()).await;
     assert_eq!(phy, set(["10.9.0.11/24", "fd09::11/64"]), "{}", machine.log());
@@ -86,7 +84,7 @@ async fn a_node_comes_up_serves_pods_and_survives_restarts() {
                     == Some("False/JoinSubnetGatewayReachable")
         })
         .await;
-    // The conflist comes when the agent is ready, very soon after.
+    // The conflist is installed just after the daemon becomes ready.
     let conflist = machine.file("net.d/01-kube-ovn.conflist");
     for _ in 0..200 {
         if conflist.exists() {
@@ -103,7 +101,7 @@ async fn a_node_comes_up_serves_pods_and_survives_restarts() {
     assert!(answers(&namespace, "eth0", "10.16.0.1").await);
     diagnostics_answer(&machine).await;
 
-    // The agent stops; a sandbox dies meanwhile, the other pod runs on.
+    // The daemon stops; a sandbox dies meanwhile, the other pod runs on.
     let (doomed, doomed_namespace) = (routed_pod(2), new_namespace());
     machine.route_pod(&doomed);
     let second = request(&doomed, &doomed_namespace, 1);
@@ -120,8 +118,7 @@ async fn a_node_comes_up_serves_pods_and_survives_restarts() {
     assert!(answers(&namespace, "eth0", "10.16.0.1").await);
     assert_eq!(machine.api.writes(), writes, "a restart has nothing to write");
 
-    // OVS is killed and started again; what it made is lost with it (it keeps
-    // its interfaces over a crash, so the test takes them away).
+    // Restart OVS. Its interfaces survive a crash, so the test deletes them.
     drop(machine.vswitchd.take());
     lose_devices(&machine).await;
     machine.vswitchd = Some(start_vswitchd(&machine.namespace, &machine.server));
@@ -147,8 +144,7 @@ async fn a_node_comes_up_serves_pods_and_survives_restarts() {
         assert!(health.contains(name), "{name}");
     }
 
-    // The machine is switched off and on: its links are new, its NIC has got
-    // an address again from whoever configures the host, another one.
+    // Reboot: the links are new, and the host gives the NIC a different address.
     drop(agent);
     drop(machine.vswitchd.take());
     lose_devices(&machine).await;
@@ -185,8 +181,7 @@ async fn diagnostics_answer(machine: &Machine) {
     assert!(explained["add"]["ready"].is_string());
 }
 
-/// Packets to the API server vanish without a reset; a pod is deleted
-/// meanwhile. Soon after the packets flow again the agent knows.
+/// Packets to the API server are dropped without a reset while a pod is deleted. The daemon catches up soon after.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_silent_api_server_is_noticed() {
     const DROP: [&[&str]; 2] = [
@@ -235,8 +230,7 @@ fn now() -> f64 {
 async fn no_process_is_started_on_the_pod_path() {
     let machine = Machine::boot().await;
     let agent = machine.start_agent();
-    // Attached from outside, so that the agent stays a child of the test's own
-    // and ends with it; declared later, so that it detaches first.
+    // Attach from outside, so that the daemon stays the test's child. Declared later, so that it detaches first.
     let trace = machine.file("trace");
     let _strace = Process(
         std::process::Command::new("strace")
@@ -247,12 +241,12 @@ async fn no_process_is_started_on_the_pod_path() {
             .unwrap(),
     );
     machine.wait_ready().await;
-    // On a busy machine the agent may be ready before its tracer is.
+    // On a busy machine the daemon may be ready before its tracer is.
     let started = || {
         let lines = std::fs::read_to_string(&trace).ok()?;
         Some(lines.lines().filter(|line| starts_process(line)).count())
     };
-    // The gateway's first passes run the firewall's tools; they must be over.
+    // Wait until the gateway's first passes, which run iptables, are over.
     let mut quiet = started();
     loop {
         tokio::time::sleep(Duration::from_secs(2)).await;
@@ -288,8 +282,7 @@ async fn no_process_is_started_on_the_pod_path() {
     assert!(during.is_empty(), "processes were started during 100 ADD and DEL: {during:#?}");
 }
 
-/// Prints how long ADD and DEL take through the socket (`--ignored
-/// --nocapture`); no bar is checked, for machines differ.
+/// Prints the latency of ADD and DEL through the socket (`--ignored --nocapture`). It asserts no limit.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "a measurement"]
 async fn measure_add_and_del() {

@@ -16,10 +16,9 @@ fn connect(machine: &Machine, port: u16) -> TcpStream {
     TcpStream::from_std(stream).unwrap()
 }
 
-/// §4.13 `--secure-serving`, §5.1 `--enable-verbose-conn-check`, `--log_file` and `--log-perm`; a signal that would write
-/// a profile elsewhere does not end the process.
+/// Covers `--secure-serving`, `--enable-verbose-conn-check`, `--log_file`, `--log-perm` and the profiling signals.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn metrics_by_tls_for_those_who_may_and_echoes_for_the_pinger() {
+async fn tls_metrics_echo_listeners_and_log_files_work() {
     let machine = Machine::boot().await;
     let log = machine.file("cni.log");
     let agent = machine.start_agent_with(&[
@@ -37,7 +36,7 @@ async fn metrics_by_tls_for_those_who_may_and_echoes_for_the_pinger() {
     }
 
     tls::hold(|| connect(&machine, 10665), "cni_wait_address_seconds_total").await;
-    // A yes is believed for a while.
+    // A successful authorization is cached.
     assert_eq!(machine.api.asked("tokenreviews", ""), 3);
     assert_eq!(machine.api.asked("subjectaccessreviews", ""), 2);
 
@@ -59,7 +58,7 @@ async fn metrics_by_tls_for_those_who_may_and_echoes_for_the_pinger() {
     .await;
 
     let written = std::fs::read_to_string(&log).unwrap();
-    assert!(written.contains("kube-ovn-daemon starts") && written.contains("SIGUSR1"), "{written}");
-    assert!(machine.log().contains("kube-ovn-daemon starts"), "--alsologtostderr");
+    assert!(written.contains("kube-ovn-daemon is starting") && written.contains("SIGUSR1"), "{written}");
+    assert!(machine.log().contains("kube-ovn-daemon is starting"), "--alsologtostderr");
     assert_eq!(std::fs::metadata(&log).unwrap().permissions().mode() & 0o777, 0o600);
 }

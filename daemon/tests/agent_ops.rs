@@ -1,5 +1,4 @@
-//! Operating the agent: readiness, a stop, metrics by the contract's names, events without what is unique to a sandbox,
-//! and what it waits for at its start.
+//! Operating the daemon: readiness, shutdown, metrics, events and startup.
 
 use std::process::Command;
 use std::time::Duration;
@@ -11,7 +10,7 @@ use crate::support::agent::{Machine, call, until};
 use crate::support::{addresses, new_namespace, request, routed_pod, wait_view};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k_057_k_006_what_is_missing_is_named_and_waited_for() {
+async fn missing_prerequisites_are_named_and_waited_for() {
     let machine = Machine::boot().await;
     let whole = machine.api.get("nodes", "", "n1").unwrap();
     let mut bare = whole.clone();
@@ -40,11 +39,11 @@ async fn k_057_k_006_what_is_missing_is_named_and_waited_for() {
     until(&machine, "the conflist", async || conflist.exists()).await;
     let node = machine.api.get("nodes", "", "n1").unwrap();
     assert_eq!(node["metadata"]["annotations"][crds::keys::CHASSIS], "chassis-1");
-    assert_eq!(node["metadata"]["annotations"]["somebody/else"], "stays", "K053, K195");
+    assert_eq!(node["metadata"]["annotations"]["somebody/else"], "stays");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k_063_k_064_kinds_are_watched_and_only_this_nodes_pods() {
+async fn only_this_nodes_pods_are_watched() {
     let machine = Machine::boot().await;
     let _agent = machine.start_agent();
     machine.wait_ready().await;
@@ -57,14 +56,14 @@ async fn k_063_k_064_kinds_are_watched_and_only_this_nodes_pods() {
     for kind in ["nodes", "subnets", "servicecidrs", "provider-networks", "vlans", "services"] {
         assert!(machine.api.queries(kind).iter().any(|query| query.contains("watch=")), "{kind}");
     }
-    // All labels, which change all the time, are followed of this node alone, and by one watch.
+    // Full labels change constantly, so they are watched only for this node, and only once.
     let own: Vec<String> =
         machine.api.queries("nodes").into_iter().filter(|query| query.contains("metadata.name")).collect();
     assert_eq!(own.iter().filter(|query| query.contains("watch=")).count(), 1, "{own:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_stop_finishes_the_calls_that_run() {
+async fn shutdown_finishes_running_calls() {
     let machine = Machine::boot().await;
     let mut agent = machine.start_agent();
     machine.wait_ready().await;
@@ -81,7 +80,7 @@ async fn a_stop_finishes_the_calls_that_run() {
     tokio::time::sleep(Duration::from_millis(300)).await;
     let pid = agent.0.id().to_string();
     assert!(Command::new("kill").args(["-TERM", &pid]).status().unwrap().success());
-    until(&machine, "the stop", async || machine.log().contains("kube-ovn-daemon ends")).await;
+    until(&machine, "the stop", async || machine.log().contains("kube-ovn-daemon is shutting down")).await;
     pod.annotations = annotations;
     machine.route_pod(&pod);
     let (code, answer) = adding.await.unwrap();
@@ -92,7 +91,7 @@ async fn a_stop_finishes_the_calls_that_run() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k_145_metrics_have_the_contracts_names_and_labels() {
+async fn metrics_have_kube_ovn_names_and_labels() {
     let machine = Machine::boot().await;
     let _agent = machine.start_agent();
     machine.wait_ready().await;
@@ -133,7 +132,7 @@ async fn events_name_pod_and_node_and_nothing_of_the_sandbox() {
     let first = request(&pod, &namespace, 1);
     machine.add(&first).await;
     machine.del(&first).await;
-    // A sandbox whose namespace can't be opened.
+    // A sandbox whose namespace cannot be opened.
     let mut broken = request(&pod, &namespace, 2);
     broken.net_ns = "/run/netns/cni-0123".into();
     let body = serde_json::to_value(&broken).unwrap();
@@ -193,7 +192,7 @@ fn choose_tunnel(machine: &Machine, name: Option<&str>) {
 
 /// Kernel's datapath: tunnels leave by the NIC itself.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k_080_the_tunnels_address_interface_and_mtu_are_followed() {
+async fn the_tunnels_address_interface_and_mtu_are_followed() {
     let machine = Machine::bare().await;
     let ids = [("ovn-bridge-datapath-type".to_owned(), "system".to_owned())].into();
     machine.ovs.apply(|view| daemon::ovs::plan::set_root_external_ids(view, &ids)).await.unwrap();
@@ -228,7 +227,7 @@ async fn k_080_the_tunnels_address_interface_and_mtu_are_followed() {
 
 /// Userspace datapath: the NIC is on a bridge.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k_080_another_tunnel_nic_moves_in_and_the_old_one_goes_home() {
+async fn changing_the_tunnel_nic_restores_the_old_one() {
     let machine = Machine::boot().await;
     let host = &machine.host.netlink;
     add_eth2(&machine).await;

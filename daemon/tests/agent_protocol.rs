@@ -12,10 +12,10 @@ async fn ask(machine: &Machine, path: &str, body: &Value) -> (u16, CniResponse) 
     (code, serde_json::from_slice(&body).unwrap_or_default())
 }
 
-/// K144, K145, K146: each code of the contract over the real socket; a failure has words, its object and a remedy, and
-/// every call is in the log with its path, code and duration.
+/// Every status code over the real socket. A failure names its object and a remedy, and every call is logged with
+/// its path, code and duration.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k_144_k_145_every_call_has_its_code_its_words_and_a_line_in_the_log() {
+async fn every_call_has_a_status_a_message_and_a_log_line() {
     let machine = Machine::boot().await;
     let _agent = machine.start_agent();
     machine.wait_ready().await;
@@ -31,7 +31,7 @@ async fn k_144_k_145_every_call_has_its_code_its_words_and_a_line_in_the_log() {
     let [add, del, check] = ["/api/v1/add", "/api/v1/del", "/api/v1/check"];
     let unknown = "pod web/pod-2 interface eth0: ";
     for (path, body, code, words, remedy) in [
-        (add, json!("no object"), 400, "is not understood", "CNI executable"),
+        (add, json!("no object"), 400, "failed to parse", "CNI binary"),
         (
             add,
             with(|r| r.provider = "lan.web".into()),
@@ -41,30 +41,30 @@ async fn k_144_k_145_every_call_has_its_code_its_words_and_a_line_in_the_log() {
         ),
         (add, with(|r| r.container_id = "a/b".into()), 400, "container_id", "container runtime"),
         (add, with(|r| r.device_id = "0000:01:00.2".into()), 400, "SR-IOV", "remove deviceID"),
-        (add, with(|_| ()), 500, "the API server knows no such pod", "nothing is to be done"),
+        (add, with(|_| ()), 500, "does not exist on the API server", "no action is needed"),
         (check, with(|_| ()), 500, "the OVS port is gone", "delete the pod"),
-        (del, json!(3), 400, "is not understood", "CNI executable"),
+        (del, json!(3), 400, "failed to parse", "CNI binary"),
         (del, with(|r| r.container_id = String::new()), 400, "container_id", "container runtime"),
     ] {
         let (got, answer) = ask(&machine, path, &body).await;
         assert_eq!(got, code, "{path} {body}: {answer:?}");
         assert!(answer.error.contains(words) && answer.remedy.contains(remedy), "{path}: {answer:?}");
         let named = answer.error.starts_with(unknown);
-        assert!(named || words == "is not understood", "{path}: {answer:?}");
+        assert!(named || words == "failed to parse", "{path}: {answer:?}");
     }
     assert_eq!(call(&machine.file("cni.sock"), "POST", "/api/v1/none", &json!({})).await.unwrap().0, 404);
-    // DEL of what nobody knows, and the good calls.
+    // DEL of an unknown container, and the successful calls.
     assert_eq!(ask(&machine, del, &with(|_| ())).await.0, 204);
     let (code, answer) = ask(&machine, add, &whole).await;
     assert_eq!((code, answer.error.as_str()), (200, ""));
     assert_eq!(ask(&machine, check, &whole).await.0, 204);
     assert_eq!(ask(&machine, del, &whole).await.0, 204);
-    // What nobody understands counts too.
+    // Unparsable requests are counted too.
     let gc = "/api/v1/gc";
     for path in [check, gc] {
         assert_eq!(ask(&machine, path, &json!("no object")).await.0, 400, "{path}");
     }
-    // Every failure of an ADD is an event too, also of a pod that the agent's watch does not know (node contract §2.2).
+    // Every failed ADD emits an event, even for a pod that the watch has not delivered.
     support::heal::heals(&machine, "failures are told", async || {
         let told = machine.api.told();
         ["validate-request", "provider", "get-pod"].iter().all(|stage| {
@@ -94,10 +94,10 @@ async fn k_144_k_145_every_call_has_its_code_its_words_and_a_line_in_the_log() {
     }
 }
 
-/// L3 of the contract's §7.1: the watch of a busy node lags behind the kubelet. A pod that exists is waited for, for as
-/// long as its call may take; one that does not, that has a successor, or is another node's, is refused at once.
+/// On a busy node the watch lags behind the kubelet. ADD waits for a pod that exists, and fails at once for one that
+/// is deleted, replaced or on another node.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_pod_that_the_watch_does_not_know_yet_is_waited_for_and_one_that_does_not_exist_is_not() {
+async fn add_waits_for_a_lagging_watch_but_not_for_a_missing_pod() {
     let machine = Machine::boot().await;
     let _agent = machine.start_agent();
     machine.wait_ready().await;
@@ -105,7 +105,7 @@ async fn a_pod_that_the_watch_does_not_know_yet_is_waited_for_and_one_that_does_
     machine.api.put_silently("pods", pod_object(&pod));
     let call = request(&pod, &namespace, 1);
     let late = async {
-        // Thrice is 3.5 s of silence.
+        // Three queries take 3.5 s.
         machine.api.wait_asked("pods", "web/pod-1", 3).await;
         machine.route_pod(&pod);
     };
@@ -123,8 +123,8 @@ async fn a_pod_that_the_watch_does_not_know_yet_is_waited_for_and_one_that_does_
     for (n, uid, words) in [
         (2, "", "belongs to node n2"),
         (3, "", "hostNetwork"),
-        (4, "uid-before", "another one has its name"),
-        (5, "", "no such pod"),
+        (4, "uid-before", "replaced by another of the same name"),
+        (5, "", "does not exist"),
     ] {
         let mut call = request(&routed_pod(n), &namespace, n);
         call.pod_uid = uid.into();
@@ -144,13 +144,13 @@ async fn a_pod_that_the_watch_does_not_know_yet_is_waited_for_and_one_that_does_
     machine.del(&call).await;
 }
 
-/// K195, K053: somebody else writes labels and annotations of the node all the time; nothing of it is lost.
+/// Concurrent writes to the node's labels and annotations are not lost.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k_195_what_others_write_meanwhile_survives() {
+async fn concurrent_node_updates_survive() {
     let machine = Machine::boot().await;
     let agent = machine.start_agent();
     let mut written = 0;
-    // Through the whole start, in which the agent writes its own.
+    // Keep writing throughout startup, while the daemon patches the node.
     let socket = machine.file("cni.sock");
     while written < 20 || !matches!(call(&socket, "GET", "/api/v1/status", &json!({})).await, Ok((200, _))) {
         let others = json!({ format!("other/{written}"): "x" });

@@ -44,7 +44,7 @@ fn sets(machine: &Machine) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k_111_routes_follow_every_kind_of_subnet_and_the_nodes_gateway() {
+async fn routes_follow_every_kind_of_subnet_and_the_nodes_gateway() {
     let machine = Machine::boot().await;
     let agent = machine.start_agent();
     machine.wait_ready().await;
@@ -80,7 +80,7 @@ async fn k_111_routes_follow_every_kind_of_subnet_and_the_nodes_gateway() {
     machine.api.delete("subnets", "", "second");
     let wanted = via("100.64.0.1", &[16, 20, 24, 25]);
     until(&machine, "one route less", async || routes().await == wanted).await;
-    // What is not good any more serves on, and so does what names another VPC while it is used (D110).
+    // A Subnet that became invalid is still served, as is one in use whose spec names another VPC.
     let invalid = json!({"status": {"conditions": [{"type": "Validated", "status": "False"}]}});
     machine.api.edit("subnets", "", "central", &invalid);
     let edit = |name: &str, fields: serde_json::Value| machine.api.edit("subnets", "", name, &fields);
@@ -88,12 +88,12 @@ async fn k_111_routes_follow_every_kind_of_subnet_and_the_nodes_gateway() {
     edit("logical", json!({"spec": {"vpc": "tenant"}}));
     edit("logical", invalid.clone());
     edit("central", invalid);
-    // The next pass is known by what it does.
+    // Trigger a pass and wait for its effect.
     edit("connected", json!({"spec": {"u2oInterconnection": false}}));
     let wanted = via("100.64.0.1", &[16, 20, 25]);
     until(&machine, "one route less again", async || routes().await == wanted).await;
     assert!(sets().contains("10.25.0.0/16") && sets().contains("10.20.0.0/16"));
-    // A new agent goes by what it finds.
+    // A restarted daemon relies on the existing routes.
     drop(agent);
     let agent = machine.start_agent();
     machine.wait_ready().await;
@@ -115,8 +115,8 @@ async fn k_111_routes_follow_every_kind_of_subnet_and_the_nodes_gateway() {
     drop(agent);
 }
 
-/// Its spec names another VPC (D110), or another CNI's provider (D149): its pods run on, on nodes whose agent was there, has
-/// restarted before or after the controller's word, or has never had the route.
+/// When a Subnet's spec names another VPC or provider, its pods keep working whether the daemon saw the edit,
+/// restarted before or after the controller pinned it, or never had the route.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_subnet_in_use_stays_on_every_node_whatever_its_spec_names() {
     let machine = Machine::boot().await;
@@ -136,7 +136,7 @@ async fn a_subnet_in_use_stays_on_every_node_whatever_its_spec_names() {
     until(&machine, "the routes", async || here(&[16, 30, 31]).await).await;
     edit("vpc", json!({"spec": {"vpc": "tenant"}}));
     edit("plugin", json!({"spec": {"provider": "vlan.web"}}));
-    // The next pass is known by what it does.
+    // Trigger a pass and wait for its effect.
     machine.api.put("subnets", subnet("marker", "10.32.0.0/16", &json!({})));
     until(&machine, "the marker", async || here(&[16, 30, 31, 32]).await).await;
     drop(agent);

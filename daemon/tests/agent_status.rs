@@ -1,4 +1,4 @@
-//! What the agent says of the programs beside it: STATUS, and the findings of its start.
+//! CNI STATUS and preflight findings about the OVS and OVN processes.
 
 use std::time::{Duration, Instant};
 
@@ -16,7 +16,7 @@ async fn status(machine: &Machine) -> (u16, Value) {
     }
 }
 
-/// Waits for STATUS to name a dead program; what is there suffers too (code 51).
+/// Waits for STATUS to name a dead process, with code 51 (running pods are affected too).
 async fn names_dead(machine: &Machine, words: &str) {
     let begin = Instant::now();
     loop {
@@ -34,20 +34,20 @@ async fn names_dead(machine: &Machine, words: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn c_032_status_names_a_dead_program() {
+async fn status_names_a_dead_program() {
     let mut machine = Machine::bare().await;
     let mut ovn = Ovn::start(&machine).await;
     let _agent = machine.start_agent();
     machine.wait_ready().await;
     ovn.controller = None;
-    names_dead(&machine, "ovn-controller is dead").await;
+    names_dead(&machine, "ovn-controller is down").await;
     ovn.controller = Some(start_controller(&machine));
     machine.wait_ready().await;
     machine.vswitchd = None;
-    names_dead(&machine, "ovs-vswitchd is dead").await;
+    names_dead(&machine, "ovs-vswitchd is down").await;
     machine.vswitchd = Some(start_vswitchd(&machine.namespace, &machine.server));
     machine.wait_ready().await;
-    // One that hangs is no better: it answers nobody.
+    // A hanging process counts as down.
     let signal = |name: &str| {
         let pid = machine.vswitchd.as_ref().unwrap().0.id().to_string();
         assert!(std::process::Command::new("kill").args([name, &pid]).status().unwrap().success());
@@ -58,23 +58,23 @@ async fn c_032_status_names_a_dead_program() {
         assert!(begin.elapsed() < Duration::from_secs(60), "{}", machine.log());
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
-    names_dead(&machine, "ovs-vswitchd is dead").await;
+    names_dead(&machine, "ovs-vswitchd is down").await;
     signal("-CONT");
     machine.wait_ready().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn c_032_status_names_a_dead_database() {
+async fn status_names_a_dead_database() {
     let mut machine = Machine::boot().await;
     let _agent = machine.start_agent();
     machine.wait_ready().await;
     machine.server.kill();
-    names_dead(&machine, "ovsdb-server is dead").await;
+    names_dead(&machine, "ovsdb-server is down").await;
 }
 
-/// ovn-controller may start long after the agent: what was said of it is corrected.
+/// ovn-controller may start long after the daemon.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_finding_that_heals_is_taken_back() {
+async fn a_resolved_finding_is_reported() {
     let machine = Machine::boot().await;
     std::fs::create_dir_all(machine.file("ovn-run")).unwrap();
     let _agent = machine.start_agent();
@@ -91,7 +91,7 @@ async fn a_finding_that_heals_is_taken_back() {
     assert!(!has("PreflightFindingHealed"));
     let _controller = machine.play_control_socket();
     wait("PreflightFindingHealed").await;
-    assert!(machine.log().contains("ovn: it is well now"));
+    assert!(machine.log().contains("ovn: resolved"));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -99,11 +99,11 @@ async fn an_ovn_controller_that_starts_a_little_later_is_waited_for() {
     let machine = Machine::boot().await;
     std::fs::create_dir_all(machine.file("ovn-run")).unwrap();
     let _agent = machine.start_agent();
-    // The agent has looked, and found nothing.
-    names_dead(&machine, "ovn-controller is dead").await;
+    // The first check found nothing.
+    names_dead(&machine, "ovn-controller is down").await;
     let _controller = machine.play_control_socket();
     machine.wait_ready().await;
-    // Far beyond the look that follows.
+    // Well past the next check.
     tokio::time::sleep(Duration::from_secs(5)).await;
     assert!(!machine.log().contains("ovn-controller does not answer"), "{}", machine.log());
 }

@@ -1,5 +1,4 @@
-//! Traffic settings through the whole agent: limits by annotation, complaints as events, external egress gateways, the
-//! host's settings; and that a quiet node is not written to.
+//! QoS, external egress gateways and host settings through the running daemon.
 
 use daemon::host::netlink::{Change, Monitor, Netlink};
 use daemon::kube::PodFacts;
@@ -20,7 +19,7 @@ async fn limits(machine: &Machine, pod: &PodFacts) -> serde_json::Value {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k_113_k_114_annotations_limit_a_running_pod_and_bad_ones_are_told() {
+async fn annotations_limit_a_running_pod_and_invalid_ones_are_reported() {
     let machine = Machine::boot().await;
     let _agent = machine.start_agent();
     machine.wait_ready().await;
@@ -54,7 +53,7 @@ async fn k_113_k_114_annotations_limit_a_running_pod_and_bad_ones_are_told() {
     until(&machine, "the complaint", told).await;
     let still = limits(&machine, &pod).await;
     assert_eq!(still["wanted"]["policing_rate"], 10_000, "the old limits stay");
-    // A pod that asks for the same from the start does not start without its limit.
+    // A new pod with the same annotation must not start without its limit.
     let (mut other, inside) = (routed_pod(2), new_namespace());
     annotate(&mut other, "egress_rate", "abc");
     machine.route_pod(&other);
@@ -66,7 +65,7 @@ async fn k_113_k_114_annotations_limit_a_running_pod_and_bad_ones_are_told() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k_130_external_egress_follows_the_subnet_and_its_pods() {
+async fn external_egress_follows_the_subnet_and_its_pods() {
     let machine = Machine::boot().await;
     let agent = machine.start_agent();
     machine.wait_ready().await;
@@ -92,7 +91,7 @@ async fn k_130_external_egress_follows_the_subnet_and_its_pods() {
     machine.route_pod(&pod);
     machine.add(&request(&pod, &namespace, 1)).await;
     assert_eq!(rules().await, ["10.16.0.11/32 1000"]);
-    // Somebody deletes it: the kernel's report is enough.
+    // An external deletion is noticed through netlink.
     for rule in machine.host.netlink.rules().await.unwrap().iter().filter(|rule| rule.priority == 900) {
         machine.host.netlink.delete_rule(rule).await.unwrap();
     }
@@ -100,7 +99,7 @@ async fn k_130_external_egress_follows_the_subnet_and_its_pods() {
     // One that is being deleted sends as long as its grace lasts.
     let deletion = json!({"metadata": {"deletionTimestamp": "2026-01-01T00:00:00Z"}});
     machine.api.edit("pods", "web", "pod-1", &deletion);
-    // The next pass is known by what it does.
+    // Trigger a pass and wait for its effect.
     let (other, elsewhere) = (routed_pod(2), new_namespace());
     machine.route_pod(&other);
     machine.add(&request(&other, &elsewhere, 1)).await;
@@ -109,7 +108,7 @@ async fn k_130_external_egress_follows_the_subnet_and_its_pods() {
     machine.api.delete("pods", "web", "pod-2");
     until(&machine, "the other rule's end", async || rules().await.len() < 2).await;
     assert_eq!(rules().await, ["10.16.0.11/32 1000"]);
-    // A new agent that does not know its pods yet takes nothing away.
+    // A restarted daemon removes nothing before its pods are listed.
     drop(agent);
     machine.api.refuse("pods", 503, usize::MAX);
     let asked = machine.api.queries("pods").len();
@@ -124,7 +123,7 @@ async fn k_130_external_egress_follows_the_subnet_and_its_pods() {
     while let Some(Some(change)) = monitor.next().now_or_never() {
         assert!(!matches!(change, Change::Rule | Change::Lost), "the rule was taken away and came back");
     }
-    // Forwarding, turned off behind the agent's back, comes with the next pass.
+    // The next pass re-enables forwarding.
     machine.namespace.run(|| daemon::host::sys::write_sysctl("net/ipv4/ip_forward", "0").unwrap()).unwrap();
     machine.del(&request(&pod, &namespace, 1)).await;
     machine.api.delete("pods", "web", "pod-1");
@@ -153,7 +152,7 @@ async fn a_quiet_node_is_not_written_to() {
     };
     wait_view(&machine.ovs, "the mirror", |view| mirrored(view) == Some(1)).await;
     drop(agent);
-    // A new agent finds everything as it should be.
+    // A new daemon finds everything as it should be.
     let before = machine.ovs.view().configurations().0;
     let _agent = machine.start_agent();
     machine.wait_ready().await;
@@ -177,11 +176,11 @@ async fn a_quiet_node_is_not_written_to() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_start_tells_what_it_found_and_contradicting_flags_end_it() {
+async fn startup_reports_findings_and_fails_on_contradictory_flags() {
     let machine = Machine::boot().await;
     let _agent = machine.start_agent();
     machine.wait_ready().await;
-    // This machine's ovn-controller is played: its control socket does not exist.
+    // ovn-controller is simulated here and has no control socket.
     until(&machine, "the finding", async || {
         machine.api.reasons().contains(&"PreflightFinding".into())
             && machine.log().contains("ovn-controller does not answer")
@@ -198,7 +197,7 @@ async fn a_start_tells_what_it_found_and_contradicting_flags_end_it() {
     let ended = run(vec!["--mirror-iface=br-int".into(), kubeconfig.clone()]);
     assert!(!ended.status.success());
     let log = String::from_utf8_lossy(&ended.stderr).into_owned();
-    assert!(log.contains("--mirror-iface=br-int") && log.contains("remedy: keep mirror0"), "{log}");
+    assert!(log.contains("--mirror-iface=br-int") && log.contains("remedy: use mirror0"), "{log}");
 
     let socket = format!("--ovs-socket={}", machine.server.socket().display());
     let checked = run(vec!["--check".into(), socket, kubeconfig.clone()]);

@@ -1,4 +1,4 @@
-//! The executable and the agent under libcni: `cnitool` calls them as a
+//! The executable and the daemon under libcni: `cnitool` calls them as a
 //! runtime does, with every version of the specification, chained with
 //! `portmap`, and as the IPAM of `macvlan`. Needs `WEIR_CNI_TOOLS` (`make
 //! tools`, `lab cni-tools`).
@@ -69,7 +69,7 @@ impl<'a> Runtime<'a> {
         json!({"type": "kube-ovn", "server_socket": self.machine.file("cni.sock")})
     }
 
-    /// A list with our plugin alone.
+    /// A configuration list with only the `kube-ovn` plugin.
     fn list(&self, version: Option<&str>, name: &str) -> Value {
         let mut list = json!({"name": name, "plugins": [self.ours()]});
         if let Some(version) = version {
@@ -163,8 +163,8 @@ async fn every_version_of_the_specification_as_libcni_calls_it() {
             assert_eq!(result["interfaces"][0]["name"], "eth0");
             assert_eq!(result["interfaces"][0]["sandbox"], path_of(&namespace));
             host_end(&machine, &result).await;
-            assert_eq!(result["ips"][0]["version"] == "4", !since("1.0.0"), "K038: {result}");
-            assert_eq!(result["interfaces"][0]["mtu"] == json!(MTU), since("1.1.0"), "C041: {result}");
+            assert_eq!(result["ips"][0]["version"] == "4", !since("1.0.0"), "{result}");
+            assert_eq!(result["interfaces"][0]["mtu"] == json!(MTU), since("1.1.0"), "{result}");
         }
         if since("0.4.0") {
             runtime.must("check", &network, &pod, &namespace);
@@ -172,12 +172,12 @@ async fn every_version_of_the_specification_as_libcni_calls_it() {
         }
         if since("1.1.0") {
             runtime.must("status", &network, &pod, &namespace);
-            // cnitool's takes no attachment for valid: libcni deletes the ones that it remembers.
+            // cnitool's GC treats no attachment as valid, so libcni deletes those it has cached.
             runtime.must("gc", &network, &pod, &namespace);
             assert_eq!(pod_ports(&machine), 0);
             runtime.must("add", &network, &pod, &namespace);
         }
-        // F042, C026: the configuration changes under a running pod.
+        // The configuration changes under a running pod.
         let mut changed = runtime.list(version, &network);
         changed["plugins"][0]["routes"] = json!([{"dst": "192.0.2.0/24"}]);
         changed["plugins"][0]["from_the_future"] = true.into();
@@ -191,7 +191,7 @@ async fn every_version_of_the_specification_as_libcni_calls_it() {
     }
 }
 
-/// C040: the host's end is told as the host has it, without sandbox; addresses point at the pod's.
+/// The result reports the host end without a sandbox, and the addresses refer to the pod's end.
 async fn host_end(machine: &Machine, result: &Value) -> daemon::host::netlink::Link {
     let told = &result["interfaces"][1];
     let name = told["name"].as_str().expect("the host's end has a name");
@@ -204,9 +204,9 @@ async fn host_end(machine: &Machine, result: &Value) -> daemon::host::netlink::L
     link
 }
 
-/// C040, C022: plugins that look for the host's end find it, and what they do beside us is no fault in CHECK's eyes.
+/// Chained plugins find the host end, and CHECK accepts their changes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn c_040_bandwidth_and_tuning_work_on_our_result() {
+async fn bandwidth_and_tuning_plugins_work_when_chained() {
     let machine = Machine::boot().await;
     let _agent = machine.start_agent();
     machine.wait_ready().await;
@@ -239,7 +239,7 @@ async fn c_040_bandwidth_and_tuning_work_on_our_result() {
     assert_eq!(pod_ports(&machine), 0);
 }
 
-/// C035, C036: what CHECK has to find broken, one by one; ADD mends it.
+/// CHECK detects each kind of damage, and ADD repairs it.
 async fn tamper(runtime: &Runtime<'_>, network: &str, pod: &PodFacts, namespace: &Namespace) {
     let inside = Netlink::in_namespace(namespace).await.unwrap();
     let link = inside.require_link("eth0").await.unwrap();
@@ -255,7 +255,7 @@ async fn tamper(runtime: &Runtime<'_>, network: &str, pod: &PodFacts, namespace:
             _ => inside.delete_link("eth0").await.unwrap(),
         }
         let outcome = runtime.call("check", network, pod, namespace, "");
-        // The agent may have made the pair anew meanwhile.
+        // The daemon may have made the pair again meanwhile.
         if what == "link" && outcome.success {
             continue;
         }
@@ -273,7 +273,7 @@ async fn tamper(runtime: &Runtime<'_>, network: &str, pod: &PodFacts, namespace:
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k_005_a_host_port_by_the_chained_portmap_reaches_the_pod() {
+async fn a_host_port_by_the_chained_portmap_reaches_the_pod() {
     let machine = Machine::boot().await;
     let _agent = machine.start_agent();
     machine.wait_ready().await;
@@ -296,7 +296,7 @@ async fn k_005_a_host_port_by_the_chained_portmap_reaches_the_pod() {
     let ports = r#"{"portMappings":[{"hostPort":18080,"containerPort":8080,"protocol":"tcp"}]}"#;
     let added = runtime.call("add", "kube-ovn", &pod, &namespace, ports);
     assert!(added.success, "{}\n{}", added.text, machine.log());
-    // K037: portmap leaves out an address that it can't place.
+    // portmap leaves out an address that it cannot place.
     assert_eq!(added.result["ips"][0]["interface"], 0);
     let listener = namespace.run(|| std::net::TcpListener::bind("0.0.0.0:8080").unwrap()).unwrap();
     let connect = || {
@@ -306,7 +306,7 @@ async fn k_005_a_host_port_by_the_chained_portmap_reaches_the_pod() {
     machine.underlay.run(connect).unwrap().expect("a client outside reaches the pod by the node's port");
     // Only the pod's listener can have answered; the connection is in its queue any moment.
     listener.accept().expect("it was the pod that answered");
-    // K183, C021: portmap's DEL comes first, then ours.
+    // portmap's DEL runs first.
     for _ in 0..2 {
         let deleted = runtime.call("del", "kube-ovn", &pod, &namespace, ports);
         assert!(deleted.success, "{}", deleted.text);
@@ -315,7 +315,7 @@ async fn k_005_a_host_port_by_the_chained_portmap_reaches_the_pod() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k_007_macvlan_gets_its_addresses_from_us() {
+async fn macvlan_gets_its_addresses_from_weir() {
     let machine = Machine::boot().await;
     let subnet = json!({
         "metadata": {"name": "lan", "uid": "uid-lan"},
@@ -367,9 +367,9 @@ async fn k_007_macvlan_gets_its_addresses_from_us() {
     assert_eq!(pod_ports(&machine), 0, "we made nothing");
 }
 
-/// K001, C042: without an agent the runtime is told which socket is silent and what to do.
+/// Without a daemon, the error names the socket and a remedy.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k_001_without_the_agent_an_add_fails_in_words_and_works_later() {
+async fn add_fails_clearly_without_the_daemon_and_works_later() {
     let machine = Machine::boot().await;
     let runtime = Runtime::new(&machine);
     runtime.write("1.conflist", &runtime.list(Some("1.1.0"), "kube-ovn"));
@@ -389,7 +389,7 @@ async fn k_001_without_the_agent_an_add_fails_in_words_and_works_later() {
     runtime.must("status", "kube-ovn", &pod, &namespace);
     runtime.must("add", "kube-ovn", &pod, &namespace);
     runtime.must("del", "kube-ovn", &pod, &namespace);
-    // C032: without the bridge running pods suffer too.
+    // Without the bridge running pods suffer too.
     machine.ovs.apply(|view| plan::remove_bridge(view, BR_INT)).await.unwrap();
     let limited = runtime.call("status", "kube-ovn", &pod, &namespace, "");
     assert!(!limited.success && limited.text.contains("limited connectivity"), "{}", limited.text);

@@ -1,4 +1,4 @@
-//! What the node contract says of nodes and what other files' tests do not look at (docs/node-checks.md).
+//! Node behaviour that must match Kube-OVN and that no other file covers.
 
 use daemon::host::netlink::Veth;
 use serde_json::json;
@@ -8,8 +8,8 @@ use crate::support::heal::run;
 use crate::support::new_namespace;
 use crate::support::underlay::sh;
 
-/// §4.1, §5.1 `--non-primary-cni-mode`: another plugin has the host's firewall and the node's condition. What an agent in
-/// primary mode left is taken away once, what others have stays, routes to pods are kept as ever.
+/// With `--non-primary-cni-mode` another plugin owns the firewall and the node condition. Rules from primary mode
+/// are removed, foreign ones stay, and routes to pods are still maintained.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn beside_another_plugin_there_are_routes_and_no_rules() {
     let machine = Machine::boot().await;
@@ -43,8 +43,7 @@ async fn beside_another_plugin_there_are_routes_and_no_rules() {
     assert_eq!(node["status"]["conditions"][0]["reason"], "OtherPluginIsUp", "{node}");
 }
 
-/// §3.1 step 9, §4.1 `loopTunnelCheck`: the kernel's tunnel devices are up and compute no checksums on the way out,
-/// whenever they appear and whoever sets them down; VXLAN's keeps its checksums unless the flag says so.
+/// Tunnel devices are kept up and without TX checksum offload. VXLAN keeps its offload unless the flag is set.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn tunnel_devices_are_up_and_without_checksum_offload() {
     let machine = Machine::boot().await;

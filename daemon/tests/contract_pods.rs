@@ -1,4 +1,4 @@
-//! What the node contract says of pods' interfaces and what other files' tests do not look at (docs/node-checks.md).
+//! Pod interface behaviour that must match Kube-OVN and that no other file covers.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,8 +18,8 @@ fn annotate(pod: &mut PodFacts, provider: &str, pairs: &[(&str, &str)]) {
     }
 }
 
-/// §2.2 step 4c, §2.4 steps 2 and 5: a pod with a MAC alone gets its addresses elsewhere. It has the interface without
-/// addresses and routes, no gateway is asked, and what the pod's own DHCP client did stays when ADD is repeated.
+/// A pod with only a MAC gets no addresses, routes or gateway check, and a repeated ADD keeps what its DHCP client
+/// configured.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_pod_with_a_mac_alone_has_an_interface_without_addresses() {
     let node = Node::start().await;
@@ -43,9 +43,9 @@ async fn a_pod_with_a_mac_alone_has_an_interface_without_addresses() {
     assert!(node.pod_ports().is_empty());
 }
 
-/// §2.3 steps 3, 6 and 12, §2.2 step 8: columns and properties of the interface that nothing else looks at.
+/// Interface columns and link properties that no other test checks.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_interface_has_the_contracts_properties() {
+async fn interface_properties_match_kube_ovn() {
     let node = Node::start().await;
     let _controller = node.play_ovn_controller();
     let storage = BTreeMap::from([("storage".to_owned(), "172.31.0.11".parse().unwrap())]);
@@ -79,8 +79,8 @@ async fn the_interface_has_the_contracts_properties() {
     node.plugger.del(&call).await.unwrap();
 }
 
-/// §2.4 step 9: each address of a pod has the gateway of its family, or the ADD fails and leaves nothing. A subnet that
-/// asks no gateway gives what there is: both addresses, and the route that there is a gateway for.
+/// Each address needs a gateway of its family, or ADD fails and leaves nothing. With the gateway check disabled the
+/// pod gets both addresses and the one possible default route.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_pod_whose_gateways_do_not_fit_its_addresses_is_refused() {
     let node = Node::start().await;
@@ -104,8 +104,7 @@ async fn a_pod_whose_gateways_do_not_fit_its_addresses_is_refused() {
     node.plugger.del(&call).await.unwrap();
 }
 
-/// §2.2 step 8: the MTU of a provider network is the node's to tell. The node is waited for, as everything that watches
-/// bring; one that never comes is stage `get-node`.
+/// A provider network's MTU comes from the Node. ADD waits for it and fails in stage `get-node` if it never appears.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_pod_on_a_provider_network_waits_for_the_nodes_label() {
     let mut node = Node::start().await;
@@ -140,10 +139,9 @@ async fn defaults(namespace: &Namespace) -> (bool, bool) {
     (has(false), has(true))
 }
 
-/// §2.2 step 9: for another plugin we only give addresses; the default routes that are there give way to one that the
-/// annotation brings, family by family, and stay without one.
+/// When Weir only does IPAM, an annotated default route removes the existing one of its family.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_delegating_plugin_finds_the_way_clear_for_its_default_route() {
+async fn default_routes_make_way_for_a_delegating_plugin() {
     let node = Node::start().await;
     let subnets = &node.plugger.cluster.subnets;
     let subnet = SubnetFacts {

@@ -1,5 +1,4 @@
-//! The node's port in an external network: with the real OVN a router watches it by BFD and a VPC leaves by it; what
-//! somebody takes away comes back; the agent may die after every step.
+//! The node's external port, with real OVN: BFD, VPC egress, drift repair and crashes after every step.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -38,7 +37,7 @@ fn eip(kind: &str, name: &str, ip: &str, mac: &str, ready: bool) -> serde_json::
 const NODE_IP: &str = "172.18.0.11";
 const NODE_MAC: &str = "02:00:00:00:00:11";
 
-/// The objects that make this node a way out.
+/// The objects that make this node an external gateway.
 fn objects(machine: &Machine) {
     let subnet = json!({
         "metadata": {"name": "ext", "uid": "uid-ext"},
@@ -83,7 +82,7 @@ async fn attach(
     machine.ovs.apply(|view| plan::ensure_port(view, &spec)).await.unwrap();
 }
 
-/// What the controller writes for a VPC that leaves by this node. The UUID of the BFD session.
+/// Writes what the controller would for a VPC that egresses through this node. Returns the BFD session's UUID.
 async fn rows(ovn: &Ovn) -> Uuid {
     let id = Uuid::new_v4;
     let [router, inner, outer, gateway, session, route] = std::array::from_fn(|_| id());
@@ -161,17 +160,17 @@ async fn rows(ovn: &Ovn) -> Uuid {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_router_watches_the_node_and_a_vpc_leaves_by_it() {
+async fn a_router_monitors_the_node_and_a_vpc_egresses_through_it() {
     let machine = Machine::bare().await;
     let ovn = Ovn::start(&machine).await;
-    // The physical network: its gateway, with somebody behind it.
+    // The physical network: its gateway and a host behind it.
     let bridge = support::bridge("br-net1");
     machine.ovs.apply(|view| plan::ensure_bridge(view, &bridge)).await.unwrap();
     let ids = [("ovn-bridge-mappings".to_owned(), "net1:br-net1".to_owned())].into();
     machine.ovs.apply(|view| plan::set_root_external_ids(view, &ids)).await.unwrap();
     wait_view(&machine.ovs, "br-int", |view| view.bridge(BR_INT).is_some()).await;
     let (outside, pod) = (new_namespace(), new_namespace());
-    // OVN answers ARP only to senders of the network; the address behind the gateway is none.
+    // OVN answers ARP only for senders in the network, which the host behind the gateway is not.
     let script = "ip link set lo up; ip addr add 198.51.100.7/32 dev lo; ip addr add 172.18.0.1/24 dev eth0; \
                   echo 2 > /proc/sys/net/ipv4/conf/all/arp_announce; \
                   ip link set eth0 up; ip route add 10.70.0.0/24 via 172.18.0.10";
@@ -195,7 +194,7 @@ async fn a_router_watches_the_node_and_a_vpc_leaves_by_it() {
     let inside = Place::of(&machine.file("netns")).open(OVNEXT).unwrap();
     assert_eq!(addresses(&inside, OVNEXT0).await, [format!("{NODE_IP}/24")]);
 
-    // The agent dies: routers see it, the port stays. It comes back: they see that too.
+    // Routers notice the daemon's crash and its return; the port stays.
     drop(agent);
     wait("down");
     assert_eq!(addresses(&inside, OVNEXT0).await, [format!("{NODE_IP}/24")]);
@@ -204,7 +203,7 @@ async fn a_router_watches_the_node_and_a_vpc_leaves_by_it() {
     ovn.nbctl(&["--wait=hv", "sync"]);
     until(&machine, "traffic leaves again", async || leaves()).await;
 
-    // A graceful end is told at once.
+    // A graceful shutdown is signalled at once.
     nix::sys::signal::kill(
         nix::unistd::Pid::from_raw(agent.0.id().try_into().unwrap()),
         nix::sys::signal::Signal::SIGTERM,
@@ -215,7 +214,7 @@ async fn a_router_watches_the_node_and_a_vpc_leaves_by_it() {
     let _agent = machine.start_agent_with(&flags);
     wait("up");
 
-    // The network's gateway is gone: this router still reaches the node, and is told.
+    // The gateway fails. The local router still reaches the node, but BFD goes down.
     sh(&outside, "ip addr del 172.18.0.1/24 dev eth0");
     wait("down");
     until(&machine, "the silent gateway is told", async || {
@@ -231,7 +230,7 @@ async fn a_router_watches_the_node_and_a_vpc_leaves_by_it() {
     ovn.nbctl(&["--wait=hv", "sync"]);
     until(&machine, "traffic leaves by the gateway that is back", async || leaves()).await;
 
-    // The OvnEip goes, and all of it with it.
+    // Deleting the OvnEip removes everything.
     machine.api.delete("ovn-eips", "", "n1");
     until(&machine, "all is gone", async || {
         let port = machine.ovs.view().interface(OVNEXT0).is_some();
@@ -243,12 +242,12 @@ async fn a_router_watches_the_node_and_a_vpc_leaves_by_it() {
     until(&machine, "nothing leaves", async || !leaves()).await;
 }
 
-/// What is taken away comes back without waiting for the minute's verification.
+/// Drift is repaired without waiting for the resync.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_taken_away_comes_back() {
+async fn drift_is_repaired() {
     let mut machine = Machine::boot().await;
     sh(&machine.gateway, "ip addr add 172.18.0.1/24 dev gw");
-    // Somebody has the address: the node is not ready, and says who.
+    // Another host has the address: the node is not ready and reports its MAC.
     sh(&machine.gateway, &format!("ip addr add {NODE_IP}/24 dev gw"));
     objects(&machine);
     let flags = [netns_flag(&machine)];
@@ -294,7 +293,7 @@ async fn what_is_taken_away_comes_back() {
     let reached = || icmp::ping(&machine.gateway, NODE_IP, 1) == 1;
     until(&machine, "it answers", async || reached()).await;
 
-    // The clean-up of a node takes it along, as does the next one what a first one has left.
+    // `--cleanup` removes the port, including the leftovers of an interrupted run.
     drop(_agent);
     let clean_up = || {
         let (done, said) = machine.run_agent_with(&[flags[0], "--cleanup"]);
@@ -305,7 +304,7 @@ async fn what_is_taken_away_comes_back() {
     clean_up();
     place.make(OVNEXT).unwrap();
     assert!(clean_up().contains("its namespace"));
-    assert!(clean_up().contains("nothing of ours is on this node"));
+    assert!(clean_up().contains("nothing to clean up on this node"));
 }
 
 fn start(node: &Node, cluster: &Arc<Cluster>, place: &Place) -> Exit {
@@ -315,9 +314,9 @@ fn start(node: &Node, cluster: &Arc<Cluster>, place: &Place) -> Exit {
     Exit::new(NodeParts { cluster: cluster.clone(), ..alone }, place.clone())
 }
 
-/// The agent dies after every step of making the port and of taking it away; the next one goes on, or turns back.
+/// Crash after every step of creating and of removing the port; the next daemon continues or reverts.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_agent_dies_after_every_step() {
+async fn the_daemon_dies_after_every_step() {
     let _ = tracing_subscriber::fmt().with_max_level(tracing::Level::WARN).with_test_writer().try_init();
     let node = Node::start().await;
     sh(&node.gateway, "ip addr add 172.18.0.1/24 dev gw");
@@ -343,7 +342,7 @@ async fn the_agent_dies_after_every_step() {
         };
         cluster.ovn_eips.replace(there.then(|| ("n1".into(), eip)).into_iter().collect());
     };
-    // A pass that meets a device on its way says so, and is repeated.
+    // A pass that finds a device in transition fails and is repeated.
     let until_done = async || {
         for _ in 0..20 {
             if start(&node, &cluster, &place).pass().await {
@@ -377,7 +376,7 @@ async fn the_agent_dies_after_every_step() {
                     wanted(false);
                     until_done().await;
                 }
-                // Without a port nobody can tell whose a namespace is; the label, which is not here, says so.
+                // Without a port, only the node label (absent here) shows that the namespace is Weir's.
                 let mut last = start(&node, &cluster, &place);
                 last.clean_up().await.unwrap();
                 assert!(gone(), "{what}");

@@ -52,7 +52,7 @@ fn occupy(ns: &Ns, backend: Backend) {
     }
 }
 
-/// Everybody else's lines, in order.
+/// The foreign lines, in order.
 fn foreign(ns: &Ns, backend: Backend) -> Vec<String> {
     ["iptables", "ip6tables"]
         .iter()
@@ -60,7 +60,7 @@ fn foreign(ns: &Ns, backend: Backend) -> Vec<String> {
         .filter(|line| {
             !["OVN-", "ovn40", "ovn60", "ovn-subnet-gateway"].iter().any(|ours| line.contains(ours))
         })
-        // A table that we are the first to use shows its built-in chains.
+        // A table shows its built-in chains once it is first used.
         .filter(|line| !line.starts_with('*') && !line.starts_with(':') && line != "COMMIT")
         .collect()
 }
@@ -88,7 +88,7 @@ async fn lives_beside_others(backend: Backend) {
     let second = gateway.reconcile(&inputs()).await.unwrap();
     assert!(second.changes.is_empty() && second.problems.is_empty(), "{second:?}");
 
-    // Somebody deletes a rule, a jump, an element, and puts the portals in front.
+    // Delete a rule, a jump and an element, and move kube-proxy's jump to the front.
     let program = format!("iptables-{}", backend.as_str());
     ns.exec(&program, &["-w", "-t", "nat", "-D", "OVN-POSTROUTING", "3"], None);
     ns.exec(
@@ -161,22 +161,22 @@ async fn lives_beside_others(backend: Backend) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn u_62_lives_beside_others_nft() {
+async fn coexists_with_foreign_rules_nft() {
     if may_run() {
         lives_beside_others(Backend::Nft).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn u_62_lives_beside_others_legacy() {
+async fn coexists_with_foreign_rules_legacy() {
     if may_run() {
         lives_beside_others(Backend::Legacy).await;
     }
 }
 
-/// Sets that a rule names can't be destroyed.
+/// Sets that a rule names cannot be destroyed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k_124_what_kube_ovn_left_is_taken_away_without_a_pass() {
+async fn kube_ovn_leftovers_are_removed_without_a_pass() {
     if !may_run() {
         return;
     }
@@ -193,7 +193,7 @@ async fn k_124_what_kube_ovn_left_is_taken_away_without_a_pass() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k_124_nat_rules_of_before_the_chains_go_and_their_likes_elsewhere_stay() {
+async fn legacy_nat_rules_are_removed_and_similar_foreign_ones_stay() {
     if !may_run() {
         return;
     }
@@ -219,7 +219,7 @@ async fn k_124_nat_rules_of_before_the_chains_go_and_their_likes_elsewhere_stay(
         }
         let (is, not) = (format!("-m set --match-set {set}"), format!("-m set ! --match-set {set}"));
         let site = "-A POSTROUTING -o eth9 -j MASQUERADE";
-        // K123c, d and i, and K124: anybody could have written these.
+        // Generic rules that any program could have written.
         let likes = format!(
             "*nat\n-A POSTROUTING ! -s {ip} {is}subnets dst -j MASQUERADE\n\
              -A POSTROUTING -m mark --mark 0x40000/0x40000 -j MASQUERADE\n\
@@ -227,7 +227,7 @@ async fn k_124_nat_rules_of_before_the_chains_go_and_their_likes_elsewhere_stay(
              -A POSTROUTING {not}subnets src {is}local-pod-ip-nat dst -j RETURN\n\
              -A POSTROUTING -o ovn0 -m mark --mark 0x4000/0x4000 -j MASQUERADE\n{site}\nCOMMIT\n"
         );
-        // K123a, b and e.
+        // Rules that only Kube-OVN writes.
         let own = format!(
             "*nat\n-A POSTROUTING {is}subnets-nat src {not}subnets dst -j MASQUERADE\n\
              -A POSTROUTING {is}local-pod-ip-nat src {not}subnets dst -j MASQUERADE\nCOMMIT\n\
@@ -252,7 +252,7 @@ async fn k_124_nat_rules_of_before_the_chains_go_and_their_likes_elsewhere_stay(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn rules_in_the_other_kind_of_iptables_are_taken_out() {
+async fn rules_in_the_other_backend_are_removed() {
     if !may_run() {
         return;
     }
@@ -266,7 +266,7 @@ async fn rules_in_the_other_kind_of_iptables_are_taken_out() {
     assert!(ns.rules("iptables-nft").iter().any(|line| line.contains("-j OVN-MASQUERADE")));
 }
 
-/// The agent's programs with one that refuses input of a pattern.
+/// Tools in which one program rejects input that matches a pattern.
 fn refusing(ns: &Ns, folder: &std::path::Path, program: &str, pattern: &str) -> Tools {
     let script = folder.join(program);
     let text = format!(
@@ -280,7 +280,7 @@ fn refusing(ns: &Ns, folder: &std::path::Path, program: &str, pattern: &str) -> 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_fails_is_told_and_the_rest_is_done() {
+async fn a_failure_is_reported_and_the_rest_is_applied() {
     if !may_run() {
         return;
     }
@@ -308,7 +308,7 @@ async fn what_fails_is_told_and_the_rest_is_done() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_hosts_kind_of_iptables_is_found() {
+async fn the_iptables_backend_is_detected() {
     if !may_run() {
         return;
     }
@@ -346,7 +346,7 @@ async fn refuses_and_translates(backend: Backend) {
         {
             assert_eq!(refused(&wires.pod, ip, port), forbidden, "{ip} {port}");
         }
-        // A host that is no node may have a service on the same port.
+        // A host that is not a node may serve the same port.
         for ip in ["172.30.0.99", "fd00:172::99"] {
             assert!(!refused(&wires.pod, ip, port), "{ip} {port}");
         }
@@ -355,7 +355,7 @@ async fn refuses_and_translates(backend: Backend) {
         assert!(!refused(&wires.node, "172.30.0.12", port));
         assert!(!refused(&wires.node, "100.64.0.2", port));
     }
-    // A pod that claims another source gets no further: what counts is where its packets come from.
+    // Spoofing the source does not help, as the rule matches the input interface.
     wires.pod.ip("addr add 203.0.113.7/32 dev eth0");
     wires.node.ip("route add 203.0.113.7/32 dev ovn0");
     let with_source = |ns: &Ns, source: &'static str, ip: &'static str, port: u16| {
@@ -373,7 +373,7 @@ async fn refuses_and_translates(backend: Backend) {
     for ip in ["172.30.0.11", "172.30.0.12"] {
         assert_eq!(claimed(ip, 6642), Err(ErrorKind::ConnectionRefused), "{ip}");
     }
-    // Somebody makes a Subnet of the nodes' own network and forgets its vlan: nodes go on among themselves.
+    // A Subnet that covers the node network but lacks its vlan does not cut nodes off.
     let mut wrong = inputs();
     wrong.subnets.push(SubnetInput {
         name: "flat".into(),
@@ -397,7 +397,7 @@ async fn refuses_and_translates(backend: Backend) {
     assert!(refused(&wires.pod, "172.30.0.12", 6641));
     assert_eq!(claimed("172.30.0.12", 6642), Err(ErrorKind::ConnectionRefused));
     assert_eq!(gateway.reconcile(&inputs()).await.unwrap().problems, Vec::<String>::new());
-    // What leaves has the node's address.
+    // Egress is masqueraded to the node's address.
     let listener = wires.outside.listen(7000);
     for (target, source) in [("172.30.0.99", "172.30.0.11"), ("fd00:172::99", "fd00:172::11")] {
         let _stream = wires.pod.connect(target.parse().unwrap(), 7000).unwrap();
@@ -407,21 +407,21 @@ async fn refuses_and_translates(backend: Backend) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn u_65_refuses_and_translates_nft() {
+async fn blocks_ports_and_masquerades_nft() {
     if may_run() {
         refuses_and_translates(Backend::Nft).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn u_65_refuses_and_translates_legacy() {
+async fn blocks_ports_and_masquerades_legacy() {
     if may_run() {
         refuses_and_translates(Backend::Legacy).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k_111_routes_to_pods_are_kept() {
+async fn routes_to_pods_are_kept() {
     if !may_run() {
         return;
     }
@@ -437,7 +437,7 @@ async fn k_111_routes_to_pods_are_kept() {
     node.ip("route add 10.77.0.0/16 via 100.64.0.1 dev ovn0 proto static");
     let netlink = Netlink::in_namespace(&node.handle()).await.unwrap();
     let mut gateway = Gateway::with_backend(node.tools(), Some(netlink), Backend::Nft);
-    // The wiring's own host routes have no gateway: connected ones, not ours to delete.
+    // The topology's own host routes are connected routes and must stay.
     let report = gateway.reconcile(&inputs).await.unwrap();
     assert_eq!(report.problems, Vec::<String>::new());
     assert_eq!(report.changes.routes_deleted, ["10.77.0.0/16".parse().unwrap()]);
@@ -456,7 +456,7 @@ async fn k_111_routes_to_pods_are_kept() {
 }
 
 #[test]
-fn forwarding_keeps_what_routers_say() {
+fn forwarding_keeps_router_advertisements() {
     if !may_run() {
         return;
     }

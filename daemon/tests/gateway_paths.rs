@@ -1,5 +1,5 @@
-//! Ways through the gateway with real packets: external egress gateways, centralized subnets, the node-local DNS cache,
-//! underlay pods, counters; and what a small change costs.
+//! Gateway paths with real packets: external egress, centralized subnets, node-local DNS, underlay pods and
+//! counters.
 
 use std::io::ErrorKind;
 use std::net::{IpAddr, TcpListener};
@@ -26,7 +26,7 @@ fn arrives_as(from: &Ns, listener: &TcpListener, target: &str) -> IpAddr {
     listener.accept().unwrap().1.ip().to_canonical()
 }
 
-/// The default subnet with what leaves going to the host that is no node.
+/// The default subnet with the external host as its egress gateway.
 fn with_egress(distributed: bool, pods: &[&str]) -> Inputs {
     let mut inputs = inputs();
     let subnet = &mut inputs.subnets[0];
@@ -43,7 +43,7 @@ fn with_egress(distributed: bool, pods: &[&str]) -> Inputs {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k_112_k_130_external_egress_goes_to_its_gateway_untranslated() {
+async fn external_egress_goes_to_its_gateway_untranslated() {
     if !may_run() {
         return;
     }
@@ -59,7 +59,7 @@ async fn k_112_k_130_external_egress_goes_to_its_gateway_untranslated() {
     }
     let listener = wires.outside.listen(7000);
     let mut gateway = gateway(node, Backend::Nft).await;
-    // Rules as Kube-OVN leaves them: without a protocol, one of a subnet that is gone with a mark of ours.
+    // Kube-OVN's rules have no protocol; one more with Weir's protocol belongs to a deleted subnet.
     let inputs_before = with_egress(true, &["10.16.0.5", "fd00:10:16::5"]);
     let report = gateway.reconcile(&inputs_before).await.unwrap();
     assert_eq!(report.problems, Vec::<String>::new());
@@ -73,7 +73,7 @@ async fn k_112_k_130_external_egress_goes_to_its_gateway_untranslated() {
     }
     assert!(gateway.reconcile(&inputs_before).await.unwrap().changes.is_empty());
 
-    // K130: what somebody deletes comes back; somebody's own rule stays.
+    // Deleted rules are restored and a foreign rule stays.
     node.ip("rule del priority 900 from 10.16.0.5 lookup 1000");
     node.ip("-6 route del default table 1000");
     node.ip("rule add priority 800 from 10.16.0.77 lookup 1000");
@@ -87,7 +87,7 @@ async fn k_112_k_130_external_egress_goes_to_its_gateway_untranslated() {
     assert!(node.ip("rule show").contains("from 10.16.0.0/16 lookup 1000"));
     assert_eq!(arrives_as(&wires.pod, &listener, "203.0.113.1"), "10.16.0.5".parse::<IpAddr>().unwrap());
 
-    // The subnet changes while the agent is down: its successor finds what is left by its mark.
+    // The subnet changes while the daemon is down; the leftovers are found by their protocol.
     let mut successor = self::gateway(node, Backend::Nft).await;
     let report = successor.reconcile(&inputs()).await.unwrap();
     assert_eq!(report.problems, Vec::<String>::new());
@@ -100,7 +100,7 @@ async fn k_112_k_130_external_egress_goes_to_its_gateway_untranslated() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_egress_gateway_out_of_reach_is_told_with_a_remedy() {
+async fn an_unreachable_egress_gateway_is_reported_with_a_remedy() {
     if !may_run() {
         return;
     }
@@ -123,13 +123,13 @@ async fn an_egress_gateway_out_of_reach_is_told_with_a_remedy() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k_112_routes_of_an_earlier_process_are_found_without_a_rule() {
+async fn routes_of_an_earlier_process_are_found_without_a_rule() {
     if !may_run() {
         return;
     }
     let wires = Wires::new();
     let node = &wires.node;
-    // As Kube-OVN and older agents made it, beside somebody's own table.
+    // As Kube-OVN and older versions created it, next to a foreign table.
     node.ip("route add default via 172.30.0.99 table 1000 proto static");
     node.ip("-6 route add default via fd00:172::99 table 1000 proto static");
     node.ip("route add default via 172.30.0.99 table 2000 proto static");
@@ -150,7 +150,7 @@ async fn k_112_routes_of_an_earlier_process_are_found_without_a_rule() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k_123i_a_centralized_subnet_leaves_with_its_own_address() {
+async fn a_centralized_subnet_uses_its_designated_address() {
     if !may_run() {
         return;
     }
@@ -255,7 +255,7 @@ async fn nat_policies_are_first_match() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k_120b_pods_reach_the_dns_cache_of_their_node() {
+async fn pods_reach_the_dns_cache_of_their_node() {
     if !may_run() {
         return;
     }
@@ -311,14 +311,14 @@ async fn underlay_pods_are_refused(backend: Backend) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn u_65_underlay_pods_are_refused_nft() {
+async fn underlay_pods_are_refused_nft() {
     if may_run() {
         underlay_pods_are_refused(Backend::Nft).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn u_65_underlay_pods_are_refused_legacy() {
+async fn underlay_pods_are_refused_legacy() {
     if may_run() {
         underlay_pods_are_refused(Backend::Legacy).await;
     }
@@ -411,21 +411,21 @@ async fn one_subnet_costs_its_own_entries(backend: Backend) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k_124_one_subnet_costs_its_own_entries_nft() {
+async fn one_subnet_costs_its_own_entries_nft() {
     if may_run() {
         one_subnet_costs_its_own_entries(Backend::Nft).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k_124_one_subnet_costs_its_own_entries_legacy() {
+async fn one_subnet_costs_its_own_entries_legacy() {
     if may_run() {
         one_subnet_costs_its_own_entries(Backend::Legacy).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k_120_k_122_the_kernel_counts_as_many_references_as_there_are_rules() {
+async fn the_kernel_counts_as_many_references_as_there_are_rules() {
     if !may_run() {
         return;
     }
@@ -443,8 +443,8 @@ async fn k_120_k_122_the_kernel_counts_as_many_references_as_there_are_rules() {
             let used = rules.matches(&format!("--match-set {name} ")).count();
             assert_eq!(references.trim().parse::<usize>().unwrap(), used, "{name}");
             let header = listed.lines().find(|line| line.starts_with("Header: ")).unwrap();
-            assert!(header.contains("family inet hashsize 1024 maxelem 1048576"), "K121: {header}");
-            // K120c: kept for rules of older versions, always empty and used by none of ours.
+            assert!(header.contains("family inet hashsize 1024 maxelem 1048576"), "{header}");
+            // Kept for rules of older versions; always empty and unused.
             assert_eq!(used == 0, set == "local-pod-ip-nat", "{name}: {used}");
         }
         let empty = ns.exec("ipset", &["save", "ovn40local-pod-ip-nat"], None);
@@ -453,7 +453,7 @@ async fn k_120_k_122_the_kernel_counts_as_many_references_as_there_are_rules() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k_111_nodes_and_pods_reach_each_other() {
+async fn nodes_and_pods_reach_each_other() {
     if !may_run() {
         return;
     }

@@ -1,5 +1,5 @@
-//! What somebody deletes or changes by hand comes back within seconds, without waiting for the minute's verification: one
-//! test for each kind of object, on the whole agent with the real OVS. Here: what the host and its files have; `heal_switch.rs` has the switch's rows and devices.
+//! Drift repair of host state and files: each kind of external change is reverted within seconds, without waiting
+//! for the resync. `drift_ovs.rs` covers OVS.
 
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -35,7 +35,7 @@ async fn rules_heal(machine: &Machine, kind: &str) {
         ("an exchanged rule", format!("{tool} -t filter -R OVN-OUTPUT 1 {exchanged}")),
         ("all rules of a chain", format!("{tool} -t filter -F OVN-FORWARD")),
         ("a jump", format!("{tool} -t filter {}", jump.replace('"', "'"))),
-        // As a tool does that takes the whole table for its own.
+        // As a tool that rewrites the whole table would.
         ("all of a table", format!("printf '*nat\\nCOMMIT\\n' | iptables-{kind}-restore -w 30")),
     ] {
         let done = machine
@@ -48,15 +48,15 @@ async fn rules_heal(machine: &Machine, kind: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k_079_rules_and_chains_heal_nft() {
+async fn rules_and_chains_are_restored_nft() {
     let (machine, _agent) = node().await;
     rules_heal(&machine, "nft").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k_079_rules_and_chains_heal_legacy() {
+async fn rules_and_chains_are_restored_legacy() {
     let (machine, _agent) = node_after(|machine| {
-        // By kubelet's hint this is a host of the older kind.
+        // The kubelet's hint chain selects the legacy backend.
         run(&machine.namespace, "iptables-legacy -w 30 -t mangle -N KUBE-KUBELET-CANARY");
     })
     .await;
@@ -64,7 +64,7 @@ async fn k_079_rules_and_chains_heal_legacy() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k_120_sets_heal() {
+async fn ipsets_are_restored() {
     let (machine, _agent) = node().await;
     let has = |set: &str, entry: &str| run(&machine.namespace, &format!("ipset list {set}")).contains(entry);
     assert!(has("ovn40subnets", "10.16.0.0/16"));
@@ -81,7 +81,7 @@ async fn k_120_sets_heal() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn settings_heal() {
+async fn sysctls_are_restored() {
     let (machine, _agent) = node().await;
     for (path, wrong, right) in [
         ("net/ipv4/ip_forward", "0", "1"),
@@ -99,7 +99,7 @@ async fn settings_heal() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k_111_routes_heal() {
+async fn routes_are_restored() {
     let (machine, _agent) = node().await;
     let host = &machine.host.netlink;
     let find = async || {
@@ -116,11 +116,11 @@ async fn k_111_routes_heal() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k_061_addresses_and_the_link_of_ovn0_heal() {
+async fn ovn0_addresses_and_link_are_restored() {
     let (machine, _agent) = node().await;
     let host = &machine.host.netlink;
     let link = host.require_link("ovn0").await.unwrap();
-    assert_eq!((link.tx_queue_len, link.mtu), (1000, 1400), "K062, K060");
+    assert_eq!((link.tx_queue_len, link.mtu), (1000, 1400));
     let nets = ["100.64.0.2/16", "fd00:100::2/112"];
     assert_eq!(addresses(&machine.namespace, "ovn0").await, nets);
     host.delete_address(link.index, nets[0].parse().unwrap()).await.unwrap();
@@ -142,7 +142,7 @@ async fn k_061_addresses_and_the_link_of_ovn0_heal() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k_004_socket_and_configuration_heal() {
+async fn socket_and_configuration_are_restored() {
     let (machine, _agent) = node().await;
     let conflist = machine.file("net.d/01-kube-ovn.conflist");
     heals(&machine, "the configuration's installation", async || conflist.exists()).await;
@@ -157,7 +157,7 @@ async fn k_004_socket_and_configuration_heal() {
     heals(&machine, "the socket", async || tokio::net::UnixStream::connect(&socket).await.is_ok()).await;
 }
 
-/// Seconds of processor time of the agent, and of the programs that it has run.
+/// Seconds of processor time of the daemon, and of the programs that it has run.
 fn cpu(agent: &Process) -> (f64, f64) {
     let text = std::fs::read_to_string(format!("/proc/{}/stat", agent.0.id())).unwrap();
     let fields: Vec<f64> =
@@ -181,7 +181,7 @@ async fn a_quiet_node_costs_next_to_nothing_and_writes_nothing() {
     let counts = async || {
         (count("ovs_client_request_latency_milliseconds_count").await, count("weir_host_changes_total").await)
     };
-    // What follows from the start and the ADD.
+    // Let the work caused by startup and the ADD finish.
     heals(&machine, "silence", async || {
         let before = counts().await;
         tokio::time::sleep(Duration::from_secs(4)).await;
@@ -199,6 +199,6 @@ async fn a_quiet_node_costs_next_to_nothing_and_writes_nothing() {
     );
     assert_eq!(counts().await, writes);
     assert_eq!(machine.api.writes(), api);
-    // A twentieth of a processor would be a loop that runs free.
+    // 5% of a CPU would indicate a busy loop.
     assert!(after.0 - before.0 < took / 20.0, "{before:?} {after:?}");
 }

@@ -1,5 +1,5 @@
-//! What somebody deletes or changes by hand comes back within seconds, without waiting for the minute's verification: one
-//! test for each kind of object, on the whole agent with the real OVS. Here: rows and devices of the switch.
+//! Drift repair of OVS rows and devices: each kind of external change is reverted within seconds, without waiting
+//! for the resync.
 
 use std::time::Duration;
 
@@ -25,7 +25,7 @@ fn update_ids(row: &Interface, pairs: &[(&str, &str)]) -> Vec<Operation> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k_158_a_pods_port_heals() {
+async fn a_pod_port_is_restored() {
     let (machine, _agent) = node().await;
     let (_pod, namespace, request, port) = plugged(&machine, &[]).await;
     let row = || machine.ovs.view().interface(&port);
@@ -40,7 +40,7 @@ async fn k_158_a_pods_port_heals() {
     .await;
     assert!(answers(&namespace, "eth0", "10.16.0.1").await);
 
-    // Also with marks by which it would be another interface's.
+    // Even with external IDs that name another interface.
     let (other, ours) = (("iface-id", "other"), ("vendor", "kube-ovn"));
     for marks in [
         &[other, ours][..],
@@ -59,14 +59,14 @@ async fn k_158_a_pods_port_heals() {
     theirs.push(("container_id", "other"));
     machine.ovs.commit(update_ids(&row().unwrap(), &theirs)).await.unwrap();
     heals(&machine, "its container", async || row().is_some_and(|row| ids(&row) == before)).await;
-    // What we take away ourselves stays away.
+    // A port removed by DEL is not restored.
     machine.del(&request).await;
     tokio::time::sleep(Duration::from_secs(3)).await;
     assert!(row().is_none());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k_058_the_nodes_port_heals() {
+async fn the_node_port_is_restored() {
     let (machine, _agent) = node().await;
     machine.ovs.commit(remove_port(&machine.ovs.view(), "ovn0")).await.unwrap();
     let nets = ["100.64.0.2/16", "fd00:100::2/112"];
@@ -86,7 +86,7 @@ async fn k_058_the_nodes_port_heals() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k_070_a_pods_veth_heals() {
+async fn a_pod_veth_is_restored() {
     let (machine, _agent) = node().await;
     let (_pod, namespace, _, port) = plugged(&machine, &[]).await;
     let nets = addresses(&namespace, "eth0").await;
@@ -101,7 +101,7 @@ async fn k_070_a_pods_veth_heals() {
         .await;
 }
 
-/// Whether a pod's device works; the answer of a gateway would be by the pods' switch alone.
+/// Whether a pod's device has carrier.
 async fn has_carrier(namespace: &Namespace) -> bool {
     let inside = Netlink::in_namespace(namespace).await.unwrap();
     inside.link("eth0").await.unwrap().is_some_and(|link| link.running)
@@ -119,7 +119,7 @@ async fn internal(machine: &Machine, pairs: &[(&str, &str)]) -> (PodFacts, Names
     (pod, namespace)
 }
 
-/// D73: what somebody writes into the annotations of a running pod does not cost it its network.
+/// Edits to a running pod's annotations do not cost it its network.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_pod_with_wrong_annotations_keeps_its_network() {
     let (mut machine, _agent) = node().await;
@@ -149,7 +149,7 @@ async fn a_pod_with_wrong_annotations_keeps_its_network() {
     // The pair is up before its row is written.
     heals(&machine, "limits as before", async || limited(&machine.ovs.view()) == as_before).await;
     for round in ["1", "2"] {
-        // It sees the port whole in between: whatever changes in the switch makes it look.
+        // Any OVS change triggers a scan, so the daemon sees the intact port in between.
         let ids = [("round".to_owned(), round.to_owned())].into();
         machine.ovs.apply(|view| daemon::ovs::plan::set_root_external_ids(view, &ids)).await.unwrap();
         tokio::time::sleep(Duration::from_secs(1)).await;
@@ -172,9 +172,9 @@ async fn a_pod_with_wrong_annotations_keeps_its_network() {
     heals(&machine, "the internal port", async || has_carrier(&second_namespace).await).await;
 }
 
-/// The agent was away while a pair was deleted and the switch restarted; and the API server is slow to list the pods.
+/// The daemon was away while a pair was deleted and OVS restarted; and the API server is slow to list the pods.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_broke_while_the_agent_was_away_heals_as_soon_as_pods_are_known() {
+async fn damage_during_downtime_is_repaired_once_pods_are_listed() {
     let (mut machine, agent) = node().await;
     let (_pod, namespace, _, port) = plugged(&machine, &[]).await;
     let (_second, second_namespace) = internal(&machine, &[]).await;
@@ -186,7 +186,7 @@ async fn what_broke_while_the_agent_was_away_heals_as_soon_as_pods_are_known() {
     let asked = machine.api.queries("subnets").len();
     let _agent = machine.start_agent();
     heals(&machine, "the agent is there", async || machine.api.queries("subnets").len() > asked).await;
-    // Long enough for a first look at everything, and for one at what is lost.
+    // Long enough for the first repair pass and for orphan cleanup.
     tokio::time::sleep(Duration::from_secs(4)).await;
     assert!(machine.ovs.view().interface(&port).is_some(), "nobody is gone before pods are known");
     machine.api.release("pods");
@@ -195,7 +195,7 @@ async fn what_broke_while_the_agent_was_away_heals_as_soon_as_pods_are_known() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k_160_disciplines_heal_on_both_ends() {
+async fn qdiscs_are_restored_on_both_ends() {
     let (machine, _agent) = node().await;
     let (_pod, namespace, _, port) =
         plugged(&machine, &[("ingress_rate", "20"), ("egress_rate", "10")]).await;
@@ -225,7 +225,7 @@ async fn k_160_disciplines_heal_on_both_ends() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k_162_rows_of_limits_heal() {
+async fn qos_rows_are_restored() {
     let (machine, _agent) = node().await;
     let (_pod, _namespace, _, port) =
         plugged(&machine, &[("ingress_rate", "20"), ("egress_rate", "10")]).await;
@@ -242,7 +242,7 @@ async fn k_162_rows_of_limits_heal() {
     heals(&machine, "the rows", async || state().as_ref() == Some(&right)).await;
     let view = machine.ovs.view();
     let (row, of_port) = (view.interface(&port).unwrap(), view.port(&port).unwrap().uuid);
-    // The only QoS and Queue, whichever they are by then: healing may make them anew.
+    // The only QoS and Queue rows; a repair may recreate them.
     let nothing = || Value::uuids(Vec::<ovsdb::Uuid>::new());
     for (what, operation) in [
         (
@@ -265,7 +265,7 @@ async fn k_162_rows_of_limits_heal() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k_171_mirror_rows_heal() {
+async fn mirror_rows_are_restored() {
     let (machine, _agent) = node().await;
     plugged(&machine, &[("mirror", "true")]).await;
     let members = || {
@@ -287,7 +287,7 @@ async fn k_171_mirror_rows_heal() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k_052_the_nodes_identity_heals() {
+async fn the_node_identity_is_restored() {
     let (machine, _agent) = node().await;
     machine
         .api

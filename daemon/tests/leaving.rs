@@ -1,5 +1,4 @@
-//! What a person does to a node with an agent: looks at it before, removes files of ours while it runs, changes the
-//! log's level, and takes Weir off it for good.
+//! Operator actions on a node: `--check`, deleting the daemon's files, changing the log level and `--cleanup`.
 
 use std::process::{Command, Stdio};
 use std::time::Duration;
@@ -20,15 +19,14 @@ fn on_node(machine: &Machine, script: &'static str) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
-/// Every rule, chain and set of the host, in order. The empty built-in chains that the system's tools make when they
-/// first look at a table are left out.
+/// Every rule, chain and set of the host, in order, without the empty built-in chains that listing a table creates.
 const FIREWALL: &str =
     "for save in iptables-nft-save ip6tables-nft-save; do $save | grep -E '^-A|^:.* - '; done; ipset save";
-/// Routes and the rules that choose among their tables. Of link-local prefixes each link has one; the kernel lists them in
-/// the order in which links got IPv6, which a NIC in a bridge is without.
+/// Routes and policy rules. The order of link-local prefixes depends on when each link got IPv6, which a bridged NIC
+/// lacks.
 const ROUTES: &str = "ip route; ip -6 route | sed 's/ expires.*//' | grep -v ^fe80; ip -6 route | grep ^fe80 | sort; \
     ip rule; ip -6 rule";
-/// Somebody else's rules, among them some in the chains that ours hook into.
+/// Foreign rules, including some in the chains that Weir hooks into.
 const FOREIGN: &str = "iptables-nft -t nat -A POSTROUTING -s 192.0.2.0/24 -j MASQUERADE && \
     iptables-nft -t filter -N SITE && iptables-nft -A FORWARD -j SITE && iptables-nft -A SITE -s 192.0.2.1 -j DROP && \
     ip6tables-nft -A INPUT -s 2001:db8::/32 -j ACCEPT && \
@@ -45,7 +43,7 @@ async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_is_looked_at_served_and_left_as_it_was() {
+async fn a_node_is_checked_served_and_cleaned_up() {
     let machine = Machine::boot().await;
     let (fit, table) = machine.run_agent("--check");
     assert!(fit, "{table}");
@@ -62,7 +60,7 @@ async fn a_node_is_looked_at_served_and_left_as_it_was() {
     assert!(answers(&namespace, "eth0", "10.16.0.1").await);
     until("rules of ours", async || on_node(&machine, FIREWALL).contains("OVN-")).await;
 
-    // Files that somebody removes come back, and calls go on.
+    // Deleted files are restored and calls keep working.
     let (socket, conflist) = (machine.file("cni.sock"), machine.file("net.d/01-kube-ovn.conflist"));
     until("the configuration", async || conflist.exists()).await;
     std::fs::remove_file(&socket).unwrap();
@@ -80,12 +78,12 @@ async fn a_node_is_looked_at_served_and_left_as_it_was() {
     assert_eq!(machine.ask("log", json!({})).await["filter"], "info,daemon=trace");
     assert_eq!(machine.ask("log", json!({"filter": ""})).await["filter"], "info,daemon=debug");
 
-    // An agent that serves would make everything again.
+    // A running daemon would recreate everything.
     let (left, why) = machine.run_agent("--cleanup");
-    assert!(!left && why.contains("the agent still serves"), "{why}");
+    assert!(!left && why.contains("the daemon is still serving"), "{why}");
     drop(agent);
     std::fs::create_dir_all(machine.file("bin")).unwrap();
-    // It died while it made a pair again, or before that.
+    // Leftovers of an interrupted repair or ADD.
     let veth = Veth { name: "0011223344ff_h", peer: "eth7", peer_mac: None, peer_namespace: None, mtu: None };
     machine.host.netlink.add_veth(&veth).await.unwrap();
     let notes =
@@ -113,7 +111,7 @@ async fn a_node_is_looked_at_served_and_left_as_it_was() {
     assert!(view.interface("gw-port").is_some(), "not ours");
     assert!(!conflist.exists() && !socket.exists() && !machine.file("bin/kube-ovn").exists());
     assert!(machine.file("bin/portmap").exists(), "the node's");
-    // Somebody else's port has the mirror's name, on a bridge of theirs.
+    // A foreign port with the mirror's name, on a foreign bridge.
     let theirs = support::bridge("br-site");
     machine.ovs.apply(|view| plan::ensure_bridge(view, &theirs)).await.unwrap();
     let port = PortSpec {
@@ -124,12 +122,12 @@ async fn a_node_is_looked_at_served_and_left_as_it_was() {
     };
     machine.ovs.apply(|view| plan::ensure_port(view, &port)).await.unwrap();
     let (left, told) = machine.run_agent("--cleanup");
-    assert!(left && told.contains("nothing of ours is on this node"), "{told}");
+    assert!(left && told.contains("nothing to clean up on this node"), "{told}");
     assert!(machine.ovs.view().port_names("br-site").contains("mirror0"), "not ours");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn pairs_without_a_port_go_and_those_of_others_stay() {
+async fn cleanup_removes_stray_pairs_and_keeps_foreign_ones() {
     let machine = Machine::boot().await;
     on_node(
         &machine,
@@ -146,12 +144,12 @@ async fn pairs_without_a_port_go_and_those_of_others_stay() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn contradicting_flags_end_the_start_with_the_remedy() {
+async fn contradictory_flags_fail_startup_with_a_remedy() {
     let machine = Machine::boot().await;
     for (argument, word) in [
-        ("--iface=eth[", "no regular expression"),
+        ("--iface=eth[", "not a regular expression"),
         ("--cni-conf-name=kube-ovn.txt", "does not end in .conflist"),
-        ("--mirror-iface=br-int", "another purpose"),
+        ("--mirror-iface=br-int", "reserved port name"),
     ] {
         let (started, why) = machine.run_agent(argument);
         assert!(!started && (machine.log() + &why).contains(word), "{argument}: {why}");

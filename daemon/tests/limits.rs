@@ -14,7 +14,7 @@ use crate::support::rates::{
 use crate::support::{Node, new_namespace, request, routed_pod, wait_view};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn k_160_k_163_rates_hold_both_ways_and_change_while_the_pod_lives() {
+async fn rates_hold_both_ways_and_change_while_the_pod_lives() {
     let node = Node::start().await;
     let _controller = node.play_ovn_controller();
     let _keeper = keep(&node.plugger, &[]);
@@ -66,7 +66,7 @@ async fn k_160_k_163_rates_hold_both_ways_and_change_while_the_pod_lives() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k_113_a_change_while_the_daemon_was_down_is_made_up_for() {
+async fn a_change_during_downtime_is_applied() {
     let node = Node::start().await;
     let _controller = node.play_ovn_controller();
     let (mut pod, namespace) = (routed_pod(2), new_namespace());
@@ -76,7 +76,7 @@ async fn k_113_a_change_while_the_daemon_was_down_is_made_up_for() {
     let name = names::host_nic(&request.container_id, "eth0");
     node.plugger.add(&request).await.unwrap();
     assert_eq!(root_qdisc(&namespace).await.as_deref(), Some("tbf"));
-    // Down: the annotation changes, and somebody takes the shaper away.
+    // While the daemon is down, the annotation changes and the shaper is deleted.
     annotate(&mut pod, &[("egress_rate", "40"), ("ingress_rate", "3")]);
     node.route_pod(&pod);
     let inside = Netlink::in_namespace(&namespace).await.unwrap();
@@ -103,7 +103,7 @@ async fn k_113_a_change_while_the_daemon_was_down_is_made_up_for() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_limit_that_the_kernel_lacks_is_said_to_be_missing() {
+async fn a_limit_that_the_kernel_lacks_is_reported_as_missing() {
     let node = Node::start().await;
     let _controller = node.play_ovn_controller();
     let (mut pod, namespace) = (routed_pod(3), new_namespace());
@@ -118,9 +118,9 @@ async fn a_limit_that_the_kernel_lacks_is_said_to_be_missing() {
         view.qos(&qos).cloned()
     };
     let first = row().unwrap();
-    assert_eq!(first.str("type"), Some("linux-netem"), "the contract's row is there in any case");
+    assert_eq!(first.str("type"), Some("linux-netem"), "the QoS row is there in any case");
     assert_eq!(first.map_get("other_config", "latency"), Some("20000"));
-    // The switch may need time, or to be told again: the keeper has it.
+    // OVS may need time or a rewrite, which the reconciler provides.
     let _keeper = keep(&node.plugger, &[]);
     until("the verdict", async || effect(&node, &name).is_some()).await;
     // Whether this kernel can do it, asked of the kernel itself.
@@ -135,7 +135,7 @@ async fn a_limit_that_the_kernel_lacks_is_said_to_be_missing() {
         assert!(matches!(&ingress, Hold::Missing(reason) if reason.contains("sch_netem")), "{ingress:?}");
         assert!(node.plugger.metrics.render().contains("direction=\"ingress\",mechanism=\"missing\"} 1"));
     }
-    // Other values: the switch lets go of the old ones first, or the kernel would keep them.
+    // New values take two steps, or the kernel would keep the old ones.
     let asked = || node.ovs.view().configurations().0;
     let before = asked();
     annotate(&mut pod, &[("latency", "30")]);
@@ -148,7 +148,7 @@ async fn a_limit_that_the_kernel_lacks_is_said_to_be_missing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_qdisc_of_the_pods_own_is_left_alone_and_told_of() {
+async fn a_foreign_qdisc_in_the_pod_is_kept_and_reported() {
     let node = Node::on("netdev").await;
     let _controller = node.play_ovn_controller();
     let (mut pod, namespace) = (routed_pod(4), new_namespace());
@@ -173,7 +173,7 @@ async fn a_qdisc_of_the_pods_own_is_left_alone_and_told_of() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn k_157_k_160_an_internal_port_is_limited_where_it_can_be() {
+async fn an_internal_port_is_limited_where_it_can_be() {
     let node = Node::start().await;
     let _controller = node.play_ovn_controller();
     let _keeper = keep(&node.plugger, &[]);
@@ -185,7 +185,7 @@ async fn k_157_k_160_an_internal_port_is_limited_where_it_can_be() {
     node.plugger.add(&request).await.unwrap();
     assert_eq!(effect(&node, &name), Some(Effect { egress: Hold::PodShaper, ingress: Hold::Unlimited }));
     let first = mbits(&namespace, &node.gateway, "10.16.0.1");
-    // While the pod lives; what comes in nothing can hold back, and that is said.
+    // Change it while the pod runs. Ingress cannot be shaped, which is reported.
     annotate(&mut pod, &[("egress_rate", "30"), ("ingress_rate", "20")]);
     node.route_pod(&pod);
     until("the new limits", async || {
@@ -201,7 +201,7 @@ async fn k_157_k_160_an_internal_port_is_limited_where_it_can_be() {
     assert_eq!(
         view.qos(&qos).unwrap().map_get("other_config", "max-rate"),
         Some("20000000"),
-        "K162: the rows are there"
+        "the rows are there"
     );
     pod.annotations.retain(|key, _| !key.contains("_rate"));
     node.route_pod(&pod);
@@ -222,7 +222,7 @@ fn received(namespace: &Namespace, link: &'static str) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k_171_a_pods_traffic_is_mirrored_when_it_asks_and_after_restarts() {
+async fn a_pods_traffic_is_mirrored_when_it_asks_and_after_restarts() {
     let node = Node::start().await;
     let _controller = node.play_ovn_controller();
     let keeper = keep(&node.plugger, &[]);
@@ -258,7 +258,7 @@ async fn k_171_a_pods_traffic_is_mirrored_when_it_asks_and_after_restarts() {
     assert_eq!(icmp::ping(&quiet, "10.16.0.1", 20), 20);
     assert!(received(&node.namespace, "mirror0") < before + 20, "the other pod is not mirrored");
 
-    // A restart of the agent: membership stays, and is not even written.
+    // A restart of the daemon: membership stays, and is not even written.
     drop(keeper);
     let cfg = node.server.socket().to_owned();
     assert!(cfg.exists());
@@ -273,7 +273,7 @@ async fn k_171_a_pods_traffic_is_mirrored_when_it_asks_and_after_restarts() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k_171_all_traffic_is_mirrored_when_the_flag_says_so() {
+async fn all_traffic_is_mirrored_when_the_flag_says_so() {
     let node = Node::start().await;
     let _controller = node.play_ovn_controller();
     let _keeper = keep(&node.plugger, &["--enable-mirror=true", "--mirror-iface=tap0"]);

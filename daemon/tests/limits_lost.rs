@@ -1,5 +1,4 @@
-//! Limits where something is not as the agent left it: filters of others, a switch that hangs, namespaces and pods that
-//! are gone. Against a real ovs-vswitchd.
+//! QoS under external interference: foreign filters, a hanging OVS, deleted namespaces and pods.
 
 use std::time::Duration;
 
@@ -36,7 +35,7 @@ async fn a_filter_that_does_not_police_is_no_limit() {
     let end = End::Pod(PodEnd { netlink: &inside, index, mtu: 1400 });
     let look = async || hold(&host.netlink, Some(&link), end, false, &wanted).await.unwrap().egress;
     assert_eq!(look().await, Hold::PodShaper, "nothing polices");
-    // Somebody else's, of all packets.
+    // A foreign filter that matches all packets.
     tc(&outside, "qdisc add dev a_h ingress");
     tc(
         &outside,
@@ -69,14 +68,14 @@ async fn a_pod_that_is_gone_is_counted_no_more() {
     assert_eq!(counted(), 0);
 }
 
-/// What the port's shaper is told to hold.
+/// The rate configured for the port's shaper.
 fn max_rate(view: &View, port: &str) -> Option<String> {
     let qos = view.port(port)?.get("qos")?.set_uuids().next()?;
     view.qos(&qos)?.map_get("other_config", "max-rate").map(str::to_owned)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_switch_that_hangs_is_waited_for_and_the_change_told_once() {
+async fn a_hanging_ovs_is_waited_for_and_the_change_reported_once() {
     let node = Node::start().await;
     let _controller = node.play_ovn_controller();
     let (mut pod, namespace) = (routed_pod(2), new_namespace());
@@ -115,9 +114,9 @@ async fn a_switch_that_hangs_is_waited_for_and_the_change_told_once() {
     assert!(matches!(about[..], [(reason, _)] if reason == "PodQoSUpdated"), "{told:?}");
 }
 
-/// They hold, whatever happens to them: also for an agent that never read what was asked for before.
+/// The limits stay enforced, even by a daemon that never saw the valid annotation.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn limits_stay_while_an_annotation_can_not_be_read() {
+async fn limits_stay_while_an_annotation_is_invalid() {
     let node = Node::start().await;
     let _controller = node.play_ovn_controller();
     let (mut pod, namespace) = (routed_pod(6), new_namespace());
@@ -156,7 +155,7 @@ async fn note_namespace(node: &Node, port: &str, path: &str, identity: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_namespace_that_is_somebody_elses_is_not_shaped() {
+async fn a_foreign_namespace_is_not_shaped() {
     let node = Node::on("netdev").await;
     let _controller = node.play_ovn_controller();
     let (other, theirs) = (routed_pod(3), new_namespace());
@@ -181,16 +180,16 @@ async fn a_namespace_that_is_somebody_elses_is_not_shaped() {
         annotate(&mut pod, &[("egress_rate", "10")]);
         node.route_pod(&pod);
         let mut keeper = Keeper::new(node.plugger.clone());
-        // An older agent did not note which namespace it was.
+        // Older versions did not record the namespace identity.
         let noted = namespace.identity().unwrap();
         for (somebody_elses, noted) in
             [(&theirs, noted.as_str()), (&node.namespace, &noted), (&theirs, ""), (&node.namespace, "")]
         {
-            // The process of the pod's ended, and another one has its number.
+            // The pod's process exited and its PID was reused.
             note_namespace(&node, &name, &path_of(somebody_elses), noted).await;
             assert!(!keeper.pass(true).await.again);
             let egress = effect(&node, &name).unwrap().egress;
-            assert!(matches!(&egress, Hold::Missing(reason) if reason.contains("reached")), "{egress:?}");
+            assert!(matches!(&egress, Hold::Missing(reason) if reason.contains("unreachable")), "{egress:?}");
             assert_ne!(root_qdisc(&theirs).await.as_deref(), Some("tbf"), "{kind}");
             for link in node.host.netlink.links().await.unwrap() {
                 let qdiscs = node.host.netlink.qdiscs(link.index).await.unwrap();
@@ -203,16 +202,15 @@ async fn a_namespace_that_is_somebody_elses_is_not_shaped() {
     }
 }
 
-/// The switch needs other rows for a moment. They tell what is wanted all the same, also to an agent that can't read the
-/// annotations.
+/// The intermediate rows record the target, so it survives a crash even with invalid annotations.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn limits_survive_an_agent_that_dies_while_they_are_set_up() {
+async fn limits_survive_a_daemon_that_dies_while_they_are_set_up() {
     let node = Node::start().await;
     let _controller = node.play_ovn_controller();
     for (n, before, after) in [
-        // Somebody took away what held it.
+        // The qdisc was deleted externally.
         (7, [("ingress_rate", "20"), ("egress_rate", "10")], None),
-        // The switch takes other delays only where there were none.
+        // OVS applies new netem values only after the old ones are removed.
         (8, [("latency", "20"), ("limit", "100")], Some(("latency", "40"))),
     ] {
         let mut died_between = 0;
@@ -268,10 +266,9 @@ fn wanted_of(pod: &PodFacts) -> PortQos {
     daemon::pod::qos::limits::read(|key| pod.annotation("ovn", key)).unwrap().qos
 }
 
-/// A pass that has to wait for the switch is followed by one that looks again: what it had begun nobody else would notice
-/// before the minute's verification.
+/// A pass that timed out on OVS is followed by another verification, rather than waiting for the resync.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_a_look_could_not_set_right_is_looked_at_again_soon() {
+async fn an_incomplete_verification_is_retried_soon() {
     let node = Node::start().await;
     let _controller = node.play_ovn_controller();
     let (mut pod, namespace) = (routed_pod(9), new_namespace());
@@ -286,7 +283,7 @@ async fn what_a_look_could_not_set_right_is_looked_at_again_soon() {
     let index = host.require_link(&name).await.unwrap().index;
     let shaped = async || host.htb_ceiling(index, 1).await.unwrap().is_some();
     until("the limit holds", async || shaped().await && effect(&node, &name).is_some()).await;
-    // The first look is over.
+    // The first pass is over.
     tokio::time::sleep(Duration::from_secs(3)).await;
     let vswitchd = nix::unistd::Pid::from_raw(node.vswitchd.as_ref().unwrap().0.id().cast_signed());
     kill(vswitchd, Signal::SIGSTOP).unwrap();
@@ -294,7 +291,7 @@ async fn what_a_look_could_not_set_right_is_looked_at_again_soon() {
     let (asked, _) = node.ovs.view().configurations();
     changes.send(daemon::host::netlink::Change::Traffic).unwrap();
     wait_view(&node.ovs, "both writes", |view| view.configurations().0 >= asked + 2).await;
-    // The pass has given up waiting for the switch.
+    // The pass has given up waiting for OVS.
     tokio::time::sleep(Duration::from_secs(11)).await;
     kill(vswitchd, Signal::SIGCONT).unwrap();
     let begin = std::time::Instant::now();

@@ -32,7 +32,7 @@ fn facts(pairs: &[(&str, &str)]) -> NodeFacts {
     }
 }
 
-/// Where the kernel polices nothing: the rate holds within 10%, changes, and what somebody takes away is back.
+/// Without kernel policing the rate holds within 10%, follows changes and is restored after drift.
 async fn led_through_a_shaper(node: &Node) {
     let host = &node.host.netlink;
     let asked = facts(&[("ingress_rate", "20"), ("ingress_burst", "1"), ("egress_rate", "8")]);
@@ -66,7 +66,7 @@ async fn led_through_a_shaper(node: &Node) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k_131_the_nodes_annotations_limit_ovn0() {
+async fn the_nodes_annotations_limit_ovn0() {
     let node = Node::start().await;
     let _controller = node.play_ovn_controller();
     let ovn0 = ovn0();
@@ -89,7 +89,7 @@ async fn k_131_the_nodes_annotations_limit_ovn0() {
     let held = effect(&node, "ovn0").unwrap();
     println!("ovn0: {held:?}");
     assert_eq!(held.egress, Hold::Htb);
-    // What is said to hold does; what does not is said to be missing.
+    // A limit reported as enforced is enforced; any other is reported as missing.
     let host = &node.host.netlink;
     node.host.ethtool.tx_checksum_off("ovn0").unwrap();
     let link = host.require_link("ovn0").await.unwrap().index;
@@ -105,7 +105,7 @@ async fn k_131_the_nodes_annotations_limit_ovn0() {
         Hold::Missing(reason) => assert!(reason.contains("act_police") && down > 60.0, "{down} {reason}"),
         other => panic!("{other:?}"),
     }
-    // The node's loop wants its port again.
+    // The node loop recreates its port.
     let policing =
         |node: &Node| node.interface("ovn0").unwrap().column("ingress_policing_rate").and_then(Value::as_i64);
     let before = policing(&node);
@@ -119,7 +119,7 @@ async fn k_131_the_nodes_annotations_limit_ovn0() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k_131_limits_are_missing_once_the_switch_has_failed_to_make_ovn0_and_not_before() {
+async fn limits_count_as_missing_only_after_ovs_failed_to_create_ovn0() {
     let mut node = Node::start().await;
     node.vswitchd = None;
     let broken = PortSpec { kind: "unheard-of".into(), ..ovn0() };

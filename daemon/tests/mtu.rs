@@ -1,5 +1,5 @@
-//! The MTU of pods fits the tunnel: across two nodes with real ovs-vswitchds a packet of exactly the
-//! pods' MTU that may not be fragmented arrives, one byte more does not leave, for each encapsulation over each family.
+//! The pod MTU fits the tunnel: for each encapsulation and family, an unfragmentable packet of exactly that size
+//! crosses two real ovs-vswitchds, and one byte more is rejected.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -18,7 +18,7 @@ use crate::support::{Node, new_namespace, request, routed_pod, wait_view};
 
 const UNDERLAY: u32 = 1500;
 
-/// The tunnel NIC on its bridge, as the agent sets it up for the userspace datapath.
+/// The tunnel NIC on its bridge, as the daemon sets it up for the userspace datapath.
 async fn bridge_nic(node: &Node) {
     let bridge =
         BridgeSpec { name: "br-phy".into(), datapath_type: "netdev".into(), ..BridgeSpec::default() };
@@ -64,7 +64,7 @@ async fn tunnel(node: &Node, kind: &str, remote: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn u_43_the_largest_packet_of_a_pod_fits_every_tunnel() {
+async fn the_largest_packet_of_a_pod_fits_every_tunnel() {
     let (a, b) = (Node::start().await, Node::start().await);
     let veth = Veth {
         name: "eth1",

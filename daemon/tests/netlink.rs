@@ -150,10 +150,10 @@ async fn changes_are_reported() {
     assert!(made && addressed);
 }
 
-/// The kernel runs one dump per socket: one that nobody waits for any more goes on there, and the next has to wait for
-/// it. Enough addresses that the kernel tells them in many parts.
+/// The kernel runs one dump per socket, so a new dump must wait for a cancelled one. There are enough addresses for
+/// a multipart reply.
 #[tokio::test]
-async fn a_dump_that_nobody_waits_for_any_more_does_not_disturb_the_next() {
+async fn a_cancelled_dump_does_not_disturb_the_next() {
     let (here, there) = (new_namespace(), new_namespace());
     let (host, inside) = (HostNet::open(here).await.unwrap(), Netlink::in_namespace(&there).await.unwrap());
     pair(&host.netlink, &there).await;
@@ -170,7 +170,7 @@ async fn a_dump_that_nobody_waits_for_any_more_does_not_disturb_the_next() {
                 unfinished -= 1;
                 break;
             }
-            // Or given up before the question has left: then it and the next one leave together.
+            // Also when it is cancelled before its request is sent.
             if polls % 3 != 0 {
                 tokio::task::yield_now().await;
             }

@@ -1,4 +1,4 @@
-//! The whole agent with the real OVN: ports are installed by ovn-controller,
+//! The whole daemon with the real OVN: ports are installed by ovn-controller,
 //! gateways are answered for by logical flows.
 
 use std::time::{Duration, Instant};
@@ -29,7 +29,7 @@ async fn wait_join(machine: &Machine) {
         .await;
 }
 
-/// A node with the real OVN and a ready agent, which lives as long as the last value.
+/// A node with the real OVN and a ready daemon, which lives as long as the last value.
 pub(crate) async fn ready() -> (Machine, Ovn, Process) {
     let machine = Machine::bare().await;
     let ovn = Ovn::start(&machine).await;
@@ -65,8 +65,8 @@ async fn the_first_ping_after_add_is_answered() {
     assert!(machine.ovs.view().interfaces().all(|interface| !interface.name().ends_with("_h")));
 }
 
-/// Whether a first ping is ever lost, and to what: of each loss it shows what the pod knew of its gateway. `WEIR_ADDS`:
-/// how many ADDs (1,000).
+/// Checks that no first ping is lost, printing the pod's neighbour entry for each loss. `WEIR_ADDS` sets the number
+/// of ADDs (1,000).
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: make soak-cni"]
 async fn soak_the_first_pings_of_a_thousand_adds() {
@@ -119,7 +119,7 @@ async fn measure_add() {
         ovn.add_pod(pod).await;
         machine.route_pod(pod);
     }
-    // northd and ovn-controller settle; nothing tells from outside when.
+    // Let northd and ovn-controller settle; there is no signal for that.
     tokio::time::sleep(Duration::from_secs(2)).await;
     let requests: Vec<_> = pods.iter().map(|(pod, namespace)| request(pod, namespace, 1)).collect();
     let print = |what: &str, mut times: Vec<Duration>| {

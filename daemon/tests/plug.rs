@@ -89,7 +89,7 @@ async fn a_repeated_add_converges() {
     let request = request(&pod, &namespace, 1);
     let first = node.plugger.add(&request).await.unwrap();
     let uuid = node.interface(&host_nic(&request)).unwrap().uuid();
-    // Someone meddles with the pod's side meanwhile.
+    // The pod side is changed meanwhile.
     let inside = Netlink::in_namespace(&namespace).await.unwrap();
     let link = inside.require_link("eth0").await.unwrap();
     inside.delete_address(link.index, "10.16.0.12/16".parse().unwrap()).await.unwrap();
@@ -107,7 +107,7 @@ async fn an_add_that_fails_leaves_nothing() {
     let (pod, namespace) = (routed_pod(3), new_namespace());
     node.route_pod(&pod);
     let request = request(&pod, &namespace, 1);
-    // Nobody plays ovn-controller.
+    // No ovn-controller is running.
     let plugger = std::sync::Arc::get_mut(&mut node.plugger).unwrap();
     plugger.patience.installed = Duration::from_millis(300);
     let error = node.plugger.add(&request).await.unwrap_err();
@@ -117,9 +117,9 @@ async fn an_add_that_fails_leaves_nothing() {
     assert!(addresses(&namespace, "eth0").await.is_empty());
 }
 
-/// K151: whoever waits in vain is told for whom, and where to look.
+/// A timeout names what was awaited and where to look.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k_151_an_add_without_address_points_at_the_controller() {
+async fn an_add_without_address_points_at_the_controller() {
     let mut node = Node::start().await;
     std::sync::Arc::get_mut(&mut node.plugger).unwrap().patience.annotations = Duration::from_millis(300);
     let (mut pod, namespace) = (routed_pod(18), new_namespace());
@@ -141,9 +141,9 @@ async fn k_151_an_add_without_address_points_at_the_controller() {
     assert!(node.pod_ports().is_empty());
 }
 
-/// K192: a veth pair of our name that a crash, or another program, left behind is no obstacle to the first ADD.
+/// A leftover veth pair of the same name does not block the first ADD.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k_192_a_left_over_veth_is_no_obstacle() {
+async fn a_left_over_veth_is_no_obstacle() {
     let node = Node::start().await;
     let _controller = node.play_ovn_controller();
     let (pod, namespace) = (routed_pod(17), new_namespace());
@@ -219,7 +219,7 @@ async fn a_pod_that_vanishes_ends_the_wait() {
     let plugger = node.plugger.clone();
     let add = tokio::spawn(async move { plugger.add(&request).await });
     let pods = &node.plugger.cluster.pods;
-    // The ADD has looked once its receiver is there.
+    // The ADD has read the pod once it has subscribed.
     while pods.subscribers() == 0 {
         tokio::task::yield_now().await;
     }
@@ -230,7 +230,7 @@ async fn a_pod_that_vanishes_ends_the_wait() {
 
 /// Nobody installs the port; the pod is deleted, or the runtime gives up.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_add_that_nobody_wants_any_more_ends_at_once() {
+async fn an_abandoned_add_ends_at_once() {
     let node = Node::start().await;
     for by_del in [false, true] {
         let (mut pod, namespace) = (routed_pod(20), new_namespace());
@@ -294,14 +294,14 @@ async fn a_late_del_does_not_hurt_the_newer_sandbox() {
     assert!(answers(&new_namespace, "eth0", "10.16.0.1").await);
 }
 
-/// K15A: what a host name has room for of a container's id may be the same of two containers.
+/// Two container IDs can be equal after truncation to an interface name.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k_15a_two_containers_of_one_host_name_do_not_touch_each_other() {
+async fn containers_with_the_same_truncated_name_do_not_interfere() {
     let node = Node::start().await;
     let _controller = node.play_ovn_controller();
     for (if_name, ids) in [
         ("fronthaul10", ["a1", "a2"]),
-        // Of 256 random bits 48 in a row.
+        // The IDs share their first 48 bits.
         ("eth0", ["a123456789ab1", "a123456789ab2"]),
     ] {
         let pods = [(routed_pod(21), new_namespace()), (routed_pod(22), new_namespace())];
@@ -334,7 +334,7 @@ async fn k_15a_two_containers_of_one_host_name_do_not_touch_each_other() {
     }
 }
 
-/// A port that Kube-OVN made has a few digits of the id in its name, and no mark of the container.
+/// Kube-OVN's port has a few ID digits in its name and no container ID in its row.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_port_of_kube_ovn_with_a_long_interface_name_goes_with_its_pod_alone() {
     let node = Node::start().await;
@@ -429,7 +429,7 @@ async fn an_interface_whose_sandbox_died_is_cleaned_up() {
     let (gone, kept) = (host_nic(&request(&dead.0, &dead.1, 1)), host_nic(&request(&alive.0, &alive.1, 1)));
     let mut suspects = Suspects::default();
     assert_eq!(node.plugger.clean_lost(&mut suspects).await, (vec![], false));
-    // Somebody deletes the pair of a pod that lives: it is to be mended (D73), for which the row is needed.
+    // A running pod's pair is deleted. The row must stay, as the repair needs it.
     node.host.netlink.delete_link(&gone).await.unwrap();
     for _ in 0..3 {
         assert_eq!(node.plugger.clean_lost(&mut suspects).await, (vec![], false));
@@ -442,9 +442,9 @@ async fn an_interface_whose_sandbox_died_is_cleaned_up() {
     assert_eq!(node.pod_ports(), [kept]);
 }
 
-/// The agent has just started, and calls come before the switch's rows.
+/// Calls arrive just after startup, before the OVS database is loaded.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn calls_that_come_before_the_switch_is_known_find_the_ports() {
+async fn calls_before_ovs_is_loaded_find_their_ports() {
     let mut node = Node::start().await;
     let _controller = node.play_ovn_controller();
     let (mut pod, namespace) = (routed_pod(24), new_namespace());
@@ -466,9 +466,9 @@ async fn calls_that_come_before_the_switch_is_known_find_the_ports() {
     wait_view(&old, "the port is gone", |view| view.port(&port).is_none()).await;
 }
 
-/// So many others are being made that the turn does not come.
+/// All concurrency permits are taken.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_add_that_queues_ends_with_del_and_in_time() {
+async fn a_queued_add_is_cancelled_by_del_and_times_out() {
     let mut node = Node::start().await;
     let _controller = node.play_ovn_controller();
     let (pod, namespace) = (routed_pod(25), new_namespace());
@@ -494,7 +494,7 @@ async fn an_add_that_queues_ends_with_del_and_in_time() {
     node.plugger.del(&request).await.unwrap();
     for call in [first, second] {
         let error = call.await.unwrap().unwrap_err();
-        assert!(error.message.contains("DEL came"), "{error}");
+        assert!(error.message.contains("cancelled by DEL"), "{error}");
     }
     drop(all);
     drop(plugger);
@@ -509,7 +509,7 @@ async fn an_add_that_queues_ends_with_del_and_in_time() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn rates_are_in_the_switch_and_go_with_the_port() {
+async fn rates_are_in_ovs_and_go_with_the_port() {
     let node = Node::start().await;
     let _controller = node.play_ovn_controller();
     let (mut pod, namespace) = (routed_pod(16), new_namespace());

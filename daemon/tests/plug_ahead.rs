@@ -1,4 +1,4 @@
-//! Ports made ready ahead of ADD, against a real ovs-vswitchd.
+//! Ports prepared ahead of ADD, against a real ovs-vswitchd.
 
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ async fn made_ready(node: &Node, n: u8) -> (PodFacts, String) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn add_takes_over_the_port_that_waits() {
+async fn add_claims_the_prepared_port() {
     let node = Node::start().await;
     let _controller = node.play_ovn_controller();
     let (pod, port) = made_ready(&node, 1).await;
@@ -60,7 +60,7 @@ async fn add_takes_over_the_port_that_waits() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_late_del_and_gc_do_not_touch_what_waits() {
+async fn a_late_del_and_gc_keep_prepared_ports() {
     let node = Node::start().await;
     let _controller = node.play_ovn_controller();
     let (pod, port) = made_ready(&node, 2).await;
@@ -135,10 +135,10 @@ async fn an_add_that_never_comes_leaves_nothing() {
     panic!("left: {:?} {:?} {:?}", node.plugger.prepared, node.pod_ports(), node.pod_links().await);
 }
 
-/// The process ends while a port waits: pair and namespace end with it, and the
-/// row is found by the clean-up of the next one.
+/// The daemon exits with a prepared port. The pair vanishes with it, and the next daemon's orphan cleanup removes
+/// the row.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_waits_ends_with_the_process() {
+async fn prepared_ports_end_with_the_process() {
     let mut node = Node::start().await;
     let _controller = node.play_ovn_controller();
     made_ready(&node, 12).await;
@@ -154,9 +154,9 @@ async fn what_waits_ends_with_the_process() {
     panic!("left: {:?} {:?}", node.pod_ports(), node.pod_links().await);
 }
 
-/// Nothing is at its other end that could be limited, or told of: that comes with the ADD.
+/// There is no pod end to limit or report on before the ADD.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn limits_of_a_port_that_waits_are_judged_at_its_add() {
+async fn limits_of_a_prepared_port_are_checked_at_add() {
     let node = Node::start().await;
     let _controller = node.play_ovn_controller();
     let mut pod = routed_pod(14);
@@ -187,7 +187,7 @@ async fn limits_of_a_port_that_waits_are_judged_at_its_add() {
     assert!(told.iter().all(|(reason, _)| !reason.contains("QoS")), "{told:?}");
 }
 
-/// What ADD wants changed after the port was made ready.
+/// The settings changed after the port was prepared.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_port_that_no_longer_fits_is_replaced() {
     let node = Node::start().await;

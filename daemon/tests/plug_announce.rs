@@ -1,6 +1,4 @@
-//! New pods tell their neighbours where their addresses are: who knew the
-//! addresses' former owners would go on asking for those. (k_: node contract
-//! §2.4, step 3; D77: in a lull of the calls.)
+//! New pods announce their addresses during a pause in CNI calls, so that neighbours update stale entries.
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -65,7 +63,7 @@ async fn neighbours_hear_of_it_while_other_calls_go_on() {
     assert!(pending.await.unwrap().is_err());
 }
 
-/// D78: the host gives ports of the switch no address, and no route with it.
+/// Host ends get no link-local address and thus no routes, each change of which ovs-vswitchd would reread.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn host_ends_have_no_address() {
     let node = Node::start().await;
@@ -88,10 +86,10 @@ async fn host_ends_have_no_address() {
     assert!(!routes.iter().any(|route| route.link == Some(link.index) && unicast(&route.destination)));
 }
 
-/// D78: nothing of a port changes once the switch knows of it, since after each change ovs-vswitchd asks the kernel about
-/// all its ports. Wherever an ADD dies that has its port in the database, the link is up and has its carrier.
+/// Every change to a port makes ovs-vswitchd query all ports, so the link must be up with carrier before its row
+/// exists. This holds wherever the ADD crashes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_port_is_complete_before_the_switch_hears_of_it() {
+async fn a_link_is_complete_before_its_port_is_added() {
     let mut node = Node::start().await;
     let _controller = node.play_ovn_controller();
     let mut seen = 0;

@@ -1,5 +1,5 @@
-//! A pod reaches its node through the switch or not at all. The userspace datapath reads copies of a pair's packets,
-//! and leaves the originals to the host's own stack.
+//! A pod reaches its node only through OVS. The userspace datapath reads copies of a veth's packets and leaves the
+//! originals to the host stack.
 
 use std::net::UdpSocket;
 
@@ -11,12 +11,12 @@ use crate::support::rates::{keep_told, until};
 use crate::support::underlay::{changes, sh};
 use crate::support::{Node, new_namespace, request, routed_pod};
 
-/// The node's own addresses, to which no flow leads, and those of everybody on the link.
+/// The node's own addresses, to which no flow leads, and the broadcast and multicast ones.
 const NODE: [&str; 4] = ["192.0.2.1", "2001:db8::1", "255.255.255.255", "ff02::1"];
 
 /// A pod that sends to the MAC of its pair's other end, and that end's name.
 async fn intruder(node: &Node, ahead: bool) -> (Namespace, String) {
-    // A loose filter of reverse paths would find one.
+    // Give the loose reverse-path filter a route to find.
     sh(
         &node.namespace,
         "ip link set lo up; ip addr add 192.0.2.1 dev lo; ip addr add 2001:db8::1 dev lo; ip route add default dev lo
@@ -36,7 +36,8 @@ async fn intruder(node: &Node, ahead: bool) -> (Namespace, String) {
     (namespace, end.name)
 }
 
-/// Those of [`NODE`] at which the node hears the pod on this end. A pair delivers before the sender's call returns.
+/// The addresses of [`NODE`] at which the host receives the pod's packets on this link. A veth delivers
+/// synchronously.
 fn heard(node: &Node, pod: &Namespace, end: &str) -> Vec<&'static str> {
     let hears = |address: &&str| {
         let any = if address.contains(':') { "[::]:0" } else { "0.0.0.0:0" };
@@ -56,19 +57,19 @@ fn heard(node: &Node, pod: &Namespace, end: &str) -> Vec<&'static str> {
 #[case::plain(false)]
 #[case::made_ready(true)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_node_hears_no_pod_past_the_switch(#[case] ahead: bool) {
+async fn pod_traffic_does_not_bypass_ovs(#[case] ahead: bool) {
     let node = Node::start().await;
     let (pod, end) = intruder(&node, ahead).await;
     for filter in 0..=2 {
         sh(&node.namespace, &format!("echo {filter} > /proc/sys/net/ipv4/conf/all/rp_filter"));
         assert_eq!(heard(&node, &pod, &end), [""; 0], "rp_filter={filter}");
     }
-    // In the pod's VPC the address may be somebody else's.
+    // In the pod's VPC the address may belong to another host.
     assert!(!support::answers(&pod, "eth0", "192.0.2.1").await);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_end_that_the_node_listens_on_is_silenced_at_the_start_and_when_it_happens() {
+async fn host_ends_are_isolated_at_startup_and_after_drift() {
     let node = Node::on("netdev").await;
     let (pod, end) = intruder(&node, false).await;
     let open = format!(

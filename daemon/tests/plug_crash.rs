@@ -1,6 +1,4 @@
-//! The agent dies after every single step of ADD and DEL, is started again,
-//! and whatever the runtime does then, the state converges and nothing is
-//! left. Against a real ovs-vswitchd and real namespaces.
+//! Crashes after every step of ADD and DEL. Whatever the runtime does next, the state converges and nothing leaks.
 
 use std::time::Duration;
 
@@ -22,7 +20,7 @@ enum Then {
     Repeat,
     /// The runtime gives the sandbox up with DEL.
     Delete,
-    /// Nobody ever calls again: pod and sandbox are gone.
+    /// No further call arrives: the pod and sandbox are gone.
     Forget,
 }
 
@@ -53,13 +51,13 @@ struct Attempt {
     pod: PodFacts,
     namespace: Namespace,
     request: CniRequest,
-    /// Holds the path by which the agent knows the namespace: a descriptor's number may be another namespace's soon.
+    /// Keeps the namespace's path valid; a descriptor number could be reused.
     folder: tempfile::TempDir,
 }
 
 fn attempt(node: &Node, number: u8, nic: &str) -> Attempt {
     let (mut pod, namespace) = (routed_pod(number), new_namespace());
-    // Another pod of the same name: a port is made ready once for each.
+    // A new pod of the same name, since a port is prepared only once per pod.
     pod.uid = uuid::Uuid::new_v4().to_string();
     pod.annotations.insert(crds::keys::pod_key("ovn", "pod_nic_type"), nic.into());
     pod.annotations.insert(crds::keys::pod_key("ovn", "ingress_rate"), "20".into());
@@ -138,7 +136,7 @@ async fn add_dies(nic: &str, ahead: bool) {
             settle(&node).await;
             node.restart_agent();
             if ahead && then == Then::Repeat && died.is_some() {
-                // What the dead process held waits for nobody any more.
+                // Release what the crashed process held.
                 node.plugger.add(&attempt.request).await.unwrap_or_else(|error| panic!("{what}: {error}"));
                 let mut suspects = Suspects::default();
                 for _ in 0..500 {
@@ -170,22 +168,22 @@ async fn add_dies(nic: &str, ahead: bool) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn c_034_add_of_a_veth_pair_dies_after_every_step() {
+async fn add_of_a_veth_pair_dies_after_every_step() {
     add_dies(NICS[0], false).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn c_034_add_of_an_internal_port_dies_after_every_step() {
+async fn add_of_an_internal_port_dies_after_every_step() {
     add_dies(NICS[1], false).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn c_034_add_of_a_port_made_ready_dies_after_every_step() {
+async fn add_of_a_prepared_port_dies_after_every_step() {
     add_dies(NICS[0], true).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn c_037_del_dies_after_every_step() {
+async fn del_dies_after_every_step() {
     let mut node = Node::start().await;
     let _controller = node.play_ovn_controller();
     for nic in NICS {
@@ -225,10 +223,10 @@ async fn a_preparation_that_dies_leaves_nothing() {
     }
 }
 
-/// The agent dies while it gives a running pod back what it lost. The row is all that tells how; its successor has to find
-/// it, or what stands for it, and nobody may take it for a leftover meanwhile.
+/// Crash during a repair. The next daemon must find the row or its journal entry, and orphan cleanup must not remove
+/// it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn mending_dies_after_every_step() {
+async fn repair_dies_after_every_step() {
     let mut node = Node::start().await;
     let _controller = node.play_ovn_controller();
     let notes = |node: &Node| {
@@ -271,9 +269,9 @@ async fn mending_dies_after_every_step() {
     assert!(noted > 0, "no death left a note");
 }
 
-/// D20: limits stay as they are while the annotations can't be read, also where the agent that gave the port back died.
+/// Limits stay as they are while the annotations are invalid, even across a crashed repair.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn limits_that_can_not_be_read_survive_mending_that_dies() {
+async fn limits_survive_a_crashed_repair_with_invalid_annotations() {
     let mut node = Node::start().await;
     let _controller = node.play_ovn_controller();
     for nic in NICS {

@@ -1,5 +1,5 @@
-//! Many calls: a burst of pods in bounded memory, and a long row of ADD and
-//! DEL that leaves the agent as it was. The agent is the real process.
+//! Load tests of the real process: a burst of pods in bounded memory, and a long series of ADD and DEL without
+//! leaks.
 
 use std::time::{Duration, Instant};
 
@@ -47,7 +47,7 @@ fn request(pod: &PodFacts, namespace: &Namespace, number: u32) -> CniRequest {
     }
 }
 
-/// What a process holds.
+/// The resources that a process holds.
 #[derive(Clone, Copy, Debug)]
 struct Held {
     descriptors: usize,
@@ -76,7 +76,7 @@ fn held(process: u32) -> Held {
     }
 }
 
-/// Waits until the agent has no more than `least` descriptors: sockets of the last calls are closed by tasks.
+/// Waits until the daemon has no more than `least` descriptors: sockets of the last calls are closed by tasks.
 async fn settled(process: u32, least: usize) -> Held {
     for _ in 0..500 {
         let now = held(process);
@@ -88,8 +88,7 @@ async fn settled(process: u32, least: usize) -> Held {
     held(process)
 }
 
-/// Waits until no program was run for a few seconds: the kernel reports the agent's first writes to it, which looks at
-/// them once more.
+/// Waits until no subprocess has run for a few seconds; the daemon's first writes trigger one more pass.
 async fn resting(process: u32) -> Held {
     let (mut last, mut since) = (held(process), Instant::now());
     while since.elapsed() < Duration::from_secs(4) {
@@ -132,14 +131,14 @@ async fn cycles(count: u32) {
     let allowed = 1024 + u64::from(count);
     assert!(after.resident_kb <= before.resident_kb + allowed, "{before:?} {after:?}");
     assert!(machine.ovs.view().interfaces().all(|interface| !interface.is_pod_port()));
-    // The verification of the host's firewall, once a minute in a pause, is no call's.
+    // The periodic firewall resync is not caused by any call.
     if count < 500 {
         assert_eq!(before.children, after.children, "no program was run");
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn many_adds_and_dels_leave_the_agent_as_it_was() {
+async fn many_adds_and_dels_leave_the_daemon_as_it_was() {
     cycles(150).await;
 }
 
@@ -149,8 +148,7 @@ async fn soak_a_thousand_adds_and_dels_leak_nothing() {
     cycles(1000).await;
 }
 
-/// U57: hundreds of pods at once on one node. No child process, memory that
-/// does not grow with the number of calls, all of them succeed.
+/// Hundreds of concurrent ADDs all succeed, with no subprocess and bounded memory.
 async fn burst(count: u16) {
     let machine = Machine::boot().await;
     let agent = machine.start_agent();
@@ -189,11 +187,11 @@ async fn soak_two_hundred_pods_at_once() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: make soak"]
-async fn soak_u_57_five_hundred_pods_at_once() {
+async fn soak_five_hundred_pods_at_once() {
     burst(500).await;
 }
 
-/// Prints what the agent holds with 110 pods, at rest. `WEIR_AGENT`: the executable that is measured, as
+/// Prints what the daemon holds with 110 pods, at rest. `WEIR_AGENT`: the executable that is measured, as
 /// `target/dist/kube-ovn-daemon`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "a measurement"]
@@ -215,7 +213,7 @@ async fn measure_the_memory_with_110_pods() {
     }) {
         println!("{line}");
     }
-    // What of the files is whose: mappings of the same name together.
+    // File-backed memory, summed by mapping name.
     let maps = std::fs::read_to_string(format!("/proc/{process}/smaps")).unwrap();
     let (mut name, mut held) = (String::new(), std::collections::BTreeMap::<String, u64>::new());
     for line in maps.lines() {

@@ -65,7 +65,7 @@ async fn has_link(namespace: &Namespace, name: &str) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k_157_an_internal_port_is_the_pods_eth0_and_survives_the_switch() {
+async fn an_internal_port_is_the_pods_eth0_and_survives_ovs() {
     let mut node = Node::start().await;
     let _controller = node.play_ovn_controller();
     let (pod, namespace) = (internal_pod(1), new_namespace());
@@ -136,7 +136,7 @@ async fn k_157_an_internal_port_is_the_pods_eth0_and_survives_the_switch() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_internal_port_whose_device_was_deleted_is_made_anew() {
+async fn an_internal_port_whose_device_was_deleted_is_recreated() {
     let node = Node::start().await;
     let _controller = node.play_ovn_controller();
     let (pod, namespace) = (internal_pod(2), new_namespace());
@@ -150,7 +150,7 @@ async fn an_internal_port_whose_device_was_deleted_is_made_anew() {
     assert!(answers(&namespace, "eth0", "10.16.0.1").await);
 }
 
-/// Of two pods one can't be mended: a call for its container does not end, or OVN does not install it.
+/// One of two pods cannot be repaired, because a call for it hangs or OVN does not install it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_port_that_has_to_wait_holds_up_no_other() {
     for by_call in [true, false] {
@@ -170,7 +170,7 @@ async fn a_port_that_has_to_wait_holds_up_no_other() {
             true => Some(node.plugger.locks.lock(&requests[0].container_id).await),
             false => None,
         };
-        // Something of it is to be mended, for which OVN would have to install it again.
+        // Damage it so that OVN would have to install it again.
         let row = node.interface(&internal_port(&requests[0])).unwrap();
         let touched = Operation::mutate("Interface")
             .by_uuid(row.uuid())
@@ -244,7 +244,7 @@ fn attachment(request: &CniRequest, if_name: &str) -> CniRequest {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k_153_a_pod_has_an_interface_per_attachment() {
+async fn a_pod_has_an_interface_per_attachment() {
     let node = Node::start().await;
     let _controller = node.play_ovn_controller();
     second_network(&node).await;
@@ -273,7 +273,7 @@ async fn k_153_a_pod_has_an_interface_per_attachment() {
     node.route_pod(&pod);
     let eth0 = request(&pod, &namespace, 1);
     let (net1, net2) = (attachment(&eth0, "net1"), attachment(&eth0, "net2"));
-    // A runtime may set up the attachments of one sandbox at once (C052).
+    // A runtime may set up the attachments of one sandbox at once.
     let (one, two, three) =
         tokio::join!(node.plugger.add(&eth0), node.plugger.add(&net1), node.plugger.add(&net2));
     let (one, two, three) = (one.unwrap(), two.unwrap(), three.unwrap());
@@ -303,7 +303,7 @@ async fn k_153_a_pod_has_an_interface_per_attachment() {
         .filter_map(|route| route.gateway)
         .collect();
     assert_eq!(defaults, ["10.17.0.1".parse::<std::net::IpAddr>().unwrap()]);
-    // Routes belong to the attachment, not to one of its interfaces: the last one made has them.
+    // Routes belong to the attachment, so its most recent interface has them.
     let extra =
         |answer: &cni::api::CniResponse| answer.routes.iter().any(|route| route.dst == "192.168.7.0/24");
     assert!(extra(&two) || extra(&three));
@@ -348,7 +348,7 @@ async fn underlay(node: &Node) {
     node.ovs.apply(|view| plan::ensure_port(view, &patch)).await.unwrap();
 }
 
-/// Pod 6, whose address of one family somebody else has.
+/// Pod 6, one of whose addresses is already in use.
 async fn with_rival(rival: &str, detect: bool) -> (Node, support::Controller, CniRequest, Namespace) {
     let mut node = Node::start().await;
     let controller = node.play_ovn_controller();
@@ -364,7 +364,7 @@ async fn with_rival(rival: &str, detect: bool) -> (Node, support::Controller, Cn
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_address_that_somebody_has_on_the_physical_network_is_found() {
+async fn a_duplicate_address_on_the_physical_network_is_detected() {
     for (rival, told) in [("10.16.0.16/16", "10.16.0.16"), ("fd00::16/112", "fd00::16")] {
         let (node, _controller, request, namespace) = with_rival(rival, true).await;
         let error = node.plugger.add(&request).await.unwrap_err();
@@ -381,27 +381,27 @@ async fn an_address_that_somebody_has_on_the_physical_network_is_found() {
     }
 }
 
-/// The flag is for IPv4 alone (node contract §2.4 step 3): IPv6 has the kernel's own detection, on every physical network.
+/// The flag affects only IPv4; IPv6 always uses the kernel's detection on underlay subnets.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_ipv6_address_that_somebody_has_is_found_whatever_the_flag_says() {
+async fn an_ipv6_duplicate_is_detected_regardless_of_the_flag() {
     let (mut node, _controller, request, namespace) = with_rival("fd00::16/112", false).await;
     let error = node.plugger.add(&request).await.unwrap_err();
     assert!(error.message.contains("IP address fd00::16 has already been used by host"), "{error}");
     assert!(addresses(&namespace, "eth0").await.is_empty());
     assert_eq!(node.pod_links().await.len(), 0, "nothing is left");
 
-    // And all wait for the way to the physical network.
+    // ADD also waits for the localnet patch port.
     let patch = format!("patch-localnet.{SUBNET}-to-br-int");
     node.ovs.apply(|view| Ok(plan::remove_port(view, &patch))).await.unwrap();
     Arc::get_mut(&mut node.plugger).unwrap().patience.installed = Duration::from_secs(2);
     let error = node.plugger.add(&request).await.unwrap_err();
     assert!(error.message.contains(&format!("{patch} is not ready")), "{error}");
-    assert!(error.remedy.contains("provider network"), "{error:?}");
+    assert!(error.remedy.contains("ProviderNetwork"), "{error:?}");
 }
 
-/// Both the interconnection's address and the physical gateway have to answer (node contract §2.4 step 9).
+/// Both the interconnection's address and the physical gateway have to answer.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_u2o_pod_needs_the_interconnection_and_of_two_families_one() {
+async fn a_u2o_pod_needs_the_interconnection_and_one_working_family() {
     let mut node = Node::start().await;
     let _controller = node.play_ovn_controller();
     underlay(&node).await;
@@ -434,7 +434,7 @@ async fn a_u2o_pod_needs_the_interconnection_and_of_two_families_one() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nobody_is_asked_when_the_flag_is_off_or_the_address_is_free() {
+async fn add_succeeds_when_the_flag_is_off_or_the_address_is_free() {
     let (node, _controller, request, _namespace) = with_rival("10.16.0.16/16", false).await;
     node.without_gateway_check();
     node.plugger.add(&request).await.unwrap();

@@ -1,5 +1,4 @@
-//! What the agent gives back to running pods, and to which: sandboxes that are gone and whose path leads elsewhere, pods that
-//! are on their way out, mending that breaks off. Against a real ovs-vswitchd and real namespaces.
+//! Repair of running pods' interfaces: reused namespace paths, terminating pods and panicking repairs.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -80,7 +79,7 @@ const SETTINGS: [(&str, &str); 3] = [
     ("net/ipv6/conf/default/accept_ra", "2"),
 ];
 
-/// Another container's namespace, with settings that the agent would change.
+/// Another container's namespace, with settings that the daemon would change.
 fn anothers() -> Namespace {
     let namespace = new_namespace();
     namespace
@@ -89,10 +88,9 @@ fn anothers() -> Namespace {
     namespace
 }
 
-/// The machine was booted anew, or only a process ended: the row is there, and what is at the path of the sandbox's namespace
-/// is somebody else's.
+/// After a reboot or PID reuse the row remains, but its namespace path leads to another container.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_at_the_path_of_a_sandbox_that_is_gone_is_left_alone() {
+async fn a_reused_namespace_path_is_left_alone() {
     let mut node = Node::start().await;
     let _controller = node.play_ovn_controller();
     for (nic, ahead, dies) in [
@@ -116,7 +114,7 @@ async fn what_is_at_the_path_of_a_sandbox_that_is_gone_is_left_alone() {
         };
         running.lose_device(&node).await;
         if dies {
-            // The first thing that it writes is the note.
+            // The first thing that a repair writes is its journal entry.
             assert!(killed_after(2, node.plugger.replug(true)).await.is_some());
             settle(&node).await;
             assert_eq!(notes(&node), 1, "{what}");
@@ -153,7 +151,7 @@ async fn ahead_of(node: &Node) -> Running {
 
 /// Its row does not say which namespace it was.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_port_of_an_older_agent_is_mended_by_its_path() {
+async fn a_port_of_an_older_version_is_repaired_by_its_path() {
     let node = Node::start().await;
     let _controller = node.play_ovn_controller();
     for nic in NICS {
@@ -227,9 +225,9 @@ fn breaks_off(step: &'static str) -> (Death, Arc<AtomicBool>) {
     (death, broke)
 }
 
-/// What the switch's rows told is told once, and nothing else comes that would make anybody look.
+/// The row change is reported only once, and no other event would trigger a retry.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_port_whose_mending_panicked_is_mended_soon() {
+async fn a_panicked_repair_is_retried_soon() {
     let node = Node::start().await;
     let _controller = node.play_ovn_controller();
     let running = Running::start(&node, 1, NICS[0]).await;
@@ -239,7 +237,7 @@ async fn a_port_whose_mending_panicked_is_mended_soon() {
     let (death, broke) = breaks_off("take up a port");
     let looking = replug::run(node.plugger.clone(), receiver, Changes::default(), cancel.clone());
     tokio::spawn(dying(death, looking));
-    // It knows the port by what the ADD told; it has not to have looked.
+    // The ADD recorded the port, so no scan is needed first.
     node.ovs.commit(plan::remove_port(&node.ovs.view(), &port)).await.unwrap();
     until("it broke off", async || broke.load(Ordering::Relaxed)).await;
     until("the port", async || node.interface(&port).is_some()).await;

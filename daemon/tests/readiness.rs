@@ -1,4 +1,4 @@
-//! Who waits for the agent's readiness is woken by whatever was missing, against a real switch.
+//! The readiness wait wakes up for whichever prerequisite was missing.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! An API server that refuses what it showed before, or does not show yet: nothing on the node is taken for unwanted.
+//! An API server that refuses watches must not cause node state to be removed.
 
 use daemon::node::external_port::OVNEXT0;
 use ovsdb::Uuid;
@@ -37,14 +37,14 @@ fn ready(machine: &Machine) -> bool {
     machine.api.get("ovn-eips", "", "n1").is_some_and(|eip| eip["status"]["ready"] == true)
 }
 
-/// What would be another one had it been taken away meanwhile.
+/// Identifiers that would change if the state were removed and recreated.
 fn made(machine: &Machine) -> [Uuid; 3] {
     let view = machine.ovs.view();
     let port = |name| view.port(name).unwrap().uuid;
     [view.bridge("br-net1").unwrap().uuid, port("eth2"), port(OVNEXT0)]
 }
 
-/// The loops have passed over what the watches told last: of another network, and of the node's port anew.
+/// Waits until the loops have run again, by adding another network and damaging the node's port.
 async fn passed(machine: &Machine, other: &str) {
     network(machine, other, &json!({"defaultInterface": "eth3", "excludeNodes": ["n1"]}));
     eip(machine);
@@ -52,7 +52,7 @@ async fn passed(machine: &Machine, other: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn refused_watches_and_a_start_during_refusals_take_nothing_from_the_node() {
+async fn refused_watches_remove_nothing_from_the_node() {
     let machine = Machine::boot().await;
     sh(&machine.gateway, "ip addr add 172.18.0.1/24 dev gw");
     let _wire = Wire::plug_at_once(&machine.namespace, &machine.host, "eth2").await;
@@ -81,7 +81,7 @@ async fn refused_watches_and_a_start_during_refusals_take_nothing_from_the_node(
     assert_eq!(carried(&machine.namespace, "br-net1"), carries);
     assert_eq!(label(&machine, "net1", "ready"), "true");
 
-    // A start that knows of nothing yet, and says why.
+    // A restart with nothing listed reports why.
     drop(agent);
     for kind in KINDS {
         machine.api.refuse(kind, 403, usize::MAX);
@@ -93,12 +93,12 @@ async fn refused_watches_and_a_start_during_refusals_take_nothing_from_the_node(
         KINDS.iter().all(|kind| text.contains(&format!("{kind} (the API server refuses it: 403)")))
     })
     .await;
-    // After a while nobody waits for them any more, and the node's events say it.
+    // After a while the daemon stops waiting and emits a Node event.
     machine.wait_ready().await;
     until(&machine, "told", async || {
         machine.api.told().iter().any(|event| {
             let text = event["message"].as_str().unwrap_or_default();
-            text.contains("forbids the agent to see provider-networks, vlans, ovn-eips")
+            text.contains("forbids the daemon to watch provider-networks, vlans, ovn-eips")
                 && text.contains("ClusterRole (system:kube-ovn-cni)")
         })
     })

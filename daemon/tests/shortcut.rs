@@ -1,5 +1,5 @@
-//! Services at addresses of a physical network (contract §4.9), with a real switch: what comes in by the NIC arrives at
-//! `br-int` with a router port's MAC, and what others have in the bridge stays.
+//! Underlay LoadBalancer Services with a real OVS: packets from the NIC reach `br-int` with a router port's MAC, and
+//! foreign flows stay.
 
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
@@ -69,19 +69,19 @@ impl Bed {
         agent.cluster.services.replace(BTreeMap::new());
         let mut underlay = agent.start(&node);
         assert!(underlay.pass().await);
-        // Who stands behind the patch port: it takes what is for the router port's MAC, and nothing else.
+        // The host behind the patch port, which accepts only the router port's MAC.
         let behind = format!(
             "ip link set gw address 00:00:00:01:00:01
             ip addr add {V4}/24 dev gw\nip addr add {V6}/64 dev gw nodad"
         );
         sh(&node.gateway, &behind);
-        // Packets to it have a MAC that nobody has, as those that MetalLB's speaker on another node attracts.
+        // Packets use an unowned MAC, like those attracted by a MetalLB speaker on another node.
         let ahead = format!(
             "ip neigh add {V4} lladdr 02:00:00:00:00:99 dev wire
             ip neigh add {V6} lladdr 02:00:00:00:00:99 dev wire"
         );
         sh(&wire.namespace, &ahead);
-        // Whose questions are answered to that MAC, which only TCP and UDP have a way for.
+        // The host whose ARP resolves to that MAC, for which only TCP and UDP have flows.
         let mac = sh(&wire.namespace, "ip -o link show wire | sed 's/.*ether //; s/ .*//'");
         sh(&node.gateway, &format!("ip neigh add fd09::1 lladdr {} dev gw", mac.trim()));
         let cancel = CancellationToken::new();
@@ -109,7 +109,7 @@ impl Bed {
         support::ofctl(&self.node.server, BRIDGE, arguments)
     }
 
-    /// Flows without what counts, ours or others'.
+    /// The managed or the foreign flows, without counters.
     fn flows(&self, ours: bool) -> Vec<String> {
         let mut flows: Vec<String> = self
             .ofctl(&["dump-flows"])
@@ -127,7 +127,7 @@ impl Bed {
         self.flows(true)
     }
 
-    /// Whether a datagram from the wire arrives behind the patch port.
+    /// Whether a datagram from the physical network arrives behind the patch port.
     fn arrives(&self, ip: &str, port: u16) -> bool {
         let ip: IpAddr = ip.parse().unwrap();
         let any = if ip.is_ipv4() { "0.0.0.0" } else { "::" };
@@ -141,7 +141,7 @@ impl Bed {
         })
     }
 
-    /// Whether a connection from the wire is served there.
+    /// Whether a connection from the physical network is served there.
     fn connects(&self, ip: &str, port: u16) -> bool {
         let ip: IpAddr = ip.parse().unwrap();
         let listener = self.node.gateway.run(move || TcpListener::bind((ip, port)).unwrap()).unwrap();
@@ -163,7 +163,7 @@ impl Bed {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_comes_for_a_service_is_handed_to_ovn_and_nothing_else_is() {
+async fn only_service_traffic_is_redirected_to_ovn() {
     let bed = Bed::start().await;
     bed.ofctl(&["add-flow", "cookie=0x77,priority=10000,tcp,nw_dst=10.9.0.77,tp_dst=80,actions=drop"]);
     bed.ofctl(&["add-flow", "cookie=0x10001,table=3,priority=5,ip,actions=NORMAL"]);
@@ -212,7 +212,7 @@ async fn what_comes_for_a_service_is_handed_to_ovn_and_nothing_else_is() {
     assert_eq!(bed.flows(false), others);
 }
 
-/// A UDP datagram to [`V4`] and a port in a frame that nobody has the MAC of, with a VLAN tag or without.
+/// A UDP datagram to [`V4`] in a frame with an unowned MAC, tagged or not.
 fn datagram(tag: Option<u16>, port: u16) -> Vec<u8> {
     let mut frame = ABSENT.to_vec();
     frame.extend([2, 0, 0, 0, 0, 0x98]);
@@ -234,7 +234,7 @@ fn datagram(tag: Option<u16>, port: u16) -> Vec<u8> {
 const ABSENT: [u8; 6] = [2, 0, 0, 0, 0, 0x99];
 
 impl Bed {
-    /// Where a datagram arrives that comes in by the wire with that tag: behind the patch port, or at the neighbour.
+    /// Where a datagram with this tag arrives: behind the patch port or at the neighbour.
     async fn goes(&self, neighbour: &Namespace, tag: Option<u16>) -> (bool, bool) {
         let inside = Netlink::in_namespace(&self.wire.namespace).await.unwrap();
         let wire = inside.require_link("wire").await.unwrap().index;
@@ -248,7 +248,7 @@ impl Bed {
         let sender = self.wire.namespace.run(|| PacketSocket::open().unwrap()).unwrap();
         let begin = Instant::now();
         let (mut there, mut here) = (false, false);
-        // Until it came somewhere; then a little longer, for where it must not come.
+        // Wait for it to arrive, then a little longer to catch a wrong delivery.
         let mut rest = 20;
         while rest > 0 && begin.elapsed() < Duration::from_secs(10) {
             sender.send(wire, &frame).unwrap();
@@ -261,8 +261,8 @@ impl Bed {
     }
 }
 
-/// Two networks on one wire have the same address: what comes for the Service in its VLAN is handed over with its tag,
-/// what comes in another one goes where it went without the Service.
+/// Two VLANs use the same address. Traffic in the Service's VLAN is redirected with its tag, and other traffic is
+/// unaffected.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_service_is_reached_in_its_own_vlan_alone() {
     let bed = Bed::start().await;
@@ -305,7 +305,7 @@ async fn a_service_is_reached_in_its_own_vlan_alone() {
                 "a tag with a priority alone"
             );
         }
-        // The switch tells of them what was written: nothing is written again.
+        // The flows read back as written, so nothing is rewritten.
         let mut session = Session::open(bed.node.server.directory(), BRIDGE).await.unwrap();
         let told = session.flows(0x1000, !1).await.unwrap();
         assert!(told.iter().all(|seen| seen.flow.as_ref().is_some_and(|flow| flow.vlan == vlan)), "{told:?}");
@@ -315,7 +315,7 @@ async fn a_service_is_reached_in_its_own_vlan_alone() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn flows_of_services_heal() {
+async fn service_flows_are_restored() {
     let mut bed = Bed::start().await;
     bed.patch().await;
     bed.serve("web", Some(service(&[V4, V6], &[("UDP", 53)])));
@@ -327,11 +327,11 @@ async fn flows_of_services_heal() {
     assert_eq!(bed.until_flows(2).await, flows);
     bed.ofctl(&["mod-flows", "udp6,ipv6_dst=fd09::50,actions=drop"]);
     until("its actions", || bed.flows(true) == flows).await;
-    // One of ours that nothing wants.
+    // A stale managed flow.
     bed.ofctl(&["add-flow", "cookie=0x1001,table=2,priority=7,icmp6,actions=drop"]);
     until("only what is wanted", || bed.flows(true) == flows).await;
     assert!(bed.flows(false).is_empty(), "the bridge's own flow was deleted by the test, and is not ours");
-    // Another switch starts without flows.
+    // A restarted OVS has no flows.
     bed.node.vswitchd = None;
     wait_view(&bed.node.ovs, "the database", daemon::ovs::View::is_connected).await;
     bed.node.vswitchd = Some(start_vswitchd(&bed.node.namespace, &bed.node.server));
@@ -342,7 +342,7 @@ async fn flows_of_services_heal() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_bundle_is_all_or_nothing_and_what_the_switch_refuses_is_said() {
+async fn a_bundle_is_atomic_and_errors_are_reported() {
     let bed = Bed::start().await;
     bed.cancel.cancel();
     let folder = bed.node.server.directory();
@@ -361,10 +361,10 @@ async fn a_bundle_is_all_or_nothing_and_what_the_switch_refuses_is_said() {
     // A number that no port can have.
     let (good, bad) = (flow(80, 1), flow(81, 0xffff_ff05));
     let refused = session.exchange(&[], &[&good, &bad]).await.unwrap_err().to_string();
-    assert!(refused.contains("refuses: OpenFlow error type") && refused.contains(BRIDGE), "{refused}");
+    assert!(refused.contains("returned OpenFlow error type") && refused.contains(BRIDGE), "{refused}");
     let mut session = Session::open(folder, BRIDGE).await.unwrap();
     assert!(session.flows(0x1000, !1).await.unwrap().is_empty(), "the good one came with the bad one");
-    // Many, which take several messages to tell.
+    // Enough flows for a multipart reply.
     let many: std::collections::BTreeSet<Flow> = (1..=2000).map(|port| flow(port, 1)).collect();
     session.exchange(&[], &many.iter().collect::<Vec<_>>()).await.unwrap();
     let have = session.flows(0x1000, !1).await.unwrap();
@@ -372,7 +372,7 @@ async fn a_bundle_is_all_or_nothing_and_what_the_switch_refuses_is_said() {
     assert_eq!((have.len(), gone.len(), new.len()), (2000, 0, 0));
     session.exchange(&have.iter().collect::<Vec<_>>(), &[]).await.unwrap();
     assert!(session.flows(0x1000, !1).await.unwrap().is_empty());
-    // A bridge that speaks older versions only says what to do.
+    // A bridge without OpenFlow 1.4 yields a remedy.
     bed.vsctl(&["set", "bridge", BRIDGE, "protocols=OpenFlow10,OpenFlow13"]);
     let said = Session::open(folder, BRIDGE).await.unwrap_err().to_string();
     assert!(said.contains("add OpenFlow14"), "{said}");
@@ -396,9 +396,9 @@ async fn flows_of_older_versions_go_at_the_start_and_only_then() {
     assert_eq!(bed.flows(false), before, "who adds one now is somebody else");
 }
 
-/// What every node finds is one event, whoever is first, also after a restart; another port is another one.
+/// All nodes share one event per problem, even across restarts; another port gets another event.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_port_that_no_node_can_serve_is_told_once() {
+async fn an_unsupported_port_is_reported_once() {
     let bed = Bed::start().await;
     bed.patch().await;
     let (api, url) = FakeApi::start(&Namespace::current().unwrap(), "127.0.0.1");
@@ -407,10 +407,10 @@ async fn a_port_that_no_node_can_serve_is_told_once() {
         let (sink, recorder) = EventSink::new(client, node);
         let parts = NodeParts { recorder, ..bed.agent.parts(&bed.node) };
         let mut shortcut = Shortcut::new(parts, bed.node.server.directory().to_owned());
-        // Beside the loop of the bed, which writes the same.
+        // In addition to the fixture's loop, which writes the same flows.
         shortcut.pass().await;
         drop(shortcut);
-        // It ends with its last recorder, all sent.
+        // The sink ends once its last recorder is dropped and all events are sent.
         sink.run().await;
     };
     bed.serve("web", Some(service(&[V4], &[("SCTP", 81)])));

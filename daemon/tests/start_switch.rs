@@ -48,8 +48,8 @@ for link in br-net2 eth4 eth7; do touch $links/$link; done
 ";
 
 #[test]
-fn what_a_boot_gave_back_to_its_nic_does_not_go_to_the_switch() {
-    // The NIC has its name again; the switch's own interface is there.
+fn bridges_of_a_previous_boot_release_their_nics() {
+    // The NIC has its name again; OVS's own interface is there.
     let namespace = new_namespace();
     sh(&namespace, "ip link add eth4 type veth peer name end; ip tuntap add eth7 mode tap");
     let after = |datapath: &str| {
@@ -101,7 +101,7 @@ fn what_a_boot_gave_back_to_its_nic_does_not_go_to_the_switch() {
 }
 
 #[test]
-fn the_wait_for_restored_flows_comes_and_goes_and_an_operators_stays() {
+fn flow_restore_wait_is_set_and_cleared_and_an_operator_setting_stays() {
     let (server, namespace) = (Server::vswitch().unwrap(), new_namespace());
     let flows = Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/scripts/flows.sh");
     let head = format!("set -u; vsctl='{}'; . {}", vsctl(&server), flows.display());

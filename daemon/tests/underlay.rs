@@ -1,5 +1,5 @@
-//! Provider networks on a node with a real switch: the NIC in its bridge and home again, with everything that it
-//! carries, while a machine on the physical network pings the node every millisecond.
+//! Provider networks with a real OVS: the NIC is bridged and restored with all its addresses and routes, while a
+//! peer pings the node every millisecond.
 
 use daemon::host::netlink::Change;
 use daemon::kube::ProviderNetworkFacts;
@@ -21,7 +21,7 @@ async fn set_root(node: &Node, key: &str, value: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k_093_k_096_k_101_a_nic_moves_into_its_bridge_and_home_again() {
+async fn a_nic_is_bridged_and_restored() {
     let node = Node::start().await;
     let wire = Wire::plug(&node, "eth1").await;
     let agent = Agent::new(&node);
@@ -49,7 +49,7 @@ async fn k_093_k_096_k_101_a_nic_moves_into_its_bridge_and_home_again() {
         assert!((0..5).any(|_| icmp::ping(&wire.namespace, ip, 1) == 1), "{ip} stays silent");
     }
 
-    // K093, K095, K098: the rows.
+    // The rows.
     let view = node.ovs.view();
     let bridge = view.bridge("br-net1").unwrap();
     assert_eq!(bridge.map_get("external_ids", "vendor"), Some("kube-ovn"));
@@ -59,11 +59,11 @@ async fn k_093_k_096_k_101_a_nic_moves_into_its_bridge_and_home_again() {
     assert_eq!(view.port_names("br-net1").into_iter().collect::<Vec<_>>(), ["br-net1", "eth1"]);
     assert_eq!(view.port("eth1").unwrap().map_get("external_ids", "vendor"), Some("kube-ovn"));
     assert_eq!(view.port("eth1").unwrap().get("trunks"), Some(&ovsdb::Value::integers([0])));
-    // K190: others' mappings are as they were.
+    // Others' mappings are as they were.
     assert_eq!(mappings(&node), "physnet1:br-ex, other:br-other,net1:br-net1");
     let macs = view.root_external_id("ovn-chassis-mac-mappings").unwrap().to_owned();
     assert!(macs.starts_with("net1:"), "{macs}");
-    // K096: everything is on the bridge, nothing on the NIC.
+    // Everything is on the bridge, nothing on the NIC.
     assert_eq!(plain(&carried(&node.namespace, "br-net1")), plain(&before));
     assert_eq!(carried(&node.namespace, "eth1"), "");
     let link = node.host.netlink.require_link("br-net1").await.unwrap();
@@ -77,7 +77,7 @@ async fn k_093_k_096_k_101_a_nic_moves_into_its_bridge_and_home_again() {
     assert!(underlay.pass().await);
     assert_eq!(node.ovs.view().root().unwrap(), &root);
 
-    // Nobody hears anything twice.
+    // No packet is delivered twice.
     let stream = icmp::stream(&wire.namespace, "10.9.0.11");
     tokio::time::sleep(std::time::Duration::from_millis(200)).await;
     assert_eq!(stream.end().repeated, 0, "the kernel still listens on the NIC");
@@ -86,7 +86,7 @@ async fn k_093_k_096_k_101_a_nic_moves_into_its_bridge_and_home_again() {
     let out = icmp::stream(&node.namespace, "10.9.0.1");
     agent.drop("net1");
     assert!(underlay.pass().await);
-    // The switch ends its packet socket a moment later.
+    // OVS ends its packet socket a moment later.
     tokio::time::sleep(std::time::Duration::from_millis(200)).await;
     let left = out.end();
     let streams = streams.map(icmp::Streaming::end);
@@ -104,10 +104,10 @@ async fn k_093_k_096_k_101_a_nic_moves_into_its_bridge_and_home_again() {
     assert!(node.host.netlink.link("br-net1").await.unwrap().is_none());
 }
 
-/// ovs-vswitchd gives a userspace interface its MAC by setting it down and up again, a moment after the kernel shows it.
-/// The agent waits for that, or addresses and routes that it puts on the bridge meanwhile would be lost or refused.
+/// ovs-vswitchd sets a userspace interface's MAC by taking it down and up shortly after creating it. The daemon must
+/// wait for that, or its addresses and routes would be lost.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k_097_what_the_agent_puts_on_the_bridge_is_never_taken_off_by_the_switch() {
+async fn ovs_never_removes_addresses_from_the_bridge() {
     let node = Node::start().await;
     let _wire = Wire::plug(&node, "eth1").await;
     let agent = Agent::new(&node);
@@ -134,7 +134,7 @@ async fn k_097_what_the_agent_puts_on_the_bridge_is_never_taken_off_by_the_switc
                 Change::LinkChanged(link) if link.tx_queue_len == 500 + round => told = true,
                 _ => {}
             }
-            // The kernel tells of an IPv6 address later, from a queue of its own.
+            // The kernel reports IPv6 addresses asynchronously.
             if told && addresses >= 5 {
                 break;
             }
@@ -147,7 +147,7 @@ async fn k_097_what_the_agent_puts_on_the_bridge_is_never_taken_off_by_the_switc
 
 /// Another program writes its own key of the map at the moment at which a mapping is edited: the edit is planned again.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k_190_an_edit_that_meets_anothers_write_is_planned_again() {
+async fn a_mapping_edit_is_replanned_after_a_concurrent_write() {
     let node = Node::start().await;
     let stale = node.ovs.view();
     set_root(&node, "ovn-bridge-mappings", "physnet1:br-ex").await;
@@ -192,7 +192,7 @@ async fn nic_and_bridge_swap_names_and_swap_back() {
     );
     assert!(underlay.pass().await, "and stays so");
     assert!(answers(&node.namespace, "eth1", "10.9.0.1").await);
-    // Back to the usual names: the NIC goes home in between.
+    // Back to the usual names: the NIC is restored in between.
     agent.want("net1", "eth1");
     assert!(underlay.pass().await);
     assert_eq!(plain(&carried(&node.namespace, "br-net1")), plain(&before));
@@ -203,7 +203,7 @@ async fn nic_and_bridge_swap_names_and_swap_back() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k_094_another_nic_and_exclusion_send_the_first_one_home() {
+async fn changing_or_excluding_the_nic_restores_it() {
     let node = Node::start().await;
     let _wire = Wire::plug(&node, "eth1").await;
     let _other = Wire::bare(&node, "eth2").await;
@@ -228,7 +228,7 @@ async fn k_094_another_nic_and_exclusion_send_the_first_one_home() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_belongs_to_others_is_refused_and_left_alone() {
+async fn foreign_bridges_and_nics_are_rejected_and_left_alone() {
     let node = Node::start().await;
     let _wire = Wire::plug(&node, "eth1").await;
     let agent = Agent::new(&node);
@@ -248,32 +248,32 @@ async fn what_belongs_to_others_is_refused_and_left_alone() {
     let error = underlay.ensure(&wish).await.unwrap_err();
     assert!(error.to_string().contains("eth1 is a port of bridge br-ex"), "{error}");
     assert_eq!(carried(&node.namespace, "eth1"), before);
-    // A bridge of that name that somebody else made.
+    // A bridge of that name that someone else made.
     let taken = support::bridge("br-net2");
     node.ovs.apply(|view| plan::ensure_bridge(view, &taken)).await.unwrap();
     let _other = Wire::bare(&node, "eth2").await;
     let wish = daemon::node::underlay::member::Wish { network: "net2".into(), nic: "eth2".into(), ..wish };
     let error = underlay.ensure(&wish).await.unwrap_err();
-    assert!(error.to_string().contains("br-net2 was made by somebody else"), "{error}");
+    assert!(error.to_string().contains("br-net2 is not managed by Weir"), "{error}");
     agent.drop("net1");
     assert!(underlay.pass().await);
     let view = node.ovs.view();
     assert!(view.bridge("br-ex").is_some() && view.bridge("br-net2").is_some());
-    // K191: a network that is unknown leaves the mappings as they are.
+    // A network that is unknown leaves the mappings as they are.
     set_root(&node, "ovn-bridge-mappings", "a:br-a,b:br-b").await;
     assert!(!underlay.leave("unknown").await.unwrap());
     assert_eq!(mappings(&node), "a:br-a,b:br-b");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn u46_what_is_deleted_by_hand_comes_back_and_a_late_nic_is_taken_by_its_event() {
+async fn drift_is_repaired_and_a_late_nic_is_picked_up() {
     let mut node = Node::start().await;
     let agent = Agent::new(&node);
     let feed = changes(&node).await;
     let cancel = CancellationToken::new();
     agent.want("net1", "eth1");
     let loop_ = tokio::spawn(agent.start(&node).run(feed.subscribe(), cancel.clone()));
-    // The interface appears: nothing but the kernel's event tells.
+    // The interface appears, with only a netlink event to show it.
     let wire = Wire::plug_at_once(&node.namespace, &node.host, "eth1").await;
     let ns = node.namespace.clone();
     let shown = || {
@@ -294,7 +294,7 @@ async fn u46_what_is_deleted_by_hand_comes_back_and_a_late_nic_is_taken_by_its_e
         sh(&node.namespace, damage);
         until(damage, || plain(&carried(&ns, "br-net1")) == whole).await;
     }
-    // The switch restarts: its interface is a new one, without anything.
+    // OVS restarts: its interface is a new one, without anything.
     node.vswitchd = None;
     // That of the kernel's datapath is the same one, and keeps the NIC.
     if support::userspace() {
@@ -310,7 +310,7 @@ async fn u46_what_is_deleted_by_hand_comes_back_and_a_late_nic_is_taken_by_its_e
     })
     .await;
     assert!(answers(&wire.namespace, "wire", "10.9.0.11").await);
-    // The host is configured anew (netplan apply): its word counts.
+    // The host is reconfigured (netplan apply), and the new configuration wins.
     sh(
         &node.namespace,
         "ip addr add 10.9.0.99/24 dev eth1 && ip route add 10.79.0.0/16 via 10.9.0.1 dev eth1",
@@ -329,9 +329,9 @@ async fn u46_what_is_deleted_by_hand_comes_back_and_a_late_nic_is_taken_by_its_e
     loop_.await.unwrap();
 }
 
-/// Somebody configures the NIC step by step, and slowly: an address that the kernel took is on the bridge in the end.
+/// The NIC is configured slowly, step by step. Every address ends up on the bridge.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn u46_no_address_is_lost_between_two_steps_and_a_reboots_word_is_the_whole() {
+async fn no_address_is_lost_between_steps_and_a_reboot_replaces_all() {
     let node = Node::on("netdev").await;
     let agent = Agent::new(&node);
     let feed = changes(&node).await;
@@ -347,15 +347,15 @@ async fn u46_no_address_is_lost_between_two_steps_and_a_reboots_word_is_the_whol
         on_bridge("fd09::11/64") && carried(&ns, "eth1").is_empty() && silent()
     })
     .await;
-    // A pass of the agent takes some ten milliseconds: the second step comes before it, within, and after it.
+    // A pass of the daemon takes some ten milliseconds: the second step comes before it, within, and after it.
     let pauses = [0, 1, 2, 4, 6, 9, 13, 20, 40, 80, 280];
     for (round, pause) in (20..).zip(pauses) {
         let script = format!(
             "sysctl -qw net.ipv6.conf.eth1.disable_ipv6=0; ip addr add 10.9.0.{round}/24 dev eth1; sleep 0.{pause:03}
             ip addr add fd09::{round}/64 dev eth1 nodad && echo taken"
         );
-        // IPv6 stays on for who has switched it on, so that no step fails. (Of somebody who comes while it is on still from
-        // the time before nobody knows.)
+        // IPv6 stays on once it is re-enabled, so no step fails. (A writer that comes while it is still on from
+        // before cannot be detected.)
         until_shown("IPv6 is off again", silent, shown).await;
         assert!(sh(&ns, &script).contains("taken"), "{round}");
         let v6 = format!("fd09::{round}/64");
@@ -376,7 +376,7 @@ async fn u46_no_address_is_lost_between_two_steps_and_a_reboots_word_is_the_whol
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k_097_a_bridge_of_kube_ovn_is_taken_over_without_a_touch() {
+async fn a_kube_ovn_bridge_is_adopted_unchanged() {
     let node = Node::start().await;
     let wire = Wire::plug(&node, "eth1").await;
     let agent = Agent::new(&node);

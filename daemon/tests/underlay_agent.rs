@@ -1,4 +1,4 @@
-//! The whole agent and a provider network: labels and events that the controller reads, exclusion by label, and
+//! The whole daemon and a provider network: labels and events that the controller reads, exclusion by label, and
 //! `--cleanup`.
 
 use serde_json::json;
@@ -26,16 +26,16 @@ fn pairs<const N: usize>(pairs: [(&str, &str); N]) -> Vec<(String, String)> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k_099_k_102_the_node_says_how_its_networks_stand_and_is_left_as_it_was() {
+async fn the_node_reports_its_networks_and_is_cleaned_up() {
     let machine = Machine::boot().await;
     machine.api.put("provider-networks", network(json!({"defaultInterface": "eth2"})));
     let agent = machine.start_agent();
     machine.wait_ready().await;
-    // K100: the NIC is not there.
+    // The NIC is not there.
     let failed = || machine.api.reasons().iter().any(|reason| reason == "InitOVSBridgeFailed");
     until("the failure is told", failed).await;
     assert!(machine.log().contains("this node has no interface eth2"), "{}", machine.log());
-    // It appears, and nothing else tells.
+    // It appears, with only a netlink event to show it.
     let _wire = Wire::plug_at_once(&machine.namespace, &machine.host, "eth2").await;
     let ready = pairs([("interface", "eth2"), ("mtu", "1500"), ("ready", "true")]);
     machine.api.wait_node("ready", |node| labels(node) == ready).await;
@@ -44,7 +44,7 @@ async fn k_099_k_102_the_node_says_how_its_networks_stand_and_is_left_as_it_was(
     let succeeded = || machine.api.reasons().iter().any(|reason| reason == "InitOVSBridgeSucceeded");
     until("the success is told", succeeded).await;
 
-    // K091: excluded by list, member again, excluded by selector.
+    // Excluded by list, member again, excluded by selector.
     machine
         .api
         .put("provider-networks", network(json!({"defaultInterface": "eth2", "excludeNodes": ["n1"]})));
@@ -58,14 +58,14 @@ async fn k_099_k_102_the_node_says_how_its_networks_stand_and_is_left_as_it_was(
     machine.api.wait_node("selected", |node| labels(node) == ready).await;
     assert_eq!(addresses(&machine.namespace, "br-net1").await.len(), 5);
 
-    // K101: deleted.
+    // Deleted.
     machine.api.delete("provider-networks", "", "net1");
     machine.api.wait_node("gone", |node| labels(node).is_empty()).await;
     until("home", || carried(&ns, "eth2").lines().count() >= 14).await;
     until("the bridge is gone", || machine.ovs.view().bridge("br-net1").is_none()).await;
     let before = carried(&machine.namespace, "eth2");
 
-    // The node is left for good while it is a member.
+    // `--cleanup` on a member node.
     machine.api.put("provider-networks", network(json!({"defaultInterface": "eth2"})));
     machine.api.wait_node("ready", |node| labels(node) == ready).await;
     until("moved", || carried(&ns, "eth2").is_empty()).await;
@@ -77,11 +77,11 @@ async fn k_099_k_102_the_node_says_how_its_networks_stand_and_is_left_as_it_was(
         let reasons = machine.api.reasons();
         reasons.iter().filter(|reason| *reason == "InitOVSBridgeSucceeded").count()
     };
-    let (works, events) = (told("the provider network works"), succeeded());
+    let (works, events) = (told("provider network is ready"), succeeded());
     drop(agent);
     let agent = machine.start_agent();
-    until("the next process finds it well", || told("the provider network works") > works).await;
-    // What it says after that has come.
+    until("the next process finds it well", || told("provider network is ready") > works).await;
+    // Wait for a later event, so that a repeated one would have arrived.
     machine.api.delete("provider-networks", "", "net1");
     machine.api.wait_node("gone", |node| labels(node).is_empty()).await;
     assert_eq!(succeeded(), events);
@@ -98,5 +98,5 @@ async fn k_099_k_102_the_node_says_how_its_networks_stand_and_is_left_as_it_was(
     assert!(view.root_external_id("ovn-is-interconn").is_none());
     assert!(view.root_external_ids().all(|(key, _)| !key.starts_with("weir-")));
     let (left, told) = machine.run_agent("--cleanup");
-    assert!(left && told.contains("nothing of ours is on this node"), "{told}");
+    assert!(left && told.contains("nothing to clean up on this node"), "{told}");
 }

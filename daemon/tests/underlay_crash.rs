@@ -1,6 +1,5 @@
-//! The agent dies after every single step of moving the node's NIC into a bridge, and of moving it home; at each of these
-//! moments the node has its addresses and its default route, and whatever the next process is told to do, it comes to
-//! the right end. Against a real ovs-vswitchd.
+//! Crashes after every step of bridging and restoring a NIC. The node keeps its addresses and default route
+//! throughout, and the next daemon converges in either direction.
 
 use daemon::kube::ProviderNetworkFacts;
 
@@ -28,7 +27,7 @@ async fn every_step(exchange: bool) {
     let before = carried(&node.namespace, "eth1");
     let bridge = if exchange { "eth1" } else { "br-net1" };
     let mut survived = [0, 0];
-    // Dies while it moves the NIC in (0) or home (1); then the next process goes on, or turns back.
+    // Crashes while bridging (0) or restoring (1) the NIC; the next daemon continues or reverts.
     for dies_at in [0, 1] {
         for turn in [false, true] {
             for steps in 1.. {
@@ -75,10 +74,10 @@ async fn every_step(exchange: bool) {
     assert!(survived[0] >= 40 && survived[1] >= 20, "{survived:?}");
 }
 
-/// The host has given the NIC what it had, as at each boot and while the switch is gone: the record says that the move came
-/// to its end. The agent dies while it empties the NIC once more, for a new bridge.
+/// The journal shows a completed move, but the NIC has its addresses again, as after a boot or while OVS is down.
+/// The daemon crashes while moving them once more.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k_097_the_agent_dies_after_every_step_of_a_nics_move_that_had_come_to_its_end() {
+async fn crash_after_every_step_of_a_repeated_nic_move() {
     let _ = tracing_subscriber::fmt().with_max_level(tracing::Level::WARN).with_test_writer().try_init();
     let node = Node::start().await;
     let _wire = Wire::plug(&node, "eth1").await;
@@ -110,11 +109,11 @@ async fn k_097_the_agent_dies_after_every_step_of_a_nics_move_that_had_come_to_i
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k_097_the_agent_dies_after_every_step_of_the_nics_move() {
+async fn crash_after_every_step_of_a_nic_move() {
     every_step(false).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k_097_the_agent_dies_after_every_step_of_the_nics_move_with_names_swapped() {
+async fn crash_after_every_step_of_a_nic_move_with_swapped_names() {
     every_step(true).await;
 }

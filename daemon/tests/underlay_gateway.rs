@@ -22,7 +22,7 @@ async fn set_mappings(node: &Node, value: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k_132_the_interconnection_is_written_once() {
+async fn the_interconnection_is_written_once() {
     let node = Node::start().await;
     let agent = Agent::new(&node);
     let mut underlay = agent.start(&node);
@@ -42,7 +42,7 @@ async fn k_132_the_interconnection_is_written_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k_133_k_190_the_external_gateway_comes_and_goes_and_nothing_of_others_does() {
+async fn the_external_gateway_is_added_and_removed_without_touching_foreign_state() {
     let node = Node::start().await;
     let _wire = Wire::bare(&node, "eth2").await;
     let agent = Agent::new(&node);
@@ -77,7 +77,7 @@ async fn k_133_k_190_the_external_gateway_comes_and_goes_and_nothing_of_others_d
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k_191_a_network_that_nobody_knows_takes_no_mapping_with_it() {
+async fn an_unknown_network_removes_no_mapping() {
     let node = Node::start().await;
     let agent = Agent::new(&node);
     let underlay = agent.start(&node);
@@ -89,7 +89,7 @@ async fn k_191_a_network_that_nobody_knows_takes_no_mapping_with_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k_133_anothers_bridge_and_a_nic_with_addresses_are_left_alone() {
+async fn a_foreign_bridge_and_a_nic_with_addresses_are_left_alone() {
     let node = Node::start().await;
     let _wire = Wire::plug(&node, "eth1").await;
     let _other = Wire::bare(&node, "eth2").await;
@@ -105,7 +105,7 @@ async fn k_133_anothers_bridge_and_a_nic_with_addresses_are_left_alone() {
     assert!(!underlay.pass().await, "its addresses would be lost");
     assert_eq!(carried(&node.namespace, "eth1"), before);
     assert!(node.ovs.view().bridge("br-external").is_none());
-    // In somebody's bridge.
+    // In someone's bridge.
     let foreign = support::bridge("br-ex");
     node.ovs.apply(|view| plan::ensure_bridge(view, &foreign)).await.unwrap();
     let port = PortSpec { bridge: "br-ex".into(), name: "eth2".into(), ..PortSpec::default() };

@@ -1,5 +1,4 @@
-//! Provider networks where something is in the way: a route that the kernel refuses, names that have changed, ports of
-//! somebody else, leftovers. With a real switch.
+//! Provider networks with obstacles: rejected routes, renamed links, foreign ports and leftovers.
 
 use std::collections::BTreeMap;
 
@@ -44,9 +43,9 @@ async fn add_port(node: &Node, bridge: &str, name: &str, kind: &str, vendor: Opt
     node.ovs.apply(|view| plan::ensure_port(view, &port)).await.unwrap();
 }
 
-/// What a route speaks of is gone; the kernel has dropped the route, and refuses it. All the others stay, and go home.
+/// A route's dependency is gone, so the kernel drops and rejects it. All other routes are kept and restored.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_route_that_the_kernel_refuses_keeps_no_other_one_away() {
+async fn a_rejected_route_does_not_block_others() {
     let node = Node::start().await;
     let _wire = Wire::plug(&node, "eth1").await;
     let agent = Agent::new(&node);
@@ -63,7 +62,7 @@ async fn a_route_that_the_kernel_refuses_keeps_no_other_one_away() {
     assert!(!carried(&node.namespace, "br-net1").contains("default via 10"), "gone with the addresses");
     assert!(underlay.pass().await, "the network works");
     assert_eq!(plain(&carried(&node.namespace, "br-net1")), before);
-    // It comes back with what it speaks of.
+    // It returns with its dependency.
     sh(&node.namespace, source);
     assert!(underlay.pass().await && route());
     sh(&node.namespace, "ip link del other");
@@ -89,7 +88,7 @@ async fn boot(node: &mut Node) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn swapped_names_survive_a_boot_and_so_does_the_way_home() {
+async fn swapped_names_survive_a_boot_and_teardown() {
     let mut node = Node::start().await;
     let _wire = Wire::plug(&node, "eth1").await;
     let agent = Agent::new(&node);
@@ -137,7 +136,7 @@ async fn a_nic_that_is_renamed_stays_in_its_bridge() {
 
 /// The network leaves before its spec says the new name. Other links have the NIC's MAC too, as VLANs on it have.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_nic_that_is_renamed_goes_home_with_everything_under_its_new_name() {
+async fn a_renamed_nic_is_restored_under_its_new_name() {
     let mut node = Node::start().await;
     let _wire = Wire::plug(&node, "eth1").await;
     let agent = Agent::new(&node);
@@ -166,7 +165,7 @@ async fn a_nic_that_is_renamed_goes_home_with_everything_under_its_new_name() {
     if !support::userspace() {
         return;
     }
-    // The switch is dead: it stands in by that name.
+    // While OVS is down, the NIC gets the addresses under its new name.
     agent.want("net1", "lan1");
     assert!(underlay.pass().await);
     sh(&node.namespace, &rename("lan1", "wan1"));
@@ -183,7 +182,7 @@ async fn a_nic_that_is_renamed_goes_home_with_everything_under_its_new_name() {
     node.vswitchd = Some(start_vswitchd(&node.namespace, &node.server));
     wait_view(&node.ovs, "br-net1", |view| view.interface("br-net1").is_some_and(|i| i.ofport() > Some(0)))
         .await;
-    // One that is gone takes nothing with it, and nobody else gets what it had.
+    // If the NIC is gone, no other link gets its addresses.
     agent.want("net1", "wan1");
     assert!(agent.start(&node).pass().await);
     sh(&node.namespace, "ip link del wan1; ip link add other type veth peer name end; ip link set other up");
@@ -192,9 +191,9 @@ async fn a_nic_that_is_renamed_goes_home_with_everything_under_its_new_name() {
     assert!(root(&node, RECORD).is_empty() && carried(&node.namespace, "other").is_empty());
 }
 
-/// Kube-OVN's bridge has the NIC of before too: what it carries is the wished one's.
+/// Kube-OVN's bridge still has the previous NIC; its addresses belong to the desired one.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn of_two_nics_on_a_bridge_of_kube_ovn_the_wished_one_is_taken_over() {
+async fn the_desired_one_of_two_nics_on_a_kube_ovn_bridge_is_adopted() {
     let node = Node::start().await;
     let _wires = [Wire::plug(&node, "eth1").await, Wire::bare(&node, "eth0").await];
     let agent = Agent::new(&node);
@@ -210,7 +209,7 @@ async fn of_two_nics_on_a_bridge_of_kube_ovn_the_wished_one_is_taken_over() {
         assert_eq!(plain(&carried(&node.namespace, "br-net1")), before, "{other}");
         assert!(!there || carried(&node.namespace, other).is_empty(), "{other}");
     }
-    // Without a wish it is the one that is there.
+    // Without a desired NIC, the one that exists is used.
     add_port(&node, "br-net1", "aaa", "", Some("kube-ovn")).await;
     node.ovs.apply(|view| plan::delete_root_external_ids(view, &[RECORD])).await.unwrap();
     agent.drop("net1");
@@ -218,9 +217,9 @@ async fn of_two_nics_on_a_bridge_of_kube_ovn_the_wished_one_is_taken_over() {
     assert_eq!(plain(&carried(&node.namespace, "eth1")), before);
 }
 
-/// Node contract §3.5 step 7: another NIC of ours leaves the bridge, what has another owner stays.
+/// Other managed NICs leave the bridge, and foreign ports stay.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn other_nics_of_ours_leave_the_bridge() {
+async fn other_managed_nics_leave_the_bridge() {
     let node = Node::start().await;
     let _wire = Wire::plug(&node, "eth1").await;
     let _others = [Wire::bare(&node, "eth2").await, Wire::bare(&node, "eth3").await];
@@ -252,7 +251,7 @@ async fn a_clean_up_does_all_that_it_can_and_names_the_rest() {
     let left = agent.start(&node).clean_up(&mut done).await;
     assert!(done.len() == 1 && done[0].contains("net2"), "{done:?}");
     assert!(left.len() == 2, "{left:?}");
-    assert!(left[0].contains("weir-nic-a can't be read"), "{left:?}");
+    assert!(left[0].contains("failed to parse Open_vSwitch external_ids:weir-nic-a"), "{left:?}");
     assert!(left[1].contains("bridge br-net1 has port theirs"), "{left:?}");
     assert!(carried(&node.namespace, "eth2").contains("10.5.0.11/24"));
     let view = node.ovs.view();
@@ -260,7 +259,7 @@ async fn a_clean_up_does_all_that_it_can_and_names_the_rest() {
     if !support::userspace() {
         return;
     }
-    // While the switch is gone, a record that can't be read keeps the others' NICs from nothing.
+    // While OVS is down, an unreadable journal entry does not block other networks.
     let mut node = node;
     node.vswitchd = None;
     support::underlay::until("the bridge hears nothing", || {
@@ -291,7 +290,7 @@ async fn a_provider_network_of_the_external_gateways_name_keeps_its_mapping() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k_133_a_bridge_of_the_external_gateways_name_that_somebody_else_made_is_left_alone() {
+async fn a_foreign_bridge_with_the_external_gateway_name_is_left_alone() {
     let node = Node::start().await;
     let _wires = [Wire::bare(&node, "eth2").await, Wire::bare(&node, "eth3").await];
     let agent = Agent::new(&node);
@@ -320,9 +319,9 @@ async fn k_133_a_bridge_of_the_external_gateways_name_that_somebody_else_made_is
     }
 }
 
-/// A question for a neighbour that gets lost in a move costs a second; here none is ever answered.
+/// A neighbour probe lost during a move costs a second. Here no probe is ever answered.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_a_nic_knows_of_its_neighbours_moves_with_it() {
+async fn neighbour_entries_move_with_the_nic() {
     let node = Node::start().await;
     let _wire = Wire::plug(&node, "eth1").await;
     let agent = Agent::new(&node);

@@ -1,5 +1,5 @@
 //! Pods on the physical network, through a provider bridge whose NIC carries the node's own address: MTU, gateway check,
-//! duplicate detection, and the way to the node itself. The switch is real; OVN's part is a pair of patch ports.
+//! duplicate detection, and the way to the node itself. OVS is real; OVN's part is a pair of patch ports.
 
 use daemon::kube::{NodeFacts, PodFacts, SubnetFacts, VlanFacts};
 
@@ -24,7 +24,7 @@ fn pod_on_the_lan(n: u8) -> PodFacts {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k_151_pods_of_a_vlan_subnet_are_on_the_physical_network() {
+async fn pods_of_a_vlan_subnet_are_on_the_physical_network() {
     let node = Node::start().await;
     let wire = Wire::plug(&node, "eth1").await;
     sh(&wire.namespace, "ip link set wire mtu 1450");
@@ -65,7 +65,7 @@ async fn k_151_pods_of_a_vlan_subnet_are_on_the_physical_network() {
     node.route_pod(&pod);
     let answer = node.plugger.add(&request(&pod, &namespace, 1)).await.unwrap();
     assert_eq!(answer.mtu, 1450, "the provider network's, not the tunnels'");
-    // K15C, D91: the tag is the localnet port's; here it would have no effect, and mislead.
+    // The VLAN tag belongs on the localnet port; on br-int it would have no effect.
     let host = answer.host.unwrap().name;
     let tag = node.ovs.view().port(&host).unwrap().get("tag").cloned();
     assert!(tag.is_none_or(|tag| tag.single().is_none()), "{host} is tagged");
@@ -76,7 +76,7 @@ async fn k_151_pods_of_a_vlan_subnet_are_on_the_physical_network() {
     assert_eq!(icmp::ping(&wire.namespace, "10.9.0.21", 3), 3);
     assert_eq!(icmp::ping(&namespace, "10.9.0.11", 3), 3, "the node's own address");
 
-    // Somebody on the wire has the next pod's address.
+    // A host on the physical network has the next pod's address.
     sh(&wire.namespace, "ip addr add 10.9.0.22/24 dev wire");
     let (pod, namespace) = (pod_on_the_lan(2), new_namespace());
     node.route_pod(&pod);

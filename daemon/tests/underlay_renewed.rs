@@ -1,5 +1,5 @@
-//! What a bridge carries follows the host: what came beside the other addresses can be taken away again, and what the host
-//! has given up stays given up, whatever happens in between. With a real switch.
+//! A bridge follows the host's configuration: VIPs can be removed again, and addresses that the host has dropped
+//! stay dropped across crashes.
 
 use std::task::Poll;
 
@@ -22,7 +22,7 @@ fn network(vlans: bool) -> ProviderNetworkFacts {
 
 /// keepalived and kube-vip put such addresses on the NIC, and take them away where they are.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_single_address_that_is_taken_off_the_bridge_stays_away() {
+async fn a_vip_removed_from_the_bridge_stays_removed() {
     let node = Node::start().await;
     let _wire = Wire::plug(&node, "eth1").await;
     let agent = Agent::new(&node);
@@ -49,7 +49,7 @@ async fn a_single_address_that_is_taken_off_the_bridge_stays_away() {
         assert!(on("br-net1", "10.9.1.11/24"), "the host's own comes back");
     }
     assert!(on("br-net1", "10.9.0.101/32") && on("br-net1", "fd09::101/128"), "others stay");
-    // What all of it was lost with comes back whole, wherever the agent dies meanwhile.
+    // If all addresses were lost, all are restored, wherever the daemon crashes.
     let whole = plain(&carried(&node.namespace, "br-net1"));
     for steps in 1.. {
         sh(&node.namespace, "ip addr flush dev br-net1 scope global");
@@ -62,7 +62,7 @@ async fn a_single_address_that_is_taken_off_the_bridge_stays_away() {
             break;
         }
     }
-    // One comes back to whoever adds it again; one that goes just before the network does not come home.
+    // A VIP can be added again, and one removed just before teardown is not restored.
     sh(&node.namespace, "ip addr add 10.9.0.100/32 dev eth1; ip addr del 10.9.0.101/32 dev br-net1");
     assert!(underlay.pass().await);
     assert!(on("br-net1", "10.9.0.100/32"));
@@ -74,7 +74,7 @@ async fn a_single_address_that_is_taken_off_the_bridge_stays_away() {
 
 /// The same of the port that stands for a VLAN link (here Kube-OVN's, which needs no VLANs of the kernel).
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_single_address_that_is_taken_off_a_vlans_port_stays_away() {
+async fn a_vip_removed_from_a_vlan_port_stays_removed() {
     let node = Node::start().await;
     let _wire = Wire::plug(&node, "eth1").await;
     let agent = Agent::new(&node);
@@ -117,9 +117,9 @@ async fn a_single_address_that_is_taken_off_a_vlans_port_stays_away() {
     }
 }
 
-/// The host gives the NIC another address. The agent dies after any step of what follows, and the network leaves, or not.
+/// The host gives the NIC another address. The daemon dies after any step of what follows, and the network leaves, or not.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_address_that_the_host_has_given_up_does_not_come_home() {
+async fn a_dropped_address_is_not_restored() {
     let _ = tracing_subscriber::fmt().with_max_level(tracing::Level::WARN).with_test_writer().try_init();
     let node = Node::start().await;
     let _wire = Wire::bare(&node, "eth1").await;
@@ -159,14 +159,14 @@ async fn an_address_that_the_host_has_given_up_does_not_come_home() {
 
 /// Another step fails, now and for long.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_given_up_goes_whatever_else_fails() {
+async fn stale_addresses_are_removed_even_if_another_step_fails() {
     let node = Node::start().await;
     let _wire = Wire::plug(&node, "eth1").await;
     let agent = Agent::new(&node);
     agent.put(network(false));
     let mut underlay = agent.start(&node);
     assert!(underlay.pass().await);
-    // Somebody else's link.
+    // Someone else's link.
     agent.put(ProviderNetworkFacts { vlan_interfaces: vec!["gw-port".into()], ..network(false) });
     sh(&node.namespace, "ip addr add 10.9.0.99/24 dev eth1");
     assert!(!underlay.pass().await);
@@ -176,7 +176,7 @@ async fn what_is_given_up_goes_whatever_else_fails() {
 
 /// Asked of ovs-vswitchd, not of its database.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_vlan_that_comes_or_goes_later_does_so_in_the_switch() {
+async fn later_vlan_changes_reach_ovs() {
     let node = Node::start().await;
     let _wire = Wire::bare(&node, "eth1").await;
     let underlay = Agent::new(&node).start(&node);
@@ -192,7 +192,7 @@ async fn a_vlan_that_comes_or_goes_later_does_so_in_the_switch() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn without_an_api_server_a_network_heals_by_its_record_and_keeps_its_vlans() {
+async fn a_network_is_repaired_from_its_journal_without_an_api_server() {
     let node = Node::start().await;
     let _wire = Wire::plug(&node, "eth1").await;
     let before = plain(&carried(&node.namespace, "eth1"));
@@ -204,7 +204,7 @@ async fn without_an_api_server_a_network_heals_by_its_record_and_keeps_its_vlans
     assert_eq!(node.ovs.view().port("eth1").unwrap().get("trunks"), Some(&ovsdb::Value::integers([0, 7])));
 }
 
-/// Who switches IPv6 on is about to give the NIC an address. Here that happens at each of a pass's waits in turn.
+/// Enabling IPv6 precedes adding an address. Here it happens at each of a pass's await points in turn.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn ipv6_that_is_switched_on_in_the_middle_of_a_pass_stays_on() {
     const OFF: &str = "/proc/sys/net/ipv6/conf/eth1/disable_ipv6";

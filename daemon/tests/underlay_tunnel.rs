@@ -1,5 +1,5 @@
-//! The tunnel NIC of the userspace datapath in its bridge and home again: by the steps of provider networks, so a death
-//! after any of them loses nothing; and what an older agent recorded is taken over. Against a real ovs-vswitchd.
+//! Bridging and restoring the userspace datapath's tunnel NIC, with crashes after every step and migration of the
+//! legacy journal.
 
 use std::collections::BTreeMap;
 
@@ -28,13 +28,13 @@ async fn goes_home(node: &Node, underlay: &Underlay) -> Result<(), NotYet> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k_065_the_agent_dies_after_every_step_of_the_tunnel_nics_move() {
+async fn crash_after_every_step_of_a_tunnel_nic_move() {
     let node = Node::start().await;
     let _wire = Wire::plug(&node, "eth1").await;
     let agent = Agent::new(&node);
     let before = carried(&node.namespace, "eth1");
     let mut survived = [0, 0];
-    // Dies on the way in (0) or home (1); then the next process goes on, or turns back.
+    // Crashes while bridging (0) or restoring (1) the NIC; the next daemon continues or reverts.
     for dies_at in [0, 1] {
         for turn in [false, true] {
             for steps in 1.. {
@@ -71,9 +71,9 @@ async fn k_065_the_agent_dies_after_every_step_of_the_tunnel_nics_move() {
     assert!(survived[0] >= 40 && survived[1] >= 20, "{survived:?}");
 }
 
-/// The bridge's row says what there was; the switch has been restarted since, so that it is nowhere else.
+/// The bridge's row says what there was; OVS has been restarted since, so that it is nowhere else.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_an_older_agent_recorded_is_taken_over() {
+async fn a_legacy_journal_is_migrated() {
     let node = Node::start().await;
     let _wire = Wire::bare(&node, "eth1").await;
     let agent = Agent::new(&node);
@@ -112,9 +112,9 @@ async fn what_an_older_agent_recorded_is_taken_over() {
     assert!(!tunnel_is_recorded(&node.ovs.view(), BRIDGE));
 }
 
-/// The host gives the NIC another address; the agent dies after any step of what follows, and the NIC goes home.
+/// The host gives the NIC another address; the daemon dies after any step of what follows, and the NIC is restored.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_address_that_the_host_has_given_up_does_not_come_home_with_the_tunnel_nic() {
+async fn a_dropped_address_is_not_restored_to_the_tunnel_nic() {
     let node = Node::start().await;
     let _wire = Wire::bare(&node, "eth1").await;
     let agent = Agent::new(&node);

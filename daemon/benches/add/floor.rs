@@ -1,7 +1,7 @@
-//! What no ADD on this node can be faster than: single steps of kernel, OVS and OVN, timed while no agent runs.
+//! The lower bound of an ADD on this node: single kernel, OVS and OVN steps, timed without a daemon.
 //!
-//! Whatever can be is done before the clock starts: the pairs are there, their far ends send nothing, OVN has its
-//! logical ports, and the switch is at rest.
+//! Everything else is done before the clock starts: the pairs exist and are silent, OVN has the logical ports and
+//! OVS is idle.
 
 use std::time::{Duration, Instant};
 
@@ -14,7 +14,7 @@ use daemon::ovs::{BR_INT, Installed, PortSpec, View, plan};
 use crate::support::agent::Machine;
 use crate::support::{new_namespace, userspace, wait_view};
 
-/// After so long the switch is done with a change of ports.
+/// After so long OVS is done with a change of ports.
 const REST: Duration = Duration::from_millis(300);
 /// So many times all ports come at once.
 const BURSTS: usize = 5;

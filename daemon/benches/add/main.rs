@@ -1,11 +1,8 @@
-//! `make bench`, the CNI part: ADD and DEL of the real executable and agent on
-//! a node of its own with the real OVS and OVN, 110 pods on it already,
-//! all in a policy. The clock runs from exec to exit; the first ping after it
-//! has to be answered.
+//! The CNI part of `make bench`: ADD and DEL with the real binary, daemon, OVS and OVN, on a node with 110 pods that
+//! are all in a policy. The clock runs from exec to exit, and the first ping must be answered.
 //!
-//! Prints tables: calls as their runtime sees them, and where the agent's time
-//! went; beside them the [`floor`] that kernel, OVS and OVN set.
-//! `WEIR_BENCH_PLUGIN` names another executable of the same contract.
+//! Prints call latencies, the daemon's phases and the [`floor`]. `WEIR_BENCH_PLUGIN` names another compatible CNI
+//! binary.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout, dead_code)]
 
 mod floor;
@@ -75,14 +72,14 @@ fn first_ping(pods: &[Pod], attachment: &Attachment) -> Result<(), String> {
     pod.sandbox.ping("10.16.0.1").and_then(|()| pod.sandbox.ping("fd00::1"))
 }
 
-/// Kilobytes of a line of the agent's status.
+/// Kilobytes of a line of the daemon's status.
 fn status_kb(agent: u32, key: &str) -> u64 {
     let text = std::fs::read_to_string(format!("/proc/{agent}/status")).unwrap();
     let line = text.lines().find_map(|line| line.strip_prefix(key)).unwrap();
     line.trim_matches(|c: char| !c.is_ascii_digit()).parse().unwrap()
 }
 
-/// What the agent holds when it has come to rest.
+/// What the daemon holds when it has come to rest.
 async fn print_memory(agent: u32) {
     // It gives memory back ten seconds after the last change.
     tokio::time::sleep(Duration::from_secs(13)).await;
@@ -97,7 +94,7 @@ async fn print_memory(agent: u32) {
     );
 }
 
-/// What the agent's log says of its phases since `from`: median and 99th percentile of each.
+/// What the daemon's log says of its phases since `from`: median and 99th percentile of each.
 fn phases(log: &str) -> String {
     let mut times: BTreeMap<&str, Vec<Duration>> = BTreeMap::new();
     for line in log.lines() {
@@ -157,8 +154,8 @@ impl Bench {
         settle().await;
     }
 
-    /// ADDs of pods whose ports were made ready: the agent hears of each pod a while before its ADD, as it does
-    /// when the runtime still makes the sandbox.
+    /// ADDs with prepared ports: the daemon sees each pod some time before its ADD, as when the runtime creates a
+    /// sandbox.
     async fn made_ready(&mut self, series: u8) {
         let range = |from: u8| before() + from * CALLS..before() + (from + 1) * CALLS;
         let one = pods(series, range(0));
@@ -178,7 +175,7 @@ impl Bench {
                 assert!(begin.elapsed() < Duration::from_secs(30), "no port is made ready for {port}");
                 std::thread::sleep(Duration::from_millis(5));
             }
-            // What the port's coming made work of is done.
+            // Let OVS finish handling the new port.
             std::thread::sleep(Duration::from_millis(100));
         };
         let added = one_by_one(&self.plugin, "ADD", &attachments(&one), ready, |a| first_ping(&one, a));

@@ -1,6 +1,7 @@
-//! Listeners by which the pinger sees that TCP and UDP reach this node (`--enable-verbose-conn-check`, node contract
-//! §5.1). A connection is accepted and closed; a datagram comes back, unless it comes
-//! from the same port of another node: two agents would answer each other for ever, and a source is easily forged.
+//! TCP and UDP echo listeners for the pinger (`--enable-verbose-conn-check`).
+//!
+//! Datagrams from the same port number are not echoed, because a forged source could make two daemons answer each
+//! other forever.
 
 use std::io;
 use std::net::SocketAddr;
@@ -15,13 +16,13 @@ use crate::base::flags::Flags;
 
 /// Longest datagram that is answered whole; the pinger's have a dozen bytes.
 const DATAGRAM: usize = 1500;
-/// Pause after an error, which is the kernel's want of something.
+/// The delay after an error, which is usually resource exhaustion.
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// Binds what the flags ask for; nothing without `--enable-verbose-conn-check`. The listeners end with the set.
 ///
 /// # Errors
-/// When a port is taken; the text names it.
+/// If a port is taken; the text names it.
 pub async fn listen(flags: &Flags) -> io::Result<JoinSet<()>> {
     let mut tasks = JoinSet::new();
     if !flags.enable_verbose_conn_check {
@@ -57,7 +58,7 @@ async fn echo(socket: Arc<UdpSocket>) {
         match socket.recv_from(&mut buffer).await {
             Ok((_, from)) if Some(from.port()) == own => {}
             Ok((length, from)) => {
-                // Whoever asked is gone or asks again.
+                // Best effort: the client retries.
                 let _ = socket.send_to(buffer.get(..length).unwrap_or_default(), from).await;
             }
             Err(_) => tokio::time::sleep(PAUSE).await,
@@ -106,7 +107,7 @@ mod tests {
         };
         let length = tokio::time::timeout(Duration::from_secs(30), answered).await.unwrap();
         assert_eq!(answer.get(..length).unwrap(), b"health check");
-        // What seems to come from another agent's listener is not answered; what comes after it is.
+        // A datagram from another daemon's port is ignored, and the next one is answered.
         let twin = UdpSocket::bind(("127.0.0.2", udp)).await.unwrap();
         twin.send_to(b"for ever", ("127.0.0.1", udp)).await.unwrap();
         while asker.try_recv(&mut answer).is_ok() {}

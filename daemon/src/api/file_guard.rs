@@ -1,7 +1,6 @@
-//! Files of ours that must stay where they are: the CNI socket and the runtime's configuration.
+//! Restores the CNI socket and the CNI configuration if they are removed or changed.
 //!
-//! In: folders, watched by inotify. Out: a file that somebody removed (a clean-up script, a tmpfiles rule, a person) is
-//! back at once. Where inotify can't be had (its instances are limited), a look every few seconds does the same.
+//! Uses inotify, or polling if no inotify instance is available.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -18,22 +17,22 @@ use crate::base::socket::{self, SocketFile};
 use crate::host::install;
 use crate::host::sys::FolderWatch;
 
-/// A look without an event.
+/// The resync interval.
 const LOOK: Duration = Duration::from_secs(60);
-/// The same without inotify.
+/// The polling interval without inotify.
 const LOOK_BLIND: Duration = Duration::from_secs(3);
-/// Pause after a failure.
+/// The retry delay.
 const RETRY: Duration = Duration::from_secs(3);
-/// Events of one cause come in bunches.
+/// The debounce delay.
 const GATHER: Duration = Duration::from_millis(20);
 
-/// Wakes when names in a folder come, go or are written.
+/// Wakes when names in a directory come, go or are written.
 struct Folder(Option<FolderWatch>);
 
 impl Folder {
     fn watch(folder: &Path) -> Self {
         let watch = FolderWatch::new(folder).inspect_err(|error| {
-            tracing::debug!(folder = %folder.display(), %error, "no inotify; looking every few seconds");
+            tracing::debug!(folder = %folder.display(), %error, "inotify is unavailable; polling instead");
         });
         Self(watch.ok())
     }
@@ -51,11 +50,10 @@ impl Folder {
     }
 }
 
-/// Serves on a unix socket until cancelled, and binds it again when its file is gone. Calls that came by an earlier
-/// binding are finished; nobody can come by it any more.
+/// Serves on a Unix socket until cancelled, rebinding it if its file is removed. Requests on the old socket finish.
 ///
 /// # Errors
-/// When a server panics.
+/// If a server panics.
 pub async fn serve(
     path: PathBuf,
     first: (UnixListener, SocketFile),
@@ -76,15 +74,15 @@ pub async fn serve(
         if !path.exists() {
             match socket::bind(&path) {
                 Ok((listener, new)) => {
-                    tracing::warn!(path = %path.display(), "the socket's file was removed; it is bound again");
+                    tracing::warn!(path = %path.display(), "the socket file was removed; rebound it");
                     file = new;
                     let former = std::mem::replace(&mut current, start(&mut servers, listener));
                     former.cancel();
-                    // The folder itself may be a new one.
+                    // The directory itself may be a new one.
                     watch = Folder::watch(&folder);
                 }
                 Err(error) => {
-                    tracing::warn!(path = %path.display(), error = %error, "the socket can't be bound again yet");
+                    tracing::warn!(path = %path.display(), error = %error, "failed to rebind the socket; retrying");
                     tokio::select! {
                         () = cancel.cancelled() => break,
                         () = tokio::time::sleep(RETRY) => continue,
@@ -95,7 +93,7 @@ pub async fn serve(
         tokio::select! {
             () = cancel.cancelled() => break,
             () = watch.changed() => {}
-            // One of a former binding has answered its last call.
+            // The server of an earlier socket has finished.
             Some(ended) = servers.join_next() => ended.map_err(std::io::Error::other)?,
         }
     }
@@ -104,12 +102,11 @@ pub async fn serve(
     Ok(())
 }
 
-/// The conflist tells kubelet that the node's network is ready, so it comes last; a changed one replaces its
-/// predecessor, a removed or altered one comes back.
+/// Installs the CNI configuration once the daemon is ready, since that makes the node Ready, and keeps it in place.
 pub async fn conflist(flags: Arc<Flags>, readiness: Readiness, cancel: CancellationToken) {
     tokio::select! {
         () = cancel.cancelled() => return,
-        // A part that ended unasked ends the process.
+        // A task has failed and the process is exiting.
         ready = readiness.ready() => if !ready { return },
     }
     keep_conflist(&flags, cancel).await;
@@ -130,15 +127,15 @@ async fn keep_conflist(flags: &Flags, cancel: CancellationToken) {
                     ?outcome,
                     name,
                     again = watch.is_some(),
-                    "the network configuration is in place"
+                    "installed the CNI configuration"
                 );
-                // Only now the folder is sure to exist; it may be a new one.
+                // Only now the directory is sure to exist; it may be a new one.
                 watch = Some(Folder::watch(&flags.cni_conf_dir));
                 // It may have gone between the installation and the watch.
                 !flags.cni_conf_dir.join(name).exists()
             }
             Err(error) => {
-                tracing::warn!(error = %error, "the network configuration can't be installed; trying again");
+                tracing::warn!(error = %error, "failed to install the CNI configuration; retrying");
                 true
             }
         };
@@ -180,14 +177,14 @@ mod tests {
         let router = Router::new().route("/", axum::routing::get(|| async { "x" }));
         let cancel = CancellationToken::new();
         let bound = socket::bind(&path).unwrap();
-        // Another name of the first socket, by which its listener is reached as long as there is one.
+        // A hard link to the first socket, to check whether its listener still runs.
         let first = folder.path().join("first");
         std::fs::hard_link(&path, &first).unwrap();
         let serving = tokio::spawn(serve(path.clone(), bound, router, cancel.clone()));
         for round in 0..3 {
             until("it accepts", async || UnixStream::connect(&path).await.is_ok()).await;
             if round == 1 {
-                // Its whole folder.
+                // Remove the whole directory.
                 std::fs::remove_dir_all(path.parent().unwrap()).unwrap();
             } else {
                 std::fs::remove_file(&path).unwrap();
@@ -219,7 +216,7 @@ mod tests {
         until("it is back", there).await;
         std::fs::write(&file, "{}").unwrap();
         until("it is right again", there).await;
-        // Somebody's move.
+        // Rename it away.
         std::fs::rename(&file, dir.join("elsewhere")).unwrap();
         until("it is back again", there).await;
         cancel.cancel();

@@ -1,7 +1,7 @@
-//! Probes and metrics over HTTP, port 10665 (node contract §4.13).
+//! Health checks and metrics over HTTP.
 //!
-//! `/livez` and `/healthz` make a call on the CNI socket, which notices a server that
-//! hangs and a deleted socket file; `/readyz` names what is missing; `/metrics` when enabled.
+//! `/livez` and `/healthz` call the CNI socket, which detects a hung server or a deleted socket file. `/readyz`
+//! lists what is missing.
 
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
@@ -24,7 +24,7 @@ use crate::telemetry::metrics::Metrics;
 /// How long the CNI socket may take to answer.
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What the handlers look at.
+/// The state shared by the handlers.
 #[derive(Clone)]
 pub struct Health {
     /// The CNI socket.
@@ -42,7 +42,7 @@ pub fn router(health: Health) -> Router {
     probes(health.clone()).merge(figures(health))
 }
 
-/// Those that kubelet asks.
+/// The routes for kubelet probes.
 pub fn probes(health: Health) -> Router {
     Router::new()
         .route("/healthz", get(live))
@@ -51,7 +51,7 @@ pub fn probes(health: Health) -> Router {
         .with_state(health)
 }
 
-/// The metrics.
+/// The metrics route.
 pub fn figures(health: Health) -> Router {
     Router::new().route("/metrics", get(metrics)).with_state(health)
 }
@@ -64,8 +64,7 @@ async fn live(State(health): State<Health>) -> Response {
     }
 }
 
-/// Asks the CNI server for its status, as a CNI executable would. Any answer is a sign of life: whether pods can be
-/// plugged is the question of `/readyz`.
+/// Sends a status request to the CNI socket. Any response counts as alive.
 async fn call(socket: &Path) -> std::io::Result<()> {
     let stream = UnixStream::connect(socket).await?;
     let (mut sender, connection) =
@@ -144,7 +143,7 @@ where
 /// Binds an address; "everywhere" falls back to IPv4 on a host without IPv6.
 ///
 /// # Errors
-/// When the port is taken.
+/// If the port is taken.
 pub async fn bind(address: SocketAddr) -> std::io::Result<TcpListener> {
     or_ipv4(address, TcpListener::bind).await
 }

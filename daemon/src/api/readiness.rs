@@ -1,4 +1,4 @@
-//! Whether the agent can serve an ADD, and what is missing if not.
+//! Whether the daemon can serve an ADD, and what is missing if not.
 
 use std::sync::Arc;
 
@@ -9,37 +9,36 @@ use crate::node::daemons::Daemons;
 use crate::node::init::{NodeStatus, NotYet};
 use crate::ovs::{BR_INT, Ovs};
 
-/// Looks at everything that an ADD needs. Cheap to clone.
+/// Checks everything that an ADD needs. Cheap to clone.
 #[derive(Clone)]
 pub struct Readiness {
     /// Watches.
     pub cluster: Arc<Cluster>,
-    /// The switch.
+    /// OVS.
     pub ovs: Ovs,
-    /// The node's steps.
+    /// The node's initialisation status.
     pub node: watch::Receiver<NodeStatus>,
-    /// Whether the programs beside the agent live.
+    /// Liveness of ovs-vswitchd and ovn-controller.
     pub daemons: watch::Receiver<Daemons>,
     /// The host's routes and firewall were applied once.
     pub host_applied: watch::Receiver<bool>,
 }
 
 impl Readiness {
-    /// What is missing; empty when ready. The join gateway's silence is told by
-    /// the node's condition and keeps no pod waiting.
+    /// What is missing; empty when ready. An unreachable join gateway only affects the node's condition.
     pub fn missing(&self) -> Vec<NotYet> {
         let mut missing = Vec::new();
         if !self.ovs.view().is_connected() {
             missing.push(NotYet::new(
                 "ovs",
-                "no connection to the local OVS database: ovsdb-server is dead or not there yet",
+                "no connection to the local OVS database: ovsdb-server is down or still starting",
                 "is the ovs-ovn pod running on this node?",
             ));
         } else if self.ovs.view().bridge(BR_INT).is_none() {
             missing.push(NotYet::new(
                 "br-int",
-                "the switch has no bridge br-int",
-                "ovn-controller makes it: is the ovs-ovn pod running on this node?",
+                "OVS has no bridge br-int",
+                "ovn-controller creates it; check that the ovs-ovn pod is running on this node",
             ));
         }
         missing.extend(self.daemons.borrow().missing());
@@ -53,13 +52,13 @@ impl Readiness {
             missing.push(NotYet::new(
                 "host",
                 "routes and firewall are not applied yet",
-                "see the agent's log",
+                "check the kube-ovn-cni log",
             ));
         }
         missing
     }
 
-    /// Waits until nothing is missing; `false` if a part has ended, which leaves things missing for ever.
+    /// Waits until the daemon is ready. Returns `false` if a task that it depends on has ended.
     pub async fn ready(&self) -> bool {
         let mut objects = self.cluster.objects();
         let (mut views, mut node, mut host) =
@@ -84,7 +83,7 @@ impl Readiness {
     }
 }
 
-/// What is missing of the API server's objects. A kind that is refused is told with who can help.
+/// The kinds that are not listed yet, with a remedy for refused ones.
 fn unloaded(unknown: &[Unknown]) -> Option<NotYet> {
     let named = |kind: &Unknown| match kind.refused {
         Some(code) => format!("{} (the API server refuses it: {code})", kind.kind),
@@ -94,16 +93,16 @@ fn unloaded(unknown: &[Unknown]) -> Option<NotYet> {
     let refused: Vec<&str> =
         unknown.iter().filter(|kind| kind.refused.is_some()).map(|kind| kind.kind).collect();
     let remedy = match refused.is_empty() {
-        true => "check the API server and the agent's permissions".to_owned(),
+        true => "check the API server and the daemon's permissions".to_owned(),
         false => permit(&refused),
     };
     (!names.is_empty())
         .then(|| NotYet::new("watches", format!("not loaded yet: {}", names.join(", ")), remedy))
 }
 
-/// What helps when the API server forbids to see these kinds.
+/// The remedy for forbidden kinds.
 pub fn permit(kinds: &[&str]) -> String {
     let resources = kinds.iter().map(|kind| if *kind == "own-node" { "nodes" } else { kind });
     let resources = resources.collect::<Vec<_>>().join(", ");
-    format!("let the agent's ClusterRole (system:kube-ovn-cni) get, list and watch {resources}")
+    format!("allow the daemon's ClusterRole (system:kube-ovn-cni) to get, list and watch {resources}")
 }

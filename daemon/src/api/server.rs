@@ -1,10 +1,6 @@
-//! The API that the CNI executable calls, HTTP/1.1 on a unix socket (node
-//! contract §2.1).
+//! The CNI API: JSON over HTTP/1.1 on a Unix socket, compatible with Kube-OVN's.
 //!
-//! In: JSON requests. Out: JSON answers with the contract's status codes. The
-//! work of a call runs in a task of its own: an executable that is killed
-//! half-way (its runtime gave up) leaves a call that ends as it would have,
-//! finished or rolled back, instead of one cut off in the middle.
+//! Each call runs in its own task, so it finishes or rolls back even if the CNI binary is killed.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -27,14 +23,14 @@ use crate::api::readiness::Readiness;
 use crate::base::changes::Changes;
 use crate::pod::plug::{PlugError, Plugger, Stage};
 
-/// What handlers use.
+/// The state shared by the handlers.
 #[derive(Clone)]
 pub struct Api {
     /// Does the work.
     pub plugger: Arc<Plugger>,
     /// Whether an ADD could succeed now.
     pub readiness: Readiness,
-    /// The feed of diagnostics.
+    /// The diagnostics change feed.
     pub changes: Changes,
 }
 
@@ -63,9 +59,9 @@ fn failure(error: &PlugError) -> Response {
 
 fn decode<T: DeserializeOwned>(body: &Bytes) -> Result<T, PlugError> {
     serde_json::from_slice(body).map_err(|error| {
-        PlugError::new(Stage::ValidateRequest, format!("the request is not understood: {error}"))
+        PlugError::new(Stage::ValidateRequest, format!("failed to parse the request: {error}"))
             .code(6)
-            .remedy("who calls this socket must send what the CNI executable sends: is that of this version or Kube-OVN's?")
+            .remedy("check that the caller is the CNI binary of this version or of Kube-OVN")
     })
 }
 
@@ -75,13 +71,13 @@ async fn detached<T: Send + 'static>(
     about: impl FnOnce(PlugError) -> PlugError,
 ) -> Result<T, PlugError> {
     tokio::spawn(work).await.unwrap_or_else(|error| {
-        // A panic is a bug of ours; the runtime tries again.
+        // The call panicked; the runtime will retry.
         Err(about(PlugError::new(Stage::ConfigureNic, format!("the call ended unexpectedly: {error}"))))
     })
 }
 
 impl Api {
-    /// The request; one that is not understood is counted and logged as any other, and answered.
+    /// Decodes a request. An invalid one is logged and counted like any other, and gets an error response.
     fn decode<T: DeserializeOwned>(
         &self,
         path: &str,
@@ -89,7 +85,7 @@ impl Api {
         started: Instant,
     ) -> Result<T, Box<Response>> {
         decode(body).map_err(|error| {
-            tracing::warn!(call = path, error = error.message, "a call can't be read");
+            tracing::warn!(call = path, error = error.message, "failed to parse a CNI request");
             let response = failure(&error);
             self.finished(path, &CniRequest::default(), &response, started);
             Box::new(response)
@@ -194,7 +190,7 @@ async fn gc(State(api): State<Api>, body: Bytes) -> Response {
         Ok(()) => StatusCode::NO_CONTENT.into_response(),
         Err(error) => failure(&error),
     };
-    // Of no single pod.
+    // GC concerns no single pod.
     api.finished(GC_PATH, &CniRequest::default(), &response, started);
     response
 }
@@ -208,7 +204,7 @@ async fn status(State(api): State<Api>) -> Response {
         missing.iter().map(|missing| format!("{}: {}", missing.step, missing.reason)).collect();
     let response = StatusResponse {
         ready: false,
-        // Flows live in the switch and follow their pods by ovn-controller: without either running pods suffer too.
+        // Running pods are affected too if OVS or ovn-controller is down.
         limited: missing
             .iter()
             .any(|missing| matches!(missing.step, "ovs" | "br-int" | "vswitchd" | "ovn-controller")),

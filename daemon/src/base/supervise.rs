@@ -104,16 +104,16 @@ mod tests {
         assert!(tasks.fault().now_or_never().is_none(), "all is well");
         tasks.once("the pods' loop", async { panic!("no such pod") });
         let fault = tasks.fault().await.to_string();
-        assert!(fault.starts_with("the pods' loop broke off") && fault.contains("no such pod"), "{fault}");
+        assert!(fault.starts_with("the pods' loop failed") && fault.contains("no such pod"), "{fault}");
         tasks.keep("the underlay's loop", ready(()));
-        assert_eq!(tasks.fault().await.to_string(), "the underlay's loop ended by itself");
+        assert_eq!(tasks.fault().await.to_string(), "the underlay's loop exited unexpectedly");
     }
 
     #[tokio::test]
     async fn a_panic_in_a_companion_task_is_a_fault() {
         let mut tasks = Tasks::default();
         tasks.keep("the host's loop", beside(async { panic!("a test") }, pending()));
-        assert!(tasks.fault().await.to_string().starts_with("the host's loop broke off"));
+        assert!(tasks.fault().await.to_string().starts_with("the host's loop failed"));
         beside(pending(), ready(())).await;
         assert!(beside(ready(()), pending()).now_or_never().is_none(), "the loop goes on");
     }
@@ -126,9 +126,9 @@ mod tests {
         until_end(ready(()), &mut servers, &mut tasks, &mut last).await.unwrap();
         tasks.keep("the host's loop", async { panic!("a test") });
         let error = until_end(pending(), &mut servers, &mut tasks, &mut last).await.unwrap_err();
-        assert!(error.to_string().starts_with("the host's loop broke off"), "{error}");
+        assert!(error.to_string().starts_with("the host's loop failed"), "{error}");
         servers.spawn(async { panic!("a test") });
         let error = until_end(pending(), &mut servers, &mut tasks, &mut last).await.unwrap_err();
-        assert_eq!(error.to_string(), "a server ended");
+        assert_eq!(error.to_string(), "a server exited");
     }
 }

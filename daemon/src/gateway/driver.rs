@@ -57,7 +57,7 @@ impl Gateway {
     /// Detects the host's iptables backend. Without `netlink`, routes are left alone.
     ///
     /// # Errors
-    /// When the iptables programs can't be run.
+    /// If the iptables programs cannot be run.
     pub async fn new(tools: Tools, netlink: Option<Netlink>) -> Result<Self> {
         let legacy_in_use = legacy_tables_in_use(Path::new("/proc/net"));
         let backend = Backend::detect(&tools, &BOTH, legacy_in_use).await?;
@@ -86,7 +86,7 @@ impl Gateway {
     /// reconciled, as the node needs them to reach Weir's pods.
     ///
     /// # Errors
-    /// When a program fails; call it again.
+    /// If a program fails; call it again.
     pub async fn leave_firewall(&mut self) -> Result<()> {
         self.remove_firewall().await?;
         self.remove_sets().await?;
@@ -114,7 +114,7 @@ impl Gateway {
     /// What a pass would do, without doing it.
     ///
     /// # Errors
-    /// When the host can't be read.
+    /// If the host cannot be read.
     pub async fn pending(&mut self, inputs: &Inputs) -> Result<HostChanges> {
         let observed = self.observe(inputs).await?;
         match observed.unread.first() {
@@ -197,7 +197,7 @@ impl Gateway {
     /// Removes all managed rules, chains and ipsets from both backends, and the policy routing rules.
     ///
     /// # Errors
-    /// When a program fails; call it again.
+    /// If a program fails; call it again.
     pub async fn remove(&mut self) -> Result<()> {
         self.remove_firewall().await?;
         if let Some(netlink) = self.netlink.clone() {
@@ -256,7 +256,7 @@ impl Gateway {
     /// Whether the host has no managed chain, rule or ipset in either backend.
     ///
     /// # Errors
-    /// When the host can't be read.
+    /// If the host cannot be read.
     pub async fn is_clean(&self) -> Result<bool> {
         if !self.read_sets().await?.0.ours.is_empty() {
             return Ok(false);
@@ -281,7 +281,7 @@ impl Gateway {
     /// that one family's missing tools do not block the other.
     ///
     /// # Errors
-    /// When the host's routes can't be read.
+    /// If the host's routes cannot be read.
     pub async fn observe(&mut self, inputs: &Inputs) -> Result<Observed> {
         let mut observed = Observed { known_tables: self.tables.clone(), ..Observed::default() };
         if !self.routes_only {

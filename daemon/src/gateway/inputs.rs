@@ -77,7 +77,7 @@ pub struct SubnetInput {
     pub uid: String,
     /// Prefixes, one per family at most.
     pub cidrs: Vec<IpNet>,
-    /// Being deleted.
+    /// Whether it is being deleted.
     pub deleting: bool,
     /// Pods sit on the physical network: a VLAN and no logical gateway.
     pub underlay: bool,

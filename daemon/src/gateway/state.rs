@@ -35,7 +35,7 @@ pub struct HostState {
 }
 
 impl HostState {
-    /// The state that follows from the inputs. Pure.
+    /// The state that follows from the inputs.
     pub fn wanted(inputs: &Inputs) -> Self {
         Self {
             sets: sets::wanted(inputs),

@@ -25,7 +25,7 @@ impl HostNet {
     /// Opens everything in `namespace`.
     ///
     /// # Errors
-    /// When it can't be entered or a socket not be opened.
+    /// If it cannot be entered or a socket not be opened.
     pub async fn open(namespace: Namespace) -> Result<Self> {
         let runtime = tokio::runtime::Handle::current();
         let (netlink, ethtool) = namespace
@@ -67,7 +67,7 @@ impl HostNet {
     /// OVN.
     ///
     /// # Errors
-    /// When the link is missing or the kernel refuses.
+    /// If the link is missing or the netlink request fails.
     pub async fn fit_for_userspace(&self, end: &str) -> Result<()> {
         let off = self.ethtool.tx_checksum_off(end);
         off.map_err(|source| Error::io(format!("disable checksum offload on {end}"), source))?;
@@ -77,7 +77,7 @@ impl HostNet {
     /// Isolates links from the host's IP stack; packet sockets are unaffected. Missing links are ignored.
     ///
     /// # Errors
-    /// When the kernel refuses.
+    /// If the netlink request fails.
     pub async fn silence(&self, links: Vec<String>) -> Result<()> {
         let write = move || {
             for link in &links {

@@ -1,4 +1,4 @@
-//! All kinds that the agent watches, and how each is asked for.
+//! The kinds that the daemon watches, and their selectors.
 
 use std::sync::Arc;
 
@@ -14,10 +14,10 @@ use super::underlay::{
 };
 use super::views::{BANDWIDTH, IpFacts, NodeFacts, PodFacts, ServiceCidrFacts, SubnetFacts};
 
-/// Everything that the agent watches.
+/// Everything that the daemon watches.
 #[derive(Debug)]
 pub struct Cluster {
-    /// Pods of this node that have a network of their own.
+    /// This node's pods, except those on the host network.
     pub pods: Reflection<PodFacts>,
     /// IP objects labelled with this node.
     pub ips: Reflection<IpFacts>,
@@ -29,9 +29,9 @@ pub struct Cluster {
     pub subnets: Reflection<SubnetFacts>,
     /// Service CIDRs of the API, where it has them.
     pub service_cidrs: Reflection<ServiceCidrFacts>,
-    /// Physical networks.
+    /// ProviderNetworks.
     pub provider_networks: Reflection<ProviderNetworkFacts>,
-    /// VLANs of them.
+    /// Vlans.
     pub vlans: Reflection<VlanFacts>,
     /// This node with all its labels.
     pub own_node: Reflection<OwnNodeFacts>,
@@ -63,7 +63,7 @@ impl Default for Cluster {
 }
 
 impl Cluster {
-    /// Hides Kubernetes' bandwidth annotations from the agent, because a chained plugin acts on them.
+    /// Hides Kubernetes' bandwidth annotations from the daemon, because a chained plugin acts on them.
     #[must_use]
     pub(crate) fn without_bandwidth(self) -> Self {
         let hide = |pod: &mut PodFacts| pod.annotations.retain(|key, _| !BANDWIDTH.contains(&key.as_str()));
@@ -86,12 +86,12 @@ impl Cluster {
         ]
     }
 
-    /// Kinds of which nothing is known yet.
+    /// Kinds that have not been listed yet.
     pub fn unknown(&self) -> Vec<Unknown> {
         self.all().into_iter().filter_map(Followed::unknown).collect()
     }
 
-    /// Kinds that the API server forbids the agent to see.
+    /// Kinds that the API server forbids the daemon to see.
     pub fn forbidden(&self) -> Vec<&'static str> {
         self.all().into_iter().filter_map(Followed::forbidden).collect()
     }
@@ -101,7 +101,7 @@ impl Cluster {
         self.all().into_iter().fold(Subscriptions::default(), |objects, kind| kind.add_to(objects))
     }
 
-    /// How the watches are doing. Walks over all objects: for people who ask.
+    /// The status of all watches. Visits every object, so it is for diagnostics only.
     pub fn status(&self) -> Vec<WatchStatus> {
         self.all().into_iter().map(Followed::status).collect()
     }
@@ -111,7 +111,7 @@ pub(super) fn resource(group: &str, version: &str, kind: &str, plural: &str) -> 
     ApiResource::from_gvk_with_plural(&kube::core::GroupVersionKind::gvk(group, version, kind), plural)
 }
 
-/// What single objects are watched.
+/// Names that restrict the watches.
 #[derive(Clone, Copy, Debug)]
 pub struct WatchScope<'a> {
     /// This node.
@@ -133,7 +133,6 @@ pub fn spawn_watches(
     let mut tasks = tokio::task::JoinSet::new();
     let node = scope.node;
     let all = watcher::Config::default();
-    // Host-network pods are the kubelet's business alone.
     let mine = watcher::Config::default().fields(&format!("spec.nodeName={node},spec.hostNetwork=false"));
     macro_rules! follow {
         ($field:ident, $resource:expr, $config:expr) => {{
@@ -159,11 +158,11 @@ pub fn spawn_watches(
         scope.external_gateway_namespace
     ));
     follow!(external_gateway, resource("", "v1", "ConfigMap", "configmaps"), config);
-    // Those of NAT rules are many, and none of the node's business.
+    // Skip the OvnEips of NAT rules: there are many, and nodes do not need them.
     let ports = format!("{} in (lrp,lsp)", crds::keys::OVN_EIP_TYPE_LABEL);
     let ports = watcher::Config::default().labels(&ports);
     follow!(ovn_eips, resource(crds::GROUP, "v1", "OvnEip", "ovn-eips"), ports);
-    // The API server keeps addresses in the status of this type only. It can select by type since Kubernetes 1.31.
+    // Only this type has addresses in its status. Selecting by type needs Kubernetes 1.31.
     let outside = watcher::Config::default().fields("spec.type=LoadBalancer");
     follow!(services, resource("", "v1", "Service", "services"), outside);
     tasks

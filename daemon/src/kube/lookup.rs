@@ -1,7 +1,7 @@
-//! Pods and IP objects asked for by name, where the watch does not tell of one.
+//! Direct GETs of pods and IP objects that the watches have not delivered.
 //!
-//! In: namespace and name. Out: what decides whether waiting for the watch makes sense. The answer is the API server's
-//! own (a read without a resource version is never older than the question), so that "no such pod" is final.
+//! A GET without a resource version is a consistent read, so "not found" is final and there is no point in waiting
+//! for the watch.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,15 +15,15 @@ use super::cluster::resource;
 use super::patch::KubeError;
 use super::views::{IpFacts, PodFacts};
 
-/// Questions on their way at the same time: a burst of pods must not become a burst of requests.
+/// Concurrent requests, limited so that a burst of pods does not flood the API server.
 const AT_ONCE: usize = 8;
-/// For one answer.
+/// Timeout of one request.
 const PATIENCE: Duration = Duration::from_secs(5);
 
 /// A pod as the API server has it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FoundPod {
-    /// As the watch would tell of it.
+    /// The pod's projection.
     pub facts: PodFacts,
     /// Node that it is bound to; empty while it is not.
     pub node: String,
@@ -47,7 +47,7 @@ impl PodLookup {
     /// The pod of that name; `None` if there is none.
     ///
     /// # Errors
-    /// When the API server refuses or does not answer in time: then nothing is known.
+    /// If the API server refuses or does not answer in time: then nothing is known.
     pub async fn pod(&self, namespace: &str, name: &str) -> Result<Option<FoundPod>, KubeError> {
         let pods = Api::namespaced_with(self.client.clone(), namespace, &resource("", "v1", "Pod", "pods"));
         let found = self.get(pods, name, |pod| {
@@ -57,7 +57,7 @@ impl PodLookup {
                 host_network: pod.pointer("/spec/hostNetwork") == Some(&Value::Bool(true)),
             })
         });
-        found.await.map_err(|error| KubeError::new("ask for the pod", error))
+        found.await.map_err(|error| KubeError::new("get the pod", error))
     }
 
     /// The IP object of that name; `None` if there is none.
@@ -84,7 +84,7 @@ impl PodLookup {
         // The semaphore is never closed.
         let _permit = self.at_once.acquire().await.ok();
         let answer = tokio::time::timeout(PATIENCE, api.get_opt(name)).await;
-        let answer = answer.map_err(|_| kube::Error::Service("no answer in time".into()))?;
+        let answer = answer.map_err(|_| kube::Error::Service("request timed out".into()))?;
         let Some(object) = answer? else { return Ok(None) };
         let object = serde_json::to_value(object).map_err(kube::Error::SerdeError)?;
         project(&object).map(Some).map_err(|error| kube::Error::Service(error.into()))

@@ -1,9 +1,7 @@
-//! What the agent knows of the cluster, and what it tells the API server.
+//! The Kubernetes side of the daemon: watches, patches and events.
 //!
-//! In: watches of this node's pods and IP objects, all nodes, subnets and Service CIDRs,
-//! decoded into projected facts that hold only the fields used. Out: snapshots
-//! behind watch channels ([`Reflection`]), which requests wait on; and small
-//! merge patches.
+//! Watched objects are decoded into views that hold only the fields in use, and published as snapshots behind watch
+//! channels ([`Reflection`]).
 
 mod client;
 mod cluster;

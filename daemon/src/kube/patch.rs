@@ -1,7 +1,6 @@
-//! The few writes of the agent: annotations and one condition of its node.
+//! The daemon's writes to the API server.
 //!
-//! Merge patches carry only our own fields; nothing is sent when the cached
-//! object already says it (the callers compare).
+//! Each is a merge patch of only the daemon's fields. Callers skip the write if the cached object already matches.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +9,7 @@ use kube::Client;
 use kube::api::{Api, Patch, PatchParams};
 use serde_json::json;
 
-/// A refused or lost write. Retrying is right unless the object is gone.
+/// A failed API request. Retry unless the object is gone.
 #[derive(Debug, thiserror::Error)]
 #[error("{operation}: {source}")]
 pub struct KubeError {
@@ -27,7 +26,7 @@ impl KubeError {
 /// Sets one annotation of a node.
 ///
 /// # Errors
-/// When the API server refuses or can't be reached.
+/// If the request fails.
 pub async fn annotate_node(client: &Client, node: &str, key: &str, value: &str) -> Result<(), KubeError> {
     let patch = json!({"metadata": {"annotations": {key: value}}});
     Api::<Node>::all(client.clone())
@@ -37,10 +36,10 @@ pub async fn annotate_node(client: &Client, node: &str, key: &str, value: &str) 
         .map_err(|error| KubeError::new("annotate the node", error))
 }
 
-/// Sets labels of a node; `None` takes one away.
+/// Sets labels of a node; `None` removes one.
 ///
 /// # Errors
-/// When the API server refuses or can't be reached.
+/// If the request fails.
 pub async fn label_node(
     client: &Client,
     node: &str,
@@ -54,10 +53,10 @@ pub async fn label_node(
         .map_err(|error| KubeError::new("label the node", error))
 }
 
-/// Says in an OvnEip's status that its port is ready. `uid`: whose, so that a successor of the name is not told.
+/// Marks an OvnEip as ready. `uid` guards against a recreated object of the same name.
 ///
 /// # Errors
-/// When the API server refuses or can't be reached.
+/// If the request fails.
 pub async fn ovn_eip_ready(client: &Client, name: &str, uid: &str) -> Result<(), KubeError> {
     let patch = json!({"metadata": {"uid": uid}, "status": {"ready": true}});
     let resource = super::cluster::resource(crds::GROUP, "v1", "OvnEip", "ovn-eips");
@@ -65,13 +64,13 @@ pub async fn ovn_eip_ready(client: &Client, name: &str, uid: &str) -> Result<(),
         .patch_status(name, &PatchParams::default(), &Patch::Merge(patch))
         .await
         .map(|_| ())
-        .map_err(|error| KubeError::new("say that the OvnEip is ready", error))
+        .map_err(|error| KubeError::new("mark the OvnEip ready", error))
 }
 
-/// Sets annotations of a pod; `None` takes one away.
+/// Sets annotations of a pod; `None` removes one.
 ///
 /// # Errors
-/// When the API server refuses or can't be reached.
+/// If the request fails.
 pub async fn annotate_pod(
     client: &Client,
     namespace: &str,
@@ -83,14 +82,14 @@ pub async fn annotate_pod(
         .patch_metadata(pod, &PatchParams::default(), &Patch::Merge(patch))
         .await
         .map(|_| ())
-        .map_err(|error| KubeError::new("annotate the agent's pod", error))
+        .map_err(|error| KubeError::new("annotate the daemon's pod", error))
 }
 
 /// Sets the node condition `NetworkUnavailable`. Conditions are a list keyed
 /// by type, so a strategic merge leaves kubelet's alone.
 ///
 /// # Errors
-/// When the API server refuses or can't be reached.
+/// If the request fails.
 pub async fn set_network_unavailable(
     client: &Client,
     node: &str,

@@ -1,4 +1,4 @@
-//! What is common to the kinds that are watched: how an object becomes a projection, and how objects are told apart.
+//! The trait that all watched views implement.
 
 use std::hash::Hash;
 use std::sync::Arc;
@@ -10,15 +10,15 @@ use super::underlay::{
 };
 use super::views::{IpFacts, NodeFacts, PodFacts, PodKey, ServiceCidrFacts, SubnetFacts};
 
-/// A kind of projected object.
+/// A projection of a Kubernetes object.
 pub trait Fact: Clone + PartialEq + std::fmt::Debug + Send + Sync + 'static {
-    /// How objects are told apart.
+    /// The key that identifies an object.
     type Key: Clone + Ord + Hash + Send + Sync + std::fmt::Debug;
 
-    /// From the object as the API server sends it.
+    /// Decodes the JSON object.
     ///
     /// # Errors
-    /// When the object lacks what every object of the kind has.
+    /// If the object lacks what every object of the kind has.
     fn decode(value: &Value) -> Result<Self, String>;
 
     /// The key in the snapshot, from name and namespace.

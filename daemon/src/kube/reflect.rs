@@ -1,10 +1,8 @@
-//! Watches of the API server as snapshots behind channels.
+//! Reflectors: watches of the API server, published as snapshots.
 //!
-//! In: a watch of a kind. Out: its [`Reflection`]: the objects by key,
-//! whether the first list is complete, and a wake-up on every change. A relist
-//! replaces the snapshot, so deletions that were missed are delivered too. An
-//! object that can't be decoded is logged, counted and left out; its last good
-//! version is dropped with it. Projections that come out equal wake nobody.
+//! A relist replaces the snapshot, so missed deletions are delivered too. An object that fails to decode is logged,
+//! counted and dropped together with its last good version. Updates that leave the projection unchanged wake no
+//! subscriber.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -28,14 +26,14 @@ use super::watched::Watched;
 pub struct Loaded<T: Fact> {
     /// The objects.
     pub objects: Arc<BTreeMap<T::Key, Arc<T>>>,
-    /// The first list is complete (or the API doesn't have the kind). What is not there then is gone.
+    /// The first list is complete, or the kind does not exist. Only then does a missing object count as deleted.
     pub synced: bool,
-    /// The API server does not let the agent see the kind: nobody waits for it, and nothing of it counts as gone.
+    /// RBAC denies access to the kind. Nothing waits for it, and none of its objects count as deleted.
     pub denied: bool,
 }
 
 impl<T: Fact> Loaded<T> {
-    /// Whether waiting for more makes no sense.
+    /// Whether the kind is synced or denied, so that waiting is pointless.
     pub fn settled(&self) -> bool {
         self.synced || self.denied
     }
@@ -53,7 +51,7 @@ impl<T: Fact> Default for Loaded<T> {
     }
 }
 
-/// How a watch is doing, for diagnostics.
+/// The status of a watch, for diagnostics.
 #[derive(Clone, Debug, serde::Serialize)]
 pub struct WatchStatus {
     /// Plural name of the kind.
@@ -64,9 +62,9 @@ pub struct WatchStatus {
     pub refused: Option<u16>,
     /// Objects held.
     pub objects: usize,
-    /// Hash over keys and content: equal on two agents that see the same.
+    /// Hash over keys and content: equal on two daemons that see the same.
     pub checksum: String,
-    /// Seconds since the server was last heard of on this watch (bookmarks count).
+    /// Seconds since the last event or bookmark.
     pub age_seconds: Option<u64>,
     /// Objects that could not be decoded.
     pub undecodable: u64,
@@ -78,7 +76,7 @@ pub struct WatchStatus {
 #[derive(Debug)]
 pub struct Reflection<T: Fact> {
     kind: &'static str,
-    /// The agent can do without the kind.
+    /// The daemon can run without this kind.
     optional: bool,
     /// The selector only saves work: without it the result is the same.
     selector_optional: bool,
@@ -97,7 +95,7 @@ struct Meter {
     refused: Option<u16>,
 }
 
-/// A kind of which nothing is known yet.
+/// A kind that has not been listed yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Unknown {
     /// Plural name of the kind.
@@ -108,13 +106,13 @@ pub struct Unknown {
 
 /// A watch, whatever its kind.
 pub(super) trait Followed {
-    /// What it waits for, if it does.
+    /// The kind, if it has not been listed yet.
     fn unknown(&self) -> Option<Unknown>;
-    /// The API server forbids to see the kind.
+    /// The kind, if access to it is forbidden.
     fn forbidden(&self) -> Option<&'static str>;
-    /// How it is doing.
+    /// The watch's status.
     fn status(&self) -> WatchStatus;
-    /// Has it wake those who follow these kinds.
+    /// Adds this kind to `objects`.
     fn add_to(&self, objects: Subscriptions) -> Subscriptions;
 }
 
@@ -151,7 +149,7 @@ impl<T: Fact> Reflection<T> {
         }
     }
 
-    /// The agent can do without the kind: see [`Refusals`].
+    /// Marks the kind as one the daemon can run without; see [`Refusals`].
     #[must_use]
     pub fn optional(mut self) -> Self {
         self.optional = true;
@@ -186,7 +184,7 @@ impl<T: Fact> Reflection<T> {
         self.state.subscribe()
     }
 
-    /// How many wait on it.
+    /// The number of subscribers.
     pub fn subscribers(&self) -> usize {
         self.state.receiver_count()
     }
@@ -196,7 +194,7 @@ impl<T: Fact> Reflection<T> {
         self.state.borrow().objects.get(key).cloned()
     }
 
-    /// Puts an object in, or takes it out (tests and watches).
+    /// Inserts or removes an object.
     pub fn put(&self, key: T::Key, object: Option<T>) {
         self.state.send_if_modified(|state| match object {
             Some(object) if state.objects.get(&key).is_some_and(|old| **old == object) => false,
@@ -228,12 +226,12 @@ impl<T: Fact> Reflection<T> {
         });
     }
 
-    /// Nothing is going to be known of the kind; whether that is news.
+    /// Marks an unsynced kind as denied. Returns whether that is a change.
     fn deny(&self) -> bool {
         self.state.send_if_modified(|state| !state.synced && !std::mem::replace(&mut state.denied, true))
     }
 
-    /// How the watch is doing.
+    /// The watch's status.
     pub fn status(&self) -> WatchStatus {
         let state = self.get();
         let mut hash = DefaultHasher::new();
@@ -269,14 +267,14 @@ impl<T: Fact> Reflection<T> {
         config: watcher::Config,
         cancel: CancellationToken,
     ) {
-        // Nodes that started together do not renew their watches together.
+        // Jitter, so that nodes that started together do not renew their watches together.
         let mut config = config.timeout(rand::random_range(WATCH_SECONDS));
         let start = |config: &watcher::Config| watcher(api.clone(), config.clone());
         let mut stream = pin!(start(&config));
         let mut listing: Option<BTreeMap<T::Key, T>> = None;
         let mut pause = RETRY_MIN;
         let mut refusals = Refusals::new(self.bounds);
-        // One line per outage, however often it is tried.
+        // Log once per outage.
         let mut broken: Option<Instant> = None;
         loop {
             let event = tokio::select! {
@@ -285,7 +283,7 @@ impl<T: Fact> Reflection<T> {
             };
             let error = match event {
                 None => return,
-                // Said before the server is asked for a list: no word of it.
+                // Emitted before the list request is sent, so it does not show that the server is reachable.
                 Some(Ok(watcher::Event::Init)) => {
                     listing = Some(BTreeMap::new());
                     continue;
@@ -295,7 +293,7 @@ impl<T: Fact> Reflection<T> {
                     refusals.over();
                     if let Some(since) = broken.take() {
                         let seconds = since.elapsed().as_secs_f32();
-                        tracing::info!(kind = self.kind, seconds, "the watch works again");
+                        tracing::info!(kind = self.kind, seconds, "watch recovered");
                     }
                     self.measure(|meter| (meter.heard, meter.refused) = (Some(Instant::now()), None));
                     self.hear(event, &mut listing);
@@ -321,7 +319,7 @@ impl<T: Fact> Reflection<T> {
             let wait = match verdict {
                 Verdict::Retry => {
                     if broken.is_none() {
-                        tracing::warn!(kind = self.kind, error = %error, "the watch broke; trying again");
+                        tracing::warn!(kind = self.kind, error = %error, "watch failed; retrying");
                     }
                     broken.get_or_insert_with(Instant::now);
                     let most = if status.is_some() { RETRY_REFUSED } else { RETRY_MAX };
@@ -333,7 +331,7 @@ impl<T: Fact> Reflection<T> {
                     if self.deny() {
                         tracing::warn!(
                             kind = self.kind, error = %error,
-                            "the API server does not let the agent see this kind; nothing of it is taken for gone"
+                            "access to this kind is forbidden; keeping the node state that depends on it"
                         );
                     }
                     self.bounds.again
@@ -342,10 +340,10 @@ impl<T: Fact> Reflection<T> {
                     let had = self.get();
                     if !had.synced || !had.objects.is_empty() {
                         let objects = had.objects.len();
-                        tracing::warn!(kind = self.kind, error = %error, objects, "the API server does not have this kind");
+                        tracing::warn!(kind = self.kind, error = %error, objects, "the API server does not serve this kind");
                     }
                     self.replace(BTreeMap::new());
-                    // A watch that goes on where it was would not tell of what is there when the kind comes.
+                    // Restart with a list: a resumed watch would miss the existing objects once the kind appears.
                     stream.set(start(&config));
                     self.bounds.again
                 }
@@ -357,7 +355,7 @@ impl<T: Fact> Reflection<T> {
         }
     }
 
-    /// Takes over what the server says.
+    /// Applies a watch event.
     fn hear(&self, event: watcher::Event<Watched<T>>, listing: &mut Option<BTreeMap<T::Key, T>>) {
         match event {
             watcher::Event::Init => *listing = Some(BTreeMap::new()),
@@ -389,7 +387,7 @@ impl<T: Fact> Reflection<T> {
             }
             (key, Err(error)) => {
                 self.measure(|meter| meter.undecodable += 1);
-                tracing::warn!(kind = self.kind, object = ?key, error, "an object can't be decoded; left out");
+                tracing::warn!(kind = self.kind, object = ?key, error, "ignoring an object that failed to decode");
                 key.map(|key| (key, None))
             }
             (None, Ok(_)) => None,
@@ -397,11 +395,10 @@ impl<T: Fact> Reflection<T> {
     }
 }
 
-/// First pause after a break, doubled up to [`RETRY_MAX`]: an outage's end is
-/// noticed soon. Each pause is shortened at random by up to a half.
+/// The initial retry delay, doubled up to [`RETRY_MAX`] and randomly shortened by up to half.
 const RETRY_MIN: Duration = Duration::from_millis(100);
 const RETRY_MAX: Duration = Duration::from_secs(2);
-/// The same when the server answers with an error: it is up, and hears from every node.
+/// The maximum delay when the server returns errors: it is up, and every node is retrying.
 const RETRY_REFUSED: Duration = Duration::from_secs(10);
 /// How long the server keeps one watch open. The client library allows less than 295.
 const WATCH_SECONDS: std::ops::Range<u32> = 200..290;

@@ -33,7 +33,7 @@ impl Script {
         self.then(200, &json!({"metadata": {"resourceVersion": "1"}, "items": items.collect::<Vec<_>>()}));
     }
 
-    /// Follows a kind by this script; at its end the server is silent until there is more.
+    /// Watches a kind against the scripted responses. After the last one the server blocks until more are added.
     fn follow(&self, bounds: Bounds) -> (Arc<Reflection<SubnetFacts>>, AbortOnDropHandle<()>) {
         let script = self.0.clone();
         let service = tower::service_fn(move |_: Request<Body>| {
@@ -74,13 +74,13 @@ fn names(kind: &Reflection<SubnetFacts>) -> Vec<String> {
     kind.get().objects.keys().map(|key| key.to_string()).collect()
 }
 
-/// Bounds that a test need not wait for: of a kind that was there the second refusal counts.
+/// Short bounds: for a known kind, the second refusal is final.
 fn short() -> Bounds {
     Bounds { forbidden: Duration::ZERO, gone: Duration::from_nanos(1), again: Duration::from_secs(1) }
 }
 
 #[tokio::test]
-async fn a_refused_watch_takes_nothing_away_and_goes_on() {
+async fn a_refused_watch_keeps_its_objects_and_resumes() {
     let script = Script::default();
     script.list(&["a", "b"]);
     for _ in 0..3 {
@@ -89,7 +89,7 @@ async fn a_refused_watch_takes_nothing_away_and_goes_on() {
     let (kind, _task) = script.follow(short());
     until(|| kind.status().breaks == 3).await;
     assert_eq!(names(&kind), ["a", "b"]);
-    // It goes on where it was.
+    // The watch resumes without a relist.
     let gone = json!({"metadata": {"name": "b", "resourceVersion": "2"}});
     script.then(200, &json!({"type": "DELETED", "object": gone}));
     until(|| names(&kind) == ["a"]).await;
@@ -97,7 +97,7 @@ async fn a_refused_watch_takes_nothing_away_and_goes_on() {
 }
 
 #[tokio::test]
-async fn a_start_during_refusals_knows_nothing_until_the_list_comes() {
+async fn a_kind_stays_unsynced_while_the_first_list_is_refused() {
     let script = Script::default();
     script.refuse(403);
     let (kind, _task) = script.follow(Bounds::default());
@@ -109,13 +109,13 @@ async fn a_start_during_refusals_knows_nothing_until_the_list_comes() {
 }
 
 #[tokio::test]
-async fn a_kind_that_stays_forbidden_keeps_nobody_waiting_and_is_not_empty() {
+async fn a_forbidden_kind_is_settled_but_not_synced() {
     let script = Script::default();
     script.refuse(403);
     let (kind, _task) = script.follow(short());
     until(|| kind.get().denied).await;
     assert!(!kind.synced() && kind.unknown().is_none() && kind.forbidden().is_some());
-    // Somebody permits it.
+    // Access is granted.
     script.list(&["a"]);
     until(|| kind.synced()).await;
     assert!(!kind.get().denied && names(&kind) == ["a"]);
@@ -164,7 +164,7 @@ fn node(name: &str, address: &str) -> NodeFacts {
 }
 
 #[test]
-fn equal_content_wakes_nobody() {
+fn equal_content_wakes_no_subscriber() {
     let nodes = Reflection::<NodeFacts>::new("nodes");
     nodes.put("a".into(), Some(node("a", "10.0.0.1")));
     let mut receiver = nodes.subscribe();
@@ -176,7 +176,7 @@ fn equal_content_wakes_nobody() {
     receiver.mark_unchanged();
     let held = receiver.borrow().objects.clone();
     nodes.put("a".into(), None);
-    // A snapshot that someone holds never changes under him.
+    // A snapshot is immutable.
     assert_eq!(held.len(), 1);
     assert!(nodes.get().objects.is_empty());
 }

@@ -1,12 +1,8 @@
-//! What it means that the API server refuses a kind that the agent can do without.
+//! Interprets 403 and 404 responses for optional kinds.
 //!
-//! In: refusals (403, 404) one after another, and what is known of the kind. Out: whether the kind is absent, is kept from
-//! the agent, or whether to go on asking. The rule behind it: "there is none" is concluded only from an answer that says
-//! so, since consumers take away from the node what is gone.
-//!
-//! A server that starts refuses what it has not loaded the permissions for yet, and an upgrade may replace a ClusterRole in
-//! two steps; both pass. Who deletes a CustomResourceDefinition deletes its objects: the watch tells of each, and the
-//! refusals that follow only confirm it.
+//! A kind is treated as empty only after a 404, because consumers remove the node state of objects that are gone. A
+//! 403 is often temporary: a starting API server has not loaded RBAC yet, and an upgrade may replace a ClusterRole
+//! in two steps. Deleting a CRD deletes its objects, which the watch reports before the 404s begin.
 
 use std::time::{Duration, Instant};
 
@@ -15,22 +11,21 @@ use kube::runtime::watcher;
 use super::projection::Fact;
 use super::reflect::Loaded;
 
-/// The agent may not see the kind.
+/// The daemon may not see the kind.
 pub(super) const FORBIDDEN: u16 = 403;
 /// The server does not understand the request, its selector for example.
 pub(super) const BAD_REQUEST: u16 = 400;
 /// There is no such kind.
 const NOT_FOUND: u16 = 404;
 
-/// How long refusals are only a disturbance.
+/// How long refusals are treated as transient.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Bounds {
-    /// A kind that was never seen and is forbidden; longer than a starting server or an upgrade takes.
+    /// For a 403 on a kind that was never listed; longer than an API server start or an upgrade.
     pub(super) forbidden: Duration,
-    /// A kind that was there and is not found.
+    /// For a 404 on a kind that was listed before.
     pub(super) gone: Duration,
-    /// Pause after which a kind that is absent or denied is asked for again; also the longest between refusals that count
-    /// as one row of them.
+    /// The retry interval for an absent or denied kind, and the longest gap within one streak of refusals.
     pub(super) again: Duration,
 }
 
@@ -47,15 +42,15 @@ impl Default for Bounds {
 /// What follows from a refusal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
-    /// Nothing yet.
+    /// Keep retrying.
     Retry,
-    /// Nothing is going to be known of the kind, until somebody permits it.
+    /// Access is denied until RBAC changes.
     Denied,
     /// There is no object of the kind.
     Absent,
 }
 
-/// Refusals without another answer between them.
+/// Tracks a streak of consecutive refusals.
 #[derive(Debug)]
 pub(super) struct Refusals {
     bounds: Bounds,
@@ -71,19 +66,18 @@ struct Row {
 }
 
 impl Refusals {
-    /// None so far.
     pub(super) fn new(bounds: Bounds) -> Self {
         Self { bounds, row: None, absent: false }
     }
 
-    /// The server shows the kind.
+    /// Ends the streak after a successful response.
     pub(super) fn over(&mut self) {
         (self.row, self.absent) = (None, false);
     }
 
-    /// Judges one refusal.
+    /// Classifies one refusal.
     pub(super) fn judge<T: Fact>(&mut self, code: u16, known: &Loaded<T>, now: Instant) -> Verdict {
-        // A watch that is resumed and has nothing to tell says nothing, so silence may be success.
+        // A resumed watch without events is silent, so a long gap may have been a success.
         let goes_on = |row: &Row| row.code == code && now.duration_since(row.last) <= self.bounds.again;
         let since = self.row.filter(goes_on).map_or(now, |row| row.since);
         self.row = Some(Row { code, since, last: now });
@@ -98,7 +92,7 @@ impl Refusals {
     }
 }
 
-/// The status of a refusal; `None` if the server, or the network, has another trouble.
+/// The status code of a 403 or 404; `None` for other errors.
 pub(super) fn code(error: &watcher::Error) -> Option<u16> {
     status(error).filter(|code| matches!(*code, FORBIDDEN | NOT_FOUND))
 }
@@ -119,7 +113,7 @@ mod tests {
     use super::super::views::SubnetFacts;
     use super::*;
 
-    /// Verdicts of a row of refusals: seconds since the start, status.
+    /// The verdicts for a series of refusals, each given as seconds since the start and status.
     fn verdicts(known: &Loaded<SubnetFacts>, row: &[(u64, u16)]) -> Vec<Verdict> {
         let start = Instant::now();
         let mut refusals = Refusals::new(Bounds::default());
@@ -127,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_lasting_answer_that_there_is_no_such_kind_means_none() {
+    fn only_a_persistent_404_means_absent() {
         use Verdict::{Absent, Denied, Retry};
         let never = Loaded::<SubnetFacts>::default();
         let synced = Loaded::<SubnetFacts> { synced: true, ..Loaded::default() };
@@ -140,13 +134,13 @@ mod tests {
         let mut wanted = vec![Retry; 10];
         wanted.push(Absent);
         assert_eq!(verdicts(&synced, &minutes), wanted);
-        // What breaks the row: another answer, or a silence in which the watch may have worked.
+        // A different status ends the streak, as does a gap in which the watch may have worked.
         assert_eq!(verdicts(&synced, &[(0, 404), (60, 403), (120, 404), (300, 404)]), [Retry; 4]);
         assert_eq!(verdicts(&never, &[(0, 403), (61, 403)]), [Retry; 2]);
     }
 
     #[test]
-    fn a_kind_that_is_absent_stays_so_until_it_is_shown() {
+    fn an_absent_kind_stays_absent_until_it_is_listed() {
         let mut refusals = Refusals::new(Bounds::default());
         let (never, start) = (Loaded::<SubnetFacts>::default(), Instant::now());
         let synced = Loaded::<SubnetFacts> { synced: true, ..Loaded::default() };

@@ -20,24 +20,24 @@ impl<T: Fact> Source for watch::Receiver<Loaded<T>> {
     }
 }
 
-/// The kinds of objects that a loop follows.
+/// The kinds that a loop is subscribed to.
 #[derive(Default)]
 pub struct Subscriptions(Vec<Box<dyn Source>>);
 
 impl Subscriptions {
-    /// One kind more.
+    /// Adds a kind.
     #[must_use]
     pub fn and<T: Fact>(mut self, kind: watch::Receiver<Loaded<T>>) -> Self {
         self.0.push(Box::new(kind));
         self
     }
 
-    /// What was is known.
+    /// Marks all changes so far as seen.
     pub fn mark_unchanged(&mut self) {
         self.0.iter_mut().for_each(|kind| kind.mark_unchanged());
     }
 
-    /// Waits until an object comes, goes or changes; `false` when nobody watches any more.
+    /// Waits for any object to change. Returns `false` if the watches have stopped.
     pub async fn changed(&mut self) -> bool {
         if self.0.is_empty() {
             return std::future::pending().await;

@@ -1,5 +1,4 @@
-//! Projections of what underlay networks are made of: ProviderNetworks, Vlans, this node with all its labels, the
-//! external gateway's configuration.
+//! Views of the objects behind underlay and external networks.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +13,7 @@ pub struct ProviderNetworkFacts {
     pub name: String,
     /// UID.
     pub uid: String,
-    /// Being deleted.
+    /// Whether it is being deleted.
     pub deleting: bool,
     /// NIC of nodes that no entry of `custom_interfaces` lists.
     pub default_interface: String,
@@ -26,11 +25,11 @@ pub struct ProviderNetworkFacts {
     pub exclude_nodes: Vec<String>,
     /// The bridge gets the NIC's name, the NIC the bridge's.
     pub exchange_link_name: bool,
-    /// Make a NIC that is named `<link>.<id>` and missing.
+    /// Create a missing NIC named `<link>.<id>` as a VLAN link.
     pub auto_create_vlan_subinterfaces: bool,
-    /// All VLAN links on the NIC go on working.
+    /// Keep all VLAN links on the NIC working.
     pub preserve_vlan_interfaces: bool,
-    /// VLAN links that go on working.
+    /// VLAN links to keep working.
     pub vlan_interfaces: Vec<String>,
     /// Status: names of its Vlans.
     pub vlans: Vec<String>,
@@ -68,9 +67,9 @@ pub struct OvnEipFacts {
     pub uid: String,
     /// `lrp` or `lsp`, from the controller's label.
     pub kind: String,
-    /// In place.
+    /// `status.ready`.
     pub ready: bool,
-    /// Being deleted.
+    /// Whether it is being deleted.
     pub deleting: bool,
     /// Its external subnet, from the controller's label.
     pub subnet: String,
@@ -85,7 +84,7 @@ pub struct OvnEipFacts {
 pub struct ServiceFacts {
     /// UID.
     pub uid: String,
-    /// Being deleted.
+    /// Whether it is being deleted.
     pub deleting: bool,
     /// Annotation: the Subnet that its addresses are from.
     pub subnet: String,
@@ -100,7 +99,7 @@ fn names(value: &Value, pointer: &str) -> Vec<String> {
 }
 
 impl ProviderNetworkFacts {
-    /// From the object as the API server sends it.
+    /// Decodes the JSON object.
     pub(super) fn project(value: &Value) -> Result<Self, String> {
         Ok(Self {
             name: named(value)?,
@@ -126,7 +125,7 @@ impl ProviderNetworkFacts {
 }
 
 impl VlanFacts {
-    /// From the object as the API server sends it; the old names of the fields count where the new ones are missing.
+    /// Decodes the object, falling back to the deprecated field names.
     pub(super) fn project(value: &Value) -> Result<Self, String> {
         named(value)?;
         let number = |pointer| value.pointer(pointer).and_then(Value::as_u64).filter(|id| *id > 0);
@@ -134,14 +133,14 @@ impl VlanFacts {
         let id = u16::try_from(id).ok().filter(|id| *id < 4096);
         let provider = Some(text(value, "/spec/provider")).filter(|name| !name.is_empty());
         Ok(Self {
-            id: id.ok_or("spec.id is no VLAN id (0 to 4095)")?,
+            id: id.ok_or("spec.id is not a VLAN ID (0 to 4095)")?,
             provider: provider.unwrap_or_else(|| text(value, "/spec/providerInterfaceName")),
         })
     }
 }
 
 impl OwnNodeFacts {
-    /// From the object as the API server sends it.
+    /// Decodes the JSON object.
     pub(super) fn project(value: &Value) -> Result<Self, String> {
         named(value)?;
         Ok(Self { uid: text(value, "/metadata/uid"), labels: map(value, "/metadata/labels", |_| true) })
@@ -149,7 +148,7 @@ impl OwnNodeFacts {
 }
 
 impl OvnEipFacts {
-    /// From the object as the API server sends it.
+    /// Decodes the JSON object.
     pub(super) fn project(value: &Value) -> Result<Self, String> {
         named(value)?;
         let labels = map(value, "/metadata/labels", |_| true);
@@ -168,7 +167,7 @@ impl OvnEipFacts {
 }
 
 impl ServiceFacts {
-    /// From the object as the API server sends it. Without an address nothing is of interest.
+    /// Decodes the object. A Service without a load balancer IP yields the default value.
     pub(super) fn project(value: &Value) -> Result<Self, String> {
         named(value)?;
         let ingress = list(value, "/status/loadBalancer/ingress").iter();
@@ -193,7 +192,7 @@ impl ServiceFacts {
 }
 
 impl ExternalGatewayFacts {
-    /// From the object as the API server sends it.
+    /// Decodes the JSON object.
     pub(super) fn project(value: &Value) -> Result<Self, String> {
         named(value)?;
         Ok(Self { nic: text(value, "/data/external-gw-nic").trim().to_owned() })
@@ -206,7 +205,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn k_090_a_provider_network_is_read() {
+    fn a_provider_network_is_read() {
         let network = ProviderNetworkFacts::project(&json!({
             "metadata": {"name": "net1", "uid": "u"},
             "spec": {"defaultInterface": "eth0", "excludeNodes": ["node2"],
@@ -220,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn an_ovneip_is_what_the_controller_made_of_it() {
+    fn an_ovneip_is_read_from_its_labels_and_status() {
         let eip = OvnEipFacts::project(&json!({
             "metadata": {"name": "n1", "uid": "u", "labels": {"ovn.kubernetes.io/ovn_eip_type": "lsp",
                 "ovn.kubernetes.io/subnet": "ext"}},

@@ -1,5 +1,4 @@
-//! Projections of Kubernetes objects: only the fields that the agent uses, so
-//! that a change elsewhere in an object is no change here.
+//! Views of Kubernetes objects. They hold only the fields in use, so other updates cause no work.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -19,15 +18,15 @@ pub struct PodFacts {
     pub namespace: String,
     /// Name.
     pub name: String,
-    /// UID: tells a pod from its successor of the same name.
+    /// UID, which distinguishes a pod from an earlier one of the same name.
     pub uid: String,
-    /// The UID by which kubelet and runtime know a static pod, whose mirror this is; else empty.
+    /// For a mirror pod, the UID by which the kubelet and runtime know the static pod; otherwise empty.
     pub mirror_of: String,
     /// Annotations of the `kubernetes.io` family and Multus's.
     pub annotations: BTreeMap<String, String>,
-    /// Being deleted.
+    /// Whether it is being deleted.
     pub deleting: bool,
-    /// When one that is being deleted has to have ended: the API server has added the grace.
+    /// The deletion deadline, including the grace period.
     pub ends: Option<jiff::Timestamp>,
     /// Succeeded or Failed: its sandbox has no network any more.
     pub finished: bool,
@@ -44,12 +43,12 @@ impl PodFacts {
         uid.is_empty() || uid == self.uid || uid == self.mirror_of
     }
 
-    /// It has a use for its network: neither deleted nor finished.
+    /// Whether the pod is neither terminating nor finished.
     pub fn goes_on(&self) -> bool {
         !self.deleting && !self.finished
     }
 
-    /// Somebody may use its network still: until it has finished, or the grace of its deletion is over.
+    /// Whether the pod may still use its network: it has not finished and its grace period is not over.
     pub fn may_serve(&self) -> bool {
         let in_grace = || self.ends.is_some_and(|end| jiff::Timestamp::now() < end);
         !self.finished && (!self.deleting || in_grace())
@@ -91,12 +90,12 @@ pub struct IpFacts {
     pub addresses: Vec<IpAddr>,
     /// MAC.
     pub mac: Option<Mac>,
-    /// Being deleted.
+    /// Whether it is being deleted.
     pub deleting: bool,
 }
 
 impl IpFacts {
-    /// Whether it was allocated to this pod. The object's name does not tell: pod names may contain dots.
+    /// Whether it was allocated to this pod. The object's name is ambiguous, because pod names may contain dots.
     pub fn belongs_to(&self, pod: &PodFacts) -> bool {
         let named = match (&pod.vmi, self.vm) {
             (Some(vmi), true) => self.owner == *vmi || self.owner == pod.name,
@@ -114,7 +113,7 @@ pub struct UnavailableCondition {
     pub status: String,
     /// Machine-readable reason.
     pub reason: String,
-    /// Text for people.
+    /// Human-readable message.
     pub message: String,
 }
 
@@ -155,8 +154,8 @@ pub struct NatPolicyRule {
     pub destinations: String,
 }
 
-/// Where the controller keeps a Subnet as OVN's while its addresses are in use, although its spec names another VPC (D110)
-/// or another CNI's provider (D149).
+/// Where the controller pins a Subnet that still has IPs in use after its spec moved it to another VPC or another
+/// CNI's provider.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kept {
     /// In the default VPC.
@@ -210,7 +209,7 @@ pub struct SubnetFacts {
     pub name: String,
     /// UID.
     pub uid: String,
-    /// Being deleted.
+    /// Whether it is being deleted.
     pub deleting: bool,
     /// VPC; empty is the default VPC.
     pub vpc: String,
@@ -268,7 +267,7 @@ pub struct SubnetFacts {
     pub in_use: bool,
     /// Status: the spec was accepted, or the Validated condition is True.
     pub validated: bool,
-    /// Status: it is kept where it was.
+    /// Status: where the controller has pinned it.
     pub kept: Option<Kept>,
     /// Status: NAT exceptions with ids.
     pub nat_policy_rules: Vec<NatPolicyRule>,
@@ -339,7 +338,7 @@ fn condition<'a>(value: &'a Value, kind: &str) -> Option<&'a Value> {
     list(value, "/status/conditions").iter().find(|condition| text(condition, "/type") == kind)
 }
 
-/// An object without what every object of its kind has.
+/// The object's name, or an error if it has none.
 pub(super) fn named(value: &Value) -> Result<String, String> {
     match text(value, "/metadata/name") {
         name if name.is_empty() => Err("the object has no name".into()),
@@ -348,7 +347,7 @@ pub(super) fn named(value: &Value) -> Result<String, String> {
 }
 
 impl PodFacts {
-    /// From the object as the API server sends it.
+    /// Decodes the JSON object.
     pub(super) fn project(value: &Value) -> Result<Self, String> {
         Ok(Self {
             name: named(value)?,
@@ -373,7 +372,7 @@ impl PodFacts {
 }
 
 impl IpFacts {
-    /// From the object as the API server sends it.
+    /// Decodes the JSON object.
     pub(super) fn project(value: &Value) -> Result<Self, String> {
         named(value)?;
         let addresses = text(value, "/spec/ipAddress");
@@ -390,7 +389,7 @@ impl IpFacts {
 }
 
 impl NodeFacts {
-    /// From the object as the API server sends it.
+    /// Decodes the JSON object.
     pub(super) fn project(value: &Value) -> Result<Self, String> {
         Ok(Self {
             name: named(value)?,
@@ -416,7 +415,7 @@ impl NodeFacts {
 }
 
 impl SubnetFacts {
-    /// From the object as the API server sends it.
+    /// Decodes the JSON object.
     pub(super) fn project(value: &Value) -> Result<Self, String> {
         let (name, uid, acceptance) = (named(value)?, text(value, "/metadata/uid"), Acceptance::of(value));
         let spec = match acceptance {
@@ -483,7 +482,7 @@ impl SubnetFacts {
 }
 
 impl ServiceCidrFacts {
-    /// From the object as the API server sends it.
+    /// Decodes the JSON object.
     pub(super) fn project(value: &Value) -> Result<Self, String> {
         named(value)?;
         Ok(Self {
@@ -493,14 +492,14 @@ impl ServiceCidrFacts {
     }
 }
 
-/// Whether a provider is served by OVN: ours, or a three-part `….ovn`.
+/// Whether OVN serves a provider: empty, `ovn` or `<name>.<namespace>.ovn`.
 pub fn is_ovn_provider(provider: &str) -> bool {
     provider.is_empty()
         || provider == crds::keys::DEFAULT_PROVIDER
         || (provider.ends_with(".ovn") && provider.split('.').count() == 3)
 }
 
-/// The node's address in each node network; junk is left out, and ADD reports the network as not found.
+/// The node's IP in each node network. Invalid entries are skipped, so ADD reports that network as not found.
 pub fn node_networks(node: Option<&NodeFacts>) -> BTreeMap<String, IpAddr> {
     node.and_then(|node| node.annotation(crds::keys::NODE_NETWORKS))
         .and_then(|json| serde_json::from_str::<BTreeMap<String, String>>(json).ok())
@@ -516,7 +515,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn a_heartbeat_or_a_foreign_label_is_no_change_of_a_node() {
+    fn heartbeats_and_foreign_labels_do_not_change_a_node_view() {
         let node = |heartbeat: &str, label: &str| {
             NodeFacts::project(&json!({
                 "metadata": {"name": "n1", "uid": "u", "resourceVersion": heartbeat, "labels": {"team": label},
@@ -532,7 +531,7 @@ mod tests {
     }
 
     #[test]
-    fn a_counter_in_the_status_is_no_change_of_a_subnet() {
+    fn status_counters_do_not_change_a_subnet_view() {
         let subnet = |using: u32| {
             SubnetFacts::project(&json!({
                 "metadata": {"name": "ovn-default"},
@@ -593,8 +592,7 @@ mod tests {
         assert!(mirror("yes").unwrap_err().contains("ovn.kubernetes.io/mirror: \"yes\""));
     }
 
-    /// The runtime calls a static pod by the UID that the kubelet made from its file; the API server gives the mirror
-    /// another one.
+    /// The runtime knows a static pod by the UID that the kubelet derived from its file; the mirror pod has another.
     #[test]
     fn a_static_pod_is_known_by_its_mirror() {
         let pod = |annotations| {
@@ -609,7 +607,7 @@ mod tests {
         assert!(usual.is_called("u-api") && usual.is_called("") && !usual.is_called("u-file"));
     }
 
-    /// The timestamp of a deletion is when the grace ends.
+    /// The deletion timestamp is the end of the grace period.
     #[test]
     fn a_pod_that_is_deleted_may_serve_until_its_grace_is_over() {
         let pod = |deletion: Value, phase: &str| {

@@ -1,4 +1,4 @@
-//! What a watch decodes: any object of a kind, never failing as a whole.
+//! The watch item type. Decoding it never fails, so one bad object cannot break a watch.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::core::{ApiResource, DynamicResourceScope};

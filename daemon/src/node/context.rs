@@ -1,4 +1,4 @@
-//! What each loop of the node works with.
+//! The handles shared by the node's reconcile loops.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use crate::kube::{Cluster, Recorder};
 use crate::node::init::NodeStatus;
 use crate::ovs::Ovs;
 
-/// The parts. Cheap to clone.
+/// Clients and state that every loop needs. Cheap to clone.
 #[derive(Clone)]
 pub struct NodeParts {
     /// This node.
@@ -19,20 +19,20 @@ pub struct NodeParts {
     pub client: Option<kube::Client>,
     /// Watched objects.
     pub cluster: Arc<Cluster>,
-    /// The local switch.
+    /// The local OVS.
     pub ovs: Ovs,
     /// The host's network.
     pub host: HostNet,
     /// Events.
     pub recorder: Recorder,
-    /// Where the node stands: its MTU, whether packets need complete checksums.
+    /// The node's initialisation status.
     pub status: watch::Receiver<NodeStatus>,
-    /// The feed of diagnostics.
+    /// The diagnostics change feed.
     pub feed: Changes,
 }
 
 impl NodeParts {
-    /// For work on the node alone: no object is known, nothing is written or told.
+    /// A context without an API server: no objects, patches or events.
     pub fn alone(node: String, ovs: Ovs, host: HostNet, status: watch::Receiver<NodeStatus>) -> Self {
         Self {
             node,

@@ -1,8 +1,6 @@
-//! Whether the programs beside the agent live: ovs-vswitchd and ovn-controller (the database's server is known by its
-//! session, see [`Ovs`](crate::ovs::Ovs)).
+//! Liveness of ovs-vswitchd and ovn-controller. (ovsdb-server is covered by the [`Ovs`](crate::ovs::Ovs) session.)
 //!
-//! In: their control sockets. Out: [`Daemons`] behind a watch channel. A connection that is held open ends with the
-//! program, so its death is known at once; a question every few seconds finds one that hangs. Nothing is started.
+//! An open connection to each control socket detects an exit at once, and a periodic request detects a hang.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -15,19 +13,19 @@ use tokio_util::sync::CancellationToken;
 use crate::base::flags::Flags;
 use crate::node::init::NotYet;
 
-/// How often a living program is asked whether it still answers.
+/// The interval between liveness requests.
 const ASK: Duration = Duration::from_secs(10);
-/// How long it may take to answer: vswitchd is busy for seconds when it changes much.
+/// The request timeout; ovs-vswitchd can be busy for seconds during large changes.
 const ANSWER: Duration = Duration::from_secs(8);
-/// How often ovn-controller computes everything anew.
+/// The interval between full recomputes of ovn-controller.
 pub const RECOMPUTE: Duration = Duration::from_secs(600);
-/// How often a dead one is looked for.
+/// The reconnect interval.
 const LOOK: Duration = Duration::from_millis(500);
 
-/// What is known of a program.
+/// The liveness of a process.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Alive {
-    /// Its folder is not there: nothing can be said.
+    /// Its run directory does not exist.
     #[default]
     Unknown,
     /// It answers.
@@ -36,7 +34,7 @@ pub enum Alive {
     No(String),
 }
 
-/// The programs.
+/// The liveness of both processes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Daemons {
     /// ovs-vswitchd: carries packets.
@@ -46,16 +44,16 @@ pub struct Daemons {
 }
 
 impl Daemons {
-    /// What does not live.
+    /// The processes that are down.
     pub fn missing(&self) -> Vec<NotYet> {
-        let remedy = "is the ovs-ovn pod running on this node? look at its log";
+        let remedy = "check that the ovs-ovn pod is running on this node, and its log";
         [
             ("vswitchd", "ovs-vswitchd", &self.vswitchd),
             ("ovn-controller", "ovn-controller", &self.ovn_controller),
         ]
         .into_iter()
         .filter_map(|(step, name, alive)| match alive {
-            Alive::No(reason) => Some(NotYet::new(step, format!("{name} is dead: {reason}"), remedy)),
+            Alive::No(reason) => Some(NotYet::new(step, format!("{name} is down: {reason}"), remedy)),
             Alive::Yes | Alive::Unknown => None,
         })
         .collect()
@@ -78,7 +76,7 @@ pub fn ovn_folder() -> PathBuf {
     std::env::var_os("OVN_RUNDIR").map_or_else(|| PathBuf::from("/run/ovn"), PathBuf::from)
 }
 
-/// Follows both until cancelled.
+/// Monitors both processes until cancelled.
 pub async fn follow(ovs: PathBuf, ovn: PathBuf, told: watch::Sender<Daemons>, cancel: CancellationToken) {
     let vswitchd = follow_one(&ovs, "ovs-vswitchd", |alive| {
         told.send_if_modified(|all| tell(&mut all.vswitchd, alive));
@@ -93,8 +91,8 @@ pub async fn follow(ovs: PathBuf, ovn: PathBuf, told: watch::Sender<Daemons>, ca
     }
 }
 
-/// Lets ovn-controller compute everything anew from time to time, until cancelled: a safety net against what its
-/// incremental engine may have missed (node contract §4.1).
+/// Periodically triggers a full recompute in ovn-controller, as Kube-OVN does, in case its incremental engine missed
+/// something.
 pub async fn recompute(folder: PathBuf, every: Duration, cancel: CancellationToken) {
     loop {
         tokio::select! {
@@ -106,9 +104,9 @@ pub async fn recompute(folder: PathBuf, every: Duration, cancel: CancellationTok
             ovsdb::unixctl::call(&socket, "inc-engine/recompute", &[], ANSWER).await
         };
         match asked.await {
-            Ok(_) => tracing::info!("ovn-controller computes everything anew"),
-            // That it is dead is told elsewhere.
-            Err(error) => tracing::debug!(%error, "ovn-controller can't be asked to compute anew"),
+            Ok(_) => tracing::info!("triggered an ovn-controller recompute"),
+            // Liveness is reported by `follow`.
+            Err(error) => tracing::debug!(%error, "failed to trigger an ovn-controller recompute"),
         }
     }
 }
@@ -125,7 +123,7 @@ async fn follow_one(folder: &Path, name: &str, tell: impl Fn(Alive)) {
         let reason = if folder.is_dir() {
             let tell_alive = || {
                 if lived.replace(true) != Some(true) {
-                    tracing::info!(program = name, "it answers");
+                    tracing::info!(program = name, "process is responding");
                 }
                 tell(Alive::Yes);
             };
@@ -136,7 +134,7 @@ async fn follow_one(folder: &Path, name: &str, tell: impl Fn(Alive)) {
         match reason {
             Some(reason) => {
                 if lived.replace(false) != Some(false) {
-                    tracing::warn!(program = name, reason, "it does not answer");
+                    tracing::warn!(program = name, reason, "process is not responding");
                 }
                 tell(Alive::No(reason));
             }
@@ -146,7 +144,7 @@ async fn follow_one(folder: &Path, name: &str, tell: impl Fn(Alive)) {
     }
 }
 
-/// Holds a connection for as long as the program lives; returns why it does not.
+/// Holds a connection while the process is alive and returns why it ended.
 async fn hold(folder: &Path, name: &str, answer: Duration, mut alive: impl FnMut()) -> String {
     let socket = match ovsdb::unixctl::socket_of(folder, name) {
         Ok(socket) => socket,
@@ -162,11 +160,11 @@ async fn hold(folder: &Path, name: &str, answer: Duration, mut alive: impl FnMut
             return format!("{}: {error}", socket.display());
         }
         alive();
-        // It says nothing by itself: whatever comes is the connection's end.
+        // The process never writes unprompted, so this read ends only with the connection.
         match tokio::time::timeout(ASK, connection.read(&mut nothing)).await {
             Err(_) => {}
             Ok(Ok(length)) if length > 0 => {}
-            Ok(_) => return "it ended".to_owned(),
+            Ok(_) => return "the process exited".to_owned(),
         }
     }
 }
@@ -177,7 +175,7 @@ mod tests {
     use tokio::io::AsyncWriteExt;
     use tokio::net::UnixListener;
 
-    /// A program with a control socket, until the handle is aborted. `answers` false: it hangs.
+    /// A fake process with a control socket. It hangs unless `answers`.
     fn program(folder: &Path, pid: u32, answers: bool) -> tokio::task::JoinHandle<()> {
         let socket = folder.join(format!("ovn-controller.{pid}.ctl"));
         let _ = std::fs::remove_file(&socket);
@@ -200,7 +198,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_death_is_known_at_once_and_a_successor_is_found() {
+    async fn an_exit_and_a_restart_are_detected() {
         let (ovs, ovn) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         let nowhere = ovs.path().join("none");
         let (told, mut known) = watch::channel(Daemons::default());
@@ -222,13 +220,13 @@ mod tests {
         let dead = wait(&mut known, |alive| matches!(alive, Alive::No(_))).await;
         let missing = dead.missing();
         assert_eq!((missing[0].step, missing.len()), ("ovn-controller", 1));
-        assert!(missing[0].reason.contains("ovn-controller is dead") && !missing[0].remedy.is_empty());
+        assert!(missing[0].reason.contains("ovn-controller is down") && !missing[0].remedy.is_empty());
         let _second = program(ovn.path(), 8, true);
         wait(&mut known, |alive| *alive == Alive::Yes).await;
     }
 
     #[tokio::test]
-    async fn k_072_ovn_controller_computes_anew_from_time_to_time() {
+    async fn ovn_controller_recomputes_periodically() {
         let folder = tempfile::tempdir().unwrap();
         let listener = UnixListener::bind(folder.path().join("ovn-controller.3.ctl")).unwrap();
         std::fs::write(folder.path().join("ovn-controller.pid"), "3").unwrap();
@@ -245,7 +243,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_program_that_hangs_is_as_good_as_dead() {
+    async fn a_hanging_process_counts_as_down() {
         let folder = tempfile::tempdir().unwrap();
         let _program = program(folder.path(), 9, false);
         let reason =

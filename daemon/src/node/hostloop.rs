@@ -1,8 +1,5 @@
-//! Keeps the host's routes and firewall as wanted (the gateway's driver).
-//!
-//! In: snapshots of subnets, nodes and Service CIDRs, changes of links and
-//! routes, reports of [`heal`], time. Out: passes of [`Gateway`]. Level-triggered: an event only says when
-//! to look, a slow pass looks anyway.
+//! The loop that drives [`Gateway`]: it reconciles the host's routes and firewall on object changes, [`drift`]
+//! reports and a periodic resync.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -27,20 +24,19 @@ use crate::node::init::{Join, NodeStatus};
 use crate::ovs::OVN0;
 use crate::pod::plug::Plugger;
 
-/// Everything is looked at this often even if nothing happened.
+/// The resync interval.
 const VERIFY: Duration = Duration::from_secs(60);
-/// A verification waits for a pause between CNI calls, so that its processes
-/// take no time from pods that start; but not for ever.
+/// A resync waits for this long a pause in CNI calls, so that its subprocesses do not slow pod starts.
 const QUIET: Duration = Duration::from_secs(10);
 const VERIFY_AT_LAST: Duration = Duration::from_secs(600);
-/// Events of one cause come in bunches.
+/// The debounce delay.
 const GATHER: Duration = Duration::from_millis(50);
-/// What others change all the time is followed up this often.
+/// The minimum interval between passes triggered by firewall or sysctl events.
 const HINTS: Duration = Duration::from_secs(1);
-/// Pause after a pass that failed.
+/// The retry delay.
 const RETRY: Duration = Duration::from_secs(3);
 
-/// What the loop works with.
+/// The host reconciler.
 pub struct HostLoop {
     /// Flags.
     pub flags: Arc<Flags>,
@@ -48,13 +44,13 @@ pub struct HostLoop {
     pub plugger: Arc<Plugger>,
     /// Changes of the host's network.
     pub changes: broadcast::Receiver<Change>,
-    /// Where changes that nobody reports are told of.
+    /// Where drift polling publishes its changes.
     pub reports: broadcast::Sender<Change>,
-    /// Told once the host's state was applied.
+    /// Set once the host state has been applied.
     pub applied: watch::Sender<bool>,
-    /// The feed of diagnostics.
+    /// The diagnostics change feed.
     pub feed: Changes,
-    /// Where the node stands: the tunnel's link and MTU.
+    /// The node's status, for the tunnel link and MTU.
     pub status: watch::Receiver<NodeStatus>,
     /// Counters to follow once their chains exist.
     pub counters: Arc<Counters>,
@@ -62,15 +58,15 @@ pub struct HostLoop {
     pub home: Home,
 }
 
-/// The objects that the inputs are made of.
+/// Subscriptions to the objects that the inputs depend on.
 struct Watched {
-    /// Those of which any may count. The own node's labels are among them: the same inputs lead to no pass.
+    /// Kinds whose changes always wake the loop. Unchanged inputs cause no pass.
     any: crate::kube::Subscriptions,
-    /// Pods come and go all the time; only policy routing speaks of single ones.
+    /// Pods change constantly and matter only for policy routing.
     pods: watch::Receiver<Loaded<PodFacts>>,
     /// Their IP objects, likewise.
     ips: watch::Receiver<Loaded<IpFacts>>,
-    /// They are not all there yet.
+    /// Pods or IP objects are not listed yet.
     awaits_pods: bool,
 }
 
@@ -91,7 +87,7 @@ impl Watched {
         self.ips.mark_unchanged();
     }
 
-    /// Waits until an object comes, goes or changes; `false` when nobody watches any more.
+    /// Waits for an object to change. Returns `false` if the watches have stopped.
     async fn changed(&mut self, by_pod: bool) -> bool {
         tokio::select! {
             watched = self.any.changed() => watched,
@@ -108,7 +104,7 @@ impl HostLoop {
             match Gateway::new(Tools::system(), Some(self.plugger.host.netlink.clone())).await {
                 Ok(gateway) => break gateway,
                 Err(error) => {
-                    tracing::warn!(error = %error, "the host's firewall can't be used; trying again")
+                    tracing::warn!(error = %error, "failed to initialise the host firewall; retrying")
                 }
             }
             tokio::select! {
@@ -134,7 +130,7 @@ impl HostLoop {
         let mut told = BTreeSet::new();
         loop {
             objects.mark_unchanged();
-            // Without them the rules of all that run here would be leftovers.
+            // Without them, the policy rules of all local pods would look stale.
             objects.awaits_pods = !(cluster.pods.synced() && cluster.ips.synced());
             let ready = cluster.nodes.synced()
                 && cluster.subnets.synced()
@@ -161,8 +157,7 @@ impl HostLoop {
         }
     }
 
-    /// Waits for something to look at; forgets the last inputs when the host
-    /// itself changed. `false` when it is over.
+    /// Waits for the next trigger, clearing `last` if the host itself changed. Returns `false` on shutdown.
     async fn wait(
         &mut self,
         objects: &mut Watched,
@@ -228,10 +223,10 @@ impl HostLoop {
         self.plugger.idle() >= QUIET || verified.elapsed() >= VERIFY_AT_LAST
     }
 
-    /// What a pass goes by; `None` as long as not all of it is known.
+    /// Gathers the inputs; `None` until all are known.
     ///
     /// # Errors
-    /// When the kernel does not tell its routes.
+    /// If the host's routes cannot be read.
     async fn inputs(&mut self, gateway: &Gateway) -> Result<Option<Inputs>, netlink::Error> {
         let cluster = self.plugger.cluster.clone();
         let (nodes, subnets, cidrs) =
@@ -264,7 +259,7 @@ impl HostLoop {
         Ok(Some(inputs))
     }
 
-    /// Subnets that stay in the default VPC although nobody has said so yet.
+    /// Subnets that are still served although the controller has not pinned them yet.
     async fn staying(
         &mut self,
         subnets: &Loaded<SubnetFacts>,
@@ -298,7 +293,7 @@ impl HostLoop {
         }
     }
 
-    /// This node's labels, `None` until they are known; none if nothing follows from them.
+    /// This node's labels if `needed` (`None` until they are known), else an empty map.
     fn labels(&self, needed: bool) -> Option<BTreeMap<String, String>> {
         let own = self.plugger.cluster.own_node.get();
         let labels = || own.objects.get(self.plugger.node.as_str()).map(|node| node.labels.clone());
@@ -319,7 +314,7 @@ impl HostLoop {
         })
     }
 
-    /// One pass; the inputs that it went by if all of it could be done.
+    /// Runs one pass and returns its inputs if it succeeded.
     async fn pass(
         &mut self,
         gateway: &mut Gateway,
@@ -334,8 +329,8 @@ impl HostLoop {
                 return None;
             }
         };
-        // An ADD makes its pod's rule itself. Whoever is asked after the rules were read knows that pod; before, the
-        // rule would be taken for a leftover.
+        // ADD creates its pod's rule itself. Gather the inputs again after reading the rules, or a new rule could
+        // look stale.
         if let Ok(Some(now)) = self.inputs(gateway).await
             && now.families() == inputs.families()
         {
@@ -344,16 +339,16 @@ impl HostLoop {
         let report = gateway.apply(&observed, &inputs).await;
         if !report.changes.is_empty() {
             tracing::debug!(changes = ?report.changes);
-            tracing::info!("the host's routes and firewall were changed");
+            tracing::info!("updated the host's routes and firewall");
             self.plugger.metrics.host_changes(1);
             self.feed.say("host", json!({"report": report}));
         }
         let problems: BTreeSet<String> = report.problems.into_iter().chain(inputs.problems.clone()).collect();
         for problem in problems.difference(told) {
-            tracing::warn!(problem, "the host's state is not as wanted");
+            tracing::warn!(problem, "failed to reconcile the host network");
             self.warn_of(problem);
         }
-        // What only a person can mend waits for the next change or verification.
+        // Problems that need an operator wait for the next change or resync.
         let well = !report.retry;
         *told = problems;
         // Without ovn0 the routes are still to come.
@@ -364,11 +359,11 @@ impl HostLoop {
         well.then_some(inputs)
     }
 
-    /// The kernel gives no answer: routes and rules may be wrong, and nothing can be done about it.
+    /// Reports that the host state could not be read.
     fn tell_unread(&self, error: &dyn std::error::Error, told: &mut BTreeSet<String>) {
         let problem = format!(
-            "the host's routes and rules can't be read, and are left as they are: {error}; remedy: the agent needs \
-             CAP_NET_ADMIN in the host's namespace; it is tried again"
+            "failed to read the host's routes and rules, so they are left unchanged: {error}; remedy: the \
+             daemon needs CAP_NET_ADMIN in the host's namespace; retrying"
         );
         if told.insert(problem.clone()) {
             tracing::warn!(problem);
@@ -381,7 +376,7 @@ impl HostLoop {
         self.plugger.recorder.record(node, EventType::Warning, "HostNetworkProblem", problem.to_owned());
     }
 
-    /// Settings that somebody may have turned back.
+    /// Restores the forwarding and reverse-path sysctls.
     async fn let_forward(&self, inputs: &Inputs) {
         let families: BTreeSet<_> = inputs.families().into_iter().collect();
         let ovn0 = inputs.join.is_some();
@@ -397,17 +392,17 @@ impl HostLoop {
         match done.and_then(|result| result) {
             Ok(changed) if changed.is_empty() => {}
             Ok(changed) => {
-                tracing::info!(?changed, "the host forwards packets (again)");
+                tracing::info!(?changed, "enabled IP forwarding");
                 self.plugger.metrics.host_changes(1);
             }
-            Err(error) => tracing::warn!(error = %error, "forwarding can't be turned on"),
+            Err(error) => tracing::warn!(error = %error, "failed to enable IP forwarding"),
         }
     }
 
-    /// Non-primary mode: nothing of ours stays in the host's firewall.
+    /// Removes the managed firewall state, for non-primary mode.
     async fn leave_firewall(&self, gateway: &mut Gateway, cancel: &CancellationToken) {
         while let Err(error) = gateway.leave_firewall().await {
-            tracing::warn!(error = %error, "rules of an earlier mode can't be removed; trying again");
+            tracing::warn!(error = %error, "failed to remove firewall rules for non-primary mode; retrying");
             tokio::select! {
                 () = cancel.cancelled() => return,
                 () = tokio::time::sleep(RETRY) => {}
@@ -427,7 +422,7 @@ fn selects_gateways(subnet: &SubnetFacts) -> bool {
 fn concerns(change: &Change, ovn0: Option<u32>, tables: &BTreeSet<u32>) -> bool {
     match change {
         Change::LinkChanged(link) | Change::LinkGone(link) => {
-            // Our own ADDs make links; only the state of ovn0 matters.
+            // ADD creates links constantly; only ovn0 matters.
             link.name == OVN0
         }
         Change::Address(address) => Some(address.index) == ovn0 && !address.link_scope,
@@ -435,7 +430,7 @@ fn concerns(change: &Change, ovn0: Option<u32>, tables: &BTreeSet<u32>) -> bool 
             let to_pods = route.link.is_some() && (route.link == ovn0 || ovn0.is_none());
             tables.contains(&route.table) || (route.table == MAIN_TABLE && to_pods)
         }
-        // Others change rules too; only policy routing has any of ours.
+        // Only policy routing has managed rules.
         Change::Rule => !tables.is_empty(),
         Change::Setting(index) => *index == ALL_LINKS || u32::try_from(*index).ok() == ovn0,
         Change::Filter | Change::Sets | Change::Lost => true,
@@ -458,7 +453,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn changes_that_were_lost_concern_us() {
+    fn lost_events_trigger_a_pass() {
         let (sender, mut changes) = broadcast::channel(2);
         let ours = |change: &Change| concerns(change, Some(7), &BTreeSet::new());
         let drain = |changes: &mut _, ours: fn(&Change) -> bool| waiting(changes).filter(ours).count() > 0;

@@ -1,8 +1,4 @@
-//! Tells when the MTU of pods changes (`pain.md` U43): running pods keep what
-//! they were made with, so somebody has to know.
-//!
-//! In: where the node stands, the MTU of `ovn0` from before the start. Out: an
-//! event on the Node.
+//! Emits a Node event when the pod MTU changes, because running pods keep their old MTU.
 
 use tokio::sync::watch;
 
@@ -11,23 +7,21 @@ use crate::kube::{EventType, ObjectRef, Recorder};
 use crate::node::init::NodeStatus;
 use crate::ovs::OVN0;
 
-/// What to say when the MTU of pods, in bytes, is another one than `before`.
+/// The event message, if the pod MTU differs from `before`.
 fn news(before: Option<u32>, now: u32, tunnel: &str) -> Option<String> {
     let before = before.filter(|before| *before != now)?;
     Some(format!(
-        "pods have an MTU of {now} from now on, as {tunnel} leaves it, and had {before}: \
-         running pods keep theirs until they are made anew"
+        "the pod MTU changed from {before} to {now} because of {tunnel}; running pods keep the old MTU \
+         until they are recreated"
     ))
 }
 
-/// The MTU that the node's own port had before the agent looks at anything:
-/// what pods had so far.
+/// The MTU of `ovn0` at startup, which is what existing pods have.
 pub async fn before(host: &Netlink) -> Option<u32> {
     host.link(OVN0).await.ok().flatten().map(|link| link.mtu)
 }
 
-/// Records event `PodMtuChanged` on the node at every change, until the
-/// status is no longer kept.
+/// Emits `PodMtuChanged` on every change, until the status channel closes.
 pub async fn tell(
     mut status: watch::Receiver<NodeStatus>,
     mut known: Option<u32>,
@@ -57,7 +51,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn u_43_a_changed_mtu_is_told_once_and_names_what_stays() {
+    fn an_mtu_change_is_reported_once() {
         assert_eq!(news(None, 1400, "eth1"), None, "the first start");
         assert_eq!(news(Some(1400), 1400, "eth1"), None);
         let text = news(Some(1400), 8900, "br-phy").unwrap();

@@ -1,7 +1,7 @@
-//! The frame of the node's loops: a pass, a pause, and what ends the pause.
+//! Scheduling shared by the node's reconcile loops.
 //!
-//! A loop looks at everything in each pass, so an event need not say what happened, only that something did. What comes
-//! during a pass is looked at after it.
+//! Every pass checks everything, so an event only has to say that something changed. Events that arrive during a
+//! pass trigger another.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use crate::host::netlink::{Change, waiting};
 use crate::kube::Subscriptions;
 use crate::ovs::{Ovs, View};
 
-/// How long a loop waits without an event.
+/// The resync interval and retry backoff of a loop.
 #[derive(Debug)]
 pub struct Pace {
     verify: Duration,
@@ -22,13 +22,12 @@ pub struct Pace {
 }
 
 impl Pace {
-    /// Everything is looked at every `verify`; a pass that failed is repeated after `first`, a pause that doubles up to
-    /// `last`.
+    /// Resyncs every `verify`, and retries a failed pass after a delay that doubles from `first` to `last`.
     pub fn new(verify: Duration, first: Duration, last: Duration) -> Self {
         Self { verify, first, last, retry: first }
     }
 
-    /// The pause after a pass.
+    /// The delay after a pass that succeeded (`well`) or failed.
     pub fn after(&mut self, well: bool) -> Duration {
         if well {
             self.retry = self.first;
@@ -39,7 +38,7 @@ impl Pace {
     }
 }
 
-/// What ends the pauses of a loop.
+/// Decides when a loop runs its next pass.
 pub struct Frame {
     /// Kinds that it follows.
     pub objects: Subscriptions,
@@ -50,7 +49,7 @@ pub struct Frame {
 }
 
 impl Frame {
-    /// For a loop on `ovs` and what the kernel reports, until `cancel`.
+    /// A scheduler triggered by `objects`, `ovs` and kernel `changes`, until `cancel`.
     pub fn new(
         objects: Subscriptions,
         ovs: &Ovs,
@@ -61,21 +60,20 @@ impl Frame {
         Self { objects, views: ovs.subscribe(), changes, pace, cancel }
     }
 
-    /// Runs a pass; whether all of it could be done, `None` if it was cut off by the end. It sees what has come until it
-    /// begins: a bunch of events is one pass.
+    /// Runs a pass that covers all pending events. Returns whether it succeeded, or `None` if it was cancelled.
     pub async fn pass(&mut self, pass: impl Future<Output = bool>) -> Option<bool> {
         self.objects.mark_unchanged();
         waiting(&mut self.changes).for_each(drop);
         self.cancel.run_until_cancelled(pass).await
     }
 
-    /// The database as it is.
+    /// The current OVS view.
     pub fn view(&self) -> View {
         self.views.borrow().clone()
     }
 
-    /// Waits after a pass until there is something to look at: an object, a view of the database that `is_news`, a change
-    /// of the host's network that `concerns` the loop, `other`, or the pause's end. `false` when it is over.
+    /// Waits for the next trigger: an object change, a view that `is_news`, a host change that `concerns` the loop,
+    /// `other`, or the timer. Returns `false` on shutdown.
     pub async fn wait(
         &mut self,
         well: bool,
@@ -83,7 +81,7 @@ impl Frame {
         concerns: impl Fn(&Change) -> bool,
         other: impl Future<Output = ()>,
     ) -> bool {
-        // What changed since the pass looked.
+        // The database may have changed during the pass.
         if is_news(&self.views.borrow_and_update()) {
             return true;
         }
@@ -118,7 +116,7 @@ mod tests {
     use crate::kube::{Cluster, VlanFacts};
 
     #[test]
-    fn a_failure_is_repeated_ever_later_and_success_forgets_it() {
+    fn failures_back_off_and_success_resets_the_delay() {
         let seconds = Duration::from_secs;
         let mut pace = Pace::new(seconds(60), seconds(1), seconds(5));
         let pauses = [false, false, false, false, true, false].map(|well| pace.after(well).as_secs());
@@ -127,7 +125,7 @@ mod tests {
 
     /// As many as an IPVS proxy makes at once, more than the channel holds.
     #[tokio::test]
-    async fn a_bunch_of_events_is_one_pass() {
+    async fn a_burst_of_events_causes_one_pass() {
         let ovs = Ovs::connect(Vec::new());
         let (feed, changes) = broadcast::channel(512);
         let pace = Pace::new(Duration::from_secs(3600), Duration::from_secs(3600), Duration::from_secs(3600));
@@ -142,7 +140,7 @@ mod tests {
             assert_eq!(frame.pass(async { true }).await, Some(true));
             passes += 1;
         }
-        // Nothing is left of them; what comes during a pass is looked at after it.
+        // All are drained; an event during a pass triggers another.
         let quiet = frame.wait(true, |_| false, |_| true, std::future::ready(()));
         assert!(quiet.await && passes == 2);
         assert_eq!(frame.changes.len(), 0);

@@ -235,7 +235,7 @@ impl Ovs {
     /// port re-added under the same name would be taken for the old one and its new device never opened.
     ///
     /// # Errors
-    /// When the database refuses.
+    /// If the database refuses.
     pub async fn forget_port(&self, port: &str) -> Result<bool, OvsError> {
         self.apply(|view| Ok(plan::forget_port(view, port))).await?;
         Ok(self.applied().await)
@@ -244,7 +244,7 @@ impl Ovs {
     /// Plans against the current view and commits, replanning after a concurrent change.
     ///
     /// # Errors
-    /// When the plan is impossible, or the database refuses.
+    /// If the plan is impossible, or the database refuses.
     pub async fn apply(
         &self,
         wish: impl Fn(&View) -> Result<Vec<Operation>, PlanError>,

@@ -80,7 +80,7 @@ pub(super) fn differing_keys(row: &Row, column: &str, wanted: &BTreeMap<String, 
 /// Makes a bridge with its local port.
 ///
 /// # Errors
-/// Without a root row.
+/// If the database has no root row.
 pub fn ensure_bridge(view: &View, spec: &BridgeSpec) -> Result<Vec<Operation>, PlanError> {
     let root = view.root().ok_or(PlanError::NoRoot)?;
     let mut other_config = spec.other_config.clone();
@@ -134,7 +134,7 @@ pub fn ensure_bridge(view: &View, spec: &BridgeSpec) -> Result<Vec<Operation>, P
 /// Removes a bridge with its ports; a missing one needs nothing.
 ///
 /// # Errors
-/// Without a root row.
+/// If the database has no root row.
 pub fn remove_bridge(view: &View, name: &str) -> Result<Vec<Operation>, PlanError> {
     let root = view.root().ok_or(PlanError::NoRoot)?;
     Ok(view
@@ -153,7 +153,7 @@ pub fn remove_bridge(view: &View, name: &str) -> Result<Vec<Operation>, PlanErro
 /// owns the logical switch port.
 ///
 /// # Errors
-/// When the bridge is missing, or the port is on another one.
+/// If the bridge is missing, or the port is on another one.
 pub fn ensure_port(view: &View, spec: &PortSpec) -> Result<Vec<Operation>, PlanError> {
     let bridge = view.bridge(&spec.bridge).ok_or_else(|| PlanError::NoBridge(spec.bridge.clone()))?;
     let mut operations = Vec::new();

@@ -10,7 +10,7 @@ use super::view::View;
 /// Sets keys of `Open_vSwitch:external_ids`.
 ///
 /// # Errors
-/// Without a root row.
+/// If the database has no root row.
 pub fn set_root_external_ids(
     view: &View,
     wanted: &BTreeMap<String, String>,
@@ -29,7 +29,7 @@ pub fn set_root_external_ids(
 /// a key), and the transaction fails if any key changed meanwhile.
 ///
 /// # Errors
-/// Without a root row.
+/// If the database has no root row.
 pub fn edit_root_external_ids(
     view: &View,
     edit: impl Fn(&dyn Fn(&str) -> Option<String>) -> Vec<(String, Option<String>)>,
@@ -88,7 +88,7 @@ pub fn ask_for_applying(view: &View) -> Option<Operation> {
 /// Removes keys from `Open_vSwitch:external_ids`.
 ///
 /// # Errors
-/// Without a root row.
+/// If the database has no root row.
 pub fn delete_root_external_ids(view: &View, keys: &[&str]) -> Result<Vec<Operation>, PlanError> {
     let root = view.root().ok_or(PlanError::NoRoot)?;
     let there: Vec<&str> =

@@ -20,7 +20,7 @@ pub enum Installed {
     Yes,
     /// Not yet.
     Waiting,
-    /// ovs-vswitchd can't use the interface.
+    /// ovs-vswitchd cannot use the interface.
     Broken(String),
     /// The interface is not in the database.
     Missing,

@@ -1,8 +1,6 @@
-//! Gives memory back after bursts.
+//! Returns heap memory to the kernel after bursts of CNI calls.
 //!
-//! In: changes of the switch, which every call causes. Out: nothing but a
-//! smaller process: what hundreds of calls needed at once lies between what
-//! stays, and the allocator gives back only what is free at a heap's end.
+//! The allocator releases only the free space at the end of a heap, but a burst leaves holes throughout.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,12 +10,12 @@ use tokio_util::sync::CancellationToken;
 use crate::host::sys::trim_heap;
 use crate::pod::plug::Plugger;
 
-/// After a change so much time passes, for those that follow it.
+/// The debounce delay after an OVS change.
 const GATHER: Duration = Duration::from_secs(10);
-/// Calls are not disturbed: none has run for so long.
+/// How long no CNI call must have run.
 const LULL: Duration = Duration::from_secs(1);
 
-/// Gives memory back after changes, until cancelled.
+/// Trims the heap after OVS changes, until cancelled.
 pub async fn give_back(plugger: Arc<Plugger>, cancel: CancellationToken) {
     let mut views = plugger.ovs.subscribe();
     let work = async {
@@ -27,9 +25,9 @@ pub async fn give_back(plugger: Arc<Plugger>, cancel: CancellationToken) {
                 tokio::time::sleep(LULL).await;
             }
             views.mark_unchanged();
-            // It holds the allocator's locks for milliseconds: not on a worker.
+            // Trimming holds the allocator's locks for milliseconds, so keep it off the workers.
             if let Err(error) = tokio::task::spawn_blocking(trim_heap).await {
-                tracing::debug!(error = %error, "memory could not be given back");
+                tracing::debug!(error = %error, "failed to trim the heap");
             }
         }
     };

@@ -1,12 +1,9 @@
-//! `--cleanup`: everything of ours leaves a node, and nothing else.
+//! `--cleanup`: removes everything that Weir put on a node, and nothing else.
 //!
-//! In: the host, its switch, its files; no API server is needed. Out: a line for each thing that was taken away. Ours
-//! is what carries our mark: ports with our external ids, pairs, chains and sets of our names, the bridge whose journal says
-//! what it took over, the configuration and the executable that we installed. Interfaces that were moved into a bridge
-//! of ours get their addresses and routes back first. Every step can be repeated, so a clean-up that was cut off is
-//! called again; on a clean node it does nothing.
+//! It needs no API server. Weir's objects are recognised by their external IDs, names and journals. Bridged NICs get
+//! their addresses and routes back first. Every step is idempotent, so an interrupted cleanup can be rerun.
 //!
-//! Pods that still run lose their network, so it refuses while the agent serves: its DaemonSet goes first.
+//! Running pods lose their network, so it refuses to run while the daemon is serving.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -34,29 +31,28 @@ use crate::ovs::{BR_INT, Interface, Ovs, View, plan};
 use crate::pod::plug::{journal, names, without_port};
 use crate::pod::qos::{NODE_SHAPER, NODE_SHAPER_ALIAS};
 
-/// How long the switch's database may take to answer.
+/// How long OVS's database may take to answer.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// Keys of `Open_vSwitch:external_ids` that the agent writes.
+/// Keys of `Open_vSwitch:external_ids` that the daemon writes.
 const ROOT_KEYS: [&str; 4] = ["ovn-encap-ip", "ovn-encap-ip-default", "ovn-encap-csum", "ovn-is-interconn"];
 
-/// Cleans the node up and returns what was done, a line each.
+/// Cleans up the node and returns one line per action.
 ///
 /// # Errors
-/// While the agent serves; and when something could not be taken away: the rest was done nevertheless, and the error
-/// names all that is left.
+/// If the daemon is running, or if some steps failed; the others are still done and the error lists the failures.
 pub async fn run(flags: &Flags, host: HostNet) -> anyhow::Result<Vec<String>> {
     if UnixStream::connect(&flags.bind_socket).await.is_ok() {
         bail!(
-            "the agent still serves on {}; delete its DaemonSet (kubectl -n kube-system delete ds kube-ovn-cni) or \
-             stop it on this node first, or it would make everything again",
+            "the daemon is still serving on {}; delete its DaemonSet (kubectl -n kube-system delete ds \
+             kube-ovn-cni) or stop it on this node first, or it will recreate everything",
             flags.bind_socket.display()
         );
     }
     let mut done = Vec::new();
     let mut left = Vec::new();
-    // First the configuration: the runtime must not send pods here any more.
+    // Remove the CNI configuration first, so that the runtime starts no more pods here.
     files(flags, &mut done, &mut left);
-    note(switch(flags, &host, &mut done, &mut left).await, "the switch", &mut left);
+    note(switch(flags, &host, &mut done, &mut left).await, "OVS", &mut left);
     note(firewall(&host, &mut done).await, "the firewall", &mut left);
     if left.is_empty() {
         return Ok(done);
@@ -64,7 +60,7 @@ pub async fn run(flags: &Flags, host: HostNet) -> anyhow::Result<Vec<String>> {
     for line in &done {
         tracing::info!("{line}");
     }
-    bail!("not everything could be taken away; mend this and call it again: {}", left.join("; "))
+    bail!("cleanup incomplete; fix these errors and rerun --cleanup: {}", left.join("; "))
 }
 
 fn note(result: anyhow::Result<()>, what: &str, left: &mut Vec<String>) {
@@ -90,14 +86,14 @@ fn files(flags: &Flags, done: &mut Vec<String>, left: &mut Vec<String>) {
     }
 }
 
-/// Whether a port of the switch is ours: plugged for a pod, or the node's own join interface.
+/// Whether an OVS interface is a pod's port or the node's join interface.
 fn is_ours(interface: &Interface) -> bool {
     let join = interface.name() == OVN0
         && interface.external_id("iface-id").is_some_and(|id| id.starts_with("node-"));
     interface.is_pod_port() || join
 }
 
-/// Whether a link is a pod's pair without a port: its ADD was cut off, or the switch has lost its database.
+/// Whether a link is a pod's veth without a port, after an interrupted ADD or a lost database.
 fn is_stray(view: &View, link: &Link) -> bool {
     link.kind.as_deref() == Some("veth")
         && names::is_of_a_container(&link.name)
@@ -105,7 +101,7 @@ fn is_stray(view: &View, link: &Link) -> bool {
         && view.interface(&link.name).is_none()
 }
 
-/// What can't be taken away is told in `left`; an error is what nothing can be done without.
+/// Cleans up OVS. Failed steps go into `left`; an error means that none could run.
 async fn switch(
     flags: &Flags,
     host: &HostNet,
@@ -116,19 +112,20 @@ async fn switch(
     let ovs = Ovs::connect(Endpoint::parse_list(&endpoint).context("--ovs-socket")?);
     if tokio::time::timeout(PATIENCE, ovs.connected()).await.is_err() {
         bail!(
-            "its database does not answer on {endpoint}; start Open vSwitch, for what it keeps comes back with it"
+            "its database does not answer on {endpoint}; start Open vSwitch, or its ports and bridges \
+             will return with it"
         );
     }
     note(mirror(flags, &ovs, done).await, "the mirror", left);
     let view = ovs.view();
     let rows = view.interfaces().filter(is_ours).map(|interface| interface.name().to_owned());
-    // An agent that died while it made one again left a note, and perhaps a pair without a row.
+    // An interrupted repair leaves a journal entry and possibly a veth pair without a row.
     let mut ports: BTreeSet<String> = rows.chain(journal::ports(&view)).collect();
     match host.netlink.links().await {
         Ok(links) => {
             ports.extend(links.into_iter().filter(|link| is_stray(&view, link)).map(|link| link.name))
         }
-        Err(error) => left.push(format!("pairs without a port: {error}")),
+        Err(error) => left.push(format!("veth pairs without a port: {error}")),
     }
     for name in ports {
         match port(&ovs, host, &name).await {
@@ -137,7 +134,7 @@ async fn switch(
         }
     }
     note(shaper(host, done).await, &format!("link {NODE_SHAPER}"), left);
-    // A clean-up that was cut off may have left the namespace alone.
+    // An interrupted cleanup may have left only the namespace.
     let place = Place::of(&flags.netns_dir);
     if ovs.view().interface(OVNEXT0).is_some() || place.is_taken(OVNEXT) {
         let (_told, status) = tokio::sync::watch::channel(crate::node::init::NodeStatus::default());
@@ -157,7 +154,7 @@ async fn switch(
     Ok(())
 }
 
-/// The agent makes the mirror's port on br-int; one of that name elsewhere is somebody else's.
+/// Removes the mirror and its port. A port of that name outside br-int is not Weir's.
 async fn mirror(flags: &Flags, ovs: &Ovs, done: &mut Vec<String>) -> anyhow::Result<()> {
     let (name, view) = (&flags.mirror_iface, ovs.view());
     let internal = |port: Interface| port.column("type").and_then(ovsdb::Value::as_str) == Some("internal");
@@ -190,7 +187,7 @@ async fn shaper(host: &HostNet, done: &mut Vec<String>) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Interfaces that a bridge of ours took over go home.
+/// Restores the NICs of managed bridges.
 async fn interfaces(
     flags: &Flags,
     ovs: &Ovs,
@@ -232,6 +229,6 @@ async fn firewall(host: &HostNet, done: &mut Vec<String>) -> anyhow::Result<()> 
     if clean {
         return Ok(());
     }
-    done.push("removed chains, rules and sets of ours; everybody else's are as they were".to_owned());
+    done.push("removed Weir's iptables chains, rules and ipsets".to_owned());
     Ok(())
 }

@@ -1,13 +1,6 @@
-//! The agent put together: who talks to whom, start and end.
+//! Startup, task wiring and shutdown.
 //!
-//! ```text
-//! API server ─▶ watches ─▶ Cluster ─┬─▶ Plugger ◀── CNI socket
-//! OVS database ◀─▶ Ovs (views) ─────┼─▶ Initialiser (node steps)
-//! kernel ─▶ Monitor (changes) ──────┴─▶ HostLoop (gateway), lost interfaces
-//! ```
-//!
-//! The order of the start does not matter to anyone: every part waits for what
-//! it needs and says in `/readyz` what that is.
+//! Tasks can start in any order: each waits for what it needs and reports that in `/readyz`.
 
 pub mod cleanup;
 pub mod preflight;
@@ -56,23 +49,23 @@ use crate::pod::portloop;
 use crate::pod::trim;
 use crate::telemetry::metrics::Metrics;
 
-/// Changes of the host's network that a slow reader may lag behind.
+/// How many host changes a slow subscriber may lag behind.
 const CHANGES: usize = 4096;
 /// How long calls in flight may take to end at shutdown: less than the manifest's `terminationGracePeriodSeconds`, 20.
 const GRACE: Duration = Duration::from_secs(15);
 /// How long `--check` waits for an answer.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// Runs the agent until SIGTERM or SIGINT.
+/// Runs the daemon until SIGTERM or SIGINT.
 ///
 /// # Errors
-/// What makes running pointless: no way to the API server configured, no
-/// privilege over the host's network, a socket or port that can't be bound.
+/// For failures that waiting cannot fix: no API server configuration, missing privileges, or a socket that cannot be
+/// bound.
 pub async fn run(flags: Flags) -> anyhow::Result<()> {
     let flags = Arc::new(flags);
     let node = flags.node_name();
-    tracing::info!(version = env!("CARGO_PKG_VERSION"), node, "kube-ovn-daemon starts");
-    tracing::info!(capabilities = capabilities(), "what the process may do");
+    tracing::info!(version = env!("CARGO_PKG_VERSION"), node, "kube-ovn-daemon is starting");
+    tracing::info!(capabilities = capabilities(), "effective capabilities");
     for flag in flags.without_effect() {
         tracing::warn!(flag = flag.flag, remedy = flag.remedy, "this flag has no effect");
     }
@@ -82,25 +75,25 @@ pub async fn run(flags: Flags) -> anyhow::Result<()> {
     let cancel = CancellationToken::new();
     let _cancel_on_error = cancel.clone().drop_guard();
     let metrics = Arc::new(Metrics::new(&node));
-    let kube = client(&flags.kubeconfig, metrics.clone()).await.context("the API server's configuration")?;
+    let kube = client(&flags.kubeconfig, metrics.clone()).await.context("failed to load the API server configuration")?;
     let endpoints = Endpoint::parse_list(&flags.ovs_endpoint()).context("--ovs-socket")?;
     anyhow::ensure!(
         !endpoints.iter().any(Endpoint::needs_tls),
-        "--ovs-socket: the node's own database is not reached by TLS; give the path of its socket"
+        "--ovs-socket: TLS is not supported for the local database; give the path of its socket"
     );
-    let host = HostNet::own().await.context("the host's network (the agent needs CAP_NET_ADMIN)")?;
+    let host = HostNet::own().await.context("failed to open the host's network namespace (the daemon needs CAP_NET_ADMIN)")?;
 
     let mtu_before = mtu::before(&host.netlink).await;
 
     let mut cluster = Cluster::default();
-    // The plugin fails if the host's end of the pair has a queueing discipline already.
+    // The bandwidth plugin fails if the host end already has a qdisc.
     let conflist = crate::host::install::conflist::content(&flags.cni_conf_file, &flags.bind_socket);
     if conflist.is_ok_and(|content| crate::host::install::conflist::handles_bandwidth(&content)) {
         tracing::info!("Kubernetes' bandwidth annotations are left to the chained plugin");
         cluster = cluster.without_bandwidth();
     }
     let cluster = Arc::new(cluster);
-    // Calls that still run at the end may wait for what the watches bring.
+    // The watches outlive shutdown, as calls in flight may still wait on them.
     let watching = CancellationToken::new();
     let _watching = watching.clone().drop_guard();
     let mut watches = spawn_watches(&kube, watch_scope(&flags, &node), &cluster, &watching);
@@ -110,12 +103,12 @@ pub async fn run(flags: Flags) -> anyhow::Result<()> {
     let feed = Changes::default();
     let changes = broadcast::Sender::new(CHANGES);
     let mut tasks = Tasks::default();
-    tasks.keep("a watch", async move { drop(watches.join_next().await) });
-    tasks.keep("what sends events", sink.run());
-    tasks.once("what hears signals", profiles());
-    tasks.keep("what asks the kernel", host.netlink.ended());
-    tasks.keep("what hears the kernel", monitor(host.clone(), changes.clone()));
-    tasks.keep("what hears the kernel's hints", drift::listen(host.clone(), changes.clone()));
+    tasks.keep("Kubernetes watch", async move { drop(watches.join_next().await) });
+    tasks.keep("event recorder", sink.run());
+    tasks.once("signal handler", profiles());
+    tasks.keep("netlink driver", host.netlink.ended());
+    tasks.keep("netlink monitor", monitor(host.clone(), changes.clone()));
+    tasks.keep("drift listener", drift::listen(host.clone(), changes.clone()));
 
     let inputs = Inputs {
         flags: flags.clone(),
@@ -146,9 +139,9 @@ pub async fn run(flags: Flags) -> anyhow::Result<()> {
     let (ovs_folder, ovn_folder) = (daemons::ovs_folder(&flags), daemons::ovn_folder());
     let ovs_sockets = ovs_folder.clone();
     let recompute = daemons::recompute(ovn_folder.clone(), daemons::RECOMPUTE, cancel.clone());
-    tasks.keep("what lets ovn-controller compute anew", recompute);
+    tasks.keep("ovn-controller recompute", recompute);
     let follow = daemons::follow(ovs_folder, ovn_folder, daemons_told, cancel.clone());
-    tasks.keep("what looks after the programs beside the agent", follow);
+    tasks.keep("OVS and OVN liveness monitor", follow);
     let readiness = Readiness { cluster, ovs, node: status, daemons, host_applied };
 
     // Sockets are bound before addresses move between interfaces.
@@ -187,7 +180,7 @@ pub async fn run(flags: Flags) -> anyhow::Result<()> {
     }
     let mut checked = conncheck::listen(&flags).await?;
     if !checked.is_empty() {
-        tasks.keep("the connectivity check", async move { drop(checked.join_next().await) });
+        tasks.keep("connectivity check listener", async move { drop(checked.join_next().await) });
     }
     let source =
         diagnostics::Source { readiness: readiness.clone(), plugger: plugger.clone(), changes: feed.clone() };
@@ -200,12 +193,12 @@ pub async fn run(flags: Flags) -> anyhow::Result<()> {
         // Pods can be served without it.
         Err(error) => {
             let path = flags.diagnostics_socket.display().to_string();
-            tracing::warn!(path, error = %error, "no diagnostics: the socket can't be bound");
+            tracing::warn!(path, error = %error, "failed to bind the diagnostics socket; continuing without it");
             None
         }
     };
 
-    tasks.keep("the node's steps", initialiser.run(cancel.clone()));
+    tasks.keep("node initialisation loop", initialiser.run(cancel.clone()));
     let parts = NodeParts {
         node: plugger.node.clone(),
         client: Some(kube.clone()),
@@ -217,13 +210,13 @@ pub async fn run(flags: Flags) -> anyhow::Result<()> {
         feed: feed.clone(),
     };
     let underlay = Underlay::new(parts.clone(), flags.clone(), Managers::default());
-    tasks.keep("the provider networks' loop", underlay.run(changes.subscribe(), cancel.clone()));
+    tasks.keep("provider network loop", underlay.run(changes.subscribe(), cancel.clone()));
     let shortcut = Shortcut::new(parts.clone(), ovs_sockets);
-    tasks.keep("the loop of Services' flows", shortcut.run(changes.subscribe(), cancel.clone()));
+    tasks.keep("underlay Service flow loop", shortcut.run(changes.subscribe(), cancel.clone()));
     let exit = Exit::new(parts, Place::of(&flags.netns_dir));
-    // Not among the tasks that end with this function: its last words to routers take a moment.
+    // Awaited at shutdown, so that it can close its BFD sessions.
     let mut last = Tasks::default();
-    last.keep("the loop of the port in an external network", exit.run(changes.subscribe(), cancel.clone()));
+    last.keep("external port loop", exit.run(changes.subscribe(), cancel.clone()));
     let (stop, look) = (
         cancel.clone(),
         preflight::Sources {
@@ -234,11 +227,11 @@ pub async fn run(flags: Flags) -> anyhow::Result<()> {
             daemons: readiness.daemons.clone(),
         },
     );
-    tasks.once("the pre-flight look", async move {
+    tasks.once("preflight check", async move {
         stop.run_until_cancelled(preflight::tell(look)).await;
     });
     let (told, recorder) = (readiness.node.clone(), plugger.recorder.clone());
-    tasks.once("the look at the MTU", mtu::tell(told, mtu_before, recorder, plugger.node.clone()));
+    tasks.once("MTU monitor", mtu::tell(told, mtu_before, recorder, plugger.node.clone()));
     let host_loop = HostLoop {
         flags: flags.clone(),
         plugger: plugger.clone(),
@@ -250,18 +243,18 @@ pub async fn run(flags: Flags) -> anyhow::Result<()> {
         counters,
         home: Home::new(std::time::Instant::now()),
     };
-    tasks.keep("the host's loop", host_loop.run(cancel.clone()));
+    tasks.keep("host network loop", host_loop.run(cancel.clone()));
     let ports = portloop::keep_ports(plugger.clone(), flags.clone(), changes.subscribe(), cancel.clone());
-    tasks.keep("the ports' loop", ports);
+    tasks.keep("port settings loop", ports);
     if flags.prepare_ports {
-        tasks.keep("what prepares ports", plug::prepared::run(plugger.clone(), cancel.clone()));
+        tasks.keep("port preparation loop", plug::prepared::run(plugger.clone(), cancel.clone()));
     }
     let replug = plug::replug::run(plugger.clone(), changes.subscribe(), feed.clone(), cancel.clone());
-    tasks.keep("what gives pods their ports again", replug);
-    tasks.keep("what gives memory back", trim::give_back(plugger.clone(), cancel.clone()));
+    tasks.keep("port repair loop", replug);
+    tasks.keep("heap trimmer", trim::give_back(plugger.clone(), cancel.clone()));
     let lost = plug::orphans::run(plugger, changes.subscribe(), feed, cancel.clone());
-    tasks.keep("what removes lost interfaces", lost);
-    tasks.keep("the network configuration", file_guard::conflist(flags.clone(), readiness, cancel.clone()));
+    tasks.keep("orphan cleanup loop", lost);
+    tasks.keep("CNI configuration guard", file_guard::conflist(flags.clone(), readiness, cancel.clone()));
 
     let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
     let asked = async {
@@ -273,20 +266,20 @@ pub async fn run(flags: Flags) -> anyhow::Result<()> {
     let ended = until_end(asked, &mut servers, &mut tasks, &mut last).await;
     cancel.cancel();
     match &ended {
-        Ok(()) => tracing::info!("kube-ovn-daemon ends; pods keep their network"),
-        Err(error) => tracing::error!("kube-ovn-daemon ends, to start anew: {error:#}"),
+        Ok(()) => tracing::info!("kube-ovn-daemon is shutting down; pods keep their network"),
+        Err(error) => tracing::error!("kube-ovn-daemon is exiting after a fatal error: {error:#}"),
     }
     let finish = async {
         while servers.join_next().await.is_some() {}
         last.end().await;
     };
     if tokio::time::timeout(GRACE, finish).await.is_err() {
-        tracing::warn!("calls were still in flight; the runtime repeats them");
+        tracing::warn!("CNI calls were still in flight at shutdown; the runtime will retry them");
     }
     ended
 }
 
-/// SIGUSR1 and SIGUSR2 let Kube-OVN write profiles, and would end a process that does not expect them.
+/// Ignores SIGUSR1 and SIGUSR2, which make Kube-OVN write profiles and would otherwise kill the process.
 async fn profiles() {
     let signals = (signal(SignalKind::user_defined1()), signal(SignalKind::user_defined2()));
     let (Ok(mut one), Ok(mut two)) = signals else { return };
@@ -306,7 +299,7 @@ fn capabilities() -> String {
     line.unwrap_or_default().trim().to_owned()
 }
 
-/// Flags that can't be meant together: waiting would not help.
+/// The first fatal flag error, if any.
 fn fatal_flags(flags: &Flags) -> Option<preflight::Finding> {
     preflight::contradictions(flags)
         .into_iter()
@@ -316,15 +309,15 @@ fn fatal_flags(flags: &Flags) -> Option<preflight::Finding> {
 /// `--check`: prints what would keep pods from working.
 ///
 /// # Errors
-/// When something fatal was found, or nothing could be looked at.
+/// If a finding is fatal or the checks cannot run.
 pub async fn check(flags: Flags) -> anyhow::Result<()> {
     let node = flags.node_name();
-    let host = HostNet::own().await.context("the host's network (the agent needs CAP_NET_ADMIN)")?;
+    let host = HostNet::own().await.context("failed to open the host's network namespace (the daemon needs CAP_NET_ADMIN)")?;
     let ovs = Ovs::connect(Endpoint::parse_list(&flags.ovs_endpoint()).context("--ovs-socket")?);
-    // Without an API server there is still much to look at.
+    // Most checks work without an API server.
     let kube = client(&flags.kubeconfig, Arc::new(Metrics::new(&node))).await;
     if let Err(error) = &kube {
-        tracing::warn!(error = format!("{error:#}"), "the API server is not asked");
+        tracing::warn!(error = format!("{error:#}"), "skipping checks that need the API server");
     }
     let cluster = Arc::new(Cluster::default());
     let cancel = CancellationToken::new();
@@ -353,7 +346,7 @@ fn watch_scope<'a>(flags: &'a Flags, node: &'a str) -> WatchScope<'a> {
     WatchScope { node, external_gateway_namespace: &flags.external_gateway_config_ns }
 }
 
-/// The tunnel's link as the switch has it configured.
+/// The tunnel's link as OVS has it configured.
 async fn ovs_tunnel(ovs: &Ovs, host: &HostNet) -> Option<(String, std::net::IpAddr)> {
     tokio::time::timeout(PATIENCE, ovs.connected()).await.ok()?;
     let view = ovs.view();
@@ -366,30 +359,29 @@ async fn ovs_tunnel(ovs: &Ovs, host: &HostNet) -> Option<(String, std::net::IpAd
     links.into_iter().find(|link| link.index == index).map(|link| (link.name, ip))
 }
 
-/// Hands on what the kernel reports; subscribes again when a socket dies.
+/// Forwards netlink events to `changes`, resubscribing if the socket fails.
 async fn monitor(host: HostNet, changes: broadcast::Sender<Change>) {
     loop {
         match host.monitor().await {
             Ok(mut monitor) => {
-                // What happened while nobody listened.
+                // Events before the subscription were missed.
                 let _ = changes.send(Change::Lost);
                 while let Some(change) = monitor.next().await {
                     if !is_noise(&change) {
-                        // Nobody listens at shutdown.
+                        // There are no receivers during shutdown.
                         let _ = changes.send(change);
                     }
                 }
-                tracing::warn!("the kernel's reports ended; subscribing again");
+                tracing::warn!("the netlink monitor closed; resubscribing");
             }
-            Err(error) => tracing::warn!(error = %error, "the kernel's reports can't be had; trying again"),
+            Err(error) => tracing::warn!(error = %error, "failed to open the netlink monitor; retrying"),
         }
         tokio::time::sleep(Duration::from_secs(1)).await;
     }
 }
 
-/// What the kernel does by itself for every link that comes up: link-local
-/// addresses and their routes. Nobody acts on them, and with hundreds of pods
-/// at once they would push what matters out of the readers' buffers.
+/// Link-local addresses and routes, which the kernel creates for every link. Nothing acts on them, and a burst of
+/// pods would overflow the subscribers' buffers.
 fn is_noise(change: &Change) -> bool {
     match change {
         Change::Address(address) => address.link_scope && address.net.addr().is_ipv6(),
@@ -401,15 +393,14 @@ fn is_noise(change: &Change) -> bool {
     }
 }
 
-/// `--install-cni-config`, run by an init container: plugins next to this
-/// executable go to the node's plugin folder, forwarding is turned on. The
-/// network configuration itself follows when the agent can serve.
+/// `--install-cni-config`, run by an init container: installs the plugins next to this executable and enables
+/// forwarding. The daemon installs the CNI configuration later, once it can serve.
 ///
 /// # Errors
-/// When a plugin can't be installed or a setting is refused.
+/// If a plugin cannot be installed or a setting is refused.
 pub fn prepare_node(flags: &Flags) -> anyhow::Result<()> {
-    let executable = std::env::current_exe().context("where this executable is")?;
-    let source = executable.parent().context("this executable has no folder")?;
+    let executable = std::env::current_exe().context("failed to locate this executable")?;
+    let source = executable.parent().context("this executable has no parent directory")?;
     let pod_ips = flags.env.pod_ips.as_deref().or(flags.env.pod_ip.as_deref()).unwrap_or_default();
     let done = install::prepare_node(source, &flags.cni_bin_dir, pod_ips)
         .with_context(|| format!("install plugins from {}", source.display()))?;

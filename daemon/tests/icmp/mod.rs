@@ -48,7 +48,7 @@ fn socket(to: IpAddr) -> UdpSocket {
     socket.into()
 }
 
-/// Whether the answer comes before the patience ends.
+/// Whether the reply arrives before the timeout.
 fn answered(socket: &UdpSocket, ipv6: bool, identifier: u16, sequence: u16) -> bool {
     let begin = Instant::now();
     let mut buffer = [0; 4096];
@@ -89,7 +89,7 @@ pub struct End {
 /// Sends one echo request as a packet of exactly `size` bytes that may not be fragmented; whether it was answered.
 ///
 /// # Errors
-/// When the device refuses it.
+/// If the device refuses it.
 pub fn ping_unfragmented(
     namespace: &Namespace,
     link: u32,
@@ -136,7 +136,7 @@ pub fn ping_unfragmented(
     namespace.run(run).unwrap()
 }
 
-/// What became of a stream of echo requests.
+/// The result of a stream of echo requests.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Stream {
     pub sent: usize,

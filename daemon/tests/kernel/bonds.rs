@@ -13,7 +13,7 @@ const FAR: [&str; 2] = ["10.9.0.1", "fd09::1"];
 #[case::balance_alb("balance-alb", false)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "make test-kernel"]
-async fn a_bond_moves_into_its_bridge_loses_a_member_and_comes_home(
+async fn a_bond_is_bridged_loses_a_member_and_is_restored(
     #[case] mode: &str,
     #[case] same_mac: bool,
 ) {

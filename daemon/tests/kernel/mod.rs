@@ -1,5 +1,5 @@
-//! What only a host like the users' shows: the kernel's datapath, VLAN links, bonds, netem, NetworkManager.
-//! `make test-kernel` runs these in `lab guest`, with the other tests of the agent.
+//! Tests that need a full kernel: its datapath, VLAN links, bonds, netem and NetworkManager. `make test-kernel` runs
+//! them in `lab guest`.
 
 mod bonds;
 mod fragments;
@@ -10,7 +10,7 @@ mod vlans;
 
 use daemon::host::sys::Namespace;
 
-/// All these answer a namespace that has to ask for its neighbours first.
+/// Asserts that all addresses answer a namespace with an empty neighbour table.
 fn assert_reaches(from: &Namespace, addresses: &[&str], what: &str) {
     crate::support::underlay::sh(from, "ip neigh flush all");
     for address in addresses {

@@ -42,7 +42,7 @@ fn start(node: &Node, run: &Path) -> Process {
 #[case::swapped_names(true, "eth1", "br-net1")]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "make test-kernel"]
-async fn network_manager_lets_go_of_a_nic_and_gets_it_back(
+async fn network_manager_releases_a_nic_and_gets_it_back(
     #[case] swap: bool,
     #[case] bridge: &str,
     #[case] nic: &str,

@@ -1,4 +1,4 @@
-//! The pod ovs-ovn starts anew under traffic: its real start script on two nodes, with the real OVN between them.
+//! Restarts of the ovs-ovn pod under traffic, with its real start script and real OVN on two nodes.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -126,7 +126,7 @@ async fn two_nodes() -> (Ovn, Chassis, Chassis) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "make test-kernel"]
-async fn u19_traffic_goes_on_while_the_switch_starts_anew() {
+async fn traffic_continues_while_ovs_restarts() {
     let (ovn, mut a, b) = two_nodes().await;
     // While no ovs-vswitchd runs, only flows pass that the kernel has.
     sh(&a.pod, "ip neigh replace 10.16.0.12 lladdr 0a:58:0a:10:00:0c dev eth0");
@@ -144,7 +144,7 @@ async fn u19_traffic_goes_on_while_the_switch_starts_anew() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "make test-kernel"]
-async fn u19_a_switch_needs_either_its_saved_flows_or_the_database() {
+async fn ovs_needs_either_its_saved_flows_or_the_database() {
     let (ovn, mut a, _b) = two_nodes().await;
     let tables = "for what in meters groups flows; do ovs-ofctl -O OpenFlow15 --no-stats dump-$what br-int | sort; done";
     // Two spellings of one action.

@@ -9,7 +9,7 @@ use crate::support::death::{killed_after, settle};
 use crate::support::underlay::{Agent, Wire, carried, netns_dir, plain, sh};
 use crate::support::{Node, new_namespace, path_of};
 
-/// The wire's other end, untagged and in VLAN 5.
+/// The physical peer, untagged and in VLAN 5.
 const FAR: [&str; 4] = ["10.9.0.1", "fd09::1", "10.5.0.1", "fd05::1"];
 
 /// A node with addresses on `eth1` and `eth1.5`.
@@ -81,7 +81,7 @@ async fn a_vlan_link_becomes_a_port_and_a_link_again(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "make test-kernel"]
-async fn what_a_vlans_port_was_given_goes_home_with_it() {
+async fn additions_to_a_vlan_port_are_restored_to_the_link() {
     let (node, _wire, agent) = tagged().await;
     agent.put(preserving());
     assert!(agent.start(&node).pass().await);
@@ -97,7 +97,7 @@ async fn what_a_vlans_port_was_given_goes_home_with_it() {
 #[case::bridge("ip link add theirs type bridge; ip link set eth1.5 master theirs")]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "make test-kernel"]
-async fn a_vlan_link_that_others_stand_on_is_not_deleted(#[case] theirs: &str) {
+async fn a_vlan_link_with_upper_devices_is_not_deleted(#[case] theirs: &str) {
     let (node, _wire, agent) = tagged().await;
     sh(&node.namespace, theirs);
     agent.put(preserving());
@@ -108,12 +108,12 @@ async fn a_vlan_link_that_others_stand_on_is_not_deleted(#[case] theirs: &str) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "make test-kernel"]
-async fn a_vlan_link_that_a_pod_stands_on_is_not_deleted() {
+async fn a_vlan_link_used_by_a_pod_is_not_deleted() {
     let (node, _wire, agent) = tagged().await;
     let (pod, names) = (new_namespace(), netns_dir(&node));
     let (path, names) = (path_of(&pod), names.display());
     sh(&node.namespace, &format!("mkdir {names}; ln -s {path} {names}/cni-1; touch {names}/cni-dead"));
-    // One that stands on a link of the pod's own with the same index is no obstacle.
+    // A link stacked on a pod's own link with the same index is no obstacle.
     let index = node.host.netlink.require_link("eth1.5").await.unwrap().index;
     sh(
         &pod,
@@ -128,7 +128,7 @@ async fn a_vlan_link_that_a_pod_stands_on_is_not_deleted() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "make test-kernel"]
-async fn a_nic_is_known_for_the_networks_own_after_a_death_while_it_was_made() {
+async fn an_auto_created_nic_is_recognised_after_a_crash() {
     let (node, _wire, agent) = tagged().await;
     let network = ProviderNetworkFacts { default_interface: "eth1.7".into(), ..preserving() };
     agent.put(ProviderNetworkFacts { auto_create_vlan_subinterfaces: true, ..network });
@@ -142,7 +142,7 @@ async fn a_nic_is_known_for_the_networks_own_after_a_death_while_it_was_made() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "make test-kernel"]
-async fn a_nic_that_was_made_for_a_network_goes_with_it() {
+async fn an_auto_created_nic_is_deleted_with_its_network() {
     let (node, _wire, agent) = tagged().await;
     for (nic, stays) in [("eth1.7", false), ("eth1.5", true)] {
         let network = ProviderNetworkFacts { default_interface: nic.into(), ..preserving() };
@@ -156,13 +156,13 @@ async fn a_nic_that_was_made_for_a_network_goes_with_it() {
     }
 }
 
-/// The link that moves may be the node's way to the API server: the next agent knows nothing until it works again.
+/// The moving link may be the path to the API server, so the next daemon must recover without it.
 #[rstest]
 #[case::on_the_way_in(false)]
 #[case::on_the_way_home(true)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "make test-kernel"]
-async fn k_097_no_death_cuts_a_node_off_from_its_api_server(#[case] leaving: bool) {
+async fn no_crash_cuts_a_node_off_from_the_api_server(#[case] leaving: bool) {
     let (node, _wire, agent) = tagged().await;
     let before = carried(&node.namespace, "eth1.5");
     for steps in 1.. {

@@ -1,5 +1,4 @@
-//! The whole agent as a process on a node of its own: the real binary, the
-//! real OVS programs, an API server made for it.
+//! The real daemon binary on a test node, with real OVS and a fake API server.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -75,7 +74,7 @@ impl Machine {
         give_eth1(&self.host, nets).await;
     }
 
-    /// A page of the agent's health port.
+    /// A page of the daemon's health port.
     pub async fn get(&self, path: &'static str) -> String {
         let stream = self.namespace.run(|| std::net::TcpStream::connect("127.0.0.1:10665").unwrap()).unwrap();
         stream.set_nonblocking(true).unwrap();
@@ -87,8 +86,7 @@ impl Machine {
         text
     }
 
-    /// A node whose br-int is a plain switch, with a gateway behind it and
-    /// somebody who plays ovn-controller.
+    /// A node whose br-int is a plain switch with a gateway behind it and a simulated ovn-controller.
     pub async fn boot() -> Self {
         let mut machine = Self::bare().await;
         let (host, ovs) = (&machine.host, &machine.ovs);
@@ -105,8 +103,8 @@ impl Machine {
         machine
     }
 
-    /// Questions for the pods' gateway go to it alone, as OVN's router answers them itself. A plain
-    /// switch would flood each to every pod: with hundreds that ask again and again, nothing else gets through.
+    /// Send ARP for the gateway only to the gateway, as OVN's router would answer it. Flooding it to hundreds of
+    /// pods would starve everything else.
     pub fn ask_gateway_alone(&self) {
         for question in
             ["arp,arp_op=1,arp_tpa=10.16.0.1", "icmp6,icmp_type=135,icmp_code=0,nd_target=fd00::1"]
@@ -150,19 +148,19 @@ impl Machine {
         self.folder.path().join(name)
     }
 
-    /// Starts the agent.
+    /// Starts the daemon.
     pub fn start_agent(&self) -> Process {
         self.start_agent_with(&[])
     }
 
-    /// Starts the agent with more flags.
+    /// Starts the daemon with more flags.
     pub fn start_agent_with(&self, flags: &[&str]) -> Process {
         let mut command = self.agent_command();
         command.args(flags);
         Process(self.namespace.run(move || command.spawn()).unwrap().unwrap())
     }
 
-    /// Runs the agent's executable to its end with one more argument: its status and what it printed.
+    /// Runs the daemon's executable to its end with one more argument: its status and what it printed.
     pub fn run_agent(&self, argument: &str) -> (bool, String) {
         self.run_agent_with(&[argument])
     }
@@ -198,7 +196,7 @@ impl Machine {
             .arg(format!("--cni-conf-file={}", self.file("none").display()))
             .arg(format!("--cni-bin-dir={}", self.file("bin").display()))
             .env("NODE_NAME", "n1")
-            // Not there unless a test makes it: then nothing is said of ovn-controller.
+            // Absent unless a test creates it; without it the state of ovn-controller is unknown.
             .env("OVN_RUNDIR", self.file("ovn-run"))
             .env_remove("OVS_RUNDIR")
             .env("WEIR_LOG", "info,daemon=debug")
@@ -216,7 +214,7 @@ impl Machine {
         assert!(status.success(), "{program} {arguments:?}");
     }
 
-    /// A question to the diagnostics socket.
+    /// Calls a method on the diagnostics socket.
     pub async fn ask(&self, method: &str, params: serde_json::Value) -> serde_json::Value {
         let stream = tokio::net::UnixStream::connect(self.file("diagnostics.sock")).await.unwrap();
         let (read, mut write) = stream.into_split();
@@ -232,7 +230,7 @@ impl Machine {
         std::fs::read_to_string(self.file("agent.log")).unwrap_or_default()
     }
 
-    /// Plays ovn-controller's control socket until the handle is dropped.
+    /// Simulates ovn-controller's control socket until the handle is dropped.
     pub fn play_control_socket(&self) -> tokio_util::task::AbortOnDropHandle<()> {
         let folder = self.file("ovn-run");
         std::fs::create_dir_all(&folder).unwrap();
@@ -254,7 +252,7 @@ impl Machine {
         }))
     }
 
-    /// Waits until the agent says that an ADD could succeed.
+    /// Waits until the daemon says that an ADD could succeed.
     pub async fn wait_ready(&self) {
         let mut last = String::new();
         for _ in 0..600 {
@@ -262,7 +260,7 @@ impl Machine {
                 return;
             }
             last = format!("{:?}", call(&self.file("cni.sock"), "GET", "/api/v1/status", &json!({})).await);
-            // The agent is another process: there is nothing to wait on but asking again.
+            // Poll, since the daemon is another process.
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
         panic!("the agent is not ready: {last}\n{}", self.log());
@@ -286,7 +284,7 @@ impl Machine {
         assert_eq!(code, 204, "{}", String::from_utf8_lossy(&body));
     }
 
-    /// Lets the controller have routed a pod.
+    /// Adds a pod as the controller leaves it after routing.
     pub fn route_pod(&self, pod: &PodFacts) {
         super::ip_objects(pod).into_iter().for_each(|ip| self.api.put("ips", ip));
         self.api.put("pods", pod_object(pod));
@@ -346,7 +344,7 @@ pub async fn call(
     Ok((code, body))
 }
 
-/// Polls: the agent is another process.
+/// Polls: the daemon is another process.
 pub async fn until(machine: &Machine, what: &str, condition: impl AsyncFn() -> bool) {
     let begin = Instant::now();
     while !condition().await {

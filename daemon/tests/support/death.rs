@@ -1,4 +1,4 @@
-//! An agent that dies in the middle of its work.
+//! Simulated crashes of the daemon.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -9,7 +9,7 @@ use tokio::sync::Notify;
 
 use super::Node;
 
-/// Runs `work` until it has made `steps` changes. `None`: it came to its end before; otherwise the step at which it died.
+/// Runs `work` and stops it after `steps` changes. Returns the last step, or `None` if it finished earlier.
 pub async fn killed_after<T>(steps: usize, work: impl Future<Output = T>) -> Option<String> {
     let count = AtomicUsize::new(0);
     let died = Arc::new((Notify::new(), std::sync::Mutex::new(String::new())));
@@ -28,8 +28,8 @@ pub async fn killed_after<T>(steps: usize, work: impl Future<Output = T>) -> Opt
     }
 }
 
-/// What the dead process had sent to the switch's database has arrived before its successor begins: the server answers
-/// one connection's requests in order. (Here both are one process with one connection.)
+/// Waits until the crashed daemon's OVS requests have been processed; the server answers one connection's requests
+/// in order.
 pub async fn settle(node: &Node) {
     let ids = [("settled".to_owned(), uuid::Uuid::new_v4().to_string())].into();
     node.ovs.apply(|view| plan::set_root_external_ids(view, &ids)).await.unwrap();

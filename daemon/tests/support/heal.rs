@@ -1,4 +1,4 @@
-//! What tests of healing share: a ready node, and the wait until something is back.
+//! Helpers for drift tests.
 
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -16,10 +16,10 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use super::agent::Machine;
 use super::{Node, Process, new_namespace, request, routed_pod};
 
-/// Far below the minute after which everything is looked at anyway.
+/// Far below the resync interval.
 pub const LIMIT: Duration = Duration::from_secs(25);
 
-/// Polls: the agent is another process.
+/// Polls: the daemon is another process.
 pub async fn heals(machine: &Machine, what: &str, healed: impl AsyncFn() -> bool) {
     let begin = Instant::now();
     while !healed().await {
@@ -37,7 +37,7 @@ pub fn run(namespace: &Namespace, line: &str) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
-/// A ready node; `before` runs ahead of the agent.
+/// A ready node; `before` runs ahead of the daemon.
 pub async fn node_after(before: impl FnOnce(&Machine)) -> (Machine, Process) {
     let machine = Machine::boot().await;
     before(&machine);
@@ -69,7 +69,7 @@ pub async fn plugged(machine: &Machine, pairs: &[(&str, &str)]) -> (PodFacts, Na
     (pod, namespace, request, port)
 }
 
-/// Runs the agent's loop that mends ports until the guard is dropped.
+/// Runs the daemon's loop that repairs ports until the guard is dropped.
 pub async fn mend(node: &Node) -> DropGuard {
     let (cancel, changes) = (CancellationToken::new(), broadcast::Sender::new(1024));
     let receiver = hear(node, &changes, &cancel).await;
@@ -77,7 +77,7 @@ pub async fn mend(node: &Node) -> DropGuard {
     cancel.drop_guard()
 }
 
-/// What the kernel tells of the node, until cancelled.
+/// Forwards the node's netlink events until cancelled.
 pub async fn hear(
     node: &Node,
     changes: &broadcast::Sender<Change>,

@@ -1,7 +1,6 @@
-//! A node for integration tests: network namespaces of its own, the real
-//! ovsdb-server and ovs-vswitchd (see [`datapath`]) in them, and the agent's
-//! own parts over it. Needs root and `WEIR_OVS_ROOT`. Everything ends with the
-//! value: namespaces hang on open descriptors only, nothing has a name outside.
+//! A node for integration tests: private network namespaces with a real ovsdb-server and ovs-vswitchd (see
+//! [`datapath`]) and the daemon's components. Needs root and `WEIR_OVS_ROOT`. The namespaces are unnamed, so
+//! everything ends on drop.
 #![allow(dead_code, unreachable_pub, clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 pub mod agent;
@@ -115,7 +114,7 @@ pub fn start_vswitchd(namespace: &Namespace, server: &Server) -> Process {
     let log = std::fs::File::create(directory.join("vswitchd.log")).unwrap();
     command
         .arg(format!("unix:{}", server.socket().display()))
-        // With its control socket beside it, named by the pid, where the agent looks.
+        // With its control socket beside it, named by the pid, where the daemon looks.
         .arg(format!("--pidfile={}", directory.join("ovs-vswitchd.pid").display()))
         .arg("--overwrite-pidfile")
         .arg("--no-chdir")
@@ -189,15 +188,14 @@ impl Node {
         Self { namespace, host, ovs, server, vswitchd, gateway, network, plugger }
     }
 
-    /// The agent's process ends and another starts: what it held in memory,
-    /// namespaces included, is gone; the watches know the same.
+    /// Simulates a daemon restart: in-memory state and namespaces are lost, and the watches keep their objects.
     pub fn restart_agent(&mut self) {
         let old = &self.plugger;
         let new = new_plugger(old.cluster.clone(), &self.ovs, &self.host, old.network.clone());
         self.plugger = Arc::new(new);
     }
 
-    /// An API server that has the events of the agent; of the one that runs now.
+    /// A fake API server that receives the current daemon's events.
     pub fn take_events(&mut self) -> api::FakeApi {
         let (api, url) = api::FakeApi::start(&Namespace::current().unwrap(), "127.0.0.1");
         let client = kube::Client::try_from(kube::Config::new(url.parse().unwrap())).unwrap();
@@ -207,12 +205,12 @@ impl Node {
         api
     }
 
-    /// Plays ovn-controller, until the guard is dropped.
+    /// Simulates ovn-controller, until the guard is dropped.
     pub fn play_ovn_controller(&self) -> Controller {
         play_ovn_controller(&self.ovs)
     }
 
-    /// Lets the controller have routed a pod.
+    /// Adds a pod as the controller leaves it after routing.
     pub fn route_pod(&self, pod: &PodFacts) {
         for ip in ip_objects(pod) {
             let name = ip["metadata"]["name"].as_str().unwrap();
@@ -221,7 +219,7 @@ impl Node {
         self.write_pod(pod);
     }
 
-    /// Lets a user have created or edited a pod.
+    /// Adds or edits a pod as a user would.
     pub fn write_pod(&self, pod: &PodFacts) {
         self.plugger.cluster.pods.put(PodFacts::key(&pod.namespace, &pod.name), Some(pod.clone()));
     }
@@ -234,7 +232,7 @@ impl Node {
         subnets.put(SUBNET.into(), Some(subnet));
     }
 
-    /// The interface of a pod in the switch.
+    /// The interface of a pod in OVS.
     pub fn interface(&self, name: &str) -> Option<daemon::ovs::Interface> {
         self.ovs.view().interface(name)
     }
@@ -284,7 +282,7 @@ fn new_plugger(
     )
 }
 
-/// Plays ovn-controller: marks every interface with an `iface-id` as
+/// Simulates ovn-controller: marks every interface with an `iface-id` as
 /// installed, until the guard is dropped.
 pub fn play_ovn_controller(ovs: &Ovs) -> Controller {
     let ovs = ovs.clone();
@@ -430,7 +428,7 @@ pub async fn answers(namespace: &Namespace, interface: &str, address: &str) -> b
     reach.resolve(link.index, address, Duration::from_secs(5)).await.unwrap().is_some()
 }
 
-/// What `ovs-ofctl` says of a bridge of the switch whose database that is.
+/// What `ovs-ofctl` says of a bridge of OVS whose database that is.
 pub fn ofctl(server: &Server, bridge: &str, arguments: &[&str]) -> String {
     let directory = server.directory();
     let mut command = server.root().command("usr/bin/ovs-ofctl", directory).unwrap();

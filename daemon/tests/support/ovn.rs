@@ -1,5 +1,5 @@
-//! The real OVN on a [`Machine`]: databases, northd, ovn-controller, and the
-//! little that a controller would write for one node.
+//! Real OVN on a [`Machine`]: databases, northd, ovn-controller and the rows that the controller would write for one
+//! node.
 
 use std::process::Stdio;
 
@@ -52,7 +52,7 @@ fn switch(name: &str, networks: [&str; 2], mac: &str, ports: &[Uuid]) -> (Vec<Op
     (operations, switch, router_port)
 }
 
-/// Starts ovn-controller in the machine's namespace, with its pid file and control socket where the agent looks.
+/// Starts ovn-controller in the machine's namespace, with its pid file and control socket where the daemon looks.
 pub fn start_controller(machine: &Machine) -> Process {
     let root = Root::from_env().unwrap();
     // It looks for br-int's management socket where ovs-vswitchd runs.

@@ -1,4 +1,4 @@
-//! What tests of limits share: the loop that keeps them, and measured rates.
+//! Helpers for QoS tests: the reconcile loop and rate measurement.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -45,31 +45,31 @@ fn restarted_telling(node: &Node, recorder: Recorder) -> Arc<Plugger> {
     ))
 }
 
-/// The events that `work` tells by a daemon of its own: reasons and messages, all that it leaves no time to tell too.
+/// The reasons and messages of all events that `work` emits on a fresh daemon.
 pub async fn told(node: &Node, work: impl AsyncFnOnce(Arc<Plugger>)) -> Vec<(String, String)> {
     let (api, url) = FakeApi::start(&Namespace::current().unwrap(), "127.0.0.1");
     let client = kube::Client::try_from(kube::Config::new(url.parse().unwrap())).unwrap();
     let (sink, recorder) = EventSink::new(client, "n1");
     work(restarted_telling(node, recorder)).await;
-    // It ends with its last recorder, all sent.
+    // The sink ends once its last recorder is dropped and all events are sent.
     sink.run().await;
     let text = |event: &serde_json::Value, key: &str| event[key].as_str().unwrap().to_owned();
     api.told().iter().map(|event| (text(event, "reason"), text(event, "message"))).collect()
 }
 
-/// The kind of what waits at the root of a pod's interface.
+/// The kind of the root qdisc of a pod's interface.
 pub async fn root_qdisc(namespace: &Namespace) -> Option<String> {
     let inside = Netlink::in_namespace(namespace).await.unwrap();
     let link = inside.require_link("eth0").await.unwrap();
     inside.qdiscs(link.index).await.unwrap().into_iter().find(|q| q.root).map(|q| q.kind)
 }
 
-/// The loop that the agent runs, until the guard is dropped.
+/// The loop that the daemon runs, until the guard is dropped.
 pub fn keep(plugger: &Arc<Plugger>, arguments: &[&str]) -> DropGuard {
     keep_told(plugger, arguments, tokio::sync::broadcast::Sender::new(16))
 }
 
-/// The same, told of changes by a feed.
+/// The same, triggered by a change feed.
 pub fn keep_told(
     plugger: &Arc<Plugger>,
     arguments: &[&str],
@@ -84,7 +84,7 @@ pub fn keep_told(
     cancel.drop_guard()
 }
 
-/// Polls, since the kernel tells nobody.
+/// Polls, as there is no event to wait for.
 pub async fn until(what: &str, condition: impl AsyncFn() -> bool) {
     let begin = Instant::now();
     while !condition().await {
@@ -93,7 +93,7 @@ pub async fn until(what: &str, condition: impl AsyncFn() -> bool) {
     }
 }
 
-/// What limits what a pod sends through a veth: the userspace datapath takes packets before any filter could police them.
+/// The mechanism that limits a veth's egress; the userspace datapath reads packets before any policing filter.
 pub fn egress_hold() -> Hold {
     if super::userspace() { Hold::PodShaper } else { Hold::Police }
 }
@@ -135,7 +135,7 @@ pub fn mbits(from: &Namespace, to: &Namespace, address: &str) -> f64 {
     rate
 }
 
-/// User data is a little less than what is on the wire: headers of 66 in 1,400 bytes.
+/// Goodput is slightly below the link rate: 66 of every 1,400 bytes are headers.
 pub fn is_near(measured: f64, asked: f64) -> bool {
     (asked * 0.9..asked * 1.02).contains(&measured)
 }

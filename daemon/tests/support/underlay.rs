@@ -1,4 +1,4 @@
-//! A NIC with a physical network behind it, on a [`Node`](super::Node), and the agent's part that bridges it.
+//! A NIC with a physical network behind it, on a [`Node`](super::Node), and the daemon's part that bridges it.
 
 use std::collections::BTreeMap;
 use std::process::{Command, Stdio};
@@ -20,7 +20,7 @@ use tokio::sync::{broadcast, watch};
 
 use super::{Node, new_namespace, wait_view};
 
-/// The wire's other end has 10.9.0.1, 10.9.1.1 and fd09::1.
+/// The physical peer has 10.9.0.1, 10.9.1.1 and fd09::1.
 pub struct Wire {
     pub namespace: Namespace,
 }
@@ -95,7 +95,7 @@ impl Wire {
     }
 }
 
-/// [`carried`] without what says how it came to be: labels, and that the kernel made no on-link route.
+/// [`carried`] without labels and `noprefixroute`, which a move changes.
 pub fn plain(carried: &str) -> Vec<String> {
     let word = |word: &&str| !["noprefixroute", "nodad"].contains(word);
     let line = |line: &str| {
@@ -122,7 +122,8 @@ pub fn carried(namespace: &Namespace, link: &str) -> String {
     sh(namespace, &format!("({script}) || true")).replace(link, "LINK")
 }
 
-/// A node never is without its address and its way out, wherever they are; IPv6 may be on its way home, written down.
+/// Asserts that the node has its address and default route on some link. IPv6 may be only in the journal during a
+/// teardown.
 pub fn reachable(node: &Node, record: &str, what: &str, leaving: bool) {
     let mut there = sh(&node.namespace, "ip -o addr show; ip route show; ip -6 route show");
     let view = node.ovs.view();
@@ -139,7 +140,7 @@ pub fn reachable(node: &Node, record: &str, what: &str, leaving: bool) {
     }
 }
 
-/// The agent's part, and what it is told.
+/// The underlay reconciler and its inputs.
 pub struct Agent {
     pub cluster: Arc<daemon::kube::Cluster>,
     status: watch::Sender<NodeStatus>,
@@ -167,7 +168,7 @@ impl Agent {
         NodeParts { cluster: self.cluster.clone(), ..alone }
     }
 
-    /// A process of it.
+    /// A new instance, as after a restart.
     pub fn start(&self, node: &Node) -> Underlay {
         self.start_with(node, Managers::none())
     }
@@ -202,7 +203,7 @@ impl Agent {
     }
 }
 
-/// What the kernel reports, as the agent gets it.
+/// What the kernel reports, as the daemon gets it.
 pub async fn changes(node: &Node) -> broadcast::Sender<Change> {
     let sender = broadcast::Sender::new(4096);
     let mut monitor = node.host.monitor().await.unwrap();
@@ -222,7 +223,7 @@ pub async fn until(what: &str, holds: impl FnMut() -> bool) {
 
 /// As [`until`], and shows what there is when it does not become true.
 pub async fn until_shown(what: &str, mut holds: impl FnMut() -> bool, shown: impl FnOnce() -> String) {
-    // A disk that is busy holds databases up for long.
+    // A busy disk can stall the databases for a long time.
     let begin = std::time::Instant::now();
     while begin.elapsed() < Duration::from_secs(120) {
         if holds() {

@@ -1,4 +1,4 @@
-//! Named namespaces with wires between them, and the inputs of a small cluster: for tests of the gateway.
+//! Named namespaces connected by veth pairs, and the inputs of a small cluster, for gateway tests.
 #![allow(dead_code, unreachable_pub, clippy::unwrap_used, clippy::expect_used, clippy::panic)] // tests fail by panicking
 
 use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream};
@@ -37,7 +37,7 @@ impl Ns {
         run("ip", &all, None)
     }
 
-    /// The agent's programs; `WEIR_TEST_TOOLS_ROOT` takes those of another distribution, unpacked in that folder.
+    /// The daemon's programs; `WEIR_TEST_TOOLS_ROOT` takes those of another distribution, unpacked in that directory.
     pub fn tools(&self) -> Tools {
         let mut prefix: Vec<String> = ["ip", "netns", "exec", &self.0].map(String::from).into();
         prefix.extend(
@@ -120,7 +120,7 @@ pub fn inputs() -> Inputs {
     }
 }
 
-/// pod ── node ── the other node and a host that is none, all with real packets.
+/// A pod, its node, another node and an external host.
 pub struct Wires {
     pub pod: Ns,
     pub node: Ns,

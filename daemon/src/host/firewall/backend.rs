@@ -57,7 +57,7 @@ impl Backend {
     /// else nft.
     ///
     /// # Errors
-    /// When `iptables-nft-save` can't be run. A host without legacy tables (or programs) is an nft host.
+    /// If `iptables-nft-save` cannot be run. A host without legacy tables (or programs) is an nft host.
     pub async fn detect(tools: &Tools, families: &[Family], legacy_in_use: bool) -> Result<Self> {
         let mut counts = [0_usize; 2];
         for (backend, count) in [(Self::Nft, 0), (Self::Legacy, 1)] {

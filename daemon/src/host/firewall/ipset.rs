@@ -72,7 +72,7 @@ impl SetSpec {
     }
 
     fn create(&self, name: &str, script: &mut String) {
-        // Writing to a String can't fail.
+        // Writing to a String cannot fail.
         let _ = writeln!(
             script,
             "create {name} {} family {} hashsize 1024 maxelem {MAX_ELEMENTS}",

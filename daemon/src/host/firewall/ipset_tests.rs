@@ -111,7 +111,7 @@ proptest! {
         let retire = |name: &str| name.contains("natpr-");
         let plan = plan_sets(&first, &host, retire);
         restore_sets(&mut host, &plan.before);
-        // The agent dies somewhere in the middle of the next script …
+        // The daemon dies somewhere in the middle of the next script …
         let plan = plan_sets(&second, &host, retire);
         let part: Vec<&str> = plan.before.lines().take(crash).collect();
         restore_sets(&mut host, &part.join("\n"));

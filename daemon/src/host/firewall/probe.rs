@@ -52,7 +52,7 @@ impl Probe {
     /// Opens the sockets in the calling thread's namespace; those for `iptables-legacy` only if `legacy`.
     ///
     /// # Errors
-    /// When a socket can't be opened.
+    /// If a socket cannot be opened.
     pub fn open(legacy: bool) -> io::Result<Self> {
         let mut sets = Socket::new(NETLINK_NETFILTER)?;
         sets.bind_auto()?;
@@ -75,7 +75,7 @@ impl Probe {
     /// Fingerprints the managed sets.
     ///
     /// # Errors
-    /// When the kernel refuses.
+    /// If the netlink request fails.
     pub fn sets(&self) -> io::Result<Fingerprint> {
         let mut names = Vec::new();
         self.dump(None, |body| {
@@ -108,7 +108,7 @@ impl Probe {
     /// Hashes the rules of each loaded legacy table.
     ///
     /// # Errors
-    /// When the kernel refuses.
+    /// If the netlink request fails.
     pub fn tables(&mut self) -> io::Result<Vec<u64>> {
         let mut found = Vec::new();
         for (names, socket) in &mut self.tables {

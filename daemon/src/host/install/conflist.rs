@@ -55,7 +55,7 @@ pub(crate) fn handles_bandwidth(content: &[u8]) -> bool {
 /// Installs the configuration with mode 0600, unless it is up to date.
 ///
 /// # Errors
-/// When the file can't be written; the old one is then still there.
+/// If the file cannot be written; the old one is then still there.
 pub fn install(folder: &Path, name: &str, content: &[u8]) -> io::Result<Outcome> {
     std::fs::create_dir_all(folder)?;
     replace(&folder.join(name), content, 0o600)
@@ -64,7 +64,7 @@ pub fn install(folder: &Path, name: &str, content: &[u8]) -> io::Result<Outcome>
 /// Removes the configuration, which makes the node NotReady.
 ///
 /// # Errors
-/// When the file can't be removed; a missing one is a success.
+/// If the file cannot be removed; a missing one is a success.
 pub fn remove(folder: &Path, name: &str) -> io::Result<()> {
     match std::fs::remove_file(folder.join(name)) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
@@ -84,9 +84,9 @@ mod tests {
     fn the_plugin_accepts_the_built_in_configuration() {
         let conf: Value = serde_json::from_slice(&shipped(Path::new(SOCKET))).unwrap();
         assert_eq!(conf["plugins"][1], json!({"type": "portmap", "capabilities": {"portMappings": true}}));
-        assert_eq!((&conf["name"], &conf["cniVersion"]), (&json!("kube-ovn"), &json!("0.3.1")), "K003");
+        assert_eq!((&conf["name"], &conf["cniVersion"]), (&json!("kube-ovn"), &json!("0.3.1")));
         assert_eq!(conf["plugins"].as_array().unwrap().len(), 2);
-        assert_eq!(conf["plugins"][0]["type"], "kube-ovn", "K004: we are first");
+        assert_eq!(conf["plugins"][0]["type"], "kube-ovn", "we are first");
         // A runtime hands each plugin its object, with name and version of the list.
         let mut ours = conf["plugins"][0].clone();
         ours["name"] = conf["name"].clone();

@@ -62,12 +62,12 @@ pub fn install_plugins(source: &Path, target: &Path) -> io::Result<Vec<Installed
 /// Installs `kubectl-ko` into `target` if that is mounted from the node.
 ///
 /// # Errors
-/// When it can't be written.
+/// If it cannot be written.
 pub fn install_kubectl(source: &Path, target: &Path) -> io::Result<Option<Installed>> {
     if !is_mounted(target) { Ok(None) } else { copy_kubectl(source, target) }
 }
 
-/// Whether a folder is the root of a mount.
+/// Whether a directory is the root of a mount.
 fn is_mounted(folder: &Path) -> bool {
     use std::os::unix::fs::MetadataExt;
     let Some(parent) = folder.parent() else { return false };

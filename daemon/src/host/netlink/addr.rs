@@ -68,7 +68,7 @@ impl Netlink {
     /// Addresses of one link, or of all.
     ///
     /// # Errors
-    /// When the kernel refuses the dump.
+    /// If the netlink request fails.
     pub async fn addresses(&self, index: Option<u32>) -> Result<Vec<Address>> {
         let request = move |handle: rtnetlink::Handle| {
             let request = handle.address().get();
@@ -89,7 +89,7 @@ impl Netlink {
     /// OVN.
     ///
     /// # Errors
-    /// When the link is missing or the kernel refuses.
+    /// If the link is missing or the netlink request fails.
     pub async fn add_address(&self, index: u32, net: IpNet, no_dad: bool) -> Result<()> {
         let mut request = self.handle.address().add(index, net.addr(), net.prefix_len());
         if no_dad && net.addr().is_ipv6() {
@@ -111,7 +111,7 @@ impl Netlink {
     /// Removes an address; a missing one is a success.
     ///
     /// # Errors
-    /// Any other refusal.
+    /// Any other netlink error.
     pub async fn delete_address(&self, index: u32, net: IpNet) -> Result<()> {
         let request = self.handle.address().add(index, net.addr(), net.prefix_len());
         let mut request = request;

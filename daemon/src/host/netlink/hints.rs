@@ -49,7 +49,7 @@ impl Hints {
     /// Subscribes in the calling thread's namespace. Qdisc notifications also come from peer (pod) namespaces.
     ///
     /// # Errors
-    /// When a socket can't be opened.
+    /// If a socket cannot be opened.
     pub fn open_on(runtime: &tokio::runtime::Handle) -> io::Result<Self> {
         let _guard = runtime.enter();
         let open = |protocol, groups: &[u32]| {
@@ -80,7 +80,7 @@ impl Hints {
     /// The next change.
     ///
     /// # Errors
-    /// When a socket died.
+    /// If a socket died.
     pub async fn next(&mut self) -> io::Result<Change> {
         loop {
             if let Some(change) = self.waiting.pop() {

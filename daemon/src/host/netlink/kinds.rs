@@ -88,7 +88,7 @@ impl Netlink {
     /// What a VLAN link is made of; `None` for other kinds and for missing links.
     ///
     /// # Errors
-    /// When the kernel refuses.
+    /// If the netlink request fails.
     pub async fn vlan_link(&self, index: u32) -> Result<Option<VlanLink>> {
         Ok(self.link_message(index).await?.as_ref().and_then(vlan))
     }
@@ -96,7 +96,7 @@ impl Netlink {
     /// Whether a link is a bond, or a VLAN link on one, that gives each member a MAC of its own (`balance-alb`).
     ///
     /// # Errors
-    /// When the kernel refuses.
+    /// If the netlink request fails.
     pub async fn balances_by_mac(&self, index: u32) -> Result<bool> {
         let Some(message) = self.link_message(index).await? else { return Ok(false) };
         let lower = match vlan(&message) {
@@ -135,7 +135,7 @@ impl Netlink {
     /// Sets the alias of a link that an interrupted [`Netlink::add_vlan`] created. Other links are left alone.
     ///
     /// # Errors
-    /// When the kernel refuses.
+    /// If the netlink request fails.
     pub async fn finish_vlan(&self, index: u32, alias: &str) -> Result<()> {
         let link = self.link_message(index).await?;
         if !link.is_some_and(|link| link.attributes.contains(&LinkAttribute::Group(UNFINISHED))) {
@@ -148,7 +148,7 @@ impl Netlink {
     /// Sets a link down.
     ///
     /// # Errors
-    /// When the link is missing or the kernel refuses.
+    /// If the link is missing or the netlink request fails.
     pub async fn set_down(&self, index: u32) -> Result<()> {
         let message = LinkUnspec::new_with_index(index).down().build();
         self.handle
@@ -164,7 +164,7 @@ impl Netlink {
     /// Removes an alternative name; a missing one is a success.
     ///
     /// # Errors
-    /// Any other refusal.
+    /// Any other netlink error.
     pub async fn delete_altname(&self, index: u32, name: &str) -> Result<()> {
         match self.handle.link().property_del(index).alt_ifname(&[name]).execute().await {
             Ok(()) => {}

@@ -104,7 +104,7 @@ impl Netlink {
     /// All links of the namespace.
     ///
     /// # Errors
-    /// When the kernel refuses the dump.
+    /// If the netlink request fails.
     pub async fn links(&self) -> Result<Vec<Link>> {
         let read = |message: LinkMessage| Some(Link::from_message(&message));
         self.list("list links", |handle| handle.link().get().execute(), read).await
@@ -129,7 +129,7 @@ impl Netlink {
     /// As [`Netlink::link`], with an error for a missing link.
     ///
     /// # Errors
-    /// When the link is missing or can't be read.
+    /// If the link is missing or cannot be read.
     pub async fn require_link(&self, name: &str) -> Result<Link> {
         self.link(name).await?.ok_or_else(|| {
             Error::io(format!("read link {name}"), std::io::Error::from_raw_os_error(libc::ENODEV))
@@ -158,7 +158,7 @@ impl Netlink {
     /// As [`Netlink::set_up_port`], of a link that was made just now.
     ///
     /// # Errors
-    /// When the link is missing or the kernel refuses.
+    /// If the link is missing or the netlink request fails.
     pub async fn set_up_new_port(&self, name: &str) -> Result<()> {
         self.make_port(|| LinkUnspec::new_with_name(name), format!("set port {name} up")).await
     }
@@ -167,7 +167,7 @@ impl Netlink {
     /// routes per pod, and ovs-vswitchd rereads all routes whenever one changes.
     ///
     /// # Errors
-    /// When the link is missing or the kernel refuses.
+    /// If the link is missing or the netlink request fails.
     pub async fn set_up_port(&self, index: u32) -> Result<()> {
         self.make_port(|| LinkUnspec::new_with_index(index), format!("set port {index} up")).await
     }
@@ -220,7 +220,7 @@ impl Netlink {
     /// Deletes a link; a missing one is a success.
     ///
     /// # Errors
-    /// Any other refusal.
+    /// Any other netlink error.
     pub async fn delete_link(&self, name: &str) -> Result<()> {
         let message = LinkMessageBuilder::<LinkUnspec>::new().name(name.to_owned()).build();
         match self.handle.link().del_with_message(message).execute().await {
@@ -272,7 +272,7 @@ impl Netlink {
     /// Sets a link up.
     ///
     /// # Errors
-    /// When the link is missing or the kernel refuses.
+    /// If the link is missing or the netlink request fails.
     pub async fn set_up(&self, index: u32) -> Result<()> {
         self.change(LinkUnspec::new_with_index(index).up().build(), format!("set link {index} up")).await
     }
@@ -280,7 +280,7 @@ impl Netlink {
     /// Sets a link up and gives it an alias.
     ///
     /// # Errors
-    /// When the link is missing or the kernel refuses.
+    /// If the link is missing or the netlink request fails.
     pub async fn set_up_as(&self, index: u32, alias: &str) -> Result<()> {
         let message = LinkUnspec::new_with_index(index).alias(alias).up().build();
         self.change(message, format!("set link {index} up")).await
@@ -309,7 +309,7 @@ impl Netlink {
     /// Adds an alternative name to a link.
     ///
     /// # Errors
-    /// When the link is missing or the kernel refuses; one that is there is a success.
+    /// If the link is missing or the kernel refuses; one that is there is a success.
     pub async fn add_altname(&self, index: u32, name: &str) -> Result<()> {
         match self.handle.link().property_add(index).alt_ifname(&[name]).execute().await {
             Ok(()) => {}
@@ -325,7 +325,7 @@ impl Netlink {
     /// Sets a link's MAC.
     ///
     /// # Errors
-    /// When the link is missing or the kernel refuses.
+    /// If the link is missing or the netlink request fails.
     pub async fn set_mac(&self, index: u32, mac: Mac) -> Result<()> {
         let message = LinkUnspec::new_with_index(index).address(mac.0.to_vec()).build();
         self.change(message, format!("set MAC {mac} of link {index}")).await
@@ -334,7 +334,7 @@ impl Netlink {
     /// Sets a link's MTU.
     ///
     /// # Errors
-    /// When the link is missing or the kernel refuses.
+    /// If the link is missing or the netlink request fails.
     pub async fn set_mtu(&self, index: u32, mtu: u32) -> Result<()> {
         let message = LinkUnspec::new_with_index(index).mtu(mtu).build();
         self.change(message, format!("set MTU {mtu} of link {index}")).await
@@ -352,7 +352,7 @@ impl Netlink {
     /// Sets a link's transmit queue length.
     ///
     /// # Errors
-    /// When the link is missing or the kernel refuses.
+    /// If the link is missing or the netlink request fails.
     pub async fn set_tx_queue_len(&self, index: u32, packets: u32) -> Result<()> {
         let message = LinkUnspec::new_with_index(index).txqueuelen(packets).build();
         self.change(message, format!("set the queue length of link {index}")).await

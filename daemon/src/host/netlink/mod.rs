@@ -69,7 +69,7 @@ impl Netlink {
     /// current tokio runtime.
     ///
     /// # Errors
-    /// When the socket can't be opened.
+    /// If the socket cannot be opened.
     pub fn open() -> Result<Self> {
         Self::open_on(&tokio::runtime::Handle::current())
     }
@@ -78,7 +78,7 @@ impl Netlink {
     /// helper inside another one) and drives it on `runtime`.
     ///
     /// # Errors
-    /// When the socket can't be opened.
+    /// If the socket cannot be opened.
     pub fn open_on(runtime: &tokio::runtime::Handle) -> Result<Self> {
         let _guard = runtime.enter();
         let (connection, handle, _) =
@@ -110,7 +110,7 @@ impl Netlink {
     /// Opens a socket inside `namespace`.
     ///
     /// # Errors
-    /// When the namespace can't be entered or the socket not be opened.
+    /// If the namespace cannot be entered or the socket not be opened.
     pub async fn in_namespace(namespace: &Namespace) -> Result<Self> {
         let runtime = tokio::runtime::Handle::current();
         namespace

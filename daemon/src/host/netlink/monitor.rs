@@ -32,7 +32,7 @@ pub enum Change {
     Sets,
     /// A setting (sysctl) of the link of this index changed, or of [all links](super::ALL_LINKS).
     Setting(i32),
-    /// A queueing discipline, a class or a filter changed, here or in a pod.
+    /// A qdisc, a class or a filter changed, here or in a pod.
     Traffic,
     /// The kernel dropped notifications: everything may have changed.
     Lost,
@@ -58,7 +58,7 @@ impl Monitor {
     /// Subscribes in the calling thread's namespace.
     ///
     /// # Errors
-    /// When the socket can't be opened.
+    /// If the socket cannot be opened.
     pub fn open_on(runtime: &tokio::runtime::Handle) -> Result<Self> {
         let _guard = runtime.enter();
         let (connection, _handle, events) = new_multicast_connection(&[

@@ -50,7 +50,7 @@ impl Reachability {
     /// Opens the sockets in the calling thread's namespace.
     ///
     /// # Errors
-    /// When a socket can't be opened.
+    /// If a socket cannot be opened.
     pub fn open_on(runtime: &tokio::runtime::Handle) -> Result<Self> {
         let _guard = runtime.enter();
         let (connection, handle, events) = new_multicast_connection(&[MulticastGroup::Neigh])
@@ -68,7 +68,7 @@ impl Reachability {
     /// again whenever it gave up.
     ///
     /// # Errors
-    /// When the kernel refuses the request.
+    /// If the netlink request fails.
     pub async fn resolve(&mut self, index: u32, address: IpAddr, patience: Duration) -> Result<Option<Mac>> {
         Ok(self.resolve_all(index, &[address], patience, Pace::Gentle).await?.remove(&address))
     }
@@ -77,7 +77,7 @@ impl Reachability {
     /// nobody answered for are not in the result.
     ///
     /// # Errors
-    /// When the kernel refuses a request.
+    /// If the netlink request fails.
     pub async fn resolve_all(
         &mut self,
         index: u32,
@@ -117,7 +117,7 @@ impl Reachability {
     /// Like [`Reachability::resolve_all`], but requires a fresh reply from each address.
     ///
     /// # Errors
-    /// When the kernel refuses a request.
+    /// If the netlink request fails.
     pub async fn confirm_all(
         &mut self,
         index: u32,
@@ -238,7 +238,7 @@ impl Netlink {
     /// become stale, so the kernel uses them at once and confirms them later.
     ///
     /// # Errors
-    /// When the kernel refuses.
+    /// If the netlink request fails.
     pub async fn copy_neighbours(&self, from: u32, to: u32) -> Result<()> {
         let request = |handle: rtnetlink::Handle| handle.neighbours().get().execute();
         let read = move |entry: NeighbourMessage| {

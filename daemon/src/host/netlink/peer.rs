@@ -14,7 +14,7 @@ impl Netlink {
     /// enough, as most pod interfaces have the same one.
     ///
     /// # Errors
-    /// When the kernel can't be asked.
+    /// If the kernel cannot be asked.
     pub async fn other_end(&self, link: &Link, there: &Namespace, inside: &Self) -> Result<Option<Link>> {
         let Some(peer) = link.peer else { return Ok(None) };
         if !self.peer_is_in(link, there).await? {
@@ -27,7 +27,7 @@ impl Netlink {
     /// Whether the other end or the lower device of one of this namespace's links is in `there`, another namespace.
     ///
     /// # Errors
-    /// When the kernel can't be asked.
+    /// If the kernel cannot be asked.
     pub async fn peer_is_in(&self, link: &Link, there: &Namespace) -> Result<bool> {
         let number = self.peer_namespace(link.index).await?;
         Ok(number.is_some() && number == self.number_of(there).await?)

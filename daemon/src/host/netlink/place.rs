@@ -11,7 +11,7 @@ impl Netlink {
     /// Takes a snapshot of all addresses and routes.
     ///
     /// # Errors
-    /// When the kernel refuses a dump.
+    /// If the netlink request fails.
     pub async fn carried(&self) -> Result<Carried> {
         let names = self.links().await?.into_iter().map(|link| (link.index, link.name)).collect();
         let request = |handle: rtnetlink::Handle| handle.address().get().execute();
@@ -22,7 +22,7 @@ impl Netlink {
     /// Adds an address with an infinite lifetime, unless it exists.
     ///
     /// # Errors
-    /// When the link is missing or the kernel refuses.
+    /// If the link is missing or the netlink request fails.
     pub async fn place_address(&self, link: u32, address: &ExactAddress, placed: Placed) -> Result<()> {
         let message = RouteNetlinkMessage::NewAddress(address.on(link, placed));
         let done =
@@ -43,7 +43,7 @@ impl Netlink {
     /// Takes an address off a link; a missing one is a success.
     ///
     /// # Errors
-    /// Any other refusal.
+    /// Any other netlink error.
     pub async fn take_address(&self, link: u32, address: &ExactAddress) -> Result<()> {
         let message = RouteNetlinkMessage::DelAddress(address.on(link, Placed::AsItWas));
         match self.acknowledged(message, 0, format!("remove address {address} of link {link}")).await {
@@ -57,7 +57,7 @@ impl Netlink {
     /// Appends a route after those with the same destination, replacing nothing. An existing route is a success.
     ///
     /// # Errors
-    /// When the kernel refuses, or another link of the route is gone.
+    /// If the kernel refuses, or another link of the route is gone.
     pub async fn place_route(&self, link: u32, route: &ExactRoute, carried: &Carried) -> Result<()> {
         let message = route.on(link, &carried.links(), false).ok_or_else(|| {
             Error::io(format!("set the route {route}"), std::io::Error::from_raw_os_error(libc::ENODEV))
@@ -75,7 +75,7 @@ impl Netlink {
     /// Takes a route off a link; a missing one is a success.
     ///
     /// # Errors
-    /// Any other refusal.
+    /// Any other netlink error.
     pub async fn take_route(&self, link: u32, route: &ExactRoute, carried: &Carried) -> Result<()> {
         let Some(message) = route.on(link, &carried.links(), true) else { return Ok(()) };
         let message = RouteNetlinkMessage::DelRoute(message);

@@ -158,7 +158,7 @@ impl Netlink {
     /// The rates, in bytes per second, of all ingress policers on a link, whoever installed them.
     ///
     /// # Errors
-    /// When the kernel refuses the dump.
+    /// If the netlink request fails.
     pub async fn policing_rates(&self, index: u32) -> Result<Vec<u64>> {
         Ok(self.ingress_filters(index).await?.iter().filter_map(|filter| filter.police).collect())
     }
@@ -166,7 +166,7 @@ impl Netlink {
     /// The link to which Weir's filter redirects a link's ingress.
     ///
     /// # Errors
-    /// When the kernel refuses the dump.
+    /// If the netlink request fails.
     pub async fn ingress_led_to(&self, index: u32) -> Result<Option<u32>> {
         let filters = self.ingress_filters(index).await?;
         Ok(filters.iter().filter(|filter| filter.priority == PRIORITY).find_map(|filter| filter.to))
@@ -175,7 +175,7 @@ impl Netlink {
     /// Redirects all ingress of a link through `to`, after which it re-enters through the original link.
     ///
     /// # Errors
-    /// When the kernel lacks the discipline (`ingress`), the filter (`u32`) or the action (`mirred`).
+    /// If the kernel lacks the discipline (`ingress`), the filter (`u32`) or the action (`mirred`).
     pub async fn lead_ingress(&self, index: u32, to: u32) -> Result<()> {
         let (link, operation) =
             (signed(index)?, format!("redirect the ingress of link {index} to link {to}"));
@@ -196,7 +196,7 @@ impl Netlink {
     /// Removes the ingress redirect.
     ///
     /// # Errors
-    /// When the kernel refuses.
+    /// If the netlink request fails.
     pub async fn end_lead(&self, index: u32) -> Result<()> {
         self.unlead(index).await?;
         let there = self.qdiscs(index).await?.iter().any(|qdisc| qdisc.kind == "ingress");

@@ -21,7 +21,7 @@ pub mod protocol {
     pub const KERNEL: u8 = 2;
     /// By hand or at boot.
     pub const BOOT: u8 = 3;
-    /// By an administrator or an agent.
+    /// By an administrator or a daemon.
     pub const STATIC: u8 = 4;
 }
 
@@ -240,7 +240,7 @@ impl Netlink {
     /// kernel).
     ///
     /// # Errors
-    /// When the kernel refuses the dump.
+    /// If the netlink request fails.
     pub async fn routes(&self) -> Result<Vec<Route>> {
         Ok(self.route_messages().await?.iter().filter_map(Route::from_message).collect())
     }
@@ -261,7 +261,7 @@ impl Netlink {
     /// table (`ip route replace`).
     ///
     /// # Errors
-    /// When the kernel refuses (no such link, gateway not reachable).
+    /// If the kernel refuses (no such link, gateway not reachable).
     pub async fn replace_route(&self, route: &Route) -> Result<()> {
         let message = route.message()?;
         self.handle
@@ -278,7 +278,7 @@ impl Netlink {
     /// Deletes exactly this route; a missing one is a success.
     ///
     /// # Errors
-    /// Any other refusal.
+    /// Any other netlink error.
     pub async fn delete_route(&self, route: &Route) -> Result<()> {
         let message = route.message()?;
         match self.handle.route().del(message).execute().await {

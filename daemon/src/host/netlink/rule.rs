@@ -90,7 +90,7 @@ impl Netlink {
     /// Rules of both families that look up a table.
     ///
     /// # Errors
-    /// When the kernel refuses the dump.
+    /// If the netlink request fails.
     pub async fn rules(&self) -> Result<Vec<Rule>> {
         let mut rules = Vec::new();
         for version in [IpVersion::V4, IpVersion::V6] {
@@ -105,7 +105,7 @@ impl Netlink {
     /// Adds a rule; one that is there is a success.
     ///
     /// # Errors
-    /// When the kernel refuses.
+    /// If the netlink request fails.
     pub async fn add_rule(&self, rule: &Rule) -> Result<()> {
         let mut request = self.handle.rule().add();
         rule.fill(request.message_mut());
@@ -124,7 +124,7 @@ impl Netlink {
     /// Deletes a rule; a missing one is a success.
     ///
     /// # Errors
-    /// Any other refusal.
+    /// Any other netlink error.
     pub async fn delete_rule(&self, rule: &Rule) -> Result<()> {
         let mut message = RuleMessage::default();
         rule.fill(&mut message);

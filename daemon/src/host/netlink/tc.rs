@@ -50,7 +50,7 @@ pub struct Netem {
     pub loss: u32,
 }
 
-/// A queueing discipline of a link.
+/// A qdisc of a link.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Qdisc {
     /// `noqueue`, `htb`, `tbf`, `ingress` …
@@ -175,10 +175,10 @@ impl Netem {
 }
 
 impl Netlink {
-    /// Queueing disciplines of a link.
+    /// Qdiscs of a link.
     ///
     /// # Errors
-    /// When the kernel refuses the dump.
+    /// If the netlink request fails.
     pub async fn qdiscs(&self, index: u32) -> Result<Vec<Qdisc>> {
         let wanted = signed(index)?;
         // The kernel lists those of all links.
@@ -198,7 +198,7 @@ impl Netlink {
     /// Ceiling, in bytes a second, of the `htb` class `1:<minor>` of a link; ovs-vswitchd gives queue n class n + 1.
     ///
     /// # Errors
-    /// When the kernel refuses the dump.
+    /// If the netlink request fails.
     pub async fn htb_ceiling(&self, index: u32, minor: u16) -> Result<Option<u64>> {
         let wanted = signed(index)?;
         let read = move |message: TcMessage| {
@@ -235,7 +235,7 @@ impl Netlink {
     /// Removes the discipline at the root of a link; a missing one is a success.
     ///
     /// # Errors
-    /// Any other refusal.
+    /// Any other netlink error.
     pub async fn delete_root_qdisc(&self, index: u32, major: u16) -> Result<()> {
         let mut message = TcMessage::with_index(signed(index)?);
         message.header.parent = TcHandle::ROOT;

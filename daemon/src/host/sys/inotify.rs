@@ -23,7 +23,7 @@ impl FolderWatch {
     /// Starts to watch. Needs a tokio runtime.
     ///
     /// # Errors
-    /// When the folder is not there, or no inotify instance is left (`fs.inotify.max_user_instances`).
+    /// If the directory is not there, or no inotify instance is left (`fs.inotify.max_user_instances`).
     pub fn new(folder: &Path) -> io::Result<Self> {
         let inotify = Inotify::init(InitFlags::IN_NONBLOCK | InitFlags::IN_CLOEXEC)?;
         let what = AddWatchFlags::IN_DELETE
@@ -41,7 +41,7 @@ impl FolderWatch {
     /// Waits for something to happen.
     ///
     /// # Errors
-    /// When the runtime ends.
+    /// If the runtime ends.
     pub async fn changed(&self) -> io::Result<()> {
         self.0.readable().await?.retain_ready();
         Ok(())

@@ -53,7 +53,7 @@ impl Namespace {
     /// last socket in it.
     ///
     /// # Errors
-    /// When it can't be made (missing privilege, no thread).
+    /// If it cannot be made (missing privilege, no thread).
     pub fn fresh() -> io::Result<Self> {
         let made = std::thread::Builder::new().name("netns".into()).spawn(|| {
             unshare(CloneFlags::CLONE_NEWNET)?;
@@ -65,7 +65,7 @@ impl Namespace {
     /// The namespace of the calling thread.
     ///
     /// # Errors
-    /// When `/proc` is not there.
+    /// If `/proc` is not there.
     pub fn current() -> io::Result<Self> {
         Self::open(Path::new("/proc/thread-self/ns/net"))
     }
@@ -92,7 +92,7 @@ impl Namespace {
     /// used anywhere afterwards. For short, non-blocking work.
     ///
     /// # Errors
-    /// When the namespace can't be entered (missing privilege), or when `work`
+    /// If the namespace cannot be entered (missing privilege), or when `work`
     /// panicked.
     pub fn run<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> io::Result<T> {
         let handle = self.spawn(work)?;

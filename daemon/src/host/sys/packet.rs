@@ -98,7 +98,7 @@ impl ArpSocket {
     /// Registers the socket with the current tokio runtime.
     ///
     /// # Errors
-    /// When the runtime can't watch the socket.
+    /// If the runtime cannot watch the socket.
     pub fn watched(self) -> io::Result<AsyncFd<Self>> {
         // SAFETY: the descriptor is the socket's own, open as long as the value
         // lives, and always the same.

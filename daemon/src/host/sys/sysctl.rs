@@ -13,7 +13,7 @@ pub enum SysctlOutcome {
     /// The value was written.
     Written,
     /// The file is missing, read-only or not permitted: as upstream, not an
-    /// error, since a kernel without IPv6 or an unprivileged agent is legal.
+    /// error, since a kernel without IPv6 or an unprivileged daemon is legal.
     Skipped,
 }
 

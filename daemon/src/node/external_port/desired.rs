@@ -1,4 +1,4 @@
-//! What the node's port in the external network has to be like: from objects to a wish. Pure.
+//! Derives the desired external port from the node's OvnEip and its Subnet.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -10,21 +10,21 @@ use crate::kube::{OvnEipFacts, SubnetFacts};
 use crate::node::init::NotYet;
 use crate::ovs::{BR_INT, PortSpec};
 
-/// The step in reasons.
+/// The step name in errors.
 pub(super) const STEP: &str = "external gateway port";
-/// Device and port.
+/// The name of the device and OVS port.
 pub const OVNEXT0: &str = "ovnext0";
-/// Namespace.
+/// The name of its network namespace.
 pub const OVNEXT: &str = "ovnext";
 
-/// The port.
+/// The desired external port.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Wish {
     /// Logical port: the node's name.
     pub port_name: String,
     /// UID of the OvnEip.
     pub uid: String,
-    /// The node has said that it is ready.
+    /// The OvnEip is already marked ready.
     pub told: bool,
     /// MAC.
     pub mac: Mac,
@@ -32,11 +32,11 @@ pub struct Wish {
     pub addresses: Vec<IpNet>,
     /// Routers of the external network.
     pub gateways: Vec<IpAddr>,
-    /// They have to answer, or the node is no way out (`disableGatewayCheck` of the Subnet is not set).
+    /// The gateways must answer; `disableGatewayCheck` is not set on the Subnet.
     pub asked: bool,
     /// MTU; absent leaves the kernel's default.
     pub mtu: Option<u32>,
-    /// Routers' ports that may watch the node.
+    /// IPs of the router ports that may open BFD sessions.
     pub peers: BTreeSet<IpAddr>,
 }
 
@@ -59,14 +59,14 @@ impl Wish {
         let wrong = |what: String, remedy: &str| NotYet::new(STEP, what, remedy);
         let Some(of) = subnet(&eip.subnet) else {
             return Err(wrong(
-                format!("OvnEip {node} is of Subnet {}, which does not exist", eip.subnet),
+                format!("Subnet {} of OvnEip {node} does not exist", eip.subnet),
                 "create the Subnet, or delete the OvnEip",
             ));
         };
         let cidrs: Vec<IpNet> =
             of.cidr_block.split(',').filter_map(|text| text.trim().parse().ok()).collect();
         let mac = eip.mac.parse().map_err(|_| {
-            wrong(format!("OvnEip {node} has MAC {:?}", eip.mac), "delete the OvnEip and create it again")
+            wrong(format!("OvnEip {node} has an invalid MAC {:?}", eip.mac), "delete the OvnEip and create it again")
         })?;
         let with_prefix = |ip: &IpAddr| {
             let net = cidrs.iter().find(|net| net.contains(ip));
@@ -100,18 +100,18 @@ impl Wish {
         }))
     }
 
-    /// Gateways that are asked whether they are there.
+    /// The gateways to probe.
     pub fn asked_gateways(&self) -> &[IpAddr] {
         if self.asked { &self.gateways } else { &[] }
     }
 
-    /// The routers' ports of families whose gateways answer.
+    /// The BFD peers in families whose gateways answer.
     pub fn served(&self, silent: &BTreeSet<IpAddr>) -> BTreeSet<IpAddr> {
         let dead = |peer: &&IpAddr| silent.iter().any(|gateway| gateway.is_ipv4() == peer.is_ipv4());
         self.peers.iter().filter(|peer| !dead(peer)).copied().collect()
     }
 
-    /// The OVS port. Without `vendor`, as `ovn0`: nobody's clean-up takes it.
+    /// The OVS port. Like `ovn0` it has no `vendor`, so that garbage collectors skip it.
     pub fn port(&self) -> PortSpec {
         let ips: Vec<String> = self.addresses.iter().map(|net| net.addr().to_string()).collect();
         PortSpec {
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_said_with_its_remedy() {
+    fn errors_carry_a_remedy() {
         let with = |eip: OvnEipFacts| BTreeMap::from([("n-1".into(), Arc::new(eip))]);
         let good = (*eip("lsp", &["172.16.0.9"], false)).clone();
         for (bad, word) in [

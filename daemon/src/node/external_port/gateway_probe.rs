@@ -1,7 +1,7 @@
-//! Whether the external network's gateways are still there.
+//! Probes the external network's gateways.
 //!
-//! A router that is served by this very node reaches the node's port whatever happens to the wire, so BFD alone would hold
-//! to a node that has lost it. In: the namespace and the gateways. Out: those that have fallen silent.
+//! A router hosted on this node reaches the external port even when the physical link is down, so BFD alone would
+//! keep sending traffic to a node that is cut off.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -14,12 +14,12 @@ use super::desired::OVNEXT0;
 use crate::host::netlink::Reachability;
 use crate::host::sys::Namespace;
 
-/// Pause between two questions.
+/// The probe interval.
 const EVERY: Duration = Duration::from_secs(1);
-/// How long a gateway may be silent. The kernel asks three times meanwhile.
+/// How long a gateway may take to answer; the kernel sends three probes meanwhile.
 const PATIENCE: Duration = Duration::from_millis(3500);
 
-/// Asks as long as it lives.
+/// Probes the gateways until dropped.
 #[derive(Debug)]
 pub(super) struct Watch {
     namespace: Namespace,
@@ -35,14 +35,14 @@ impl Drop for Watch {
 }
 
 impl Watch {
-    /// Asks in a namespace, whose device is there.
+    /// Starts probing in `namespace`.
     pub(super) fn start(namespace: &Namespace, gateways: &[IpAddr]) -> Self {
         let (told, silent) = watch::channel(BTreeSet::new());
         let task = tokio::spawn(ask(namespace.clone(), gateways.to_vec(), told));
         Self { namespace: namespace.clone(), gateways: gateways.to_vec(), silent, task }
     }
 
-    /// It asks these there, and goes on doing so.
+    /// Whether it is still probing these gateways in this namespace.
     pub(super) fn serves(&self, namespace: &Namespace, gateways: &[IpAddr]) -> bool {
         self.namespace == *namespace && self.gateways == gateways && !self.task.is_finished()
     }
@@ -52,10 +52,10 @@ impl Watch {
         self.silent.borrow_and_update().clone()
     }
 
-    /// Waits until others are silent than at the last look.
+    /// Waits until the set of unreachable gateways changes.
     pub(super) async fn changed(&mut self) {
         if self.silent.changed().await.is_err() {
-            // It has ended; the next pass starts another one.
+            // The task has ended; the next pass restarts it.
             std::future::pending().await
         }
     }
@@ -69,17 +69,17 @@ async fn ask(namespace: Namespace, gateways: Vec<IpAddr>, told: watch::Sender<BT
             Ok(Some(silent)) => {
                 told.send_if_modified(|old| std::mem::replace(old, silent.clone()) != silent);
             }
-            // Without its device the port has other troubles, which a pass sees.
+            // The reconcile loop handles a missing device.
             Ok(None) => {}
             Err(error) => {
-                tracing::warn!(error, "the external network's gateways can't be asked");
+                tracing::warn!(error, "failed to probe the external gateways");
                 reach = None;
             }
         }
     }
 }
 
-/// Who does not answer; `None` without the device.
+/// The unreachable gateways; `None` if the device is missing.
 async fn silent(
     reach: &mut Option<Reachability>,
     namespace: &Namespace,

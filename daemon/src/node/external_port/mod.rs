@@ -1,16 +1,10 @@
-//! The node's port in an external network, through which VPCs leave (node contract §4.8).
+//! `ovnext0`, the node's port in an external network, through which VPC traffic leaves.
 //!
-//! ```text
-//! OvnEips (this node's, routers'), Subnets ─▶ wish (what the port has to be like)
-//! OVS, kernel ────────────────────────────▶ run (level-triggered: namespace, port, addresses, routes, label, status)
-//! routers ◀── BFD ──▶ responder ─▶ session (RFC 5880, passive) ─▶ packet
-//! ```
+//! The port lives in the namespace `ovnext`, which forwards traffic from VPC routers to the external gateway. The
+//! routers monitor it with BFD and fail over to other nodes when it stops answering.
 //!
-//! The port `ovnext0` lives in a namespace of its own, `ovnext`, which forwards: routers of VPCs send what leaves to its
-//! address, and it goes on to the external network's gateway. Routers watch it by BFD, and send to other nodes when it is
-//! silent. The agent answers them, so while it restarts this node gets no new traffic of VPCs, from the detection time on;
-//! the port and what passes it stay. While the network's gateway does not answer the node (`watch`), the agent answers no
-//! router either.
+//! The daemon itself answers BFD, so during a restart the node gets no new VPC traffic once the detection time has
+//! passed; the port keeps forwarding. It also stops answering while the external gateway is unreachable.
 
 mod desired;
 mod gateway_probe;

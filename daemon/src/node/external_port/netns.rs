@@ -1,7 +1,7 @@
-//! Where the namespace has its name, and how it outlives the agent.
+//! Named network namespaces that outlive the daemon.
 //!
-//! A name is a mount. One made in the container of the agent would end with it, so it is made where the node's first
-//! process sees it, if that one has the same folder.
+//! A name is a bind mount, and one made in the daemon's container would vanish with it. The mount is therefore made
+//! in the mount namespace of PID 1, if that sees the same directory.
 
 use std::fs::File;
 use std::io;
@@ -13,17 +13,17 @@ use nix::sched::{CloneFlags, setns, unshare};
 
 use crate::host::sys::Namespace;
 
-/// The node's first process, for an agent that shares its process namespace.
+/// The node's PID 1, visible with `hostPID`.
 const FIRST: &str = "/proc/1";
 
-/// A folder of named namespaces.
+/// A directory of named namespaces.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Place {
-    /// As those see it in whose mount namespace names are made.
+    /// The path in the mount namespace where names are created.
     folder: PathBuf,
-    /// As we see that.
+    /// The same directory as the daemon sees it.
     seen: PathBuf,
-    /// That mount namespace, if it is another one than ours.
+    /// That mount namespace, if it is not the daemon's.
     mounts: Option<PathBuf>,
 }
 
@@ -33,7 +33,7 @@ fn same(a: &Path, b: &Path) -> bool {
 }
 
 impl Place {
-    /// The folder, in the node's mount namespace if that is to be had.
+    /// Uses `folder` in the node's mount namespace if possible.
     pub fn of(folder: &Path) -> Self {
         let first = Path::new(FIRST);
         let inside = folder.strip_prefix("/").unwrap_or(folder);
@@ -50,7 +50,7 @@ impl Place {
         Namespace::open(&self.seen.join(name)).ok()
     }
 
-    /// Whether something has that name, if only what is left of a namespace.
+    /// Whether the name exists, even as a leftover file.
     pub fn is_taken(&self, name: &str) -> bool {
         self.seen.join(name).exists()
     }
@@ -58,7 +58,7 @@ impl Place {
     /// The namespace of that name, made if there is none.
     ///
     /// # Errors
-    /// When it can't be made: no privilege, a folder that can't be written.
+    /// If it cannot be made: no privilege, a directory that cannot be written.
     pub fn make(&self, name: &str) -> io::Result<Namespace> {
         if let Some(namespace) = self.open(name) {
             return Ok(namespace);
@@ -74,10 +74,10 @@ impl Place {
         Namespace::open(&self.seen.join(name))
     }
 
-    /// Takes the name away; the namespace ends with what else holds it.
+    /// Removes the name; the namespace ends with its last user.
     ///
     /// # Errors
-    /// When the mount or the file can't be removed.
+    /// If the mount or the file cannot be removed.
     pub fn remove(&self, name: &str) -> io::Result<()> {
         if !self.is_taken(name) {
             return Ok(());
@@ -97,7 +97,7 @@ impl Place {
         let mounts = self.mounts.as_ref().map(File::open).transpose()?;
         let thread = std::thread::Builder::new().name("netns".into()).spawn(move || {
             if let Some(mounts) = mounts {
-                // A thread that shares its root with others can't go elsewhere.
+                // `setns` fails for a thread that shares its filesystem attributes.
                 unshare(CloneFlags::CLONE_FS)?;
                 setns(mounts, CloneFlags::CLONE_NEWNS)?;
             }
@@ -124,7 +124,7 @@ mod tests {
         place.remove("x").unwrap();
         place.remove("x").unwrap();
         assert!(!folder.path().join("x").exists());
-        // A file that stayed behind is no namespace, and in nobody's way.
+        // A leftover file is not a namespace and does not block a new one.
         std::fs::write(folder.path().join("y"), "").unwrap();
         assert_eq!(place.open("y"), None);
         place.make("y").unwrap();

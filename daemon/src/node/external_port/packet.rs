@@ -6,14 +6,14 @@ pub const LENGTH: usize = 24;
 /// State of a session, or of its other end.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum State {
-    /// Switched off by hand.
+    /// Administratively down.
     AdminDown,
     /// No session.
     #[default]
     Down,
-    /// The other end is heard, but does not hear us yet.
+    /// The peer is heard but has not confirmed the session.
     Init,
-    /// Both hear each other.
+    /// Established.
     Up,
 }
 
@@ -39,13 +39,13 @@ impl State {
 
 /// Why a session went down (RFC 5880 §4.1).
 pub mod diagnostic {
-    /// Nothing to say.
+    /// No diagnostic.
     pub const NONE: u8 = 0;
-    /// Nothing was heard in time.
+    /// The detection time expired.
     pub const EXPIRED: u8 = 1;
-    /// The other end said so.
+    /// The peer signalled that the session is down.
     pub const NEIGHBOUR_DOWN: u8 = 3;
-    /// Switched off.
+    /// Administratively down.
     pub const ADMIN_DOWN: u8 = 7;
 }
 
@@ -56,19 +56,19 @@ pub struct Packet {
     pub diagnostic: u8,
     /// The sender's state.
     pub state: State,
-    /// The sender wants an answer.
+    /// The Poll bit.
     pub poll: bool,
-    /// This is an answer.
+    /// The Final bit.
     pub last: bool,
-    /// So many intervals without a packet mean that the sender is gone.
+    /// The detection time multiplier.
     pub detect_mult: u8,
-    /// The sender's session.
+    /// My Discriminator.
     pub mine: u32,
-    /// The receiver's session, 0 while it is not known.
+    /// Your Discriminator; 0 if unknown.
     pub yours: u32,
-    /// How often the sender would like to send.
+    /// The sender's desired transmit interval.
     pub desired_min_tx: u32,
-    /// How often it can receive; 0: not at all.
+    /// The sender's minimum receive interval; 0 means it wants no packets.
     pub required_min_rx: u32,
 }
 
@@ -78,7 +78,10 @@ const AUTHENTICATED: u8 = 0x04;
 const MULTIPOINT: u8 = 0x01;
 
 impl Packet {
-    /// From bytes, if they are a packet that may be acted on (RFC 5880 §6.8.6, as far as the session does not matter).
+    /// Parses a packet, applying the session-independent checks of RFC 5880
+    ///
+    /// # Errors
+    /// 6.8.6.
     pub fn parse(bytes: &[u8]) -> Option<Self> {
         let head: &[u8; LENGTH] = bytes.first_chunk()?;
         let [first, second, detect_mult, length, rest @ ..] = head;
@@ -135,7 +138,7 @@ mod tests {
         [0x20, 0xc0, 3, 24, 0, 0, 0, 7, 0, 0, 0, 9, 0, 1, 0x86, 0xa0, 0, 1, 0x86, 0xa0, 0, 0, 0, 0];
 
     #[test]
-    fn a_packet_is_read_and_written_as_it_stands() {
+    fn a_packet_round_trips() {
         let packet = Packet::parse(&UP).unwrap();
         let expected = Packet {
             state: State::Up,
@@ -151,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn what_may_not_be_acted_on_is_dropped() {
+    fn invalid_packets_are_dropped() {
         let with = |at: usize, value: u8| {
             let mut bytes = UP;
             bytes[at] = value;
@@ -174,7 +177,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_bytes_make_it_panic_and_what_is_read_is_written_back(bytes in proptest::collection::vec(any::<u8>(), 0..64)) {
+        fn arbitrary_bytes_do_not_panic_and_round_trip(bytes in proptest::collection::vec(any::<u8>(), 0..64)) {
             if let Some(packet) = Packet::parse(&bytes) {
                 prop_assert_eq!(Packet::parse(&packet.bytes()), Some(packet));
             }

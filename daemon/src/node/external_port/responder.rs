@@ -1,4 +1,4 @@
-//! BFD over UDP (RFC 5881) in a network namespace: answers the peers that it may know.
+//! A single-hop BFD responder (RFC 5881) in a network namespace.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -17,13 +17,19 @@ use super::packet::{LENGTH, Packet, State};
 use super::session::{Session, Timers};
 use crate::host::sys::{Namespace, receive_with_hops, tell_hops};
 
-/// Where control packets go (RFC 5881 §4), and where they come from.
+/// The destination port and the source port range (RFC 5881
+///
+/// # Errors
+/// 4).
 const PORT: u16 = 3784;
 const SOURCES: std::ops::RangeInclusive<u16> = 49152..=65535;
-/// What no router has passed on (RFC 5881 §5).
+/// The required TTL, which shows that a packet was not routed (RFC 5881
+///
+/// # Errors
+/// 5).
 const HOPS: u32 = 255;
 
-/// Answers as long as it lives. Without [`Responder::stop`] peers notice its end by its silence.
+/// Answers BFD until dropped. Unless [`Responder::stop`] is called, peers notice only by timeout.
 #[derive(Debug)]
 pub struct Responder {
     peers: watch::Sender<BTreeSet<IpAddr>>,
@@ -35,7 +41,6 @@ pub struct Responder {
 
 impl Drop for Responder {
     fn drop(&mut self) {
-        // One that was stopped has come to its end.
         self.task.abort();
     }
 }
@@ -44,14 +49,14 @@ impl Responder {
     /// Listens in a namespace.
     ///
     /// # Errors
-    /// When it can't be entered or a port not be had.
+    /// If it cannot be entered or a port not be had.
     pub async fn start(namespace: &Namespace) -> io::Result<Self> {
         let runtime = tokio::runtime::Handle::current();
         let links = namespace
             .run_async(move || {
                 let _guard = runtime.enter();
                 let v4 = Link::open(Domain::IPV4)?;
-                // A kernel without IPv6 has no peers of it.
+                // IPv6 is optional.
                 Ok::<_, io::Error>([Some(v4), Link::open(Domain::IPV6).ok()])
             })
             .await??;
@@ -69,7 +74,7 @@ impl Responder {
         Ok(Self { peers, states, stop, task: tokio::spawn(work.run()), namespace: namespace.clone() })
     }
 
-    /// Whom it answers. Sessions of others end.
+    /// Sets the allowed peers and closes other sessions.
     pub fn allow(&self, peers: BTreeSet<IpAddr>) {
         self.peers.send_if_modified(|old| {
             let changed = *old != peers;
@@ -83,15 +88,15 @@ impl Responder {
         self.states.clone()
     }
 
-    /// It answers in that namespace, and goes on doing so.
+    /// Whether it is still running in this namespace.
     pub fn serves(&self, namespace: &Namespace) -> bool {
         self.namespace == *namespace && !self.task.is_finished()
     }
 
-    /// Ends it; peers are told.
+    /// Stops it and sends AdminDown to the peers.
     pub async fn stop(mut self) {
         self.stop.cancel();
-        // It only ends by itself; a panic of it is in the log.
+        // A panic has already been logged.
         let _ = (&mut self.task).await;
     }
 }
@@ -133,7 +138,7 @@ impl Link {
         Ok(Self { listener: watched(listener)?, sender: watched(sender)? })
     }
 
-    /// The next packet that no router has passed on, and whose it is.
+    /// The next valid packet and its sender.
     async fn receive(&self) -> io::Result<(IpAddr, Packet)> {
         loop {
             let read = || receive_once(&self.listener);
@@ -145,14 +150,14 @@ impl Link {
 
     async fn send(&self, peer: IpAddr, packet: &Packet) {
         if let Err(error) = self.sender.send_to(&packet.bytes(), SocketAddr::new(peer, PORT)).await {
-            tracing::debug!(%peer, error = %error, "a BFD packet could not be sent");
+            tracing::debug!(%peer, error = %error, "failed to send a BFD packet");
         }
     }
 }
 
-/// Reads one datagram; `None` for what is no packet to be acted on.
+/// Reads one datagram; `None` if it is not a valid packet.
 fn receive_once(socket: &UdpSocket) -> io::Result<Option<(IpAddr, Packet)>> {
-    // Longer ones have something behind the packet.
+    // Trailing bytes are allowed.
     let mut bytes = [0u8; 2 * LENGTH];
     let got = receive_with_hops(socket, &mut bytes)?;
     let packet = bytes.get(..got.length).filter(|_| got.hops == Some(HOPS)).and_then(Packet::parse);
@@ -168,7 +173,7 @@ struct Work {
     sessions: BTreeMap<IpAddr, Session>,
 }
 
-/// Waits for ever for a family that is not there.
+/// Receives from `link`, or never resolves without one.
 async fn next(link: Option<&Link>) -> io::Result<(IpAddr, Packet)> {
     match link {
         Some(link) => link.receive().await,
@@ -221,11 +226,11 @@ impl Work {
             match heard {
                 Ok((peer, packet)) => self.hear(peer, &packet).await,
                 Err(error) => {
-                    tracing::warn!(error = %error, "BFD packets can't be read");
+                    tracing::warn!(error = %error, "failed to receive BFD packets");
                     tokio::time::sleep(Duration::from_millis(100)).await;
                 }
             }
-            // Under a flood others are served all the same.
+            // Run the timers even during a flood.
             self.tick().await;
         }
         self.dismiss(true).await;

@@ -1,4 +1,4 @@
-//! The loop: what is there, what is wanted, and the steps between.
+//! The reconcile loop of the external port.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -24,9 +24,9 @@ use crate::ovs::{View, plan};
 use crate::pod::plug::conflict::probe;
 use crate::pod::plug::container::{Container, Interface};
 
-/// Everything is looked at this often even if nothing happened.
+/// The resync interval.
 const VERIFY: Duration = Duration::from_secs(60);
-/// Pause before a failed pass is repeated without an event, doubled up to [`RETRY_MAX`].
+/// The initial retry delay, doubled up to [`RETRY_MAX`].
 const RETRY: Duration = Duration::from_secs(1);
 const RETRY_MAX: Duration = Duration::from_secs(30);
 /// How long the external network's gateway may take to answer.
@@ -34,25 +34,25 @@ const GATEWAY: Duration = Duration::from_secs(3);
 /// How long ovs-vswitchd may take to make or release the device.
 const DEVICE: Duration = Duration::from_secs(5);
 
-/// The loop.
+/// The external port reconciler.
 pub struct Exit {
     parts: NodeParts,
-    /// Where the namespace has its name.
+    /// The directory of named namespaces.
     place: Place,
     responder: Option<Responder>,
     /// Whether the network's gateways answer.
     watch: Option<Watch>,
-    /// What happens in the namespace.
+    /// Netlink events in the namespace.
     monitor: Option<(Namespace, Monitor)>,
-    /// What was told last.
+    /// The last error reported.
     told: Option<String>,
 }
 
 fn failed(what: &str, error: impl std::fmt::Display) -> NotYet {
-    NotYet::new(STEP, format!("{what}: {error}"), "see the agent's log; it is tried again")
+    NotYet::new(STEP, format!("{what}: {error}"), "check the kube-ovn-cni log; the daemon will retry")
 }
 
-/// What of the database concerns the port.
+/// A fingerprint of the port's OVS state.
 fn relevant(view: &View) -> String {
     let port = view.interface(OVNEXT0);
     let columns = ["external_ids", "mac", "mtu_request", "ofport", "error"];
@@ -60,7 +60,7 @@ fn relevant(view: &View) -> String {
     format!("{} {seen:?}", view.is_connected())
 }
 
-/// The device of an internal port comes into being in the host's namespace, anew after a restart of the switch.
+/// ovs-vswitchd creates the device in the host namespace, and again after each restart.
 fn concerns(change: &Change) -> bool {
     match change {
         Change::LinkChanged(link) | Change::LinkGone(link) => link.name == OVNEXT0,
@@ -87,23 +87,23 @@ fn silence(gateway: &IpAddr) -> NotYet {
     NotYet::new(
         STEP,
         format!("gateway {gateway} of the external network does not answer"),
-        "is the Subnet's gateway right, and its ProviderNetwork ready on this node? Subnets whose gateway never \
-         answers need disableGatewayCheck",
+        "check the Subnet's gateway and that its ProviderNetwork is ready on this node; set \
+         disableGatewayCheck if the gateway never answers",
     )
 }
 
 impl Exit {
-    /// A loop.
+    /// Creates the reconciler.
     pub fn new(parts: NodeParts, place: Place) -> Self {
         Self { parts, place, responder: None, watch: None, monitor: None, told: None }
     }
 
-    /// Whom the node's port answers, and how these sessions are.
+    /// The state of the BFD session with each peer.
     pub fn sessions(&self) -> BTreeMap<IpAddr, super::packet::State> {
         self.responder.as_ref().map(|responder| responder.states().borrow().clone()).unwrap_or_default()
     }
 
-    /// Runs until cancelled; routers are told then that nobody answers any more.
+    /// Runs until cancelled, then closes the BFD sessions.
     pub async fn run(mut self, changes: broadcast::Receiver<Change>, cancel: CancellationToken) {
         let cluster = self.parts.cluster.clone();
         let objects = Subscriptions::default()
@@ -113,7 +113,7 @@ impl Exit {
         let pace = Pace::new(VERIFY, RETRY, RETRY_MAX);
         let mut frame = Frame::new(objects, &self.parts.ovs.clone(), changes, pace, cancel);
         while let Some(well) = frame.pass(self.pass()).await {
-            // What the pass itself wrote is no news.
+            // Ignore the pass's own writes.
             let seen = relevant(&frame.view());
             let (monitor, watch) = (&mut self.monitor, &mut self.watch);
             let within = async {
@@ -136,10 +136,10 @@ impl Exit {
         }
     }
 
-    /// One pass; whether all of it could be done.
+    /// Runs one pass and returns whether it succeeded.
     pub async fn pass(&mut self) -> bool {
         let (eips, subnets) = (self.parts.cluster.ovn_eips.get(), self.parts.cluster.subnets.get());
-        // Not known is not gone.
+        // An object that is not listed yet must not count as deleted.
         if !eips.synced || !subnets.synced || !self.parts.ovs.view().is_connected() {
             return true;
         }
@@ -155,12 +155,12 @@ impl Exit {
         if said != self.told {
             match &said {
                 Some(message) => {
-                    tracing::warn!(message, "the node's port in the external network");
+                    tracing::warn!(message, "failed to configure the external port");
                     let node = ObjectRef::node(&self.parts.node, &self.parts.node);
                     let kind = EventType::Warning;
                     self.parts.recorder.record(node, kind, "ExternalPortFailed", message.clone());
                 }
-                None => tracing::info!("the node's port in the external network is as it should be"),
+                None => tracing::info!("the external port is up to date"),
             }
             self.parts.feed.say("external-port", json!({ "error": said }));
             self.told = said;
@@ -190,22 +190,21 @@ impl Exit {
         silent.first().map_or(Ok(()), |gateway| Err(silence(gateway)))
     }
 
-    /// The port, with its device in the namespace. The switch makes devices in the host's, also after its own restart,
-    /// when the one in the namespace died with it.
+    /// Creates the port and moves its device into the namespace, replacing one that died with ovs-vswitchd.
     async fn device(&self, wish: &Wish, namespace: &Namespace) -> Result<(), NotYet> {
         let spec = wish.port();
         let make = |view: &View| plan::and_apply(view, |view| plan::ensure_port(view, &spec));
-        self.parts.ovs.apply(make).await.map_err(|error| failed("the switch", error))?;
+        self.parts.ovs.apply(make).await.map_err(|error| failed("OVS", error))?;
         crate::node::init::acted(&self.parts.ovs, STEP, OVNEXT0).await?;
         let mut views = self.parts.ovs.subscribe();
         let opened =
             views.wait_for(|view| view.interface(OVNEXT0).is_some_and(|port| port.ofport() > Some(0)));
         if tokio::time::timeout(DEVICE, opened).await.is_err() {
-            // It makes a device that somebody deleted for another port only.
+            // ovs-vswitchd recreates a deleted device only for a new port.
             self.drop_port().await?;
             return Err(failed(
                 "port ovnext0",
-                "ovs-vswitchd has not made its device; the port is made anew",
+                "ovs-vswitchd has not created its device; recreating the port",
             ));
         }
         let netlink = |error: crate::host::netlink::Error| failed("device ovnext0", error);
@@ -220,23 +219,23 @@ impl Exit {
                 self.parts.host.netlink.move_link(here.index, namespace, None, OVNEXT0).await.map_err(netlink)
             }
             (None, Some(_)) => Ok(()),
-            // Somebody deleted the device: the switch makes another one only for another port.
+            // The device was deleted, and ovs-vswitchd recreates it only for a new port.
             (None, None) => {
                 self.drop_port().await?;
-                Err(failed("device ovnext0", "it is gone; the port is made anew"))
+                Err(failed("device ovnext0", "it is gone; recreating the port"))
             }
         }
     }
 
     async fn drop_port(&self) -> Result<(), NotYet> {
         let dropped = self.parts.ovs.forget_port(OVNEXT0).await;
-        if dropped.map_err(|error| failed("the switch", error))? {
+        if dropped.map_err(|error| failed("OVS", error))? {
             return Ok(());
         }
-        Err(failed("port ovnext0", "ovs-vswitchd has not let go of it"))
+        Err(failed("port ovnext0", "ovs-vswitchd has not released it"))
     }
 
-    /// Addresses, routes, forwarding.
+    /// Configures addresses, routes and forwarding.
     async fn configure(&mut self, wish: &Wish, namespace: &Namespace) -> Result<(), NotYet> {
         let userspace = self.parts.status.borrow().userspace || self.parts.ovs.view().is_userspace();
         let plug = |error: crate::pod::plug::PlugError| failed("namespace ovnext", error);
@@ -249,7 +248,7 @@ impl Exit {
             self.monitor = Some((namespace.clone(), monitor));
         }
         let settings = namespace.run_async(|| -> std::io::Result<()> {
-            // What comes from routers of VPCs goes on to the gateway, by the device that it came by.
+            // Traffic from VPC routers leaves for the gateway through the device it came in on.
             for (key, value) in [
                 ("net/ipv4/ip_forward", "1"),
                 ("net/ipv4/conf/all/send_redirects", "0"),
@@ -259,7 +258,7 @@ impl Exit {
             ] {
                 write_sysctl(key, value)?;
             }
-            // A kernel without IPv6 forwards none.
+            // IPv6 is optional.
             if Path::new("/proc/sys/net/ipv6").exists() {
                 write_sysctl("net/ipv6/conf/all/forwarding", "1")?;
             }
@@ -272,7 +271,7 @@ impl Exit {
         if !lo.up {
             container.netlink.set_up(lo.index).await.map_err(netlink)?;
         }
-        // Replacing a route by the same one is a change to the kernel, and would bring us here again.
+        // Replacing a route with an identical one causes an event, which would trigger another pass.
         let routes = container.netlink.routes().await.map_err(netlink)?;
         let device = container.netlink.require_link(OVNEXT0).await.map_err(netlink)?.index;
         let leads = |gateway: &IpAddr| {
@@ -299,7 +298,7 @@ impl Exit {
             let link = container.bring_up(&interface, false).await.map_err(plug)?;
             probe(namespace, &link, wish.mac, &new).await.map_err(|error| {
                 let text = format!("{}: {}", OVNEXT0, error.message);
-                NotYet::new(STEP, text, "take the address off that host, or give the OvnEip another one")
+                NotYet::new(STEP, text, "remove the address from that host, or give the OvnEip another one")
             })?;
         }
         let link = container.configure(&interface).await.map_err(plug)?;
@@ -311,7 +310,7 @@ impl Exit {
         silent.first().map_or(Ok(()), |gateway| Err(silence(gateway)))
     }
 
-    /// Label and status say that the node is ready.
+    /// Sets the node label and the OvnEip's ready status.
     async fn tell(&self, wish: &Wish) -> Result<(), NotYet> {
         let Some(client) = &self.parts.client else { return Ok(()) };
         self.label(true).await?;
@@ -340,7 +339,7 @@ impl Exit {
         Some(node.labels.get(crds::keys::NODE_EXT_GW_LABEL).is_some_and(|label| label == value))
     }
 
-    /// The OvnEip is gone: port, namespace and label go, in this order, so that what is left is found by the label.
+    /// Removes the port, the namespace and last the label, which marks an unfinished teardown.
     async fn leave(&mut self) -> Result<(), NotYet> {
         let there = self.parts.ovs.view().interface(OVNEXT0).is_some();
         if !there && self.label_is("true") != Some(true) && self.responder.is_none() {
@@ -351,7 +350,7 @@ impl Exit {
         self.label(false).await
     }
 
-    /// Port and namespace go.
+    /// Removes the port and the namespace.
     ///
     /// # Errors
     /// The step that fails; it can be called again.

@@ -1,31 +1,37 @@
-//! One BFD session: asynchronous mode, passive role (RFC 5880 §6). Pure: packets and time in, packets out.
+//! The state machine of one BFD session: asynchronous mode, passive role (RFC 5880
 //!
-//! Passive: it says nothing before it was spoken to, and falls silent when the other end was not heard for long.
+//! # Errors
+//! 6).
+//!
+//! It sends nothing until the peer has, and stops when the detection time expires.
 
 use super::packet::{Packet, State, diagnostic};
 
-/// Intervals in microseconds, and the multiplier that we announce.
+/// The advertised intervals, in microseconds, and multiplier.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Timers {
-    /// How often we would like to send.
+    /// The desired transmit interval.
     pub desired_min_tx: u32,
-    /// How often we can receive.
+    /// The minimum receive interval.
     pub required_min_rx: u32,
     /// Detection multiplier.
     pub detect_mult: u8,
 }
 
 impl Default for Timers {
-    /// As fast as any peer of ours asks for: the slower side decides.
+    /// At least as fast as any OVN peer asks for; the slower side decides.
     fn default() -> Self {
         Self { desired_min_tx: 100_000, required_min_rx: 100_000, detect_mult: 3 }
     }
 }
 
-/// While a session is not up, nobody sends more often than this (RFC 5880 §6.8.3), microseconds.
+/// The minimum transmit interval while a session is not up, in microseconds (RFC 5880
+///
+/// # Errors
+/// 6.8.3).
 pub const SLOW: u32 = 1_000_000;
 
-/// A session. Times are microseconds of any clock that never goes back.
+/// A session. Times are microseconds on any monotonic clock.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Session {
     timers: Timers,
@@ -41,14 +47,14 @@ pub struct Session {
     heard: Option<u64>,
     /// When the next one goes.
     next: Option<u64>,
-    /// An answer to our question is still to come.
+    /// A poll sequence is in progress.
     polling: bool,
-    /// What we announced last, and may not exceed before it was answered.
+    /// The transmit interval advertised before the poll sequence began.
     announced_tx: u32,
 }
 
 impl Session {
-    /// A session that has not been spoken to. `mine` is not 0.
+    /// A new session with the non-zero discriminator `mine`.
     pub fn new(mine: u32, timers: Timers) -> Self {
         Self {
             timers,
@@ -71,12 +77,12 @@ impl Session {
         self.state
     }
 
-    /// Its number.
+    /// Its local discriminator.
     pub fn discriminator(&self) -> u32 {
         self.mine
     }
 
-    /// How often we would like to send now.
+    /// The current desired transmit interval.
     fn desired_min_tx(&self) -> u32 {
         let fast = self.timers.desired_min_tx;
         if self.state == State::Up { fast } else { fast.max(SLOW) }
@@ -85,14 +91,14 @@ impl Session {
     /// The pause between two packets, without jitter; `None` when none may be sent.
     fn interval(&self) -> Option<u64> {
         let silent = self.yours == 0 || self.remote_min_rx == 0;
-        // A longer interval counts from its announcement's answer on, a shorter one at once.
+        // A longer interval applies once the poll is answered, a shorter one at once.
         let desired =
             if self.polling { self.desired_min_tx().min(self.announced_tx) } else { self.desired_min_tx() };
         let desired = if self.state == State::Up { desired } else { desired.max(SLOW) };
         (!silent).then(|| u64::from(desired.max(self.remote_min_rx)))
     }
 
-    /// How long the other end may be silent.
+    /// The detection time.
     fn detection(&self) -> u64 {
         u64::from(self.remote_mult) * u64::from(self.timers.required_min_rx.max(self.remote_min_tx))
     }
@@ -118,12 +124,15 @@ impl Session {
         let before = self.desired_min_tx();
         (self.state, self.diagnostic) = (state, diagnostic);
         if self.desired_min_tx() != before {
-            // The other end has to know (RFC 5880 §6.8.3).
+            // Start a poll sequence (RFC 5880
+            //
+            // # Errors
+            // 6.8.3).
             (self.polling, self.announced_tx) = (true, before);
         }
     }
 
-    /// A packet of the other end came. The answer to be sent at once, if it asks for one.
+    /// Handles a packet and returns the reply to a poll.
     pub fn receive(&mut self, packet: &Packet, now: u64) -> Option<Packet> {
         if packet.yours != 0 && packet.yours != self.mine {
             return None;
@@ -147,7 +156,7 @@ impl Session {
             (State::Init, State::Down) | (State::Up, State::Init | State::Up) => {}
         }
         match self.interval() {
-            // What changed is told at once; otherwise packets go at their time.
+            // Send the first packet at once, and never postpone a scheduled one.
             Some(interval) => {
                 let at = if self.next.is_none() { now } else { now + interval };
                 self.next = Some(self.next.map_or(at, |next| next.min(at)));
@@ -157,14 +166,17 @@ impl Session {
         packet.poll.then(|| Packet { last: true, ..self.packet() })
     }
 
-    /// What is due: silence of the other end is noticed, and a packet may have to go. `jitter` is a number of 0 to 255
-    /// that shortens the pause by up to a quarter (RFC 5880 §6.8.7).
+    /// Runs the timers and returns a packet if one is due. `jitter` (0 to 255) shortens the interval by up to a
+    /// quarter (RFC 5880
+    ///
+    /// # Errors
+    /// 6.8.7).
     pub fn tick(&mut self, now: u64, jitter: u8) -> Option<Packet> {
         if self.expires_at().is_some_and(|at| at <= now) {
             if matches!(self.state, State::Init | State::Up) {
                 self.enter(State::Down, diagnostic::EXPIRED);
             }
-            // It speaks again by itself, or is gone for good.
+            // Stay silent until the peer sends again.
             (self.yours, self.heard, self.next) = (0, None, None);
             self.remote_min_rx = 1;
         }
@@ -186,7 +198,7 @@ impl Session {
         self.next.into_iter().chain(self.expires_at()).min()
     }
 
-    /// It ends: what the other end is told, so that it need not wait for our silence.
+    /// Closes the session and returns the AdminDown packet, which spares the peer the detection time.
     pub fn close(&mut self) -> Option<Packet> {
         let known = self.yours != 0;
         self.enter(State::AdminDown, diagnostic::ADMIN_DOWN);

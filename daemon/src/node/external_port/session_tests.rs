@@ -1,7 +1,7 @@
 use super::*;
 use proptest::prelude::*;
 
-/// The other end, as OVN plays it: active, speaks once a second until it is up.
+/// The peer as OVN plays it: active, sending once a second until the session is up.
 struct Peer {
     state: State,
     yours: u32,
@@ -53,16 +53,16 @@ fn met() -> (Session, Peer, u64) {
 }
 
 #[test]
-fn it_is_silent_until_spoken_to_and_then_comes_up() {
+fn stays_silent_until_the_peer_sends_and_then_comes_up() {
     let mut session = Session::new(5, Timers::default());
     assert_eq!((session.tick(10_000_000, 0), session.wake_at()), (None, None));
     met();
 }
 
 #[test]
-fn it_slows_down_while_down_and_asks_before_it_speeds_up() {
+fn is_slow_while_down_and_polls_before_speeding_up() {
     let (mut session, mut peer, now) = met();
-    // Up: ten times a second, with the question that announces it.
+    // Up: ten packets a second, announced by a poll.
     let mut at = now;
     let mut sent = Vec::new();
     while at < now + 1_000_000 {
@@ -79,7 +79,7 @@ fn it_slows_down_while_down_and_asks_before_it_speeds_up() {
 }
 
 #[test]
-fn silence_takes_it_down_after_the_multiplier_and_it_falls_silent() {
+fn goes_down_and_silent_after_the_detection_time() {
     let (mut session, _, now) = met();
     let mut last = now;
     while let Some(at) = session.wake_at() {
@@ -89,34 +89,34 @@ fn silence_takes_it_down_after_the_multiplier_and_it_falls_silent() {
     }
     assert_eq!(last, now + 300_000);
     assert_eq!(session.state(), State::Down);
-    // It may be spoken to again, also by a peer that starts anew.
+    // A restarted peer can bring it up again.
     let fresh = Packet { yours: 0, mine: 99, ..Peer { state: State::Down, yours: 0 }.says() };
     session.receive(&fresh, last);
     assert_eq!(session.state(), State::Init);
 }
 
 #[test]
-fn what_the_other_end_says_is_followed() {
+fn follows_the_peers_state() {
     for (said, state) in [(State::Down, State::Down), (State::AdminDown, State::Down), (State::Up, State::Up)]
     {
         let (mut session, peer, now) = met();
         session.receive(&Packet { state: said, ..peer.says() }, now);
         assert_eq!(session.state(), state, "{said:?}");
     }
-    // A question is answered at once, a stranger's packet changes nothing.
+    // A poll is answered at once, and a packet for another session is ignored.
     let (mut session, peer, now) = met();
     let answer = session.receive(&Packet { poll: true, ..peer.says() }, now).unwrap();
     assert!(answer.last && !answer.poll && answer.yours == 77);
     let before = session.clone();
     assert_eq!(session.receive(&Packet { yours: 1234, state: State::Down, ..peer.says() }, now), None);
     assert_eq!(session, before);
-    // Who can't receive is not spoken to.
+    // A peer that wants no packets gets none.
     session.receive(&Packet { required_min_rx: 0, ..peer.says() }, now);
     assert_eq!(session.tick(now + 200_000, 0), None);
 }
 
 #[test]
-fn an_end_is_told() {
+fn closing_notifies_the_peer() {
     let (mut session, mut peer, now) = met();
     let last = session.close().unwrap();
     assert_eq!((last.state, last.diagnostic), (State::AdminDown, diagnostic::ADMIN_DOWN));
@@ -152,10 +152,10 @@ fn packets() -> impl Strategy<Value = Packet> {
 }
 
 proptest! {
-    /// Whatever is said to it: it is never up without having been heard in time, never sends faster than the other
-    /// end can receive or, while not up, than once a second (less the jitter), and never without having been spoken to.
+    /// For any input, the session is never up past the detection time, never sends faster than the peer allows (or
+    /// once a second while not up, less jitter), and never sends first.
     #[test]
-    fn laws(steps in proptest::collection::vec((proptest::option::of(packets()), 1u64..2_000_000, any::<u8>()), 1..80)) {
+    fn invariants_hold(steps in proptest::collection::vec((proptest::option::of(packets()), 1u64..2_000_000, any::<u8>()), 1..80)) {
         let mut session = Session::new(5, Timers::default());
         let (mut now, mut spoken, mut sent): (u64, bool, Option<u64>) = (0, false, None);
         let mut min_rx = 0;
@@ -167,7 +167,7 @@ proptest! {
                 if let Some(answer) = session.receive(&packet, now) {
                     prop_assert!(packet.poll && answer.last && !answer.poll);
                 }
-                // A change may be told out of turn.
+                // A state change may be sent early.
                 sent = None;
             }
             let until = now + pass;

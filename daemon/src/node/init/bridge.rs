@@ -1,5 +1,4 @@
-//! The tunnel NIC on its userspace bridge, and home again: which NIC, which bridge. How it moves is
-//! [`crate::node::underlay`]'s.
+//! Decides when the tunnel NIC moves to and from its userspace bridge. [`crate::node::underlay`] performs the move.
 
 use tokio::sync::watch;
 
@@ -11,7 +10,7 @@ use crate::node::underlay::Underlay;
 use crate::node::underlay::managers::Managers;
 use crate::ovs::View;
 
-/// What the mover says, as a reason of this step.
+/// Attributes an underlay error to the tunnel step.
 fn in_tunnel(missing: NotYet) -> NotYet {
     NotYet { step: "tunnel", ..missing }
 }
@@ -35,7 +34,7 @@ impl Initialiser {
         let mover = &self.mover;
         let recorded = mover.tunnel_record(view, &bridge).await.map_err(in_tunnel)?;
         if recorded.is_none() && view.bridge(&bridge).is_some() {
-            // Made by somebody else (the DPDK start script): only used.
+            // Created by someone else (the DPDK start script), so use it as it is.
             return Ok((host, bridge.clone(), Wish::Named(bridge)));
         }
         let nic_name = match (&recorded, wish) {
@@ -52,7 +51,8 @@ impl Initialiser {
                 return Err(NotYet::new(
                     "tunnel",
                     "the userspace datapath needs a NIC of its own for tunnels",
-                    "set --iface to a NIC that does not carry the node's own address, or make bridge br-phy yourself",
+                    "set --iface to a NIC that does not carry the node's own address, or create bridge \
+                     br-phy yourself",
                 ));
             }
         };
@@ -64,13 +64,13 @@ impl Initialiser {
         {
             return Ok((host, holder.clone(), Wish::Named(holder)));
         }
-        // The whole of the old NIC goes home before another one moves in.
+        // Restore the old NIC completely before attaching another.
         if let Some(old) = recorded.clone().filter(|journal| journal.nic != nic.name) {
             let from = old.nic.clone();
             mover.tunnel_home(&bridge, old).await.map_err(in_tunnel)?;
             return Err(NotYet::new(
                 "tunnel",
-                format!("bridge {bridge} changes from {from} to {nic_name}"),
+                format!("moving bridge {bridge} from {from} to {nic_name}"),
                 "",
             ));
         }
@@ -79,7 +79,7 @@ impl Initialiser {
         Ok((host, bridge.clone(), Wish::Named(bridge)))
     }
 
-    /// The datapath is the kernel's (again): a NIC that we moved goes home.
+    /// Restores a NIC that was moved for the userspace datapath, now that the kernel datapath is in use.
     pub(super) async fn undo_bridge(&self, view: &View, host: HostView) -> Result<HostView, NotYet> {
         match self.bring_home(view).await? {
             None => Ok(host),
@@ -87,10 +87,10 @@ impl Initialiser {
         }
     }
 
-    /// The node is left for good: a NIC that we moved goes home. Its name, if there was one.
+    /// Restores the tunnel NIC for `--cleanup`. Returns its name if one had been moved.
     ///
     /// # Errors
-    /// When a step fails; the record is still there then, and it can be called again.
+    /// If a step fails; the journal is kept, so the call can be repeated.
     pub async fn leave(&self) -> Result<Option<String>, NotYet> {
         self.bring_home(&self.inputs.ovs.view()).await
     }

@@ -1,4 +1,4 @@
-//! `ovn0` in the switch and on the host, and the node's condition.
+//! Configures `ovn0` and reports the `NetworkUnavailable` condition.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -14,10 +14,9 @@ use crate::ovs::{Installed, View, plan};
 
 /// How long the join gateways may take to answer.
 const GATEWAY_PATIENCE: Duration = Duration::from_secs(3);
-/// Silence of this length makes the node unavailable: a node that starts, or
-/// whose switch does, gets time to come up.
+/// How long the gateways may be unreachable before the node is marked unavailable, allowing for startup.
 const SILENCE: Duration = Duration::from_secs(15);
-/// Transmit queue length of `ovn0` in packets (node contract §3.3).
+/// The transmit queue length of `ovn0` in packets, as in Kube-OVN.
 const TX_QUEUE: u32 = 1000;
 
 impl Initialiser {
@@ -35,12 +34,11 @@ impl Initialiser {
         let spec = join.port(tunnel.mtu);
         let make = |view: &View| plan::and_apply(view, |view| plan::ensure_port(view, &spec));
         self.inputs.ovs.apply(make).await.map_err(|error| {
-            NotYet::new("ovn0", error.to_string(), "ovn-controller makes br-int: is it running?")
+            NotYet::new("ovn0", error.to_string(), "check that ovn-controller is running; it creates br-int")
         })?;
         super::acted(&self.inputs.ovs, "ovn0", OVN0).await?;
         let link = self.ovn0_link(&join, tunnel.mtu, userspace).await?;
-        // Before ovn-controller has installed the port nobody can answer; its
-        // doing so wakes the loop.
+        // Nothing can answer before ovn-controller installs the port, which wakes the loop.
         let installed = self.inputs.ovs.view().installed(OVN0) == Installed::Yes;
         let found = if installed {
             self.reach
@@ -72,7 +70,7 @@ impl Initialiser {
         let host = &self.inputs.host.netlink;
         let error = host_error("ovn0");
         let link = host.link(OVN0).await.map_err(&error)?.ok_or_else(|| {
-            NotYet::new("ovn0", "ovs-vswitchd has not made ovn0 yet", "is ovs-vswitchd running?")
+            NotYet::new("ovn0", "ovs-vswitchd has not created ovn0 yet", "is ovs-vswitchd running?")
         })?;
         if link.mac != Some(join.mac) {
             host.set_mac(link.index, join.mac).await.map_err(&error)?;
@@ -94,10 +92,10 @@ impl Initialiser {
         if !link.up {
             host.set_up(link.index).await.map_err(&error)?;
         }
-        // Answers may come by another way than their questions went.
+        // Replies may be routed asymmetrically.
         let loosened = self.inputs.host.namespace.run_async(|| loosen_reverse_path(OVN0)).await;
         if let Err(e) = loosened.and_then(|result| result) {
-            tracing::warn!(error = %e, "the reverse-path filter of ovn0 could not be loosened");
+            tracing::warn!(error = %e, "failed to loosen the reverse-path filter of ovn0");
         }
         if userspace {
             self.offload_off(OVN0).map_err(|e| NotYet::new("ovn0", format!("checksum offload: {e}"), ""))?;
@@ -113,7 +111,7 @@ impl Initialiser {
         Ok(link)
     }
 
-    /// The node's condition, only written when it says something else.
+    /// Updates the node's condition if it differs.
     async fn condition(&self, node: &NodeFacts, join: &Join, silent: &[String]) -> Result<(), NotYet> {
         let (Some(client), false) = (&self.inputs.client, self.inputs.flags.non_primary_cni_mode) else {
             return Ok(());

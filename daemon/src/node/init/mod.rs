@@ -1,12 +1,8 @@
-//! Initialisation and upkeep of the node, as one level-triggered loop (node
-//! contract §3).
+//! The loop that initialises and maintains the node.
 //!
-//! In: the Node object, views of the local OVS database, changes of links and
-//! addresses. Out: the chassis annotation, the encapsulation settings, the
-//! tunnel NIC on its bridge (userspace datapath), `ovn0`, the condition
-//! `NetworkUnavailable`, and [`NodeNetwork`](crate::pod::plug::NodeNetwork) for
-//! ADDs. Nothing here ends the process: what is missing is a reason with a
-//! remedy in [`NodeStatus`], and the loop goes on when something changes.
+//! It sets the chassis annotation, the encapsulation settings, the tunnel bridge (userspace datapath), `ovn0` and
+//! the `NetworkUnavailable` condition, and publishes the [`NodeNetwork`](crate::pod::plug::NodeNetwork) that ADD
+//! needs. No failure ends the process: each is recorded with a remedy in [`NodeStatus`] and retried.
 
 mod bridge;
 mod join;
@@ -21,14 +17,14 @@ use crate::ovs::{OVN0, Ovs};
 pub use ovn0::Join;
 pub use run::{Initialiser, Inputs};
 
-/// A step that can't be done yet.
+/// Why a step cannot be completed yet.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
 pub struct NotYet {
     /// The step.
     pub step: &'static str,
     /// What is missing.
     pub reason: String,
-    /// What a person can do about it.
+    /// What an operator can do about it.
     pub remedy: String,
 }
 
@@ -39,17 +35,16 @@ impl NotYet {
     }
 }
 
-/// Waits until ovs-vswitchd has acted on what the database says, of `interface` among other things. It gives an
-/// interface of its own its MAC by setting it down and up again, a moment after the kernel shows it: what the host puts on
-/// it in between is lost, or refused.
+/// Waits until ovs-vswitchd has applied the database, including `interface`. It sets an internal interface's MAC by
+/// taking the link down and up shortly after creating it, which would drop any configuration made in between.
 ///
 /// # Errors
-/// When it takes too long.
+/// On timeout.
 pub async fn acted(ovs: &Ovs, step: &'static str, interface: &str) -> Result<(), NotYet> {
     if ovs.applied().await {
         return Ok(());
     }
-    let reason = format!("ovs-vswitchd has not acted on what the database says of interface {interface}");
+    let reason = format!("ovs-vswitchd has not applied the configuration of interface {interface}");
     Err(NotYet::new(step, reason, "is ovs-vswitchd running, and does `ovs-appctl version` answer?"))
 }
 
@@ -60,7 +55,7 @@ impl std::fmt::Display for NotYet {
     }
 }
 
-/// Where the node stands.
+/// The node's initialisation status.
 #[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize)]
 pub struct NodeStatus {
     /// Every step is done.
@@ -73,7 +68,7 @@ pub struct NodeStatus {
     pub encap_ip: Option<String>,
     /// MTU of pods.
     pub mtu: Option<u32>,
-    /// Pods are switched in userspace.
+    /// The userspace datapath is in use.
     pub userspace: bool,
     /// The join gateways answer; unknown until they were asked.
     pub gateway_reachable: Option<bool>,

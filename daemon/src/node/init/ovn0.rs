@@ -1,5 +1,4 @@
-//! `ovn0`, the node's port on the join switch (node contract §3.3). The pure
-//! part: from the node's annotations to what the interface must look like.
+//! Derives the configuration of `ovn0`, the node's port in the join subnet, from the node's annotations.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -13,7 +12,7 @@ use crate::ovs::{BR_INT, PortSpec};
 
 const STEP: &str = "ovn0";
 
-/// What the controller gave the node.
+/// The node's allocation in the join subnet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Join {
     /// Logical port, `node-<node>`.
@@ -36,15 +35,15 @@ impl Join {
             NotYet::new(
                 STEP,
                 format!("the node has no annotation {key} yet"),
-                "the controller writes it: look at kube-ovn-controller's log",
+                "the controller sets it; check the kube-ovn-controller log",
             )
         };
         let get = |key: &str| node.annotation(key).ok_or_else(|| missing(key));
         let wrong = |key: &str, text: &str| {
             NotYet::new(
                 STEP,
-                format!("annotation {key} is wrong: {text:?}"),
-                "remove it; the controller writes it anew",
+                format!("annotation {key} is invalid: {text:?}"),
+                "remove it; the controller will set it again",
             )
         };
         let ips =
@@ -59,7 +58,7 @@ impl Join {
             .map(|ip| {
                 let cidr = cidrs.iter().find(|cidr| cidr.contains(ip));
                 cidr.and_then(|cidr| IpNet::new(*ip, cidr.prefix_len()).ok())
-                    .ok_or_else(|| wrong(crds::keys::CIDR, &format!("{ip} is in no prefix of it")))
+                    .ok_or_else(|| wrong(crds::keys::CIDR, &format!("no CIDR contains {ip}")))
             })
             .collect::<Result<Vec<_>, _>>()?;
         let gateways: Vec<IpAddr> = gateways
@@ -72,7 +71,7 @@ impl Join {
         Ok(Self { port_name, mac, addresses, gateways })
     }
 
-    /// The OVS port. Without `vendor`, so that nobody's clean-up takes it.
+    /// The OVS port. It has no `vendor`, so that garbage collectors skip it.
     pub fn port(&self, mtu: u32) -> PortSpec {
         let ips: Vec<String> = self.addresses.iter().map(|net| net.addr().to_string()).collect();
         PortSpec {
@@ -83,7 +82,7 @@ impl Join {
                 ("iface-id".to_owned(), self.port_name.clone()),
                 ("ip".to_owned(), ips.join(",")),
             ]),
-            // ovs-vswitchd gives them again to an interface that it makes anew.
+            // ovs-vswitchd reapplies these when it recreates the interface.
             mac: Some(self.mac.to_string()),
             mtu_request: (mtu > 0).then_some(mtu),
             ..PortSpec::default()

@@ -1,4 +1,4 @@
-//! The loop that carries out the node's steps.
+//! The initialisation loop.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use crate::node::underlay::Underlay;
 use crate::ovs::{BR_INT, Ovs, OvsError, View, plan};
 use crate::pod::plug::NodeNetwork;
 
-/// What the loop works with.
+/// The dependencies of the loop.
 pub struct Inputs {
     /// Flags.
     pub flags: Arc<Flags>,
@@ -30,7 +30,7 @@ pub struct Inputs {
     pub client: Option<kube::Client>,
     /// Watched objects.
     pub cluster: Arc<Cluster>,
-    /// The local switch.
+    /// The local OVS.
     pub ovs: Ovs,
     /// The host's network.
     pub host: HostNet,
@@ -38,28 +38,27 @@ pub struct Inputs {
     pub changes: broadcast::Receiver<Change>,
 }
 
-/// The loop.
+/// The node reconciler.
 pub struct Initialiser {
     pub(super) inputs: Inputs,
     pub(super) reach: Reachability,
     network: watch::Sender<Option<NodeNetwork>>,
     pub(super) status: watch::Sender<NodeStatus>,
-    /// Since when the join gateways don't answer.
+    /// Since when the join gateways have been unreachable.
     pub(super) silent_since: Option<Instant>,
     /// What moves the tunnel NIC.
     pub(super) mover: Underlay,
     lines: Told,
 }
 
-/// Pause before a step that failed is tried again without an event.
+/// The retry delay.
 const RETRY: Duration = Duration::from_secs(2);
-/// Events of one cause come in bunches.
+/// The debounce delay.
 const GATHER: Duration = Duration::from_millis(50);
-/// Everything is looked at this often even if nothing happened.
+/// The resync interval.
 const VERIFY: Duration = Duration::from_secs(60);
 
-/// What of the database concerns the node: pods' ports come and go without
-/// waking the loop.
+/// A fingerprint of the relevant OVS state; pod ports do not affect it.
 fn relevant(view: &View, bridge: &str) -> String {
     let row = |row: Option<&Arc<ovsdb::Row>>, columns: &[&str]| {
         columns.iter().map(|column| format!("{:?};", row.and_then(|row| row.get(column)))).collect::<String>()
@@ -90,18 +89,18 @@ fn concerns(change: &Change, silent: &BTreeSet<u32>) -> bool {
 }
 
 pub(super) fn ovs_error(step: &'static str) -> impl Fn(OvsError) -> NotYet {
-    move |error| NotYet::new(step, error.to_string(), "look at ovs-vswitchd's and ovsdb-server's logs")
+    move |error| NotYet::new(step, error.to_string(), "check the ovs-vswitchd and ovsdb-server logs")
 }
 
 pub(super) fn host_error(step: &'static str) -> impl Fn(crate::host::netlink::Error) -> NotYet {
-    move |error| NotYet::new(step, error.to_string(), "the agent needs CAP_NET_ADMIN in the host's namespace")
+    move |error| NotYet::new(step, error.to_string(), "the daemon needs CAP_NET_ADMIN in the host's namespace")
 }
 
 impl Initialiser {
-    /// A loop and what it publishes.
+    /// Creates the loop and receivers for what it publishes.
     ///
     /// # Errors
-    /// When a socket can't be opened.
+    /// If a socket cannot be opened.
     pub async fn new(
         inputs: Inputs,
     ) -> anyhow::Result<(Self, watch::Receiver<Option<NodeNetwork>>, watch::Receiver<NodeStatus>)> {
@@ -130,7 +129,7 @@ impl Initialiser {
             };
             let Some(well) = frame.pass(pass).await else { return };
             let silent = self.silent_links().await;
-            // Other nodes come and go.
+            // Ignore other nodes.
             let own_node = async { while self.own_node() == node && nodes.changed().await.is_ok() {} };
             let is_news = |view: &View| relevant(view, &bridge) != seen;
             if !frame.wait(well, is_news, |change| concerns(change, &silent), own_node).await {
@@ -140,7 +139,7 @@ impl Initialiser {
         }
     }
 
-    /// Links whose addresses say nothing about the node: kube-proxy gives its own each Service's.
+    /// Links whose addresses are irrelevant, such as the one on which kube-proxy keeps Service IPs.
     async fn silent_links(&self) -> BTreeSet<u32> {
         let links = self.inputs.host.netlink.links().await.unwrap_or_default();
         let silent = |link: &Link| link.name != OVN0 && tunnel::never_carries_tunnels(link);
@@ -151,7 +150,7 @@ impl Initialiser {
         self.inputs.cluster.nodes.object(&Arc::from(self.inputs.node.as_str()))
     }
 
-    /// One pass over all steps. Steps that don't need a failed one are done.
+    /// Runs all steps, skipping only those that depend on a failed one.
     pub async fn pass(&mut self) {
         let mut status =
             NodeStatus { gateway_reachable: self.status.borrow().gateway_reachable, ..NodeStatus::default() };
@@ -172,7 +171,7 @@ impl Initialiser {
         if let Err(missing) = self.chassis(&view, node.as_deref()).await {
             miss(missing);
         }
-        // A NIC on its bridge stays there until br-int itself says otherwise.
+        // A NIC stays on its userspace bridge until br-int shows another datapath.
         let moved = view.bridge(BR_INT).is_none()
             && crate::node::underlay::tunnel_is_recorded(&view, &self.inputs.flags.dpdk_tunnel_iface);
         let userspace = moved
@@ -226,12 +225,12 @@ impl Initialiser {
         });
     }
 
-    /// The chassis annotation: the switch's system-id on the Node.
+    /// The chassis annotation: OVS's system-id on the Node.
     async fn chassis(&self, view: &View, node: Option<&NodeFacts>) -> Result<(), NotYet> {
         let system_id = view.root_external_id("system-id").ok_or_else(|| {
             NotYet::new(
                 "chassis",
-                "the switch has no system-id",
+                "OVS has no system-id",
                 "ovs-ctl sets it when the ovs-ovn pod starts",
             )
         })?;
@@ -272,7 +271,7 @@ impl Initialiser {
         } else {
             let host = self.undo_bridge(view, host).await?;
             let link = tunnel::find_link(&host, &wish).ok_or_else(|| no_link(&wish))?;
-            // A NIC that a provider network has taken over lends its bridge.
+            // If a provider network owns the NIC, use its bridge.
             let name = vendor_bridge_of(view, &link.name).unwrap_or_else(|| link.name.clone());
             (host, name, wish)
         };
@@ -299,23 +298,22 @@ impl Initialiser {
         Ok(choice)
     }
 
-    /// The kernel's tunnel devices: up, and without TX checksum offload where
-    /// the contract wants it (§3.1 step 9), whenever they appear.
+    /// Sets the kernel's tunnel devices up and disables TX checksum offload on them, as Kube-OVN does.
     async fn tunnel_devices(&self, host: &HostView) {
         let vxlan_off = self.inputs.flags.set_vxlan_tx_off;
         for (name, off) in [("genev_sys_6081", true), ("vxlan_sys_4789", vxlan_off)] {
             let Some(link) = host.link(name) else { continue };
             let mut failed = Vec::new();
             if off && let Err(error) = self.offload_off(name) {
-                failed.push(format!("checksum offload could not be turned off: {error}"));
+                failed.push(format!("failed to disable checksum offload: {error}"));
             }
             if !link.up
                 && let Err(error) = self.inputs.host.netlink.set_up(link.index).await
             {
-                failed.push(format!("it could not be set up: {error}"));
+                failed.push(format!("failed to set it up: {error}"));
             }
             for reason in self.lines.news(name, failed) {
-                tracing::warn!(device = name, reason, "the tunnel device");
+                tracing::warn!(device = name, reason, "failed to configure a tunnel device");
             }
         }
     }
@@ -349,7 +347,7 @@ mod tests {
     use crate::node::init::tunnel::tests::address;
 
     #[test]
-    fn what_a_proxy_does_on_its_own_link_does_not_concern_the_node() {
+    fn kube_proxy_addresses_do_not_trigger_a_pass() {
         let silent = BTreeSet::from([9]);
         let of = |index, net| concerns(&Change::Address(address(index, net)), &silent);
         assert_eq!([of(9, "10.96.0.1/32"), of(2, "10.96.0.1/32"), of(2, "fe80::1/64")], [false, true, false]);

@@ -1,5 +1,4 @@
-//! Which interface carries tunnels, with which address, and what MTU is left
-//! for pods (node contract §3.2). Pure.
+//! Selects the tunnel interface, its address and the pod MTU.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -34,8 +33,8 @@ impl HostView {
         self.addresses.iter().filter(move |address| address.index == index)
     }
 
-    /// The link that owns an address, of those that may carry tunnels. The loopback if no other does: where each node
-    /// tells its address to its neighbours by a routing protocol, it is there.
+    /// The link that owns an address and may carry tunnels. Loopback is the last resort, for nodes that advertise
+    /// their address through a routing protocol.
     pub fn link_with(&self, ip: IpAddr) -> Option<&Link> {
         let owners = self.addresses.iter().filter(|address| address.net.addr() == ip);
         let links = owners.filter_map(|owner| self.links.iter().find(|link| link.index == owner.index));
@@ -43,7 +42,7 @@ impl HostView {
     }
 }
 
-/// The choice.
+/// The selected tunnel endpoint.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Tunnel {
     /// Interface.
@@ -54,7 +53,7 @@ pub struct Tunnel {
     pub mtu: u32,
 }
 
-/// What names the tunnel's NIC.
+/// How the tunnel NIC is selected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Wish {
     /// A name, or regular expressions.
@@ -63,14 +62,14 @@ pub enum Wish {
     OwnerOf(IpAddr),
 }
 
-/// Who names the NIC: the node's annotation, then `--iface`, then the node's
-/// own address. That is what the agent's environment says, as long as a link
-/// has it or the Node lists it: the environment is of the pod's start, and the
-/// Node is told of a new address. A link that flaps loses its IPv6 addresses
-/// for a moment, which is no reason for tunnels to change their family.
+/// The selector of the tunnel NIC: the node's annotation, else `--iface`, else the node's IP.
+///
+/// That IP is `POD_IP` as long as a link has it or the Node lists it, since the variable goes stale when the node
+/// gets a new address. The Node's list counts because a flapping link briefly loses its IPv6 addresses, which must
+/// not switch the tunnels' family.
 ///
 /// # Errors
-/// When the node's address is not known either.
+/// If the node's address is not known either.
 pub fn wish(flags: &Flags, host: &HostView, node: Option<&NodeFacts>) -> Result<Wish, NotYet> {
     let annotated = node.and_then(|node| node.annotation(crds::keys::TUNNEL_INTERFACE));
     if let Some(name) = annotated {
@@ -97,18 +96,17 @@ pub(super) fn is_loopback(link: &Link) -> bool {
     link.name == "lo"
 }
 
-/// Links that carry no tunnels, whoever names them: our own and OVS's, and those on which kube-proxy and the node-local
-/// DNS cache keep addresses that exist on every node.
+/// Links that never carry tunnels: those of Weir and OVS, and those on which kube-proxy and the node-local DNS cache
+/// keep addresses that every node has.
 pub(super) fn never_carries_tunnels(link: &Link) -> bool {
     const NAMES: [&str; 7] =
         ["ovn0", "ovnext0", "mirror0", "kube-ipvs0", "nodelocaldns", "genev_sys_6081", "vxlan_sys_4789"];
-    // Pods' ends of our veth pairs and OVS's own devices.
+    // Pod veths and OVS's own devices.
     let ours = link.name.ends_with("_h") || link.name.starts_with("ovs-") || link.name == crate::ovs::BR_INT;
     NAMES.contains(&link.name.as_str()) || ours
 }
 
-/// The link that a wish means: an exact name, else the first link in kernel
-/// order that one of the expressions matches, never the loopback.
+/// The selected link: an exact name, else the first non-loopback link in kernel order that a pattern matches.
 pub fn find_link<'a>(host: &'a HostView, wish: &Wish) -> Option<&'a Link> {
     match wish {
         Wish::OwnerOf(ip) => host.link_with(*ip),
@@ -152,7 +150,7 @@ pub fn pod_mtu(flag: u32, kind: NetworkType, link_mtu: u32, encap_ip: IpAddr) ->
 /// datapath).
 ///
 /// # Errors
-/// When the link has no usable address.
+/// If the link has no usable address.
 pub fn choose(flags: &Flags, host: &HostView, link: &Link, wish: &Wish) -> Result<Tunnel, NotYet> {
     let encap = match wish {
         Wish::OwnerOf(ip) if host.addresses_of(link.index).any(|a| a.net.addr() == *ip) => Some(*ip),
@@ -162,7 +160,7 @@ pub fn choose(flags: &Flags, host: &HostView, link: &Link, wish: &Wish) -> Resul
         NotYet::new(
             "tunnel",
             format!("interface {} has no address for tunnels", link.name),
-            "give it an address with a prefix shorter than a host's, or set --host-tunnel-src",
+            "give it an address that is not a /32 or /128, or set --host-tunnel-src",
         )
     })?;
     Ok(Tunnel {
@@ -172,7 +170,7 @@ pub fn choose(flags: &Flags, host: &HostView, link: &Link, wish: &Wish) -> Resul
     })
 }
 
-/// The keys of `Open_vSwitch:external_ids` that the agent owns here.
+/// The keys of `Open_vSwitch:external_ids` that the daemon owns here.
 pub fn external_ids(
     tunnel: &Tunnel,
     node_networks: &BTreeMap<String, IpAddr>,

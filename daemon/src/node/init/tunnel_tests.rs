@@ -81,7 +81,7 @@ fn a_nodes_new_address_is_followed() {
     host.addresses[0] = address(2, "172.30.0.12/24");
     assert_eq!(owner(&host, Some(&node)), "172.30.0.12");
     assert_eq!(owner(&host, None), "172.30.0.11", "nobody knows better");
-    // kube-proxy keeps it for a Service.
+    // kube-proxy holds it for a Service.
     host.links.push(link(9, "kube-ipvs0", 1500));
     host.addresses.insert(0, address(9, "172.30.0.11/32"));
     host.addresses.insert(0, address(9, "172.30.0.12/32"));
@@ -90,7 +90,7 @@ fn a_nodes_new_address_is_followed() {
     assert_eq!(found, Some("eth0"));
 }
 
-/// Each node has its address on the loopback, and tells it by a routing protocol.
+/// Each node has its address on loopback and advertises it through a routing protocol.
 #[test]
 fn a_node_whose_address_is_on_the_loopback_has_its_tunnels_there() {
     let mut f = flags(&[]);
@@ -108,7 +108,7 @@ fn a_node_whose_address_is_on_the_loopback_has_its_tunnels_there() {
     named.env = f.env.clone();
     assert_eq!(chosen(&named, &host).as_deref(), Some("lo 10.255.0.11"), "by its name");
     assert_eq!(chosen(&flags(&["--iface=l.*"]), &host), None, "not by an expression");
-    // What others keep on every node counts as little as ever; a NIC that has the address is the better one.
+    // Addresses that every node has are still ignored, and a NIC with the address is preferred.
     host.links.push(link(9, "kube-ipvs0", 1500));
     host.addresses.insert(0, address(9, "10.255.0.11/32"));
     assert_eq!(chosen(&f, &host).as_deref(), Some("lo 10.255.0.11"));
@@ -197,7 +197,7 @@ fn node_networks_follow_the_default_address() {
     assert_eq!(ids["ovn-encap-ip"], "10.9.0.11,10.9.0.20,10.9.0.30");
     assert_eq!(ids["ovn-encap-ip-default"], "10.9.0.11");
     let csum = |wanted| external_ids(&tunnel, &BTreeMap::new(), wanted)["ovn-encap-csum"].clone();
-    assert_eq!([csum(true), csum(false)], ["true", "false"], "K043");
+    assert_eq!([csum(true), csum(false)], ["true", "false"]);
     node.annotations.insert(crds::keys::NODE_NETWORKS.into(), "junk".into());
     assert!(node_networks(Some(&node)).is_empty());
 }

@@ -1,10 +1,8 @@
-//! Static entries in the MAC tables of provider bridges (node contract §4.9).
+//! Static MAC entries on provider bridges.
 //!
-//! An underlay subnet that is connected with the overlay (`u2oInterconnection`) reaches it through a router port whose
-//! MAC nobody ever sends from on the physical network; without an entry each packet to it would be flooded there.
-//!
-//! In: Subnets with their interconnection's MAC, Vlans, the bridges' patch ports as they come. Out: `fdb/add` and
-//! `fdb/del` on the switch's control socket, only on a difference. Entries on other ports are others'.
+//! An underlay subnet with `u2oInterconnection` reaches the overlay through a router port whose MAC never appears as
+//! a source on the physical network, so without an entry each packet to it would be flooded there. Only entries on
+//! OVN's patch ports are managed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -20,7 +18,7 @@ use crate::host::netlink::Mac;
 use crate::node::init::NotYet;
 use crate::ovs::{BR_INT, View};
 
-/// How long the switch may take to answer.
+/// The timeout of a control socket command.
 const PATIENCE: Duration = Duration::from_secs(5);
 
 /// A static entry.
@@ -46,7 +44,7 @@ pub fn parse(text: &str) -> BTreeSet<Entry> {
         .collect()
 }
 
-/// What has to go and what has to come. `patches` are the numbers of OVN's patch ports: entries on others stay.
+/// The entries to delete and to add. Only those on `patches`, OVN's patch ports, are deleted.
 pub fn difference(
     have: &BTreeSet<Entry>,
     wanted: &BTreeSet<Entry>,
@@ -57,7 +55,7 @@ pub fn difference(
 }
 
 impl Underlay {
-    /// Entries that subnets want, by bridge. A patch port that is not there yet has its entry when it comes.
+    /// The desired entries by bridge, for patch ports that exist.
     fn wanted_entries(&self, view: &View) -> BTreeMap<String, BTreeSet<Entry>> {
         let list = view.root_external_id(BRIDGES).unwrap_or_default();
         let mut wanted: BTreeMap<String, BTreeSet<Entry>> = BTreeMap::new();
@@ -84,10 +82,10 @@ impl Underlay {
         wanted
     }
 
-    /// Makes the bridges' static entries what subnets want.
+    /// Reconciles the static entries of all provider bridges.
     ///
     /// # Errors
-    /// When the switch does not answer.
+    /// If OVS does not answer.
     pub async fn entries(&self) -> Result<(), NotYet> {
         let view = self.parts.ovs.view();
         let wanted = self.wanted_entries(&view);
@@ -102,18 +100,18 @@ impl Underlay {
                 continue;
             }
             let have = match self.control("fdb/show", &[&bridge]).await {
-                // Without a way to ask there is nothing of ours either.
+                // Not an error if no entry is needed.
                 Err(_) if wanted.is_empty() => continue,
                 shown => parse(&shown?),
             };
             let (gone, new) = difference(&have, &wanted, &patches.keys().copied().collect());
             for entry in gone {
-                tracing::info!(bridge, ?entry, "takes a static MAC entry away");
+                tracing::info!(bridge, ?entry, "deleting a static MAC entry");
                 self.control("fdb/del", &[&bridge, &entry.vlan.to_string(), &entry.mac.to_string()]).await?;
             }
             for entry in new {
                 let Some(port) = patches.get(&entry.port) else { continue };
-                tracing::info!(bridge, port, ?entry, "makes a static MAC entry");
+                tracing::info!(bridge, port, ?entry, "adding a static MAC entry");
                 let (vlan, mac) = (entry.vlan.to_string(), entry.mac.to_string());
                 self.control("fdb/add", &[&bridge, port, &vlan, &mac]).await?;
             }
@@ -149,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn only_static_entries_on_patch_ports_are_ours() {
+    fn only_static_entries_on_patch_ports_are_managed() {
         let have = parse(SHOW);
         assert_eq!(have.len(), 3);
         let wanted = BTreeSet::from([entry(2, 100, "00:00:00:01:00:02"), entry(2, 0, "00:00:00:01:00:09")]);

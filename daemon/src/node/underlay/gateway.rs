@@ -1,8 +1,7 @@
-//! This node as a gateway: the external gateway's bridge (node contract §4.6) and the interconnection (§4.7).
+//! Configures this node as an external gateway or interconnection gateway, according to its labels.
 //!
-//! In: labels of the node, the ConfigMap `ovn-external-gw-config`. Out: bridge `br-<switch>` with the NIC, its mapping,
-//! `ovn-is-interconn`. A bridge is only taken away if it carries our mark, never one that others made; a NIC that sits in
-//! a provider network's bridge stays there, and the mapping leads to that bridge.
+//! The NIC from the ConfigMap `ovn-external-gw-config` goes into the bridge `br-<switch>`. If it is already in a
+//! provider network's bridge, the mapping points there instead. Bridges created by others are never removed.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +14,7 @@ use crate::kube::{EventType, ObjectRef};
 use crate::node::init::NotYet;
 use crate::ovs::{BridgeSpec, PlanError, PortSpec, View, plan};
 
-/// External id of a bridge that was made for the external gateway.
+/// The external ID that marks an external gateway bridge.
 const MARK: &str = "weir-external-gateway";
 /// Key of `Open_vSwitch:external_ids`.
 const INTERCONNECTION: &str = "ovn-is-interconn";
@@ -28,7 +27,7 @@ fn is_marked(view: &View, bridge: &str) -> bool {
     view.bridge(bridge).is_some_and(|row| row.map_get("external_ids", MARK).is_some())
 }
 
-/// Kube-OVN marks the external gateway's bridge by nothing: its name and its mapping say whose it is.
+/// Kube-OVN sets no external IDs on this bridge, so recognise it by its name and mapping.
 fn is_unmarked_but_ours(view: &View, switch: &str, bridge: &str) -> bool {
     let mapped = mappings::get(view.root_external_id(BRIDGES).unwrap_or_default(), switch) == Some(bridge);
     mapped
@@ -37,13 +36,13 @@ fn is_unmarked_but_ours(view: &View, switch: &str, bridge: &str) -> bool {
             .is_some_and(|row| row.get("external_ids").is_none_or(|ids| ids.map_strings().next().is_none()))
 }
 
-/// Whether a provider network of that name is on this node: the mapping is its own.
+/// Whether a provider network of this name is on the node and so owns the mapping.
 fn is_network(view: &View, name: &str) -> bool {
     view.root_external_id(&Journal::key(name)).is_some()
 }
 
 impl Underlay {
-    /// Both; whether they could be done.
+    /// Reconciles both roles and returns whether it succeeded.
     pub(super) async fn gateways(&mut self, labels: &BTreeMap<String, String>) -> bool {
         let done = match self.interconnection(is_true(labels, crds::keys::IC_GW_LABEL)).await {
             Ok(()) => self.external_gateway(is_true(labels, crds::keys::EXTERNAL_GW_LABEL)).await,
@@ -53,7 +52,7 @@ impl Underlay {
         if said != self.gateway_told
             && let Some(message) = &said
         {
-            tracing::warn!(message, "this node can't be a gateway");
+            tracing::warn!(message, "failed to configure this node as a gateway");
             let node = ObjectRef::node(&self.parts.node, &self.parts.node);
             self.parts.recorder.record(node, EventType::Warning, "ExternalGatewayFailed", message.clone());
         }
@@ -61,7 +60,7 @@ impl Underlay {
         done.is_ok()
     }
 
-    /// Nothing is written when it is so already.
+    /// Sets `ovn-is-interconn`.
     async fn interconnection(&self, on: bool) -> Result<(), NotYet> {
         let ids = BTreeMap::from([(INTERCONNECTION.to_owned(), on.to_string())]);
         self.change(|view| plan::set_root_external_ids(view, &ids)).await
@@ -91,8 +90,8 @@ impl Underlay {
             Some(holder) if is_provider_bridge(&view, &holder) => holder,
             Some(holder) if holder != own => {
                 return Err(not_yet(
-                    format!("interface {nic} is a port of bridge {holder}, which is somebody else's"),
-                    "name another interface in ConfigMap ovn-external-gw-config, or take it out of that bridge",
+                    format!("interface {nic} is a port of bridge {holder}, which is not managed by Weir"),
+                    "name another interface in ConfigMap ovn-external-gw-config, or remove it from that bridge",
                 ));
             }
             holder => {
@@ -110,21 +109,21 @@ impl Underlay {
         self.change(|view| plan::edit_root_external_ids(view, edit)).await
     }
 
-    /// The bridge with the NIC, whose addresses do not move.
+    /// Creates the bridge with the NIC, which must have no addresses.
     async fn own_bridge(&self, bridge: &str, nic: &str, attached: bool) -> Result<(), NotYet> {
         let view = self.parts.ovs.view();
         if is_provider_bridge(&view, bridge) || is_network(&view, &self.flags.external_gateway_switch) {
             return Err(not_yet(
                 format!("bridge {bridge} belongs to the provider network of that name"),
-                "rename the provider network, or let --external-gateway-switch name another switch",
+                "rename the provider network, or set --external-gateway-switch to another name",
             ));
         }
         let switch = self.flags.external_gateway_switch.as_str();
         let ours = is_marked(&view, bridge) || is_unmarked_but_ours(&view, switch, bridge);
         if view.bridge(bridge).is_some() && !ours {
             return Err(not_yet(
-                format!("bridge {bridge} was made by somebody else"),
-                "rename that bridge, or let --external-gateway-switch name another switch",
+                format!("bridge {bridge} is not managed by Weir"),
+                "rename that bridge, or set --external-gateway-switch to another name",
             ));
         }
         let Some(link) = self.link(nic).await? else {
@@ -136,7 +135,7 @@ impl Underlay {
         if !attached && !self.load(link.index).await?.addresses.is_empty() {
             return Err(not_yet(
                 format!("interface {nic} has addresses, which would be lost"),
-                "use an interface without addresses, or make a ProviderNetwork of it, which keeps them",
+                "use an interface without addresses, or create a ProviderNetwork for it, which preserves them",
             ));
         }
         if !link.up {
@@ -158,7 +157,7 @@ impl Underlay {
         };
         let port = PortSpec { bridge: bridge.to_owned(), name: nic.to_owned(), ..PortSpec::default() };
         self.change(|view| plan::ensure_bridge(view, &spec)).await?;
-        // The NIC of before.
+        // Remove the previous NIC.
         let others: Vec<String> = self.parts.ovs.view().port_names(bridge).into_iter().collect();
         for other in others {
             let kind = self.parts.ovs.view().interface(&other).map(|port| port.kind().to_owned());
@@ -169,12 +168,12 @@ impl Underlay {
         self.change(|view| plan::ensure_port(view, &port)).await
     }
 
-    /// The external gateway leaves this node: our bridge and our mapping.
+    /// Removes the external gateway's bridge and mapping.
     pub(super) async fn leave_gateway(&self, switch: &str, own: &str) -> Result<(), NotYet> {
         let view = self.parts.ovs.view();
         let list = view.root_external_id(BRIDGES).unwrap_or_default();
         let mapped = mappings::get(list, switch).map(str::to_owned);
-        // A provider network may have the switch's name.
+        // A provider network may have OVS's name.
         let ours = mapped.as_deref().filter(|_| !is_network(&view, switch)).is_some_and(|bridge| {
             is_marked(&view, bridge)
                 || is_unmarked_but_ours(&view, switch, bridge)

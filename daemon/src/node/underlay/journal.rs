@@ -1,6 +1,4 @@
-//! What a NIC carried before its bridge took it over: written into the switch's database before anything moves.
-//!
-//! In: what NIC and bridge carry now, what was recorded. Out: what the next pass must work by. Pure.
+//! The write-ahead journal of a NIC's addresses and routes, stored in the OVS database before any of them moves.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +14,7 @@ use crate::host::netlink::{Carried, ExactAddress, ExactRoute, protocol};
 use crate::node::init::NotYet;
 use crate::ovs::View;
 
-/// Begin of the keys of `Open_vSwitch:external_ids`.
+/// The prefix of journal keys in `Open_vSwitch:external_ids`.
 const KEY: &str = "weir-nic-";
 
 /// Addresses and routes.
@@ -28,28 +26,28 @@ pub struct Load {
     pub routes: Vec<ExactRoute>,
 }
 
-/// What is recorded of a network's NIC.
+/// The journal entry of one network's NIC.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Journal {
     /// The NIC's own name.
     pub nic: String,
     /// NIC and bridge swap names.
     pub exchange: bool,
-    /// The move has come to its end: what the NIC carries later is news.
+    /// The move is complete, so anything found on the NIC later is new configuration.
     pub moved: bool,
-    /// What it carries, by itself or by the bridge.
+    /// The addresses and routes that belong to the NIC, wherever they are now.
     pub load: Load,
-    /// What the bridge has still and is to lose: the host has configured the NIC anew.
+    /// What must still be removed from the bridge because the host reconfigured the NIC.
     #[serde(default, skip_serializing_if = "Load::is_empty")]
     pub stale: Load,
-    /// This process has found that the host configures the NIC anew, and has taken nothing off it: what comes meanwhile is
-    /// news as well. A process after this one does not know, and takes nothing for news.
+    /// This process saw the host reconfigure the NIC and has removed nothing from it yet, so further additions are
+    /// new configuration too. Not persisted: a restarted daemon cannot assume that.
     #[serde(skip)]
     pub renewing: bool,
-    /// The bridge lacks addresses that it is being given: nobody has taken these off.
+    /// Addresses are being added to the bridge, so missing ones were not removed externally.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub filling: bool,
-    /// What the NIC is; unknown in records of before.
+    /// The NIC's link type; absent in older entries.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub make: Option<Make>,
     /// Settings of the NIC before the move.
@@ -58,12 +56,12 @@ pub struct Journal {
     /// VLAN links that are ports of the bridge now, by id.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub vlans: BTreeMap<u16, SubInterface>,
-    /// The kernel's boot id ([`crate::host::sys::boot_id`]) when the host last gave the NIC addresses; empty in records of before.
+    /// The [boot ID](crate::host::sys::boot_id) when the host last configured the NIC; empty in older entries.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub boot: String,
 }
 
-/// Whether an address is one by itself, without a prefix that it is connected to.
+/// Whether an address is a /32 or /128.
 fn is_single(net: IpNet) -> bool {
     net.prefix_len() == net.max_prefix_len()
 }
@@ -78,7 +76,7 @@ impl Load {
         self.addresses.iter().any(|address| address.net() == net)
     }
 
-    /// Takes in what is not there yet.
+    /// Adds what `other` has and this lacks.
     pub fn add(&mut self, other: &Self) {
         for address in &other.addresses {
             if !self.has(address.net()) {
@@ -93,7 +91,7 @@ impl Load {
         self.routes.sort_by_key(ExactRoute::order);
     }
 
-    /// What of it another load lacks.
+    /// What this has and `other` lacks.
     pub fn beyond(&self, other: &Self) -> Self {
         Self {
             addresses: self.addresses.iter().filter(|address| !other.has(address.net())).cloned().collect(),
@@ -101,9 +99,9 @@ impl Load {
         }
     }
 
-    /// Leaves out single addresses that somebody has taken off the link which has the others: who added such a one beside
-    /// them (keepalived, kube-vip) takes it away again. A link without any other of the family has lost all, and gets all
-    /// back. The routes that speak of what is left out: they are the link's still.
+    /// Drops /32 and /128 addresses that were removed from `link`, as keepalived and kube-vip do with their VIPs. If
+    /// the link has no recorded address of the family left, it lost everything and nothing is dropped. Returns the
+    /// dropped addresses' routes, which the link may still have.
     #[must_use]
     pub(super) fn give_up(&mut self, link: &Self) -> Self {
         let mut left = Self::default();
@@ -135,15 +133,16 @@ impl Load {
         }
     }
 
-    /// Nothing.
+    /// Whether there are no addresses and no routes.
     pub fn is_empty(&self) -> bool {
         self.addresses.is_empty() && self.routes.is_empty()
     }
 
-    /// The load after the host has configured the NIC anew. Of a family of which the NIC has new addresses its word counts;
-    /// routes that still fit stay, since they may be on their way. A part of the old ones is no news: a process that died
-    /// while it gave or took them leaves that. Single addresses (/32, /128) come beside the others: whoever adds such a
-    /// one to the NIC (keepalived, kube-vip) has not configured it anew.
+    /// The configuration after the host has reconfigured the NIC.
+    ///
+    /// New addresses replace the old ones of their family; routes that still fit are kept, as the host may not have
+    /// added them yet. A subset of the old addresses is not a reconfiguration, since a crash during a move leaves
+    /// that. Nor are /32 and /128 addresses (keepalived, kube-vip), which are added to the others.
     pub(super) fn renewed(&self, nic: &Self) -> Self {
         let mut load = Self::default();
         for ipv6 in [false, true] {
@@ -176,34 +175,34 @@ impl Journal {
         format!("{KEY}{network}")
     }
 
-    /// What is recorded of a network.
+    /// Reads a network's entry.
     ///
     /// # Errors
-    /// When somebody has changed it to something unreadable.
+    /// If the entry cannot be parsed.
     pub fn read(view: &View, network: &str) -> Result<Option<Self>, NotYet> {
         Self::read_at(view, &Self::key(network))
     }
 
-    /// What is recorded under a key.
+    /// Reads the entry under `key`.
     ///
     /// # Errors
-    /// When somebody has changed it to something unreadable.
+    /// If the entry cannot be parsed.
     pub fn read_at(view: &View, key: &str) -> Result<Option<Self>, NotYet> {
         let Some(text) = view.root_external_id(key) else { return Ok(None) };
         serde_json::from_str(text).map(Some).map_err(|error| {
             not_yet(
-                format!("Open_vSwitch external_ids:{key} can't be read: {error}"),
-                "remove the key when the NIC has its addresses; else put it right",
+                format!("failed to parse Open_vSwitch external_ids:{key}: {error}"),
+                "remove the key if the NIC has its addresses; otherwise correct it",
             )
         })
     }
 
-    /// Networks of which something is recorded.
+    /// The networks that have an entry.
     pub fn networks(view: &View) -> Vec<String> {
         view.root_external_ids().filter_map(|(key, _)| key.strip_prefix(KEY)).map(str::to_owned).collect()
     }
 
-    /// The part of the wish that says how NIC and bridge are named.
+    /// The names of NIC and bridge, as a desired state.
     pub(super) fn wish(&self, network: &str) -> Wish {
         Wish {
             network: network.to_owned(),
@@ -226,16 +225,16 @@ impl Journal {
     /// # Errors
     /// Never for what [`Journal::read`] gave.
     pub fn text(&self) -> Result<String, NotYet> {
-        serde_json::to_string(self).map_err(|error| not_yet(format!("the record of a NIC: {error}"), ""))
+        serde_json::to_string(self).map_err(|error| not_yet(format!("failed to serialize the NIC journal: {error}"), ""))
     }
 
-    /// Whether the host has configured the NIC since it booted, which the record does not know of: what the NIC carries
-    /// is all that it is to carry. A NIC that has nothing yet may get it later.
+    /// Whether the entry predates this boot and the host has configured the NIC since, so that the NIC's state
+    /// replaces it. A NIC without addresses may still get them later.
     pub fn is_of_before(&self, nic: &Load, boot: &str) -> bool {
         !nic.addresses.is_empty() && !self.boot.is_empty() && !boot.is_empty() && self.boot != boot
     }
 
-    /// Of a NIC of which nothing is recorded. `boot` is the [`crate::host::sys::boot_id`] of now.
+    /// The first entry for a NIC. `boot` is the current boot ID.
     pub fn first(wish: &Wish, nic: Load, settings: Settings, boot: &str) -> Self {
         Self {
             nic: wish.nic.clone(),
@@ -247,18 +246,18 @@ impl Journal {
         }
     }
 
-    /// What it is to carry, in view of what the bridge's interface, which is alive, has of it.
+    /// Drops the VIPs that were removed from the running bridge interface.
     #[must_use]
     pub fn without_given_up(mut self, bridge: &Load) -> Self {
-        // Before the move has come to its end, and while the bridge gets what it lacks, the agent itself may have died.
+        // During a move or a refill, missing addresses may be due to a crash instead.
         if self.moved && !self.filling {
             self.stale.add(&self.load.give_up(bridge));
         }
         self
     }
 
-    /// What goes home with the NIC: also what was added to the bridge by hand, and nothing that the host has given up.
-    /// `bridge` is what the bridge's interface carries, if there is one, and whether it is alive.
+    /// The entry for restoring the NIC: it includes manual additions to the bridge and omits what the host has
+    /// dropped. `bridge` is the bridge interface's state, if it exists, and whether it is running.
     #[must_use]
     pub fn going_home(mut self, nic: &Load, bridge: Option<(&Load, bool)>, boot: &str) -> Self {
         if let Some((bridge, true)) = bridge {
@@ -272,7 +271,7 @@ impl Journal {
         self
     }
 
-    /// What the next pass must work by. `boot` is the [`crate::host::sys::boot_id`] of now.
+    /// Merges the NIC's current state into the entry. `boot` is the current boot ID.
     #[must_use]
     pub fn next(mut self, nic: &Load, boot: &str) -> Self {
         let of_before = self.is_of_before(nic, boot);
@@ -280,7 +279,7 @@ impl Journal {
             boot.clone_into(&mut self.boot);
         }
         if !of_before && !self.moved && !self.renewing {
-            // Some may be on either side still: the record has all.
+            // A move is in progress and the state is split between both links, so keep everything.
             self.load.add(nic);
             self.stale = self.stale.beyond(&self.load);
             return self;
@@ -290,7 +289,7 @@ impl Journal {
         self.stale = self.stale.beyond(&load);
         self.load = load;
         if !nic.is_empty() {
-            // What the NIC lacks from now on, a process that died may have taken off.
+            // From now on, what the NIC lacks may have been removed by an interrupted move.
             self.moved = false;
             self.renewing = true;
         }

@@ -55,13 +55,13 @@ fn a_quiet_nic_or_a_reboot_changes_nothing() {
     {
         let journal = moved(all.clone()).next(&nic, boot);
         assert_eq!((&journal.load, journal.stale.is_empty()), (&all, true));
-        // A NIC that has said nothing since the boot will.
+        // A NIC without addresses after a boot may still get them.
         assert_eq!(journal.boot, if nic.is_empty() { BOOT } else { boot });
     }
 }
 
 #[test]
-fn what_the_hosts_configuration_has_lost_is_gone_after_a_reboot() {
+fn a_reboot_drops_what_the_host_no_longer_configures() {
     let all = load(&["10.9.0.11/24", "fd09::11/64"], HOME);
     let nic = load(&["fd09::11/64"], &[("::/0", Some("fd09::1"), STATIC)]);
     let next = |journal: &Journal, nic: &Load, boot: &str| journal.clone().next(nic, boot);
@@ -79,18 +79,18 @@ fn what_the_hosts_configuration_has_lost_is_gone_after_a_reboot() {
             (vec!["fd09::11/64".into()], vec!["::/0".into()])
         );
         assert_eq!(nets(&later.stale), ["10.9.0.11/24"]);
-        // From then on each family counts by itself again.
+        // Afterwards each family is again handled separately.
         let four = next(&later, &load(&["10.9.0.99/24"], &[]), "later");
         let both: std::collections::BTreeSet<_> = nets(&four.load).into_iter().collect();
         assert_eq!(both, ["10.9.0.99/24".to_owned(), "fd09::11/64".to_owned()].into());
     }
-    // A record of an agent that did not know of boots says nothing about them.
+    // An older entry has no boot ID.
     let unknown = next(&Journal { boot: String::new(), ..moved(all.clone()) }, &nic, BOOT);
     assert_eq!((unknown.load, unknown.boot.as_str()), (all, BOOT));
 }
 
 #[test]
-fn u46_what_the_host_configures_anew_replaces_its_family() {
+fn new_addresses_replace_their_family() {
     let old = load(
         &["10.9.0.11/24", "10.9.1.11/24", "fd09::11/64"],
         &[
@@ -103,11 +103,11 @@ fn u46_what_the_host_configures_anew_replaces_its_family() {
     let nic = load(&["10.9.0.99/24"], &[("10.9.0.0/24", None, protocol::KERNEL)]);
     let journal = moved(old).next(&nic, BOOT);
     assert_eq!(nets(&journal.load), ["10.9.0.99/24", "fd09::11/64"]);
-    // The default route still fits; the others hung on what is gone.
+    // The default route still fits; the others depended on the old address.
     assert_eq!(destinations(&journal.load), ["10.9.0.0/24", "0.0.0.0/0", "::/0"]);
     assert_eq!(nets(&journal.stale), ["10.9.0.11/24", "10.9.1.11/24"]);
     assert_eq!(destinations(&journal.stale), ["10.9.1.0/24", "10.5.0.0/16"]);
-    // Until the bridge has lost them, another pass keeps them in mind.
+    // They stay in `stale` until the bridge has lost them.
     let again = journal.clone().next(&Load::default(), BOOT);
     assert_eq!(again.stale, journal.stale);
 }
@@ -121,10 +121,10 @@ fn a_route_that_is_added_to_the_nic_moves_too() {
     assert_eq!(nets(&journal.load), ["10.9.0.11/24"]);
 }
 
-/// A boot has given the NIC what the record says; the agent dies with the NIC half emptied, or half filled for a switch that
-/// is gone.
+/// After a boot the NIC matches the entry; the daemon crashes with it half emptied, or half refilled while OVS is
+/// down.
 #[test]
-fn a_part_of_what_is_recorded_is_no_news() {
+fn a_subset_of_the_journal_is_not_a_reconfiguration() {
     let all = load(&["10.9.0.11/24", "10.9.0.12/24", "fd09::11/64", "fd09::12/64"], HOME);
     let part = load(&["10.9.0.12/24", "fd09::11/64"], &[]);
     for before in [moved(all.clone()), moved(all.clone()).next(&all, BOOT)] {
@@ -133,31 +133,31 @@ fn a_part_of_what_is_recorded_is_no_news() {
     }
 }
 
-/// The host configures the NIC anew; the agent dies with the NIC half emptied, and its successor reads the record.
+/// The host reconfigures the NIC, the daemon crashes with it half emptied, and the next one reads the entry.
 #[test]
-fn a_death_after_a_renewal_loses_nothing_and_keeps_what_is_to_go_in_mind() {
+fn a_crash_after_a_reconfiguration_loses_nothing() {
     let read = |journal: &Journal| serde_json::from_str::<Journal>(&journal.text().unwrap()).unwrap();
     let both = load(&["10.9.0.98/24", "10.9.0.99/24"], &[]);
     let renewed = moved(load(&["10.9.0.11/24"], &[])).next(&both, BOOT);
     let again = read(&renewed).next(&load(&["10.9.0.99/24"], &[]), BOOT);
     assert_eq!((nets(&again.load), nets(&again.stale)), (nets(&both), vec!["10.9.0.11/24".into()]));
-    // What was to go is wanted again.
+    // A stale address is configured again.
     let back = read(&renewed).next(&load(&["10.9.0.11/24"], &[]), BOOT);
     assert_eq!(nets(&back.load), ["10.9.0.98/24", "10.9.0.99/24", "10.9.0.11/24"]);
     assert!(back.stale.is_empty());
-    // The process that found it goes on listening to the host.
+    // The process that saw the reconfiguration accepts further changes.
     let more = renewed.clone().next(&load(&["10.9.0.98/24", "10.9.0.97/24"], &[]), BOOT);
     assert_eq!(nets(&more.load), ["10.9.0.98/24", "10.9.0.97/24"]);
 }
 
 #[test]
-fn a_single_address_comes_beside_the_others() {
+fn a_host_address_is_added_to_the_others() {
     let all = load(&["10.9.0.11/24", "fd09::11/64"], HOME);
     let vips = load(&["10.9.0.100/32", "fd09::100/128"], &[]);
     let journal = moved(all.clone()).next(&vips, BOOT);
     assert_eq!(nets(&journal.load), ["10.9.0.11/24", "10.9.0.100/32", "fd09::11/64", "fd09::100/128"]);
     assert_eq!((&journal.load.routes, journal.stale.is_empty()), (&all.routes, true));
-    // With others, it is a part of the whole.
+    // Together with other new addresses it is part of a reconfiguration.
     let whole = load(&["10.9.0.99/24", "10.9.0.101/32"], &[]);
     assert_eq!(nets(&journal.next(&whole, BOOT).load.family(false)), ["10.9.0.99/24", "10.9.0.101/32"]);
 }

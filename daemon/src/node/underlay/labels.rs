@@ -1,5 +1,4 @@
-//! What the node says about its provider networks: labels, events, an annotation of the agent's pod (node contract §3.5
-//! step 11).
+//! Reports the state of provider networks as node labels, events and an annotation on the daemon's pod.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,16 +9,16 @@ use super::run::Underlay;
 use crate::kube::{EventType, ObjectRef, annotate_pod, label_node};
 use crate::node::init::NotYet;
 
-/// How it stands with a network.
+/// The state of a provider network on this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum State {
     /// It works here.
     Ready(Ready),
-    /// It should, and does not.
+    /// Its setup failed.
     Failed(NotYet),
-    /// The node is no member.
+    /// The node is not a member.
     Excluded,
-    /// There is no such network any more.
+    /// The network was deleted.
     Gone,
 }
 
@@ -30,7 +29,7 @@ fn key(network: &str, name: &str) -> String {
     crds::keys::provider_network_key(network, name)
 }
 
-/// The labels that say how a network stands; `None` for those that must not be there.
+/// The node labels for a state; `None` removes a label.
 pub(super) fn labels(network: &str, state: &State) -> BTreeMap<String, Option<String>> {
     let mut wanted: BTreeMap<String, Option<String>> =
         NAMES.iter().map(|name| (key(network, name), None)).collect();
@@ -52,14 +51,14 @@ pub(super) fn labels(network: &str, state: &State) -> BTreeMap<String, Option<St
     wanted
 }
 
-/// Networks that labels speak of.
+/// The networks that appear in `labels`.
 pub(super) fn labelled(labels: &BTreeMap<String, String>) -> BTreeSet<String> {
     let network = |key: &String| Some(key.split_once(".provider-network.kubernetes.io/")?.0.to_owned());
     labels.keys().filter_map(network).collect()
 }
 
 impl Underlay {
-    /// Tells everybody; whether it could be done.
+    /// Publishes all states and returns whether the labels were written.
     pub(super) async fn tell(&mut self, states: &BTreeMap<String, State>) -> bool {
         let own = self.parts.cluster.own_node.get();
         let Some(node) = own.objects.values().next() else { return true };
@@ -77,7 +76,7 @@ impl Underlay {
             && let Some(client) = &self.parts.client
             && let Err(error) = label_node(client, &self.parts.node, &changes).await
         {
-            tracing::warn!(error = %error, "labels of provider networks can't be written; trying again");
+            tracing::warn!(error = %error, "failed to write provider network labels; retrying");
             well = false;
         }
         for (network, state) in states {
@@ -90,7 +89,7 @@ impl Underlay {
         well
     }
 
-    /// A network's state; that it works is an event when the labels change, so that a restart of the agent repeats none.
+    /// Reports one network's state. Success is an event only if the labels changed, so a restart repeats none.
     async fn tell_one(&self, network: &str, state: &State, changed: bool) {
         let uid =
             self.parts.cluster.provider_networks.object(&network.into()).map(|object| object.uid.clone());
@@ -103,7 +102,7 @@ impl Underlay {
         };
         let message = match state {
             State::Ready(ready) => {
-                tracing::info!(network, nic = ready.interface, mtu = ready.mtu, "the provider network works");
+                tracing::info!(network, nic = ready.interface, mtu = ready.mtu, "provider network is ready");
                 if changed {
                     let message =
                         format!("node {}: interface {} is bridged", self.parts.node, ready.interface);
@@ -116,7 +115,7 @@ impl Underlay {
                     "" => reason.reason.clone(),
                     remedy => format!("{} ({remedy})", reason.reason),
                 };
-                tracing::warn!(network, why, "the provider network does not work");
+                tracing::warn!(network, why, "provider network setup failed");
                 let message = format!("node {}: {why}", self.parts.node);
                 self.parts.recorder.record(object, EventType::Warning, "InitOVSBridgeFailed", message);
                 Some(why)
@@ -136,7 +135,7 @@ impl Underlay {
         self.annotate(network, message).await;
     }
 
-    /// The controller copies the error of a node from the annotation of the agent's pod there.
+    /// Puts the error on the daemon's pod, from which the controller copies it to the status.
     async fn annotate(&self, network: &str, message: Option<String>) {
         let env = &self.flags.env;
         let (Some(client), Some(pod), Some(namespace)) =
@@ -146,7 +145,7 @@ impl Underlay {
         };
         let change = BTreeMap::from([(key(network, "err_mesg"), message)]);
         if let Err(error) = annotate_pod(client, namespace, pod, &change).await {
-            tracing::debug!(error = %error, "the error could not be put on the agent's pod");
+            tracing::debug!(error = %error, "failed to annotate the daemon's pod with the error");
         }
     }
 }
@@ -163,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn k_102_labels_say_how_a_network_stands() {
+    fn labels_reflect_the_network_state() {
         let pair = |key: &str, value: &str| (key.to_owned(), value.to_owned());
         let ready = State::Ready(Ready { interface: "eth1".into(), mtu: 9000, vlan_interfaces: false });
         assert_eq!(said(&ready), [pair("interface", "eth1"), pair("mtu", "9000"), pair("ready", "true")]);

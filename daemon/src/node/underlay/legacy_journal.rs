@@ -1,4 +1,4 @@
-//! What agents of before recorded of the tunnel NIC: external ids of its bridge. Only read.
+//! Reads the tunnel NIC journal of older versions, stored in the bridge's external IDs.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;

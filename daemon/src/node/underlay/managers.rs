@@ -1,9 +1,8 @@
-//! NetworkManager must leave a NIC alone that is in a bridge of ours: it would take the addresses off it again, or set
-//! it down (node contract §3.6).
+//! Makes NetworkManager release a NIC that is in a managed bridge; otherwise it would reconfigure the NIC or set it
+//! down.
 //!
-//! In: the system bus (`DBUS_SYSTEM_BUS_ADDRESS`, the host's in the pod). Out: the property `Managed` of one device.
-//! Without a bus, or without NetworkManager on it, nothing is done; nobody is started. Addresses that it configures
-//! later come as events of the kernel, whoever configures them, so its signals are not needed.
+//! Only the device's `Managed` property is set, through the system bus (`DBUS_SYSTEM_BUS_ADDRESS`). Without a bus or
+//! a running NetworkManager nothing happens. Its signals are not needed, as address changes arrive through netlink.
 
 use std::time::Duration;
 
@@ -27,23 +26,23 @@ const PATIENCE: Duration = Duration::from_millis(200);
 /// How long a change may take.
 const CHANGE: Duration = Duration::from_secs(5);
 
-/// Those who configure NICs.
+/// A client of the host's network manager.
 #[derive(Clone, Debug, Default)]
 pub struct Managers {
     /// A bus to use instead of the system's (tests).
     bus: Option<Connection>,
-    /// There is none.
+    /// Disabled.
     off: bool,
 }
 
 fn failed(error: &zbus::Error) -> NotYet {
     not_yet(
         format!("NetworkManager: {error}"),
-        "let it leave the interface alone (unmanaged-devices in NetworkManager.conf)",
+        "mark the interface as unmanaged (unmanaged-devices in NetworkManager.conf)",
     )
 }
 
-/// Versions that can't give up a device, or would take its DNS servers out of resolv.conf with it.
+/// Whether this version can release a device. Before 1.6 it cannot, and 1.18 would drop the device's DNS servers.
 fn version_allows(version: &str, has_dns: bool) -> bool {
     let mut numbers = version.split('.').map(|part| part.parse::<u32>().unwrap_or_default());
     match (numbers.next(), numbers.next()) {
@@ -55,12 +54,12 @@ fn version_allows(version: &str, has_dns: bool) -> bool {
 }
 
 impl Managers {
-    /// Nobody configures NICs.
+    /// A client that does nothing.
     pub fn none() -> Self {
         Self { bus: None, off: true }
     }
 
-    /// By a bus that is connected already.
+    /// Uses an existing bus connection.
     pub fn on(bus: Connection) -> Self {
         Self { bus: Some(bus), off: false }
     }
@@ -88,7 +87,7 @@ impl Managers {
         tokio::time::timeout(PATIENCE, look).await.ok().flatten()
     }
 
-    /// Whether NetworkManager manages a NIC and has to stop it. Errors count as no: then there is nothing to stop.
+    /// Whether NetworkManager manages a NIC and can release it. Errors count as no.
     pub(super) async fn manages(&self, nic: &str) -> bool {
         let Some(bus) = self.bus().await else { return false };
         let look = must_let_go(&bus, nic);
@@ -109,7 +108,7 @@ impl Managers {
         }
     }
 
-    /// Makes NetworkManager leave a NIC alone.
+    /// Marks a NIC as unmanaged.
     pub(super) async fn release(&self, nic: &str) -> Result<(), NotYet> {
         self.set(nic, false).await
     }
@@ -126,10 +125,10 @@ impl Managers {
             device.set_property("Managed", managed).await?;
             Ok::<(), zbus::Error>(())
         };
-        tracing::info!(nic, managed, "tells NetworkManager");
+        tracing::info!(nic, managed, "setting NetworkManager's Managed property");
         match tokio::time::timeout(CHANGE, change).await {
             Ok(result) => result.map_err(|error| failed(&error))?,
-            Err(_) => return Err(not_yet("NetworkManager does not answer", "look at its log")),
+            Err(_) => return Err(not_yet("NetworkManager does not answer", "check its log")),
         }
         crate::base::failpoint::done("tell NetworkManager").await;
         Ok(())
@@ -140,7 +139,7 @@ async fn device(bus: &Connection, nic: &str) -> zbus::Result<OwnedObjectPath> {
     zbus::Proxy::new(bus, SERVICE, ROOT, SERVICE).await?.call("GetDeviceByIpIface", &(nic,)).await
 }
 
-/// Ok when a NIC is managed and may be released; else why not.
+/// `Ok` if a NIC is managed and can be released, else the reason why not.
 async fn must_let_go(bus: &Connection, nic: &str) -> zbus::Result<Result<(), &'static str>> {
     let manager = zbus::Proxy::new(bus, SERVICE, ROOT, SERVICE).await?;
     let path = device(bus, nic).await?;
@@ -149,7 +148,7 @@ async fn must_let_go(bus: &Connection, nic: &str) -> zbus::Result<Result<(), &'s
         return Ok(Err("it is unmanaged already"));
     }
     if device.get_property::<u32>("DeviceType").await? == TYPE_TEAM {
-        return Ok(Err("a team without its manager goes down"));
+        return Ok(Err("an unmanaged team device would go down"));
     }
     let version: String = manager.get_property("Version").await?;
     let config: OwnedObjectPath = device.get_property("Ip4Config").await?;
@@ -161,7 +160,7 @@ async fn must_let_go(bus: &Connection, nic: &str) -> zbus::Result<Result<(), &'s
         }
     };
     if !version_allows(&version, has_dns) {
-        return Ok(Err("this version can't let go of it without harm"));
+        return Ok(Err("this version cannot release it safely"));
     }
     let devices: Vec<OwnedObjectPath> = manager.get_property("Devices").await?;
     for child in devices {

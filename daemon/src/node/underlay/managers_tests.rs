@@ -4,7 +4,7 @@ use super::*;
 use tokio::net::UnixStream;
 use zbus::zvariant::ObjectPath;
 
-/// What a fake device says.
+/// The properties of a fake device.
 #[derive(Clone, Copy)]
 struct Fake {
     kind: u32,
@@ -106,7 +106,7 @@ impl Config {
     }
 }
 
-/// NetworkManager at the other end of a socket; the end that serves lives as long as the value.
+/// A fake NetworkManager on a socket pair, which serves until dropped.
 async fn network_manager(
     version: &'static str,
     runs: bool,
@@ -149,7 +149,7 @@ async fn a_managed_nic_is_released_and_handed_back() {
 }
 
 #[tokio::test]
-async fn u46_what_would_go_down_stays_managed() {
+async fn devices_that_would_go_down_stay_managed() {
     let managed_vlan = Fake { kind: TYPE_VLAN, parent: true, ..NIC };
     for (what, version, devices, released) in [
         ("a team", "1.42.4", vec![Fake { kind: TYPE_TEAM, ..NIC }], false),

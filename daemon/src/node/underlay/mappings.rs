@@ -1,6 +1,6 @@
-//! `ovn-bridge-mappings` and `ovn-chassis-mac-mappings`: lists `name:value,…` that others write too. Pure.
+//! Edits `ovn-bridge-mappings` and `ovn-chassis-mac-mappings`, `name:value,…` lists that others write too.
 //!
-//! They are edited as sets of names: what is not ours stays byte for byte, in its place.
+//! Other entries are preserved byte for byte and in place.
 
 /// Key of `Open_vSwitch:external_ids`: which bridge a network is reached by.
 pub const BRIDGES: &str = "ovn-bridge-mappings";
@@ -53,7 +53,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn k_190_k_191_others_entries_stay_byte_for_byte() {
+    fn other_entries_are_preserved() {
         let list = "physnet1:br-ex, a:br-a,external:br-external,junk";
         assert_eq!(with(list, "net1", "br-net1"), format!("{list},net1:br-net1"));
         assert_eq!(with(list, "external", "br-external"), list);
@@ -66,14 +66,14 @@ mod tests {
     }
 
     #[test]
-    fn a_name_that_is_there_twice_is_there_once() {
+    fn duplicate_names_are_merged() {
         assert_eq!(with("a:x,b:y,a:z", "a", "q"), "a:q,b:y");
     }
 
     proptest! {
-        /// Adding and taking away again is nothing; of other entries nothing is ever lost.
+        /// Adding and removing an entry restores the list, and other entries are never lost.
         #[test]
-        fn k_190_a_list_is_edited_as_a_set(
+        fn a_list_is_edited_as_a_set(
             entries in proptest::collection::btree_map("[a-d]{1,2}", "br-[a-z]{1,3}", 0..5),
             value in "br-[0-9]{1,3}",
         ) {

@@ -1,4 +1,4 @@
-//! Whether this node is a member of a provider network, and with which NIC (node contract §3.5). Pure.
+//! Decides whether this node is a member of a provider network, and with which NIC.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use super::not_yet;
 /// Longest name of a link.
 const LINK_NAME: usize = 15;
 
-/// What a member node has to have.
+/// The desired state of a provider network on a member node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Wish {
     /// ProviderNetwork.
@@ -23,9 +23,9 @@ pub struct Wish {
     pub exchange: bool,
     /// VLANs that the NIC carries; untagged packets are VLAN 0.
     pub trunks: BTreeSet<u16>,
-    /// VLAN links that go on working.
+    /// VLAN links to keep working.
     pub vlan_interfaces: Vec<String>,
-    /// All VLAN links named after the NIC go on working.
+    /// Keep all VLAN links named after the NIC working.
     pub preserve_vlans: bool,
     /// Make the NIC if it is named as a VLAN and missing.
     pub auto_create: bool,
@@ -50,11 +50,11 @@ pub enum Membership {
     Member(Wish),
     /// It does not.
     Excluded,
-    /// The object can't be carried out.
+    /// The ProviderNetwork is invalid for this node.
     Wrong(NotYet),
 }
 
-/// Decides. With a selector only that counts, else the list of excluded nodes.
+/// Decides membership by `nodeSelector` if set, else by `excludeNodes`.
 pub fn membership(
     network: &ProviderNetworkFacts,
     vlans: &BTreeMap<Arc<str>, Arc<VlanFacts>>,
@@ -74,13 +74,13 @@ pub fn membership(
     if bridge.len() > LINK_NAME {
         return Membership::Wrong(not_yet(
             format!("bridge {bridge} would have a name of more than {LINK_NAME} characters"),
-            "make the network anew with a name of at most 12 characters",
+            "recreate the network with a name of at most 12 characters",
         ));
     }
     let wrong = |character: char| character == '/' || character.is_whitespace();
     if nic.is_empty() || nic.len() > LINK_NAME || nic.contains(wrong) || nic == bridge {
         return Membership::Wrong(not_yet(
-            format!("{nic:?} can't be the NIC of provider network {}", network.name),
+            format!("{nic:?} is not a valid interface for provider network {}", network.name),
             "correct spec.defaultInterface or spec.customInterfaces of the ProviderNetwork",
         ));
     }
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn k_091_k_092_nodes_have_their_nic_or_none() {
+    fn nodes_get_their_nic_or_are_excluded() {
         let network = net1();
         assert_eq!(nic(&network, "node1", &[]).as_deref(), Some("enp1s0"));
         assert_eq!(nic(&network, "node2", &[]), None);
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn k_094_a_name_of_thirteen_characters_is_refused() {
+    fn a_name_of_thirteen_characters_is_rejected() {
         for (name, nic, word) in [
             ("a-provider-13", "eth0", "12 characters"),
             ("net1", "", "defaultInterface"),

@@ -1,26 +1,16 @@
-//! The node's share of underlay networks (node contract §3.5, §3.6, §4.6, §4.7).
+//! Provider networks on this node: an OVS bridge per network with the NIC attached.
 //!
-//! ```text
-//! ProviderNetworks, Vlans, this node ─▶ member (who, which NIC) ─▶ network (bridge, NIC moved in), home (and out)
-//! links of the host ──────────────────▶ nic (which of them it is)
-//! NIC, bridge: addresses, routes ─────▶ journal (what moves) ────▶ mappings, labels, events
-//! the record, without an API server ──▶ resume (a move that was cut short)
-//! Subnets (u2o) ──────────────────────▶ fdb (static MAC entries)
-//! ConfigMap, labels of this node ─────▶ gateway (external gateway's bridge, interconnection)
-//! the tunnel NIC of the userspace datapath ─▶ tunnel (for the node's loop: the same steps, another key)
-//! ```
+//! That NIC may be the node's only one, with its IP and default route. Therefore:
 //!
-//! A NIC that becomes a port of a bridge may be the node's only one, with its address and default route. Hence:
+//! 1. Its addresses and routes are journalled in the OVS database (`weir-nic-<network>`) before anything moves, and
+//!    the entry stays until the NIC has them all back.
+//! 2. The bridge gets each address before the NIC loses it, and new routes are appended before the old ones are
+//!    deleted.
+//! 3. Every pass continues from the observed state. A crash after any step, an OVS restart (which recreates the
+//!    bridge interface without addresses) and a reboot (which gives the NIC its addresses back) all converge.
 //!
-//! 1. what the NIC carries is written into the switch's database (key `weir-nic-<network>`) before anything moves, and
-//!    stays there until the NIC has all of it back;
-//! 2. the bridge has every address before the NIC loses it, and routes are appended behind the old ones before those go;
-//! 3. every pass looks at what is there and goes on from that, so a death of the agent after any step, a restart of the
-//!    switch (which makes the bridge's interface anew, without addresses) and a reboot (which gives the NIC its
-//!    addresses back) all end in the same state.
-//!
-//! Nothing here ends the process or keeps pods of other networks waiting: what is missing is a label that is not there,
-//! an event, an annotation; and the pass is repeated when a link, an address or an object changes.
+//! A failure neither ends the process nor delays pods of other networks. It is reported through labels, an event and
+//! an annotation, and retried.
 
 pub mod fdb;
 pub mod gateway;
@@ -47,7 +37,7 @@ pub use tunnel::tunnel_is_recorded;
 
 use crate::node::init::NotYet;
 
-/// The name of the step in reasons.
+/// The step name in errors.
 const STEP: &str = "underlay";
 
 fn not_yet(reason: impl Into<String>, remedy: impl Into<String>) -> NotYet {
@@ -55,9 +45,9 @@ fn not_yet(reason: impl Into<String>, remedy: impl Into<String>) -> NotYet {
 }
 
 fn ovs_failed(error: &crate::ovs::OvsError) -> NotYet {
-    not_yet(error.to_string(), "look at ovs-vswitchd's and ovsdb-server's logs")
+    not_yet(error.to_string(), "check the ovs-vswitchd and ovsdb-server logs")
 }
 
 fn host_failed(error: &crate::host::netlink::Error) -> NotYet {
-    not_yet(error.to_string(), "the agent needs CAP_NET_ADMIN in the host's namespace")
+    not_yet(error.to_string(), "the daemon needs CAP_NET_ADMIN in the host's namespace")
 }

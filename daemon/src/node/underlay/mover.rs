@@ -1,4 +1,4 @@
-//! Carries addresses and routes from one link to another, and waits for what the switch makes of the database.
+//! Moves addresses and routes between links, and waits for ovs-vswitchd.
 
 use std::time::Duration;
 
@@ -10,25 +10,25 @@ use crate::host::sys::boot_id;
 use crate::node::init::NotYet;
 use crate::ovs::plan;
 
-/// How long ovs-vswitchd may take to make an interface, or to let go of one.
+/// How long ovs-vswitchd may take to create or release an interface.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// So many times a NIC is read again that somebody is configuring while it is emptied.
+/// How often to reread a NIC that is being configured while it is emptied.
 const MEANWHILE: usize = 5;
-/// Who configures a NIC is done when nothing has come for this long.
+/// The quiet period after which an external configuration counts as complete.
 const LULL: Duration = Duration::from_secs(2);
-/// Pause before a look at the kernel; the switch makes a link in milliseconds.
+/// The polling interval; ovs-vswitchd creates a link in milliseconds.
 const LOOK: Duration = Duration::from_millis(10);
 
 impl Underlay {
-    /// What a link carries now.
+    /// The current addresses and routes of a link.
     pub(super) async fn load(&self, link: u32) -> Result<Load, NotYet> {
         let carried = self.parts.host.netlink.carried().await.map_err(|error| host_failed(&error))?;
         Ok(Load::of(&carried, link))
     }
 
-    /// Puts addresses and routes on a link that it does not have yet; says what. A route that the kernel refuses, because
-    /// what it speaks of is gone (its source, another of its hops), keeps no other one away: it is told once, and tried
-    /// again by the next pass. Those routes.
+    /// Adds the missing addresses and routes to a link. Returns the routes that the kernel rejected because their
+    /// source or another hop is gone; they are logged once, do not block the others and are retried in the next
+    /// pass.
     pub(super) async fn place(
         &self,
         link: &Link,
@@ -40,27 +40,27 @@ impl Underlay {
         // The kernel puts the newest IPv6 address first.
         let (v4, v6) = (missing.family(false).addresses, missing.family(true).addresses);
         for address in v4.iter().chain(v6.iter().rev()) {
-            tracing::info!(%address, link = link.name, "gives a link its address");
+            tracing::info!(%address, link = link.name, "adding an address");
             host.place_address(link.index, address, placed).await.map_err(|error| host_failed(&error))?;
         }
         if load.routes.is_empty() {
             return Ok(Vec::new());
         }
         let carried = host.carried().await.map_err(|error| host_failed(&error))?;
-        // Some came with the addresses.
+        // The kernel added some along with the addresses.
         let mut left = missing.beyond(&Load::of(&carried, link.index)).routes;
         let refused = loop {
             let mut refused = Vec::new();
             for route in &left {
                 match host.place_route(link.index, route, &carried).await {
-                    Ok(()) => tracing::info!(%route, link = link.name, "gives a link its route"),
+                    Ok(()) => tracing::info!(%route, link = link.name, "adding a route"),
                     Err(error) if self.is_refused(link, &error).await? => {
                         refused.push((route.clone(), error.to_string()));
                     }
                     Err(error) => return Err(host_failed(&error)),
                 }
             }
-            // One may lead to another one's gateway.
+            // Repeat, as one route may make another's gateway reachable.
             if refused.is_empty() || refused.len() == left.len() {
                 break refused;
             }
@@ -68,12 +68,12 @@ impl Underlay {
         };
         let (refused, reasons): (Vec<_>, Vec<_>) = refused.into_iter().unzip();
         for reason in self.lines.news(&link.name, reasons) {
-            tracing::warn!(link = link.name, reason, "the kernel refuses a route; it stays recorded");
+            tracing::warn!(link = link.name, reason, "the kernel rejected a route; keeping it in the journal");
         }
         Ok(refused)
     }
 
-    /// Whether a route could not be placed for its own sake. A link that is down itself takes no route at all.
+    /// Whether the error is specific to the route, rather than caused by the link being down.
     async fn is_refused(&self, link: &Link, error: &crate::host::netlink::Error) -> Result<bool, NotYet> {
         match error.errno() {
             Some(libc::EINVAL | libc::ENETUNREACH | libc::EHOSTUNREACH) => Ok(true),
@@ -85,7 +85,7 @@ impl Underlay {
         }
     }
 
-    /// Takes addresses and routes off a link: routes first, addresses from the last to the first.
+    /// Removes routes, then addresses, in reverse order.
     pub(super) async fn take(&self, link: &Link, load: &Load) -> Result<(), NotYet> {
         if load.is_empty() {
             return Ok(());
@@ -93,28 +93,28 @@ impl Underlay {
         let host = &self.parts.host.netlink;
         let carried = host.carried().await.map_err(|error| host_failed(&error))?;
         for route in load.routes.iter().rev() {
-            tracing::info!(%route, link = link.name, "takes a route off a link");
+            tracing::info!(%route, link = link.name, "removing a route");
             host.take_route(link.index, route, &carried).await.map_err(|error| host_failed(&error))?;
         }
-        // So that one that is put back by a successor is where it was.
+        // In this order, re-adding them after a crash restores their original order.
         let (v4, v6) = (load.family(false).addresses, load.family(true).addresses);
         for address in v4.iter().rev().chain(&v6) {
-            tracing::info!(%address, link = link.name, "takes an address off a link");
+            tracing::info!(%address, link = link.name, "removing an address");
             host.take_address(link.index, address).await.map_err(|error| host_failed(&error))?;
         }
         Ok(())
     }
 
-    /// A link that is about to carry another one's traffic learns its neighbours. A question for one that is asked in the
-    /// middle of the move may get lost, or lack a usable source address, and the kernel repeats it only after a second.
+    /// Copies the neighbour table to the link that takes over. A probe sent during the move can be lost or lack a
+    /// source address, and the kernel would retry only after a second.
     pub(super) async fn introduce(&self, from: &Link, to: &Link) {
         if let Err(error) = self.parts.host.netlink.copy_neighbours(from.index, to.index).await {
-            tracing::warn!(%error, link = to.name, "a link has to ask for its neighbours anew");
+            tracing::warn!(%error, link = to.name, "failed to copy neighbour entries");
         }
     }
 
-    /// Carries a load from a NIC to its bridge, with the NIC becoming a port (`attach`) in between. The NIC has it still
-    /// ([`Self::clear`]). The routes that the kernel refuses the bridge.
+    /// Copies addresses and routes from a NIC to its bridge, running `attach` in between. The NIC keeps them until
+    /// [`Self::clear`]. Returns the rejected routes.
     pub(super) async fn carry_over(
         &self,
         (nic, bridge): (&Link, &Link),
@@ -124,17 +124,17 @@ impl Underlay {
         if !self.load(nic.index).await?.is_empty() {
             self.introduce(nic, bridge).await;
         }
-        // IPv4 first: neighbours that ask the bridge get an answer as soon as it hears them. Of IPv6 the address alone,
-        // for the kernel would choose among two links with one prefix.
+        // Addresses first, so that the bridge answers ARP as soon as the NIC is attached. IPv6 prefix routes wait,
+        // or the kernel would choose between two links.
         let early = Load { routes: Vec::new(), ..load.clone() };
         self.place(bridge, &early, Placed::Elsewhere).await?;
         attach.await?;
-        // Behind the NIC's own, which then go.
+        // The routes are appended after the NIC's own.
         self.place(bridge, load, Placed::Elsewhere).await
     }
 
-    /// Takes off a NIC what its bridge has, all but the `refused` routes. What somebody has put on it meanwhile is recorded (under `key`) and carried
-    /// first: an address that no record knows would be lost, and the last address takes routes with it.
+    /// Removes from a NIC what its bridge now has, except the `refused` routes. Anything added meanwhile is
+    /// journalled under `key` and moved first, because it would otherwise be lost with the last address.
     pub(super) async fn clear(
         &self,
         key: &str,
@@ -152,25 +152,25 @@ impl Underlay {
             refused = self.place(bridge, &journal.load, Placed::Elsewhere).await?;
             left = self.load(nic.index).await?;
         }
-        // What comes from now on stays where it is until the next pass, which its event brings.
+        // Later additions stay on the NIC; their events trigger another pass.
         let mut staying = left.beyond(&journal.load);
         staying.routes.extend(refused);
         self.take(nic, &left.beyond(&staying)).await?;
-        // The kernel dropped what hung on the last address; nothing else is in the way now.
+        // The kernel dropped routes along with the NIC's last address; add any that are missing.
         self.place(bridge, &journal.load, Placed::Elsewhere).await.map(drop)
     }
 
-    /// Silences a NIC that has moved. Switching IPv6 off takes off what somebody has just put on, and who switches it on is
-    /// about to put something on: it is left alone until it is quiet.
+    /// Isolates a moved NIC from the host stack. Disabling IPv6 would drop addresses that are just being configured,
+    /// so that waits for a quiet period.
     pub(super) async fn silence(&self, nic: &Link, journal: &Journal) -> Result<(), NotYet> {
         let host = &self.parts.host;
-        // Where it is off now it is not touched: who switches it on a moment later would get no lull.
+        // If IPv6 is off now, do not write it: that could undo an enable that happens a moment later.
         let mut ipv6 = !journal.load.family(true).addresses.is_empty()
             && journal.settings.is_ipv6_on(host, &nic.name).await;
         if ipv6 && (journal.moved || journal.renewing) {
             tokio::time::sleep(LULL).await;
         }
-        // The event of what came meanwhile brings another pass.
+        // If addresses arrived meanwhile, their events trigger another pass.
         ipv6 = ipv6 && self.load(nic.index).await?.family(true).is_empty();
         let silenced = journal.settings.silence(host, &nic.name, ipv6).await;
         silenced.map_err(|error| not_yet(format!("settings of {}: {error}", nic.name), ""))
@@ -179,7 +179,7 @@ impl Underlay {
     /// A link by its name.
     pub(super) async fn link(&self, name: &str) -> Result<Option<Link>, NotYet> {
         let found = self.parts.host.netlink.link(name).await.map_err(|error| host_failed(&error))?;
-        // The kernel looks among second names too.
+        // The kernel also matches altnames.
         Ok(found.filter(|link| link.name == name))
     }
 
@@ -194,11 +194,11 @@ impl Underlay {
             }
         };
         tokio::time::timeout(PATIENCE, wait).await.unwrap_or_else(|_| {
-            Err(not_yet(format!("ovs-vswitchd has not made interface {name}"), "is ovs-vswitchd running?"))
+            Err(not_yet(format!("ovs-vswitchd has not created interface {name}"), "is ovs-vswitchd running?"))
         })
     }
 
-    /// Waits until the switch serves an interface: that of the userspace datapath outlives its process, and hears nothing.
+    /// Waits for carrier: a userspace datapath interface outlives ovs-vswitchd but passes no traffic.
     pub(super) async fn wait_served(&self, name: &str) -> Result<(), NotYet> {
         let wait = async {
             while !self.link(name).await?.is_some_and(|link| link.running) {
@@ -207,12 +207,12 @@ impl Underlay {
             Ok::<(), NotYet>(())
         };
         tokio::time::timeout(PATIENCE, wait).await.unwrap_or_else(|_| {
-            let reason = format!("ovs-vswitchd does not serve interface {name}");
+            let reason = format!("interface {name} has no carrier from ovs-vswitchd");
             Err(not_yet(reason, "is ovs-vswitchd running?"))
         })
     }
 
-    /// Waits until a link that the switch made is gone.
+    /// Waits until a link that OVS made is gone.
     pub(super) async fn wait_gone(&self, name: &str, index: u32) -> Result<(), NotYet> {
         let wait = async {
             while self.link(name).await?.is_some_and(|link| link.index == index) {
@@ -221,12 +221,12 @@ impl Underlay {
             Ok::<(), NotYet>(())
         };
         tokio::time::timeout(PATIENCE, wait).await.unwrap_or_else(|_| {
-            let reason = format!("ovs-vswitchd still keeps interface {name}, which has left the database");
+            let reason = format!("ovs-vswitchd has not deleted interface {name} yet");
             Err(not_yet(reason, "is ovs-vswitchd running?"))
         })
     }
 
-    /// Waits until the switch has opened a device.
+    /// Waits until OVS has opened a device.
     pub(super) async fn wait_opened(&self, port: &str) -> Result<(), NotYet> {
         let mut views = self.parts.ovs.subscribe();
         let settled = |view: &crate::ovs::View| {
@@ -243,25 +243,25 @@ impl Underlay {
             )),
             _ => {
                 let why = interface.as_ref().and_then(|i| i.error()).unwrap_or("no reason given").to_owned();
-                let reason = format!("ovs-vswitchd can't open {port}: {why}");
-                Err(not_yet(reason, "free the device of whatever holds it"))
+                let reason = format!("ovs-vswitchd failed to open {port}: {why}");
+                Err(not_yet(reason, "release the device from whatever is using it"))
             }
         }
     }
 
-    /// Makes an interface of the switch's own, and waits until ovs-vswitchd is done with it.
+    /// Creates an internal interface and waits until ovs-vswitchd has set it up.
     pub(super) async fn make_inner(
         &self,
         name: &str,
         wish: impl Fn(&crate::ovs::View) -> Result<Vec<ovsdb::Operation>, crate::ovs::PlanError>,
     ) -> Result<Link, NotYet> {
         self.change(|view| plan::and_apply(view, &wish)).await?;
-        // Also for what a process before this one asked for.
+        // This also covers a change requested before a restart.
         crate::node::init::acted(&self.parts.ovs, super::STEP, name).await?;
         self.wait_link(name).await
     }
 
-    /// An interface of the switch gets MAC and MTU of the one that it stands for, and comes up.
+    /// Gives an internal interface the MAC and MTU of the link that it replaces, and sets it up.
     pub(super) async fn prepare_inner(
         &self,
         link: &Link,
@@ -301,7 +301,7 @@ impl Underlay {
         self.wait_served(&link.name).await
     }
 
-    /// Changes the database.
+    /// Applies a plan to the OVS database.
     pub(super) async fn change(
         &self,
         wish: impl Fn(&crate::ovs::View) -> Result<Vec<ovsdb::Operation>, crate::ovs::PlanError>,

@@ -1,6 +1,6 @@
-//! One provider network on this node: its bridge with the NIC in it.
+//! Sets up one provider network: its bridge, with the NIC attached.
 //!
-//! Every step is idempotent and looks at what is there; [`super`] says why the order is as it is.
+//! Every step is idempotent. [`super`] explains the order.
 
 use std::collections::BTreeMap;
 
@@ -43,7 +43,7 @@ fn random_mac() -> Mac {
     Mac(bytes)
 }
 
-/// Whether a bridge was made for a provider network, by us or by Kube-OVN.
+/// Whether Weir or Kube-OVN created this bridge for a provider network.
 pub(crate) fn is_provider_bridge(view: &View, bridge: &str) -> bool {
     view.bridge(bridge).is_some_and(|row| {
         row.map_get("external_ids", "vendor") == Some(crds::keys::VENDOR)
@@ -51,7 +51,7 @@ pub(crate) fn is_provider_bridge(view: &View, bridge: &str) -> bool {
     })
 }
 
-/// Whether a link is an interface of the switch's own; those of the userspace datapath are tap devices.
+/// Whether a link is an OVS internal interface, which is a tap device with the userspace datapath.
 pub(super) fn is_made_by_switch(view: &View, link: &Link) -> bool {
     match link.kind.as_deref() {
         Some("openvswitch") => true,
@@ -67,17 +67,17 @@ fn bridge_of(view: &View, port: &str) -> Option<String> {
 }
 
 impl Underlay {
-    /// Makes bridge and port as wished, with everything that the NIC carries on the bridge.
+    /// Creates the bridge, attaches the NIC and moves its addresses and routes to the bridge.
     ///
     /// # Errors
-    /// What keeps it from being so; the node has its addresses then, on NIC or bridge.
+    /// If a step fails; the node then still has its addresses, on the NIC or the bridge.
     pub async fn ensure(&self, wish: &Wish) -> Result<Ready, NotYet> {
         let view = self.parts.ovs.view();
         if view.bridge(BR_INT).is_none() && !view.is_userspace() {
-            // It says which datapath the node has; a bridge of the wrong one would cut the NIC off.
+            // br-int shows which datapath the node uses, and a bridge with the wrong one would cut the NIC off.
             return Err(not_yet(
-                "the switch has no bridge br-int yet",
-                "ovn-controller makes it: is the ovs-ovn pod running on this node?",
+                "OVS has no bridge br-int yet",
+                "ovn-controller creates it; check that the ovs-ovn pod is running on this node",
             ));
         }
         let recorded = match Journal::read(&view, &wish.network)? {
@@ -90,11 +90,11 @@ impl Underlay {
                     network = wish.network,
                     from = old.nic,
                     to = wish.nic,
-                    "the NIC has another name"
+                    "the NIC was renamed"
                 );
                 Some(Journal { nic: wish.nic.clone(), ..old })
             }
-            // The whole of the old NIC goes home before another one moves in.
+            // Restore the old NIC completely before attaching another.
             Some(old) if old.nic != wish.nic || old.exchange != wish.exchange => {
                 self.bring_home(&wish.network, old).await?;
                 None
@@ -135,8 +135,8 @@ impl Underlay {
         Ok(Ready { interface: wish.nic.clone(), mtu: nic.mtu, vlan_interfaces: !journal.vlans.is_empty() })
     }
 
-    /// A boot gives a NIC that had swapped names with its bridge its own name back. The switch can't make the bridge's
-    /// interface of that name beside it: the bridge goes, and is made anew (node contract §6.5).
+    /// After a boot, a NIC that had swapped names with its bridge has its own name again, so OVS cannot create the
+    /// bridge's interface. Removes the bridge so that it is recreated.
     async fn drop_stale_bridge(&self, wish: &Wish) -> Result<(), NotYet> {
         let view = self.parts.ovs.view();
         if !wish.exchange
@@ -153,12 +153,12 @@ impl Underlay {
         self.change(|view| plan::remove_bridge(view, &wish.nic)).await
     }
 
-    /// A NIC of the switch alone: nothing is moved.
+    /// Handles a DPDK NIC, which the kernel does not see, so nothing moves.
     async fn without_kernel(&self, view: &View, wish: &Wish) -> Result<Ready, NotYet> {
         if bridge_of(view, &wish.nic).as_deref() != Some(wish.bridge().as_str()) {
             return Err(not_yet(
                 format!("DPDK port {} is not on bridge {}", wish.nic, wish.bridge()),
-                "make the bridge with its DPDK port when the switch starts",
+                "create the bridge with its DPDK port when OVS starts",
             ));
         }
         self.map(wish).await?;
@@ -167,14 +167,14 @@ impl Underlay {
         Ok(Ready { interface: wish.nic.clone(), mtu, vlan_interfaces: false })
     }
 
-    /// What would break somebody else's network.
+    /// Rejects a NIC or bridge that is in use for something else.
     async fn check(&self, view: &View, wish: &Wish, nic: &Link) -> Result<(), NotYet> {
         if let Some(holder) = bridge_of(view, &nic.name)
             && holder != wish.bridge()
         {
             return Err(not_yet(
                 format!("interface {} is a port of bridge {holder}", nic.name),
-                "choose another interface, or take it out of that bridge",
+                "choose another interface, or remove it from that bridge",
             ));
         }
         // The datapath also holds a NIC that was renamed, or whose port has just left the database.
@@ -188,18 +188,18 @@ impl Underlay {
             ));
         }
         if nic.name == "lo" || view.interface(&nic.name).is_some_and(|port| !port.kind().is_empty()) {
-            return Err(not_yet(format!("interface {} is no NIC", nic.name), "choose a physical interface"));
+            return Err(not_yet(format!("interface {} is not a NIC", nic.name), "choose a physical interface"));
         }
         match view.bridge(&wish.bridge()).is_some() && !is_provider_bridge(view, &wish.bridge()) {
             true => Err(not_yet(
-                format!("bridge {} was made by somebody else", wish.bridge()),
+                format!("bridge {} is not managed by Weir", wish.bridge()),
                 "rename the provider network or that bridge",
             )),
             false => Ok(()),
         }
     }
 
-    /// What a pass must work by.
+    /// The journal entry for this pass, merged with the observed state.
     pub(super) async fn journal(
         &self,
         recorded: Option<Journal>,
@@ -226,11 +226,11 @@ impl Underlay {
         Ok(journal)
     }
 
-    /// The bridge has all that it is to have, and nothing else any more.
+    /// Removes stale addresses and routes from the bridge and finalises the entry.
     pub(super) async fn settle(&self, key: &str, bridge: &Link, journal: &mut Journal) -> Result<(), NotYet> {
         if !journal.stale.is_empty() {
             self.take(bridge, &journal.stale).await?;
-            // With the first address of a prefix the kernel drops the others of it.
+            // Deleting the primary address of a prefix deletes its secondaries too.
             self.place(bridge, &journal.load, Placed::Elsewhere).await?;
         }
         if journal.filling || !journal.stale.is_empty() {
@@ -245,13 +245,13 @@ impl Underlay {
         self.record(&Journal::key(network), journal).await
     }
 
-    /// Writes a record under a key.
+    /// Writes a journal entry under `key`.
     pub(super) async fn record(&self, key: &str, journal: &Journal) -> Result<(), NotYet> {
         let ids = BTreeMap::from([(key.to_owned(), journal.text()?)]);
         self.change(|view| plan::set_root_external_ids(view, &ids)).await
     }
 
-    /// Gives the NIC its new name: at once if the kernel renames links that are up (6.2), else with a moment down.
+    /// Renames the NIC. Kernels before 6.2 require setting it down briefly.
     pub(super) async fn rename(&self, nic: &Link, name: &str, load: &Load) -> Result<(), NotYet> {
         let host = &self.parts.host.netlink;
         match host.rename(nic.index, name).await {
@@ -265,17 +265,17 @@ impl Underlay {
         host.set_up(nic.index).await.map_err(|error| host_failed(&error))?;
         let renamed = Link { name: name.to_owned(), ..nic.clone() };
         self.place(&renamed, load, Placed::AsItWas).await?;
-        // The name is the bridge's now.
+        // Free the old name for the bridge.
         host.delete_altname(nic.index, &nic.name).await.map_err(|error| host_failed(&error))
     }
 
-    /// The bridge and its interface: MAC and MTU of the NIC, up, with a link-local address that neighbours can ask.
+    /// Creates the bridge and sets its interface up with the NIC's MAC and MTU.
     async fn bridge(&self, wish: &Wish, nic: &Link, journal: &Journal) -> Result<Link, NotYet> {
         let name = wish.bridge();
         let view = self.parts.ovs.view();
         let host = &self.parts.host.netlink;
         let error = |error: crate::host::netlink::Error| host_failed(&error);
-        // Such a bond answers with several MACs of its own.
+        // A balance-alb bond uses several MACs itself, so the bridge needs its own.
         let foreign = host.balances_by_mac(nic.index).await.map_err(error)?;
         let mac = match (foreign, nic.mac) {
             (false, Some(mac)) => mac,
@@ -307,7 +307,7 @@ impl Underlay {
         Ok(Link { mac: Some(mac), mtu: nic.mtu, up: true, ..link })
     }
 
-    /// Who else configures the NIC lets go of it; the record says that it has to be handed back.
+    /// Takes the NIC from NetworkManager, journalling that it must be handed back.
     pub(super) async fn release(&self, key: &str, nic: &Link, journal: &mut Journal) -> Result<(), NotYet> {
         if !self.managers.manages(&nic.name).await {
             return Ok(());
@@ -319,8 +319,8 @@ impl Underlay {
         self.managers.release(&nic.name).await
     }
 
-    /// The NIC as a port of the bridge, and no other NIC of ours there (node contract §3.5 step 7). It carries the
-    /// network's VLANs and those of recorded VLAN links.
+    /// Attaches the NIC as a trunk of the network's VLANs and the journalled VLAN links, and removes any other
+    /// managed NIC.
     pub(super) async fn attach(&self, wish: &Wish, nic: &Link, journal: &Journal) -> Result<(), NotYet> {
         let view = self.parts.ovs.view();
         let is_other_nic = |name: &String| {
@@ -330,7 +330,7 @@ impl Underlay {
                 && view.interface(name).is_some_and(|interface| interface.kind().is_empty())
         };
         for other in view.port_names(&wish.bridge()).into_iter().filter(is_other_nic) {
-            tracing::info!(network = wish.network, port = other, "takes another NIC out of the bridge");
+            tracing::info!(network = wish.network, port = other, "removing another NIC from the bridge");
             self.change(|view| Ok(plan::remove_port(view, &other))).await?;
         }
         let port = PortSpec {
@@ -343,7 +343,7 @@ impl Underlay {
         self.open(nic, &port, self.parts.ovs.view().is_userspace()).await
     }
 
-    /// A NIC becomes a port; the userspace datapath needs its packets with complete checksums.
+    /// Adds a NIC as a port, disabling checksum offload for the userspace datapath.
     pub(super) async fn open(&self, nic: &Link, port: &PortSpec, userspace: bool) -> Result<(), NotYet> {
         if userspace {
             let off = self.parts.host.ethtool.tx_checksum_off(&nic.name);
@@ -357,7 +357,7 @@ impl Underlay {
         self.wait_opened(&nic.name).await
     }
 
-    /// Tells OVN which bridge leads to the network.
+    /// Writes the network's bridge and chassis MAC mappings.
     async fn map(&self, wish: &Wish) -> Result<(), NotYet> {
         let mac = random_mac().to_string();
         let edit = |now: &dyn Fn(&str) -> Option<String>| {

@@ -1,4 +1,4 @@
-//! Which link is a network's NIC: by its name, or by what it is once somebody has given it another one.
+//! Finds a network's NIC by name or, after a rename, by MAC and link type.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +14,7 @@ use crate::host::netlink::{Link, Mac, NewVlan};
 use crate::node::init::NotYet;
 use crate::ovs::View;
 
-/// What a NIC is. By this and its MAC it is told from links that have the same one: VLANs on it, members of a bond.
+/// A NIC's link type, which distinguishes it from links with the same MAC (its VLANs, bond members).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Make {
     /// The kernel's kind, empty for hardware.
@@ -30,7 +30,7 @@ pub(super) fn hwaddr(view: &View, bridge: &str) -> Option<Mac> {
 }
 
 impl Underlay {
-    /// The NIC, by whatever name it has now; `None` for one that only the switch knows (DPDK).
+    /// The NIC under its current name; `None` for a DPDK port.
     pub(super) async fn nic(&self, view: &View, wish: &Wish) -> Result<Option<Link>, NotYet> {
         let renamed = match wish.exchange && view.bridge(&wish.device()).is_none() {
             true => self.link(&wish.device()).await?,
@@ -50,8 +50,8 @@ impl Underlay {
             None if by_switch && view.is_userspace() => Ok(None),
             None => Err(not_yet(
                 format!("this node has no interface {}", wish.nic),
-                "correct spec.defaultInterface or spec.customInterfaces, or exclude the node; it goes on by itself when \
-                 the interface appears",
+                "correct spec.defaultInterface or spec.customInterfaces, or exclude the node; setup \
+                 continues when the interface appears",
             )),
         }
     }
@@ -69,8 +69,7 @@ impl Underlay {
         host.add_vlan(&new).await.map_err(|error| host_failed(&error))
     }
 
-    /// NICs that were made for a network, and are neither its NIC nor a VLAN link that goes on working, go again (node
-    /// contract §3.5 step 4).
+    /// Deletes VLAN links that were auto-created for the network and are no longer used.
     pub(super) async fn drop_made(&self, wish: &Wish, journal: &Journal) -> Result<(), NotYet> {
         let host = &self.parts.host.netlink;
         let alias = alias(&wish.network);
@@ -82,7 +81,7 @@ impl Underlay {
                 tracing::info!(
                     network = wish.network,
                     link = link.name,
-                    "takes away a NIC made for the network"
+                    "deleting an auto-created VLAN link"
                 );
                 host.delete_link(&link.name).await.map_err(|error| host_failed(&error))?;
             }
@@ -90,7 +89,7 @@ impl Underlay {
         Ok(())
     }
 
-    /// Whether the network's NIC is the recorded one under another name: the bridge goes on with it.
+    /// Whether the desired NIC is the journalled one under a new name.
     pub(super) async fn is_renamed(&self, view: &View, old: &Journal, wish: &Wish) -> Result<bool, NotYet> {
         if old.nic == wish.nic || old.exchange || wish.exchange || self.link(&old.nic).await?.is_some() {
             return Ok(false);
@@ -99,7 +98,7 @@ impl Underlay {
         Ok(mac.is_some() && mac == self.mac_of(view, &wish.bridge()).await?)
     }
 
-    /// What a link is.
+    /// The type of a link.
     pub(super) async fn make_of(&self, link: &Link) -> Result<Make, NotYet> {
         let kind = link.kind.clone().unwrap_or_default();
         let vlan = match kind.as_str() {
@@ -110,16 +109,16 @@ impl Underlay {
         Ok(Make { kind, vlan: vlan.map(|vlan| vlan.id) })
     }
 
-    /// MAC of a bridge, which is its NIC's; from its row while the switch has not made its interface.
+    /// MAC of a bridge, which is its NIC's; from its row while OVS has not made its interface.
     async fn mac_of(&self, view: &View, bridge: &str) -> Result<Option<Mac>, NotYet> {
         let link = self.link(bridge).await?.filter(|link| is_made_by_switch(view, link));
         Ok(link.and_then(|link| link.mac).or_else(|| hwaddr(view, bridge)))
     }
 
-    /// The NIC of a bridge under another name than the recorded one; `None` for one that is gone.
+    /// Finds a bridge's NIC after a rename; `None` if it is gone.
     ///
     /// # Errors
-    /// When it could be either of two.
+    /// If two links match.
     pub(super) async fn renamed(
         &self,
         view: &View,
@@ -136,20 +135,20 @@ impl Underlay {
             if link.mac != Some(mac) || by_switch.contains(&link.index) || !is_port {
                 continue;
             }
-            // Of a record of before it is not known: whatever is no VLAN.
+            // Older entries have no link type; accept anything but a VLAN.
             let make = self.make_of(&link).await?;
             if old.make.as_ref().map_or(make.kind != "vlan", |old| *old == make) {
                 if let Some(other) = found {
                     return Err(not_yet(
                         format!("{} and {} both have MAC {mac} of bridge {bridge}", other.name, link.name),
-                        format!("name the one that was {} so again", old.nic),
+                        format!("rename the one that was {} back", old.nic),
                     ));
                 }
                 found = Some(link);
             }
         }
         if let Some(link) = &found {
-            tracing::info!(bridge, from = old.nic, to = link.name, "the NIC has another name");
+            tracing::info!(bridge, from = old.nic, to = link.name, "the NIC was renamed");
         }
         Ok(found)
     }

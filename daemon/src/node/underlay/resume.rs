@@ -1,9 +1,9 @@
-//! Provider networks while the API server has not told of them yet.
+//! Resumes provider networks from the journal while the API server is unreachable.
 //!
-//! The kernel's datapath takes all packets of a NIC that is its port. An agent that dies in the middle of a move may
-//! leave routes on such a NIC, or a VLAN with neither link nor port; if that is the way to the API server, the next
-//! agent would wait for ever to be told what to do. So it puts the NIC into its bridge by the record alone, whichever
-//! way the move went. A network that was leaving leaves again once that is known.
+//! The kernel datapath takes all packets of an attached NIC. A crash during a move can leave routes on such a NIC,
+//! or a VLAN with neither link nor port, and that may be the path to the API server. So the daemon completes the
+//! attachment from the journal alone, whichever way the move was going. An interrupted teardown is repeated once the
+//! objects are known.
 
 use super::journal::Journal;
 use super::member::Wish;
@@ -12,7 +12,7 @@ use crate::node::init::NotYet;
 use crate::ovs::View;
 
 impl Underlay {
-    /// Makes every recorded network work as recorded; whether all do.
+    /// Sets up every journalled network and returns whether all succeeded.
     pub(super) async fn resume(&self, view: &View) -> bool {
         let mut failed = Vec::new();
         for network in Journal::networks(view) {
@@ -22,7 +22,7 @@ impl Underlay {
         }
         let well = failed.is_empty();
         for reason in self.lines.news("resume", failed) {
-            tracing::warn!(reason, "a provider network by its record, without the API server");
+            tracing::warn!(reason, "failed to resume a provider network from its journal");
         }
         well
     }
@@ -34,7 +34,7 @@ impl Underlay {
             ..journal.wish(network)
         };
         let port = view.port(&wish.device());
-        // After a boot: the NIC serves the node by itself (D147).
+        // After a boot the detached NIC has the node's addresses and works on its own.
         if port.is_none() && journal.moved {
             return Ok(());
         }

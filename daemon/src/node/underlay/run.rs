@@ -1,4 +1,4 @@
-//! The loop: when to look, and at which networks.
+//! The reconcile loop of provider networks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,36 +21,36 @@ use crate::node::context::NodeParts;
 use crate::node::reconcile::{Frame, Pace};
 use crate::ovs::{BR_INT, View};
 
-/// Everything is looked at this often even if nothing happened.
+/// The resync interval.
 const VERIFY: Duration = Duration::from_secs(60);
-/// Pause before a failed pass is repeated without an event, doubled up to [`RETRY_MAX`].
+/// The initial retry delay, doubled up to [`RETRY_MAX`].
 const RETRY: Duration = Duration::from_secs(2);
 const RETRY_MAX: Duration = Duration::from_secs(30);
-/// Events of one cause come in bunches: who configures a NIC gives it its addresses one by one.
+/// The debounce delay; a NIC gets its addresses one by one.
 const GATHER: Duration = Duration::from_millis(100);
 
-/// The loop.
+/// The underlay reconciler.
 pub struct Underlay {
     pub(super) parts: NodeParts,
     pub(super) flags: Arc<Flags>,
-    /// Who else configures NICs.
+    /// The NetworkManager client.
     pub(super) managers: Managers,
-    /// What was told of each network.
+    /// The last state reported for each network.
     pub(super) told: BTreeMap<String, State>,
-    /// What was told of the external gateway.
+    /// The last external gateway error reported.
     pub(super) gateway_told: Option<String>,
-    /// What was told of everything else.
+    /// Deduplicates other log lines.
     pub(super) lines: Told,
 }
 
-/// Links that the networks of this node are made of.
+/// The links whose changes trigger a pass.
 #[derive(Debug, Default)]
 struct Concern {
     names: BTreeSet<String>,
     indexes: BTreeSet<u32>,
 }
 
-/// Whether a link is a VLAN of one of these. (The peer of others may be in another namespace, which counts by itself.)
+/// Whether a link is a VLAN on one of these. Other kinds may have a peer index from another namespace.
 fn is_vlan_on(link: &Link, indexes: &BTreeSet<u32>) -> bool {
     link.kind.as_deref() == Some("vlan") && link.peer.is_some_and(|parent| indexes.contains(&parent))
 }
@@ -85,7 +85,7 @@ impl Concern {
     }
 }
 
-/// What of the database concerns provider networks: pods' ports come and go without waking the loop.
+/// A fingerprint of the relevant OVS state; pod ports do not affect it.
 fn relevant(view: &View) -> String {
     let mut text = format!("{} {} ", view.is_connected(), view.bridge(BR_INT).is_some());
     for (key, value) in view.root_external_ids() {
@@ -107,7 +107,7 @@ fn relevant(view: &View) -> String {
 }
 
 impl Underlay {
-    /// A loop.
+    /// Creates the reconciler.
     pub fn new(parts: NodeParts, flags: Arc<Flags>, managers: Managers) -> Self {
         Self { parts, flags, managers, told: BTreeMap::new(), gateway_told: None, lines: Told::default() }
     }
@@ -125,7 +125,7 @@ impl Underlay {
         let mut frame = Frame::new(objects, &self.parts.ovs.clone(), changes, pace, cancel);
         loop {
             let Some(well) = frame.pass(self.pass()).await else { return };
-            // What the pass itself wrote is no news.
+            // Ignore the pass's own writes.
             let seen = relevant(&frame.view());
             let concern = self.concern().await;
             let is_news = |view: &View| relevant(view) != seen;
@@ -137,12 +137,12 @@ impl Underlay {
         }
     }
 
-    /// One pass over all networks; whether all of it could be done.
+    /// Reconciles all networks and returns whether it succeeded.
     pub async fn pass(&mut self) -> bool {
         let view = self.parts.ovs.view();
         let reasons = self.stand_in(&view).await;
         for reason in self.lines.news("stand-in", reasons.iter().map(ToString::to_string)) {
-            tracing::warn!(reason, "the node's addresses while the switch is gone");
+            tracing::warn!(reason, "OVS is down; failed to move node IPs back to the NIC");
         }
         let networks = self.parts.cluster.provider_networks.get();
         let vlans = self.parts.cluster.vlans.get();
@@ -150,7 +150,7 @@ impl Underlay {
         if !view.is_connected() {
             return true;
         }
-        // Not known is not gone.
+        // An object that is not listed yet must not count as deleted.
         let known = networks.synced && vlans.synced && own.synced;
         let Some(node) = own.objects.values().next().filter(|_| known) else {
             return self.resume(&view).await;
@@ -160,7 +160,7 @@ impl Underlay {
         for network in networks.objects.values() {
             let there = self.is_here(&view, &network.name);
             match membership(network, &vlans.objects, &self.parts.node, node) {
-                // It keeps what it has until it is gone, and gets nothing new.
+                // A terminating network keeps what it has but is not set up on new nodes.
                 _ if network.deleting && !there => {}
                 Membership::Member(wish) => members.push(wish),
                 Membership::Excluded => {
@@ -180,10 +180,10 @@ impl Underlay {
         leaving.extend(
             states.iter().filter(|(_, state)| **state == State::Excluded).map(|(name, _)| name.clone()),
         );
-        // NICs are free before others want them.
+        // Tear down first, to free NICs for other networks.
         for name in leaving {
             match self.leave(&name).await {
-                Ok(true) => tracing::info!(network = name, "the interface is home; the bridge is gone"),
+                Ok(true) => tracing::info!(network = name, "restored the NIC and removed the bridge"),
                 Ok(false) => {}
                 Err(reason) => {
                     states.insert(name, State::Failed(reason));
@@ -201,13 +201,13 @@ impl Underlay {
         let gateways = self.gateways(&node.labels).await;
         let entries = self.entries().await;
         for reason in self.lines.news("entries", entries.as_ref().err().map(ToString::to_string)) {
-            tracing::warn!(reason, "static MAC entries of provider bridges");
+            tracing::warn!(reason, "failed to update static MAC entries of provider bridges");
         }
         self.tell(&states).await && gateways && entries.is_ok() && !failed
     }
 
-    /// The node is left for good: every NIC goes home, with a line in `done` for each. What could not be done, while the
-    /// rest was; it can be called again.
+    /// Restores every NIC for `--cleanup`, adding a line to `done` for each. Returns the failures; it can be
+    /// repeated.
     pub async fn clean_up(&self, done: &mut Vec<String>) -> Vec<String> {
         let mut left = Vec::new();
         for network in self.here(&self.parts.ovs.view()) {
@@ -226,7 +226,7 @@ impl Underlay {
         left
     }
 
-    /// Networks that this node has something of.
+    /// The networks that have a bridge or a journal entry on this node.
     pub fn here(&self, view: &View) -> BTreeSet<String> {
         let list = view.root_external_id(BRIDGES).unwrap_or_default();
         let mapped = mappings::all(list).into_iter().filter(|(_, bridge)| is_provider_bridge(view, bridge));
@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn vlan_links_on_a_nic_concern_its_network_and_ends_of_pods_do_not() {
+    fn vlan_links_on_a_nic_trigger_a_pass_and_pod_veths_do_not() {
         let links = [
             link(2, "eth1", "veth", None),
             link(3, "storage", "vlan", Some(2)),
@@ -300,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_names_what_its_network_is_made_of() {
+    fn a_journal_entry_names_its_links() {
         let sub = |name: &str| super::super::vlans::SubInterface { name: name.into(), ..Default::default() };
         let journal = Journal {
             nic: "eth1".into(),

@@ -1,9 +1,8 @@
-//! Settings of a NIC that change while it is in a bridge of the userspace datapath.
+//! NIC settings that change while it is in a userspace datapath bridge.
 //!
-//! There the kernel goes on hearing what the NIC receives, and would take every packet for the node a second time (a UDP
-//! service would get each datagram twice). The strict reverse-path filter stops IPv4, since all routes lead to the
-//! bridge; IPv6 is switched off on the NIC. With the kernel's datapath the switch takes the packets itself, and nothing
-//! is changed. Checksum offload has to be off where packets pass a packet socket ([`crate::host::sys::EthtoolSocket`]).
+//! There the kernel still receives the NIC's traffic and would deliver each packet twice. A strict reverse-path
+//! filter stops IPv4, since all routes point to the bridge, and IPv6 is disabled on the NIC. Checksum offload must
+//! be off too ([`crate::host::sys::EthtoolSocket`]). The kernel datapath needs none of this.
 
 use std::collections::BTreeMap;
 
@@ -12,14 +11,14 @@ use serde::{Deserialize, Serialize};
 use crate::host::hostnet::HostNet;
 use crate::host::sys::{read_sysctl, write_sysctl};
 
-/// Of a NIC: `<family>/<name>` and the value in the bridge.
+/// The sysctls (family, name, value) of a bridged NIC.
 const WANTED: [(&str, &str, &str); 2] = [("ipv4", "rp_filter", "1"), ("ipv6", "disable_ipv6", "1")];
 
 fn path(family: &str, device: &str, name: &str) -> String {
     format!("net/{family}/conf/{device}/{name}")
 }
 
-/// What the NIC had.
+/// A NIC's original settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Settings {
     /// Kernel settings, `<family>/<name>`.
@@ -34,7 +33,7 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// Of a NIC as it is.
+    /// Reads a NIC's current settings.
     pub(super) async fn of(host: &HostNet, device: &str) -> Self {
         let name = device.to_owned();
         let read = move || {
@@ -43,7 +42,7 @@ impl Settings {
             });
             values.collect::<BTreeMap<String, String>>()
         };
-        // Without them nothing would be given back, and nothing is changed either.
+        // Sysctls that cannot be read are never changed.
         let sysctls = host.namespace.run_async(read).await.unwrap_or_default();
         Self { sysctls, tx_checksum: host.ethtool.tx_checksum(device).unwrap_or(false), managed: false }
     }
@@ -61,7 +60,8 @@ impl Settings {
         host.namespace.run_async(write).await.and_then(|result| result)
     }
 
-    /// Makes a NIC as it has to be in the bridge. IPv6 stays on where the NIC has none, so that it can be configured.
+    /// Isolates a bridged NIC from the host stack. IPv6 is disabled only if `ipv6`, so that a NIC without it can
+    /// still be configured.
     pub(super) async fn silence(&self, host: &HostNet, device: &str, ipv6: bool) -> std::io::Result<()> {
         let known = |family: &str, key: &str| self.sysctls.contains_key(&format!("{family}/{key}"));
         let values =
@@ -70,14 +70,14 @@ impl Settings {
         Self::set(host, device, values.collect()).await
     }
 
-    /// Whether IPv6 is on although it is to be off: somebody is about to give the NIC addresses.
+    /// Whether IPv6 was re-enabled, which suggests that addresses are about to be added.
     pub(super) async fn is_ipv6_on(&self, host: &HostNet, device: &str) -> bool {
         let file = path("ipv6", device, "disable_ipv6");
         let now = host.namespace.run_async(move || read_sysctl(&file)).await;
         self.sysctls.contains_key("ipv6/disable_ipv6") && now.is_ok_and(|now| now.as_deref() == Some("0"))
     }
 
-    /// Gives a NIC back what it had; one that is to carry IPv6 addresses can.
+    /// Restores the original sysctls, enabling IPv6 if `ipv6`.
     pub(super) async fn restore(&self, host: &HostNet, device: &str, ipv6: bool) -> std::io::Result<()> {
         let mut values: BTreeMap<String, String> = self.sysctls.clone();
         if ipv6 {
@@ -86,7 +86,7 @@ impl Settings {
         Self::set(host, device, values.into_iter().collect()).await
     }
 
-    /// Gives a NIC its checksum offload back, once no packet socket is on it.
+    /// Restores checksum offload. Call it after detaching the NIC.
     pub(super) fn restore_offload(&self, host: &HostNet, device: &str) -> std::io::Result<()> {
         if self.tx_checksum && !host.ethtool.tx_checksum(device)? {
             host.ethtool.set_tx_checksum(device, true)?;

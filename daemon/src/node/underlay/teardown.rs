@@ -1,7 +1,6 @@
-//! A provider network leaves this node: the NIC home again, with everything that it carried.
+//! Removes a provider network from this node and restores the NIC's addresses and routes.
 //!
-//! In: what is recorded, or for a bridge of Kube-OVN what it carries. Out: a node as before, and nothing of others'
-//! touched. Every step can be repeated; the record goes last.
+//! Every step can be repeated, and the journal entry is deleted last.
 
 use std::collections::BTreeMap;
 
@@ -17,8 +16,8 @@ use crate::node::init::NotYet;
 use crate::ovs::{PlanError, View, plan};
 
 impl Underlay {
-    /// What there is of a network that nothing is recorded of: Kube-OVN made it, or its record was lost. `None` if there
-    /// is nothing.
+    /// Builds a journal entry for a bridge without one (created by Kube-OVN, or the entry was lost). `None` if there
+    /// is no such bridge.
     pub(super) async fn adopt(
         &self,
         view: &View,
@@ -39,7 +38,7 @@ impl Underlay {
             view.port(name).is_some_and(ours)
                 && view.interface(name).is_some_and(|interface| interface.kind().is_empty())
         };
-        // Of several the one that the network is to have, else one that is there.
+        // Of several NICs prefer the desired one, then one that exists.
         let mut nic: Option<(bool, bool, String)> = None;
         for name in view.port_names(bridge).into_iter().filter(is_nic) {
             let rank = (wished == Some(name.as_str()), self.link(&name).await?.is_some(), name);
@@ -51,7 +50,7 @@ impl Underlay {
         let (Some(nic), Some(link)) = (nic, self.link(bridge).await?) else { return Ok(None) };
         let load = self.load(link.index).await?;
         let vlans = self.adopt_vlans(view, bridge, &BTreeMap::new()).await?;
-        tracing::info!(network, bridge, nic, "takes a bridge over");
+        tracing::info!(network, bridge, nic, "adopting an existing bridge");
         let settings = Settings::of(&self.parts.host, &nic).await;
         Ok(Some(Journal {
             settings,
@@ -64,11 +63,10 @@ impl Underlay {
         }))
     }
 
-    /// The network leaves this node: the NIC has everything back, bridge and mappings are gone. Whether there was
-    /// anything.
+    /// Restores the NIC and removes the bridge and mappings. Returns whether there was anything to restore.
     ///
     /// # Errors
-    /// What keeps it from being so; the record stays, and it can be called again.
+    /// If a step fails; the journal is kept, so the call can be repeated.
     pub async fn leave(&self, network: &str) -> Result<bool, NotYet> {
         let view = self.parts.ovs.view();
         let journal = match Journal::read(&view, network)? {
@@ -109,8 +107,8 @@ impl Underlay {
         self.write(network, &journal).await?;
         if let Some(nic) = &nic {
             self.settings_home(&journal, &nic.name).await?;
-            // Behind the bridge's, so that everything goes on by the bridge until the switch lets go of both at once.
-            // Of IPv6 the kernel would choose among the two: it comes after.
+            // Append IPv4 after the bridge's routes, so traffic uses the bridge until OVS removes it. IPv6 follows
+            // later, or the kernel would choose between the two links.
             if let Some(bridge) = &bridge {
                 self.introduce(bridge, nic).await;
                 self.place(nic, &journal.load.family(false), Placed::AsItWas).await?;
@@ -145,7 +143,7 @@ impl Underlay {
         self.change(|view| plan::delete_root_external_ids(view, &[key.as_str()])).await
     }
 
-    /// What the record says once all that is to be with the NIC is in it.
+    /// The journal entry updated with everything that the NIC must get back.
     pub(super) async fn going_home(
         &self,
         journal: Journal,
@@ -170,7 +168,7 @@ impl Underlay {
         restored.map_err(|error| not_yet(format!("settings of {device}: {error}"), ""))
     }
 
-    /// A bridge with somebody else's ports is not taken away.
+    /// Fails if the bridge has a foreign port, which must not be removed with it.
     pub(super) fn only_ours(&self, view: &View, bridge: &str, device: &str) -> Result<(), NotYet> {
         let foreign = view.port_names(bridge).into_iter().find(|name| {
             let kind = view.interface(name).map(|interface| interface.kind().to_owned()).unwrap_or_default();
@@ -180,18 +178,18 @@ impl Underlay {
         match foreign {
             None => Ok(()),
             Some(port) => Err(not_yet(
-                format!("bridge {bridge} has port {port}, which is somebody else's"),
-                format!("take it away (ovs-vsctl del-port {bridge} {port})"),
+                format!("bridge {bridge} has port {port}, which is not managed by Weir"),
+                format!("remove it (ovs-vsctl del-port {bridge} {port})"),
             )),
         }
     }
 
-    /// Bridge and mappings go in one step; those of others stay.
+    /// Removes the bridge and its mappings in one transaction.
     async fn unmap(&self, network: &str, bridge: &str) -> Result<(), NotYet> {
         let edit = |now: &dyn Fn(&str) -> Option<String>| {
             let (bridges, macs) = (now(BRIDGES).unwrap_or_default(), now(MACS).unwrap_or_default());
             match mappings::get(&bridges, network) {
-                // The network's name, mapped by somebody else.
+                // Someone else has mapped this name.
                 Some(mapped) if mapped != bridge => Vec::new(),
                 _ => vec![
                     (string(BRIDGES), mappings::without(&bridges, network)),
@@ -209,9 +207,8 @@ impl Underlay {
         .await
     }
 
-    /// The switch is gone, and its interface that carried the node's addresses is gone or hears nothing (that of the
-    /// userspace datapath hangs on its process): the NIC serves the node by itself until the switch is back. The database
-    /// may be gone too; what was read of it is enough, and nothing is written. What kept it from being so, by network.
+    /// Moves the node's addresses back to the NIC while OVS is down and the bridge interface is missing or has no
+    /// carrier. Uses the last view and writes nothing to the database. Returns the failures.
     pub(super) async fn stand_in(&self, view: &View) -> Vec<NotYet> {
         let mut failed = Vec::new();
         for network in Journal::networks(view) {
@@ -233,11 +230,11 @@ impl Underlay {
         let Some(nic) = nic.filter(|_| dead) else { return Ok(()) };
         let load = self.load(nic.index).await?;
         if !journal.is_of_before(&load, boot_id()) && !journal.load.beyond(&load).is_empty() {
-            tracing::warn!(nic = nic.name, "the switch is gone; the NIC has the node's addresses meanwhile");
+            tracing::warn!(nic = nic.name, "OVS is down; moving node IPs back to the NIC");
             self.settings_home(&journal, &nic.name).await?;
             self.place(&nic, &journal.load, Placed::AsItWas).await?;
         }
-        // Routes into nowhere would win.
+        // The dead bridge's routes would take precedence.
         if let Some(bridge) = bridge {
             let left = self.load(bridge.index).await?;
             self.take(&bridge, &left).await?;

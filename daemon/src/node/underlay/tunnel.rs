@@ -1,9 +1,8 @@
-//! The tunnel NIC of the userspace datapath: a port of a bridge whose own interface carries the tunnels (node contract
-//! §3.2). With `datapath_type=netdev` ovs-vswitchd can't send a tunnelled packet from an address elsewhere.
+//! The tunnel NIC of the userspace datapath. With `datapath_type=netdev`, ovs-vswitchd can only send tunnel packets
+//! from an address on a bridge, so the NIC is attached to one.
 //!
-//! The NIC moves as that of a provider network does, with the same record and the same steps; but nothing is mapped, no
-//! VLAN is carried, and the record has a key of its own. An agent of before kept it in the bridge's row
-//! ([`OldRecord`]).
+//! It moves like a provider network's NIC, but without mappings or VLANs and under its own journal key. Older
+//! versions journalled it in the bridge's row ([`OldRecord`]).
 
 use std::collections::BTreeMap;
 
@@ -20,23 +19,24 @@ use crate::ovs::{BridgeSpec, PlanError, PortSpec, View, plan};
 /// Key of `Open_vSwitch:external_ids`.
 const RECORD: &str = "weir-tunnel-nic";
 
-/// Whether a NIC was moved into the bridge by an agent.
+/// Whether the journal shows a NIC moved into `bridge`.
 pub fn tunnel_is_recorded(view: &View, bridge: &str) -> bool {
     view.root_external_id(RECORD).is_some() || OldRecord::read(view, bridge).is_some()
 }
 
 impl Underlay {
-    /// What is recorded of the tunnel NIC. An older record is taken over: the bridge gets what it says, and is read back.
+    /// The tunnel NIC's journal entry. A legacy entry is migrated by applying it to the bridge and reading that
+    /// back.
     ///
     /// # Errors
-    /// When the record can't be read, or the bridge of an older one has no interface.
+    /// If the entry cannot be parsed, or a legacy entry's bridge has no interface.
     pub async fn tunnel_record(&self, view: &View, bridge: &str) -> Result<Option<Journal>, NotYet> {
         if let Some(journal) = Journal::read_at(view, RECORD)? {
             return Ok(Some(journal));
         }
         let Some(old) = OldRecord::read(view, bridge) else { return Ok(None) };
         let (host, link) = (&self.parts.host.netlink, self.wait_link(bridge).await?);
-        tracing::info!(bridge, nic = old.nic, "takes over what an older agent recorded of the tunnel NIC");
+        tracing::info!(bridge, nic = old.nic, "migrating the legacy journal of the tunnel NIC");
         if !link.up {
             host.set_up(link.index).await.map_err(|error| host_failed(&error))?;
         }
@@ -47,7 +47,7 @@ impl Underlay {
         for route in &old.routes {
             host.replace_route(&route.on(link.index)).await.map_err(|error| host_failed(&error))?;
         }
-        // Not moved: what the NIC has, if the older agent died in between, is no news.
+        // Leave `moved` unset: anything still on the NIC is from an interrupted move.
         let load = self.load(link.index).await?;
         let journal = Journal { nic: old.nic, load, ..Journal::default() };
         self.record(RECORD, &journal).await?;
@@ -55,10 +55,10 @@ impl Underlay {
         Ok(Some(journal))
     }
 
-    /// The NIC becomes a port of the bridge, which gets everything that it carries.
+    /// Attaches the NIC and moves its addresses and routes to the bridge.
     ///
     /// # Errors
-    /// What keeps it from being so; the node has its addresses then, on NIC or bridge.
+    /// If a step fails; the node then still has its addresses, on the NIC or the bridge.
     pub async fn tunnel_in(&self, bridge: &str, nic: &Link, recorded: Option<Journal>) -> Result<(), NotYet> {
         let wish = Wish { nic: nic.name.clone(), ..Wish::default() };
         let mut journal = self.journal(recorded, &wish, nic, bridge).await?;
@@ -71,7 +71,7 @@ impl Underlay {
             ..BridgeSpec::default()
         };
         let inner = self.make_inner(bridge, |view| plan::ensure_bridge(view, &spec)).await?;
-        // Before br-int says so too.
+        // br-int may not show the userspace datapath yet.
         let off = self.parts.host.ethtool.tx_checksum_off(bridge);
         off.map_err(|error| not_yet(format!("checksum offload of {bridge}: {error}"), ""))?;
         self.prepare_inner(&inner, nic.mac, nic.mtu, &journal.load).await?;
@@ -92,10 +92,10 @@ impl Underlay {
         Ok(())
     }
 
-    /// The NIC has everything back, and the bridge is gone.
+    /// Restores the NIC and removes the bridge.
     ///
     /// # Errors
-    /// What keeps it from being so; the record stays, and it can be called again.
+    /// If a step fails; the journal is kept, so the call can be repeated.
     pub async fn tunnel_home(&self, bridge: &str, journal: Journal) -> Result<(), NotYet> {
         let view = self.parts.ovs.view();
         let nic = match self.link(&journal.nic).await? {
@@ -104,7 +104,7 @@ impl Underlay {
         };
         let Some(nic) = nic else {
             return Err(not_yet(
-                format!("the tunnel NIC {} is gone, whose addresses bridge {bridge} has", journal.nic),
+                format!("the tunnel NIC {} is gone, and bridge {bridge} has its addresses", journal.nic),
                 "bring it back, or give its addresses to another NIC and remove the bridge",
             ));
         };
@@ -112,7 +112,7 @@ impl Underlay {
         let journal = self.going_home(journal, Some(&nic), inner.as_ref()).await?;
         self.record(RECORD, &journal).await?;
         self.settings_home(&journal, &nic.name).await?;
-        // Behind the bridge's; of IPv6 the kernel would choose among the two.
+        // IPv4 only for now; with IPv6 the kernel would choose between the two links.
         if let Some(inner) = &inner {
             self.introduce(inner, &nic).await;
             self.place(&nic, &journal.load.family(false), Placed::AsItWas).await?;

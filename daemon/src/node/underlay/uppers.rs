@@ -1,7 +1,7 @@
-//! Upper devices of a VLAN link that is to give way to a port.
+//! Checks that a VLAN link has no upper devices before it is replaced by a port.
 //!
-//! Deleting a link deletes those on top of it, in whatever namespace they are, and leaves a bridge or bond without its
-//! member. The kernel shows only those of the link's own namespace, so the pods' are looked into.
+//! Deleting a link deletes the links stacked on it in any namespace, and removes it from its bridge or bond. The
+//! kernel lists only those in the same namespace, so pod namespaces are searched too.
 
 use super::run::Underlay;
 use super::{host_failed, not_yet};
@@ -17,7 +17,7 @@ fn stands_on(upper: &Link, lower: &Link) -> bool {
 }
 
 impl Underlay {
-    /// Refuses a link that another one needs: one of the host's, which are `all`, or of a pod's.
+    /// Fails if a host link (from `all`) or a pod's link depends on `link`.
     pub(super) async fn check_unused(&self, link: &Link, all: &[Link]) -> Result<(), NotYet> {
         let user =
             match all.iter().find(|other| link.controller == Some(other.index) || stands_on(other, link)) {
@@ -26,13 +26,14 @@ impl Underlay {
             };
         let Some(user) = user else { return Ok(()) };
         Err(not_yet(
-            format!("VLAN link {} can't become a port of the bridge: {user} uses it", link.name),
-            "list only the others in spec.vlanInterfaces, without spec.preserveVlanInterfaces; it goes on working as a link",
+            format!("VLAN link {} cannot become a port of the bridge: {user} uses it", link.name),
+            "list only the other links in spec.vlanInterfaces and unset spec.preserveVlanInterfaces; it \
+             then keeps working as a link",
         ))
     }
 
     async fn user_in_a_pod(&self, link: &Link) -> netlink::Result<Option<String>> {
-        // There is no folder before the first pod, and a name may outlive its namespace.
+        // There is no directory before the first pod, and a name may outlive its namespace.
         for entry in std::fs::read_dir(&self.flags.netns_dir).into_iter().flatten().flatten() {
             let Ok(namespace) = Namespace::open(&entry.path()) else { continue };
             let inside = Netlink::in_namespace(&namespace).await?;

@@ -1,8 +1,8 @@
-//! VLAN links on a NIC that goes into a bridge (node contract §3.5 steps 2 to 4 and 10).
+//! VLAN links on a bridged NIC.
 //!
-//! The kernel hands a tagged packet to the NIC's VLAN link before the switch sees it, so beside a link the bridge would
-//! never hear that VLAN. Hence each link gives way to an internal port of the bridge with its tag, MAC, MTU, addresses
-//! and routes; it is made again, from what was recorded, when the NIC goes home.
+//! The kernel hands a tagged packet to the NIC's VLAN link before OVS sees it, so the bridge would never receive
+//! that VLAN. Each link is therefore replaced by an internal port with its tag, MAC, MTU, addresses and routes, and
+//! recreated from the journal on teardown.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,7 +17,7 @@ use crate::host::netlink::{Link, Mac, NewVlan, Placed, VlanLink};
 use crate::node::init::NotYet;
 use crate::ovs::{PortSpec, View, plan};
 
-/// External id of a Port: the VLAN link that it stands for.
+/// The external ID of a Port that names the VLAN link it replaces.
 pub const SOURCE: &str = "provider-vlan-interface";
 /// Longest name of a link.
 const LINK_NAME: usize = 15;
@@ -36,18 +36,18 @@ pub struct SubInterface {
     /// Its alias.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub alias: Option<String>,
-    /// What it carries, by itself or by the port.
+    /// Its addresses and routes, wherever they are now.
     pub load: Load,
-    /// The port lacks addresses that it is being given: nobody has taken these off.
+    /// Addresses are being added to the port, so missing ones were not removed externally.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub filling: bool,
-    /// What the port has still and is to lose: the host has made the link again, and configured it anew.
+    /// What must still be removed from the port because the host recreated the link.
     #[serde(default, skip_serializing_if = "Load::is_empty")]
     pub stale: Load,
 }
 
 impl SubInterface {
-    /// The link is there, with what it carries: before it gives way to the port, or since the host has made it again.
+    /// Merges the state of the link, which exists before the move or was recreated by the host.
     fn renew(&mut self, link: &Load) {
         let load = self.load.renewed(link);
         self.stale.add(&self.load);
@@ -55,7 +55,7 @@ impl SubInterface {
         self.load = load;
     }
 
-    /// It is not to have again what somebody has taken off the port, which is alive.
+    /// Drops the VIPs that were removed from the running port.
     fn give_up(&mut self, port: &Load) {
         if !self.filling {
             self.stale.add(&self.load.give_up(port));
@@ -99,10 +99,10 @@ pub fn port_name(bridge: &str, id: u16) -> String {
     name
 }
 
-/// The VLANs that have to be ports: names by id. Links that are missing and not recorded are no error: they may come.
+/// The VLAN links to replace with ports, by ID. A missing link is not an error, as it may appear later.
 ///
 /// # Errors
-/// A link that is named and is no VLAN of the NIC; two with one id.
+/// If a listed link is not a VLAN on the NIC, or two have the same ID.
 pub fn wanted(
     wish: &Wish,
     on_nic: &[(String, u16)],
@@ -127,11 +127,11 @@ pub fn wanted(
             Some((name, id)) => take(name, *id)?,
             None if others.contains(name) => {
                 return Err(not_yet(
-                    format!("{name} of spec.vlanInterfaces is no VLAN link on {}", wish.nic),
-                    "take it out of the list, or give the network the NIC that it is on",
+                    format!("{name} of spec.vlanInterfaces is not a VLAN link on {}", wish.nic),
+                    "remove it from the list, or use its parent as the network's interface",
                 ));
             }
-            None => tracing::info!(name, network = wish.network, "a VLAN link is not there (yet)"),
+            None => tracing::info!(name, network = wish.network, "a listed VLAN link does not exist yet"),
         }
     }
     if wish.preserve_vlans {
@@ -159,9 +159,9 @@ impl Underlay {
         Ok(found)
     }
 
-    /// Brings the ports of VLAN links up to date; those that are not wanted any more become links again.
+    /// Reconciles the VLAN ports; those no longer desired become links again.
     pub(super) async fn vlans(&self, wish: &Wish, nic: &Link, journal: &mut Journal) -> Result<(), NotYet> {
-        // Ports of Kube-OVN that no record knows.
+        // Adopt Kube-OVN's ports, which are not journalled.
         let mut unknown = self.adopt_vlans(&self.parts.ovs.view(), &wish.bridge(), &journal.vlans).await?;
         if !unknown.is_empty() {
             journal.vlans.append(&mut unknown);
@@ -195,7 +195,7 @@ impl Underlay {
         self.attach(wish, nic, journal).await
     }
 
-    /// One link gives way to its port.
+    /// Replaces one VLAN link with its port.
     async fn vlan_port(
         &self,
         wish: &Wish,
@@ -239,7 +239,7 @@ impl Underlay {
         let inner = self.make_inner(&port, |view| plan::ensure_port(view, &spec)).await?;
         self.prepare_inner(&inner, mac, mtu, &sub.load).await?;
         if let Some(link) = link {
-            // The port has to hear its VLAN by the time that the link goes.
+            // The NIC must trunk the VLAN before the link is deleted.
             self.attach(wish, nic, journal).await?;
             self.introduce(link, &inner).await;
         }
@@ -262,8 +262,8 @@ impl Underlay {
         self.write(&wish.network, journal).await
     }
 
-    /// What a port lacks whose link is gone: single addresses that somebody has taken off it, or what it is to get back.
-    /// Whether the record has changed.
+    /// Updates the entry from a port whose link is gone: drops removed VIPs and notes missing addresses. Returns
+    /// whether it changed.
     async fn look_at_port(&self, port: &str, sub: &mut SubInterface) -> Result<bool, NotYet> {
         let before = sub.clone();
         let on_port = match self.link(port).await?.filter(|link| link.running) {
@@ -275,7 +275,7 @@ impl Underlay {
         Ok(*sub != before)
     }
 
-    /// A port of that name must be for that link.
+    /// Checks that an existing port of this name replaces this link.
     fn check_vlan_port(&self, view: &View, port: &str, name: &str) -> Result<(), NotYet> {
         let Some(row) = view.port(port) else { return Ok(()) };
         let ours = row.map_get("external_ids", "vendor") == Some(crds::keys::VENDOR);
@@ -283,13 +283,13 @@ impl Underlay {
             Some(source) if ours && source == name => Ok(()),
             None if ours => Ok(()),
             source => Err(not_yet(
-                format!("port {port} is there for {}", source.unwrap_or("somebody else")),
-                format!("take it away (ovs-vsctl del-port {port})"),
+                format!("port {port} is already in use by {}", source.unwrap_or("another program")),
+                format!("remove it (ovs-vsctl del-port {port})"),
             )),
         }
     }
 
-    /// Takes into the record what a port carries by now. Its interface, if it has one.
+    /// Merges a port's current state into the entry and returns its interface.
     pub(super) async fn vlan_going_home(
         &self,
         port: &str,
@@ -304,7 +304,7 @@ impl Underlay {
         Ok(Some(inner))
     }
 
-    /// One port becomes a link again. The record stays until it has everything.
+    /// Turns one port back into a VLAN link. The entry is kept until that is complete.
     pub(super) async fn vlan_home(
         &self,
         wish: &Wish,
@@ -333,7 +333,7 @@ impl Underlay {
                 if !vlan.is_some_and(|vlan| vlan.id == id && vlan.parent == nic.index) {
                     return Err(not_yet(
                         format!("{} is not VLAN {id} of {} any more", sub.name, nic.name),
-                        "rename it: that link has to be made again",
+                        "rename it, so that the VLAN link can be recreated",
                     ));
                 }
                 if let Some(alias) = &sub.alias {
@@ -358,7 +358,7 @@ impl Underlay {
         self.place(&link, &sub.load, Placed::AsItWas).await.map(drop)
     }
 
-    /// Our VLAN ports of a bridge that are not among the recorded ones.
+    /// The managed VLAN ports of a bridge that are not in `recorded`.
     pub(super) async fn adopt_vlans(
         &self,
         view: &View,

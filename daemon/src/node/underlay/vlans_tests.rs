@@ -11,7 +11,7 @@ fn wish(names: &[&str], preserve: bool) -> Wish {
 }
 
 #[test]
-fn ports_have_the_contracts_names() {
+fn ports_are_named_as_in_kube_ovn() {
     assert_eq!(port_name("br-net1", 100), "br-net1-vlan100");
     let long = port_name("br-net1", 1000);
     assert!(long.starts_with("kv1000-") && long.len() == 15, "{long}");
@@ -20,7 +20,7 @@ fn ports_have_the_contracts_names() {
 }
 
 #[test]
-fn names_tell_parent_and_id() {
+fn names_encode_parent_and_id() {
     assert_eq!(parse_name("bond0.5"), Some(("bond0", 5)));
     for name in ["eth0", "eth0.", ".5", "eth0.0", "eth0.4095", "eth0.x"] {
         assert_eq!(parse_name(name), None, "{name}");
@@ -28,7 +28,7 @@ fn names_tell_parent_and_id() {
 }
 
 #[test]
-fn a_link_that_the_host_makes_again_counts() {
+fn a_recreated_link_replaces_the_journal() {
     use crate::host::netlink::exact::tests::carried;
     let load = |addresses: &[&str]| Load::of(&carried(addresses, &[]), 7);
     let nets = |load: &Load| load.addresses.iter().map(ToString::to_string).collect::<Vec<_>>();
@@ -38,7 +38,7 @@ fn a_link_that_the_host_makes_again_counts() {
         (nets(&sub.load), sub.stale.is_empty()),
         (nets(&load(&["10.5.0.11/24", "fd05::11/64"])), true)
     );
-    // A process died before it deleted the link.
+    // The daemon crashed before deleting the link.
     let before = sub.clone();
     sub.renew(&before.load);
     assert_eq!(sub, before);
@@ -50,7 +50,7 @@ fn a_link_that_the_host_makes_again_counts() {
 }
 
 #[test]
-fn the_spec_says_which_vlans_go_on_working() {
+fn the_spec_selects_the_vlans_to_keep() {
     let on_nic = [("eth0.5".to_owned(), 5), ("storage".to_owned(), 6)];
     let others = BTreeSet::from(["eth0.5".to_owned(), "storage".to_owned(), "eth1.7".to_owned()]);
     let none = BTreeMap::new();
@@ -62,7 +62,7 @@ fn the_spec_says_which_vlans_go_on_working() {
     assert_eq!(ids(&wish(&[], true), &none).unwrap(), [5], "only those named after the NIC");
     let error = ids(&wish(&["eth1.7"], false), &none).unwrap_err();
     assert!(error.to_string().contains("eth1.7"), "{error}");
-    // The link is gone since it is a port.
+    // The link has been replaced by its port.
     let recorded = BTreeMap::from([(9, SubInterface { name: "eth0.9".into(), ..SubInterface::default() })]);
     assert_eq!(ids(&wish(&["eth0.9"], true), &recorded).unwrap(), [5, 9]);
     let twice = BTreeMap::from([(5, SubInterface { name: "other".into(), ..SubInterface::default() })]);

@@ -1,4 +1,4 @@
-//! Which flows the Services want. Pure.
+//! Computes the desired flows from Services.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -14,10 +14,10 @@ use crate::ovs::{BR_INT, View};
 
 /// Cookie of flows for IPv4, and of those for IPv6 by its last bit.
 pub const COOKIE: u64 = 0x1000;
-/// The bits that tell our cookies from others'.
+/// The mask that identifies managed cookies.
 pub const COOKIES: u64 = !1;
 const PRIORITY: u16 = 10_000;
-/// Destination of packets to a Subnet that no router port connects with the overlay: nobody's.
+/// The placeholder destination MAC for a Subnet without a router port to the overlay.
 const NOBODY: Mac = Mac([0, 0, 0, 1, 0, 1]);
 
 /// The objects.
@@ -31,16 +31,16 @@ pub struct Objects<'a> {
     pub vlans: &'a BTreeMap<Arc<str>, Arc<VlanFacts>>,
 }
 
-/// What is wanted on this node.
+/// The desired flows on this node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Wishes {
-    /// Flows of each provider bridge; one that is to have none is here too.
+    /// The flows of every provider bridge, including those with none.
     pub bridges: BTreeMap<String, BTreeSet<Flow>>,
-    /// Services that can't be served, with UID and reason.
+    /// Services that cannot be served, with UID and reason.
     pub problems: BTreeMap<PodKey, (String, String)>,
 }
 
-/// Where packets to a Subnet's addresses come in and go.
+/// The path of packets to a Subnet's addresses.
 struct Way {
     bridge: String,
     in_port: u32,
@@ -49,7 +49,7 @@ struct Way {
     output: u32,
 }
 
-/// The number of a port that the switch has opened.
+/// The number of a port that OVS has opened.
 fn number(view: &View, port: &str) -> Option<u32> {
     view.interface(port)?.ofport().and_then(|number| u32::try_from(number).ok()).filter(|number| *number > 0)
 }
@@ -64,7 +64,7 @@ fn nic(view: &View, bridge: &str) -> Option<u32> {
     })
 }
 
-/// `None` as long as a part of it is missing.
+/// The path for a Subnet; `None` until all its ports exist.
 fn way(view: &View, vlans: &BTreeMap<Arc<str>, Arc<VlanFacts>>, subnet: &SubnetFacts) -> Option<Way> {
     let vlan = vlans.get(subnet.vlan.as_str())?;
     let bridge = mappings::get(view.root_external_id(BRIDGES)?, &vlan.provider)?;
@@ -80,8 +80,8 @@ fn way(view: &View, vlans: &BTreeMap<Arc<str>, Arc<VlanFacts>>, subnet: &SubnetF
     Some(Way { bridge: bridge.to_owned(), in_port, vlan: vlan.id, mac, output })
 }
 
-/// The Subnet of an address: the one that says so of itself and holds it. The Service's annotation decides between
-/// several, and where none holds it.
+/// The Subnet with `enableExternalLBAddress` that contains an address. The Service's annotation breaks ties and is
+/// the fallback.
 fn subnet_of<'a>(objects: Objects<'a>, service: &ServiceFacts, address: IpAddr) -> Option<&'a SubnetFacts> {
     let serves = |subnet: &&SubnetFacts| subnet.external_lb_addresses && !subnet.deleting;
     let holds = |subnet: &SubnetFacts| prefixes(&subnet.cidr_block).iter().any(|net| net.contains(&address));
@@ -94,7 +94,7 @@ fn subnet_of<'a>(objects: Objects<'a>, service: &ServiceFacts, address: IpAddr) 
     }
 }
 
-/// What the Services want. Of two that want one address and port the first by namespace and name has it.
+/// Computes the flows. If two Services use the same address and port, the first by namespace and name wins.
 pub fn wishes(view: &View, objects: Objects<'_>) -> Wishes {
     let mut wishes = Wishes::default();
     for (_, bridge) in mappings::all(view.root_external_id(BRIDGES).unwrap_or_default()) {
@@ -118,8 +118,9 @@ pub fn wishes(view: &View, objects: Objects<'_>) -> Wishes {
                     "UDP" => Protocol::Udp,
                     other => {
                         let reason = format!(
-                            "port {port}/{other} can't be reached at {address} from the physical network: only TCP \
-                             and UDP can; take the port out of the Service, or publish it by a NodePort"
+                            "port {port}/{other} cannot be reached at {address} from the physical \
+                             network: only TCP and UDP are supported; remove the port from the Service, \
+                             or expose it as a NodePort"
                         );
                         wishes.problems.insert(key.clone(), (service.uid.clone(), reason));
                         continue;
@@ -132,7 +133,7 @@ pub fn wishes(view: &View, objects: Objects<'_>) -> Wishes {
                     cookie: COOKIE | u64::from(address.is_ipv6()),
                     priority: PRIORITY,
                     in_port: way.in_port,
-                    // The same address in another VLAN is somebody else's, and OVN would throw its packets away.
+                    // The same address in another VLAN belongs to another host, and OVN would drop its packets.
                     vlan: way.vlan,
                     protocol,
                     destination: *address,
@@ -167,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_belongs_to_the_subnet_that_says_so_and_holds_it() {
+    fn an_address_belongs_to_the_enabled_subnet_that_contains_it() {
         let subnets = BTreeMap::from([
             subnet("a", "10.0.0.0/24", true),
             subnet("b", "10.0.0.0/24,fd00::/64", true),
@@ -188,7 +189,7 @@ mod tests {
         assert_eq!((of("c", "10.0.1.9"), of("", "10.0.1.9")), (String::new(), String::new()));
     }
 
-    /// The switch with the bridge of network `net1`, its NIC and the ports that are named.
+    /// A view with the bridge of network `net1`, its NIC and the given ports.
     fn switch(ports: &[&str]) -> View {
         let mut database = crate::ovs::test_database();
         let text = |text: &str| text.to_owned();
@@ -227,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn each_address_and_port_has_one_flow_once_its_way_is_complete() {
+    fn each_address_and_port_has_one_flow_once_its_path_is_complete() {
         let (name, mut facts) = subnet("u1", "10.0.0.0/24", true);
         Arc::make_mut(&mut facts).vlan = "v0".into();
         let subnets = BTreeMap::from([(name, facts)]);

@@ -1,4 +1,4 @@
-//! The loop: what is there, what is wanted, the difference.
+//! The reconcile loop of underlay Service flows.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -18,19 +18,19 @@ use crate::node::reconcile::{Frame, Pace};
 use crate::ovs::View;
 use crate::ovs::openflow::{Error, Session, flow};
 
-/// Everything is looked at this often even if nothing happened (contract §4.1).
+/// The resync interval.
 const VERIFY: Duration = Duration::from_secs(15);
-/// Pause before a failed pass is repeated without an event, doubled up to [`RETRY_MAX`].
+/// The initial retry delay, doubled up to [`RETRY_MAX`].
 const RETRY: Duration = Duration::from_millis(500);
 const RETRY_MAX: Duration = Duration::from_secs(10);
-/// Events come in bunches: a Service with its address, a port with its number.
+/// The debounce delay.
 const GATHER: Duration = Duration::from_millis(50);
 /// Priority of the flows of older versions.
 const OBSOLETE: u16 = 10_001;
-/// Reason of the event of a Service that can't be served.
+/// Reason of the event of a Service that cannot be served.
 const FAILED: &str = "UnderlayServiceFlowFailed";
 
-/// Somebody who waits for changes to a bridge's flows; ends with the value.
+/// A task that monitors a bridge's flows; aborted on drop.
 struct Watch(JoinHandle<()>);
 
 impl Drop for Watch {
@@ -39,26 +39,26 @@ impl Drop for Watch {
     }
 }
 
-/// The loop.
+/// The reconciler of underlay Service flows.
 pub struct Shortcut {
     parts: NodeParts,
     /// Where the bridges' management sockets are.
     folder: PathBuf,
-    /// Bridges that have flows of ours.
+    /// Monitors of the bridges that have managed flows.
     watches: BTreeMap<String, Watch>,
     changed: (mpsc::Sender<()>, mpsc::Receiver<()>),
-    /// What the last pass carried out, and whether the database was there.
+    /// The connection state and desired flows of the last pass.
     carried: Option<(bool, Wishes)>,
-    /// Bridges that have been looked through for flows of older versions.
+    /// Bridges already checked for flows of older versions.
     swept: BTreeSet<String>,
-    /// What was told of Services.
+    /// The last problem reported for each Service.
     told: BTreeMap<PodKey, (String, String)>,
-    /// What was told of bridges.
+    /// The last error logged for each bridge.
     broken: BTreeMap<String, String>,
 }
 
 impl Shortcut {
-    /// A loop. The switch has its sockets in `folder`.
+    /// Creates the reconciler; `folder` holds the bridges' management sockets.
     pub fn new(parts: NodeParts, folder: PathBuf) -> Self {
         Self {
             parts,
@@ -102,13 +102,13 @@ impl Shortcut {
         }
     }
 
-    /// One pass; whether all of it could be done.
+    /// Runs one pass and returns whether it succeeded.
     pub async fn pass(&mut self) -> bool {
         let view = self.parts.ovs.view();
         let wishes = wanted(&self.parts, &view);
         self.carried = Some((view.is_connected(), wishes.clone()));
         let cluster = &self.parts.cluster;
-        // Not known is not gone.
+        // An object that is not listed yet must not count as deleted.
         let known = cluster.services.synced() && cluster.subnets.synced() && cluster.vlans.synced();
         if !view.is_connected() || !known {
             return true;
@@ -122,15 +122,15 @@ impl Shortcut {
             match self.carry_out(bridge, flows).await {
                 Ok(()) => {
                     if self.broken.remove(bridge).is_some() {
-                        tracing::info!(bridge, "flows of Services are as they should be");
+                        tracing::info!(bridge, "Service flows are up to date");
                     }
                 }
-                // A bridge that just came has no socket yet, and none that nobody wants anything of is worth a word.
+                // A new bridge has no socket yet, so log only if it needs flows.
                 Err(error) => {
                     well = false;
                     let error = error.to_string();
                     if !flows.is_empty() && self.broken.get(bridge) != Some(&error) {
-                        tracing::warn!(bridge, error, "flows of Services");
+                        tracing::warn!(bridge, error, "failed to update Service flows");
                         self.broken.insert(bridge.clone(), error);
                     }
                 }
@@ -143,14 +143,14 @@ impl Shortcut {
         if flows.is_empty() {
             self.watches.remove(bridge);
         } else if self.watches.get(bridge).is_none_or(|watch| watch.0.is_finished()) {
-            // Before the flows are asked for: what changes after that is told.
+            // Subscribe before listing, so that no change is missed.
             let watch = self.watch(bridge).await?;
             self.watches.insert(bridge.to_owned(), watch);
         }
         let mut session = Session::open(&self.folder, bridge).await?;
         let have = session.flows(COOKIE, COOKIES).await?;
         let (mut gone, new) = flow::difference(&have, flows);
-        // Older versions of Kube-OVN had theirs in front of these, known by their priority alone (contract §3.1).
+        // Older Kube-OVN versions installed flows that override these and are recognisable only by priority.
         let older = if self.swept.contains(bridge) { Vec::new() } else { session.flows(0, 0).await? };
         gone.extend(older.iter().filter(|flow| flow.priority == OBSOLETE));
         if gone.is_empty() && new.is_empty() {
@@ -159,7 +159,7 @@ impl Shortcut {
         }
         session.exchange(&gone, &new).await?;
         self.swept.insert(bridge.to_owned());
-        tracing::info!(bridge, gone = gone.len(), new = new.len(), "flows of Services were changed");
+        tracing::info!(bridge, gone = gone.len(), new = new.len(), "updated Service flows");
         self.parts
             .feed
             .say("service-flows", json!({ "bridge": bridge, "gone": gone.len(), "new": new.len() }));
@@ -172,7 +172,7 @@ impl Shortcut {
         session.watch().await?;
         let changed = self.changed.0.clone();
         Ok(Watch(tokio::spawn(async move {
-            // One word is enough until it is heard.
+            // One pending notification is enough.
             while session.changed().await.is_ok() {
                 let _ = changed.try_send(());
             }
@@ -185,9 +185,9 @@ impl Shortcut {
             if self.told.get(key) != Some(problem) {
                 let ((namespace, name), (uid, reason)) = (key, problem);
                 let message = format!("Service {namespace}/{name}: {reason}");
-                tracing::warn!(message, "flows of Services");
+                tracing::warn!(message, "cannot install flows for a Service");
                 let object = ObjectRef::service(namespace, name, uid);
-                // Every node with the network finds it.
+                // Every node on the network reports the same problem.
                 self.parts.recorder.record_once(object, EventType::Warning, FAILED, message);
             }
         }

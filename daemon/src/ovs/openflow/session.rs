@@ -60,7 +60,7 @@ impl Session {
     /// Flows of all tables whose cookie is `cookie` where `mask` has ones.
     ///
     /// # Errors
-    /// When the switch does not answer.
+    /// If OVS does not answer.
     pub async fn flows(&mut self, cookie: u64, mask: u64) -> Result<Vec<Seen>, Error> {
         let mut body = Writer::default();
         body.u16(FLOW_STATS).u16(0).zeros(4);
@@ -118,7 +118,7 @@ impl Session {
     /// which case only the end of the session is detected.
     ///
     /// # Errors
-    /// When the switch does not answer.
+    /// If OVS does not answer.
     pub async fn watch(&mut self) -> Result<bool, Error> {
         let mut body = Writer::default();
         body.u16(FLOW_MONITOR).u16(0).zeros(4);
@@ -135,7 +135,7 @@ impl Session {
     /// Waits until a flow of the bridge changes, whoever does it.
     ///
     /// # Errors
-    /// When the session ends: ovs-vswitchd or the bridge is gone.
+    /// If the session ends: ovs-vswitchd or the bridge is gone.
     pub async fn changed(&mut self) -> Result<(), Error> {
         loop {
             let message = self.read().await?;

@@ -20,7 +20,7 @@ fn refused(error: impl std::fmt::Display) -> PlugError {
     missing(error.to_string())
 }
 
-/// The interface's port in the switch, whatever its name.
+/// The interface's port in OVS, whatever its name.
 fn port(view: &View, request: &CniRequest) -> Option<Interface> {
     let ports = ports_of_call(view, request);
     let mut found: Vec<Interface> = ports.iter().filter_map(|port| view.interface(port)).collect();

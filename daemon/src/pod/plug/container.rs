@@ -79,7 +79,7 @@ impl Container {
     /// that offload.
     ///
     /// # Errors
-    /// When the namespace can't be entered or a sysctl not be set.
+    /// If the namespace cannot be entered or a sysctl not be set.
     pub async fn enter(
         namespace: &Namespace,
         interface: &str,
@@ -109,7 +109,7 @@ impl Container {
     /// Applies the desired configuration, leaving link-local addresses alone.
     ///
     /// # Errors
-    /// When the interface is missing or the kernel refuses.
+    /// If the interface is missing or the kernel refuses.
     pub async fn configure(&self, wanted: &Interface) -> Result<Link, PlugError> {
         let link = self.bring_up(wanted, true).await?;
         self.route(&link, wanted).await?;
@@ -120,7 +120,7 @@ impl Container {
     /// sends its multicast reports at once, before OVS is listening and would flood each of them.
     ///
     /// # Errors
-    /// When the interface is missing or the kernel refuses.
+    /// If the interface is missing or the kernel refuses.
     pub async fn bring_up(&self, wanted: &Interface, addressed: bool) -> Result<Link, PlugError> {
         self.try_bring_up(wanted, addressed).await.map_err(failed)
     }
@@ -128,7 +128,7 @@ impl Container {
     /// Adds the routes to an interface that is up.
     ///
     /// # Errors
-    /// When the kernel refuses.
+    /// If the netlink request fails.
     pub async fn route(&self, link: &Link, wanted: &Interface) -> Result<(), PlugError> {
         self.try_route(link, wanted).await.map_err(failed)
     }
@@ -215,7 +215,7 @@ impl Container {
     /// Gateways that did not answer ARP or ND within `patience`.
     ///
     /// # Errors
-    /// When the kernel can't be asked.
+    /// If the kernel cannot be asked.
     pub async fn silent_gateways(
         &mut self,
         link: &Link,
@@ -230,7 +230,7 @@ impl Container {
     /// The interface's routes, for the CNI result.
     ///
     /// # Errors
-    /// When the kernel refuses the dump.
+    /// If the netlink request fails.
     pub async fn routes(&self, link: u32) -> Result<Vec<ApiRoute>, PlugError> {
         let routes = self.netlink.routes().await.map_err(failed)?;
         Ok(routes
@@ -243,7 +243,7 @@ impl Container {
     /// Deletes the default routes of a family, for a plugin that brings its own.
     ///
     /// # Errors
-    /// When the kernel refuses.
+    /// If the netlink request fails.
     pub async fn delete_default_routes(&self, ipv6: bool) -> Result<(), PlugError> {
         let error = |error: netlink::Error| PlugError::new(Stage::RemoveDefaultRoute, error.to_string());
         for route in self.netlink.routes().await.map_err(error)? {

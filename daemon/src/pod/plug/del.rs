@@ -19,7 +19,7 @@ impl Plugger {
     /// so DEL needs no pod, namespace or API server, and a late DEL cannot affect a newer sandbox.
     ///
     /// # Errors
-    /// When the kernel or the switch refuses; the runtime tries again.
+    /// If the kernel or OVS refuses; the runtime tries again.
     pub async fn del(&self, request: &CniRequest) -> Result<(), PlugError> {
         if !choices::is_container_id(&request.container_id) {
             let message = format!("container_id {:?} is invalid", request.container_id);

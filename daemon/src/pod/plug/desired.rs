@@ -66,7 +66,7 @@ pub struct Wanted {
 /// How a pod's interface is made.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum NicKind {
-    /// A veth pair, one end in the switch.
+    /// A veth pair, one end in OVS.
     #[default]
     Veth,
     /// A device that ovs-vswitchd makes (`type=internal`), moved into the pod.

@@ -189,7 +189,7 @@ mod tests {
             assert_eq!(stage.status(), status, "{}", stage.as_str());
         }
         let answer = PlugError::new(Stage::Provider, "no such").code(7).remedy("make it").response();
-        assert!(answer.error.contains("no such") && !answer.error.is_empty(), "K146: never an empty answer");
+        assert!(answer.error.contains("no such") && !answer.error.is_empty(), "never an empty answer");
     }
 
     #[test]

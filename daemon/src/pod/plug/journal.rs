@@ -29,7 +29,7 @@ pub(super) struct Note {
 /// Writes the entry for a port.
 ///
 /// # Errors
-/// Without a root row.
+/// If the database has no root row.
 pub(super) fn write(view: &View, spec: &PortSpec) -> Result<Vec<Operation>, PlanError> {
     let mut marks = spec.external_ids.clone();
     marks.insert(KIND.to_owned(), spec.kind.clone());

@@ -52,7 +52,7 @@ use crate::telemetry::metrics::Metrics;
 pub struct NodeNetwork {
     /// MTU of pods in subnets that don't set one.
     pub mtu: u32,
-    /// Pods are switched in userspace.
+    /// The userspace datapath is in use.
     pub userspace: bool,
     /// Address of each node network on this node.
     pub node_networks: std::collections::BTreeMap<String, IpAddr>,
@@ -122,7 +122,7 @@ pub struct Plugger {
     pub node: String,
     /// Watched objects.
     pub cluster: Arc<Cluster>,
-    /// The local switch.
+    /// The local OVS.
     pub ovs: Ovs,
     /// The host's network.
     pub host: HostNet,
@@ -218,15 +218,15 @@ impl Plugger {
 pub const NETNS: &str = "pod_netns";
 /// External id that identifies that namespace if the path is reused (Weir only).
 pub const NETNS_ID: &str = "netns_id";
-/// External id that holds the pod's UID (Weir's addition).
+/// External id that holds the pod's UID (Weir only).
 pub const POD_UID: &str = "pod_uid";
-/// External id that holds the container id (Weir's addition).
+/// External id that holds the container id (Weir only).
 pub const CONTAINER_ID: &str = "container_id";
-/// External id that holds the name inside the pod (Weir's addition).
+/// External id that holds the name inside the pod (Weir only).
 pub const IF_NAME: &str = "ifname";
-/// External id that holds the CNI network's name (Weir's addition).
+/// External id that holds the CNI network's name (Weir only).
 pub const NETWORK: &str = "cni_network";
-/// External id that holds the provider of the attachment (Weir's addition).
+/// External id that holds the provider of the attachment (Weir only).
 pub const PROVIDER: &str = "cni_provider";
 /// External id that holds the network configuration's routes as JSON, for repairs (Weir only).
 pub const ROUTES: &str = "cni_routes";

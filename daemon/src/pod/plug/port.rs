@@ -108,7 +108,7 @@ impl Plugger {
         self.ovs.apply(wish).await.map_err(failed)
     }
 
-    /// Takes the port out of the switch ([`crate::ovs::Ovs::forget_port`]).
+    /// Takes the port out of OVS ([`crate::ovs::Ovs::forget_port`]).
     pub(super) async fn forget_port(&self, port: &str) -> Result<(), PlugError> {
         if self.ovs.forget_port(port).await.map_err(failed)? {
             return Ok(());

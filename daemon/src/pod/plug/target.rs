@@ -48,7 +48,7 @@ pub(super) struct Target<'a> {
     pub wanted: &'a Wanted,
     /// Name of the OVS port and of the device on the host.
     pub port: String,
-    /// Pods are switched in userspace.
+    /// The userspace datapath is in use.
     pub userspace: bool,
     /// Source address of the pod's tunnels, where the subnet has a network of its own.
     pub encap_ip: Option<IpAddr>,

@@ -247,8 +247,8 @@ mod tests {
         assert_eq!(says("u", Some(&FoundPod { node: String::new(), ..found.clone() })), "", "not bound yet");
         let mirror = FoundPod { facts: PodFacts { mirror_of: "file".into(), ..facts }, ..found.clone() };
         assert_eq!(says("file", Some(&mirror)), "");
-        assert!(says("u", None).contains("no such pod"));
-        assert!(says("old", Some(&found)).contains("another one has its name"));
+        assert!(says("u", None).contains("does not exist"));
+        assert!(says("old", Some(&found)).contains("replaced by another of the same name"));
         assert!(says("u", Some(&FoundPod { node: "n2".into(), ..found.clone() })).contains("node n2"));
         assert!(says("u", Some(&FoundPod { host_network: true, ..found })).contains("hostNetwork"));
     }

@@ -52,12 +52,12 @@ fn delays_are_in_microseconds_and_yield_to_a_rate() {
     assert_eq!(of(&delays).unwrap().qos.discipline, Some(netem));
     let both = of(&[delays.as_slice(), &[("ingress_rate", "1")]].concat()).unwrap();
     assert!(matches!(both.qos.discipline, Some(Discipline::Htb { .. })));
-    assert!(both.notes[0].contains("no effect beside ingress_rate"), "{:?}", both.notes);
+    assert!(both.notes[0].contains("no effect together with ingress_rate"), "{:?}", both.notes);
     assert_eq!(of(&[("latency", "0"), ("loss", "0")]).unwrap().qos.discipline, None);
 }
 
 #[test]
-fn k_164_what_is_no_number_is_an_error_that_names_it() {
+fn an_invalid_number_is_an_error_that_names_the_annotation() {
     for (key, value) in [
         ("ingress_rate", "abc"),
         ("egress_rate", "-1"),
@@ -111,7 +111,7 @@ proptest! {
         prop_assert_eq!(limits.qos.policing_rate > 0, limits.notes.is_empty());
     }
 
-    /// A limit that is asked for is never read as none, and nothing that can be read is out of its column's range.
+    /// A requested limit never parses as none, and parsed values fit their columns.
     #[test]
     fn a_limit_stays_a_limit(rate in 1e-6f64..4_294_967.0, burst in proptest::option::of(0f64..1e6)) {
         let (rate, burst) = (rate.to_string(), burst.map(|burst| burst.to_string()));

@@ -1,5 +1,4 @@
-//! Limits of pods' and nodes' traffic (node contract §2.8): from annotations to rows of the switch, and, where the
-//! switch's rows have no effect on this kernel, to a shaper at the pod's own end.
+//! Rate limits for pods and nodes.
 //!
 //! ```text
 //! annotations ─▶ limits ─▶ ovs::qos (rows, always) ─▶ ovs-vswitchd ─▶ kernel
@@ -7,8 +6,8 @@
 //!                   └──────────────────▶ effect (tbf in the pod) ◀──────┘
 //! ```
 //!
-//! A limit counts as set only when the kernel shows it: [`Effect`] says by which mechanism each direction is held, or
-//! why it is not. No process is started.
+//! A limit counts as enforced only when the kernel shows it. [`Effect`] names the mechanism in each direction, or
+//! why there is none.
 
 mod effect;
 pub mod limits;

@@ -1,4 +1,4 @@
-//! A pod's own end of its link, found from what ADD noted.
+//! Finds the pod's end of a port.
 
 use super::effect::{End, PodEnd};
 use crate::host::hostnet::HostNet;
@@ -6,7 +6,7 @@ use crate::host::netlink::{Link, Netlink, Result};
 use crate::ovs::Interface;
 use crate::pod::plug::{IF_NAME, sandbox};
 
-/// A pod's end, with what keeps it open.
+/// The pod's end of a link, with a socket in its namespace.
 pub(super) struct Inside {
     netlink: Option<Netlink>,
     link: Option<Link>,
@@ -15,9 +15,8 @@ pub(super) struct Inside {
 }
 
 impl Inside {
-    /// By what ADD noted and what the host's end says of its peer; by its alias where the device itself is in the pod. A
-    /// namespace that is gone has no end, and neither has another one that is found at its path now (`/proc/<pid>` of a
-    /// process that ended): what is shaped there would be somebody else's, or the node's own.
+    /// Finds the veth peer of `host_end`, or an internal port's device by its alias. There is none if the namespace
+    /// is gone or its path was reused, as shaping there would hit another pod or the node.
     pub(super) async fn open(host: &HostNet, interface: &Interface, host_end: Option<&Link>) -> Result<Self> {
         let name = interface.external_id(IF_NAME).unwrap_or_default().to_owned();
         let mut inside = Self { netlink: None, link: None, name };

@@ -1,7 +1,5 @@
-//! Keeps limits as the annotations ask for, while pods live and after the agent's restarts.
-//!
-//! In: pods and this node as watched, the switch's rows. Out: rows, shapers in pods, events, the [`Book`](super::Book).
-//! Level-triggered: a pass compares everything and touches only what differs, so it needs no memory of what changed.
+//! Reconciles OVS rows and pod shapers with the QoS annotations, and reports the result as events and in the
+//! [`Book`](super::Book).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,49 +14,49 @@ use crate::ovs::{Interface, PortQos, View, qos as rows};
 use crate::pod::attachments::{pod_of, provider_of};
 use crate::pod::plug::{CONTAINER_ID, IF_NAME, NETNS, Plugger};
 
-/// Event reasons (node contract §2.8).
+/// Event reasons, as in Kube-OVN.
 const UPDATED: &str = "PodQoSUpdated";
 const FAILED: &str = "PodQoSUpdateFailed";
 const INVALID: &str = "ValidatePodNetworkFailed";
 const IGNORED: &str = "PodNetworkOptionIgnored";
-/// The node's own, Weir's.
+/// Weir only.
 const NODE_FAILED: &str = "NodeQoSUpdateFailed";
-const NOT_ACTED: &str = "ovs-vswitchd has not acted on the change yet";
+const NOT_ACTED: &str = "ovs-vswitchd has not applied the change yet";
 
-/// The keeper of a node's limits.
+/// The QoS reconciler of a node.
 pub struct Keeper {
     plugger: Arc<Plugger>,
-    /// Complaints about annotations, by interface: told once.
+    /// The last warning reported per interface.
     told: BTreeMap<String, String>,
-    /// Interfaces whose rows were changed, and nobody was told yet what became of it.
+    /// Interfaces whose rows changed and whose result has not been reported yet.
     untold: BTreeSet<String>,
 }
 
-/// A port on this side.
+/// The devices of one port.
 struct Place<'a> {
     name: &'a str,
-    /// The switch's device, `None` where it is not in the host's namespace.
+    /// OVS's device, `None` where it is not in the host's namespace.
     link: Option<&'a Link>,
     end: End<'a>,
     userspace: bool,
 }
 
-/// What a pass did.
+/// The result of a pass.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Passed {
     /// Ports whose rows were changed.
     pub changed: usize,
-    /// Something could not be done now and may be soon.
+    /// Something should be retried soon.
     pub again: bool,
 }
 
 impl Keeper {
-    /// A keeper over everything that CNI calls share.
+    /// Creates the reconciler.
     pub fn new(plugger: Arc<Plugger>) -> Self {
         Self { plugger, told: BTreeMap::new(), untold: BTreeSet::new() }
     }
 
-    /// One pass. `verify` looks at the kernel even where nothing changed.
+    /// Runs one pass. With `verify`, also checks the kernel state of unchanged ports.
     pub async fn pass(&mut self, verify: bool) -> Passed {
         let mut passed = Passed::default();
         let view = self.plugger.ovs.view();
@@ -72,10 +70,10 @@ impl Keeper {
         self.told.retain(|name, _| exists(name));
         self.untold.retain(|name| exists(name));
         if verify && let Err(error) = self.plugger.ovs.apply(|view| Ok(rows::sweep(view))).await {
-            tracing::warn!(error = %error, "limits of dead ports can't be removed");
+            tracing::warn!(error = %error, "failed to remove QoS rows of deleted ports");
             passed.again = true;
         }
-        // One that waits for its pod's ADD has no other end yet; the ADD settles it.
+        // Skip prepared ports; their ADD applies the limits.
         let plugged = |interface: &Interface| interface.external_id(NETNS).is_some();
         for interface in view.interfaces().filter(Interface::is_pod_port).filter(plugged) {
             let Some(pod) = pod_of(&interface, &pods) else { continue };
@@ -86,7 +84,7 @@ impl Keeper {
                 .external_id(IF_NAME)
                 .map_or(provider == crds::keys::DEFAULT_PROVIDER, |name| name == "eth0");
             let limits = limits::read_pod(&pod, &provider, primary).map(|mut limits| {
-                // The mirror's pass keeps no state, so its warning is sent from here, once.
+                // The mirror pass is stateless, so its warning is deduplicated and sent here.
                 limits.notes.extend(pod.boolean(&provider, crate::pod::mirror::KEY).err());
                 limits
             });
@@ -95,7 +93,7 @@ impl Keeper {
             if !self.is_due(&view, interface.name(), &wanted, verify) {
                 continue;
             }
-            // A call that runs for this container settles it itself.
+            // A running CNI call for this container applies the limits itself.
             let lock = interface.external_id(CONTAINER_ID).map(|id| self.plugger.locks.try_lock(id));
             if matches!(lock, Some(None)) {
                 passed.again = true;
@@ -104,7 +102,7 @@ impl Keeper {
             match self.pod_port(&interface, &pod, object, &wanted, network.userspace).await {
                 Ok(changed) => passed.changed += usize::from(changed),
                 Err(error) => {
-                    tracing::warn!(port = interface.name(), error, "limits can't be set; trying again");
+                    tracing::warn!(port = interface.name(), error, "failed to apply QoS; retrying");
                     passed.again = true;
                 }
             }
@@ -112,15 +110,14 @@ impl Keeper {
         match self.node_port(&view, verify, network.userspace).await {
             Ok(changed) => passed.changed += usize::from(changed),
             Err(error) => {
-                tracing::warn!(port = OVN0, error, "limits can't be set; trying again");
+                tracing::warn!(port = OVN0, error, "failed to apply QoS; retrying");
                 passed.again = true;
             }
         }
         passed
     }
 
-    /// Limits that could be read; complaints are told once. Where they can't be read, those that the rows ask for stay
-    /// in effect.
+    /// Reports each warning once. Returns `None` for invalid annotations, so that the current limits stay.
     fn read(
         &mut self,
         interface: &Interface,
@@ -143,7 +140,7 @@ impl Keeper {
         limits
     }
 
-    /// Whether a port has to be touched or looked at.
+    /// Whether a port needs an update or a check.
     fn is_due(&self, view: &View, name: &str, wanted: &PortQos, verify: bool) -> bool {
         if self.untold.contains(name) {
             return true;
@@ -186,8 +183,8 @@ impl Keeper {
         Ok(changed)
     }
 
-    /// Makes rows and kernel say what is wanted, and looks what holds. Whether the rows were changed since somebody was
-    /// told, and how the limits hold. Nothing is said while ovs-vswitchd has not acted: that is no verdict.
+    /// Applies `wanted` and checks its enforcement. Returns whether the rows changed since the last report, and the
+    /// result. Fails while ovs-vswitchd has not applied the change.
     async fn hold(
         &mut self,
         place: &Place<'_>,
@@ -199,7 +196,7 @@ impl Keeper {
             let settled = settle(&plugger.host.netlink, place.link, place.end, place.userspace, wanted).await;
             settled.map_err(|error| error.to_string())
         };
-        // The shaper goes before the row that tells of it: after a crash between the two the row still does.
+        // Remove the shaper before its row, so that after a crash the row still leads to it.
         if wanted.policing_rate == 0 {
             look().await?;
         }
@@ -208,7 +205,7 @@ impl Keeper {
                 self.untold.insert(place.name.to_owned());
                 plugger.ovs.applied().await
             }
-            // Not waited for again: the view tells when it has.
+            // Do not wait again; a view update triggers the next pass.
             false => plugger.is_acted_on(),
         };
         let changed = self.untold.contains(place.name);
@@ -217,7 +214,7 @@ impl Keeper {
         }
         let mut effect = look().await?;
         let first = effect.without_lost(before, wanted);
-        // What the switch never had in its hands it can't set up.
+        // OVS can only reinstall limits on a device in the host namespace.
         if place.link.is_some() && first != *wanted {
             plugger.set_up_anew(place.name, &first, wanted).await?;
             effect = look().await?;
@@ -226,7 +223,7 @@ impl Keeper {
         Ok((changed, effect))
     }
 
-    /// The node's own port, by the node's annotations.
+    /// Reconciles `ovn0` with the node's annotations.
     async fn node_port(&mut self, view: &View, verify: bool, userspace: bool) -> Result<bool, String> {
         let node: Option<Arc<NodeFacts>> =
             self.plugger.cluster.nodes.object(&Arc::from(self.plugger.node.as_str()));
@@ -243,7 +240,7 @@ impl Keeper {
         let before = plugger.limits.get(OVN0).map(|entry| entry.effect.crossed());
         let link = plugger.host.netlink.link(OVN0).await.map_err(|error| error.to_string())?;
         if link.is_none() && interface.ofport().is_none() && wanted != PortQos::default() {
-            // Its row is there before ovs-vswitchd has tried to make its device.
+            // ovs-vswitchd has not created the device yet.
             return Err(NOT_ACTED.to_owned());
         }
         let place = Place { name: OVN0, link: link.as_ref(), end: End::Node, userspace };
@@ -258,13 +255,13 @@ impl Keeper {
 }
 
 impl Plugger {
-    /// ovs-vswitchd has acted on every change that it was asked to tell of.
+    /// Whether ovs-vswitchd has applied all requested changes.
     fn is_acted_on(&self) -> bool {
         let (asked, acted) = self.ovs.view().configurations();
         acted >= asked
     }
 
-    /// Writes a port's rows, in the steps that ovs-vswitchd needs. Whether there was anything to write.
+    /// Writes a port's rows, in two steps if necessary. Returns whether anything changed.
     async fn write_rows(&self, name: &str, wanted: &PortQos) -> Result<bool, String> {
         let view = self.ovs.view();
         if rows::set(&view, name, wanted).is_empty() {
@@ -272,14 +269,14 @@ impl Plugger {
         }
         if let Some(first) = rows::before(&view, name, wanted) {
             self.write_step(name, Some(&first), wanted).await?;
-            // If it takes too long, the look at the kernel tells what became of it.
+            // After a timeout, the kernel check reveals the result.
             self.ovs.applied().await;
         }
         self.write_step(name, None, wanted).await?;
         Ok(true)
     }
 
-    /// Makes a port's rows say what is wanted, or what they have to say `first`.
+    /// Writes the intermediate limits `first`, or else `wanted`.
     async fn write_step(&self, name: &str, first: Option<&PortQos>, wanted: &PortQos) -> Result<(), String> {
         let wish = |view: &View| {
             let mut operations = match first {
@@ -294,23 +291,22 @@ impl Plugger {
         self.ovs.apply(wish).await.map_err(|error| error.to_string())
     }
 
-    /// Somebody took away or changed what the switch had set up in the kernel, or it found an older one when it began.
-    /// It notices nothing, and sets it up only if it is told something else before, `first`. Without an ovs-vswitchd
-    /// that acts nothing is touched: the rows have to say what is wanted when it comes back.
+    /// Makes ovs-vswitchd reinstall limits that were changed in the kernel, which it does not notice, by writing
+    /// `first` and then `wanted`. Does nothing while ovs-vswitchd is unresponsive, so the rows are right when it
+    /// returns.
     async fn set_up_anew(&self, name: &str, first: &PortQos, wanted: &PortQos) -> Result<(), String> {
         if !self.is_acted_on() {
             return Err(NOT_ACTED.to_owned());
         }
-        tracing::info!(port = name, "what held a limit was taken away or is another; it is set up anew");
+        tracing::info!(port = name, "QoS configuration changed externally; reapplying");
         self.write_step(name, Some(first), wanted).await?;
         let let_go = self.ovs.applied().await;
         self.write_step(name, None, wanted).await?;
         if self.ovs.applied().await && let_go { Ok(()) } else { Err(NOT_ACTED.to_owned()) }
     }
 
-    /// At the end of an ADD: looks whether the limits hold, shapes the pod's end where they do not otherwise. What can't
-    /// be limited is told of; the pod runs. What the switch should have set up and has not, the keeper looks at again:
-    /// it has the time to wait for it.
+    /// Checks enforcement at the end of an ADD and installs the pod's shaper. Failures become events and do not fail
+    /// the pod. Limits that OVS has not installed are left to the reconciler, which can wait.
     pub(crate) async fn hold_limits(
         &self,
         object: ObjectRef,
@@ -342,7 +338,7 @@ impl Plugger {
         }
     }
 
-    /// Notes how a port is limited; what is not in effect becomes an event, once.
+    /// Records a port's status and emits one event for each limit that is not enforced.
     fn tell_effect(
         &self,
         object: ObjectRef,

@@ -1,4 +1,4 @@
-//! What holds the limits of each port now: for `explain`, metrics and the decision whether to look again.
+//! The current QoS status of each port, for `explain`, metrics and change detection.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -11,13 +11,13 @@ use crate::ovs::PortQos;
 /// A limited port.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Entry {
-    /// What is asked for.
+    /// The requested limits.
     pub wanted: PortQos,
-    /// How it is held.
+    /// How they are enforced.
     pub effect: Effect,
 }
 
-/// Limited ports by the name of their interface in the switch.
+/// The status of limited ports, by OVS interface name.
 #[derive(Debug, Default)]
 pub struct Book(Mutex<BTreeMap<String, Entry>>);
 
@@ -27,7 +27,7 @@ impl Book {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).get(name).cloned()
     }
 
-    /// Notes what was found; a port without limits is forgotten. Returns whether that is news.
+    /// Records a port's status, or removes a port without limits. Returns whether that changed anything.
     pub fn put(&self, name: &str, wanted: &PortQos, effect: Effect) -> bool {
         let mut entries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if *wanted == PortQos::default() {

@@ -1,4 +1,4 @@
-//! The checks themselves: pure functions of facts and flags.
+//! The preflight checks, as pure functions of the gathered facts and the flags.
 
 use super::{Facts, Finding, Severity};
 use crate::base::flags::{Flags, NetworkType};
@@ -8,7 +8,7 @@ const OVS_MINIMUM: (u32, u32) = (2, 17);
 const OVN_MINIMUM: (u32, u32) = (24, 3);
 /// Smallest MTU that IPv6 works with.
 const IPV6_MTU: u32 = 1280;
-/// Leases and certificates suffer from more, in seconds.
+/// The clock skew in seconds above which leases and certificates are affected.
 const CLOCK_TOLERANCE: i64 = 10;
 
 fn finding(
@@ -20,7 +20,7 @@ fn finding(
     Finding { check, severity, problem: problem.into(), remedy: remedy.into() }
 }
 
-/// Everything that is not as it has to be, the worst first.
+/// Runs all checks and returns the findings, most severe first.
 pub fn check(facts: &Facts, flags: &Flags) -> Vec<Finding> {
     let mut findings = contradictions(flags);
     findings.extend(switch(facts, flags));
@@ -33,14 +33,14 @@ pub fn check(facts: &Facts, flags: &Flags) -> Vec<Finding> {
             "clock",
             Severity::Warning,
             format!("this node's clock is {} s {side} the API server's", ahead.abs()),
-            "let both follow the same time servers (chrony, systemd-timesyncd)",
+            "synchronise both with the same time servers (chrony, systemd-timesyncd)",
         ));
     }
     if !facts.forbidden.is_empty() {
         findings.push(finding(
             "permissions",
             Severity::Warning,
-            format!("the API server forbids the agent to see {}", facts.forbidden.join(", ")),
+            format!("the API server forbids the daemon to watch {}", facts.forbidden.join(", ")),
             crate::api::readiness::permit(&facts.forbidden),
         ));
     }
@@ -48,7 +48,7 @@ pub fn check(facts: &Facts, flags: &Flags) -> Vec<Finding> {
     findings
 }
 
-/// Flags that can't be meant together.
+/// Invalid or contradictory flags.
 pub fn contradictions(flags: &Flags) -> Vec<Finding> {
     let mut findings = Vec::new();
     let mut fatal = |problem: String, remedy: &str| {
@@ -57,20 +57,20 @@ pub fn contradictions(flags: &Flags) -> Vec<Finding> {
     for taken in [crate::ovs::BR_INT, crate::ovs::OVN0] {
         if flags.mirror_iface == taken {
             fatal(
-                format!("--mirror-iface={taken} is the name of a port that has another purpose"),
-                "keep mirror0",
+                format!("--mirror-iface={taken} is a reserved port name"),
+                "use mirror0",
             );
         }
         if flags.dpdk_tunnel_iface == taken {
             fatal(
-                format!("--dpdk-tunnel-iface={taken} is the name of a port that has another purpose"),
-                "keep br-phy",
+                format!("--dpdk-tunnel-iface={taken} is a reserved port name"),
+                "use br-phy",
             );
         }
     }
     if flags.mirror_iface.is_empty() || flags.mirror_iface.len() > 15 {
         fatal(
-            format!("--mirror-iface={:?} is no name for a network interface", flags.mirror_iface),
+            format!("--mirror-iface={:?} is not a valid interface name", flags.mirror_iface),
             "give a name of 1 to 15 characters",
         );
     }
@@ -80,19 +80,19 @@ pub fn contradictions(flags: &Flags) -> Vec<Finding> {
     if flags.cni_conf_name.contains('/') {
         fatal(
             format!("--cni-conf-name={:?} is a path", flags.cni_conf_name),
-            "give the file's name here and its folder by --cni-conf-dir",
+            "give only the file name, and set the directory with --cni-conf-dir",
         );
     }
     if !flags.cni_conf_name.ends_with(".conflist") {
         fatal(
             format!("--cni-conf-name={:?} does not end in .conflist", flags.cni_conf_name),
-            "runtimes read a list of plugins only from a file of that ending",
+            "runtimes read a plugin list only from a file with that extension",
         );
     }
     for text in flags.iface.split(',').map(str::trim).filter(|text| !text.is_empty()) {
         if regex::Regex::new(&format!("^(?:{text})$")).is_err() {
             fatal(
-                format!("--iface={}: {text:?} is no regular expression", flags.iface),
+                format!("--iface={}: {text:?} is not a regular expression", flags.iface),
                 "name an interface, or expressions separated by commas",
             );
         }
@@ -100,7 +100,7 @@ pub fn contradictions(flags: &Flags) -> Vec<Finding> {
     if flags.bind_socket == flags.diagnostics_socket {
         fatal(
             format!("--bind-socket and --diagnostics-socket are both {}", flags.bind_socket.display()),
-            "two servers can't share a socket",
+            "use two different paths",
         );
     }
     let mut warn = |problem: String, remedy: &str| {
@@ -113,7 +113,7 @@ pub fn contradictions(flags: &Flags) -> Vec<Finding> {
         warn(
             "--clamp-mss has no effect with --non-primary-cni-mode, which leaves the host's firewall alone"
                 .into(),
-            "remove it, or clamp with the primary network's means",
+            "remove it, or clamp the MSS in the primary CNI",
         );
     }
     findings
@@ -183,7 +183,7 @@ fn switch(facts: &Facts, flags: &Flags) -> Vec<Finding> {
                 "ovn",
                 Severity::Warning,
                 format!("--network-type={wanted}, but this chassis offers ovn-encap-type {types}"),
-                "set the same type for the agent and for the ovs-ovn pod (TUNNEL_TYPE)",
+                "set the same type for the daemon and for the ovs-ovn pod (TUNNEL_TYPE)",
             ));
         }
     }
@@ -209,7 +209,7 @@ fn kernel(facts: &Facts, flags: &Flags) -> Vec<Finding> {
                 findings.push(finding(
                     "modules",
                     severity,
-                    format!("the kernel has no module {module}, which {what} need"),
+                    format!("the kernel has no module {module}, which is needed for {what}"),
                     format!("install and load it (modprobe {module}), or use the userspace datapath"),
                 ));
             }
@@ -245,7 +245,7 @@ fn kernel(facts: &Facts, flags: &Flags) -> Vec<Finding> {
             "programs",
             Severity::Fatal,
             format!("missing in PATH: {}", facts.missing_programs.join(", ")),
-            "they belong into the agent's image",
+            "install them in the daemon's image",
         ));
     }
     let set = |path: &str, value: &str| facts.sysctls.get(path).is_none_or(|found| found == value);
@@ -259,7 +259,7 @@ fn kernel(facts: &Facts, flags: &Flags) -> Vec<Finding> {
                 "sysctls",
                 Severity::Warning,
                 format!("{path} is off: pods reach nothing beyond this node"),
-                format!("the agent sets it; if something turns it back, write {value} where it does"),
+                format!("the daemon sets it; if another tool resets it, configure that tool to write {value}"),
             ));
         }
     }
@@ -274,7 +274,7 @@ fn kernel(facts: &Facts, flags: &Flags) -> Vec<Finding> {
     findings
 }
 
-/// Runtimes take the first configuration of their folder by name.
+/// Checks that no other configuration sorts first, as runtimes use the first by name.
 fn configuration(facts: &Facts, flags: &Flags) -> Option<Finding> {
     let first = facts.configurations.first().filter(|first| **first < flags.cni_conf_name)?;
     (!flags.non_primary_cni_mode).then(|| {

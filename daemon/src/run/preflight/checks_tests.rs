@@ -40,7 +40,7 @@ fn found(facts: &Facts, arguments: &[&str]) -> Vec<(&'static str, Severity)> {
 }
 
 #[test]
-fn nothing_is_said_of_a_good_node_or_of_what_is_not_known() {
+fn a_healthy_node_and_unknown_facts_yield_no_findings() {
     assert_eq!(check(&good(), &flags(&[])), []);
     let unknown = Facts { switch: good().switch, ovn_controller: good().ovn_controller, ..Facts::default() };
     assert_eq!(check(&unknown, &flags(&[])), []);
@@ -84,7 +84,7 @@ fn each_fault_has_a_finding() {
     ] {
         assert_eq!(found(&facts, &[]), [wanted], "{facts:?}");
     }
-    // What is not asked for is not missed.
+    // Features that are not in use are not checked.
     let userspace = with(&|facts| {
         facts.switch.as_mut().unwrap().userspace = true;
         facts.modules.insert("openvswitch".into(), false);
@@ -142,7 +142,7 @@ fn modules_are_found_loaded_built_in_or_loadable() {
 }
 
 #[test]
-fn an_earlier_network_configuration_wins_and_is_told() {
+fn an_earlier_cni_configuration_is_reported() {
     let folder = tempfile::tempdir().unwrap();
     for name in ["01-kube-ovn.conflist", "00-old.conf", "00.bak", "99-x.json"] {
         std::fs::write(folder.path().join(name), "").unwrap();
@@ -157,7 +157,7 @@ fn an_earlier_network_configuration_wins_and_is_told() {
 }
 
 #[test]
-fn flags_that_can_not_be_meant_are_fatal() {
+fn invalid_flags_are_fatal() {
     for argument in ["--iface=eth[", "--cni-conf-name=x.conf", "--bind-socket=/run/kube-ovn/daemon.sock"] {
         let found = contradictions(&Flags::parse_from(["x", argument]));
         assert!(found.iter().any(|finding| finding.severity == Severity::Fatal), "{argument}");

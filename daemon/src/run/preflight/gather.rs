@@ -1,4 +1,4 @@
-//! Finds out what there is. Nothing here changes anything, and what can't be found out is left absent.
+//! Gathers the facts for the preflight checks. It is read-only, and leaves unknown facts absent.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -9,7 +9,7 @@ use super::{Facts, Switch};
 use crate::host::hostnet::HostNet;
 use crate::ovs::{Ovs, View};
 
-/// How long the switch and ovn-controller may take to answer.
+/// How long OVS and ovn-controller may take to answer.
 const PATIENCE: Duration = Duration::from_secs(5);
 const MODULES: [&str; 9] = [
     "openvswitch",
@@ -25,7 +25,7 @@ const MODULES: [&str; 9] = [
 const PROGRAMS: [&str; 3] = ["ipset", "iptables-nft-restore", "ip6tables-nft-restore"];
 const SYSCTLS: [&str; 3] =
     ["net/ipv4/ip_forward", "net/ipv6/conf/all/forwarding", "net/ipv6/conf/all/disable_ipv6"];
-/// Columns that nothing works without.
+/// The OVS columns that the daemon requires.
 const COLUMNS: [(&str, &str); 6] = [
     ("Open_vSwitch", "external_ids"),
     ("Bridge", "datapath_type"),
@@ -35,8 +35,8 @@ const COLUMNS: [(&str, &str); 6] = [
     ("Interface", "mtu_request"),
 ];
 
-/// Looks at everything. `tunnel` (link and address) and `wants_ipv6` are what the caller knows of the node; `client` gives
-/// the API server's clock, `configurations` is the runtime's folder.
+/// Gathers all facts. `tunnel` is the link and its address, `client` provides the API server's clock, and
+/// `configurations` is the CNI configuration directory.
 pub async fn gather(
     configurations: &Path,
     ovs: &Ovs,
@@ -69,7 +69,7 @@ pub async fn gather(
             None => None,
         },
         wants_ipv6,
-        // The watches know.
+        // The caller fills this in from the watches.
         forbidden: Vec::new(),
     }
 }
@@ -110,8 +110,7 @@ fn read_sysctls() -> BTreeMap<String, String> {
     SYSCTLS.iter().filter_map(|path| Some(((*path).to_owned(), read(path)?.trim().to_owned()))).collect()
 }
 
-/// Modules that are known to be there or not to be. A kernel whose list of modules can't be read says nothing, unless it
-/// has the module at work.
+/// Whether each module is available. If the kernel's module lists are unreadable, only loaded modules are reported.
 pub(super) fn modules(root: &Path) -> BTreeMap<String, bool> {
     let release = std::fs::read_to_string(root.join("proc/sys/kernel/osrelease")).unwrap_or_default();
     let folder = root.join("lib/modules").join(release.trim());
@@ -143,7 +142,7 @@ fn missing_programs() -> Vec<String> {
     PROGRAMS.iter().filter(|program| !there(program)).map(|program| (*program).to_owned()).collect()
 }
 
-/// By the `Date` of an answer, which counts whole seconds.
+/// The clock skew, from the `Date` header of a response (in whole seconds).
 async fn clock_ahead(client: &kube::Client) -> Option<i64> {
     let request = hyper::Request::get("/version").body(kube::client::Body::empty()).ok()?;
     let answer = tokio::time::timeout(PATIENCE, client.send(request)).await.ok()?.ok()?;

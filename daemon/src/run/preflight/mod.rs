@@ -1,8 +1,7 @@
-//! Pre-flight: what of a node, its switch and the command line would keep pods from working, told before they find out.
+//! Preflight checks for problems with the node, OVS or the flags that would keep pods from working.
 //!
-//! In: [`Facts`], gathered once ([`gather`]). Out: [`Finding`]s with a remedy each ([`check`], pure). `--check` prints them and
-//! ends; a start logs them and makes them events of the node. A fatal finding ends a start only where waiting can't help
-//! (flags that contradict each other); everything else may be mended while the agent waits for it.
+//! `--check` prints the [`Finding`]s and exits; a normal start logs them and emits Node events. Only invalid flags
+//! stop a start, as everything else can be fixed while the daemon waits.
 
 mod checks;
 mod gather;
@@ -24,11 +23,11 @@ use crate::node::daemons::{Alive, Daemons};
 use crate::node::init::NodeStatus;
 use crate::pod::plug::Plugger;
 
-/// How long a start waits for what makes the picture complete.
+/// How long to wait at startup for the facts to become available.
 const PATIENCE: Duration = Duration::from_secs(30);
-/// How soon it is known which programs are there.
+/// How long to wait for the first liveness result.
 const FIRST_LOOK: Duration = Duration::from_secs(2);
-/// First and longest pause between looks while there are findings.
+/// The initial and maximum interval between rechecks while there are findings.
 const AGAIN: Duration = Duration::from_secs(5);
 const AGAIN_AT_LAST: Duration = Duration::from_secs(300);
 /// Reasons of the node's events.
@@ -39,17 +38,17 @@ const HEALED: &str = "PreflightFindingHealed";
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Severity {
-    /// Pods work; something asked for does not, or not well.
+    /// Pods work, but a feature is missing or degraded.
     Warning,
     /// No pod of this node can work.
     Fatal,
 }
 
-/// Something that is not as it has to be.
+/// A problem found by a check.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Finding {
-    /// What was looked at: `modules`, `ovs`, `ovn`, `sysctls`, `ipv6`, `mtu`, `clock`, `programs`, `cni`,
-    /// `flags`.
+    /// The check: `modules`, `ovs`, `ovn`, `sysctls`, `ipv6`, `mtu`, `clock`, `programs`, `cni`, `flags` or
+    /// `permissions`.
     pub check: &'static str,
     /// How bad it is.
     pub severity: Severity,
@@ -60,7 +59,7 @@ pub struct Finding {
 }
 
 impl Finding {
-    /// Whether both are about one thing; numbers in the problem may differ from look to look.
+    /// Whether both describe the same problem, ignoring numbers that vary between runs.
     fn is_same(&self, other: &Self) -> bool {
         (self.check, &self.remedy) == (other.check, &other.remedy)
     }
@@ -76,10 +75,10 @@ impl std::fmt::Display for Finding {
     }
 }
 
-/// What was found on a node. What could not be found out is absent and says nothing.
+/// The facts about a node. Unknown ones are absent and yield no finding.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct Facts {
-    /// The switch, if it answers.
+    /// OVS, if it answers.
     pub switch: Option<Switch>,
     /// Version of the running ovn-controller.
     pub ovn_controller: Option<String>,
@@ -97,31 +96,31 @@ pub struct Facts {
     pub clock_ahead: Option<i64>,
     /// The cluster's pods have IPv6 addresses.
     pub wants_ipv6: bool,
-    /// Kinds that the API server forbids the agent to see.
+    /// Kinds that the API server forbids the daemon to see.
     pub forbidden: Vec<&'static str>,
     /// Names of the network configurations that the runtime reads, in its order.
     pub configurations: Vec<String>,
 }
 
-/// What the switch says of itself.
+/// Facts about OVS.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Switch {
     /// `ovs_version`.
     pub version: Option<String>,
-    /// Columns that the agent uses and the database lacks, as `Table.column`.
+    /// Columns that the daemon uses and the database lacks, as `Table.column`.
     pub lacks: Vec<String>,
-    /// Pods are switched in userspace.
+    /// The userspace datapath is in use.
     pub userspace: bool,
     /// `ovn-encap-type`.
     pub encap_types: Option<String>,
 }
 
-/// What a look at a node needs.
+/// The dependencies of the startup checks.
 #[derive(Clone)]
 pub struct Sources {
     /// Flags.
     pub flags: Arc<Flags>,
-    /// The switch, the host's network, watched objects, events.
+    /// OVS, the host's network, watched objects, events.
     pub plugger: Arc<Plugger>,
     /// The API server's clock.
     pub client: kube::Client,
@@ -131,20 +130,20 @@ pub struct Sources {
     pub daemons: watch::Receiver<Daemons>,
 }
 
-/// Looks once the picture is complete: findings become log lines and events of the node. As long as there are some that
-/// may heal, it looks again, and tells of those that are gone.
+/// Runs the checks after startup and reports findings in the log and as Node events. Rechecks while any remain, and
+/// reports those that are resolved.
 pub async fn tell(mut sources: Sources) {
     let Sources { flags, plugger, client, status, daemons } = &mut sources;
-    // What the node's steps find out, the Subnets that say which families there are, and ovn-controller, which may start
-    // after the agent; not for ever, since what keeps them may be what is to be found.
+    // Wait for initialisation, the Subnets and ovn-controller, but only for a while: what blocks them may be the
+    // very problem to report.
     let known = async {
         let _ = status.wait_for(|status| status.tunnel_interface.is_some()).await;
         let mut subnets = plugger.cluster.subnets.subscribe();
         let _ = subnets.wait_for(|subnets| subnets.synced).await;
-        // A kind that is forbidden is told of when it is clear that it stays so.
+        // Report a forbidden kind only once that is known to be lasting.
         let mut objects = plugger.cluster.objects();
         while !plugger.cluster.unknown().is_empty() && objects.changed().await {}
-        // Its first look says whether there is anything to wait for.
+        // The first liveness result shows whether there is anything to wait for.
         let _ = tokio::time::timeout(FIRST_LOOK, daemons.changed()).await;
         let _ = daemons.wait_for(|daemons| !matches!(daemons.ovn_controller, Alive::No(_))).await;
     };
@@ -173,12 +172,12 @@ pub async fn tell(mut sources: Sources) {
             record(plugger, EventType::Warning, FOUND, text);
         }
         for finding in told.iter().filter(|old| !found.iter().any(|finding| finding.is_same(old))) {
-            let text = format!("{}: it is well now, after: {}", finding.check, finding.problem);
+            let text = format!("{}: resolved: {}", finding.check, finding.problem);
             tracing::info!("pre-flight: {text}");
             record(plugger, EventType::Normal, HEALED, text);
         }
         told = found;
-        // Flags stay as they are until the next start.
+        // Flags cannot change until a restart.
         if told.iter().all(|finding| finding.check == "flags") {
             return;
         }
@@ -188,7 +187,7 @@ pub async fn tell(mut sources: Sources) {
                 changed = daemons.changed() => changed.is_ok(),
             }
         };
-        // A sender that is gone belongs to a process that ends.
+        // A closed channel means that the process is exiting.
         if !tokio::time::timeout(pause, changed).await.unwrap_or(true) {
             return;
         }

@@ -1,5 +1,4 @@
-//! What the host's sets cost, under the names of the library that Kube-OVN uses (Felix of Calico): runs of `ipset`,
-//! failures, lines, and how many sets there are.
+//! ipset metrics, under the names of Calico's Felix library, which Kube-OVN uses.
 
 use std::fmt;
 
@@ -10,7 +9,7 @@ use prometheus_client::metrics::gauge::ConstGauge;
 
 use crate::host::firewall::ipset_counts;
 
-/// Exports the counts. As gauges: the library's counters have no `_total`, and ours would get it.
+/// Exports the counts as gauges, because counters would get a `_total` suffix that Felix's names lack.
 #[derive(Debug)]
 pub(super) struct Ipsets;
 
@@ -25,12 +24,12 @@ impl Collector for Ipsets {
             ("felix_ipset_calls", "Number of ipset commands executed", counts.calls),
             ("felix_ipset_errors", "Number of ipset command failures", counts.errors),
             ("felix_ipset_lines_executed", "Number of ipset operations executed", counts.lines),
-            ("felix_ipsets_total", "Number of IP sets on this node, everybody's", counts.sets),
+            ("felix_ipsets_total", "Total number of ipsets on this node", counts.sets),
         ] {
             let metric = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
             ConstGauge::new(whole(count)).encode(metric)?;
         }
-        let help = "Number of IP sets of this agent";
+        let help = "Number of ipsets managed by the daemon";
         let mut metric = encoder.encode_descriptor("felix_ipsets_calico", help, None, MetricType::Gauge)?;
         for (family, count) in ["inet", "inet6"].into_iter().zip(counts.ours) {
             let labels = [("ip_version", family)];

@@ -1,5 +1,4 @@
-//! Metrics of the agent, with Kube-OVN's names where it has them (node
-//! contract §4.13).
+//! The daemon's metrics, with Kube-OVN's names where it has an equivalent.
 
 mod ipsets;
 mod logs;
@@ -66,7 +65,7 @@ struct NodeLabels {
     node_name: String,
 }
 
-/// One counter.
+/// The labels of one subnet gateway counter.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Counted {
     /// Subnet.
@@ -83,7 +82,7 @@ pub struct Counted {
 pub(crate) const QOS_MECHANISMS: [&str; 7] =
     ["unlimited", "police", "pod-shaper", "node-shaper", "htb", "netem", "missing"];
 
-/// The registry and what is counted.
+/// The metrics registry.
 #[derive(Debug)]
 pub struct Metrics {
     registry: Registry,
@@ -117,14 +116,14 @@ impl Metrics {
             registry.register(name, help, family.clone());
             family.get_or_create(&node_labels).clone()
         };
-        let wait_address = seconds("cni_wait_address_seconds", "Time that ADDs waited for an address");
-        let wait_route = seconds("cni_wait_route_seconds", "Time that ADDs waited to be routed");
+        let wait_address = seconds("cni_wait_address_seconds", "Time that CNI ADD spent waiting for an IP allocation");
+        let wait_route = seconds("cni_wait_route_seconds", "Time that CNI ADD spent waiting for the routed annotation");
         let wait_connectivity =
-            seconds("cni_wait_connectivity_seconds", "Time that ADDs waited for their gateway");
+            seconds("cni_wait_connectivity_seconds", "Time that CNI ADD spent waiting for the gateway to respond");
         let lost = Counter::default();
         registry.register(
             "weir_lost_interfaces_removed",
-            "Interfaces without a sandbox that were removed",
+            "Orphaned pod interfaces that were removed",
             lost.clone(),
         );
         registry.register_collector(Box::new(system::System::new(Path::new("/proc"), node)));
@@ -140,12 +139,12 @@ impl Metrics {
             (Family::<GatewayLabels, Gauge>::default(), Family::<GatewayLabels, Gauge>::default());
         registry.register(
             "ovn_subnet_gateway_packets",
-            "Packets that passed this node between a subnet and the world",
+            "Packets forwarded by this node between a subnet and external networks",
             gateway_packets.clone(),
         );
         registry.register(
             "ovn_subnet_gateway_packet_bytes",
-            "Bytes that passed this node between a subnet and the world",
+            "Bytes forwarded by this node between a subnet and external networks",
             gateway_bytes.clone(),
         );
         let rest_latency = Family::<RestLabels, Histogram>::new_with_constructor(|| {
@@ -162,7 +161,7 @@ impl Metrics {
         let limited = Family::<LimitLabels, Gauge>::default();
         registry.register(
             "weir_limited_interfaces",
-            "Ports with limits, by what holds them; mechanism missing: nothing does",
+            "Rate-limited interfaces by enforcement mechanism; missing means not enforced",
             limited.clone(),
         );
         let host_changes = Counter::default();
@@ -189,14 +188,14 @@ impl Metrics {
         }
     }
 
-    /// A transaction of the local OVS database was answered.
+    /// Records a transaction on the local OVS database.
     pub fn ovs_request(&self, success: bool, took: Duration) {
         let code = if success { "0" } else { "1" };
         let labels = OvsLabels { db: "ovsdb", method: "transact", code };
         self.ovs_latency.get_or_create(&labels).observe(took.as_secs_f64() * 1000.0);
     }
 
-    /// A CNI call was answered.
+    /// Records a CNI request.
     pub fn operation(&self, path: &str, status: u16, took: Duration) {
         let labels = OperationLabels {
             node_name: self.node.clone(),
@@ -206,23 +205,23 @@ impl Metrics {
         self.latency.get_or_create(&labels).observe(took.as_secs_f64());
     }
 
-    /// An ADD had its annotations after this long.
+    /// Records how long an ADD waited for the pod's annotations.
     pub fn waited_for_annotations(&self, took: Duration, default_route: bool) {
         let counter = if default_route { &self.wait_route } else { &self.wait_address };
         counter.inc_by(took.as_secs_f64());
     }
 
-    /// An ADD's gateways were checked.
+    /// Records how long an ADD waited for its gateways.
     pub fn waited_for_gateway(&self, took: Duration) {
         self.wait_connectivity.inc_by(took.as_secs_f64());
     }
 
-    /// Lost interfaces were removed.
+    /// Counts removed orphaned interfaces.
     pub fn lost_interfaces(&self, count: u64) {
         self.lost.inc_by(count);
     }
 
-    /// Sums of packets and bytes of each subnet; `gone` are not counted any more.
+    /// Sets the packet and byte totals per subnet and removes the series in `gone`.
     pub fn subnet_gateways(&self, sums: &std::collections::BTreeMap<Counted, (u64, u64)>, gone: &[Counted]) {
         let labels = |counted: &Counted| GatewayLabels {
             hostname: self.node.clone(),
@@ -242,7 +241,7 @@ impl Metrics {
         }
     }
 
-    /// The API server answered; `code` is `<error>` if it did not.
+    /// Records an API server request; `code` is `<error>` if there was no response.
     pub fn rest_request(&self, verb: &str, url: &str, host: &str, code: &str, took: Duration) {
         let labels = RestLabels { verb: verb.to_owned(), url: url.to_owned() };
         self.rest_latency.get_or_create(&labels).observe(took.as_secs_f64());
@@ -260,7 +259,7 @@ impl Metrics {
         }
     }
 
-    /// The host's state was changed.
+    /// Counts changes to the host's routes and firewall.
     pub fn host_changes(&self, count: u64) {
         self.host_changes.inc_by(count);
     }
@@ -268,7 +267,7 @@ impl Metrics {
     /// The exposition text.
     pub fn render(&self) -> String {
         let mut text = String::new();
-        // Writing to a string can't fail.
+        // Writing to a string cannot fail.
         let _ = encode(&mut text, &self.registry);
         text
     }
@@ -279,7 +278,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_the_contracts() {
+    fn names_match_kube_ovn() {
         let metrics = Metrics::new("n1");
         metrics.operation("/api/v1/add", 200, Duration::from_millis(3));
         metrics.waited_for_gateway(Duration::from_millis(1));

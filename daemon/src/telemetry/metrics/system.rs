@@ -1,5 +1,4 @@
-//! Kernel settings and counters that Kube-OVN's agent exports (node contract
-//! §4.13), read when somebody asks, not on a timer.
+//! Kernel settings and counters that Kube-OVN exports, read on each scrape.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -82,7 +81,7 @@ impl System {
         text.split_whitespace().filter_map(|number| number.parse().ok()).collect()
     }
 
-    /// Domains of the last `search` line, the root apart; in words if there is none (as upstream).
+    /// The domains of the last `search` line except the root, or Kube-OVN's placeholder text if there are none.
     fn search_domains(&self) -> Vec<String> {
         let text = std::fs::read_to_string(&self.resolver).unwrap_or_default();
         let last = text.lines().filter_map(|line| line.trim().strip_prefix("search ")).next_back();
@@ -121,7 +120,7 @@ impl Collector for System {
             labels.extend(
                 setting.labels.iter().zip(&numbers).map(|(label, number)| (*label, number.to_string())),
             );
-            // Several numbers are labels, as upstream: the gauge itself says nothing then.
+            // As in Kube-OVN, multiple values become labels and the gauge is 1.
             let value = if setting.labels.is_empty() { numbers[0] } else { 1 };
             ConstGauge::new(value).encode(metric.encode_family(&labels)?)?;
         }

@@ -104,7 +104,7 @@ fn runtime_config_must_match_the_allocation() {
     assert_eq!(wanted.addresses.len(), 2);
     ready(asked(&["10.16.0.5"], "02:00:00:00:00:09", "macvlan"));
     for (ips, mac, words) in [
-        (&["10.16.0.6/16"][..], "", "asks for 10.16.0.6/16, and the controller gave 10.16.0.5, fd00::5"),
+        (&["10.16.0.6/16"][..], "", "requests 10.16.0.6/16, but the controller allocated 10.16.0.5, fd00::5"),
         (&["10.16.0.5", "junk"], "", "asks for junk"),
         (&[], "02:00:00:00:00:09", "runtimeConfig.mac asks for 02:00:00:00:00:09"),
         (&[], "junk", "runtimeConfig.mac asks for junk"),
