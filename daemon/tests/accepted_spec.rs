@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use crate::agent_routes::{routes, subnet, via};
-use crate::support::agent::{Machine, until};
+use crate::process_routes::{routes, subnet, via};
+use crate::support::process::{Machine, until};
 use crate::support::underlay::sh;
 use crate::support::{SUBNET, new_namespace, request, routed_pod};
 

@@ -12,7 +12,7 @@ use daemon::kube::PodFacts;
 use daemon::ovs::{BR_INT, plan};
 use serde_json::{Value, json};
 
-use crate::support::agent::Machine;
+use crate::support::process::Machine;
 use crate::support::{MTU, addresses, new_namespace, path_of, routed_pod};
 
 /// The executable that `cargo` builds beside this test's programs.

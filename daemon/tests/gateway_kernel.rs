@@ -8,7 +8,7 @@ use daemon::gateway::{Gateway, JoinInput, SubnetInput};
 use daemon::host::firewall::{Backend, Tools};
 use daemon::host::netlink::Netlink;
 
-use crate::wires::{Ns, Wires, inputs, may_run};
+use crate::topology::{Ns, Wires, inputs, may_run};
 
 /// What kube-proxy, another plugin, an administrator and an older Kube-OVN have on a node.
 fn occupy(ns: &Ns, backend: Backend) {

@@ -12,7 +12,7 @@ use daemon::host::netlink::Netlink;
 use daemon::telemetry::metrics::Metrics;
 
 use crate::icmp;
-use crate::wires::{Ns, Wires, inputs, may_run};
+use crate::topology::{Ns, Wires, inputs, may_run};
 
 async fn gateway(ns: &Ns, backend: Backend) -> Gateway {
     let netlink = Netlink::in_namespace(&ns.handle()).await.unwrap();

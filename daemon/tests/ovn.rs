@@ -7,7 +7,7 @@ use daemon::host::sys::Namespace;
 
 use crate::icmp;
 use crate::support;
-use crate::support::agent::Machine;
+use crate::support::process::Machine;
 use crate::support::ovn::Ovn;
 use crate::support::{Process, new_namespace, request, routed_pod};
 
@@ -89,7 +89,7 @@ async fn soak_the_first_pings_of_a_thousand_adds() {
                     continue;
                 }
                 let shown = ["neigh", "-6 addr", "-6 route"]
-                    .map(|what| support::heal::run(namespace, &format!("ip {what} show dev eth0")))
+                    .map(|what| support::drift::run(namespace, &format!("ip {what} show dev eth0")))
                     .concat();
                 lost[family] += 1;
                 lost_again += usize::from(!ping(namespace, gateway));

@@ -7,7 +7,7 @@ use std::time::Duration;
 use daemon::host::netlink::Netlink;
 use daemon::host::sys::{ArpMessage, ArpSocket};
 
-use crate::support::death::{killed_after, settle};
+use crate::support::crash::{killed_after, settle};
 use crate::support::{Node, new_namespace, request, routed_pod, wait_view};
 
 /// Waits for the gratuitous ARP of an address; what else is heard is passed over.

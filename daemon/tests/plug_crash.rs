@@ -10,7 +10,7 @@ use daemon::ovs::qos;
 use daemon::pod::plug::orphans::Suspects;
 
 use crate::support;
-use crate::support::death::{killed_after, settle};
+use crate::support::crash::{killed_after, settle};
 use crate::support::{Node, addresses, answers, new_namespace, request, routed_pod};
 
 /// What happens after the restart.

@@ -8,7 +8,7 @@ use daemon::host::sys::Namespace;
 use daemon::kube::PodFacts;
 
 use crate::support;
-use crate::support::agent::Machine;
+use crate::support::process::Machine;
 use crate::support::{new_namespace, path_of};
 
 /// Pod number `n` of many, in 10.16.0.0/16 from 10.16.1.0 on.

@@ -14,7 +14,7 @@ use daemon::pod::plug::{Stage, names};
 use ovsdb::Operation;
 
 use crate::support;
-use crate::support::heal::mend;
+use crate::support::drift::mend;
 use crate::support::{
     Node, SUBNET, addresses, answers, new_namespace, request, routed_pod, start_vswitchd, wait_view,
 };

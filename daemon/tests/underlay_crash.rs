@@ -4,7 +4,7 @@
 use daemon::kube::ProviderNetworkFacts;
 
 use crate::support::Node;
-use crate::support::death::{killed_after, settle};
+use crate::support::crash::{killed_after, settle};
 use crate::support::underlay::{Agent, CONFIGURE, Wire, carried, plain, reachable, sh};
 
 const RECORD: &str = "weir-nic-net1";

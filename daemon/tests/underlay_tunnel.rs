@@ -8,7 +8,7 @@ use daemon::node::underlay::{Underlay, tunnel_is_recorded};
 use daemon::ovs::{BridgeSpec, PortSpec, plan};
 
 use crate::support::Node;
-use crate::support::death::{killed_after, settle};
+use crate::support::crash::{killed_after, settle};
 use crate::support::underlay::{Agent, Wire, carried, plain, reachable, sh};
 
 const BRIDGE: &str = "br-phy";

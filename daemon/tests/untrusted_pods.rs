@@ -8,7 +8,7 @@ use daemon::kube::PodFacts;
 use daemon::pod::plug::Stage;
 use serde_json::json;
 
-use crate::support::agent::{Machine, pod_object, until};
+use crate::support::process::{Machine, pod_object, until};
 use crate::support::{Node, addresses, delete_device, ip_objects, new_namespace, request, routed_pod};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

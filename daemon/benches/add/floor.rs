@@ -11,7 +11,7 @@ use daemon::host::sys::Namespace;
 use daemon::kube::PodFacts;
 use daemon::ovs::{BR_INT, Installed, PortSpec, View, plan};
 
-use crate::support::agent::Machine;
+use crate::support::process::Machine;
 use crate::support::{new_namespace, userspace, wait_view};
 
 /// After so long OVS is done with a change of ports.

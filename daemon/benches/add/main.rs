@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 use cni_bench::{Attachment, Plugin, Sandbox, Series, Times, at_once, one_by_one};
 use daemon::kube::PodFacts;
 use floor::Floor;
-use support::agent::Machine;
+use support::process::Machine;
 use support::ovn::Ovn;
 use support::routed_pod;
 

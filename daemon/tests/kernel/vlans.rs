@@ -5,7 +5,7 @@ use ovsdb::Value;
 use rstest::rstest;
 
 use super::assert_reaches;
-use crate::support::death::{killed_after, settle};
+use crate::support::crash::{killed_after, settle};
 use crate::support::underlay::{Agent, Wire, carried, netns_dir, plain, sh};
 use crate::support::{Node, new_namespace, path_of};
 

@@ -3,10 +3,10 @@
 //! everything ends on drop.
 #![allow(dead_code, unreachable_pub, clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
-pub mod agent;
+pub mod process;
 pub mod api;
-pub mod death;
-pub mod heal;
+pub mod crash;
+pub mod drift;
 pub mod ovn;
 pub mod rates;
 #[path = "../../../tests/tls/mod.rs"]

@@ -9,7 +9,7 @@ use ovsdb::testing::real::{Root, Server};
 use ovsdb::{Operation, Options, Session, Uuid, Value};
 
 use super::Process;
-use super::agent::Machine;
+use super::process::Machine;
 
 pub struct Ovn {
     northbound: Session,

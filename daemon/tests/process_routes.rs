@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use crate::support::agent::{Machine, until};
+use crate::support::process::{Machine, until};
 
 /// A Subnet of the default VPC with some fields of its own.
 pub(crate) fn subnet(name: &str, cidr: &str, fields: &serde_json::Value) -> serde_json::Value {

@@ -4,7 +4,7 @@ use daemon::node::external_port::OVNEXT0;
 use ovsdb::Uuid;
 use serde_json::{Value, json};
 
-use crate::support::agent::{Machine, call, until};
+use crate::support::process::{Machine, call, until};
 use crate::support::underlay::{Wire, carried, sh};
 
 const KINDS: [&str; 3] = ["provider-networks", "vlans", "ovn-eips"];

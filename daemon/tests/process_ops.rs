@@ -6,7 +6,7 @@ use std::time::Duration;
 use daemon::host::netlink::{Netlink, Veth};
 use serde_json::{Value, json};
 
-use crate::support::agent::{Machine, call, until};
+use crate::support::process::{Machine, call, until};
 use crate::support::{addresses, new_namespace, request, routed_pod, wait_view};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 
-use crate::support::agent::{Machine, until};
+use crate::support::process::{Machine, until};
 use crate::support::tls;
 
 fn connect(machine: &Machine, port: u16) -> TcpStream {

@@ -18,8 +18,8 @@ use tokio::sync::broadcast;
 use tokio_util::sync::CancellationToken;
 
 use crate::support;
-use crate::support::death::{killed_after, settle};
-use crate::support::heal::hear;
+use crate::support::crash::{killed_after, settle};
+use crate::support::drift::hear;
 use crate::support::rates::until;
 use crate::support::{Node, addresses, answers, new_namespace, path_of, request, routed_pod};
 

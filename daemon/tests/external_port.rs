@@ -15,8 +15,8 @@ use serde_json::json;
 
 use crate::icmp;
 use crate::support;
-use crate::support::agent::{Machine, until};
-use crate::support::death::{killed_after, settle};
+use crate::support::process::{Machine, until};
+use crate::support::crash::{killed_after, settle};
 use crate::support::ovn::Ovn;
 use crate::support::underlay::sh;
 use crate::support::{Node, addresses, new_namespace, start_vswitchd, wait_view};

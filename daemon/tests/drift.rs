@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 use daemon::host::netlink::MAIN_TABLE;
 use daemon::host::sys::write_sysctl;
 
-use crate::support::agent::Machine;
-use crate::support::heal::{heals, node, node_after, plugged, run};
+use crate::support::process::Machine;
+use crate::support::drift::{heals, node, node_after, plugged, run};
 use crate::support::{Process, addresses, answers};
 
 async fn rules_heal(machine: &Machine, kind: &str) {

@@ -11,8 +11,8 @@ use ovsdb::{Operation, Value};
 use serde_json::json;
 
 use crate::support;
-use crate::support::agent::Machine;
-use crate::support::heal::{heals, node, plugged, run};
+use crate::support::process::Machine;
+use crate::support::drift::{heals, node, plugged, run};
 use crate::support::{addresses, answers, new_namespace, request, routed_pod, start_vswitchd};
 
 fn remove_port(view: &View, name: &str) -> Vec<Operation> {

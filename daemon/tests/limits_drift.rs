@@ -12,7 +12,7 @@ use daemon::pod::qos::{End, Hold, Keeper, PodEnd, settle as hold};
 use nix::sys::signal::{Signal, kill};
 use ovsdb::{AtomMap, Operation};
 
-use crate::support::death::{killed_after, settle};
+use crate::support::crash::{killed_after, settle};
 use crate::support::rates::{annotate, effect, egress_word, keep_told, restarted, root_qdisc, told, until};
 use crate::support::{Node, new_namespace, path_of, request, routed_pod, wait_view};
 

@@ -8,7 +8,7 @@ use daemon::ovs::{PortSpec, plan};
 use serde_json::json;
 
 use crate::support;
-use crate::support::agent::{Machine, call};
+use crate::support::process::{Machine, call};
 use crate::support::{addresses, answers, new_namespace, request, routed_pod};
 
 /// Runs a script on the node and returns what it printed.

@@ -6,7 +6,7 @@ use futures::FutureExt;
 use serde_json::json;
 
 use crate::support;
-use crate::support::agent::{Machine, until};
+use crate::support::process::{Machine, until};
 use crate::support::{new_namespace, request, routed_pod, wait_view};
 
 fn annotate(pod: &mut PodFacts, key: &str, value: &str) {
@@ -59,7 +59,7 @@ async fn annotations_limit_a_running_pod_and_invalid_ones_are_reported() {
     machine.route_pod(&other);
     let body = serde_json::to_value(request(&other, &inside, 1)).unwrap();
     let (code, answer) =
-        support::agent::call(&machine.file("cni.sock"), "POST", "/api/v1/add", &body).await.unwrap();
+        support::process::call(&machine.file("cni.sock"), "POST", "/api/v1/add", &body).await.unwrap();
     let answer = String::from_utf8(answer).unwrap();
     assert!(code >= 400 && answer.contains("egress_rate") && answer.contains("abc"), "{code} {answer}");
 }

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use crate::support::agent::{Machine, call};
+use crate::support::process::{Machine, call};
 use crate::support::ovn::{Ovn, start_controller};
 use crate::support::start_vswitchd;
 

@@ -7,7 +7,7 @@ use daemon::kube::ProviderNetworkFacts;
 use daemon::node::underlay::member::Wish;
 use daemon::ovs::{PortSpec, plan};
 
-use crate::support::death::{killed_after, settle};
+use crate::support::crash::{killed_after, settle};
 use crate::support::underlay::{Agent, CONFIGURE, Wire, carried, plain, sh};
 use crate::support::{Node, wait_view};
 

@@ -3,8 +3,8 @@
 use daemon::host::netlink::Veth;
 use serde_json::json;
 
-use crate::support::agent::{Machine, until};
-use crate::support::heal::run;
+use crate::support::process::{Machine, until};
+use crate::support::drift::run;
 use crate::support::new_namespace;
 use crate::support::underlay::sh;
 

@@ -8,7 +8,7 @@ use daemon::pod::plug::names;
 use serde_json::{Value, json};
 
 use crate::support;
-use crate::support::agent::{Machine, call};
+use crate::support::process::{Machine, call};
 use crate::support::{
     Process, addresses, answers, new_namespace, request, routed_pod, start_vswitchd, wait_view,
 };

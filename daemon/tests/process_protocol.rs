@@ -4,7 +4,7 @@ use cni::api::{CniRequest, CniResponse};
 use serde_json::{Value, json};
 
 use crate::support;
-use crate::support::agent::{Machine, call, pod_object};
+use crate::support::process::{Machine, call, pod_object};
 use crate::support::{new_namespace, request, routed_pod};
 
 async fn ask(machine: &Machine, path: &str, body: &Value) -> (u16, CniResponse) {
@@ -65,7 +65,7 @@ async fn every_call_has_a_status_a_message_and_a_log_line() {
         assert_eq!(ask(&machine, path, &json!("no object")).await.0, 400, "{path}");
     }
     // Every failed ADD emits an event, even for a pod that the watch has not delivered.
-    support::heal::heals(&machine, "failures are told", async || {
+    support::drift::heals(&machine, "failures are told", async || {
         let told = machine.api.told();
         ["validate-request", "provider", "get-pod"].iter().all(|stage| {
             told.iter().any(|event| {

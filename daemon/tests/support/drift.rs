@@ -13,7 +13,7 @@ use daemon::pod::plug::replug;
 use tokio::sync::broadcast;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::agent::Machine;
+use super::process::Machine;
 use super::{Node, Process, new_namespace, request, routed_pod};
 
 /// Far below the resync interval.

@@ -4,7 +4,7 @@
 use serde_json::json;
 
 use crate::support::addresses;
-use crate::support::agent::Machine;
+use crate::support::process::Machine;
 use crate::support::underlay::{Wire, carried, until};
 
 fn network(spec: serde_json::Value) -> serde_json::Value {
