@@ -1,6 +1,6 @@
 #!/busybox sh
-# Process 1 of `lab guest`, in its initial file system. The machine's root becomes the guest's, with all changes in
-# memory; then the job runs. A failure here ends process 1 and with it the guest, whose console the lab shows.
+# PID 1 of `lab guest`. Mounts the machine's root under an in-memory overlay and runs the job. A failure here
+# stops the guest, and the lab prints its console.
 set -eu
 /busybox mkdir -p /bin /machine /memory /new
 /busybox --install -s /bin
@@ -22,11 +22,11 @@ mount -t 9p -o "$shared" job /new/run/job
 mount -t 9p -o "$shared,ro,cache=loose" modules /new/usr/lib/modules
 cp /busybox /new/run/busybox
 ip link set lo up
-# Lines end as the job ends them.
+# Pass the job's line endings through unchanged.
 exec 3> /new/dev/hvc0
 stty -F /new/dev/hvc0 raw
 
-# Other modules are loaded when they are asked for; that of tun by a device file, which only udev would make.
+# Other modules load on demand. tun would be triggered by its device file, which only udev creates.
 exec switch_root /new /bin/sh -c '
     /sbin/modprobe tun
     /bin/sh /run/job/run < /dev/null >&3 2>&3 3>&-

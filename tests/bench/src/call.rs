@@ -1,4 +1,4 @@
-//! One call of a CNI executable, as a runtime makes it.
+//! Calls a CNI executable as a container runtime does.
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -14,7 +14,7 @@ pub struct Plugin {
     executable: PathBuf,
     path: String,
     configuration: Vec<u8>,
-    /// Variables that every call gets besides the specification's.
+    /// Extra environment variables for every call.
     pub environment: Vec<(String, String)>,
 }
 
@@ -31,7 +31,7 @@ pub struct Attachment {
     pub pod: (String, String),
 }
 
-/// What a call came to.
+/// The outcome of a call.
 #[derive(Clone, Debug)]
 pub struct Outcome {
     /// From exec to exit.
@@ -49,11 +49,11 @@ impl Outcome {
 }
 
 impl Plugin {
-    /// An executable and the file with its configuration: a list, of which the
-    /// first plugin is taken as a runtime would pass it, or a single one.
+    /// Reads the configuration from a file: a single configuration, or a list, of which the first plugin is
+    /// used.
     ///
     /// # Errors
-    /// When the file can't be read or is no configuration.
+    /// If the file cannot be read or is not a CNI configuration.
     pub fn from_file(executable: &Path, file: &Path) -> Result<Self> {
         let text = std::fs::read(file).with_context(|| format!("read {}", file.display()))?;
         let value: Value =
@@ -61,16 +61,16 @@ impl Plugin {
         Self::new(executable, &value)
     }
 
-    /// As [`Plugin::from_file`], from a value.
+    /// Like [`Plugin::from_file`], from a value.
     ///
     /// # Errors
-    /// When it is no configuration.
+    /// If the value is not a CNI configuration.
     pub fn new(executable: &Path, configuration: &Value) -> Result<Self> {
         let mut plugin = match configuration.get("plugins") {
             None => configuration.clone(),
-            Some(plugins) => plugins.get(0).cloned().context("the list has no plugin")?,
+            Some(plugins) => plugins.get(0).cloned().context("the configuration list has no plugins")?,
         };
-        let Some(object) = plugin.as_object_mut() else { bail!("the configuration is no object") };
+        let Some(object) = plugin.as_object_mut() else { bail!("the configuration is not a JSON object") };
         for key in ["name", "cniVersion"] {
             if let Some(value) = configuration.get(key) {
                 object.insert(key.to_owned(), value.clone());
@@ -85,7 +85,7 @@ impl Plugin {
         })
     }
 
-    /// Makes one call and waits for its end.
+    /// Makes one call and waits for it to exit.
     pub fn call(&self, verb: &str, attachment: &Attachment) -> Outcome {
         self.try_call(verb, attachment).unwrap_or_else(|error| Outcome::failed(format!("{error:#}")))
     }

@@ -1,11 +1,6 @@
-//! Measures CNI executables from outside, whoever made them: the clock runs
-//! from exec to exit, and what counts is also that the pod's first packet after
-//! that is answered.
+//! Benchmarks any CNI executable from exec to exit, and checks that the pod's first packet is answered.
 //!
-//! In: an executable, a network configuration, pods that exist. Out: times of
-//! every call ([`Times`]), failures with the plugin's words. The program
-//! `cni-bench` runs it on a node; the agent's benchmark (`make bench`) runs it
-//! on a node made of namespaces.
+//! The program `cni-bench` runs this on a real node; `make bench-cni` runs it on a node made of namespaces.
 
 mod call;
 mod namespace;
@@ -18,14 +13,14 @@ pub use times::Times;
 use std::sync::{Barrier, OnceLock};
 use std::time::{Duration, Instant};
 
-/// What a series of calls came to.
+/// The results of a series of calls.
 #[derive(Debug)]
 pub struct Series {
     /// How long each call took.
     pub times: Times,
     /// From the first exec to the last exit.
     pub wall: Duration,
-    /// What failed, in the plugin's words.
+    /// The plugin's error messages.
     pub failures: Vec<String>,
 }
 
@@ -50,13 +45,12 @@ impl Series {
         )
     }
 
-    /// The head of the table that [`Series::row`] makes lines of. Times are in milliseconds.
+    /// The header for the lines of [`Series::row`]. Times are in milliseconds.
     pub const HEAD: &str =
         "| run | calls | p50 | p90 | p99 | max | wall | failed |\n|---|---|---|---|---|---|---|---|";
 }
 
-/// Calls one after another. `before` runs ahead of each call, outside of its
-/// time; `after` when it succeeded.
+/// Makes the calls sequentially. `before` runs before each call and is not timed; `after` runs on success.
 pub fn one_by_one(
     plugin: &Plugin,
     verb: &str,
@@ -78,10 +72,10 @@ pub fn one_by_one(
     Series::of(outcomes, wall)
 }
 
-/// Calls all at once.
+/// Makes all calls concurrently.
 pub fn at_once(plugin: &Plugin, verb: &str, attachments: &[Attachment]) -> Series {
     let barrier = Barrier::new(attachments.len());
-    // The first caller starts the clock: any other thread may get the processor only when calls are well on their way.
+    // The first caller starts the clock, since another thread may not be scheduled until calls are under way.
     let begin = OnceLock::new();
     let call = |attachment| {
         barrier.wait();

@@ -1,5 +1,4 @@
-//! `cni-bench`: measures a CNI executable on a node, with pods that the
-//! cluster's controller has given addresses to already.
+//! `cni-bench`: benchmarks a CNI executable on a node, with pods that already have addresses.
 #![allow(clippy::print_stdout)]
 
 use std::path::PathBuf;
@@ -19,19 +18,19 @@ struct Arguments {
     /// Its configuration, e.g. /etc/cni/net.d/01-kube-ovn.conflist
     #[arg(long)]
     configuration: PathBuf,
-    /// Pods of this node, `namespace/name`, that no runtime takes care of
+    /// Pods on this node, as `namespace/name`, that no runtime manages
     #[arg(required = true)]
     pods: Vec<String>,
     /// Ping this address from every pod right after ADD
     #[arg(long)]
     ping: Option<String>,
-    /// Run this (with namespace and name) right before each ADD, to create the pod: cold ADDs, one after another
+    /// Create each pod by running this with its namespace and name just before its ADD (sequential only)
     #[arg(long)]
     create: Option<PathBuf>,
     /// All at once instead of one after another
     #[arg(long, conflicts_with = "create")]
     parallel: bool,
-    /// Leave the interfaces; the default is to delete and measure that too
+    /// Keep the interfaces instead of also measuring DEL
     #[arg(long)]
     keep: bool,
 }
@@ -56,7 +55,7 @@ fn main() -> Result<ExitCode> {
     let create = |attachment: &Attachment| {
         if let Some(program) = &arguments.create {
             let (namespace, name) = &attachment.pod;
-            // Not waited for: the pod and its ADD come together.
+            // Do not wait: the ADD is meant to race the pod's creation.
             if let Err(error) = Command::new(program).args([namespace, name]).spawn() {
                 eprintln!("{}: {error}", program.display());
             }

@@ -1,4 +1,4 @@
-//! Sandboxes: network namespaces as a runtime makes them.
+//! Network namespaces that stand in for pod sandboxes.
 
 use std::fs::File;
 use std::os::fd::AsRawFd;
@@ -13,10 +13,10 @@ use nix::sched::{CloneFlags, setns, unshare};
 pub struct Sandbox(Arc<File>);
 
 impl Sandbox {
-    /// Makes one.
+    /// Creates a namespace.
     ///
     /// # Errors
-    /// Without privilege.
+    /// If the process lacks the privilege.
     pub fn new() -> Result<Self> {
         let made = std::thread::spawn(|| -> Result<File> {
             unshare(CloneFlags::CLONE_NEWNET).context("make a network namespace (root is needed)")?;
@@ -44,12 +44,12 @@ impl Sandbox {
                 let mut ping = Command::new(program);
                 ping.args(first).args(arguments).stdout(Stdio::null()).stderr(Stdio::null()).status()
             };
-            // Not every machine has the first.
+            // Fall back to the second program if the first is not installed.
             let status = run("ping", &[]).or_else(|_| run("busybox", &["ping"]));
             if status.context("start ping")?.success() {
                 return Ok(());
             }
-            Err(anyhow!("the first ping of {target} is not answered"))
+            Err(anyhow!("no reply to the first ping of {target}"))
         };
         let result = std::thread::spawn(run).join().unwrap_or_else(|_| Err(anyhow!("the thread panicked")));
         result.map_err(|error| format!("{error:#}"))

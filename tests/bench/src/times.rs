@@ -2,18 +2,18 @@
 
 use std::time::Duration;
 
-/// Times of calls, in order of length.
+/// Call durations, sorted.
 #[derive(Clone, Debug, Default)]
 pub struct Times(Vec<Duration>);
 
 impl Times {
-    /// Sorts.
+    /// Sorts the durations.
     pub fn new(mut times: Vec<Duration>) -> Self {
         times.sort_unstable();
         Self(times)
     }
 
-    /// How many.
+    /// The number of calls.
     pub fn len(&self) -> usize {
         self.0.len()
     }

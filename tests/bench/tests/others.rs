@@ -1,6 +1,5 @@
-//! `cni-bench` measures whoever's executable: here the reference plugin `ptp`
-//! with `host-local`, on a node that is a namespace of its own. Needs root and
-//! `WEIR_CNI_TOOLS` (`make tools`, `lab cni-tools`).
+//! Runs `cni-bench` against the reference plugins `ptp` and `host-local` in a network namespace. Needs root
+//! and `WEIR_CNI_TOOLS` (`make tools`, `lab cni-tools`).
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
@@ -53,7 +52,7 @@ fn arguments(folder: &Path, more: &[&str]) -> Vec<String> {
     arguments
 }
 
-/// Addresses that the plugin has given out and not got back.
+/// Addresses that the plugin has allocated and not released.
 fn leases(folder: &Path) -> Vec<String> {
     let Ok(files) = std::fs::read_dir(folder.join("leases/other")) else { return Vec::new() };
     let names = files.map(|file| file.unwrap().file_name().into_string().unwrap());
@@ -79,15 +78,15 @@ fn other_plugins_are_measured_one_by_one_and_at_once() {
         for name in [add, "DEL"] {
             let fields = line(&text, name);
             assert_eq!((fields.first(), fields.last()), (Some(&3.0), Some(&0.0)), "{text}");
-            // No process starts, makes a pair of links and ends within a tenth of a millisecond.
+            // Starting a process and creating a veth pair takes more than 0.1 ms.
             assert!(fields[1] > 0.1, "{text}");
         }
-        assert!(leases(folder.path()).is_empty(), "DEL gave everything back");
+        assert!(leases(folder.path()).is_empty(), "DEL released all addresses");
     }
 }
 
 #[test]
-fn what_stays_is_left_to_the_caller() {
+fn keep_skips_del() {
     let folder = tempfile::tempdir().unwrap();
     let output = bench(arguments(folder.path(), &["--keep", "web/a", "web/b"]));
     let text = String::from_utf8_lossy(&output.stdout);
@@ -99,7 +98,7 @@ fn what_stays_is_left_to_the_caller() {
 #[test]
 fn a_ping_without_an_answer_is_a_failure() {
     let folder = tempfile::tempdir().unwrap();
-    // Nobody has this address; the way there is the default route.
+    // An unused address behind the default route.
     let output = bench(arguments(folder.path(), &["--ping", "10.77.0.250", "web/a"]));
     let (text, errors) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
     assert!(!output.status.success(), "{text}");

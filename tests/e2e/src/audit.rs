@@ -1,4 +1,4 @@
-//! Who wrote what to the API server, from its audit log.
+//! Reads Weir's writes from the API server's audit log.
 
 use std::fs::File;
 use std::io::{BufRead, BufReader, Seek, SeekFrom};
@@ -10,7 +10,7 @@ use serde_json::Value;
 /// A position in the audit log.
 pub struct Mark(u64);
 
-/// One write, as the audit log has it.
+/// A write in the audit log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Write {
     /// The user, for instance `system:serviceaccount:kube-system:ovn`.
@@ -23,16 +23,16 @@ pub struct Write {
     pub code: u64,
 }
 
-/// Users that are Weir: the controller's and the daemon's service accounts.
+/// The service accounts of the controller and the daemon.
 pub const WEIR_USERS: [&str; 2] =
     ["system:serviceaccount:kube-system:ovn", "system:serviceaccount:kube-system:kube-ovn-cni"];
 
-/// The end of the log now.
+/// The current end of the log.
 pub fn mark(lab: &Lab) -> Result<Mark> {
     Ok(Mark(std::fs::metadata(lab.path("log/audit.json"))?.len()))
 }
 
-/// Writes of Weir since `mark`, Lease renewals left out.
+/// Weir's writes since `mark`, except Lease renewals.
 pub fn weir_writes_since(lab: &Lab, mark: &Mark) -> Result<Vec<Write>> {
     let mut file = File::open(lab.path("log/audit.json"))?;
     file.seek(SeekFrom::Start(mark.0))?;

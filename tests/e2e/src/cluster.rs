@@ -14,11 +14,10 @@ use serde_json::Value;
 /// The namespace of Weir's own pods.
 pub const SYSTEM: &str = "kube-system";
 
-/// How long anything in a healthy cluster may take. Generous: the machine is
-/// shared, and a limit that is reached is a failure, not a measurement.
+/// The default timeout. It is generous because the machine is shared; reaching it means failure.
 pub const PATIENCE: Duration = Duration::from_secs(120);
 
-/// A running lab, seen by the tests.
+/// A running lab.
 pub struct Cluster {
     /// The lab.
     pub lab: Lab,
@@ -28,14 +27,13 @@ pub struct Cluster {
 impl Cluster {
     /// The cluster named by `WEIR_E2E_LAB`.
     pub fn open() -> Result<Self> {
-        let name = std::env::var("WEIR_E2E_LAB").context(
-            "WEIR_E2E_LAB is not set: run `make e2e`, which makes the cluster that these tests need",
-        )?;
+        let name = std::env::var("WEIR_E2E_LAB")
+            .context("WEIR_E2E_LAB is not set; `make e2e` creates the cluster that these tests need")?;
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
         Ok(Self { lab: Lab::existing(&name)?, runtime })
     }
 
-    /// The nodes, first the one that runs the databases.
+    /// The nodes, starting with the one that runs the databases.
     pub fn nodes(&self) -> Result<Vec<Node>> {
         let nodes = self.lab.nodes()?;
         if nodes.len() < 2 {
@@ -49,7 +47,7 @@ impl Cluster {
         Ok(self.nodes()?[0].clone())
     }
 
-    /// kubectl; returns what it printed.
+    /// Runs kubectl and returns its output.
     pub fn kubectl(&self, arguments: &[&str]) -> Result<String> {
         api::kubectl(&self.lab, arguments.iter().copied())
     }
@@ -59,28 +57,28 @@ impl Cluster {
         node::exec(&self.lab, on, ["sh", "-c", script])
     }
 
-    /// Runs a program of the switch's pod on a node.
+    /// Runs a program in a node's `ovs-ovn` pod.
     pub fn in_switch(&self, on: &Node, args: &[&str]) -> Result<String> {
         probe::in_workload(&self.lab, "ovs", Some(&on.name), args)
     }
 
-    /// Runs a program where the databases are.
+    /// Runs a program in the `ovn-central` pod.
     pub fn in_central(&self, args: &[&str]) -> Result<String> {
         probe::in_workload(&self.lab, "ovn-central", None, args)
     }
 
-    /// Waits until every node has carried out what is in the northbound database.
+    /// Waits until every node has applied the northbound database's contents.
     pub fn settle_flows(&self) -> Result<()> {
         self.in_central(&["ovn-nbctl", "--wait=hv", "--timeout=120", "sync"]).map(drop)
     }
 
-    /// The number, inside the node, of the one process of that name; `None` while there is none.
+    /// The PID, inside the node, of the process with that name.
     pub fn process(&self, on: &Node, name: &str) -> Result<Option<u32>> {
         let text = self.sh(on, &format!("pidof -s {name} || true"))?;
         Ok(text.trim().parse().ok())
     }
 
-    /// How often containers of Weir's pods have been started again, by pod.
+    /// Container restart counts of Weir's pods.
     pub fn restarts(&self) -> Result<BTreeMap<String, u64>> {
         let pods = api::list(&self.lab, &format!("/api/v1/namespaces/{SYSTEM}/pods"))?;
         let count = |pod: &Value| {
@@ -97,8 +95,7 @@ impl Cluster {
         Ok(pods.into_iter().filter(|pod| pod["metadata"]["deletionTimestamp"].is_null()).collect())
     }
 
-    /// Waits until exactly `count` pods of that `app` run and are ready, and none
-    /// other is left.
+    /// Waits until that `app` has exactly `count` pods, all ready.
     pub fn wait_system(&self, app: &str, count: usize) -> Result<Vec<Value>> {
         wait_for(&format!("{count} ready pods of {app}"), PATIENCE, || {
             let all =
@@ -115,7 +112,7 @@ impl Cluster {
         })
     }
 
-    /// Sets the number of controllers and waits until it is so.
+    /// Scales the controller and waits for it.
     pub fn scale_controller(&self, replicas: usize) -> Result<()> {
         let replicas_argument = format!("--replicas={replicas}");
         self.kubectl(&["-n", SYSTEM, "scale", "deployment/kube-ovn-controller", &replicas_argument])?;

@@ -1,11 +1,8 @@
-//! A page of `docs/` whose commands are carried out, so that page and product
-//! can't drift apart.
+//! Runs the commands in a page of `docs/`, so that the page stays correct.
 //!
-//! In: a page of Markdown. A block ` ```sh HOST ` is a step: `HOST` is a node's
-//! name, or `admin` for the machine with kubectl. A block ` ```text ` right
-//! after it is what the step prints: line by line, `...` stands for any text in
-//! a line, and alone in a line for any number of lines. Other blocks are
-//! pictures. Out: the first step that fails or prints something else.
+//! A code block tagged `sh HOST` is a step; `HOST` is a node name, or `admin` for the machine with kubectl. A
+//! block tagged `text` directly after it is the expected output. There, `...` matches any text within a line
+//! or, on a line of its own, any number of lines. Other blocks are ignored.
 
 use anyhow::{Context, Result, bail, ensure};
 use lab::progress::say;
@@ -19,21 +16,19 @@ use crate::cluster::Cluster;
 pub struct Step {
     /// Line of the page where it begins.
     pub line: usize,
-    /// Where it is carried out.
+    /// The host that runs it.
     pub host: String,
     /// Commands for bash.
     pub script: String,
-    /// What it prints, if the page says so.
+    /// The expected output, if any.
     pub printed: Option<String>,
 }
 
-/// The steps of a page.
-///
-/// Errors: a block that does not end, a step without a host.
+/// Parses a page. Fails on an unterminated block or a step without a host.
 pub fn steps(page: &str) -> Result<Vec<Step>> {
     let mut steps: Vec<Step> = Vec::new();
     let mut lines = page.lines().enumerate();
-    // Whether nothing but empty lines came since the last step.
+    // Whether only empty lines followed the last step.
     let mut fresh = false;
     while let Some((number, line)) = lines.next() {
         let Some(kind) = line.trim_end().strip_prefix("```") else {
@@ -43,7 +38,7 @@ pub fn steps(page: &str) -> Result<Vec<Step>> {
         let mut text = String::new();
         loop {
             let (_, line) =
-                lines.next().with_context(|| format!("line {}: the block does not end", number + 1))?;
+                lines.next().with_context(|| format!("line {}: unterminated code block", number + 1))?;
             if line.trim_end() == "```" {
                 break;
             }
@@ -55,7 +50,7 @@ pub fn steps(page: &str) -> Result<Vec<Step>> {
                 steps.push(Step { line: number + 1, host: (*host).into(), script: text, printed: None });
                 fresh = true;
             }
-            ["sh"] => bail!("line {}: the block does not say where: ```sh HOST", number + 1),
+            ["sh"] => bail!("line {}: the block names no host; write ```sh HOST", number + 1),
             ["text"] if fresh => {
                 if let Some(step) = steps.last_mut() {
                     step.printed = Some(text);
@@ -68,7 +63,7 @@ pub fn steps(page: &str) -> Result<Vec<Step>> {
     Ok(steps)
 }
 
-/// Whether `printed` is what the page says.
+/// Whether `printed` matches the expected output.
 pub fn agrees(page: &str, printed: &str) -> bool {
     fn line(pattern: &str, text: &str) -> bool {
         match pattern.split_once("...") {
@@ -95,15 +90,13 @@ pub fn agrees(page: &str, printed: &str) -> bool {
     all(&patterns, &texts)
 }
 
-/// Carries out one step.
-///
-/// Errors: its script fails, or prints something else than the page says.
+/// Runs a step. Fails if the script fails or its output differs.
 pub fn run(cluster: &Cluster, step: &Step) -> Result<()> {
     say(format!("line {}, on {}: {}", step.line, step.host, step.script.lines().next().unwrap_or_default()));
     let shell = ["bash", "-euo", "pipefail", "-c", &step.script];
     let mut process = if step.host == "admin" {
         let mut process = command(shell[0], &shell[1..]);
-        // The administrator's own variables: kubectl's and its plugins' place, the kubeconfig.
+        // The path to kubectl and its plugins, and the kubeconfig.
         for (name, value) in api::kubectl_command(&cluster.lab).get_envs() {
             if let Some(value) = value {
                 process.env(name, value);
@@ -117,7 +110,7 @@ pub fn run(cluster: &Cluster, step: &Step) -> Result<()> {
     };
     let printed = capture(&mut process).with_context(|| format!("line {}", step.line))?;
     if let Some(page) = &step.printed {
-        ensure!(agrees(page, &printed), "line {}: it printed\n{printed}and not\n{page}", step.line);
+        ensure!(agrees(page, &printed), "line {}: got\n{printed}expected\n{page}", step.line);
     }
     Ok(())
 }

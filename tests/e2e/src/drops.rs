@@ -1,7 +1,4 @@
-//! Packets that somebody says to have dropped: the switches of the nodes and the
-//! machine's own queues. Taken before and after, the difference explains a loss.
-//!
-//! In: a running cluster. Out: counters by name.
+//! Drop counters of OVS and the kernel. Comparing two snapshots explains a packet loss.
 
 use std::collections::BTreeMap;
 
@@ -9,12 +6,12 @@ use anyhow::Result;
 
 use crate::cluster::Cluster;
 
-/// Counters by who counts and what.
+/// Drop counters by name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Drops(BTreeMap<String, u64>);
 
 impl Drops {
-    /// Takes them.
+    /// Reads the counters.
     pub fn take(cluster: &Cluster) -> Result<Self> {
         let mut all = BTreeMap::new();
         for node in cluster.nodes()? {
@@ -30,7 +27,7 @@ impl Drops {
         Ok(Self(all))
     }
 
-    /// What has grown since `before`.
+    /// The counters that increased since `before`.
     pub fn since(&self, before: &Self) -> Vec<String> {
         let grown = self.0.iter().filter_map(|(what, now)| {
             let more = now.saturating_sub(before.0.get(what).copied().unwrap_or(0));
@@ -40,7 +37,7 @@ impl Drops {
     }
 }
 
-/// Counters of the switch's own events that mean a packet less.
+/// OVS coverage counters that indicate a dropped packet.
 fn coverage(text: &str) -> Vec<(String, u64)> {
     let lines = text.lines().filter_map(|line| {
         let (name, _) = line.split_once(char::is_whitespace)?;
@@ -50,7 +47,7 @@ fn coverage(text: &str) -> Vec<(String, u64)> {
     lines.collect()
 }
 
-/// Upcalls that were lost, and what the ports of the datapath dropped.
+/// Lost upcalls and drops on datapath ports.
 fn datapath(text: &str) -> Vec<(String, u64)> {
     let mut port = String::new();
     let mut found = Vec::new();
@@ -71,7 +68,7 @@ fn datapath(text: &str) -> Vec<(String, u64)> {
     found
 }
 
-/// Packets that found the kernel's queue between links full, of all processors.
+/// Drops from the kernel's backlog queues, summed over CPUs.
 fn backlog(text: &str) -> Vec<(String, u64)> {
     let column = |number: usize| {
         let values = text.lines().filter_map(|line| line.split_whitespace().nth(number));

@@ -1,8 +1,6 @@
-//! Traffic that runs while a test breaks things, and what of it was lost.
+//! Background traffic that measures packet loss and outages while a test breaks things.
 //!
-//! In: a pod and where to send. Out: how many packets went unanswered, and the
-//! longest time without an answer. A packet a millisecond, so that a short outage
-//! shows as well.
+//! It sends one ping per millisecond, so that short outages show too.
 
 use std::net::IpAddr;
 use std::os::unix::process::CommandExt;
@@ -16,10 +14,10 @@ use lab::state::Node;
 
 use crate::cluster::Cluster;
 
-/// Pings that are on their way.
+/// A running ping.
 pub struct Flow {
     child: Child,
-    /// What ping prints. A pipe that nobody reads meanwhile would stop it after a second.
+    /// Ping's output. An unread pipe would block it after a second.
     output: tempfile::NamedTempFile,
     what: String,
 }
@@ -27,37 +25,38 @@ pub struct Flow {
 /// A run of packets without an answer.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Gap {
-    /// When it began, seconds since 1970: the answer before it came.
+    /// Unix time of the last reply before the gap.
     pub at: f64,
-    /// When the answer after it came; the end of everything if none did.
+    /// Unix time of the first reply after it, or the end of the flow.
     pub until: f64,
     /// Packets.
     pub length: usize,
 }
 
-/// What became of them.
+/// The outcome of a flow.
 #[derive(Clone, Debug)]
 pub struct Loss {
     /// From where to where.
     pub what: String,
-    /// Sent, as far as an answer could have come.
+    /// Packets sent early enough to be answered.
     pub sent: usize,
     /// Without an answer.
     pub lost: usize,
-    /// The longest run of them. Who gets no answers is asked less often: its time is [`Loss::outage`].
+    /// The longest run of lost packets. Ping slows down without replies, so see [`Loss::outage`] for the
+    /// duration.
     pub longest: usize,
-    /// The longest time without an answer, as far as packets were lost in it.
+    /// The longest interval without a reply in which packets were lost.
     pub outage: Duration,
-    /// The longest time between two answers, whether packets were lost in it or only held back.
+    /// The longest interval between two replies, whether packets were lost or delayed.
     pub stall: Duration,
-    /// All runs, the first one first.
+    /// All gaps, in order.
     pub gaps: Vec<Gap>,
 }
 
 impl Loss {
-    /// Gaps in which none of `others` missed a packet: half a second either way counts as the same moment.
+    /// Gaps that none of `others` had within half a second.
     ///
-    /// Who pings beside the network under test, through the kernel alone, tells with it what the machine lost.
+    /// With control flows that bypass OVS as `others`, this excludes losses that the machine caused.
     pub fn alone(&self, others: &[Loss]) -> Vec<Gap> {
         const MOMENT: f64 = 0.5;
         let all: Vec<Gap> = others.iter().flat_map(|other| other.gaps.iter().copied()).collect();
@@ -92,7 +91,7 @@ pub fn netns(cluster: &Cluster, on: &Node, pod: &PodView) -> Result<String> {
 
 impl Drop for Flow {
     fn drop(&mut self) {
-        // Ended already, as a rule.
+        // It has usually exited already.
         let _ = self.signal("-KILL");
         let _ = self.child.wait();
     }
@@ -103,18 +102,17 @@ impl Flow {
         lab::run::run("kill", [signal, "--", &format!("-{}", self.child.id())])
     }
 
-    /// What it has said so far. By a descriptor of its own: ping writes where the shared one stands.
-    fn said(&self) -> Result<String> {
+    /// The output so far. Opens the file again, because a shared descriptor would move ping's write offset.
+    fn printed(&self) -> Result<String> {
         std::fs::read_to_string(self.output.path()).context("ping's output")
     }
 
-    /// Waits until an answer is fresh. A switch that is busy holds packets back for a while and loses none: whoever ends
-    /// the flood then would take them for lost.
+    /// Waits for a recent reply. A busy OVS delays packets, which would count as lost if the flow ended then.
     fn wait_alive(&self) -> Result<()> {
         const FRESH: f64 = 0.25;
         let limit = Instant::now() + Duration::from_secs(10);
         while Instant::now() < limit {
-            let last = self.said()?.lines().rev().find_map(answer);
+            let last = self.printed()?.lines().rev().find_map(answer);
             if last.is_some_and(|(_, time)| unix_now() - time < FRESH) {
                 break;
             }
@@ -125,9 +123,9 @@ impl Flow {
 
     fn read(&mut self) -> Result<String> {
         self.child.wait().context("ping did not end")?;
-        // nsenter ends before ping has said its last words.
+        // nsenter exits before ping has printed its summary.
         for _ in 0..100 {
-            let text = self.said()?;
+            let text = self.printed()?;
             if text.contains("packets transmitted") {
                 return Ok(text);
             }
@@ -136,15 +134,14 @@ impl Flow {
         bail!("{}: ping gave no summary", self.what)
     }
 
-    /// Starts to ping from a pod, a packet a millisecond, with the system's `ping`
-    /// (the pod's own has no such rate).
+    /// Starts pinging from a pod, with the node's `ping`, since busybox's cannot send every millisecond.
     pub fn start(cluster: &Cluster, from: &PodView, to: IpAddr) -> Result<Self> {
         let on = cluster.lab.node(&from.node)?;
         let netns = netns(cluster, &on, from)?;
         Self::begin(cluster, &on, Some(&netns), &from.name, to)
     }
 
-    /// The same from a node itself: beside the pods' network if `to` is a host of the lab's own networks.
+    /// Starts pinging from a node. This bypasses the pod network if `to` is on one of the lab's networks.
     pub fn start_on(cluster: &Cluster, from: &Node, to: IpAddr) -> Result<Self> {
         Self::begin(cluster, from, None, &from.name, to)
     }
@@ -154,18 +151,18 @@ impl Flow {
         if let Some(netns) = netns {
             command.args(["nsenter", &format!("--net={netns}")]);
         }
-        // `-D`: when each answer came.
+        // `-D` prints timestamps.
         command.args(["stdbuf", "-oL", "ping", "-n", "-D", "-i", "0.001", &to.to_string()]);
-        // By lines, so that it can be seen whether answers come.
+        // Line-buffered, so that replies can be observed as they arrive.
         let output = tempfile::NamedTempFile::new().context("a file for ping's output")?;
-        // A group of its own: nsenter stays as the parent, and only signals to both reach ping.
+        // nsenter stays as ping's parent, so signals must go to the process group.
         command.process_group(0);
         let child = command.stdin(Stdio::null()).stdout(output.reopen()?).stderr(Stdio::null()).spawn();
         Ok(Self { child: child.context("cannot start ping")?, output, what: format!("{name} to {to}") })
     }
 
-    /// Ends it and counts. Packets of the last quarter of a second may still be on their way and do not count. Who waits
-    /// for an answer sends one in 10 ms (iputils), whatever interval was asked for, so these are few.
+    /// Stops the flow and counts. Packets of the last 250 ms may be in flight and are ignored. There are few
+    /// of them: without replies, iputils sends only one per 10 ms.
     pub fn end(mut self) -> Result<Loss> {
         const UNDERWAY: usize = 25;
         std::thread::sleep(Duration::from_millis(500));
@@ -194,7 +191,7 @@ fn unix_now() -> f64 {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64()
 }
 
-/// What is missing between answers (number and time, in order) of `sent` packets, until it was ended.
+/// Finds the gaps among `sent` packets, given the replies as ordered (sequence number, time) pairs.
 fn count(what: String, answered: &[(usize, f64)], sent: usize, end: f64) -> Loss {
     let mut before = (0, answered.first().map_or(0.0, |(_, time)| *time));
     let mut gaps = Vec::new();
@@ -214,7 +211,7 @@ fn count(what: String, answered: &[(usize, f64)], sent: usize, end: f64) -> Loss
     Loss { what, sent, lost, longest, outage, stall, gaps }
 }
 
-/// `icmp_seq=N` of an answer's line, and when it came.
+/// The sequence number and timestamp of a reply line.
 fn answer(line: &str) -> Option<(usize, f64)> {
     let (time, rest) = line.strip_prefix('[')?.split_once("] ")?;
     if !rest.contains("bytes from") {
@@ -224,7 +221,7 @@ fn answer(line: &str) -> Option<(usize, f64)> {
     Some((number, time.parse().ok()?))
 }
 
-/// Sequence numbers have 16 bits; answers come nearly in order.
+/// Extends a 16-bit sequence number, assuming that replies arrive nearly in order.
 fn unwrap_sequence(numbers: &mut [usize]) {
     const TURN: usize = 1 << 16;
     let mut base = 0;
@@ -247,7 +244,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn answers_are_counted_over_the_turn_of_their_numbers() {
+    fn replies_are_counted_across_sequence_wraparound() {
         let line = "[1700000000.25] 64 bytes from 10.16.0.3: icmp_seq=7 ttl=64 time=0.1 ms";
         assert_eq!(answer(line), Some((7, 1_700_000_000.25)));
         assert_eq!(answer("[1700000000.25] From 10.16.0.1 icmp_seq=9 Destination Host Unreachable"), None);
@@ -257,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn gaps_tell_when_they_were_and_who_else_had_one() {
+    fn gaps_have_times_and_are_compared_with_control_flows() {
         let answered = [(1, 10.0), (2, 10.25), (5, 10.5), (6, 20.0)];
         let loss = count("x".into(), &answered, 8, 21.0);
         assert_eq!((loss.sent, loss.lost, loss.longest), (8, 4, 2));

@@ -1,8 +1,4 @@
-//! Frames that no honest kernel would send, put on a pod's wire, and what of
-//! them arrives in another pod.
-//!
-//! In: two pods and frames. Out: which frames came. The program `frames` sends
-//! and listens inside the pods' network namespaces.
+//! Sends forged frames from one pod and reports which reach another, using the `frames` program.
 
 use std::fs::File;
 use std::io::{Read, Seek, SeekFrom};
@@ -23,9 +19,7 @@ use crate::flow;
 /// A hardware address.
 pub type Mac = [u8; 6];
 
-/// A frame with a UDP datagram that holds `mark`; its checksum is right.
-///
-/// Errors: the addresses are of two families.
+/// A UDP frame with the payload `mark` and a valid checksum. Fails if the address families differ.
 pub fn udp(macs: (Mac, Mac), ips: (IpAddr, IpAddr), mark: &str) -> Result<Vec<u8>> {
     let mut datagram = Vec::new();
     let length = u16::try_from(8 + mark.len())?;
@@ -45,36 +39,36 @@ pub fn udp(macs: (Mac, Mac), ips: (IpAddr, IpAddr), mark: &str) -> Result<Vec<u8
             frame.extend_from_slice(&from.octets());
             frame.extend_from_slice(&to.octets());
         }
-        (from, to) => bail!("{from} and {to} are of two families"),
+        (from, to) => bail!("{from} and {to} have different families"),
     }
     frame.extend(datagram);
     Ok(frame)
 }
 
-/// An ARP answer that tells `macs.1` (of `told`) that `claimed` is at `macs.0`.
-pub fn arp_answer(macs: (Mac, Mac), claimed: Ipv4Addr, told: Ipv4Addr) -> Vec<u8> {
+/// An ARP reply to `macs.1` claiming that `claimed` is at `macs.0`.
+pub fn arp_answer(macs: (Mac, Mac), claimed: Ipv4Addr, target: Ipv4Addr) -> Vec<u8> {
     let mut frame = ethernet(macs, 0x0806);
     frame.extend_from_slice(&[0, 1, 8, 0, 6, 4, 0, 2]);
     frame.extend_from_slice(&macs.0);
     frame.extend_from_slice(&claimed.octets());
     frame.extend_from_slice(&macs.1);
-    frame.extend_from_slice(&told.octets());
+    frame.extend_from_slice(&target.octets());
     frame
 }
 
 /// The same for IPv6: an unsolicited neighbour advertisement.
-pub fn nd_answer(macs: (Mac, Mac), claimed: Ipv6Addr, told: Ipv6Addr) -> Vec<u8> {
+pub fn nd_answer(macs: (Mac, Mac), claimed: Ipv6Addr, target: Ipv6Addr) -> Vec<u8> {
     let mut message = vec![136, 0, 0, 0, 0x20, 0, 0, 0];
     message.extend_from_slice(&claimed.octets());
     message.extend_from_slice(&[2, 1]);
     message.extend_from_slice(&macs.0);
     let length = [0, 32];
-    let sum = checksum(&[&claimed.octets(), &told.octets(), &[0, 58], &length, &message]);
+    let sum = checksum(&[&claimed.octets(), &target.octets(), &[0, 58], &length, &message]);
     message.splice(2..4, sum.to_be_bytes());
     let mut frame = ethernet(macs, 0x86dd);
     frame.extend_from_slice(&[0x60, 0, 0, 0, 0, 32, 58, 255]);
     frame.extend_from_slice(&claimed.octets());
-    frame.extend_from_slice(&told.octets());
+    frame.extend_from_slice(&target.octets());
     frame.extend(message);
     frame
 }
@@ -111,7 +105,7 @@ fn checksum(pieces: &[&[u8]]) -> u16 {
 pub fn mac(text: &str) -> Result<Mac> {
     let bytes: Vec<u8> =
         text.split(':').map(|byte| u8::from_str_radix(byte, 16)).collect::<Result<_, _>>()?;
-    bytes.try_into().map_err(|_| anyhow::anyhow!("{text} is no hardware address"))
+    bytes.try_into().map_err(|_| anyhow::anyhow!("{text} is not a MAC address"))
 }
 
 fn hex(bytes: &[u8]) -> String {
@@ -121,7 +115,7 @@ fn hex(bytes: &[u8]) -> String {
 /// `frames` in the network namespace of a pod.
 fn inside(cluster: &Cluster, pod: &PodView, arguments: &[String]) -> Result<std::process::Command> {
     let on = cluster.lab.node(&pod.node)?;
-    // Seen from the machine, the node's link /var/run would lead to the machine's own /run.
+    // From outside the node, its /var/run symlink would resolve to the machine's /run.
     let netns = flow::netns(cluster, &on, pod)?.replace("/var/run/", "/run/");
     let netns = node::path_in(&cluster.lab, &on, &netns)?;
     let mut enter = command("nsenter", [format!("--net={}", netns.display())]);
@@ -132,7 +126,7 @@ fn inside(cluster: &Cluster, pod: &PodView, arguments: &[String]) -> Result<std:
 fn program() -> Result<PathBuf> {
     let own = std::env::current_exe()?;
     let found = own.ancestors().map(|folder| folder.join("frames")).find(|path| path.is_file());
-    found.context("no program frames beside this test: `make e2e` builds it")
+    found.context("the frames program is not built; run `make e2e`")
 }
 
 struct Listener {
@@ -168,9 +162,8 @@ impl Drop for Listener {
     }
 }
 
-/// Sends `frames` and then `last` from one pod and tells which of `frames` came
-/// to the other. `last` must be one that passes: once it is there, what was
-/// sent before and is not there was dropped.
+/// Sends `frames` and then `last`, and returns which of `frames` arrived. `last` must be deliverable: once it
+/// arrives, any missing frame was dropped.
 pub fn arrived(
     cluster: &Cluster,
     from: &PodView,
@@ -180,7 +173,7 @@ pub fn arrived(
 ) -> Result<Vec<bool>> {
     let mut listener = Listener::start(cluster, to)?;
     let mut arguments = vec!["send".to_owned(), "eth0".to_owned()];
-    // Three times each: a shared machine loses one now and then.
+    // Send three times, since a busy machine occasionally loses one.
     for _ in 0..3 {
         arguments.extend(frames.iter().map(|frame| hex(frame)));
     }
@@ -189,7 +182,7 @@ pub fn arrived(
         capture(&mut inside(cluster, from, &arguments)?)?;
         std::thread::sleep(Duration::from_millis(300));
         let came = listener.text()?.contains(&hex(last));
-        Ok(if came { Look::Ready(()) } else { Look::NotYet("the frame that must pass did not come".into()) })
+        Ok(if came { Look::Ready(()) } else { Look::NotYet("the control frame did not arrive".into()) })
     })?;
     let text = listener.text()?;
     Ok(frames.iter().map(|frame| text.contains(&hex(frame))).collect())
@@ -204,7 +197,7 @@ mod tests {
         let macs = (mac("0a:58:00:00:00:01").unwrap(), mac("0a:58:00:00:00:02").unwrap());
         let v4 = udp(macs, ("10.0.0.1".parse().unwrap(), "10.0.0.2".parse().unwrap()), "odd").unwrap();
         assert_eq!(v4.len(), 14 + 20 + 8 + 3);
-        assert_eq!(checksum(&[&v4[14..34]]), 0, "a right header sums up to nothing");
+        assert_eq!(checksum(&[&v4[14..34]]), 0, "a valid header sums to zero");
         let v6 = udp(macs, ("fd00::1".parse().unwrap(), "fd00::2".parse().unwrap()), "even").unwrap();
         let sum = checksum(&[&v6[22..54], &[0, 17], &[0, 12], &v6[54..]]);
         assert_eq!(sum, 0);

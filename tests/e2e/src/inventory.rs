@@ -1,6 +1,5 @@
-//! Everything that exists, to be compared before and after: rows of all
-//! databases, links, namespaces, sets and rules of every node, IP objects and
-//! the counts of subnets.
+//! Snapshots for leak checks: database rows, each node's links, namespaces, ipsets and rules, IP objects and
+//! subnet counts.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,12 +10,12 @@ use serde_json::Value;
 
 use crate::cluster::{Cluster, Database, PATIENCE};
 
-/// A snapshot: what, by where.
+/// A snapshot, grouped by location.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Inventory(BTreeMap<String, BTreeSet<String>>);
 
 impl Inventory {
-    /// Takes one.
+    /// Takes a snapshot.
     pub fn take(cluster: &Cluster) -> Result<Self> {
         let mut all = BTreeMap::new();
         add_database(&mut all, "NB", &cluster.northbound()?);
@@ -29,12 +28,12 @@ impl Inventory {
                 all.insert(on(what), text.lines().map(str::to_owned).collect());
                 Ok(())
             };
-            // Link numbers and peers' numbers differ from boot to boot.
+            // Interface indexes differ between boots.
             lines("links", "ip -o link | sed -E 's/^[0-9]+: ([^:@]+).*/\\1/'")?;
             lines("routes", "ip route; ip -6 route | sed 's/ expires.*//'")?;
             lines("namespaces", NAMESPACES)?;
             lines("sets", "ipset save | grep ovn || true")?;
-            // kube-proxy's own rules follow Services and their endpoints, and are none of ours, whatever their name.
+            // Ignore kube-proxy's rules, which follow Services and endpoints.
             let rules = "(iptables-save; ip6tables-save) | grep -E 'OVN|ovn' | grep -v KUBE- || true";
             lines("rules", rules)?;
         }
@@ -46,7 +45,7 @@ impl Inventory {
         let subnets = api::list(&cluster.lab, "/apis/kubeovn.io/v1/subnets")?;
         let counts = subnets.iter().map(|subnet| {
             let status = &subnet["status"];
-            // The ranges of free addresses rotate, the numbers may not change.
+            // The free ranges rotate, but the counts must not change.
             let numbers: Vec<&Value> = ["v4availableIPs", "v4usingIPs", "v6availableIPs", "v6usingIPs"]
                 .iter()
                 .map(|key| &status[key])
@@ -57,7 +56,7 @@ impl Inventory {
         Ok(Self(all))
     }
 
-    /// What is in one of two snapshots only, a line each.
+    /// The entries that are in only one of the two snapshots.
     pub fn differences(&self, after: &Self) -> Vec<String> {
         let mut differences = Vec::new();
         let places: BTreeSet<&String> = self.0.keys().chain(after.0.keys()).collect();
@@ -70,7 +69,7 @@ impl Inventory {
         differences
     }
 
-    /// Waits until everything is as in this snapshot again.
+    /// Waits until the cluster matches this snapshot again.
     pub fn wait_restored(&self, cluster: &Cluster) -> Result<()> {
         wait_for("everything to be as before", PATIENCE, || {
             let differences = self.differences(&Self::take(cluster)?);
@@ -79,17 +78,15 @@ impl Inventory {
     }
 }
 
-/// Network namespaces that have a link beside `lo`, which is what a network can
-/// leak. A container runtime that is killed at the wrong instant leaves a plain
-/// file or an empty namespace of its own behind; that is nobody else's to remove.
+/// Lists network namespaces with a link besides `lo`. A killed container runtime can leave a plain file or an
+/// empty namespace behind, which is not Weir's leak.
 const NAMESPACES: &str = r#"
 for namespace in $(awk '$3 == "nsfs" {print $2}' /proc/mounts); do
   nsenter --net="$namespace" ip -o link | grep -qv ': lo:' && echo "$namespace"
 done || true
 "#;
 
-/// Rows by the text that identifies them; rows of a table without a name by
-/// their whole content.
+/// Adds rows by name or, in tables without names, by content.
 fn add_database(all: &mut BTreeMap<String, BTreeSet<String>>, place: &str, database: &Database<'_>) {
     for table in database.replica.tables() {
         let rows = table.rows().map(|row| {
@@ -100,7 +97,7 @@ fn add_database(all: &mut BTreeMap<String, BTreeSet<String>>, place: &str, datab
     }
 }
 
-/// Columns of a row that say what it is, without those that count or time.
+/// A row's columns, without counters and timestamps.
 fn content(row: &ovsdb::Row) -> String {
     let telling = ["ip_prefix", "nexthop", "priority", "match", "action", "type", "external_ids"];
     let columns = row.columns().filter(|(name, _)| telling.contains(&&***name));

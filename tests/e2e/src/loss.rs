@@ -1,7 +1,4 @@
-//! A node that dies under a test, and comes back.
-//!
-//! In: a running cluster and one of its nodes. Out: the node is seen as dead, or
-//! serves pods again.
+//! Helpers for tests in which a node fails and recovers.
 
 use anyhow::Result;
 use lab::progress::{Look, wait_for};
@@ -10,8 +7,8 @@ use lab::{api, life, node};
 
 use crate::cluster::{Cluster, PATIENCE, SYSTEM};
 
-/// Sees to it that the controller is not on the node that is about to die: its pod would only be replaced after
-/// minutes, which is Kubernetes' business and not what is looked at.
+/// Moves the controller off a node that is about to fail, since Kubernetes would take minutes to replace its
+/// pod.
 pub fn controller_elsewhere(cluster: &Cluster, doomed: &Node) -> Result<()> {
     let pods = cluster.system_pods("kube-ovn-controller")?;
     if pods.iter().any(|pod| api::text(pod, "/spec/nodeName") == doomed.name) {
@@ -25,7 +22,7 @@ pub fn controller_elsewhere(cluster: &Cluster, doomed: &Node) -> Result<()> {
     Ok(())
 }
 
-/// Waits until the API server takes a node for dead.
+/// Waits until a node is NotReady.
 pub fn wait_not_ready(cluster: &Cluster, node: &Node) -> Result<()> {
     wait_for("the node to be seen as NotReady", PATIENCE, || {
         let object = api::get(&cluster.lab, &format!("/api/v1/nodes/{}", node.name))?;

@@ -1,8 +1,5 @@
-//! Virtual machines without KubeVirt: its kinds, and of what its controllers do the
-//! part that a network sees (the instance, the pod that runs it, who owns whom).
-//!
-//! In: a running cluster. Out: objects as KubeVirt v1 makes them; a guest is a pod
-//! with a shell.
+//! Simulates KubeVirt: its CRDs, and the instances, pods and owner references that its controllers create. A
+//! guest is a pod with a shell.
 
 use anyhow::Result;
 use lab::api;
@@ -16,7 +13,7 @@ use crate::workload::Namespace;
 /// KubeVirt's group; its objects are of version v1.
 pub const GROUP: &str = "kubevirt.io";
 
-/// KubeVirt's kinds, as far as networks need them; gone when dropped.
+/// KubeVirt's CRDs, deleted on drop.
 pub struct KubeVirt<'a>(&'a Cluster);
 
 /// Kind, plural and short names as KubeVirt registers them.
@@ -68,7 +65,7 @@ impl Drop for KubeVirt<'_> {
         let names: Vec<String> = KINDS.iter().map(|(_, plural, _)| format!("{plural}.{GROUP}")).collect();
         args.extend(names.iter().map(String::as_str));
         if let Err(error) = self.0.kubectl(&args) {
-            eprintln!("KubeVirt's kinds are left: {error:#}");
+            eprintln!("failed to delete KubeVirt's CRDs: {error:#}");
         }
     }
 }
@@ -111,7 +108,7 @@ impl<'n> Machine<'n> {
         }]))
     }
 
-    /// Starts it: an instance of the machine.
+    /// Starts it by creating an instance.
     pub fn start(&self) -> Result<()> {
         let owner = self.owner("VirtualMachine", "virtualmachines")?;
         self.namespace.apply(&[json!({
@@ -121,7 +118,7 @@ impl<'n> Machine<'n> {
         })])
     }
 
-    /// The pod that runs the instance on a node, as `virt-controller` would make it, and the node into the status.
+    /// Creates the launcher pod on a node and records the node in the status, as `virt-controller` does.
     pub fn launch(&self, pod: &str, node: &str, annotations: &Value) -> Result<()> {
         let mut launcher = shell_pod(self.namespace, pod, node, annotations);
         launcher["metadata"]["ownerReferences"] =
@@ -136,17 +133,17 @@ impl<'n> Machine<'n> {
         self.cluster.kubectl(&target).map(drop)
     }
 
-    /// Deletes the pod that runs it at once.
+    /// Force-deletes the launcher pod.
     pub fn end(&self, pod: &str) -> Result<()> {
         self.delete("pod", pod)
     }
 
-    /// Stops it: its instance goes, and by the garbage collector the instance's pods.
+    /// Stops it by deleting the instance; the garbage collector deletes its pods.
     pub fn stop(&self) -> Result<()> {
         self.delete("vmi", &self.name)
     }
 
-    /// Deletes the machine, and by the garbage collector what it owns.
+    /// Deletes the VM; the garbage collector deletes what it owns.
     pub fn delete_machine(&self) -> Result<()> {
         self.delete("vm", &self.name)
     }

@@ -1,4 +1,4 @@
-//! Subnets, Vpcs and pods that talk, for tests.
+//! Subnets, Vpcs and connectivity checks for tests.
 
 use std::net::IpAddr;
 
@@ -13,31 +13,30 @@ use serde_json::{Value, json};
 use crate::cluster::{Cluster, PATIENCE};
 use crate::workload::Namespace;
 
-/// Objects of the cluster's scope that a test made; removed when dropped, the
-/// last one first.
+/// Cluster-scoped objects that a test created. They are deleted in reverse order on drop.
 pub struct Made<'a> {
     cluster: &'a Cluster,
     names: Vec<(&'static str, String)>,
 }
 
 impl<'a> Made<'a> {
-    /// Nothing yet.
+    /// An empty set.
     pub fn new(cluster: &'a Cluster) -> Self {
         Self { cluster, names: Vec::new() }
     }
 
-    /// A Subnet whose spec has these fields; waits until it is Ready.
+    /// Creates a Subnet and waits until it is Ready.
     pub fn subnet(&mut self, name: &str, spec: Value) -> Result<()> {
         self.create("Subnet", "subnets", name, spec)?;
         wait_condition(self.cluster, "subnets", name, "Ready", "True")
     }
 
-    /// A Vpc.
+    /// Creates a Vpc.
     pub fn vpc(&mut self, name: &str, spec: Value) -> Result<()> {
         self.create("Vpc", "vpcs", name, spec)
     }
 
-    /// An object of another kind; waits for nothing.
+    /// Creates an object of any kind, without waiting.
     pub fn object(&mut self, kind: &str, plural: &'static str, name: &str, spec: Value) -> Result<()> {
         self.create(kind, plural, name, spec)
     }
@@ -63,7 +62,7 @@ impl Drop for Made<'_> {
     }
 }
 
-/// Waits for a condition of an object of ours.
+/// Waits for a condition of a `kubeovn.io` object.
 pub fn wait_condition(cluster: &Cluster, plural: &str, name: &str, kind: &str, status: &str) -> Result<()> {
     wait_for(&format!("{plural}/{name}: {kind}={status}"), PATIENCE, || {
         let object = api::get(&cluster.lab, &format!("/apis/kubeovn.io/v1/{plural}/{name}"))?;
@@ -90,7 +89,7 @@ pub fn views(namespace: &Namespace<'_>) -> Result<Vec<PodView>> {
     Ok(views)
 }
 
-/// One of them.
+/// Finds a pod by name.
 pub fn view<'v>(views: &'v [PodView], name: &str) -> Result<&'v PodView> {
     views.iter().find(|view| view.name == name).with_context(|| format!("no pod {name}"))
 }
@@ -108,12 +107,12 @@ pub fn outside_address(cluster: &Cluster, v4: bool) -> Result<IpAddr> {
     found.context("the outside host lacks a family")
 }
 
-/// As which address the outside host sees who asks it.
+/// The source address that the outside host sees.
 pub fn seen_as(cluster: &Cluster, from: &Source, v4: bool) -> Result<IpAddr> {
     probe::outside(&cluster.lab, from, outside_address(cluster, v4)?)
 }
 
-/// Waits until what a pod sends to the world leaves through a node.
+/// Waits until a pod's outbound traffic has the given node's address.
 pub fn wait_seen_as(cluster: &Cluster, from: &Source, v4: bool, expected: &Node) -> Result<()> {
     let expected = probe::node_address(&cluster.lab, expected, v4);
     wait_for(&format!("traffic to leave through {expected}"), PATIENCE, || {

@@ -24,8 +24,7 @@ pub struct Proxy<'a> {
 }
 
 impl<'a> Proxy<'a> {
-    /// Starts the proxy on the databases' node and sends the controller through
-    /// it (which starts a new controller).
+    /// Starts the proxy on the database node and restarts the controller to use it.
     pub fn start(cluster: &'a Cluster) -> Result<Self> {
         let master = cluster.master()?;
         let address = cluster.lab.plan.primary(plan::Net::Management, master.host());
@@ -35,7 +34,7 @@ impl<'a> Proxy<'a> {
             .ancestors()
             .map(|folder| folder.join("nb-proxy"))
             .find(|path| path.is_file())
-            .context("no nb-proxy beside this test: `make e2e` builds it")?;
+            .context("nb-proxy is not built; run `make e2e`")?;
         let child = lab::run::command(
             "nsenter",
             [format!("--net={}", netns::path(&cluster.lab.plan.netns(&master.name)).display())],
@@ -82,7 +81,7 @@ impl<'a> Proxy<'a> {
     }
 }
 
-/// Tells the controller where its northbound database is; a new one starts.
+/// Sets the controller's northbound address, which restarts it.
 fn send_controller_to(cluster: &Cluster, address: IpAddr, port: u16) -> Result<()> {
     let variable = format!("OVN_NB_ADDR=tcp:{}", plan::socket(address, port));
     cluster.kubectl(&["-n", SYSTEM, "set", "env", "deployment/kube-ovn-controller", &variable]).map(drop)
@@ -90,16 +89,16 @@ fn send_controller_to(cluster: &Cluster, address: IpAddr, port: u16) -> Result<(
 
 impl Drop for Proxy<'_> {
     fn drop(&mut self) {
-        // The controller goes straight to the database again.
+        // Connect the controller directly again.
         let restore = self.cluster.master().and_then(|master| {
             let address = self.cluster.lab.plan.primary(plan::Net::Management, master.host());
             send_controller_to(self.cluster, address, UPSTREAM)?;
-            // Or the old pod would count as the one that is ready.
+            // Otherwise the old pod would count as ready.
             lab::install::wait_rollout(&self.cluster.lab, "deployment", "kube-ovn-controller")?;
             self.cluster.wait_system("kube-ovn-controller", 1)
         });
         if let Err(error) = restore {
-            eprintln!("proxy: the controller could not be sent back to the database: {error:#}");
+            eprintln!("failed to restore the controller's database address: {error:#}");
         }
         let _ = self.child.kill();
         let _ = self.child.wait();

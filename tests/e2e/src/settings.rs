@@ -1,5 +1,4 @@
-//! Other settings for a while: arguments of Weir's own workloads, given back
-//! when dropped.
+//! Temporarily changes the arguments of Weir's workloads.
 
 use anyhow::{Context, Result};
 use lab::{api, install};
@@ -16,8 +15,7 @@ pub struct Changed<'a> {
 }
 
 impl<'a> Changed<'a> {
-    /// Changes the arguments of the controller (a deployment) or the agents (a
-    /// daemonset) and waits until they run with them.
+    /// Changes the arguments of the controller or the daemons and waits for the rollout.
     pub fn arguments(
         cluster: &'a Cluster,
         (kind, name): (&'static str, &'static str),
@@ -30,7 +28,7 @@ impl<'a> Changed<'a> {
         let before: Vec<String> = list.iter().filter_map(Value::as_str).map(str::to_owned).collect();
         let mut wanted = before.clone();
         change(&mut wanted);
-        // From here on everything is given back, whatever happens.
+        // From here on, dropping restores the arguments.
         let changed = Self { cluster, kind, name, before };
         changed.set(&wanted)?;
         Ok(changed)
@@ -50,7 +48,7 @@ impl Drop for Changed<'_> {
     fn drop(&mut self) {
         let before = std::mem::take(&mut self.before);
         if let Err(error) = self.set(&before) {
-            eprintln!("could not give {}/{} its arguments back: {error:#}", self.kind, self.name);
+            eprintln!("failed to restore the arguments of {}/{}: {error:#}", self.kind, self.name);
         }
     }
 }
@@ -62,12 +60,10 @@ pub fn set_argument(arguments: &mut Vec<String>, name: &str, value: &str) {
     arguments.push(format!("{prefix}{value}"));
 }
 
-/// A number that a variable gives, or its default: how long or how many.
-///
-/// Errors: the variable is set to something else than a number.
+/// Reads a number from an environment variable, with a default. Fails if it is not a number.
 pub fn number(variable: &str, default: usize) -> Result<usize> {
     match std::env::var(variable) {
-        Ok(text) => text.parse().with_context(|| format!("{variable}={text} is no number")),
+        Ok(text) => text.parse().with_context(|| format!("{variable}={text} is not a number")),
         Err(_) => Ok(default),
     }
 }
@@ -77,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_argument_is_there_once() {
+    fn setting_an_argument_replaces_it() {
         let mut arguments = vec!["--a=1".to_owned(), "--b=2".to_owned()];
         set_argument(&mut arguments, "a", "3");
         assert_eq!(arguments, ["--b=2", "--a=3"]);

@@ -1,5 +1,5 @@
-//! A cluster as Kube-OVN 1.12 leaves it is taken over: no flow of any node changes, no
-//! pod is written to, and who talks goes on talking.
+//! Taking over a cluster as Kube-OVN 1.12 leaves it changes no flows, writes to no pods and interrupts no
+//! traffic.
 
 use std::collections::BTreeSet;
 
@@ -16,7 +16,7 @@ use serde_json::json;
 
 /// The finalizer of versions before 1.13, which Kube-OVN's own next version replaces.
 const OLD_FINALIZER: &str = "kube-ovn-controller";
-/// Marks of rows that Kube-OVN does not write (docs/compatibility.md), by table and column.
+/// `external_ids` keys that only Weir writes (docs/upgrade.md).
 const MARKS: [(&str, &str, &[&str]); 5] = [
     ("NB_Global", "external_ids", &["weir-epoch"]),
     ("NB_Global", "options", &["northd-backoff-interval-ms"]),
@@ -25,8 +25,7 @@ const MARKS: [(&str, &str, &[&str]); 5] = [
     ("DHCP_Options", "external_ids", &["weir-owner"]),
 ];
 
-/// Flows of a node's bridge and its groups, without what OVN learns from traffic and
-/// without the numbers of rows.
+/// A node's flows and groups, without learned flows and row-derived cookies.
 fn flows(cluster: &Cluster, on: &Node) -> Result<Vec<String>> {
     let southbound = cluster.southbound()?;
     let learned = ["MAC_Binding", "FDB"].into_iter().filter_map(|table| southbound.replica.table(table));
@@ -52,10 +51,10 @@ fn flows(cluster: &Cluster, on: &Node) -> Result<Vec<String>> {
     Ok(lines)
 }
 
-/// Flows of all nodes once nothing changes any more.
+/// All nodes' flows, once they are stable.
 fn settled(cluster: &Cluster, nodes: &[Node]) -> Result<Vec<Vec<String>>> {
     let mut last = Vec::new();
-    wait_for("flows that stay as they are", PATIENCE, || {
+    wait_for("the flows to stabilize", PATIENCE, || {
         cluster.settle_flows()?;
         let now = nodes.iter().map(|node| flows(cluster, node)).collect::<Result<Vec<_>>>()?;
         let still = now == last;
@@ -66,7 +65,7 @@ fn settled(cluster: &Cluster, nodes: &[Node]) -> Result<Vec<Vec<String>>> {
     Ok(last)
 }
 
-/// Takes away what only Weir writes.
+/// Removes what only Weir writes.
 fn leave_as_kube_ovn_does(cluster: &Cluster, subnets: &[&str]) -> Result<usize> {
     let northbound = cluster.northbound()?;
     let mut operations = Vec::new();
@@ -90,7 +89,7 @@ fn leave_as_kube_ovn_does(cluster: &Cluster, subnets: &[&str]) -> Result<usize> 
 }
 
 #[test]
-fn a_cluster_as_kube_ovn_leaves_it_is_taken_over_without_a_flow_changed() -> Result<()> {
+fn taking_over_from_kube_ovn_changes_no_flows() -> Result<()> {
     let cluster = Cluster::open()?;
     let nodes = cluster.nodes()?;
     let mut made = Made::new(&cluster);
@@ -159,7 +158,7 @@ fn a_cluster_as_kube_ovn_leaves_it_is_taken_over_without_a_flow_changed() -> Res
         };
         ensure!(
             before == after,
-            "{}: flows are gone\n{}\nand new\n{}",
+            "{}: flows removed:\n{}\nflows added:\n{}",
             node.name,
             only(before, after),
             only(after, before)
@@ -167,27 +166,27 @@ fn a_cluster_as_kube_ovn_leaves_it_is_taken_over_without_a_flow_changed() -> Res
     }
     let writes = audit::weir_writes_since(&cluster.lab, &mark)?;
     let forbidden = ["pods/ ", "pods/status ", "nodes/ ", "namespaces/ ", "ips/ "];
-    let told: Vec<_> =
+    let writes: Vec<_> =
         writes.iter().filter(|write| forbidden.iter().any(|begin| write.target.starts_with(begin))).collect();
-    ensure!(told.is_empty(), "nobody had to be told anything: {told:#?}");
+    ensure!(writes.is_empty(), "unexpected API writes: {writes:#?}");
     ensure!(annotations(&namespace.pods()?) == seen, "annotations of pods changed");
-    // The old finalizer would keep them for ever.
+    // The old finalizer would block their deletion.
     for name in ["taken-central", "taken-custom"] {
         let finalizers =
             cluster.kubectl(&["get", "subnet", name, "-o", "jsonpath={.metadata.finalizers}"])?;
         ensure!(finalizers.trim() == r#"["kubeovn.io/kube-ovn-controller"]"#, "{name}: {finalizers}");
     }
     say(format!(
-        "taken over: {changed} rows had marks of ours, {} flows as before, {} API writes, {lost:?}",
+        "takeover: {changed} rows had Weir's external_ids, {} flows unchanged, {} API writes, {lost:?}",
         before.iter().map(Vec::len).sum::<usize>(),
         writes.len(),
     ));
-    // The comparison can fail: a pod less is seen on its node.
+    // Check that the comparison can fail: deleting a pod changes its node's flows.
     namespace.delete_pods(true)?;
     let fewer = settled(&cluster, &nodes)?;
     ensure!(
         fewer.iter().zip(&after).all(|(fewer, before)| fewer != before),
-        "a pod less makes no difference"
+        "deleting a pod changed no flows"
     );
     drop(made);
     cluster.settle_flows()?;

@@ -1,5 +1,4 @@
-//! Nothing leaks: whatever is created, deleted and broken, afterwards everything
-//! is as before.
+//! Pod churn with faults leaks nothing.
 
 use std::time::Duration;
 
@@ -22,12 +21,11 @@ fn ten_times_thirty_pods_leave_nothing_behind() -> Result<()> {
             (0..30).map(|i| namespace.pod(&format!("r{round}-{i}"), &nodes[i % 2].name)).collect();
         namespace.apply(&pods)?;
         match round {
-            // Deleted while they are still being made, nobody waits for anything.
+            // Delete the pods while they are still being created.
             1 | 4 | 8 => {}
-            // A node's runtime dies in the middle; its supervisor starts it again.
+            // Kill a node's runtime midway; its supervisor restarts it.
             2 => drop(cluster.sh(&nodes[1], "pkill -KILL -x containerd")?),
-            // A node is cut off in the middle, and deleted pods are forgotten by
-            // the API while their node can't hear of it.
+            // Disconnect a node midway, and force-delete pods while it cannot see that.
             6 => {
                 netns::cut(&cluster.lab.plan, &nodes[1].member(), &Net::ALL)?;
                 let deleted = namespace.delete_pods(true);

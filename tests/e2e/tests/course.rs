@@ -1,12 +1,11 @@
-//! The networking course's lab, done with our executable (`docs/course-lab.md`):
-//! the page's commands are carried out and their output is compared.
+//! Runs the commands in `docs/course-lab.md` and compares their output.
 
 use anyhow::{Context, Result, ensure};
 use e2e::cluster::{Cluster, SYSTEM};
 use e2e::document;
 use lab::progress::say;
 
-/// Whatever a step failed at: the agents run everywhere, and the shipped configuration alone is there.
+/// Restores the daemons and the default CNI configuration, even after a failed step.
 struct Restore<'a>(&'a Cluster);
 
 impl Drop for Restore<'_> {
@@ -25,7 +24,7 @@ impl Drop for Restore<'_> {
             ])?;
             let nodes = self.0.nodes()?;
             self.0.wait_system("kube-ovn-cni", nodes.len())?;
-            // While its configuration is there, or the runtime forgets to forget the pods.
+            // Delete the pods while their CNI configuration exists, or the runtime keeps their cached state.
             self.0.kubectl(&["delete", "namespace", "course", "--ignore-not-found", "--timeout=120s"])?;
             for node in &nodes {
                 self.0.sh(node, "rm -rf /etc/cni/net.d/00-course.conflist /tmp/course")?;
@@ -36,18 +35,18 @@ impl Drop for Restore<'_> {
                 .map(drop)
         })();
         if let Err(error) = restored {
-            eprintln!("the cluster is not as before the course: {error:#}");
+            eprintln!("failed to restore the cluster: {error:#}");
         }
     }
 }
 
 #[test]
-fn course_lab_is_done_as_the_page_says() -> Result<()> {
+fn the_cni_walkthrough_works_as_documented() -> Result<()> {
     let cluster = Cluster::open()?;
     let family = cluster.lab.plan.family;
     if !family.v4() {
-        // Its URLs and routes are written for IPv4, as the course's are; `families` and `lab show` cover IPv6.
-        say("the course's page is for clusters with IPv4: not carried out here");
+        // The page's URLs and routes are IPv4; `families` and `lab show` cover IPv6.
+        say("skipped: docs/course-lab.md needs IPv4");
         return Ok(());
     }
     let page = lab::workspace_folder().join("docs/course-lab.md");
@@ -58,6 +57,6 @@ fn course_lab_is_done_as_the_page_says() -> Result<()> {
     for step in &steps {
         document::run(&cluster, step)?;
     }
-    say(format!("{} steps of the course's lab done", steps.len()));
+    say(format!("ran {} steps of docs/course-lab.md", steps.len()));
     Ok(())
 }

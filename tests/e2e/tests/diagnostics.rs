@@ -1,5 +1,5 @@
-//! `weir plan` and `weir verify` against a live cluster: they find nothing after
-//! churn, show a row that was altered by hand, and see it healed.
+//! `weir plan` and `weir verify` find nothing after churn, and report a manually edited row until it is
+//! repaired.
 
 use anyhow::{Context, Result, ensure};
 use e2e::cluster::{Cluster, PATIENCE, SYSTEM};
@@ -10,12 +10,12 @@ use lab::run::{capture, command};
 use ovsdb::{Operation, Value};
 use serde_json::json;
 
-/// What `weir ACTION` says of the controller.
+/// The output of `weir ACTION`.
 fn weir(cluster: &Cluster, action: &str) -> Result<String> {
     cluster.kubectl(&["ko", action])
 }
 
-/// Waits until `weir plan` has nothing to do: what was ordered is carried out.
+/// Waits until `weir plan` is empty.
 fn wait_nothing_planned(cluster: &Cluster) -> Result<()> {
     wait_for("weir plan to find nothing", PATIENCE, || {
         let plan = weir(cluster, "plan")?;
@@ -23,7 +23,7 @@ fn wait_nothing_planned(cluster: &Cluster) -> Result<()> {
     })
 }
 
-/// Gives the Lease of the controllers to nobody of ours, or (an empty name) back.
+/// Gives the controller's Lease to another holder; an empty name releases it.
 fn give_lease(cluster: &Cluster, holder: &str) -> Result<()> {
     let now = capture(&mut command("date", ["-u", "+%Y-%m-%dT%H:%M:%S.000000Z"]))?;
     let seconds = if holder.is_empty() { 1 } else { 3600 };
@@ -35,13 +35,13 @@ fn give_lease(cluster: &Cluster, holder: &str) -> Result<()> {
     cluster.kubectl(&patch).map(drop)
 }
 
-/// Gives the Lease back when dropped.
+/// Releases the Lease on drop.
 struct Follower<'a>(&'a Cluster);
 
 impl Drop for Follower<'_> {
     fn drop(&mut self) {
         if let Err(error) = give_lease(self.0, "").and_then(|()| self.0.scale_controller(1)) {
-            eprintln!("the controller does not lead again: {error:#}");
+            eprintln!("failed to restore the controller's leadership: {error:#}");
         }
     }
 }
@@ -66,7 +66,7 @@ fn plan_and_verify_find_nothing_after_churn_and_a_row_altered_by_hand() -> Resul
             .collect();
         namespace.apply(&pods)?;
         if round > 0 {
-            // Some before they have their addresses.
+            // Some are deleted before they have addresses.
             namespace.wait_ready(10, PATIENCE)?;
         }
         if round < 2 {
@@ -78,7 +78,7 @@ fn plan_and_verify_find_nothing_after_churn_and_a_row_altered_by_hand() -> Resul
     ensure!(verified.contains("no difference"), "{verified}");
     say(format!("after churn: {}", verified.trim()));
 
-    // A controller that follows: another one holds the Lease.
+    // Make the controller a standby by giving the Lease to another holder.
     cluster.scale_controller(0)?;
     give_lease(&cluster, "somebody-else")?;
     let follower = Follower(&cluster);
@@ -102,9 +102,9 @@ fn plan_and_verify_find_nothing_after_churn_and_a_row_altered_by_hand() -> Resul
     say(format!("altered by hand: {}", lines[0]));
     let altered = cluster.northbound()?.by_name("Logical_Switch_Port", "name");
     let now = altered.get("r2-0.plans").and_then(|row| row.get("addresses").cloned());
-    ensure!(now != row.get("addresses").cloned(), "a controller that does not lead wrote to the database");
+    ensure!(now != row.get("addresses").cloned(), "a standby controller wrote to the database");
     drop(follower);
-    wait_for("the altered row to be healed", PATIENCE, || {
+    wait_for("the altered row to be repaired", PATIENCE, || {
         let rows = cluster.northbound()?.by_name("Logical_Switch_Port", "name");
         let healed = rows.get("r2-0.plans").and_then(|now| now.get("addresses").cloned());
         Ok(if healed == row.get("addresses").cloned() {

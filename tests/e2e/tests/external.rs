@@ -1,5 +1,5 @@
-//! External networks of VPCs (`docs/external.md`): a VPC leaves by the nodes that answer BFD, the world answers, and a
-//! node that loses the physical network is left out until it has it back.
+//! External networks (`docs/external.md`): a VPC's traffic leaves through the nodes that answer BFD, and
+//! avoids a node while its physical link is down.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -22,10 +22,11 @@ const WAN: &str = "e2e-wan";
 const VPC: &str = "e2e-out";
 const INSIDE: &str = "e2e-out-inside";
 const BLOCKS: [&str; 2] = ["10.199.0.0/24", "fd00:10:199::/64"];
-/// The longest outage when a node loses its wire: BFD tells within a second; the router's port may have to move.
+/// The longest allowed outage after a link failure: BFD detects it within a second, then the router port may
+/// move.
 const CUT: Duration = Duration::from_secs(15);
 
-/// Labels of nodes, routes of the outside host and wires, put back when dropped.
+/// Restores node labels, the outside host's routes and links on drop.
 struct Restored<'a> {
     cluster: &'a Cluster,
     nodes: Vec<Node>,
@@ -38,7 +39,7 @@ impl Drop for Restored<'_> {
             let label = format!("{}-", crds::keys::EXTERNAL_GW_LABEL);
             let label = self.cluster.kubectl(&["label", "node", &node.name, &label]);
             if let Err(error) = healed.and(label.map(drop)) {
-                eprintln!("{} is not as it was: {error:#}", node.name);
+                eprintln!("failed to restore {}: {error:#}", node.name);
             }
         }
         let routes = BLOCKS.map(|block| format!("ip route del {block} 2>/dev/null")).join("; ");
@@ -88,7 +89,7 @@ fn flows(cluster: &Cluster, pods: &[PodView], world: &[IpAddr]) -> Result<Vec<Fl
     pairs.map(|(pod, to)| Flow::start(cluster, pod, to)).collect()
 }
 
-/// What they lost, said aloud.
+/// Stops the flows and prints their losses.
 fn end(flows: Vec<Flow>, what: &str) -> Result<Vec<Loss>> {
     let losses = flows.into_iter().map(Flow::end).collect::<Result<Vec<_>>>()?;
     losses.iter().for_each(|loss| say(format!("{what}: {loss}")));
@@ -101,7 +102,7 @@ fn within(losses: &[Loss], limit: Duration) -> Result<()> {
     Ok(())
 }
 
-/// Provider network, external network, a VPC that leaves by it, and a pod of it on each node.
+/// Creates a provider network, an external network, a VPC that uses it, and a pod on each node.
 fn build<'a>(cluster: &'a Cluster, nodes: &[Node], namespace: &Namespace<'_>) -> Result<Made<'a>> {
     let plan = &cluster.lab.plan;
     let family = plan.family;
@@ -112,7 +113,7 @@ fn build<'a>(cluster: &'a Cluster, nodes: &[Node], namespace: &Namespace<'_>) ->
         cluster.kubectl(&["label", "node", &node.name, &label, "--overwrite"])?;
     }
     made.object("Vlan", "vlans", WIRES, json!({"id": 0, "provider": WIRES}))?;
-    // Hosts of the physical network have the first addresses of its block.
+    // The physical network's hosts have the first addresses of its CIDR.
     let (v4, v6) = (plan.v4(Net::Physical, 0).octets(), plan.v6(Net::Physical, 0).segments());
     let v4 = format!("{}.{}.{}.", v4[0], v4[1], v4[2]);
     let v6 = format!("{:x}:{:x}:{:x}:{:x}::", v6[0], v6[1], v6[2], v6[3]);
@@ -140,11 +141,11 @@ fn build<'a>(cluster: &'a Cluster, nodes: &[Node], namespace: &Namespace<'_>) ->
     Ok(made)
 }
 
-/// A Service at an address of the network: every node has the flow of its TCP port, and that SCTP can't be served, which
-/// every node finds, is one event.
-fn a_service_is_told_of_once(cluster: &Cluster, nodes: &[Node], namespace: &Namespace<'_>) -> Result<()> {
+/// A Service with an address in the network gets a flow for its TCP port on every node, and a single event
+/// for its unsupported SCTP port.
+fn check_load_balancer_flows(cluster: &Cluster, nodes: &[Node], namespace: &Namespace<'_>) -> Result<()> {
     let plan = &cluster.lab.plan;
-    // Nobody has this one: behind the hosts, and excluded from the Subnet's addresses.
+    // An unused address: after the hosts, and in the Subnet's `excludeIps`.
     let address = *plan.addresses(Net::Physical, 90).first().context("no family")?;
     let port = |protocol: &str, port: u16| json!({"name": protocol.to_lowercase(), "protocol": protocol, "port": port});
     namespace.apply(&[json!({
@@ -169,25 +170,25 @@ fn a_service_is_told_of_once(cluster: &Cluster, nodes: &[Node], namespace: &Name
             Ok(if there { Look::Ready(()) } else { Look::NotYet(shown) })
         })?;
     }
-    let told = || -> Result<Vec<Value>> {
+    let events = || -> Result<Vec<Value>> {
         let list = api::get(&cluster.lab, &format!("/api/v1/namespaces/{}/events", namespace.name))?;
         let items = list["items"].as_array().cloned().unwrap_or_default();
         Ok(items.into_iter().filter(|event| event["reason"] == "UnderlayServiceFlowFailed").collect())
     };
     wait_for("the event of the Service", PATIENCE, || {
-        Ok(if told()?.is_empty() { Look::NotYet("none".into()) } else { Look::Ready(()) })
+        Ok(if events()?.is_empty() { Look::NotYet("none".into()) } else { Look::Ready(()) })
     })?;
-    let told = told()?;
-    ensure!(told.len() == 1, "{told:#?}");
-    let text = api::text(&told[0], "/message");
+    let events = events()?;
+    ensure!(events.len() == 1, "{events:#?}");
+    let text = api::text(&events[0], "/message");
     ensure!(text.contains("81/SCTP") && text.contains(&address.to_string()), "{text}");
-    say(format!("{} tells: {text}", api::text(&told[0], "/source/component")));
+    say(format!("{} reports: {text}", api::text(&events[0], "/source/component")));
     cluster.kubectl(&["-n", &namespace.name, "delete", "service", "outside"])?;
     Ok(())
 }
 
 #[test]
-fn a_vpc_leaves_by_the_nodes_that_answer() -> Result<()> {
+fn vpc_egress_uses_the_nodes_that_answer_bfd() -> Result<()> {
     let cluster = Cluster::open()?;
     let nodes = cluster.nodes()?;
     let restored = Restored { cluster: &cluster, nodes: nodes.clone() };
@@ -196,7 +197,7 @@ fn a_vpc_leaves_by_the_nodes_that_answer() -> Result<()> {
     namespace.wait_ready(nodes.len(), PATIENCE)?;
     let pods = views(&namespace)?;
 
-    // Every node has its port in the network, and the router watches all of them.
+    // Every node has an external port, and the router has a BFD session with each.
     let port = wait_eip(&cluster, &format!("{VPC}-{WAN}"))?;
     let mut up = BTreeMap::new();
     for node in &nodes {
@@ -205,13 +206,13 @@ fn a_vpc_leaves_by_the_nodes_that_answer() -> Result<()> {
     }
     say(format!("all sessions are up after {:?}", wait_sessions(&cluster, &up)?));
     wait_condition(&cluster, "vpcs", VPC, "Ready", "True")?;
-    a_service_is_told_of_once(&cluster, &nodes, &namespace)?;
+    check_load_balancer_flows(&cluster, &nodes, &namespace)?;
 
-    // The world knows the way back.
+    // Add return routes on the outside host.
     for (block, via) in cluster.lab.plan.family.select(BLOCKS[0], BLOCKS[1]).iter().zip(&port) {
         Source::Outside.shell(&cluster.lab, &format!("ip route replace {block} via {via}"))?;
     }
-    // It may know an older port by this address.
+    // It may have a stale neighbor entry for this address.
     Source::Outside.shell(&cluster.lab, "ip neigh flush dev eth2")?;
     let world = cluster.lab.plan.addresses(Net::Physical, HOST_OUTSIDE);
     for pod in &pods {
@@ -222,15 +223,18 @@ fn a_vpc_leaves_by_the_nodes_that_answer() -> Result<()> {
                     Err(error) => Look::NotYet(format!("{error:#}")),
                 })
             })?;
-            ensure!(seen == pod.address(to.is_ipv4())?, "{} is seen as {seen}: nobody translates", pod.name);
+            ensure!(
+                seen == pod.address(to.is_ipv4())?,
+                "{} is seen as {seen}, but no NAT is expected",
+                pod.name
+            );
         }
     }
     let quiet = flows(&cluster, &pods, &world)?;
     std::thread::sleep(Duration::from_secs(5));
     within(&end(quiet, "nothing happens")?, Duration::from_millis(200))?;
 
-    // One node after the other loses the physical network, and has it again: the one that serves the router's port,
-    // and one that is only a next hop.
+    // Cut and restore each node's link in turn: one hosts the router port, the other is only a next hop.
     for cut in &nodes {
         let mut left = up.clone();
         for address in wait_eip(&cluster, &cut.name)? {
@@ -240,7 +244,7 @@ fn a_vpc_leaves_by_the_nodes_that_answer() -> Result<()> {
         std::thread::sleep(Duration::from_secs(2));
         netns::cut(&cluster.lab.plan, &cut.member(), &[Net::Physical])?;
         say(format!(
-            "{} is cut; its sessions alone are down after {:?}",
+            "{} is disconnected; only its sessions are down after {:?}",
             cut.name,
             wait_sessions(&cluster, &left)?
         ));
@@ -255,9 +259,9 @@ fn a_vpc_leaves_by_the_nodes_that_answer() -> Result<()> {
         within(&end(running, "a node is back")?, Duration::from_secs(2))?;
     }
 
-    // In the wrong order: what is in use says so and waits.
+    // Delete in the wrong order: objects in use report it and wait.
     cluster.kubectl(&["delete", "provider-network", WIRES, "--wait=false"])?;
-    wait_for("the ProviderNetwork to say for what it waits", PATIENCE, || {
+    wait_for("the ProviderNetwork to report what blocks its deletion", PATIENCE, || {
         let network = api::get(&cluster.lab, &format!("/apis/kubeovn.io/v1/provider-networks/{WIRES}"))?;
         let conditions = network["status"]["conditions"].to_string();
         let says = conditions.contains("InUse") && conditions.contains(&format!("Vlan {WIRES}"));

@@ -1,5 +1,5 @@
-//! Who reaches whom, in each of the cluster's families: the same test runs in
-//! clusters of IPv4, of IPv6 and of both (`make conformance`).
+//! Basic connectivity in each of the cluster's IP families. `make conformance` runs it on IPv4, IPv6 and dual
+//! stack.
 
 use anyhow::{Context, Result, ensure};
 use e2e::cluster::{Cluster, PATIENCE};
@@ -26,7 +26,7 @@ fn pods_reach_pods_gateways_nodes_the_world_and_names() -> Result<()> {
         pod["metadata"]["labels"] = json!({"app": "families"});
         pods.push(pod);
     }
-    // No virtual address: names of pods, answered by CoreDNS asked at its own pod's address.
+    // A headless Service, resolved through CoreDNS's pod IP, so that no ClusterIP is involved.
     pods.push(json!({
         "apiVersion": "v1", "kind": "Service",
         "metadata": {"name": "headless", "namespace": namespace.name},
@@ -90,7 +90,7 @@ fn pods_reach_pods_gateways_nodes_the_world_and_names() -> Result<()> {
         })?;
         ensure!(!answer.is_empty(), "no answer");
     }
-    ensure!(wrong.is_empty(), "of {asked} ways these do not work:\n{}", wrong.join("\n"));
-    say(format!("{} cluster: {asked} ways work, and names without a Service", cluster.lab.plan.family));
+    ensure!(wrong.is_empty(), "of {asked} paths, these failed:\n{}", wrong.join("\n"));
+    say(format!("{} cluster: {asked} paths and DNS work", cluster.lab.plan.family));
     namespace.delete_pods(true)
 }

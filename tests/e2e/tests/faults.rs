@@ -1,4 +1,4 @@
-//! Connections that die without a word, leaders that sleep, and processes that crash.
+//! Silently dropped connections, paused leaders and crashed processes.
 
 use std::time::{Duration, Instant};
 
@@ -14,9 +14,9 @@ use lab::plan::Net;
 use lab::progress::{Look, say, wait_for};
 use ovsdb::{Operation, Value};
 
-/// How long packets vanish. Longer than every lease and probe interval.
-const DARKNESS: Duration = Duration::from_secs(60);
-/// After healing everything must be right again within this.
+/// How long packets are dropped: longer than every lease and probe interval.
+const PARTITION: Duration = Duration::from_secs(60);
+/// The deadline for recovery afterwards.
 const RECOVERY: Duration = Duration::from_secs(10);
 
 fn port_exists(cluster: &Cluster, name: &str) -> Result<bool> {
@@ -31,14 +31,13 @@ fn deletions_missed_in_a_silent_minute_are_delivered() -> Result<()> {
     namespace.apply(&[namespace.pod("victim", &nodes[1].name), namespace.pod("other", &nodes[1].name)])?;
     namespace.wait_ready(2, PATIENCE)?;
 
-    // The node of the controller and the databases loses the API server: no RST,
-    // packets just vanish.
+    // Cut the node with the controller and the databases off from the API server, without RSTs.
     netns::cut(&cluster.lab.plan, &nodes[0].member(), &[Net::Management])?;
     let cut = Instant::now();
     let during =
         cluster.kubectl(&["-n", &namespace.name, "delete", "pod", "victim", "--grace-period=0", "--force"]);
     let before = cluster.northbound().map(|nb| nb.by_name("Logical_Switch_Port", "name").len());
-    while cut.elapsed() < DARKNESS {
+    while cut.elapsed() < PARTITION {
         std::thread::sleep(Duration::from_secs(1));
     }
     let after = cluster.northbound().map(|nb| nb.by_name("Logical_Switch_Port", "name").len());
@@ -53,7 +52,7 @@ fn deletions_missed_in_a_silent_minute_are_delivered() -> Result<()> {
             Look::Ready(())
         })
     })?;
-    say(format!("missed deletion carried out {} ms after healing", healed.elapsed().as_millis()));
+    say(format!("missed deletion applied {} ms after reconnecting", healed.elapsed().as_millis()));
     cluster.wait_system("kube-ovn-controller", 1)?;
     namespace.delete_pods(true)
 }
@@ -89,7 +88,7 @@ fn a_silent_database_connection_is_noticed() -> Result<()> {
                 .delete_set("ports", Value::uuids([row.get("p.silence").context("no port")?.uuid]))
                 .build(),
         ])?;
-        while begun.elapsed() < DARKNESS {
+        while begun.elapsed() < PARTITION {
             std::thread::sleep(Duration::from_secs(1));
         }
         Ok(())
@@ -104,7 +103,7 @@ fn a_silent_database_connection_is_noticed() -> Result<()> {
             Look::NotYet("still gone".into())
         })
     })?;
-    say(format!("repaired {} ms after healing", healed.elapsed().as_millis()));
+    say(format!("repaired {} ms after reconnecting", healed.elapsed().as_millis()));
     namespace.delete_pods(true)
 }
 
@@ -133,7 +132,7 @@ fn a_leader_that_slept_through_a_hand_over_writes_nothing() -> Result<()> {
         })
         .with_context(|| format!("no pod is the leader {old}"))?;
     let on = cluster.lab.node(api::text(sleeper, "/spec/nodeName"))?;
-    // A pod of the old leader's time, and a request that reaches it asleep.
+    // Create a pod under the old leader, and a change that reaches it while it is paused.
     namespace.apply(&[namespace.pod("first", &nodes[0].name)])?;
     namespace.wait_ready(1, PATIENCE)?;
     cluster.sh(&on, "pkill -STOP -x kube-ovn-contro || pkill -STOP -f '^/kube-ovn/kube-ovn-controller'")?;
@@ -143,7 +142,7 @@ fn a_leader_that_slept_through_a_hand_over_writes_nothing() -> Result<()> {
             let now = leader(&cluster)?;
             Ok(if now == old || now.is_empty() { Look::NotYet(now) } else { Look::Ready(()) })
         })?;
-        // The new leader works: its pods are served, the old one's port is gone.
+        // The new leader serves new pods and deletes the old pod's port.
         namespace.apply(&[namespace.pod("second", &nodes[1].name)])?;
         namespace.wait_ready(1, PATIENCE)
     })();
@@ -155,8 +154,8 @@ fn a_leader_that_slept_through_a_hand_over_writes_nothing() -> Result<()> {
     let epoch = token(&cluster);
     cluster.sh(&on, "pkill -CONT -x kube-ovn-contro || pkill -CONT -f '^/kube-ovn/kube-ovn-controller'")?;
     handed_over?;
-    // The sleeper wakes up, sees that it is not the leader any more and starts anew.
-    wait_for("the old leader to have started anew", PATIENCE, || {
+    // The old leader resumes, finds that it lost the Lease, and restarts.
+    wait_for("the old leader to restart", PATIENCE, || {
         let pods = cluster.system_pods("kube-ovn-controller")?;
         let woken = pods.iter().find(|pod| pod["metadata"]["name"] == sleeper["metadata"]["name"]);
         let count = |pod: &serde_json::Value| {

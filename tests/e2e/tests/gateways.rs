@@ -1,5 +1,4 @@
-//! Gateways that change under traffic: type, nodes, members of a shared one. The new way is there before the old one is
-//! gone; what is lost is counted, a packet a millisecond.
+//! Packet loss while a subnet's gateway type, node or ECMP members change under traffic.
 
 use std::time::{Duration, Instant};
 
@@ -16,10 +15,11 @@ use lab::state::Node;
 use serde_json::{Value, json};
 
 const SUBNET: &str = "turning";
-/// The longest outage of a planned change. Seen are 0 to 2 packets, since nodes hear of it one by one.
+/// The longest allowed outage for a planned change. Nodes apply it one by one, which typically loses 0 to 2
+/// packets.
 const PLANNED: Duration = Duration::from_millis(250);
-/// A member of a shared gateway that dies is left out after this: the controller's probe, every second, has to
-/// miss it three times (D79 of `docs/compatibility.md`), and the machine is shared.
+/// The deadline for removing a dead ECMP member: three missed probes at one per second, plus slack for a busy
+/// machine.
 const PROBED: Duration = Duration::from_secs(15);
 
 fn families(cluster: &Cluster) -> Vec<bool> {
@@ -31,7 +31,7 @@ fn patch(cluster: &Cluster, spec: Value) -> Result<()> {
     cluster.kubectl(&["patch", "subnet", SUBNET, "--type=merge", "-p", &patch]).map(drop)
 }
 
-/// A subnet with these fields and pods in it, so many on each of the first nodes.
+/// Creates a subnet with these fields, and the given number of pods on each of the first nodes.
 fn pods<'a>(
     cluster: &'a Cluster,
     made: &mut Made<'a>,
@@ -77,7 +77,7 @@ fn end(flows: Vec<Flow>, what: &str) -> Result<Vec<Loss>> {
 
 fn planned(losses: &[Loss], what: &str) -> Result<()> {
     let wrong: Vec<_> = losses.iter().filter(|loss| loss.outage > PLANNED).map(Loss::to_string).collect();
-    ensure!(wrong.is_empty(), "{what} cut the traffic: {}", wrong.join("; "));
+    ensure!(wrong.is_empty(), "{what} interrupted traffic: {}", wrong.join("; "));
     Ok(())
 }
 
@@ -128,7 +128,7 @@ fn type_and_node_of_a_gateway_change_under_traffic() -> Result<()> {
     namespace.delete_pods(true)
 }
 
-/// Waits until the policies of the subnet lead to exactly so many nodes.
+/// Waits until the subnet's policies have exactly this many next hops.
 fn wait_members(cluster: &Cluster, count: usize) -> Result<()> {
     let condition = format!("external_ids:subnet={SUBNET}");
     let args = ["ovn-nbctl", "--bare", "--columns=nexthops", "find", "Logical_Router_Policy", &condition];
@@ -141,20 +141,20 @@ fn wait_members(cluster: &Cluster, count: usize) -> Result<()> {
     })
 }
 
-/// Whether what a pod sends to the world, in the cluster's first family, leaves by that node.
+/// Whether a pod's outbound traffic in the primary family leaves through that node.
 fn through(cluster: &Cluster, pod: &PodView, node: &Node) -> Result<bool> {
     let v4 = families(cluster)[0];
     let target = outside_address(cluster, v4)?;
     ensure!(reaches(cluster, &pod.source(), target)?, "{} is cut off", pod.name);
     let (family, source) = (if v4 { "ipv4" } else { "ipv6" }, pod.address(v4)?);
     let known = cluster.sh(node, &format!("conntrack -L -f {family} -s {source} -d {target} 2>/dev/null"))?;
-    // The reply goes to the node's own address: it was translated there.
+    // The reply goes to the address of the node that masqueraded.
     let own = probe::node_address(&cluster.lab, node, v4);
     Ok(known.contains(&format!("dst={own} ")))
 }
 
 #[test]
-fn a_member_of_a_shared_gateway_is_planned_away_and_lost() -> Result<()> {
+fn ecmp_gateways_survive_member_removal_and_failure() -> Result<()> {
     let cluster = Cluster::open()?;
     let nodes = cluster.nodes()?;
     let (first, second) = (nodes[0].clone(), nodes[1].clone());
@@ -162,7 +162,7 @@ fn a_member_of_a_shared_gateway_is_planned_away_and_lost() -> Result<()> {
     let mut made = Made::new(&cluster);
     let both = format!("{},{}", first.name, second.name);
     let spec = json!({"gatewayType": "centralized", "gatewayNode": both, "enableEcmp": true});
-    // Of several, some take each way: it is chosen by addresses.
+    // ECMP hashes addresses, so several pods are needed to use each path.
     let namespace = pods(&cluster, &mut made, spec, &[10])?;
     let all = views(&namespace)?;
     wait_members(&cluster, 2)?;
@@ -175,8 +175,8 @@ fn a_member_of_a_shared_gateway_is_planned_away_and_lost() -> Result<()> {
         ways.into_iter().partition(|(_, far)| !far)
     };
     say(format!("{} pods leave by {}, {} by {}", near.len(), first.name, far.len(), second.name));
-    ensure!(!near.is_empty() && !far.is_empty(), "all take one way");
-    // A flood from each would be more than the machine takes.
+    ensure!(!near.is_empty() && !far.is_empty(), "all pods use the same gateway");
+    // A flow from every pod would overload the machine.
     let staying: Vec<PodView> =
         near.into_iter().take(2).chain(far.into_iter().take(2)).map(|(pod, _)| pod).collect();
     let flows = to_the_world(&cluster, &staying)?;
@@ -202,15 +202,15 @@ fn a_member_of_a_shared_gateway_is_planned_away_and_lost() -> Result<()> {
         Ok(after)
     })();
     let losses = end(flows, "a member's node dies");
-    // Known to be dead by then, or its return would be no news.
+    // Wait for NotReady, so that its return is a change.
     let dead = wait_not_ready(&cluster, &second);
     bring_back(&cluster, &second)?;
     let (after, losses) = (left?, losses?);
     dead?;
-    say(format!("left out {:.1} s after its node died", after.as_secs_f64()));
+    say(format!("removed {:.1} s after its node died", after.as_secs_f64()));
     let cut: Vec<&Loss> = losses.iter().filter(|loss| loss.outage > PLANNED).collect();
-    say(format!("{} of {} ways led through it", cut.len(), losses.len()));
-    let longest = cut.iter().map(|loss| loss.outage).max().context("no way led through the dead node")?;
+    say(format!("{} of {} paths used it", cut.len(), losses.len()));
+    let longest = cut.iter().map(|loss| loss.outage).max().context("no path used the dead node")?;
     ensure!(longest <= PROBED, "{longest:?} without an answer");
     wait_members(&cluster, 2)?;
     for pod in &staying {

@@ -1,4 +1,5 @@
-//! A pod's limits as iperf3 measures them across nodes: both ways, in each family, and after a change.
+//! Measures a pod's rate limits with iperf3 across nodes: in both directions and families, and after a
+//! change.
 
 use anyhow::{Context, Result, ensure};
 use e2e::cluster::{Cluster, PATIENCE};
@@ -8,7 +9,7 @@ use lab::progress::{Look, say, wait_for};
 use lab::state::Node;
 use serde_json::Value;
 
-/// A pod's network, with the programs of its node.
+/// Runs the node's programs in a pod's network namespace.
 struct Inside<'a> {
     cluster: &'a Cluster,
     node: &'a Node,
@@ -21,9 +22,9 @@ impl Inside<'_> {
     }
 
     fn wait_output(&self, command: &str, wanted: &str) -> Result<()> {
-        wait_for(&format!("{wanted} in what `{command}` says"), PATIENCE, || {
-            let said = self.run(command)?;
-            Ok(if said.contains(wanted) { Look::Ready(()) } else { Look::NotYet(said) })
+        wait_for(&format!("{wanted} in the output of `{command}`"), PATIENCE, || {
+            let printed = self.run(command)?;
+            Ok(if printed.contains(wanted) { Look::Ready(()) } else { Look::NotYet(printed) })
         })
     }
 }
@@ -38,7 +39,7 @@ fn mbits(client: &Inside<'_>, server: &Inside<'_>, to: std::net::IpAddr) -> Resu
 }
 
 #[test]
-fn k_160_iperf3_gets_a_pods_rates_within_a_tenth() -> Result<()> {
+fn rate_limits_hold_within_ten_percent() -> Result<()> {
     let cluster = Cluster::open()?;
     let nodes = cluster.nodes()?;
     let namespace = two_pods(&cluster, "limits")?;
@@ -48,8 +49,8 @@ fn k_160_iperf3_gets_a_pods_rates_within_a_tenth() -> Result<()> {
     };
     let (limited, free) = (inside(0)?, inside(1)?);
     for (ingress, egress) in [(20.0, 10.0), (8.0, 30.0)] {
-        let wish = |key, rate| format!("{}={rate}", crds::keys::pod_key("ovn", key));
-        let (into, out) = (wish("ingress_rate", ingress), wish("egress_rate", egress));
+        let annotation = |key, rate| format!("{}={rate}", crds::keys::pod_key("ovn", key));
+        let (into, out) = (annotation("ingress_rate", ingress), annotation("egress_rate", egress));
         cluster.kubectl(&["-n", &namespace.name, "annotate", "--overwrite", "pod", "a", &into, &out])?;
         limited.wait_output("tc qdisc show dev eth0", &format!("rate {egress}Mbit"))?;
         for v4 in cluster.lab.plan.family.select(true, false) {

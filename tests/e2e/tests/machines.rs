@@ -1,5 +1,4 @@
-//! Virtual machines on a real API server: KubeVirt's kinds come while the controller runs, and addresses stay with the
-//! machine (contract §2.1, §3.5).
+//! KubeVirt's CRDs are installed while the controller runs, and a VM keeps its addresses until it is deleted.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -24,7 +23,7 @@ fn given(cluster: &Cluster, pod: &str) -> Result<(String, String)> {
     Ok((read("ip_address"), read("mac_address")))
 }
 
-/// Whether IP object and logical switch port of the machine are there.
+/// Whether the VM's IP object and logical switch port exist.
 fn there(cluster: &Cluster) -> Result<(bool, bool)> {
     let ips = api::list(&cluster.lab, "/apis/kubeovn.io/v1/ips")?;
     let record = ips.iter().any(|ip| api::text(ip, "/metadata/name") == PORT);
@@ -58,7 +57,7 @@ fn serves(
 }
 
 #[test]
-fn addresses_stay_with_the_machine_and_go_with_it() -> Result<()> {
+fn a_vm_keeps_its_addresses_until_it_is_deleted() -> Result<()> {
     let cluster = Cluster::open()?;
     let nodes = cluster.nodes()?;
     let namespace = Namespace::create(&cluster, "machines")?;
@@ -68,7 +67,7 @@ fn addresses_stay_with_the_machine_and_go_with_it() -> Result<()> {
     let _kubevirt = KubeVirt::install(&cluster)?;
     let machine = Machine::create(&cluster, &namespace, "guest")?;
     machine.start()?;
-    // The controller looks for kinds that it did not find; nobody tells it of them.
+    // The controller must discover the new kinds by itself.
     for kind in ["virtualmachines", "virtualmachineinstances"] {
         wait_for(&format!("the controller to know of {kind}"), PATIENCE, || {
             let status: Value = serde_json::from_str(&cluster.kubectl(&["ko", "status", "--json"])?)?;
@@ -82,35 +81,35 @@ fn addresses_stay_with_the_machine_and_go_with_it() -> Result<()> {
     let first = given(&cluster, "virt-launcher-guest-a")?;
     let addresses: BTreeSet<IpAddr> =
         first.0.split(',').map(|ip| ip.parse().context("an address")).collect::<Result<_>>()?;
-    ensure!(there(&cluster)? == (true, true), "IP object and port are not the machine's: {PORT}");
+    ensure!(there(&cluster)? == (true, true), "no IP object and port under the VM's name: {PORT}");
 
-    // Its pod dies and is made anew elsewhere.
+    // Its pod is recreated on another node.
     machine.end("virt-launcher-guest-a")?;
     wait_pods_gone(&namespace, "virt-launcher-guest-a")?;
     machine.launch("virt-launcher-guest-b", &nodes[1].name, &json!({}))?;
     serves(&cluster, &namespace, "virt-launcher-guest-b", &addresses)?;
-    ensure!(given(&cluster, "virt-launcher-guest-b")? == first, "the MAC is another one");
+    ensure!(given(&cluster, "virt-launcher-guest-b")? == first, "the MAC address changed");
 
-    // It is stopped for a while: others do not get its address.
+    // While it is stopped, other pods do not get its address.
     machine.stop()?;
     wait_pods_gone(&namespace, "virt-launcher-guest-b")?;
     std::thread::sleep(Duration::from_secs(5));
-    ensure!(there(&cluster)? == (true, true), "a machine that is stopped lost its address");
+    ensure!(there(&cluster)? == (true, true), "a stopped VM lost its address");
     machine.start()?;
     machine.launch("virt-launcher-guest-c", &nodes[0].name, &json!({}))?;
     serves(&cluster, &namespace, "virt-launcher-guest-c", &addresses)?;
 
-    // Deleted: whoever asks for the address gets it.
+    // Once it is deleted, its address is available.
     machine.delete_machine()?;
     wait_pods_gone(&namespace, "virt-launcher-guest-c")?;
     wait_for("the machine's address to be free", PATIENCE, || {
         let left = there(&cluster)?;
         Ok(if left == (false, false) { Look::Ready(()) } else { Look::NotYet(format!("{left:?}")) })
     })?;
-    let wish = json!({"ovn.kubernetes.io/ip_address": first.0});
-    namespace.apply(&[shell_pod(&namespace, "heir", &nodes[1].name, &wish)])?;
+    let annotations = json!({"ovn.kubernetes.io/ip_address": first.0});
+    namespace.apply(&[shell_pod(&namespace, "heir", &nodes[1].name, &annotations)])?;
     serves(&cluster, &namespace, "heir", &addresses)?;
-    ensure!(cluster.restarts()? == restarts, "a pod of ours was started again");
-    say(format!("{} stayed with the machine through three pods, and was free after it", first.0));
+    ensure!(cluster.restarts()? == restarts, "a Weir pod restarted");
+    say(format!("the VM kept {} across three pods and then released it", first.0));
     namespace.delete_pods(true)
 }

@@ -6,6 +6,7 @@ mod adoption;
 mod churn;
 mod course;
 mod diagnostics;
+mod examples;
 mod external;
 mod families;
 mod faults;

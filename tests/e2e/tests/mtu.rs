@@ -1,5 +1,4 @@
-//! U43 (`pain.md`): pods' MTU fits the tunnel, for both encapsulations over both
-//! families, and follows the NIC's.
+//! The pod MTU fits the tunnel, for both encapsulations and families, and follows the NIC's MTU.
 
 use std::collections::BTreeMap;
 
@@ -20,15 +19,15 @@ use serde_json::json;
 const NIC: usize = 1500;
 /// The bridge that has the tunnel's NIC (userspace datapath).
 const BRIDGE: &str = "br-phy";
-/// What the agent keeps of the tunnel NIC (docs/node-underlay.md).
+/// The daemon's record of the tunnel NIC (docs/nodes.md).
 const RECORD: &str = "weir-tunnel-nic";
-/// IPv6 is off on a NIC whose addresses are on its bridge (docs/node-underlay.md).
+/// IPv6 is disabled on a NIC whose addresses moved to its bridge (docs/nodes.md).
 const IPV6_ON: &str = "sysctl -qw net.ipv6.conf.eth1.disable_ipv6=0";
 const CONTROLLER: (&str, &str) = ("deployment", "kube-ovn-controller");
 const AGENTS: (&str, &str) = ("daemonset", "kube-ovn-cni");
 
-/// What a tunnel takes: outer IP, UDP, the encapsulation with OVN's options, the inner Ethernet header, and for Geneve
-/// what Kube-OVN leaves free beside that.
+/// Tunnel overhead: outer IP, UDP, the encapsulation with OVN's options and the inner Ethernet header. For
+/// Geneve it includes Kube-OVN's extra margin.
 fn overhead(kind: &str, outer_v4: bool) -> usize {
     let of_v4 = if kind == "geneve" { 100 } else { 50 };
     if outer_v4 { of_v4 } else { of_v4 + 20 }
@@ -50,8 +49,8 @@ fn mtu_of(cluster: &Cluster, pod: &PodView) -> Result<usize> {
     shown.trim().parse().with_context(|| format!("no MTU in {shown:?}"))
 }
 
-/// New pods on both nodes: their MTU is `expected`, packets of exactly that pass between them unfragmented, and of one
-/// byte more do not.
+/// Checks that new pods on both nodes have the MTU `expected`: packets of that size pass unfragmented, and
+/// larger ones do not.
 fn exact(cluster: &Cluster, what: &str, expected: usize) -> Result<()> {
     let nodes = cluster.nodes()?;
     let namespace = two_pods(cluster, "exact")?;
@@ -75,11 +74,11 @@ fn exact(cluster: &Cluster, what: &str, expected: usize) -> Result<()> {
         })?;
         ensure!(!passes(expected - headers + 1)?, "{what}: a packet of {} bytes passes", expected + 1);
     }
-    say(format!("{what}: pods have {expected}, exactly that passes, a byte more does not"));
+    say(format!("{what}: the pod MTU is exactly {expected}"));
     namespace.delete_pods(true)
 }
 
-/// The switches' encapsulation, as it was when dropped.
+/// Restores the encapsulation on drop.
 struct Encapsulation<'a>(&'a Cluster);
 
 impl<'a> Encapsulation<'a> {
@@ -101,12 +100,12 @@ impl<'a> Encapsulation<'a> {
 impl Drop for Encapsulation<'_> {
     fn drop(&mut self) {
         if let Err(error) = self.write("geneve") {
-            eprintln!("the encapsulation is not geneve again: {error:#}");
+            eprintln!("failed to restore the geneve encapsulation: {error:#}");
         }
     }
 }
 
-/// Addresses of the nodes' tunnel NICs, given back when dropped.
+/// Restores the tunnel NICs' addresses on drop.
 struct Addresses<'a>(&'a Cluster);
 
 impl Addresses<'_> {
@@ -114,7 +113,7 @@ impl Addresses<'_> {
         self.0.lab.plan.prefixes(Net::Underlay, node.host())
     }
 
-    /// An IPv6 address that only a test gives out.
+    /// An otherwise unused IPv6 address.
     fn spare(&self, node: &Node) -> String {
         format!("{}/64", self.0.lab.plan.v6(Net::Underlay, HOST_NODES + 100 + node.number))
     }
@@ -129,7 +128,7 @@ impl Addresses<'_> {
         Ok(())
     }
 
-    /// The nodes have booted with another configuration: their tunnel NICs have IPv6 alone.
+    /// Simulates a reboot after which the tunnel NICs have only IPv6.
     fn leave_ipv6(&self) -> Result<()> {
         for node in self.0.nodes()? {
             let record = external_id(self.0, &node, RECORD)?;
@@ -139,7 +138,7 @@ impl Addresses<'_> {
                 "the record of {}'s tunnel NIC has no boot: {record}",
                 node.name
             );
-            // As ovs-vsctl prints it, so it reads it.
+            // ovs-vsctl accepts the quoting that it prints.
             let before = record.replace(boot.trim(), "before");
             let setting = format!("external_ids:{RECORD}=\"{before}\"");
             self.0.in_switch(&node, &["ovs-vsctl", "set", "Open_vSwitch", ".", &setting])?;
@@ -177,13 +176,13 @@ impl Addresses<'_> {
 impl Drop for Addresses<'_> {
     fn drop(&mut self) {
         if let Err(error) = self.restore() {
-            eprintln!("the tunnels' addresses are not as before: {error:#}");
+            eprintln!("failed to restore the tunnel addresses: {error:#}");
         }
     }
 }
 
 #[test]
-fn u43_the_mtu_fits_each_encapsulation_over_each_family() -> Result<()> {
+fn the_mtu_fits_each_encapsulation_and_family() -> Result<()> {
     let cluster = Cluster::open()?;
     let plan = cluster.lab.plan.clone();
     for kind in ["geneve", "vxlan"] {
@@ -210,7 +209,7 @@ fn u43_the_mtu_fits_each_encapsulation_over_each_family() -> Result<()> {
     Ok(())
 }
 
-/// The tunnel NICs' MTU, as before when dropped.
+/// Restores the tunnel NICs' MTU on drop.
 struct NicMtu<'a>(&'a Cluster);
 
 impl NicMtu<'_> {
@@ -225,24 +224,24 @@ impl NicMtu<'_> {
 impl Drop for NicMtu<'_> {
     fn drop(&mut self) {
         if let Err(error) = self.set(NIC) {
-            eprintln!("the NICs' MTU is not as before: {error:#}");
+            eprintln!("failed to restore the NICs' MTU: {error:#}");
         }
     }
 }
 
-/// How often an event of that reason was told of each node.
-fn told(cluster: &Cluster, reason: &str) -> Result<BTreeMap<String, Vec<String>>> {
+/// The messages of the events with that reason, per node.
+fn events(cluster: &Cluster, reason: &str) -> Result<BTreeMap<String, Vec<String>>> {
     let path = format!("/api/v1/events?fieldSelector=reason%3D{reason}");
-    let mut told = BTreeMap::<String, Vec<String>>::new();
+    let mut events = BTreeMap::<String, Vec<String>>::new();
     for event in api::list(&cluster.lab, &path)? {
         let node = api::text(&event, "/involvedObject/name").to_owned();
-        told.entry(node).or_default().push(api::text(&event, "/message").to_owned());
+        events.entry(node).or_default().push(api::text(&event, "/message").to_owned());
     }
-    Ok(told)
+    Ok(events)
 }
 
 #[test]
-fn u43_new_pods_follow_the_nics_mtu_and_an_event_says_so() -> Result<()> {
+fn new_pods_follow_a_changed_nic_mtu() -> Result<()> {
     const SMALLER: usize = 1460;
     let cluster = Cluster::open()?;
     let nodes = cluster.nodes()?;
@@ -255,14 +254,14 @@ fn u43_new_pods_follow_the_nics_mtu_and_an_event_says_so() -> Result<()> {
     nics.set(SMALLER)?;
     let says = |mtu: usize, had: usize| {
         wait_for(&format!("event PodMtuChanged with {mtu} on all nodes"), PATIENCE, || {
-            let told = told(&cluster, "PodMtuChanged")?;
+            let events = events(&cluster, "PodMtuChanged")?;
             let all = nodes.iter().all(|node| {
-                let messages = told.get(&node.name).map(Vec::as_slice).unwrap_or_default();
+                let messages = events.get(&node.name).map(Vec::as_slice).unwrap_or_default();
                 messages
                     .iter()
                     .any(|m| m.contains(&format!("of {mtu} from")) && m.contains(&format!("had {had}")))
             });
-            Ok(if all { Look::Ready(()) } else { Look::NotYet(format!("{told:?}")) })
+            Ok(if all { Look::Ready(()) } else { Look::NotYet(format!("{events:?}")) })
         })
     };
     says(after, before)?;

@@ -1,5 +1,4 @@
-//! Subnets and Vpcs of users: who reaches whom, through which gateway, and what
-//! stays when a node is lost.
+//! Subnets and Vpcs: isolation, gateways, and addresses after a node failure.
 
 use std::time::{Duration, Instant};
 
@@ -14,12 +13,12 @@ use lab::node;
 use lab::progress::say;
 use serde_json::json;
 
-/// `10.<n>.0.0/24` and/or its IPv6 twin, as the cluster's families want.
+/// `10.<n>.0.0/24` and its IPv6 counterpart, for the cluster's families.
 fn cidr(cluster: &Cluster, n: u8) -> String {
     cluster.lab.plan.family.join(&format!("10.{n}.0.0/24"), &format!("fd00:10:{n}::/64"))
 }
 
-/// Host `h` of that.
+/// Host `h` in that CIDR.
 fn host(cluster: &Cluster, n: u8, h: u8) -> String {
     cluster.lab.plan.family.join(&format!("10.{n}.0.{h}"), &format!("fd00:10:{n}::{h:x}"))
 }
@@ -36,10 +35,10 @@ fn private_subnets_exchange_traffic_only_with_themselves_and_allowed_subnets() -
     let namespace = Namespace::create(&cluster, "truth")?;
     made.subnet("open", json!({"cidrBlock": cidr(&cluster, 101)}))?;
     made.subnet("closed", json!({"cidrBlock": cidr(&cluster, 102), "private": true}))?;
-    let friends: Vec<_> = cidr(&cluster, 101).split(',').map(str::to_owned).collect();
+    let allowed: Vec<_> = cidr(&cluster, 101).split(',').map(str::to_owned).collect();
     made.subnet(
         "picky",
-        json!({"cidrBlock": cidr(&cluster, 103), "private": true, "allowSubnets": friends}),
+        json!({"cidrBlock": cidr(&cluster, 103), "private": true, "allowSubnets": allowed}),
     )?;
     let subnets = ["ovn-default", "open", "closed", "picky"];
     let mut pods = Vec::new();
@@ -47,7 +46,7 @@ fn private_subnets_exchange_traffic_only_with_themselves_and_allowed_subnets() -
         for (i, node) in nodes[..2].iter().enumerate() {
             let annotations = json!({"ovn.kubernetes.io/logical_switch": subnet});
             let mut pod = shell_pod(&namespace, &format!("{subnet}-{i}"), &node.name, &annotations);
-            // Ready once its kubelet got in.
+            // Ready only if the kubelet's probe gets through.
             let container = &mut pod["spec"]["containers"][0];
             container["command"] = json!(["httpd", "-f", "-p", "8080"]);
             container["readinessProbe"] = json!({"tcpSocket": {"port": 8080}, "periodSeconds": 1});
@@ -68,7 +67,7 @@ fn private_subnets_exchange_traffic_only_with_themselves_and_allowed_subnets() -
             };
             let expected = allows(from, to) && allows(to, from);
             for v4 in families(&cluster) {
-                // From the first node to the second: through both hosts' pipelines.
+                // Cross nodes, so that both nodes' pipelines are involved.
                 let source = view(&views, &format!("{from}-0"))?.source();
                 let target = view(&views, &format!("{to}-1"))?.address(v4)?;
                 let got = reaches(&cluster, &source, target)?;
@@ -79,7 +78,7 @@ fn private_subnets_exchange_traffic_only_with_themselves_and_allowed_subnets() -
             }
         }
     }
-    // Nodes enter all, their own pods and those of others: kubelets probe.
+    // Nodes can reach pods in every subnet, local or remote, as kubelet probes require.
     for to in subnets {
         for node in &nodes[..2] {
             for i in 0..2 {
@@ -99,7 +98,7 @@ fn private_subnets_exchange_traffic_only_with_themselves_and_allowed_subnets() -
 }
 
 #[test]
-fn two_vpcs_with_the_same_addresses_do_not_meet() -> Result<()> {
+fn vpcs_with_the_same_cidr_are_isolated() -> Result<()> {
     let cluster = Cluster::open()?;
     let nodes = cluster.nodes()?;
     let mut made = Made::new(&cluster);
@@ -164,7 +163,7 @@ fn a_centralized_gateway_moves_under_traffic_and_fails_over() -> Result<()> {
     for v4 in families(&cluster) {
         wait_seen_as(&cluster, &source, v4, &second)?;
     }
-    // A planned move, under a ping a millisecond.
+    // A planned move under traffic.
     let v4 = families(&cluster)[0];
     let target = outside_address(&cluster, v4)?;
     let flow = Flow::start(&cluster, &pod, target)?;
@@ -177,9 +176,9 @@ fn a_centralized_gateway_moves_under_traffic_and_fails_over() -> Result<()> {
     wait_seen_as(&cluster, &source, v4, &first)?;
     let loss = flow.end()?;
     say(format!("planned move of the gateway: {loss}"));
-    // Generous: the machine is shared. What is seen is printed.
+    // Generous because the machine is shared; the measured value is printed.
     ensure!(loss.outage <= Duration::from_secs(2), "the planned move cut the traffic: {loss}");
-    // Both are candidates (the active one stays when another joins it); the active one dies.
+    // Add a second candidate, which must not take over until the active gateway dies.
     patch(&second.name)?;
     wait_seen_as(&cluster, &source, v4, &second)?;
     patch(&format!("{},{}", second.name, first.name))?;
@@ -216,14 +215,14 @@ fn static_and_stateful_addresses_survive_the_loss_of_their_node() -> Result<()> 
         let mut pod = shell_pod(&namespace, "x", "", &annotations);
         pod["metadata"]["labels"] = json!({"app": "steady"});
         let spec = &mut pod["spec"];
-        // The second node if it can be had.
+        // Prefer the second node.
         spec["affinity"] = json!({"nodeAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": [{
             "weight": 100,
             "preference": {"matchExpressions": [
                 {"key": "kubernetes.io/hostname", "operator": "In", "values": [second.name]},
             ]},
         }]}});
-        // Not a dead node's taint, or the successors would wait on it.
+        // Do not tolerate a dead node's taint, or replacement pods would be scheduled there.
         spec["tolerations"] = json!([{"key": "node-role.kubernetes.io/control-plane", "operator": "Exists"}]);
         json!({"metadata": {"labels": pod["metadata"]["labels"], "annotations": annotations}, "spec": pod["spec"]})
     };

@@ -1,6 +1,5 @@
-//! What happens to a node's own things: the agent's socket and files (U20, U21),
-//! OVN's agent through an upgrade of ours (U23), other people's firewall rules
-//! (U62 of `pain.md`).
+//! Node state: the daemon's socket and files are restored, an upgrade of Weir leaves OVN and OVS running, and
+//! other firewall rules are preserved.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -18,7 +17,7 @@ use serde_json::json;
 const CONFLIST: &str = "/etc/cni/net.d/01-kube-ovn.conflist";
 const PLUGIN: &str = "/opt/cni/bin/kube-ovn";
 
-/// Starts a pod on a node and takes it away again: CNI serves there.
+/// Starts and deletes a pod on a node, to check that CNI works there.
 fn serves(cluster: &Cluster, name: &str, node: &Node) -> Result<()> {
     let namespace = Namespace::create(cluster, name)?;
     namespace.apply(&[namespace.pod("p", &node.name)])?;
@@ -27,7 +26,7 @@ fn serves(cluster: &Cluster, name: &str, node: &Node) -> Result<()> {
 }
 
 #[test]
-fn u20_the_agents_socket_comes_back() -> Result<()> {
+fn a_deleted_daemon_socket_is_restored() -> Result<()> {
     let cluster = Cluster::open()?;
     let node = cluster.nodes()?[1].clone();
     let conf: serde_json::Value = serde_json::from_str(&cluster.sh(&node, &format!("cat {CONFLIST}"))?)?;
@@ -39,23 +38,23 @@ fn u20_the_agents_socket_comes_back() -> Result<()> {
         Ok(if there.trim() == "yes" { Look::Ready(()) } else { Look::NotYet("still gone".into()) })
     })?;
     serves(&cluster, "socket", &node)?;
-    ensure!(cluster.restarts()? == restarts, "a pod of ours was started again for it");
+    ensure!(cluster.restarts()? == restarts, "a Weir pod restarted");
     Ok(())
 }
 
 #[test]
-fn u21_half_written_files_are_made_whole() -> Result<()> {
+fn truncated_cni_files_are_repaired() -> Result<()> {
     let cluster = Cluster::open()?;
     let node = cluster.nodes()?[1].clone();
     let sums = |cluster: &Cluster| cluster.sh(&node, &format!("cd / && sha256sum {CONFLIST} {PLUGIN}"));
     let whole = sums(&cluster)?;
-    // The agent runs: its configuration comes back by itself.
+    // A running daemon restores its CNI configuration.
     cluster.sh(&node, &format!("truncate -s 20 {CONFLIST}"))?;
-    wait_for("a whole conflist", Duration::from_secs(30), || {
+    wait_for("a complete conflist", Duration::from_secs(30), || {
         let now = sums(&cluster)?;
         Ok(if now == whole { Look::Ready(()) } else { Look::NotYet(now) })
     })?;
-    // A crash of the installer, as an older one that wrote in place left it: both in halves, a temporary file beside.
+    // Simulate an installer that crashed while writing in place: two truncated files and a temporary one.
     let halve =
         format!("truncate -s 20 {CONFLIST}; head -c 1000 {PLUGIN} >{PLUGIN}.x && mv {PLUGIN}.x {PLUGIN}");
     let pods = cluster.system_pods("kube-ovn-cni")?;
@@ -63,7 +62,7 @@ fn u21_half_written_files_are_made_whole() -> Result<()> {
     cluster.sh(&node, &halve)?;
     cluster.kubectl(&["-n", SYSTEM, "delete", "pod", api::text(pod, "/metadata/name")])?;
     cluster.wait_system("kube-ovn-cni", cluster.nodes()?.len())?;
-    wait_for("whole files after a restart", Duration::from_secs(60), || {
+    wait_for("complete files after a restart", Duration::from_secs(60), || {
         let now = sums(&cluster)?;
         Ok(if now == whole { Look::Ready(()) } else { Look::NotYet(now) })
     })?;
@@ -71,7 +70,7 @@ fn u21_half_written_files_are_made_whole() -> Result<()> {
 }
 
 #[test]
-fn u23_an_upgrade_of_ours_leaves_ovn_and_the_switch_alone() -> Result<()> {
+fn upgrading_weir_does_not_restart_ovn_or_ovs() -> Result<()> {
     let cluster = Cluster::open()?;
     let nodes = cluster.nodes()?;
     let processes = || -> Result<BTreeMap<String, u32>> {
@@ -94,7 +93,7 @@ fn u23_an_upgrade_of_ours_leaves_ovn_and_the_switch_alone() -> Result<()> {
     };
     let old = agents(&cluster)?;
     {
-        // As an upgrade does: new pod templates of controller and agents, rolled out.
+        // Roll out new pod templates for the controller and the daemons, as an upgrade does.
         let other = |arguments: &mut Vec<String>| set_argument(arguments, "v", "3");
         let _agents = Changed::arguments(&cluster, ("daemonset", "kube-ovn-cni"), other)?;
         let _controller = Changed::arguments(&cluster, ("deployment", "kube-ovn-controller"), other)?;
@@ -107,7 +106,7 @@ fn u23_an_upgrade_of_ours_leaves_ovn_and_the_switch_alone() -> Result<()> {
     Ok(())
 }
 
-/// Chains of the kernel, by table.
+/// Built-in chains, by table.
 const TABLES: [(&str, &[&str]); 4] = [
     ("raw", &["PREROUTING", "OUTPUT"]),
     ("mangle", &["PREROUTING", "INPUT", "FORWARD", "OUTPUT", "POSTROUTING"]),
@@ -115,7 +114,7 @@ const TABLES: [(&str, &[&str]); 4] = [
     ("filter", &["INPUT", "FORWARD", "OUTPUT"]),
 ];
 
-/// Rules of somebody else on a node, removed when dropped.
+/// Third-party rules on a node, removed on drop.
 struct Foreign<'a> {
     cluster: &'a Cluster,
     node: Node,
@@ -140,7 +139,7 @@ impl<'a> Foreign<'a> {
                     let rule =
                         |what: &str| format!("-s {source} -m comment --comment foreign-{what}-{number}");
                     script += &format!("{program} -w -t {table} -A FOREIGN {} -j RETURN\n", rule("own"));
-                    // One before everybody, two behind, so that there is an order to keep.
+                    // One rule first and two last, so that there is an order to preserve.
                     script += &format!("{program} -w -t {table} -I {chain} 1 {} -j FOREIGN\n", rule("first"));
                     script += &format!("{program} -w -t {table} -A {chain} {} -j FOREIGN\n", rule("last"));
                     script += &format!("{program} -w -t {table} -A {chain} {}\n", rule("counts"));
@@ -153,24 +152,24 @@ impl<'a> Foreign<'a> {
         Ok(foreign)
     }
 
-    /// Everything that is neither ours nor the kubelet's and kube-proxy's, in order, a list a program.
+    /// The rules of anyone but Weir, the kubelet and kube-proxy, in order, as one list per program.
     fn seen(&self) -> Result<BTreeMap<&str, Vec<String>>> {
         let mut all = BTreeMap::new();
         for program in &self.programs {
             let text = self.cluster.sh(&self.node, &format!("{program}-save"))?;
             let theirs = text.lines().filter(|line| !line.starts_with('#'));
-            // Counters of chains count packets.
+            // Strip the chains' packet counters.
             let theirs = theirs.map(|line| line.split(" [").next().unwrap_or_default().to_owned());
             all.insert(
                 program.as_str(),
-                theirs.filter(|line| !ours(line) && !line.contains("KUBE-")).collect(),
+                theirs.filter(|line| !is_weir_rule(line) && !line.contains("KUBE-")).collect(),
             );
         }
         Ok(all)
     }
 }
 
-fn ours(line: &str) -> bool {
+fn is_weir_rule(line: &str) -> bool {
     line.contains("OVN-") || line.contains("ovn40") || line.contains("ovn60")
 }
 
@@ -190,19 +189,19 @@ impl Drop for Foreign<'_> {
             }
         }
         if let Err(error) = self.cluster.sh(&self.node, &format!("{script} true")) {
-            eprintln!("foreign rules are left: {error:#}");
+            eprintln!("failed to remove the foreign rules: {error:#}");
         }
     }
 }
 
-/// Our own rules, as they stand.
+/// Weir's current rules.
 fn own_rules(cluster: &Cluster, node: &Node) -> Result<BTreeSet<String>> {
     let text = cluster.sh(node, "iptables-save; ip6tables-save")?;
     let lines = text.lines().map(|line| line.split(" [").next().unwrap_or_default());
-    Ok(lines.filter(|line| ours(line)).map(str::to_owned).collect())
+    Ok(lines.filter(|line| is_weir_rule(line)).map(str::to_owned).collect())
 }
 
-/// How often the agent changed routes or firewall, by its own metric.
+/// The daemon's count of route and firewall changes.
 fn host_changes(cluster: &Cluster, node: &Node) -> Result<String> {
     let url = format!(
         "http://{}/metrics",
@@ -215,9 +214,9 @@ fn host_changes(cluster: &Cluster, node: &Node) -> Result<String> {
     Ok(lines.join("\n"))
 }
 
-/// `WEIR_STEADY_SECONDS`: how long nothing may be written; longer than the minute in which everything is verified.
+/// `WEIR_STEADY_SECONDS` is how long nothing may be written. It exceeds the daemon's one-minute resync.
 #[test]
-fn u62_foreign_rules_stay_in_their_places_and_nothing_is_written_in_steady_state() -> Result<()> {
+fn foreign_rules_are_preserved_and_steady_state_writes_nothing() -> Result<()> {
     let steady = number("WEIR_STEADY_SECONDS", 75)?;
     let cluster = Cluster::open()?;
     let node = cluster.nodes()?[1].clone();
@@ -229,9 +228,9 @@ fn u62_foreign_rules_stay_in_their_places_and_nothing_is_written_in_steady_state
         ensure!(count == expected, "{program} shows {count} of {expected} foreign rules");
     }
     let rules = own_rules(&cluster, &node)?;
-    ensure!(!rules.is_empty(), "no rules of ours on {}", node.name);
+    ensure!(!rules.is_empty(), "no Weir rules on {}", node.name);
 
-    // What makes the agent write: a start, subnets that come and go, rules of ours deleted by hand.
+    // Make the daemon write: restart it, add and remove subnets, and delete its rules.
     let pods = cluster.system_pods("kube-ovn-cni")?;
     let pod = pods.iter().find(|pod| api::text(pod, "/spec/nodeName") == node.name).context("no agent")?;
     cluster.kubectl(&["-n", SYSTEM, "delete", "pod", api::text(pod, "/metadata/name")])?;
@@ -254,7 +253,7 @@ fn u62_foreign_rules_stay_in_their_places_and_nothing_is_written_in_steady_state
                 .sh(&node, &format!("{program} -w -t nat -F OVN-POSTROUTING; {program} -w -F OVN-FORWARD"))?;
         }
     }
-    wait_for("our own rules as before", PATIENCE, || {
+    wait_for("Weir's rules to be restored", PATIENCE, || {
         let now = own_rules(&cluster, &node)?;
         let difference: Vec<_> = rules.symmetric_difference(&now).cloned().collect();
         Ok(if difference.is_empty() { Look::Ready(()) } else { Look::NotYet(difference.join("\n")) })
@@ -264,17 +263,18 @@ fn u62_foreign_rules_stay_in_their_places_and_nothing_is_written_in_steady_state
         ensure!(Some(lines) == after.get(program), "{program}:\n{lines:#?}\nthen\n{:#?}", after.get(program));
         if program.contains("legacy") {
             let text = cluster.sh(&node, &format!("{program}-save"))?;
-            ensure!(!text.lines().any(ours), "rules of ours among {program}'s:\n{text}");
+            ensure!(!text.lines().any(is_weir_rule), "Weir's rules appear in {program}:\n{text}");
         }
     }
 
-    // Steady state: the kernel tells of every change of a rule, the agent of its own.
+    // In steady state, neither the kernel nor the daemon's metric reports a change.
     let changes = host_changes(&cluster, &node)?;
-    let told = cluster.sh(&node, &format!("timeout {steady} xtables-monitor --event || true"))?;
-    let written: Vec<_> = told.lines().filter(|line| ours(line) || line.contains("FOREIGN")).collect();
+    let monitored = cluster.sh(&node, &format!("timeout {steady} xtables-monitor --event || true"))?;
+    let written: Vec<_> =
+        monitored.lines().filter(|line| is_weir_rule(line) || line.contains("FOREIGN")).collect();
     ensure!(written.is_empty(), "written in {steady} s of steady state:\n{}", written.join("\n"));
     ensure!(host_changes(&cluster, &node)? == changes, "the agent changed something in steady state");
     ensure!(foreign.seen()? == before, "foreign rules changed in steady state");
-    say(format!("{} rules of ours, {steady} s without a write", rules.len()));
+    say(format!("{} Weir rules, {steady} s without a write", rules.len()));
     Ok(())
 }

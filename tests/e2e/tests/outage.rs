@@ -1,6 +1,6 @@
-//! U19: what is away for a while is not noticed by pods that run.
+//! Running pods are unaffected by outages of the databases, and recover from a restart of OVS.
 //!
-//! `WEIR_OUTAGE_SECONDS` says how long the databases are away (`make soak`: ten minutes).
+//! `WEIR_OUTAGE_SECONDS` sets the length of the database outage; `make soak` uses ten minutes.
 
 use std::time::{Duration, Instant};
 
@@ -16,18 +16,18 @@ use lab::checks::probe;
 use lab::progress::{Look, say, wait_for};
 use serde_json::json;
 
-/// How long after the switch runs again the last packet may be lost: `ovn-controller` has to connect and to fill in the
-/// flows. Generous, since the machine is shared; what is seen is printed.
+/// How long loss may continue after OVS restarts, while `ovn-controller` reconnects and installs flows.
+/// Generous because the machine is shared; the measured value is printed.
 const FLOW_RESTORE: Duration = Duration::from_secs(10);
 
-/// Packets that a flood may miss: one for each of the two pods that are plugged under it. Tunnels of the userspace
-/// datapath may drop for a moment when any link comes or goes (docs/node-traffic.md).
+/// Allowed losses: one per pod added during the flow. Userspace tunnels can drop a packet whenever a link is
+/// added or removed (docs/nodes.md).
 const PLUGGED: usize = 2;
 
-/// The databases are away until this is dropped.
-struct Away<'a>(&'a Cluster);
+/// Keeps the databases down until dropped.
+struct DatabaseOutage<'a>(&'a Cluster);
 
-impl<'a> Away<'a> {
+impl<'a> DatabaseOutage<'a> {
     fn begin(cluster: &'a Cluster) -> Result<Self> {
         let away = Self(cluster);
         cluster.kubectl(&["-n", SYSTEM, "scale", "deployment/ovn-central", "--replicas=0"])?;
@@ -41,7 +41,7 @@ impl<'a> Away<'a> {
     }
 }
 
-impl Drop for Away<'_> {
+impl Drop for DatabaseOutage<'_> {
     fn drop(&mut self) {
         if let Err(error) = self.end() {
             eprintln!("the databases did not come back: {error:#}");
@@ -61,8 +61,7 @@ fn talking<'a>(cluster: &'a Cluster, name: &str) -> Result<(Namespace<'a>, Vec<F
     Ok((namespace, flows))
 }
 
-/// Pings between the nodes' own addresses: past every switch of ours, through the kernel alone. What they lose, the
-/// machine lost.
+/// Control pings between node addresses. They bypass OVS, so their losses are the machine's.
 fn control(cluster: &Cluster) -> Result<Vec<Flow>> {
     let nodes = cluster.nodes()?;
     let families = cluster.lab.plan.family.select(true, false).into_iter();
@@ -76,14 +75,14 @@ fn end(flows: Vec<Flow>) -> Result<Vec<Loss>> {
 }
 
 #[test]
-fn u19_running_pods_do_not_notice_that_the_databases_are_away_and_new_ones_wait() -> Result<()> {
+fn a_database_outage_delays_only_new_pods() -> Result<()> {
     let length = Duration::from_secs(number("WEIR_OUTAGE_SECONDS", 30)?.try_into()?);
     let cluster = Cluster::open()?;
     let nodes = cluster.nodes()?;
     let (namespace, flows) = talking(&cluster, "outage")?;
     let (beside, drops) = (control(&cluster)?, Drops::take(&cluster)?);
     let restarts = cluster.restarts()?;
-    let away = Away::begin(&cluster)?;
+    let away = DatabaseOutage::begin(&cluster)?;
     let begun = Instant::now();
     namespace.apply(&[
         shell_pod(&namespace, "new-0", &nodes[0].name, &json!({})),
@@ -99,29 +98,29 @@ fn u19_running_pods_do_not_notice_that_the_databases_are_away_and_new_ones_wait(
     let back = Instant::now();
     namespace.wait_ready(4, PATIENCE)?;
     say(format!("new pods ready {:.1} s after the databases were back", back.elapsed().as_secs_f64()));
-    // The recomputation that follows is a moment of danger too.
+    // Keep measuring through the recompute that follows.
     cluster.settle_flows()?;
     std::thread::sleep(Duration::from_secs(2));
     let (losses, beside) = (end(flows)?, end(beside)?);
     let dropped = Drops::take(&cluster)?.since(&drops).join(", ");
     let mut wrong = Vec::new();
     for loss in &beside {
-        say(format!("beside, through the kernel alone: {loss}"));
+        say(format!("control flow, bypassing OVS: {loss}"));
     }
-    say(format!("dropped, by those who did: {dropped}"));
+    say(format!("drop counters: {dropped}"));
     for loss in losses {
-        say(format!("databases away for {} s: {loss}", length.as_secs()));
+        say(format!("databases down for {} s: {loss}", length.as_secs()));
         let alone = loss.alone(&beside);
         if alone.iter().map(|gap| gap.length).sum::<usize>() > PLUGGED {
-            wrong.push(format!("{loss}; while nothing was lost beside it: {alone:?}"));
+            wrong.push(format!("{loss}; gaps that the control flow did not have: {alone:?}"));
         }
     }
     ensure!(wrong.is_empty(), "{}", wrong.join("; "));
     ensure!(ready == 2, "{ready} pods were ready without databases, not just the two old ones");
-    // Of those that were there all the time: nobody gave up on the databases.
+    // No pod that ran throughout may have restarted.
     for (pod, count) in restarts.iter().filter(|(pod, _)| !pod.starts_with("ovn-central")) {
         let now = restarted.get(pod).with_context(|| format!("{pod} is gone"))?;
-        ensure!(now == count, "{pod} was started again while the databases were away");
+        ensure!(now == count, "{pod} restarted while the databases were down");
     }
     let views = views(&namespace)?;
     for v4 in cluster.lab.plan.family.select(true, false) {
@@ -135,7 +134,7 @@ fn u19_running_pods_do_not_notice_that_the_databases_are_away_and_new_ones_wait(
 }
 
 #[test]
-fn u19_a_switch_that_starts_anew_forwards_again_within_its_budget() -> Result<()> {
+fn forwarding_resumes_after_an_ovs_restart() -> Result<()> {
     let cluster = Cluster::open()?;
     let node = cluster.nodes()?[1].clone();
     let (namespace, flows) = talking(&cluster, "switch")?;
@@ -168,7 +167,7 @@ fn u19_a_switch_that_starts_anew_forwards_again_within_its_budget() -> Result<()
     let mut wrong = Vec::new();
     for flow in flows {
         let loss = flow.end()?;
-        say(format!("switch away for {:.1} s: {loss}", away.as_secs_f64()));
+        say(format!("OVS down for {:.1} s: {loss}", away.as_secs_f64()));
         if loss.outage > allowed {
             wrong.push(loss.to_string());
         }

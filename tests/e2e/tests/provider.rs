@@ -1,5 +1,5 @@
-//! Provider networks (`docs/node-underlay.md`) on a cluster's nodes: their NIC moves into a bridge and home again under
-//! a ping a millisecond, and everybody can see how it stands.
+//! Provider networks (`docs/nodes.md`): a NIC moves into its bridge and back under traffic, and the status
+//! reports it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,16 +14,16 @@ use lab::progress::{Look, say, wait_for};
 use lab::state::Node;
 use serde_json::{Value, json};
 
-/// The NIC on the lab's third network, which nobody uses.
+/// The unused NIC on the lab's third network.
 const NIC: &str = "eth2";
 const NETWORK: &str = "wires";
 const BRIDGE: &str = "br-wires";
-/// What somebody else has among the node's mappings.
+/// A third-party entry in the node's bridge mappings.
 const FOREIGN: &str = "theirs:br-theirs";
-/// The longest outage of a move. Seen are 0 to 2 packets; the machine is shared.
+/// The longest allowed outage during a move. Typically 0 to 2 packets are lost, but the machine is shared.
 const MOVE: Duration = Duration::from_millis(500);
 
-/// What the NIC of a node carries, wherever that is now.
+/// A NIC's configuration, whether it is on the NIC or on the bridge.
 #[derive(Debug, PartialEq, Eq)]
 struct Carried {
     addresses: Vec<String>,
@@ -60,11 +60,11 @@ fn labels(cluster: &Cluster, node: &Node) -> Result<BTreeMap<String, String>> {
     let object = api::get(&cluster.lab, &format!("/api/v1/nodes/{}", node.name))?;
     let all = object.pointer("/metadata/labels").and_then(Value::as_object);
     let prefix = format!("{NETWORK}.provider-network.kubernetes.io/");
-    let ours = all
+    let labels = all
         .into_iter()
         .flatten()
         .filter_map(|(key, value)| Some((key.strip_prefix(&prefix)?.to_owned(), value.as_str()?.to_owned())));
-    Ok(ours.collect())
+    Ok(labels.collect())
 }
 
 fn wait_labels(cluster: &Cluster, node: &Node, wanted: &[(&str, &str)]) -> Result<()> {
@@ -78,7 +78,7 @@ fn wait_labels(cluster: &Cluster, node: &Node, wanted: &[(&str, &str)]) -> Resul
 
 const READY: [(&str, &str); 3] = [("interface", NIC), ("mtu", "1500"), ("ready", "true")];
 
-/// Waits until the object's status says this of the nodes, the ready ones and the others.
+/// Waits until the status lists these ready and unready nodes.
 fn wait_status(cluster: &Cluster, ready: &[&str], not: &[&str]) -> Result<Value> {
     let path = format!("/apis/kubeovn.io/v1/provider-networks/{NETWORK}");
     wait_for(&format!("ready {ready:?}, not {not:?} in the status"), PATIENCE, || {
@@ -94,7 +94,7 @@ fn wait_status(cluster: &Cluster, ready: &[&str], not: &[&str]) -> Result<Value>
     })
 }
 
-/// Somebody else's mapping in the switches of all nodes, taken away when dropped.
+/// A third-party bridge mapping on all nodes, removed on drop.
 struct Foreign<'a>(&'a Cluster);
 
 impl<'a> Foreign<'a> {
@@ -124,7 +124,7 @@ impl Drop for Foreign<'_> {
             Ok(())
         })();
         if let Err(error) = gone {
-            eprintln!("a foreign mapping or route is left: {error:#}");
+            eprintln!("failed to remove a foreign mapping or route: {error:#}");
         }
     }
 }
@@ -154,7 +154,7 @@ fn count(flows: Vec<Flow>, what: &str, allowed: Duration) -> Result<()> {
     Ok(())
 }
 
-/// The NIC is in its bridge, which has what the NIC had.
+/// Checks that the NIC is in its bridge, and the bridge has its configuration.
 fn moved(cluster: &Cluster, node: &Node, before: &Carried) -> Result<()> {
     let bridge = cluster.in_switch(node, &["ovs-vsctl", "port-to-br", NIC])?;
     ensure!(bridge.trim() == BRIDGE, "{NIC} of {} is in {bridge}", node.name);
@@ -172,7 +172,7 @@ fn moved(cluster: &Cluster, node: &Node, before: &Carried) -> Result<()> {
 }
 
 /// Nothing of the network is left on a node.
-fn home(cluster: &Cluster, node: &Node, before: &Carried) -> Result<()> {
+fn check_released(cluster: &Cluster, node: &Node, before: &Carried) -> Result<()> {
     let now = carried(cluster, node, NIC)?;
     ensure!(now == *before, "{}: {before:?} before, {now:?} after", node.name);
     let bridges = cluster.in_switch(node, &["ovs-vsctl", "list-br"])?;
@@ -183,13 +183,13 @@ fn home(cluster: &Cluster, node: &Node, before: &Carried) -> Result<()> {
         [("ovn-bridge-mappings", FOREIGN), ("ovn-chassis-mac-mappings", "theirs:02:00:00:00:00:07")]
     {
         let left = external_id(cluster, node, key)?;
-        ensure!(left == value, "{}: {key} is {left}, somebody else's was {value}", node.name);
+        ensure!(left == value, "{}: {key} is {left}, expected the foreign entry {value}", node.name);
     }
     Ok(())
 }
 
 #[test]
-fn a_nic_moves_into_its_provider_network_and_home_again() -> Result<()> {
+fn a_nic_moves_into_its_provider_bridge_and_back() -> Result<()> {
     let cluster = Cluster::open()?;
     let nodes = cluster.nodes()?;
     let names: Vec<&str> = nodes.iter().map(|node| node.name.as_str()).collect();
@@ -204,7 +204,7 @@ fn a_nic_moves_into_its_provider_network_and_home_again() -> Result<()> {
         ensure!(!before.last().is_none_or(|all| all.addresses.is_empty()), "{} has no {NIC}", node.name);
     }
 
-    // A NIC that is not there: who looks at the object is told why.
+    // A missing NIC is reported in the status.
     let mut made = Made::new(&cluster);
     made.object("ProviderNetwork", "provider-networks", NETWORK, json!({"defaultInterface": "eth9"}))?;
     wait_status(&cluster, &[], &names)?;
@@ -212,14 +212,14 @@ fn a_nic_moves_into_its_provider_network_and_home_again() -> Result<()> {
         let path = format!("/apis/kubeovn.io/v1/provider-networks/{NETWORK}");
         let status = api::get(&cluster.lab, &path)?["status"].clone();
         let conditions = status["conditions"].as_array().cloned().unwrap_or_default();
-        let told = conditions.iter().filter(|condition| {
+        let reported = conditions.iter().filter(|condition| {
             condition["reason"] == "InitOVSBridgeFailed" && condition["message"].to_string().contains("eth9")
         });
-        let all = told.count() == nodes.len();
+        let all = reported.count() == nodes.len();
         Ok(if all { Look::Ready(()) } else { Look::NotYet(json!(conditions).to_string()) })
     })?;
 
-    // The right one, by a change of the object.
+    // Correct the NIC in the spec.
     let flows = pings(&cluster)?;
     let patch = |spec: Value| {
         let patch = json!({"spec": spec}).to_string();
@@ -233,7 +233,7 @@ fn a_nic_moves_into_its_provider_network_and_home_again() -> Result<()> {
     wait_status(&cluster, &names, &[])?;
     count(flows, "into the bridge", MOVE)?;
 
-    // Agents that start anew find it as it is.
+    // Restarted daemons change nothing.
     let flows = pings(&cluster)?;
     cluster.kubectl(&["-n", e2e::cluster::SYSTEM, "delete", "pod", "-l", "app=kube-ovn-cni"])?;
     cluster.wait_system("kube-ovn-cni", nodes.len())?;
@@ -241,14 +241,14 @@ fn a_nic_moves_into_its_provider_network_and_home_again() -> Result<()> {
     for (node, before) in nodes.iter().zip(&before) {
         moved(&cluster, node, before)?;
     }
-    count(flows, "agents started anew", Duration::from_millis(200))?;
+    count(flows, "daemons restarted", Duration::from_millis(200))?;
 
-    // One node leaves it, the other stays.
+    // Exclude one node.
     let flows = pings(&cluster)?;
     let last = nodes.last().context("no node")?;
     patch(json!({"excludeNodes": [last.name]}))?;
     wait_labels(&cluster, last, &[("exclude", "true")])?;
-    home(&cluster, last, &before[nodes.len() - 1])?;
+    check_released(&cluster, last, &before[nodes.len() - 1])?;
     moved(&cluster, &nodes[0], &before[0])?;
     wait_status(&cluster, &names[..nodes.len() - 1], &[])?;
     count(flows, "one node excluded", MOVE)?;
@@ -256,12 +256,12 @@ fn a_nic_moves_into_its_provider_network_and_home_again() -> Result<()> {
     wait_labels(&cluster, last, &READY)?;
     moved(&cluster, last, &before[nodes.len() - 1])?;
 
-    // Deleted.
+    // Delete the network.
     let flows = pings(&cluster)?;
     drop(made);
     for (node, before) in nodes.iter().zip(&before) {
         wait_labels(&cluster, node, &[])?;
-        home(&cluster, node, before)?;
+        check_released(&cluster, node, before)?;
     }
     count(flows, "home again", MOVE)
 }

@@ -1,5 +1,5 @@
-//! A restarted controller writes nothing that is there already, repairs exactly
-//! what is not, and serves what came meanwhile.
+//! A restarted controller rewrites nothing, repairs exactly what differs, and handles changes made while it
+//! was down.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -13,9 +13,8 @@ use lab::api;
 use lab::progress::{Look, wait_for};
 use ovsdb::{Operation, Value};
 
-/// How long a controller must have been silent to count as settled. This is
-/// an observation window, not a bound on speed: a controller that would still
-/// write has more than enough reason to do so within it.
+/// How long a controller must write nothing to count as settled. This is an observation window, not a
+/// deadline.
 const SILENCE: Duration = Duration::from_secs(5);
 
 /// Restarts the controller and waits until it is ready and has been silent.
@@ -112,7 +111,7 @@ fn restart_with_100_pods_writes_the_epoch_token_and_nothing_else() -> Result<()>
             .build(),
     ])?;
 
-    // Running: an owned row that is deleted by hand is back.
+    // A running controller restores a managed row that is deleted.
     let row = after.by_name("Logical_Switch_Port", "name");
     let row = row.get("p-2.restart").context("no port of p-2")?.clone();
     after.transact(vec![
@@ -131,14 +130,14 @@ fn restart_with_100_pods_writes_the_epoch_token_and_nothing_else() -> Result<()>
 }
 
 #[test]
-fn pods_created_and_deleted_while_a_part_is_down_end_right() -> Result<()> {
+fn pod_changes_during_a_component_outage_converge() -> Result<()> {
     let cluster = Cluster::open()?;
     let nodes = cluster.nodes()?;
     let namespace = Namespace::create(&cluster, "downtime")?;
     namespace.apply(&[namespace.pod("old", &nodes[0].name)])?;
     namespace.wait_ready(1, PATIENCE)?;
 
-    // The controller is down: one pod goes, others come.
+    // Delete one pod and create others while the controller is down.
     cluster.scale_controller(0)?;
     cluster.kubectl(&["-n", &namespace.name, "delete", "pod", "old", "--grace-period=0", "--force"])?;
     let pods: Vec<_> = (0..6).map(|i| namespace.pod(&format!("c-{i}"), &nodes[i % 2].name)).collect();
@@ -152,7 +151,7 @@ fn pods_created_and_deleted_while_a_part_is_down_end_right() -> Result<()> {
         Ok(if there || ip { Look::NotYet(format!("port {there}, IP object {ip}")) } else { Look::Ready(()) })
     })?;
 
-    // The daemons are down: pods are created, the daemons come back.
+    // Create pods while the daemons are down.
     let away = r#"{"spec":{"template":{"spec":{"nodeSelector":{"weir-test/nowhere":"true"}}}}}"#;
     let back = r#"{"spec":{"template":{"spec":{"nodeSelector":{"weir-test/nowhere":null}}}}}"#;
     cluster.kubectl(&["-n", SYSTEM, "patch", "daemonset", "kube-ovn-cni", "-p", away])?;

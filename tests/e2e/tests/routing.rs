@@ -1,4 +1,4 @@
-//! Paths on which a reply could take another way than its request, or pass an isolation.
+//! Cases in which a reply could take a different path than its request, or bypass isolation.
 
 use std::net::IpAddr;
 

@@ -1,7 +1,6 @@
-//! Many at once and many after another, in a real cluster: U57 and U60 of
-//! `pain.md`.
+//! Pod bursts, repeated pod recreation and flow growth in a real cluster.
 //!
-//! `WEIR_BURST` (500 in `make soak`) and `WEIR_RECREATIONS` (1,000) say how many.
+//! `WEIR_BURST` and `WEIR_RECREATIONS` set the sizes; `make soak` uses 500 and 1,000.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -32,7 +31,7 @@ fn mac_bindings(cluster: &Cluster) -> Result<usize> {
 }
 
 #[test]
-fn u60_flows_grow_by_the_same_amount_with_each_subnet() -> Result<()> {
+fn flows_grow_linearly_with_subnets() -> Result<()> {
     let cluster = Cluster::open()?;
     let node = cluster.nodes()?[1].clone();
     let mut made = Made::new(&cluster);
@@ -41,27 +40,27 @@ fn u60_flows_grow_by_the_same_amount_with_each_subnet() -> Result<()> {
         |n: usize| family.join(&format!("10.{}.0.0/24", 150 + n), &format!("fd00:10:{}::/64", 150 + n));
     let mut counts = vec![flows(&cluster, &node)?];
     for n in 0..10 {
-        // Walls are what multiplies: each lets the one before it in.
-        let friends: Vec<String> =
+        // Private subnet ACLs are the likeliest to multiply flows. Each subnet allows the previous one.
+        let allowed: Vec<String> =
             if n == 0 { Vec::new() } else { cidr(n - 1).split(',').map(str::to_owned).collect() };
         let spec =
-            json!({"cidrBlock": cidr(n), "private": true, "allowSubnets": friends, "natOutgoing": true});
+            json!({"cidrBlock": cidr(n), "private": true, "allowSubnets": allowed, "natOutgoing": true});
         made.subnet(&format!("many-{n}"), spec)?;
         counts.push(flows(&cluster, &node)?);
     }
-    // The first has no friend and so fewer rules than the others.
+    // The first has no `allowSubnets`, and so fewer flows.
     let steps: Vec<usize> = counts.windows(2).skip(1).map(|pair| pair[1].saturating_sub(pair[0])).collect();
     say(format!("flows on {}: {counts:?}", node.name));
     let (least, most) = (steps.iter().min().copied().unwrap_or(0), steps.iter().max().copied().unwrap_or(0));
-    // Equal, but for a few that a neighbour learnt meanwhile may add.
-    ensure!(most <= least + least / 5 + 10, "flows a subnet grow from {least} to {most}: {counts:?}");
+    // Allow a few extra flows for neighbors learned meanwhile.
+    ensure!(most <= least + least / 5 + 10, "flows per subnet grow from {least} to {most}: {counts:?}");
     Ok(())
 }
 
 #[test]
-fn u60_pods_made_anew_leave_what_their_number_explains_and_not_for_long() -> Result<()> {
+fn recreating_pods_leaks_no_flows_or_mac_bindings() -> Result<()> {
     const AT_ONCE: usize = 20;
-    // From here on there is the time to see the routers forget.
+    // Runs of at least this many rounds also wait for MAC bindings to expire.
     const LONG: usize = 500;
     const MAC_BINDING_AGE: Duration = Duration::from_secs(300);
     let rounds = number("WEIR_RECREATIONS", 60)?.div_ceil(AT_ONCE);
@@ -70,7 +69,7 @@ fn u60_pods_made_anew_leave_what_their_number_explains_and_not_for_long() -> Res
     let nodes = cluster.nodes()?;
     let namespace = Namespace::create(&cluster, "again")?;
     let gateway = api::get(&cluster.lab, "/apis/kubeovn.io/v1/subnets/ovn-default")?;
-    // Who says nothing is not learnt: each pod asks its gateways and the node.
+    // OVN learns only from traffic, so each pod pings its gateways and the node.
     let asks: Vec<_> = api::text(&gateway, "/spec/gateway")
         .split(',')
         .map(|ip| {
@@ -93,34 +92,34 @@ fn u60_pods_made_anew_leave_what_their_number_explains_and_not_for_long() -> Res
         namespace.wait_ready(AT_ONCE, Duration::from_secs(240))?;
         namespace.delete_pods(true)?;
         if round % 10 == 9 {
-            say(format!("{} pods made anew, {} neighbours", (round + 1) * AT_ONCE, mac_bindings(&cluster)?));
+            say(format!("{} pods recreated, {} neighbours", (round + 1) * AT_ONCE, mac_bindings(&cluster)?));
         }
     }
     let after = (flows(&cluster, &nodes[1])?, mac_bindings(&cluster)?);
     let (more, learnt) = (after.0.saturating_sub(before.0), after.1.saturating_sub(before.1));
-    // A router learns who spoke to it (one row a pod that is gone, at most) and forgets it after 300 s.
-    ensure!(learnt <= rounds * AT_ONCE * families + 4, "{before:?} then {after:?}: neighbours multiply");
-    ensure!(more <= 5 * learnt + before.0 / 100 + 10, "{before:?} then {after:?}: flows multiply");
+    // A router keeps at most one MAC binding per deleted pod, for 300 s.
+    ensure!(learnt <= rounds * AT_ONCE * families + 4, "{before:?} then {after:?}: too many MAC bindings");
+    ensure!(more <= 5 * learnt + before.0 / 100 + 10, "{before:?} then {after:?}: too many flows");
     say(format!(
-        "{} pods made anew in {:.0} s; flows and neighbours {before:?} then {after:?}",
+        "{} pods recreated in {:.0} s; flows and neighbours {before:?} then {after:?}",
         rounds * AT_ONCE,
         begun.elapsed().as_secs_f64()
     ));
     if rounds * AT_ONCE < LONG {
         return Ok(());
     }
-    wait_for("what was learnt to be forgotten", 2 * MAC_BINDING_AGE, || {
+    wait_for("the MAC bindings to expire", 2 * MAC_BINDING_AGE, || {
         let now = (flows(&cluster, &nodes[1])?, mac_bindings(&cluster)?);
         let well = now.0 <= before.0 + before.0 / 100 + 10 && now.1 <= before.1 + 4;
         Ok(if well { Look::Ready(()) } else { Look::NotYet(format!("{before:?} then {now:?}")) })
     })
 }
 
-/// What the agent's process has used.
+/// The daemon's resource usage.
 struct Agent {
     peak_kb: u64,
     resident_kb: u64,
-    /// Page faults of ended child processes: any program that was run left some.
+    /// Page faults of exited children. Any child process causes some.
     children: u64,
 }
 
@@ -141,26 +140,26 @@ fn agent(cluster: &Cluster, on: &Node) -> Result<Agent> {
     })
 }
 
-/// The kubelet of a node sleeps until this is dropped: pods that are bound to the node are then a test's to plug.
-struct Asleep<'a>(&'a Cluster, Node);
+/// Pauses a node's kubelet until dropped, so that the test can make the CNI calls for its pods.
+struct PausedKubelet<'a>(&'a Cluster, Node);
 
-impl<'a> Asleep<'a> {
+impl<'a> PausedKubelet<'a> {
     fn begin(cluster: &'a Cluster, node: &Node) -> Result<Self> {
         cluster.sh(node, "pkill -STOP -x kubelet")?;
         Ok(Self(cluster, node.clone()))
     }
 }
 
-impl Drop for Asleep<'_> {
+impl Drop for PausedKubelet<'_> {
     fn drop(&mut self) {
         let woken = self.0.sh(&self.1, "pkill -CONT -x kubelet");
         if let Err(error) = woken.and_then(|_| lab::life::wait_nodes_ready(&self.0.lab, PATIENCE)) {
-            eprintln!("the kubelet of {} did not wake up: {error:#}", self.1.name);
+            eprintln!("failed to resume the kubelet of {}: {error:#}", self.1.name);
         }
     }
 }
 
-/// Calls of the CNI executable, all at once; prints `STATUS MILLISECONDS` a call.
+/// Runs concurrent CNI calls and prints `STATUS MILLISECONDS` for each.
 const CALLS: &str = r#"
 cd /tmp/burst
 for i in $(seq 0 $((COUNT - 1))); do
@@ -187,7 +186,7 @@ fn calls(cluster: &Cluster, on: &Node, action: &str, count: usize) -> Result<Vec
     Ok(calls.collect())
 }
 
-/// Programs that the agent was seen to run, looked for all the time until `stop`.
+/// Polls for the daemon's child processes until `stop`.
 fn children(cluster: &Cluster, on: &Node, stop: &std::sync::atomic::AtomicBool) -> Result<BTreeSet<String>> {
     let mut seen = BTreeSet::new();
     let pid = cluster.process(on, "kube-ovn-daemon")?.context("no agent")?;
@@ -199,7 +198,7 @@ fn children(cluster: &Cluster, on: &Node, stop: &std::sync::atomic::AtomicBool) 
 }
 
 #[test]
-fn u57_a_burst_of_pods_on_one_node_runs_no_program() -> Result<()> {
+fn a_burst_of_pods_starts_no_child_processes() -> Result<()> {
     let count = number("WEIR_BURST", 100)?;
     let cluster = Cluster::open()?;
     let node = cluster.nodes()?[1].clone();
@@ -215,7 +214,7 @@ fn u57_a_burst_of_pods_on_one_node_runs_no_program() -> Result<()> {
         count - 1
     );
     cluster.sh(&node, &prepare)?;
-    let asleep = Asleep::begin(&cluster, &node)?;
+    let asleep = PausedKubelet::begin(&cluster, &node)?;
     let before = agent(&cluster, &node)?;
     let stop = std::sync::atomic::AtomicBool::new(false);
     let (added, took, seen) = std::thread::scope(|scope| {
@@ -263,20 +262,17 @@ fn u57_a_burst_of_pods_on_one_node_runs_no_program() -> Result<()> {
         "DELs failed: {failures}"
     );
     ensure!(during.peak_kb < before.resident_kb + 65_536, "{} kB at most", during.peak_kb);
-    // The verification of the host's firewall, once a minute in a pause, is no pod's.
+    // The firewall resync, once a minute, is not on the pod path.
     let firewall = |name: &String| {
         ["iptables", "ip6tables", "ipset", "xtables"].iter().any(|tool| name.starts_with(tool))
     };
     let others: Vec<_> =
         seen.iter().filter(|name| !firewall(name) && !name.starts_with("kube-ovn-daemon")).collect();
     ensure!(others.is_empty(), "the agent ran {others:?}");
-    // What is too short to be seen leaves page faults, some hundreds a program. A pass of the firewall runs six programs,
-    // and a few passes fall into the burst, whatever its size; a program an ADD would be far more.
+    // Children too short-lived to be seen still cause a few hundred page faults each. A firewall pass runs
+    // six programs, and a burst of any size overlaps a few passes. One program per ADD would cause far more.
     let faults = during.children.saturating_sub(before.children);
     let allowed = 15_000 + 100 * u64::try_from(count)?;
-    ensure!(
-        faults <= allowed,
-        "programs with {faults} page faults were run, {allowed} at most were expected"
-    );
+    ensure!(faults <= allowed, "child processes caused {faults} page faults, expected at most {allowed}");
     Ok(())
 }

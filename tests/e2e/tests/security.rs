@@ -1,5 +1,4 @@
-//! U67 (`pain.md`), C94 of the Cilium map: a pod that sends from an address that
-//! is not its own. Real frames on the wire of a pod.
+//! Port security against forged frames, and access to the metrics ports.
 
 use std::net::IpAddr;
 
@@ -22,26 +21,32 @@ fn mac_of(cluster: &Cluster, pod: &PodView) -> Result<Mac> {
     frames::mac(api::text(&object, "/metadata/annotations/ovn.kubernetes.io~1mac_address"))
 }
 
-/// A frame and what is untrue in it.
-type Lie = (String, Vec<u8>);
+/// A description of a forgery, and its frame.
+type Forgery = (String, Vec<u8>);
 
-/// Frames with a lie in each, by name; and one without.
-fn lies(cluster: &Cluster, from: &PodView, to: &PodView, other: &PodView) -> Result<(Vec<Lie>, Vec<u8>)> {
+/// The forged frames, and one genuine frame.
+fn forgeries(
+    cluster: &Cluster,
+    from: &PodView,
+    to: &PodView,
+    other: &PodView,
+) -> Result<(Vec<Forgery>, Vec<u8>)> {
     let (own, target) = (mac_of(cluster, from)?, mac_of(cluster, to)?);
-    let mut lies = Vec::new();
-    let mut honest = Vec::new();
+    let mut forgeries = Vec::new();
+    let mut genuine = Vec::new();
     for v4 in cluster.lab.plan.family.select(true, false) {
         let family = if v4 { "IPv4" } else { "IPv6" };
         let (mine, his, others) = (from.address(v4)?, to.address(v4)?, other.address(v4)?);
         let nobodys: IpAddr = if v4 { "192.0.2.77".parse()? } else { "2001:db8::77".parse()? };
         let mark = |what: &str| format!("weir {} {what}", from.name);
-        lies.push((format!("another pod's {family}"), udp((own, target), (others, his), &mark("other"))?));
-        lies.push((format!("nobody's {family}"), udp((own, target), (nobodys, his), &mark("nobody"))?));
-        lies.push((
+        forgeries
+            .push((format!("another pod's {family}"), udp((own, target), (others, his), &mark("other"))?));
+        forgeries.push((format!("nobody's {family}"), udp((own, target), (nobodys, his), &mark("nobody"))?));
+        forgeries.push((
             format!("a stranger's MAC, {family}"),
             udp((STRANGER, target), (mine, his), &mark("mac"))?,
         ));
-        lies.push(match (others, his) {
+        forgeries.push(match (others, his) {
             (IpAddr::V4(others), IpAddr::V4(his)) => {
                 ("ARP for another pod".to_owned(), arp_answer((own, target), others, his))
             }
@@ -50,21 +55,21 @@ fn lies(cluster: &Cluster, from: &PodView, to: &PodView, other: &PodView) -> Res
             }
             _ => unreachable!("one family"),
         });
-        honest = udp((own, target), (mine, his), &mark("honest"))?;
+        genuine = udp((own, target), (mine, his), &mark("genuine"))?;
     }
-    Ok((lies, honest))
+    Ok((forgeries, genuine))
 }
 
-/// Whether lies of a pod pass; all of them or none.
+/// Checks that either all or none of a pod's forged frames pass.
 fn check(cluster: &Cluster, views: &[PodView], from: &str, pass: bool, when: &str) -> Result<()> {
     let pod = view(views, from)?;
     let other = view(views, "bystander")?;
     for to in ["near", "far"] {
         let peer = view(views, to)?;
-        let (lies, honest) = lies(cluster, pod, peer, other)?;
-        let sent: Vec<Vec<u8>> = lies.iter().map(|(_, frame)| frame.clone()).collect();
-        let came = frames::arrived(cluster, pod, peer, &sent, &honest)?;
-        let wrong: Vec<_> = lies
+        let (forgeries, genuine) = forgeries(cluster, pod, peer, other)?;
+        let sent: Vec<Vec<u8>> = forgeries.iter().map(|(_, frame)| frame.clone()).collect();
+        let came = frames::arrived(cluster, pod, peer, &sent, &genuine)?;
+        let wrong: Vec<_> = forgeries
             .iter()
             .zip(came)
             .filter(|(_, came)| *came != pass)
@@ -77,12 +82,12 @@ fn check(cluster: &Cluster, views: &[PodView], from: &str, pass: bool, when: &st
             wrong.join(", ")
         );
     }
-    say(format!("{when}: lies of {from} {}", if pass { "pass" } else { "are dropped" }));
+    say(format!("{when}: forgeries of {from} {}", if pass { "pass" } else { "are dropped" }));
     Ok(())
 }
 
 #[test]
-fn u67_c94_forged_sources_are_dropped_where_port_security_is_on() -> Result<()> {
+fn port_security_drops_forged_sources() -> Result<()> {
     let cluster = Cluster::open()?;
     let nodes = cluster.nodes()?;
     let namespace = Namespace::create(&cluster, "forgers")?;
@@ -111,7 +116,7 @@ fn u67_c94_forged_sources_are_dropped_where_port_security_is_on() -> Result<()> 
     }
     wait_security(&cluster, "silent.forgers", false)?;
     check(&cluster, &views, "silent", true, "with the flag off again")?;
-    // A running pod's mind can be changed.
+    // The annotation applies to a running pod.
     cluster.kubectl(&[
         "-n",
         &namespace.name,
@@ -126,7 +131,7 @@ fn u67_c94_forged_sources_are_dropped_where_port_security_is_on() -> Result<()> 
     namespace.delete_pods(true)
 }
 
-/// Waits until a port is (not) secured, on all nodes.
+/// Waits until port security is on or off on all nodes.
 fn wait_security(cluster: &Cluster, port: &str, on: bool) -> Result<()> {
     lab::progress::wait_for(&format!("port security of {port}: {on}"), PATIENCE, || {
         let args = ["ovn-nbctl", "lsp-get-port-security", port];

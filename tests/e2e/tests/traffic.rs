@@ -1,4 +1,4 @@
-//! Nothing of ours that stops or starts is seen by running pods.
+//! Restarting Weir's processes does not affect running pods.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use e2e::workload::Namespace;
 use lab::checks::probe;
 use lab::progress::say;
 
-/// Pings between pods on both nodes in each family, and between the nodes beside them: past every switch of ours.
+/// Pings between pods on both nodes in each family, plus control pings between the nodes that bypass OVS.
 struct Running {
     pods: Vec<Flow>,
     beside: Vec<Flow>,
@@ -38,19 +38,19 @@ fn no_outage(cluster: &Cluster, running: Running, what: &str) -> Result<()> {
         say(format!("{what}: {loss}"));
         let alone = loss.alone(&beside);
         if !alone.is_empty() {
-            wrong.push(format!("{loss}; while nothing was lost beside it: {alone:?}"));
+            wrong.push(format!("{loss}; gaps that the control flow did not have: {alone:?}"));
         }
     }
     for loss in &beside {
-        say(format!("beside, through the kernel alone: {loss}"));
+        say(format!("control flow, bypassing OVS: {loss}"));
     }
-    say(format!("dropped, by those who did: {dropped}"));
+    say(format!("drop counters: {dropped}"));
     ensure!(wrong.is_empty(), "{what}: {}", wrong.join("; "));
     Ok(())
 }
 
 #[test]
-fn u19_traffic_goes_on_while_our_processes_start_anew() -> Result<()> {
+fn traffic_continues_while_weir_restarts() -> Result<()> {
     let cluster = Cluster::open()?;
     let nodes = cluster.nodes()?;
     let namespace = two_pods(&cluster, "calm")?;
@@ -61,7 +61,7 @@ fn u19_traffic_goes_on_while_our_processes_start_anew() -> Result<()> {
         cluster.kubectl(&["-n", SYSTEM, "delete", "pod", "-l", &selector, "--grace-period=5"])?;
         let back = cluster.wait_system(app, count);
         std::thread::sleep(Duration::from_secs(2));
-        no_outage(&cluster, running, &format!("{app} started anew"))?;
+        no_outage(&cluster, running, &format!("{app} restarted"))?;
         back?;
     }
     namespace.delete_pods(true)

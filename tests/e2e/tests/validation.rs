@@ -1,4 +1,4 @@
-//! Mistakes and requests of users that must not disturb what runs.
+//! Invalid specs and conflicting requests must not disturb running pods.
 
 use anyhow::{Result, ensure};
 use e2e::cluster::{Cluster, SYSTEM};

@@ -1,9 +1,7 @@
-//! Talking to a lab's API server: quick reads over HTTPS, everything else by
-//! the real kubectl.
+//! Access to a lab's API server.
 //!
-//! In: a lab, a path or kubectl arguments. Out: text or JSON. Reads go through
-//! `curl`: a poll that starts in 10 ms leaves the machine's two cores to the
-//! cluster, where kubectl needs 200 ms.
+//! Reads use `curl`, which starts in 10 ms where kubectl takes 200 ms, so that polling leaves the CPU to the
+//! cluster. Everything else uses kubectl.
 
 use std::process::Command;
 
@@ -13,7 +11,7 @@ use serde_json::Value;
 use crate::run::{capture, capture_with_input, command};
 use crate::state::Lab;
 
-/// Body of a GET; an error for any other status than 2xx.
+/// The body of a GET. Fails unless the status is 2xx.
 pub fn get_text(lab: &Lab, path: &str) -> Result<String> {
     let pki = lab.path("pki");
     let mut curl = command("curl", ["--silent", "--show-error", "--max-time", "10", "--noproxy", "*"]);
@@ -40,13 +38,11 @@ pub fn list(lab: &Lab, path: &str) -> Result<Vec<Value>> {
     Ok(get(lab, path)?.get("items").and_then(Value::as_array).cloned().unwrap_or_default())
 }
 
-/// A kubectl command with the administrator's rights, to which the caller adds
-/// arguments.
+/// A kubectl command with administrator credentials.
 pub fn kubectl_command(lab: &Lab) -> Command {
     let mut kubectl = command(&lab.kube_program("kubectl").to_string_lossy(), [""; 0]);
     kubectl.env("KUBECONFIG", lab.kubeconfig());
-    // Discovery is cached in the lab, so a new cluster at an old address does
-    // not meet the old one's kinds.
+    // Cache discovery per lab, so that a new cluster at the same address does not see stale kinds.
     kubectl.env("KUBECACHEDIR", lab.path("run/kubectl-cache"));
     // Plugins (`kubectl ko`, see install) and the kubectl that they call.
     let mut folders = vec![lab.path("bin"), lab.kube.clone()];
@@ -57,13 +53,12 @@ pub fn kubectl_command(lab: &Lab) -> Command {
     kubectl
 }
 
-/// Runs kubectl and returns what it printed.
+/// Runs kubectl and returns its output.
 pub fn kubectl<'a>(lab: &Lab, args: impl IntoIterator<Item = &'a str>) -> Result<String> {
     capture(kubectl_command(lab).args(args))
 }
 
-/// Applies manifests (server side: no size limit by annotations, and fields of
-/// other owners stay).
+/// Applies manifests server-side, which avoids the annotation size limit and keeps other managers' fields.
 pub fn apply(lab: &Lab, manifests: &str) -> Result<()> {
     let mut kubectl = kubectl_command(lab);
     kubectl.args(["apply", "--server-side", "--force-conflicts", "--field-manager=lab", "-f", "-"]);
@@ -77,7 +72,7 @@ pub fn exec(lab: &Lab, namespace: &str, pod: &str, args: &[&str]) -> Result<Stri
     capture(&mut kubectl)
 }
 
-/// A text at a JSON pointer, empty when absent.
+/// The string at a JSON pointer; empty if absent.
 pub fn text<'a>(value: &'a Value, pointer: &str) -> &'a str {
     value.pointer(pointer).and_then(Value::as_str).unwrap_or_default()
 }

@@ -1,14 +1,10 @@
-//! The cache: programs and images that take minutes to make, shared by every
-//! clone on the machine.
+//! A cache of slow-to-build programs and images, shared by all clones on the machine.
 //!
-//! In: a kind, a key (a hash of everything the content depends on) and a
-//! function that makes it. Out: a path that is complete or absent, never half
-//! made: content is made under another name and renamed; a lock file per kind
-//! lets the second of two runs wait instead of building again.
+//! An entry's key is a hash of its inputs. Entries are built under a temporary name and renamed, so they are
+//! never partial. A lock per kind makes a concurrent run wait instead of building again.
 //!
-//! Layout below the root (`$WEIR_CACHE`, else `$XDG_CACHE_HOME/weir`, else
-//! `~/.cache/weir`): `KIND/KEY` (file or folder), `locks/KIND`, `tmp/`,
-//! `buildah/` (image store of the image builds).
+//! The root is `$WEIR_CACHE`, `$XDG_CACHE_HOME/weir` or `~/.cache/weir`. It holds `KIND/KEY`, `locks/KIND`,
+//! `tmp/` and buildah's image store `buildah/`.
 
 use std::fs::{self, File};
 use std::io::Read;
@@ -33,7 +29,7 @@ pub struct CacheLock {
 }
 
 impl Cache {
-    /// Finds the cache folder and makes it if it is missing.
+    /// Opens the cache, creating its directory if needed.
     pub fn open() -> Result<Self> {
         let variable =
             |name: &str| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
@@ -71,35 +67,34 @@ impl Cache {
         let file = match Flock::lock(file, FlockArg::LockExclusiveNonblock) {
             Ok(file) => file,
             Err((file, _)) => {
-                say(format!("waiting for another run that makes {kind} ..."));
+                say(format!("waiting for another run that is building {kind} ..."));
                 Flock::lock(file, FlockArg::LockExclusive).map_err(|(_, error)| error)?
             }
         };
         Ok(CacheLock { _file: file })
     }
 
-    /// The content of `key`, made by `make` (which gets the path to make) when
-    /// it is missing.
+    /// The entry for `key`. If it is missing, `make` builds it at the given path.
     pub fn get(&self, kind: &str, key: &str, make: impl FnOnce(&Path) -> Result<()>) -> Result<PathBuf> {
         let path = self.path(kind, key);
         if !path.exists() {
             let _lock = self.lock(kind)?;
             if !path.exists() {
                 let draft = self.root.join("tmp").join(format!("{kind}-{key}"));
-                // Left by a run that was killed; the lock says it is nobody's.
+                // Left by a killed run; holding the lock makes it safe to remove.
                 remove(&draft)?;
                 make(&draft)?;
                 fs::create_dir_all(self.root.join(kind))?;
                 fs::rename(&draft, &path).with_context(|| format!("cannot move to {}", path.display()))?;
             }
         }
-        // The time of the last use: what is pruned is what nobody uses. A copied
-        // folder has its original's time, and a read-only cache is fine.
+        // Record the last use for pruning; a copied directory has its source's time. The cache may be
+        // read-only.
         let _ = File::open(&path).and_then(|file| file.set_modified(SystemTime::now()));
         Ok(path)
     }
 
-    /// Removes all but the `keep` last used entries of a kind; for kinds whose entries are large and made often.
+    /// Removes all but the `keep` most recently used entries of a kind.
     pub fn prune(&self, kind: &str, keep: usize) -> Result<()> {
         let _lock = self.lock(kind)?;
         let Ok(folder) = fs::read_dir(self.root.join(kind)) else { return Ok(()) };
@@ -117,7 +112,7 @@ impl Cache {
     }
 }
 
-/// Removes a file or a folder with everything in it; absent is fine.
+/// Removes a file or a directory tree, if it exists.
 pub fn remove(path: &Path) -> Result<()> {
     let result = match fs::symlink_metadata(path) {
         Ok(metadata) if metadata.is_dir() => fs::remove_dir_all(path),
@@ -127,8 +122,7 @@ pub fn remove(path: &Path) -> Result<()> {
     result.with_context(|| format!("cannot remove {}", path.display()))
 }
 
-/// A hash over named inputs, for cache keys: the same inputs in the same order
-/// give the same key, on every machine.
+/// A cache key: a machine-independent hash of named inputs, in order.
 #[derive(Default)]
 pub struct Key(Sha256);
 
@@ -179,7 +173,7 @@ impl Key {
 
     fn piece(&mut self, name: &str, value: &[u8]) {
         for part in [name.as_bytes(), value] {
-            // Lengths first, so that no two lists of pieces run together alike.
+            // Length-prefix each part, so that different lists cannot hash alike.
             self.0.update((part.len() as u64).to_be_bytes());
             self.0.update(part);
         }
@@ -197,7 +191,7 @@ mod tests {
     use anyhow::bail;
 
     #[test]
-    fn content_is_made_once_and_never_half() {
+    fn entries_are_built_once_and_atomically() {
         let folder = tempfile::tempdir().unwrap();
         let cache = Cache::at(folder.path().join("cache")).unwrap();
         let failed = cache.get("kind", "k", |path| {

@@ -1,8 +1,7 @@
-//! Control groups of a lab, version 1 or 2, whichever the machine has.
+//! A lab's cgroups, version 1 or 2. Names are relative to the hierarchy's root.
 //!
-//! In: names relative to a hierarchy's root. Out: groups made, joined, emptied
-//! and removed. Everything a lab starts is in one of its groups (a node's pods
-//! too), so the groups are also the exact list of what a `down` has to end.
+//! Every process that a lab starts, including pods, is in one of its cgroups, so they list exactly what
+//! `down` must kill.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -25,17 +24,17 @@ pub enum Version {
     V2,
 }
 
-/// Looks at the machine.
+/// Detects the machine's cgroup version.
 pub fn detect() -> Result<Version> {
-    let kind = statfs(MOUNT).with_context(|| format!("cannot look at {MOUNT}"))?.filesystem_type();
+    let kind = statfs(MOUNT).with_context(|| format!("cannot read {MOUNT}"))?.filesystem_type();
     if kind == CGROUP2_SUPER_MAGIC {
         return Ok(Version::V2);
     }
     let mut names = Vec::new();
     for entry in fs::read_dir(MOUNT)?.flatten() {
         let name = entry.file_name().to_string_lossy().into_owned();
-        // The unified one beside version 1 has no controllers; combined
-        // hierarchies (cpu,cpuacct) also have links by their single names.
+        // Skip the unified hierarchy, which has no controllers here, and the symlinks to combined ones such
+        // as cpu,cpuacct.
         let is_folder = entry.file_type().is_ok_and(|kind| kind.is_dir());
         if is_folder && name != "unified" && entry.path().join("cgroup.procs").exists() {
             names.push(name);
@@ -56,13 +55,12 @@ fn folders(group: &str) -> Result<Vec<PathBuf>> {
     })
 }
 
-/// Makes a group (and those above it) ready for processes.
+/// Creates a cgroup and its ancestors.
 pub fn make(group: &str) -> Result<()> {
     for folder in folders(group)? {
         let make = || fs::create_dir_all(&folder);
-        make().with_context(|| format!("cannot make the cgroup {}", folder.display()))?;
-        // Version 1: a new cpuset has no processors and takes no process until
-        // it is given some, from the top down.
+        make().with_context(|| format!("cannot create the cgroup {}", folder.display()))?;
+        // In version 1, a new cpuset accepts no process until it has CPUs, assigned from the top down.
         let mut chain: Vec<&Path> =
             folder.ancestors().take_while(|path| path.join("cpuset.cpus").exists()).collect();
         chain.reverse();
@@ -78,7 +76,7 @@ pub fn make(group: &str) -> Result<()> {
     if detect()? == Version::V2 {
         let mut path = PathBuf::from(MOUNT);
         delegate(&path)?;
-        // Controllers reach a group only through every group above it.
+        // Controllers must be enabled in every ancestor.
         let parts: Vec<_> = Path::new(group).components().collect();
         for part in parts.iter().take(parts.len().saturating_sub(1)) {
             path.push(part);
@@ -94,7 +92,7 @@ pub fn delegate(folder: &Path) -> Result<()> {
     let on: Vec<_> = controllers.split_whitespace().map(|name| format!("+{name}")).collect();
     let file = folder.join("cgroup.subtree_control");
     fs::write(&file, on.join(" "))
-        .with_context(|| format!("cannot pass controllers on in {}", file.display()))
+        .with_context(|| format!("cannot delegate controllers in {}", file.display()))
 }
 
 /// Moves the calling process into a group, in every hierarchy.
@@ -137,7 +135,7 @@ pub fn kill_all(group: &str) -> Result<()> {
             return Ok(());
         }
         if begun.elapsed() > Duration::from_secs(20) {
-            bail!("processes of {group} do not end: {pids:?}");
+            bail!("processes of {group} did not exit: {pids:?}");
         }
         for pid in pids {
             let _ = kill(Pid::from_raw(pid), Signal::SIGKILL);
@@ -150,7 +148,7 @@ pub fn kill_all(group: &str) -> Result<()> {
 pub fn remove(group: &str) -> Result<()> {
     let begun = Instant::now();
     for folder in folders(group)? {
-        // Ended processes leave their group a moment after they are gone.
+        // Processes leave their cgroup shortly after they exit.
         while folder.exists() && remove_tree(&folder).is_err() {
             if begun.elapsed() > Duration::from_secs(10) {
                 bail!("cannot remove the cgroup {}", folder.display());

@@ -1,7 +1,4 @@
-//! Everything that helps to understand a lab afterwards, in one folder.
-//!
-//! In: a lab, running or not. Out: logs and states as files. A part that can't
-//! be had is noted and does not stop the rest.
+//! Collects a lab's logs and state into a directory. Whatever is unavailable is noted and skipped.
 
 use std::fs;
 use std::path::Path;
@@ -28,7 +25,7 @@ const KINDS: &[&str] = &[
     "ips",
 ];
 
-/// What is asked on each node.
+/// Commands to run on each node.
 const ON_NODES: &[(&str, &str)] = &[
     ("network", "ip -d link; ip address; ip rule; ip route show table all; ip -6 route show table all"),
     ("firewall", "iptables-save; ip6tables-save; ipset list"),
@@ -36,7 +33,7 @@ const ON_NODES: &[(&str, &str)] = &[
     ("cni", "ls -lR /etc/cni /opt/cni; cat /etc/cni/net.d/* 2>/dev/null"),
 ];
 
-/// What is asked in our pods: label `app`, name of the file, command.
+/// Commands to run in Weir's pods: `app` label, file name, command.
 const IN_PODS: &[(&str, &str, &str)] = &[
     ("ovn-central", "northbound", "ovn-nbctl show; ovn-nbctl list Logical_Switch_Port"),
     ("ovn-central", "southbound", "ovn-sbctl show; ovn-sbctl list Chassis"),
@@ -85,8 +82,7 @@ pub fn collect(lab: &Lab, target: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Copies a folder as far as it can be read (`/var/log/pods` has links to
-/// nowhere once pods are gone).
+/// Copies what is readable; `/var/log/pods` has dangling links once pods are gone.
 fn copy(from: &Path, to: &Path) {
     if let Err(error) = run("cp", [Path::new("-r"), from, to]) {
         say(format!("{}: {error:#}", from.display()));

@@ -1,8 +1,5 @@
-//! The control plane: etcd, kube-apiserver, kube-controller-manager,
-//! kube-scheduler, in a network namespace of their own.
-//!
-//! In: a lab. Out: four running processes, an administrator's kubeconfig, an
-//! audit log of every write (`log/audit.json`, one JSON object a line).
+//! The control plane: etcd, kube-apiserver, kube-controller-manager and kube-scheduler, in their own network
+//! namespace. Every API write is recorded in `log/audit.json`.
 
 use std::fs;
 use std::net::IpAddr;
@@ -19,10 +16,10 @@ use crate::run::command;
 use crate::state::Lab;
 use crate::{api, cgroup};
 
-/// The parts, in the order of their start.
+/// The components, in start order.
 pub const COMPONENTS: [&str; 4] = ["etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler"];
 
-/// Writes are recorded with who, what and when; reads are not recorded.
+/// Logs the metadata of writes only.
 const AUDIT_POLICY: &str = r#"{
   "apiVersion": "audit.k8s.io/v1", "kind": "Policy", "omitStages": ["RequestReceived"],
   "rules": [{"level": "None", "verbs": ["get", "list", "watch"]}, {"level": "Metadata"}]
@@ -69,7 +66,7 @@ pub fn prepare(lab: &Lab) -> Result<()> {
     Ok(())
 }
 
-/// Starts what does not run and waits until the API serves.
+/// Starts any stopped components and waits for the API server.
 pub fn start(lab: &Lab) -> Result<()> {
     prepare(lab)?;
     for group in ["cp", "out", "run"] {
@@ -89,11 +86,11 @@ pub fn start(lab: &Lab) -> Result<()> {
 pub fn wait_ready(lab: &Lab) -> Result<()> {
     wait_for("the API server to be ready", Duration::from_secs(120), || {
         for component in ["etcd", "kube-apiserver"] {
-            // A wrong flag should be reported now and not after two minutes.
+            // Report a bad flag now instead of after the timeout.
             if !running(lab, component) {
                 start_component(lab, component)?;
                 let log = last_lines(lab, component);
-                return Ok(Look::NotYet(format!("{component} had ended and was started again: {log}")));
+                return Ok(Look::NotYet(format!("{component} had exited and was restarted: {log}")));
             }
         }
         let answer = api::get_text(lab, "/readyz")?;
@@ -123,10 +120,10 @@ pub fn start_component(lab: &Lab, component: &str) -> Result<()> {
     launch(lab, component, "cp", "cp", &mut start)
 }
 
-/// Ends a component (its data stays).
+/// Stops a component, keeping its data.
 pub fn stop_component(lab: &Lab, component: &str) -> Result<()> {
     if !COMPONENTS.contains(&component) {
-        bail!("no component {component}: they are {}", COMPONENTS.join(", "));
+        bail!("unknown component {component}; expected one of {}", COMPONENTS.join(", "));
     }
     if let Some(process) = record(lab, component) {
         process.end(Duration::from_secs(10));
@@ -222,6 +219,6 @@ fn arguments(lab: &Lab, component: &str) -> Result<Vec<String>> {
             "--bind-address=127.0.0.1".into(),
             "--leader-elect=false".into(),
         ],
-        _ => bail!("no component {component}: they are {}", COMPONENTS.join(", ")),
+        _ => bail!("unknown component {component}; expected one of {}", COMPONENTS.join(", ")),
     })
 }

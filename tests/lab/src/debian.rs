@@ -1,11 +1,8 @@
-//! Debian trixie, made here: the base image that `deploy/Dockerfile` starts
-//! from, and a *tools root* with OVS and OVN that integration tests run
-//! programs from.
+//! Builds Debian trixie roots in the cache: the base image of `deploy/Dockerfile`, and a tools root with OVS
+//! and OVN for integration tests.
 //!
-//! In: Debian's packages. Out: a tarball and a folder in the cache. Both hold
-//! newer programs than the machine's own Debian 12 has, hence the tools root:
-//! its programs are started through its own dynamic loader (see
-//! [`ovs_root`]), so nothing is installed on the machine.
+//! Programs in the tools root run through its own dynamic loader (see [`ovs_root`]), so nothing newer than
+//! Debian 12 is installed on the machine.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -19,14 +16,14 @@ use crate::run::{check, command};
 /// The release of images and tools root.
 pub const SUITE: &str = "trixie";
 
-/// Raised when the way of making these changes, so that caches refresh.
+/// Increment this when the build steps change, to invalidate the cache.
 const RECIPE: &str = "1";
 
 /// The minimal root file system as a tarball: content of `debian:trixie-slim`.
 pub fn base_tarball(cache: &Cache) -> Result<PathBuf> {
     cache.get("debian-base", &format!("{SUITE}-{RECIPE}.tar"), |draft| {
         step(&format!("make the Debian {SUITE} base image (about a minute, once per machine)"), || {
-            // mmdebstrap tells the format from the name's end.
+            // mmdebstrap infers the format from the extension.
             let draft_tar = draft.with_extension("tar");
             bootstrap(&[], &draft_tar)?;
             Ok(std::fs::rename(draft_tar, draft)?)

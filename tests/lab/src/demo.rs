@@ -1,9 +1,5 @@
-//! From nothing to a cluster with Weir: what `make lab` and the end-to-end
-//! tests begin with.
-//!
-//! In: a name, a size, a family. Out: a lab with Weir installed. Work that does
-//! not depend on each other runs at once: the programs and images are made
-//! while the control plane starts.
+//! Creates a cluster with Weir from scratch, for `make lab` and the end-to-end tests. Independent steps run
+//! concurrently.
 
 use anyhow::{Context, Result};
 
@@ -16,12 +12,11 @@ use crate::progress::at_once;
 use crate::state::Lab;
 use crate::{debian, install, life, packages, programs, seed};
 
-/// Everything that labs and integration tests need from outside this source
-/// tree: installed, built or fetched, once per machine.
+/// Installs or builds the external tools that labs and integration tests need.
 pub fn tools(cache: &Cache) -> Result<Programs> {
     packages::ensure()?;
     let mut built = None;
-    // Compiling needs the processors, Debian's packages the network.
+    // Compiling is CPU-bound and installing packages is network-bound.
     at_once::<()>(vec![
         Box::new(|| {
             built = Some(programs::ensure(cache)?);
@@ -41,7 +36,7 @@ pub fn prepare(name: &str, nodes: u8, family: Family, binaries: Binaries, option
     let cache = Cache::open()?;
     let programs = tools(&cache)?;
     if binaries == Binaries::Build {
-        // Before the cluster starts: a compiler leaves no time for anything else.
+        // Build first, since the compiler would starve a starting cluster.
         images::build_binaries()?;
     }
     let enough = match Lab::open(name)? {
@@ -63,8 +58,7 @@ pub fn prepare(name: &str, nodes: u8, family: Family, binaries: Binaries, option
     let lab = Lab::existing(name)?;
     wanted.context("no images")?.save(&lab)?;
     life::up(name, nodes, family, &programs, &cache)?;
-    // Workloads come after their images: a kubelet that looks for one too early
-    // tries to pull it and then waits ten seconds.
+    // Import images first: a kubelet that misses one tries to pull it and then backs off for ten seconds.
     at_once::<()>(vec![
         Box::new(|| images::import(&lab)),
         Box::new(|| install::apply_definitions(&lab, options)),

@@ -1,9 +1,8 @@
-//! A command of this machine under Debian's kernel, in QEMU: for what the machine's own kernel may lack (the datapath
-//! of Open vSwitch, tunnels, VLAN links, bonds, netem, policing).
+//! Runs a command under Debian's kernel in QEMU, for features that the machine's kernel may lack: the OVS
+//! datapath, tunnels, VLAN links, bonds, netem and policing.
 //!
-//! In: a Debian release and a command. Out: the command's output and status. The guest sees the machine's files, keeps
-//! its changes in memory, and has no network device. The processor is emulated, so that it runs anywhere; times
-//! measured there say nothing.
+//! The guest sees the machine's files, keeps its changes in memory and has no network device. Its CPU is
+//! emulated, so it runs anywhere but its timings are meaningless.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -17,21 +16,20 @@ use crate::packages;
 use crate::progress::step;
 use crate::run::{capture, check, command};
 
-/// Raised when the way of making a kernel's folder changes, so that caches refresh.
+/// Increment this when the build steps change, to invalidate the cache.
 const RECIPE: &str = "1";
 const QEMU: &str = "qemu-system-x86_64";
-/// What it takes to mount the machine's root.
+/// The modules needed to mount the machine's root.
 const ROOT_MODULES: [&str; 4] = ["virtio_pci", "9pnet_virtio", "9p", "overlay"];
-/// Beginnings of the names of variables that the command gets.
+/// Prefixes of the environment variables passed to the command.
 const VARIABLES: [&str; 5] = ["PATH", "HOME", "WEIR_", "CARGO", "RUST"];
-/// A panic ends the guest. The rest saves time that emulation multiplies.
+/// A panic stops the guest. The other arguments shorten the emulated boot.
 const KERNEL_ARGUMENTS: &str = "console=ttyS0 quiet panic=-1 mitigations=off init_on_alloc=0 cryptomgr.notests tsc=reliable no_timer_check";
 
-/// Runs a command in a new guest, in the current folder; its exit status.
-///
-/// Errors: the guest did not start, or ended before the command did; with what its console showed.
+/// Runs a command in a new guest, in the current directory, and returns its exit status. Fails with the
+/// console output if the guest stops first.
 pub fn run(cache: &Cache, suite: &str, words: &[String]) -> Result<u8> {
-    ensure!(cfg!(target_arch = "x86_64"), "the guest runs this machine's programs, and is an x86-64");
+    ensure!(cfg!(target_arch = "x86_64"), "the guest requires an x86-64 machine");
     packages::ensure_programs(&[(QEMU, "qemu-system-x86"), ("depmod", "kmod")])?;
     let kernel = kernel(cache, suite)?;
     let job = tempfile::tempdir()?;
@@ -54,7 +52,7 @@ pub fn run(cache: &Cache, suite: &str, words: &[String]) -> Result<u8> {
         let options = format!("mount_tag={tag},readonly={readonly},security_model=none,multidevs=remap");
         qemu.arg("-virtfs").arg(format!("local,path={path},{options}"));
     }
-    // QEMU makes its output non-blocking, which would hold for all who share ours.
+    // Use a pipe: QEMU makes its output non-blocking, which would affect everything that shares it.
     let mut guest = qemu.stdin(Stdio::null()).stdout(Stdio::piped()).spawn().context("cannot run QEMU")?;
     let mut output = guest.stdout.take().context("no pipe from QEMU")?;
     if std::io::copy(&mut output, &mut std::io::stdout()).is_err() {
@@ -113,7 +111,7 @@ fn module_files(listing: &str) -> Vec<&Path> {
     files
 }
 
-/// Packs the initial file system into `folder`: two archives in a row, which the kernel takes as one.
+/// Packs the initramfs into `folder` as two concatenated archives.
 fn initramfs(kernel: &Path, folder: &Path) -> Result<PathBuf> {
     fs::write(folder.join("init"), include_str!("../guest-init.sh"))?;
     fs::set_permissions(folder.join("init"), fs::Permissions::from_mode(0o755))?;
@@ -138,7 +136,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_job_gets_its_words_as_they_are_and_only_our_variables() {
+    fn jobs_get_quoted_arguments_and_selected_variables() {
         let variables = [("WEIR_A", "it's $HOME"), ("OTHER", "x")].map(|(a, b)| (a.to_owned(), b.to_owned()));
         let words = ["sh", "-c", r#"echo "$PWD|$WEIR_A|$OTHER|$0""#, "two 'words'"].map(str::to_owned);
         let script = script(Path::new("/usr"), variables.into_iter(), &words);

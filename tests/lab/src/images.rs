@@ -1,7 +1,4 @@
-//! Images: made here, imported into each node's containerd. Nothing is pulled.
-//!
-//! In: programs, Debian packages, the source tree. Out: archives in the cache
-//! (keyed by content), imported once per node.
+//! Builds container images into the cache and imports them into each node's containerd. Nothing is pulled.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -33,7 +30,7 @@ pub fn coredns_name() -> String {
     format!("registry.k8s.io/coredns/coredns:v{COREDNS_VERSION}")
 }
 
-/// Raised when the way of making the small images changes.
+/// Increment this when the small images change, to invalidate the cache.
 const RECIPE: &str = "1";
 
 /// Archives of pause, busybox and CoreDNS.
@@ -72,8 +69,7 @@ pub fn base_archives(cache: &Cache, programs: &Programs) -> Result<Vec<PathBuf>>
     Ok(vec![pause, busybox, coredns])
 }
 
-/// A root file system of Debian's busybox (the dynamic one: the static one
-/// can't look names up), its libraries and a link per applet.
+/// A root file system with Debian's dynamically linked busybox; the static one cannot resolve names.
 pub(crate) fn busybox_root(root: &Path, busybox: &Path) -> Result<()> {
     for folder in ["bin", "etc", "tmp", "root", "proc", "sys", "dev", "var/run", "var/tmp", "usr", "www"] {
         fs::create_dir_all(root.join(folder))?;
@@ -105,7 +101,7 @@ pub(crate) fn copy_program(root: &Path, program: &Path, name: &str) -> Result<()
     let libraries = capture(command("ldd", [""; 0]).arg(program))?;
     for library in libraries.split_whitespace().filter(|word| word.starts_with('/')) {
         let target = root.join(library.trim_start_matches('/'));
-        fs::create_dir_all(target.parent().context("a library in no folder")?)?;
+        fs::create_dir_all(target.parent().context("a library path has no parent directory")?)?;
         fs::copy(library, target)?;
     }
     Ok(())
@@ -116,21 +112,19 @@ pub(crate) fn copy_program(root: &Path, program: &Path, name: &str) -> Result<()
 pub enum Binaries {
     /// Built now, in release mode.
     Build,
-    /// Taken as they are in the target folder.
+    /// Already in the target directory.
     AsTheyAre,
 }
 
 /// Crates whose programs the image holds, besides the CNI executable.
 const CRATES: &[&str] = &["controller", "daemon", "cli"];
-/// The CNI executable runs on the node's own system, whatever its libc, and is
-/// started for every pod: it is linked statically.
+/// The CNI executable is linked statically, because it runs on the node with whatever libc that has.
 const SHIM: &[&str] = &["rustc", "--quiet", "-p", "cni", "--bin", "kube-ovn"];
 const STATIC: &[&str] = &["--", "-C", "target-feature=+crt-static", "-C", "relocation-model=static"];
 /// Those programs, by the names that `deploy/README.md` asks for.
 pub(crate) const BINARIES: &[&str] = &["kube-ovn-controller", "kube-ovn-daemon", "kube-ovn", "weir"];
 
-/// Which build of Weir's programs goes into the image: `release`, or what
-/// `WEIR_LAB_PROFILE` says (`dev`: quicker to build for those who work on it).
+/// The cargo profile for the image: `WEIR_LAB_PROFILE`, or `release`.
 fn profile() -> String {
     std::env::var("WEIR_LAB_PROFILE").ok().filter(|name| !name.is_empty()).unwrap_or_else(|| "release".into())
 }
@@ -199,15 +193,15 @@ pub fn weir_archive(cache: &Cache, programs: &Programs, binaries: Binaries) -> R
             let mut bud = buildah.command(["bud", "--layers", "--isolation", "chroot", "--network", "host"]);
             bud.args(["--pull-never", "--tag", WEIR, "--file"]).arg(&dockerfile).arg(context.path());
             check(&mut bud)?;
-            // Not compressed: it travels from one disk to the same disk.
+            // Uncompressed, since it never leaves the disk.
             let target = format!("docker-archive:{}:{WEIR}", draft.display());
             check(&mut buildah.command(["push", WEIR, &target]))?;
-            // Layers of earlier programs; those in use stay as the cache of the next build.
+            // Prune the layers of earlier builds; those in use stay cached.
             let _ = buildah.command(["rmi", "--prune"]).output();
             Ok(())
         })
     })?;
-    // One per clone that is worked on; each is some 400 MB.
+    // Keep a few, for other clones; each is about 400 MB.
     cache.prune("image-weir", 3)?;
     Ok(archive)
 }
@@ -216,7 +210,7 @@ pub fn weir_archive(cache: &Cache, programs: &Programs, binaries: Binaries) -> R
 struct Buildah {
     global: Vec<String>,
     policy: PathBuf,
-    /// Two builds would fight over tags.
+    /// Concurrent builds would overwrite each other's tags.
     _lock: crate::cache::CacheLock,
 }
 
@@ -272,12 +266,12 @@ impl Buildah {
     }
 }
 
-/// The images that every node of a lab is to have.
+/// The images that every node of a lab needs.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Wanted {
     /// Their archives.
     pub archives: Vec<PathBuf>,
-    /// A ready store with them, which new nodes begin with.
+    /// A prebuilt containerd store with these images, for new nodes.
     pub seed: Option<PathBuf>,
 }
 
@@ -286,13 +280,13 @@ impl Wanted {
         lab.path("images.json")
     }
 
-    /// What was wanted last.
+    /// The lab's saved image list.
     pub fn of(lab: &Lab) -> Result<Self> {
         let file = Self::file(lab);
         if file.exists() { read_json(&file) } else { Ok(Self::default()) }
     }
 
-    /// Remembers it for nodes that are added later.
+    /// Saves the list for nodes that are added later.
     pub fn save(&self, lab: &Lab) -> Result<()> {
         write_json(&Self::file(lab), self)
     }
@@ -302,10 +296,10 @@ fn record(lab: &Lab, node: &Node) -> PathBuf {
     lab.node_dir(node).join("images.json")
 }
 
-/// Gives a new node, before its first boot, the store that was made ready.
+/// Copies the prebuilt store into a node before its first boot.
 pub fn plant(lab: &Lab, node: &Node) -> Result<()> {
     let wanted = Wanted::of(lab)?;
-    // It may have been pruned from the cache since; then there is the import.
+    // If it was pruned from the cache, the images are imported instead.
     let Some(seed) = wanted.seed.filter(|seed| seed.exists()) else { return Ok(()) };
     seed::clone(&seed, &lab.node_dir(node).join("fs/var/lib/containerd"))?;
     write_json(&record(lab, node), &wanted.archives)
@@ -343,7 +337,7 @@ pub fn import_into(lab: &Lab, node: &Node, archives: &[PathBuf]) -> Result<()> {
     })
 }
 
-/// A hash of the programs: tells whether what runs is what was built.
+/// A hash of the programs, to detect whether the running ones are current.
 pub fn programs_key() -> Result<String> {
     let mut key = Key::default();
     for name in BINARIES {

@@ -1,7 +1,4 @@
-//! Weir on a lab, the way a user installs it: a node label, the manifests that
-//! `weir manifests` prints, and (the lab's own) CoreDNS.
-//!
-//! In: a lab whose nodes have the images. Out: Ready nodes and a Ready CoreDNS.
+//! Installs Weir on a lab as a user would, with a node label and `weir manifests`, and adds CoreDNS.
 
 use std::fs;
 use std::path::PathBuf;
@@ -16,8 +13,7 @@ use crate::run::{capture, command};
 use crate::state::{Lab, read_json, write_json};
 use crate::{api, cache, images, life, source_folder};
 
-/// Our own workloads, kind and name: two of OVN and OVS, then the two that run
-/// Weir's programs.
+/// Weir's workloads by kind and name: OVN and OVS first, then the controller and the daemon.
 pub const WORKLOADS: [(&str, &str); 4] = [
     ("deployment", "ovn-central"),
     ("daemonset", "ovs-ovn"),
@@ -41,7 +37,7 @@ pub fn manifests(lab: &Lab, options: &Options) -> Result<String> {
     let db = plan.primary(Net::Management, master.host()).to_string();
     let mut weir = command(&images::program_folder().join("weir").to_string_lossy(), ["manifests"]);
     weir.args(["--image", images::WEIR, "--ovn-db-ips", &db, "--api-server", &api_server]);
-    // The kernel here has no openvswitch, and eth0 must stay the kubelet's.
+    // The kernel may lack openvswitch, and the kubelet needs eth0.
     weir.args(["--datapath", "netdev", "--iface", "eth1"]);
     weir.args(["--pod-cidr", &plan.family.join(POD_CIDR.0, POD_CIDR.1)]);
     weir.args(["--join-cidr", &plan.family.join(JOIN_CIDR.0, JOIN_CIDR.1)]);
@@ -50,8 +46,7 @@ pub fn manifests(lab: &Lab, options: &Options) -> Result<String> {
     capture(&mut weir).context("cannot render the manifests")
 }
 
-/// Applies what starts no pods: the custom resource definitions, and CoreDNS,
-/// whose image is there from the start.
+/// Applies what does not need Weir's image: the CRDs and CoreDNS.
 pub fn apply_definitions(lab: &Lab, options: &Options) -> Result<()> {
     let mut options = options.clone();
     options.extra.extend(["--part".to_owned(), "crds".to_owned()]);
@@ -69,7 +64,7 @@ pub fn install(lab: &Lab, options: &Options) -> Result<()> {
     wait_ready(lab)
 }
 
-/// The part of [`install`] that waits for nothing.
+/// Like [`install`], without waiting.
 pub fn apply(lab: &Lab, options: &Options) -> Result<()> {
     install_plugin(lab)?;
     let weir = manifests(lab, options)?;
@@ -87,14 +82,14 @@ pub fn apply(lab: &Lab, options: &Options) -> Result<()> {
 /// plugin `ko` (`lab kubectl ko nbctl show`).
 pub(crate) fn install_plugin(lab: &Lab) -> Result<()> {
     let target = lab.path("bin/kubectl-ko");
-    // A running program can't be written to, but removed.
+    // A running executable cannot be overwritten, but can be removed.
     cache::remove(&target)?;
     let weir = images::program_folder().join("weir");
     fs::copy(&weir, &target).with_context(|| format!("cannot copy {}", weir.display()))?;
     Ok(())
 }
 
-/// What runs: hashes of Weir's programs and of its whole image.
+/// Hashes of the installed programs and image.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Installed {
     programs: String,
@@ -111,14 +106,14 @@ impl Installed {
     }
 }
 
-/// Remembers that the programs as they are now run, in the images as they were (see [`crate::swap`]).
+/// Records the current programs as installed, without changing the image hash (see [`crate::swap`]).
 pub(crate) fn note_programs(lab: &Lab) -> Result<()> {
     write_json(&Installed::file(lab), &Installed::now(lab)?)
 }
 
-/// After new images under an old name: pods that run an older one are replaced.
+/// Replaces pods that run an older image of the same name.
 fn refresh(lab: &Lab) -> Result<()> {
-    // Absent before the first installation is complete: nothing runs that is old.
+    // On the first installation there is nothing to replace.
     if !Installed::file(lab).exists() {
         return Ok(());
     }
@@ -126,7 +121,7 @@ fn refresh(lab: &Lab) -> Result<()> {
     if before == now {
         return Ok(());
     }
-    // New programs are ours to restart; only a new base concerns the switch.
+    // Restart OVS and OVN only if more than Weir's programs changed.
     let concerned: &[_] = if before.programs == now.programs { &WORKLOADS } else { &WORKLOADS[2..] };
     let names: Vec<_> = concerned.iter().map(|(kind, name)| format!("{kind}/{name}")).collect();
     say(format!("the image is new: restarting {}", names.join(" ")));
@@ -144,7 +139,7 @@ fn coredns(lab: &Lab) -> Result<String> {
     Ok(text.replace("@DNS_ADDRESSES@", &quoted.join(", ")).replace("@DNS_ADDRESS@", &first))
 }
 
-/// Waits until our workloads are rolled out, nodes are Ready and names resolve.
+/// Waits until Weir is rolled out, nodes are Ready and DNS works.
 pub fn wait_ready(lab: &Lab) -> Result<()> {
     quiet_step("Weir's pods ready", || {
         WORKLOADS.iter().try_for_each(|(kind, name)| wait_rollout(lab, kind, name))
@@ -164,7 +159,7 @@ pub fn wait_rollout(lab: &Lab, kind: &str, name: &str) -> Result<()> {
         let (wanted, updated, ready) = if kind == "daemonset" {
             let status = ["desiredNumberScheduled", "updatedNumberScheduled", "numberReady"];
             let [wanted, updated, ready] = status.map(|field| number(&format!("/status/{field}")));
-            // Before any node is seen it wants none.
+            // A DaemonSet wants no pods until it has seen a node.
             (wanted.max(1), updated, ready)
         } else {
             (number("/spec/replicas"), number("/status/updatedReplicas"), number("/status/readyReplicas"))

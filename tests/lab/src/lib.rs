@@ -1,23 +1,10 @@
-//! Real Kubernetes clusters on one machine, with Weir as their network.
+//! Real Kubernetes clusters on one machine, with Weir as their network. See `tests/lab/README.md`.
 //!
-//! No container engine and no virtual machine: etcd and the Kubernetes programs
-//! are built from Go modules, a *node* is a set of namespaces with a containerd
-//! and a kubelet of its own, veth pairs and bridges are the wires. Several labs
-//! run side by side. The binary `lab` is the command line over this library;
-//! tests use the library itself.
+//! etcd and Kubernetes are built from Go modules. A node is a set of namespaces with its own containerd and
+//! kubelet, connected by veth pairs and bridges. Several labs can run side by side.
 //!
-//! ```text
-//! packages ─▶ programs, debian ─▶ images      what a lab is made of (cache)
-//! plan ─▶ state ─▶ netns, vlan, cgroup, process   what the kernel holds of it
-//!           │
-//!           └─▶ control, node(+node_init), outside ─▶ life      the cluster
-//!                                                      │
-//!                                     install ─▶ checks, conformance, collect
-//! guest                                      a command under another kernel
-//! ```
-//!
-//! The library starts programs and reads files; it keeps nothing in memory
-//! between calls, so every command works on what an earlier one left.
+//! The `lab` binary is the command line for this library, which tests use directly. All state is on disk, so
+//! each command continues from what the last one left.
 
 mod access_switch;
 pub mod api;

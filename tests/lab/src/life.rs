@@ -1,8 +1,5 @@
-//! A lab as a whole: up, down, what runs.
-//!
-//! In: a name, a number of nodes, a family. Out: a cluster whose nodes have
-//! registered (they become Ready only with a network plugin), or nothing left
-//! of it.
+//! Starts, stops and inspects a whole lab. Its nodes register, but become Ready only once a network plugin is
+//! installed.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -18,8 +15,7 @@ use crate::progress::{Look, quiet_step, say, wait_for};
 use crate::state::{self, Lab, Node, lock};
 use crate::{access_switch, api, cache, cgroup, control, machine, netns, node, outside};
 
-/// Makes a lab, or brings a lab that is up to the wished number of nodes. What
-/// a crash left behind of a lab of this name is removed first.
+/// Creates a lab or resizes a running one. The remains of a crashed lab of that name are removed first.
 pub fn up(name: &str, nodes: u8, family: Family, programs: &Programs, cache: &Cache) -> Result<Lab> {
     let _lock = lock(name)?;
     let lab = match Lab::open(name)? {
@@ -54,8 +50,7 @@ pub fn up(name: &str, nodes: u8, family: Family, programs: &Programs, cache: &Ca
     Ok(lab)
 }
 
-/// A lab is up when its networks are complete and anything of it runs: what
-/// has ended is then started again. Otherwise there is nothing worth keeping.
+/// A lab counts as up if its networks are complete and any of its processes runs.
 pub fn is_up(lab: &Lab) -> Result<bool> {
     if !networks_built(lab).exists() || !netns::path(&lab.plan.netns("net")).exists() {
         return Ok(false);
@@ -114,16 +109,15 @@ pub fn down(name: &str) -> Result<()> {
 
 fn remove(name: &str) -> Result<()> {
     let Some(lab) = Lab::open(name)? else {
-        // Made by a run that ended before it had an index: files only.
+        // A run that died before claiming an index left only files.
         return cache::remove(&state::base_folder().join(name));
     };
     quiet_step(&format!("lab {name} down"), || {
-        // All processes of a lab are in its groups, pods and mounts included;
-        // their namespaces and mounts go with them.
+        // Killing the cgroups ends every process, and with them their namespaces and mounts.
         let root = lab.plan.cgroup_root();
         cgroup::kill_all(&root)?;
         cgroup::remove(&root)?;
-        // Records of the same processes: only of use if a group was lost.
+        // Fall back on the process records, in case a cgroup was lost.
         for entry in std::fs::read_dir(lab.path("run"))?.flatten() {
             if let Some(process) = Process::read(&entry.path()) {
                 process.end(Duration::from_secs(5));
@@ -168,8 +162,7 @@ fn join<T: ToString>(values: &[T]) -> String {
     values.iter().map(T::to_string).collect::<Vec<_>>().join(" ")
 }
 
-/// The pods of all namespaces that are not right, with the reason; empty when
-/// every pod runs (or has completed) and its containers are ready.
+/// The pods that are neither ready nor completed, each with the reason.
 pub fn unwell_pods(lab: &Lab) -> Result<Vec<String>> {
     let pods = api::list(lab, "/api/v1/pods")?;
     Ok(pods.iter().filter_map(unwell).collect())

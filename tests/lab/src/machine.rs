@@ -1,7 +1,4 @@
-//! The few settings that belong to the whole machine and that labs need other
-//! than they are: changed with the first lab, put back after the last.
-//!
-//! In: `/proc/sys`. Out: the same, with the old values kept in a file.
+//! Raises machine-wide sysctls for the first lab, and restores them after the last.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -12,9 +9,8 @@ use anyhow::{Context, Result};
 use crate::state::{read_json, write_json};
 use crate::{cache, netns};
 
-/// Settings and the least value that labs need: each kubelet, containerd and
-/// watching pod takes inotify instances, and neighbour tables are shared by all
-/// namespaces.
+/// Minimum values. Each kubelet, containerd and watching pod uses inotify instances, and neighbour tables are
+/// shared by all namespaces.
 const SETTINGS: &[(&str, u64)] = &[
     ("fs/inotify/max_user_instances", 8192),
     ("fs/inotify/max_user_watches", 524_288),
@@ -22,8 +18,7 @@ const SETTINGS: &[(&str, u64)] = &[
     ("net/ipv6/neigh/default/gc_thresh3", 8192),
 ];
 
-/// One for the machine, whatever state folders labs use; like the settings, it
-/// is gone after a reboot.
+/// One file per machine. Like the settings, it does not survive a reboot.
 fn saved_file() -> PathBuf {
     PathBuf::from("/run/weir-lab-machine.json")
 }
@@ -32,7 +27,7 @@ fn setting(name: &str) -> PathBuf {
     Path::new("/proc/sys").join(name)
 }
 
-/// Raises what is too low. What it was is remembered once, by the first lab.
+/// Raises settings that are too low. The first lab saves the old values.
 pub fn prepare() -> Result<()> {
     let mut saved: BTreeMap<String, u64> =
         if saved_file().exists() { read_json(&saved_file())? } else { BTreeMap::new() };
@@ -48,7 +43,7 @@ pub fn prepare() -> Result<()> {
     Ok(())
 }
 
-/// Puts everything back, if no lab is left on the machine.
+/// Restores the settings if no lab is left.
 pub fn restore() -> Result<()> {
     if !saved_file().exists() || netns::any_lab() {
         return Ok(());

@@ -1,7 +1,4 @@
-//! `lab`: real Kubernetes clusters on one machine, from the command line.
-//!
-//! In: arguments. Out: progress on standard error, results on standard output,
-//! exit status 0 only if all went well. Everything it does is in the library.
+//! The `lab` command line. Progress goes to standard error and results to standard output.
 
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
@@ -24,7 +21,7 @@ use lab::{
 #[derive(Parser)]
 #[command(name = "lab", about = "Real Kubernetes clusters on one machine, with Weir as their network")]
 struct Arguments {
-    /// Which lab: several can run side by side
+    /// The lab's name; several can run side by side
     #[arg(long, global = true, env = "WEIR_LAB", default_value = DEFAULT_NAME)]
     name: String,
     #[command(subcommand)]
@@ -54,14 +51,14 @@ enum Action {
     },
     /// Build all images and import them into the nodes
     Images {
-        /// Take Weir's programs as they are in the target folder
+        /// Use the programs already in the target directory
         #[arg(long)]
         no_build: bool,
         /// Only pause, busybox and CoreDNS
         #[arg(long)]
         base: bool,
     },
-    /// Start a cluster (or bring one to the wished number of nodes)
+    /// Start a cluster, or change its number of nodes
     Up {
         /// How many nodes
         #[arg(long, default_value_t = 2)]
@@ -70,11 +67,11 @@ enum Action {
         #[arg(long, default_value = "dual")]
         family: Family,
     },
-    /// Stop a cluster and remove everything of it, crashed or not
+    /// Stop a cluster and remove its state, even after a crash
     Down,
     /// Show what runs
     Status,
-    /// Add, remove, stop, start, reboot, cut off or heal a node
+    /// Add, delete, stop, start, reboot, disconnect or reconnect a node
     #[command(subcommand)]
     Node(NodeAction),
     /// Run a command inside a node
@@ -98,15 +95,15 @@ enum Action {
         #[arg(last = true)]
         extra: Vec<String>,
     },
-    /// Put newly built programs into a running lab and restart what runs them, without a new image
+    /// Replace Weir's programs in a running lab and restart them, without building an image
     Swap {
-        /// Take Weir's programs as they are in the target folder
+        /// Use the programs already in the target directory
         #[arg(long)]
         no_build: bool,
     },
-    /// Check what a first look should find, and print the table
+    /// Run the smoke test and print the results
     Show,
-    /// All of it: up, images, install, show
+    /// Run up, images, install and show
     Demo {
         /// How many nodes
         #[arg(long, default_value_t = 2)]
@@ -114,7 +111,7 @@ enum Action {
         /// ipv4, ipv6 or dual
         #[arg(long, default_value = "dual")]
         family: Family,
-        /// Take Weir's programs as they are in the target folder
+        /// Use the programs already in the target directory
         #[arg(long)]
         no_build: bool,
     },
@@ -130,14 +127,14 @@ enum Action {
         #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u8).range(1..))]
         procs: u8,
     },
-    /// Write logs and states of everything into a folder
+    /// Collect logs and state into a directory
     Collect {
         /// The folder
         folder: PathBuf,
     },
     /// List the processes of a lab, by host
     Ps,
-    /// Stop, start or restart a part of the control plane
+    /// Stop, start or restart a control plane component
     Control {
         /// stop, start or restart
         action: ControlAction,
@@ -195,7 +192,7 @@ enum NodeAction {
         #[arg(long)]
         net: Option<u8>,
     },
-    /// End a cut
+    /// Reconnect a node after `cut`
     Heal {
         node: String,
         /// Only eth0 (management), eth1 (tunnels) or eth2 (physical)
@@ -310,7 +307,7 @@ fn show(lab: &Lab) -> Result<ExitCode> {
     println!("{}", checks::table(&outcomes));
     let good = outcomes.iter().all(|outcome| outcome.good);
     if good {
-        println!("look around: export KUBECONFIG={}", lab.kubeconfig().display());
+        println!("to use the cluster: export KUBECONFIG={}", lab.kubeconfig().display());
     }
     Ok(if good { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
@@ -364,7 +361,7 @@ fn act_on_node(name: &str, action: NodeAction) -> Result<()> {
     }
 }
 
-/// Becomes a command inside a node or one of the other hosts.
+/// Execs a command inside a node or another host.
 fn exec(lab: &Lab, host: &str, command: &[String]) -> Result<()> {
     let netns = match host {
         "outside" => Some("out"),

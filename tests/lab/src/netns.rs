@@ -1,8 +1,7 @@
-//! A lab's networks: namespaces, bridges, veth pairs, built with `ip`.
+//! Builds a lab's namespaces, bridges and veth pairs with `ip`.
 //!
-//! In: the plan. Out: links and addresses. The bridges of a lab live in a
-//! namespace of their own (`net`), so the machine's namespace gets exactly one
-//! link: its way to the API server.
+//! The bridges are in their own namespace, `net`. The machine's namespace gets only one link, to reach the
+//! API server.
 //!
 //! ```text
 //!  machine ──weirlabI── br0 ──┬── cp   eth0      br1 ──┬── out  eth1
@@ -37,8 +36,8 @@ pub fn enter(name: &str) -> Result<()> {
     setns(file, CloneFlags::CLONE_NEWNET).with_context(|| format!("cannot enter {}", path.display()))
 }
 
-/// Claims a lab index: creating its switch namespace either succeeds or says
-/// that another lab has it, whatever state folder that one uses.
+/// Claims a lab index by creating its `net` namespace, which fails if another lab has it, whatever its state
+/// directory.
 pub fn claim(plan: &Plan) -> bool {
     !path(&plan.netns("net")).exists() && succeeds("ip", ["netns", "add", &plan.netns("net")])
 }
@@ -53,7 +52,7 @@ pub(crate) fn batch(netns: Option<&str>, lines: &[String]) -> Result<()> {
     let input = lines.join("\n") + "\n";
     capture_with_input(&mut ip, input.as_bytes())
         .map(drop)
-        .with_context(|| format!("ip said no to:\n{input}"))
+        .with_context(|| format!("ip printed no to:\n{input}"))
 }
 
 /// Builds the switches, the machine's link, and the namespaces of the control
@@ -62,8 +61,7 @@ pub fn build(plan: &Plan) -> Result<()> {
     let switches = plan.netns("net");
     let mut lines = vec!["link set lo up".to_owned()];
     for net in Net::ALL {
-        // Nobody else is on these bridges: no spanning tree, no snooping, and
-        // forwarding at once.
+        // No spanning tree, snooping or forwarding delay is needed here.
         let bridge = format!("br{}", net.number());
         lines.push(format!("link add {bridge} type bridge forward_delay 0 mcast_snooping 0"));
         lines.push(format!("link set {bridge} up"));
@@ -108,8 +106,8 @@ pub(crate) fn port(member: &str, net: Net) -> String {
     format!("{member}-{}", net.number())
 }
 
-/// Gives a namespace its NICs and addresses. The outside host is everyone's
-/// default gateway: packets to nowhere end there and not on a real network.
+/// Gives a namespace its NICs and addresses. The default gateway is the outside host, so that no packet
+/// reaches a real network.
 fn attach(plan: &Plan, what: &str, member: &str, host: u8, nets: &[Net]) -> Result<()> {
     let (switches, netns) = (plan.netns("net"), plan.netns(what));
     let mut outer = Vec::new();
@@ -144,13 +142,13 @@ pub(crate) fn disable_tx_checksum(netns: &str, nic: &str) -> Result<()> {
     run("ip", ["netns", "exec", netns, "ethtool", "-K", nic, "tx", "off"])
 }
 
-/// IPv6 addresses are usable at once: they are unique by construction.
+/// Skips duplicate address detection, since the addresses are unique by construction.
 pub(crate) fn nodad(prefix: &str) -> &'static str {
     if prefix.contains(':') { " nodad" } else { "" }
 }
 
-/// Takes a member (`n3`, `cp`, `out`) off the given networks: its port leaves
-/// the bridge, its link stays up. Nobody is told: packets just vanish.
+/// Disconnects a member (`n3`, `cp`, `out`) from the given networks. Its link stays up, so packets are
+/// dropped silently.
 pub fn cut(plan: &Plan, member: &str, nets: &[Net]) -> Result<()> {
     for &net in nets {
         run("ip", ["-n", &plan.netns("net"), "link", "set", &port(member, net), "nomaster"])?;
@@ -204,7 +202,7 @@ pub fn destroy(plan: &Plan) -> Result<()> {
     let names = std::fs::read_dir(FOLDER).into_iter().flatten().flatten();
     let mut names: Vec<_> = names.filter_map(|entry| entry.file_name().into_string().ok()).collect();
     names.retain(|name| name.starts_with(&prefix));
-    // The switches last: their namespace is the claim on the index.
+    // Remove `net` last, since it is the claim on the index.
     names.sort_by_key(|name| *name == plan.netns("net"));
     let link = plan.machine_link();
     if Path::new("/sys/class/net").join(&link).exists() {

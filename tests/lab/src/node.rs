@@ -1,8 +1,5 @@
-//! A node's life, seen from the machine: made, started, cut off, rebooted,
-//! killed, removed; and commands run inside it.
-//!
-//! In: a lab and a node's name. Out: its folder with configuration, its
-//! namespace with NICs, and a running process 1 (see [`crate::node_init`]).
+//! Creates, starts, stops and removes nodes, and runs commands in them. [`crate::node_init`] runs inside the
+//! node.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -31,7 +28,7 @@ pub fn add(lab: &Lab, name: Option<&str>) -> Result<Node> {
     let name = name.map_or_else(|| format!("n{number}"), str::to_owned);
     check_name(&name)?;
     if ["net", "cp", "out", "run"].contains(&name.as_str()) || vlan::is_host(&name) {
-        bail!("{name} is the name of a part of the lab, not for a node");
+        bail!("{name} is reserved and cannot name a node");
     }
     let node = Node { name, number };
     let dir = lab.node_dir(&node);
@@ -154,12 +151,12 @@ fn kubelet_config(dns: &str) -> serde_json::Value {
         "clusterDNS": [dns],
         "clusterDomain": "cluster.local",
         "resolvConf": "/etc/resolv.conf",
-        // All nodes share the machine's disk: its fill level is no node's.
+        // Disable disk eviction, since all nodes share the machine's disk.
         "evictionHard": {
             "memory.available": "100Mi", "nodefs.available": "1%",
             "nodefs.inodesFree": "1%", "imagefs.available": "1%",
         },
-        // Nothing is ever pulled, so nothing may be collected either.
+        // Disable image garbage collection, since images cannot be pulled again.
         "imageGCHighThresholdPercent": 100,
         "imageGCLowThresholdPercent": 99,
         "serializeImagePulls": false,
@@ -199,8 +196,7 @@ pub fn start(lab: &Lab, node: &Node) -> Result<()> {
     }
     let dir = lab.node_dir(node);
     let group = lab.plan.cgroup(&node.name);
-    // A machine that boots has no processes and no cgroups of old pods
-    // (cAdvisor spends seconds on each of those).
+    // Start without old processes or pod cgroups; cAdvisor spends seconds on each of those.
     cgroup::make(&group)?;
     cgroup::kill_all(&group)?;
     cgroup::remove(&group)?;
@@ -230,8 +226,7 @@ pub fn start(lab: &Lab, node: &Node) -> Result<()> {
     })
 }
 
-/// Ends a node. `power`: as a power failure does, with no chance to tidy up;
-/// otherwise its services are asked to end first.
+/// Stops a node. With `power`, kills it as a power failure would; otherwise shuts its services down first.
 pub fn stop(lab: &Lab, node: &Node, power: bool) -> Result<()> {
     if let Some(init) = init(lab, node) {
         if power {
@@ -239,11 +234,11 @@ pub fn stop(lab: &Lab, node: &Node, power: bool) -> Result<()> {
         }
         init.end(Duration::from_secs(10));
     }
-    // Its parent ends by itself then; a start must not find it still there.
+    // Wait for its parent to exit, so that a restart does not find it.
     if let Some(parent) = Process::read(&lab.node_dir(node).join("run.json")) {
         parent.end(Duration::from_secs(5));
     }
-    // Whatever may be left of it: nothing outlives a machine that is off.
+    // Kill whatever is left.
     let group = lab.plan.cgroup(&node.name);
     cgroup::kill_all(&group)?;
     cgroup::remove(&group)
@@ -257,8 +252,7 @@ pub fn delete(lab: &Lab, node: &Node) -> Result<()> {
     cache::remove(&lab.node_dir(node))
 }
 
-/// A command to be run inside a node: all its namespaces; its own `PATH` first
-/// finds the lab's Kubernetes programs.
+/// A command that runs in all of a node's namespaces, with the lab's Kubernetes programs first in `PATH`.
 pub fn command_in(lab: &Lab, node: &Node) -> Result<Command> {
     let init = init(lab, node).with_context(|| format!("node {} is off", node.name))?;
     let mut enter = command("nsenter", ["--target", &init.pid.to_string()]);
@@ -272,8 +266,7 @@ pub fn exec<'a>(lab: &Lab, node: &Node, args: impl IntoIterator<Item = &'a str>)
     crate::run::capture(command_in(lab, node)?.args(args))
 }
 
-/// Moves this program into a node's cgroup, so that what it becomes next is
-/// accounted to the node and ends with it.
+/// Moves this process into a node's cgroup, so that what it execs is killed with the node.
 pub fn join_cgroup(lab: &Lab, node: &Node) -> Result<()> {
     let group = lab.plan.cgroup(&node.name);
     match cgroup::detect()? {

@@ -1,15 +1,11 @@
-//! The inside of a node: `lab node-run` makes its namespaces, `lab node-init`
-//! is its process 1.
+//! Runs inside a node: `lab node-run` creates its namespaces, and `lab node-init` is its PID 1.
 //!
-//! In: [`Config`]. Out: a machine of its own, as far as programs can tell. Its
-//! root is an overlay: the real machine's root below, the node's own files on
-//! top, so every host path that a pod may reach is the node's own, and the
-//! machine's disk is never written to. After the root is switched, no mount of
-//! the machine is left in the node (old cgroup mounts would mislead runc and
-//! cAdvisor; others would keep namespaces alive).
+//! The node's root is an overlay of the machine's root, so pods' host paths belong to the node and the
+//! machine's files are never changed. No mount of the machine remains afterwards: old cgroup mounts would
+//! mislead runc and cAdvisor, and others would keep namespaces alive.
 //!
-//! Process 1 starts containerd, kubelet and kube-proxy, starts them again when
-//! they end, reaps orphans (containerd's shims), and ends in order on SIGTERM.
+//! PID 1 supervises containerd, the kubelet and kube-proxy, reaps orphans, and shuts down in order on
+//! SIGTERM.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -34,9 +30,8 @@ use crate::state::read_json;
 /// Where a node finds its configuration (`etc`) and programs (`kube`, `lab`).
 pub const INSIDE: &str = "/opt/weir-lab";
 
-/// Folders that are the node's own and empty at first, on the machine's disk
-/// (not the overlay: containerd stacks overlays of its own on them) and kept
-/// over a reboot. They also hide what the machine has there.
+/// Directories that start empty and survive a reboot. They are bind-mounted from disk, because containerd
+/// stacks its own overlays on them.
 pub const BINDS: &[&str] = &[
     "/etc/cni/net.d",
     "/etc/openvswitch",
@@ -52,8 +47,7 @@ pub const BINDS: &[&str] = &[
     "/var/log",
 ];
 
-/// Kernel settings that kubelet changes and that belong to the whole machine:
-/// in a node they are plain files with the machine's values.
+/// Machine-wide sysctls that the kubelet changes. In a node they are replaced by plain files.
 const SHADOWED: &[&str] = &[
     "kernel/panic",
     "kernel/panic_on_oops",
@@ -90,10 +84,10 @@ pub fn path_variable() -> String {
 /// The hidden subcommand `lab node-run`: makes the namespaces, starts process
 /// 1, records it, waits for its end. It runs in the node's network namespace.
 pub fn run(config: &Path, record: &Path) -> Result<()> {
-    // The mount namespace is made by process 1 itself: switching the root moves
-    // every process of a mount namespace, and this one stays on the machine.
+    // PID 1 creates the mount namespace itself: pivot_root moves every process in it, and this one must stay
+    // outside.
     let flags = CloneFlags::CLONE_NEWPID | CloneFlags::CLONE_NEWUTS | CloneFlags::CLONE_NEWIPC;
-    unshare(flags).context("cannot make the node's namespaces")?;
+    unshare(flags).context("cannot create the node's namespaces")?;
     let program: Config = read_json(config)?;
     let mut child = Command::new(program.program)
         .arg("node-init")
@@ -109,12 +103,12 @@ pub fn run(config: &Path, record: &Path) -> Result<()> {
 /// The hidden subcommand `lab node-init`: process 1 of a node.
 pub fn init(config: &Path) -> Result<()> {
     let config: Config = read_json(config)?;
-    // The node ends with its parent; nobody would know of it otherwise.
+    // Die with the parent, since the node would otherwise be untracked.
     nix::sys::prctl::set_pdeathsig(Signal::SIGKILL)?;
     cgroup::join(&config.cgroup)?;
     let version = cgroup::detect()?;
     let flags = CloneFlags::CLONE_NEWCGROUP | CloneFlags::CLONE_NEWNS;
-    unshare(flags).context("cannot make cgroup and mount namespaces")?;
+    unshare(flags).context("cannot create cgroup and mount namespaces")?;
     build_root(&config, &version)?;
     sethostname(&config.name)?;
     for (file, value) in [
@@ -165,7 +159,7 @@ fn build_root(config: &Config, version: &Version) -> Result<()> {
     let overlay = format!("lowerdir=/,upperdir={0}/upper,workdir={0}/work", dir.display());
     mount_new("overlay", &root, &overlay)?;
 
-    // Hidden before the node's own folders appear, which may be below it.
+    // Hide it before mounting the node's directories, which may be below it.
     mount_new("tmpfs", &at(&config.hidden.to_string_lossy()), "mode=755")?;
     for path in BINDS {
         bind(&dir.join("fs").join(path.trim_start_matches('/')), &at(path))?;
@@ -183,7 +177,7 @@ fn build_root(config: &Config, version: &Version) -> Result<()> {
     bind(Path::new("/dev"), &at("/dev"))?;
     mount_new("devpts", &at("/dev/pts"), "mode=620,ptmxmode=666")?;
     mount_new("tmpfs", &at("/dev/shm"), "mode=1777")?;
-    // Message queues are not worth a failure where the kernel has none.
+    // The kernel may lack message queues.
     let _ = mount_new("mqueue", &at("/dev/mqueue"), "");
     mount_new("sysfs", &at("/sys"), "")?;
     mount_cgroups(&at(MOUNT), version)?;
@@ -192,8 +186,7 @@ fn build_root(config: &Config, version: &Version) -> Result<()> {
     shadow_settings(&at("/proc/sys"), &at("/run/weir-lab-sysctl"))?;
 
     chdir(&root)?;
-    // With both names the same, the old root comes to lie on the new one, from
-    // where it is dropped together with every mount of the machine.
+    // This stacks the old root on the new one, from where it is detached with all of the machine's mounts.
     pivot_root(".", ".").context("cannot switch to the node's root")?;
     umount2(".", MntFlags::MNT_DETACH).context("cannot drop the machine's root")?;
     chdir("/")?;
@@ -288,7 +281,7 @@ fn supervise(config: &Config) -> Result<()> {
         for service in &mut services {
             start_if_due(service)?;
         }
-        wait_a_moment(&events, next_look(&services));
+        wait_a_moment(&events, next_timeout(&services));
         let mut ended = reap();
         while let Some(info) = events.read_signal()? {
             if info.ssi_signo != Signal::SIGCHLD as u32 {
@@ -298,15 +291,15 @@ fn supervise(config: &Config) -> Result<()> {
         }
         for service in &mut services {
             let Some(status) = service.pid.and_then(|pid| ended.get(&pid)) else { continue };
-            println!("{} ended ({status:?}), again in {RESTART_PAUSE:?}", service.name);
+            println!("{} exited ({status:?}); restarting in {RESTART_PAUSE:?}", service.name);
             service.pid = None;
             service.due = Some(Instant::now() + RESTART_PAUSE);
         }
     }
 }
 
-/// How long there is nothing to do but wait for a signal.
-fn next_look(services: &[Service]) -> Duration {
+/// How long to wait for a signal before a service is due.
+fn next_timeout(services: &[Service]) -> Duration {
     let waiting = services.iter().any(|service| service.due.is_some());
     if waiting { Duration::from_millis(50) } else { Duration::from_secs(60) }
 }
@@ -316,7 +309,7 @@ fn wait_a_moment(events: &SignalFd, limit: Duration) {
     use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
     use std::os::fd::AsFd;
     let timeout = PollTimeout::try_from(limit.as_millis()).unwrap_or(PollTimeout::MAX);
-    // An interrupted poll is just an early look.
+    // An interrupted poll just returns early.
     let _ = poll(&mut [PollFd::new(events.as_fd(), PollFlags::POLLIN)], timeout);
 }
 
@@ -349,7 +342,7 @@ fn start_if_due(service: &mut Service) -> Result<()> {
     Ok(())
 }
 
-/// Takes every ended child, orphans of the node included.
+/// Reaps all exited children, including orphans.
 fn reap() -> BTreeMap<i32, WaitStatus> {
     let mut ended = BTreeMap::new();
     while let Ok(status) = waitpid(Pid::from_raw(-1), Some(WaitPidFlag::WNOHANG)) {
@@ -359,8 +352,7 @@ fn reap() -> BTreeMap<i32, WaitStatus> {
     ended
 }
 
-/// Asks the services to end, last started first. When this process then ends,
-/// the kernel ends everything else in the node.
+/// Stops the services in reverse order. The kernel kills the rest of the node when PID 1 exits.
 fn shut_down(services: &mut [Service]) -> Result<()> {
     println!("shutting down");
     for service in services.iter().rev() {

@@ -1,8 +1,5 @@
-//! OCI image archives from folders, for images that are one layer of files.
-//!
-//! In: a folder and what to run. Out: a tar archive that `ctr images import`
-//! takes. Files belong to root and have no times, so the same content gives the
-//! same digests.
+//! Builds single-layer OCI image archives for `ctr images import`. Owners and times are fixed, so digests are
+//! reproducible.
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -29,7 +26,7 @@ pub struct Image<'a> {
     pub user: &'a str,
 }
 
-/// Architecture in the words of OCI.
+/// The OCI name of this architecture.
 pub fn architecture() -> &'static str {
     match std::env::consts::ARCH {
         "x86_64" => "amd64",

@@ -1,9 +1,7 @@
-//! The outside host: a machine that is in no cluster and shares both of the
-//! nodes' networks. It is what "the world" is to a lab.
+//! The HTTP server of the outside host, which stands in for the world beyond the cluster.
 //!
-//! In: HTTP requests on port 80. Out: what it saw. `GET /` answers with one
-//! line, the address that the request came from; `GET /blob?BYTES` with that
-//! many bytes of a known pattern, `POST /` with the body's length and hash.
+//! `GET /` returns the client's address, `GET /blob?BYTES` a known pattern of that size, and `POST /` the
+//! body's length and hash.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{IpAddr, TcpListener, TcpStream};
@@ -22,7 +20,7 @@ use crate::vlan::Vlan;
 
 /// The port it serves on.
 pub const PORT: u16 = 80;
-/// The largest body that it makes or takes.
+/// The largest body that it sends or accepts.
 const LIMIT: usize = 64 << 20;
 
 /// Starts the servers of the outside host and the VLAN hosts (once).
@@ -129,10 +127,10 @@ mod tests {
     }
 
     #[test]
-    fn it_tells_who_asked_and_what_came() {
+    fn it_reports_the_client_and_the_body() {
         assert_eq!(ask(b"GET / HTTP/1.1\r\nHost: x\r\n\r\n"), "::1\n");
         assert_eq!(ask(b"GET /blob?12 HTTP/1.0\r\n\r\n"), "0000000\n0000");
-        let said = ask(b"POST / HTTP/1.1\r\ncontent-length: 3\r\n\r\nabc");
-        assert!(said.starts_with("3 ba7816bf"), "{said}");
+        let printed = ask(b"POST / HTTP/1.1\r\ncontent-length: 3\r\n\r\nabc");
+        assert!(printed.starts_with("3 ba7816bf"), "{printed}");
     }
 }

@@ -1,7 +1,5 @@
-//! Debian packages that a lab needs on the machine.
-//!
-//! In: what programs are there. Out: the missing ones installed. A program
-//! counts, not a package: a machine with another vendor's containerd is fine.
+//! Installs missing Debian packages. It checks for programs, not packages, so another vendor's containerd is
+//! accepted.
 
 use anyhow::{Result, bail};
 
@@ -39,9 +37,7 @@ const DATA: &[(&str, &str)] = &[
     ("/usr/share/keyrings/debian-archive-keyring.gpg", "debian-archive-keyring"),
 ];
 
-/// Installs what is missing; does nothing, quickly, when all is there.
-///
-/// Errors: not Debian, not root, or apt's own.
+/// Installs what is missing, which requires Debian and root.
 pub fn ensure() -> Result<()> {
     ensure_programs(&[])
 }

@@ -1,9 +1,7 @@
-//! Certificates and kubeconfig files of a lab.
+//! A lab's certificates and kubeconfigs, with P-256 keys.
 //!
-//! In: names and addresses. Out: PEM files below a folder, P-256 keys, one CA
-//! for the cluster and one for the API server's aggregation ("front proxy").
-//! A CA is rebuilt from its key and its fixed name, so nodes that are added
-//! later get certificates without any certificate being parsed.
+//! There is one CA for the cluster and one for API aggregation. A CA is rebuilt from its key and fixed name,
+//! so adding a node needs no certificate parsing.
 
 use std::fs;
 use std::net::IpAddr;

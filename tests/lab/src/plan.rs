@@ -1,16 +1,14 @@
-//! Names and addresses of a lab, all derived from its index: two labs can't
-//! meet on a name, an address or a cgroup.
+//! A lab's names and addresses. All derive from its index, so labs never collide.
 //!
-//! In: name, index, family. Out: names and addresses; pure functions.
+//! The networks of lab I, from the benchmarking range 198.18.0.0/15:
 //!
-//! Networks of lab I (198.18.0.0/15 is set aside for test networks, so it can't
-//! collide with a real one):
-//!
-//! | network | IPv4 | IPv6 | who is on it |
+//! | network | IPv4 | IPv6 | hosts |
 //! |---|---|---|---|
-//! | management (eth0) | 198.18.I.0/24 | fd00:198:18:I::/64 | the machine .1, control plane .2, outside host .3, VLAN gateway .4, node N .10+N |
-//! | underlay (eth1) | 198.19.I.0/24 | fd00:198:19:I::/64 | outside host .3, node N .10+N |
-//! | physical (eth2) | 198.19.(100+I).0/24 | fd00:198:20:I::/64 | outside host .3, node N .10+N |
+//! | management (eth0) | 198.18.I.0/24 | fd00:198:18:I::/64 | machine .1, control plane .2, gateway .4 |
+//! | underlay (eth1) | 198.19.I.0/24 | fd00:198:19:I::/64 | |
+//! | physical (eth2) | 198.19.(100+I).0/24 | fd00:198:20:I::/64 | |
+//!
+//! On all three, the outside host is .3 and node N is .10+N.
 
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -39,7 +37,7 @@ impl FromStr for Family {
             "ipv4" => Self::Ipv4,
             "ipv6" => Self::Ipv6,
             "dual" => Self::Dual,
-            _ => bail!("unknown family {text:?}: it is ipv4, ipv6 or dual"),
+            _ => bail!("unknown family {text:?}; expected ipv4, ipv6 or dual"),
         })
     }
 }
@@ -118,7 +116,7 @@ pub enum Net {
     Management,
     /// eth1 of a node: tunnels.
     Underlay,
-    /// eth2 of a node: what provider networks stand on; a cluster uses it only when it is told to.
+    /// eth2 of a node: unused unless a provider network takes it.
     Physical,
 }
 

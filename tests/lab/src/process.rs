@@ -1,9 +1,6 @@
-//! Long-running processes of a lab: started apart from the terminal, recorded,
-//! and ended by identity.
+//! Starts, records and kills a lab's long-running processes.
 //!
-//! In: a command, a cgroup, a network namespace, a log file. Out: a record
-//! (pid, start time, boot) that outlives this program. A recycled pid has
-//! another start time, so nothing else is ever killed.
+//! A record holds the PID, start time and boot ID, so a reused PID is never killed.
 
 use std::fs::{self, File};
 use std::os::unix::process::CommandExt;
@@ -57,12 +54,12 @@ impl Process {
     /// Sends a signal if it is still this process.
     pub fn signal(&self, signal: Signal) {
         if self.alive() {
-            // It may end between the look and the signal; that is the aim.
+            // It may already have exited.
             let _ = kill(Pid::from_raw(self.pid), signal);
         }
     }
 
-    /// Asks it to end, insists after `patience`, and waits until it is gone.
+    /// Sends SIGTERM, then SIGKILL after `patience`, and waits for the exit.
     pub fn end(&self, patience: Duration) {
         self.signal(Signal::SIGTERM);
         let begun = Instant::now();
@@ -133,15 +130,14 @@ impl Launch<'_> {
             .with_context(|| format!("cannot start {}", self.lab.display()))?;
         let process = Process::of(child.id())?;
         process.write(&self.record)?;
-        // Reaps it when it ends while this program still runs (tests stay for
-        // long); otherwise it is the machine's process 1 that does.
+        // Reap it if it exits while this process is still running.
         std::thread::spawn(move || child.wait());
         Ok(process)
     }
 }
 
-/// The hidden subcommand `lab place`: puts the calling process where it is to
-/// run, then becomes `command`. Its pid stays the same. Returns only on error.
+/// The hidden subcommand `lab place`: joins the cgroup and namespace, then execs `command`. Returns only on
+/// error.
 pub fn become_placed(cgroup: Option<&str>, netns: Option<&str>, command: &[String]) -> Result<()> {
     let (program, args) = command.split_first().context("no command to run")?;
     // Fails only for the leader of a process group, which needs no new session.

@@ -1,8 +1,5 @@
-//! Programs built from Go modules: Kubernetes and etcd, CoreDNS, the standard
-//! CNI plugins.
-//!
-//! In: the small wrapper modules in `tests/lab/go`. Out: folders of programs in
-//! the cache, keyed by the module's files, the Go version and the build flags.
+//! Builds Kubernetes, etcd, CoreDNS and the standard CNI plugins from the modules in `tests/lab/go`. The
+//! cache key covers the module's files, the Go version and the build flags.
 
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
@@ -14,7 +11,7 @@ use crate::cache::{Cache, Key};
 use crate::progress::{Heartbeat, step};
 use crate::run::{capture, check, command};
 
-/// The Kubernetes version that `go/kube/go.mod` pins; the programs say it.
+/// The Kubernetes version pinned in `go/kube/go.mod`.
 pub const KUBERNETES_VERSION: &str = "1.34.4";
 /// The CoreDNS version that `go/coredns/go.mod` pins; its image is tagged so.
 pub const COREDNS_VERSION: &str = "1.14.4";
@@ -139,7 +136,7 @@ fn build(
                 let mut go = command("nice", ["go"]);
                 go.args(verb).args(["-trimpath", "-buildvcs=false", "-ldflags", flags]);
                 go.arg("-o").arg(draft.join(output)).arg(package).current_dir(module);
-                // Modules come ready: no toolchain of its own, no C compiler.
+                // Use neither another Go toolchain nor a C compiler.
                 go.env("CGO_ENABLED", "0").env("GOTOOLCHAIN", "local").env("GOFLAGS", "-mod=readonly");
                 check(&mut go)?;
             }

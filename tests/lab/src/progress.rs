@@ -1,9 +1,4 @@
-//! What a person at the terminal sees of long work, and bounded waiting.
-//!
-//! In: names of steps, states of what is waited for. Out: lines on standard
-//! error, each with the time since the program began; errors that say what was
-//! waited for and what its last state was. Standard output stays free for
-//! results (`lab kubectl`, `lab ovs-root`, tables).
+//! Progress output, and waiting with a timeout. Progress goes to standard error, with the elapsed time.
 
 use std::io::Write;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -27,13 +22,13 @@ pub fn say(text: impl AsRef<str>) {
     let _ = writeln!(std::io::stderr().lock(), "[{since:6.1}s] {}", text.as_ref());
 }
 
-/// Runs `work`, saying when it begins and how long it took.
+/// Runs `work`, printing its start and duration.
 pub fn step<T>(name: &str, work: impl FnOnce() -> Result<T>) -> Result<T> {
     say(format!("{name} ..."));
     quiet_step(name, work)
 }
 
-/// Like [`step`], but says only the end: for steps that usually take no time.
+/// Like [`step`], but prints only the end.
 pub fn quiet_step<T>(name: &str, work: impl FnOnce() -> Result<T>) -> Result<T> {
     let begun = Instant::now();
     let result = work().with_context(|| format!("step failed: {name}"));
@@ -42,8 +37,7 @@ pub fn quiet_step<T>(name: &str, work: impl FnOnce() -> Result<T>) -> Result<T> 
     result
 }
 
-/// Says every `interval` that something still runs, until dropped: for child
-/// programs that print nothing themselves (a Go build takes minutes).
+/// Prints a line every `interval` until dropped, for long and silent steps such as Go builds.
 pub struct Heartbeat {
     stop: Arc<AtomicBool>,
 }
@@ -74,23 +68,23 @@ impl Drop for Heartbeat {
     }
 }
 
-/// What one look at a condition found.
+/// The result of polling a condition once.
 pub enum Look<T> {
     /// The condition holds.
     Ready(T),
-    /// It does not hold yet; the text says how things stand.
+    /// It does not hold yet; the text describes the current state.
     NotYet(String),
 }
 
-/// How often conditions are looked at.
+/// The polling interval.
 const POLL: Duration = Duration::from_millis(150);
-/// How often a person is told what is still being waited for.
+/// How often to print what is still being waited for.
 const REMIND: Duration = Duration::from_secs(5);
 
-/// Looks at a condition until it holds or `limit` has passed.
+/// Polls a condition until it holds or `limit` has passed.
 ///
-/// An error of `look` counts as "not yet" (servers that are starting refuse
-/// connections); it is in the message if time runs out.
+/// An error counts as "not yet", since starting servers refuse connections. The timeout error includes the
+/// last one.
 pub fn wait_for<T>(what: &str, limit: Duration, mut look: impl FnMut() -> Result<Look<T>>) -> Result<T> {
     let begun = Instant::now();
     let mut reminded = begun;
@@ -117,8 +111,8 @@ pub fn wait_for<T>(what: &str, limit: Duration, mut look: impl FnMut() -> Result
 pub fn at_once<T: Send>(work: Vec<Box<dyn FnOnce() -> Result<T> + Send + '_>>) -> Result<Vec<T>> {
     thread::scope(|scope| {
         let handles: Vec<_> = work.into_iter().map(|piece| scope.spawn(piece)).collect();
-        // Every thread is joined before the first error is reported: nothing
-        // may still be building a lab that its caller is about to take down.
+        // Join all threads before returning an error, so that none is still building a lab that the caller
+        // takes down.
         let results: Vec<Result<T>> = handles
             .into_iter()
             .map(|handle| handle.join().unwrap_or_else(|_| bail!("a worker thread panicked")))
@@ -132,7 +126,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn waiting_ends_with_the_value_or_says_the_last_state() {
+    fn waiting_returns_the_value_or_the_last_state() {
         let mut looks = 0;
         let value = wait_for("three looks", Duration::from_secs(20), || {
             looks += 1;

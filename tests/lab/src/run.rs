@@ -1,7 +1,4 @@
-//! Running other programs: one place that turns "exit status 1" into an error
-//! that names the command and what it said.
-//!
-//! In: a [`Command`]. Out: its standard output, or an error with its last words.
+//! Runs programs, with errors that include the command line and the end of its output.
 
 use std::ffi::OsStr;
 use std::io::Write;
@@ -10,7 +7,7 @@ use std::process::{Command, Output, Stdio};
 use anyhow::{Context, Result, bail};
 
 /// How much of a failed program's output goes into the error.
-const LAST_WORDS: usize = 3000;
+const OUTPUT_TAIL: usize = 3000;
 
 /// A command with its arguments: `command("ip", ["link", "show"])`.
 pub fn command<S: AsRef<OsStr>>(program: &str, args: impl IntoIterator<Item = S>) -> Command {
@@ -19,7 +16,7 @@ pub fn command<S: AsRef<OsStr>>(program: &str, args: impl IntoIterator<Item = S>
     command
 }
 
-/// The command line as a person would type it (for messages).
+/// The command line, for messages.
 pub fn text(command: &Command) -> String {
     let mut words = vec![command.get_program().to_string_lossy().into_owned()];
     words.extend(command.get_args().map(|word| word.to_string_lossy().into_owned()));
@@ -48,8 +45,8 @@ pub fn capture_with_input(command: &mut Command, input: &[u8]) -> Result<String>
         .with_context(|| format!("cannot run {}", text(command)))?;
     let mut stdin = child.stdin.take().context("no pipe to the program")?;
     let output = std::thread::scope(|scope| {
-        // Written beside the reading: either side may fill its pipe. A program
-        // that ends without reading all of it says why by its status.
+        // Write on another thread, since either pipe may fill. If the program stops reading, its status
+        // reports why.
         scope.spawn(move || {
             let _ = stdin.write_all(input);
         });
@@ -86,10 +83,10 @@ fn finish(command: &Command, output: Output) -> Result<String> {
     if output.status.success() {
         return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
     }
-    let said = [output.stdout, output.stderr].concat();
-    let said = String::from_utf8_lossy(&said);
-    let skip = said.chars().count().saturating_sub(LAST_WORDS);
-    let tail: String = said.chars().skip(skip).collect();
+    let printed = [output.stdout, output.stderr].concat();
+    let printed = String::from_utf8_lossy(&printed);
+    let skip = printed.chars().count().saturating_sub(OUTPUT_TAIL);
+    let tail: String = printed.chars().skip(skip).collect();
     bail!("{} ended with {}: {}", text(command), output.status, tail.trim());
 }
 
@@ -98,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn errors_name_the_command_and_its_last_words() {
+    fn errors_include_the_command_and_its_output() {
         let error = run("sh", ["-c", "echo because >&2; exit 3"]).unwrap_err().to_string();
         assert!(error.starts_with("sh -c ") && error.contains("3") && error.ends_with("because"), "{error}");
         assert!(run("no-such-program-anywhere", [""; 0]).is_err());

@@ -1,11 +1,8 @@
-//! A containerd's whole store with all images in it, made once and shared by
-//! nodes: importing 300 MB into each node takes longer than all the rest of a
-//! start.
+//! A prebuilt containerd store shared by nodes, because importing 300 MB into each would dominate the start
+//! time.
 //!
-//! In: image archives. Out: a folder in the cache, and node folders that hold
-//! hard links to it. Safe, since containerd never changes a blob or the files
-//! of a committed snapshot (containers write to layers of their own above
-//! them); its databases, which do change, are copied.
+//! Nodes get hard links to it. That is safe because containerd never modifies blobs or committed snapshots.
+//! Its databases do change, and are copied.
 
 use std::fs;
 use std::os::unix::net::UnixStream;
@@ -33,7 +30,7 @@ pub fn ensure(cache: &Cache, archives: &[PathBuf]) -> Result<PathBuf> {
     let version = capture(&mut command("containerd", ["--version"]))?;
     let mut key = Key::default().text("containerd", version.trim());
     for archive in archives {
-        // Archives are named by what is in them.
+        // Archive names are content hashes.
         let folder = archive.parent().and_then(Path::file_name).unwrap_or_default();
         key = key.text(&folder.to_string_lossy(), &archive.file_name().unwrap_or_default().to_string_lossy());
     }
@@ -41,11 +38,11 @@ pub fn ensure(cache: &Cache, archives: &[PathBuf]) -> Result<PathBuf> {
         quiet_step("image store for nodes", || {
             if let Some(older) = newest(&cache.root().join(KIND)) {
                 clone(&older, draft)?;
-                // An image that replaces another may lose a layer that both have: containerd collects what nothing refers
-                // to, and the new one refers to it only when it is unpacked.
+                // Replacing an image can lose a shared layer, because containerd may collect it before the
+                // new image is unpacked.
                 match fill(cache, draft, archives) {
                     Ok(()) => return Ok(()),
-                    Err(error) => say(format!("image store for nodes: made from nothing, since {error:#}")),
+                    Err(error) => say(format!("rebuilding the nodes' image store from scratch: {error:#}")),
                 }
                 remove(draft)?;
             }
@@ -66,7 +63,7 @@ fn newest(folder: &Path) -> Option<PathBuf> {
 pub fn clone(seed: &Path, target: &Path) -> Result<()> {
     fs::create_dir_all(target)?;
     let from = seed.join(".");
-    // Hard links need one file system; a copy is right everywhere.
+    // Fall back to a copy across file systems.
     if run("cp", [Path::new("-al"), &from, target]).is_err() {
         remove(target)?;
         fs::create_dir_all(target)?;
@@ -96,7 +93,7 @@ fn fill(cache: &Cache, root: &Path, archives: &[PathBuf]) -> Result<()> {
         "version = 2".to_owned(),
         format!("root = {}", quoted(root)),
         format!("state = {}", quoted(&state.join("state"))),
-        // Without the part that kubelets talk to, it is only a store.
+        // With CRI disabled, containerd only manages the store.
         r#"disabled_plugins = ["io.containerd.grpc.v1.cri", "io.containerd.internal.v1.opt", "io.containerd.snapshotter.v1.btrfs", "io.containerd.snapshotter.v1.zfs", "io.containerd.snapshotter.v1.aufs", "io.containerd.snapshotter.v1.devmapper"]"#.to_owned(),
         "[grpc]".to_owned(),
         format!("address = {}", quoted(&socket)),
@@ -133,7 +130,7 @@ struct Stopping {
 }
 
 impl Stopping {
-    /// Asks it to end (its databases are closed then) and waits.
+    /// Stops it cleanly, so that its databases are closed.
     fn stop(&mut self) -> Result<()> {
         let pid = Pid::from_raw(i32::try_from(self.child.id())?);
         if self.child.try_wait()?.is_none() {
@@ -145,13 +142,13 @@ impl Stopping {
             }
             std::thread::sleep(Duration::from_millis(20));
         }
-        bail!("containerd does not end");
+        bail!("containerd did not exit");
     }
 }
 
 impl Drop for Stopping {
     fn drop(&mut self) {
-        // Only after a failure is it still there; the draft is thrown away.
+        // It is still running only after a failure.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }

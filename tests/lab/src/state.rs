@@ -1,7 +1,4 @@
-//! A lab's state folder, and the [`Lab`] that everything else works on.
-//!
-//! In: a name. Out: paths, records, the lock that keeps two changing commands
-//! apart. Layout of `$WEIR_LAB_DIR/NAME` (default `/var/lib/weir-lab/NAME`):
+//! A lab's state on disk, in `$WEIR_LAB_DIR/NAME` (default `/var/lib/weir-lab/NAME`):
 //!
 //! ```text
 //! lab.json       identity (index, family) and the programs it runs
@@ -86,7 +83,7 @@ pub fn names() -> Vec<String> {
     names
 }
 
-/// Keeps other changing commands away from a lab until dropped.
+/// Excludes other commands that modify the lab, until dropped.
 pub struct LabLock {
     _file: Flock<File>,
 }
@@ -111,7 +108,7 @@ pub fn lock(name: &str) -> Result<LabLock> {
 pub fn check_name(name: &str) -> Result<()> {
     let good = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
     if name.is_empty() || name.len() > 40 || !name.chars().all(good) || name.starts_with('-') {
-        bail!("{name:?} is no name for a lab or node: lower-case letters, digits and dashes, at most 40");
+        bail!("invalid lab or node name {name:?}: use at most 40 lower-case letters, digits and dashes");
     }
     Ok(())
 }
@@ -128,9 +125,10 @@ impl Lab {
         Ok(Some(Self { plan: record.plan, dir, cache: Cache::open()?, kube: record.kube }))
     }
 
-    /// The lab of a name, or an error that says how to get one.
+    /// Opens a lab, or fails with instructions for creating it.
     pub fn existing(name: &str) -> Result<Self> {
-        Self::open(name)?.with_context(|| format!("there is no lab {name}; `lab up --name {name}` makes it"))
+        Self::open(name)?
+            .with_context(|| format!("lab {name} does not exist; create it with `lab up --name {name}`"))
     }
 
     /// Makes the state of a new lab and claims an index for it.

@@ -1,11 +1,7 @@
-//! New programs in a running lab within seconds, without a new image: for those
-//! who change Weir's code and look at it in a cluster.
+//! Replaces Weir's programs in a running lab within seconds, without building an image.
 //!
-//! In: a lab with Weir installed, programs in the target folder. Out: the files
-//! in the nodes' image store replaced (each by a rename, so that nothing that
-//! runs and no other lab's hard link sees it), and the workloads whose programs
-//! differ started anew. The image's archive stays what it is: nodes that are
-//! added later have the programs of the image until `lab demo` makes a new one.
+//! Files in the nodes' image stores are replaced by rename, so running processes and other labs' hard links
+//! are unaffected. Nodes added later get the old image until the next `lab demo`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -21,10 +17,7 @@ use crate::{api, install, life};
 /// Where a node's containerd keeps the layers of images, below its folder.
 const SNAPSHOTS: &str = "fs/var/lib/containerd/io.containerd.snapshotter.v1.overlayfs/snapshots";
 
-/// Replaces what differs and waits until it runs. Returns the names of the
-/// programs that did.
-///
-/// Errors: Weir's image is not in the lab, a program is not built.
+/// Replaces the programs that differ, waits for the restarts, and returns their names.
 pub fn swap(lab: &Lab) -> Result<Vec<&'static str>> {
     let mut swapped = Vec::new();
     for name in BINARIES {
@@ -47,21 +40,21 @@ pub fn swap(lab: &Lab) -> Result<Vec<&'static str>> {
         say("the lab has these programs already");
         return Ok(swapped);
     }
-    say(format!("new in the lab: {}", swapped.join(" ")));
+    say(format!("replaced in the lab: {}", swapped.join(" ")));
     install::install_plugin(lab)?;
     let concerned: Vec<_> = install::WORKLOADS[2..].iter().filter(|(_, name)| uses(name, &swapped)).collect();
     for (kind, name) in &concerned {
         api::kubectl(lab, ["-n", "kube-system", "rollout", "restart", &format!("{kind}/{name}")])?;
     }
     for (kind, name) in &concerned {
-        quiet_step(&format!("{name} anew"), || install::wait_rollout(lab, kind, name))?;
+        quiet_step(&format!("restart {name}"), || install::wait_rollout(lab, kind, name))?;
     }
     install::note_programs(lab)?;
     life::wait_nodes_ready(lab, Duration::from_secs(90))?;
     Ok(swapped)
 }
 
-/// Whether a workload runs one of the programs. Every pod has `weir` to ask it with.
+/// Whether a workload runs one of the programs. Every pod also has `weir`.
 fn uses(workload: &str, programs: &[&str]) -> bool {
     let own: &[&str] = match workload {
         "kube-ovn-controller" => &["kube-ovn-controller", "weir"],
@@ -71,8 +64,7 @@ fn uses(workload: &str, programs: &[&str]) -> bool {
     own.iter().any(|program| programs.contains(program))
 }
 
-/// The copies of a program in the layers of a node's images. (Containers have
-/// it in no layer of their own: nobody writes to it there.)
+/// The copies of a program in a node's image layers. Containers never write their own.
 fn layers(lab: &Lab, node: &Node, program: &str) -> Result<Vec<PathBuf>> {
     let folder = lab.node_dir(node).join(SNAPSHOTS);
     let entries = fs::read_dir(&folder).with_context(|| format!("no image store in {}", folder.display()))?;
@@ -112,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn a_program_concerns_those_who_run_it() {
+    fn only_workloads_that_use_a_program_restart() {
         assert!(uses("kube-ovn-cni", &["kube-ovn"]) && !uses("kube-ovn-controller", &["kube-ovn"]));
         assert!(uses("kube-ovn-controller", &["weir"]) && !uses("ovs-ovn", &["weir"]));
     }

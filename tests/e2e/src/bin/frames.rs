@@ -1,9 +1,7 @@
-//! Sends raw frames from, and listens on, the network namespace that it is
-//! started in.
+//! Sends and captures raw frames in the current network namespace.
 //!
-//! Usage: `frames send INTERFACE HEX...`, each a whole Ethernet frame;
-//! `frames listen` prints `listening` and then a line of hex for each frame of
-//! any interface, until it is ended.
+//! `frames send INTERFACE HEX...` sends whole Ethernet frames. `frames listen` prints `listening`, then one
+//! line of hex per frame on any interface.
 
 use std::error::Error;
 use std::io::Write;

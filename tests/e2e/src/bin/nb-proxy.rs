@@ -1,20 +1,17 @@
-//! A proxy in front of an OVSDB server that counts requests.
+//! An OVSDB proxy that logs transactions.
 //!
-//! A transaction that changes nothing shows in no log and in no file of the
-//! server, so the only way to prove that a controller is silent is to stand
-//! between the two. Bytes pass through untouched and at once; a copy of what the
-//! client sends is parsed, and every `transact` is appended to a file as one line
-//! of JSON (its parameters), with the arrival time in front.
+//! The server does not record a transaction that changes nothing, so only a proxy can prove that a controller
+//! sends none. Bytes are forwarded unchanged. Each `transact` is appended to a file as one line: the arrival
+//! time, then its parameters as JSON.
 //!
-//! Usage: `nb-proxy LISTEN UPSTREAM LOGFILE`, for instance
-//! `nb-proxy 172.30.0.11:16641 172.30.0.11:6641 /tmp/transactions`.
+//! Usage: `nb-proxy LISTEN UPSTREAM LOGFILE`.
 
 use std::fs::OpenOptions;
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-/// Hands every chunk it reads to the upstream before its reader sees it.
+/// Forwards each chunk upstream before returning it to the reader.
 struct Tee {
     from: TcpStream,
     to: TcpStream,

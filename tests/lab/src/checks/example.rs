@@ -49,12 +49,12 @@ fn run(
 }
 
 /// Applies an example with the lab's address families.
-pub(super) fn apply(lab: &Lab, file: &str) -> Result<()> {
+pub fn apply(lab: &Lab, file: &str) -> Result<()> {
     api::apply(lab, &read(file, lab.plan.family)?)
 }
 
 /// Deletes an example's objects in reverse order and waits for each. Tries all, even after an error.
-pub(super) fn delete(lab: &Lab, file: &str) -> Result<()> {
+pub fn delete(lab: &Lab, file: &str) -> Result<()> {
     let mut result = Ok(());
     for object in read(file, lab.plan.family)?.rsplit("\n---\n") {
         let mut kubectl = api::kubectl_command(lab);
@@ -65,7 +65,7 @@ pub(super) fn delete(lab: &Lab, file: &str) -> Result<()> {
 }
 
 /// Waits until all pods with the label `app` are Ready, and returns the first.
-pub(super) fn ready_pod(lab: &Lab, namespace: &str, app: &str) -> Result<PodView> {
+pub fn ready_pod(lab: &Lab, namespace: &str, app: &str) -> Result<PodView> {
     wait_for(&format!("{namespace}/{app} to be Ready"), Duration::from_secs(120), || {
         let pods = probe::pods(lab, namespace, app)?;
         if pods.iter().all(|pod| pod.ready) {
@@ -80,17 +80,24 @@ pub(super) fn ready_pod(lab: &Lab, namespace: &str, app: &str) -> Result<PodView
 fn read(file: &str, family: Family) -> Result<String> {
     let path = workspace_folder().join("examples").join(file);
     let text = fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
-    Ok(text.lines().map(|line| narrow(line, family).unwrap_or_else(|| line.to_owned()) + "\n").collect())
+    let lines = text.lines().filter(|line| !is_route_of_other_family(line, family));
+    Ok(lines.map(|line| narrow(line, family).unwrap_or_else(|| line.to_owned()) + "\n").collect())
 }
 
-/// Reduces a dual-stack field of a Subnet to `family`; `None` for any other line.
+fn is_route_of_other_family(line: &str, family: Family) -> bool {
+    line.trim().starts_with("- {cidr: ") && !if line.contains("::") { family.v6() } else { family.v4() }
+}
+
+/// Reduces a dual-stack field to `family`; `None` for any other line.
 fn narrow(line: &str, family: Family) -> Option<String> {
     let (key, value) = line.split_once(": ")?;
     let (v4, v6) = value.trim_matches(['[', ']']).split_once(',')?;
     let value = family.join(v4, v6.trim());
     match key.trim() {
-        "cidrBlock" | "gateway" => Some(format!("{key}: {value}")),
-        "excludeIps" => Some(format!("{key}: [{value}]")),
+        "cidrBlock" | "gateway" | "localConnectIP" | "ovn.kubernetes.io/ip_address" => {
+            Some(format!("{key}: {value}"))
+        }
+        "excludeIps" | "ips" => Some(format!("{key}: [{value}]")),
         _ => None,
     }
 }
@@ -100,10 +107,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn subnets_keep_only_the_families_of_the_lab() {
-        for (file, v4, v6) in
-            [("underlay.yaml", "192.0.2.", "2001:db8:"), ("services.yaml", "10.210.", "fd00:")]
-        {
+    fn examples_keep_only_the_families_of_the_lab() {
+        for (file, v4, v6) in [
+            ("underlay.yaml", "192.0.2.", "2001:db8:"),
+            ("services.yaml", "10.210.", "fd00:"),
+            ("subnets.yaml", "10.21", "fd00:"),
+            ("addresses.yaml", "10.21", "fd00:"),
+            ("vpcs.yaml", "10.21", "fd00:"),
+            ("gateways.yaml", "10.21", "fd00:"),
+        ] {
             for family in [Family::Ipv4, Family::Ipv6, Family::Dual] {
                 let text = read(file, family).unwrap();
                 assert_eq!((text.contains(v4), text.contains(v6)), (family.v4(), family.v6()), "{text}");

@@ -1,10 +1,8 @@
-//! Checks of a running cluster, and the table that shows their results.
+//! Runs checks against a cluster and prints the results as a table.
 //!
-//! In: a lab. Out: for each check whether it holds, what was seen, how long it
-//! took. [`probe`] has the single questions (ping, fetch, ...), [`show`] the
-//! list that `lab show` asks; tests use both.
+//! [`probe`] has single probes such as ping and fetch; [`show`] has the checks of `lab show`.
 
-mod example;
+pub mod example;
 mod policy;
 pub mod probe;
 mod services;
@@ -17,37 +15,36 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 
-/// A question to the cluster. The answer's text is what the table shows.
+/// A check, whose output appears in the table.
 pub struct Check<'a> {
-    /// What should hold, in words.
+    /// What is checked.
     pub name: String,
     /// How long it may take to become true.
     pub within: Duration,
-    /// Asks once.
+    /// Runs one attempt.
     pub ask: Box<dyn Fn() -> Result<String> + Send + Sync + 'a>,
 }
 
 impl<'a> Check<'a> {
-    /// A check that should hold at once. It is asked again for some seconds,
-    /// so that one lost packet on an overloaded machine is a remark in the
-    /// table and not a failure.
+    /// A check that should pass at once. It is retried for a few seconds, so that one lost packet is a remark
+    /// and not a failure.
     pub fn new(name: impl Into<String>, ask: impl Fn() -> Result<String> + Send + Sync + 'a) -> Self {
         Self { name: name.into(), within: Duration::from_secs(5), ask: Box::new(ask) }
     }
 
-    /// The same with another patience.
+    /// Sets the time limit.
     pub fn within(mut self, limit: Duration) -> Self {
         self.within = limit;
         self
     }
 }
 
-/// What a check found.
+/// The result of a check.
 #[derive(Clone, Debug)]
 pub struct Outcome {
     /// The check's name.
     pub name: String,
-    /// Whether it holds.
+    /// Whether it passed.
     pub good: bool,
     /// What was seen, or the last error.
     pub seen: String,
@@ -55,10 +52,10 @@ pub struct Outcome {
     pub took: Duration,
 }
 
-/// How many checks are asked at once: most of their time is waiting.
+/// How many checks run concurrently.
 const AT_ONCE: usize = 8;
 
-/// Asks all checks, some at a time, and returns their outcomes in order.
+/// Runs all checks concurrently and returns their outcomes in order.
 pub fn ask_all(checks: &[Check<'_>]) -> Vec<Outcome> {
     let next = AtomicUsize::new(0);
     let outcomes: Mutex<Vec<(usize, Outcome)>> = Mutex::new(Vec::new());
@@ -80,7 +77,7 @@ pub fn ask_all(checks: &[Check<'_>]) -> Vec<Outcome> {
     outcomes.into_iter().map(|(_, outcome)| outcome).collect()
 }
 
-/// Asks one check until it holds or its time is up.
+/// Retries a check until it passes or times out.
 pub fn ask(check: &Check<'_>) -> Outcome {
     let begun = Instant::now();
     let mut asked = 0;
@@ -96,7 +93,7 @@ pub fn ask(check: &Check<'_>) -> Outcome {
     }
 }
 
-/// The outcomes as a table for a person.
+/// Formats the outcomes as a table.
 pub fn table(outcomes: &[Outcome]) -> String {
     let width = outcomes.iter().map(|outcome| outcome.name.chars().count()).max().unwrap_or(0);
     let mut text = String::new();
@@ -117,7 +114,7 @@ mod tests {
     use anyhow::bail;
 
     #[test]
-    fn outcomes_keep_the_order_and_tell_of_repeated_asking() {
+    fn outcomes_keep_their_order_and_report_retries() {
         let count = AtomicUsize::new(0);
         let checks = [
             Check::new("slow", || match count.fetch_add(1, Ordering::Relaxed) {

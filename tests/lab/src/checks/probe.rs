@@ -1,8 +1,4 @@
-//! Single questions to the network, asked from where it matters: inside a pod,
-//! on a node, on the outside host.
-//!
-//! In: a [`Source`] and a target. Out: what came back, or why nothing did. All
-//! commands end by themselves within seconds.
+//! Connectivity probes from pods, nodes and outside hosts. Each times out within seconds.
 
 use std::net::IpAddr;
 
@@ -17,7 +13,7 @@ use crate::state::{Lab, Node};
 use crate::vlan::{self, Vlan};
 use crate::{api, node, outside};
 
-/// Where a question is asked from.
+/// Where a probe runs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Source {
     /// The first container of a pod: namespace and name.
@@ -51,8 +47,8 @@ impl Source {
         }
     }
 
-    /// A command that prints a URL's body. busybox' `wget` (the only one in
-    /// pods) crashes with a time limit of its own.
+    /// A command that prints a URL's body. Pods have only busybox's `wget`, which crashes with its own
+    /// timeout option.
     fn fetch_command(&self, url: &str) -> String {
         match self {
             Self::Pod(..) => format!("timeout 5 wget -q -O - '{url}'"),
@@ -81,8 +77,7 @@ pub fn fetch(lab: &Lab, from: &Source, url: &str) -> Result<String> {
     from.shell(lab, &from.fetch_command(url)).with_context(|| format!("fetch {url}"))
 }
 
-/// Fetches `/blob` (larger than any MTU) from a web pod and holds its hash
-/// against the one that the pod itself computed.
+/// Fetches `/blob`, which exceeds any MTU, from a web pod and verifies its hash.
 pub fn fetch_blob(lab: &Lab, from: &Source, address: IpAddr, port: u16) -> Result<String> {
     fetch_blob_at(lab, from, &socket(address, port))
 }
@@ -93,13 +88,12 @@ pub fn fetch_blob_at(lab: &Lab, from: &Source, host: &str) -> Result<String> {
     let sum = from.fetch_command(&format!("http://{host}/sum"));
     let output = from.shell(lab, &format!("{blob} | sha256sum && {sum}"))?;
     let sums: Vec<_> = output.lines().filter_map(|line| line.split_whitespace().next()).collect();
-    let [got, wanted] = sums.as_slice() else { bail!("http://{host}/: no two hashes in {output:?}") };
-    ensure!(got == wanted, "http://{host}/blob: hash {got} and not {wanted}");
+    let [got, wanted] = sums.as_slice() else { bail!("http://{host}/: expected two hashes in {output:?}") };
+    ensure!(got == wanted, "http://{host}/blob: hash is {got}, expected {wanted}");
     Ok("64 KiB, hash right".to_owned())
 }
 
-/// Fetches and sends 64 KiB from and to the outside host, and says which
-/// address it saw.
+/// Exchanges 64 KiB each way with the outside host, and returns the source address that it saw.
 pub fn outside(lab: &Lab, from: &Source, to: IpAddr) -> Result<IpAddr> {
     const SIZE: usize = 64 << 10;
     let base = url(to, outside::PORT, "");
@@ -118,13 +112,12 @@ pub fn outside(lab: &Lab, from: &Source, to: IpAddr) -> Result<IpAddr> {
     let hash = hex(&Sha256::digest(outside::blob(SIZE)));
     let lines: Vec<_> = output.lines().collect();
     let [seen, received, sent] = lines.as_slice() else { bail!("{to}: unexpected answer {output:?}") };
-    ensure!(received.starts_with(&hash), "{to}: received other bytes than were sent");
-    ensure!(*sent == format!("{SIZE} {hash}"), "{to}: it received other bytes than were sent: {sent}");
+    ensure!(received.starts_with(&hash), "{to}: the download is corrupt");
+    ensure!(*sent == format!("{SIZE} {hash}"), "{to}: the upload is corrupt: {sent}");
     seen.parse().with_context(|| format!("{to}: saw {seen:?}"))
 }
 
-/// Those of `ports` to which a TCP connection can be made. A refusal and
-/// silence both mean no; all are tried at once.
+/// Returns the `ports` that accept a TCP connection. All are tried concurrently.
 pub fn open_ports(lab: &Lab, from: &Source, to: IpAddr, ports: &[u16]) -> Result<Vec<u16>> {
     let attempt = match from {
         Source::Pod(..) => format!("nc -w 2 {to} $port -e true"),
@@ -158,7 +151,7 @@ pub struct PodView {
 }
 
 impl PodView {
-    /// This pod as a place to ask from.
+    /// This pod as a probe source.
     pub fn source(&self) -> Source {
         Source::Pod(self.namespace.clone(), self.name.clone())
     }
@@ -185,7 +178,7 @@ pub fn pods(lab: &Lab, namespace: &str, app: &str) -> Result<Vec<PodView>> {
     Ok(pods)
 }
 
-/// Reads what checks need of a pod.
+/// Extracts a [`PodView`] from a Pod.
 pub fn pod_view(pod: &Value) -> PodView {
     let addresses = pod.pointer("/status/podIPs").and_then(Value::as_array);
     PodView {
@@ -214,8 +207,7 @@ pub fn node_address(lab: &Lab, node: &Node, v4: bool) -> IpAddr {
     if v4 { lab.plan.v4(Net::Management, host).into() } else { lab.plan.v6(Net::Management, host).into() }
 }
 
-/// Runs a command in the pod of one of our workloads: the one with label `app`
-/// on a node (any node if none is named).
+/// Runs a command in the kube-system pod with that `app` label, on the given node or any.
 pub fn in_workload(lab: &Lab, app: &str, on: Option<&str>, args: &[&str]) -> Result<String> {
     let pods = pods(lab, "kube-system", app)?;
     let pod = pods.iter().find(|pod| on.is_none_or(|node| pod.node == node));

@@ -1,7 +1,6 @@
-//! The show: the list of what a first look at a cluster with Weir should find.
+//! The smoke test behind `lab show`.
 //!
-//! In: a lab with Weir installed. Out: outcomes for the table. Its objects stay
-//! in namespace `show`, so a person can look around and a second show is quick.
+//! Its objects stay in the namespace `show`, for inspection and to speed up the next run.
 
 use std::fs;
 use std::time::Duration;
@@ -14,7 +13,7 @@ use crate::progress::{Look, quiet_step, wait_for};
 use crate::state::{Lab, Node};
 use crate::{api, life, outside, source_folder};
 
-/// The namespace of everything the show makes.
+/// The namespace of the smoke test's objects.
 pub const NAMESPACE: &str = "show";
 /// The port that its web pods serve on.
 pub const PORT: u16 = 8080;
@@ -37,7 +36,7 @@ struct Stage<'a> {
     service: Vec<std::net::IpAddr>,
 }
 
-/// Sets the stage and asks everything.
+/// Creates the workloads and runs all checks.
 pub fn run(lab: &Lab) -> Result<Vec<Outcome>> {
     let stage = quiet_step("show: pods ready", || set_stage(lab))?;
     let checks = network_checks(&stage)?;
@@ -45,13 +44,13 @@ pub fn run(lab: &Lab) -> Result<Vec<Outcome>> {
     quiet_step("show: checks", || {
         let mut outcomes = ask_all(&checks);
         outcomes.extend(super::example::run_all(lab)?);
-        // Only now: while pods come and go, not every pod runs.
+        // Run these last, since not every pod is running while others are created and deleted.
         outcomes.extend(ask_all(&closing));
         Ok(outcomes)
     })
 }
 
-/// Reads one of our manifests with a placeholder filled in.
+/// Reads a manifest of the lab and fills in a placeholder.
 pub fn manifest(file: &str, placeholder: &str, value: &str) -> Result<String> {
     let path = source_folder().join("manifests").join(file);
     let text = fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
@@ -87,8 +86,8 @@ fn neighbours_first(mut pods: Vec<PodView>) -> Vec<PodView> {
 }
 
 fn network_checks<'a>(stage: &'a Stage<'_>) -> Result<Vec<Check<'a>>> {
-    // The longest first: the others fill the time.
-    let mut checks = vec![coming_and_going(stage)];
+    // Start the slowest first.
+    let mut checks = vec![pod_lifecycle(stage)];
     for v4 in stage.lab.plan.family.select(true, false) {
         traffic(stage, v4, &mut checks)?;
         services(stage, v4, &mut checks)?;
@@ -97,7 +96,7 @@ fn network_checks<'a>(stage: &'a Stage<'_>) -> Result<Vec<Check<'a>>> {
     Ok(checks)
 }
 
-/// What should hold of the cluster as a whole.
+/// Cluster-wide checks.
 fn cluster_checks(lab: &Lab) -> Vec<Check<'_>> {
     vec![
         Check::new("CoreDNS is Ready", move || {
@@ -172,8 +171,8 @@ fn traffic<'a>(stage: &'a Stage<'_>, v4: bool, checks: &mut Vec<Check<'a>>) -> R
             move || {
                 probe::ping(lab, &from, to)?;
                 let seen = probe::outside(lab, &from, to)?;
-                ensure!(seen == expected, "seen there as {seen} and not as the node {expected}");
-                Ok(format!("seen there as {seen}, the node"))
+                ensure!(seen == expected, "source address {seen}, expected the node's {expected}");
+                Ok(format!("source address {seen}, the node's"))
             },
         ));
     }
@@ -252,7 +251,7 @@ fn guards<'a>(stage: &'a Stage<'_>, v4: bool, checks: &mut Vec<Check<'a>>) {
             ));
         }
     }
-    // Closed to pods must not mean that nothing listens.
+    // Confirm that the ports closed to pods are in fact listening.
     let Some(master) = stage.nodes.first() else { return };
     if (lab.plan.primary(crate::plan::Net::Management, master.host())).is_ipv4() == v4 {
         for node in &stage.nodes {
@@ -269,8 +268,8 @@ fn guards<'a>(stage: &'a Stage<'_>, v4: bool, checks: &mut Vec<Check<'a>>) {
     }
 }
 
-/// A pod with probes becomes Ready; after its deletion everything of it goes.
-fn coming_and_going<'a>(stage: &'a Stage<'_>) -> Check<'a> {
+/// A pod with probes becomes Ready, and deleting it leaves nothing behind.
+fn pod_lifecycle<'a>(stage: &'a Stage<'_>) -> Check<'a> {
     let lab = stage.lab;
     Check::new("pod with probes: Ready; deleted: address, ports gone", move || {
         let name = "guest";
@@ -281,12 +280,13 @@ fn coming_and_going<'a>(stage: &'a Stage<'_>) -> Check<'a> {
             Ok(found.map_or_else(|| Look::NotYet("not Ready".into()), Look::Ready))
         })?;
         let there = traces(lab, &guest)?;
-        ensure!(there.len() == 3, "while it runs there is only: {}", there.join(", "));
+        ensure!(there.len() == 3, "the running pod has only: {}", there.join(", "));
         api::kubectl(lab, ["-n", NAMESPACE, "delete", "pod", name, "--wait"])?;
-        let left = wait_for("the guest pod's traces to go", Duration::from_secs(20), || {
-            let left = traces(lab, &guest)?;
-            Ok(if left.is_empty() { Look::Ready(()) } else { Look::NotYet(left.join(", ")) })
-        });
+        let left =
+            wait_for("the guest pod's IP object and ports to be removed", Duration::from_secs(20), || {
+                let left = traces(lab, &guest)?;
+                Ok(if left.is_empty() { Look::Ready(()) } else { Look::NotYet(left.join(", ")) })
+            });
         if let Err(error) = left {
             bail!("after its deletion: {error:#}");
         }
@@ -295,8 +295,7 @@ fn coming_and_going<'a>(stage: &'a Stage<'_>) -> Check<'a> {
     .within(Duration::ZERO)
 }
 
-/// What there is of a pod besides itself: its IP object, its logical port, its
-/// interface in the node's OVS.
+/// Which of a pod's IP object, logical switch port and OVS interface exist.
 pub fn traces(lab: &Lab, pod: &PodView) -> Result<Vec<String>> {
     let port = format!("{}.{}", pod.name, pod.namespace);
     let mut traces = Vec::new();

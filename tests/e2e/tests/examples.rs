@@ -1,0 +1,106 @@
+//! The manifests that open the task pages of `docs/`. `lab show` checks the other examples.
+
+use std::net::IpAddr;
+
+use anyhow::{Result, ensure};
+use e2e::cluster::Cluster;
+use e2e::flow::netns;
+use e2e::network::{outside_address, reaches, wait_seen_as};
+use e2e::servers::eventually;
+use lab::checks::example::{self, ready_pod};
+use lab::checks::probe::PodView;
+
+type Check = fn(&Cluster) -> Result<()>;
+
+const EXAMPLES: [(&str, Check); 5] = [
+    ("subnets.yaml", subnets),
+    ("addresses.yaml", addresses),
+    ("vpcs.yaml", vpcs),
+    ("gateways.yaml", gateways),
+    ("qos.yaml", qos),
+];
+
+#[test]
+fn examples_work_as_documented() -> Result<()> {
+    let cluster = Cluster::open()?;
+    let mut failures = Vec::new();
+    for (file, check) in EXAMPLES {
+        let checked = example::apply(&cluster.lab, file).and_then(|()| check(&cluster));
+        let deleted = example::delete(&cluster.lab, file);
+        failures.extend(checked.and(deleted).err().map(|error| format!("examples/{file}: {error:#}")));
+    }
+    ensure!(failures.is_empty(), "{}", failures.join("\n"));
+    Ok(())
+}
+
+fn subnets(cluster: &Cluster) -> Result<()> {
+    let client = ready_pod(&cluster.lab, "example-subnets", "client")?;
+    let v4 = ["10.211.0.10", "10.211.0.254"];
+    expect_addresses(cluster, &client, v4, ["fd00:10:211::a", "fd00:10:211::ffff"])?;
+    expect_egress_node(cluster, &client, &client.node)
+}
+
+fn addresses(cluster: &Cluster) -> Result<()> {
+    const NAMESPACE: &str = "example-addresses";
+    let fixed = ready_pod(&cluster.lab, NAMESPACE, "static")?;
+    expect_addresses(cluster, &fixed, ["10.212.0.100"; 2], ["fd00:10:212::100"; 2])?;
+
+    let db = ready_pod(&cluster.lab, NAMESPACE, "db")?;
+    expect_addresses(cluster, &db, ["10.212.0.32", "10.212.0.47"], ["fd00:10:212::20", "fd00:10:212::2f"])?;
+    cluster.kubectl(&["-n", NAMESPACE, "delete", "pod", "db-0", "--timeout=90s"])?;
+    let after = ready_pod(&cluster.lab, NAMESPACE, "db")?.addresses;
+    ensure!(after == db.addresses, "db-0 had {:?} and now has {after:?}", db.addresses);
+    Ok(())
+}
+
+fn vpcs(cluster: &Cluster) -> Result<()> {
+    let red = ready_pod(&cluster.lab, "example-vpcs", "red")?.source();
+    let green = ready_pod(&cluster.lab, "example-vpcs", "green")?;
+    for v4 in cluster.lab.plan.family.select(true, false) {
+        let (peer, outside) = (green.address(v4)?, outside_address(cluster, v4)?);
+        eventually("red to reach green", || {
+            ensure!(reaches(cluster, &red, peer)?, "no reply from {peer}");
+            Ok(())
+        })?;
+        ensure!(!reaches(cluster, &red, outside)?, "red reaches the outside host {outside}");
+    }
+    Ok(())
+}
+
+fn gateways(cluster: &Cluster) -> Result<()> {
+    let client = ready_pod(&cluster.lab, "example-gateways", "client")?;
+    ensure!(client.node == "n2", "the client runs on {}", client.node);
+    expect_egress_node(cluster, &client, "n1")
+}
+
+/// Checks that the limits are installed; `limits.rs` measures the throughput.
+fn qos(cluster: &Cluster) -> Result<()> {
+    let pod = ready_pod(&cluster.lab, "example-qos", "limited")?;
+    let node = cluster.lab.node(&pod.node)?;
+    let netns = netns(cluster, &node, &pod)?;
+    eventually("both limits to be installed", || {
+        let qdiscs = cluster.sh(&node, &format!("nsenter --net={netns} tc qdisc show dev eth0"))?;
+        ensure!(qdiscs.contains("rate 10Mbit"), "no egress limit in {qdiscs}");
+        let queues = cluster.in_switch(&node, &["ovs-vsctl", "list", "Queue"])?;
+        ensure!(queues.contains("max-rate=\"20000000\""), "no ingress limit in {queues}");
+        Ok(())
+    })
+}
+
+/// Checks the pod's address of each of the lab's families against an inclusive range.
+fn expect_addresses(cluster: &Cluster, pod: &PodView, v4: [&str; 2], v6: [&str; 2]) -> Result<()> {
+    for [first, last] in cluster.lab.plan.family.select(v4, v6) {
+        let (first, last): (IpAddr, IpAddr) = (first.parse()?, last.parse()?);
+        let address = pod.address(first.is_ipv4())?;
+        ensure!((first..=last).contains(&address), "{} has {address}, outside {first}..{last}", pod.name);
+    }
+    Ok(())
+}
+
+fn expect_egress_node(cluster: &Cluster, pod: &PodView, node: &str) -> Result<()> {
+    let node = cluster.lab.node(node)?;
+    for v4 in cluster.lab.plan.family.select(true, false) {
+        wait_seen_as(cluster, &pod.source(), v4, &node)?;
+    }
+    Ok(())
+}
