@@ -11,7 +11,7 @@ set -eu
 root=$(cd "$(dirname "$0")/.." && pwd)
 work=$root/target/arm64
 output=${1:-$work/kube-ovn}
-# The unpacked compiler is shared by all clones, as everything is that is slow to make.
+# The unpacked compiler is cached for all clones.
 cross=${WEIR_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/weir}/arm64-cross
 
 if ! command -v aarch64-linux-gnu-gcc >/dev/null || ! command -v qemu-aarch64-static >/dev/null; then
@@ -25,7 +25,7 @@ if [ ! -e "$cross/done" ]; then
     echo "== compiler and standard libraries (apt, unpacked into $cross)" >&2
     rm -rf "$cross"
     mkdir -p "$cross/lists/partial" "$cross/cache/archives/partial" "$cross/debs" "$cross/root"
-    # Lists of its own, so that the system does not become a two-architecture one.
+    # Use separate package lists, to avoid adding arm64 to the system's architectures.
     cat > "$cross/apt.conf" <<CONF
 APT::Architectures { "amd64"; "arm64"; };
 APT::Sandbox::User "root";
@@ -34,7 +34,7 @@ Dir::Cache "$cross/cache";
 CONF
     APT_CONFIG=$cross/apt.conf
     export APT_CONFIG
-    # A further source of this machine may have no arm64 packages; Debian's own has.
+    # Third-party sources may lack arm64; only Debian's is needed.
     apt-get update -qq || true
     version=$(apt-cache policy rustc-web | sed -n 's/.*Candidate: //p')
     short=$(echo "$version" | cut -d. -f1,2)

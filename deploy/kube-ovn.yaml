@@ -1,4 +1,4 @@
-# The controller and the node agent, with what they may do. Rendered by
+# The controller and the node agent, with their RBAC. Rendered by
 # `weir manifests`: ${NAME} is filled in, a line whose ${NAME} is empty is left out.
 apiVersion: v1
 kind: ServiceAccount
@@ -12,7 +12,7 @@ metadata:
   name: kube-ovn-cni
   namespace: kube-system
 ---
-# For monitoring add-ons of Kube-OVN, which name it; nothing of ours uses it.
+# Unused by Weir; Kube-OVN's monitoring add-ons refer to it.
 apiVersion: v1
 kind: ServiceAccount
 metadata:
@@ -34,7 +34,7 @@ rules:
   - apiGroups: [networking.k8s.io]
     resources: [networkpolicies, servicecidrs]
     verbs: [get, list, watch]
-  # Whose addresses are kept.
+  # Workloads whose addresses are retained.
   - apiGroups: [apps]
     resources: [statefulsets, deployments]
     verbs: [get, list, watch]
@@ -57,7 +57,7 @@ rules:
   - apiGroups: [kubeovn.io]
     resources: [provider-networks, vlans]
     verbs: [create]
-  # Conditions, also on kinds that are not acted on yet. Vips have no status
+  # Conditions, also on kinds that are unsupported. Vips have no status
   # subresource: theirs is written with the object.
   - apiGroups: [kubeovn.io]
     resources: ["*/status", vips]
@@ -69,7 +69,7 @@ rules:
   - apiGroups: ["", events.k8s.io]
     resources: [events]
     verbs: [create, patch, update]
-  # Who may read the metrics, with --secure-serving.
+  # Authorizes metrics requests with --secure-serving.
   - apiGroups: [authentication.k8s.io]
     resources: [tokenreviews]
     verbs: [create]
@@ -90,7 +90,7 @@ subjects:
     name: ovn
     namespace: kube-system
 ---
-# Leadership.
+# Leader election.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
@@ -123,7 +123,7 @@ rules:
   - apiGroups: [kubeovn.io]
     resources: [subnets, ips, vlans, provider-networks, ovn-eips]
     verbs: [get, list, watch]
-  # The node says that it is ready for its port in an external network.
+  # Reports that the node's external port is ready.
   - apiGroups: [kubeovn.io]
     resources: [ovn-eips/status]
     verbs: [patch]
@@ -139,7 +139,7 @@ rules:
   - apiGroups: ["", events.k8s.io]
     resources: [events]
     verbs: [create, patch, update]
-  # Who may read the metrics, with --secure-serving.
+  # Authorizes metrics requests with --secure-serving.
   - apiGroups: [authentication.k8s.io]
     resources: [tokenreviews]
     verbs: [create]
@@ -153,7 +153,7 @@ metadata:
   name: kube-ovn-cni
   namespace: kube-system
 rules:
-  # The error of a provider network stands on the agent's own pod.
+  # Provider network errors are annotated on the daemon's pod.
   - apiGroups: [""]
     resources: [pods]
     verbs: [patch]
@@ -240,7 +240,7 @@ spec:
       hostNetwork: true
       priorityClassName: system-cluster-critical
       serviceAccountName: ovn
-      # The Lease is released and writes in flight are answered long before.
+      # Ample time to finish writes and release the Lease.
       terminationGracePeriodSeconds: 20
       nodeSelector:
         kubernetes.io/os: linux
@@ -258,7 +258,7 @@ spec:
               preference:
                 matchExpressions:
                   - {key: kube-ovn/role, operator: In, values: [master]}
-        # Ports of the host network can be served once per node.
+        # Host network ports allow only one replica per node.
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
             - labelSelector:

@@ -70,7 +70,7 @@ metadata:
 spec:
   replicas: 1
   strategy:
-    # Two servers on one database file would be one too many.
+    # Two servers must never open the same database file.
     type: Recreate
   selector:
     matchLabels:
@@ -81,7 +81,7 @@ spec:
         app: ovn-central
         component: network
         type: infra
-        # A single member leads always.
+        # The single member is always the leader.
         ovn-nb-leader: "true"
         ovn-sb-leader: "true"
         ovn-northd-leader: "true"
@@ -152,7 +152,7 @@ spec:
     matchLabels:
       app: ovs
   updateStrategy:
-    # A restart of the switch is an event of its own: the operator says when.
+    # Restarting OVS can interrupt traffic, so the operator chooses when.
     type: OnDelete
   template:
     metadata:

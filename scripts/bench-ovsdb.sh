@@ -1,9 +1,9 @@
 #!/bin/bash
-# The OVSDB client beside ovn-nbctl and the Python binding of OVS: docs/ovsdb.md.
+# Compares the OVSDB client with ovn-nbctl and OVS's Python binding; see docs/ovsdb.md.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 cache=${WEIR_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/weir}
-# A Python with the binding, once per machine.
+# Install the Python binding once per machine.
 if [ -z "${WEIR_BENCH_PYTHON:-}" ]; then
   [ -x "$cache/bench-python/bin/python" ] || python3 -m venv "$cache/bench-python"
   "$cache/bench-python/bin/python" -c 'import ovs.db.idl' 2>/dev/null ||

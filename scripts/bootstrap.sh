@@ -1,7 +1,6 @@
 #!/usr/bin/env bash
-# Makes sure that the few things cargo itself needs are on a fresh Debian 12
-# machine: a C compiler for linking, git and make. Rust and Go are expected.
-# Everything else is installed by the `lab` program when it needs it.
+# Installs what cargo needs on a fresh Debian 12 machine: a C compiler, git and make. Rust and Go must be
+# present. The `lab` program installs everything else on demand.
 set -euo pipefail
 
 missing=()

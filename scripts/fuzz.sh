@@ -1,6 +1,6 @@
 #!/bin/bash
-# Runs the fuzzers of the OVSDB client and of ovn-syntax side by side, each for FUZZ_SECONDS.
-# What they find is left below CRATE/fuzz/artifacts; the corpus in the tree is only read.
+# Runs the OVSDB and ovn-syntax fuzzers in parallel for FUZZ_SECONDS. Findings go to CRATE/fuzz/artifacts; the
+# committed corpus is not modified.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 seconds=${FUZZ_SECONDS:-3600}

@@ -7,40 +7,40 @@ use clap::{Args, Parser, Subcommand};
 
 use crate::manifests::Options;
 
-/// Installs Weir and looks into a running cluster.
+/// Installs Weir and inspects a running cluster.
 #[derive(Debug, Parser)]
 #[command(
     version,
     after_help = "Start here:\n  \
         weir manifests --ovn-db-ips 192.0.2.1 | kubectl apply --server-side -f -   install\n  \
-        weir status                                    is everything loaded, connected, led?\n  \
-        weir explain pod web/a-0                       what a pod became, and why\n  \
-        weir plan                                      what would change in the database\n  \
+        weir status                                    watches, database and leadership\n  \
+        weir explain pod web/a-0                       a pod's rows and annotations\n  \
+        weir plan                                      pending database changes\n  \
         weir nbctl show                                the logical network\n  \
-        weir vsctl NODE show                           the switch of a node\n\n\
+        weir vsctl NODE show                           Open vSwitch on a node\n\n\
         As a kubectl plugin (a link named kubectl-ko on the PATH): kubectl ko nbctl show"
 )]
 pub(crate) struct Arguments {
     /// Namespace that Weir runs in
     #[arg(short = 'n', long, env = "KUBE_OVN_NS", default_value = "kube-system", global = false)]
     pub(crate) namespace: String,
-    /// Program to reach the cluster with
+    /// The kubectl executable to use
     #[arg(long, env = "KUBECTL", default_value = "kubectl", global = false)]
     pub(crate) kubectl: String,
-    /// What to do
+    /// The subcommand
     #[command(subcommand)]
     pub(crate) command: Command,
 }
 
-/// What to do.
+/// The subcommands.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     /// Print the manifests that install Weir, ready for kubectl apply
     Manifests(Box<Options>),
-    /// Run ovn-nbctl where the northbound database is
+    /// Run ovn-nbctl against the northbound database
     #[command(disable_help_flag = true)]
     Nbctl(Pass),
-    /// Run ovn-sbctl where the southbound database is
+    /// Run ovn-sbctl against the southbound database
     #[command(disable_help_flag = true)]
     Sbctl(Pass),
     /// Run ovs-vsctl on a node
@@ -55,32 +55,31 @@ pub(crate) enum Command {
     /// Run ovs-appctl on a node
     #[command(disable_help_flag = true)]
     Appctl(PassNode),
-    /// Show what a controller or node agent sees: watches, database, leadership
+    /// Show the state of the controller or a node's daemon: watches, database, leadership
     Status(Status),
-    /// Show what became of an object: rows, memberships, fields, and the unit that made each
+    /// Show the rows, memberships and fields computed for an object
     Explain(Explain),
-    /// Show which rows of the northbound database the controller would change now
+    /// Show the pending changes to the northbound database
     #[command(
-        after_help = "One line a row or membership. Empty when the database is as it should be. A controller \
-        that does not lead says what it would do if it did: this is how a take-over is looked at beforehand."
+        after_help = "Prints one line per row or membership. A standby controller shows what it would change as \
+        leader, which previews a takeover."
     )]
     Plan(Controller),
-    /// Check that what the controller keeps step by step equals what it would compile from nothing
+    /// Compare incremental state with a full recompute
     #[command(
-        after_help = "Everything is compiled anew and compared: projections, rows, memberships, what is pending \
-        and what is to be published. Ends with 1 when something differs, which is a bug of Weir: please report the \
-        lines, and restart the controller, which heals it. The controller stands still meanwhile, about a second per \
-        20,000 pods."
+        after_help = "Recomputes everything and compares it with the controller's state. The controller pauses \
+        meanwhile. A difference gives exit status 1 and is a bug in Weir: please report the output. Restarting \
+        the controller clears it."
     )]
     Verify(Controller),
-    /// Print changes as they happen, one a line
+    /// Print changes as they happen, one per line
     Watch(Watch),
 }
 
 /// Arguments for a program in a pod.
 #[derive(Debug, Args)]
 pub(crate) struct Pass {
-    /// Passed on as they are
+    /// Arguments to pass through
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
     pub(crate) arguments: Vec<OsString>,
 }
@@ -88,42 +87,42 @@ pub(crate) struct Pass {
 /// Arguments for a program on a node.
 #[derive(Debug, Args)]
 pub(crate) struct PassNode {
-    /// Node whose switch is meant
+    /// The node to run on
     pub(crate) node: String,
-    /// Passed on as they are
+    /// Arguments to pass through
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
     pub(crate) arguments: Vec<OsString>,
 }
 
-/// Whom to ask.
+/// The process to query.
 #[derive(Debug, Args)]
-pub(crate) struct Whom {
-    /// Ask the agent of this node instead of the leading controller
+pub(crate) struct Recipient {
+    /// Query this node's daemon instead of the leading controller
     #[arg(long, value_name = "NODE")]
     pub(crate) node: Option<String>,
-    /// Ask at this unix socket instead of in the cluster
+    /// Query this Unix socket instead of the cluster
     #[arg(long, value_name = "PATH", conflicts_with = "node")]
     pub(crate) socket: Option<PathBuf>,
-    /// Print JSON as it came
+    /// Print raw JSON
     #[arg(long)]
     pub(crate) json: bool,
 }
 
-/// Which controller to ask.
+/// The controller to query.
 #[derive(Debug, Args)]
 pub(crate) struct Controller {
-    /// Ask at this unix socket instead of in the cluster
+    /// Query this Unix socket instead of the cluster
     #[arg(long, value_name = "PATH")]
     pub(crate) socket: Option<PathBuf>,
-    /// Print JSON as it came
+    /// Print raw JSON
     #[arg(long)]
     pub(crate) json: bool,
 }
 
 impl Controller {
     /// The leading controller, or the one at the socket.
-    pub(crate) fn whom(&self) -> Whom {
-        Whom { node: None, socket: self.socket.clone(), json: self.json }
+    pub(crate) fn recipient(&self) -> Recipient {
+        Recipient { node: None, socket: self.socket.clone(), json: self.json }
     }
 }
 
@@ -131,7 +130,7 @@ impl Controller {
 #[derive(Debug, Args)]
 pub(crate) struct Status {
     #[command(flatten)]
-    pub(crate) whom: Whom,
+    pub(crate) recipient: Recipient,
 }
 
 /// Options of `explain`.
@@ -142,18 +141,18 @@ pub(crate) struct Status {
 pub(crate) struct Explain {
     /// Kind, as kubectl knows it: pod, subnets, Vpc, …
     pub(crate) kind: String,
-    /// Name, with its namespace in front where the kind has one
+    /// Name, or NAMESPACE/NAME for a namespaced kind
     #[arg(value_name = "[NAMESPACE/]NAME")]
     pub(crate) name: String,
     #[command(flatten)]
-    pub(crate) whom: Whom,
+    pub(crate) recipient: Recipient,
 }
 
 /// Options of `watch`.
 #[derive(Debug, Args)]
 pub(crate) struct Watch {
     #[command(flatten)]
-    pub(crate) whom: Whom,
+    pub(crate) recipient: Recipient,
 }
 
 #[cfg(test)]

@@ -11,19 +11,19 @@ use jsonrpsee::core::params::ObjectParams;
 use jsonrpsee::rpc_params;
 use serde_json::Value;
 
-use crate::arguments::{Controller, Explain, Status, Watch, Whom};
+use crate::arguments::{Controller, Explain, Recipient, Status, Watch};
 use crate::kubectl::Cluster;
 use crate::rpc;
 use crate::target::{self, Target};
 use crate::text;
 
-/// Where the image has this program.
+/// This program's path in the image.
 const WEIR: &str = "/kube-ovn/weir";
 
 /// `weir status`.
 pub(crate) fn status(cluster: &Cluster, options: &Status) -> Result<ExitCode> {
-    ask(cluster, &options.whom, &["status"], async |client| {
-        show(&client.request("status", rpc_params![]).await?, options.whom.json)?;
+    ask(cluster, &options.recipient, &["status"], async |client| {
+        show(&client.request("status", rpc_params![]).await?, options.recipient.json)?;
         Ok(ExitCode::SUCCESS)
     })
 }
@@ -31,19 +31,19 @@ pub(crate) fn status(cluster: &Cluster, options: &Status) -> Result<ExitCode> {
 /// `weir explain`.
 pub(crate) fn explain(cluster: &Cluster, options: &Explain) -> Result<ExitCode> {
     let (namespace, name) = options.name.split_once('/').unwrap_or(("", &options.name));
-    ask(cluster, &options.whom, &["explain", &options.kind, &options.name], async |client| {
+    ask(cluster, &options.recipient, &["explain", &options.kind, &options.name], async |client| {
         let mut params = ObjectParams::new();
         params.insert("kind", &options.kind)?;
         params.insert("namespace", namespace)?;
         params.insert("name", name)?;
-        show(&client.request("explain", params).await?, options.whom.json)?;
+        show(&client.request("explain", params).await?, options.recipient.json)?;
         Ok(ExitCode::SUCCESS)
     })
 }
 
 /// `weir plan`.
 pub(crate) fn plan(cluster: &Cluster, options: &Controller) -> Result<ExitCode> {
-    ask(cluster, &options.whom(), &["plan"], async |client| {
+    ask(cluster, &options.recipient(), &["plan"], async |client| {
         let answer: Value = client.request("plan", rpc_params![]).await?;
         if options.json {
             show(&answer, true)?
@@ -54,18 +54,18 @@ pub(crate) fn plan(cluster: &Cluster, options: &Controller) -> Result<ExitCode> 
     })
 }
 
-/// The plan, one change a line.
+/// Formats the plan, one change per line.
 fn planned(answer: &Value) -> String {
     let lines: Vec<&str> = answer.as_array().into_iter().flatten().filter_map(Value::as_str).collect();
     match lines.as_slice() {
-        [] => "nothing to change: the northbound database is as it should be\n".to_owned(),
+        [] => "nothing to change: the northbound database is up to date\n".to_owned(),
         lines => lines.iter().map(|line| format!("{line}\n")).collect(),
     }
 }
 
 /// `weir verify`.
 pub(crate) fn verify(cluster: &Cluster, options: &Controller) -> Result<ExitCode> {
-    ask(cluster, &options.whom(), &["verify"], async |client| {
+    ask(cluster, &options.recipient(), &["verify"], async |client| {
         let answer: Value = client.request("verify", rpc_params![]).await?;
         if options.json {
             show(&answer, true)?
@@ -77,7 +77,7 @@ pub(crate) fn verify(cluster: &Cluster, options: &Controller) -> Result<ExitCode
     })
 }
 
-/// The result of a verification in words.
+/// Formats the result of a verification.
 fn verified(answer: &Value) -> String {
     if answer["verified"] != true {
         return "nothing to verify yet: the controller has not loaded everything, see `weir status`\n"
@@ -85,11 +85,11 @@ fn verified(answer: &Value) -> String {
     }
     let (units, seconds) = (&answer["units"], answer["seconds"].as_f64().unwrap_or_default());
     if answer["differences"] == 0 {
-        return format!("{units} units compiled anew in {seconds:.2} s, no difference\n");
+        return format!("{units} units recomputed in {seconds:.2} s, no difference\n");
     }
     let mut text = format!(
-        "{} differences in {units} units: this is a bug of Weir. Please report the lines below; restarting the \
-         controller heals it.\n",
+        "{} differences in {units} units: this is a bug in Weir. Please report the lines below; restarting the \
+         controller clears it.\n",
         answer["differences"]
     );
     let first = answer["first"].as_array().into_iter().flatten().filter_map(Value::as_str);
@@ -101,26 +101,26 @@ fn verified(answer: &Value) -> String {
 
 /// `weir watch`.
 pub(crate) fn watch(cluster: &Cluster, options: &Watch) -> Result<ExitCode> {
-    ask(cluster, &options.whom, &["watch"], async |client| {
+    ask(cluster, &options.recipient, &["watch"], async |client| {
         let mut changes: Subscription<Value> =
             client.subscribe("subscribe_changes", rpc_params![], "unsubscribe_changes").await?;
         while let Some(change) = changes.next().await {
             let change = change?;
-            let text = if options.whom.json { change.to_string() } else { line(&change) };
+            let text = if options.recipient.json { change.to_string() } else { line(&change) };
             crate::print(&format!("{text}\n"))?;
         }
         anyhow::bail!("the connection was closed")
     })
 }
 
-/// Asks here, or runs the same command where the answer is.
+/// Queries a local socket, or reruns the command in the target's pod.
 fn ask(
     cluster: &Cluster,
-    whom: &Whom,
+    recipient: &Recipient,
     command: &[&str],
     question: impl AsyncFnOnce(&Client) -> Result<ExitCode>,
 ) -> Result<ExitCode> {
-    match target::find(cluster, whom)? {
+    match target::find(cluster, recipient)? {
         Target::Local(socket) => {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
             runtime.block_on(async {
@@ -132,16 +132,16 @@ fn ask(
             let mut program: Vec<OsString> = vec![WEIR.into()];
             program.extend(command.iter().map(OsString::from));
             program.extend(["--socket", socket].map(OsString::from));
-            program.extend(whom.json.then(|| OsString::from("--json")));
+            program.extend(recipient.json.then(|| OsString::from("--json")));
             cluster.exec(&container, &program)
         }
     }
 }
 
 async fn connect(socket: &Path) -> Result<Client> {
-    rpc::connect(socket)
-        .await
-        .with_context(|| format!("nobody answers at {}; is the process running here?", socket.display()))
+    rpc::connect(socket).await.with_context(|| {
+        format!("cannot connect to {}; is the process running on this machine?", socket.display())
+    })
 }
 
 fn show(answer: &Value, json: bool) -> Result<()> {
@@ -171,7 +171,7 @@ fn line(change: &Value) -> String {
     line
 }
 
-/// Operations and rows by what is done to which table; `--json` has them whole.
+/// Summarizes operations and rows by verb and table; `--json` has the details.
 fn summary(items: &[Value]) -> String {
     let named = items.iter().map(|item| {
         let what = item.get("op").or_else(|| item.get("what"))?.as_str()?;
@@ -183,7 +183,7 @@ fn summary(items: &[Value]) -> String {
     }
 }
 
-/// As much of a text as a line bears.
+/// Truncates text to fit on a line.
 fn shortened(mut text: String) -> String {
     const LONGEST: usize = 200;
     if let Some((at, _)) = text.char_indices().nth(LONGEST) {
@@ -200,14 +200,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn plans_and_verifications_are_told_in_words() {
+    fn plans_and_verifications_are_formatted() {
         assert!(planned(&json!([])).starts_with("nothing to change"));
         assert_eq!(
             planned(&json!(["add Logical_Switch a", "delete Policy b"])),
             "add Logical_Switch a\ndelete Policy b\n"
         );
         let answer = json!({ "verified": true, "units": 7, "seconds": 0.5, "differences": 0, "first": [] });
-        assert_eq!(verified(&answer), "7 units compiled anew in 0.50 s, no difference\n");
+        assert_eq!(verified(&answer), "7 units recomputed in 0.50 s, no difference\n");
         let answer =
             json!({ "verified": true, "units": 7, "seconds": 0.5, "differences": 1, "first": ["row x"] });
         assert!(

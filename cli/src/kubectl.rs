@@ -22,9 +22,9 @@ pub(crate) struct Cluster {
 /// One of OVN's databases.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Database {
-    /// What is wanted.
+    /// The northbound database.
     Northbound,
-    /// What is bound where.
+    /// The southbound database.
     Southbound,
 }
 
@@ -48,14 +48,14 @@ impl Cluster {
         command
     }
 
-    /// Standard output of `kubectl …`; its complaints go where ours go.
+    /// Runs kubectl and returns its standard output. Standard error is inherited.
     pub(crate) fn output(&self, arguments: &[&str]) -> Result<String> {
         let output = self
             .command()
             .args(arguments)
             .stderr(std::process::Stdio::inherit())
             .output()
-            .with_context(|| format!("{} can't be started; name another with --kubectl", self.kubectl))?;
+            .with_context(|| format!("failed to run {}; set its path with --kubectl", self.kubectl))?;
         if !output.status.success() {
             bail!("{} {} failed: {}", self.kubectl, arguments.join(" "), output.status);
         }
@@ -88,21 +88,21 @@ impl Cluster {
         }
     }
 
-    /// Becomes `kubectl exec`. Returns only when that fails.
+    /// Replaces this process with `kubectl exec`. Returns only on failure.
     pub(crate) fn exec(&self, container: &Container, program: &[OsString]) -> Result<ExitCode> {
         let mut command = self.command();
         command.arg("exec").args(flags());
         command.arg(&container.pod).args(["--container", container.container, "--"]).args(program);
         let error = command.exec();
-        Err(error).with_context(|| format!("{} can't be started; name another with --kubectl", self.kubectl))
+        Err(error).with_context(|| format!("failed to run {}; set its path with --kubectl", self.kubectl))
     }
 }
 
-/// A terminal in the pod when a person sits here, plain pipes otherwise.
+/// Allocates a terminal in the pod only for interactive use.
 fn flags() -> &'static [&'static str] {
     match (std::io::stdin().is_terminal(), std::io::stdout().is_terminal()) {
         (true, true) => &["--stdin", "--tty"],
-        // Nobody will type anything: leave the terminal's input to the shell.
+        // No input is expected, so leave the terminal's input to the shell.
         (true, false) => &[],
         (false, _) => &["--stdin"],
     }

@@ -1,11 +1,10 @@
-//! `weir`: installs Weir and looks into a running cluster. Under the name
-//! `kubectl-ko` it is the kubectl plugin that operators of Kube-OVN know.
+//! `weir`: installs Weir and inspects a running cluster. As `kubectl-ko`, it replaces Kube-OVN's kubectl
+//! plugin.
 //!
-//! - `manifests` prints what `kubectl apply` needs (data in, YAML out, no cluster);
-//! - `nbctl`, `sbctl`, `vsctl`, `ofctl`, `dpctl`, `appctl` find the right pod and
-//!   become `kubectl exec`;
-//! - `status`, `explain`, `plan`, `verify`, `watch` speak JSON-RPC with a controller or node agent,
-//!   directly where its socket is at hand, else by running `weir` in its pod.
+//! - `manifests` prints YAML for `kubectl apply` and needs no cluster.
+//! - `nbctl`, `sbctl`, `vsctl`, `ofctl`, `dpctl` and `appctl` find the right pod and run `kubectl exec`.
+//! - `status`, `explain`, `plan`, `verify` and `watch` use JSON-RPC: directly if the socket is local,
+//!   otherwise by running `weir` in the pod.
 
 mod arguments;
 mod diagnostics;
@@ -26,7 +25,7 @@ fn main() -> ExitCode {
     // `kubectl ko nbctl …` starts `kubectl-ko nbctl …`: the same commands.
     match run(Arguments::parse()) {
         Ok(code) => code,
-        // `weir … | head` has read enough.
+        // The reader closed the pipe, as in `weir … | head`.
         Err(error) if is_broken_pipe(&error) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("weir: {error:#}");
@@ -56,7 +55,7 @@ fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     }
 }
 
-/// Standard output, whose reader may be gone: an error then, where `print!` panics.
+/// Writes to standard output. Unlike `print!`, returns an error if the pipe is closed.
 fn print(text: &str) -> std::io::Result<()> {
     let mut out = std::io::stdout().lock();
     out.write_all(text.as_bytes())?;

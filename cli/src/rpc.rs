@@ -61,8 +61,7 @@ mod tests {
 
     use super::*;
 
-    /// Answers as the diagnostics servers do: status, explain, and one subscription
-    /// with two changes.
+    /// A fake diagnostics server: status, explain, and one subscription with two changes.
     async fn serve(listener: UnixListener) {
         let (stream, _) = listener.accept().await.unwrap();
         let (read, mut write) = stream.into_split();

@@ -1,11 +1,11 @@
-//! Where the diagnostics of a controller or node agent are.
+//! Locates the diagnostics socket of the controller or a daemon.
 
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 
-use crate::arguments::Whom;
+use crate::arguments::Recipient;
 use crate::kubectl::{Cluster, Container};
 
 /// The controller's socket in its pod.
@@ -13,26 +13,26 @@ const CONTROLLER_SOCKET: &str = "/run/kube-ovn/controller.sock";
 /// The agent's socket in its pod and on its node.
 const DAEMON_SOCKET: &str = "/run/kube-ovn/daemon.sock";
 
-/// Where to ask.
+/// Where to send a query.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Target {
-    /// At a socket of this machine.
+    /// A local socket.
     Local(PathBuf),
-    /// With the `weir` of a pod, at a socket there.
+    /// A socket in a pod, reached through that pod's `weir`.
     Pod(Container, &'static str),
 }
 
-/// Finds out whom the options mean. Inside a controller's pod that is the
-/// controller itself, without any cluster access.
-pub(crate) fn find(cluster: &Cluster, whom: &Whom) -> Result<Target> {
-    find_near(cluster, whom, Path::new(CONTROLLER_SOCKET))
+/// Resolves the options to a target. Inside a controller's pod, that is the controller itself, with no
+/// cluster access needed.
+pub(crate) fn find(cluster: &Cluster, recipient: &Recipient) -> Result<Target> {
+    find_near(cluster, recipient, Path::new(CONTROLLER_SOCKET))
 }
 
-fn find_near(cluster: &Cluster, whom: &Whom, local: &Path) -> Result<Target> {
-    if let Some(socket) = &whom.socket {
+fn find_near(cluster: &Cluster, recipient: &Recipient, local: &Path) -> Result<Target> {
+    if let Some(socket) = &recipient.socket {
         return Ok(Target::Local(socket.clone()));
     }
-    if let Some(node) = &whom.node {
+    if let Some(node) = &recipient.node {
         let pod = cluster.pod("app=kube-ovn-cni", Some(node))?;
         return Ok(Target::Pod(Container { pod, container: "cni-server" }, DAEMON_SOCKET));
     }
@@ -89,12 +89,12 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let socket = folder.path().join("controller.sock");
         let cluster = Cluster::new("echo".into(), "kube-system".into());
-        let whom = Whom { socket: None, node: None, json: false };
+        let recipient = Recipient { socket: None, node: None, json: false };
         let listener = std::os::unix::net::UnixListener::bind(&socket).unwrap();
-        assert_eq!(find_near(&cluster, &whom, &socket).unwrap(), Target::Local(socket.clone()));
+        assert_eq!(find_near(&cluster, &recipient, &socket).unwrap(), Target::Local(socket.clone()));
         drop(listener);
         assert!(socket.exists());
-        assert!(matches!(find_near(&cluster, &whom, &socket).unwrap(), Target::Pod(..)));
+        assert!(matches!(find_near(&cluster, &recipient, &socket).unwrap(), Target::Pod(..)));
     }
 
     #[rstest]

@@ -1,4 +1,4 @@
-//! JSON for people: nested by indentation, lists of like objects as tables.
+//! Renders JSON as indented text, with lists of similar objects as tables.
 
 use serde_json::{Map, Value};
 
@@ -90,7 +90,7 @@ fn columns(items: &[Value]) -> Option<Vec<&str>> {
             columns.push(key);
         }
     }
-    // What a row is about comes first.
+    // Identifying columns come first.
     columns.sort_by_key(|column| !matches!(*column, "kind" | "name" | "row"));
     Some(columns)
 }

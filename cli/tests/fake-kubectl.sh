@@ -1,6 +1,5 @@
 #!/bin/sh
-# Stands in for kubectl in tests: answers look-ups of pods by label and node; of
-# `exec` it prints the arguments and ends with status 7.
+# A fake kubectl for tests. It answers pod lookups; for `exec` it prints the arguments and exits with 7.
 case "$*" in
 *" exec "*) printf 'EXEC:'; printf ' [%s]' "$@"; echo; exit 7 ;;
 *"get lease"*) printf 'kube-ovn-controller-b_0f1e' ;;

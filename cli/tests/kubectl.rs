@@ -1,7 +1,6 @@
-//! What `weir` asks of kubectl: a script stands in for it and answers as a cluster
-//! would.
+//! Tests how `weir` calls kubectl, against a fake kubectl script.
 
-// Helpers of tests are tests too, which the lint can't see.
+// The lint does not recognize test helpers as test code.
 #![allow(clippy::unwrap_used)]
 
 use std::process::{Command, Output, Stdio};
@@ -96,5 +95,5 @@ fn a_missing_kubectl_is_named() {
 fn a_silent_socket_is_named() {
     let output = weir("status --socket /nonexistent/controller.sock");
     assert_eq!(output.status.code(), Some(1));
-    assert!(text(&output.stderr).contains("nobody answers at /nonexistent/controller.sock"));
+    assert!(text(&output.stderr).contains("cannot connect to /nonexistent/controller.sock"));
 }

@@ -1,7 +1,6 @@
-//! The start scripts of the image: they parse, and the supervisor that they share
-//! restarts a daemon that dies and ends everything when it is asked to.
+//! Tests the image's start scripts and their shared supervisor.
 
-// Helpers of tests are tests too, which the lint can't see.
+// The lint does not recognize test helpers as test code.
 #![allow(clippy::unwrap_used)]
 
 use std::io::{BufRead, BufReader, Lines};
@@ -88,7 +87,7 @@ fn only_the_daemon_that_died_is_restarted() {
         it.daemons[1] = line.strip_prefix("two ").unwrap().to_owned();
         assert!(!gone(&it.daemons[0]));
     }
-    // Asked to end during the pause before a restart, it starts nothing more.
+    // Stopping during the pause before a restart starts nothing more.
     signal("KILL", &it.daemons[1]);
     signal("TERM", &it.child.id().to_string());
     assert_eq!(it.child.wait().unwrap().code(), Some(0));

@@ -1,10 +1,7 @@
-//! What the CNI executable and the node agent say to each other: HTTP/1.1 with JSON bodies over a unix socket.
+//! The API between the CNI executable and the node agent: HTTP/1.1 with JSON bodies over a Unix socket.
 //!
-//! In: nothing, these are plain types. Out: `daemon` serves them, the executable in this crate sends and reads them.
-//!
-//! Executable and agent are upgraded at different instants, and a Kube-OVN executable may talk to our agent or ours to a
-//! Kube-OVN agent. So the JSON names are fixed (node contract §1.3, §1.4), every field may be missing or `null`, unknown
-//! fields are ignored, and what Weir adds is optional and left out when empty.
+//! The two sides are upgraded separately, and either may be Kube-OVN's. So JSON names are fixed, any field
+//! may be missing or `null`, unknown fields are ignored, and Weir's additions are omitted when empty.
 
 use serde::{Deserialize, Deserializer, Serialize};
 
@@ -23,7 +20,7 @@ pub const STATUS_PATH: &str = "/api/v1/status";
 
 /// The provider of the cluster's own network, meant by an empty provider too.
 pub const DEFAULT_PROVIDER: &str = "ovn";
-/// The plugin type in a network configuration that makes an interface; with any other type we are its IPAM.
+/// The plugin type for which Weir creates the interface. With any other type, it acts as the IPAM plugin.
 pub const PLUGIN_TYPE: &str = "kube-ovn";
 
 /// Reads `null` as the default: Go writes nil slices that way.
@@ -70,11 +67,11 @@ impl Dns {
     }
 }
 
-/// The body of ADD and DEL. Every contract field is always written, empty or not.
+/// The body of ADD and DEL. Kube-OVN's fields are always written, even if empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct CniRequest {
-    /// `type` of the network configuration: [`PLUGIN_TYPE`], or the plugin that delegates its IPAM to us.
+    /// `type` of the network configuration: [`PLUGIN_TYPE`], or the plugin that delegates IPAM to Weir.
     #[serde(deserialize_with = "null_as_default")]
     pub cni_type: String,
     /// `K8S_POD_NAME`. May be empty in DEL.
@@ -191,10 +188,10 @@ pub struct CniResponse {
     /// Why it failed; empty on success.
     #[serde(deserialize_with = "null_as_default")]
     pub error: String,
-    /// CNI error code of a failure (Weir's addition, 0 = unset: the executable says 11, try again later).
+    /// The CNI error code (Weir's addition). If it is 0, the executable reports 11, try again later.
     #[serde(deserialize_with = "null_as_default", skip_serializing_if = "is_zero")]
     pub code: u32,
-    /// What a person can do about the failure (Weir's addition).
+    /// How to fix the failure (Weir's addition).
     #[serde(deserialize_with = "null_as_default", skip_serializing_if = "String::is_empty")]
     pub remedy: String,
     /// The end on the host, where there is one. Weir's addition.
@@ -276,14 +273,14 @@ impl JoinedAddresses {
 }
 
 impl CniResponse {
-    /// Says the addresses in the older form too.
+    /// Also fills in the older, comma-joined form.
     #[must_use]
     pub fn with_joined(mut self) -> Self {
         self.joined = JoinedAddresses::of(&self.ips);
         self
     }
 
-    /// The addresses, in whichever form an agent said them.
+    /// The addresses, from whichever form the agent used.
     pub fn addresses(&self) -> Vec<IpConfig> {
         if self.ips.is_empty() { self.joined.ips() } else { self.ips.clone() }
     }
@@ -300,7 +297,7 @@ impl CniResponse {
         self
     }
 
-    /// Adds what a person can do about it.
+    /// Adds a suggested fix.
     #[must_use]
     pub fn with_remedy(mut self, remedy: impl Into<String>) -> Self {
         self.remedy = remedy.into();
@@ -369,9 +366,9 @@ pub struct StatusResponse {
     pub ready: bool,
     /// Existing pods may have limited connectivity too (CNI code 51 instead of 50).
     pub limited: bool,
-    /// What is missing, in words; empty when ready.
+    /// Why the agent is not ready; empty if it is.
     pub reason: String,
-    /// What a person can do about it.
+    /// How to fix it.
     pub remedy: String,
 }
 

@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn request_has_exactly_the_contracts_fields() {
+fn request_has_exactly_kube_ovns_fields() {
     let value = serde_json::to_value(CniRequest::default()).unwrap();
     let mut keys: Vec<_> = value.as_object().unwrap().keys().cloned().collect();
     keys.sort();
@@ -52,9 +52,9 @@ fn ip(protocol: &str, ip: &str, cidr: &str, gateway: &str) -> IpConfig {
     IpConfig { protocol: protocol.into(), ip: ip.into(), cidr: cidr.into(), gateway: gateway.into() }
 }
 
-/// Both forms, and either is enough for the executable.
+/// Both forms are written, and either is enough for the executable.
 #[test]
-fn k_143_the_answer_has_the_older_form_too() {
+fn the_response_includes_the_older_form() {
     let v4 = ip("IPv4", "10.16.0.5", "10.16.0.0/16", "10.16.0.1");
     let v6 = ip("IPv6", "fd00::5", "fd00::/112", "fd00::1");
     for (ips, protocol, address, cidr, gateway) in [
@@ -83,14 +83,14 @@ fn k_143_the_answer_has_the_older_form_too() {
         ips.sort_by(|a, b| a.protocol.cmp(&b.protocol));
         assert_eq!(read, ips);
     }
-    // No addresses, no keys: an agent of today says nothing new.
+    // Without addresses, the older keys are omitted.
     let value = serde_json::to_value(CniResponse::failure("x").with_joined()).unwrap();
     assert_eq!(value.get("protocol"), None);
 }
 
-/// K141, and the two fields of K142: what executables of 1.7 and 1.8 send.
+/// The request that Kube-OVN 1.7 and 1.8 send.
 #[test]
-fn k_141_a_request_of_the_older_shape_is_read() {
+fn an_older_request_is_parsed() {
     let body = r#"{"cni_type":"kube-ovn","pod_name":"p","pod_namespace":"n","container_id":"c",
         "net_ns":"/proc/10542/ns/net","if_name":"eth0","provider":"ovn","deviceID":"","vf_driver":""}"#;
     let request: CniRequest = serde_json::from_str(body).unwrap();

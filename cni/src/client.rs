@@ -1,6 +1,4 @@
-//! One HTTP/1.1 exchange over the agent's unix socket, with a deadline for the whole of it.
-//!
-//! In: method, path, body. Out: status and body. Blocking and without a runtime: the process does nothing else.
+//! A blocking HTTP/1.1 client for the agent's Unix socket, with one deadline for the whole exchange.
 
 use nix::sys::socket::{AddressFamily, SockFlag, SockType, UnixAddr, connect, socket};
 use std::io::{self, Read, Write};
@@ -9,7 +7,7 @@ use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-/// More than any answer has, less than what could hurt.
+/// The size limit for a response, far above any real one.
 const MAX_ANSWER: usize = 8 << 20;
 const MAX_HEADERS: usize = 64;
 
@@ -22,14 +20,14 @@ pub struct Answer {
     pub body: Vec<u8>,
 }
 
-/// Why there is no answer.
+/// Why a request failed.
 #[derive(Debug)]
 pub enum ClientError {
-    /// Nobody listens.
+    /// The socket is missing or refuses connections.
     Unreachable(io::Error),
-    /// Listening, but not done in time.
+    /// The deadline passed.
     Timeout(Duration),
-    /// The connection broke, or what came is not HTTP.
+    /// The connection broke, or the response is not HTTP.
     Broken(String),
 }
 
@@ -110,8 +108,7 @@ pub fn exchange(
     }
 }
 
-/// Connects without ever blocking in the kernel: with a full backlog (an agent that hangs) a blocking connect would
-/// wait for ever.
+/// Connects without blocking. If a hung agent's backlog is full, a blocking connect never returns.
 fn open(path: &Path, deadline: &Deadline) -> Result<UnixStream, ClientError> {
     let unreachable = |errno: nix::Error| ClientError::Unreachable(io::Error::from(errno));
     let address = UnixAddr::new(path).map_err(unreachable)?;
@@ -137,7 +134,7 @@ fn open(path: &Path, deadline: &Deadline) -> Result<UnixStream, ClientError> {
     }
 }
 
-/// The answer in `received`, if it is all there. `ended`: nothing more will come.
+/// Parses the response if it is complete. `ended` means that the connection is closed.
 fn parse(received: &[u8], ended: bool) -> Result<Option<Answer>, ClientError> {
     let broken = |error: httparse::Error| ClientError::Broken(format!("the answer is not HTTP: {error}"));
     let mut rest = received;
@@ -165,7 +162,7 @@ fn parse(received: &[u8], ended: bool) -> Result<Option<Answer>, ClientError> {
         }
         if let Some(length) = header("content-length") {
             let length: usize =
-                length.parse().map_err(|_| ClientError::Broken("content length is no number".into()))?;
+                length.parse().map_err(|_| ClientError::Broken("invalid Content-Length".into()))?;
             if length > MAX_ANSWER {
                 return Err(ClientError::Broken("the answer is too long".into()));
             }
@@ -208,7 +205,7 @@ mod tests {
     fn answers(#[case] text: &str, #[case] status: u16, #[case] body: &str) {
         let wanted = Answer { status, body: body.into() };
         assert_eq!(parse(text.as_bytes(), false).unwrap(), Some(wanted));
-        // Whatever the packets' borders: before the last byte nothing is taken for the whole.
+        // No prefix may parse as a complete response.
         for end in 0..text.trim_end_matches("\r\n").len() {
             assert_eq!(parse(&text.as_bytes()[..end], false).unwrap(), None, "{end}");
         }

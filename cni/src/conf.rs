@@ -1,6 +1,5 @@
-//! The network configuration that the runtime writes to standard input (node contract §1.2).
-//!
-//! In: bytes. Out: [`NetConf`], with the delegated IPAM object already folded in, or an error of code 1, 6 or 7.
+//! Parses the network configuration from standard input into [`NetConf`], merging in a delegated `ipam`
+//! object.
 
 use crate::api::{Attachment, DEFAULT_PROVIDER, Dns, PLUGIN_TYPE, Route};
 use crate::error::{CniError, code};
@@ -16,7 +15,7 @@ pub struct NetConf {
     pub version: Version,
     /// The network's name.
     pub name: String,
-    /// `kube-ovn`, or the plugin that delegates its IPAM to us.
+    /// `kube-ovn`, or the plugin that delegates IPAM to Weir.
     pub plugin: String,
     /// The agent's unix socket.
     pub server_socket: String,
@@ -49,7 +48,7 @@ pub struct NetConf {
 }
 
 impl NetConf {
-    /// Whether another plugin makes the interface and only wants addresses from us.
+    /// Whether another plugin creates the interface and uses Weir only for IPAM.
     pub fn is_delegate(&self) -> bool {
         self.plugin != PLUGIN_TYPE
     }
@@ -84,7 +83,7 @@ struct Raw {
     vhost_user_socket_consumption: String,
     #[serde(rename = "runtimeConfig", default, deserialize_with = "lenient")]
     runtime: Runtime,
-    // Read only when it is ours: any other plugin's object may have any shape.
+    // Parsed only if its type is Weir's; another plugin's object may have any shape.
     ipam: Option<Value>,
     #[serde(rename = "prevResult")]
     prev_result: Option<Value>,
@@ -105,7 +104,7 @@ struct Server {
     routes: Value,
 }
 
-/// What the runtime adds for capabilities; those of other plugins in the chain are none of ours.
+/// Capability arguments from the runtime. Those for other plugins are ignored.
 #[derive(Deserialize, Default)]
 struct Runtime {
     #[serde(default, deserialize_with = "lenient")]
@@ -156,10 +155,10 @@ fn read_json(stdin: &[u8]) -> Result<Value, serde_json::Error> {
     Ok(json)
 }
 
-/// Reads and checks a configuration.
+/// Parses and validates a configuration.
 ///
 /// # Errors
-/// Code 6: no JSON object of the right shape. Code 1: a version we don't speak. Code 7: name or socket missing.
+/// Code 6 for malformed JSON, 1 for an unsupported version, and 7 for a missing name or socket.
 pub fn parse(stdin: &[u8]) -> Result<NetConf, CniError> {
     let undecodable = |error: serde_json::Error| {
         CniError::new(code::DECODING_FAILURE, "failed to load netconf")
@@ -262,20 +261,21 @@ mod tests {
     }
 
     #[test]
-    fn k_008_socket_and_provider() {
+    fn socket_and_provider() {
         let parse_with = |members: &str| {
             parse(format!(r#"{{"cniVersion":"0.3.1","name":"n","type":"kube-ovn"{members}}}"#).as_bytes())
         };
         let error = parse_with("").unwrap_err();
         assert!(error.code == 7 && error.to_json("0.3.1").contains("server_socket is missing"));
         assert_eq!(parse_with(r#","server_socket":"/s","provider":"""#).unwrap().provider, "ovn");
-        // Whatever the interface is called (contract 1.16): eth0 may be an attachment that is the default network.
+        // As in Kube-OVN 1.16, the interface name does not matter: eth0 may be an attachment used as the
+        // default network.
         let named = parse_with(r#","server_socket":"/s","provider":"net.web.ovn""#).unwrap();
         assert_eq!(named.provider, "net.web.ovn");
     }
 
     #[test]
-    fn c_027_the_runtimes_wishes_are_read_and_others_capabilities_are_not() {
+    fn only_own_capability_arguments_are_read() {
         let parse_with = |runtime: &str| {
             let text = format!(
                 r#"{{"cniVersion":"1.0.0","name":"n","type":"kube-ovn","server_socket":"/s","runtimeConfig":{runtime}}}"#

@@ -1,6 +1,4 @@
-//! What the runtime says through environment variables, checked.
-//!
-//! In: `CNI_*` variables. Out: [`Environment`], and per verb an error (code 4) that names what is missing.
+//! Parses and validates the `CNI_*` environment variables.
 
 use crate::error::{CniError, code};
 use std::ffi::OsString;
@@ -13,11 +11,11 @@ pub enum Verb {
     Add,
     /// Remove it.
     Del,
-    /// Say whether it is as ADD left it.
+    /// Verify that it is as ADD left it.
     Check,
     /// Remove what the runtime no longer knows.
     Gc,
-    /// Say whether ADD would work.
+    /// Report whether ADD would work.
     Status,
     /// List the supported versions.
     Version,
@@ -66,7 +64,7 @@ pub struct PodArgs {
 }
 
 impl Environment {
-    /// Picks our variables from the process's. Bytes that are no UTF-8 are replaced, and then fail the checks.
+    /// Extracts the CNI variables. Invalid UTF-8 is replaced, and then fails validation.
     pub fn from_vars(vars: impl IntoIterator<Item = (OsString, OsString)>) -> Self {
         let mut environment = Self::default();
         for (key, value) in vars {
@@ -118,7 +116,7 @@ impl Environment {
         Ok(verb)
     }
 
-    /// The pod named by `CNI_ARGS`: split at `;`, unknown keys ignored, the first of equal keys with a value counts.
+    /// The pod named by `CNI_ARGS`. Unknown keys are ignored, and the first non-empty value of a key wins.
     pub fn pod(&self) -> PodArgs {
         let value = |key: &str| {
             self.args

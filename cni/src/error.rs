@@ -1,10 +1,9 @@
-//! The error that the executable prints for the runtime: a code of the CNI specification, a message, and details that
-//! say what a person can do.
+//! The error that the executable prints: a CNI error code, a message, and details with a suggested fix.
 
 use serde::Serialize;
 use std::fmt;
 
-/// Error codes of the CNI specification, as far as we answer them.
+/// The CNI error codes that Weir uses.
 pub mod code {
     /// The configuration's version is not supported, or has no such verb.
     pub const INCOMPATIBLE_VERSION: u32 = 1;
@@ -12,13 +11,13 @@ pub mod code {
     pub const INVALID_ENVIRONMENT: u32 = 4;
     /// Reading or writing failed.
     pub const IO_FAILURE: u32 = 5;
-    /// The configuration or an answer is no JSON of the right shape.
+    /// The configuration or a response is malformed.
     pub const DECODING_FAILURE: u32 = 6;
     /// The configuration lacks something or contradicts itself.
     pub const INVALID_CONFIG: u32 = 7;
     /// The pod's namespace is the one that the plugin itself runs in.
     pub const INVALID_NETNS: u32 = 8;
-    /// Passing trouble: the runtime shall try again.
+    /// A transient failure; the runtime should retry.
     pub const TRY_AGAIN: u32 = 11;
     /// STATUS: ADD can't be served now.
     pub const NOT_AVAILABLE: u32 = 50;
@@ -53,7 +52,7 @@ impl CniError {
         self
     }
 
-    /// The same with what to do appended to the details.
+    /// Appends a suggested fix to the details.
     #[must_use]
     pub fn remedy(mut self, remedy: &str) -> Self {
         if !remedy.is_empty() {

@@ -1,14 +1,7 @@
-//! The CNI executable `kube-ovn` as a library, and the types it shares with the node agent ([`api`]).
+//! The CNI executable `kube-ovn` as a library, and the types that it shares with the node agent ([`api`]).
 //!
-//! ```text
-//! environment ─▶ environment ─┐
-//! stdin ───────▶ conf ────────┼─▶ plugin ─▶ client ═ unix socket ═ agent
-//!                             │      │
-//! stdout ◀────── result/error ◀──────┘
-//! ```
-//!
-//! The container runtime starts the executable for every pod, so it is small: no async runtime, no argument parser, no
-//! threads; linked statically it starts in well under a millisecond and runs on any distribution.
+//! The runtime starts it for every pod, so it has no async runtime, argument parser or threads. Linked
+//! statically, it starts in under a millisecond and runs on any distribution.
 
 pub mod api;
 pub mod client;

@@ -17,7 +17,7 @@ fn main() -> ExitCode {
     let outcome = cni::plugin::run(&environment, &stdin);
     let _ = std::io::stderr().lock().write_all(outcome.stderr.as_bytes());
     let mut stdout = std::io::stdout().lock();
-    // A runtime that can't be told the result must not believe in success.
+    // Fail if the result cannot be delivered.
     if stdout.write_all(outcome.stdout.as_bytes()).and_then(|()| stdout.flush()).is_err() {
         return ExitCode::FAILURE;
     }

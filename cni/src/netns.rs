@@ -1,5 +1,5 @@
-//! The little that the executable itself does inside the pod's namespace, before the agent configures it: IPv6 on,
-//! router advertisements off (node contract §1.3). An agent of Kube-OVN relies on its executable having done that.
+//! Enables IPv6 and disables router advertisements in the pod's namespace before the agent configures it.
+//! Kube-OVN's agent relies on the executable doing this.
 
 use crate::error::{CniError, code};
 use nix::sched::{CloneFlags, setns};
@@ -8,7 +8,7 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-/// For interfaces that exist and for those that come.
+/// Set for both existing and future interfaces.
 const SYSCTLS: [(&str, &str); 4] = [
     ("/proc/sys/net/ipv6/conf/all/disable_ipv6", "0"),
     ("/proc/sys/net/ipv6/conf/default/disable_ipv6", "0"),
@@ -16,16 +16,17 @@ const SYSCTLS: [(&str, &str); 4] = [
     ("/proc/sys/net/ipv6/conf/default/accept_ra", "0"),
 ];
 
-/// Enters the pod's namespace and sets its switches. The process stays there: a socket file is found from everywhere.
+/// Enters the pod's namespace and sets its sysctls. The process stays there, since the agent's socket is
+/// reached by path.
 ///
 /// # Errors
-/// Code 4: no such namespace. Code 8: it is our own (the host's), unless `allow_own`; then nothing is set.
-/// Code 999: a switch can't be set for a reason other than missing or forbidden.
+/// Code 4 if the namespace does not exist. Code 8 if it is the host's, unless `allow_own`, in which case
+/// nothing is set. Code 999 if a sysctl fails for a reason other than being missing or forbidden.
 pub fn prepare(path: &Path, allow_own: bool) -> Result<(), CniError> {
     let unusable = |error: io::Error| {
-        CniError::new(code::INVALID_ENVIRONMENT, "CNI_NETNS is no network namespace")
+        CniError::new(code::INVALID_ENVIRONMENT, "CNI_NETNS is not a network namespace")
             .details(format!("{}: {error}", path.display()))
-            .remedy("the sandbox is probably gone; the runtime makes a new one")
+            .remedy("the sandbox was probably deleted; the runtime will create a new one")
     };
     let theirs = fs::metadata(path).map_err(unusable)?;
     let own = fs::metadata("/proc/self/ns/net").map_err(unusable)?;
@@ -44,7 +45,8 @@ pub fn prepare(path: &Path, allow_own: bool) -> Result<(), CniError> {
     SYSCTLS.iter().try_for_each(|(path, value)| set(Path::new(path), value))
 }
 
-/// Writes a switch that differs. A kernel without IPv6 has none, a locked-down container may not write: both pass.
+/// Sets a sysctl if it differs. It may be missing on a kernel without IPv6, or read-only in a container;
+/// neither is an error.
 fn set(path: &Path, value: &str) -> Result<(), CniError> {
     let result = match fs::read_to_string(path) {
         Ok(now) if now.trim() == value => Ok(()),

@@ -1,6 +1,5 @@
-//! What the executable does: one verb, one exchange with the agent, one answer.
-//!
-//! In: environment and standard input. Out: what to print and the exit status. Everything here is bounded in time.
+//! Runs one CNI verb as a single request to the agent, with a timeout, and returns the output and exit
+//! status.
 
 use crate::api::{self, CheckRequest, CniRequest, CniResponse, ExpectedState, GcRequest, StatusResponse};
 use crate::client::{self, Answer, ClientError};
@@ -14,16 +13,16 @@ use serde_json::{Value, json};
 use std::path::Path;
 use std::time::Duration;
 
-/// The agent waits up to 20 s for the address and 30 s for the port; a gateway check may follow. Runtimes allow 4 min.
-/// How long ADD waits for the agent.
+/// How long ADD waits for the agent. This exceeds the agent's own limit of 100 s; runtimes allow 4 minutes.
 pub const ADD_TIMEOUT: Duration = Duration::from_secs(110);
 const DEL_TIMEOUT: Duration = Duration::from_secs(60);
-/// How long CHECK waits: the agent waits for the switch's database and then for the port, and says which is missing.
+/// How long CHECK waits. It leaves the agent time to wait for the OVS database and the port, and to report
+/// which is missing.
 pub const CHECK_TIMEOUT: Duration = Duration::from_secs(60);
 const GC_TIMEOUT: Duration = Duration::from_secs(110);
 const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
 
-const AGENT_REMEDY: &str = "see whether the node agent runs on this node and what it logs: \
+const AGENT_REMEDY: &str = "check that the node agent is running on this node, and read its log: \
     kubectl -n kube-system get pods -l app=kube-ovn-cni -o wide";
 
 /// What the process prints and returns.
@@ -37,10 +36,10 @@ pub struct Outcome {
     pub status: u8,
 }
 
-/// Carries out one call of the runtime. Never panics, whatever comes in.
+/// Handles one call. Never panics, whatever the input.
 pub fn run(environment: &Environment, stdin: &[u8]) -> Outcome {
     if environment.command.is_empty() {
-        // Started by a person.
+        // Run by hand: print the version.
         return Outcome {
             stderr: format!(
                 "CNI kube-ovn plugin {} (Weir)\nCNI protocol versions supported: {}\n",
@@ -106,7 +105,7 @@ fn add(environment: &Environment, conf: &NetConf) -> Result<Value, CniError> {
         return Err(refused("request ip", &answer));
     }
     let response: CniResponse = serde_json::from_slice(&answer.body).map_err(|error| {
-        failed(format!("the node agent's answer can't be read: {error}")).remedy(AGENT_REMEDY)
+        failed(format!("failed to parse the node agent's response: {error}")).remedy(AGENT_REMEDY)
     })?;
     if !response.error.is_empty() {
         return Err(refused("request ip", &answer));
@@ -116,7 +115,7 @@ fn add(environment: &Environment, conf: &NetConf) -> Result<Value, CniError> {
 
 fn del(environment: &Environment, conf: &NetConf) -> Result<Option<Value>, CniError> {
     let request = CniRequest {
-        // The contract sends these empty.
+        // Kube-OVN sends these empty in DEL.
         routes: Vec::new(),
         dns: api::Dns::default(),
         vf_driver: String::new(),
@@ -141,7 +140,7 @@ fn check(environment: &Environment, conf: &NetConf) -> Result<Option<Value>, Cni
     };
     let pod = required_pod(environment)?;
     let expected = if conf.is_delegate() {
-        // The interface is another plugin's; it compares what it made.
+        // The interface belongs to another plugin, which checks it.
         ExpectedState { addresses: expected.addresses, ..ExpectedState::default() }
     } else {
         expected
@@ -182,7 +181,7 @@ fn status(conf: &NetConf) -> Result<Option<Value>, CniError> {
                 unavailable(format!("node agent at {}: {error}", conf.server_socket)).remedy(AGENT_REMEDY)
             })?;
     if answer.status == 404 {
-        // An agent of Kube-OVN: it has no such question, but it answers.
+        // Kube-OVN's agent has no status route, but it is evidently running.
         return Ok(None);
     }
     match serde_json::from_slice::<StatusResponse>(&answer.body) {
@@ -243,7 +242,7 @@ fn post<T: Serialize>(conf: &NetConf, path: &str, body: &T, timeout: Duration) -
     client::exchange(Path::new(&conf.server_socket), "POST", path, &body, timeout).map_err(|error| {
         let what = match &error {
             ClientError::Unreachable(_) => "is not running",
-            ClientError::Timeout(_) => "is busy or hangs",
+            ClientError::Timeout(_) => "is busy or hung",
             ClientError::Broken(_) => "went away",
         };
         failed(format!("node agent at {} {what}: {error}", conf.server_socket)).remedy(AGENT_REMEDY)
@@ -254,7 +253,7 @@ fn failed(details: String) -> CniError {
     CniError::new(code::TRY_AGAIN, "RPC failed").details(details)
 }
 
-/// The agent said no: its words, its code and its remedy where it gave them.
+/// Converts the agent's failure response, keeping its message, code and remedy.
 fn refused(what: &str, answer: &Answer) -> CniError {
     let response: CniResponse = serde_json::from_slice(&answer.body).unwrap_or_default();
     let reason = if response.error.is_empty() {

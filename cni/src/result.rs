@@ -1,7 +1,4 @@
-//! The answer of ADD in the shape of the configuration's version, and the way back: what CHECK must find, read from
-//! `prevResult`.
-//!
-//! In: the agent's [`CniResponse`]. Out: the JSON object that the runtime reads.
+//! Builds the ADD result for the configuration's CNI version, and reads `prevResult` for CHECK.
 
 use crate::api::{CniResponse, Dns, ExpectedState, HostEnd, Route};
 use crate::conf::NetConf;
@@ -22,13 +19,13 @@ struct Via {
     is_v4: bool,
 }
 
-/// Builds the result of an ADD (node contract §1.3).
+/// Builds the result of an ADD.
 ///
-/// As an IPAM plugin we answer with addresses only, as the specification has it. Where the configuration has a
-/// `prevResult` (we are not the first of the chain), ours is added to it.
+/// As an IPAM plugin, Weir returns no interfaces. If there is a `prevResult`, the new entries are appended to
+/// it.
 ///
 /// # Errors
-/// Code 999: an address, prefix or gateway that is none. Code 7: a `prevResult` that is no result.
+/// Code 999 for an invalid address, prefix or gateway. Code 7 for a malformed `prevResult`.
 pub fn build(conf: &NetConf, netns: &str, response: &CniResponse) -> Result<Value, CniError> {
     let addresses = response
         .addresses()
@@ -48,7 +45,8 @@ pub fn build(conf: &NetConf, netns: &str, response: &CniResponse) -> Result<Valu
         })
         .collect::<Result<Vec<_>, CniError>>()?;
     let routes = if response.routes.is_empty() {
-        // Nothing read back from a kernel (we are only the IPAM, or there is no network device): say the default.
+        // The agent read no routes from the kernel (IPAM only, or no network device), so report default
+        // routes.
         addresses.iter().filter_map(|address| address.gateway).map(default_via).collect()
     } else {
         response.routes.iter().filter_map(via).collect::<Vec<_>>()
@@ -81,7 +79,8 @@ pub fn build(conf: &NetConf, netns: &str, response: &CniResponse) -> Result<Valu
         };
         let index = interfaces.len();
         if !delegate {
-            // The pod's before the host's: Kube-OVN's result has it alone, at 0, and some take it from there.
+            // The pod's interface comes first: Kube-OVN returns only that one, and some consumers expect it
+            // at index 0.
             interfaces.push(interface(conf, netns, response));
             interfaces.extend(response.host.as_ref().and_then(|host| host_end(conf, host)));
         }
@@ -113,13 +112,13 @@ fn previous_list(previous: &Value, key: &str) -> Result<Vec<Value>, CniError> {
     let wrong = |what: String| {
         CniError::new(code::INVALID_CONFIG, "Invalid Configuration")
             .details(what)
-            .remedy("prevResult is the runtime's to fill, with what the chain's earlier plugins answered")
+            .remedy("prevResult must be the result of the earlier plugins in the chain")
     };
-    let object = previous.as_object().ok_or_else(|| wrong("prevResult is no object".into()))?;
+    let object = previous.as_object().ok_or_else(|| wrong("prevResult is not an object".into()))?;
     match object.get(key) {
         None | Some(Value::Null) => Ok(Vec::new()),
         Some(Value::Array(list)) => Ok(list.clone()),
-        Some(_) => Err(wrong(format!("prevResult.{key} is no list"))),
+        Some(_) => Err(wrong(format!("prevResult.{key} is not a list"))),
     }
 }
 
@@ -131,7 +130,7 @@ fn interface(conf: &NetConf, netns: &str, response: &CniResponse) -> Value {
     interface.into()
 }
 
-/// C040: what is on the host has no sandbox. An agent that says no name says nothing.
+/// The host's end, which has no `sandbox`. `None` if the agent did not name it.
 fn host_end(conf: &NetConf, host: &HostEnd) -> Option<Value> {
     (!host.name.is_empty()).then(|| described(conf, &host.name, &host.mac, host.mtu).into())
 }
@@ -173,7 +172,7 @@ fn default_via(gateway: IpAddr) -> Via {
     Via { destination: destination.into(), gateway: Some(gateway), is_v4: gateway.is_ipv4() }
 }
 
-/// A route of the agent; one without a usable destination says nothing and is left out.
+/// Converts a route from the agent; `None` if it has no usable destination.
 fn via(route: &Route) -> Option<Via> {
     let gateway: Option<IpAddr> = route.gw.parse().ok();
     if route.dst.is_empty() {
@@ -199,7 +198,7 @@ fn parse_ip(what: &str, text: &str) -> Result<IpAddr, CniError> {
 }
 
 fn internal(what: &str, text: &str) -> CniError {
-    CniError::new(code::INTERNAL, format!("the node agent answered {text:?}, which is no {what}"))
+    CniError::new(code::INTERNAL, format!("the node agent returned {text:?}, which is not a valid {what}"))
 }
 
 /// What CHECK has to find, from `prevResult` (its shape from 0.3.0 on; CHECK does not exist before 0.4.0).
@@ -209,24 +208,27 @@ pub fn expected(prev_result: &Value, ifname: &str, netns: &str) -> ExpectedState
     let text =
         |object: &Value, key: &str| object.get(key).and_then(Value::as_str).unwrap_or_default().to_owned();
     let interfaces = list("interfaces");
-    // The pod's interface among those of the whole chain; an empty name is ours as somebody's IPAM.
-    let ours = interfaces.iter().position(|interface| {
+    // Find the pod's interface among the chain's. Its name is empty when Weir is only the IPAM plugin.
+    let pod_index = interfaces.iter().position(|interface| {
         let name = text(interface, "name");
         (name == ifname || name.is_empty()) && text(interface, "sandbox") == netns
     });
-    let belongs = |ip: &&Value| match (ip.get("interface").and_then(Value::as_u64), ours) {
-        (Some(index), Some(ours)) => usize::try_from(index) == Ok(ours),
+    let belongs = |ip: &&Value| match (ip.get("interface").and_then(Value::as_u64), pod_index) {
+        (Some(index), Some(pod_index)) => usize::try_from(index) == Ok(pod_index),
         (Some(_), None) => false,
         (None, _) => true,
     };
     ExpectedState {
-        mac_address: ours.and_then(|index| interfaces.get(index)).map(|i| text(i, "mac")).unwrap_or_default(),
+        mac_address: pod_index
+            .and_then(|index| interfaces.get(index))
+            .map(|i| text(i, "mac"))
+            .unwrap_or_default(),
         addresses: list("ips").iter().filter(belongs).map(|ip| text(ip, "address")).collect(),
         routes: list("routes")
             .iter()
             .map(|route| Route { dst: text(route, "dst"), gw: text(route, "gw") })
             .collect(),
-        mtu: ours.and_then(|index| interfaces.get(index)?.get("mtu")?.as_i64()).unwrap_or_default(),
+        mtu: pod_index.and_then(|index| interfaces.get(index)?.get("mtu")?.as_i64()).unwrap_or_default(),
     }
 }
 

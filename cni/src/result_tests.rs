@@ -97,9 +97,9 @@ fn oldest_shape(#[case] version: &str) {
     );
 }
 
-/// C025, C-12: an IPAM plugin answers without interfaces, and default routes are said.
+/// An IPAM result has default routes and no interfaces.
 #[test]
-fn c_025_an_ipam_plugin_names_no_interface() {
+fn an_ipam_result_has_no_interfaces() {
     let mut response = dual();
     response.routes.clear();
     let result = build(&configuration("1.1.0", "macvlan"), "/ns", &response).unwrap();
@@ -117,12 +117,12 @@ fn c_025_an_ipam_plugin_names_no_interface() {
     );
 }
 
-/// C040, K037: the host's end is told too, behind the pod's, which addresses point at.
+/// The host's end follows the pod's interface, which the addresses refer to.
 #[rstest]
 #[case("0.3.1", false)]
 #[case("1.0.0", false)]
 #[case("1.1.0", true)]
-fn c_040_the_hosts_end_has_no_sandbox(#[case] version: &str, #[case] says_mtu: bool) {
+fn the_host_end_has_no_sandbox(#[case] version: &str, #[case] says_mtu: bool) {
     let host = HostEnd { name: "0123456789ab_h".into(), mac: "0a:00:00:00:00:01".into(), mtu: 1400 };
     let response = CniResponse { host: Some(host), ..dual() };
     let result = build(&configuration(version, "kube-ovn"), "/ns", &response).unwrap();
@@ -146,9 +146,9 @@ fn c_040_the_hosts_end_has_no_sandbox(#[case] version: &str, #[case] says_mtu: b
     }
 }
 
-/// An executable of before skips what it does not know; an agent of before, or Kube-OVN's, says nothing of it.
+/// An older executable ignores the field, and an older agent or Kube-OVN's omits it.
 #[test]
-fn c_040_either_side_may_be_older() {
+fn either_side_may_be_older() {
     let host = HostEnd { name: "h".into(), ..HostEnd::default() };
     let said = serde_json::to_value(CniResponse { host: Some(host), ..dual() }).unwrap();
     assert_eq!(said["host"]["name"], "h");
@@ -163,11 +163,11 @@ fn c_040_either_side_may_be_older() {
     }
 }
 
-/// C022: a plugin that is not the first passes on what the others made.
+/// A chained plugin passes on the earlier plugins' results.
 #[rstest]
 #[case("0.3.1")]
 #[case("1.1.0")]
-fn c_022_a_previous_result_is_kept_and_ours_added(#[case] version: &str) {
+fn a_previous_result_is_extended(#[case] version: &str) {
     let previous = json!({
         "cniVersion": version,
         "interfaces": [{"name": "host0"}, {"name": "eth9", "sandbox": "/ns"}],
@@ -190,9 +190,9 @@ fn c_022_a_previous_result_is_kept_and_ours_added(#[case] version: &str) {
     assert_eq!(build(&conf, "/ns", &dual()).unwrap_err().code, 7);
 }
 
-/// An agent of the time before `ips`.
+/// An agent from before the `ips` field.
 #[test]
-fn k_143_an_older_agents_answer_is_understood() {
+fn an_older_agents_response_is_parsed() {
     let older = r#"{"protocol":"Dual","address":"10.16.0.5,fd00::5","mac_address":"m","nicname":"eth0",
         "cidr":"10.16.0.0/16,fd00::/112","gateway":"10.16.0.1,fd00::1","mtu":1400,"error":""}"#;
     let result =

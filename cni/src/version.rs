@@ -1,4 +1,4 @@
-//! The versions of the CNI specification, and what differs between them for us.
+//! The supported CNI versions and their differences.
 
 /// A version of the specification that we speak, oldest first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -1,4 +1,4 @@
-//! The executable as a runtime calls it, against an agent made of a socket and canned answers.
+//! Calls the executable as a runtime does, against a fake agent.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)] // tests fail by panicking
 
@@ -111,7 +111,7 @@ const ANSWER: &str = r#"{"ips":[{"protocol":"IPv4","ip":"10.16.0.5","cidr":"10.1
     "mac_address":"00:00:00:11:22:33","routes":null,"mtu":1400,"nicname":"eth0","dns":{},"error":"","new":1}"#;
 
 #[test]
-fn add_posts_the_contracts_body_and_prints_the_result() {
+fn add_posts_the_request_and_prints_the_result() {
     let agent = Agent::answering(200, ANSWER);
     let mut conf = agent.conf("0.3.1");
     conf["dns"] = json!({"nameservers": ["10.96.0.10"]});

@@ -1,4 +1,4 @@
-//! Whatever the environment and standard input hold, the answer is an error object and never a panic.
+//! Arbitrary environment and input produce an error object, never a panic.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)] // tests fail by panicking
 

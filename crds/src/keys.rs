@@ -1,4 +1,4 @@
-//! Annotation and label keys, finalizers and fixed values (contract §2).
+//! Annotation and label keys, finalizers and fixed values.
 
 /// Provider of the default interface.
 pub const DEFAULT_PROVIDER: &str = "ovn";
@@ -11,10 +11,10 @@ pub const FINALIZER: &str = "kubeovn.io/kube-ovn-controller";
 /// Its old spelling, replaced where found.
 pub const DEPRECATED_FINALIZER: &str = "kube-ovn-controller";
 
-/// Reason of a Subnet's condition `Validated`: the spec names another VPC or another CNI's provider, but addresses are in
-/// use; it stays OVN's in the default VPC until they are free.
+/// Reason of a Subnet's `Validated` condition: the spec names another VPC or provider, but the subnet stays
+/// in the default VPC while addresses are in use.
 pub const KEPT_IN_DEFAULT_VPC: &str = "KeptInDefaultVpc";
-/// The same of one that stays in another VPC than the default one.
+/// The same for a subnet that stays in a custom VPC.
 pub const KEPT_IN_OTHER_VPC: &str = "KeptInOtherVpc";
 
 /// Key of a pod annotation for one provider: `<provider>.kubernetes.io/<name>`.
@@ -98,9 +98,9 @@ keys! {
     INGRESS_RATE = "ingress_rate";
     /// Pod, node: Mbit/s.
     EGRESS_RATE = "egress_rate";
-    /// Pod, node: megabytes.
+    /// Pod, node: Mbit.
     INGRESS_BURST = "ingress_burst";
-    /// Pod, node: megabytes.
+    /// Pod, node: Mbit.
     EGRESS_BURST = "egress_burst";
     /// Pod: mirror its traffic.
     MIRROR = "mirror";
@@ -138,7 +138,7 @@ keys! {
     NODE_NAME_LABEL = "node-name";
     /// IP, Vip: label, kept without a user.
     IP_RESERVED_LABEL = "ip_reserved";
-    /// Vpc: label, mirrored from a router that is not ours.
+    /// Vpc: label, mirrored from a router that Weir does not manage.
     VPC_EXTERNAL_LABEL = "vpc_external";
     /// Node: label, external gateway chassis.
     EXTERNAL_GW_LABEL = "external-gw";
@@ -173,7 +173,7 @@ keys! {
 }
 
 /// An address as the value of a label, which may neither hold a colon nor begin or end with
-/// a dash (contract §1.11).
+/// a dash.
 ///
 /// ```
 /// assert_eq!(crds::keys::label_of_address("fd00::"), "fd00--0");

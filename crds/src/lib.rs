@@ -1,13 +1,7 @@
-//! The vocabulary that all of Weir shares with Kubernetes: the 25 kinds of
-//! `kubeovn.io/v1`, annotation and label keys, OVN names, and address arithmetic.
+//! Types and names shared by all of Weir: the 25 kinds of `kubeovn.io/v1` ([`kinds`]), annotation and label
+//! keys, OVN row names, and address parsing. The crate does no I/O.
 //!
-//! No I/O and no policy here. Flow: the API server's JSON comes in through the
-//! types of [`kinds`]; `names`, `keys` and `net` turn it into the strings that the
-//! northbound database and pod annotations carry. [`schema`] holds the custom
-//! resource definitions as data and prints them as YAML (`crds-gen`).
-//!
-//! Sections named in comments ("contract §…") are those of the behavioural
-//! specification that Weir is built to.
+//! [`schema`] defines the CRDs, which `crds-gen` prints as YAML.
 
 #[macro_use]
 mod object;

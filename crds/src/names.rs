@@ -1,4 +1,4 @@
-//! Names of OVN rows, fixed by compatibility (contract §4).
+//! Names of OVN rows, fixed by compatibility.
 
 /// Name of a port group or address set: every `-` becomes `.`, since OVN
 /// identifiers can't hold a dash.
@@ -21,7 +21,7 @@ pub fn pod_port(pod: &str, namespace: &str, provider: &str) -> String {
     }
 }
 
-/// The provider in a pod's port as [`pod_port`] names it; `None` of the pod's own network, and of any other port.
+/// The provider in a name made by [`pod_port`]; `None` for the default network and for other ports.
 pub fn provider_in<'a>(port: &'a str, pod: &str, namespace: &str) -> Option<&'a str> {
     port.strip_prefix(pod)?.strip_prefix('.')?.strip_prefix(namespace)?.strip_prefix('.')
 }
@@ -87,7 +87,6 @@ pub fn provider_bridge(provider_network: &str) -> String {
 mod tests {
     use super::*;
 
-    // The names of the worked example (contract §10).
     #[test]
     fn a_port_tells_its_provider() {
         for provider in ["net.web", "net.web.ovn"] {

@@ -1,5 +1,5 @@
 //! Addresses as the custom resources spell them: dual strings (`v4,v6`), CIDRs,
-//! exclude ranges (contract §1.1, §3.3, §3.4).
+//! exclude ranges.
 
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -135,7 +135,7 @@ impl DualNets {
     }
 }
 
-/// Why a string is not what it should be.
+/// A parse error.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NetError {
     /// Not an address.

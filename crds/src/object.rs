@@ -1,14 +1,10 @@
-//! How the Rust types of custom resources are made.
+//! Macros that declare the resource types.
 //!
-//! Two macros and the trait they serve. `object!` declares a part of a resource
-//! (a spec, a status, an element of a list): reading is lenient (an absent or null
-//! field is its default, an unknown one is skipped), writing omits defaults except
-//! for fields that the original API always prints. `resource!` declares a whole
-//! resource around a spec and a status.
+//! `object!` declares a part of a resource. Absent or null fields read as their default, and unknown ones are
+//! skipped. Defaults are omitted on writing, except where Kube-OVN always writes them. `resource!` declares a
+//! whole resource.
 //!
-//! The derive of the `kube` crate isn't used for whole resources because it insists
-//! on `spec`, which the schemas leave optional: one Vpc without a spec would then
-//! fail to decode.
+//! The `kube` derive is not used because it requires `spec`, which the schemas leave optional.
 
 use serde::{Deserialize, Deserializer};
 

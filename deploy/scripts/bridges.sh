@@ -1,15 +1,14 @@
-# Bridges of provider networks before ovs-vswitchd starts. Source it, with `say` and the variables
+# Prepares provider bridges before ovs-vswitchd starts. Source it after defining `say` and:
 #
-#   vsctl      ovs-vsctl with its options
-#   datapath   system (the kernel's) or netdev (userspace)
-#   links      where the kernel lists its links, /sys/class/net
+# - vsctl: ovs-vsctl with its options
+# - datapath: system or netdev
+# - links: /sys/class/net
 #
-# The database outlives a boot, addresses on links do not: the host gives each NIC its own. If ovs-vswitchd took the NIC
-# as a port before the agent has moved them, the kernel's datapath would have the packets and nobody the addresses; and
-# an agent whose way to the API server that is could not learn of the network, so that it would stay so. Hence such a
-# NIC leaves its bridge, and the agent, which has it recorded, attaches it again.
+# After a reboot, the database still has each NIC in its bridge, but the host has put the addresses on the
+# NIC. The kernel datapath would then take the NIC's packets and cut the node off, possibly from the API
+# server too. So the NIC is removed from its bridge, and the daemon adds it again from its record.
 
-# Whether the switch's own interface of a bridge is there.
+# Whether a bridge's internal interface exists.
 has_interface() {
     [ -e "$links/$1" ] && ip -d link show dev "$1" | grep -qwE 'openvswitch|tun'
 }
@@ -18,7 +17,7 @@ value() {
     $vsctl --if-exists get "$@" | tr -d '"'
 }
 
-# Ports of a bridge; $2: nics (devices with our mark), foreign (somebody else's; OVN's patch ports are nobody's).
+# Lists a bridge's ports. $2 is nics (added by Weir) or foreign (any other, except OVN's patch ports).
 ports_of() {
     for port in $($vsctl list-ports "$1"); do
         case $2,$(value Port "$port" external_ids:vendor),$(value Interface "$port" type) in
@@ -33,11 +32,11 @@ free_nics() {
     for bridge in $($vsctl --bare --columns=name find Bridge external_ids:vendor=kube-ovn); do
         swapped=$(value Bridge "$bridge" external_ids:exchange-link-name)
         if [ "$swapped" = true ]; then
-            # With the userspace datapath interfaces end with ovs-vswitchd: that one is missing means nothing.
+            # Userspace interfaces disappear with ovs-vswitchd, so a missing one does not imply a reboot.
             if has_interface "$bridge" || { [ ! -e "$links/$bridge" ] && [ "$datapath" != system ]; }; then
                 continue
             fi
-            # The NIC has its own name again, or will have it: the bridge can't have the same, and is made anew.
+            # The NIC gets its original name back, which the bridge has, so the bridge must be recreated.
             if [ -z "$(ports_of "$bridge" foreign)" ]; then
                 say "bridge $bridge goes: its NIC has that name"
                 $vsctl --if-exists del-br "$bridge"

@@ -1,18 +1,18 @@
-# The OpenFlow tables of br-int outlive a restart of the switch. Source it, after supervise.sh, with the variables
+# Preserves br-int's OpenFlow tables across a restart of OVS. Source it after supervise.sh, and define:
 #
-#   vsctl        ovs-vsctl with its options
-#   ovs_rundir   the switch's folder below /run, which outlives the pod and not a boot
+# - vsctl: ovs-vsctl with its options
+# - ovs_rundir: OVS's directory in /run, which survives the pod but not a reboot
 #
-# The kernel's datapath goes on forwarding without ovs-vswitchd. A new one flushes it, and has empty tables until
-# ovn-controller has computed all flows, which never happens while the southbound database is away. With
-# other_config:flow-restore-wait it leaves the datapath alone until the old tables are back (ovs-vswitchd.conf.db(5)).
-# Open vSwitch's own ovs-save leaves meters out, without which flows that use one are refused.
+# The kernel datapath keeps forwarding without ovs-vswitchd. A new ovs-vswitchd flushes it, and has empty
+# tables until ovn-controller has computed all flows, which requires the southbound database.
+# other_config:flow-restore-wait delays the flush until the tables are restored. OVS's own ovs-save omits
+# meters, so flows that use one would be rejected.
 
 ofctl() {
     ovs-ofctl --timeout=10 --protocols=OpenFlow15 --no-names --no-stats "$@"
 }
 
-# After ovn-controller has ended. All of it is kept, or nothing.
+# Call after ovn-controller has exited. Saves everything or nothing.
 save_flows() {
     draft=$ovs_rundir/br-int.saving
     rm -rf "$draft" "$ovs_rundir/br-int.saved"
@@ -23,7 +23,7 @@ save_flows() {
     mv "$draft" "$ovs_rundir/br-int.saved"
 }
 
-# Before ovs-vswitchd starts. Also takes the wait away that a script left which was killed.
+# Call before ovs-vswitchd starts. Also clears a flow-restore-wait left by a killed script.
 hold_datapath() {
     if [ -d "$ovs_rundir/br-int.saved" ]; then
         $vsctl set Open_vSwitch . other_config:flow-restore-wait=true
@@ -36,7 +36,7 @@ release_datapath() {
     $vsctl remove Open_vSwitch . other_config flow-restore-wait
 }
 
-# Before ovn-controller starts. What was saved serves once: it is out of date as soon as that runs.
+# Call before ovn-controller starts. The saved flows are used once, since they are stale once it runs.
 restore_flows() {
     saved=$ovs_rundir/br-int.saved
     drop_wait_before_clear
@@ -51,8 +51,8 @@ restore_flows() {
     release_datapath
 }
 
-# Or ovn-controller replaces restored flows by the few that it has computed from the first rows that it hears of.
-# An operator's own value stays; ours is known by its copy.
+# Keeps ovn-controller from replacing the restored flows with a partial set. An operator's own value is kept;
+# a second key records the value that this script set.
 set_wait_before_clear() {
     [ -z "$($vsctl --if-exists get Open_vSwitch . external_ids:ovn-ofctrl-wait-before-clear)" ] || return 0
     ours=${OVN_WAIT_BEFORE_CLEAR:-5000}

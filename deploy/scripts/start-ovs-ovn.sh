@@ -49,8 +49,8 @@ set_up() {
     esac
     links=/sys/class/net
     free_nics
-    # Made here and not left to ovn-controller, which waits for an encapsulation
-    # address: the agent puts the node's own port on it before that.
+    # Create br-int here: ovn-controller would wait for an encapsulation address, and the daemon adds ovn0
+    # before setting one.
     $vsctl --may-exist add-br br-int \
         -- set Bridge br-int datapath_type="$datapath" fail_mode=secure other_config:disable-in-band=true
 }
@@ -60,7 +60,7 @@ before_restart() {
     ovsdb-server) rm -f "$ovs_rundir"/ovsdb-server.*.ctl ;;
     ovs-vswitchd)
         rm -f "$ovs_rundir"/ovs-vswitchd.*.ctl
-        # Its tables are empty: ovn-controller is to fill them at once.
+        # The flow tables are empty, so ovn-controller should fill them at once.
         drop_wait_before_clear
         ;;
     ovn-controller)

@@ -106,7 +106,7 @@ end() {
     fi
 }
 
-# The database file: made when missing, brought to this release's schema.
+# Creates the database file if needed, and converts it to the current schema.
 prepare_database() {
     file=$1
     schema=$2

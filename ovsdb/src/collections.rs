@@ -1,4 +1,4 @@
-//! The public faces of `sorted`: [`AtomSet`] and [`AtomMap`].
+//! [`AtomSet`] and [`AtomMap`], the public wrappers around `sorted`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

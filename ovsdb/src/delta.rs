@@ -1,17 +1,12 @@
-//! Updates of a monitor: read from `update2`/`update3` notation and applied to a
+//! Parses monitor updates and applies them to a replica.
+//!
+//! In `update2` and `update3`, `initial` and `insert` carry all non-default columns, and `modify` carries
+//! differences. For a set or map, that is the symmetric difference with the old value, and a map pair with an
+//! existing key replaces its value. For a column with at most one value, it is the new value. RFC 7047's
+//! plain `update` carries the changed old columns and the whole new row.
+//!
+//! An unknown table, column or row is an error, and the caller must reload rather than keep an incomplete
 //! replica.
-//!
-//! An update names what happened to each row: `initial` or `insert` with all
-//! columns that differ from their default, `modify` with differences, `delete`.
-//! The difference of a set or map is its symmetric difference with the old value
-//! (for a map, a pair whose key exists with another value sets it); that of a
-//! column with at most one value is the new value.
-//!
-//! The plain `update` of RFC 7047, for servers that know no newer monitor, names the
-//! columns of the old row that changed and the whole new row.
-//!
-//! What does not fit (an unknown table, column or row) is an error: the caller
-//! must load afresh, since a replica that misses something is worse than none.
 
 mod read;
 

@@ -1,4 +1,4 @@
-//! Where a database server listens: OVS's notation for active connections.
+//! Server endpoints, in OVS's notation for active connections.
 
 use std::fmt;
 use std::path::PathBuf;

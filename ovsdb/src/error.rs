@@ -1,4 +1,4 @@
-//! What a transaction comes to: results of its operations or a named error.
+//! Transaction results and errors.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

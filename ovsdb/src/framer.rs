@@ -1,12 +1,8 @@
-//! Cuts a byte stream into JSON messages.
+//! Splits a byte stream into JSON messages.
 //!
-//! OVSDB sends JSON objects one after the other, without lengths and often
-//! without white space. The framer counts braces outside of strings. It keeps its
-//! state between reads and never looks at a byte twice, so a message of
-//! 100 MB that comes in 4 KiB reads costs what it weighs.
-//!
-//! What comes out depends on the bytes alone, not on how they were cut into reads:
-//! `fuzz/` holds it to that, and to its bound on memory.
+//! OVSDB sends JSON objects back to back, without lengths. The framer counts braces outside strings and keeps
+//! its state between reads, so it scans each byte once. `fuzz/` checks that its output is independent of read
+//! boundaries and that its memory is bounded.
 
 use bytes::{Buf, Bytes, BytesMut};
 

@@ -5,8 +5,8 @@
 //!
 //! # Connect
 //!
-//! A [`Session`] is a connection to one database. [`Session::connect`] never fails and
-//! needs no server to be there: it goes on trying. What it found comes as events.
+//! A [`Session`] is a connection to one database. [`Session::connect`] never fails: it keeps retrying, and
+//! reports progress as events.
 //!
 //! ```
 //! # #[tokio::main(flavor = "current_thread")]
@@ -20,11 +20,11 @@
 //!     .table("Logical_Switch", ["name", "ports", "of_tomorrow"]);
 //! let (session, mut events) = Session::connect(options);
 //!
-//! // First it tells which server it found, and what that lacks of what we want.
+//! // The first event has the schema, and the requested columns that it lacks.
 //! let Some(Event::Connected { schema, missing, .. }) = events.next().await else { panic!() };
 //! assert_eq!(schema.name, "OVN_Northbound");
 //! assert_eq!(missing, [("Logical_Switch".to_owned(), "of_tomorrow".to_owned())]);
-//! // Then it has the content.
+//! // The second has the content.
 //! let Some(Event::Replaced { replica, .. }) = events.next().await else { panic!() };
 //! assert!(replica.table("Logical_Switch").unwrap().is_empty());
 //! assert!(session.state().synced);
@@ -37,10 +37,9 @@
 //!
 //! # Watch a table
 //!
-//! Content comes as a [`Replica`], a value that never changes under the reader's feet:
-//! [`Event::Replaced`] after each load, [`Event::Updated`] for each update. Both carry the
-//! [`RowChange`]s since the content before, old row and new row, so that a consumer can
-//! do work in proportion to what changed. [`table!`](crate::table!) gives rows a type.
+//! A [`Replica`] is an immutable snapshot. [`Event::Replaced`] delivers one after each load, and
+//! [`Event::Updated`] after each update. Both carry the [`RowChange`]s since the previous one, with old and
+//! new rows. [`table!`](crate::table!) gives rows a type.
 //!
 //! ```
 //! # #[tokio::main(flavor = "current_thread")]
@@ -63,7 +62,7 @@
 //!     .table(AddressSet::TABLE, AddressSet::COLUMNS.iter().copied())
 //!     .index("Address_Set", "addresses");
 //! let (session, mut events) = Session::connect(options);
-//! // Somebody, here ourselves, writes.
+//! // Insert a row.
 //! let set = Operation::insert("Address_Set")
 //!     .column("name", "web")
 //!     .column("addresses", Value::strings(["10.0.0.1", "10.0.0.2"]));
@@ -126,7 +125,7 @@
 //! transaction.push(add);
 //! session.transact(transaction.build()).await?;
 //!
-//! // A mistake has a name, a place, and says whether trying again makes sense.
+//! // An error has a kind, an operation index and retry advice.
 //! let mistake = Operation::insert("ACL").column("direction", "sideways").build();
 //! let error = ovsdb::op::check(&[mistake.clone()], &schema).unwrap_err();
 //! assert!(error.to_string().starts_with("operation 0: ACL.direction: \"sideways\" is not one of"), "{error}");
@@ -139,11 +138,10 @@
 //!
 //! # Survive a change of leader
 //!
-//! With [`Options::leader_only`] a session uses the leader of a cluster, as writers
-//! should, and moves on with it. A transaction in flight at that moment has an unknown
-//! outcome, and says so: kind [`Disconnected`](crate::TransactErrorKind::Disconnected),
-//! [`Retry::Reread`](crate::Retry::Reread). What follows is an [`Event::Replaced`] whose
-//! content shows what became of it; nothing is loaded again that was known before.
+//! With [`Options::leader_only`], which writers should set, a session follows the cluster's leader. A
+//! transaction in flight during a change has an unknown outcome: it fails with
+//! [`Disconnected`](crate::TransactErrorKind::Disconnected) and [`Retry::Reread`](crate::Retry::Reread).
+//! The next [`Event::Replaced`] shows whether it committed, without a full reload.
 //!
 //! ```
 //! # #[tokio::main]
@@ -161,7 +159,7 @@
 //! let insert = || vec![Operation::insert("Address_Set").column("name", "once").build()];
 //! let mut outcome = session.transact(insert()).await;
 //! while outcome.as_ref().is_err_and(|error| error.retry() == Retry::Reread) {
-//!     // Look at the content: is it there?
+//!     // Wait for the reload, then retry.
 //!     assert!(session.synced().await);
 //!     outcome = session.transact(insert()).await;
 //! }
@@ -181,8 +179,7 @@
 //!
 //! # Ask daemons
 //!
-//! Control sockets speak the same language; [`unixctl::Daemon`](crate::unixctl::Daemon)
-//! knows the usual commands.
+//! [`unixctl::Daemon`](crate::unixctl::Daemon) has the common control socket commands.
 //!
 //! ```
 //! # #[tokio::main(flavor = "current_thread")]

@@ -1,93 +1,62 @@
-//! An OVSDB client with a live replica, and the control-socket protocol of OVS and
-//! OVN daemons. It knows nothing of OVN's or OVS's tables, nor of Kubernetes.
+//! An OVSDB client with a live replica, plus the control socket protocol of OVS and OVN daemons. It depends
+//! on no particular schema, nor on Kubernetes. Start with the [`guide`].
 //!
-//! Start with the [`guide`]: connect, watch a table, commit, survive a change of leader,
-//! each as an example that the tests run.
+//! # Overview
 //!
-//! # What there is
+//! - A [`Session`] connects to one database. It rotates through endpoints, can follow a cluster's leader,
+//!   and catches up after a disconnect. [`Options`] select what to monitor; columns that the server lacks
+//!   are reported, not fatal.
+//! - The [`EventStream`] delivers each new [`Replica`] with its [`RowChange`]s. Cloning a replica takes a
+//!   cheap snapshot. Rows can be indexed by one or more columns.
+//! - A [`TransactionBuilder`] collects [`Operation`]s, and [`op::check`] validates them against the schema.
+//!   [`Session::transact`] waits for the result; [`Session::submit`] pipelines and delivers an
+//!   [`Event::Reply`]. [`TransactError::retry`] says how to handle a [`TransactError`].
+//! - A [`Filter`] monitors part of a table. [`Session::change`] changes filters, columns and tables on a
+//!   live session.
+//! - [`Session::commit`] returns a [`Position`] in the event stream, which [`Session::wait_visible`] waits
+//!   for.
+//! - `ssl:` endpoints need [`TlsFiles`], which are reread for each connection.
+//! - [`table!`] declares typed rows, and [`enumeration!`] string enumerations that preserve unknown values.
+//! - [`testing::Database`] is an in-memory database that matches a real server; [`testing::real`] starts
+//!   real ones.
+//! - [`unixctl`] replaces `ovs-appctl`.
 //!
-//! **Connect.** A [`Session`] is a connection to one database that heals itself:
-//! it tries its endpoints in turn, follows the leader of a cluster if asked to,
-//! notices dead connections, and catches up after a gap. [`Options`] say what to
-//! follow. Columns that the server lacks are reported, not fatal.
-//!
-//! **Follow.** The [`EventStream`] tells in one order what happened. Contents come as
-//! a [`Replica`], a value: cloning takes a snapshot, and keeping snapshots makes
-//! nothing slower. Each comes with the [`RowChange`]s that led to it. Rows are found
-//! by indexes of one column or several, the schema's own and declared ones.
-//!
-//! **Commit.** [`Operation`]s, collected in a [`TransactionBuilder`], make a transaction;
-//! [`op::check`] finds what a schema forbids before it is sent. [`Session::transact`] waits
-//! for the outcome; [`Session::submit`] pipelines, and its [`Event::Reply`] arrives after
-//! the changes that it caused. [`TransactError`] names what went wrong, and
-//! [`TransactError::retry`] what to do. An outcome that nobody knows is called
-//! `Disconnected`: re-read, then decide.
-//!
-//! **Choose rows.** A [`Filter`] follows part of a table; [`Session::change`] changes
-//! filters, columns and tables of a live session without disturbing anything else.
-//!
-//! **Wait.** [`Session::commit`] tells the [`Position`] of its changes in the event stream;
-//! [`Session::wait_visible`] waits until the stream's consumer has dealt with them.
-//!
-//! **Trust.** `ssl:` endpoints need [`TlsFiles`]: the chain is verified, names as OVS does.
-//! Files are read anew for every connection.
-//!
-//! **Type.** [`table!`] declares structs for the columns that a caller uses,
-//! [`enumeration!`] string enumerations that keep what they do not know.
-//!
-//! **Test.** [`testing::Database`] is an in-memory database that agrees with a real
-//! server on results and contents, for simulators; [`testing::real`] starts real ones.
-//!
-//! **Ask daemons.** [`unixctl`] does what `ovs-appctl` does, without a process, and
-//! parses the answers.
-//!
-//! # Modules
-//!
-//! Bytes come in through [`framer`], messages through [`session`]; [`delta`] turns
-//! updates into changes of a [`replica`], whose [`value`]s are read by [`notation`]
-//! as the [`schema`] says. The other way, [`op`] and [`notation`] write. Nothing else
-//! knows the protocol.
+//! Incoming bytes pass through [`framer`], [`session`] and [`delta`] into a [`replica`]. [`notation`] reads
+//! and writes [`value`]s according to the [`schema`], and [`op`] builds operations.
 //!
 //! # Cost
 //!
-//! A port of OVN takes about 1.1 KB (`examples/memory.rs`). An update of one row takes about ten
-//! microseconds with 3,000 or 30,000 ports and however many snapshots are held
-//! (`examples/measure.rs`): tables are persistent hash tries, and big sets and maps
-//! are lists of chunks, of which a change copies one.
+//! An OVN port takes about 1.1 KB (`examples/memory.rs`). Updating one row takes about 10 µs with 3,000 or
+//! 30,000 ports, however many snapshots are held (`examples/measure.rs`).
 //!
-//! # Facts about servers
+//! # Server behavior
 //!
-//! - A transaction's own update comes before its reply.
-//! - Standalone databases know no transaction ids: after a reconnect everything is
-//!   loaded again (and told as one difference). Clustered ones resume.
-//! - A weak reference to a row that does not exist vanishes, and the transaction
-//!   succeeds. References of a row to its own UUID are not counted.
-//! - A default value that violates a constraint fails the insert: rows of tables with
-//!   mandatory enumerations must name them.
-//! - `insert` into a map leaves keys alone that exist: delete them first.
-//! - A transaction can't delete a row and insert one with its UUID; two can.
-//! - A lock belongs to one server: clients of two members of a cluster hold "the same"
-//!   lock at once. A guard of a cluster's content is a row: write a token into it, and
-//!   begin every transaction with a `wait` of no time for that token. It fails at once,
-//!   with the whole transaction, for a writer that stalled and was replaced, through
-//!   changes of the leader too (`tests/facts.rs`).
-//! - The clauses of a monitor's condition are alternatives, those of a `where` are not.
-//! - A cancelled transaction of a cluster may have been handed to the others before.
-//!   The cancelled request itself gets no reply (ovsdb-server 3.5), against RFC 7047.
-//! - In a cluster, a transaction whose outcome is unknown may still be committed after the
-//!   content of the next connection was loaded without it (once in 1,737 such outcomes of
-//!   200 leader changes): a server that stood still reads the request when it goes
-//!   on, and hands it to the new leader. What is repeated must not be able to
-//!   happen twice: rows with UUIDs chosen by us, an index, a `wait`.
-//! - A server that exits in order cancels all monitors first, as for a new schema.
-//! - A leader whose disk is full answers "I/O error" until another is elected, which takes
-//!   an election timeout; a follower's full disk is not noticed by clients.
-//! - `select` shows rows that look the same in the columns asked for once.
-//! - The owner of a lock is told `locked` again whenever anybody behind it goes away. Who is
-//!   robbed of a lock waits for it, unless it had stolen it too.
-//! - ovsdb-server 3.5.0 is ended by two requests: `*= 0` on a column that holds a negative
-//!   integer (SIGFPE), and `monitor` with fewer than three parameters. This crate
-//!   sends the first only if told to, the second never.
+//! - A transaction's own update arrives before its reply.
+//! - Standalone databases have no transaction IDs, so a reconnect reloads everything and reports one
+//!   difference. Clustered ones resume.
+//! - A weak reference to a missing row is dropped, and the transaction succeeds. A row's references to
+//!   itself are not counted.
+//! - A default value that violates a constraint fails the insert, so mandatory enumerations must be set.
+//! - A map `insert` does not overwrite existing keys; delete them first.
+//! - One transaction cannot delete a row and insert another with the same UUID.
+//! - A lock belongs to one server, so clients of two cluster members can hold it at once. To fence writers
+//!   in a cluster, store a token in a row and start each transaction with a zero-timeout `wait` for it.
+//!   That also works across leader changes (`tests/facts.rs`).
+//! - The clauses of a monitor condition are ORed; those of a `where` are ANDed.
+//! - In a cluster, a cancelled transaction may already have been replicated. Contrary to RFC 7047,
+//!   ovsdb-server 3.5 sends no reply to the cancelled request.
+//! - In a cluster, a transaction with an unknown outcome may commit after the next connection has loaded,
+//!   because a stalled server can still forward it to the new leader. That happened once in 1,737 such
+//!   outcomes over 200 leader changes. Make retries idempotent with client-chosen UUIDs, an index or a
+//!   `wait`.
+//! - A server that exits cleanly first cancels all monitors, as it does for a schema change.
+//! - A leader with a full disk returns "I/O error" until another is elected. Clients do not notice a
+//!   follower's full disk.
+//! - `select` merges rows that are equal in the selected columns.
+//! - A lock's owner gets `locked` again whenever a waiter leaves. A client whose lock is stolen waits for
+//!   it, unless it had stolen the lock itself.
+//! - Two requests crash ovsdb-server 3.5.0: `*= 0` on a negative integer (SIGFPE), and `monitor` with fewer
+//!   than three parameters. This crate sends the first only on request, and never the second.
 
 #![deny(missing_docs)]
 

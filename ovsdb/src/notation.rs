@@ -1,9 +1,8 @@
-//! RFC 7047 notation of values (§5.1), both ways.
+//! Reads and writes the RFC 7047 notation of values (§5.1).
 //!
-//! Reading is directed by the schema, since the notation alone is ambiguous: a
-//! set of one element may be written as a bare atom, `1` may be a real. Values
-//! are read straight from the text of a message, without a tree in between, and
-//! short strings (keys of maps above all) are shared through an [`Interner`].
+//! Reading needs the schema, because the notation is ambiguous: a one-element set may be a bare atom, and `1`
+//! may be a real. Values are parsed directly from the message text, and short strings are shared through an
+//! [`Interner`].
 
 mod read;
 

@@ -1,13 +1,10 @@
 //! The replica: a database's monitored content as a value.
 //!
-//! Cloning a [`Replica`] takes a snapshot at the price of two reference counts,
-//! and keeping snapshots does not make later updates dear: tables are persistent
-//! hash tries (crate `rpds`), big sets are chunked ([`crate::AtomSet`]), so an
-//! update copies a few hundred bytes however many rows there are and however many
-//! snapshots are held.
+//! Cloning a [`Replica`] takes a snapshot for two reference counts. Tables are persistent hash tries (`rpds`)
+//! and large sets are chunked ([`crate::AtomSet`]), so an update copies little, however many rows or
+//! snapshots exist.
 //!
-//! Rows hold their values by column position, in the order of the table's
-//! [layout](TableLayout), which all rows of a table share.
+//! Rows store values by column position, in the order of their table's [layout](TableLayout).
 
 mod table;
 

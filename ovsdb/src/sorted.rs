@@ -1,16 +1,10 @@
-//! Persistent ordered collections: what a set or map column holds.
+//! Persistent ordered collections for set and map columns, behind [`crate::AtomSet`] and [`crate::AtomMap`].
 //!
-//! A logical switch refers to its ports by one set column, which can hold a
-//! hundred thousand elements and changes with every pod. A change keeps the old
-//! row alive (consumers get old and new), so a plain B-tree would be copied whole
-//! each time. Here structure is shared: small collections (nearly all) are one
-//! sorted slice, big ones a B-tree of slices, of which a change copies one path.
-//! Cloning is one reference count.
+//! A switch's `ports` can have 100,000 elements and changes with every pod. Consumers keep the old row, so a
+//! plain B-tree would be copied each time. Here, small collections are one sorted slice and large ones a
+//! B-tree of slices, of which a change copies one path.
 //!
-//! Nodes are small because copying one touches the reference count of everything
-//! below it, and in a big database that is mostly cache misses.
-//!
-//! [`crate::AtomSet`] and [`crate::AtomMap`] are the public faces.
+//! Nodes are small because copying one touches each child's reference count, which is mostly cache misses.
 
 mod iter;
 mod node;

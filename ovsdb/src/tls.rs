@@ -1,12 +1,7 @@
-//! TLS to a server: certificates from files that may change, and OVS's idea of trust.
+//! TLS for `ssl:` endpoints. Certificate files are reread for each connection.
 //!
-//! `ovs-pki` makes certificates whose name is made up ("ovn id:…"), so OVS and OVN check
-//! the chain to their CA and no name. So does this module, unless
-//! [`TlsFiles::server_name`] asks for one. The CA is the one given, never the system's:
-//! whoever has a certificate of it is one of ours.
-//!
-//! Flows in: paths. Flows out: connectors, made from what the files hold at the time of
-//! each connection, and errors that name the file and the remedy.
+//! `ovs-pki` certificates have no usable name, so OVS and OVN verify only the chain. So does this module,
+//! unless [`TlsFiles::server_name`] is set. Only the given CA is trusted, never the system's.
 
 mod verify;
 

@@ -1,5 +1,4 @@
-//! The real clusters that other tests rely on: every handle of `real::Cluster`
-//! does what it says.
+//! Tests the `real::Cluster` helper that other tests rely on.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
@@ -77,7 +76,7 @@ fn members_speak_tcp_too() {
 
 /// `u24`: a member and its address are lost for good.
 #[test]
-fn u24_survivors_of_a_lost_member_restart_keep_quorum_and_take_another() {
+fn survivors_of_a_lost_member_keep_quorum_and_admit_another() {
     let mut cluster = Cluster::northbound(3).unwrap();
     let leader = cluster.wait_leader().unwrap();
     write(&cluster, leader, "before");

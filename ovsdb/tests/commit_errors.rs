@@ -1,5 +1,5 @@
-//! Every way in which a real server refuses a transaction: its name here, whether a
-//! retry makes sense, and that the check on our side finds what a schema tells.
+//! Every way a real server refuses a transaction: the error kind, the retry advice, and whether the client's
+//! check finds it too.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
@@ -182,7 +182,7 @@ impl Drop for SmallDisk {
 }
 
 #[tokio::test]
-async fn a_full_disk_is_told_and_the_same_transaction_succeeds_later() {
+async fn a_full_disk_is_reported_and_a_retry_succeeds() {
     let mut disk = SmallDisk::new();
     let root = Root::from_env().unwrap();
     let schema = root.northbound_schema().unwrap().display().to_string();

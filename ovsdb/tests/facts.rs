@@ -1,4 +1,4 @@
-//! Facts about servers that users of OVSDB stumble over, each shown by a real one.
+//! Surprising server behavior, each case shown on a real server.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 

@@ -1,5 +1,4 @@
-//! The in-process server's faults, seen through a session: each does what it says,
-//! and the session survives it.
+//! Tests each fault of the in-process server, and that a session survives it.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 

@@ -181,7 +181,7 @@ async fn conversions_under_load_lose_and_double_nothing() {
 /// restart, and one with a new address joins. A session that knows all four
 /// addresses from the start goes on.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn u24_a_lost_member_and_a_new_one_under_a_live_session() {
+async fn a_session_survives_replacing_a_member() {
     let schema = Root::from_env().unwrap().northbound_schema().unwrap();
     let places: Vec<Place> = (0..4).map(|_| Place::loopback().unwrap()).collect();
     let fourth = places[3].clone();

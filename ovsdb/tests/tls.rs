@@ -197,7 +197,7 @@ async fn an_expired_server_is_refused_and_a_named_one_accepted() {
 }
 
 #[tokio::test]
-async fn a_plain_server_is_told_from_a_tls_one() {
+async fn a_plain_server_is_distinguished_from_a_tls_one() {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();
     tokio::spawn(async move {

@@ -1,4 +1,4 @@
-//! Who may read the metrics: the API server decides.
+//! Authorizes metrics requests through the API server.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -16,58 +16,58 @@ use kube::Client;
 use kube::api::{Api, PostParams};
 use sha2::{Digest, Sha256};
 
-/// How long a yes is believed; a no is asked for again, since a role may just have been given.
-const BELIEVED: Duration = Duration::from_secs(60);
-/// Answers kept.
-const KEPT: usize = 64;
+/// How long an approval is cached. Denials are not cached, since a role may just have been granted.
+const CACHE_TTL: Duration = Duration::from_secs(60);
+/// The cache's capacity.
+const CACHE_SIZE: usize = 64;
 
 type Key = ([u8; 32], String);
 
-/// Asks, and remembers for a while.
+/// Checks tokens and caches approvals.
 #[derive(Clone)]
 pub struct Access {
     client: Client,
     allowed: Arc<Mutex<HashMap<Key, Instant>>>,
 }
 
-/// Why somebody may not read.
+/// Why a request is refused.
 #[derive(Debug, PartialEq, Eq)]
 enum Refused {
-    /// No token, or none that is known.
+    /// The token is missing or invalid.
     Unknown,
-    /// Known, without the right.
+    /// The user lacks permission.
     Forbidden(String),
-    /// The API server did not say.
-    Unsaid(String),
+    /// The review request failed.
+    ReviewFailed(String),
 }
 
 impl Access {
-    /// Over a client of the API server.
+    /// Uses `client` for the reviews.
     pub fn new(client: Client) -> Self {
         Self { client, allowed: Arc::default() }
     }
 
     async fn check(&self, token: Option<&str>, verb: &str, path: &str) -> Result<(), Refused> {
         let token = token.filter(|token| !token.is_empty()).ok_or(Refused::Unknown)?;
-        // Not the token itself: what is not in memory can't be read from it.
+        // Cache by hash, so that tokens do not stay in memory.
         let key: Key = (Sha256::digest(token.as_bytes()).into(), format!("{verb} {path}"));
         {
             let mut allowed = self.allowed.lock().unwrap_or_else(PoisonError::into_inner);
-            allowed.retain(|_, since| since.elapsed() < BELIEVED);
+            allowed.retain(|_, since| since.elapsed() < CACHE_TTL);
             if allowed.contains_key(&key) {
                 return Ok(());
             }
         }
         self.ask(token, verb, path).await?;
         let mut allowed = self.allowed.lock().unwrap_or_else(PoisonError::into_inner);
-        if allowed.len() < KEPT {
+        if allowed.len() < CACHE_SIZE {
             allowed.insert(key, Instant::now());
         }
         Ok(())
     }
 
     async fn ask(&self, token: &str, verb: &str, path: &str) -> Result<(), Refused> {
-        let unsaid = |error: kube::Error| Refused::Unsaid(error.to_string());
+        let unsaid = |error: kube::Error| Refused::ReviewFailed(error.to_string());
         let review = TokenReview {
             spec: TokenReviewSpec { token: Some(token.to_owned()), ..TokenReviewSpec::default() },
             ..TokenReview::default()
@@ -102,7 +102,7 @@ impl Access {
     }
 }
 
-/// Lets through who may read.
+/// Middleware that admits only authorized requests.
 pub async fn guard(State(access): State<Access>, request: Request, next: Next) -> Response {
     let token = request.headers().get(header::AUTHORIZATION).and_then(|value| value.to_str().ok());
     let token = token.and_then(|text| text.strip_prefix("Bearer ")).map(str::trim);
@@ -110,7 +110,7 @@ pub async fn guard(State(access): State<Access>, request: Request, next: Next) -
     match access.check(token, &verb, request.uri().path()).await {
         Ok(()) => next.run(request).await,
         Err(Refused::Unknown) => {
-            (StatusCode::UNAUTHORIZED, "a bearer token that the API server knows is needed\n").into_response()
+            (StatusCode::UNAUTHORIZED, "a valid bearer token is required\n").into_response()
         }
         Err(Refused::Forbidden(user)) => {
             let text = format!(
@@ -120,9 +120,12 @@ pub async fn guard(State(access): State<Access>, request: Request, next: Next) -
             );
             (StatusCode::FORBIDDEN, text).into_response()
         }
-        Err(Refused::Unsaid(error)) => {
-            tracing::warn!(error, "the API server does not say who may read the metrics");
-            (StatusCode::INTERNAL_SERVER_ERROR, "the API server does not answer; see this program's log\n")
+        Err(Refused::ReviewFailed(error)) => {
+            tracing::warn!(error, "failed to authorize a metrics request");
+            (
+                StatusCode::INTERNAL_SERVER_ERROR,
+                "authorization failed: the API server did not respond; see this program's log\n",
+            )
                 .into_response()
         }
     }

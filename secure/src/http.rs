@@ -1,5 +1,5 @@
-//! HTTP/1.1 on a listener, with a bound on the time in which a request's head has to come (node contract §2.1): whoever
-//! connects and says nothing must not use up the process's descriptors.
+//! An HTTP/1.1 server with a timeout for request headers, so that idle clients cannot exhaust file
+//! descriptors.
 
 use std::time::Duration;
 
@@ -12,10 +12,10 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tower::ServiceExt;
 
-/// From the connection, or the last answer on it, to the end of the next request's head.
+/// The time allowed from connecting, or from the last response, to the end of the next request's headers.
 const HEAD: Duration = Duration::from_secs(3);
 
-/// Serves until cancelled; then no connection is accepted any more, and requests that have come are answered.
+/// Serves until cancelled, then stops accepting and finishes the requests in progress.
 pub async fn http<L: Listener>(mut listener: L, router: Router, cancel: CancellationToken) {
     let connections = TaskTracker::new();
     while let Some((stream, _)) = cancel.run_until_cancelled(listener.accept()).await {

@@ -1,8 +1,8 @@
-//! The metrics port with TLS (`--secure-serving`, node contract §4.13, controller contract §8.1), of both programs.
+//! `--secure-serving` for the metrics ports of the controller and the daemon.
 //!
-//! In: a TCP listener, the flags, the API server. Out: `/metrics` by TLS for those whom the API server lets read it
-//! (a bearer token, asked about by TokenReview and SubjectAccessReview); probes by TLS and without, since kubelet sends
-//! no token and its scheme is the manifest's. The certificate is made at start and lives in memory.
+//! `/metrics` requires TLS and a bearer token, checked by TokenReview and SubjectAccessReview. Probes work
+//! with or without TLS and need no token, since the kubelet sends none. The certificate is generated at
+//! startup and kept in memory.
 
 mod access;
 mod http;
@@ -26,17 +26,17 @@ pub use access::{Access, guard};
 pub use http::http;
 pub use tls::{Terms, server_config};
 
-/// For the first byte, and then for the handshake.
+/// The timeout for the first byte, and again for the handshake.
 const HANDSHAKE: Duration = Duration::from_secs(10);
-/// Connections that shook hands and wait to be served.
+/// The queue length for established connections.
 const WAITING: usize = 32;
 /// First byte of a TLS connection (RFC 8446 §5.1, record type handshake).
 const TLS: u8 = 22;
 
-/// Serves until cancelled: `whole` to those who come by TLS, of others `probes` alone.
+/// Serves `whole` over TLS and `probes` over plain HTTP, until cancelled.
 ///
 /// # Errors
-/// When the listener breaks.
+/// If the listener fails.
 pub async fn serve(
     listener: TcpListener,
     config: Arc<rustls::ServerConfig>,
@@ -48,7 +48,7 @@ pub async fn serve(
     let (secure, secured) = mpsc::channel(WAITING);
     let (plain, plainly) = mpsc::channel(WAITING);
     let probes = probes.fallback(|| async {
-        (StatusCode::FORBIDDEN, "metrics are served by https alone (--secure-serving)\n").into_response()
+        (StatusCode::FORBIDDEN, "metrics require HTTPS (--secure-serving)\n").into_response()
     });
     let acceptor = TlsAcceptor::from(config);
     let stop = cancel.clone();
@@ -72,8 +72,8 @@ async fn accept(
         let (stream, peer) = match listener.accept().await {
             Ok(accepted) => accepted,
             Err(error) => {
-                // Of the process's or the kernel's limits; they pass.
-                tracing::warn!(error = %error, "a connection to the metrics port can't be accepted");
+                // Usually a temporary resource limit.
+                tracing::warn!(error = %error, "failed to accept a connection on the metrics port");
                 tokio::time::sleep(Duration::from_millis(100)).await;
                 continue;
             }
@@ -93,14 +93,16 @@ async fn accept(
             };
             match tokio::time::timeout(HANDSHAKE, sorted).await {
                 Ok(Ok(())) => {}
-                Ok(Err(error)) => tracing::debug!(%peer, error = %error, "no TLS with the metrics port"),
-                Err(_) => tracing::debug!(%peer, "a connection to the metrics port said nothing"),
+                Ok(Err(error)) => {
+                    tracing::debug!(%peer, error = %error, "TLS handshake failed on the metrics port")
+                }
+                Err(_) => tracing::debug!(%peer, "a connection to the metrics port sent no data"),
             }
         });
     }
 }
 
-/// Connections of one kind, for axum.
+/// The TLS or the plain connections, as a listener for axum.
 struct Sorted<S> {
     streams: mpsc::Receiver<(S, SocketAddr)>,
     address: SocketAddr,
@@ -116,7 +118,7 @@ where
     async fn accept(&mut self) -> (S, SocketAddr) {
         match self.streams.recv().await {
             Some(accepted) => accepted,
-            // Nobody accepts any more: the process ends.
+            // The accept loop has ended, so the process is exiting.
             None => std::future::pending().await,
         }
     }

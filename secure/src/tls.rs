@@ -1,4 +1,4 @@
-//! The certificate and the terms of TLS.
+//! The TLS configuration and its self-signed certificate.
 
 use std::io;
 use std::sync::{Arc, PoisonError, RwLock};
@@ -13,12 +13,12 @@ use rustls::sign::CertifiedKey;
 use rustls::{ServerConfig, SupportedCipherSuite, SupportedProtocolVersion, version};
 
 const DAY: Duration = Duration::from_secs(86_400);
-/// How long a certificate is good.
+/// A certificate's lifetime.
 const VALID: Duration = Duration::from_secs(365 * 86_400);
-/// It is made anew so long before its end.
+/// How long before expiry it is renewed.
 const RENEW: Duration = Duration::from_secs(30 * 86_400);
 
-/// What flags ask for, in Go's names; empty is the default.
+/// The TLS flags, with Go's names. Empty means the default.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Terms<'a> {
     /// `--tls-min-version`: `TLS10` to `TLS13`.
@@ -29,10 +29,10 @@ pub struct Terms<'a> {
     pub cipher_suites: &'a [String],
 }
 
-/// What the flags ask for, with a certificate for `name` that renews itself.
+/// A server configuration with a self-renewing certificate for `name`.
 ///
 /// # Errors
-/// Flags that name no version or suite, or leave none that is served; the text says what there is.
+/// If the flags name an unknown version or suite, or exclude all supported ones.
 pub fn server_config(terms: Terms<'_>, name: &str) -> io::Result<Arc<ServerConfig>> {
     let invalid = |text: String| io::Error::new(io::ErrorKind::InvalidInput, text);
     let versions = versions(terms.min_version, terms.max_version).map_err(invalid)?;
@@ -46,7 +46,7 @@ pub fn server_config(terms: Terms<'_>, name: &str) -> io::Result<Arc<ServerConfi
     Ok(Arc::new(config))
 }
 
-/// Go's numbers of versions; older ones than 1.2 are no choice of ours.
+/// Maps a version name to Go's number for it. Versions before 1.2 are accepted but never offered.
 fn number(text: &str, empty: u8) -> Result<u8, String> {
     match text {
         "" => Ok(empty),
@@ -54,7 +54,7 @@ fn number(text: &str, empty: u8) -> Result<u8, String> {
         "TLS11" => Ok(1),
         "TLS12" => Ok(2),
         "TLS13" => Ok(3),
-        other => Err(format!("{other:?} is no version of TLS; write TLS10, TLS11, TLS12 or TLS13")),
+        other => Err(format!("unknown TLS version {other:?}; use TLS10, TLS11, TLS12 or TLS13")),
     }
 }
 
@@ -64,12 +64,12 @@ fn versions(min: &str, max: &str) -> Result<Vec<&'static SupportedProtocolVersio
     let chosen: Vec<_> =
         served.into_iter().filter(|(n, _)| (min..=max).contains(n)).map(|(_, version)| version).collect();
     if chosen.is_empty() {
-        return Err("--tls-min-version and --tls-max-version leave none of TLS12 and TLS13".into());
+        return Err("--tls-min-version and --tls-max-version exclude both TLS12 and TLS13".into());
     }
     Ok(chosen)
 }
 
-/// Go's list: it restricts TLS 1.2; those of TLS 1.3 are always there.
+/// As in Go, the list restricts only TLS 1.2; TLS 1.3 suites are always enabled.
 fn provider(names: &[String]) -> Result<CryptoProvider, String> {
     let mut provider = default_provider();
     let names: Vec<&str> = names.iter().map(|name| name.trim()).filter(|name| !name.is_empty()).collect();
@@ -88,7 +88,7 @@ fn provider(names: &[String]) -> Result<CryptoProvider, String> {
     for name in &names {
         if !provider.cipher_suites.iter().any(|suite| is_called(suite, name)) {
             let all: Vec<String> = provider.cipher_suites.iter().map(long).collect();
-            return Err(format!("cipher suite {name:?} is not offered; there are {}", all.join(", ")));
+            return Err(format!("cipher suite {name:?} is not supported; choose from {}", all.join(", ")));
         }
     }
     provider
@@ -97,7 +97,7 @@ fn provider(names: &[String]) -> Result<CryptoProvider, String> {
     Ok(provider)
 }
 
-/// A certificate signed by itself, made anew before it ends.
+/// A self-signed certificate that is renewed before it expires.
 #[derive(Debug)]
 struct Renewed {
     node: String,
@@ -109,11 +109,11 @@ impl Renewed {
         Ok(Self { node: node.to_owned(), current: RwLock::new(make(node, now)?) })
     }
 
-    /// The certificate at a time; made anew if it is about to end.
+    /// The certificate for `now`, renewed if needed.
     fn at(&self, now: SystemTime) -> Arc<CertifiedKey> {
         {
             let current = self.current.read().unwrap_or_else(PoisonError::into_inner);
-            // A clock that was set back finds a certificate that is not good yet.
+            // If the clock was set back, the certificate is not valid yet.
             let age = now.duration_since(current.1);
             if age.is_ok_and(|age| age < VALID - RENEW) {
                 return current.0.clone();
@@ -123,7 +123,7 @@ impl Renewed {
         match make(&self.node, now) {
             Ok(new) => *current = new,
             Err(error) => {
-                tracing::warn!(error = %error, "the certificate of the metrics port can't be renewed")
+                tracing::warn!(error = %error, "failed to renew the metrics certificate")
             }
         }
         current.0.clone()
@@ -133,7 +133,7 @@ impl Renewed {
 fn make(node: &str, now: SystemTime) -> io::Result<(Arc<CertifiedKey>, SystemTime)> {
     let mut params = CertificateParams::new(vec![node.to_owned()]).map_err(io::Error::other)?;
     params.distinguished_name.push(DnType::CommonName, node);
-    // Other clocks may be behind.
+    // Backdate it, in case a client's clock is behind.
     params.not_before = (now - DAY).into();
     params.not_after = (now + VALID).into();
     let key = KeyPair::generate().map_err(io::Error::other)?;
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn a_certificate_is_made_anew_before_it_ends() {
+    fn a_certificate_is_renewed_before_it_expires() {
         let begin = SystemTime::now();
         let renewed = Renewed::new("n1", begin).unwrap();
         let first = renewed.at(begin).cert[0].clone();

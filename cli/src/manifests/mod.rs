@@ -1,7 +1,4 @@
-//! `weir manifests`: everything that `kubectl apply` needs, out of this program.
-//!
-//! In: options. Out: YAML of the custom resource definitions and of the templates in
-//! `deploy/`, with values filled in ([`template`]).
+//! `weir manifests`: renders the CRDs and the templates in `deploy/`, which are compiled into the program.
 
 mod template;
 #[cfg(test)]
@@ -24,22 +21,22 @@ const KUBE_OVN: &str = include_str!("../../../deploy/kube-ovn.yaml");
 pub(crate) enum Part {
     /// Custom resource definitions
     Crds,
-    /// Databases, ovn-northd, switches
+    /// OVN databases, ovn-northd and Open vSwitch
     Ovn,
     /// Controller and node agent
     KubeOvn,
 }
 
-/// Who forwards packets on a node.
+/// The OVS datapath type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Datapath {
     /// The kernel's openvswitch module
     System,
-    /// Open vSwitch itself, for kernels without the module
+    /// The userspace datapath, for kernels without the module
     Netdev,
 }
 
-/// How packets travel between nodes.
+/// The tunnel encapsulation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Tunnel {
     /// UDP 6081
@@ -68,7 +65,7 @@ pub(crate) struct Options {
     /// Image of all pods
     #[arg(long, value_name = "NAME", default_value = "docker.io/weir/weir:v0.1.0")]
     pub(crate) image: String,
-    /// Who forwards packets
+    /// OVS datapath type
     #[arg(long, value_enum, default_value = "system")]
     pub(crate) datapath: Datapath,
     /// Interface that carries tunnels [default: the one with the node's address]; with
@@ -81,7 +78,7 @@ pub(crate) struct Options {
     /// Encapsulation between nodes
     #[arg(long, value_enum, default_value = "geneve")]
     pub(crate) tunnel_type: Tunnel,
-    /// MTU of pods, 0 derives it
+    /// Pod MTU; 0 derives it from the tunnel interface
     #[arg(long, default_value_t = 0)]
     pub(crate) mtu: u32,
     /// CIDR(s) of the default subnet
@@ -93,32 +90,31 @@ pub(crate) struct Options {
     /// CIDR(s) of the subnet that connects nodes
     #[arg(long, value_name = "CIDR[,CIDR]", default_value = "100.64.0.0/16")]
     pub(crate) join_cidr: String,
-    /// CIDR(s) of Services, as the cluster has them
+    /// The cluster's Service CIDR(s)
     #[arg(long, value_name = "CIDR[,CIDR]", default_value = "10.96.0.0/12")]
     pub(crate) svc_cidr: String,
-    /// API server as our pods reach it, instead of its ClusterIP: it works without
-    /// kube-proxy; the server's certificate must name HOST
+    /// API server address for Weir's pods, to avoid depending on kube-proxy; its certificate must name HOST
     #[arg(long, value_name = "HOST:PORT")]
     pub(crate) api_server: Option<String>,
-    /// Further argument of kube-ovn-controller, may be repeated
+    /// Extra argument for kube-ovn-controller; may be repeated
     #[arg(long, value_name = "ARG", allow_hyphen_values = true)]
     pub(crate) controller_arg: Vec<String>,
-    /// Further argument of kube-ovn-daemon, may be repeated
+    /// Extra argument for kube-ovn-daemon; may be repeated
     #[arg(long, value_name = "ARG", allow_hyphen_values = true)]
     pub(crate) daemon_arg: Vec<String>,
-    /// Controllers; one leads, the others wait
+    /// Number of controller replicas; one leads
     #[arg(long, default_value_t = 1)]
     pub(crate) replicas: u32,
-    /// The kubelet's folder
+    /// The kubelet's directory
     #[arg(long, value_name = "PATH", default_value = "/var/lib/kubelet")]
     pub(crate) kubelet_dir: String,
-    /// Folder that the container runtime reads network configurations from
+    /// The container runtime's CNI configuration directory
     #[arg(long, value_name = "PATH", default_value = "/etc/cni/net.d")]
     pub(crate) cni_conf_dir: String,
-    /// Folder that the container runtime finds plugins in
+    /// The container runtime's CNI plugin directory
     #[arg(long, value_name = "PATH", default_value = "/opt/cni/bin")]
     pub(crate) cni_bin_dir: String,
-    /// Log filter of controller and agent
+    /// Log filter for the controller and the daemon
     #[arg(long, value_name = "FILTER", default_value = "info")]
     pub(crate) log_level: String,
     /// Print only these documents, may be repeated
@@ -126,10 +122,10 @@ pub(crate) struct Options {
     pub(crate) part: Vec<Part>,
 }
 
-/// The manifests for these options.
+/// Renders the manifests.
 ///
 /// # Errors
-/// An option that can't be right, named with what it should be.
+/// If an option is invalid.
 pub(crate) fn render(options: &Options) -> Result<String> {
     let wanted = |part| options.part.is_empty() || options.part.contains(&part);
     let mut out = String::new();
@@ -209,8 +205,7 @@ fn word(value: impl ValueEnum) -> Result<String> {
     Ok(value.get_name().to_owned())
 }
 
-/// Addresses of the one member: this release runs a single one, and a second address
-/// of another family is the same node's.
+/// Parses `--ovn-db-ips`. Only one database member is supported, with at most one address per family.
 fn members(text: &str) -> Result<Vec<IpAddr>> {
     let ips = parse_dual_ips(text).with_context(|| {
         format!(

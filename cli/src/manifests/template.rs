@@ -1,8 +1,7 @@
-//! Filling `${NAME}` into YAML.
+//! Substitutes `${NAME}` in YAML templates.
 //!
-//! A line whose name has no value is left out; one whose name has several values
-//! is repeated. Values are put inside double quotes in the templates, and escaped
-//! for that. Comments are left out.
+//! A line is dropped if its name has no value, and repeated if it has several. Values are escaped for
+//! double-quoted strings. Comments are dropped.
 
 use std::collections::BTreeMap;
 
@@ -11,11 +10,10 @@ use anyhow::{Context, Result, ensure};
 /// Values by name.
 pub(super) type Values = BTreeMap<&'static str, Vec<String>>;
 
-/// The template with all values in place.
+/// Fills in a template.
 ///
 /// # Errors
-/// A name without an entry, more than one name on a line, a value that can't stand
-/// in YAML.
+/// For an unknown name, more than one name on a line, or a value that YAML cannot hold.
 pub(super) fn fill(template: &str, values: &Values) -> Result<String> {
     let mut out = String::with_capacity(template.len());
     for line in template.lines().filter(|line| !line.trim_start().starts_with('#')) {

@@ -1,4 +1,4 @@
-//! What the rendered manifests hold.
+//! Tests of the rendered manifests.
 
 use std::collections::BTreeSet;
 
@@ -81,7 +81,7 @@ fn everything_is_there_once() {
     ] {
         assert!(names.iter().any(|found| found == name), "{name} is missing");
     }
-    // Definitions come first: what follows may need them.
+    // CRDs come first, since later documents may need them.
     let last_definition = names.iter().rposition(|name| name.starts_with("CustomResource")).unwrap();
     assert_eq!(last_definition, 24);
 }
@@ -224,9 +224,8 @@ fn mistakes_are_named(#[case] arguments: &[&str], #[case] says: &str) {
     assert!(error.contains(says), "{error}");
 }
 
-/// What the programs ask of the API server: (service account, group, resource, verbs).
-/// Kept beside their code by hand; a verb they use and this table lacks shows in the
-/// lab, where RBAC is on.
+/// The API access that the programs need: (service account, group, resource, verbs). Maintained by hand; an
+/// omission shows up in the lab, which enforces RBAC.
 const NEEDS: &[(&str, &str, &str, &[&str])] = &[
     ("ovn", "", "pods", &["list", "watch", "patch"]),
     ("ovn", "", "nodes", &["list", "watch", "patch"]),
@@ -313,7 +312,7 @@ fn roles_cover_what_is_used() {
     }
 }
 
-/// Nobody gets all verbs, secrets, or the right to change pods' nodes by accident.
+/// No role grants all verbs, access to secrets, or binding pods.
 #[test]
 fn roles_are_narrow() {
     let documents = documents(&["--part=kube-ovn"]);

@@ -1,4 +1,4 @@
-//! BgpConf and EvpnConf (contract §1.16).
+//! BgpConf and EvpnConf.
 
 use crate::NoStatus;
 

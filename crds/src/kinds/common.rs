@@ -5,7 +5,7 @@ use std::fmt;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 object! {
-    /// An element of `status.conditions` (contract §1). Times are RFC 3339 in UTC.
+    /// An element of `status.conditions`. Times are RFC 3339 in UTC.
     pub struct Condition {
         always {
             /// `Ready`, `Validated`, `Init`, `Error`; egress gateways have their own.
@@ -50,12 +50,10 @@ object! {
 
 /// A number of addresses.
 ///
-/// The API server keeps JSON numbers as 64-bit signed integers or as doubles, so a
-/// count above 2^63-1 (an IPv6 /64 has more) loses its last digits on the way. This
-/// type writes such a count as a double from the start and keeps only its leading
-/// bits (JSON parsers differ in a double's last one): what was written and what is
-/// read back are then equal, and nothing is patched forever. Compare statuses as
-/// typed values, not as JSON.
+/// The API server stores JSON numbers as 64-bit signed integers or doubles, so a count above 2^63-1, as in an
+/// IPv6 /64, loses precision. Such a count is written as a double with only its leading bits, since JSON
+/// parsers differ in the last one. It then reads back unchanged, which avoids endless status patches. Compare
+/// statuses as typed values, not as JSON.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Count(u128);
 

@@ -1,4 +1,4 @@
-//! VpcDns and DNSNameResolver (contract §1.13, §1.17).
+//! VpcDns and DNSNameResolver.
 
 use crate::Condition;
 

@@ -1,4 +1,4 @@
-//! VpcEgressGateway (contract §1.15).
+//! VpcEgressGateway.
 
 use std::collections::BTreeMap;
 

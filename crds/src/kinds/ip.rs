@@ -1,4 +1,4 @@
-//! IP: the record of one logical port's addresses (contract §1.2).
+//! IP: the record of one logical port's addresses.
 
 use crate::NoStatus;
 

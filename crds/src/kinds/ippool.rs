@@ -1,4 +1,4 @@
-//! IPPool (contract §1.3).
+//! IPPool.
 
 use crate::{Condition, Count};
 

@@ -1,5 +1,5 @@
 //! NAT rules inside a gateway pod: IptablesEIP, IptablesFIPRule, IptablesDnatRule,
-//! IptablesSnatRule (contract §1.10).
+//! IptablesSnatRule.
 
 use crate::Condition;
 

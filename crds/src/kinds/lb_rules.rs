@@ -1,4 +1,4 @@
-//! SwitchLBRule and RouterLBRule (contract §1.12).
+//! SwitchLBRule and RouterLBRule.
 
 object! {
     /// Spec of a SwitchLBRule.

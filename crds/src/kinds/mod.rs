@@ -1,8 +1,6 @@
 //! The kinds of `kubeovn.io/v1` as Rust types.
 //!
-//! JSON names are exactly the original API's, odd spellings included. Types say
-//! what a field can hold; what it means, its defaults and its validation are the
-//! business of the unit that acts on the kind.
+//! JSON names match Kube-OVN's exactly. Defaults and validation are left to the controller.
 
 mod bgp;
 mod common;

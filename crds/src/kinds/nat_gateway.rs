@@ -1,4 +1,4 @@
-//! VpcNatGateway (contract §1.9).
+//! VpcNatGateway.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! NAT on a logical router: OvnEip, OvnFip, OvnSnatRule, OvnDnatRule (contract §1.11).
+//! NAT on a logical router: OvnEip, OvnFip, OvnSnatRule, OvnDnatRule.
 
 use crate::Condition;
 

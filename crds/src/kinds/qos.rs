@@ -1,4 +1,4 @@
-//! QoSPolicy (contract §1.14).
+//! QoSPolicy.
 
 use crate::Condition;
 

@@ -1,4 +1,4 @@
-//! SecurityGroup (contract §1.8).
+//! SecurityGroup.
 
 object! {
     /// Spec of a SecurityGroup.

@@ -1,4 +1,4 @@
-//! Subnet (contract §1.1).
+//! Subnet.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 

@@ -1,4 +1,4 @@
-//! ProviderNetwork and Vlan: what underlay subnets stand on (contract §1.5, §1.6).
+//! ProviderNetwork and Vlan.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 

@@ -1,4 +1,4 @@
-//! Vip (contract §1.7).
+//! Vip.
 
 use crate::Condition;
 

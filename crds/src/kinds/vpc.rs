@@ -1,4 +1,4 @@
-//! Vpc (contract §1.4).
+//! Vpc.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 

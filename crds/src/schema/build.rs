@@ -1,4 +1,4 @@
-//! Words that schemas are built with.
+//! Schema builders.
 
 use serde_json::{Map, Value, json};
 

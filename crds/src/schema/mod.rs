@@ -1,13 +1,8 @@
-//! The custom resource definitions as data.
+//! The CRDs as Rust values. [`crate::yaml::all`] prints them, and `crds-gen` writes them to `deploy/crds/`.
+//! Tests compare the schemas with the Rust types and with those files.
 //!
-//! Every kind's schema, printer columns and subresources are Rust values built with
-//! a few words (`text`, `list`, `object`, …); [`crate::yaml::all`] prints them
-//! and `crds-gen` writes them into `deploy/crds/`. Tests hold the schemas and the
-//! Rust types against each other field by field, and the files against the data.
-//!
-//! Choices: types, defaults and limits are those of the original API, so that
-//! objects which users have stay valid. `spec` and `status` keep fields that this
-//! version doesn't know: taking over a cluster of another release must not lose data.
+//! Types, defaults and limits follow Kube-OVN's, so existing objects stay valid. `spec` and `status` preserve
+//! unknown fields, so taking over from another release loses no data.
 
 mod build;
 mod gateways;

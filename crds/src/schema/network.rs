@@ -1,5 +1,4 @@
-//! Definitions of what networks are made of: Subnet, IP, IPPool, Vpc,
-//! ProviderNetwork, Vlan, Vip.
+//! Definitions of Subnet, IP, IPPool, Vpc, ProviderNetwork, Vlan and Vip.
 
 use serde_json::json;
 

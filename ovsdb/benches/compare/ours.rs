@@ -1,4 +1,4 @@
-//! This crate.
+//! Benchmarks of this crate.
 
 use std::process::Command;
 use std::time::{Duration, Instant};

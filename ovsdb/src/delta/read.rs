@@ -1,4 +1,4 @@
-//! Reading updates from their notation, straight into columns by position.
+//! Parses updates directly into columns by position.
 
 use std::fmt;
 

@@ -1,4 +1,4 @@
-//! Reading values from their notation, without a tree in between.
+//! Parses values without an intermediate JSON tree.
 
 use std::fmt;
 

@@ -1,9 +1,7 @@
 //! Checks a transaction against a schema before it is sent.
 //!
-//! A server checks everything itself; to ask here first gives an error that names
-//! table, column and value without a round trip, and before anything else of a
-//! batch is sent. Nothing is refused here that a server would take; what depends on
-//! rows that exist (uniqueness, references to them, arithmetic) only the server can tell.
+//! This gives an error that names the table, column and value without a round trip. It never refuses what a
+//! server would accept, and leaves checks that depend on existing rows to the server.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

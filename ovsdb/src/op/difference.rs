@@ -1,8 +1,7 @@
-//! From what a row is to what it should be, by as little as possible.
+//! Computes the minimal operations that turn one row into another.
 //!
-//! Sets and maps are changed by their differences: a switch with a hundred thousand
-//! ports gets one more without the others being sent again, and what another
-//! writer adds meanwhile stays.
+//! Sets and maps are mutated by their differences, so unchanged elements are not resent and concurrent
+//! additions are kept.
 
 use std::sync::Arc;
 

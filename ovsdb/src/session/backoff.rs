@@ -1,4 +1,4 @@
-//! Pauses between attempts to connect.
+//! Reconnection backoff.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! What the holders of a session ask of its connection task.
+//! Commands from session handles to the connection task.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -1,5 +1,5 @@
-//! Moves bytes and time between a server and the [protocol](super::protocol):
-//! connects, reads, writes, waits, rotates endpoints, backs off.
+//! The I/O loop around the [protocol](super::protocol): connects, reads, writes, rotates endpoints and backs
+//! off.
 
 mod stream;
 

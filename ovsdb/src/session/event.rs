@@ -1,4 +1,4 @@
-//! What a session tells: its events, and where it stands.
+//! A session's events and state.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

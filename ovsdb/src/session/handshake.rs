@@ -1,9 +1,8 @@
-//! Which server to accept: what its `_Server` database says about ours.
+//! Decides from the `_Server` database whether to use a server.
 //!
-//! A server can be alive and yet the wrong one: not the leader, cut off from its
-//! cluster, or without the database. It tells by its `_Server.Database` table,
-//! which is monitored as long as the connection lasts. (Its column `index` is not:
-//! it changes with every commit.)
+//! A live server may not be the leader, may be cut off from its cluster, or may lack the database.
+//! `_Server.Database` is monitored for the life of the connection, except its `index` column, which changes
+//! with every commit.
 
 use std::collections::BTreeMap;
 

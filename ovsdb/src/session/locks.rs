@@ -1,13 +1,10 @@
-//! Locks of a session (RFC 7047 §4.1.8–4.1.10), without I/O.
+//! A session's locks (RFC 7047 §4.1.8–4.1.10), without I/O.
 //!
-//! A lock belongs to one **server**, not to a database and not to a cluster: two
-//! clients of two members both hold "the same" lock. Use it to choose among the clients
-//! of one server, or together with `leader_only` and a fence that the database itself
-//! checks; never as the only guard of a cluster's content.
+//! A lock belongs to one **server**, so clients of two cluster members can hold it at once. In a cluster,
+//! combine it with `leader_only` and a fence that the database checks.
 //!
-//! A session keeps the set of locks that its holder wants. They are asked for on every
-//! new connection, since the server forgets them with the old one. A stolen lock stays
-//! wanted: the server puts the victim at the head of its queue.
+//! Wanted locks are requested again on every connection. A stolen lock stays wanted, since the server puts
+//! the previous owner at the head of its queue.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

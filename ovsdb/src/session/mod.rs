@@ -1,41 +1,31 @@
-//! Sessions: a connection to one database that heals itself.
+//! Sessions: self-reconnecting connections to one database.
 //!
-//! [`Session::connect`] starts one task. It connects to the first endpoint that
-//! serves the database (and leads it, if asked for), loads the wanted tables,
-//! follows their changes, answers the server's probes and sends its own, and
-//! starts again with the next endpoint when anything goes wrong. Whoever holds the
-//! [`Session`] submits transactions; whoever holds the [`EventStream`] sees, in one
-//! order, what happened:
+//! [`Session::connect`] starts a task that connects to the first suitable endpoint, loads and monitors the
+//! tables, exchanges probes, and moves to the next endpoint on any failure. The [`Session`] submits
+//! transactions, and the [`EventStream`] delivers events with these guarantees:
 //!
-//! - a transaction's [`Event::Reply`] comes after the updates that it caused;
-//! - after [`Event::Disconnected`] every transaction in flight has got a reply
-//!   of kind `Disconnected`: its outcome is unknown;
-//! - after a reply of kind `Disconnected` comes an [`Event::Replaced`], as soon as there
-//!   is a connection (or the connection is in sync again, for one submitted during
-//!   a resync): it shows what became of the transaction (of a standalone server; in
-//!   a cluster a commit may, rarely, come later still: see the facts in the crate's head);
-//! - after each [`Event::Connected`] comes one [`Event::Replaced`], whose changes
-//!   are the difference to the replica before: it says "in sync again";
-//! - a change of what is followed ([`Session::change`]) leads to updates, or to one more
-//!   [`Event::Replaced`], and disturbs nothing else;
-//! - a consumer that is too slow loses no state: queued updates collapse into
-//!   [`Event::Resync`] and one [`Event::Replaced`].
+//! - A transaction's [`Event::Reply`] follows the updates that it caused.
+//! - By [`Event::Disconnected`], every transaction in flight has a `Disconnected` reply; its outcome is
+//!   unknown.
+//! - A `Disconnected` reply is followed by an [`Event::Replaced`] once the session is in sync again, which
+//!   shows the outcome. In a cluster, the commit may rarely come later still; see the crate documentation.
+//! - Each [`Event::Connected`] is followed by one [`Event::Replaced`], with the changes since the previous
+//!   replica.
+//! - [`Session::change`] produces updates or one more [`Event::Replaced`], and affects nothing else.
+//! - A slow consumer loses no state: queued updates collapse into [`Event::Resync`] and one
+//!   [`Event::Replaced`].
 //!
-//! A session is one connection with one monitor. Several sessions of one database share
-//! nothing, so that none notices when another loses its connection.
+//! Each session has its own connection and monitor, and shares nothing with others.
 //!
-//! # Who waits for whom
+//! # Waiting for visibility
 //!
-//! A caller that commits and then needs what it wrote in the replica that another task
-//! keeps waits for its [`Committed::position`] with [`Session::wait_visible`]. The
-//! consumer of the events acknowledges a content by asking for the event after it.
+//! To wait until another task's replica includes a commit, pass its [`Committed::position`] to
+//! [`Session::wait_visible`]. The consumer acknowledges an event by asking for the next one.
 //!
-//! # Flow inside
+//! # Modules
 //!
-//! `driver` moves bytes and time, `protocol` is the sans-I/O state machine, `queue` the
-//! bounded event queue with its `position`s; `parked` keeps what waits for a connection,
-//! `locks` what locks are wanted, `wanted` and `filter` what is followed, `backoff` when
-//! to try again.
+//! `driver` does the I/O, `protocol` is the state machine, and `queue` is the bounded event queue. `parked`
+//! holds requests that wait for a connection; `wanted` and `filter` describe what is monitored.
 
 mod backoff;
 mod command;

@@ -1,4 +1,4 @@
-//! What a session is told when it starts.
+//! Session options.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

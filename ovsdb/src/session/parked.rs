@@ -1,4 +1,4 @@
-//! What waits for a connection: transactions and calls, each with a deadline.
+//! Transactions and calls that wait for a connection, each with a deadline.
 
 use std::collections::VecDeque;
 use std::time::Duration;

@@ -1,9 +1,8 @@
-//! How far a consumer has come in a session's change stream.
+//! A consumer's position in a session's event stream.
 //!
-//! Every content that a session tells ([`Event::Replaced`](super::Event::Replaced),
-//! [`Event::Updated`](super::Event::Updated)) has a [`Position`]. A consumer
-//! acknowledges one by asking for the event after it. So anyone can wait until "my
-//! transaction is visible" to whoever keeps a replica from the stream.
+//! Each [`Event::Replaced`](super::Event::Replaced) and [`Event::Updated`](super::Event::Updated) has a
+//! [`Position`], which the consumer acknowledges by asking for the next event. A writer can thus wait until
+//! its transaction is visible to the consumer.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 

@@ -1,13 +1,8 @@
-//! The state machine of one connection, without I/O: bytes and time go in,
-//! bytes and events come out.
+//! The I/O-free state machine of one connection: bytes and time in, bytes and events out.
 //!
-//! Steps: ask who the server is and for the schema ([`Phase::Greeting`]), load
-//! what is wanted ([`Phase::Loading`]), follow it ([`Phase::Synced`]). An update
-//! that does not fit leads back to loading, a changed schema to greeting; anything
-//! else that is wrong ends the connection with a reason.
-//!
-//! Here: what is held, and where a message goes. `requests` sends, `load` brings into
-//! sync, `follow` keeps it, `change` changes what is followed, `time` notices silence.
+//! It fetches the server's identity and schema ([`Phase::Greeting`]), loads the tables ([`Phase::Loading`])
+//! and then applies updates ([`Phase::Synced`]). An inconsistent update leads back to loading, and a schema
+//! change to the greeting. Any other error closes the connection.
 
 mod change;
 mod follow;

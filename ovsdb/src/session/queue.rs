@@ -1,15 +1,12 @@
 //! The bounded event queue between a connection task and its consumer.
 //!
-//! The producer never blocks: a connection must go on answering probes whatever
-//! its consumer does. When more row changes wait than allowed, the waiting contents
-//! of each connection collapse into one, at the place of the first: a resync whose
-//! replica is the newest and whose changes are computed when it is taken. Contents
-//! only ever move forward, so a reply still comes after the changes that it
-//! acknowledges, and a loss of connection after the replies that it caused and
-//! before the content of the next connection. Too many connections become one (see
-//! `fold`). Replies are never dropped: each keeps
-//! its transaction's place among those that may be in flight until it is taken, which
-//! bounds them.
+//! The producer never blocks, because it must keep answering probes. When too many row changes are queued,
+//! each connection's updates collapse into one resync, at the position of the first; its changes are computed
+//! when it is taken. Replies therefore still follow their changes, and a disconnect still follows its replies
+//! and precedes the next connection's content. `fold` merges excess connections.
+//!
+//! Replies are never dropped. They are bounded because each counts as a transaction in flight until it is
+//! taken.
 
 mod fold;
 

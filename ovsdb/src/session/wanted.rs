@@ -1,7 +1,5 @@
-//! What a session follows: tables, columns and rows, and changes of it on the run.
-//!
-//! Flows in: [`Change`]s. Flows out: the `<monitor-cond-requests>` of RFC 7047's
-//! successors, for as much of it as a server's schema has.
+//! The tables, columns and rows that a session monitors. Applies [`Change`]s, and builds monitor requests for
+//! the parts that the server's schema has.
 
 use std::collections::BTreeMap;
 

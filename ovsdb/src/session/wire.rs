@@ -1,4 +1,4 @@
-//! Messages of JSON-RPC 1.0 as OVSDB speaks it (RFC 7047 §4).
+//! OVSDB's JSON-RPC 1.0 messages (RFC 7047 §4).
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;

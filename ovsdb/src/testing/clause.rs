@@ -1,4 +1,4 @@
-//! Clauses of a `where`, checked against a table and ready to be asked about rows.
+//! `where` clauses, validated against a table and evaluated on rows.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 

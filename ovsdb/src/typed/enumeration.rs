@@ -1,4 +1,4 @@
-//! Enumerations of strings that keep what they do not know.
+//! String enumerations that preserve unknown values.
 
 /// Declares an enumeration of strings, for fields of [`table!`](crate::table!).
 ///

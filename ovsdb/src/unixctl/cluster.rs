@@ -1,4 +1,4 @@
-//! What a member of a raft cluster says of it (`cluster/status`).
+//! Parses a Raft member's `cluster/status`.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Typed commands of control sockets: what each daemon answers, parsed.
+//! Typed control socket commands.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

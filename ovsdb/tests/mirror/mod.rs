@@ -1,10 +1,8 @@
-//! A session under load and under faults, with everything checked that a consumer
-//! may rely on.
+//! Checks a session's guarantees under load and faults.
 //!
-//! Every transaction of the load carries a ledger: it adds one to a counter in
-//! one table and a row with its number to another. So each replica that is ever shown
-//! tells by itself whether it is whole (both agree), whether anything was applied twice
-//! (the counter would be ahead) and whether an acknowledged write is missing.
+//! Each transaction increments a counter in one table and inserts a numbered row in another. Any replica then
+//! shows whether it is consistent, whether something was applied twice, and whether an acknowledged write is
+//! missing.
 
 #![allow(dead_code, unreachable_pub, unreachable_patterns)]
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]

@@ -1,5 +1,4 @@
-//! What the parity tests share: a client that knows nothing but JSON, and a
-//! generator of requests, right and wrong ones.
+//! Helpers for the parity tests: a raw JSON client, and a generator of valid and invalid requests.
 
 #![allow(dead_code, unreachable_pub)]
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]

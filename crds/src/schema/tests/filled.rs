@@ -1,5 +1,4 @@
-//! Makes a value of any type with every field set, by deserializing from a source
-//! that answers each question with something that is not the default.
+//! Builds a value of any type with every field set, using a deserializer that never returns a default.
 
 use serde::de::value::StrDeserializer;
 use serde::de::{DeserializeOwned, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};

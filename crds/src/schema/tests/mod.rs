@@ -1,4 +1,4 @@
-//! Holds types, schemas and files against each other.
+//! Checks that the types, schemas and generated files agree.
 
 mod filled;
 
@@ -51,7 +51,7 @@ fn files_are_what_the_data_says() {
 /// Leaf paths of a value; elements of lists and values of maps are all `*`.
 fn paths_of(value: &Value, schema: &Value, path: &str, into: &mut BTreeSet<String>) {
     match value {
-        // What a foreign API defines is not ours to compare.
+        // Skip types that other APIs define.
         _ if schema.get("properties").is_none()
             && schema.get("x-kubernetes-preserve-unknown-fields").is_some() =>
         {
@@ -121,8 +121,7 @@ where
     assert_eq!(K::INFO.has_conditions, has_conditions);
     assert!(!K::INFO.has_status_subresource || status.is_some());
 
-    // An object without spec and status is an object all the same, and a whole one
-    // survives a round trip.
+    // An object without spec and status decodes, and a full one survives a round trip.
     let bare: K = serde_json::from_value(json!({ "metadata": { "name": "x" } })).unwrap();
     let written = serde_json::to_value(&bare).unwrap();
     assert_eq!(written["apiVersion"], "kubeovn.io/v1");
@@ -219,7 +218,7 @@ fn schemas_are_structural() {
     }
 }
 
-/// The columns that people know from `kubectl get` (contract §1.1–1.4, §1.7), with their fields.
+/// The columns that people know from `kubectl get`, with their fields.
 #[rstest]
 #[case(
     "Subnet",
@@ -257,7 +256,7 @@ fn printer_columns(#[case] kind: &str, #[case] expected: &str) {
     assert_eq!(shown.join(" "), expected);
 }
 
-/// Plurals and short names, by which scripts ask (contract §1).
+/// Plurals and short names, by which scripts ask.
 #[rstest]
 #[case("Subnet", "subnets", &["subnet"], true)]
 #[case("IP", "ips", &["ip"], false)]

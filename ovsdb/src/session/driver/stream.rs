@@ -1,4 +1,4 @@
-//! Steps of a connection: writing, reading, showing its state.
+//! A connection's reads, writes and state updates.
 
 use std::time::Duration;
 

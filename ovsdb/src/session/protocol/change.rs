@@ -1,9 +1,7 @@
-//! Changes of what is followed, on a live connection.
+//! Changes what a live connection monitors, without affecting transactions in flight.
 //!
-//! A change of rows only is a `monitor_cond_change`: the server sends the difference as
-//! an update, then answers. Other columns or tables need another monitor: it is loaded
-//! beside the old one, which goes on until the new one is complete; the difference is
-//! told at once, and the old one cancelled. Neither disturbs transactions in flight.
+//! A change of conditions uses `monitor_cond_change`. A change of columns or tables loads a second monitor
+//! while the first keeps running, then reports the difference and cancels the first.
 
 use serde_json::json;
 use serde_json::value::RawValue;

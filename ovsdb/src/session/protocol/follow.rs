@@ -1,4 +1,4 @@
-//! Following: updates, and what to do when one does not fit.
+//! Applies updates, and reloads after an inconsistent one.
 
 use serde_json::json;
 use serde_json::value::RawValue;

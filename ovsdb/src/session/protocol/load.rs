@@ -1,4 +1,4 @@
-//! Loading: from the greeting to the synced state.
+//! The steps from the greeting to the synced state.
 
 use serde_json::value::RawValue;
 use tokio::time::Instant;

@@ -1,4 +1,4 @@
-//! Time: deadlines of requests, probes of a silent server.
+//! Request deadlines and inactivity probes.
 
 use std::time::Duration;
 

@@ -1,5 +1,4 @@
-//! What becomes of a queue whose consumer sleeps through many connections: one
-//! connection, whose content is the newest.
+//! Merges the events of many connections into one when the consumer is stalled.
 
 use std::collections::{BTreeMap, VecDeque};
 

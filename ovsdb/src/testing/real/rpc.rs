@@ -1,5 +1,4 @@
-//! Blocking calls of JSON-RPC over a unix socket: the control sockets and the
-//! database sockets of real servers, without the client under test.
+//! Blocking JSON-RPC calls over Unix sockets, independent of the client under test.
 
 use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;

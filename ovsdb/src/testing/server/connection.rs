@@ -1,5 +1,5 @@
-//! Bytes of the in-process server: listeners, one reader and one writer per
-//! connection, and the clock of transactions that wait.
+//! The in-process server's I/O: listeners, a reader and a writer per connection, and the timer for waiting
+//! transactions.
 
 use std::sync::Arc;
 

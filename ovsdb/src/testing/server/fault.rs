@@ -1,4 +1,4 @@
-//! What can be made to go wrong.
+//! Injectable faults.
 
 use std::collections::{BTreeMap, VecDeque};
 

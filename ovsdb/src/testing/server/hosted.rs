@@ -1,4 +1,4 @@
-//! A database with what a server keeps about it: transaction ids and history.
+//! A hosted database, with its transaction IDs and history.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Objects of the wire, member by member.
+//! Member-by-member parsing of JSON objects.
 
 use std::collections::BTreeSet;
 

@@ -1,10 +1,7 @@
-//! An OVSDB server in this process: the real protocol in front of a
-//! [`Database`](super::Database), with faults on demand.
+//! An in-process OVSDB server: the real protocol in front of a [`Database`](super::Database), with injectable
+//! faults.
 //!
-//! Flow inside: `connection` moves bytes; `core` takes requests in one order and
-//! decides which `fault` befalls them; `methods` carries them out, reading
-//! operations by `parse` and showing changes by `monitor`; `hosted` keeps transaction
-//! ids, history and the `_Server` database.
+//! `connection` does the I/O, `core` orders requests and applies faults, and `methods` executes them.
 
 mod connection;
 mod core;

@@ -1,6 +1,4 @@
-//! Operations, conditions and values as they come over the wire, read as strictly as
-//! a real server reads them: what it calls a syntax error, an unknown column or a
-//! constraint violation is called so here.
+//! Parses operations, conditions and values as strictly as a real server, and with the same error names.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
