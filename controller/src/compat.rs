@@ -1,14 +1,18 @@
-//! The paths at which earlier releases had their public items.
+//! Former paths and names of public items. Code in this crate must not use them.
 #![allow(missing_docs)]
 
 pub use controller_core::commit::claims;
-pub use controller_core::model::{facts, io, objects, strings, verify};
+pub use controller_core::model::{facts, io, strings, verify};
 pub use controller_core::{commit, compile, desired, engine, ipam, pipeline as core, publish, stores};
 
 pub use crate::api::{diagnostics, health};
-pub use crate::kube::leader_election as lease;
-pub use crate::ovn::{chassis, northbound as nb_io};
+pub use crate::ovn::northbound as nb_io;
 pub use crate::telemetry::{logs, metrics};
+
+pub mod chassis {
+    pub use crate::ovn::chassis::{RemovalBackoff as Patience, *};
+    pub use crate::telemetry::metrics::{NodeChassis, Nodes};
+}
 
 pub mod events {
     pub use controller_core::model::reasons::{KUBE_OVN_REASONS as CONTRACT_REASONS, OWN_REASONS};
@@ -29,9 +33,20 @@ pub mod kube_io {
     pub use crate::kube::writer::*;
 }
 
+pub mod objects {
+    pub use controller_core::model::objects::{Vm as Machine, *};
+}
+
+pub mod lease {
+    pub use crate::kube::leader_election::{LeaderGuard as Authority, *};
+}
+
 pub mod view {
     pub use controller_core::compile::{Compile, View};
-    pub use controller_core::model::view::*;
+    pub use controller_core::model::view::{
+        Allocation as Lease, AllocationStatus as LeaseState, FailoverState as Standing,
+        RetainedView as KeptView, VmView as MachineView, *,
+    };
 }
 
 pub mod watch {
@@ -39,9 +54,14 @@ pub mod watch {
     pub use controller_core::model::objects::fingerprint;
 
     pub use crate::kube::watch::*;
+    pub use crate::telemetry::metrics::{Statuses, WatchStatus};
+
+    pub fn plural(kind: controller_core::model::facts::Kind) -> &'static str {
+        kind.plural()
+    }
 }
 
 pub mod world {
     pub use controller_core::model::keys::ReadKey;
-    pub use controller_core::world::*;
+    pub use controller_core::world::{PendingEvent as News, *};
 }

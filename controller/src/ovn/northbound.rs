@@ -1,8 +1,6 @@
-//! The northbound database session: its options, and its events as inputs.
+//! The northbound session's options, and translation of its events into [`Input`]s.
 //!
-//! Flows in: [`ovsdb::Event`]s in arrival order. Flows out: at most one [`Input`] per
-//! event, in the same order, which is what lets the core rely on "a reply comes
-//! after the changes it caused".
+//! Event order is preserved: the core relies on a reply arriving after the changes it caused.
 
 use std::sync::Arc;
 
@@ -17,95 +15,21 @@ use controller_core::model::io::Input;
 /// Database name.
 pub const DATABASE: &str = "OVN_Northbound";
 
-/// Columns that are followed. What changes often and decides nothing is left out:
-/// `Logical_Switch_Port.up` is one update per pod, `NB_Global.nb_cfg` and its
-/// relatives one per command of others.
-fn columns(table: Table) -> &'static [&'static str] {
-    match table {
-        Table::NbGlobal => &["name", "options", "external_ids", "ipsec"],
-        Table::LogicalRouter => {
-            &["name", "ports", "static_routes", "policies", "enabled", "options", "external_ids"]
-        }
-        Table::LogicalRouterPort => &[
-            "name",
-            "mac",
-            "networks",
-            "peer",
-            "enabled",
-            "options",
-            "ipv6_ra_configs",
-            "ipv6_prefix",
-            "gateway_chassis",
-            "ha_chassis_group",
-            "external_ids",
-        ],
-        Table::StaticRoute => &[
-            "ip_prefix",
-            "nexthop",
-            "output_port",
-            "policy",
-            "route_table",
-            "bfd",
-            "options",
-            "external_ids",
-        ],
-        Table::Policy => &["priority", "match", "action", "nexthop", "nexthops", "options", "external_ids"],
-        Table::LogicalSwitch => &["name", "ports", "acls", "load_balancer", "other_config", "external_ids"],
-        Table::LogicalSwitchPort => &[
-            "name",
-            "type",
-            "addresses",
-            "port_security",
-            "options",
-            "tag",
-            "parent_name",
-            "enabled",
-            "dhcpv4_options",
-            "dhcpv6_options",
-            "external_ids",
-        ],
-        Table::AddressSet => &["name", "addresses", "external_ids"],
-        Table::PortGroup => &["name", "ports", "acls", "external_ids"],
-        Table::Acl => &[
-            "name",
-            "direction",
-            "priority",
-            "match",
-            "action",
-            "tier",
-            "log",
-            "severity",
-            "meter",
-            "options",
-            "external_ids",
-        ],
-        Table::DhcpOptions => &["cidr", "options", "external_ids"],
-        Table::HaChassisGroup => &["name", "ha_chassis", "external_ids"],
-        Table::HaChassis => &["chassis_name", "priority", "external_ids"],
-        Table::GatewayChassis => &["name", "chassis_name", "priority", "external_ids"],
-        Table::LoadBalancer => &["name", "vips", "protocol", "selection_fields", "options", "external_ids"],
-        Table::ChassisTemplateVar => &["chassis", "variables", "external_ids"],
-        Table::Meter => &["name", "unit", "bands", "external_ids"],
-        Table::MeterBand => &["action", "rate", "burst_size", "external_ids"],
-        Table::Bfd => {
-            &["logical_port", "dst_ip", "min_tx", "min_rx", "detect_mult", "status", "external_ids"]
-        }
-    }
-}
-
 /// Session options from the settings.
 ///
 /// # Errors
-/// Endpoints that can't be used, with the remedy.
+/// If the endpoints are invalid.
 pub fn options(settings: &Settings) -> Result<Options, String> {
     let endpoints = Endpoint::parse_list(&settings.nb_endpoints).map_err(|error| {
-        format!("--ovn-nb-addr: {error}; give tcp:HOST:PORT, ssl:HOST:PORT or unix:PATH, several separated by commas")
+        format!(
+            "--ovn-nb-addr: {error}; specify tcp:HOST:PORT, ssl:HOST:PORT or unix:PATH, separated by commas"
+        )
     })?;
     let mut options = Options::new(endpoints, DATABASE);
     for table in Table::ALL {
-        options = options.table(table.name(), columns(table).iter().copied());
+        options = options.table(table.name(), table.columns().iter().copied());
     }
-    // Commit finds rows by their natural keys, of which only some are the schema's.
+    // The commit stage indexes rows by natural keys, which the schema's indexes only partly cover.
     options.schema_indexes = false;
     options.leader_only = true;
     options.connect_timeout = settings.nb_connect_timeout;
@@ -123,7 +47,7 @@ pub struct Translator {
 }
 
 impl Translator {
-    /// The input that an event stands for, if any.
+    /// The input for an event, if any.
     pub fn input(&mut self, event: Event, shared: &Shared) -> Option<Input> {
         match event {
             Event::Connected { endpoint, schema, missing } => {
@@ -133,7 +57,7 @@ impl Translator {
                         missing.iter().map(|(table, column)| format!("{table}.{column}")).collect();
                     warn!(
                         ?missing,
-                        "the database's schema lacks columns; what needs them is off, upgrade ovn-central"
+                        "the database schema lacks columns; features that need them are disabled until ovn-central is upgraded"
                     );
                 }
                 shared.set_database(|database| {
@@ -145,10 +69,10 @@ impl Translator {
                 None
             }
             Event::SchemaChanged { schema, present, absent } => {
-                warn!(schema = %schema.version, ?present, ?absent, "the database's schema is another");
+                warn!(schema = %schema.version, ?present, ?absent, "database schema changed");
                 None
             }
-            // The fence of leadership is a row, not a lock: locks are per server.
+            // Leadership is fenced by a row, because OVSDB locks are per server.
             Event::Lock { .. } => None,
             Event::Replaced { replica, changes } => {
                 let schema = self.schema.clone()?;
@@ -171,7 +95,7 @@ impl Translator {
                 Some(Input::NbLost)
             }
             Event::Resync { reason } => {
-                warn!(reason, "database out of sync, loading again");
+                warn!(reason, "database out of sync; reloading");
                 shared.set_database(|database| {
                     database.resyncs += 1;
                     database.last_error = Some(reason);

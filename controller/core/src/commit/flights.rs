@@ -4,7 +4,7 @@ use ovsdb::{OperationResult, TransactError, TransactErrorKind};
 
 use super::epoch::Epoch;
 use super::pending::{Group, Phase};
-use super::{BackOff, Commit, Flight, UNCONVERGED};
+use super::{BackOff, Commit, InFlight, UNCONVERGED};
 use crate::model::view::UnitKey;
 
 impl Commit {
@@ -72,7 +72,7 @@ impl Commit {
         }
     }
 
-    pub(super) fn refused(&mut self, now_ms: u64, tag: u64, flight: &Flight, error: &TransactError) {
+    pub(super) fn refused(&mut self, now_ms: u64, tag: u64, flight: &InFlight, error: &TransactError) {
         self.failed.insert(tag);
         match error.kind {
             // The only waits are fences.

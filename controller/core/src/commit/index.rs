@@ -11,30 +11,10 @@ use std::sync::Arc;
 use ovsdb::{AtomSet, Replica, Row, RowChange, Uuid};
 
 use crate::commit::claims;
-use crate::model::facts::{MemberFact, RowKey, Table};
+use crate::model::facts::{MEMBER_COLUMNS, MemberFact, PARENT_COLUMNS, RowKey, Table};
 use crate::model::io::Config;
 use crate::model::verify::Differences;
 use crate::world::PortRow;
-
-/// Columns that hold strong references to rows of other tables: parent, column, child.
-pub const PARENT_COLUMNS: [(Table, &str, Table); 9] = [
-    (Table::LogicalRouter, "policies", Table::Policy),
-    (Table::LogicalRouter, "ports", Table::LogicalRouterPort),
-    (Table::LogicalRouter, "static_routes", Table::StaticRoute),
-    (Table::LogicalSwitch, "ports", Table::LogicalSwitchPort),
-    (Table::LogicalSwitch, "acls", Table::Acl),
-    (Table::PortGroup, "acls", Table::Acl),
-    (Table::HaChassisGroup, "ha_chassis", Table::HaChassis),
-    (Table::LogicalRouterPort, "gateway_chassis", Table::GatewayChassis),
-    (Table::Meter, "bands", Table::MeterBand),
-];
-
-/// Set columns of weak references that units fill by memberships: holder, column,
-/// element.
-pub const MEMBER_COLUMNS: [(Table, &str, Table); 2] = [
-    (Table::PortGroup, "ports", Table::LogicalSwitchPort),
-    (Table::LogicalSwitch, "load_balancer", Table::LoadBalancer),
-];
 
 /// The column of `parent` that holds rows of `child`.
 pub(super) fn child_column(parent: Table, child: Table) -> Option<&'static str> {

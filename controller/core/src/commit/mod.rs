@@ -34,10 +34,10 @@ use crate::model::facts::{Facts, Keep, MemberFact, RowKey, Table};
 use crate::model::io::{Config, Output};
 use crate::model::view::UnitKey;
 
+pub use crate::model::facts::{MEMBER_COLUMNS, PARENT_COLUMNS};
 pub use epoch::EPOCH_KEY;
 use epoch::Epoch;
 use index::{Effects, Index};
-pub use index::{MEMBER_COLUMNS, PARENT_COLUMNS};
 use pending::{Group, Item, Pending, Phase};
 
 /// First and longest back-off after a failure, milliseconds.
@@ -70,7 +70,7 @@ struct Blocked {
 }
 
 /// A transaction in flight.
-struct Flight {
+struct InFlight {
     groups: Vec<Group>,
     /// Transactions of the same wave that make rows this one refers to.
     after: BTreeSet<u64>,
@@ -108,7 +108,7 @@ pub struct Commit {
     back_offs: BTreeMap<Group, BackOff>,
     due: BTreeSet<(u64, Group)>,
     unconverged: BTreeMap<Group, u32>,
-    flights: BTreeMap<u64, Flight>,
+    flights: BTreeMap<u64, InFlight>,
     failed: BTreeSet<u64>,
     /// Groups of failed transactions, to be sent on their own.
     isolate: VecDeque<Vec<Group>>,

@@ -5,15 +5,15 @@ use std::sync::Arc;
 
 use ovsdb::{Operation, Schema, Uuid, Value};
 
+use super::MEMBER_COLUMNS;
 use super::build::Builder;
 use super::diff;
-use super::index::{MEMBER_COLUMNS, child_column};
+use super::index::child_column;
 use super::pending::{Group, Item, Phase};
-use super::{Commit, Flight, epoch};
+use super::{Commit, InFlight, epoch};
 use crate::desired::Desired;
 use crate::model::facts::{Column, MemberFact, RowFact, RowKey, Table};
 use crate::model::io::Output;
-use crate::model::view::UnitKey;
 
 /// Rows per transaction: enough to spread northd's and the server's fixed costs,
 /// small enough that nobody waits long.
@@ -110,7 +110,7 @@ impl Commit {
             self.counters.transactions += 1;
             self.counters.operations += operations.len() as u64 - 1;
             let after = draft.after.iter().map(|place| first + *place as u64).collect();
-            self.flights.insert(self.tag, Flight { groups: draft.groups, after });
+            self.flights.insert(self.tag, InFlight { groups: draft.groups, after });
             outputs.push(Output::Transact { tag: self.tag, operations });
         }
         outputs
@@ -161,8 +161,7 @@ impl Planner<'_> {
     /// join or leave its port group: no pod gets the old rules under the new selector.
     fn companions(&self, group: &Group) -> BTreeSet<Group> {
         let Commit { pending, index, .. } = &*self.commit;
-        let policy_of =
-            |row: &RowKey| self.desired.owner(row).filter(|unit| matches!(unit, UnitKey::NetworkPolicy(..)));
+        let policy_of = |row: &RowKey| self.desired.owner(row).filter(|unit| unit.is_network_policy());
         let needs = group.unit().into_iter().flat_map(|unit| self.desired.needs(unit));
         let mut companions: BTreeSet<Group> = needs.map(Group::Unit).collect();
         let mut parents = BTreeSet::new();

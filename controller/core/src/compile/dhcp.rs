@@ -12,7 +12,7 @@ use crate::compile::View;
 use crate::ipam::mac;
 use crate::model::facts::{Column, Facts, Gone, RowKey, Table};
 use crate::model::io::Config;
-use crate::model::view::{Lease, LeaseState, PodView, SubnetView};
+use crate::model::view::{Allocation, AllocationStatus, PodView, SubnetView};
 
 /// Names of the server in answers: an address that no host has.
 const SERVER: &str = "169.254.0.254";
@@ -74,7 +74,7 @@ fn row(
     let mut initial: BTreeMap<&str, String> = BTreeMap::new();
     if v4 {
         let gateway = match u2o::allocation(view, subnet, seen) {
-            LeaseState::Held(router) => router.v4,
+            AllocationStatus::Held(router) => router.v4,
             _ => net::parse_dual_ips(seen.gateway()).unwrap_or_default().v4,
         };
         let defaults = [
@@ -115,7 +115,7 @@ pub(super) fn port(
     view: &dyn View,
     pod: &PodView,
     subnet: &SubnetView,
-    lease: &Lease,
+    lease: &Allocation,
     facts: &mut Facts,
 ) -> Vec<(&'static str, Column)> {
     let mut columns = Vec::new();

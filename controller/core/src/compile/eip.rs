@@ -14,7 +14,7 @@ use super::rows;
 use super::vpc::external;
 use crate::compile::View;
 use crate::model::facts::{Facts, Fields, Gate, Keep, Kind, KubeFact, ObjectRef, RowKey, Table};
-use crate::model::view::{EipType, EipView, Lease, LeaseState};
+use crate::model::view::{Allocation, AllocationStatus, EipType, EipView};
 
 /// Reason of an OvnEip that has its addresses.
 const ALLOCATED: &str = "AddressAllocated";
@@ -53,14 +53,14 @@ pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
         }
         return facts;
     }
-    if let LeaseState::Refused(reason, message) = view.lease(&eip.port) {
+    if let AllocationStatus::Refused(reason, message) = view.lease(&eip.port) {
         for (kind, status) in [("Ready", false), ("Error", true)] {
             rows::condition(&mut facts, &object, &eip.uid, Gate::Now, (kind, status), (&reason, &message));
         }
         rows::warning(&mut facts, &object, &eip.uid, &reason, &message);
     }
     let Some(lease) = &eip.lease else {
-        if matches!(view.lease(&eip.port), LeaseState::Held(_)) {
+        if matches!(view.lease(&eip.port), AllocationStatus::Held(_)) {
             let message =
                 format!("port {name} is that of another object already; give the OvnEip another name");
             rows::condition(&mut facts, &object, &eip.uid, Gate::Now, ("Ready", false), (TAKEN, &message));
@@ -105,7 +105,7 @@ fn usable(view: &dyn View, subnet: &str) -> bool {
     view.subnet(subnet).is_some_and(|subnet| subnet.external && subnet.invalid.is_none())
 }
 
-fn port(view: &dyn View, name: &Arc<str>, lease: &Lease, facts: &mut Facts) {
+fn port(view: &dyn View, name: &Arc<str>, lease: &Allocation, facts: &mut Facts) {
     let row = RowKey::new(Table::LogicalSwitchPort, name.clone());
     if !usable(view, &lease.subnet) {
         facts.keeps.extend(
@@ -120,7 +120,7 @@ fn port(view: &dyn View, name: &Arc<str>, lease: &Lease, facts: &mut Facts) {
         .add(facts);
 }
 
-fn fields(object: &ObjectRef, eip: &EipView, lease: &Lease, wanted: Option<bool>, facts: &mut Facts) {
+fn fields(object: &ObjectRef, eip: &EipView, lease: &Allocation, wanted: Option<bool>, facts: &mut Facts) {
     let kind = eip.kind.unwrap_or_default();
     let text = |ip: Option<String>| ip.unwrap_or_default();
     let (v4, v6) = (text(lease.v4.map(|ip| ip.to_string())), text(lease.v6.map(|ip| ip.to_string())));

@@ -61,19 +61,12 @@ use crate::model::view::{SharedUnit, UnitKey};
 /// Compiles one unit. A unit whose object is gone states nothing.
 pub fn compile(view: &dyn View, key: &UnitKey) -> Facts {
     let mut facts = unit(view, key);
-    let (kind, name) = match key {
-        UnitKey::Subnet(name) => (Kind::Subnet, name),
-        UnitKey::Vpc(name) => (Kind::Vpc, name),
-        UnitKey::IpPool(name) => (Kind::IpPool, name),
-        UnitKey::Vip(name) => (Kind::Vip, name),
-        UnitKey::ProviderNetwork(name) => (Kind::ProviderNetwork, name),
-        UnitKey::OvnEip(name) => (Kind::OvnEip, name),
-        UnitKey::Vlan(name) => (Kind::Vlan, name),
-        _ => return facts,
-    };
-    let object = ObjectRef::cluster(kind, name.clone());
-    if let Some((uid, warning)) = view.stores().unknown_fields(&object) {
-        rows::warning(&mut facts, &object, uid, "UnknownField", warning);
+    // IP objects are written by Weir and not kept in the object store.
+    if let Some(object) = key.object().filter(|object| object.kind != Kind::Ip && object.kind.is_custom())
+        && let Some(found) = view.stores().object(&object)
+        && let Some(warning) = found.payload().unknown_fields()
+    {
+        rows::warning(&mut facts, &object, &found.meta().uid, "UnknownField", warning);
     }
     facts
 }
@@ -93,8 +86,11 @@ fn unit(view: &dyn View, key: &UnitKey) -> Facts {
         UnitKey::OvnEip(name) => eip::compile(view, name),
         UnitKey::Vlan(name) => vlan::compile(view, name),
         UnitKey::Kept(port) => retained::compile(view, port),
-        UnitKey::Service(namespace, name) => service::compile(view, namespace, name),
-        UnitKey::NetworkPolicy(namespace, name) => policy::compile(view, namespace, name),
+        UnitKey::Object(ObjectRef { kind, namespace, name }) => match kind {
+            Kind::Service => service::compile(view, namespace, name),
+            Kind::NetworkPolicy => policy::compile(view, namespace, name),
+            _ => Facts::default(),
+        },
         UnitKey::Shared(unit) => shared(view, unit),
         UnitKey::Other(plural, namespace, name) => other::compile(view, plural, namespace, name),
     }

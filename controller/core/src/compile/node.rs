@@ -17,7 +17,7 @@ use crate::compile::View;
 use crate::model::facts::{Facts, Fields, Gate, Keep, Kind, KubeFact, ObjectRef, RowKey, Table};
 use crate::model::io::Config;
 use crate::model::objects::StringMap;
-use crate::model::view::{Lease, LeaseState, NodeView, Overlay, SubnetView};
+use crate::model::view::{Allocation, AllocationStatus, NodeView, Overlay, SubnetView};
 
 pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
     let mut facts = Facts::default();
@@ -44,10 +44,12 @@ pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
     let port: Arc<str> = names::node_port(name).into();
     let join = view.subnet(&config.node_switch).filter(|join| join.supported && join.invalid.is_none());
     let state = view.lease(&port);
-    let moving = state == LeaseState::Moving;
+    let moving = state == AllocationStatus::Moving;
     let lease = match (state, join) {
-        (LeaseState::Held(lease), Some(join)) if lease.subnet == config.node_switch => Some((lease, join)),
-        (LeaseState::Refused(reason, message), _) => {
+        (AllocationStatus::Held(lease), Some(join)) if lease.subnet == config.node_switch => {
+            Some((lease, join))
+        }
+        (AllocationStatus::Refused(reason, message), _) => {
             rows::warning(&mut facts, &object, &node.uid, &reason, &message);
             None
         }
@@ -96,7 +98,7 @@ fn conflicts(overlays: &[Overlay], object: &ObjectRef, node: &NodeView, facts: &
     }
 }
 
-fn join_port(switch: &str, lease: &Lease, facts: &mut Facts) {
+fn join_port(switch: &str, lease: &Allocation, facts: &mut Facts) {
     let parent = RowKey::new(Table::LogicalSwitch, switch);
     rows::named(Table::LogicalSwitchPort, &lease.port, parent, "ports")
         .whole("type", Value::string(""))
@@ -107,7 +109,7 @@ fn join_port(switch: &str, lease: &Lease, facts: &mut Facts) {
 }
 
 /// Traffic to the node's own address enters it by its join port.
-fn to_node(router: &str, name: &str, node: &NodeView, lease: &Lease, facts: &mut Facts) {
+fn to_node(router: &str, name: &str, node: &NodeView, lease: &Allocation, facts: &mut Facts) {
     let families = [
         (node.ipv4.map(IpAddr::V4), lease.v4.map(IpAddr::V4), "4"),
         (node.ipv6.map(IpAddr::V6), lease.v6.map(IpAddr::V6), "6"),
@@ -122,7 +124,7 @@ fn to_node(router: &str, name: &str, node: &NodeView, lease: &Lease, facts: &mut
 }
 
 /// Pods reach the DNS cache of the node that they are on.
-fn to_local_dns(config: &Config, name: &str, lease: &Lease, facts: &mut Facts) {
+fn to_local_dns(config: &Config, name: &str, lease: &Allocation, facts: &mut Facts) {
     let caches = config.node_local_dns_ip.split(',').filter_map(|text| text.trim().parse::<IpAddr>().ok());
     for cache in caches {
         let join = lease.ips().find(|join| join.is_ipv4() == cache.is_ipv4());
@@ -135,7 +137,7 @@ fn to_local_dns(config: &Config, name: &str, lease: &Lease, facts: &mut Facts) {
 }
 
 /// Traffic of a subnet's pods on the node leaves by its join port.
-fn from_pods(router: &str, subnet: &Overlay, node: &str, lease: &Lease, facts: &mut Facts) {
+fn from_pods(router: &str, subnet: &Overlay, node: &str, lease: &Allocation, facts: &mut Facts) {
     let group = names::subnet_node_group(&subnet.name, node);
     for nexthop in lease.ips() {
         let served = if nexthop.is_ipv4() { subnet.nets.v4.is_some() } else { subnet.nets.v6.is_some() };
@@ -148,7 +150,13 @@ fn from_pods(router: &str, subnet: &Overlay, node: &str, lease: &Lease, facts: &
     }
 }
 
-fn object_fields(object: &ObjectRef, node: &NodeView, join: &SubnetView, lease: &Lease, facts: &mut Facts) {
+fn object_fields(
+    object: &ObjectRef,
+    node: &NodeView,
+    join: &SubnetView,
+    lease: &Allocation,
+    facts: &mut Facts,
+) {
     let annotations = [
         (keys::ALLOCATED, "true"),
         (keys::IP_ADDRESS, &lease.joined(",")),

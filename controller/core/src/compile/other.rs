@@ -8,7 +8,7 @@ use super::rows::{self, NOT_YET};
 use crate::compile::View;
 use crate::model::facts::{Facts, Gate, Kind, ObjectRef};
 use crate::model::objects::IPTABLES_EIPS;
-use crate::model::view::{LeaseState, nat_port};
+use crate::model::view::{AllocationStatus, nat_port};
 
 /// Reason of an IptablesEIP whose address is nobody else's.
 const RESERVED: &str = "AddressReserved";
@@ -32,11 +32,11 @@ pub(super) fn compile(view: &dyn View, plural: &'static str, namespace: &Arc<str
     }
     if plural == IPTABLES_EIPS {
         let (status, reason, message) = match view.lease(&nat_port(name)) {
-            LeaseState::Refused(reason, message) => (true, reason, message),
-            LeaseState::Held(_) => (false, RESERVED.into(), "".into()),
+            AllocationStatus::Refused(reason, message) => (true, reason, message),
+            AllocationStatus::Held(_) => (false, RESERVED.into(), "".into()),
             // What a condition said before stands until it is known.
-            LeaseState::Moving | LeaseState::Pending => return facts,
-            LeaseState::None => (false, NONE.into(), "".into()),
+            AllocationStatus::Moving | AllocationStatus::Pending => return facts,
+            AllocationStatus::None => (false, NONE.into(), "".into()),
         };
         if status {
             rows::warning(&mut facts, &object, &uid, &reason, &message);

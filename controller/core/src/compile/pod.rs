@@ -23,7 +23,7 @@ use crate::model::facts::{
 use crate::model::io::Config;
 use crate::model::port_options;
 use crate::model::view::{
-    INSTANCE, Interface, Interfaces, Lease, LeaseState, MACHINE, Placement, PodView, SubnetView,
+    Allocation, AllocationStatus, INSTANCE, Interface, Interfaces, MACHINE, Placement, PodView, SubnetView,
 };
 use crate::world::details;
 
@@ -143,10 +143,15 @@ pub(super) fn compile(view: &dyn View, namespace: &Arc<str>, name: &Arc<str>) ->
 }
 
 /// The allocation of the pod's interface that has an address.
-pub(super) fn allocation_of(view: &dyn View, namespace: &str, name: &str, ip: IpAddr) -> Option<Arc<Lease>> {
+pub(super) fn allocation_of(
+    view: &dyn View,
+    namespace: &str,
+    name: &str,
+    ip: IpAddr,
+) -> Option<Arc<Allocation>> {
     let pod = view.pod(namespace, name)?;
     let holds = |port: &str| match view.lease(port) {
-        LeaseState::Held(lease) if lease.ips().any(|own| own == ip) => Some(lease),
+        AllocationStatus::Held(lease) if lease.ips().any(|own| own == ip) => Some(lease),
         _ => None,
     };
     let base = pod.machine(view.config()).map_or(name, |machine| machine);
@@ -156,7 +161,7 @@ pub(super) fn allocation_of(view: &dyn View, namespace: &str, name: &str, ip: Ip
 }
 
 fn refusal(view: &dyn View, object: &ObjectRef, pod: &PodView, port: &str, facts: &mut Facts) {
-    if let LeaseState::Refused(reason, message) = view.lease(port) {
+    if let AllocationStatus::Refused(reason, message) = view.lease(port) {
         rows::warning(facts, object, &pod.uid, &reason, &message);
     }
 }
@@ -171,7 +176,7 @@ fn interface(
 ) -> Option<String> {
     let pod = nic.pod;
     refusal(view, object, pod, port, facts);
-    let LeaseState::Held(lease) = view.lease(port) else { return None };
+    let AllocationStatus::Held(lease) = view.lease(port) else { return None };
     let subnet = view.subnet(&lease.subnet).filter(|subnet| subnet.supported || !nic.ovn);
     let Some(subnet) = subnet else {
         // The subnet is on its way back, or became one that this version lacks.
@@ -234,7 +239,7 @@ fn interface(
     placed.then(|| details(nic.provider, &lease))
 }
 
-fn logical_port(view: &dyn View, nic: &Nic<'_>, subnet: &SubnetView, lease: &Lease, facts: &mut Facts) {
+fn logical_port(view: &dyn View, nic: &Nic<'_>, subnet: &SubnetView, lease: &Allocation, facts: &mut Facts) {
     let pod = nic.serving;
     let address = rows::port_address(lease);
     let vips: Vec<String> = port_options::vips(&pod.requests).flatten().map(|vip| vip.to_string()).collect();
@@ -292,7 +297,7 @@ fn north_gateway(
     config: &Config,
     nic: &Nic<'_>,
     subnet: &SubnetView,
-    lease: &Lease,
+    lease: &Allocation,
     facts: &mut Facts,
 ) -> bool {
     let text = nic.serving.requests.get(keys::NORTH_GATEWAY).map_or("", |text| text.trim());
@@ -319,7 +324,7 @@ fn memberships(
     config: &Config,
     pod: &PodView,
     subnet: &SubnetView,
-    lease: &Lease,
+    lease: &Allocation,
     own: bool,
     facts: &mut Facts,
 ) {
@@ -347,7 +352,7 @@ fn annotations(
     nic: &Nic<'_>,
     subnet: &SubnetView,
     segment: Option<Segment>,
-    lease: &Lease,
+    lease: &Allocation,
     placed: bool,
 ) -> Fields {
     let kind = nic.pod.requests.get(keys::POD_NIC_TYPE).filter(|kind| !kind.is_empty());

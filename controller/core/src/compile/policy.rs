@@ -14,10 +14,10 @@ use super::acl::{self, ALL_PORTS, Addresses, Direction, Rule};
 use super::rows::{self, DEFAULT_TIER};
 use crate::compile::View;
 use crate::model::facts::{Facts, Kind, ObjectRef, RowKey, Table};
-use crate::model::objects::{Peer, PolicyRule, PolicySpec, Ports};
+use crate::model::objects::{Parsed, Peer, PolicyRule, PolicySpec, Ports};
 use crate::model::selector::PodSelector;
 use crate::model::strings::digest;
-use crate::model::view::{Lease, SharedUnit};
+use crate::model::view::{Allocation, SharedUnit};
 
 /// ACL priority of traffic between a node and its pods.
 pub(crate) const NODE: i64 = 3000;
@@ -28,7 +28,8 @@ pub(crate) const DROP: i64 = 2000;
 
 pub(super) fn compile(view: &dyn View, namespace: &Arc<str>, name: &Arc<str>) -> Facts {
     let mut facts = Facts::default();
-    let Some(spec) = view.stores().policy(namespace, name) else { return facts };
+    let Some(object) = view.stores().get::<Parsed<PolicySpec>>(namespace, name) else { return facts };
+    let spec = &object.spec;
     let object = ObjectRef::namespaced(Kind::NetworkPolicy, namespace.clone(), name.clone());
     if !view.config().enable_np {
         let message = "this policy is not enforced: kube-ovn-controller runs with --enable-np=false";
@@ -191,7 +192,7 @@ impl Policy<'_> {
 }
 
 /// Puts an interface of a pod into the port groups and address sets that select it.
-pub(super) fn join(view: &dyn View, pod: &ObjectRef, provider: &str, lease: &Lease, facts: &mut Facts) {
+pub(super) fn join(view: &dyn View, pod: &ObjectRef, provider: &str, lease: &Allocation, facts: &mut Facts) {
     if !view.config().enable_np {
         return;
     }

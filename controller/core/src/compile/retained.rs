@@ -12,21 +12,21 @@ use ovsdb::Value;
 use super::rows;
 use crate::compile::View;
 use crate::model::facts::{Column, Facts, Fields, Gate, Keep, Kind, KubeFact, ObjectRef, RowKey, Table};
-use crate::model::view::{KeptView, Lease, LeaseState};
+use crate::model::view::{Allocation, AllocationStatus, RetainedView};
 
 pub(super) fn compile(view: &dyn View, port: &Arc<str>) -> Facts {
     let mut facts = Facts::default();
     let Some(kept) = view.kept(port) else { return facts };
     let object = ObjectRef::cluster(Kind::Ip, port.clone());
     let lease = match view.lease(port) {
-        LeaseState::Held(lease) => lease,
-        LeaseState::Refused(reason, message) => {
+        AllocationStatus::Held(lease) => lease,
+        AllocationStatus::Refused(reason, message) => {
             if let Some(uid) = &kept.uid {
                 rows::warning(&mut facts, &object, uid, &reason, &message);
             }
             return facts;
         }
-        LeaseState::Moving | LeaseState::Pending | LeaseState::None => return facts,
+        AllocationStatus::Moving | AllocationStatus::Pending | AllocationStatus::None => return facts,
     };
     if kept.row {
         let usable = view.subnet(&lease.subnet).is_some_and(|subnet| subnet.supported);
@@ -53,7 +53,7 @@ pub(super) fn compile(view: &dyn View, port: &Arc<str>) -> Facts {
 
 /// What the address and a lost row need; what the last pod had beside stays. (A row with
 /// another address would be believed at the next start.)
-fn row(kept: &KeptView, lease: &Lease, facts: &mut Facts) {
+fn row(kept: &RetainedView, lease: &Allocation, facts: &mut Facts) {
     let switch = RowKey::new(Table::LogicalSwitch, &*lease.subnet);
     let id = format!("{}/{}", kept.namespace, kept.pod);
     let mut ids = vec![("ls", &*lease.subnet), ("pod", &*id)];

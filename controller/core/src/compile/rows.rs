@@ -16,7 +16,7 @@ use crate::model::facts::{
 };
 use crate::model::objects::StringMap;
 use crate::model::validate::subnet::MAX_LABEL;
-use crate::model::view::{Lease, SharedUnit};
+use crate::model::view::{Allocation, SharedUnit};
 
 /// Traffic to a subnet of ours is routed, whatever lower policies say.
 pub(crate) const TO_SUBNET: i64 = 31000;
@@ -329,7 +329,7 @@ pub(crate) fn normal(
 }
 
 /// `<mac> <v4> <v6>` as in column `addresses` (contract §4.2).
-pub(crate) fn port_address(lease: &Lease) -> String {
+pub(crate) fn port_address(lease: &Allocation) -> String {
     format!("{} {}", lease.mac, lease.joined(" ")).trim_end().to_owned()
 }
 
@@ -349,7 +349,7 @@ pub(crate) struct IpOwner<'a> {
 
 /// The IP object of a port (contract §1.2). `reference` is the owner reference, if any.
 pub(crate) fn ip_object(
-    lease: &Lease,
+    lease: &Allocation,
     owner: &IpOwner<'_>,
     reference: Option<serde_json::Value>,
 ) -> serde_json::Value {

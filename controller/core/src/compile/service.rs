@@ -9,7 +9,7 @@ use crds::{keys, net};
 use super::{balancer, pod, rows};
 use crate::compile::View;
 use crate::model::facts::{EntryFact, Facts, Fields, Gate, Keep, Kind, ObjectRef, RowKey, Table};
-use crate::model::objects::{Endpoint, NamedPort, ServiceSpec};
+use crate::model::objects::{Endpoint, NamedPort, Parsed, ServiceSpec};
 use crate::model::strings::digest;
 use crate::model::view::{Balancer, SharedUnit, SubnetView};
 
@@ -36,7 +36,8 @@ struct Service<'a> {
 pub(super) fn compile(view: &dyn View, namespace: &Arc<str>, name: &Arc<str>) -> Facts {
     let mut facts = Facts::default();
     let config = view.config();
-    let Some(spec) = view.stores().service(namespace, name).filter(|_| config.enable_lb) else {
+    let object = view.stores().get::<Parsed<ServiceSpec>>(namespace, name);
+    let Some(spec) = object.map(|object| &object.spec).filter(|_| config.enable_lb) else {
         return facts;
     };
     let rule_vips =

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use crate::model::facts::{Facts, RowKey};
 use crate::model::view::{
-    EipView, Interfaces, IpPoolView, KeptView, Lease, LeaseState, MachineView, NodeGate, NodeView, Overlay,
-    PodView, PoolUsage, ProviderView, Selecting, Standing, SubnetView, UnitKey, Usage, VipView, VlanView,
-    VpcView,
+    Allocation, AllocationStatus, EipView, FailoverState, Interfaces, IpPoolView, NodeGate, NodeView,
+    Overlay, PodView, PoolUsage, ProviderView, RetainedView, Selecting, SubnetView, UnitKey, Usage, VipView,
+    VlanView, VmView, VpcView,
 };
 use crate::stores::StoreReader;
 
@@ -45,7 +45,7 @@ pub trait View {
     /// so that an unrelated label compiles nothing.
     fn namespace(&self, name: &str) -> Option<Arc<str>>;
     /// The lease of a port.
-    fn lease(&self, port: &str) -> LeaseState;
+    fn lease(&self, port: &str) -> AllocationStatus;
     /// Usage of a subnet.
     fn usage(&self, subnet: &str) -> Arc<Usage>;
     /// Names of all nodes (an index, changes only when a node comes or goes).
@@ -57,7 +57,7 @@ pub trait View {
     /// while it is being deleted.
     fn orphan_ip(&self, name: &str) -> Option<Arc<str>>;
     /// A virtual machine that has pods.
-    fn machine(&self, namespace: &str, name: &str) -> Option<Arc<MachineView>>;
+    fn machine(&self, namespace: &str, name: &str) -> Option<Arc<VmView>>;
     /// Interfaces of a pod that names networks.
     fn interfaces(&self, namespace: &str, name: &str) -> Option<Arc<Interfaces>>;
     /// An IPPool.
@@ -73,19 +73,19 @@ pub trait View {
     /// An OvnEip.
     fn ovn_eip(&self, name: &str) -> Option<Arc<EipView>>;
     /// OvnEips of type `lsp` of an external subnet whose nodes are ready for them, by name.
-    fn peers(&self, subnet: &str) -> Arc<Vec<Arc<Lease>>>;
+    fn peers(&self, subnet: &str) -> Arc<Vec<Arc<Allocation>>>;
     /// A Vlan.
     fn vlan(&self, name: &str) -> Option<Arc<VlanView>>;
     /// What BFD sessions say of a router port whose first gateway is that chassis.
-    fn standing(&self, port: &str, chassis: &str) -> Standing;
+    fn standing(&self, port: &str, chassis: &str) -> FailoverState;
     /// Which gateways serve the routers' ports in an external network, in short: it changes whenever one of them moves.
     fn router_gateways(&self, subnet: &str) -> Option<Arc<str>>;
     /// What a port without a pod is kept for.
-    fn kept(&self, port: &str) -> Option<Arc<KeptView>>;
+    fn kept(&self, port: &str) -> Option<Arc<RetainedView>>;
     /// An object of a kind that is not acted on: its UID and whether its schema
     /// has conditions.
     fn other(&self, plural: &'static str, namespace: &str, name: &str) -> Option<Arc<str>>;
-    /// Services, NetworkPolicies and what they select.
+    /// The object store and its indexes.
     fn stores(&self) -> StoreReader<'_> {
         StoreReader::empty()
     }

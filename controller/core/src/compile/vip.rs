@@ -16,7 +16,7 @@ use serde_json::json;
 use super::rows::{self, NOT_YET};
 use crate::compile::View;
 use crate::model::facts::{Facts, Fields, Gate, Keep, Kind, ObjectRef, RowKey, Table};
-use crate::model::view::{Lease, LeaseState, SubnetView, VipView};
+use crate::model::view::{Allocation, AllocationStatus, SubnetView, VipView};
 
 /// Reason of a Vip that has its addresses.
 const ALLOCATED: &str = "AddressAllocated";
@@ -31,7 +31,7 @@ pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
     let mut facts = Facts::default();
     let Some(vip) = view.vip(name) else { return facts };
     let object = ObjectRef::cluster(Kind::Vip, name.clone());
-    if let LeaseState::Refused(reason, message) = view.lease(&vip.port) {
+    if let AllocationStatus::Refused(reason, message) = view.lease(&vip.port) {
         for (kind, status) in [("Ready", false), ("Error", true)] {
             rows::condition(&mut facts, &object, &vip.uid, Gate::Now, (kind, status), (&reason, &message));
         }
@@ -47,7 +47,7 @@ pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
         rows::kube(&mut facts, &object, &vip.uid, Gate::Now, Fields::Finalizer(true));
     }
     let Some(lease) = &vip.lease else {
-        if matches!(view.lease(&vip.port), LeaseState::Held(_)) {
+        if matches!(view.lease(&vip.port), AllocationStatus::Held(_)) {
             let port = &vip.port;
             let message = format!("port {port} is that of another object already; give the Vip another name");
             rows::condition(&mut facts, &object, &vip.uid, Gate::Now, ("Ready", false), (TAKEN, &message));
@@ -69,7 +69,7 @@ pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
 fn ports(
     view: &dyn View,
     name: &Arc<str>,
-    (vip, lease): (&VipView, &Lease),
+    (vip, lease): (&VipView, &Allocation),
     subnet: &SubnetView,
     facts: &mut Facts,
 ) {
@@ -101,8 +101,7 @@ fn ports(
         return;
     }
     // OVN looks for them on the Vip's own switch: a pod answers by the port that it has there.
-    let here =
-        |port: &&Arc<str>| matches!(view.lease(port), LeaseState::Held(held) if held.subnet == lease.subnet);
+    let here = |port: &&Arc<str>| matches!(view.lease(port), AllocationStatus::Held(held) if held.subnet == lease.subnet);
     let parents = vip.parents.iter().filter(here).map(|port| &**port).collect::<Vec<_>>().join(",");
     let addresses: Vec<IpAddr> = lease.ips().collect();
     for (n, ip) in addresses.iter().enumerate() {
@@ -115,7 +114,7 @@ fn ports(
     }
 }
 
-fn fields(object: &ObjectRef, vip: &VipView, lease: &Lease, facts: &mut Facts) {
+fn fields(object: &ObjectRef, vip: &VipView, lease: &Allocation, facts: &mut Facts) {
     let user = vip.used_by.as_deref().unwrap_or_default();
     let labels = BTreeMap::from([
         (keys::SUBNET_LABEL.into(), lease.subnet.clone()),

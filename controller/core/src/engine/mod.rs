@@ -356,8 +356,7 @@ impl Engine {
     fn exists(&self, world: &World, unit: &UnitKey) -> bool {
         match unit {
             UnitKey::Globals => true,
-            UnitKey::Service(namespace, name) => world.stores().service(namespace, name).is_some(),
-            UnitKey::NetworkPolicy(namespace, name) => world.stores().policy(namespace, name).is_some(),
+            UnitKey::Object(object) => world.find(object).is_some(),
             UnitKey::Shared(shared) => self.needed.contains_key(shared),
             UnitKey::Vpc(name) => *name == world.config().cluster_router || world.vpc(name).is_some(),
             UnitKey::Subnet(name) => {

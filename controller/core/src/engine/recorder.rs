@@ -12,8 +12,9 @@ use crate::model::facts::RowKey;
 use crate::model::io::Config;
 use crate::model::keys::ReadKey;
 use crate::model::view::{
-    EipView, Interfaces, IpPoolView, KeptView, Lease, LeaseState, MachineView, NodeGate, NodeView, Overlay,
-    PodView, PoolUsage, ProviderView, Selecting, Standing, SubnetView, Usage, VipView, VlanView, VpcView,
+    Allocation, AllocationStatus, EipView, FailoverState, Interfaces, IpPoolView, NodeGate, NodeView,
+    Overlay, PodView, PoolUsage, ProviderView, RetainedView, Selecting, SubnetView, Usage, VipView, VlanView,
+    VmView, VpcView,
 };
 use crate::stores::StoreReader;
 use crate::world::World;
@@ -112,10 +113,10 @@ impl View for Recorder<'_> {
         self.note(|| ReadKey::Namespace(name.into()));
         self.world.namespace(name).map(|namespace| namespace.0.clone())
     }
-    fn lease(&self, port: &str) -> LeaseState {
+    fn lease(&self, port: &str) -> AllocationStatus {
         let state = self.world.lease(port);
         let port = match &state {
-            LeaseState::Held(lease) => lease.port.clone(),
+            AllocationStatus::Held(lease) => lease.port.clone(),
             _ => port.into(),
         };
         self.note(|| ReadKey::Lease(port));
@@ -141,7 +142,7 @@ impl View for Recorder<'_> {
         self.note(|| ReadKey::Other(plural, namespace.into(), name.into()));
         self.world.other(plural, namespace, name)
     }
-    fn machine(&self, namespace: &str, name: &str) -> Option<Arc<MachineView>> {
+    fn machine(&self, namespace: &str, name: &str) -> Option<Arc<VmView>> {
         self.note(|| ReadKey::Machine(namespace.into(), name.into()));
         self.world.machine(namespace, name)
     }
@@ -173,7 +174,7 @@ impl View for Recorder<'_> {
         self.note(|| ReadKey::OvnEip(name.into()));
         self.world.ovn_eip(name)
     }
-    fn peers(&self, subnet: &str) -> Arc<Vec<Arc<Lease>>> {
+    fn peers(&self, subnet: &str) -> Arc<Vec<Arc<Allocation>>> {
         self.note(|| ReadKey::Peers(subnet.into()));
         self.world.peers(subnet)
     }
@@ -181,7 +182,7 @@ impl View for Recorder<'_> {
         self.note(|| ReadKey::Vlan(name.into()));
         self.world.vlan(name)
     }
-    fn standing(&self, port: &str, chassis: &str) -> Standing {
+    fn standing(&self, port: &str, chassis: &str) -> FailoverState {
         self.note(|| ReadKey::Standing(port.into()));
         self.world.standing(port, chassis)
     }
@@ -189,7 +190,7 @@ impl View for Recorder<'_> {
         self.note(|| ReadKey::RouterGateways(subnet.into()));
         self.world.router_gateways(subnet)
     }
-    fn kept(&self, port: &str) -> Option<Arc<KeptView>> {
+    fn kept(&self, port: &str) -> Option<Arc<RetainedView>> {
         self.note(|| ReadKey::Kept(port.into()));
         self.world.kept(port)
     }

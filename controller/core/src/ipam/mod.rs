@@ -33,7 +33,7 @@ pub use subnet::PoolSpec;
 use subnet::SubnetPool;
 pub use unsupported::unsupported;
 
-pub use crate::model::view::{Lease, Usage};
+pub use crate::model::view::{Allocation, Usage};
 
 /// All subnets' pools and all leases.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -41,7 +41,7 @@ pub struct Ipam {
     seed: u64,
     subnets: HashMap<Arc<str>, SubnetPool>,
     /// By port name: a port has one lease.
-    leases: HashMap<Arc<str>, Arc<Lease>>,
+    leases: HashMap<Arc<str>, Arc<Allocation>>,
     /// Subnets whose usage changed since the last [`Ipam::take_changed`].
     changed: BTreeSet<Arc<str>>,
 }
@@ -153,7 +153,7 @@ impl Ipam {
     }
 
     /// Addresses of the lease that are its subnet's gateways.
-    pub fn gateways_of(&self, lease: &Lease) -> Vec<IpAddr> {
+    pub fn gateways_of(&self, lease: &Allocation) -> Vec<IpAddr> {
         let pool = self.subnets.get(&lease.subnet);
         pool.map(|pool| lease.ips().filter(|ip| pool.is_gateway(*ip)).collect()).unwrap_or_default()
     }
@@ -186,7 +186,7 @@ impl Ipam {
     /// # Errors
     /// [`Error::NoSubnet`], [`Error::Conflict`] when another port has the address,
     /// [`Error::InvalidRequest`] for an unreadable MAC.
-    pub fn restore(&mut self, lease: &Lease) -> Result<(), Error> {
+    pub fn restore(&mut self, lease: &Allocation) -> Result<(), Error> {
         let pool =
             self.subnets.get(&lease.subnet).ok_or_else(|| Error::NoSubnet(lease.subnet.to_string()))?;
         pool.restorable(lease)?;
@@ -196,7 +196,7 @@ impl Ipam {
         self.release(&lease.port);
         if let Some(pool) = self.subnets.get_mut(&lease.subnet) {
             // The subnet's own name: a text less for each lease.
-            let mut lease = Lease { subnet: pool.name().clone(), ..lease.clone() };
+            let mut lease = Allocation { subnet: pool.name().clone(), ..lease.clone() };
             if let Some(mac) = mac::parse(&lease.mac) {
                 lease.mac = mac::format(mac).into();
             }
@@ -213,13 +213,13 @@ impl Ipam {
     ///
     /// # Errors
     /// See [`Error`]; nothing has changed then.
-    pub fn allocate(&mut self, request: &Request) -> Result<Arc<Lease>, Error> {
+    pub fn allocate(&mut self, request: &Request) -> Result<Arc<Allocation>, Error> {
         if request.choices.is_empty() { self.allocate_one(request) } else { self.choose(request) }
     }
 
     /// The first entry of a list that is free; the one that the port has, if it has
     /// one already.
-    fn choose(&mut self, request: &Request) -> Result<Arc<Lease>, Error> {
+    fn choose(&mut self, request: &Request) -> Result<Arc<Allocation>, Error> {
         let has =
             |choice: &&Choice| self.leases.get(&request.port).is_some_and(|held| choice.is_held_by(held));
         let first = request.choices.iter().find(has).copied();
@@ -247,12 +247,12 @@ impl Ipam {
 
     /// Hands the lease of one port over to another: addresses and MAC stay, the old
     /// port has none any more. Nothing happens if `from` has no lease or `port` has one.
-    pub fn hand_to(&mut self, from: &str, port: &Arc<str>, owner: &Arc<str>) -> Option<Arc<Lease>> {
+    pub fn hand_to(&mut self, from: &str, port: &Arc<str>, owner: &Arc<str>) -> Option<Arc<Allocation>> {
         if self.leases.contains_key(port) {
             return None;
         }
         let old = self.leases.remove(from)?;
-        let lease = Lease { port: port.clone(), owner: owner.clone(), ..(*old).clone() };
+        let lease = Allocation { port: port.clone(), owner: owner.clone(), ..(*old).clone() };
         if let Some(pool) = self.subnets.get_mut(&lease.subnet) {
             pool.release(&old);
             pool.put_back(&lease);
@@ -263,7 +263,7 @@ impl Ipam {
         Some(lease)
     }
 
-    fn allocate_one(&mut self, request: &Request) -> Result<Arc<Lease>, Error> {
+    fn allocate_one(&mut self, request: &Request) -> Result<Arc<Allocation>, Error> {
         let held = self.leases.get(&request.port).cloned();
         let asks = request.v4.is_some() || request.v6.is_some() || request.mac.is_some();
         if let Some(lease) = &held
@@ -302,8 +302,8 @@ impl Ipam {
         Err(error)
     }
 
-    fn hand_over(&mut self, lease: &Lease, owner: &Arc<str>) -> Arc<Lease> {
-        let lease = Arc::new(Lease { owner: owner.clone(), ..lease.clone() });
+    fn hand_over(&mut self, lease: &Allocation, owner: &Arc<str>) -> Arc<Allocation> {
+        let lease = Arc::new(Allocation { owner: owner.clone(), ..lease.clone() });
         self.leases.insert(lease.port.clone(), lease.clone());
         lease
     }
@@ -319,7 +319,7 @@ impl Ipam {
     }
 
     /// The port's lease.
-    pub fn lease(&self, port: &str) -> Option<&Arc<Lease>> {
+    pub fn lease(&self, port: &str) -> Option<&Arc<Allocation>> {
         self.leases.get(port)
     }
 
@@ -340,7 +340,7 @@ impl Ipam {
     }
 
     /// All leases, in no order.
-    pub fn leases(&self) -> impl Iterator<Item = &Arc<Lease>> {
+    pub fn leases(&self) -> impl Iterator<Item = &Arc<Allocation>> {
         self.leases.values()
     }
 

@@ -23,7 +23,7 @@ struct ModelFamily {
 }
 
 #[derive(Clone, Debug)]
-struct ModelLease {
+struct ModelAllocation {
     owner: u8,
     addresses: [Option<u128>; 2],
 }
@@ -31,7 +31,7 @@ struct ModelLease {
 #[derive(Clone, Debug, Default)]
 struct Model {
     families: [ModelFamily; 2],
-    leases: BTreeMap<u8, ModelLease>,
+    leases: BTreeMap<u8, ModelAllocation>,
     excludes: Vec<u8>,
     vips: Vec<u8>,
     /// Offsets of the pools.
@@ -84,7 +84,7 @@ impl Model {
             return false;
         }
         let Some(lease) = self.leases.remove(&from) else { return false };
-        self.leases.insert(to, ModelLease { owner, ..lease });
+        self.leases.insert(to, ModelAllocation { owner, ..lease });
         true
     }
 
@@ -163,7 +163,7 @@ impl Model {
                 }
             }
         }
-        self.leases.insert(port, ModelLease { owner, addresses });
+        self.leases.insert(port, ModelAllocation { owner, addresses });
         true
     }
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use crds::keys;
 
 use super::mac::{self, Mac};
-use crate::model::view::Lease;
+use crate::model::view::Allocation;
 
 /// An address family.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -55,7 +55,7 @@ pub struct Choice {
 }
 
 impl Choice {
-    pub(crate) fn is_held_by(&self, lease: &Lease) -> bool {
+    pub(crate) fn is_held_by(&self, lease: &Allocation) -> bool {
         (self.v4.is_none() || self.v4 == lease.v4) && (self.v6.is_none() || self.v6 == lease.v6)
     }
 }

@@ -18,7 +18,7 @@ use super::mac::{self, Mac};
 use super::pool::{Draw, Layout, Named, Pool, Refusal};
 use super::ranges::Ranges;
 use super::request::{Error, Family, Request};
-use crate::model::view::Lease;
+use crate::model::view::Allocation;
 
 /// A MAC that is free is found at the first draw unless 2^46 are in use; the
 /// bound only makes the loop finite.
@@ -89,7 +89,7 @@ impl SubnetPool {
     pub(crate) fn reconfigure<'a>(
         &mut self,
         layout: SubnetLayout,
-        leases: impl Iterator<Item = &'a Arc<Lease>>,
+        leases: impl Iterator<Item = &'a Arc<Allocation>>,
     ) {
         self.cidr = layout.cidr;
         let rebuild = |old: Option<Pool>, new: Option<Layout>| match (old, new) {
@@ -170,7 +170,12 @@ impl SubnetPool {
 
     /// Decides what `request` gets here. `current` is the port's lease if it is on
     /// this subnet.
-    pub(crate) fn plan(&self, request: &Request, current: Option<&Lease>, seed: u64) -> Result<Plan, Error> {
+    pub(crate) fn plan(
+        &self,
+        request: &Request,
+        current: Option<&Allocation>,
+        seed: u64,
+    ) -> Result<Plan, Error> {
         if let Some(family) = request.family.filter(|f| self.pool(*f).is_none()) {
             return Err(self.no_family(family, "annotation ip_family".into()));
         }
@@ -197,7 +202,7 @@ impl SubnetPool {
         &self,
         pool: Option<&Arc<str>>,
         request: &Request,
-        current: Option<&Lease>,
+        current: Option<&Allocation>,
         seed: u64,
     ) -> Result<Plan, Error> {
         let plan = |family, asked, current| self.plan_family(family, pool, request, asked, current);
@@ -272,7 +277,7 @@ impl SubnetPool {
         }
     }
 
-    fn plan_mac(&self, request: &Request, current: Option<&Lease>, seed: u64) -> Result<Mac, Error> {
+    fn plan_mac(&self, request: &Request, current: Option<&Allocation>, seed: u64) -> Result<Mac, Error> {
         let taken = |mac: Mac| {
             if self.router_mac == Some(mac) {
                 return Some(Arc::from("its router port"));
@@ -295,8 +300,8 @@ impl SubnetPool {
     }
 
     /// Carries out a plan; the port must hold nothing here any more.
-    pub(crate) fn carry_out(&mut self, plan: &Plan, request: &Request) -> Lease {
-        let lease = Lease {
+    pub(crate) fn carry_out(&mut self, plan: &Plan, request: &Request) -> Allocation {
+        let lease = Allocation {
             port: request.port.clone(),
             subnet: self.name.clone(),
             v4: plan.v4.and_then(|d| match Family::V4.address(d.address) {
@@ -317,7 +322,7 @@ impl SubnetPool {
     }
 
     /// Checks that an existing lease can be put back.
-    pub(crate) fn restorable(&self, lease: &Lease) -> Result<(), Error> {
+    pub(crate) fn restorable(&self, lease: &Allocation) -> Result<(), Error> {
         if mac::parse(&lease.mac).is_none() {
             return Err(Error::InvalidRequest(format!(
                 "port {}: its recorded MAC {:?} is not a MAC address; correct or delete its IP object",
@@ -336,7 +341,7 @@ impl SubnetPool {
 
     /// Puts back a lease that [`Self::restorable`] accepted. An address outside
     /// the block stays with its port and is not counted.
-    pub(crate) fn put_back(&mut self, lease: &Lease) {
+    pub(crate) fn put_back(&mut self, lease: &Allocation) {
         for (pool, address) in [(&mut self.v4, number(lease.v4)), (&mut self.v6, number(lease.v6))] {
             if let Some((pool, address)) = pool.as_mut().zip(address) {
                 pool.take(Draw { address, refill: false }, lease.port.clone());
@@ -345,7 +350,7 @@ impl SubnetPool {
         self.count(lease);
     }
 
-    fn count(&mut self, lease: &Lease) {
+    fn count(&mut self, lease: &Allocation) {
         if let Some(mac) = mac::parse(&lease.mac) {
             let first = self.macs.entry(mac).or_insert_with(|| lease.port.clone());
             if *first != lease.port {
@@ -357,7 +362,7 @@ impl SubnetPool {
     }
 
     /// Takes back everything a lease holds here.
-    pub(crate) fn release(&mut self, lease: &Lease) {
+    pub(crate) fn release(&mut self, lease: &Allocation) {
         self.leases -= 1;
         self.excluded -= u128::from(self.is_excluded(lease));
         for (pool, address) in [(&mut self.v4, number(lease.v4)), (&mut self.v6, number(lease.v6))] {
@@ -390,7 +395,7 @@ impl SubnetPool {
         self.macs.get(&mac).into_iter().chain(more.map(|(_, port)| port))
     }
 
-    fn is_excluded(&self, lease: &Lease) -> bool {
+    fn is_excluded(&self, lease: &Allocation) -> bool {
         let in_excludes = |pool: &Option<Pool>, address: Option<u128>| {
             pool.as_ref().zip(address).is_some_and(|(pool, address)| pool.excluded(address))
         };

@@ -24,7 +24,7 @@ fn dynamic(ipam: &mut Ipam, port: &str) -> String {
     text(&ipam.allocate(&Request::new(port, "u", "s")).unwrap())
 }
 
-fn text(lease: &Lease) -> String {
+fn text(lease: &Allocation) -> String {
     let v4 = lease.v4.map(|a| a.to_string());
     let v6 = lease.v6.map(|a| a.to_string());
     [v4, v6].into_iter().flatten().collect::<Vec<_>>().join(",")
@@ -143,7 +143,7 @@ fn macs() {
 
 #[test]
 fn a_mac_that_several_had_is_free_when_the_last_is_gone() {
-    let lease = |port: &str, v4: &str| Lease {
+    let lease = |port: &str, v4: &str| Allocation {
         port: port.into(),
         subnet: "s".into(),
         v4: v4.parse().ok(),
@@ -256,7 +256,7 @@ fn prefixes_without_network_and_broadcast() {
 #[test]
 fn restore() {
     let mut ipam = ipam("10.16.0.0/24", "10.16.0.1", &[]);
-    let lease = Lease {
+    let lease = Allocation {
         port: "a".into(),
         subnet: "s".into(),
         v4: Some("10.16.0.9".parse().unwrap()),
@@ -268,13 +268,16 @@ fn restore() {
     ipam.restore(&lease).unwrap();
     let held = ipam.allocate(&Request::new("a", "u", "s")).unwrap();
     assert_eq!((text(&held), &*held.mac, &*held.owner), ("10.16.0.9".into(), "02:00:00:00:00:0a", "u"));
-    let other = Lease { port: "b".into(), ..lease.clone() };
+    let other = Allocation { port: "b".into(), ..lease.clone() };
     let before = ipam.clone();
     assert!(matches!(ipam.restore(&other), Err(Error::Conflict { .. })));
-    assert!(matches!(ipam.restore(&Lease { subnet: "x".into(), ..lease.clone() }), Err(Error::NoSubnet(_))));
-    assert!(matches!(ipam.restore(&Lease { mac: "".into(), ..lease }), Err(Error::InvalidRequest(_))));
+    assert!(matches!(
+        ipam.restore(&Allocation { subnet: "x".into(), ..lease.clone() }),
+        Err(Error::NoSubnet(_))
+    ));
+    assert!(matches!(ipam.restore(&Allocation { mac: "".into(), ..lease }), Err(Error::InvalidRequest(_))));
     assert_eq!(before, ipam);
-    let outside = Lease {
+    let outside = Allocation {
         port: "old".into(),
         subnet: "s".into(),
         v4: Some("192.0.2.7".parse().unwrap()),

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use crate::model::facts::{ObjectRef, RowKey};
+use crate::model::facts::{Kind, ObjectRef, RowKey};
 use crate::model::objects::Protocol;
 use crate::model::view::{Selecting, UnitKey};
 
@@ -17,15 +17,13 @@ pub(crate) type PortName = (Option<Arc<str>>, Arc<str>, Protocol);
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[allow(missing_docs)]
 pub enum StoreKey {
-    Service(Name),
+    Object(ObjectRef),
+    List(Kind),
     Endpoints(Name),
-    ServiceCidrs,
-    Policy(Name),
     AnyPolicy,
     PortGroupUsers(Arc<str>),
     PortNumbers(PortName),
     Memberships(Name),
-    UnknownFields(ObjectRef),
     InDatabase(RowKey),
 }
 
@@ -120,33 +118,10 @@ impl ReadKey {
             Self::Vlan(name) => UnitKey::Vlan(name.clone()),
             Self::Kept(port) => UnitKey::Kept(port.clone()),
             Self::Other(plural, namespace, name) => UnitKey::Other(plural, namespace.clone(), name.clone()),
-            Self::Store(StoreKey::Service((namespace, name))) => {
-                UnitKey::Service(namespace.clone(), name.clone())
+            Self::Store(StoreKey::Object(object)) => {
+                UnitKey::of(object).filter(|unit| matches!(unit, UnitKey::Object(_)))?
             }
-            Self::Store(StoreKey::Policy((namespace, name))) => {
-                UnitKey::NetworkPolicy(namespace.clone(), name.clone())
-            }
-            Self::Store(_)
-            | Self::Lease(_)
-            | Self::Usage(_)
-            | Self::NodeNames
-            | Self::VpcSubnets(_)
-            | Self::Overlays
-            | Self::NodeGate
-            | Self::SelectedNodes(_)
-            | Self::ActiveGateway(_)
-            | Self::HadQuerier(_)
-            | Self::RowUuid(_)
-            | Self::VipPorts(_)
-            | Self::NamespaceSubnets(_)
-            | Self::Machine(..)
-            | Self::Interfaces(..)
-            | Self::PoolUsage(_)
-            | Self::NamespacePools(_)
-            | Self::Peers(_)
-            | Self::Standing(_)
-            | Self::RouterGateways(_)
-            | Self::Schema => return None,
+            _ => return None,
         })
     }
 }

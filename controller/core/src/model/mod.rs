@@ -4,6 +4,7 @@ pub mod decode;
 pub mod facts;
 pub mod io;
 pub mod keys;
+pub(crate) mod kinds;
 pub(crate) mod labels;
 pub mod objects;
 pub(crate) mod port_options;

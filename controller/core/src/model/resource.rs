@@ -1,14 +1,30 @@
-//! Where each kind lives in the API: paths of collections and objects.
-//!
-//! Flows in: a [`Kind`]. Flows out: a [`Resource`] with its paths. Facts about the
-//! kinds of kubeovn.io come from the `crds` crate.
+//! API resources: the group, scope and paths of each kind.
 
 use crate::model::facts::{Kind, ObjectRef};
 
-/// Group and version of KubeVirt's kinds.
-const KUBEVIRT: &str = "/apis/kubevirt.io/v1";
+/// The base path and `apiVersion` of an API group.
+type Group = (&'static str, &'static str);
 
-/// How a kind is addressed.
+pub(super) const CORE: Group = ("/api/v1", "v1");
+pub(super) const APPS: Group = ("/apis/apps/v1", "apps/v1");
+pub(super) const DISCOVERY: Group = ("/apis/discovery.k8s.io/v1", "discovery.k8s.io/v1");
+pub(super) const NETWORKING: Group = ("/apis/networking.k8s.io/v1", "networking.k8s.io/v1");
+pub(super) const MULTUS: Group = ("/apis/k8s.cni.cncf.io/v1", "k8s.cni.cncf.io/v1");
+pub(super) const KUBEVIRT: Group = ("/apis/kubevirt.io/v1", "kubevirt.io/v1");
+const KUBE_OVN: Group = ("/apis/kubeovn.io/v1", crds::API_VERSION);
+
+/// Which refusals of the API server count as an empty list.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Presence {
+    /// None: the controller waits for the kind.
+    Required,
+    /// Only 404. These objects retain IPs, so missing RBAC must not look as if there were none.
+    IfServed,
+    /// 403 and 404.
+    Optional,
+}
+
+/// The API resource of a kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Resource {
     /// The kind.
@@ -25,144 +41,69 @@ pub struct Resource {
     pub namespaced: bool,
     /// Status is written through the subresource.
     pub status_subresource: bool,
+    /// Whether the cluster must serve it.
+    pub presence: Presence,
+}
+
+/// A required, namespaced kind with a status subresource.
+pub(super) fn builtin((base, api_version): Group, plural: &'static str, name: &'static str) -> Resource {
+    let (kind, presence) = (Kind::Other(plural), Presence::Required);
+    Resource { kind, base, plural, api_version, name, namespaced: true, status_subresource: true, presence }
+}
+
+/// An optional kind of kubeovn.io.
+pub(super) fn crd<K: crds::Kind>() -> Resource {
+    Resource::custom(&K::INFO)
 }
 
 impl Resource {
-    const fn core(kind: Kind, plural: &'static str, name: &'static str, namespaced: bool) -> Self {
-        let base = "/api/v1";
-        Self { kind, base, plural, api_version: "v1", name, namespaced, status_subresource: true }
-    }
-
-    const fn apps(kind: Kind, plural: &'static str, name: &'static str) -> Self {
-        let base = "/apis/apps/v1";
-        let (namespaced, status_subresource) = (true, true);
-        Self { kind, base, plural, api_version: "apps/v1", name, namespaced, status_subresource }
-    }
-
-    const fn kubevirt(kind: Kind, plural: &'static str, name: &'static str) -> Self {
-        let (namespaced, status_subresource) = (true, true);
-        let api_version = "kubevirt.io/v1";
-        Self { kind, base: KUBEVIRT, plural, api_version, name, namespaced, status_subresource }
-    }
-
-    const KUBEVIRT: [Self; 3] = [
-        Self::kubevirt(Kind::VirtualMachine, "virtualmachines", "VirtualMachine"),
-        Self::kubevirt(Kind::VirtualMachineInstance, "virtualmachineinstances", "VirtualMachineInstance"),
-        Self::kubevirt(
-            Kind::Migration,
-            "virtualmachineinstancemigrations",
-            "VirtualMachineInstanceMigration",
-        ),
-    ];
-
-    const NETWORK_POLICY: Self = Self {
-        base: "/apis/networking.k8s.io/v1",
-        api_version: "networking.k8s.io/v1",
-        status_subresource: false,
-        ..Self::core(Kind::NetworkPolicy, "networkpolicies", "NetworkPolicy", true)
-    };
-
-    const NETWORKING: [Self; 4] = [
-        Self::core(Kind::Service, "services", "Service", true),
+    pub(super) fn custom(info: &crds::KindInfo) -> Self {
         Self {
-            base: "/apis/discovery.k8s.io/v1",
-            api_version: "discovery.k8s.io/v1",
-            status_subresource: false,
-            ..Self::core(Kind::EndpointSlice, "endpointslices", "EndpointSlice", true)
-        },
-        Self {
-            base: Self::NETWORK_POLICY.base,
-            api_version: Self::NETWORK_POLICY.api_version,
-            ..Self::core(Kind::ServiceCidr, "servicecidrs", "ServiceCIDR", false)
-        },
-        Self::NETWORK_POLICY,
-    ];
-
-    const NAD: Self = Self {
-        kind: Kind::Nad,
-        base: "/apis/k8s.cni.cncf.io/v1",
-        plural: "network-attachment-definitions",
-        api_version: "k8s.cni.cncf.io/v1",
-        name: "NetworkAttachmentDefinition",
-        namespaced: true,
-        status_subresource: false,
-    };
-
-    fn custom(kind: Kind, info: &crds::KindInfo) -> Self {
-        Self {
-            kind,
-            base: "/apis/kubeovn.io/v1",
-            plural: info.plural,
-            api_version: crds::API_VERSION,
-            name: info.kind,
             namespaced: info.scope == crds::Scope::Namespaced,
             status_subresource: info.has_status_subresource,
+            ..builtin(KUBE_OVN, info.plural, info.kind).optional()
         }
     }
 
-    /// How that kind is addressed; `None` for a plural that is no kind of kubeovn.io.
-    pub fn of(kind: Kind) -> Option<Self> {
-        let plural = match kind {
-            Kind::Pod => return Some(Self::core(kind, "pods", "Pod", true)),
-            Kind::Node => return Some(Self::core(kind, "nodes", "Node", false)),
-            Kind::Namespace => return Some(Self::core(kind, "namespaces", "Namespace", false)),
-            Kind::Subnet => "subnets",
-            Kind::Vpc => "vpcs",
-            Kind::StatefulSet => return Some(Self::apps(kind, "statefulsets", "StatefulSet")),
-            Kind::Deployment => return Some(Self::apps(kind, "deployments", "Deployment")),
-            Kind::Nad => return Some(Self::NAD),
-            Kind::VirtualMachine | Kind::VirtualMachineInstance | Kind::Migration => {
-                return Self::KUBEVIRT.into_iter().find(|resource| resource.kind == kind);
-            }
-            Kind::Service | Kind::EndpointSlice | Kind::ServiceCidr | Kind::NetworkPolicy => {
-                return Self::NETWORKING.into_iter().find(|resource| resource.kind == kind);
-            }
-            Kind::Ip => "ips",
-            Kind::IpPool => "ippools",
-            Kind::Vip => "vips",
-            Kind::ProviderNetwork => "provider-networks",
-            Kind::OvnEip => "ovn-eips",
-            Kind::Vlan => "vlans",
-            Kind::Other(plural) => plural,
-        };
-        crds::KINDS.iter().find(|info| info.plural == plural).map(|info| Self::custom(kind, info))
+    pub(super) fn cluster_scoped(self) -> Self {
+        Self { namespaced: false, ..self }
     }
 
-    /// Discovery is asked before the kind is: whoever does not have KubeVirt grants
-    /// nothing in its group, and the API server would say "forbidden" before it says "no such
-    /// kind".
+    pub(super) fn no_status(self) -> Self {
+        Self { status_subresource: false, ..self }
+    }
+
+    pub(super) fn required(self) -> Self {
+        Self { presence: Presence::Required, ..self }
+    }
+
+    pub(super) fn if_served(self) -> Self {
+        Self { presence: Presence::IfServed, ..self }
+    }
+
+    pub(super) fn optional(self) -> Self {
+        Self { presence: Presence::Optional, ..self }
+    }
+
+    /// Whether this HTTP status of a list request means that the cluster has no such objects.
+    pub fn means_absent(&self, code: u16) -> bool {
+        matches!((self.presence, code), (Presence::IfServed, 404) | (Presence::Optional, 403 | 404))
+    }
+
+    /// The discovery path to query before listing. A cluster without KubeVirt grants nothing in
+    /// its group, and the API server answers 403 before it would answer 404.
     pub fn discovery(&self) -> Option<&'static str> {
-        (self.base == KUBEVIRT).then_some(KUBEVIRT)
+        (self.base == KUBEVIRT.0).then_some(self.base)
     }
 
-    /// All kinds that the controller watches: pods, nodes, namespaces, workloads that
-    /// keep addresses, networks of Multus, machines of KubeVirt, Services, policies, and every
-    /// kind of kubeovn.io.
+    /// Every kind that the controller watches, including the unimplemented ones of kubeovn.io.
     pub fn watched() -> Vec<Self> {
-        let mut all = vec![
-            Self::core(Kind::Namespace, "namespaces", "Namespace", false),
-            Self::core(Kind::Node, "nodes", "Node", false),
-            Self::core(Kind::Pod, "pods", "Pod", true),
-            Self::apps(Kind::StatefulSet, "statefulsets", "StatefulSet"),
-            Self::apps(Kind::Deployment, "deployments", "Deployment"),
-            Self::NAD,
-        ];
-        all.extend(Self::KUBEVIRT);
-        all.extend(Self::NETWORKING);
-        all.extend(crds::KINDS.iter().map(|info| {
-            let kind = match info.plural {
-                "subnets" => Kind::Subnet,
-                "vpcs" => Kind::Vpc,
-                "ips" => Kind::Ip,
-                "ippools" => Kind::IpPool,
-                "vips" => Kind::Vip,
-                "provider-networks" => Kind::ProviderNetwork,
-                "ovn-eips" => Kind::OvnEip,
-                "vlans" => Kind::Vlan,
-                plural => Kind::Other(plural),
-            };
-            Self::custom(kind, info)
-        }));
+        let mut all: Vec<Self> = Kind::ALL.iter().filter_map(|kind| Self::of(*kind)).collect();
+        for info in crds::KINDS.iter() {
+            if !all.iter().any(|resource| resource.plural == info.plural) {
+                all.push(Self::custom(info));
+            }
+        }
         all
     }
 
@@ -201,6 +142,11 @@ impl Kind {
     pub fn plural(self) -> &'static str {
         Resource::of(self).map_or("unknown", |resource| resource.plural)
     }
+
+    /// Whether the kind belongs to kubeovn.io.
+    pub(crate) fn is_custom(self) -> bool {
+        Resource::of(self).is_some_and(|resource| resource.base == KUBE_OVN.0)
+    }
 }
 
 #[cfg(test)]
@@ -215,6 +161,14 @@ mod tests {
         let ip = Resource::of(Kind::Ip).unwrap();
         assert_eq!(ip.object(&ObjectRef::cluster(Kind::Ip, "b.a")), "/apis/kubeovn.io/v1/ips/b.a");
         assert!(Resource::of(Kind::Other("cows")).is_none());
+    }
+
+    #[test]
+    fn missing_rbac_is_not_an_empty_list_of_workloads() {
+        let absent = |kind| [403, 404, 500].map(|code| Resource::of(kind).unwrap().means_absent(code));
+        assert_eq!(absent(Kind::Subnet), [false, false, false]);
+        assert_eq!(absent(Kind::StatefulSet), [false, true, false]);
+        assert_eq!(absent(Kind::Vip), [true, true, false]);
     }
 
     #[test]

@@ -164,8 +164,8 @@ impl Core {
             _ => return Value::Null,
         };
         match self.world.lease(&port) {
-            crate::model::view::LeaseState::Held(lease) => json!({ "held": *lease }),
-            crate::model::view::LeaseState::Refused(reason, message) => {
+            crate::model::view::AllocationStatus::Held(lease) => json!({ "held": *lease }),
+            crate::model::view::AllocationStatus::Refused(reason, message) => {
                 json!({ "refused": { "reason": reason, "message": message } })
             }
             _ => Value::Null,

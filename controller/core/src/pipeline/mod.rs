@@ -279,7 +279,7 @@ impl Core {
 
     /// Keeps NetworkPolicies, whose names tenants choose, away from all other port groups.
     fn note_port_group(&mut self, key: &RowKey) {
-        let stated = self.desired.owners(key).any(|unit| !matches!(unit, UnitKey::NetworkPolicy(..)));
+        let stated = self.desired.owners(key).any(|unit| !unit.is_network_policy());
         let foreign = self.commit.row(key).is_some_and(|row| !crate::commit::claims::is_policy_group(row));
         self.world.reserve_port_group(&key.key, stated || foreign);
     }

@@ -9,7 +9,7 @@ use crate::model::facts::{EventFact, Gate, Kind, ObjectRef};
 use crate::model::io::KubeWrite;
 use crate::model::objects::Object;
 use crate::model::view::UnitKey;
-use crate::world::{News, SECURITY_UPDATED, World};
+use crate::world::{PendingEvent, SECURITY_UPDATED, World};
 
 impl Publish {
     pub(super) fn unit_events(&mut self, unit: &UnitKey, statement: &Statement) {
@@ -66,7 +66,7 @@ const NEWS: usize = 4096;
 
 impl Publish {
     /// Takes news of the world. Only a leader's are told.
-    pub fn tell(&mut self, news: News) {
+    pub fn tell(&mut self, news: PendingEvent) {
         if self.active {
             self.news.push_back(news);
             if self.news.len() > NEWS {
@@ -80,7 +80,7 @@ impl Publish {
         let (due, later) =
             std::mem::take(&mut self.news).into_iter().partition(|n| !self.open.contains(&n.unit));
         self.news = later;
-        let due: VecDeque<News> = due;
+        let due: VecDeque<PendingEvent> = due;
         self.outbox.extend(due.into_iter().map(|news| news.event));
     }
 
@@ -116,34 +116,10 @@ impl Publish {
     }
 }
 
-pub(super) fn object_of(unit: &UnitKey) -> Option<ObjectRef> {
-    Some(match unit {
-        UnitKey::Vpc(name) => ObjectRef::cluster(Kind::Vpc, name.clone()),
-        UnitKey::Subnet(name) => ObjectRef::cluster(Kind::Subnet, name.clone()),
-        UnitKey::Node(name) => ObjectRef::cluster(Kind::Node, name.clone()),
-        UnitKey::Namespace(name) => ObjectRef::cluster(Kind::Namespace, name.clone()),
-        UnitKey::Pod(namespace, name) => ObjectRef::namespaced(Kind::Pod, namespace.clone(), name.clone()),
-        UnitKey::Ip(name) => ObjectRef::cluster(Kind::Ip, name.clone()),
-        UnitKey::IpPool(name) => ObjectRef::cluster(Kind::IpPool, name.clone()),
-        UnitKey::Vip(name) => ObjectRef::cluster(Kind::Vip, name.clone()),
-        UnitKey::ProviderNetwork(name) => ObjectRef::cluster(Kind::ProviderNetwork, name.clone()),
-        UnitKey::OvnEip(name) => ObjectRef::cluster(Kind::OvnEip, name.clone()),
-        UnitKey::Vlan(name) => ObjectRef::cluster(Kind::Vlan, name.clone()),
-        UnitKey::Kept(port) => ObjectRef::cluster(Kind::Ip, port.clone()),
-        UnitKey::Service(namespace, name) => {
-            ObjectRef::namespaced(Kind::Service, namespace.clone(), name.clone())
-        }
-        UnitKey::NetworkPolicy(namespace, name) => {
-            ObjectRef::namespaced(Kind::NetworkPolicy, namespace.clone(), name.clone())
-        }
-        UnitKey::Globals | UnitKey::Other(..) | UnitKey::Shared(_) => return None,
-    })
-}
-
 /// Who is told that rows of a unit can't be written, and how contract §8.8 calls it.
 /// `secured`: a pod's ports are about to be secured otherwise.
 pub(super) fn failure_event(unit: &UnitKey, error: &str, secured: bool, world: &World) -> Option<EventFact> {
-    let object = object_of(unit)?;
+    let object = unit.object()?;
     let found = world.find(&object);
     let reason = match (unit, &found) {
         (UnitKey::Node(_), _) => "CreateOVNPortFailed",
@@ -161,7 +137,7 @@ pub(super) fn failure_event(unit: &UnitKey, error: &str, secured: bool, world: &
             _ => "ResetLogicalSwitchAclFailed",
         },
         (UnitKey::IpPool(_), _) => "ReconcileAddressSetFailed",
-        (UnitKey::Service(..) | UnitKey::NetworkPolicy(..), _) => "CommitFailed",
+        (UnitKey::Object(_), _) => "CommitFailed",
         _ => return None,
     };
     let message = format!("rows of {object} can't be written: {error}");

@@ -9,35 +9,35 @@ use super::plan::Observed;
 use crate::model::io::KubeWrite;
 
 /// An acknowledged write that no watch has shown yet.
-pub(super) enum Believed {
+pub(super) enum Expectation {
     Patched { uid: String, patch: Value },
     Created { body: Value, instead_of: Option<String> },
     Deleted { uid: String },
 }
 
-pub(super) fn believe(old: Option<Believed>, write: KubeWrite) -> Believed {
+pub(super) fn believe(old: Option<Expectation>, write: KubeWrite) -> Expectation {
     match (old, write) {
         (old, KubeWrite::Create { body, .. }) => {
             let instead_of = match old {
-                Some(Believed::Deleted { uid }) => Some(uid),
+                Some(Expectation::Deleted { uid }) => Some(uid),
                 _ => None,
             };
-            Believed::Created { body, instead_of }
+            Expectation::Created { body, instead_of }
         }
-        (_, KubeWrite::Delete { uid, .. }) => Believed::Deleted { uid: uid.to_string() },
+        (_, KubeWrite::Delete { uid, .. }) => Expectation::Deleted { uid: uid.to_string() },
         (old, KubeWrite::Patch { uid, mut patch, .. }) => {
             if let Some(Value::Object(metadata)) = patch.get_mut("metadata") {
                 metadata.remove("resourceVersion");
             }
             let patch = match old {
-                Some(Believed::Patched { uid: other, patch: mut all }) if *other == *uid => {
+                Some(Expectation::Patched { uid: other, patch: mut all }) if *other == *uid => {
                     // Nulls of both must survive, so merge as documents, not as a patch.
                     overlay(&mut all, patch);
                     all
                 }
                 _ => patch,
             };
-            Believed::Patched { uid: uid.to_string(), patch }
+            Expectation::Patched { uid: uid.to_string(), patch }
         }
     }
 }
@@ -56,34 +56,36 @@ fn overlay(all: &mut Value, patch: Value) {
 
 /// The watch has neither shown nor contradicted it, and there is time left.
 pub(super) fn still_believed(
-    (believed, until): &(Believed, u64),
+    (believed, until): &(Expectation, u64),
     now_ms: u64,
     watched: Option<&Observed>,
 ) -> bool {
     let unseen = match (believed, watched) {
-        (Believed::Patched { uid, patch }, Some(o)) => o.uid == *uid && !json::holds(Some(&o.content), patch),
-        (Believed::Patched { .. }, None) => false,
-        (Believed::Created { instead_of, .. }, Some(o)) => instead_of.as_ref() == Some(&o.uid),
-        (Believed::Created { .. }, None) => true,
-        (Believed::Deleted { uid }, Some(o)) => o.uid == *uid,
-        (Believed::Deleted { .. }, None) => false,
+        (Expectation::Patched { uid, patch }, Some(o)) => {
+            o.uid == *uid && !json::holds(Some(&o.content), patch)
+        }
+        (Expectation::Patched { .. }, None) => false,
+        (Expectation::Created { instead_of, .. }, Some(o)) => instead_of.as_ref() == Some(&o.uid),
+        (Expectation::Created { .. }, None) => true,
+        (Expectation::Deleted { uid }, Some(o)) => o.uid == *uid,
+        (Expectation::Deleted { .. }, None) => false,
     };
     *until > now_ms && unseen
 }
 
 /// What the watch shows, with what we know to be written on top.
-pub(super) fn effective(believed: Option<&Believed>, watched: Option<Observed>) -> Option<Observed> {
+pub(super) fn effective(believed: Option<&Expectation>, watched: Option<Observed>) -> Option<Observed> {
     match believed {
         None => watched,
-        Some(Believed::Deleted { .. }) => None,
-        Some(Believed::Created { body, .. }) => Some(Observed {
+        Some(Expectation::Deleted { .. }) => None,
+        Some(Expectation::Created { body, .. }) => Some(Observed {
             uid: String::new(),
             resource_version: String::new(),
             generation: 0,
             deleting: false,
             content: body.clone(),
         }),
-        Some(Believed::Patched { patch, .. }) => watched.map(|mut o| {
+        Some(Expectation::Patched { patch, .. }) => watched.map(|mut o| {
             json::apply(&mut o.content, patch);
             o
         }),

@@ -25,10 +25,10 @@ use crate::engine::{Engine, SchemaFacts, Statement};
 use crate::model::facts::{EventFact, Facts, Gate, Kind, ObjectRef};
 use crate::model::io::{KubeWrite, Output};
 use crate::model::view::UnitKey;
-use crate::world::{News, World};
+use crate::world::{PendingEvent, World};
 
-use events::{failure_event, object_of};
-use expectations::Believed;
+use events::failure_event;
+use expectations::Expectation;
 use recent::Recent;
 use writes::rfc3339;
 
@@ -69,7 +69,7 @@ struct State {
     in_flight: Option<u64>,
     /// Something changed since the write in flight was planned, or it is one of several.
     again: bool,
-    believed: Option<(Believed, u64)>,
+    believed: Option<(Expectation, u64)>,
     failures: u32,
     blocked_until: Option<u64>,
     /// Writes to this UID are answered "gone": wait for the watch.
@@ -77,7 +77,7 @@ struct State {
     invalid: Option<String>,
 }
 
-struct Flight {
+struct InFlight {
     object: ObjectRef,
     write: KubeWrite,
 }
@@ -119,14 +119,14 @@ pub struct Publish {
     dirty: BTreeMap<(u8, u64), ObjectRef>,
     places: BTreeMap<ObjectRef, (u8, u64)>,
     sequence: u64,
-    flights: BTreeMap<u64, Flight>,
+    flights: BTreeMap<u64, InFlight>,
     id: u64,
     due: BTreeSet<(u64, ObjectRef)>,
     /// Events that were stated and neither sent nor found to be old news.
     unsaid: BTreeMap<ObjectRef, Vec<(UnitKey, EventFact)>>,
     outbox: Vec<EventFact>,
     /// Told once their unit's rows are in the database.
-    news: VecDeque<News>,
+    news: VecDeque<PendingEvent>,
     drift: BTreeSet<ObjectRef>,
     counters: Counters,
 }
@@ -217,7 +217,7 @@ impl Publish {
             }
         }
         self.mark_unit(unit, engine);
-        if let Some(object) = object_of(unit) {
+        if let Some(object) = unit.object() {
             self.mark(object);
         }
     }
@@ -288,7 +288,7 @@ impl Publish {
                 }
                 self.id += 1;
                 self.states.entry(object.clone()).or_default().in_flight = Some(self.id);
-                self.flights.insert(self.id, Flight { object, write: write.clone() });
+                self.flights.insert(self.id, InFlight { object, write: write.clone() });
                 outputs.push(Output::Kube { id: self.id, write });
             }
         }

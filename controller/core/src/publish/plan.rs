@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use super::json;
 use crate::model::facts::{Fields, Kind, NodeCondition};
 use crate::model::objects::Object;
+use crate::model::resource::Resource;
 
 /// An object as publish sees it.
 #[derive(Clone, Debug)]
@@ -32,53 +33,10 @@ impl Observed {
             "labels": meta.labels,
             "finalizers": meta.finalizers,
         } });
-        // These types serialise without fail: no maps with odd keys.
-        let value = |v: serde_json::Result<Value>| v.unwrap_or_default();
-        match object {
-            Object::Subnet(o) => {
-                json::set(&mut content, &["spec"], value(serde_json::to_value(&o.spec)));
-                json::set(&mut content, &["status"], value(serde_json::to_value(&o.status)));
+        for (field, value) in ["spec", "status"].into_iter().zip(object.payload().content()) {
+            if let Some(value) = value {
+                json::set(&mut content, &[field], value);
             }
-            Object::Vpc(o) => {
-                json::set(&mut content, &["spec"], value(serde_json::to_value(&o.spec)));
-                json::set(&mut content, &["status"], value(serde_json::to_value(&o.status)));
-            }
-            Object::Ip(o) => json::set(&mut content, &["spec"], value(serde_json::to_value(&o.spec))),
-            Object::IpPool(o) => {
-                json::set(&mut content, &["spec"], value(serde_json::to_value(&o.spec)));
-                json::set(&mut content, &["status"], value(serde_json::to_value(&o.status)));
-            }
-            Object::Vip(o) => {
-                json::set(&mut content, &["spec"], value(serde_json::to_value(&o.spec)));
-                json::set(&mut content, &["status"], value(serde_json::to_value(&o.status)));
-            }
-            Object::ProviderNetwork(o) => {
-                json::set(&mut content, &["spec"], value(serde_json::to_value(&o.spec)));
-                json::set(&mut content, &["status"], value(serde_json::to_value(&o.status)));
-            }
-            Object::OvnEip(o) => {
-                json::set(&mut content, &["spec"], value(serde_json::to_value(&o.spec)));
-                json::set(&mut content, &["status"], value(serde_json::to_value(&o.status)));
-            }
-            Object::Vlan(o) => {
-                json::set(&mut content, &["spec"], value(serde_json::to_value(&o.spec)));
-                json::set(&mut content, &["status"], value(serde_json::to_value(&o.status)));
-            }
-            Object::Other(_, o) => {
-                let conditions = value(serde_json::to_value(&o.conditions));
-                json::set(&mut content, &["status", "conditions"], conditions);
-            }
-            Object::Pod(_)
-            | Object::Node(_)
-            | Object::Namespace(_)
-            | Object::Workload(..)
-            | Object::Nad(_)
-            | Object::Service(_)
-            | Object::EndpointSlice(_)
-            | Object::ServiceCidr(_)
-            | Object::NetworkPolicy(_)
-            | Object::Machine(..)
-            | Object::Migration(_) => {}
         }
         Self {
             uid: meta.uid.to_string(),
@@ -378,29 +336,7 @@ impl Draft<'_> {
 }
 
 fn has_status_subresource(kind: Kind) -> bool {
-    match kind {
-        Kind::Pod
-        | Kind::Node
-        | Kind::Namespace
-        | Kind::Subnet
-        | Kind::Vpc
-        | Kind::IpPool
-        | Kind::ProviderNetwork
-        | Kind::OvnEip
-        | Kind::Vlan
-        | Kind::Service
-        | Kind::ServiceCidr
-        | Kind::StatefulSet
-        | Kind::Deployment
-        | Kind::VirtualMachine
-        | Kind::VirtualMachineInstance
-        | Kind::Migration => true,
-        Kind::Ip | Kind::Vip | Kind::Nad | Kind::EndpointSlice | Kind::NetworkPolicy => false,
-        Kind::Other(plural) => crds::KINDS
-            .iter()
-            .find(|info| info.plural == plural)
-            .is_none_or(|info| info.has_status_subresource),
-    }
+    Resource::of(kind).is_none_or(|resource| resource.status_subresource)
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use super::expectations::{effective, still_believed};
 use super::plan::{self, Observed, Plan};
 use super::writes::first_write;
 use super::{COMMIT_FAILED, Publish, Source};
-use crate::model::facts::{Facts, Fields, Gate, Kind, ObjectRef};
+use crate::model::facts::{Facts, Fields, Gate, ObjectRef};
 use crate::model::io::KubeWrite;
 use crate::model::view::UnitKey;
 
@@ -144,17 +144,9 @@ impl Publish {
         plan::plan(object.kind, seen, fields.into_iter(), now)
     }
 
-    /// The condition `Error` of subnets, VPCs, pools, Vips and OvnEips whose rows can't be written; taken
-    /// back when they can.
+    /// The `Error` condition of a kubeovn.io object: true while its rows cannot be written.
     fn failure_condition(&self, object: &ObjectRef, seen: Option<&Observed>) -> Option<Fields> {
-        let unit = match object.kind {
-            Kind::Subnet => UnitKey::Subnet(object.name.clone()),
-            Kind::Vpc => UnitKey::Vpc(object.name.clone()),
-            Kind::IpPool => UnitKey::IpPool(object.name.clone()),
-            Kind::Vip => UnitKey::Vip(object.name.clone()),
-            Kind::OvnEip => UnitKey::OvnEip(object.name.clone()),
-            _ => return None,
-        };
+        let unit = UnitKey::of(object).filter(|_| object.kind.is_custom())?;
         let condition = |status, message: &str| Fields::Condition {
             r#type: "Error".into(),
             status,

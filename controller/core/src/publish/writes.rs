@@ -4,16 +4,16 @@ use std::sync::Arc;
 
 use serde_json::Value;
 
-use super::expectations::{Believed, believe};
+use super::expectations::{Expectation, believe};
 use super::plan::{Observed, Plan};
-use super::{BACK_OFF_MS, BELIEVED_MS, Flight, Publish};
+use super::{BACK_OFF_MS, BELIEVED_MS, InFlight, Publish};
 use crate::model::facts::ObjectRef;
 use crate::model::io::{KubeError, KubeWrite};
 
 impl Publish {
     /// A write was answered.
     pub fn reply(&mut self, now_ms: u64, id: u64, result: Result<(), KubeError>) {
-        let Some(Flight { object, write }) = self.flights.remove(&id) else { return };
+        let Some(InFlight { object, write }) = self.flights.remove(&id) else { return };
         let state = self.states.entry(object.clone()).or_default();
         state.in_flight = None;
         let again = std::mem::take(&mut state.again);
@@ -37,7 +37,7 @@ impl Publish {
         match (error, &write) {
             (KubeError::Gone, KubeWrite::Delete { uid, .. }) => {
                 let until = now_ms + BELIEVED_MS;
-                state.believed = Some((Believed::Deleted { uid: uid.to_string() }, until));
+                state.believed = Some((Expectation::Deleted { uid: uid.to_string() }, until));
                 self.due.insert((until, object));
             }
             (KubeError::Gone, KubeWrite::Patch { uid, .. }) => state.gone = Some(uid.to_string()),

@@ -1,47 +1,44 @@
-//! Services, EndpointSlices, ServiceCIDRs and NetworkPolicies, with the indexes over them.
+//! The object store and its indexes. It holds every kind but pods and IPs, which the world keeps
+//! more compactly.
 //!
 //! The stores record what changes and [`StoreReader`] records what a unit reads, under the
 //! same [`StoreKey`]s. Anything that combines several objects is derived in compile.
 
 mod reader;
 mod store;
+mod tracked;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crds::names;
-use ipnet::IpNet;
 
 use crate::model::facts::{Kind, ObjectRef, RowKey};
-use crate::model::keys::Name;
-use crate::model::keys::ReadKey;
-use crate::model::keys::{PortName, StoreKey};
-use crate::model::objects::{Endpoints, Meta, Object, PolicySpec, ServiceSpec};
+use crate::model::keys::{Name, PortName, ReadKey, StoreKey};
+use crate::model::kinds::Typed;
+use crate::model::objects::{Endpoints, Meta, Object, Parsed, PolicySpec};
 use crate::model::verify::Differences;
 use crate::selection::{Index, Selectable, Selection, Target};
 pub use reader::StoreReader;
 use store::Store;
+pub(crate) use tracked::Tracked;
 
 /// Label of an EndpointSlice that names its Service.
 const SERVICE_NAME: &str = "kubernetes.io/service-name";
 
 pub(crate) struct Stores {
     objects: BTreeMap<ObjectRef, Object>,
-    services: Store<Name, (), Arc<ServiceSpec>>,
     /// By Service, then by the slice's name.
     slices: Store<Name, Arc<str>, Arc<Endpoints>>,
-    service_cidrs: Store<(), Arc<str>, Arc<Vec<IpNet>>>,
-    policies: Store<Name, (), Arc<PolicySpec>>,
+    policies: usize,
     any_policy: Store<(), (), ()>,
     /// Who wants a port group name: policies, and `None` for anything else.
     port_group_users: Store<Arc<str>, Option<Box<Name>>, ()>,
-    /// The UID of an object with unknown spec fields, and the warning.
-    unknown_fields: Store<ObjectRef, (), (Arc<str>, Arc<str>)>,
     /// The address sets and port groups in the northbound database.
     in_database: Store<RowKey, (), ()>,
     port_numbers: Index<PortName, u16>,
     selection: Selection,
-    /// Changes that the two indexes reported.
+    /// Changes of `objects`, `port_numbers` and `selection`.
     changed: Vec<StoreKey>,
 }
 
@@ -49,13 +46,10 @@ impl Stores {
     pub(crate) fn new() -> Self {
         Self {
             objects: BTreeMap::new(),
-            services: Store::new(StoreKey::Service),
             slices: Store::new(StoreKey::Endpoints),
-            service_cidrs: Store::new(|()| StoreKey::ServiceCidrs),
-            policies: Store::new(StoreKey::Policy),
+            policies: 0,
             any_policy: Store::new(|()| StoreKey::AnyPolicy),
             port_group_users: Store::new(StoreKey::PortGroupUsers),
-            unknown_fields: Store::new(StoreKey::UnknownFields),
             in_database: Store::new(StoreKey::InDatabase),
             port_numbers: Index::default(),
             selection: Selection::default(),
@@ -68,21 +62,14 @@ impl Stores {
         let Some(object) = new.or(old) else { return };
         let (meta, exists) = (object.meta(), new.is_some());
         let name = (meta.namespace.clone(), meta.name.clone());
-        if [old, new].into_iter().flatten().any(|object| object.unknown_fields().is_some()) {
-            let warning = new.and_then(Object::unknown_fields).map(|text| (meta.uid.clone(), text.clone()));
-            self.unknown_fields.set(object.reference(), (), warning);
-        }
         match object {
             Object::Pod(_) => return self.set_pod(&name, old.and_then(selectable), new.and_then(selectable)),
             Object::Namespace(_) => {
                 let pods = self.selection.set_namespace(&meta.name, exists.then(|| meta.labels.clone()));
-                return self.changed.extend(pods.into_iter().map(StoreKey::Memberships));
+                self.changed.extend(pods.into_iter().map(StoreKey::Memberships));
             }
-            Object::Service(service) => self.services.set(name, (), exists.then(|| service.spec.clone())),
-            Object::ServiceCidr(cidr) => {
-                self.service_cidrs.set((), name.1, exists.then(|| cidr.spec.clone()))
-            }
-            Object::NetworkPolicy(policy) => self.set_policy(name, exists.then(|| policy.spec.clone())),
+            Object::Ip(_) => return,
+            Object::NetworkPolicy(_) => self.set_policy(name, policy(old), policy(new)),
             Object::EndpointSlice(slice) => {
                 let service = service_of(meta);
                 if let Some(former) =
@@ -92,10 +79,16 @@ impl Stores {
                 }
                 self.slices.set(service, name.1, exists.then(|| slice.spec.clone()));
             }
-            _ => return,
+            _ => {}
         }
-        self.objects.remove(&object.reference());
-        self.objects.extend(new.map(|new| (new.reference(), new.clone())));
+        let reference = object.reference();
+        if !old.zip(new).is_some_and(|(old, new)| old.same_input(new)) {
+            self.changed.extend([StoreKey::List(reference.kind), StoreKey::Object(reference.clone())]);
+        }
+        match new {
+            Some(new) => self.objects.insert(reference, new.clone()),
+            None => self.objects.remove(&reference),
+        };
     }
 
     fn set_pod(&mut self, name: &Name, old: Option<Selectable>, new: Option<Selectable>) {
@@ -116,8 +109,7 @@ impl Stores {
         self.changed.extend(self.selection.set_pod(name, new).into_iter().map(StoreKey::Memberships));
     }
 
-    fn set_policy(&mut self, name: Name, new: Option<Arc<PolicySpec>>) {
-        let old = self.policies.group(name.clone()).next().cloned();
+    fn set_policy(&mut self, name: Name, old: Option<&PolicySpec>, new: Option<&PolicySpec>) {
         for (policy, add) in [(&new, true), (&old, false)] {
             let Some(policy) = policy else { continue };
             let subject = Target { selector: policy.subject.clone(), policy: Some(name.clone()) };
@@ -130,8 +122,8 @@ impl Stores {
         }
         let group = names::policy_group(&name.0, &name.1).into();
         self.port_group_users.set(group, Some(name.clone().into()), new.is_some().then_some(()));
-        self.policies.set(name, (), new);
-        self.any_policy.set((), (), (!self.policies.is_empty()).then_some(()));
+        self.policies = self.policies + usize::from(new.is_some()) - usize::from(old.is_some());
+        self.any_policy.set((), (), (self.policies > 0).then_some(()));
     }
 
     /// Records whether something other than a NetworkPolicy has a port group of this name.
@@ -145,13 +137,9 @@ impl Stores {
 
     pub(crate) fn take_changed(&mut self) -> impl Iterator<Item = ReadKey> {
         let lists = [
-            &mut self.services.changed,
             &mut self.slices.changed,
-            &mut self.service_cidrs.changed,
-            &mut self.policies.changed,
             &mut self.any_policy.changed,
             &mut self.port_group_users.changed,
-            &mut self.unknown_fields.changed,
             &mut self.in_database.changed,
             &mut self.changed,
         ];
@@ -162,17 +150,13 @@ impl Stores {
         self.objects.get(object).cloned()
     }
 
-    pub(crate) fn names(&self, kind: Kind) -> BTreeSet<ObjectRef> {
-        self.objects.keys().filter(|object| object.kind == kind).cloned().collect()
+    pub(crate) fn of_kind(&self, kind: Kind) -> impl Iterator<Item = (&ObjectRef, &Object)> {
+        self.objects.range(ObjectRef::cluster(kind, "")..).take_while(move |(object, _)| object.kind == kind)
     }
 
     /// Compares with stores that were filled at once from the same objects.
     pub(crate) fn verify(&self, fresh: &Self, found: &mut Differences) {
-        self.services.verify(&fresh.services, found);
         self.slices.verify(&fresh.slices, found);
-        self.service_cidrs.verify(&fresh.service_cidrs, found);
-        self.policies.verify(&fresh.policies, found);
-        self.unknown_fields.verify(&fresh.unknown_fields, found);
         found.same(|| "named ports".into(), &self.port_numbers, &fresh.port_numbers);
         if self.selection != fresh.selection {
             found.add(|| "the selector index differs from a full rebuild".into());
@@ -185,6 +169,10 @@ fn selectable(object: &Object) -> Option<Selectable> {
         Object::Pod(pod) if !pod.host_network => Some((pod.meta.labels.clone(), pod.named_ports.clone())),
         _ => None,
     }
+}
+
+fn policy(object: Option<&Object>) -> Option<&PolicySpec> {
+    object.and_then(Parsed::<PolicySpec>::of).map(|policy| &*policy.spec)
 }
 
 fn service_of(slice: &Meta) -> Name {

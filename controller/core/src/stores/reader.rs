@@ -4,16 +4,15 @@ use std::cell::RefCell;
 use std::fmt::Debug;
 use std::sync::{Arc, LazyLock};
 
-use ipnet::IpNet;
-
 use super::{Store, StoreKey, Stores};
 use crate::model::facts::{ObjectRef, RowKey, Table};
 use crate::model::keys::ReadKey;
-use crate::model::objects::{Endpoints, PolicySpec, ServiceSpec};
+use crate::model::kinds::Typed;
+use crate::model::objects::{Endpoints, Object};
 use crate::model::selector::{PodSelector, Scope};
 use crate::selection::Membership;
 
-/// Read access to Services, NetworkPolicies and what they select.
+/// Read access to the object store and its indexes.
 #[derive(Clone, Copy)]
 pub struct StoreReader<'a> {
     stores: &'a Stores,
@@ -51,22 +50,26 @@ impl<'a> StoreReader<'a> {
         store.group(group)
     }
 
-    pub(crate) fn service(self, namespace: &Arc<str>, name: &Arc<str>) -> Option<&'a Arc<ServiceSpec>> {
-        self.read(&self.stores.services, (namespace.clone(), name.clone())).next()
+    /// An object of any kind but Pod and IP.
+    pub(crate) fn object(self, object: &ObjectRef) -> Option<&'a Object> {
+        self.record(StoreKey::Object(object.clone()));
+        self.stores.objects.get(object)
+    }
+
+    /// An object by type. The namespace is empty for cluster-scoped kinds.
+    pub(crate) fn get<T: Typed>(self, namespace: &Arc<str>, name: &Arc<str>) -> Option<&'a Arc<T>> {
+        self.object(&ObjectRef::namespaced(T::KIND, namespace.clone(), name.clone())).and_then(T::of)
+    }
+
+    /// All objects of a kind. A change to any of them recompiles the reader.
+    pub(crate) fn list<T: Typed + 'a>(self) -> impl Iterator<Item = &'a Arc<T>> {
+        self.record(StoreKey::List(T::KIND));
+        self.stores.of_kind(T::KIND).filter_map(|(_, object)| T::of(object))
     }
 
     /// The EndpointSlices of a Service.
     pub(crate) fn endpoints(self, namespace: &Arc<str>, name: &Arc<str>) -> Vec<&'a Arc<Endpoints>> {
         self.read(&self.stores.slices, (namespace.clone(), name.clone())).collect()
-    }
-
-    /// The ranges of all ServiceCIDR objects.
-    pub(crate) fn service_cidrs(self) -> impl Iterator<Item = IpNet> {
-        self.read(&self.stores.service_cidrs, ()).flat_map(|cidrs| cidrs.iter().copied())
-    }
-
-    pub(crate) fn policy(self, namespace: &Arc<str>, name: &Arc<str>) -> Option<&'a Arc<PolicySpec>> {
-        self.read(&self.stores.policies, (namespace.clone(), name.clone())).next()
     }
 
     pub(crate) fn any_policy(self) -> bool {
@@ -76,11 +79,6 @@ impl<'a> StoreReader<'a> {
     /// How many objects want a port group of this name.
     pub(crate) fn port_group_users(self, name: &str) -> usize {
         self.read(&self.stores.port_group_users, name.into()).count()
-    }
-
-    /// The UID of an object with unknown spec fields, and the warning.
-    pub(crate) fn unknown_fields(self, object: &ObjectRef) -> Option<&'a (Arc<str>, Arc<str>)> {
-        self.read(&self.stores.unknown_fields, object.clone()).next()
     }
 
     /// Whether the northbound database has this address set or port group.

@@ -33,10 +33,6 @@ impl<G: Ord + Clone + Debug, K: Ord + Debug, V: PartialEq + Debug> Store<G, K, V
         values.map_while(move |((other, _), value)| (*other == group).then_some(value))
     }
 
-    pub(super) fn is_empty(&self) -> bool {
-        self.values.is_empty()
-    }
-
     pub(super) fn verify(&self, fresh: &Self, found: &mut Differences) {
         found.maps("stored value", &self.values, &fresh.values);
     }

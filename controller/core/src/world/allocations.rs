@@ -11,11 +11,11 @@ use std::sync::Arc;
 
 use crds::{keys, names};
 
-use super::ip_requests::{Ask, Demand};
+use super::ip_requests::{Demand, RequestBuilder};
 use super::{ReadKey, World};
 use crate::ipam::{Choice, Error, Family, Ipam, Request, mac};
 use crate::model::objects::Meta;
-use crate::model::view::{Lease, LeaseState};
+use crate::model::view::{Allocation, AllocationStatus};
 
 /// Who wants a port.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,7 +46,7 @@ struct Refusal {
 
 /// What is known about ports beside the leases themselves.
 #[derive(Default)]
-pub(super) struct Book {
+pub(super) struct AllocationState {
     /// Existing leases were put back; leases may change.
     pub(super) started: bool,
     /// Something that leases are restored from has changed since they were.
@@ -58,7 +58,7 @@ pub(super) struct Book {
     /// Those of them that do not go with a pod, so that its successor can't wait for that.
     pub(super) lasting: BTreeSet<Arc<str>>,
     /// Those of them that had their subnet's gateway when leases were restored, as they were then.
-    pub(super) at_gateway: BTreeMap<Arc<str>, Lease>,
+    pub(super) at_gateway: BTreeMap<Arc<str>, Allocation>,
     /// Ports whose successor asks for something else than the old lease.
     pub(super) moving: BTreeSet<Arc<str>>,
     refused: BTreeMap<Arc<str>, Refusal>,
@@ -81,7 +81,7 @@ pub(super) struct Book {
 /// Subnets and family of a request that any address will do for.
 type Dynamic = (Vec<Arc<str>>, Option<Family>);
 
-impl Book {
+impl AllocationState {
     /// A row of that port is in the replica.
     pub(super) fn has_row(&self, port: &str) -> bool {
         self.rows.contains(port)
@@ -128,17 +128,17 @@ impl Book {
         }
     }
 
-    pub(super) fn state(&self, ipam: &Ipam, port: &str) -> LeaseState {
+    pub(super) fn state(&self, ipam: &Ipam, port: &str) -> AllocationStatus {
         if let Some(refusal) = self.refused.get(port) {
-            return LeaseState::Refused(refusal.reason.clone(), refusal.message.clone());
+            return AllocationStatus::Refused(refusal.reason.clone(), refusal.message.clone());
         }
         if self.moving.contains(port) {
-            return LeaseState::Moving;
+            return AllocationStatus::Moving;
         }
         match ipam.lease(port) {
-            Some(lease) => LeaseState::Held(lease.clone()),
-            None if self.ungiven.contains(port) => LeaseState::Pending,
-            None => LeaseState::None,
+            Some(lease) => AllocationStatus::Held(lease.clone()),
+            None if self.ungiven.contains(port) => AllocationStatus::Pending,
+            None => AllocationStatus::None,
         }
     }
 }
@@ -239,7 +239,8 @@ impl World {
         }
         let Some(lease) = self.ips.get(port).and_then(|ip| self.of_ip(ip)) else { return };
         let held = self.ipam.lease(port);
-        let differs = |held: &Lease| (&held.subnet, held.v4, held.v6) != (&lease.subnet, lease.v4, lease.v6);
+        let differs =
+            |held: &Allocation| (&held.subnet, held.v4, held.v6) != (&lease.subnet, lease.v4, lease.v6);
         let better = self.told(port) || self.leases.rows.contains(port);
         if !give && !better && held.is_some_and(|held| differs(held)) {
             self.ipam.release(port);
@@ -331,7 +332,7 @@ impl World {
         &mut self,
         port: &Arc<str>,
         owner: &Owner,
-        (held, leftovers): (Option<Arc<Lease>>, bool),
+        (held, leftovers): (Option<Arc<Allocation>>, bool),
         give: bool,
     ) {
         let uid = self.owner_meta(owner).map(|meta| meta.uid.clone()).unwrap_or_default();
@@ -346,16 +347,16 @@ impl World {
         let ask = self.ask(port, owner, &uid);
         if let Some(lease) = held.filter(|_| !follows_spec) {
             let inherited = match &ask {
-                Ask::Demand(demand) => {
+                RequestBuilder::Demand(demand) => {
                     self.may_inherit(&lease, owner)
                         && self.fits(&lease, &demand.request)
                         && self.ipam.allocate(&demand.request).is_ok()
                 }
-                Ask::Wait => {
+                RequestBuilder::Wait => {
                     self.leases.waiting.insert(port.clone());
                     return;
                 }
-                Ask::Refuse(_) => false,
+                RequestBuilder::Refuse(_) => false,
             };
             if inherited {
                 self.leases.waiting.remove(port);
@@ -365,7 +366,7 @@ impl World {
             }
             if leftovers {
                 self.leases.moving.insert(port.clone());
-                if let Ask::Refuse(error) = ask {
+                if let RequestBuilder::Refuse(error) = ask {
                     self.refuse(port, &error, Vec::new());
                 }
                 return;
@@ -374,14 +375,14 @@ impl World {
             self.free(&lease);
         }
         match ask {
-            Ask::Wait => {
+            RequestBuilder::Wait => {
                 self.leases.waiting.insert(port.clone());
             }
-            Ask::Refuse(error) => self.refuse(port, &error, Vec::new()),
-            Ask::Demand(_) if !give => {
+            RequestBuilder::Refuse(error) => self.refuse(port, &error, Vec::new()),
+            RequestBuilder::Demand(_) if !give => {
                 self.leases.ungiven.insert(port.clone());
             }
-            Ask::Demand(demand) => self.give(port, owner, &uid, &demand),
+            RequestBuilder::Demand(demand) => self.give(port, owner, &uid, &demand),
         }
     }
 
@@ -431,7 +432,7 @@ impl World {
         self.leases.refused.insert(port.clone(), refusal);
     }
 
-    pub(super) fn free(&mut self, lease: &Lease) {
+    pub(super) fn free(&mut self, lease: &Allocation) {
         self.tell_of_release(lease);
         if !self.vip_returns(&lease.port) {
             self.ipam.release(&lease.port);
@@ -443,7 +444,7 @@ impl World {
         self.leases.retry_in(&lease.subnet);
     }
 
-    fn note_lease(&mut self, port: &Arc<str>, before: &LeaseState) {
+    fn note_lease(&mut self, port: &Arc<str>, before: &AllocationStatus) {
         if self.leases.state(&self.ipam, port) != *before {
             self.changed.insert(ReadKey::Lease(port.clone()));
             if let Some(vip) = self.vip_of_port(port).cloned() {
@@ -456,7 +457,7 @@ impl World {
         }
     }
 
-    pub(super) fn fits(&self, lease: &Lease, request: &Request) -> bool {
+    pub(super) fn fits(&self, lease: &Allocation, request: &Request) -> bool {
         let family = match request.family {
             Some(Family::V4) => lease.v6.is_none(),
             Some(Family::V6) => lease.v4.is_none(),

@@ -10,11 +10,12 @@ use std::sync::Arc;
 use crds::{keys, names};
 use serde::Deserialize;
 
+use super::World;
 use super::allocations::Owner;
-use super::{ReadKey, World};
 use crate::model::objects::{Meta, Nad, NadKind, StringMap};
 use crate::model::strings::json_ignoring_case;
 use crate::model::view::{Interface, Interfaces};
+use crate::stores::Tracked;
 
 /// Namespace and name.
 type Name = (Arc<str>, Arc<str>);
@@ -23,7 +24,7 @@ type Name = (Arc<str>, Arc<str>);
 #[derive(Default)]
 pub(super) struct Attachments {
     pub(super) nads: BTreeMap<Name, Arc<Nad>>,
-    pub(super) pods: BTreeMap<Name, Arc<Interfaces>>,
+    pub(super) pods: Tracked<Name, Arc<Interfaces>>,
     /// Pods that name a definition.
     by_nad: BTreeMap<Name, BTreeSet<Name>>,
     /// Definitions that a pod names.
@@ -182,12 +183,7 @@ impl World {
             self.attachments.of_pod.insert(pod.clone(), nads);
         }
         let old = self.attachments.pods.get(&pod).cloned();
-        if old.as_deref() != interfaces.as_ref() {
-            match interfaces {
-                Some(interfaces) => self.attachments.pods.insert(pod, Arc::new(interfaces)),
-                None => self.attachments.pods.remove(&pod),
-            };
-            self.changed.insert(ReadKey::Interfaces(namespace.clone(), name.clone()));
+        if self.attachments.pods.set(&pod, interfaces.map(Arc::new)) {
             self.ports_changed(namespace, name);
         }
         self.want_interfaces(namespace, name, old.as_deref());

@@ -22,7 +22,7 @@ use std::sync::Arc;
 use sha2::{Digest, Sha256};
 
 use super::{ByName, ReadKey, World};
-use crate::model::view::{Lease, Standing};
+use crate::model::view::{Allocation, FailoverState};
 
 /// Priorities of a port's first gateway: before anything is known of it, and then.
 pub(crate) const FIRST: i64 = 100;
@@ -51,7 +51,7 @@ enum Session {
 #[derive(Default)]
 struct Port {
     sessions: ByName<Session>,
-    standing: Standing,
+    standing: FailoverState,
     /// The chassis that it is the standing of; `None` as long as two look alike.
     of: Option<Arc<str>>,
     /// When the first gateway gets the port back, and whether a session was up when that was decided.
@@ -69,7 +69,7 @@ struct Port {
     /// How many others lost it since a session was up, or the first one had it.
     tried: usize,
     /// Where the port was well when the first one got it back.
-    well: Option<Standing>,
+    well: Option<FailoverState>,
     /// Attempts in a row that failed.
     failures: u32,
 }
@@ -85,7 +85,7 @@ impl Port {
     }
 
     /// The port moves.
-    fn pass_on(&mut self, to: Standing, now: u64) {
+    fn pass_on(&mut self, to: FailoverState, now: u64) {
         (self.standing, self.raise, self.heard, self.moved_at) = (to, None, false, Some(now));
     }
 
@@ -96,8 +96,8 @@ impl Port {
         let down = self.all_down();
         self.heard |= up;
         // A gateway that is none any more has no turn.
-        if matches!(self.standing, Standing::Turn(_)) && self.place(others).is_none() {
-            self.pass_on(Standing::Down, now);
+        if matches!(self.standing, FailoverState::Turn(_)) && self.place(others).is_none() {
+            self.pass_on(FailoverState::Down, now);
         }
         if down && self.has_had_its_time(now) {
             self.give_up(now, others);
@@ -106,8 +106,8 @@ impl Port {
             (self.worked, self.tried) = (true, 0);
         }
         match self.standing {
-            Standing::Unknown if up => self.standing = Standing::Up,
-            Standing::Down | Standing::Turn(_) if (up && !cut) || (down && !others.is_empty()) => {
+            FailoverState::Unknown if up => self.standing = FailoverState::Up,
+            FailoverState::Down | FailoverState::Turn(_) if (up && !cut) || (down && !others.is_empty()) => {
                 // Where it was well until now is no better off than the first one.
                 let over = down && self.worked && self.has_had_its_time(now);
                 let pause = match (over, up) {
@@ -119,17 +119,17 @@ impl Port {
                 let (at, _) = *self.raise.insert(decided.unwrap_or((now + pause, up)));
                 if now >= at {
                     self.well = up.then(|| self.standing.clone());
-                    self.pass_on(Standing::Up, now);
+                    self.pass_on(FailoverState::Up, now);
                     (self.raised_at, self.heard) = (Some(now), up);
                 }
             }
-            Standing::Down | Standing::Turn(_) => self.raise = None,
-            Standing::Unknown | Standing::Up => {}
+            FailoverState::Down | FailoverState::Turn(_) => self.raise = None,
+            FailoverState::Unknown | FailoverState::Up => {}
         }
         let ends = match self.standing {
-            Standing::Unknown => false,
-            Standing::Up => true,
-            Standing::Down | Standing::Turn(_) => self.worked || self.tried + 1 < others.len(),
+            FailoverState::Unknown => false,
+            FailoverState::Up => true,
+            FailoverState::Down | FailoverState::Turn(_) => self.worked || self.tried + 1 < others.len(),
         };
         let in_time = self.moved_at.map(|at| at + GRACE_MS).filter(|at| now < *at);
         self.ends_at = in_time.filter(|_| ends && down && !self.heard);
@@ -137,22 +137,26 @@ impl Port {
 
     /// The gateway that has the port reaches nobody: another one gets it, if there is one to be tried.
     fn give_up(&mut self, now: u64, others: &[Arc<str>]) {
-        if self.standing == Standing::Up {
+        if self.standing == FailoverState::Up {
             let soon = self.raised_at.is_some_and(|at| now < at + self.pause());
             self.failures = if soon { self.failures + 1 } else { 0 };
             let well = self.well.take().filter(|_| soon);
-            self.pass_on(well.unwrap_or(Standing::Down), now);
+            self.pass_on(well.unwrap_or(FailoverState::Down), now);
             (self.worked, self.tried) = (false, 0);
             // Where it was well may be no gateway any more.
             if self.place(others).is_none() {
-                self.standing = Standing::Down;
+                self.standing = FailoverState::Down;
             }
         } else if let Some(place) = self.place(others)
             && self.tried + 1 < others.len()
             && let Some(next) = others.iter().cycle().nth(place + 1)
         {
             // The second one needs no word: it serves while the first one is lowered.
-            let to = if place + 1 == others.len() { Standing::Down } else { Standing::Turn(next.clone()) };
+            let to = if place + 1 == others.len() {
+                FailoverState::Down
+            } else {
+                FailoverState::Turn(next.clone())
+            };
             self.pass_on(to, now);
             self.tried += 1;
         }
@@ -161,9 +165,9 @@ impl Port {
     /// The place among `others` of the gateway that has the port; `None` if it is none of them.
     fn place(&self, others: &[Arc<str>]) -> Option<usize> {
         match &self.standing {
-            Standing::Turn(turn) => others.iter().position(|other| other == turn),
-            Standing::Down => Some(0),
-            Standing::Unknown | Standing::Up => None,
+            FailoverState::Turn(turn) => others.iter().position(|other| other == turn),
+            FailoverState::Down => Some(0),
+            FailoverState::Unknown | FailoverState::Up => None,
         }
     }
 
@@ -185,7 +189,7 @@ impl Port {
 
 /// All ports that have sessions.
 #[derive(Default)]
-pub(super) struct Sessions {
+pub(super) struct BfdSessions {
     ports: ByName<Port>,
     stale: BTreeSet<Arc<str>>,
     /// Port and chassis of a gateway's row, by its name.
@@ -194,14 +198,14 @@ pub(super) struct Sessions {
     gateways: ByName<ByName<i64>>,
 }
 
-impl Sessions {
-    pub(super) fn standing(&self, port: &str, chassis: &str) -> Standing {
-        let Some(known) = self.ports.get(port) else { return Standing::Unknown };
+impl BfdSessions {
+    pub(super) fn standing(&self, port: &str, chassis: &str) -> FailoverState {
+        let Some(known) = self.ports.get(port) else { return FailoverState::Unknown };
         let same = match &known.of {
             Some(of) => **of == *chassis,
             None => self.priority(port, chassis) == Some(LOWERED),
         };
-        if same { known.standing.clone() } else { Standing::Unknown }
+        if same { known.standing.clone() } else { FailoverState::Unknown }
     }
 
     fn priority(&self, port: &str, chassis: &str) -> Option<i64> {
@@ -211,21 +215,22 @@ impl Sessions {
     /// The first gateway as the rows show it, and what a controller wrote of it. With six
     /// gateways the last one has the priority of a first one that was lowered: then it is
     /// the one that is known to be.
-    fn told(&self, port: &str) -> (Option<Arc<str>>, Standing) {
-        let Some(gateways) = self.gateways.get(port) else { return (None, Standing::Unknown) };
+    fn told(&self, port: &str) -> (Option<Arc<str>>, FailoverState) {
+        let Some(gateways) = self.gateways.get(port) else { return (None, FailoverState::Unknown) };
         let with = |wanted: i64| {
             gateways.iter().filter(move |(_, priority)| **priority == wanted).map(|(chassis, _)| chassis)
         };
-        for (priority, standing) in [(RAISED, Standing::Up), (FIRST, Standing::Unknown)] {
+        for (priority, standing) in [(RAISED, FailoverState::Up), (FIRST, FailoverState::Unknown)] {
             if let Some(chassis) = with(priority).next() {
                 return (Some(chassis.clone()), standing);
             }
         }
-        let standing = with(TURN).next().map_or(Standing::Down, |turn| Standing::Turn(turn.clone()));
+        let standing =
+            with(TURN).next().map_or(FailoverState::Down, |turn| FailoverState::Turn(turn.clone()));
         let known = self.ports.get(port).and_then(|port| port.of.as_ref());
         let mut lowered = with(LOWERED);
         match (lowered.next(), lowered.next()) {
-            (None, _) => (None, Standing::Unknown),
+            (None, _) => (None, FailoverState::Unknown),
             (Some(only), None) => (Some(only.clone()), standing),
             _ => (known.filter(|of| gateways.get(*of) == Some(&LOWERED)).cloned(), standing),
         }
@@ -315,11 +320,11 @@ impl World {
     /// Takes over what the rows of a port's gateways say.
     fn follow_rows(&mut self, name: &Arc<str>, now: u64) {
         let (of, told) = self.sessions.told(name);
-        if of.is_none() && told == Standing::Unknown {
+        if of.is_none() && told == FailoverState::Unknown {
             return;
         }
         let port = self.sessions.ports.entry(name.clone()).or_default();
-        if port.of == of && port.standing != Standing::Unknown {
+        if port.of == of && port.standing != FailoverState::Unknown {
             return;
         }
         if port.of != of {
@@ -327,7 +332,7 @@ impl World {
             *port = Port { sessions, ..Port::default() };
         }
         // Another controller has moved it, who knows when.
-        port.moved_at = matches!(told, Standing::Down | Standing::Turn(_)).then_some(now);
+        port.moved_at = matches!(told, FailoverState::Down | FailoverState::Turn(_)).then_some(now);
         (port.of, port.standing) = (of, told);
     }
 
@@ -335,7 +340,7 @@ impl World {
     fn is_cut(&self, name: &str) -> bool {
         let Some(port) = self.sessions.ports.get(name) else { return false };
         let Some(eip) = self.ovn_eip(name) else { return false };
-        let on_first = |peer: &Arc<Lease>| {
+        let on_first = |peer: &Arc<Allocation>| {
             let chassis = self.node(&peer.port).and_then(|node| node.chassis.clone());
             port.of.is_some() && chassis == port.of
         };

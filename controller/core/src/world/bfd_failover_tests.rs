@@ -21,7 +21,7 @@ impl Port {
 fn the_first_gateway_gets_the_port_back_after_a_pause_that_grows() {
     let mut port = port(&[Session::Other, Session::Down]);
     port.judge(0, &others(1), false);
-    assert_eq!(port.standing, Standing::Unknown, "what never was up is no reason to move");
+    assert_eq!(port.standing, FailoverState::Unknown, "what never was up is no reason to move");
     let set = |port: &mut Port, session| port.sessions.values_mut().for_each(|s| *s = session);
     let mut now = 0;
     let mut pauses = Vec::new();
@@ -29,17 +29,17 @@ fn the_first_gateway_gets_the_port_back_after_a_pause_that_grows() {
         set(&mut port, Session::Up);
         port.judge(now, &others(1), false);
         if let Some(at) = port.raise_at() {
-            assert_eq!(port.standing, Standing::Down);
+            assert_eq!(port.standing, FailoverState::Down);
             port.judge(at - 1, &others(1), false);
-            assert_eq!(port.standing, Standing::Down, "not before its time");
+            assert_eq!(port.standing, FailoverState::Down, "not before its time");
             pauses.push(at - now);
             now = at;
             port.judge(now, &others(1), false);
         }
-        assert_eq!(port.standing, Standing::Up);
+        assert_eq!(port.standing, FailoverState::Up);
         set(&mut port, Session::Down);
         port.judge(now + 1, &others(1), false);
-        assert_eq!(port.standing, Standing::Down, "at once");
+        assert_eq!(port.standing, FailoverState::Down, "at once");
     }
     assert_eq!(pauses, [30, 60, 120, 240, 480, 960, 960].map(|s| s * 1000));
     // It holds for long: the next failure is a first one.
@@ -61,11 +61,11 @@ fn one_peer_that_answers_is_enough() {
     port.judge(0, &others(1), false);
     *port.sessions.values_mut().next().unwrap() = Session::Down;
     port.judge(1, &others(1), false);
-    assert_eq!(port.standing, Standing::Up);
+    assert_eq!(port.standing, FailoverState::Up);
     // One on its way up is no failure.
     port.sessions.values_mut().for_each(|session| *session = Session::Other);
     port.judge(2, &others(1), false);
-    assert_eq!(port.standing, Standing::Up);
+    assert_eq!(port.standing, FailoverState::Up);
 }
 
 /// The first gateway failed, the second one serves, and fails too: the first one is tried at once, and if that is no
@@ -77,33 +77,33 @@ fn a_second_gateway_that_fails_gives_the_port_back() {
     port.judge(0, &others(1), false);
     set(&mut port, Session::Down);
     port.judge(1_000, &others(1), false);
-    assert_eq!(port.standing, Standing::Down);
+    assert_eq!(port.standing, FailoverState::Down);
     port.judge(2_000, &others(1), false);
-    assert_eq!(port.standing, Standing::Down, "they are on their way up on the second one");
+    assert_eq!(port.standing, FailoverState::Down, "they are on their way up on the second one");
     set(&mut port, Session::Up);
     port.judge(3_000, &others(1), false);
     set(&mut port, Session::Down);
     port.judge(9_000, &others(1), false);
-    assert_eq!(port.standing, Standing::Up, "at once");
+    assert_eq!(port.standing, FailoverState::Up, "at once");
     port.judge(9_000 + GRACE_MS - 1, &others(1), false);
-    assert_eq!(port.standing, Standing::Up, "they may take a while");
+    assert_eq!(port.standing, FailoverState::Up, "they may take a while");
     assert_eq!(port.wake_at(), Some(9_000 + GRACE_MS));
     let mut now = 9_000 + GRACE_MS;
     let mut pauses = Vec::new();
     for _ in 0..3 {
         port.judge(now, &others(1), false);
-        assert_eq!(port.standing, Standing::Down, "neither of them");
+        assert_eq!(port.standing, FailoverState::Down, "neither of them");
         port.judge(now, &others(1), false);
         let at = port.wake_at().unwrap();
         pauses.push(at - now);
         port.judge(at, &others(1), false);
-        assert_eq!(port.standing, Standing::Up);
+        assert_eq!(port.standing, FailoverState::Up);
         now = at + GRACE_MS;
     }
     assert_eq!(pauses, [10, 20, 40].map(|s| s * 1000));
     port.judge(now, &[], false);
     port.judge(now, &[], false);
-    assert_eq!((&port.standing, port.wake_at()), (&Standing::Down, None));
+    assert_eq!((&port.standing, port.wake_at()), (&FailoverState::Down, None));
 }
 
 /// The gateway that has the port, as its rows say: the first one is 0.
@@ -172,15 +172,15 @@ fn a_gateway_that_is_cut_does_not_get_what_is_well_elsewhere() {
     port.judge(1, &others(1), true);
     *port.sessions.values_mut().next().unwrap() = Session::Up;
     port.judge(2, &others(1), true);
-    assert_eq!((&port.standing, port.wake_at()), (&Standing::Down, None));
+    assert_eq!((&port.standing, port.wake_at()), (&FailoverState::Down, None));
     port.judge(10_000_000, &others(1), true);
-    assert_eq!(port.standing, Standing::Down);
+    assert_eq!(port.standing, FailoverState::Down);
     set(&mut port, Session::Up);
     port.judge(10_000_001, &others(1), false);
     assert_eq!(port.wake_at(), Some(10_000_001 + PAUSE_MS), "from when it is back");
     set(&mut port, Session::Down);
     port.judge(10_000_002, &others(1), true);
-    assert_eq!(port.standing, Standing::Up, "nobody else is left");
+    assert_eq!(port.standing, FailoverState::Up, "nobody else is left");
 }
 
 /// The first gateway is tried while another one is well: a try that fails ends there, and not at one that is cut.
@@ -205,7 +205,7 @@ fn a_try_that_fails_ends_where_the_port_was_well() {
     }
     // It goes, and with it its turn.
     port.judge(now, &others[..1], false);
-    assert_eq!(port.standing, Standing::Down);
+    assert_eq!(port.standing, FailoverState::Down);
 }
 
 /// What a controller wrote is what the next one knows: who is the first, who has its turn, and who comes after it.
@@ -213,7 +213,8 @@ fn a_try_that_fails_ends_where_the_port_was_well() {
 fn rows_say_whose_turn_it_is() {
     let known = |rows: &[(&str, i64)]| {
         let rows = rows.iter().map(|(chassis, priority)| (Arc::from(*chassis), *priority)).collect();
-        let mut sessions = Sessions { gateways: BTreeMap::from([("p".into(), rows)]), ..Sessions::default() };
+        let mut sessions =
+            BfdSessions { gateways: BTreeMap::from([("p".into(), rows)]), ..BfdSessions::default() };
         let (of, standing) = sessions.told("p");
         sessions.ports.insert("p".into(), Port { of: of.clone(), ..Port::default() });
         let others = sessions.others("p");
@@ -224,12 +225,12 @@ fn rows_say_whose_turn_it_is() {
         )
     };
     let first = Some("a".to_owned());
-    let turn = |chassis: &str| Standing::Turn(chassis.into());
+    let turn = |chassis: &str| FailoverState::Turn(chassis.into());
     let three = |all: [i64; 3]| known(&[("a", all[0]), ("c", all[1]), ("b", all[2])]);
     let order = vec!["c".to_owned(), "b".to_owned()];
-    assert_eq!(three([100, 99, 98]), (first.clone(), Standing::Unknown, order.clone()));
-    assert_eq!(three([101, 99, 98]), (first.clone(), Standing::Up, order.clone()));
-    assert_eq!(three([95, 99, 98]), (first.clone(), Standing::Down, order.clone()));
+    assert_eq!(three([100, 99, 98]), (first.clone(), FailoverState::Unknown, order.clone()));
+    assert_eq!(three([101, 99, 98]), (first.clone(), FailoverState::Up, order.clone()));
+    assert_eq!(three([95, 99, 98]), (first.clone(), FailoverState::Down, order.clone()));
     assert_eq!(three([95, 99, 102]), (first.clone(), turn("b"), order.clone()));
     assert_eq!(three([95, 102, 98]), (first.clone(), turn("c"), order));
     let (of, standing, others) = known(&[("a", 95), ("b", 99), ("c", 102), ("d", 97)]);
@@ -272,7 +273,7 @@ proptest! {
             *port.sessions.values_mut().nth(peer).unwrap() = state;
             port.judge(now, &others, false);
             let after = (port.standing.clone(), port.raise_at());
-            if before == Standing::Up && port.standing != Standing::Up {
+            if before == FailoverState::Up && port.standing != FailoverState::Up {
                 prop_assert!(port.sessions.values().all(|session| *session == Session::Down));
             }
             port.judge(now, &others, false);

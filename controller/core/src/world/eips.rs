@@ -11,18 +11,18 @@ use std::sync::Arc;
 use crds::keys;
 
 use super::allocations::Owner;
-use super::{ByName, ReadKey, World, restore};
+use super::{ByName, ReadKey, Views, World, restore};
 use crate::ipam::{Error, Request, mac};
 use crate::model::objects::{Other, OvnEip};
-use crate::model::view::{EXTERNAL_TAKES, EipType, EipView, Lease, VpcView};
+use crate::model::view::{Allocation, EXTERNAL_TAKES, EipType, EipView, VpcView};
 
 /// All OvnEips.
 #[derive(Default)]
 pub(super) struct Eips {
     pub(super) objects: ByName<Arc<OvnEip>>,
-    pub(super) views: ByName<Arc<EipView>>,
+    pub(super) views: Views<EipView>,
     /// Addresses of nodes' ports that are ready, by external subnet.
-    pub(super) peers: ByName<Arc<Vec<Arc<Lease>>>>,
+    pub(super) peers: Views<Vec<Arc<Allocation>>>,
     /// OvnEips of type `lsp` by external subnet.
     nodes: ByName<BTreeSet<Arc<str>>>,
     /// Names of router ports in the database.
@@ -194,12 +194,12 @@ impl World {
     }
 
     /// What the status says it has.
-    pub(super) fn eip_told(&self, eip: &OvnEip) -> Option<Lease> {
+    pub(super) fn eip_told(&self, eip: &OvnEip) -> Option<Allocation> {
         let status = &eip.status;
         let subnet = self.subnet_of_eip(eip);
         let told =
             restore::lease(lease_name(eip), &subnet, &status.v4_ip, &status.v6_ip, &status.mac_address);
-        told.map(|lease| Lease { owner: eip.meta.uid.clone(), ..lease })
+        told.map(|lease| Allocation { owner: eip.meta.uid.clone(), ..lease })
     }
 
     /// Projects one OvnEip anew, and the peers of its subnet.
@@ -218,11 +218,7 @@ impl World {
         if let Some(subnet) = view.as_ref().and_then(node) {
             self.eips.nodes.entry(subnet).or_default().insert(name.clone());
         }
-        match view {
-            Some(view) => self.eips.views.insert(name.clone(), Arc::new(view)),
-            None => self.eips.views.remove(name),
-        };
-        self.changed.insert(ReadKey::OvnEip(name.clone()));
+        self.eips.views.set(name, view.map(Arc::new));
         let networks = [old.as_ref(), self.eips.views.get(name)].into_iter().flatten();
         self.changed.extend(networks.map(|view| ReadKey::RouterGateways(view.subnet.clone())));
         if let Some(old) = old.as_deref().and_then(node) {
@@ -239,22 +235,19 @@ impl World {
     }
 
     fn peers_of(&mut self, subnet: &Arc<str>) {
-        let ready = |name: &&Arc<str>| self.eips.objects.get(*name).is_some_and(|eip| eip.status.ready);
-        let nodes = self.eips.nodes.get(subnet).into_iter().flatten().filter(ready);
-        let peers: Vec<Arc<Lease>> = nodes
-            .filter_map(|name| self.eips.views.get(name).filter(|view| !view.deleting)?.lease.clone())
-            .collect();
-        if self.eips.peers.get(subnet).map_or(peers.is_empty(), |old| **old == peers) {
-            return;
-        }
-        match peers.is_empty() {
-            true => self.eips.peers.remove(subnet),
-            false => self.eips.peers.insert(subnet.clone(), Arc::new(peers)),
-        };
-        self.changed.insert(ReadKey::Peers(subnet.clone()));
+        self.eips.peers.set(subnet, self.ready_peers(subnet));
     }
 
-    fn view_of_eip(&self, eip: &OvnEip) -> EipView {
+    pub(super) fn ready_peers(&self, subnet: &str) -> Option<Arc<Vec<Arc<Allocation>>>> {
+        let ready = |name: &&Arc<str>| self.eips.objects.get(*name).is_some_and(|eip| eip.status.ready);
+        let nodes = self.eips.nodes.get(subnet).into_iter().flatten().filter(ready);
+        let peers: Vec<Arc<Allocation>> = nodes
+            .filter_map(|name| self.eips.views.get(name).filter(|view| !view.deleting)?.lease.clone())
+            .collect();
+        (!peers.is_empty()).then(|| Arc::new(peers))
+    }
+
+    pub(super) fn view_of_eip(&self, eip: &OvnEip) -> EipView {
         let (name, port) = (&eip.meta.name, lease_name(eip));
         let kind = kind_of(eip);
         let owner = self.leases.wanted.get(&port);

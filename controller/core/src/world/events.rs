@@ -8,11 +8,11 @@ use crds::{keys, names};
 use super::World;
 use crate::model::facts::{EventFact, Gate, Kind, ObjectRef};
 use crate::model::objects::{Pod, Subnet};
-use crate::model::view::{Lease, UnitKey};
+use crate::model::view::{Allocation, UnitKey};
 
 /// Something to tell once the unit's rows are in the database.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct News {
+pub struct PendingEvent {
     /// The unit.
     pub unit: UnitKey,
     /// What to tell.
@@ -23,7 +23,7 @@ pub struct News {
 pub const SECURITY_UPDATED: &str = "PodSecurityUpdated";
 
 /// A lease as events of pods have it.
-pub(crate) fn details(provider: &str, lease: &Lease) -> String {
+pub(crate) fn details(provider: &str, lease: &Allocation) -> String {
     format!(
         "provider={provider} subnet={} ip={} mac={} logicalSwitchPort={}",
         lease.subnet,
@@ -53,7 +53,7 @@ impl World {
             message: message.into(),
             gate: Gate::Committed,
         };
-        self.news.push(News { unit, event });
+        self.news.push(PendingEvent { unit, event });
     }
 
     /// A subnet's gateway was changed: by its user, who may look for the event, or to
@@ -119,7 +119,7 @@ impl World {
     }
 
     /// The addresses of a pod that is gone are free.
-    pub(super) fn tell_of_release(&mut self, lease: &Lease) {
+    pub(super) fn tell_of_release(&mut self, lease: &Allocation) {
         let Some((namespace, name, provider)) = self.leases.departed.remove(&lease.port) else { return };
         let object = ObjectRef::namespaced(Kind::Pod, namespace, name);
         self.tell(object, &lease.owner, "PodNetworkReleased", details(&provider, lease));

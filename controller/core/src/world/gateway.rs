@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crds::{names, net};
 
-use super::{ReadKey, World};
+use super::World;
 use crate::model::view::SubnetView;
 
 impl World {
@@ -19,7 +19,7 @@ impl World {
 
     /// The same after a start, and for a new leader: what a follower thought may have been half of it.
     pub(super) fn restore_gateways(&mut self) {
-        for (subnet, view) in self.subnet_views.clone() {
+        for (subnet, view) in (*self.subnet_views).clone() {
             self.judge_gateway(&subnet, view, None);
         }
     }
@@ -38,8 +38,7 @@ impl World {
         let ips = net::parse_dual_ips(serving.as_deref().unwrap_or_default()).unwrap_or_default();
         self.ipam.serve_gateways(subnet, &ips);
         if view.serving != serving {
-            self.subnet_views.insert(subnet.clone(), Arc::new(SubnetView { serving, ..(*view).clone() }));
-            self.changed.insert(ReadKey::Subnet(subnet.clone()));
+            self.subnet_views.set(subnet, Some(Arc::new(SubnetView { serving, ..(*view).clone() })));
             // What was the gateway's may be had.
             self.leases.retry_in(subnet);
         }

@@ -34,10 +34,6 @@ impl World {
             Object::ProviderNetwork(network) => self.set_provider(network),
             Object::OvnEip(eip) => self.set_eip(eip),
             Object::Vlan(vlan) => self.set_vlan(vlan),
-            Object::Service(_)
-            | Object::EndpointSlice(_)
-            | Object::ServiceCidr(_)
-            | Object::NetworkPolicy(_) => {}
             Object::Nad(nad) => self.set_nad(nad),
             Object::Machine(kind, machine) => self.set_machine(kind, machine),
             Object::Migration(migration) => self.set_migration(migration),
@@ -52,6 +48,7 @@ impl World {
                     self.changed.insert(ReadKey::Other(key.0, key.1, key.2));
                 }
             }
+            _ => {}
         }
     }
 
@@ -73,9 +70,8 @@ impl World {
             Kind::Node => self.remove_node(name),
             Kind::Namespace => {
                 self.namespaces.remove(name);
-                self.bindings.remove(name);
+                self.bindings.set(name, None);
                 self.changed.insert(ReadKey::Namespace(name.clone()));
-                self.changed.insert(ReadKey::NamespaceSubnets(name.clone()));
             }
             Kind::Subnet => {
                 let old = self.subnets.remove(name);
@@ -89,7 +85,6 @@ impl World {
             Kind::ProviderNetwork => self.remove_provider(name),
             Kind::OvnEip => self.remove_eip(name),
             Kind::Vlan => self.remove_vlan(name),
-            Kind::Service | Kind::EndpointSlice | Kind::ServiceCidr | Kind::NetworkPolicy => {}
             Kind::Nad => self.remove_nad(&(object.namespace.clone(), name.clone())),
             kind @ (Kind::StatefulSet | Kind::Deployment) => {
                 self.remove_workload(&(kind, object.namespace.clone(), name.clone()));
@@ -104,6 +99,7 @@ impl World {
                 self.note_nat_address(old.as_deref(), None);
                 self.changed.insert(ReadKey::Other(plural, object.namespace.clone(), name.clone()));
             }
+            _ => {}
         }
     }
 

@@ -28,18 +28,18 @@ pub(super) struct Demand {
 
 /// A request with the port whose lease is handed over; `None` when it can't be made
 /// yet.
-pub(super) type Asked = Result<Option<(Request, Option<Arc<str>>)>, Error>;
+pub(super) type Requested = Result<Option<(Request, Option<Arc<str>>)>, Error>;
 
 /// What a port asks for, or why it can't be asked yet.
-pub(super) enum Ask {
+pub(super) enum RequestBuilder {
     Demand(Box<Demand>),
     /// Not scheduled, on its way out, or an object is still to come.
     Wait,
     Refuse(Error),
 }
 
-impl From<Asked> for Ask {
-    fn from(asked: Asked) -> Self {
+impl From<Requested> for RequestBuilder {
+    fn from(asked: Requested) -> Self {
         match asked {
             Ok(Some((request, from))) => Self::Demand(Box::new(Demand { request, from })),
             Ok(None) => Self::Wait,
@@ -49,17 +49,17 @@ impl From<Asked> for Ask {
 }
 
 impl World {
-    pub(super) fn ask(&self, port: &Arc<str>, owner: &Owner, uid: &Arc<str>) -> Ask {
-        let Some(meta) = self.owner_meta(owner) else { return Ask::Wait };
+    pub(super) fn ask(&self, port: &Arc<str>, owner: &Owner, uid: &Arc<str>) -> RequestBuilder {
+        let Some(meta) = self.owner_meta(owner) else { return RequestBuilder::Wait };
         let request = Request {
             port: port.clone(),
             owner: uid.clone(),
             avoid: self.node_ips.clone(),
             ..Request::default()
         };
-        let ask: Ask = match owner {
+        let ask: RequestBuilder = match owner {
             Owner::Pod(..) | Owner::Attachment(..) if port.len() > MAX_NAME && !self.told(port) => {
-                Ask::Refuse(Error::InvalidRequest(format!(
+                RequestBuilder::Refuse(Error::InvalidRequest(format!(
                     "the name of its IP object would have {} characters, and the limit is {MAX_NAME}; shorten the \
                      pod's name",
                     port.len()
@@ -94,9 +94,11 @@ impl World {
         let ours = [&self.config.node_switch, &self.config.default_ls];
         let coming = |s: &Arc<str>| ours.contains(&s) && !self.subnet_views.contains_key(s);
         match ask {
-            Ask::Demand(demand) if demand.request.subnets.iter().all(coming) => Ask::Wait,
+            RequestBuilder::Demand(demand) if demand.request.subnets.iter().all(coming) => {
+                RequestBuilder::Wait
+            }
             // Who was told an address has it, whatever became of the subnet.
-            Ask::Demand(demand) if !self.told(port) => self.of_guarded(demand),
+            RequestBuilder::Demand(demand) if !self.told(port) => self.of_guarded(demand),
             ask => ask,
         }
     }
@@ -104,7 +106,7 @@ impl World {
     /// A subnet gives no addresses before our finalizer is on it (contract §3.7): until then
     /// a deletion takes the object away at once, from under ports that were told an address
     /// of it a moment ago. Those that wait are looked at again when it is.
-    fn of_guarded(&self, mut demand: Box<Demand>) -> Ask {
+    fn of_guarded(&self, mut demand: Box<Demand>) -> RequestBuilder {
         let Demand { request, from } = &mut *demand;
         let lease = |port: &Arc<str>| self.ipam.lease(port).map(|lease| lease.subnet.clone());
         let has = [lease(&request.port), from.as_ref().and_then(lease)];
@@ -118,7 +120,11 @@ impl World {
             || request.v6.is_some()
             || !request.choices.is_empty()
             || !request.pools.is_empty();
-        if less && (wishes || request.subnets.is_empty()) { Ask::Wait } else { Ask::Demand(demand) }
+        if less && (wishes || request.subnets.is_empty()) {
+            RequestBuilder::Wait
+        } else {
+            RequestBuilder::Demand(demand)
+        }
     }
 
     /// Our finalizer is on its way to the subnet. (One that can't work gets none, nor one
@@ -142,7 +148,7 @@ impl World {
         name: &Arc<str>,
         meta: &Meta,
         mut request: Request,
-    ) -> Asked {
+    ) -> Requested {
         let Some(pod) = self.pod(namespace, name) else { return Ok(None) };
         let told = project::allocated(meta);
         if !told && self.is_early(&pod, &request.port) {
@@ -216,7 +222,7 @@ impl World {
         (namespace, name, provider): (&Arc<str>, &Arc<str>, &Arc<str>),
         meta: &Meta,
         mut request: Request,
-    ) -> Asked {
+    ) -> Requested {
         let Some(pod) = self.pod(namespace, name) else { return Ok(None) };
         let told = attachments::told(meta, provider);
         if !told && self.is_early(&pod, &request.port) {

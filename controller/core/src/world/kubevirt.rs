@@ -2,7 +2,7 @@
 //!
 //! Flows in: VirtualMachines, VirtualMachineInstances, migrations, and the pods that
 //! run instances. Flows out: which of a machine's pods counts and where its ports may
-//! be bound ([`MachineView`]), which ports its pods want, and whether the addresses of
+//! be bound ([`VmView`]), which ports its pods want, and whether the addresses of
 //! a machine without pods are kept.
 //!
 //! All of it follows from the objects of the moment, so a restart in the middle of a
@@ -16,52 +16,31 @@ use sha2::{Digest, Sha256};
 
 use super::allocations::Owner;
 use super::retain::WorkloadKey;
-use super::{ReadKey, World, project};
-use crate::model::facts::{Kind, ObjectRef};
-use crate::model::objects::{Machine, Migration, Object, Pod};
-use crate::model::view::{Lease, MACHINE, MachineView, Placement};
+use super::{World, project};
+use crate::model::facts::Kind;
+use crate::model::objects::{Migration, Pod, Vm};
+use crate::model::view::{Allocation, MACHINE, Placement, VmView};
+use crate::stores::Tracked;
 
 /// Namespace and name.
 type Name = (Arc<str>, Arc<str>);
 
 /// What is known about machines.
 #[derive(Default)]
-pub(super) struct Machines {
-    machines: BTreeMap<Name, Arc<Machine>>,
-    instances: BTreeMap<Name, Arc<Machine>>,
+pub(super) struct Vms {
+    machines: BTreeMap<Name, Arc<Vm>>,
+    instances: BTreeMap<Name, Arc<Vm>>,
     migrations: BTreeMap<Name, Arc<Migration>>,
     /// Pods by machine, and the other way round.
     pods: BTreeMap<Name, BTreeSet<Arc<str>>>,
     of_pod: BTreeMap<Name, Arc<str>>,
     /// Ports that pods of a machine want.
     ports: BTreeMap<Name, BTreeSet<Arc<str>>>,
-    pub(super) views: BTreeMap<Name, Arc<MachineView>>,
+    pub(super) views: Tracked<Name, Arc<VmView>>,
 }
 
-impl Machines {
-    fn of(&self, kind: Kind) -> &BTreeMap<Name, Arc<Machine>> {
-        if kind == Kind::VirtualMachine { &self.machines } else { &self.instances }
-    }
-
-    pub(super) fn names(&self, kind: Kind) -> BTreeSet<ObjectRef> {
-        let all = |names: &mut dyn Iterator<Item = &Name>| {
-            names.map(|(ns, name)| ObjectRef::namespaced(kind, ns.clone(), name.clone())).collect()
-        };
-        match kind {
-            Kind::Migration => all(&mut self.migrations.keys()),
-            kind => all(&mut self.of(kind).keys()),
-        }
-    }
-
-    pub(super) fn find(&self, kind: Kind, namespace: &str, name: &str) -> Option<Object> {
-        let key = (namespace.into(), name.into());
-        match kind {
-            Kind::Migration => self.migrations.get(&key).cloned().map(Object::Migration),
-            kind => self.of(kind).get(&key).map(|machine| Object::Machine(kind, machine.clone())),
-        }
-    }
-
-    pub(super) fn view(&self, namespace: &str, name: &str) -> Option<Arc<MachineView>> {
+impl Vms {
+    pub(super) fn view(&self, namespace: &str, name: &str) -> Option<Arc<VmView>> {
         self.views.get(&(namespace.into(), name.into())).cloned()
     }
 
@@ -74,12 +53,12 @@ impl Machines {
     }
 }
 
-fn deleting(machine: &Machine) -> bool {
+fn deleting(machine: &Vm) -> bool {
     machine.meta.deleting_at.is_some()
 }
 
 impl World {
-    pub(super) fn set_machine(&mut self, kind: Kind, machine: Arc<Machine>) {
+    pub(super) fn set_machine(&mut self, kind: Kind, machine: Arc<Vm>) {
         let name: Name = (machine.meta.namespace.clone(), machine.meta.name.clone());
         let index = &mut self.machines;
         let known = if kind == Kind::VirtualMachine { &mut index.machines } else { &mut index.instances };
@@ -91,7 +70,7 @@ impl World {
             // Made anew: what the old one left is not this one's.
             self.made_anew(&key, &old.meta.uid);
         }
-        let decides = |machine: &Machine| {
+        let decides = |machine: &Vm| {
             let meta = &machine.meta;
             (meta.uid.clone(), deleting(machine), meta.owners.clone(), machine.networks.clone())
         };
@@ -193,13 +172,7 @@ impl World {
 
     fn project_machine(&mut self, machine: &Name) {
         let view = self.machine_view(machine);
-        let old = self.machines.views.get(machine).cloned();
-        if old.as_deref() != view.as_ref() {
-            match view {
-                Some(view) => self.machines.views.insert(machine.clone(), Arc::new(view)),
-                None => self.machines.views.remove(machine),
-            };
-            self.changed.insert(ReadKey::Machine(machine.0.clone(), machine.1.clone()));
+        if self.machines.views.set(machine, view.map(Arc::new)) {
             self.want_machine(machine);
         }
     }
@@ -222,10 +195,10 @@ impl World {
         living.into_iter().map(|(_, name)| name).collect()
     }
 
-    fn machine_view(&self, machine: &Name) -> Option<MachineView> {
+    fn machine_view(&self, machine: &Name) -> Option<VmView> {
         let living = self.living(machine);
         let active = living.first()?.clone();
-        Some(MachineView { active, placement: self.placement(machine, &living) })
+        Some(VmView { active, placement: self.placement(machine, &living) })
     }
 
     /// Where a migration has the ports (contract §3.6). With one pod left they are free:
@@ -315,13 +288,13 @@ impl World {
         port: &str,
         key: &WorkloadKey,
         uid: Option<&Arc<str>>,
-        lease: &Lease,
+        lease: &Allocation,
     ) -> bool {
         let name: Name = (key.1.clone(), key.2.clone());
         let machine = self.machines.machines.get(&name);
         let machine = machine.filter(|machine| uid.is_none_or(|uid| *uid == machine.meta.uid));
         let instance = self.machines.instances.get(&name);
-        let gone = |machine: Option<&Arc<Machine>>| machine.is_none_or(|machine| deleting(machine));
+        let gone = |machine: Option<&Arc<Vm>>| machine.is_none_or(|machine| deleting(machine));
         let owned = instance.is_some_and(|instance| {
             let mut owners = instance.meta.owners.iter();
             owners.any(|owner| &*owner.kind == MACHINE && owner.api_version.starts_with("kubevirt.io/"))
@@ -345,7 +318,7 @@ pub(super) fn workload((namespace, name): &Name) -> WorkloadKey {
 /// The machine still has that network (contract §3.5: it may be unplugged while it
 /// runs). Of a network that it has twice the interface tells which: KubeVirt names it after
 /// the network in the machine's spec.
-fn lists(machine: &Machine, provider: &str) -> bool {
+fn lists(machine: &Vm, provider: &str) -> bool {
     machine.networks.iter().any(|(name, target)| {
         let Some((namespace, nad)) = target.split_once('/') else { return false };
         let Some(rest) = provider.strip_prefix(&format!("{nad}.{namespace}")) else { return false };
@@ -380,7 +353,7 @@ mod tests {
     #[case("net.web.ovn.pod00000000000", false)]
     fn networks_of_a_machine(#[case] provider: &str, #[case] listed: bool) {
         let networks = vec![("blue".into(), "web/net".into())];
-        let machine = Machine { networks, ..Machine::default() };
+        let machine = Vm { networks, ..Vm::default() };
         assert_eq!(lists(&machine, provider), listed);
         let own = format!("net.web.ovn.{}", interface_of("blue"));
         assert!(lists(&machine, &own));

@@ -8,15 +8,13 @@ use crate::model::facts::{Kind, ObjectRef, RowKey};
 use crate::model::io::Config;
 use crate::model::objects::{Object, StringMap};
 use crate::model::view::{
-    EipView, Interfaces, IpPoolView, KeptView, Lease, LeaseState, MachineView, NodeGate, NodeView, Overlay,
-    PodView, PoolUsage, ProviderView, Selecting, Standing, SubnetView, Usage, VipView, VlanView, VpcView,
+    Allocation, AllocationStatus, EipView, FailoverState, Interfaces, IpPoolView, NodeGate, NodeView,
+    Overlay, PodView, PoolUsage, ProviderView, RetainedView, Selecting, SubnetView, Usage, VipView, VlanView,
+    VmView, VpcView,
 };
 
 impl World {
     pub(super) fn names(&self, kind: Kind) -> BTreeSet<ObjectRef> {
-        let cluster = |names: &mut dyn Iterator<Item = &Arc<str>>| -> BTreeSet<ObjectRef> {
-            names.map(|name| ObjectRef::cluster(kind, name.clone())).collect()
-        };
         match kind {
             Kind::Pod => self
                 .pods
@@ -25,78 +23,19 @@ impl World {
                     pods.keys().map(move |name| ObjectRef::namespaced(kind, ns.clone(), name.clone()))
                 })
                 .collect(),
-            Kind::Node => cluster(&mut self.nodes.keys()),
-            Kind::Namespace => cluster(&mut self.namespaces.keys()),
-            Kind::Subnet => cluster(&mut self.subnets.keys()),
-            Kind::Vpc => cluster(&mut self.vpcs.keys()),
-            Kind::Ip => cluster(&mut self.ips.keys()),
-            Kind::IpPool => cluster(&mut self.pools.objects.keys()),
-            Kind::Vip => cluster(&mut self.vips.objects.keys()),
-            Kind::ProviderNetwork => cluster(&mut self.providers.objects.keys()),
-            Kind::OvnEip => cluster(&mut self.eips.objects.keys()),
-            Kind::Vlan => cluster(&mut self.vlans.objects.keys()),
-            Kind::Service | Kind::EndpointSlice | Kind::ServiceCidr | Kind::NetworkPolicy => {
-                self.stores.names(kind)
-            }
-            Kind::Nad => self
-                .attachments
-                .nads
-                .keys()
-                .map(|(ns, name)| ObjectRef::namespaced(kind, ns.clone(), name.clone()))
-                .collect(),
-            Kind::StatefulSet | Kind::Deployment => self
-                .retention
-                .workloads
-                .keys()
-                .filter(|(of, ..)| *of == kind)
-                .map(|(_, ns, name)| ObjectRef::namespaced(kind, ns.clone(), name.clone()))
-                .collect(),
-            kind @ (Kind::VirtualMachine | Kind::VirtualMachineInstance | Kind::Migration) => {
-                self.machines.names(kind)
-            }
-            Kind::Other(plural) => self
-                .others
-                .keys()
-                .filter(|(p, ..)| *p == plural)
-                .map(|(_, ns, name)| ObjectRef::namespaced(kind, ns.clone(), name.clone()))
-                .collect(),
+            Kind::Ip => self.ips.keys().map(|name| ObjectRef::cluster(kind, name.clone())).collect(),
+            _ => self.stores.of_kind(kind).map(|(object, _)| object.clone()).collect(),
         }
     }
 
     /// The object as the watch delivered it last.
     pub fn find(&self, object: &ObjectRef) -> Option<Object> {
         let name = &object.name;
-        Some(match object.kind {
-            Kind::Pod => Object::Pod(self.stored_pod(&object.namespace, name)?.object.clone()),
-            Kind::Node => Object::Node(self.nodes.get(name)?.object.clone()),
-            Kind::Namespace => Object::Namespace(self.namespaces.get(name)?.object.clone()),
-            Kind::Subnet => Object::Subnet(self.subnets.get(name)?.clone()),
-            Kind::Vpc => Object::Vpc(self.vpcs.get(name)?.object.clone()),
-            Kind::Ip => Object::Ip(self.ips.get(name)?.clone()),
-            Kind::IpPool => Object::IpPool(self.pools.objects.get(name)?.clone()),
-            Kind::Vip => Object::Vip(self.vips.objects.get(name)?.clone()),
-            Kind::ProviderNetwork => Object::ProviderNetwork(self.providers.objects.get(name)?.clone()),
-            Kind::OvnEip => Object::OvnEip(self.eips.objects.get(name)?.clone()),
-            Kind::Vlan => Object::Vlan(self.vlans.objects.get(name)?.clone()),
-            Kind::Service | Kind::EndpointSlice | Kind::ServiceCidr | Kind::NetworkPolicy => {
-                self.stores.find(object)?
-            }
-            Kind::Nad => {
-                let key = (object.namespace.clone(), name.clone());
-                Object::Nad(self.attachments.nads.get(&key)?.clone())
-            }
-            kind @ (Kind::StatefulSet | Kind::Deployment) => {
-                let key = (kind, object.namespace.clone(), name.clone());
-                Object::Workload(kind, self.retention.workloads.get(&key)?.clone())
-            }
-            kind @ (Kind::VirtualMachine | Kind::VirtualMachineInstance | Kind::Migration) => {
-                self.machines.find(kind, &object.namespace, name)?
-            }
-            Kind::Other(plural) => Object::Other(
-                plural,
-                self.others.get(&(plural, object.namespace.clone(), name.clone()))?.clone(),
-            ),
-        })
+        match object.kind {
+            Kind::Pod => Some(Object::Pod(self.stored_pod(&object.namespace, name)?.object.clone())),
+            Kind::Ip => self.ips.get(name).cloned().map(Object::Ip),
+            _ => self.stores.find(object),
+        }
     }
 
     // What compile reads; the engine records.
@@ -170,7 +109,7 @@ impl World {
         self.namespaces.get(name).map(|s| s.view.clone())
     }
     /// See [`crate::compile::View::lease`].
-    pub fn lease(&self, port: &str) -> LeaseState {
+    pub fn lease(&self, port: &str) -> AllocationStatus {
         self.leases.state(&self.ipam, port)
     }
     /// See [`crate::compile::View::usage`].
@@ -190,7 +129,7 @@ impl World {
         self.orphans.get(name).cloned()
     }
     /// See [`crate::compile::View::machine`].
-    pub fn machine(&self, namespace: &str, name: &str) -> Option<Arc<MachineView>> {
+    pub fn machine(&self, namespace: &str, name: &str) -> Option<Arc<VmView>> {
         self.machines.view(namespace, name)
     }
     /// See [`crate::compile::View::interfaces`].
@@ -221,7 +160,7 @@ impl World {
         self.eips.views.get(name).cloned()
     }
     /// See [`crate::compile::View::peers`].
-    pub fn peers(&self, subnet: &str) -> Arc<Vec<Arc<Lease>>> {
+    pub fn peers(&self, subnet: &str) -> Arc<Vec<Arc<Allocation>>> {
         self.eips.peers.get(subnet).cloned().unwrap_or_default()
     }
     /// See [`crate::compile::View::vlan`].
@@ -229,7 +168,7 @@ impl World {
         self.vlans.views.get(name).cloned()
     }
     /// See [`crate::compile::View::standing`].
-    pub fn standing(&self, port: &str, chassis: &str) -> Standing {
+    pub fn standing(&self, port: &str, chassis: &str) -> FailoverState {
         self.sessions.standing(port, chassis)
     }
     /// See [`crate::compile::View::router_gateways`].
@@ -237,7 +176,7 @@ impl World {
         self.sessions.serving(|port| self.eips.views.get(port).is_some_and(|eip| *eip.subnet == *subnet))
     }
     /// See [`crate::compile::View::kept`].
-    pub fn kept(&self, port: &str) -> Option<Arc<KeptView>> {
+    pub fn kept(&self, port: &str) -> Option<Arc<RetainedView>> {
         self.retention.kept.get(port).cloned()
     }
     /// See [`crate::compile::View::other`].

@@ -28,7 +28,6 @@ mod project;
 mod providers;
 mod querier;
 mod records;
-mod renew;
 mod restore;
 mod retain;
 mod subnet_acceptance;
@@ -56,47 +55,30 @@ use crate::model::facts::{Kind, ObjectRef, RowKey};
 use crate::model::io::Config;
 use crate::model::objects::{IPTABLES_EIPS, Ip, Namespace, Node, Other, Pod, StringMap, Subnet, Vpc};
 use crate::model::view::{NodeGate, NodeView, Overlay, PodView, Selecting, SubnetView, Usage, VpcView};
-use crate::stores::{StoreReader, Stores};
+use crate::stores::{StoreReader, Stores, Tracked};
 
 use crate::model::keys::ReadKey;
 pub(crate) use bfd_failover::{FIRST, LOWERED, RAISED, TURN};
 pub(crate) use events::details;
-pub use events::{News, SECURITY_UPDATED};
+pub use events::{PendingEvent, SECURITY_UPDATED};
 pub use restore::PortRow;
 
-/// Kinds that must have been listed once before anything is compiled. Kinds that
-/// this version does not act on may be missing from the API server.
-pub const NEEDED: [Kind; 26] = [
-    Kind::Pod,
-    Kind::Node,
-    Kind::Namespace,
-    Kind::Subnet,
-    Kind::Vpc,
-    Kind::Ip,
-    Kind::IpPool,
-    Kind::Vip,
-    Kind::ProviderNetwork,
-    Kind::OvnEip,
-    Kind::Vlan,
-    Kind::StatefulSet,
-    Kind::Deployment,
-    Kind::Nad,
-    Kind::VirtualMachine,
-    Kind::VirtualMachineInstance,
-    Kind::Migration,
-    Kind::Service,
-    Kind::EndpointSlice,
-    Kind::ServiceCidr,
-    Kind::NetworkPolicy,
-    // Only which address they hold.
-    Kind::Other(IPTABLES_EIPS),
-    // Only what they use of OvnEips.
-    Kind::Other("ovn-fips"),
-    Kind::Other("ovn-snat-rules"),
-    Kind::Other("ovn-dnat-rules"),
-    Kind::Other("router-lb-rules"),
-];
+/// Unimplemented kinds that matter to allocation: they hold an IP or use an OvnEip.
+const HOLDERS: [&str; 5] = [IPTABLES_EIPS, "ovn-fips", "ovn-snat-rules", "ovn-dnat-rules", "router-lb-rules"];
 
+/// Kinds that must be listed before anything is compiled.
+pub const NEEDED: [Kind; Kind::ALL.len() + HOLDERS.len()] = {
+    let mut kinds = [Kind::Pod; Kind::ALL.len() + HOLDERS.len()];
+    let mut n = 0;
+    while n < kinds.len() {
+        kinds[n] = if n < Kind::ALL.len() { Kind::ALL[n] } else { Kind::Other(HOLDERS[n - Kind::ALL.len()]) };
+        n += 1;
+    }
+    kinds
+};
+
+/// Derived values by object name.
+type Views<T> = Tracked<Arc<str>, Arc<T>>;
 type ByName<T> = BTreeMap<Arc<str>, T>;
 /// UID and labels.
 type NamespaceView = (Arc<str>, StringMap);
@@ -116,7 +98,7 @@ pub struct World {
     nodes: ByName<Stored<Node, NodeView>>,
     namespaces: ByName<Stored<Namespace, NamespaceView>>,
     subnets: ByName<Arc<Subnet>>,
-    subnet_views: ByName<Arc<SubnetView>>,
+    subnet_views: Views<SubnetView>,
     vpcs: ByName<Stored<Vpc, VpcView>>,
     ips: ByName<Arc<Ip>>,
     pools: pools::Pools,
@@ -124,22 +106,22 @@ pub struct World {
     providers: providers::Providers,
     eips: eips::Eips,
     vlans: vlans::Vlans,
-    sessions: bfd_failover::Sessions,
+    sessions: bfd_failover::BfdSessions,
     /// Subnets that Vpcs and OvnEips name as external networks, and how often.
     externals: ByName<usize>,
     retention: retain::Retention,
     attachments: attachments::Attachments,
-    machines: kubevirt::Machines,
+    machines: kubevirt::Vms,
     others: BTreeMap<OtherKey, Arc<Other>>,
     stores: Stores,
 
     node_names: Arc<BTreeSet<Arc<str>>>,
     /// Nodes whose port groups have the names of another's, by name, and that one.
     namesakes: ByName<Arc<str>>,
-    vpc_subnets: ByName<Arc<BTreeSet<Arc<str>>>>,
+    vpc_subnets: Views<BTreeSet<Arc<str>>>,
     overlays: Arc<Vec<Overlay>>,
     node_gate: Arc<NodeGate>,
-    bindings: ByName<Arc<Vec<Arc<str>>>>,
+    bindings: Views<Vec<Arc<str>>>,
     node_ips: Arc<BTreeSet<IpAddr>>,
     /// The same with the nodes; of two nodes with one address the first by name.
     nodes_by_ip: BTreeMap<IpAddr, Arc<str>>,
@@ -150,30 +132,30 @@ pub struct World {
     /// What binds namespaces to subnets has changed since they were bound.
     bindings_stale: bool,
     /// Nodes that selectors choose, and whether nodes or labels have changed since.
-    selections: BTreeMap<Selecting, Arc<Vec<Arc<str>>>>,
+    selections: Tracked<Selecting, Arc<Vec<Arc<str>>>>,
     labels_stale: bool,
     /// Nodes that give no answer as gateways.
     silent: crate::model::io::UnreachableNodes,
     /// Switches of the database.
     switches: BTreeSet<Arc<str>>,
     /// UUIDs of rows that statuses name.
-    row_uuids: BTreeMap<RowKey, Arc<str>>,
-    virtuals: port_vips::Virtuals,
+    row_uuids: Tracked<RowKey, Arc<str>>,
+    virtuals: port_vips::PortVips,
     /// Pods whose grace period ends at that second.
     graces: BTreeSet<(i64, Arc<str>, Arc<str>)>,
 
     ipam: Ipam,
-    leases: allocations::Book,
+    leases: allocations::AllocationState,
     /// MAC addresses of router ports in the database, by port.
     router_macs: ByName<mac::Mac>,
     /// Their addresses there.
     router_ips: ByName<DualIps>,
     /// Which subnet a router port is of.
     router_ports: ByName<Arc<str>>,
-    orphans: ByName<Arc<str>>,
+    orphans: Views<str>,
     foreign_ports: BTreeSet<Arc<str>>,
     foreign_changes: Vec<(Arc<str>, bool)>,
-    usage: ByName<Arc<Usage>>,
+    usage: Views<Usage>,
     usage_stale: BTreeSet<Arc<str>>,
     usage_at_ms: Option<u64>,
     /// Subnets whose addresses were laid out anew since usage was looked at.
@@ -185,7 +167,7 @@ pub struct World {
     sums: BTreeMap<Kind, (usize, u64)>,
     changed: BTreeSet<ReadKey>,
     touched: BTreeSet<ObjectRef>,
-    news: Vec<News>,
+    news: Vec<PendingEvent>,
 }
 
 impl World {
@@ -198,7 +180,7 @@ impl World {
             nodes: BTreeMap::new(),
             namespaces: BTreeMap::new(),
             subnets: BTreeMap::new(),
-            subnet_views: BTreeMap::new(),
+            subnet_views: Tracked::default(),
             vpcs: BTreeMap::new(),
             ips: BTreeMap::new(),
             pools: pools::Pools::default(),
@@ -206,39 +188,39 @@ impl World {
             providers: providers::Providers::default(),
             eips: eips::Eips::default(),
             vlans: vlans::Vlans::default(),
-            sessions: bfd_failover::Sessions::default(),
+            sessions: bfd_failover::BfdSessions::default(),
             externals: BTreeMap::new(),
             retention: retain::Retention::default(),
             attachments: attachments::Attachments::default(),
-            machines: kubevirt::Machines::default(),
+            machines: kubevirt::Vms::default(),
             others: BTreeMap::new(),
             stores: Stores::new(),
             node_names: Arc::default(),
             namesakes: BTreeMap::new(),
-            vpc_subnets: BTreeMap::new(),
+            vpc_subnets: Tracked::default(),
             overlays: Arc::default(),
             node_gate: Arc::default(),
-            bindings: BTreeMap::new(),
+            bindings: Tracked::default(),
             node_ips: Arc::default(),
             nodes_by_ip: BTreeMap::new(),
             nodes_stale: false,
             subnets_stale: false,
             bindings_stale: false,
-            selections: BTreeMap::new(),
+            selections: Tracked::default(),
             labels_stale: false,
             silent: Arc::default(),
             switches: BTreeSet::new(),
-            row_uuids: BTreeMap::new(),
-            virtuals: port_vips::Virtuals::default(),
+            row_uuids: Tracked::default(),
+            virtuals: port_vips::PortVips::default(),
             graces: BTreeSet::new(),
-            leases: allocations::Book::default(),
+            leases: allocations::AllocationState::default(),
             router_macs: BTreeMap::new(),
             router_ips: BTreeMap::new(),
             router_ports: BTreeMap::new(),
-            orphans: BTreeMap::new(),
+            orphans: Tracked::default(),
             foreign_ports: BTreeSet::new(),
             foreign_changes: Vec::new(),
-            usage: BTreeMap::new(),
+            usage: Tracked::default(),
             usage_stale: BTreeSet::new(),
             usage_at_ms: None,
             laid_out: BTreeSet::new(),
@@ -275,8 +257,27 @@ impl World {
 
     /// Projections that changed since the last call.
     pub fn take_changed(&mut self) -> BTreeSet<ReadKey> {
-        self.changed.extend(self.stores.take_changed());
-        std::mem::take(&mut self.changed)
+        let mut keys = std::mem::take(&mut self.changed);
+        keys.extend(self.stores.take_changed());
+        keys.extend(self.subnet_views.take_changed().map(ReadKey::Subnet));
+        keys.extend(self.vpc_subnets.take_changed().map(ReadKey::VpcSubnets));
+        keys.extend(self.bindings.take_changed().map(ReadKey::NamespaceSubnets));
+        keys.extend(self.usage.take_changed().map(ReadKey::Usage));
+        keys.extend(self.orphans.take_changed().map(ReadKey::OrphanIp));
+        keys.extend(self.selections.take_changed().map(ReadKey::SelectedNodes));
+        keys.extend(self.row_uuids.take_changed().map(ReadKey::RowUuid));
+        keys.extend(self.pools.views.take_changed().map(ReadKey::IpPool));
+        keys.extend(self.pools.usage.take_changed().map(ReadKey::PoolUsage));
+        keys.extend(self.pools.by_namespace.take_changed().map(ReadKey::NamespacePools));
+        keys.extend(self.vips.views.take_changed().map(ReadKey::Vip));
+        keys.extend(self.providers.views.take_changed().map(ReadKey::ProviderNetwork));
+        keys.extend(self.eips.views.take_changed().map(ReadKey::OvnEip));
+        keys.extend(self.eips.peers.take_changed().map(ReadKey::Peers));
+        keys.extend(self.vlans.views.take_changed().map(ReadKey::Vlan));
+        keys.extend(self.retention.kept.take_changed().map(ReadKey::Kept));
+        keys.extend(self.attachments.pods.take_changed().map(|(ns, name)| ReadKey::Interfaces(ns, name)));
+        keys.extend(self.machines.views.take_changed().map(|(ns, name)| ReadKey::Machine(ns, name)));
+        keys
     }
 
     /// See [`crate::compile::View::stores`].
@@ -295,7 +296,7 @@ impl World {
     }
 
     /// What there is to tell about changes since the last call.
-    pub fn take_news(&mut self) -> Vec<News> {
+    pub fn take_news(&mut self) -> Vec<PendingEvent> {
         std::mem::take(&mut self.news)
     }
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use crds::{keys, names, net};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 
-use super::subnet_acceptance::{self, Surroundings};
+use super::subnet_acceptance::{self, Context};
 use super::{ReadKey, Stored, World, bindings, eips, querier, vpcs};
 use crate::ipam::mac;
 use crate::model::facts::RowKey;
@@ -125,13 +125,13 @@ impl World {
         let vpc = |name: &str| self.vpc(name);
         let stays_in = |subnet: &Subnet, asked: &str| self.stays_in(subnet, asked);
         let stays_ours = |subnet: &Subnet| self.stays_ours(subnet);
-        let around = Surroundings {
+        let around = Context {
             config: &self.config,
             subnets: &self.subnets,
             vpc: &vpc,
             nodes: &self.nodes_by_ip,
             node_names: &self.node_names,
-            before: remember.then_some(&self.subnet_views),
+            before: remember.then_some(&*self.subnet_views),
             externals: &self.externals,
             stays_in: &stays_in,
             stays_ours: &stays_ours,
@@ -168,18 +168,17 @@ impl World {
     }
 
     fn forget_subnet(&mut self, name: Arc<str>) {
-        let old = self.subnet_views.remove(&name);
+        let old = self.subnet(&name);
+        self.subnet_views.set(&name, None);
         self.want_u2o(&name, old.as_deref());
         self.want_querier(&name);
         self.select_nodes(&Selecting::Gateways(name.clone()));
-        self.changed.insert(ReadKey::Subnet(name.clone()));
         for port in self.ipam.remove_subnet(&name) {
             self.changed.insert(ReadKey::Lease(port.clone()));
             self.leases.queue(port);
         }
-        self.usage.remove(&name);
+        self.usage.set(&name, None);
         self.leaving.remove(&name);
-        self.changed.insert(ReadKey::Usage(name.clone()));
         // Who was refused because of it is told what is in the way now.
         self.leases.retry_refused();
         self.requeue_kept(|_, lease| lease.subnet == name);
@@ -212,12 +211,11 @@ impl World {
         } else {
             self.leaving.remove(&name);
         }
-        self.subnet_views.insert(name.clone(), Arc::new(view));
+        self.subnet_views.set(&name, Some(Arc::new(view)));
         self.project_gateway(&name);
         self.want_u2o(&name, old);
         self.want_querier(&name);
         self.select_nodes(&Selecting::Gateways(name.clone()));
-        self.changed.insert(ReadKey::Subnet(name.clone()));
         self.requeue_kept(|_, lease| lease.subnet == name);
         self.project_pools(&name);
     }
@@ -240,19 +238,11 @@ impl World {
 
     /// Chooses nodes anew for one that has selectors.
     fn select_nodes(&mut self, who: &Selecting) {
-        let chosen = self.nodes_for(who).map(Arc::new);
-        if self.selections.get(who) == chosen.as_ref() {
-            return;
-        }
-        match chosen {
-            Some(chosen) => self.selections.insert(who.clone(), chosen),
-            None => self.selections.remove(who),
-        };
-        self.changed.insert(ReadKey::SelectedNodes(who.clone()));
+        self.selections.set(who, self.nodes_for(who).map(Arc::new));
     }
 
     /// `None` for one that does not choose nodes by selectors.
-    fn nodes_for(&self, who: &Selecting) -> Option<Vec<Arc<str>>> {
+    pub(super) fn nodes_for(&self, who: &Selecting) -> Option<Vec<Arc<str>>> {
         let matching = |selectors: &[LabelSelector]| -> Vec<Arc<str>> {
             let nodes = self.nodes.iter().filter(|(_, node)| {
                 selectors.iter().any(|selector| bindings::matches(selector, &node.object.meta.labels))
@@ -289,15 +279,7 @@ impl World {
 
     /// A row that statuses name came (with its UUID) or went.
     pub fn note_row(&mut self, row: &RowKey, uuid: Option<ovsdb::Uuid>) {
-        let uuid: Option<Arc<str>> = uuid.map(|uuid| uuid.to_string().into());
-        if self.row_uuids.get(row) == uuid.as_ref() {
-            return;
-        }
-        match uuid {
-            Some(uuid) => self.row_uuids.insert(row.clone(), uuid),
-            None => self.row_uuids.remove(row),
-        };
-        self.changed.insert(ReadKey::RowUuid(row.clone()));
+        self.row_uuids.set(row, uuid.map(|uuid| uuid.to_string().into()));
     }
 
     /// Which subnets a VPC has, and which subnet a router port belongs to.
@@ -309,19 +291,7 @@ impl World {
             index.entry(view.spec.vpc.as_str().into()).or_default().insert(name.clone());
             self.router_ports.insert(names::router_port(&view.spec.vpc, name).into(), name.clone());
         }
-        let vpcs: BTreeSet<Arc<str>> = index.keys().chain(self.vpc_subnets.keys()).cloned().collect();
-        for vpc in vpcs {
-            let new = index.remove(&vpc).unwrap_or_default();
-            if self.vpc_subnets.get(&vpc).is_some_and(|old| **old == new) {
-                continue;
-            }
-            if new.is_empty() {
-                self.vpc_subnets.remove(&vpc);
-            } else {
-                self.vpc_subnets.insert(vpc.clone(), Arc::new(new));
-            }
-            self.changed.insert(ReadKey::VpcSubnets(vpc));
-        }
+        self.vpc_subnets.replace(index);
     }
 
     fn list_overlays(&mut self) {
@@ -379,9 +349,7 @@ impl World {
         let Some(labels) = self.namespaces.get(namespace).map(|s| s.view.clone()) else { return };
         let vpcs = self.vpcs.iter().map(|(name, stored)| (name, &*stored.view));
         let bound = bindings::bound(&self.config, &self.subnet_views, vpcs, namespace, &labels.1);
-        if self.bindings.get(namespace).is_none_or(|old| **old != bound) {
-            self.bindings.insert(namespace.clone(), Arc::new(bound));
-            self.changed.insert(ReadKey::NamespaceSubnets(namespace.clone()));
+        if self.bindings.set(namespace, Some(Arc::new(bound))) {
             self.requeue_kept(|kept, _| kept.namespace == *namespace);
             self.leases.retry_refused();
         }

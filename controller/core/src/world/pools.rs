@@ -10,8 +10,7 @@ use std::sync::Arc;
 use crds::{IpPoolSpec, names, net};
 use ipnet::IpNet;
 
-use super::renew::renew;
-use super::{ByName, ReadKey, World};
+use super::{ByName, Views, World};
 use crate::ipam::{PoolSpec, Ranges};
 use crate::model::objects::IpPool;
 use crate::model::validate::accepted;
@@ -28,9 +27,9 @@ const MOST_CHOSEN: u64 = 4096;
 #[derive(Default)]
 pub(super) struct Pools {
     pub(super) objects: ByName<Arc<IpPool>>,
-    pub(super) views: ByName<Arc<IpPoolView>>,
-    pub(super) usage: ByName<Arc<PoolUsage>>,
-    pub(super) by_namespace: ByName<Arc<Vec<Arc<str>>>>,
+    pub(super) views: Views<IpPoolView>,
+    pub(super) usage: Views<PoolUsage>,
+    pub(super) by_namespace: Views<Vec<Arc<str>>>,
     /// What IPAM has of the pools of each subnet.
     carved: ByName<BTreeMap<Arc<str>, PoolSpec>>,
     /// Pools of each subnet that IPAM has nothing of: something is wrong with them.
@@ -100,11 +99,8 @@ impl World {
 
     pub(super) fn remove_pool(&mut self, name: &Arc<str>) {
         let Some(pool) = self.pools.objects.remove(name) else { return };
-        self.pools.views.remove(name);
-        self.changed.insert(ReadKey::IpPool(name.clone()));
-        if self.pools.usage.remove(name).is_some() {
-            self.changed.insert(ReadKey::PoolUsage(name.clone()));
-        }
+        self.pools.views.set(name, None);
+        self.pools.usage.set(name, None);
         self.project_pools(&Arc::from(&*pool.spec.subnet));
         self.project_namesakes(name);
     }
@@ -173,8 +169,7 @@ impl World {
                 invalid: problem.map(|problem| (FAILED.into(), format!("IPPool {name}: {problem}").into())),
             };
             carved.extend(spec.map(|spec| (name.clone(), spec)));
-            changed |= self.pools.views.get(&name).is_none_or(|old| **old != view);
-            renew(&mut self.pools.views, &mut self.changed, ReadKey::IpPool, (name, view));
+            changed |= self.pools.views.set(&name, Some(Arc::new(view)));
         }
         // Also when nothing has changed: the subnet itself may be new to IPAM.
         self.ipam.set_pools(subnet, carved.clone());
@@ -303,11 +298,10 @@ impl World {
     /// Who has which address was put back: what was chosen before may be somebody's.
     pub(super) fn choose_again(&mut self) {
         for subnet in self.pools.lacking.clone() {
-            for (name, view) in &mut self.pools.views {
-                if view.subnet == subnet && view.fill.is_some() {
-                    *view = Arc::new(IpPoolView { fill: None, ..(**view).clone() });
-                    self.changed.insert(ReadKey::IpPool(name.clone()));
-                }
+            let chosen =
+                self.pools.views.iter().filter(|(_, view)| view.subnet == subnet && view.fill.is_some());
+            for (name, view) in chosen.map(|(name, view)| (name.clone(), view.clone())).collect::<Vec<_>>() {
+                self.pools.views.set(&name, Some(Arc::new(IpPoolView { fill: None, ..(*view).clone() })));
             }
             self.project_pools(&subnet);
         }
@@ -321,19 +315,7 @@ impl World {
                 bound.entry(namespace.clone()).or_default().push(name.clone());
             }
         }
-        let namespaces: BTreeSet<Arc<str>> =
-            bound.keys().chain(self.pools.by_namespace.keys()).cloned().collect();
-        for namespace in namespaces {
-            let new = bound.remove(&namespace);
-            if self.pools.by_namespace.get(&namespace).map(|old| &**old) == new.as_ref() {
-                continue;
-            }
-            match new {
-                Some(pools) => self.pools.by_namespace.insert(namespace.clone(), Arc::new(pools)),
-                None => self.pools.by_namespace.remove(&namespace),
-            };
-            self.changed.insert(ReadKey::NamespacePools(namespace));
-        }
+        self.pools.by_namespace.replace(bound);
     }
 
     /// Projects the usage of a subnet's pools. Of one that can't be used that is who has addresses
@@ -344,13 +326,13 @@ impl World {
             let ranges = ips.and_then(|ips| Ranges::parse(ips).ok()).unwrap_or_default();
             let (usage, holders) = self.ipam.usage_of(subnet, &ranges, NAMED_HOLDERS);
             let usage = PoolUsage { usage, holders };
-            renew(&mut self.pools.usage, &mut self.changed, ReadKey::PoolUsage, (name.clone(), usage));
+            self.pools.usage.set(name, Some(Arc::new(usage)));
         }
         for name in self.pools.carved.get(subnet).into_iter().flat_map(BTreeMap::keys) {
             let usage = self.ipam.pool_usage(subnet, name);
             let holders = self.ipam.pool_holders(subnet, name, NAMED_HOLDERS);
             let usage = PoolUsage { usage, holders };
-            renew(&mut self.pools.usage, &mut self.changed, ReadKey::PoolUsage, (name.clone(), usage));
+            self.pools.usage.set(name, Some(Arc::new(usage)));
         }
     }
 

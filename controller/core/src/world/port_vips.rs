@@ -19,7 +19,7 @@ type Listed = (Arc<str>, Arc<str>);
 
 /// Who lists what.
 #[derive(Default)]
-pub(super) struct Virtuals {
+pub(super) struct PortVips {
     /// Addresses and ports of a pod; pods that list none are not here.
     of_pod: BTreeMap<Name, BTreeSet<Listed>>,
     /// Ports by address, and how many pods say so: those of one machine share its ports.
@@ -33,7 +33,7 @@ fn listed(requests: &StringMap) -> impl Iterator<Item = Arc<str>> + '_ {
         .map(|vip| vip.to_string().into())
 }
 
-impl Virtuals {
+impl PortVips {
     /// Ports that list an address.
     pub(super) fn ports(&self, address: &str) -> BTreeSet<Arc<str>> {
         self.ports.get(address).into_iter().flat_map(|ports| ports.keys().cloned()).collect()

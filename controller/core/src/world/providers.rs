@@ -8,8 +8,7 @@ use std::sync::Arc;
 
 use crds::{CustomInterface, keys};
 
-use super::renew::renew_all;
-use super::{ByName, ReadKey, World, bindings, vlans};
+use super::{ByName, Views, World, bindings, vlans};
 use crate::model::objects::{Meta, Pod, ProviderNetwork};
 use crate::model::view::{ProviderFold, ProviderNode, ProviderView};
 
@@ -23,9 +22,9 @@ const ABOUT: &str = ".provider-network.kubernetes.io/";
 #[derive(Default)]
 pub(super) struct Providers {
     pub(super) objects: ByName<Arc<ProviderNetwork>>,
-    pub(super) views: ByName<Arc<ProviderView>>,
+    pub(super) views: Views<ProviderView>,
     /// Errors of agents' pods, by namespace and name, with the node.
-    errors: BTreeMap<(Arc<str>, Arc<str>), Said>,
+    errors: BTreeMap<(Arc<str>, Arc<str>), NodeErrors>,
     pub(super) stale: bool,
 }
 
@@ -33,7 +32,7 @@ pub(super) struct Providers {
 type Errors = BTreeMap<Arc<str>, Arc<str>>;
 
 /// The same with the node that says it.
-type Said = (Arc<str>, Errors);
+type NodeErrors = (Arc<str>, Errors);
 
 /// What an agent's pod says went wrong.
 fn errors(pod: &Pod) -> Errors {
@@ -93,7 +92,7 @@ impl World {
             .iter()
             .map(|(name, network)| (name.clone(), self.provider(network)))
             .collect();
-        renew_all(&mut self.providers.views, &mut self.changed, ReadKey::ProviderNetwork, now);
+        self.providers.views.replace(now);
     }
 
     pub(super) fn provider(&self, network: &ProviderNetwork) -> ProviderView {

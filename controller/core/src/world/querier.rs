@@ -10,7 +10,7 @@ use super::allocations::Owner;
 use super::{World, restore};
 use crate::ipam::{Error, Request};
 use crate::model::objects::Subnet;
-use crate::model::view::Lease;
+use crate::model::view::Allocation;
 
 /// The status says that the subnet has one.
 pub(super) fn has(subnet: &Subnet) -> bool {
@@ -38,11 +38,11 @@ impl World {
     }
 
     /// What the status says it has.
-    pub(super) fn querier_told(&self, subnet: &str) -> Option<Lease> {
+    pub(super) fn querier_told(&self, subnet: &str) -> Option<Allocation> {
         let object = self.subnets.get(subnet)?;
         let (ips, mac) = (&object.status.mcast_querier_ip, &object.status.mcast_querier_mac);
         let lease = restore::lease(names::mcast_querier(subnet).into(), subnet, ips, "", mac)?;
-        Some(Lease { owner: object.meta.uid.clone(), ..lease })
+        Some(Allocation { owner: object.meta.uid.clone(), ..lease })
     }
 
     /// What it asks for: once told, always the same.

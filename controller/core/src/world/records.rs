@@ -7,10 +7,10 @@ use crds::net::DualIps;
 use crds::{keys, names};
 
 use super::allocations::Owner;
-use super::{ReadKey, World, attachments, project, retain};
+use super::{World, attachments, project, retain};
 use crate::ipam::mac;
 use crate::model::objects::Ip;
-use crate::model::view::LeaseState;
+use crate::model::view::AllocationStatus;
 
 impl World {
     pub(super) fn set_ip(&mut self, ip: Arc<Ip>) {
@@ -27,7 +27,7 @@ impl World {
     pub(super) fn reckon_kept(&mut self, port: &Arc<str>) {
         let elsewhere = self.ips.get(port).is_some_and(|ip| belongs_elsewhere(ip));
         let told = self.told(port);
-        let held = matches!(self.leases.state(&self.ipam, port), LeaseState::Held(_));
+        let held = matches!(self.leases.state(&self.ipam, port), AllocationStatus::Held(_));
         // It is of who had the name before, and has to go first.
         let before = self.leases.moving.contains(port);
         let kept = elsewhere || (told && !held && !before);
@@ -123,14 +123,7 @@ impl World {
             let deleting = ip.meta.deleting_at.is_some();
             if needed { deleting } else { (other || !row) && (deleting || is_ours(ip)) }
         });
-        let uid = orphan.map(|ip| ip.meta.uid.clone());
-        if self.orphans.get(name) != uid.as_ref() {
-            match uid {
-                Some(uid) => self.orphans.insert(name.clone(), uid),
-                None => self.orphans.remove(name),
-            };
-            self.changed.insert(ReadKey::OrphanIp(name.clone()));
-        }
+        self.orphans.set(name, orphan.map(|ip| ip.meta.uid.clone()));
     }
 }
 

@@ -11,7 +11,7 @@ use super::allocations::Owner;
 use super::{ReadKey, World, attachments, retain};
 use crate::ipam::{Family, Request, mac};
 use crate::model::objects::{Ip, Meta};
-use crate::model::view::Lease;
+use crate::model::view::Allocation;
 
 /// A row of `Logical_Switch_Port` as far as leases are concerned.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,7 +40,7 @@ impl World {
         self.leases.at_gateway = at_gateway.map(|lease| (lease.port.clone(), lease)).collect();
         self.restore_vips();
         let wanted = |port: &Arc<str>| self.leases.wanted.contains_key(port);
-        let mut order: Vec<Lease> = Vec::new();
+        let mut order: Vec<Allocation> = Vec::new();
         let mut annotated = Vec::new();
         for (port, owner) in &self.leases.wanted {
             let Some(meta) = self.owner_meta(owner) else { continue };
@@ -60,7 +60,7 @@ impl World {
         let by_name: HashMap<&str, &PortRow> = rows.iter().map(|row| (&*row.name, row)).collect();
         let (mut recorded, mut unconfirmed) = (Vec::new(), Vec::new());
         for (_, lease) in annotated {
-            let same = |other: Lease| {
+            let same = |other: Allocation| {
                 (&other.subnet, other.v4, other.v6) == (&lease.subnet, lease.v4, lease.v6)
                     && (mac::parse(&other.mac) == mac::parse(&lease.mac) || !self.of_ovn(&lease.subnet))
             };
@@ -87,7 +87,7 @@ impl World {
             let vip = self.vip_of_port(&lease.port);
             vip.is_none_or(|vip| !self.vips.used_by.contains_key(vip))
         });
-        let before: BTreeMap<Arc<str>, Arc<Lease>> =
+        let before: BTreeMap<Arc<str>, Arc<Allocation>> =
             self.ipam.leases().map(|lease| (lease.port.clone(), lease.clone())).collect();
         for port in before.keys() {
             self.ipam.release(port);
@@ -129,14 +129,14 @@ impl World {
 
     /// A failure is no loss: a living port asks for its own address again and is
     /// then told what is in its way.
-    pub(super) fn restore(&mut self, lease: Lease) {
+    pub(super) fn restore(&mut self, lease: Allocation) {
         if self.ipam.lease(&lease.port).is_none() && self.ipam.restore(&lease).is_ok() {
             self.changed.insert(ReadKey::Lease(lease.port));
         }
     }
 
     /// Gives a pod what its annotations say, if a new pod could ask for the same.
-    fn request_again(&mut self, lease: &Lease) {
+    fn request_again(&mut self, lease: &Allocation) {
         let family = match (lease.v4, lease.v6) {
             (Some(_), None) => Some(Family::V4),
             (None, Some(_)) => Some(Family::V6),
@@ -152,7 +152,7 @@ impl World {
         }
     }
 
-    pub(super) fn of_ip(&self, ip: &Ip) -> Option<Lease> {
+    pub(super) fn of_ip(&self, ip: &Ip) -> Option<Allocation> {
         let spec = &ip.spec;
         let port = ip.meta.name.clone();
         if self.unserved(ip) {
@@ -162,7 +162,7 @@ impl World {
         let mac = self.mac_or_drawn(&spec.mac_address, &spec.subnet, &port, &owner);
         lease(port.clone(), &spec.subnet, &spec.v4_ip_address, &spec.v6_ip_address, &mac)
             .or_else(|| self.recorded(&port, &spec.subnet, &spec.ip_address, &mac))
-            .map(|lease| Lease { owner, ..lease })
+            .map(|lease| Allocation { owner, ..lease })
             .filter(|lease| self.no_claim_to_gateway(lease))
     }
 
@@ -186,9 +186,9 @@ impl World {
     /// A port may have the address that is its subnet's gateway by now, since it had it first; of
     /// that its row is the evidence, if it has the address, while anybody can write an annotation or a
     /// record. (Of another CNI's interface there is no row.)
-    fn no_claim_to_gateway(&self, lease: &Lease) -> bool {
+    fn no_claim_to_gateway(&self, lease: &Allocation) -> bool {
         let claimed = self.ipam.gateways_of(lease);
-        let has = |row: &Lease| {
+        let has = |row: &Allocation| {
             row.subnet == lease.subnet && claimed.iter().all(|ip| row.ips().any(|own| own == *ip))
         };
         claimed.is_empty()
@@ -202,10 +202,10 @@ impl World {
     }
 
     /// A recorded allocation, which on a subnet without a CIDR is only a MAC.
-    fn recorded(&self, port: &Arc<str>, subnet: &str, ips: &str, mac: &str) -> Option<Lease> {
+    fn recorded(&self, port: &Arc<str>, subnet: &str, ips: &str, mac: &str) -> Option<Allocation> {
         lease(port.clone(), subnet, ips, "", mac).or_else(|| {
             let mac_only = self.subnet_views.get(subnet)?.is_mac_only();
-            mac_only.then(|| Lease {
+            mac_only.then(|| Allocation {
                 port: port.clone(),
                 subnet: subnet.into(),
                 v4: None,
@@ -216,15 +216,15 @@ impl World {
         })
     }
 
-    fn of_row(&self, row: &PortRow) -> Option<Lease> {
+    fn of_row(&self, row: &PortRow) -> Option<Allocation> {
         let mut words = row.addresses.first()?.split_ascii_whitespace();
         let mac = words.next().filter(|word| mac::parse(word).is_some())?;
         let ips = words.collect::<Vec<_>>().join(",");
         let lease = self.recorded(&row.name, &row.switch, &ips, mac)?;
-        Some(Lease { owner: self.served(&row.name), ..lease })
+        Some(Allocation { owner: self.served(&row.name), ..lease })
     }
 
-    fn of_annotations(&self, port: &Arc<str>, meta: &Meta, provider: &str) -> Option<Lease> {
+    fn of_annotations(&self, port: &Arc<str>, meta: &Meta, provider: &str) -> Option<Allocation> {
         if !attachments::told(meta, provider) {
             return None;
         }
@@ -245,7 +245,7 @@ impl World {
         };
         let mac = self.mac_or_drawn(mac, &switch, port, &meta.uid);
         let lease = self.recorded(port, &switch, ips, &mac)?;
-        Some(Lease { owner: meta.uid.clone(), ..lease }).filter(|lease| self.no_claim_to_gateway(lease))
+        Some(Allocation { owner: meta.uid.clone(), ..lease }).filter(|lease| self.no_claim_to_gateway(lease))
     }
 
     /// The subnet of a provider that has these addresses.
@@ -267,9 +267,16 @@ impl World {
     }
 }
 
-pub(super) fn lease(port: Arc<str>, subnet: &str, ips: &str, more: &str, mac: &str) -> Option<Lease> {
+pub(super) fn lease(port: Arc<str>, subnet: &str, ips: &str, more: &str, mac: &str) -> Option<Allocation> {
     let (a, b) = (net::parse_dual_ips(ips).ok()?, net::parse_dual_ips(more).ok()?);
     let (v4, v6): (Option<Ipv4Addr>, Option<Ipv6Addr>) = (a.v4.or(b.v4), a.v6.or(b.v6));
     let complete = (v4.is_some() || v6.is_some()) && mac::parse(mac).is_some() && !subnet.is_empty();
-    complete.then(|| Lease { port, subnet: subnet.into(), v4, v6, mac: mac.into(), owner: Arc::default() })
+    complete.then(|| Allocation {
+        port,
+        subnet: subnet.into(),
+        v4,
+        v6,
+        mac: mac.into(),
+        owner: Arc::default(),
+    })
 }

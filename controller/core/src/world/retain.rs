@@ -2,7 +2,7 @@
 //! `docs/addresses.md`).
 //!
 //! Flows in: StatefulSets and Deployments, pods, IP objects. Flows out: ports without
-//! a pod whose lease is kept ([`KeptView`]), and for a new pod of a Deployment the
+//! a pod whose lease is kept ([`RetainedView`]), and for a new pod of a Deployment the
 //! kept port whose address it takes over.
 //!
 //! The record of an address is its IP object, which says for whom it is kept; a pod
@@ -15,12 +15,12 @@ use std::sync::Arc;
 use crds::{keys, names, net};
 
 use super::allocations::Owner;
-use super::workload_ports::{Crowds, Standing};
-use super::{ByName, ReadKey, World};
+use super::workload_ports::{PortState, WorkloadPortIndex};
+use super::{ByName, Views, World};
 use crate::ipam::{Error, PoolRequest, Request, pool_request};
 use crate::model::facts::Kind;
 use crate::model::objects::{Ip, Meta, StringMap, Workload};
-use crate::model::view::{INSTANCE, KeptView, Lease, MACHINE};
+use crate::model::view::{Allocation, INSTANCE, MACHINE, RetainedView};
 
 /// Kind, namespace, name.
 pub(super) type WorkloadKey = (Kind, Arc<str>, Arc<str>);
@@ -54,11 +54,11 @@ pub(super) struct Record {
 #[derive(Default)]
 pub(super) struct Retention {
     pub(super) workloads: BTreeMap<WorkloadKey, Arc<Workload>>,
-    pub(super) kept: ByName<Arc<KeptView>>,
+    pub(super) kept: Views<RetainedView>,
     /// By port.
     records: ByName<Record>,
     /// Ports with a record.
-    crowds: Crowds,
+    crowds: WorkloadPortIndex,
 }
 
 /// The workload that a pod is of: its key and, where the pod says it, its UID. A
@@ -247,7 +247,7 @@ impl World {
 
     /// What decides whether addresses are kept changed: a subnet, or the subnets of a
     /// namespace.
-    pub(super) fn requeue_kept(&mut self, concerned: impl Fn(&KeptView, &Lease) -> bool) {
+    pub(super) fn requeue_kept(&mut self, concerned: impl Fn(&RetainedView, &Allocation) -> bool) {
         let kept = self
             .retention
             .kept
@@ -306,7 +306,7 @@ impl World {
 
     pub(super) fn forget(&mut self, port: &Arc<str>) {
         let Some(record) = self.retention.records.remove(port) else { return };
-        let gone = Standing { leased: false, idle: false, busy: false };
+        let gone = PortState { leased: false, idle: false, busy: false };
         self.retention.crowds.put((&record.workload, &record.provider), port, gone);
     }
 
@@ -316,7 +316,7 @@ impl World {
         let is_kept = kept.is_some();
         let leased = self.ipam.lease(port).is_some();
         if let Some(record) = self.retention.records.get(port) {
-            let standing = Standing { leased, idle: leased && is_kept, busy: leased && wanted };
+            let standing = PortState { leased, idle: leased && is_kept, busy: leased && wanted };
             let crowd = (&record.workload, &record.provider);
             // One more may be one too many: the last of those that nobody uses goes. (Also one that is kept
             // again after all, as when a pod ends while another's address is let go.)
@@ -327,18 +327,12 @@ impl World {
                 self.leases.queue(last);
             }
         }
-        if self.retention.kept.get(port).map(|old| &**old) != kept.as_ref() {
-            match kept {
-                Some(kept) => self.retention.kept.insert(port.clone(), Arc::new(kept)),
-                None => self.retention.kept.remove(port),
-            };
-            self.changed.insert(ReadKey::Kept(port.clone()));
-        }
+        self.retention.kept.set(port, kept.map(Arc::new));
         is_kept
     }
 
     /// Whether an owner may take over a lease that is not known to be its own.
-    pub(super) fn may_inherit(&self, lease: &Lease, owner: &Owner) -> bool {
+    pub(super) fn may_inherit(&self, lease: &Allocation, owner: &Owner) -> bool {
         let (Owner::Pod(..) | Owner::Attachment(..), Some(pod)) = (owner, self.owner_meta(owner)) else {
             return true;
         };
@@ -362,14 +356,14 @@ impl World {
         self.keep(port).is_some()
     }
 
-    fn keep(&self, port: &Arc<str>) -> Option<KeptView> {
+    fn keep(&self, port: &Arc<str>) -> Option<RetainedView> {
         let ip = self.ips.get(port);
         if ip.is_some_and(|ip| ip.meta.deleting_at.is_some()) {
             return None;
         }
         let uid = ip.map(|ip| ip.meta.uid.clone());
         if let Some(ip) = ip.filter(|ip| reserved(ip) || (made_by_user(ip) && !self.leases.has_row(port))) {
-            return Some(KeptView {
+            return Some(RetainedView {
                 pod: ip.spec.pod_name.clone(),
                 namespace: ip.spec.namespace.clone(),
                 pod_type: ip.spec.pod_type.clone(),
@@ -390,7 +384,7 @@ impl World {
             Kind::VirtualMachine => MACHINE,
             _ => "",
         };
-        Some(KeptView {
+        Some(RetainedView {
             pod: record.pod.clone(),
             namespace: record.workload.1.clone(),
             pod_type: pod_type.into(),
@@ -403,7 +397,7 @@ impl World {
         })
     }
 
-    fn retains(&self, port: &Arc<str>, record: &Record, lease: &Lease) -> bool {
+    fn retains(&self, port: &Arc<str>, record: &Record, lease: &Allocation) -> bool {
         if record.policy == Policy::Never {
             return true;
         }
@@ -457,7 +451,7 @@ impl World {
     }
 
     /// The next pod would be on this subnet again, and could have the address.
-    pub(super) fn still_served(&self, namespace: &str, template: &StringMap, lease: &Lease) -> bool {
+    pub(super) fn still_served(&self, namespace: &str, template: &StringMap, lease: &Allocation) -> bool {
         let Some(subnet) = self.subnet_views.get(&lease.subnet) else { return false };
         let nets = net::parse_dual_cidrs(&subnet.spec.cidr_block).unwrap_or_default();
         let inside = |ip: std::net::IpAddr| subnet.invalid.is_some() || nets.contains(&ip);

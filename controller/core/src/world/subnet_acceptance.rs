@@ -23,7 +23,7 @@ use crate::model::view::{SubnetView, VpcView};
 type ByName<T> = BTreeMap<Arc<str>, T>;
 
 /// What subnets are judged by.
-pub(super) struct Surroundings<'a> {
+pub(super) struct Context<'a> {
     pub config: &'a Config,
     pub subnets: &'a ByName<Arc<Subnet>>,
     /// Of a Vpc by name.
@@ -73,7 +73,7 @@ struct Candidate<'a> {
 }
 
 /// All subnets' projections.
-pub(super) fn project(around: &Surroundings<'_>) -> ByName<SubnetView> {
+pub(super) fn project(around: &Context<'_>) -> ByName<SubnetView> {
     let mut candidates: Vec<_> =
         around.subnets.values().map(|subnet| Candidate::new(around, subnet)).collect();
     candidates.sort_by_key(|Candidate { subnet, .. }| {
@@ -96,7 +96,7 @@ pub(super) fn project(around: &Surroundings<'_>) -> ByName<SubnetView> {
 }
 
 impl<'a> Candidate<'a> {
-    fn new(around: &Surroundings<'_>, subnet: &'a Subnet) -> Self {
+    fn new(around: &Context<'_>, subnet: &'a Subnet) -> Self {
         let name = &subnet.meta.name;
         let (spec, unreadable, stays) = requested(around, subnet);
         let before = around.before.and_then(|views| views.get(name));
@@ -123,7 +123,7 @@ impl<'a> Candidate<'a> {
     }
 
     /// Takes the CIDRs and names of the accepted spec.
-    fn reserve(&mut self, around: &Surroundings<'_>, taken: &mut Taken) {
+    fn reserve(&mut self, around: &Context<'_>, taken: &mut Taken) {
         let name = &self.subnet.meta.name;
         self.accepted
             .take_if(|own| ovn(&own.spec) && collision(around, taken, name, &own.spec, true).is_some());
@@ -135,7 +135,7 @@ impl<'a> Candidate<'a> {
     }
 
     /// Accepts the requested spec if it is new and good, and says whether it did.
-    fn review(&mut self, around: &Surroundings<'_>, taken: &mut Taken) -> bool {
+    fn review(&mut self, around: &Context<'_>, taken: &mut Taken) -> bool {
         let name = &self.subnet.meta.name;
         self.rejected = None;
         if self.unreadable.is_none()
@@ -154,7 +154,7 @@ impl<'a> Candidate<'a> {
         self.rejected.is_none()
     }
 
-    fn objection(&self, around: &Surroundings<'_>, taken: &Taken) -> Option<Invalid> {
+    fn objection(&self, around: &Context<'_>, taken: &Taken) -> Option<Invalid> {
         let (name, spec, accepted) = (&self.subnet.meta.name, &self.requested.spec, self.accepted.as_ref());
         if let Some(stays) = self.stays.as_ref().filter(|_| accepted.is_some()) {
             return Some(subnets::invalid(name, INVALID, stays));
@@ -172,7 +172,7 @@ impl<'a> Candidate<'a> {
         conflict.or(misfit).map(|text| subnets::invalid(name, INVALID, text))
     }
 
-    fn view(self, around: &Surroundings<'_>) -> SubnetView {
+    fn view(self, around: &Context<'_>) -> SubnetView {
         let (meta, in_effect) = (&self.subnet.meta, self.accepted.is_some());
         let Checked { spec, problems } = self.accepted.unwrap_or(self.requested);
         let external =
@@ -198,7 +198,7 @@ impl<'a> Candidate<'a> {
 
 /// The object's spec, normalised. While it has addresses in use it keeps its VPC and stays in OVN;
 /// the last value then says so.
-fn requested(around: &Surroundings<'_>, subnet: &Subnet) -> (SubnetSpec, Option<Invalid>, Option<String>) {
+fn requested(around: &Context<'_>, subnet: &Subnet) -> (SubnetSpec, Option<Invalid>, Option<String>) {
     let provider = (around.stays_ours)(subnet);
     let given = provider
         .as_ref()
@@ -223,7 +223,7 @@ fn requested(around: &Surroundings<'_>, subnet: &Subnet) -> (SubnetSpec, Option<
 }
 
 /// What rejects an edit, but is only reported if another object's change brings it about.
-fn misfit(around: &Surroundings<'_>, taken: &Taken, name: &Arc<str>, spec: &SubnetSpec) -> Option<String> {
+fn misfit(around: &Context<'_>, taken: &Taken, name: &Arc<str>, spec: &SubnetSpec) -> Option<String> {
     let vpc = (around.vpc)(&spec.vpc).filter(|_| *spec.vpc != *around.config.cluster_router);
     let allowed = vpc.as_ref().map(|vpc| &vpc.spec.namespaces).filter(|allowed| !allowed.is_empty());
     let foreign =

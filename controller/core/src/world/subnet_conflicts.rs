@@ -9,7 +9,7 @@ use crds::names;
 use crds::net::{self, DualNets};
 use ipnet::IpNet;
 
-use super::subnet_acceptance::Surroundings;
+use super::subnet_acceptance::Context;
 use crate::model::io::Config;
 
 /// Where addresses of two subnets can meet: a VPC and a vlan (contract §8.9).
@@ -44,13 +44,13 @@ pub(super) fn overlay_of_default(config: &Config, spec: &crds::SubnetSpec) -> bo
 /// With what the subnet collides, and the remedy. What came later than a served
 /// subnet is at fault itself, so `served` ones are not judged by services and nodes.
 pub(super) fn collision(
-    around: &Surroundings<'_>,
+    around: &Context<'_>,
     taken: &Taken,
     name: &Arc<str>,
     spec: &crds::SubnetSpec,
     served: bool,
 ) -> Option<String> {
-    let Surroundings { config, nodes, .. } = around;
+    let Context { config, nodes, .. } = around;
     if *spec.vpc != *config.cluster_router {
         match (around.vpc)(&spec.vpc) {
             None => return Some(format!("there is no Vpc {}; create it, or name another one", spec.vpc)),

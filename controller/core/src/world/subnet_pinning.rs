@@ -22,7 +22,7 @@ fn names_another_cni(subnet: &Subnet) -> bool {
 }
 
 impl World {
-    /// See [`super::subnet_acceptance::Surroundings::stays_in`]. A subnet without conditions was never served:
+    /// See [`super::subnet_acceptance::Context::stays_in`]. A subnet without conditions was never served:
     /// one of its name may have been.
     pub(super) fn stays_in(&self, subnet: &Subnet, asked: &str) -> Option<Arc<str>> {
         if asked.is_empty() || subnet.status.conditions.is_empty() {
@@ -38,7 +38,7 @@ impl World {
         used.then(|| home.clone())
     }
 
-    /// See [`super::subnet_acceptance::Surroundings::stays_ours`]. That it was OVN's its switch says after a
+    /// See [`super::subnet_acceptance::Context::stays_ours`]. That it was OVN's its switch says after a
     /// restart, and of which provider the names of its ports. (No status does: another CNI's subnet may name
     /// a VPC, and leaders before us listed it there.)
     pub(super) fn stays_ours(&self, subnet: &Subnet) -> Option<Arc<str>> {

@@ -8,7 +8,7 @@ use rstest::rstest;
 
 use super::*;
 use crate::model::objects::{Custom, Meta, Object};
-use crate::model::view::{Lease, LeaseState};
+use crate::model::view::{Allocation, AllocationStatus};
 use crate::tests::sim::config;
 
 fn spec(cidr: &str) -> SubnetSpec {
@@ -133,9 +133,9 @@ fn world(objects: Vec<Object>) -> World {
     world
 }
 
-fn held(world: &World, port: &str) -> Option<Arc<Lease>> {
+fn held(world: &World, port: &str) -> Option<Arc<Allocation>> {
     match world.lease(port) {
-        LeaseState::Held(lease) => Some(lease),
+        AllocationStatus::Held(lease) => Some(lease),
         _ => None,
     }
 }
@@ -222,7 +222,7 @@ fn a_pod_waits_for_its_node_and_namespace_without_complaint() {
     unscheduled.node = "".into();
     world.apply(0, Object::Pod(Arc::new(unscheduled)));
     world.settle_leases(true);
-    assert_eq!(world.lease("a.web"), LeaseState::None);
+    assert_eq!(world.lease("a.web"), AllocationStatus::None);
     world.apply(0, Object::Pod(scheduled));
     world.settle_leases(true);
     assert!(held(&world, "a.web").is_some());
@@ -231,7 +231,7 @@ fn a_pod_waits_for_its_node_and_namespace_without_complaint() {
     elsewhere.meta.namespace = "later".into();
     world.apply(0, Object::Pod(Arc::new(elsewhere)));
     world.settle_leases(true);
-    assert_eq!(world.lease("b.later"), LeaseState::None);
+    assert_eq!(world.lease("b.later"), AllocationStatus::None);
     world.apply(0, Object::Namespace(Arc::new(Namespace { meta: meta("later") })));
     world.settle_leases(true);
     assert!(held(&world, "b.later").is_some());
@@ -249,7 +249,7 @@ fn a_full_subnet_serves_those_who_wait_in_turn() {
     assert!(held(&world, "e.web").is_some());
     world.apply(0, pod("f", &[]));
     world.settle_leases(true);
-    assert!(matches!(world.lease("f.web"), LeaseState::Refused(..)));
+    assert!(matches!(world.lease("f.web"), AllocationStatus::Refused(..)));
     world.delete(&ObjectRef::namespaced(Kind::Pod, "web", "b"));
     world.settle_leases(true);
     assert!(held(&world, "f.web").is_some());
@@ -272,7 +272,7 @@ fn a_subnet_gives_addresses_once_our_finalizer_is_on_it() {
     world.apply(0, bare(&["another's"]));
     world.restore_leases(&[]);
     world.settle_leases(true);
-    assert_eq!(world.lease("a-0.web"), LeaseState::None, "it waits, and is not refused");
+    assert_eq!(world.lease("a-0.web"), AllocationStatus::None, "it waits, and is not refused");
     world.apply(0, bare(&["another's", keys::FINALIZER]));
     world.settle_leases(true);
     assert!(held(&world, "a-0.web").is_some());
@@ -297,7 +297,7 @@ fn a_status_makes_nobody_look_at_refused_ports_again() {
     let mut world = world(vec![refused, pool("", "10.16.7.4"), vip(false, "10.16.7.9")]);
     world.restore_leases(&[]);
     world.settle_leases(true);
-    assert!(matches!(world.lease("a-0.web"), LeaseState::Refused(..)));
+    assert!(matches!(world.lease("a-0.web"), AllocationStatus::Refused(..)));
     let port: Arc<str> = "a-0.web".into();
     for (object, looks) in [
         (pool("10.16.7.4", "10.16.7.4"), false),
@@ -343,9 +343,9 @@ fn pools_beside_one_that_lacks_addresses_are_verified() {
         assert_eq!(differences(&world), Vec::<String>::new(), "started {started}");
         let right = world.pools.views["b"].clone();
         let wrong = crate::model::view::IpPoolView { namespaces: vec!["web".into()], ..(*right).clone() };
-        world.pools.views.insert("b".into(), Arc::new(wrong));
+        world.pools.views.set(&"b".into(), Some(Arc::new(wrong)));
         let found = differences(&world);
         assert!(found.len() == 1 && found[0].contains("IPPool \"b\""), "started {started}: {found:?}");
-        world.pools.views.insert("b".into(), right);
+        world.pools.views.set(&"b".into(), Some(right));
     }
 }

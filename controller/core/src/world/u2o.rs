@@ -8,7 +8,7 @@ use crds::{names, net};
 use super::allocations::Owner;
 use super::{World, restore};
 use crate::ipam::{Error, Request};
-use crate::model::view::{Lease, SubnetView};
+use crate::model::view::{Allocation, SubnetView};
 
 impl World {
     /// Requests or releases the address after a change of the subnet.
@@ -29,7 +29,7 @@ impl World {
     }
 
     /// The allocation in the subnet's status.
-    pub(super) fn u2o_in_status(&self, port: &str, subnet: &str) -> Option<Lease> {
+    pub(super) fn u2o_in_status(&self, port: &str, subnet: &str) -> Option<Allocation> {
         let object = self.subnets.get(subnet)?;
         let status = &object.status;
         let lease = restore::lease(
@@ -40,7 +40,7 @@ impl World {
             &status.u2o_interconnection_mac,
         )?;
         (port == names::u2o_interconnection(&status.u2o_interconnection_vpc, subnet))
-            .then(|| Lease { owner: object.meta.uid.clone(), ..lease })
+            .then(|| Allocation { owner: object.meta.uid.clone(), ..lease })
     }
 
     /// Per family the address in the spec, else the current one, else any.

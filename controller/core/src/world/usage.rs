@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::{ReadKey, World, renew};
+use super::World;
 
 /// So many ports that hold addresses of a subnet on its way out are named.
 const HOLDERS: usize = 5;
@@ -52,7 +52,7 @@ impl World {
                 }
                 usage.holders = first.into_iter().take(HOLDERS).collect();
             }
-            renew::renew(&mut self.usage, &mut self.changed, ReadKey::Usage, (subnet.clone(), usage));
+            self.usage.set(&subnet, Some(Arc::new(usage)));
             if self.pools.lacking.contains(&subnet) {
                 // There may be enough for a pool that waits for addresses to choose.
                 self.project_pools(&subnet);

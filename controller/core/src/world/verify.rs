@@ -64,7 +64,9 @@ impl World {
         for subnet in &self.pools.lacking {
             let chosen = self.pools.views.iter().filter(|(_, v)| v.subnet == *subnet && v.fill.is_some());
             let chosen = chosen.filter(|(name, _)| self.pools.objects.contains_key(*name));
-            fresh.pools.views.extend(chosen.map(|(name, view)| (name.clone(), view.clone())));
+            for (name, view) in chosen {
+                fresh.pools.views.set(name, Some(view.clone()));
+            }
             fresh.project_pools(subnet);
         }
         found.same(|| "namespaces with pods".into(), &self.pods.len(), &fresh.pods.len());
@@ -77,17 +79,17 @@ impl World {
             );
         }
         self.stores.verify(&fresh.stores, found);
-        found.maps("Vlan", &self.vlans.views, &fresh.vlans.views);
+        found.maps("Vlan", &*self.vlans.views, &*fresh.vlans.views);
         found.maps("node", views(&self.nodes), views(&fresh.nodes));
         found.maps("namespace", views(&self.namespaces), views(&fresh.namespaces));
         found.maps("VPC", views(&self.vpcs), views(&fresh.vpcs));
-        found.maps("subnet", &self.subnet_views, &fresh.subnet_views);
+        found.maps("subnet", &*self.subnet_views, &*fresh.subnet_views);
         let leaving = self.subnet_views.iter().filter(|(_, view)| view.deleting);
         let leaving: BTreeSet<Arc<str>> = leaving.map(|(name, _)| name.clone()).collect();
         found.same(|| "subnets on their way out".into(), &self.leaving, &leaving);
-        found.maps("subnets of namespace", &self.bindings, &fresh.bindings);
+        found.maps("subnets of namespace", &*self.bindings, &*fresh.bindings);
         found.same(|| "names of nodes".into(), &self.node_names, &fresh.node_names);
-        found.maps("subnets of VPC", &self.vpc_subnets, &fresh.vpc_subnets);
+        found.maps("subnets of VPC", &*self.vpc_subnets, &*fresh.vpc_subnets);
         found.same(|| "overlays".into(), &self.overlays, &fresh.overlays);
         found.same(|| "addresses that private subnets let in".into(), &self.node_gate, &fresh.node_gate);
         found.maps("subnet of router port", &self.router_ports, &fresh.router_ports);
@@ -100,7 +102,7 @@ impl World {
         };
         found.same(|| "ports wanted".into(), &wanted(self), &wanted(&fresh));
         found.maps("ports of virtual address", self.virtuals.all(), fresh.virtuals.all());
-        found.maps("provider network", &self.providers.views, &fresh.providers.views);
+        found.maps("provider network", &*self.providers.views, &*fresh.providers.views);
         // Whether a pool can choose, and what is said when it can't, depends on leases.
         let lacks = |name: &Arc<str>| {
             let chooses = self.pools.objects.get(name).is_some_and(|pool| pool.spec.pre_allocate);
@@ -111,19 +113,35 @@ impl World {
             views.map(|(name, view)| (name.clone(), view.clone())).collect()
         };
         found.maps("IPPool", &settled(self), &settled(&fresh));
-        let machines = |world: &World| -> BTreeMap<String, Arc<crate::model::view::MachineView>> {
+        let machines = |world: &World| -> BTreeMap<String, Arc<crate::model::view::VmView>> {
             let views = world.machines.views.iter();
             views.map(|((namespace, name), view)| (format!("{namespace}/{name}"), view.clone())).collect()
         };
         found.maps("machine", &machines(self), &machines(&fresh));
-        found.maps("IPPools of namespace", &self.pools.by_namespace, &fresh.pools.by_namespace);
+        found.maps("IPPools of namespace", &*self.pools.by_namespace, &*fresh.pools.by_namespace);
+        found.maps("nodes selected by", &*self.selections, &*fresh.selections);
+        found.maps("pod interfaces", &*self.attachments.pods, &*fresh.attachments.pods);
+        self.verify_allocated(found);
         if self.usage_settled() {
-            for (subnet, kept) in &self.usage {
+            for (subnet, kept) in &*self.usage {
                 // Who holds addresses is only asked for while the subnet is being deleted.
                 let kept = crate::model::view::Usage { holders: Vec::new(), ..(**kept).clone() };
                 found.same(|| format!("usage of {subnet}"), &kept, &self.ipam.usage(subnet));
             }
         }
+    }
+
+    /// Vips and OvnEips depend on allocations, so their views are recomputed in place.
+    fn verify_allocated(&self, found: &mut Differences) {
+        let vips =
+            self.vips.objects.iter().map(|(name, vip)| (name.clone(), Arc::new(self.view_of_vip(vip))));
+        found.maps("Vip", &*self.vips.views, &vips.collect::<BTreeMap<_, _>>());
+        let eips =
+            self.eips.objects.iter().map(|(name, eip)| (name.clone(), Arc::new(self.view_of_eip(eip))));
+        found.maps("OvnEip", &*self.eips.views, &eips.collect::<BTreeMap<_, _>>());
+        let peers = self.subnet_views.keys().chain(self.eips.peers.keys());
+        let peers = peers.filter_map(|subnet| Some((subnet.clone(), self.ready_peers(subnet)?)));
+        found.maps("BFD peers in subnet", &*self.eips.peers, &peers.collect::<BTreeMap<_, _>>());
     }
 }
 

@@ -11,18 +11,17 @@ use std::sync::Arc;
 use crds::{keys, names};
 
 use super::allocations::Owner;
-use super::ip_requests::Asked;
-use super::renew::renew;
-use super::{ByName, ReadKey, World};
+use super::ip_requests::Requested;
+use super::{ByName, Views, World};
 use crate::ipam::{Error, Family, Request, mac};
 use crate::model::objects::{StringMap, Vip};
-use crate::model::view::{Lease, VipView};
+use crate::model::view::{Allocation, VipView};
 
 /// All Vips.
 #[derive(Default)]
 pub(super) struct Vips {
     pub(super) objects: ByName<Arc<Vip>>,
-    pub(super) views: ByName<Arc<VipView>>,
+    pub(super) views: Views<VipView>,
     /// Pod ports that carry a Vip's addresses, by Vip.
     pub(super) used_by: ByName<Arc<str>>,
     /// The same by port.
@@ -97,8 +96,7 @@ impl World {
         self.vips.objects.remove(name);
         self.set_carrier(name, None);
         self.want_vip(name);
-        self.vips.views.remove(name);
-        self.changed.insert(ReadKey::Vip(name.clone()));
+        self.project_vip(name);
     }
 
     fn set_carrier(&mut self, vip: &Arc<str>, port: Option<&Arc<str>>) {
@@ -153,11 +151,11 @@ impl World {
     }
 
     /// What a Vip's status says it has.
-    pub(super) fn vip_told(&self, vip: &Vip) -> Option<Lease> {
+    pub(super) fn vip_told(&self, vip: &Vip) -> Option<Allocation> {
         let status = &vip.status;
         let mac = if mac::parse(&status.mac).is_some() { status.mac.as_str() } else { return None };
         super::restore::lease(self.vip_port(vip), subnet_of(vip), &status.v4_ip, &status.v6_ip, mac)
-            .map(|lease| Lease { owner: vip.meta.uid.clone(), ..lease })
+            .map(|lease| Allocation { owner: vip.meta.uid.clone(), ..lease })
     }
 
     /// Which pods carry Vips already, as the Vips' labels and the pods themselves say.
@@ -187,7 +185,13 @@ impl World {
     }
 
     /// What a pod that carries a Vip asks for, and the port that has it now.
-    pub(super) fn ask_vip(&self, name: &str, namespace: &str, port: &Arc<str>, request: Request) -> Asked {
+    pub(super) fn ask_vip(
+        &self,
+        name: &str,
+        namespace: &str,
+        port: &Arc<str>,
+        request: Request,
+    ) -> Requested {
         let refuse = |text: String| Err(Error::InvalidRequest(text));
         let Some(vip) = self.vips.objects.get(name) else {
             return refuse(format!(
@@ -315,8 +319,12 @@ impl World {
 
     /// Projects one Vip anew.
     pub(super) fn project_vip(&mut self, name: &Arc<str>) {
-        let Some(vip) = self.vips.objects.get(name).cloned() else { return };
-        let port = self.vip_port(&vip);
+        let view = self.vips.objects.get(name).map(|vip| Arc::new(self.view_of_vip(vip)));
+        self.vips.views.set(name, view);
+    }
+
+    pub(super) fn view_of_vip(&self, vip: &Vip) -> VipView {
+        let (name, port) = (&vip.meta.name, self.vip_port(vip));
         let used_by = self.vips.used_by.get(name).cloned();
         // Its port gives way to a pod's of that name, in whatever order they came.
         let owner = self.leases.wanted.get(&port);
@@ -326,20 +334,19 @@ impl World {
             Some(user) => self.ipam.lease(user).cloned(),
             None => self.ipam.lease(&port).filter(|lease| lease.owner == vip.meta.uid).cloned(),
         };
-        let lease = if taken { None } else { held().or_else(|| self.vip_told(&vip).map(Arc::new)) };
-        let router_mac = self.router_mac(subnet_of(&vip)).map(|mac| mac::format(mac).into());
-        let view = VipView {
+        let lease = if taken { None } else { held().or_else(|| self.vip_told(vip).map(Arc::new)) };
+        let router_mac = self.router_mac(subnet_of(vip)).map(|mac| mac::format(mac).into());
+        VipView {
             uid: vip.meta.uid.clone(),
             deleting: vip.meta.deleting_at.is_some(),
             spec: Arc::new(vip.spec.clone()),
             port,
             used_by,
             lease,
-            parents: Arc::new(self.parents(&vip)),
-            router_mac: router_mac.filter(|_| is_router_like(&vip)),
-            changed: changed(&vip).map(Into::into),
-        };
-        renew(&mut self.vips.views, &mut self.changed, ReadKey::Vip, (name.clone(), view));
+            parents: Arc::new(self.parents(vip)),
+            router_mac: router_mac.filter(|_| is_router_like(vip)),
+            changed: changed(vip).map(Into::into),
+        }
     }
 
     /// What a Vip itself asks for.

@@ -4,8 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::renew::renew_all;
-use super::{ByName, ReadKey, World};
+use super::{ByName, Views, World};
 use crate::model::objects::Vlan;
 use crate::model::view::VlanView;
 
@@ -13,7 +12,7 @@ use crate::model::view::VlanView;
 #[derive(Default)]
 pub(super) struct Vlans {
     pub(super) objects: ByName<Arc<Vlan>>,
-    pub(super) views: ByName<Arc<VlanView>>,
+    pub(super) views: Views<VlanView>,
     /// Something has changed since they were projected.
     pub(super) stale: bool,
 }
@@ -64,6 +63,6 @@ impl World {
             let (uid, deleting) = (vlan.meta.uid.clone(), vlan.meta.deleting_at.is_some());
             views.insert(name.clone(), VlanView { uid, deleting, id, provider, conflict, subnets });
         }
-        renew_all(&mut self.vlans.views, &mut self.changed, ReadKey::Vlan, views);
+        self.vlans.views.replace(views);
     }
 }

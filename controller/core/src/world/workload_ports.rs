@@ -9,7 +9,7 @@ use super::retain::WorkloadKey;
 
 /// Ports of one workload on the network of one provider.
 #[derive(Default)]
-pub(super) struct Crowd {
+pub(super) struct WorkloadPorts {
     /// Those that have a lease.
     members: BTreeSet<Arc<str>>,
     /// Those of them that no pod has.
@@ -20,13 +20,13 @@ pub(super) struct Crowd {
 
 /// What a port is to its workload.
 #[derive(Clone, Copy)]
-pub(super) struct Standing {
+pub(super) struct PortState {
     pub(super) leased: bool,
     pub(super) idle: bool,
     pub(super) busy: bool,
 }
 
-impl Crowd {
+impl WorkloadPorts {
     /// The ports that no pod has, in order.
     pub(super) fn idle(&self) -> impl DoubleEndedIterator<Item = &Arc<str>> {
         self.idle.iter()
@@ -41,7 +41,7 @@ impl Crowd {
         others < left || self.idle.range::<Arc<str>, _>(..port).take(left).count() < left
     }
 
-    fn put(&mut self, port: &Arc<str>, standing: Standing) -> bool {
+    fn put(&mut self, port: &Arc<str>, standing: PortState) -> bool {
         let put = |ports: &mut BTreeSet<Arc<str>>, inside: bool| {
             if inside {
                 ports.insert(port.clone())
@@ -59,17 +59,17 @@ impl Crowd {
 
 /// All of them.
 #[derive(Default)]
-pub(super) struct Crowds(BTreeMap<WorkloadKey, BTreeMap<Arc<str>, Crowd>>);
+pub(super) struct WorkloadPortIndex(BTreeMap<WorkloadKey, BTreeMap<Arc<str>, WorkloadPorts>>);
 
-impl Crowds {
+impl WorkloadPortIndex {
     /// Of a workload on the network of a provider.
-    pub(super) fn of(&self, workload: &WorkloadKey, provider: &str) -> Option<&Crowd> {
+    pub(super) fn of(&self, workload: &WorkloadKey, provider: &str) -> Option<&WorkloadPorts> {
         self.0.get(workload)?.get(provider)
     }
 
     /// Ports of a workload that no pod has, on all of its networks.
     pub(super) fn idle(&self, workload: &WorkloadKey) -> impl Iterator<Item = &Arc<str>> {
-        self.0.get(workload).into_iter().flat_map(BTreeMap::values).flat_map(Crowd::idle)
+        self.0.get(workload).into_iter().flat_map(BTreeMap::values).flat_map(WorkloadPorts::idle)
     }
 
     /// Says whether there is one more that has a lease, or that nobody has.
@@ -77,7 +77,7 @@ impl Crowds {
         &mut self,
         (workload, provider): (&WorkloadKey, &Arc<str>),
         port: &Arc<str>,
-        standing: Standing,
+        standing: PortState,
     ) -> bool {
         let networks = self.0.entry(workload.clone()).or_default();
         let crowd = networks.entry(provider.clone()).or_default();
@@ -101,8 +101,13 @@ mod tests {
         (Kind::Deployment, "web".into(), "api".into())
     }
 
-    fn put(crowds: &mut Crowds, provider: &str, port: &str, [leased, idle, busy]: [bool; 3]) -> bool {
-        crowds.put((&key(), &provider.into()), &port.into(), Standing { leased, idle, busy })
+    fn put(
+        crowds: &mut WorkloadPortIndex,
+        provider: &str,
+        port: &str,
+        [leased, idle, busy]: [bool; 3],
+    ) -> bool {
+        crowds.put((&key(), &provider.into()), &port.into(), PortState { leased, idle, busy })
     }
 
     const IDLE: [bool; 3] = [true, true, false];
@@ -118,7 +123,7 @@ mod tests {
 
     #[test]
     fn counts_are_those_of_the_ports_of_one_network() {
-        let mut crowds = Crowds::default();
+        let mut crowds = WorkloadPortIndex::default();
         let (busy, idle) = (["a", "d", "g"], ["b", "c", "e", "f"]);
         for port in busy {
             assert!(put(&mut crowds, "ovn", port, BUSY));
@@ -143,7 +148,7 @@ mod tests {
 
     #[test]
     fn nothing_is_left_of_those_that_went() {
-        let mut crowds = Crowds::default();
+        let mut crowds = WorkloadPortIndex::default();
         for provider in ["ovn", "net.web.ovn"] {
             put(&mut crowds, provider, "a", BUSY);
             assert!(put(&mut crowds, provider, "a", IDLE), "nobody has it any more");

@@ -1,11 +1,7 @@
-//! One kind's list and watch.
+//! The list and watch loop of one kind.
 //!
-//! Flows in: pages and event lines of one collection. Flows out: inputs for the
-//! core, and the kind's [`super::WatchStatus`].
-//!
-//! The loop has two states. Without a resource version it lists. With one it watches
-//! from there, window after window, and falls back to listing when the server says
-//! that the version is gone, or when watching failed several times in a row.
+//! It lists when it has no resource version and otherwise watches, one window at a time. It relists when the
+//! version expires or the watch fails repeatedly.
 
 mod follow;
 
@@ -17,11 +13,10 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 use tracing::{debug, info, warn};
 
-use super::wire::{Discovery, Page, escape};
-use super::{Delivery, Statuses, plural};
+use super::envelope::{Discovery, Page, escape};
+use super::{Delivery, Statuses};
 use crate::kube::client::{Api, ApiError};
 use controller_core::model::decode::{BadObject, Decoder};
-use controller_core::model::facts::Kind;
 use controller_core::model::io::Input;
 use controller_core::model::objects::Object;
 use controller_core::model::objects::fingerprint;
@@ -31,24 +26,22 @@ use controller_core::model::resource::Resource;
 const PAGE: usize = 500;
 /// How long a page may take.
 const LIST_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long the head of a watch's answer may take.
+/// Timeout for the response headers of a watch.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(5);
-/// First and longest pause after failures. The longest one is short: it is part
-/// of the time between "the network healed" and "deletions are known".
+/// Initial and maximum backoff. The maximum is short because it delays catching up after an outage.
 const BACKOFF: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(2));
-/// Pause between looks for a kind that is not installed.
+/// Interval between checks for a kind that is not installed.
 const ABSENT_PAUSE: Duration = Duration::from_secs(30);
-/// The same for a kind that discovery is asked about (contract §8.3).
+/// The same for kinds found through discovery.
 const DISCOVERY_PAUSE: Duration = Duration::from_secs(10);
-/// So often in a row such a kind with objects must be missing before it counts as gone
-/// with them: a server that starts serves its own kinds first.
-const DISCOVERY_LOOKS: u32 = 6;
-/// Watches that fail in a row before listing again.
+/// Consecutive misses before a discovered kind's objects count as deleted. A starting API server serves
+/// built-in kinds before CRDs.
+const DISCOVERY_MISSES: u32 = 6;
+/// Consecutive watch failures before a relist.
 const WATCH_ATTEMPTS: u32 = 3;
-/// What to do about a refusal.
-const GRANT: &str =
-    "; grant get, list and watch to the controller's ClusterRole (deploy/ has the complete one)";
-/// A line longer than this is no event (etcd's limit for an object is 1.5 MiB).
+/// Advice for authorization errors.
+const GRANT: &str = "; grant get, list and watch to the controller's ClusterRole (see deploy/)";
+/// Maximum length of a watch event. etcd limits objects to 1.5 MiB.
 const LINE_LIMIT: usize = 32 << 20;
 
 type Key = (Arc<str>, Arc<str>);
@@ -66,23 +59,23 @@ pub(super) struct Watch {
     failures: u32,
     failing_since: Option<Instant>,
     announced_absent: bool,
-    /// Looks in a row at which the kind was not installed.
+    /// Consecutive checks that found the kind not installed.
     missed: u32,
-    /// Number of the list that is asked for, and of the one that was delivered.
-    asked: watch::Receiver<u64>,
-    answered: u64,
+    /// Numbers of the last requested and the last delivered relist.
+    requested: watch::Receiver<u64>,
+    delivered: u64,
 }
 
-/// Why following stopped.
+/// Why a watch stopped.
 #[derive(Debug)]
 enum Stop {
-    /// Nobody takes inputs any more.
+    /// The input channel is closed.
     Closed,
-    /// The window is over: go on.
+    /// The window ended; resume.
     Window,
-    /// A list is asked for.
+    /// A relist was requested.
     Refresh,
-    /// Failed: pause, then go on.
+    /// A request failed; back off and retry.
     Failed(ApiError),
 }
 
@@ -92,42 +85,13 @@ impl From<ApiError> for Stop {
     }
 }
 
-/// Kinds that the controller can't work without. The others may be not installed.
-fn required(kind: Kind) -> bool {
-    !matches!(
-        kind,
-        Kind::IpPool
-            | Kind::Vip
-            | Kind::ProviderNetwork
-            | Kind::OvnEip
-            | Kind::Vlan
-            | Kind::ServiceCidr
-            | Kind::Nad
-            | Kind::Other(_)
-    )
-}
-
-/// Answers by which the API server says that a kind is not there. Addresses are
-/// kept for workloads: not being allowed to see those is no reason to think that
-/// there are none.
-fn means_absent(kind: Kind, code: Option<u16>) -> bool {
-    match kind {
-        Kind::StatefulSet
-        | Kind::Deployment
-        | Kind::VirtualMachine
-        | Kind::VirtualMachineInstance
-        | Kind::Migration => code == Some(404),
-        _ => !required(kind) && matches!(code, Some(403 | 404)),
-    }
-}
-
 impl Watch {
     pub(super) fn new(
         api: Api,
         resource: Resource,
         inputs: mpsc::Sender<Delivery>,
         statuses: Statuses,
-        asked: watch::Receiver<u64>,
+        requested: watch::Receiver<u64>,
     ) -> Self {
         Self {
             api,
@@ -142,15 +106,16 @@ impl Watch {
             failing_since: None,
             announced_absent: false,
             missed: 0,
-            asked,
-            answered: 0,
+            requested,
+            delivered: 0,
         }
     }
 
-    /// Runs until nobody takes inputs any more.
+    /// Runs until the input channel is closed.
     pub(super) async fn run(mut self) {
         loop {
-            let result = if self.version.is_none() { self.list().await } else { self.until_asked().await };
+            let result =
+                if self.version.is_none() { self.list().await } else { self.watch_until_relist().await };
             match result {
                 Ok(()) | Err(Stop::Window) => self.recovered(),
                 Err(Stop::Refresh) => self.version = None,
@@ -167,13 +132,13 @@ impl Watch {
         }
     }
 
-    /// Follows until a list is asked for. What is cut off then is in the list.
-    async fn until_asked(&mut self) -> Result<(), Stop> {
-        let (mut asked, answered) = (self.asked.clone(), self.answered);
+    /// Watches until a relist is requested. The list covers any events that are cut off.
+    async fn watch_until_relist(&mut self) -> Result<(), Stop> {
+        let (mut requested, delivered) = (self.requested.clone(), self.delivered);
         tokio::select! {
             result = self.follow() => result,
-            // Without an error: when nobody can ask any more there is nothing to wait for.
-            Ok(_) = asked.wait_for(|number| *number != answered) => Err(Stop::Refresh),
+            // If the sender is gone, this branch is disabled.
+            Ok(_) = requested.wait_for(|number| *number != delivered) => Err(Stop::Refresh),
         }
     }
 
@@ -181,25 +146,25 @@ impl Watch {
         self.failures = 0;
         if let Some(since) = self.failing_since.take() {
             self.statuses.with(self.resource.kind, |status| status.problem = None);
-            debug!(kind = plural(self.resource.kind), after = ?since.elapsed(), "watch works again");
+            debug!(kind = self.resource.kind.plural(), after = ?since.elapsed(), "watch recovered");
             if !self.statuses.any_failing() {
-                info!(after = ?since.elapsed(), "all watches work");
+                info!(after = ?since.elapsed(), "all watches recovered");
             }
         }
     }
 
-    /// Notes a failure and says how long to pause.
+    /// Records a failure and returns the backoff.
     async fn failed(&mut self, error: ApiError) -> Result<Duration, Closed> {
         let kind = self.resource.kind;
         if error.is_expired() {
-            debug!(kind = plural(kind), %error, "listing again");
+            debug!(kind = kind.plural(), %error, "resource version expired; relisting");
             self.version = None;
             return Ok(BACKOFF.0);
         }
-        if means_absent(kind, error.code()) {
+        if error.code().is_some_and(|code| self.resource.means_absent(code)) {
             let discovered = self.resource.discovery().is_some();
             self.missed = self.missed.saturating_add(1);
-            if discovered && !self.objects.is_empty() && self.missed < DISCOVERY_LOOKS {
+            if discovered && !self.objects.is_empty() && self.missed < DISCOVERY_MISSES {
                 self.version = None;
                 return Ok(DISCOVERY_PAUSE);
             }
@@ -207,56 +172,52 @@ impl Watch {
             return self.absent(&error).await.map(|()| pause);
         }
         self.failures += 1;
-        // A list would only add to the load of a server that asks for less.
+        // A relist would add load to a server that is throttling.
         if self.failures >= WATCH_ATTEMPTS && error.code() != Some(429) {
             self.version = None;
         }
         let remedy = match error.code() {
-            Some(404) => "; apply the CRDs of deploy/",
-            Some(401 | 403) => {
-                "; grant get, list and watch to the controller's ClusterRole (deploy/ has the complete one)"
-            }
+            Some(404) => "; apply the CRDs in deploy/",
+            Some(401 | 403) => GRANT,
             _ => "",
         };
         let problem = format!("{error}{remedy}");
         if self.failing_since.is_none() {
             self.failing_since = Some(Instant::now());
-            // An outage of the API server fails all watches: one of them says so. A refusal is
-            // each kind's own.
+            // An outage fails all watches, so only the first warns. A 4xx error is specific to its kind.
             if error.code().is_some_and(|code| code < 500) || !self.statuses.any_failing() {
-                warn!(kind = plural(kind), problem, "watch failed, trying again");
+                warn!(kind = kind.plural(), problem, "watch failed; retrying");
             } else {
-                debug!(kind = plural(kind), problem, "watch failed too");
+                debug!(kind = kind.plural(), problem, "watch failed too");
             }
         } else {
-            debug!(kind = plural(kind), problem, failures = self.failures, "watch failed again");
+            debug!(kind = kind.plural(), problem, failures = self.failures, "watch failed again");
         }
         self.statuses.with(kind, |status| {
             status.failures += 1;
             status.problem = Some(problem);
         });
         let pause = BACKOFF.0.saturating_mul(1 << (self.failures - 1).min(8)).min(BACKOFF.1);
-        // Spread, so that 28 watches do not knock at once.
+        // Jitter, so that watches do not all retry at once.
         Ok(pause.mul_f64(rand::random_range(0.5..1.0)))
     }
 
-    /// A kind that is not needed is not installed, or not ours to see: a role made
-    /// for an older Kube-OVN knows fewer kinds, and the API server says "forbidden" before it
-    /// would say "no such kind".
+    /// Handles an optional kind that is not installed or is forbidden. A role for an older Kube-OVN covers
+    /// fewer kinds, and the API server returns 403 before it would return 404.
     async fn absent(&mut self, error: &ApiError) -> Result<(), Closed> {
         let kind = self.resource.kind;
         let forbidden = !error.is_not_found();
         if !self.announced_absent {
             self.announced_absent = true;
             if forbidden {
-                warn!(kind = plural(kind), %error, "not allowed to see this kind: its objects get no conditions, and what they hold is not known");
+                warn!(kind = kind.plural(), %error, "listing this kind is forbidden; its objects get no conditions and their addresses are unknown");
             } else if self.resource.discovery().is_some() {
-                debug!(kind = plural(kind), "KubeVirt is not installed, looking again later");
+                debug!(kind = kind.plural(), "KubeVirt is not installed; will check again");
             } else {
-                info!(kind = plural(kind), "kind is not installed, looking again later");
+                info!(kind = kind.plural(), "kind is not installed; will check again");
             }
             self.version = None;
-            // With its kind an object is gone; without permission nothing new is known of it.
+            // Removing a kind deletes its objects. Losing permission does not.
             if !forbidden {
                 self.objects.clear();
                 self.checksum = 0;
@@ -273,11 +234,11 @@ impl Watch {
         Ok(())
     }
 
-    /// Whether the kind is installed, where that is asked first.
+    /// Checks that the kind is installed, for kinds that use discovery.
     async fn discover(&self) -> Result<(), ApiError> {
         let Some(group) = self.resource.discovery() else { return Ok(()) };
         let body = match self.api.get(group, LIST_TIMEOUT).await {
-            // Who may not ask learns it from the kind itself.
+            // If discovery is forbidden, the list request decides.
             Err(error) if error.code() == Some(403) => return Ok(()),
             answer => answer?,
         };
@@ -293,11 +254,10 @@ impl Watch {
         self.inputs.send(Delivery { at: Instant::now(), input }).await.map_err(|_| Closed)
     }
 
-    /// Lists everything, page by page. Nothing is passed on before the list is
-    /// complete, since it tells deletions too.
+    /// Lists all pages. Only a complete list is sent on, since it implies deletions.
     async fn list(&mut self) -> Result<(), Stop> {
         let kind = self.resource.kind;
-        let asked = *self.asked.borrow();
+        let requested = *self.requested.borrow();
         self.discover().await?;
         let mut objects: HashMap<Key, Object> = HashMap::new();
         let mut next: Option<String> = None;
@@ -318,7 +278,7 @@ impl Watch {
                     }
                     Err(bad) => {
                         self.skip(&bad);
-                        // It exists, so it must not look deleted: its last good version stays.
+                        // Keep the last good version, so that the object does not look deleted.
                         if let Ok(meta) = self.decoder.metadata(item.get()) {
                             let key = (meta.namespace, meta.name);
                             if let Some(known) = self.objects.get(&key) {
@@ -339,9 +299,9 @@ impl Watch {
         (self.announced_absent, self.missed) = (false, 0);
         let listed = self.objects.values().cloned().collect();
         self.send(Input::Listed(kind, listed)).await?;
-        if asked != self.answered {
-            self.answered = asked;
-            self.send(Input::Fresh(kind, asked)).await?;
+        if requested != self.delivered {
+            self.delivered = requested;
+            self.send(Input::Fresh(kind, requested)).await?;
         }
         self.statuses.with(kind, |status| {
             status.loaded = true;
@@ -363,12 +323,17 @@ impl Watch {
 
     fn skip(&self, bad: &BadObject) {
         let kind = self.resource.kind;
-        warn!(kind = plural(kind), object = bad.object, problem = bad.problem, "bad object, skipped");
+        warn!(
+            kind = kind.plural(),
+            object = bad.object,
+            problem = bad.problem,
+            "skipping an object that cannot be decoded"
+        );
         self.statuses.with(kind, |status| status.bad += 1);
     }
 }
 
-/// Nobody takes inputs any more.
+/// The input channel is closed.
 struct Closed;
 
 impl From<Closed> for Stop {

@@ -69,16 +69,7 @@ pub fn natural_key(table: Table, row: &Row, holder: Option<Holder<'_>>) -> Optio
         Table::Bfd => rows::bfd_key(row.str("logical_port")?, row.str("dst_ip")?).into(),
         Table::ChassisTemplateVar => row.str("chassis")?.into(),
         Table::MeterBand => parent?.into(),
-        Table::LoadBalancer
-        | Table::Meter
-        | Table::LogicalRouter
-        | Table::LogicalRouterPort
-        | Table::LogicalSwitch
-        | Table::LogicalSwitchPort
-        | Table::HaChassisGroup
-        | Table::GatewayChassis
-        | Table::PortGroup
-        | Table::AddressSet => match row.get("name")? {
+        _ => match row.get("name")? {
             // The replica's own string: there is one for each port.
             Value::Atom(Atom::String(name)) if !name.is_empty() => name.clone(),
             _ => return None,

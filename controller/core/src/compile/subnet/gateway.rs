@@ -12,7 +12,7 @@ use super::super::rows;
 use crate::compile::View;
 use crate::model::facts::{Column, Facts, Gone, Keep, RowKey, Table};
 use crate::model::validate;
-use crate::model::view::{LeaseState, Selecting, SubnetView};
+use crate::model::view::{AllocationStatus, Selecting, SubnetView};
 
 /// Reason of a subnet that names no node that there is (contract §8.8).
 const NONE_NAMED: &str = "NoReadyGateway";
@@ -140,7 +140,7 @@ pub fn listed(text: &str) -> Vec<Arc<str>> {
 
 fn ready(view: &dyn View, name: &Arc<str>) -> Option<Ready> {
     let node = view.node(name).filter(|node| node.ready)?;
-    let LeaseState::Held(lease) = view.lease(&names::node_port(name)) else { return None };
+    let AllocationStatus::Held(lease) = view.lease(&names::node_port(name)) else { return None };
     let addresses = lease.ips().collect();
     Some(Ready { node: name.clone(), addresses, silent: node.silent })
 }

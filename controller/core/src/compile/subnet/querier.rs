@@ -16,7 +16,7 @@ use crate::compile::View;
 use crate::ipam::mac;
 use crate::model::facts::{Column, Facts, Fields, Gate, Keep, Kind, KubeFact, ObjectRef, RowKey, Table};
 use crate::model::objects::StringMap;
-use crate::model::view::{Lease, LeaseState, SubnetView};
+use crate::model::view::{Allocation, AllocationStatus, SubnetView};
 
 /// Keys of the switch's `other_config` that are written while it snoops.
 const KEYS: [&str; 5] = ["mcast_snoop", "mcast_querier", "mcast_eth_src", "mcast_ip4_src", "mcast_ip6_src"];
@@ -44,12 +44,12 @@ pub(super) fn rows(view: &dyn View, name: &Arc<str>, subnet: &SubnetView, facts:
     }
     let port: Arc<str> = names::mcast_querier(name).into();
     let lease = match view.lease(&port) {
-        LeaseState::Held(lease) if lease.subnet == *name => lease,
-        LeaseState::Moving => return Querier::default(),
+        AllocationStatus::Held(lease) if lease.subnet == *name => lease,
+        AllocationStatus::Moving => return Querier::default(),
         other => {
             facts.keeps.push(Keep::Row(RowKey::new(Table::LogicalSwitchPort, port)));
             let problem = match other {
-                LeaseState::Refused(_, message) => Some(format!("enableMulticastSnoop: {message}")),
+                AllocationStatus::Refused(_, message) => Some(format!("enableMulticastSnoop: {message}")),
                 _ => None,
             };
             return Querier { problem, ..Querier::default() };
@@ -75,7 +75,7 @@ pub(crate) fn is_port(switch: &str, port: &str, pod: &str) -> bool {
         && pod.strip_prefix(NAMESPACE).and_then(|pod| pod.strip_prefix('/')) == Some(port)
 }
 
-fn config(lease: &Lease) -> Column {
+fn config(lease: &Allocation) -> Column {
     let v4 = lease.v4.map(|ip| ip.to_string());
     let v6 = lease.v6.and_then(|_| link_local(&lease.mac)).map(|ip| ip.to_string());
     let [snoop, querier, eth, ip4, ip6] = KEYS;
@@ -91,7 +91,7 @@ fn link_local(text: &str) -> Option<Ipv6Addr> {
 }
 
 /// The IP object of an address that the subnet holds itself.
-pub(super) fn ip_object(name: &Arc<str>, subnet: &SubnetView, lease: &Lease, facts: &mut Facts) {
+pub(super) fn ip_object(name: &Arc<str>, subnet: &SubnetView, lease: &Allocation, facts: &mut Facts) {
     let owner = json!({
         "apiVersion": crds::API_VERSION, "kind": "Subnet", "name": &**name, "uid": &*subnet.uid,
     });

@@ -16,7 +16,7 @@ use crate::compile::View;
 use crate::ipam::mac;
 use crate::model::facts::{Column, Facts, Keep, RowKey, Table};
 use crate::model::io::Config;
-use crate::model::view::{Balancer, LeaseState, SubnetView, Usage};
+use crate::model::view::{AllocationStatus, Balancer, SubnetView, Usage};
 
 /// The logical switch, with its `other_config` where Weir manages that.
 pub(super) fn switch(config: &Config, name: &str, other_config: Option<Column>, facts: &mut Facts) {
@@ -107,8 +107,7 @@ pub(super) fn vips(view: &dyn View, name: &Arc<str>, subnet: &SubnetView, usage:
             continue;
         }
         let ports = view.vip_ports(&address);
-        let here =
-            |port: &&Arc<str>| matches!(view.lease(port), LeaseState::Held(lease) if lease.subnet == *name);
+        let here = |port: &&Arc<str>| matches!(view.lease(port), AllocationStatus::Held(lease) if lease.subnet == *name);
         let parents = ports.iter().filter(here).map(|port| &**port).collect::<Vec<_>>().join(",");
         let options = if parents.is_empty() {
             Column::map_without([("virtual-ip", &*address)], &["virtual-parents"])

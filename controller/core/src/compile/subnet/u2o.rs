@@ -15,7 +15,8 @@ use super::{querier, topology};
 use crate::compile::View;
 use crate::model::facts::{Facts, Fields, Gate, Keep, ObjectRef, RowKey, Table};
 use crate::model::io::Config;
-use crate::model::view::{LeaseState, SharedUnit, SubnetView};
+use crate::model::objects::Parsed;
+use crate::model::view::{AllocationStatus, SharedUnit, SubnetView};
 
 /// External ids of the router policies and address sets, as Kube-OVN writes them.
 pub(crate) const POLICY: &str = "isU2ORoutePolicy";
@@ -29,11 +30,11 @@ const PHYSICAL_ONLY: i64 = 30050;
 const TO_UNDERLAY: i64 = 29400;
 
 /// The allocation of the subnet's router port.
-pub(crate) fn allocation(view: &dyn View, name: &str, subnet: &SubnetView) -> LeaseState {
+pub(crate) fn allocation(view: &dyn View, name: &str, subnet: &SubnetView) -> AllocationStatus {
     if subnet.is_u2o() {
         view.lease(&names::u2o_interconnection(&subnet.spec.vpc, name))
     } else {
-        LeaseState::None
+        AllocationStatus::None
     }
 }
 
@@ -63,13 +64,13 @@ pub(super) fn rows(
     }
     rows::need(facts, SharedUnit::U2o(name.clone()));
     let lease = match allocation(view, name, subnet) {
-        LeaseState::Held(lease) => lease,
+        AllocationStatus::Held(lease) => lease,
         other => {
             facts.keeps.extend([
                 Keep::Row(RowKey::new(Table::LogicalSwitchPort, names::switch_port(name, &spec.vpc))),
                 Keep::Row(RowKey::new(Table::LogicalRouterPort, names::router_port(&spec.vpc, name))),
             ]);
-            let LeaseState::Refused(_, message) = other else { return None };
+            let AllocationStatus::Refused(_, message) = other else { return None };
             return Some(format!("failed to allocate the u2oInterconnection IP: {message}"));
         }
     };
@@ -155,11 +156,13 @@ pub(crate) fn routing(view: &dyn View, name: &Arc<str>, facts: &mut Facts) {
 fn to_kube_proxy(view: &dyn View, name: &str, priority: i64, facts: &mut Facts) {
     let Config { cluster_router: router, service_cluster_ip_range: flag, .. } = view.config();
     let flag = net::parse_dual_cidrs(flag).unwrap_or_default();
-    let services: BTreeSet<IpNet> = view.stores().service_cidrs().chain(flag.iter()).collect();
+    let objects = view.stores().list::<Parsed<Vec<IpNet>>>();
+    let services: BTreeSet<IpNet> =
+        objects.flat_map(|cidr| cidr.spec.iter().copied()).chain(flag.iter()).collect();
     for node in view.node_names().iter() {
         let group = names::subnet_node_group(name, node);
         rows::root(Table::PortGroup, &group).ids(&[("lr", router), ("ls", name), ("u2o", "true")]).add(facts);
-        let LeaseState::Held(join) = view.lease(&names::node_port(node)) else { continue };
+        let AllocationStatus::Held(join) = view.lease(&names::node_port(node)) else { continue };
         for cidr in &services {
             let Some(hop) = join.ips().find(|ip| ip.is_ipv4() == cidr.addr().is_ipv4()) else { continue };
             let ip = rows::ip_field(&hop);

@@ -8,9 +8,9 @@ use crate::model::facts::RowKey;
 use crate::model::io::Config;
 use crate::model::objects::StringMap;
 use crate::model::view::{
-    EipView, Interfaces, IpPoolView, KeptView, Lease, LeaseState, MachineView, NodeGate, NodeView, Overlay,
-    PodView, PoolUsage, ProviderView, Selecting, Standing, SubnetView, UnitKey, Usage, VipView, VlanView,
-    VpcView,
+    Allocation, AllocationStatus, EipView, FailoverState, Interfaces, IpPoolView, NodeGate, NodeView,
+    Overlay, PodView, PoolUsage, ProviderView, RetainedView, Selecting, SubnetView, UnitKey, Usage, VipView,
+    VlanView, VmView, VpcView,
 };
 
 /// Which families the cluster has.
@@ -100,17 +100,17 @@ pub(crate) struct Cluster {
     pub(crate) vpcs: BTreeMap<Arc<str>, Arc<VpcView>>,
     pub(crate) namespaces: BTreeMap<Arc<str>, Arc<str>>,
     pub(crate) bindings: BTreeMap<Arc<str>, Arc<Vec<Arc<str>>>>,
-    pub(crate) leases: BTreeMap<Arc<str>, LeaseState>,
+    pub(crate) leases: BTreeMap<Arc<str>, AllocationStatus>,
     pub(crate) usage: BTreeMap<Arc<str>, Arc<Usage>>,
     pub(crate) interfaces: Option<Arc<Interfaces>>,
-    pub(crate) machines: BTreeMap<Arc<str>, Arc<MachineView>>,
+    pub(crate) machines: BTreeMap<Arc<str>, Arc<VmView>>,
     pub(crate) pools: BTreeMap<Arc<str>, Arc<IpPoolView>>,
     pub(crate) vips: BTreeMap<Arc<str>, Arc<VipView>>,
     pub(crate) eips: BTreeMap<Arc<str>, Arc<EipView>>,
-    pub(crate) peers: Arc<Vec<Arc<Lease>>>,
+    pub(crate) peers: Arc<Vec<Arc<Allocation>>>,
     pub(crate) vlans: BTreeMap<Arc<str>, Arc<VlanView>>,
-    pub(crate) standing: Standing,
-    pub(crate) kept: BTreeMap<Arc<str>, Arc<KeptView>>,
+    pub(crate) standing: FailoverState,
+    pub(crate) kept: BTreeMap<Arc<str>, Arc<RetainedView>>,
     pub(crate) orphans: BTreeMap<Arc<str>, Arc<str>>,
     pub(crate) others: BTreeMap<&'static str, Arc<str>>,
     pub(crate) active: Option<Arc<str>>,
@@ -137,7 +137,7 @@ impl Cluster {
             eips: BTreeMap::new(),
             peers: Arc::default(),
             vlans: BTreeMap::new(),
-            standing: Standing::Unknown,
+            standing: FailoverState::Unknown,
             kept: BTreeMap::new(),
             orphans: BTreeMap::new(),
             others: [("vlans", "vlan-uid".into()), ("bgp-confs", "bgp-uid".into())].into(),
@@ -251,7 +251,7 @@ impl Cluster {
         v6: Option<std::net::Ipv6Addr>,
         mac: u8,
     ) {
-        let lease = Lease {
+        let lease = Allocation {
             port: port.into(),
             subnet: subnet.into(),
             v4,
@@ -259,7 +259,7 @@ impl Cluster {
             mac: format!("02:00:00:00:00:{mac:02x}").into(),
             owner: "pod-uid".into(),
         };
-        self.leases.insert(port.into(), LeaseState::Held(Arc::new(lease)));
+        self.leases.insert(port.into(), AllocationStatus::Held(Arc::new(lease)));
     }
 
     /// Every unit of the cluster.
@@ -343,8 +343,8 @@ impl View for Cluster {
     fn namespace(&self, name: &str) -> Option<Arc<str>> {
         self.namespaces.get(name).cloned()
     }
-    fn lease(&self, port: &str) -> LeaseState {
-        self.leases.get(port).cloned().unwrap_or(LeaseState::None)
+    fn lease(&self, port: &str) -> AllocationStatus {
+        self.leases.get(port).cloned().unwrap_or(AllocationStatus::None)
     }
     fn usage(&self, subnet: &str) -> Arc<Usage> {
         self.usage.get(subnet).cloned().unwrap_or_default()
@@ -361,7 +361,7 @@ impl View for Cluster {
     fn other(&self, plural: &'static str, _: &str, name: &str) -> Option<Arc<str>> {
         self.others.get(plural).filter(|_| name != "gone").cloned()
     }
-    fn machine(&self, _: &str, name: &str) -> Option<Arc<MachineView>> {
+    fn machine(&self, _: &str, name: &str) -> Option<Arc<VmView>> {
         self.machines.get(name).cloned()
     }
     fn interfaces(&self, _: &str, _: &str) -> Option<Arc<Interfaces>> {
@@ -385,19 +385,19 @@ impl View for Cluster {
     fn ovn_eip(&self, name: &str) -> Option<Arc<EipView>> {
         self.eips.get(name).cloned()
     }
-    fn peers(&self, _: &str) -> Arc<Vec<Arc<Lease>>> {
+    fn peers(&self, _: &str) -> Arc<Vec<Arc<Allocation>>> {
         self.peers.clone()
     }
     fn vlan(&self, name: &str) -> Option<Arc<VlanView>> {
         self.vlans.get(name).cloned()
     }
-    fn standing(&self, _: &str, _: &str) -> Standing {
+    fn standing(&self, _: &str, _: &str) -> FailoverState {
         self.standing.clone()
     }
     fn router_gateways(&self, _: &str) -> Option<Arc<str>> {
         None
     }
-    fn kept(&self, port: &str) -> Option<Arc<KeptView>> {
+    fn kept(&self, port: &str) -> Option<Arc<RetainedView>> {
         self.kept.get(port).cloned()
     }
     fn has_column(&self, _: &str, _: &str) -> bool {

@@ -13,7 +13,7 @@ use self::fake::{Cluster, Families};
 use self::render::render;
 use super::compile;
 use crate::model::facts::{Facts, Fields, Keep, RowKey, Table};
-use crate::model::view::{LeaseState, MachineView, NodeView, Placement, PodView, UnitKey};
+use crate::model::view::{AllocationStatus, NodeView, Placement, PodView, UnitKey, VmView};
 
 fn pod() -> UnitKey {
     UnitKey::Pod("web".into(), "a-0".into())
@@ -92,7 +92,7 @@ fn a_pod_on_its_way_out_keeps_its_port_and_is_told_nothing() {
 #[test]
 fn a_refused_pod_says_why() {
     let mut cluster = Cluster::worked_example(Families::V4);
-    let refused = LeaseState::Refused("AcquireAddressFailed".into(), "subnet is full; do this".into());
+    let refused = AllocationStatus::Refused("AcquireAddressFailed".into(), "subnet is full; do this".into());
     cluster.leases.insert("a-0.web".into(), refused);
     let facts = compile(&cluster, &pod());
     assert_eq!((facts.rows.len(), facts.members.len(), facts.kube.len(), facts.keeps.len()), (0, 0, 0, 0));
@@ -119,7 +119,7 @@ fn a_machines_port_has_its_name_and_is_the_same_for_each_of_its_pods() {
     let other = PodView { node: "n-2".into(), uid: "b".into(), ..cluster.pod_mut("web", "a-0").clone() };
     cluster.pods.insert(("web".into(), "b-0".into()), Arc::new(other));
     let placement = Placement::Moving("n-1".into(), "n-2".into());
-    cluster.machines.insert("vm-1".into(), Arc::new(MachineView { active: "a-0".into(), placement }));
+    cluster.machines.insert("vm-1".into(), Arc::new(VmView { active: "a-0".into(), placement }));
     let (source, target) =
         (compile(&cluster, &pod()), compile(&cluster, &UnitKey::Pod("web".into(), "b-0".into())));
     assert_eq!((&source.rows, &source.members), (&target.rows, &target.members));
@@ -244,9 +244,9 @@ fn a_tolerated_problem_is_reported_and_removes_nothing() {
 #[test]
 fn a_pod_on_the_join_subnet_is_in_its_nodes_group_only() {
     let mut cluster = Cluster::worked_example(Families::V4);
-    let LeaseState::Held(lease) = cluster.leases["a-0.web"].clone() else { panic!("held") };
-    let lease = crate::model::view::Lease { subnet: "join".into(), ..(*lease).clone() };
-    cluster.leases.insert("a-0.web".into(), LeaseState::Held(Arc::new(lease)));
+    let AllocationStatus::Held(lease) = cluster.leases["a-0.web"].clone() else { panic!("held") };
+    let lease = crate::model::view::Allocation { subnet: "join".into(), ..(*lease).clone() };
+    cluster.leases.insert("a-0.web".into(), AllocationStatus::Held(Arc::new(lease)));
     let facts = compile(&cluster, &pod());
     assert_eq!(facts.members, [super::rows::member("node.n.1", "a-0.web")]);
 }

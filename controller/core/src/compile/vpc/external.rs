@@ -15,7 +15,7 @@ use super::routes::Route;
 use crate::compile::View;
 use crate::model::facts::{Column, Facts, Fields, Gate, Keep, Kind, KubeFact, ObjectRef, RowKey, Table};
 use crate::model::view::{
-    EXTERNAL_TAKES, EipType, Lease, LeaseState, Selecting, Standing, SubnetView, VpcView,
+    Allocation, AllocationStatus, EXTERNAL_TAKES, EipType, FailoverState, Selecting, SubnetView, VpcView,
 };
 use crate::world::{FIRST, LOWERED, RAISED, TURN};
 
@@ -134,9 +134,9 @@ fn connect(
         let key = rows::gateway_chassis_key(&port, chassis);
         let place = i64::try_from(index).unwrap_or(FIRST);
         let priority = match &standing {
-            Standing::Up if index == 0 => RAISED,
-            Standing::Down | Standing::Turn(_) if index == 0 => LOWERED,
-            Standing::Turn(turn) if turn == chassis => TURN,
+            FailoverState::Up if index == 0 => RAISED,
+            FailoverState::Down | FailoverState::Turn(_) if index == 0 => LOWERED,
+            FailoverState::Turn(turn) if turn == chassis => TURN,
             _ => (FIRST - place).max(0),
         };
         rows::named(
@@ -184,7 +184,7 @@ fn create(router: &Arc<str>, vpc: &VpcView, name: &Arc<str>, eip: &str, facts: &
 }
 
 /// The addresses of the port.
-fn address(view: &dyn View, name: &Arc<str>, eip: &str) -> Result<Arc<Lease>, Option<String>> {
+fn address(view: &dyn View, name: &Arc<str>, eip: &str) -> Result<Arc<Allocation>, Option<String>> {
     let Some(found) = view.ovn_eip(eip) else { return Err(None) };
     let is = |what: &str| {
         Some(format!(
@@ -200,7 +200,7 @@ fn address(view: &dyn View, name: &Arc<str>, eip: &str) -> Result<Arc<Lease>, Op
     }
     match (&found.lease, view.lease(&found.port)) {
         (Some(lease), _) => Ok(lease.clone()),
-        (None, LeaseState::Refused(_, message)) => {
+        (None, AllocationStatus::Refused(_, message)) => {
             Err(Some(format!("OvnEip {eip} has no address: {message}")))
         }
         (None, _) => Err(None),

@@ -4,15 +4,14 @@
 use std::sync::Arc;
 
 use serde::Deserialize;
-use serde_json::value::RawValue;
 
-use super::{BadObject, Decoder, WireMeta, part};
+use super::{BadObject, Decoder, Raw, WireMeta};
 use crate::model::facts::Kind;
-use crate::model::objects::{Machine, Meta, Migration};
+use crate::model::objects::{Meta, Migration, Vm};
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
-struct WireMachine {
+struct WireVm {
     template: Option<WireTemplate>,
 }
 
@@ -67,25 +66,16 @@ struct WireMigrationState {
     source_node: Option<String>,
 }
 
-type Raw<'a> = Option<&'a RawValue>;
-
 impl Decoder {
-    pub(super) fn machine(
-        &mut self,
-        kind: Kind,
-        meta: Meta,
-        spec: Raw<'_>,
-        status: Raw<'_>,
-        bad: &impl Fn(&str, serde_json::Error) -> BadObject,
-    ) -> Result<Machine, BadObject> {
-        let (instance, template, node) = if kind == Kind::VirtualMachine {
-            let spec: WireMachine = part(spec).map_err(|error| bad("spec", error))?;
+    pub(crate) fn vm(&mut self, meta: Meta, raw: &Raw<'_>) -> Result<Vm, BadObject> {
+        let (instance, template, node) = if raw.kind == Kind::VirtualMachine {
+            let spec: WireVm = raw.spec()?;
             let template = spec.template.unwrap_or_default();
             let annotations = template.metadata.unwrap_or_default().annotations;
             (template.spec.unwrap_or_default(), self.map(annotations, false), None)
         } else {
-            let spec: WireInstance = part(spec).map_err(|error| bad("spec", error))?;
-            let status: WireInstanceStatus = part(status).map_err(|error| bad("status", error))?;
+            let spec: WireInstance = raw.spec()?;
+            let status: WireInstanceStatus = raw.status()?;
             (spec, meta.annotations.clone(), status.node_name)
         };
         let networks = instance.networks.unwrap_or_default().into_iter().filter_map(|network| {
@@ -94,18 +84,12 @@ impl Decoder {
             Some((network.name.unwrap_or_default().into(), full.into()))
         });
         let networks: Vec<(Arc<str>, Arc<str>)> = networks.collect();
-        Ok(Machine { node: self.optional(node), template, networks, meta })
+        Ok(Vm { node: self.optional(node), template, networks, meta })
     }
 
-    pub(super) fn migration(
-        &mut self,
-        meta: Meta,
-        spec: Raw<'_>,
-        status: Raw<'_>,
-        bad: &impl Fn(&str, serde_json::Error) -> BadObject,
-    ) -> Result<Migration, BadObject> {
-        let spec: WireMigration = part(spec).map_err(|error| bad("spec", error))?;
-        let status: WireMigrationStatus = part(status).map_err(|error| bad("status", error))?;
+    pub(crate) fn migration(&mut self, meta: Meta, raw: &Raw<'_>) -> Result<Migration, BadObject> {
+        let spec: WireMigration = raw.spec()?;
+        let status: WireMigrationStatus = raw.status()?;
         let state = status.migration_state.unwrap_or_default();
         Ok(Migration {
             meta,

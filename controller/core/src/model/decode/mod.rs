@@ -6,6 +6,7 @@
 //! (absent and `null` are defaults): what the API server stores is valid by its
 //! schema already, and one odd object must not hide the others.
 
+mod builtin;
 mod kubevirt;
 mod policy;
 mod service;
@@ -23,15 +24,11 @@ use thiserror::Error;
 
 use crate::model::facts::Kind;
 use crate::model::objects::{
-    Custom, IPTABLES_EIPS, IpSpec, Meta, Nad, NamedPort, Namespace, NatAddress, Node, Object, Other, Owner,
-    Parsed, Pod, StringMap, Workload,
+    Custom, IPTABLES_EIPS, Ip, IpSpec, Meta, NamedPort, NatAddress, Object, Other, Owner, Parsed, StringMap,
 };
 use crate::model::strings::Shared;
 use crate::model::validate::fields;
-use wire::{
-    Wire, WireConditions, WireMeta, WireNad, WireNatStatus, WireNodeStatus, WirePodSpec, WirePodStatus,
-    WireTyped, WireUser, WireWorkload, nad_kind, pods,
-};
+use wire::{Wire, WireConditions, WireMeta, WireNatStatus, WireUser};
 
 /// An object that can't be projected. It is logged, counted and skipped.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
@@ -68,10 +65,33 @@ fn wanted_annotation(key: &str) -> bool {
         || key == crds::keys::MIGRATION_JOB
 }
 
-fn part<T: DeserializeOwned + Default>(raw: Option<&RawValue>) -> Result<T, serde_json::Error> {
-    match raw.map(RawValue::get) {
-        None | Some("null") => Ok(T::default()),
-        Some(text) => serde_json::from_str(text),
+/// An object whose spec and status are still JSON text.
+pub(crate) struct Raw<'a> {
+    pub(super) kind: Kind,
+    /// Namespace and name, for errors.
+    object: String,
+    json: &'a str,
+    spec: Option<&'a RawValue>,
+    status: Option<&'a RawValue>,
+}
+
+impl Raw<'_> {
+    fn spec<T: DeserializeOwned + Default>(&self) -> Result<T, BadObject> {
+        self.parse("spec", self.spec.map(RawValue::get))
+    }
+
+    fn status<T: DeserializeOwned + Default>(&self) -> Result<T, BadObject> {
+        self.parse("status", self.status.map(RawValue::get))
+    }
+
+    fn parse<T: DeserializeOwned + Default>(&self, field: &str, text: Option<&str>) -> Result<T, BadObject> {
+        match text {
+            None | Some("null") => Ok(T::default()),
+            Some(text) => serde_json::from_str(text).map_err(|error| BadObject {
+                object: self.object.clone(),
+                problem: format!("{field}: {error}"),
+            }),
+        }
     }
 }
 
@@ -163,30 +183,6 @@ impl Decoder {
         })
     }
 
-    fn workload(&mut self, kind: Kind, meta: Meta, spec: WireWorkload) -> Workload {
-        let replicas = spec.replicas.unwrap_or(1);
-        let strategy = spec.strategy.unwrap_or_default();
-        let rolling = kind == Kind::Deployment && strategy.r#type.as_deref() != Some("Recreate");
-        let (mut surge, mut unavailable) = (0, replicas);
-        if rolling {
-            let limits = strategy.rolling_update.unwrap_or_default();
-            surge = pods(limits.max_surge.as_ref(), replicas, true);
-            unavailable = pods(limits.max_unavailable.as_ref(), replicas, false);
-            if surge == 0 && unavailable == 0 {
-                unavailable = 1;
-            }
-        }
-        let template = spec.template.and_then(|template| template.metadata).unwrap_or_default();
-        Workload {
-            meta,
-            replicas,
-            start: spec.ordinals.and_then(|ordinals| ordinals.start).unwrap_or(0),
-            surge,
-            unavailable,
-            template: self.map(template.annotations, false),
-        }
-    }
-
     /// Reads the metadata alone, which is all that a deletion needs.
     ///
     /// # Errors
@@ -209,157 +205,53 @@ impl Decoder {
         let wire: Wire<'_> = serde_json::from_str(json)
             .map_err(|error| BadObject { object: guess_name(json), problem: error.to_string() })?;
         let meta = self.meta(wire.metadata)?;
-        let full = if meta.namespace.is_empty() {
-            meta.name.to_string()
-        } else {
-            format!("{}/{}", meta.namespace, meta.name)
+        let object = match &*meta.namespace {
+            "" => meta.name.to_string(),
+            namespace => format!("{namespace}/{}", meta.name),
         };
-        let bad = |field: &str, error: serde_json::Error| BadObject {
-            object: full.clone(),
-            problem: format!("{field}: {error}"),
-        };
-        Ok(match self.kind {
-            Kind::Pod => {
-                let spec: WirePodSpec = part(wire.spec).map_err(|error| bad("spec", error))?;
-                let status: WirePodStatus = part(wire.status).map_err(|error| bad("status", error))?;
-                Object::Pod(Arc::new(Pod {
-                    meta,
-                    named_ports: self.ports.one(spec.named_ports().cloned().collect()),
-                    node: self.optional(spec.node_name),
-                    host_network: spec.host_network.unwrap_or_default(),
-                    restart_always: spec.restart_policy.as_deref().is_none_or(|policy| policy == "Always"),
-                    restart_never: spec.restart_policy.as_deref() == Some("Never"),
-                    phase: self.optional(status.phase),
-                    reason: self.optional(status.reason),
-                }))
-            }
-            Kind::Node => {
-                let status: WireNodeStatus = part(wire.status).map_err(|error| bad("status", error))?;
-                let is = |typed: &WireTyped, name: &str| typed.r#type.as_deref() == Some(name);
-                let ready = status.conditions.unwrap_or_default();
-                Object::Node(Arc::new(Node {
-                    meta,
-                    internal_ips: status
-                        .addresses
-                        .unwrap_or_default()
-                        .into_iter()
-                        .filter(|typed| is(typed, "InternalIP"))
-                        .filter_map(|typed| typed.address)
-                        .map(Into::into)
-                        .collect(),
-                    ready: ready
-                        .iter()
-                        .any(|typed| is(typed, "Ready") && typed.status.as_deref() == Some("True")),
-                }))
-            }
-            Kind::Namespace => Object::Namespace(Arc::new(Namespace { meta })),
-            Kind::Subnet => {
-                Object::Subnet(Arc::new(custom(self.kind, meta, &wire.spec, &wire.status, &bad)?))
-            }
-            Kind::Vpc => Object::Vpc(Arc::new(custom(self.kind, meta, &wire.spec, &wire.status, &bad)?)),
-            Kind::Ip => {
-                let spec: crds::IpSpec = part(wire.spec).map_err(|error| bad("spec", error))?;
-                let spec = IpSpec::new(spec, |text| self.share(text));
-                Object::Ip(Arc::new(Custom { meta, spec, status: (), unknown_fields: None }))
-            }
-            Kind::IpPool => {
-                Object::IpPool(Arc::new(custom(self.kind, meta, &wire.spec, &wire.status, &bad)?))
-            }
-            Kind::Vip => Object::Vip(Arc::new(custom(self.kind, meta, &wire.spec, &wire.status, &bad)?)),
-            Kind::ProviderNetwork => {
-                Object::ProviderNetwork(Arc::new(custom(self.kind, meta, &wire.spec, &wire.status, &bad)?))
-            }
-            Kind::OvnEip => {
-                Object::OvnEip(Arc::new(custom(self.kind, meta, &wire.spec, &wire.status, &bad)?))
-            }
-            Kind::Vlan => Object::Vlan(Arc::new(custom(self.kind, meta, &wire.spec, &wire.status, &bad)?)),
-            Kind::Service => {
-                let spec = part(wire.spec).map_err(|error| bad("spec", error))?;
-                Object::Service(parsed(
-                    self.service(&meta, spec, part(wire.status).unwrap_or_default()),
-                    meta,
-                ))
-            }
-            Kind::EndpointSlice => {
-                let slice = serde_json::from_str(json).map_err(|error| bad("endpoints", error))?;
-                Object::EndpointSlice(parsed(self.endpoints(slice), meta))
-            }
-            Kind::ServiceCidr => {
-                let spec = part(wire.spec).map_err(|error| bad("spec", error))?;
-                Object::ServiceCidr(parsed(service::cidrs(spec), meta))
-            }
-            Kind::NetworkPolicy => {
-                let spec = part(wire.spec).map_err(|error| bad("spec", error))?;
-                Object::NetworkPolicy(parsed(policy::policy(&meta, spec), meta))
-            }
-            Kind::Nad => {
-                let spec: WireNad = part(wire.spec).map_err(|error| bad("spec", error))?;
-                Object::Nad(Arc::new(Nad { meta, kind: nad_kind(&spec.config.unwrap_or_default()) }))
-            }
-            kind @ (Kind::StatefulSet | Kind::Deployment) => {
-                let spec: WireWorkload = part(wire.spec).map_err(|error| bad("spec", error))?;
-                Object::Workload(kind, Arc::new(self.workload(kind, meta, spec)))
-            }
-            kind @ (Kind::VirtualMachine | Kind::VirtualMachineInstance) => {
-                Object::Machine(kind, Arc::new(self.machine(kind, meta, wire.spec, wire.status, &bad)?))
-            }
-            Kind::Migration => {
-                Object::Migration(Arc::new(self.migration(meta, wire.spec, wire.status, &bad)?))
-            }
-            Kind::Other(plural) => {
-                // Status is only looked at for conditions of our own; an odd one is no loss.
-                let status: WireConditions = part(wire.status).unwrap_or_default();
-                let conditions = status.conditions.unwrap_or_default();
-                let spec: WireUser = part(wire.spec).unwrap_or_default();
-                let ovn_eip = self.optional(spec.ovn_eip);
-                let nat_address = match plural {
-                    IPTABLES_EIPS => nat_address(&wire.spec, &wire.status, &bad)?,
-                    _ => None,
-                };
-                let plural_name = plural.into();
-                Object::Other(
-                    plural,
-                    Arc::new(Other { plural: plural_name, meta, conditions, ovn_eip, nat_address }),
-                )
-            }
+        let raw = Raw { kind: self.kind, object, json, spec: wire.spec, status: wire.status };
+        Object::decode(self, meta, &raw)
+    }
+
+    /// Any kubeovn.io kind. An unreadable status counts as empty, since Weir rewrites it.
+    pub(super) fn custom<S, T>(&mut self, meta: Meta, raw: &Raw<'_>) -> Result<Custom<S, T>, BadObject>
+    where
+        S: DeserializeOwned + Default,
+        T: DeserializeOwned + Default,
+    {
+        let unknown_fields = raw.spec.and_then(|spec| fields::unknown(raw.kind.plural(), spec.get()));
+        let status = raw.status().unwrap_or_default();
+        Ok(Custom { meta, spec: raw.spec()?, status, unknown_fields: unknown_fields.map(Into::into) })
+    }
+
+    pub(super) fn ip(&mut self, meta: Meta, raw: &Raw<'_>) -> Result<Ip, BadObject> {
+        let spec = IpSpec::new(raw.spec()?, |text| self.share(text));
+        Ok(Custom { meta, spec, status: (), unknown_fields: None })
+    }
+
+    pub(super) fn other(&mut self, plural: &str, meta: Meta, raw: &Raw<'_>) -> Result<Other, BadObject> {
+        // Only Weir's own conditions matter in the status, so an unreadable one loses nothing.
+        let status: WireConditions = raw.status().unwrap_or_default();
+        let spec: WireUser = raw.spec().unwrap_or_default();
+        Ok(Other {
+            plural: plural.into(),
+            meta,
+            conditions: status.conditions.unwrap_or_default(),
+            ovn_eip: self.optional(spec.ovn_eip),
+            nat_address: if plural == IPTABLES_EIPS { nat_address(raw)? } else { None },
         })
     }
 }
 
-fn parsed<S>(spec: S, meta: Meta) -> Arc<Parsed<S>> {
-    Arc::new(Parsed { meta, spec: Arc::new(spec) })
-}
-
-/// A status that can't be read counts as none: it is ours to write, and the spec
-/// is what matters.
-fn custom<S, T>(
-    kind: Kind,
-    meta: Meta,
-    spec: &Option<&RawValue>,
-    status: &Option<&RawValue>,
-    bad: &impl Fn(&str, serde_json::Error) -> BadObject,
-) -> Result<Custom<S, T>, BadObject>
-where
-    S: DeserializeOwned + Default,
-    T: DeserializeOwned + Default,
-{
-    Ok(Custom {
-        meta,
-        spec: part(*spec).map_err(|error| bad("spec", error))?,
-        status: part(*status).unwrap_or_default(),
-        unknown_fields: spec.and_then(|spec| fields::unknown(kind.plural(), spec.get())).map(Into::into),
-    })
+fn parsed<S>(spec: S, meta: Meta) -> Parsed<S> {
+    Parsed { meta, spec: Arc::new(spec) }
 }
 
 /// The address of an IptablesEIP.
-fn nat_address(
-    spec: &Option<&RawValue>,
-    status: &Option<&RawValue>,
-    bad: &impl Fn(&str, serde_json::Error) -> BadObject,
-) -> Result<Option<Arc<NatAddress>>, BadObject> {
-    let spec: crds::IptablesEipSpec = part(*spec).map_err(|error| bad("spec", error))?;
-    // What a gateway answers for must not be taken for free because it can't be read.
-    let status: WireNatStatus = part(*status).map_err(|error| bad("status", error))?;
+fn nat_address(raw: &Raw<'_>) -> Result<Option<Arc<NatAddress>>, BadObject> {
+    let spec: crds::IptablesEipSpec = raw.spec()?;
+    // An unreadable status must not make an address that a gateway uses look free.
+    let status: WireNatStatus = raw.status()?;
     let text = |text: &str| -> Arc<str> { text.trim().into() };
     let address = NatAddress {
         subnet: text(&spec.external_subnet),

@@ -10,8 +10,9 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
 use super::service::protocol;
+use super::{BadObject, Decoder, Raw, parsed};
 use crate::model::labels::Labels;
-use crate::model::objects::{Meta, Peer, PolicyRule, PolicySpec, Ports, Protocol};
+use crate::model::objects::{Meta, Parsed, Peer, PolicyRule, PolicySpec, Ports, Protocol};
 use crate::model::selector::{PodSelector, Scope};
 
 struct Parser<'a> {
@@ -20,7 +21,17 @@ struct Parser<'a> {
     problems: Vec<String>,
 }
 
-pub(super) fn policy(meta: &Meta, spec: NetworkPolicySpec) -> PolicySpec {
+impl Decoder {
+    pub(crate) fn network_policy(
+        &mut self,
+        meta: Meta,
+        raw: &Raw<'_>,
+    ) -> Result<Parsed<PolicySpec>, BadObject> {
+        Ok(parsed(policy(&meta, raw.spec()?), meta))
+    }
+}
+
+fn policy(meta: &Meta, spec: NetworkPolicySpec) -> PolicySpec {
     let mut parser = Parser { meta, providers: None, problems: Vec::new() };
     parser.providers = parser.annotation(
         keys::POLICY_FOR,

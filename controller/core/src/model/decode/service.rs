@@ -9,14 +9,14 @@ use k8s_openapi::api::discovery::v1 as discovery;
 use k8s_openapi::api::networking::v1::ServiceCIDRSpec;
 use serde::Deserialize;
 
-use super::Decoder;
-use crate::model::objects::{Endpoint, Endpoints, Meta, NamedPort, Protocol, ServiceSpec};
+use super::{BadObject, Decoder, Raw, parsed};
+use crate::model::objects::{Endpoint, Endpoints, Meta, NamedPort, Parsed, Protocol, ServiceSpec};
 
 /// Label of Services that another proxy serves.
 const PROXY_NAME: &str = "service.kubernetes.io/service-proxy-name";
 
-#[derive(Deserialize)]
-pub(super) struct WireSlice {
+#[derive(Default, Deserialize)]
+struct WireSlice {
     ports: Option<Vec<discovery::EndpointPort>>,
     endpoints: Option<Vec<discovery::Endpoint>>,
 }
@@ -30,10 +30,6 @@ pub(super) fn protocol(name: Option<&str>) -> Protocol {
     }
 }
 
-pub(super) fn cidrs(spec: ServiceCIDRSpec) -> Vec<IpNet> {
-    spec.cidrs.iter().flatten().filter_map(|cidr| cidr.parse().ok()).collect()
-}
-
 fn ips(texts: impl IntoIterator<Item = impl AsRef<str>>) -> Box<[IpAddr]> {
     texts.into_iter().filter_map(|text| text.as_ref().trim().parse().ok()).collect()
 }
@@ -44,7 +40,28 @@ impl Decoder {
         Some(NamedPort { name: self.optional(name), protocol: protocol(transport.as_deref()), port })
     }
 
-    pub(super) fn service(
+    pub(crate) fn service_cidr(
+        &mut self,
+        meta: Meta,
+        raw: &Raw<'_>,
+    ) -> Result<Parsed<Vec<IpNet>>, BadObject> {
+        let spec: ServiceCIDRSpec = raw.spec()?;
+        Ok(parsed(spec.cidrs.iter().flatten().filter_map(|cidr| cidr.parse().ok()).collect(), meta))
+    }
+
+    pub(crate) fn service(&mut self, meta: Meta, raw: &Raw<'_>) -> Result<Parsed<ServiceSpec>, BadObject> {
+        Ok(parsed(self.service_spec(&meta, raw.spec()?, raw.status().unwrap_or_default()), meta))
+    }
+
+    pub(crate) fn endpoint_slice(
+        &mut self,
+        meta: Meta,
+        raw: &Raw<'_>,
+    ) -> Result<Parsed<Endpoints>, BadObject> {
+        Ok(parsed(self.endpoints(raw.parse("endpoints", Some(raw.json))?), meta))
+    }
+
+    fn service_spec(
         &mut self,
         meta: &Meta,
         spec: core::ServiceSpec,
@@ -73,7 +90,7 @@ impl Decoder {
         }
     }
 
-    pub(super) fn endpoints(&mut self, slice: WireSlice) -> Endpoints {
+    fn endpoints(&mut self, slice: WireSlice) -> Endpoints {
         let ports = slice.ports.into_iter().flatten();
         let ports = ports.filter_map(|port| self.port(port.name, port.protocol, port.port?)).collect();
         let endpoints = slice.endpoints.into_iter().flatten().filter_map(|endpoint| {

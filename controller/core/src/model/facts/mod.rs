@@ -8,6 +8,7 @@
 //! symbolic (table and natural key) and become UUIDs only at commit.
 
 mod columns;
+mod tables;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -19,104 +20,11 @@ use serde::Serialize;
 use crate::model::strings::StringMap;
 use crate::model::view::SharedUnit;
 
+pub use crate::model::kinds::Kind;
+use crate::model::resource::Resource;
 pub use columns::Columns;
 use columns::shared;
-
-/// Tables of OVN_Northbound that units may write.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
-pub enum Table {
-    /// `NB_Global`, the one row. Natural key: `.`.
-    NbGlobal,
-    /// `Logical_Router`. Natural key: name.
-    LogicalRouter,
-    /// `Logical_Router_Port`. Natural key: name.
-    LogicalRouterPort,
-    /// `Logical_Router_Static_Route`. Natural key:
-    /// `<router>|<route_table>|<policy>|<ip_prefix>|<nexthop>` (contract §4.3).
-    StaticRoute,
-    /// `Logical_Router_Policy`. Natural key: `<router>|<priority>|<match>`.
-    Policy,
-    /// `Logical_Switch`. Natural key: name.
-    LogicalSwitch,
-    /// `Logical_Switch_Port`. Natural key: name.
-    LogicalSwitchPort,
-    /// `Port_Group`. Natural key: name.
-    PortGroup,
-    /// `Address_Set`. Natural key: name.
-    AddressSet,
-    /// `ACL`. Natural key:
-    /// `<table of the holder>:<holder>|<direction>|<tier>|<priority>|<match>`.
-    Acl,
-    /// `DHCP_Options`. Natural key: `<switch>|<protocol>|<port>`; the port is empty
-    /// for a row that serves the whole switch.
-    DhcpOptions,
-    /// `HA_Chassis_Group`. Natural key: name.
-    HaChassisGroup,
-    /// `HA_Chassis`. Natural key: `<group>|<chassis>`.
-    HaChassis,
-    /// `Gateway_Chassis`. Natural key: name.
-    GatewayChassis,
-    /// `BFD`. Natural key: `<router port>|<peer>`.
-    Bfd,
-    /// `Load_Balancer`. Natural key: name.
-    LoadBalancer,
-    /// `Chassis_Template_Var`. Natural key: chassis.
-    ChassisTemplateVar,
-    /// `Meter`. Natural key: name.
-    Meter,
-    /// `Meter_Band`. Natural key: the name of its meter.
-    MeterBand,
-}
-
-impl Table {
-    /// The table's name in the database schema.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::NbGlobal => "NB_Global",
-            Self::LogicalRouter => "Logical_Router",
-            Self::LogicalRouterPort => "Logical_Router_Port",
-            Self::StaticRoute => "Logical_Router_Static_Route",
-            Self::Policy => "Logical_Router_Policy",
-            Self::LogicalSwitch => "Logical_Switch",
-            Self::LogicalSwitchPort => "Logical_Switch_Port",
-            Self::PortGroup => "Port_Group",
-            Self::AddressSet => "Address_Set",
-            Self::Acl => "ACL",
-            Self::DhcpOptions => "DHCP_Options",
-            Self::HaChassisGroup => "HA_Chassis_Group",
-            Self::HaChassis => "HA_Chassis",
-            Self::GatewayChassis => "Gateway_Chassis",
-            Self::Bfd => "BFD",
-            Self::LoadBalancer => "Load_Balancer",
-            Self::ChassisTemplateVar => "Chassis_Template_Var",
-            Self::Meter => "Meter",
-            Self::MeterBand => "Meter_Band",
-        }
-    }
-
-    /// All tables, in an order in which parents come before children.
-    pub const ALL: [Table; 19] = [
-        Self::NbGlobal,
-        Self::LogicalRouter,
-        Self::LogicalSwitch,
-        Self::PortGroup,
-        Self::AddressSet,
-        Self::DhcpOptions,
-        Self::HaChassisGroup,
-        Self::HaChassis,
-        Self::LogicalRouterPort,
-        Self::GatewayChassis,
-        Self::Bfd,
-        Self::LogicalSwitchPort,
-        Self::StaticRoute,
-        Self::Policy,
-        Self::Acl,
-        Self::LoadBalancer,
-        Self::ChassisTemplateVar,
-        Self::Meter,
-        Self::MeterBand,
-    ];
-}
+pub use tables::{MEMBER_COLUMNS, PARENT_COLUMNS, Table};
 
 /// Identity of a row across databases and restarts: table and natural key.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
@@ -260,36 +168,6 @@ pub struct EntryFact {
     pub value: Option<Arc<str>>,
 }
 
-/// Kinds of Kubernetes objects that publish writes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
-#[allow(missing_docs)]
-pub enum Kind {
-    Pod,
-    Node,
-    Namespace,
-    Subnet,
-    Vpc,
-    Ip,
-    IpPool,
-    Vip,
-    /// ProviderNetwork.
-    ProviderNetwork,
-    OvnEip,
-    Vlan,
-    StatefulSet,
-    Deployment,
-    Nad,
-    VirtualMachine,
-    VirtualMachineInstance,
-    Migration,
-    /// A kind of kubeovn.io that this version does not act on yet, by plural.
-    Other(&'static str),
-    Service,
-    EndpointSlice,
-    ServiceCidr,
-    NetworkPolicy,
-}
-
 /// Reference to a Kubernetes object.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 pub struct ObjectRef {
@@ -316,27 +194,7 @@ impl fmt::Display for ObjectRef {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let kind = match self.kind {
             Kind::Other(plural) => plural,
-            Kind::Pod => "Pod",
-            Kind::Node => "Node",
-            Kind::Namespace => "Namespace",
-            Kind::Subnet => "Subnet",
-            Kind::Vpc => "Vpc",
-            Kind::Ip => "IP",
-            Kind::IpPool => "IPPool",
-            Kind::Vip => "Vip",
-            Kind::ProviderNetwork => "ProviderNetwork",
-            Kind::OvnEip => "OvnEip",
-            Kind::Vlan => "Vlan",
-            Kind::Service => "Service",
-            Kind::EndpointSlice => "EndpointSlice",
-            Kind::ServiceCidr => "ServiceCIDR",
-            Kind::NetworkPolicy => "NetworkPolicy",
-            Kind::StatefulSet => "StatefulSet",
-            Kind::Deployment => "Deployment",
-            Kind::Nad => "NetworkAttachmentDefinition",
-            Kind::VirtualMachine => "VirtualMachine",
-            Kind::VirtualMachineInstance => "VirtualMachineInstance",
-            Kind::Migration => "VirtualMachineInstanceMigration",
+            kind => Resource::of(kind).map_or("", |resource| resource.name),
         };
         if self.namespace.is_empty() {
             write!(f, "{kind} {}", self.name)

@@ -3,6 +3,7 @@
 //! Watches decode into these (a typed Pod costs 35 KiB of memory, a projected
 //! one a fraction), the world stores them, compile reads projections of them.
 
+mod payload;
 mod policy;
 mod service;
 
@@ -11,8 +12,10 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-use crate::model::facts::{Kind, ObjectRef};
+use crate::model::facts::ObjectRef;
+pub use crate::model::kinds::Object;
 pub use crate::model::strings::StringMap;
+pub(crate) use payload::Payload;
 pub use policy::PolicySpec;
 pub(crate) use policy::{Peer, PolicyRule, Ports};
 pub(crate) use service::Endpoint;
@@ -283,7 +286,7 @@ pub struct Nad {
 
 /// A VirtualMachine or VirtualMachineInstance of KubeVirt.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Machine {
+pub struct Vm {
     /// Metadata.
     pub meta: Meta,
     /// `status.nodeName` of an instance: where the machine runs.
@@ -339,59 +342,10 @@ pub struct NatAddress {
     pub v6: Arc<str>,
 }
 
-/// Any watched object.
-#[derive(Clone, Debug, PartialEq)]
-#[allow(missing_docs)]
-pub enum Object {
-    Pod(Arc<Pod>),
-    Node(Arc<Node>),
-    Namespace(Arc<Namespace>),
-    Subnet(Arc<Subnet>),
-    Vpc(Arc<Vpc>),
-    Ip(Arc<Ip>),
-    IpPool(Arc<IpPool>),
-    Vip(Arc<Vip>),
-    ProviderNetwork(Arc<ProviderNetwork>),
-    OvnEip(Arc<OvnEip>),
-    Vlan(Arc<Vlan>),
-    /// [`Kind::StatefulSet`] or [`Kind::Deployment`].
-    Workload(Kind, Arc<Workload>),
-    Nad(Arc<Nad>),
-    /// [`Kind::VirtualMachine`] or [`Kind::VirtualMachineInstance`].
-    Machine(Kind, Arc<Machine>),
-    Migration(Arc<Migration>),
-    Other(&'static str, Arc<Other>),
-    Service(Arc<Parsed<ServiceSpec>>),
-    EndpointSlice(Arc<Parsed<Endpoints>>),
-    ServiceCidr(Arc<Parsed<Vec<ipnet::IpNet>>>),
-    NetworkPolicy(Arc<Parsed<PolicySpec>>),
-}
-
 impl Object {
     /// The object's metadata.
     pub fn meta(&self) -> &Meta {
-        match self {
-            Self::Pod(o) => &o.meta,
-            Self::Node(o) => &o.meta,
-            Self::Namespace(o) => &o.meta,
-            Self::Subnet(o) => &o.meta,
-            Self::Vpc(o) => &o.meta,
-            Self::Ip(o) => &o.meta,
-            Self::IpPool(o) => &o.meta,
-            Self::Vip(o) => &o.meta,
-            Self::ProviderNetwork(o) => &o.meta,
-            Self::OvnEip(o) => &o.meta,
-            Self::Vlan(o) => &o.meta,
-            Self::Service(o) => &o.meta,
-            Self::EndpointSlice(o) => &o.meta,
-            Self::ServiceCidr(o) => &o.meta,
-            Self::NetworkPolicy(o) => &o.meta,
-            Self::Workload(_, o) => &o.meta,
-            Self::Nad(o) => &o.meta,
-            Self::Machine(_, o) => &o.meta,
-            Self::Migration(o) => &o.meta,
-            Self::Other(_, o) => &o.meta,
-        }
+        self.payload().meta()
     }
 
     /// Takes over from the version before what has not changed, so that it is in memory
@@ -413,46 +367,6 @@ impl Object {
             if new == old {
                 *new = old.clone();
             }
-        }
-    }
-
-    /// See [`Custom::unknown_fields`].
-    pub(crate) fn unknown_fields(&self) -> Option<&Arc<str>> {
-        match self {
-            Self::Subnet(o) => o.unknown_fields.as_ref(),
-            Self::Vpc(o) => o.unknown_fields.as_ref(),
-            Self::IpPool(o) => o.unknown_fields.as_ref(),
-            Self::Vip(o) => o.unknown_fields.as_ref(),
-            Self::ProviderNetwork(o) => o.unknown_fields.as_ref(),
-            Self::OvnEip(o) => o.unknown_fields.as_ref(),
-            Self::Vlan(o) => o.unknown_fields.as_ref(),
-            _ => None,
-        }
-    }
-
-    /// The object's kind.
-    pub fn kind(&self) -> Kind {
-        match self {
-            Self::Pod(_) => Kind::Pod,
-            Self::Node(_) => Kind::Node,
-            Self::Namespace(_) => Kind::Namespace,
-            Self::Subnet(_) => Kind::Subnet,
-            Self::Vpc(_) => Kind::Vpc,
-            Self::Ip(_) => Kind::Ip,
-            Self::IpPool(_) => Kind::IpPool,
-            Self::Vip(_) => Kind::Vip,
-            Self::ProviderNetwork(_) => Kind::ProviderNetwork,
-            Self::OvnEip(_) => Kind::OvnEip,
-            Self::Vlan(_) => Kind::Vlan,
-            Self::Service(_) => Kind::Service,
-            Self::EndpointSlice(_) => Kind::EndpointSlice,
-            Self::ServiceCidr(_) => Kind::ServiceCidr,
-            Self::NetworkPolicy(_) => Kind::NetworkPolicy,
-            Self::Workload(kind, _) => *kind,
-            Self::Nad(_) => Kind::Nad,
-            Self::Machine(kind, _) => *kind,
-            Self::Migration(_) => Kind::Migration,
-            Self::Other(plural, _) => Kind::Other(plural),
         }
     }
 

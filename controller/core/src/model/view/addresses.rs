@@ -59,7 +59,7 @@ pub struct VipView {
     /// Port of the pod that carries its addresses now (annotation `vip`).
     pub used_by: Option<Arc<str>>,
     /// The addresses it has, or had while nobody carried them.
-    pub lease: Option<Arc<Lease>>,
+    pub lease: Option<Arc<Allocation>>,
     /// Ports of the pods that may answer for it (annotation `aaps`), by name, in whatever subnet.
     pub parents: Arc<Vec<Arc<str>>>,
     /// MAC of the router port of its subnet.
@@ -115,7 +115,7 @@ pub struct EipView {
     /// The port by which its address is leased.
     pub port: Arc<str>,
     /// The addresses it has.
-    pub lease: Option<Arc<Lease>>,
+    pub lease: Option<Arc<Allocation>>,
     /// Of a router's port the Vpc, by its name.
     pub vpc: Option<Arc<str>>,
     /// It was made for that Vpc, or has served it.
@@ -130,7 +130,7 @@ pub struct EipView {
 
 /// What BFD sessions say of a router port in an external network (contract §4.6).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum Standing {
+pub enum FailoverState {
     /// Nothing yet.
     #[default]
     Unknown,
@@ -144,7 +144,7 @@ pub enum Standing {
 
 /// An address lease of a port, given by IPAM before the port is compiled.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Lease {
+pub struct Allocation {
     /// Port name, also the IP object's name.
     pub port: Arc<str>,
     /// The subnet.
@@ -160,7 +160,7 @@ pub struct Lease {
     pub owner: Arc<str>,
 }
 
-impl Lease {
+impl Allocation {
     /// The addresses, IPv4 first.
     pub fn ips(&self) -> impl Iterator<Item = IpAddr> + use<> {
         self.v4.map(IpAddr::V4).into_iter().chain(self.v6.map(IpAddr::V6))
@@ -174,9 +174,9 @@ impl Lease {
 
 /// Result of asking IPAM for a lease.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum LeaseState {
+pub enum AllocationStatus {
     /// Given.
-    Held(Arc<Lease>),
+    Held(Arc<Allocation>),
     /// Refused: event reason and message (names the object and the remedy).
     Refused(Arc<str>, Arc<str>),
     /// The port has the lease of who had its name before, which has to go first, and its row with it.

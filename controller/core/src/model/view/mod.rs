@@ -19,7 +19,9 @@ use serde::Serialize;
 use crate::model::facts::{Kind, ObjectRef};
 
 pub(crate) use addresses::nat_port;
-pub use addresses::{EipType, EipView, IpPoolView, Lease, LeaseState, PoolUsage, Standing, Usage, VipView};
+pub use addresses::{
+    Allocation, AllocationStatus, EipType, EipView, FailoverState, IpPoolView, PoolUsage, Usage, VipView,
+};
 pub(crate) use networks::EXTERNAL_TAKES;
 pub use networks::{
     NodeGate, Overlay, ProviderFold, ProviderNode, ProviderView, SubnetView, VlanView, VpcView,
@@ -27,7 +29,7 @@ pub use networks::{
 };
 pub use shared::{Balancer, SharedUnit};
 pub use workloads::{
-    INSTANCE, Interface, Interfaces, KeptView, MACHINE, MachineView, NodeView, Placement, PodView,
+    INSTANCE, Interface, Interfaces, MACHINE, NodeView, Placement, PodView, RetainedView, VmView,
 };
 
 /// The key of a unit.
@@ -64,10 +66,8 @@ pub enum UnitKey {
     Kept(Arc<str>),
     /// An object of a kind that is not acted on yet: (plural, namespace, name).
     Other(&'static str, Arc<str>, Arc<str>),
-    /// A Service by namespace and name: its VIPs.
-    Service(Arc<str>, Arc<str>),
-    /// A NetworkPolicy by namespace and name: its port group and ACLs.
-    NetworkPolicy(Arc<str>, Arc<str>),
+    /// An object of any other kind, which the unit reads from the object store.
+    Object(ObjectRef),
     /// Rows that exist while another unit needs them. Sorts last, so it compiles after its users.
     Shared(Arc<SharedUnit>),
 }
@@ -88,8 +88,6 @@ impl UnitKey {
             Kind::ProviderNetwork => Self::ProviderNetwork(name),
             Kind::OvnEip => Self::OvnEip(name),
             Kind::Vlan => Self::Vlan(name),
-            Kind::Service => Self::Service(object.namespace.clone(), name),
-            Kind::NetworkPolicy => Self::NetworkPolicy(object.namespace.clone(), name),
             Kind::EndpointSlice
             | Kind::ServiceCidr
             | Kind::StatefulSet
@@ -99,7 +97,34 @@ impl UnitKey {
             | Kind::VirtualMachineInstance
             | Kind::Migration => return None,
             Kind::Other(plural) => Self::Other(plural, object.namespace.clone(), name),
+            _ => Self::Object(object.clone()),
         })
+    }
+
+    /// The object that receives the unit's events.
+    pub(crate) fn object(&self) -> Option<ObjectRef> {
+        let (kind, name) = match self {
+            Self::Vpc(name) => (Kind::Vpc, name),
+            Self::Subnet(name) => (Kind::Subnet, name),
+            Self::Node(name) => (Kind::Node, name),
+            Self::Namespace(name) => (Kind::Namespace, name),
+            Self::Ip(name) | Self::Kept(name) => (Kind::Ip, name),
+            Self::IpPool(name) => (Kind::IpPool, name),
+            Self::Vip(name) => (Kind::Vip, name),
+            Self::ProviderNetwork(name) => (Kind::ProviderNetwork, name),
+            Self::OvnEip(name) => (Kind::OvnEip, name),
+            Self::Vlan(name) => (Kind::Vlan, name),
+            Self::Pod(namespace, name) => {
+                return Some(ObjectRef::namespaced(Kind::Pod, namespace.clone(), name.clone()));
+            }
+            Self::Object(object) => return Some(object.clone()),
+            Self::Globals | Self::Other(..) | Self::Shared(_) => return None,
+        };
+        Some(ObjectRef::cluster(kind, name.clone()))
+    }
+
+    pub(crate) fn is_network_policy(&self) -> bool {
+        matches!(self, Self::Object(object) if object.kind == Kind::NetworkPolicy)
     }
 }
 

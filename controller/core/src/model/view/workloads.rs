@@ -56,7 +56,7 @@ pub enum Placement {
 
 /// Projection of a virtual machine: which of its pods counts, and where it moves.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct MachineView {
+pub struct VmView {
     /// The pod in which the guest runs; its ports are as that pod asks.
     pub active: Arc<str>,
     /// Where its ports may be bound.
@@ -110,7 +110,7 @@ pub struct Interfaces {
 
 /// A port that no pod has now and whose address is kept.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct KeptView {
+pub struct RetainedView {
     /// For whom: pod, its namespace, and `spec.podType` of the IP object.
     pub pod: Arc<str>,
     /// Namespace of the pod.

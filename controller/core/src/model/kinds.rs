@@ -1,0 +1,143 @@
+//! The watched kinds, one line each. [`Kind`], [`Object`], decoding and the watches follow from it.
+
+use std::sync::Arc;
+
+use ipnet::IpNet;
+
+use super::decode::{BadObject, Decoder, Raw};
+use super::objects::{
+    Endpoints, Ip, IpPool, Meta, Migration, Nad, Namespace, Node, Other, OvnEip, Parsed, Payload, Pod,
+    PolicySpec, ProviderNetwork, ServiceSpec, Subnet, Vip, Vlan, Vm, Vpc, Workload,
+};
+use super::resource::{APPS, CORE, DISCOVERY, KUBEVIRT, MULTUS, NETWORKING, Resource, builtin, crd};
+
+/// The payload of exactly one kind.
+pub(crate) trait Typed: Sized {
+    const KIND: Kind;
+    fn of(object: &Object) -> Option<&Arc<Self>>;
+}
+
+macro_rules! kinds {
+    (
+        typed { $($kind:ident($payload:ty, $decode:ident) = $resource:expr;)* }
+        shared { $($sharer:ident($variant:ident, $decode_shared:ident) = $shared_resource:expr;)* }
+    ) => {
+        /// A kind of Kubernetes object.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize)]
+        #[allow(missing_docs)]
+        pub enum Kind {
+            $($kind,)*
+            $($sharer,)*
+            /// A kubeovn.io kind that Weir does not implement, by plural name.
+            Other(&'static str),
+        }
+
+        impl Kind {
+            /// Every kind except [`Kind::Other`].
+            pub(crate) const ALL: &[Kind] = &[$(Kind::$kind,)* $(Kind::$sharer,)*];
+        }
+
+        impl Resource {
+            /// The API resource of a kind; `None` for a plural name that kubeovn.io does not have.
+            pub fn of(kind: Kind) -> Option<Self> {
+                let resource = match kind {
+                    $(Kind::$kind => $resource,)*
+                    $(Kind::$sharer => $shared_resource,)*
+                    Kind::Other(plural) => Self::custom(crds::KINDS.iter().find(|info| info.plural == plural)?),
+                };
+                Some(Self { kind, ..resource })
+            }
+        }
+
+        /// Any watched object.
+        #[derive(Clone, Debug, PartialEq)]
+        #[allow(missing_docs)]
+        pub enum Object {
+            $($kind(Arc<$payload>),)*
+            /// [`Kind::StatefulSet`] or [`Kind::Deployment`].
+            Workload(Kind, Arc<Workload>),
+            /// [`Kind::VirtualMachine`] or [`Kind::VirtualMachineInstance`].
+            Machine(Kind, Arc<Vm>),
+            Other(&'static str, Arc<Other>),
+        }
+
+        impl Object {
+            /// The object's kind.
+            pub fn kind(&self) -> Kind {
+                match self {
+                    $(Self::$kind(_) => Kind::$kind,)*
+                    Self::Workload(kind, _) | Self::Machine(kind, _) => *kind,
+                    Self::Other(plural, _) => Kind::Other(plural),
+                }
+            }
+
+            pub(crate) fn payload(&self) -> &dyn Payload {
+                match self {
+                    $(Self::$kind(object) => &**object,)*
+                    Self::Workload(_, object) => &**object,
+                    Self::Machine(_, object) => &**object,
+                    Self::Other(_, object) => &**object,
+                }
+            }
+
+            /// See [`Payload::same_input`].
+            pub(crate) fn same_input(&self, other: &Self) -> bool {
+                match (self, other) {
+                    $((Self::$kind(a), Self::$kind(b)) => a.same_input(b),)*
+                    _ => true,
+                }
+            }
+
+            pub(super) fn decode(decoder: &mut Decoder, meta: Meta, raw: &Raw<'_>) -> Result<Self, BadObject> {
+                Ok(match raw.kind {
+                    $(Kind::$kind => Self::$kind(Arc::new(decoder.$decode(meta, raw)?)),)*
+                    $(Kind::$sharer => Self::$variant(raw.kind, Arc::new(decoder.$decode_shared(meta, raw)?)),)*
+                    Kind::Other(plural) => Self::Other(plural, Arc::new(decoder.other(plural, meta, raw)?)),
+                })
+            }
+        }
+
+        $(impl Typed for $payload {
+            const KIND: Kind = Kind::$kind;
+            fn of(object: &Object) -> Option<&Arc<Self>> {
+                if let Object::$kind(payload) = object { Some(payload) } else { None }
+            }
+        })*
+    };
+}
+
+kinds! {
+    // Kind(payload type, method of Decoder) = API resource;
+    typed {
+        Pod(Pod, pod) = builtin(CORE, "pods", "Pod");
+        Node(Node, node) = builtin(CORE, "nodes", "Node").cluster_scoped();
+        Namespace(Namespace, namespace) = builtin(CORE, "namespaces", "Namespace").cluster_scoped();
+        Subnet(Subnet, custom) = crd::<crds::Subnet>().required();
+        Vpc(Vpc, custom) = crd::<crds::Vpc>().required();
+        Ip(Ip, ip) = crd::<crds::Ip>().required();
+        IpPool(IpPool, custom) = crd::<crds::IpPool>();
+        Vip(Vip, custom) = crd::<crds::Vip>();
+        ProviderNetwork(ProviderNetwork, custom) = crd::<crds::ProviderNetwork>();
+        OvnEip(OvnEip, custom) = crd::<crds::OvnEip>();
+        Vlan(Vlan, custom) = crd::<crds::Vlan>();
+        Nad(Nad, nad) =
+            builtin(MULTUS, "network-attachment-definitions", "NetworkAttachmentDefinition").no_status().optional();
+        Migration(Migration, migration) =
+            builtin(KUBEVIRT, "virtualmachineinstancemigrations", "VirtualMachineInstanceMigration").if_served();
+        Service(Parsed<ServiceSpec>, service) = builtin(CORE, "services", "Service");
+        EndpointSlice(Parsed<Endpoints>, endpoint_slice) =
+            builtin(DISCOVERY, "endpointslices", "EndpointSlice").no_status();
+        ServiceCidr(Parsed<Vec<IpNet>>, service_cidr) =
+            builtin(NETWORKING, "servicecidrs", "ServiceCIDR").cluster_scoped().optional();
+        NetworkPolicy(Parsed<PolicySpec>, network_policy) =
+            builtin(NETWORKING, "networkpolicies", "NetworkPolicy").no_status();
+    }
+    // Kind(variant of Object that it shares with another kind, method of Decoder) = API resource;
+    shared {
+        StatefulSet(Workload, workload) = builtin(APPS, "statefulsets", "StatefulSet").if_served();
+        Deployment(Workload, workload) = builtin(APPS, "deployments", "Deployment").if_served();
+        VirtualMachine(Machine, vm) = builtin(KUBEVIRT, "virtualmachines", "VirtualMachine").if_served();
+        VirtualMachineInstance(Machine, vm) =
+            builtin(KUBEVIRT, "virtualmachineinstances", "VirtualMachineInstance").if_served();
+    }
+}
