@@ -1,9 +1,8 @@
-//! What an address costs: `cargo bench -p controller --bench ipam`.
+//! IPAM benchmark: `cargo bench -p controller --bench ipam`.
 //!
-//! Issue 5 asks for less than 10 µs in a 10.0.0.0/8 subnet with 150,000 leases, and
-//! for an IPv6 /64 that costs no more than an IPv4 /24. Times are the processor's, of
-//! this thread: what else the machine does makes them longer by its cold caches only.
-//! (That the steps are the same is a test: `ipam::tests`.)
+//! The targets are under 10 µs per allocation in a 10.0.0.0/8 subnet with 150,000 allocations, and an IPv6
+//! /64 that costs no more than an IPv4 /24. Times are this thread's CPU time, so other load affects them only
+//! through caches.
 
 #![allow(clippy::expect_used, missing_docs)]
 
@@ -22,7 +21,7 @@ fn ipam(cidr: &str, leases: u32, scattered: bool) -> Ipam {
     for n in 0..leases * if scattered { 2 } else { 1 } {
         ipam.allocate(&Request::new(format!("port-{n}.web"), "uid", "s")).expect("an address");
     }
-    // Every second one comes back: as many intervals as there can be.
+    // Release every second address, for maximum fragmentation.
     for n in (0..if scattered { leases * 2 } else { 0 }).step_by(2) {
         ipam.release(&format!("port-{n}.web"));
     }

@@ -1,5 +1,4 @@
-//! The binary `kube-ovn-controller`: reads flags and environment, starts logging,
-//! and hands over to [`controller::run::process`].
+//! The `kube-ovn-controller` binary.
 
 use std::process::ExitCode;
 
@@ -7,15 +6,14 @@ use controller::flags::Flags;
 use controller::flags::settings::Settings;
 use controller::telemetry::logs;
 
-/// A pod passes as many small pieces of memory through the process as its objects have
-/// strings. With the C library's allocator a third of the processor's time goes there
-/// (`docs/performance.md`).
+/// The pipeline makes many small allocations. With the libc allocator they take a third of the CPU time (see
+/// docs/performance.md).
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    // Where the machine gives huge pages to everybody: what stays after a burst lies between what
-    // went, and a page is given back whole or not at all (`docs/performance.md`).
+    // Disable transparent huge pages: after a burst, a few live allocations would pin each 2 MiB page (see
+    // docs/performance.md).
     let _ = nix::sys::prctl::set_thp_disable(true);
     let flags = match Flags::parse_from(std::env::args_os()) {
         Ok(flags) => flags,
@@ -28,7 +26,7 @@ fn main() -> ExitCode {
     match start(&flags) {
         Ok(code) => code,
         Err(problem) => {
-            tracing::error!(problem, "can't start");
+            tracing::error!(problem, "failed to start");
             eprintln!("kube-ovn-controller: {problem}");
             ExitCode::from(2)
         }
@@ -49,12 +47,12 @@ fn start(flags: &Flags) -> Result<ExitCode, String> {
         tracing::warn!("{warning}");
     }
     if !flags.tolerated().is_empty() {
-        tracing::info!(flags = ?flags.tolerated(), "log flags are tolerated, logs go to standard error: see kubectl logs");
+        tracing::info!(flags = ?flags.tolerated(), "klog flags are ignored; logs go to stderr");
     }
     let settings = Settings::new(flags, env).map_err(|error| error.to_string())?;
-    // The one crypto provider; an error only says that one is installed already.
+    // Fails only if a provider is already installed.
     let _ = rustls::crypto::ring::default_provider().install_default();
-    // At least two: the renewal of the Lease must never wait behind something else.
+    // At least two threads, so that Lease renewal never waits behind another task.
     let threads = std::thread::available_parallelism().map_or(2, usize::from).clamp(2, 4);
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(threads)
@@ -63,7 +61,7 @@ fn start(flags: &Flags) -> Result<ExitCode, String> {
         .map_err(|error| format!("runtime: {error}"))?;
     let code =
         runtime.block_on(controller::run::process::run(settings, controller_core::compile::compile))?;
-    // Whatever still sleeps somewhere must not hold the exit up.
+    // Do not let remaining tasks delay the exit.
     runtime.shutdown_timeout(std::time::Duration::from_millis(200));
     Ok(code)
 }

@@ -1,7 +1,6 @@
-//! Taking over a cluster of Kube-OVN with the real OVN: a real northbound database with
-//! Kube-OVN's rows, northd, and two nodes with ovn-controller and ovs-vswitchd. The binary
-//! becomes the leader, and the flows of every node stay as they are, byte for byte. Only the policies
-//! that make the default VPC's peering and source route work are added.
+//! Takeover of a Kube-OVN cluster, with a real northbound database, ovn-northd, and two nodes running
+//! ovn-controller and ovs-vswitchd. Every node's flows must stay identical, except for the policies added for
+//! the default VPC's peering and source route.
 
 #[path = "../core/src/tests/golden/kube_ovn.rs"]
 mod kube_ovn;
@@ -17,7 +16,7 @@ use crate::rig::Rig;
 use crate::rig::chassis::Chassis;
 use crate::rig::ovn::Ovn;
 
-/// Where objects of a kind are created.
+/// The collection path of a kind.
 fn collection(kind: &str, namespace: &str) -> String {
     let resource = Resource::find(kind).expect(kind);
     if namespace.is_empty() { resource.collection() } else { resource.parent(namespace) }
@@ -38,13 +37,13 @@ async fn cluster() -> Rig {
     );
     tokio::spawn(async move { while events.next().await.is_some() {} });
     assert!(session.synced().await);
-    // Without the route that Weir takes away (deviation D40).
+    // Omit the route that Weir removes on takeover (see docs/compatibility.md).
     session.transact(kube_ovn::rows(false)).await.unwrap();
     rig
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn real_flows_of_every_node_stay_as_they_are() {
+async fn real_takeover_leaves_the_flows_of_every_node_unchanged() {
     let rig = cluster().await;
     let ovn = Ovn::start(&rig.database);
     let nodes: Vec<Chassis> = kube_ovn::NODES
@@ -84,7 +83,7 @@ async fn real_flows_of_every_node_stay_as_they_are() {
     }
     let pods: Vec<String> = rig.api.writes().into_iter().filter(|write| write.contains("/pods/")).collect();
     assert_eq!(pods, Vec::<String>::new());
-    // The comparison can fail: a pod less is seen on its node.
+    // Check that the comparison can fail: deleting a pod changes its node's flows.
     rig.api.delete("/api/v1/namespaces/web/pods/c-0");
     rig::eventually("the port is gone", async || !rig.has_port("c-0.web").await).await;
     controller.quiet().await;
@@ -93,7 +92,7 @@ async fn real_flows_of_every_node_stay_as_they_are() {
         rig.api.get("/apis/kubeovn.io/v1/ips/db-1.web").unwrap()["spec"]["podType"],
         json!("StatefulSet")
     );
-    // A BFD port goes, with a session of somebody else's on it: northd lives on (deviation D63).
+    // ovn-northd survives the removal of a BFD port that has a foreign session.
     let off = json!({ "spec": { "bfdPort": { "enabled": false } } });
     rig.api.patch("/apis/kubeovn.io/v1/vpcs/blue", off);
     rig::eventually("the port is gone", async || !rig.has_router_port("bfd@blue").await).await;

@@ -1,5 +1,4 @@
-//! Chassis in a real southbound database: tagged with their nodes, and one per node
-//! (`pain.md` U54).
+//! Chassis tagging and cleanup in a real southbound database.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +22,7 @@ impl Southbound {
             .table("Chassis_Private", ["name"])
     }
 
-    /// What ovn-controller does when it finds no chassis of its own.
+    /// Registers a chassis, as ovn-controller does.
     async fn register(&self, name: &str, host: &str, address: &str) {
         let (session, mut events) = Session::connect(self.options());
         while !matches!(events.next().await.unwrap(), Event::Replaced { .. }) {}
@@ -53,8 +52,8 @@ impl Southbound {
             let Event::Replaced { replica, .. } = events.next().await.unwrap() else { continue };
             let text = |row: &ovsdb::Row, column: &str| row.str(column).unwrap().to_owned();
             let chassis = replica.table("Chassis").unwrap().rows().map(|row| {
-                let ours = row.map_get("external_ids", "vendor") == Some("kube-ovn");
-                let node = row.map_get("external_ids", "node").filter(|_| ours).unwrap_or_default();
+                let managed = row.map_get("external_ids", "vendor") == Some("kube-ovn");
+                let node = row.map_get("external_ids", "node").filter(|_| managed).unwrap_or_default();
                 (text(row, "name"), node.to_owned())
             });
             let mut private: Vec<_> =
@@ -76,7 +75,7 @@ impl Southbound {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn real_u54_one_chassis_a_node_and_foreign_ones_untouched() {
+async fn real_one_chassis_per_node_and_foreign_ones_untouched() {
     let rig = Rig::new().await;
     let southbound = Southbound::new();
     for (node, number) in [("n1", 1), ("n2", 2)] {
@@ -89,14 +88,14 @@ async fn real_u54_one_chassis_a_node_and_foreign_ones_untouched() {
     let controller = rig.start(&[&address]).await;
     southbound.becomes(&[("chassis-n1", "n1"), ("chassis-n2", "n2"), ("gateway", "")]).await;
 
-    // The node comes back with a new system-id; its old ovn-controller lives on for a while.
+    // The node returns with a new system-id while its old ovn-controller is still running.
     southbound.register("second-n1", "n1", "198.51.100.21").await;
     let announce = json!({"metadata": {"annotations": {"ovn.kubernetes.io/chassis": "second-n1"}}});
     rig.api.patch(&format!("{NODES}/n1"), announce);
     southbound.becomes(&[("second-n1", "n1"), ("chassis-n2", "n2"), ("gateway", "")]).await;
     southbound.register("chassis-n1", "n1", "198.51.100.1").await;
     southbound.becomes(&[("second-n1", "n1"), ("chassis-n2", "n2"), ("gateway", "")]).await;
-    eventually("the node's users are told", async || {
+    eventually("the node has an event", async || {
         rig.api.all("/api/v1/events").iter().any(|event| {
             event["reason"] == "DuplicateChassis"
                 && event["involvedObject"]["name"] == "n1"
@@ -109,14 +108,14 @@ async fn real_u54_one_chassis_a_node_and_foreign_ones_untouched() {
     rig.node("n3", "192.0.2.3");
     let announce = json!({"metadata": {"annotations": {"ovn.kubernetes.io/chassis": "chassis-n2"}}});
     rig.api.patch(&format!("{NODES}/n3"), announce);
-    eventually("the conflict is told", async || {
+    eventually("the conflict is reported", async || {
         let events = rig.api.all("/api/v1/events");
         events.iter().any(|e| e["reason"] == "ChassisConflict" && e["involvedObject"]["name"] == "n3")
     })
     .await;
     rig.api.delete(&format!("{NODES}/n3"));
 
-    // A node that goes takes its chassis along.
+    // Deleting a node deletes its chassis.
     rig.api.delete(&format!("{NODES}/n2"));
     southbound.becomes(&[("second-n1", "n1"), ("gateway", "")]).await;
     let status = controller.call("status", json!([])).await;

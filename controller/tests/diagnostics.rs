@@ -86,7 +86,7 @@ impl Client {
 }
 
 #[tokio::test]
-async fn questions_are_answered_on_one_line_each() {
+async fn each_request_gets_a_one_line_response() {
     let served = served(8).await;
     let mut client = Client::connect(&served).await;
     assert_eq!(client.call("status", json!([])).await["result"]["version"], "test");
@@ -102,7 +102,7 @@ async fn questions_are_answered_on_one_line_each() {
 }
 
 #[tokio::test]
-async fn mistakes_are_named() {
+async fn invalid_requests_get_descriptive_errors() {
     let served = served(8).await;
     let mut client = Client::connect(&served).await;
     client.send("not json").await;
@@ -127,13 +127,13 @@ async fn subscriptions_deliver_and_end() {
     let note = client.next().await;
     assert_eq!(note["method"], "changes");
     assert_eq!(note["params"], json!({"subscription": id, "result": {"change": "applied"}}));
-    // Other questions are answered meanwhile.
+    // Other requests are still answered.
     assert_eq!(client.call("counters", json!([])).await["result"]["compiled"], 7);
     assert_eq!(client.call("unsubscribe_changes", json!([id])).await["result"], true);
     while served.changes.receiver_count() > 0 {
         tokio::task::yield_now().await;
     }
-    // A client that goes away ends its subscriptions too.
+    // Disconnecting also ends subscriptions.
     client.call("subscribe_changes", json!([])).await;
     drop(client);
     while served.changes.receiver_count() > 0 {
@@ -142,7 +142,7 @@ async fn subscriptions_deliver_and_end() {
 }
 
 #[tokio::test]
-async fn a_client_that_stops_asking_still_gets_its_answers() {
+async fn a_half_closed_client_still_gets_its_responses() {
     let served = served(8).await;
     let mut client = Client::connect(&served).await;
     client.send(r#"{"jsonrpc":"2.0","id":1,"method":"status"}"#).await;

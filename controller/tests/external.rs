@@ -1,5 +1,5 @@
-//! External networks of VPCs mean what they should: the binary fills a real northbound database, a real ovn-northd
-//! compiles it and lives through every way of taking it away, and packets are traced through the result.
+//! External networks of VPCs, traced through a real ovn-northd, which must survive every way of removing
+//! them.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ fn get(rig: &Rig, plural: &str, name: &str) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn real_a_vpc_leaves_by_nodes_that_answer() {
+async fn real_vpc_egress_uses_nodes_with_a_bfd_session() {
     let rig = Rig::new().await;
     for (node, ip) in [("n-1", "192.0.2.11"), ("n-2", "192.0.2.12")] {
         rig.node(node, ip);
@@ -33,7 +33,7 @@ async fn real_a_vpc_leaves_by_nodes_that_answer() {
     create(&rig, "subnets", "wan", json!({ "cidrBlock": "172.18.0.0/24", "vlan": "v-7" }));
     for node in ["n-1", "n-2"] {
         create(&rig, "ovn-eips", node, json!({ "externalSubnet": "wan", "type": "lsp" }));
-        // The node's agent says so.
+        // As the daemon would report.
         rig.api.patch(&format!("{}/{node}", path("ovn-eips")), json!({ "status": { "ready": true } }));
     }
     let on = json!({ "extraExternalSubnets": ["wan"], "enableBfd": true });
@@ -64,22 +64,25 @@ async fn real_a_vpc_leaves_by_nodes_that_answer() {
     let out = packet(&pods[0], &gateway, "198.51.100.7");
     let within = packet(&pods[0], &gateway, &pods[1].ips[0]);
     let by_node = |trace: &str| trace.contains("output(\"n-1\")") || trace.contains("output(\"n-2\")");
-    // No peer answers: there is no way out, and the VPC itself is as it was.
+    // No BFD session is up: there is no egress, and traffic inside the VPC is unaffected.
     assert!(!by_node(&ovn.trace("b-1", &out)), "{}", ovn.trace("b-1", &out));
     assert!(ovn.trace("b-1", &within).contains("output(\"b.shop\")"));
-    // As their ovn-controllers would say.
+    // As ovn-controller would report.
     ovn.sessions("up");
     ovn.sync();
     let trace = ovn.trace("b-1", &out);
     assert!(by_node(&trace) && trace.matches("output(").count() == 1, "{trace}");
-    assert!(ovn.trace("b-1", &within).contains("output(\"b.shop\")"), "between its subnets nothing leaves");
-    // Its first gateway has the port.
+    assert!(
+        ovn.trace("b-1", &within).contains("output(\"b.shop\")"),
+        "traffic between its subnets stays in the VPC"
+    );
+    // The first gateway binds the port.
     eventually("the first gateway is preferred", async || ovn.priorities() == [101, 99]).await;
     ovn.sessions("down");
     ovn.sync();
     eventually("the next gateway is preferred", async || ovn.priorities() == [99, 95]).await;
 
-    // Off and on, in different ways: northd ends with a session whose port is gone, and never does.
+    // Disable and enable in different ways. ovn-northd would crash on a BFD session whose port is gone.
     let vpc = format!("{}/blue", path("vpcs"));
     for round in 0..4 {
         let steps = [json!({ "enableBfd": false }), json!({ "extraExternalSubnets": [] })];

@@ -1,7 +1,5 @@
-//! What the rows mean: the binary fills a real northbound database, a real
-//! ovn-northd compiles it, and packets are traced through the result. In each
-//! family: pod to pod, pod to every node, pod to the world by its own node, node
-//! to pod.
+//! Forwarding, traced through a real ovn-northd in each IP family: pod to pod, pod to every node, pod to the
+//! outside through its own node, and node to pod.
 
 use std::time::Duration;
 
@@ -11,7 +9,7 @@ use crate::rig;
 use crate::rig::ovn::{End, Ovn, end, packet};
 use crate::rig::{NODES, Rig};
 
-async fn ways(v4: bool, v6: bool) {
+async fn paths(v4: bool, v6: bool) {
     let pick = |a: &str, b: &str| {
         let parts = [(v4, a), (v6, b)];
         parts.iter().filter(|(on, _)| *on).map(|(_, text)| (*text).to_owned()).collect::<Vec<_>>()
@@ -88,23 +86,22 @@ async fn ways(v4: bool, v6: bool) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn real_ways_of_ipv4() {
-    ways(true, false).await;
+async fn real_ipv4_paths() {
+    paths(true, false).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn real_ways_of_ipv6() {
-    ways(false, true).await;
+async fn real_ipv6_paths() {
+    paths(false, true).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn real_ways_of_dual_stack() {
-    ways(true, true).await;
+async fn real_dual_stack_paths() {
+    paths(true, true).await;
 }
 
-/// U67: what a pod sends from an address that is not its own is dropped.
 #[tokio::test(flavor = "multi_thread")]
-async fn real_u67_a_spoofed_source_is_dropped() {
+async fn real_a_spoofed_source_is_dropped() {
     let rig = Rig::new().await;
     rig.node("n-1", "192.0.2.11");
     rig.pod("secure", "n-1");

@@ -3,18 +3,18 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod adoption;
+mod blackhole;
 mod chassis;
 mod diagnostics;
 mod external;
 mod fake;
 mod forwarding;
-mod lease;
+mod leader_election;
 mod networks;
 mod policies;
 mod process;
 mod rig;
 mod routing;
 mod scale;
-mod silence;
 mod stored;
 mod watch;

@@ -1,6 +1,4 @@
-//! What subnets and VPCs mean: the binary fills a real northbound database from
-//! objects as users write them, a real ovn-northd compiles it, and packets are traced
-//! through the result.
+//! Subnets and VPCs, traced through a real ovn-northd.
 
 use std::time::Duration;
 
@@ -12,7 +10,7 @@ use crate::rig::{Controller, NODES, PODS, Rig, eventually};
 const SUBNETS: &str = "/apis/kubeovn.io/v1/subnets";
 const VPCS: &str = "/apis/kubeovn.io/v1/vpcs";
 
-/// Two nodes, the objects, a controller.
+/// Starts a controller with two nodes and these objects.
 pub(crate) async fn cluster(vpcs: &[(&str, Value)], subnets: &[(&str, Value)]) -> (Rig, Controller) {
     let rig = Rig::new().await;
     rig.node("n-1", "192.0.2.11");
@@ -46,7 +44,7 @@ pub(crate) fn node(rig: &Rig, name: &str) -> End {
     end(&format!("node-{name}"), &object["metadata"]["annotations"])
 }
 
-/// The packet comes out at that port, and nowhere else; with `None` nowhere at all.
+/// Asserts that the packet is output on exactly that port, or dropped for `None`.
 #[track_caller]
 pub(crate) fn goes(ovn: &Ovn<'_>, switch: &str, packet: &str, port: Option<&End>) {
     let trace = ovn.trace(switch, packet);
@@ -59,8 +57,8 @@ pub(crate) async fn stop(controller: Controller) {
     tokio::time::timeout(Duration::from_secs(20), controller.stop()).await.unwrap();
 }
 
-/// Subnets of the default VPC reach each other; a private one exchanges traffic with
-/// itself and what it allows, and nodes enter it by both of their addresses.
+/// Subnets of the default VPC reach each other. A private subnet allows only itself, its allowed subnets and
+/// both addresses of each node.
 #[tokio::test(flavor = "multi_thread")]
 async fn real_private_subnets_truth_table() {
     let subnets = [
@@ -102,13 +100,13 @@ async fn real_private_subnets_truth_table() {
     goes(&ovn, "walled", &packet(&walled, &gateway("walled"), "198.51.100.7"), None);
     goes(&ovn, "walled", &packet(&beside, &walled.mac, &walled.ips[0]), Some(&walled));
     goes(&ovn, "join", &packet(&host, &gateway("join"), &walled.ips[0]), Some(&walled));
-    // Nodes speak with their own addresses; whoever speaks with another one stays outside.
+    // Nodes are admitted only with their own source addresses.
     for (address, passes) in [("192.0.2.11", true), ("192.0.2.12", true), ("192.0.2.13", false)] {
         let host = End { ips: vec![address.into()], ..node(&rig, "n-1") };
         let packet = packet(&host, &gateway("join"), &walled.ips[0]);
         goes(&ovn, "join", &packet, passes.then_some(&walled));
     }
-    // Another node comes: it enters too.
+    // A node added later is admitted too.
     rig.node("n-3", "192.0.2.13");
     controller.quiet().await;
     ovn.sync();
@@ -118,10 +116,10 @@ async fn real_private_subnets_truth_table() {
     stop(controller).await;
 }
 
-/// Two VPCs with the same block keep apart; peers reach each other; a default route
-/// to a gateway pod of the subnet is used.
+/// VPCs with the same CIDR are isolated, peered VPCs reach each other, and a default route to a gateway pod
+/// works.
 #[tokio::test(flavor = "multi_thread")]
-async fn real_vpcs_with_one_block_and_peers() {
+async fn real_overlapping_and_peered_vpcs() {
     let peer = |remote: &str, address: &str| json!([{ "remoteVpc": remote, "localConnectIP": address }]);
     let vpcs = [
         (
@@ -165,7 +163,7 @@ async fn real_vpcs_with_one_block_and_peers() {
     goes(&ovn, "blue-1", &packet(&blue, &b, "10.80.0.5"), Some(&red));
     goes(&ovn, "green-1", &packet(&green, &g, "10.82.0.5"), Some(&other));
     goes(&ovn, "green-1", &packet(&green, &g, "10.81.0.5"), None);
-    // The world: red has an exit, green has none, and red's policy forbids one address.
+    // Egress: red has a default route, green has none, and red's policy drops one address.
     goes(&ovn, "red-1", &packet(&red, &r, "198.51.100.7"), Some(&exit));
     goes(&ovn, "red-1", &packet(&red, &r, "198.51.100.66"), None);
     goes(&ovn, "green-1", &packet(&green, &g, "198.51.100.7"), None);
@@ -173,8 +171,8 @@ async fn real_vpcs_with_one_block_and_peers() {
     stop(controller).await;
 }
 
-/// A pod leaves by the next hop that it names, and by its node once it names none; what
-/// OVN tells hosts about multicast is what the subnet's status says.
+/// A pod uses its annotated next hop, or its node once the annotation is removed. OVN's multicast querier
+/// matches the subnet's status.
 #[tokio::test(flavor = "multi_thread")]
 async fn real_next_hop_of_a_pod_and_multicast_querier() {
     const NORTH: &str = "ovn.kubernetes.io/north_gateway";
@@ -212,15 +210,14 @@ async fn real_next_hop_of_a_pod_and_multicast_querier() {
     let status = rig.api.get(&format!("{SUBNETS}/s")).unwrap()["status"].clone();
     let text = |key: &str| status[key].as_str().unwrap().to_owned();
     let (ips, mac) = (text("mcastQuerierIP"), text("mcastQuerierMAC"));
-    let told = ovn.multicast();
+    let rows = ovn.multicast();
     let wanted = ["true", &*mac, ips.split(',').next().unwrap(), "fe80::"];
-    assert!(wanted.iter().all(|part| told.contains(part)), "{told}");
+    assert!(wanted.iter().all(|part| rows.contains(part)), "{rows}");
     drop(ovn);
     stop(controller).await;
 }
 
-/// Traffic of a centralized subnet leaves by its gateway node, whichever node its pod
-/// is on, and by the other one when that one fails.
+/// A centralized subnet's egress uses its gateway node from any node, and fails over to the other gateway.
 #[tokio::test(flavor = "multi_thread")]
 async fn real_centralized_gateway_fails_over() {
     let spec = json!({ "cidrBlock": "10.60.0.0/16", "gatewayType": "centralized", "gatewayNode": "n-2,n-1" });
@@ -240,7 +237,7 @@ async fn real_centralized_gateway_fails_over() {
     .await;
     ovn.sync();
     goes(&ovn, "central", &out, Some(&second));
-    // Back to every node's own way.
+    // Back to a distributed gateway.
     rig.api.patch(&format!("{SUBNETS}/central"), json!({ "spec": { "gatewayType": "distributed" } }));
     controller.quiet().await;
     eventually("no central policy is left", async || {
@@ -254,7 +251,7 @@ async fn real_centralized_gateway_fails_over() {
     stop(controller).await;
 }
 
-/// OVN answers DHCP and router solicitations from what the subnet says.
+/// OVN answers DHCP and router solicitations as the subnet specifies.
 #[tokio::test(flavor = "multi_thread")]
 async fn real_dhcp_and_router_advertisements() {
     let spec = json!({ "cidrBlock": "10.60.0.0/16,fd00:60::/64", "enableDHCP": true, "enableIPv6RA": true,

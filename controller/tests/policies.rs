@@ -1,5 +1,5 @@
-//! What the real OVN makes of NetworkPolicies, by ovn-trace: both families, and SCTP, for which
-//! labs have no sockets.
+//! NetworkPolicies checked with ovn-trace, in both IP families and for SCTP, which the lab has no sockets
+//! for.
 
 use serde_json::{Value, json};
 
@@ -32,7 +32,7 @@ async fn rules_allow_exactly_their_peers_and_ports() {
     let http = json!([{ "port": "http" }]);
     let ports = json!([{ "port": 100, "endPort": 200 }, { "port": 7 }, { "protocol": "SCTP", "port": 9 }, { "protocol": "UDP" }]);
     let cases = [
-        // An exception of one peer takes nothing from another.
+        // One peer's `except` does not restrict another peer.
         (
             "Ingress",
             json!({ "from": [v4, v6, app("a")] }),

@@ -1,6 +1,5 @@
-//! The whole binary against an API server in memory (over TCP) and a real
-//! ovsdb-server: pods get their network, a restart writes nothing, signals and lost
-//! leaderships end it in order.
+//! The binary against a fake API server over TCP and a real ovsdb-server: pod networking, restarts, signals
+//! and loss of leadership.
 
 use std::time::Duration;
 
@@ -30,7 +29,7 @@ async fn pods_get_their_network_and_a_restart_writes_nothing() {
     eventually("the IP object is gone", async || rig.api.get("/apis/kubeovn.io/v1/ips/web-0.shop").is_none())
         .await;
 
-    // Explained, with the unit that made each fact.
+    // `explain` names the unit behind each fact.
     let explained =
         controller.call("explain", json!({"kind": "Pod", "namespace": "shop", "name": "web-1"})).await;
     assert!(explained.to_string().contains("web-1.shop"), "{explained}");
@@ -41,7 +40,7 @@ async fn pods_get_their_network_and_a_restart_writes_nothing() {
     assert_eq!(code, Some(0));
     assert_eq!(rig.holder(), "");
 
-    // Again: nothing to do, so nothing is written but the Lease and the new epoch.
+    // A restart writes only the Lease and the new epoch.
     rig.api.forget_requests();
     let controller = rig.start(&[]).await;
     controller.writing().await;
@@ -63,7 +62,7 @@ async fn a_killed_controller_of_the_same_pod_leads_again_at_once_and_catches_up(
     let controller = rig.start(&[]).await;
     rig.routed("old").await;
     controller.kill().await;
-    // While it is down (U16): a hundred pods come, one goes.
+    // While it is down, a hundred pods are created and one is deleted.
     for n in 0..100 {
         rig.pod(&format!("new-{n}"), "n1");
     }
@@ -80,7 +79,7 @@ async fn a_killed_controller_of_the_same_pod_leads_again_at_once_and_catches_up(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_whose_lease_is_taken_leaves_and_writes_nothing_more() {
+async fn a_leader_whose_lease_is_taken_exits_and_stops_writing() {
     let rig = Rig::new().await;
     rig.node("n1", "192.0.2.1");
     let controller = rig.start(&["--leader-elect-retry-period=500ms"]).await;
@@ -100,7 +99,7 @@ async fn a_leader_whose_epoch_is_replaced_is_fenced() {
     let controller = rig.start(&[]).await;
     controller.writing().await;
     controller.quiet().await;
-    // What a new leader does while the old one sleeps.
+    // A new leader replaces the epoch while the old one is paused.
     rig.steal_epoch().await;
     rig.pod("p", "n1");
     assert_eq!(controller.ended().await, Some(1));
@@ -108,7 +107,7 @@ async fn a_leader_whose_epoch_is_replaced_is_fenced() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_that_slept_through_a_hand_over_writes_nothing() {
+async fn a_leader_paused_during_a_failover_writes_nothing() {
     let fast = [
         "--leader-elect-lease-duration=6s",
         "--leader-elect-renew-deadline=5s",
@@ -122,7 +121,7 @@ async fn a_leader_that_slept_through_a_hand_over_writes_nothing() {
     sleeper.quiet().await;
     let other = rig.start_other("b", &fast).await;
     sleeper.signal(Signal::SIGSTOP);
-    // The other one takes over and works; the sleeper would have to do the same things.
+    // The other replica takes over and does work that the paused one would repeat.
     other.writing().await;
     rig.pod("after", "n1");
     rig.api.delete(&format!("{PODS}/before"));
@@ -142,7 +141,7 @@ async fn a_leader_that_slept_through_a_hand_over_writes_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_connects_to_the_probes_and_says_nothing_is_hung_up_on() {
+async fn idle_probe_connections_are_closed() {
     let rig = Rig::new().await;
     let controller = rig.start(&[]).await;
     let mut silent = std::net::TcpStream::connect(controller.address()).unwrap();
@@ -172,14 +171,14 @@ async fn a_follower_is_ready_and_writes_nothing() {
         status["core"]["checksums"].as_array().unwrap().iter().find(|kind| kind["kind"] == "pods").unwrap();
     assert_eq!(pods["objects"], 1);
     assert_eq!(world["objects"], 1);
-    assert_eq!(pods["checksum"], world["checksum"], "nothing is on its way");
+    assert_eq!(pods["checksum"], world["checksum"], "no objects are queued");
     assert_eq!(rig.api.writes(), Vec::<String>::new());
     assert!(!rig.has_port("p.shop").await);
     assert_eq!(controller.stop().await, Some(0));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn it_is_not_ready_without_its_database_and_says_why() {
+async fn readiness_reports_a_missing_database() {
     let mut rig = Rig::new().await;
     rig.database.kill();
     let controller = rig.start_unready(&[]).await;
@@ -195,7 +194,7 @@ async fn it_is_not_ready_without_its_database_and_says_why() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mistakes_in_flags_are_told_with_their_remedy() {
+async fn invalid_flags_are_reported_with_a_remedy() {
     let output = tokio::process::Command::new(rig::BINARY)
         .args(["--default-cidr=10.96.0.0/16", "--ovn-nb-addr=tcp:127.0.0.1:1"])
         .output()
@@ -212,9 +211,9 @@ async fn mistakes_in_flags_are_told_with_their_remedy() {
     assert!(String::from_utf8_lossy(&output.stdout).contains("--node-switch-cidr"));
 }
 
-/// Flags `--secure-serving` and `--tls-*`: metrics by TLS for those who may read them.
+/// Covers `--secure-serving` and `--tls-*`.
 #[tokio::test(flavor = "multi_thread")]
-async fn metrics_by_tls_for_those_who_may() {
+async fn secure_metrics_require_tls_and_authorization() {
     let rig = Rig::new().await;
     let controller = rig.start(&["--secure-serving", "--tls-min-version=TLS13"]).await;
     let address = controller.address().to_owned();
@@ -225,7 +224,7 @@ async fn metrics_by_tls_for_those_who_may() {
     };
     fake::tls::hold(open, "weir_ready").await;
     let asked = |what: &str| rig.api.requests().iter().filter(|request| request.ends_with(what)).count();
-    // A yes is believed for a while.
+    // Successful authorizations are cached.
     assert_eq!((asked("/tokenreviews"), asked("/subjectaccessreviews")), (3, 2));
     assert_eq!(controller.stop().await, Some(0));
 }

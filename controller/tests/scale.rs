@@ -1,8 +1,8 @@
-//! Many pods at once, then a restart: everybody is served with one API create and
-//! one patch, few transactions, and the restart writes nothing. Prints what it cost.
+//! A burst of pods, then a restart. Each pod costs one API create and one patch, and the restart writes
+//! nothing.
 //!
-//! `WEIR_SCALE_PODS` sets the number (300 by default), `WEIR_CONTROLLER` another
-//! binary, for instance a release build.
+//! `WEIR_SCALE_PODS` sets the number of pods (default 300). `WEIR_CONTROLLER` selects another binary, such as
+//! a release build.
 
 use std::time::Instant;
 

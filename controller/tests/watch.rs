@@ -1,11 +1,12 @@
-//! Watches against an API server in memory, with paused time: what is lost, mute,
-//! missing, bad or refused on the way must not be lost, mute or missing here.
+//! Watches against a fake API server with paused time: lost events, dead connections, missing kinds, bad
+//! objects and denied requests.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use controller::kube::client::Api;
-use controller::kube::watch::{Delivery, WINDOW, WINDOW_GRACE, WatchStatus, Watches};
+use controller::kube::watch::{Delivery, WINDOW, WINDOW_GRACE, Watches};
+use controller::telemetry::metrics::WatchStatus;
 use controller_core::model::facts::{Kind, ObjectRef};
 use controller_core::model::io::Input;
 use controller_core::model::resource::Resource;
@@ -92,7 +93,7 @@ async fn lists_page_by_page_then_follows() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn events_arrive_whole_however_they_are_cut() {
+async fn events_split_across_frames_are_reassembled() {
     let api = FakeApi::new();
     api.faults(Faults { chop: true, ..Faults::default() });
     let mut rig = Rig::start(api, &[Kind::Pod]);
@@ -132,7 +133,7 @@ async fn windows_end_without_lists_or_inputs() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_was_deleted_unseen_is_told_by_the_next_list() {
+async fn a_relist_reveals_missed_deletions() {
     let api = FakeApi::new();
     for name in ["stays", "goes"] {
         api.create(PODS, pod(name));
@@ -148,14 +149,14 @@ async fn what_was_deleted_unseen_is_told_by_the_next_list() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_mute_connection_is_noticed_and_missed_events_come_soon_after_healing() {
+async fn a_dead_connection_is_detected_and_missed_events_arrive_after_recovery() {
     let api = FakeApi::new();
     for name in ["stays", "goes"] {
         api.create(PODS, pod(name));
     }
     let mut rig = Rig::start(api, &[Kind::Pod]);
     rig.next().await;
-    // Nothing arrives and nothing ends: no error, no RST, and the old stream never speaks again.
+    // No data, error or RST arrives, and the old stream never resumes.
     rig.api.faults(Faults { mute: true, ..Faults::default() });
     rig.api.delete(&format!("{PODS}/goes"));
     rig.silent_for(Duration::from_secs(60)).await;
@@ -233,16 +234,16 @@ async fn a_kind_that_is_not_installed_is_tolerated_and_found_later() {
     assert!(!rig.status(kind).absent);
     rig.api.uninstall(vips);
     rig.api.compact();
-    assert!(listed(rig.next().await).is_empty(), "with its kind, an object is gone");
+    assert!(listed(rig.next().await).is_empty(), "removing a kind deletes its objects");
 }
 
-/// KubeVirt is not there, then it is, then it goes.
+/// KubeVirt is absent, then installed, then removed.
 #[tokio::test(start_paused = true)]
-async fn kinds_of_kubevirt_are_looked_for_by_discovery() {
+async fn kubevirt_kinds_are_found_through_discovery() {
     let machines = "/apis/kubevirt.io/v1/virtualmachines";
     let kind = Kind::VirtualMachine;
     let api = FakeApi::new();
-    // Whoever has no KubeVirt has no role for it either.
+    // A cluster without KubeVirt has no RBAC rules for it either.
     api.faults(Faults { forbid: Some("/virtualmachines".to_owned()), ..Faults::default() });
     let mut rig = Rig::start(api, &[kind]);
     assert!(listed(rig.next().await).is_empty());
@@ -258,18 +259,18 @@ async fn kinds_of_kubevirt_are_looked_for_by_discovery() {
     rig.api.install(machines);
     rig.silent_for(Duration::from_secs(30)).await;
     let problem = rig.status(kind).problem.unwrap();
-    assert!(problem.contains("ClusterRole"), "what one may not see is not taken for empty: {problem}");
+    assert!(problem.contains("ClusterRole"), "a forbidden kind is not treated as empty: {problem}");
     rig.api.faults(Faults::default());
     rig.api
         .create("/apis/kubevirt.io/v1/namespaces/web/virtualmachines", json!({"metadata": {"name": "vm"}}));
     let healed = tokio::time::Instant::now();
-    // Whichever comes first, the list or the machine.
+    // The VM may arrive in the list or as an event.
     while rig.status(kind).objects == 0 {
         rig.next().await;
     }
     assert!(healed.elapsed() <= Duration::from_secs(10));
     assert!(!rig.status(kind).absent && rig.status(kind).problem.is_none());
-    // A server that forgets the kind for a moment (it starts, or is upgraded) takes nothing away.
+    // A kind that is briefly missing, as during an API server restart, keeps its objects.
     rig.api.uninstall(machines);
     rig.api.compact();
     rig.silent_for(Duration::from_secs(30)).await;
@@ -282,7 +283,7 @@ async fn kinds_of_kubevirt_are_looked_for_by_discovery() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_kind_that_is_needed_is_never_taken_for_empty() {
+async fn a_required_kind_is_never_treated_as_empty() {
     let api = FakeApi::new();
     api.uninstall(SUBNETS);
     let mut rig = Rig::start(api, &[Kind::Subnet]);
@@ -292,7 +293,7 @@ async fn a_kind_that_is_needed_is_never_taken_for_empty() {
     rig.api.install(SUBNETS);
     rig.api.create(SUBNETS, subnet("s"));
     assert_eq!(listed(rig.next().await), names(&["s"]));
-    // A server that forgets the kind for a while (an upgrade of its own) is no reason to delete networks.
+    // A kind that is missing during an API server upgrade must not delete networks.
     rig.api.uninstall(SUBNETS);
     rig.api.compact();
     rig.silent_for(Duration::from_secs(120)).await;
@@ -322,7 +323,7 @@ async fn refusals_are_retried_with_the_remedy_in_the_status() {
     let mut rig = Rig::start(api, &[Kind::Pod]);
     rig.silent_for(Duration::from_secs(30)).await;
     let attempts = rig.api.requests().len();
-    assert!((10..60).contains(&attempts), "neither a storm nor a sleep: {attempts}");
+    assert!((10..60).contains(&attempts), "retries neither flood nor stall: {attempts}");
     assert!(rig.status(Kind::Pod).problem.unwrap().contains("ClusterRole"));
     rig.api.faults(Faults::default());
     assert_eq!(listed(rig.next().await), names(&["p"]));
@@ -347,10 +348,10 @@ async fn checksums_depend_on_content_alone() {
     assert_eq!((one.objects, one.checksum), (3, two.checksum));
 }
 
-/// Asked for a list: it comes, from the server, and behind it the number; whatever the watch
-/// was doing, and once for each number.
+/// A requested relist reads from the server and is followed by its number, once per number and in any watch
+/// state.
 #[tokio::test(start_paused = true)]
-async fn a_list_that_is_asked_for_comes_with_its_number_behind() {
+async fn a_requested_relist_is_followed_by_its_number() {
     let api = FakeApi::new();
     api.create(SUBNETS, subnet("s1"));
     let mut rig = Rig::start(api, &[Kind::Subnet, Kind::Pod]);
@@ -359,7 +360,7 @@ async fn a_list_that_is_asked_for_comes_with_its_number_behind() {
     }
     let refresher = rig.watches.refresher.clone();
     let fresh = |input: Input, number: u64| matches!(input, Input::Fresh(Kind::Subnet, n) if n == number);
-    // While it follows; of a connection that has become mute too.
+    // While watching, even on a dead connection.
     for (number, mute) in [(1, false), (2, true)] {
         if mute {
             rig.api.faults(Faults { mute: true, ..Faults::default() });
@@ -374,7 +375,7 @@ async fn a_list_that_is_asked_for_comes_with_its_number_behind() {
         assert!(fresh(rig.next().await, number));
         rig.silent_for(Duration::from_secs(120)).await;
     }
-    // Before the first list is there: it counts, if it began after.
+    // Before the first list: that list counts if it started after the request.
     let mut rig = Rig::start(FakeApi::new(), &[Kind::Subnet]);
     rig.watches.refresher.ask(Kind::Subnet, 7);
     assert!(listed(rig.next().await).is_empty());
@@ -383,7 +384,7 @@ async fn a_list_that_is_asked_for_comes_with_its_number_behind() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn watches_end_when_told() {
+async fn watches_end_when_cancelled() {
     let rig = Rig::start(FakeApi::new(), &[Kind::Pod, Kind::Node]);
     rig.stop.cancel();
     rig.watches.ended().await;

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use daemon::host::netlink::{Netlink, Veth};
 use daemon::host::sys::{EthtoolSocket, Namespace};
-use daemon::kube::{Cluster, OvnEipFacts, OwnNodeFacts, SubnetFacts};
-use daemon::node::context::NodeParts;
-use daemon::node::external_port::{Exit, OVNEXT, OVNEXT0, Place};
+use daemon::kube::{Cluster, OvnEipView, OwnNodeView, SubnetView};
+use daemon::node::context::NodeContext;
+use daemon::node::external_port::{ExternalPort, NetnsDir, OVNEXT, OVNEXT0};
 use daemon::node::init::NodeStatus;
 use daemon::ovs::{BR_INT, PortSpec, plan};
 use ovsdb::{Operation, Uuid, Value};
@@ -15,9 +15,9 @@ use serde_json::json;
 
 use crate::icmp;
 use crate::support;
-use crate::support::process::{Machine, until};
 use crate::support::crash::{killed_after, settle};
 use crate::support::ovn::Ovn;
+use crate::support::process::{TestNode, until};
 use crate::support::underlay::sh;
 use crate::support::{Node, addresses, new_namespace, start_vswitchd, wait_view};
 
@@ -38,7 +38,7 @@ const NODE_IP: &str = "172.18.0.11";
 const NODE_MAC: &str = "02:00:00:00:00:11";
 
 /// The objects that make this node an external gateway.
-fn objects(machine: &Machine) {
+fn objects(machine: &TestNode) {
     let subnet = json!({
         "metadata": {"name": "ext", "uid": "uid-ext"},
         "spec": {"cidrBlock": "172.18.0.0/24", "gateway": "172.18.0.1", "vlan": "v-0", "vpc": "ovn-cluster"},
@@ -49,22 +49,22 @@ fn objects(machine: &Machine) {
     machine.api.put("ovn-eips", eip("lsp", "n1", NODE_IP, NODE_MAC, false));
 }
 
-fn netns_flag(machine: &Machine) -> String {
+fn netns_flag(machine: &TestNode) -> String {
     format!("--netns-dir={}", machine.file("netns").display())
 }
 
-fn ready(machine: &Machine) -> bool {
+fn ready(machine: &TestNode) -> bool {
     machine.api.get("ovn-eips", "", "n1").is_some_and(|eip| eip["status"]["ready"] == true)
 }
 
-fn label(machine: &Machine) -> String {
+fn label(machine: &TestNode) -> String {
     let node = machine.api.get("nodes", "", "n1").unwrap();
     node["metadata"]["labels"]["ovn.kubernetes.io/node-ext-gw"].as_str().unwrap_or_default().to_owned()
 }
 
 /// A device of a namespace as a port of a bridge.
 async fn attach(
-    machine: &Machine,
+    machine: &TestNode,
     bridge: &str,
     port: &str,
     id: Option<&str>,
@@ -161,7 +161,7 @@ async fn rows(ovn: &Ovn) -> Uuid {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_router_monitors_the_node_and_a_vpc_egresses_through_it() {
-    let machine = Machine::bare().await;
+    let machine = TestNode::bare().await;
     let ovn = Ovn::start(&machine).await;
     // The physical network: its gateway and a host behind it.
     let bridge = support::bridge("br-net1");
@@ -182,7 +182,7 @@ async fn a_router_monitors_the_node_and_a_vpc_egresses_through_it() {
     objects(&machine);
     let flags = [netns_flag(&machine)];
     let flags: Vec<&str> = flags.iter().map(String::as_str).collect();
-    let agent = machine.start_agent_with(&flags);
+    let agent = machine.start_daemon_with(&flags);
 
     until(&machine, "the node says it is ready", async || ready(&machine) && label(&machine) == "true").await;
     let wait = |status: &str| ovn.nbctl(&["wait-until", "BFD", &session, &format!("status={status}")]);
@@ -191,14 +191,14 @@ async fn a_router_monitors_the_node_and_a_vpc_egresses_through_it() {
     let leaves = || icmp::ping(&pod, "198.51.100.7", 1) == 1;
     until(&machine, "traffic leaves", async || leaves()).await;
     assert_eq!(icmp::ping(&pod, "198.51.100.7", 5), 5);
-    let inside = Place::of(&machine.file("netns")).open(OVNEXT).unwrap();
+    let inside = NetnsDir::of(&machine.file("netns")).open(OVNEXT).unwrap();
     assert_eq!(addresses(&inside, OVNEXT0).await, [format!("{NODE_IP}/24")]);
 
     // Routers notice the daemon's crash and its return; the port stays.
     drop(agent);
     wait("down");
     assert_eq!(addresses(&inside, OVNEXT0).await, [format!("{NODE_IP}/24")]);
-    let agent = machine.start_agent_with(&flags);
+    let agent = machine.start_daemon_with(&flags);
     wait("up");
     ovn.nbctl(&["--wait=hv", "sync"]);
     until(&machine, "traffic leaves again", async || leaves()).await;
@@ -211,14 +211,14 @@ async fn a_router_monitors_the_node_and_a_vpc_egresses_through_it() {
     .unwrap();
     wait("down");
     drop(agent);
-    let _agent = machine.start_agent_with(&flags);
+    let _agent = machine.start_daemon_with(&flags);
     wait("up");
 
     // The gateway fails. The local router still reaches the node, but BFD goes down.
     sh(&outside, "ip addr del 172.18.0.1/24 dev eth0");
     wait("down");
     until(&machine, "the silent gateway is told", async || {
-        machine.api.told().iter().any(|event| {
+        machine.api.events().iter().any(|event| {
             let text = event["message"].as_str().unwrap_or_default();
             event["reason"] == "ExternalPortFailed" && text.contains("gateway 172.18.0.1")
         })
@@ -245,16 +245,16 @@ async fn a_router_monitors_the_node_and_a_vpc_egresses_through_it() {
 /// Drift is repaired without waiting for the resync.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn drift_is_repaired() {
-    let mut machine = Machine::boot().await;
+    let mut machine = TestNode::boot().await;
     sh(&machine.gateway, "ip addr add 172.18.0.1/24 dev gw");
     // Another host has the address: the node is not ready and reports its MAC.
     sh(&machine.gateway, &format!("ip addr add {NODE_IP}/24 dev gw"));
     objects(&machine);
     let flags = [netns_flag(&machine)];
     let flags: Vec<&str> = flags.iter().map(String::as_str).collect();
-    let _agent = machine.start_agent_with(&flags);
+    let _agent = machine.start_daemon_with(&flags);
     until(&machine, "the conflict is told", async || {
-        machine.api.told().iter().any(|event| {
+        machine.api.events().iter().any(|event| {
             let text = event["message"].as_str().unwrap_or_default();
             event["reason"] == "ExternalPortFailed" && text.contains(NODE_IP)
         })
@@ -264,7 +264,7 @@ async fn drift_is_repaired() {
     sh(&machine.gateway, &format!("ip addr del {NODE_IP}/24 dev gw"));
     until(&machine, "ready once the address is free", async || ready(&machine)).await;
 
-    let place = Place::of(&machine.file("netns"));
+    let place = NetnsDir::of(&machine.file("netns"));
     let whole = async || {
         let Some(inside) = place.open(OVNEXT) else { return false };
         let Ok(netlink) = Netlink::in_namespace(&inside).await else { return false };
@@ -296,7 +296,7 @@ async fn drift_is_repaired() {
     // `--cleanup` removes the port, including the leftovers of an interrupted run.
     drop(_agent);
     let clean_up = || {
-        let (done, said) = machine.run_agent_with(&[flags[0], "--cleanup"]);
+        let (done, said) = machine.run_daemon_with(&[flags[0], "--cleanup"]);
         assert!(done, "{said}");
         assert!(machine.ovs.view().interface(OVNEXT0).is_none() && !place.is_taken(OVNEXT), "{said}");
         said
@@ -307,11 +307,11 @@ async fn drift_is_repaired() {
     assert!(clean_up().contains("nothing to clean up on this node"));
 }
 
-fn start(node: &Node, cluster: &Arc<Cluster>, place: &Place) -> Exit {
+fn start(node: &Node, cluster: &Arc<Cluster>, place: &NetnsDir) -> ExternalPort {
     let (_told, status) =
         tokio::sync::watch::channel(NodeStatus { userspace: support::userspace(), ..NodeStatus::default() });
-    let alone = NodeParts::alone("n1".into(), node.ovs.clone(), node.host.clone(), status);
-    Exit::new(NodeParts { cluster: cluster.clone(), ..alone }, place.clone())
+    let alone = NodeContext::alone("n1".into(), node.ovs.clone(), node.host.clone(), status);
+    ExternalPort::new(NodeContext { cluster: cluster.clone(), ..alone }, place.clone())
 }
 
 /// Crash after every step of creating and of removing the port; the next daemon continues or reverts.
@@ -321,24 +321,24 @@ async fn the_daemon_dies_after_every_step() {
     let node = Node::start().await;
     sh(&node.gateway, "ip addr add 172.18.0.1/24 dev gw");
     let folder = tempfile::tempdir().unwrap();
-    let place = Place::of(folder.path());
+    let place = NetnsDir::of(folder.path());
     let cluster = Arc::new(Cluster::default());
-    let subnet = SubnetFacts {
+    let subnet = SubnetView {
         name: "ext".into(),
         cidr_block: "172.18.0.0/24".into(),
         gateway: "172.18.0.1".into(),
-        ..SubnetFacts::default()
+        ..SubnetView::default()
     };
     cluster.subnets.replace(BTreeMap::from([("ext".into(), subnet)]));
-    cluster.own_node.replace(BTreeMap::from([("n1".into(), OwnNodeFacts::default())]));
+    cluster.own_node.replace(BTreeMap::from([("n1".into(), OwnNodeView::default())]));
     let wanted = |there: bool| {
-        let eip = OvnEipFacts {
+        let eip = OvnEipView {
             uid: "u".into(),
             kind: "lsp".into(),
             subnet: "ext".into(),
             addresses: vec![NODE_IP.parse().unwrap()],
             mac: NODE_MAC.into(),
-            ..OvnEipFacts::default()
+            ..OvnEipView::default()
         };
         cluster.ovn_eips.replace(there.then(|| ("n1".into(), eip)).into_iter().collect());
     };

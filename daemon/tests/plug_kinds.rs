@@ -7,25 +7,25 @@ use std::time::{Duration, Instant};
 use cni::api::{CheckRequest, CniRequest, ExpectedState};
 use daemon::host::netlink::Netlink;
 use daemon::host::sys::Namespace;
-use daemon::kube::{Fact, PodFacts, SubnetFacts};
+use daemon::kube::{PodView, Projection, SubnetView};
 use daemon::ovs::{BR_INT, PortSpec, plan};
 use daemon::pod::plug::orphans::Suspects;
 use daemon::pod::plug::{Stage, names};
 use ovsdb::Operation;
 
 use crate::support;
-use crate::support::drift::mend;
+use crate::support::drift::run_repair_loop;
 use crate::support::{
     Node, SUBNET, addresses, answers, new_namespace, request, routed_pod, start_vswitchd, wait_view,
 };
 
-fn annotate(pod: &mut PodFacts, provider: &str, pairs: &[(&str, &str)]) {
+fn annotate(pod: &mut PodView, provider: &str, pairs: &[(&str, &str)]) {
     for (key, value) in pairs {
         pod.annotations.insert(crds::keys::pod_key(provider, key), (*value).to_owned());
     }
 }
 
-fn internal_pod(n: u8) -> PodFacts {
+fn internal_pod(n: u8) -> PodView {
     let mut pod = routed_pod(n);
     annotate(&mut pod, "ovn", &[("pod_nic_type", "internal-port")]);
     pod
@@ -100,13 +100,13 @@ async fn an_internal_port_is_the_pods_eth0_and_survives_ovs() {
         assert_eq!(node.plugger.clean_lost(&mut suspects).await, (vec![], false));
     }
 
-    let _mending = mend(&node).await;
+    let _mending = run_repair_loop(&node).await;
     let inside = Netlink::in_namespace(&namespace).await.unwrap();
     for ends in [false, true] {
         if ends {
             // It serves until its grace is over.
             let until = jiff::Timestamp::now() + Duration::from_secs(3600);
-            node.route_pod(&PodFacts { deleting: true, ends: Some(until), ..pod.clone() });
+            node.route_pod(&PodView { deleting: true, ends: Some(until), ..pod.clone() });
         }
         let old = inside.require_link("eth0").await.unwrap().index;
         node.vswitchd = None;
@@ -164,7 +164,7 @@ async fn a_port_that_has_to_wait_holds_up_no_other() {
             requests.push(request(pod, namespace, 1));
             node.plugger.add(requests.last().unwrap()).await.unwrap();
         }
-        let _mending = mend(&node).await;
+        let _mending = run_repair_loop(&node).await;
         drop(controller);
         let held = match by_call {
             true => Some(node.plugger.locks.lock(&requests[0].container_id).await),
@@ -224,12 +224,12 @@ async fn second_network(node: &Node) {
     let inside = Netlink::in_namespace(&node.gateway).await.unwrap();
     let link = inside.require_link("gw").await.unwrap();
     inside.add_address(link.index, "10.17.0.1/16".parse().unwrap(), true).await.unwrap();
-    let subnet = SubnetFacts {
+    let subnet = SubnetView {
         name: "second".into(),
         provider: "nad.web.ovn".into(),
         cidr_block: "10.17.0.0/16".into(),
         mtu: 1300,
-        ..SubnetFacts::default()
+        ..SubnetView::default()
     };
     node.plugger.cluster.subnets.put("second".into(), Some(subnet));
 }
@@ -336,7 +336,7 @@ async fn a_provider_without_subnet_is_refused_with_the_remedy() {
 /// The subnet becomes an underlay one, its patch port is there.
 async fn underlay(node: &Node) {
     let subnets = &node.plugger.cluster.subnets;
-    let mut subnet = SubnetFacts::clone(&subnets.object(&SUBNET.into()).unwrap());
+    let mut subnet = SubnetView::clone(&subnets.object(&SUBNET.into()).unwrap());
     subnet.vlan = "v1".into();
     subnets.put(SUBNET.into(), Some(subnet));
     let patch = PortSpec {
@@ -408,7 +408,7 @@ async fn a_u2o_pod_needs_the_interconnection_and_one_working_family() {
     let api = node.take_events();
     Arc::get_mut(&mut node.plugger).unwrap().patience.gateway = Duration::from_secs(2);
     let subnets = &node.plugger.cluster.subnets;
-    let mut subnet = SubnetFacts::clone(&subnets.object(&SUBNET.into()).unwrap());
+    let mut subnet = SubnetView::clone(&subnets.object(&SUBNET.into()).unwrap());
     subnet.u2o_interconnection = true;
     subnet.u2o_interconnection_ip = "10.16.0.254,fd00::fe".into();
     subnets.put(SUBNET.into(), Some(subnet));
@@ -424,7 +424,7 @@ async fn a_u2o_pod_needs_the_interconnection_and_one_working_family() {
     inside.add_address(link.index, "10.16.0.254/16".parse().unwrap(), true).await.unwrap();
     node.plugger.add(&request).await.unwrap();
     let told = || {
-        let mut events = api.told().into_iter();
+        let mut events = api.events().into_iter();
         events.find(|event| event["reason"] == "PodNetworkGatewaySilent")
     };
     eventually("the owner is told", async || told().is_some()).await;
@@ -444,6 +444,6 @@ async fn add_succeeds_when_the_flag_is_off_or_the_address_is_free() {
     node.plugger.add(&request).await.unwrap();
     println!("ADD with detection: {:?}", begin.elapsed());
     assert_eq!(addresses(&namespace, "eth0").await, ["10.16.0.16/16", "fd00::16/112"]);
-    node.plugger.cluster.pods.put(PodFacts::key("web", "pod-6"), None);
+    node.plugger.cluster.pods.put(PodView::key("web", "pod-6"), None);
     node.plugger.del(&request).await.unwrap();
 }

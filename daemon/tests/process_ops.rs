@@ -6,17 +6,17 @@ use std::time::Duration;
 use daemon::host::netlink::{Netlink, Veth};
 use serde_json::{Value, json};
 
-use crate::support::process::{Machine, call, until};
+use crate::support::process::{TestNode, call, until};
 use crate::support::{addresses, new_namespace, request, routed_pod, wait_view};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn missing_prerequisites_are_named_and_waited_for() {
-    let machine = Machine::boot().await;
+    let machine = TestNode::boot().await;
     let whole = machine.api.get("nodes", "", "n1").unwrap();
     let mut bare = whole.clone();
     bare["metadata"]["annotations"] = json!({"somebody/else": "stays"});
     machine.api.put("nodes", bare);
-    let _agent = machine.start_agent();
+    let _agent = machine.start_daemon();
     until(&machine, "the health port", async || {
         tokio::net::UnixStream::connect(machine.file("diagnostics.sock")).await.is_ok()
     })
@@ -44,8 +44,8 @@ async fn missing_prerequisites_are_named_and_waited_for() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_this_nodes_pods_are_watched() {
-    let machine = Machine::boot().await;
-    let _agent = machine.start_agent();
+    let machine = TestNode::boot().await;
+    let _agent = machine.start_daemon();
     machine.wait_ready().await;
     let pods = machine.api.queries("pods");
     assert!(!pods.is_empty());
@@ -64,8 +64,8 @@ async fn only_this_nodes_pods_are_watched() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn shutdown_finishes_running_calls() {
-    let machine = Machine::boot().await;
-    let mut agent = machine.start_agent();
+    let machine = TestNode::boot().await;
+    let mut agent = machine.start_daemon();
     machine.wait_ready().await;
     let (mut pod, namespace) = (routed_pod(1), new_namespace());
     let annotations = std::mem::take(&mut pod.annotations);
@@ -92,8 +92,8 @@ async fn shutdown_finishes_running_calls() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn metrics_have_kube_ovn_names_and_labels() {
-    let machine = Machine::boot().await;
-    let _agent = machine.start_agent();
+    let machine = TestNode::boot().await;
+    let _agent = machine.start_daemon();
     machine.wait_ready().await;
     let (pod, namespace) = (routed_pod(1), new_namespace());
     machine.route_pod(&pod);
@@ -124,8 +124,8 @@ async fn metrics_have_kube_ovn_names_and_labels() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn events_name_pod_and_node_and_nothing_of_the_sandbox() {
-    let machine = Machine::boot().await;
-    let _agent = machine.start_agent();
+    let machine = TestNode::boot().await;
+    let _agent = machine.start_daemon();
     machine.wait_ready().await;
     let (pod, namespace) = (routed_pod(1), new_namespace());
     machine.route_pod(&pod);
@@ -144,7 +144,7 @@ async fn events_name_pod_and_node_and_nothing_of_the_sandbox() {
         reasons.iter().all(|reason| told.iter().any(|other| other == reason))
     })
     .await;
-    for event in machine.api.told() {
+    for event in machine.api.events() {
         let text = event["message"].as_str().unwrap();
         for secret in [&first.container_id, &broken.container_id, &broken.net_ns] {
             let part = secret.get(..12).unwrap_or(secret);
@@ -156,17 +156,17 @@ async fn events_name_pod_and_node_and_nothing_of_the_sandbox() {
         }
         assert_eq!(event["source"]["component"], "n1");
     }
-    let failed = machine.api.told().into_iter().find(|event| event["reason"] == reasons[2]).unwrap();
+    let failed = machine.api.events().into_iter().find(|event| event["reason"] == reasons[2]).unwrap();
     let text = failed["message"].as_str().unwrap();
     assert!(text.contains("stage=configure-nic") && text.contains("node=n1"), "{text}");
 }
 
-fn encap_ip(machine: &Machine) -> Option<String> {
+fn encap_ip(machine: &TestNode) -> Option<String> {
     machine.ovs.view().root_external_id("ovn-encap-ip").map(str::to_owned)
 }
 
 /// A second NIC for tunnels, with a smaller MTU.
-async fn add_eth2(machine: &Machine) {
+async fn add_eth2(machine: &TestNode) {
     let host = &machine.host.netlink;
     let peer = Some(&machine.underlay);
     let veth = Veth { name: "eth2", peer: "peer2", peer_mac: None, peer_namespace: peer, mtu: Some(1450) };
@@ -180,7 +180,7 @@ async fn add_eth2(machine: &Machine) {
 }
 
 /// Names the node's tunnel interface, or leaves it to the flag.
-fn choose_tunnel(machine: &Machine, name: Option<&str>) {
+fn choose_tunnel(machine: &TestNode, name: Option<&str>) {
     let mut node = machine.api.get("nodes", "", "n1").unwrap();
     let annotations = node["metadata"]["annotations"].as_object_mut().unwrap();
     match name {
@@ -193,11 +193,11 @@ fn choose_tunnel(machine: &Machine, name: Option<&str>) {
 /// Kernel's datapath: tunnels leave by the NIC itself.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_tunnels_address_interface_and_mtu_are_followed() {
-    let machine = Machine::bare().await;
+    let machine = TestNode::bare().await;
     let ids = [("ovn-bridge-datapath-type".to_owned(), "system".to_owned())].into();
     machine.ovs.apply(|view| daemon::ovs::plan::set_root_external_ids(view, &ids)).await.unwrap();
     add_eth2(&machine).await;
-    let _agent = machine.start_agent();
+    let _agent = machine.start_daemon();
     until(&machine, "the diagnostics", async || {
         tokio::net::UnixStream::connect(machine.file("diagnostics.sock")).await.is_ok()
     })
@@ -228,10 +228,10 @@ async fn the_tunnels_address_interface_and_mtu_are_followed() {
 /// Userspace datapath: the NIC is on a bridge.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn changing_the_tunnel_nic_restores_the_old_one() {
-    let machine = Machine::boot().await;
+    let machine = TestNode::boot().await;
     let host = &machine.host.netlink;
     add_eth2(&machine).await;
-    let _agent = machine.start_agent();
+    let _agent = machine.start_daemon();
     machine.wait_ready().await;
     assert_eq!(encap_ip(&machine).as_deref(), Some("10.9.0.11"));
     let mtu = async || host.require_link("ovn0").await.unwrap().mtu;

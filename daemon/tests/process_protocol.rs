@@ -4,10 +4,10 @@ use cni::api::{CniRequest, CniResponse};
 use serde_json::{Value, json};
 
 use crate::support;
-use crate::support::process::{Machine, call, pod_object};
+use crate::support::process::{TestNode, call, pod_object};
 use crate::support::{new_namespace, request, routed_pod};
 
-async fn ask(machine: &Machine, path: &str, body: &Value) -> (u16, CniResponse) {
+async fn ask(machine: &TestNode, path: &str, body: &Value) -> (u16, CniResponse) {
     let (code, body) = call(&machine.file("cni.sock"), "POST", path, body).await.unwrap();
     (code, serde_json::from_slice(&body).unwrap_or_default())
 }
@@ -16,8 +16,8 @@ async fn ask(machine: &Machine, path: &str, body: &Value) -> (u16, CniResponse) 
 /// its path, code and duration.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_call_has_a_status_a_message_and_a_log_line() {
-    let machine = Machine::boot().await;
-    let _agent = machine.start_agent();
+    let machine = TestNode::boot().await;
+    let _agent = machine.start_daemon();
     machine.wait_ready().await;
     let (pod, namespace) = (routed_pod(1), new_namespace());
     machine.route_pod(&pod);
@@ -65,8 +65,8 @@ async fn every_call_has_a_status_a_message_and_a_log_line() {
         assert_eq!(ask(&machine, path, &json!("no object")).await.0, 400, "{path}");
     }
     // Every failed ADD emits an event, even for a pod that the watch has not delivered.
-    support::drift::heals(&machine, "failures are told", async || {
-        let told = machine.api.told();
+    support::drift::is_restored(&machine, "failures are told", async || {
+        let told = machine.api.events();
         ["validate-request", "provider", "get-pod"].iter().all(|stage| {
             told.iter().any(|event| {
                 event["reason"] == "PodNetworkConfigureFailed"
@@ -98,8 +98,8 @@ async fn every_call_has_a_status_a_message_and_a_log_line() {
 /// is deleted, replaced or on another node.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn add_waits_for_a_lagging_watch_but_not_for_a_missing_pod() {
-    let machine = Machine::boot().await;
-    let _agent = machine.start_agent();
+    let machine = TestNode::boot().await;
+    let _agent = machine.start_daemon();
     machine.wait_ready().await;
     let (pod, namespace) = (routed_pod(1), new_namespace());
     machine.api.put_silently("pods", pod_object(&pod));
@@ -147,8 +147,8 @@ async fn add_waits_for_a_lagging_watch_but_not_for_a_missing_pod() {
 /// Concurrent writes to the node's labels and annotations are not lost.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn concurrent_node_updates_survive() {
-    let machine = Machine::boot().await;
-    let agent = machine.start_agent();
+    let machine = TestNode::boot().await;
+    let agent = machine.start_daemon();
     let mut written = 0;
     // Keep writing throughout startup, while the daemon patches the node.
     let socket = machine.file("cni.sock");

@@ -8,15 +8,15 @@ use std::time::{Duration, Instant};
 
 use daemon::host::netlink::{Netlink, Veth};
 use daemon::host::sys::{Namespace, PacketSocket};
-use daemon::kube::{EventSink, ServiceFacts, SubnetFacts, VlanFacts};
-use daemon::node::context::NodeParts;
-use daemon::node::underlay_lb::Shortcut;
+use daemon::kube::{EventSink, ServiceView, SubnetView, VlanView};
+use daemon::node::context::NodeContext;
+use daemon::node::underlay_lb::UnderlayLb;
 use daemon::ovs::openflow::{Flow, Protocol, Session, flow};
 use tokio_util::sync::CancellationToken;
 
 use crate::support;
 use crate::support::api::FakeApi;
-use crate::support::underlay::{Agent, Wire, changes, patch, sh, until};
+use crate::support::underlay::{Reconciler, Wire, changes, patch, sh, until};
 use crate::support::{Node, new_namespace, start_vswitchd, wait_view};
 
 const V4: &str = "10.9.0.50";
@@ -24,47 +24,47 @@ const V6: &str = "fd09::50";
 const BRIDGE: &str = "br-net1";
 const PATCH: [&str; 2] = ["patch-localnet.u1-to-br-int", "patch-br-int-to-localnet.u1"];
 
-fn subnet() -> SubnetFacts {
-    SubnetFacts {
+fn subnet() -> SubnetView {
+    SubnetView {
         name: "u1".into(),
         vlan: "v0".into(),
         cidr_block: "10.9.0.0/24,fd09::/64".into(),
         external_lb_addresses: true,
-        ..SubnetFacts::default()
+        ..SubnetView::default()
     }
 }
 
-fn service(addresses: &[&str], ports: &[(&str, u16)]) -> ServiceFacts {
-    ServiceFacts {
+fn service(addresses: &[&str], ports: &[(&str, u16)]) -> ServiceView {
+    ServiceView {
         uid: "s".into(),
         subnet: "u1".into(),
         addresses: addresses.iter().map(|ip| ip.parse().unwrap()).collect(),
         ports: ports.iter().map(|(protocol, port)| ((*protocol).to_owned(), *port)).collect(),
-        ..ServiceFacts::default()
+        ..ServiceView::default()
     }
 }
 
 /// The node with its provider network, and the loop.
-struct Bed {
+struct Fixture {
     node: Node,
     wire: Wire,
-    agent: Agent,
+    agent: Reconciler,
     cancel: CancellationToken,
 }
 
-impl Drop for Bed {
+impl Drop for Fixture {
     fn drop(&mut self) {
         self.cancel.cancel();
     }
 }
 
-impl Bed {
+impl Fixture {
     async fn start() -> Self {
         let node = Node::start().await;
         let wire = Wire::bare(&node, "eth1").await;
-        let agent = Agent::new(&node);
+        let agent = Reconciler::new(&node);
         agent.want("net1", "eth1");
-        agent.cluster.vlans.put("v0".into(), Some(VlanFacts { id: 0, provider: "net1".into() }));
+        agent.cluster.vlans.put("v0".into(), Some(VlanView { id: 0, provider: "net1".into() }));
         agent.cluster.subnets.put("u1".into(), Some(subnet()));
         agent.cluster.services.replace(BTreeMap::new());
         let mut underlay = agent.start(&node);
@@ -85,7 +85,7 @@ impl Bed {
         let mac = sh(&wire.namespace, "ip -o link show wire | sed 's/.*ether //; s/ .*//'");
         sh(&node.gateway, &format!("ip neigh add fd09::1 lladdr {} dev gw", mac.trim()));
         let cancel = CancellationToken::new();
-        let shortcut = Shortcut::new(agent.parts(&node), node.server.directory().to_owned());
+        let shortcut = UnderlayLb::new(agent.parts(&node), node.server.directory().to_owned());
         tokio::spawn(shortcut.run(changes(&node).await.subscribe(), cancel.clone()));
         Self { node, wire, agent, cancel }
     }
@@ -94,7 +94,7 @@ impl Bed {
         patch(&self.node, BRIDGE, PATCH[0], "br-int", PATCH[1]).await;
     }
 
-    fn serve(&self, name: &str, service: Option<ServiceFacts>) {
+    fn serve(&self, name: &str, service: Option<ServiceView>) {
         self.agent.cluster.services.put(("web".into(), name.into()), service);
     }
 
@@ -164,7 +164,7 @@ impl Bed {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_service_traffic_is_redirected_to_ovn() {
-    let bed = Bed::start().await;
+    let bed = Fixture::start().await;
     bed.ofctl(&["add-flow", "cookie=0x77,priority=10000,tcp,nw_dst=10.9.0.77,tp_dst=80,actions=drop"]);
     bed.ofctl(&["add-flow", "cookie=0x10001,table=3,priority=5,ip,actions=NORMAL"]);
     let others = bed.flows(false);
@@ -172,10 +172,10 @@ async fn only_service_traffic_is_redirected_to_ovn() {
 
     // The patch port comes last; a Service without an address of its own has no flow.
     bed.serve("web", Some(service(&[V4, V6], &[("TCP", 80), ("UDP", 53)])));
-    bed.serve("waiting", Some(ServiceFacts::default()));
+    bed.serve("waiting", Some(ServiceView::default()));
     bed.serve(
         "elsewhere",
-        Some(ServiceFacts { subnet: String::new(), ..service(&["192.0.2.9"], &[("TCP", 80)]) }),
+        Some(ServiceView { subnet: String::new(), ..service(&["192.0.2.9"], &[("TCP", 80)]) }),
     );
     assert!(!bed.arrives(V4, 53), "there is no way yet");
     bed.patch().await;
@@ -195,11 +195,11 @@ async fn only_service_traffic_is_redirected_to_ovn() {
     }
 
     // Another MAC; an address that goes; a Service that goes.
-    let u2o = SubnetFacts { u2o_interconnection: true, ..subnet() };
+    let u2o = SubnetView { u2o_interconnection: true, ..subnet() };
     bed.agent.cluster.subnets.put("u1".into(), Some(u2o.clone()));
     bed.until_flows(0).await;
     let mac = "00:00:00:aa:bb:cc".to_owned();
-    bed.agent.cluster.subnets.put("u1".into(), Some(SubnetFacts { u2o_interconnection_mac: mac, ..u2o }));
+    bed.agent.cluster.subnets.put("u1".into(), Some(SubnetView { u2o_interconnection_mac: mac, ..u2o }));
     let flows = bed.until_flows(4).await;
     assert!(flows.iter().all(|flow| flow.contains("00:00:00:aa:bb:cc")), "{flows:?}");
     bed.agent.cluster.subnets.put("u1".into(), Some(subnet()));
@@ -233,7 +233,7 @@ fn datagram(tag: Option<u16>, port: u16) -> Vec<u8> {
 
 const ABSENT: [u8; 6] = [2, 0, 0, 0, 0, 0x99];
 
-impl Bed {
+impl Fixture {
     /// Where a datagram with this tag arrives: behind the patch port or at the neighbour.
     async fn goes(&self, neighbour: &Namespace, tag: Option<u16>) -> (bool, bool) {
         let inside = Netlink::in_namespace(&self.wire.namespace).await.unwrap();
@@ -265,7 +265,7 @@ impl Bed {
 /// unaffected.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_service_is_reached_in_its_own_vlan_alone() {
-    let bed = Bed::start().await;
+    let bed = Fixture::start().await;
     bed.patch().await;
     // The neighbour has the Service's address, in the VLAN that the Service has not.
     let neighbour = new_namespace();
@@ -283,7 +283,7 @@ async fn a_service_is_reached_in_its_own_vlan_alone() {
         (0, Some(100), "vlan_tci=0x0000/0x0fff"),
         (100, Some(200), "dl_vlan=100"),
     ] {
-        bed.agent.cluster.vlans.put("v0".into(), Some(VlanFacts { id: vlan, provider: "net1".into() }));
+        bed.agent.cluster.vlans.put("v0".into(), Some(VlanView { id: vlan, provider: "net1".into() }));
         // Both are access ports of their networks, as OVN's localnet port is of the Subnet's.
         bed.vsctl(&["set", "port", "gw-port", &format!("tag={vlan}")]);
         bed.vsctl(&["--may-exist", "add-port", BRIDGE, "beside"]);
@@ -316,7 +316,7 @@ async fn a_service_is_reached_in_its_own_vlan_alone() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn service_flows_are_restored() {
-    let mut bed = Bed::start().await;
+    let mut bed = Fixture::start().await;
     bed.patch().await;
     bed.serve("web", Some(service(&[V4, V6], &[("UDP", 53)])));
     let flows = bed.until_flows(2).await;
@@ -343,7 +343,7 @@ async fn service_flows_are_restored() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_bundle_is_atomic_and_errors_are_reported() {
-    let bed = Bed::start().await;
+    let bed = Fixture::start().await;
     bed.cancel.cancel();
     let folder = bed.node.server.directory();
     let flow = |port, output| Flow {
@@ -382,12 +382,12 @@ async fn a_bundle_is_atomic_and_errors_are_reported() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn flows_of_older_versions_go_at_the_start_and_only_then() {
-    let bed = Bed::start().await;
+    let bed = Fixture::start().await;
     bed.cancel.cancel();
     let older = ["add-flow", "cookie=0x0,priority=10001,udp,nw_dst=10.9.0.50,actions=drop"];
     bed.ofctl(&older);
     let before = bed.flows(false);
-    let mut shortcut = Shortcut::new(bed.agent.parts(&bed.node), bed.node.server.directory().to_owned());
+    let mut shortcut = UnderlayLb::new(bed.agent.parts(&bed.node), bed.node.server.directory().to_owned());
     assert!(shortcut.pass().await);
     let after = bed.flows(false);
     assert_eq!((before.len(), after.len()), (2, 1), "{after:?}");
@@ -399,14 +399,14 @@ async fn flows_of_older_versions_go_at_the_start_and_only_then() {
 /// All nodes share one event per problem, even across restarts; another port gets another event.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_unsupported_port_is_reported_once() {
-    let bed = Bed::start().await;
+    let bed = Fixture::start().await;
     bed.patch().await;
     let (api, url) = FakeApi::start(&Namespace::current().unwrap(), "127.0.0.1");
     let pass = async |node: &str| {
         let client = kube::Client::try_from(kube::Config::new(url.parse().unwrap())).unwrap();
         let (sink, recorder) = EventSink::new(client, node);
-        let parts = NodeParts { recorder, ..bed.agent.parts(&bed.node) };
-        let mut shortcut = Shortcut::new(parts, bed.node.server.directory().to_owned());
+        let parts = NodeContext { recorder, ..bed.agent.parts(&bed.node) };
+        let mut shortcut = UnderlayLb::new(parts, bed.node.server.directory().to_owned());
         // In addition to the fixture's loop, which writes the same flows.
         shortcut.pass().await;
         drop(shortcut);
@@ -417,7 +417,7 @@ async fn an_unsupported_port_is_reported_once() {
     for node in ["n1", "n2", "n1"] {
         pass(node).await;
     }
-    let told = api.told();
+    let told = api.events();
     assert_eq!(told.len(), 1, "{told:?}");
     let event = &told[0];
     assert_eq!((&event["reason"], &event["type"]), (&"UnderlayServiceFlowFailed".into(), &"Warning".into()));
@@ -431,5 +431,5 @@ async fn an_unsupported_port_is_reported_once() {
     assert!(text.contains("81/SCTP") && text.contains(V4), "{text}");
     bed.serve("web", Some(service(&[V4], &[("SCTP", 82)])));
     pass("n2").await;
-    assert_eq!(api.told().len(), 2);
+    assert_eq!(api.events().len(), 2);
 }

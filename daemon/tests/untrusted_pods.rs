@@ -4,15 +4,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use daemon::host::netlink::Netlink;
-use daemon::kube::PodFacts;
+use daemon::kube::PodView;
 use daemon::pod::plug::Stage;
 use serde_json::json;
 
-use crate::support::process::{Machine, pod_object, until};
+use crate::support::process::{TestNode, pod_object, until};
 use crate::support::{Node, addresses, delete_device, ip_objects, new_namespace, request, routed_pod};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_pod_with_copied_annotations_is_not_plugged() {
+async fn a_pod_with_copied_annotations_is_rejected() {
     let mut node = Node::start().await;
     Arc::get_mut(&mut node.plugger).unwrap().patience.annotations = Duration::from_millis(200);
     let _controller = node.play_ovn_controller();
@@ -21,7 +21,7 @@ async fn a_pod_with_copied_annotations_is_not_plugged() {
     node.plugger.add(&request(&original, &namespace, 1)).await.unwrap();
     let ports = node.pod_ports();
 
-    let copy = PodFacts { annotations: original.annotations.clone(), ..routed_pod(2) };
+    let copy = PodView { annotations: original.annotations.clone(), ..routed_pod(2) };
     let mut same_port = copy.clone();
     same_port.annotations.insert(crds::keys::VIRTUAL_MACHINE.into(), original.name.clone());
     let inside = new_namespace();
@@ -51,7 +51,7 @@ async fn a_lost_interface_comes_back_with_its_own_addresses_after_an_edit() {
     copied.insert(crds::keys::VIRTUAL_MACHINE.into(), "pod-2".into());
     node.route_pod(&routed_pod(2));
     for annotations in [routed_pod(2).annotations, copied, [].into()] {
-        node.write_pod(&PodFacts { annotations, ..pod.clone() });
+        node.write_pod(&PodView { annotations, ..pod.clone() });
         delete_device(&node.namespace, &namespace, "eth0").await;
         let mended = node.plugger.replug(true).await;
         assert_eq!(mended.done.len(), 1, "{mended:?}");
@@ -64,8 +64,8 @@ async fn a_lost_interface_comes_back_with_its_own_addresses_after_an_edit() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn ip_objects_are_watched_by_node_and_fetched_only_if_the_watch_lacks_them() {
-    let machine = Machine::boot().await;
-    let _agent = machine.start_agent();
+    let machine = TestNode::boot().await;
+    let _agent = machine.start_daemon();
     machine.wait_ready().await;
     assert!(machine.api.queries("ips").iter().all(|query| query.contains("node-name%3Dn1")));
     let (pod, namespace) = (routed_pod(1), new_namespace());
@@ -74,7 +74,7 @@ async fn ip_objects_are_watched_by_node_and_fetched_only_if_the_watch_lacks_them
     assert_eq!(machine.api.asked("ips", "pod-1.web"), 0);
 
     // The target of a migration: the IP object is still labelled with the source node.
-    let (mut target, namespace) = (PodFacts { vmi: Some("vm".into()), ..routed_pod(2) }, new_namespace());
+    let (mut target, namespace) = (PodView { vmi: Some("vm".into()), ..routed_pod(2) }, new_namespace());
     target.annotations.insert(crds::keys::VIRTUAL_MACHINE.into(), "vm".into());
     target.annotations.insert("kubevirt.io/migrationJobName".into(), "job".into());
     machine.api.put_silently("ips", ip_objects(&target).remove(0));
@@ -88,8 +88,8 @@ async fn ip_objects_are_watched_by_node_and_fetched_only_if_the_watch_lacks_them
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn annotations_that_cannot_be_read_are_named_in_events() {
-    let machine = Machine::boot().await;
-    let _agent = machine.start_agent();
+    let machine = TestNode::boot().await;
+    let _agent = machine.start_daemon();
     machine.wait_ready().await;
     let (mut pod, namespace) = (routed_pod(1), new_namespace());
     for (key, value) in [
@@ -107,7 +107,7 @@ async fn annotations_that_cannot_be_read_are_named_in_events() {
         let named = |event: &serde_json::Value| {
             event["reason"] == "PodNetworkOptionIgnored" && event["message"].to_string().contains(word)
         };
-        until(&machine, word, async || machine.api.told().iter().any(named)).await;
+        until(&machine, word, async || machine.api.events().iter().any(named)).await;
     }
     let explained = machine.ask("explain", json!({"kind": "Pod", "namespace": "web", "name": "pod-1"})).await;
     assert_eq!(explained["interfaces"][0]["limits"]["effect"]["ingress"], "htb", "{explained}");

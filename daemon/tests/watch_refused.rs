@@ -4,23 +4,23 @@ use daemon::node::external_port::OVNEXT0;
 use ovsdb::Uuid;
 use serde_json::{Value, json};
 
-use crate::support::process::{Machine, call, until};
+use crate::support::process::{TestNode, call, until};
 use crate::support::underlay::{Wire, carried, sh};
 
 const KINDS: [&str; 3] = ["provider-networks", "vlans", "ovn-eips"];
 
-fn network(machine: &Machine, name: &str, spec: &Value) {
+fn network(machine: &TestNode, name: &str, spec: &Value) {
     machine.api.put("provider-networks", json!({"metadata": {"name": name, "uid": name}, "spec": spec}));
 }
 
-fn label(machine: &Machine, network: &str, name: &str) -> String {
+fn label(machine: &TestNode, network: &str, name: &str) -> String {
     let node = machine.api.get("nodes", "", "n1").unwrap();
     let key = format!("{network}.provider-network.kubernetes.io/{name}");
     node["metadata"]["labels"][key.as_str()].as_str().unwrap_or_default().to_owned()
 }
 
 /// The node's port in an external network.
-fn eip(machine: &Machine) {
+fn eip(machine: &TestNode) {
     let [ip, mac] = ["172.18.0.11", "02:00:00:00:00:11"];
     machine.api.put(
         "ovn-eips",
@@ -33,19 +33,19 @@ fn eip(machine: &Machine) {
     );
 }
 
-fn ready(machine: &Machine) -> bool {
+fn ready(machine: &TestNode) -> bool {
     machine.api.get("ovn-eips", "", "n1").is_some_and(|eip| eip["status"]["ready"] == true)
 }
 
 /// Identifiers that would change if the state were removed and recreated.
-fn made(machine: &Machine) -> [Uuid; 3] {
+fn made(machine: &TestNode) -> [Uuid; 3] {
     let view = machine.ovs.view();
     let port = |name| view.port(name).unwrap().uuid;
     [view.bridge("br-net1").unwrap().uuid, port("eth2"), port(OVNEXT0)]
 }
 
 /// Waits until the loops have run again, by adding another network and damaging the node's port.
-async fn passed(machine: &Machine, other: &str) {
+async fn passed(machine: &TestNode, other: &str) {
     network(machine, other, &json!({"defaultInterface": "eth3", "excludeNodes": ["n1"]}));
     eip(machine);
     until(machine, other, async || label(machine, other, "exclude") == "true" && ready(machine)).await;
@@ -53,7 +53,7 @@ async fn passed(machine: &Machine, other: &str) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn refused_watches_remove_nothing_from_the_node() {
-    let machine = Machine::boot().await;
+    let machine = TestNode::boot().await;
     sh(&machine.gateway, "ip addr add 172.18.0.1/24 dev gw");
     let _wire = Wire::plug_at_once(&machine.namespace, &machine.host, "eth2").await;
     let subnet = json!({
@@ -65,7 +65,7 @@ async fn refused_watches_remove_nothing_from_the_node() {
     eip(&machine);
     network(&machine, "net1", &json!({"defaultInterface": "eth2"}));
     let netns = format!("--netns-dir={}", machine.file("netns").display());
-    let agent = machine.start_agent_with(&[&netns]);
+    let agent = machine.start_daemon_with(&[&netns]);
     machine.wait_ready().await;
     until(&machine, "made", async || label(&machine, "net1", "ready") == "true" && ready(&machine)).await;
     let (before, carries) = (made(&machine), carried(&machine.namespace, "br-net1"));
@@ -86,7 +86,7 @@ async fn refused_watches_remove_nothing_from_the_node() {
     for kind in KINDS {
         machine.api.refuse(kind, 403, usize::MAX);
     }
-    let _agent = machine.start_agent_with(&[&netns]);
+    let _agent = machine.start_daemon_with(&[&netns]);
     until(&machine, "STATUS names what is refused, and who can help", async || {
         let answer = call(&machine.file("cni.sock"), "GET", "/api/v1/status", &json!({})).await;
         let text = answer.map(|(_, body)| String::from_utf8_lossy(&body).into_owned()).unwrap_or_default();
@@ -96,7 +96,7 @@ async fn refused_watches_remove_nothing_from_the_node() {
     // After a while the daemon stops waiting and emits a Node event.
     machine.wait_ready().await;
     until(&machine, "told", async || {
-        machine.api.told().iter().any(|event| {
+        machine.api.events().iter().any(|event| {
             let text = event["message"].as_str().unwrap_or_default();
             text.contains("forbids the daemon to watch provider-networks, vlans, ovn-eips")
                 && text.contains("ClusterRole (system:kube-ovn-cni)")
@@ -108,7 +108,7 @@ async fn refused_watches_remove_nothing_from_the_node() {
     for kind in KINDS {
         machine.api.refuse(kind, 403, 2);
     }
-    let _agent = machine.start_agent_with(&[&netns]);
+    let _agent = machine.start_daemon_with(&[&netns]);
     machine.wait_ready().await;
     passed(&machine, "net3").await;
     assert_eq!(made(&machine), before, "{}", machine.log());

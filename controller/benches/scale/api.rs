@@ -1,5 +1,5 @@
-//! An API server that holds 150,000 pods: objects as text, as long as real ones,
-//! lists in pages, watches, merge patches. Serves on a TCP port of this host.
+//! A fake API server on loopback that scales to 150,000 pods. It stores objects as text and supports paged
+//! lists, watches and merge patches.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::convert::Infallible;
@@ -26,7 +26,7 @@ struct Collection {
 struct State {
     collections: BTreeMap<String, Collection>,
     version: u64,
-    /// Requests that change something, by verb and collection; the Lease's excepted.
+    /// Write requests by verb and collection, except for the Lease.
     writes: BTreeMap<String, u64>,
     routed: usize,
 }
@@ -43,7 +43,7 @@ struct Target {
     name: String,
 }
 
-/// What a path is about; `None` for one that asks which kinds there are.
+/// Parses a path; `None` for discovery.
 fn target(path: &str) -> Option<Target> {
     let parts: Vec<&str> = path.trim_matches('/').split('/').collect();
     let base = if parts[0] == "api" { 2 } else { 3 };
@@ -62,7 +62,7 @@ fn target(path: &str) -> Option<Target> {
     })
 }
 
-/// Applies a merge patch (RFC 7386), as both API servers of this bench do.
+/// Applies a merge patch (RFC 7386).
 pub fn merge(into: &mut Value, patch: &Value) {
     match (into, patch) {
         (Value::Object(into), Value::Object(patch)) => {
@@ -211,7 +211,7 @@ impl Api {
         self.state.lock().unwrap().routed
     }
 
-    /// Becomes true at every change.
+    /// Notified on every change.
     pub fn changes(&self) -> watch::Receiver<u64> {
         self.wake.subscribe()
     }
@@ -231,7 +231,7 @@ impl Api {
 
     fn handle(&self, method: &Method, uri: &Uri, body: &Bytes) -> Response<Body> {
         let Some(target) = target(uri.path()) else {
-            // Groups that are not installed are asked for: KubeVirt's.
+            // Discovery of groups that are not installed, such as KubeVirt's.
             return Response::builder().status(404).body(Body::empty()).unwrap();
         };
         let query: BTreeMap<&str, &str> =
@@ -286,7 +286,7 @@ impl Api {
                 tokio::select! {
                     () = sender.closed() => return,
                     changed = wake.changed() => if changed.is_err() { return },
-                    // A window never ends here: the controller asks anew after its own time.
+                    // Windows never end here; the controller times out and watches again.
                     () = tokio::time::sleep(std::time::Duration::from_secs(30)) => {
                         let version = this.state.lock().unwrap().version.to_string();
                         let mark = json!({"type": "BOOKMARK", "object": {"metadata": {"resourceVersion": version}}});

@@ -1,8 +1,8 @@
-//! A cluster's objects as Kubernetes would show them, for both benches.
+//! Realistic cluster objects for the benchmarks.
 
 use serde_json::{Value, json};
 
-/// How big it is.
+/// The size of the cluster.
 #[derive(Clone, Copy)]
 pub struct Size {
     pub pods: usize,
@@ -17,7 +17,7 @@ fn number(name: &str, usual: usize) -> usize {
 }
 
 impl Size {
-    /// `WEIR_BENCH_PODS`, `_NODES`, `_SUBNETS` and `_DISTRIBUTED`, or the scale of issue 5.
+    /// Reads `WEIR_BENCH_PODS`, `_NODES`, `_SUBNETS` and `_DISTRIBUTED`.
     pub fn from_env() -> Self {
         let pods = number("WEIR_BENCH_PODS", 150_000);
         Self {
@@ -46,8 +46,8 @@ pub fn node(index: usize) -> Value {
     })
 }
 
-/// A subnet of its own for one namespace, room for 8,190 pods. Usually centralized: a
-/// distributed one has a port group and a policy on every node, 100 times 2,000 of each.
+/// A subnet for one namespace, with 8,190 addresses. Centralized by default, since distributed subnets need a
+/// port group and a policy per node, 100 × 2,000 of each.
 pub fn subnet(index: usize, distributed: bool) -> Value {
     let block = format!("10.{}.{}.0/19", 32 + index / 8, index % 8 * 32);
     if distributed {
@@ -71,7 +71,7 @@ pub fn pod_name(index: usize) -> String {
     format!("web-6d4cf56db6-{index}")
 }
 
-/// A pod with as much text as one of a Deployment has in a real cluster (6 KB).
+/// A pod as large as a typical Deployment's (6 KB).
 pub fn pod(index: usize, node: usize) -> Value {
     let fields = |manager: &str| {
         json!({"manager": manager, "operation": "Update", "apiVersion": "v1", "time": "2026-01-01T00:00:00Z",

@@ -1,10 +1,10 @@
-//! Processor time of this thread, which a busy machine hardly changes.
+//! CPU time of this thread, which other load barely affects.
 
 use std::time::Duration;
 
 use nix::time::{ClockId, clock_gettime};
 
-/// Since the thread began.
+/// CPU time since the thread started.
 pub(crate) fn spent() -> Duration {
     Duration::from(clock_gettime(ClockId::CLOCK_THREAD_CPUTIME_ID).expect("Linux has that clock"))
 }

@@ -1,10 +1,8 @@
-//! What Weir's controller costs at scale, in a release build:
-//! `cargo bench -p controller --bench scale` (or `make bench`).
+//! Scale benchmark: `cargo bench -p controller --bench scale`, or `make bench`.
 //!
-//! `WEIR_BENCH_PODS`, `WEIR_BENCH_NODES` and `WEIR_BENCH_SUBNETS` set the size (150,000,
-//! 2,000, 100). Three parts: the pipeline alone, with allocations; Services and NetworkPolicies in
-//! that pipeline; and the whole process beside a real ovsdb-server.
-//! `WEIR_BENCH_ONLY=pipeline|traffic|process` runs one of them.
+//! `WEIR_BENCH_PODS`, `WEIR_BENCH_NODES` and `WEIR_BENCH_SUBNETS` set the size (150,000, 2,000 and 100). It
+//! has three parts: the pipeline alone, Services and NetworkPolicies in the pipeline, and the whole process
+//! with a real ovsdb-server. `WEIR_BENCH_ONLY=pipeline|traffic|process` runs one of them.
 #![allow(missing_docs, unreachable_pub, clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 #![allow(clippy::cast_precision_loss)]
 
@@ -21,7 +19,7 @@ use stats_alloc::{INSTRUMENTED_SYSTEM, StatsAlloc};
 static ALLOCATOR: &StatsAlloc<std::alloc::System> = &INSTRUMENTED_SYSTEM;
 
 fn main() {
-    // `cargo test --benches` only wants to know that it builds.
+    // `cargo test --benches` only checks that it builds.
     if !std::env::args().any(|argument| argument == "--bench") {
         return;
     }
@@ -36,7 +34,7 @@ fn main() {
         pipeline::churn(cluster::Size { pods: 1500, nodes: 20, subnets: 4, ..size }, 10);
         println!("\nrelabelling");
         let costs = [100, 10_000].map(pipeline::relabelled);
-        assert_eq!(costs[0], costs[1], "a relabelled namespace costs the same whatever lives in it");
+        assert_eq!(costs[0], costs[1], "relabelling a namespace costs the same regardless of its pods");
     }
     if selected("traffic") {
         traffic::run();

@@ -1,5 +1,4 @@
-//! The pipeline alone, between an API server and a database in memory: processor
-//! time and allocations of each step, without anybody else's.
+//! CPU time and allocations of the pipeline alone, with an in-memory API server and database.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -43,9 +42,9 @@ fn config() -> Config {
 pub struct Api {
     pub objects: BTreeMap<ObjectRef, String>,
     version: u64,
-    /// One a kind for its whole life, as watches have them: it shares what is equal.
+    /// One long-lived decoder per kind, as in the watches, so that equal strings are shared.
     decoders: BTreeMap<Kind, Decoder>,
-    /// By what it is and what it is about.
+    /// Write counts by verb and kind.
     pub writes: BTreeMap<String, u64>,
 }
 
@@ -119,7 +118,7 @@ impl Api {
     }
 }
 
-/// One core and what it costs.
+/// A core and its measurements.
 pub struct Line {
     pub core: Core,
     inputs: VecDeque<Input>,
@@ -186,7 +185,7 @@ impl Line {
                         self.inputs.push_back(Input::KubeReply { id, result });
                     }
                     Output::WakeAt(at) => wake = Some(at),
-                    // Its watches miss nothing.
+                    // These watches miss nothing, so no relist is needed.
                     Output::Refresh(kind, number) => self.inputs.push_back(Input::Fresh(kind, number)),
                     Output::Event(_) | Output::Fenced => {}
                 }
@@ -309,7 +308,7 @@ pub fn run(size: Size) -> u64 {
     assert!(api.writes.is_empty(), "a restart writes nothing: {:?}", api.writes);
     assert_eq!(line.core.counters().commit.transactions, 1, "a restart writes nothing but its token");
     let kept = weigh("a restart", line, size.pods);
-    // What a burst leaves behind would stay for months.
+    // Memory left over from a burst would be held for months.
     assert!(
         kept_after_load <= kept * 1.15,
         "after the load {kept_after_load:.0} B a pod are kept, after a restart {kept:.0}"
@@ -317,8 +316,8 @@ pub fn run(size: Size) -> u64 {
     compiled
 }
 
-/// What the core holds, part by part, in bytes a pod. What parts share counts for the last.
-/// The database in memory is the bench's, and shared.
+/// Prints the core's memory per pod, by component. Shared data counts for the component dropped last. The
+/// in-memory database is not counted.
 fn weigh(when: &str, line: Line, pods: usize) -> f64 {
     let each =
         |region: &Region<'_, std::alloc::System>| region.change().bytes_deallocated as f64 / pods as f64;
@@ -335,15 +334,13 @@ fn weigh(when: &str, line: Line, pods: usize) -> f64 {
     each(&all)
 }
 
-/// Pods come and go, all with other names, round by round, and no byte more is held after the
-/// last round than after the first (`pain.md` U25). The bytes are all of this process's: the
-/// core's, the watches' decoders', and those of API server and database in memory, which hold
-/// the same at the same point of each round.
+/// Creates and deletes uniquely named pods in rounds, and checks that memory does not grow. It counts the
+/// whole process: the in-memory API server and database hold the same at the same point of each round.
 pub fn churn(size: Size, rounds: usize) {
     let all = Region::new(ALLOCATOR);
     let held = || {
         let change = all.change();
-        // Net of what grew and shrank in place too.
+        // Includes reallocations.
         let net = change.bytes_allocated as isize - change.bytes_deallocated as isize;
         usize::try_from(net).unwrap_or_default()
     };
@@ -364,7 +361,7 @@ pub fn churn(size: Size, rounds: usize) {
     let before = held();
     let mut figures = Vec::with_capacity(rounds);
     for round in 0..rounds {
-        // Other names each time, of one length.
+        // New names of the same length in each round.
         let pods: Vec<_> =
             (0..size.pods).map(|index| pod(1_000_000 + round * size.pods + index, size)).collect();
         let objects: Vec<ObjectRef> = pods.iter().map(|(object, _)| object.clone()).collect();
@@ -380,7 +377,7 @@ pub fn churn(size: Size, rounds: usize) {
         line.run(&mut api, &mut db);
         let left = api.objects.keys().filter(|object| matches!(object.kind, Kind::Pod | Kind::Ip));
         assert_eq!(left.filter(|object| !object.name.starts_with("node-")).count(), 0, "all are gone");
-        // Writes are believed for some seconds.
+        // Let write expectations expire.
         for _ in 0..3 {
             line.now_ms += 20_000;
             line.inputs.push_back(Input::Tick);
@@ -390,22 +387,24 @@ pub fn churn(size: Size, rounds: usize) {
         figures.push((full, held()));
     }
     println!("{} pods a round; bytes without pods {before}, then with and without: {figures:?}", size.pods);
-    // What is lost with each pod shows in every round; that a table grows, in one. Numbers of
-    // versions get a digit more now and then.
+    // A leak per pod shows in every round, a table resize in only one. Resource versions occasionally gain a
+    // digit.
     let mut more: Vec<isize> = figures.windows(2).map(|two| two[1].1 as isize - two[0].1 as isize).collect();
     more.sort_unstable();
     let usual = more[more.len() / 2] as f64 / size.pods as f64;
     assert!(usual < 3.0, "{usual:.0} B of each pod that came and went are left: {figures:?}");
-    // Until then tables grow.
+    // Tables are still growing before that.
     let (middle, last) = (figures[rounds / 2], figures[rounds - 1]);
-    assert!(last.0 as f64 <= middle.0 as f64 * 1.02, "as many pods take more and more: {figures:?}");
-    // Tables keep their size: a tenth of what pods take.
+    assert!(
+        last.0 as f64 <= middle.0 as f64 * 1.02,
+        "memory grows with a constant number of pods: {figures:?}"
+    );
+    // Tables keep their capacity, about a tenth of the pods' memory.
     let kept = (last.1 - before) as f64 / size.pods as f64;
     assert!(kept < 1024.0, "{kept:.0} B of each pod stay when all are gone");
 }
 
-/// What a namespace full of pods costs whose new label binds it to another subnet: units,
-/// rows and API writes.
+/// Units, rows and API writes needed when a new label binds a namespace full of pods to another subnet.
 pub fn relabelled(pods: usize) -> (u64, u64, BTreeMap<String, u64>) {
     let (mut api, mut db) = (Api::default(), Database::new(northbound()));
     let size = Size { pods, nodes: 10, subnets: 0, distributed: false };
@@ -438,8 +437,8 @@ pub fn relabelled(pods: usize) -> (u64, u64, BTreeMap<String, u64>) {
     line.run(&mut api, &mut db);
     let after = line.core.counters();
     line.report("  its labels bind another subnet", 1, &before);
-    let told: Value = serde_json::from_str(&api.objects[&namespace]).unwrap();
-    let subnet = &told["metadata"]["annotations"]["ovn.kubernetes.io/logical_switch"];
+    let stored: Value = serde_json::from_str(&api.objects[&namespace]).unwrap();
+    let subnet = &stored["metadata"]["annotations"]["ovn.kubernetes.io/logical_switch"];
     assert_eq!(subnet, cluster::CHANGED.0, "the namespace is bound to the other subnet");
     let operations = after.commit.operations - before.commit.operations;
     (after.compiled - before.compiled, operations, api.writes)

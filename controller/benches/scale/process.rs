@@ -1,5 +1,4 @@
-//! The binary between an API server in memory and a real ovsdb-server: what the
-//! whole process costs, from outside (`/proc`), and how long people wait.
+//! Resource use (from `/proc`) and latency of the binary, with a fake API server and a real ovsdb-server.
 
 use std::process::Stdio;
 use std::time::{Duration, Instant};
@@ -16,7 +15,7 @@ use crate::cluster::{self, Size};
 
 const BINARY: &str = env!("CARGO_BIN_EXE_kube-ovn-controller");
 const LONGEST: Duration = Duration::from_secs(1800);
-/// After a burst nothing happens for so long.
+/// Idle time after a burst.
 const LULL: Duration = Duration::from_secs(5);
 
 struct Rig {
@@ -56,7 +55,7 @@ impl Controller {
             if status["core"]["writing"] == true && status["core"]["quiet"] == true {
                 return;
             }
-            assert!(began.elapsed() < LONGEST, "never quiet: {status:#}");
+            assert!(began.elapsed() < LONGEST, "never became idle: {status:#}");
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     }
@@ -209,7 +208,7 @@ pub async fn run(size: Size) {
         idle.rss_kib / 1024.0
     );
     report("all pods", took, loaded.cpu - idle.cpu, since(controller.operations().await, before), &more);
-    // The allocator gives pages back a second after they are free.
+    // The allocator returns pages one second after they are freed.
     tokio::time::sleep(LULL).await;
     let rest = controller.usage();
     println!(
@@ -310,7 +309,7 @@ async fn restart(rig: &Rig, size: Size) {
     println!("verify: {} units in {:.2} s", verified["units"], verified["seconds"].as_f64().unwrap());
     assert_eq!(verified["differences"], 0, "{verified:#}");
     controller.stop().await;
-    // Again, with a new pod that waits already.
+    // Restart again, with a new pod already waiting.
     rig.pod(size.pods + 1000, size);
     let began = Instant::now();
     let controller = rig.start();

@@ -1,9 +1,9 @@
-//! Probes and metrics over HTTP (contract §8.2, port 10660).
+//! HTTP probes and metrics, on port 10660 by default.
 //!
-//! Flows in: state of watches, database and core loop. Flows out: `/livez` and
-//! `/healthz` (the loop around the core still turns), `/readyz` (every watch has
-//! loaded, the database is connected and the Lease is accessible, for leader and follower alike; the answer
-//! names what is missing), `/metrics` (with `--secure-serving` by TLS alone, to those who may).
+//! - `/livez`, `/healthz`: the event loop is running.
+//! - `/readyz`: all watches have synced, the northbound database is loaded and the Lease is accessible, on
+//!   leaders and followers alike. The body lists what is missing.
+//! - `/metrics`: requires TLS and authorization with `--secure-serving`.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -17,14 +17,13 @@ use axum::routing::get;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
-use crate::kube::leader_election::Authority;
-use crate::kube::watch::{Statuses, plural};
-use crate::telemetry::metrics::{Metrics, Shared};
+use crate::kube::leader_election::LeaderGuard;
+use crate::telemetry::metrics::{Metrics, Shared, Statuses};
 
-/// The loop publishes at least every few seconds; after this silence it is stuck.
+/// The event loop publishes every few seconds; after this long without a snapshot it is stuck.
 const STUCK: Duration = Duration::from_secs(60);
 
-/// What the handlers look at.
+/// State for the HTTP handlers.
 #[derive(Clone)]
 pub struct Health {
     /// State of core and database.
@@ -34,8 +33,8 @@ pub struct Health {
     /// Metrics, when they are served.
     pub metrics: Option<Arc<Metrics>>,
     /// State of the leader election.
-    pub election: Authority,
-    /// Set when the process is going down: not ready any more.
+    pub election: LeaderGuard,
+    /// Cancelled on shutdown, which fails readiness.
     pub stopping: CancellationToken,
 }
 
@@ -47,8 +46,8 @@ impl Health {
             .missing()
             .into_iter()
             .map(|(kind, problem)| match problem.as_str() {
-                "" => format!("watch of {} has not loaded", plural(kind)),
-                problem => format!("watch of {} has not loaded: {problem}", plural(kind)),
+                "" => format!("watch of {} has not loaded", kind.plural()),
+                problem => format!("watch of {} has not loaded: {problem}", kind.plural()),
             })
             .collect();
         let database = self.shared.database();
@@ -67,13 +66,12 @@ impl Health {
     pub fn dead(&self) -> Vec<String> {
         match self.shared.snapshot().at {
             Some(at) if at.elapsed() > STUCK => {
-                vec![format!("the core has not answered for {:?}", at.elapsed())]
+                vec![format!("the event loop has not responded for {:?}", at.elapsed())]
             }
             _ => Vec::new(),
         }
     }
 
-    /// The HTTP routes of probes.
     fn probes(self) -> Router {
         Router::new()
             .route("/livez", get(live))
@@ -82,22 +80,21 @@ impl Health {
             .with_state(self)
     }
 
-    /// The HTTP routes of metrics.
-    fn figures(self) -> Router {
+    fn metrics_routes(self) -> Router {
         Router::new().route("/metrics", get(metrics)).with_state(self)
     }
 }
 
-/// How metrics are served with TLS.
+/// TLS settings for `/metrics`.
 #[derive(Clone)]
 pub struct Secure {
     /// Certificate and versions.
     pub config: Arc<rustls::ServerConfig>,
-    /// Who may read them.
+    /// Authorizes clients.
     pub access: secure::Access,
 }
 
-fn answer(reasons: &[String]) -> (StatusCode, String) {
+fn response(reasons: &[String]) -> (StatusCode, String) {
     if reasons.is_empty() {
         (StatusCode::OK, "ok\n".to_owned())
     } else {
@@ -106,11 +103,11 @@ fn answer(reasons: &[String]) -> (StatusCode, String) {
 }
 
 async fn live(State(health): State<Health>) -> impl IntoResponse {
-    answer(&health.dead())
+    response(&health.dead())
 }
 
 async fn ready(State(health): State<Health>) -> impl IntoResponse {
-    answer(&health.unready())
+    response(&health.unready())
 }
 
 async fn metrics(State(health): State<Health>) -> impl IntoResponse {
@@ -121,14 +118,14 @@ async fn metrics(State(health): State<Health>) -> impl IntoResponse {
             (StatusCode::OK, [(header::CONTENT_TYPE, kind)], text).into_response()
         }
         Some(Err(error)) => (StatusCode::INTERNAL_SERVER_ERROR, error.to_string()).into_response(),
-        None => (StatusCode::NOT_FOUND, "metrics are off (--enable-metrics=false)\n").into_response(),
+        None => (StatusCode::NOT_FOUND, "metrics are disabled (--enable-metrics=false)\n").into_response(),
     }
 }
 
 /// Binds all addresses.
 ///
 /// # Errors
-/// The address that can't be bound, with the remedy.
+/// If an address cannot be bound.
 pub async fn bind(addresses: &[SocketAddr]) -> Result<Vec<TcpListener>, String> {
     let mut listeners = Vec::new();
     for address in addresses {
@@ -140,8 +137,8 @@ pub async fn bind(addresses: &[SocketAddr]) -> Result<Vec<TcpListener>, String> 
     Ok(listeners)
 }
 
-/// Serves until `stop`: with TLS what is to be [`Secure`], and probes with and without, since kubelet sends no
-/// token.
+/// Serves until `stop`. With `secure`, metrics require TLS and a token. Probes work with and without TLS and
+/// need no token, since the kubelet sends none.
 pub async fn serve(
     listeners: Vec<TcpListener>,
     health: Health,
@@ -149,16 +146,16 @@ pub async fn serve(
     stop: CancellationToken,
 ) {
     let servers = listeners.into_iter().map(|listener| {
-        let (probes, figures) = (health.clone().probes(), health.clone().figures());
+        let (probes, metrics_routes) = (health.clone().probes(), health.clone().metrics_routes());
         let (secure, stop) = (secure.clone(), stop.clone());
         async move {
             let Some(Secure { config, access }) = secure else {
-                return secure::http(listener, probes.merge(figures), stop).await;
+                return secure::http(listener, probes.merge(metrics_routes), stop).await;
             };
             let guard = axum::middleware::from_fn_with_state(access, secure::guard);
-            let whole = probes.clone().merge(figures.layer(guard));
-            if let Err(error) = secure::serve(listener, config, whole, probes, stop).await {
-                tracing::error!(%error, "the probe server ended");
+            let all = probes.clone().merge(metrics_routes.layer(guard));
+            if let Err(error) = secure::serve(listener, config, all, probes, stop).await {
+                tracing::error!(%error, "probe server failed");
             }
         }
     });

@@ -1,4 +1,4 @@
-//! What the controller serves: probes, metrics and the diagnostics socket.
+//! Probes, metrics and the diagnostics socket.
 
 pub mod diagnostics;
 pub mod health;

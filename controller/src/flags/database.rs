@@ -1,7 +1,5 @@
-//! Where the databases are, and how they are spoken to.
-//!
-//! Flows in: the flag and the environment that Kube-OVN's start script looks at. Flows
-//! out: endpoints in OVS's notation, and the certificate files when one of them is `ssl:`.
+//! OVN database endpoints and TLS files, from flags and the environment variables that Kube-OVN's start
+//! script reads.
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
@@ -9,20 +7,20 @@ use std::time::Duration;
 
 use ovsdb::TlsFiles;
 
-use super::settings::{SettingError, wrong};
+use super::settings::{SettingError, invalid};
 
 /// Where Kube-OVN mounts the Secret `kube-ovn-tls` (keys `cacert`, `cert`, `key`).
 const TLS_DIRECTORY: &str = "/var/run/tls";
-/// How often the files are looked at. A Secret takes up to a minute to reach a pod.
-const TLS_LOOK: Duration = Duration::from_secs(10);
+/// How often the files are checked for changes. A Secret takes up to a minute to reach a pod.
+const TLS_RELOAD_INTERVAL: Duration = Duration::from_secs(10);
 
-/// How a database is named.
+/// The flag and environment variables that locate a database.
 struct Database {
     flag: &'static str,
     variable: &'static str,
     /// Host and port of its Service.
     service: (&'static str, &'static str),
-    /// The port with `OVN_DB_IPS`, and the variable that changes it.
+    /// The default port for `OVN_DB_IPS`, and the variable that overrides it.
     port: (u16, &'static str),
 }
 
@@ -39,7 +37,7 @@ const SOUTHBOUND: Database = Database {
     port: (6642, "KUBE_OVN_SB_PORT"),
 };
 
-/// Where the northbound database is.
+/// The northbound endpoints, which are required.
 pub(super) fn nb_endpoints(
     flag: &str,
     env: &impl Fn(&str) -> Option<String>,
@@ -47,12 +45,12 @@ pub(super) fn nb_endpoints(
 ) -> Result<String, SettingError> {
     endpoints(&NORTHBOUND, flag, env, ssl)?.ok_or_else(|| {
         let remedy =
-            "give --ovn-nb-addr=tcp:HOST:6641, or set OVN_DB_IPS to the addresses of the ovn-central nodes";
-        wrong(NORTHBOUND.flag, "no northbound database is named", remedy)
+            "specify --ovn-nb-addr=tcp:HOST:6641, or set OVN_DB_IPS to the addresses of the ovn-central nodes";
+        invalid(NORTHBOUND.flag, "no northbound database is configured", remedy)
     })
 }
 
-/// Where the southbound database is, if anything names it.
+/// The southbound endpoints, if configured.
 pub(super) fn sb_endpoints(
     flag: &str,
     env: &impl Fn(&str) -> Option<String>,
@@ -61,9 +59,8 @@ pub(super) fn sb_endpoints(
     endpoints(&SOUTHBOUND, flag, env, ssl)
 }
 
-/// Where a database is: flag, then OVN_NB_ADDR, then OVN_DB_IPS, then the Service's
-/// variables (Kube-OVN's start script derives it in that order). With ENABLE_SSL
-/// derived endpoints are `ssl:`, and given ones have to be.
+/// Resolves endpoints in the order of Kube-OVN's start script: the flag, `OVN_*_ADDR`, `OVN_DB_IPS`, the
+/// Service's variables. With `ENABLE_SSL`, derived endpoints use `ssl:` and explicit `tcp:` is rejected.
 fn endpoints(
     database: &Database,
     flag: &str,
@@ -78,15 +75,15 @@ fn endpoints(
     } else if let Some(ips) = env("OVN_DB_IPS") {
         let (default, variable) = database.port;
         let port = env(variable).map_or(Ok(default), |text| {
-            text.parse().map_err(|_| wrong(variable, format!("`{text}` is not a port"), "give a number"))
+            text.parse().map_err(|_| invalid(variable, format!("`{text}` is not a port"), "specify a number"))
         })?;
         let mut list = Vec::new();
         for ip in ips.split(',').map(|ip| ip.trim().trim_matches(['[', ']'])) {
             let ip: IpAddr = ip.parse().map_err(|_| {
-                wrong(
+                invalid(
                     "OVN_DB_IPS",
-                    format!("`{ip}` is no IP address"),
-                    "give a comma list of the members' addresses",
+                    format!("`{ip}` is not an IP address"),
+                    "specify the members' IP addresses, separated by commas",
                 )
             })?;
             list.push(format!("{scheme}:{}", SocketAddr::new(ip, port)));
@@ -102,12 +99,12 @@ fn endpoints(
     } else {
         return Ok(None);
     };
-    // What was meant to be encrypted is not spoken in the clear because of a slip.
+    // Never fall back to plaintext because of a configuration mistake.
     if ssl && let Some(clear) = endpoints.split(',').map(str::trim).find(|e| e.starts_with("tcp:")) {
-        return Err(wrong(
+        return Err(invalid(
             "ENABLE_SSL",
-            format!("TLS is asked for, but `{clear}` is not encrypted"),
-            "give ssl:HOST:PORT, or run ovn-central with ENABLE_SSL=false",
+            format!("TLS is enabled, but `{clear}` is not encrypted"),
+            "specify ssl:HOST:PORT, or run ovn-central with ENABLE_SSL=false",
         ));
     }
     Ok(Some(endpoints))
@@ -119,7 +116,7 @@ pub(super) fn tls(endpoints: &str, env: &impl Fn(&str) -> Option<String>) -> Opt
         let directory = PathBuf::from(env("WEIR_TLS_DIRECTORY").unwrap_or_else(|| TLS_DIRECTORY.to_owned()));
         TlsFiles::new(directory.join("cacert"))
             .identity(directory.join("cert"), directory.join("key"))
-            .reconnect_when_changed(TLS_LOOK)
+            .reconnect_when_changed(TLS_RELOAD_INTERVAL)
     })
 }
 
@@ -147,7 +144,7 @@ mod tests {
     #[case("", &[("OVN_DB_IPS", "1.1.1.1"), ("KUBE_OVN_NB_PORT", "7641")], true, "ssl:1.1.1.1:7641")]
     #[case("", &[("OVN_NB_SERVICE_HOST", "10.96.0.9")], true, "ssl:10.96.0.9:6641")]
     #[case("", &[("OVN_NB_SERVICE_HOST", "fd00::9")], true, "ssl:[fd00::9]:6641")]
-    fn encrypted_databases_come_with_the_mounted_files(
+    fn ssl_endpoints_use_the_mounted_certificates(
         #[case] flag: &str,
         #[case] env: &[(&str, &str)],
         #[case] ssl: bool,
@@ -161,20 +158,20 @@ mod tests {
     }
 
     #[test]
-    fn other_databases_need_no_files() {
+    fn other_endpoints_need_no_certificates() {
         assert_eq!(settings("tcp:1.1.1.1:1", &[], false).unwrap().1, None);
         assert_eq!(settings("unix:/s", &[], true).unwrap().1, None);
     }
 
     #[test]
-    fn the_clear_is_not_taken_for_encrypted() {
+    fn tcp_endpoints_are_rejected_with_enable_ssl() {
         let error = settings("ssl:1.1.1.1:1, tcp:1.1.1.2:1", &[], true).unwrap_err();
         assert_eq!(error.name, "ENABLE_SSL");
         assert!(error.to_string().contains("tcp:1.1.1.2:1"), "{error}");
     }
 
     #[test]
-    fn the_directory_can_be_another() {
+    fn tls_directory_can_be_overridden() {
         let files = settings("ssl:h:1", &[("WEIR_TLS_DIRECTORY", "/certs")], false).unwrap().1.unwrap();
         assert_eq!(files.ca, PathBuf::from("/certs/cacert"));
     }

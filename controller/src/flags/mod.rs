@@ -1,9 +1,7 @@
-//! Command line and environment of the controller.
+//! Command line and environment.
 //!
-//! Flows in: arguments in Go's style (`--flag=value`, `--flag value`, `--bool`)
-//! and environment variables. Flows out: [`Flags`] (values as given, with the
-//! warnings they deserve) and, from [`settings`], the validated
-//! [`settings::Settings`] that everything else is started with.
+//! [`Flags`] parses Go-style arguments (`--flag=value`, `--flag value`, `--bool`). [`settings::Settings`]
+//! validates them together with the environment.
 
 mod addresses;
 mod database;
@@ -17,26 +15,26 @@ use clap::{Arg, ArgAction, Command};
 
 use table::{Effect, FLAGS, Flag, Type};
 
-/// Values of all flags, each readable by its type.
+/// Parsed flag values.
 #[derive(Clone, Debug)]
 pub struct Flags {
     values: BTreeMap<&'static str, String>,
 }
 
-/// The command line, made from the table.
+/// Builds the command line from the flag table.
 pub fn command() -> Command {
     let mut command = Command::new("kube-ovn-controller")
         .version(env!("CARGO_PKG_VERSION"))
-        .about("Weir's cluster controller: Kubernetes objects in, OVN northbound rows out.")
+        .about("Weir's cluster controller. Reconciles Kubernetes objects into the OVN northbound database.")
         .after_help(
-            "Flags carry Kube-OVN's names and defaults, so its manifests work unchanged; a flag that has no \
-             effect in this version is accepted, and one that would change something logs a warning with the \
-             remedy.\n\nEnvironment: POD_NAME, POD_NAMESPACE, POD_UID, NODE_NAME, POD_IP, POD_IPS, \
+            "Flags have Kube-OVN's names and defaults, so its manifests work unchanged. Flags marked \
+             (no effect) are accepted, and log a warning if their value would have changed behaviour.\
+             \n\nEnvironment: POD_NAME, POD_NAMESPACE, POD_UID, NODE_NAME, POD_IP, POD_IPS, \
              ENABLE_BIND_LOCAL_IP, OVN_DB_IPS, KUBE_OVN_NB_PORT, KUBE_OVN_SB_PORT, \
              OVN_NB_ADDR, OVN_NB_SERVICE_HOST, OVN_NB_SERVICE_PORT, OVN_SB_ADDR, \
              OVN_SB_SERVICE_HOST, OVN_SB_SERVICE_PORT, ENABLE_SSL, WEIR_TLS_DIRECTORY, \
              KUBERNETES_SERVICE_HOST, KUBERNETES_SERVICE_PORT, WEIR_LOG, WEIR_LOG_FORMAT, \
-             WEIR_DIAGNOSTICS_SOCKET.\n\nLook around: `curl localhost:10660/metrics`, `weir status`.",
+             WEIR_DIAGNOSTICS_SOCKET.\n\nDiagnostics: `curl localhost:10660/metrics`, `weir status`.",
         )
         .args_override_self(true);
     for flag in FLAGS {
@@ -52,8 +50,8 @@ fn argument(flag: &'static Flag) -> Arg {
         .default_value(flag.default)
         .help(match flag.effect {
             Effect::Active => flag.help.to_owned(),
-            Effect::None(..) => format!("{} (no effect yet)", flag.help),
-            Effect::Klog => format!("{} (tolerated)", flag.help),
+            Effect::None(..) => format!("{} (no effect)", flag.help),
+            Effect::Klog => format!("{} (ignored)", flag.help),
         })
         .help_heading(flag.group);
     if flag.name == "v" {
@@ -72,7 +70,7 @@ fn argument(flag: &'static Flag) -> Arg {
             .value_name("TEXT")
             .value_parser(|text: &str| Ok::<_, String>(text.to_owned())),
         Type::Number => arg.value_name("N").value_parser(|text: &str| {
-            text.parse::<u64>().map(|_| text.to_owned()).map_err(|_| "expected a whole number, zero or more")
+            text.parse::<u64>().map(|_| text.to_owned()).map_err(|_| "expected a non-negative integer")
         }),
         Type::Duration(unit) => arg
             .value_name("DURATION")
@@ -81,10 +79,10 @@ fn argument(flag: &'static Flag) -> Arg {
 }
 
 impl Flags {
-    /// Parses arguments (the program's name first).
+    /// Parses arguments, starting with the program name.
     ///
     /// # Errors
-    /// Clap's, which name the flag; `--help` and `--version` are among them.
+    /// If an argument is invalid, or is `--help` or `--version`.
     pub fn parse_from<I, T>(arguments: I) -> Result<Self, clap::Error>
     where
         I: IntoIterator<Item = T>,
@@ -98,7 +96,7 @@ impl Flags {
         Ok(Self { values })
     }
 
-    /// The value of a flag as given; empty for a name that is none.
+    /// The raw value of a flag; empty for an unknown name.
     pub fn text(&self, name: &str) -> &str {
         self.values.get(name).map_or("", String::as_str)
     }
@@ -122,8 +120,7 @@ impl Flags {
         parse_duration(self.text(name), unit).unwrap_or_default()
     }
 
-    /// What to tell the operator: flags without effect that were given a value for
-    /// which that matters, each with the remedy.
+    /// Warnings for flags that have no effect but were set to a value that would change behaviour.
     pub fn warnings(&self) -> Vec<String> {
         let terms: Vec<String> = ["tls-min-version", "tls-max-version", "tls-cipher-suites"]
             .into_iter()
@@ -149,7 +146,7 @@ impl Flags {
         inert.chain(terms).collect()
     }
 
-    /// Names of klog flags that were given, for one line in the log.
+    /// The klog flags that were set and are ignored.
     pub fn tolerated(&self) -> Vec<&'static str> {
         FLAGS
             .iter()
@@ -159,7 +156,7 @@ impl Flags {
     }
 }
 
-/// Reads a boolean as Go's `strconv.ParseBool` does.
+/// Parses a boolean like Go's `strconv.ParseBool`.
 fn parse_bool(text: &str) -> Result<bool, String> {
     match text {
         "1" | "t" | "T" | "true" | "TRUE" | "True" => Ok(true),
@@ -168,19 +165,19 @@ fn parse_bool(text: &str) -> Result<bool, String> {
     }
 }
 
-/// Reads a Go duration (`300ms`, `1m30s`, `2h`), or a bare number of `unit`
-/// milliseconds (Kube-OVN gives some of its times as plain integers).
+/// Parses a Go duration (`300ms`, `1m30s`), or a bare number of `unit` milliseconds, since some Kube-OVN
+/// flags are plain integers.
 fn parse_duration(text: &str, unit: u64) -> Result<Duration, String> {
-    let wrong = || "expected a duration such as 15s or 1m30s".to_owned();
+    let invalid = || "expected a duration such as 15s or 1m30s".to_owned();
     if let Ok(number) = text.parse::<u64>() {
-        return number.checked_mul(unit).map(Duration::from_millis).ok_or_else(wrong);
+        return number.checked_mul(unit).map(Duration::from_millis).ok_or_else(invalid);
     }
     let mut rest = text;
     let mut total = Duration::ZERO;
     while !rest.is_empty() {
-        let digits = rest.find(|c: char| !c.is_ascii_digit() && c != '.').ok_or_else(wrong)?;
+        let digits = rest.find(|c: char| !c.is_ascii_digit() && c != '.').ok_or_else(invalid)?;
         let (number, tail) = rest.split_at(digits);
-        let number: f64 = number.parse().map_err(|_| wrong())?;
+        let number: f64 = number.parse().map_err(|_| invalid())?;
         let letters = tail.find(|c: char| c.is_ascii_digit()).unwrap_or(tail.len());
         let (name, tail) = tail.split_at(letters);
         let seconds = match name {
@@ -190,12 +187,12 @@ fn parse_duration(text: &str, unit: u64) -> Result<Duration, String> {
             "s" => 1.0,
             "m" => 60.0,
             "h" => 3600.0,
-            _ => return Err(wrong()),
+            _ => return Err(invalid()),
         };
-        total += Duration::try_from_secs_f64(number * seconds).map_err(|_| wrong())?;
+        total += Duration::try_from_secs_f64(number * seconds).map_err(|_| invalid())?;
         rest = tail;
     }
-    if text.is_empty() { Err(wrong()) } else { Ok(total) }
+    if text.is_empty() { Err(invalid()) } else { Ok(total) }
 }
 
 #[cfg(test)]
@@ -212,7 +209,7 @@ mod tests {
         command().debug_assert();
         let names: std::collections::BTreeSet<_> = FLAGS.iter().map(|flag| flag.name).collect();
         assert_eq!(names.len(), FLAGS.len());
-        assert!(parse(&[]).warnings().is_empty(), "defaults warn of nothing");
+        assert!(parse(&[]).warnings().is_empty(), "defaults produce no warnings");
         assert!(parse(&[]).tolerated().is_empty());
     }
 
@@ -224,7 +221,7 @@ mod tests {
     #[case(&["--enable-lb=F"], false)]
     #[case(&["--enable-lb=true", "--enable-lb=false"], false)]
     #[case(&["--enable-lb=false", "--enable-lb"], true)]
-    fn booleans_read_as_in_go(#[case] arguments: &[&str], #[case] expected: bool) {
+    fn booleans_parse_as_in_go(#[case] arguments: &[&str], #[case] expected: bool) {
         assert_eq!(parse(arguments).bool("enable-lb"), expected);
     }
 
@@ -232,7 +229,7 @@ mod tests {
     #[case(&["--default-cidr=10.1.0.0/16"])]
     #[case(&["--default-cidr", "10.1.0.0/16"])]
     #[case(&["--default-cidr=x", "--default-cidr=10.1.0.0/16"])]
-    fn texts_take_both_forms_and_the_last_wins(#[case] arguments: &[&str]) {
+    fn strings_accept_both_forms_and_the_last_wins(#[case] arguments: &[&str]) {
         assert_eq!(parse(arguments).text("default-cidr"), "10.1.0.0/16");
     }
 
@@ -243,7 +240,7 @@ mod tests {
     #[case("1.5s", 1_500)]
     #[case("300ms", 300)]
     #[case("1h0m0s", 3_600_000)]
-    fn durations_read_as_in_go(#[case] text: &str, #[case] milliseconds: u64) {
+    fn durations_parse_as_in_go(#[case] text: &str, #[case] milliseconds: u64) {
         let flags = parse(&[&format!("--leader-elect-lease-duration={text}")]);
         assert_eq!(flags.duration("leader-elect-lease-duration"), Duration::from_millis(milliseconds));
     }
@@ -281,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn a_manifest_of_kube_ovn_starts() {
+    fn kube_ovn_manifest_flags_are_accepted() {
         let flags = parse(&[
             "--default-ls=ovn-default",
             "--default-cidr=10.16.0.0/16",

@@ -1,9 +1,6 @@
-//! Validated settings: what flags and environment mean together.
+//! Settings validated from flags and the environment.
 //!
-//! Flows in: [`Flags`] and the environment. Flows out: [`Settings`], or an error
-//! that names the flag or variable and what to do. Nothing later in the process
-//! reads flags or the environment again (but for the Kubernetes client, which
-//! reads its own variables).
+//! Nothing reads either later, except that the Kubernetes client reads its own variables.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
@@ -17,8 +14,7 @@ use super::{Flags, database};
 use crate::kube::leader_election::Timing;
 use controller_core::model::io::{Config, DefaultUnderlay};
 
-/// A setting that can't be used. The text names the flag or variable and the
-/// remedy.
+/// An invalid flag or environment variable.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 #[error("{name}: {problem}; {remedy}")]
 pub struct SettingError {
@@ -26,15 +22,15 @@ pub struct SettingError {
     pub name: String,
     /// What is wrong.
     pub problem: String,
-    /// What to do.
+    /// How to fix it.
     pub remedy: String,
 }
 
-pub(super) fn wrong(name: &str, problem: impl Into<String>, remedy: impl Into<String>) -> SettingError {
+pub(super) fn invalid(name: &str, problem: impl Into<String>, remedy: impl Into<String>) -> SettingError {
     SettingError { name: name.to_owned(), problem: problem.into(), remedy: remedy.into() }
 }
 
-/// Everything the process is started with.
+/// The process configuration.
 #[derive(Clone, Debug)]
 pub struct Settings {
     /// For the pipeline core.
@@ -43,7 +39,7 @@ pub struct Settings {
     pub nb_endpoints: String,
     /// Certificate files, when an endpoint is `ssl:`.
     pub nb_tls: Option<ovsdb::TlsFiles>,
-    /// Southbound database, for chassis; `None` when none is named.
+    /// Southbound database, for chassis; `None` if not configured.
     pub sb_endpoints: Option<String>,
     /// Its certificate files.
     pub sb_tls: Option<ovsdb::TlsFiles>,
@@ -51,7 +47,7 @@ pub struct Settings {
     pub nb_connect_timeout: Duration,
     /// How long one request to the database may take.
     pub nb_request_timeout: Duration,
-    /// Silence after which the database is probed.
+    /// Idle time after which the database connection is probed.
     pub nb_probe_interval: Duration,
     /// Kubeconfig file, or the pod's service account.
     pub kubeconfig: Option<PathBuf>,
@@ -67,18 +63,17 @@ pub struct Settings {
     pub listen: Vec<SocketAddr>,
     /// Serve `/metrics`.
     pub metrics: bool,
-    /// Serve it with TLS, and on which terms.
+    /// TLS configuration for `/metrics`, if enabled.
     pub secure: Option<Arc<rustls::ServerConfig>>,
     /// Unix socket of the diagnostics API.
     pub diagnostics_socket: PathBuf,
 }
 
 impl Settings {
-    /// Validates flags and environment. `env` reads a variable; a variable that is
-    /// set to nothing counts as not set.
+    /// Validates flags and the environment. `env` reads a variable; empty values count as unset.
     ///
     /// # Errors
-    /// The first setting that can't be used.
+    /// The first invalid setting.
     pub fn new(flags: &Flags, env: impl Fn(&str) -> Option<String>) -> Result<Self, SettingError> {
         let env = |name: &str| env(name).map(|v| v.trim().to_owned()).filter(|v| !v.is_empty());
         let truthy =
@@ -104,7 +99,7 @@ impl Settings {
             lease: timing(flags)?,
             listen: listen(flags, &env, truthy("ENABLE_BIND_LOCAL_IP"))?,
             metrics: flags.bool("enable-metrics"),
-            secure: secured(flags, &pod_name)?,
+            secure: tls_config(flags, &pod_name)?,
             diagnostics_socket: env("WEIR_DIAGNOSTICS_SOCKET")
                 .unwrap_or_else(|| flags.text("diagnostics-socket").to_owned())
                 .into(),
@@ -124,20 +119,21 @@ fn core_config(flags: &Flags) -> Result<Config, SettingError> {
     for (index, (name, cidr)) in named.iter().enumerate() {
         for (other_name, other) in named.iter().skip(index + 1) {
             if cidr.overlaps(other) {
-                let remedy = "choose ranges that do not overlap (the service range is the API server's)";
-                return Err(wrong(name, format!("{cidr} overlaps {other_name}={other}"), remedy));
+                let remedy =
+                    "choose ranges that do not overlap (the Service range must match the API server's)";
+                return Err(invalid(name, format!("{cidr} overlaps {other_name}={other}"), remedy));
             }
         }
     }
     if default.families() != join.families() {
-        let problem = format!("{join} does not have the families of --default-cidr={default}");
-        return Err(wrong("--node-switch-cidr", problem, "give both flags one CIDR per family in use"));
+        let problem = format!("{join} does not match the IP families of --default-cidr={default}");
+        return Err(invalid("--node-switch-cidr", problem, "specify one CIDR per IP family in both flags"));
     }
     let network_type = flags.text("network-type");
     match network_type {
         "geneve" | "vxlan" | "stt" | "vlan" => {}
         other => {
-            return Err(wrong(
+            return Err(invalid(
                 "--network-type",
                 format!("`{other}` is unknown"),
                 "use geneve, vxlan, stt or vlan",
@@ -146,8 +142,8 @@ fn core_config(flags: &Flags) -> Result<Config, SettingError> {
     }
     let pod_nic_type = flags.text("pod-nic-type");
     if !matches!(pod_nic_type, "veth-pair" | "internal-port") {
-        let problem = format!("`{pod_nic_type}` is not served");
-        return Err(wrong("--pod-nic-type", problem, "use veth-pair or internal-port"));
+        let problem = format!("`{pod_nic_type}` is not supported");
+        return Err(invalid("--pod-nic-type", problem, "use veth-pair or internal-port"));
     }
     let underlay_names =
         if network_type == "vlan" { &["default-provider-name", "default-vlan-name"][..] } else { &[] };
@@ -156,47 +152,51 @@ fn core_config(flags: &Flags) -> Result<Config, SettingError> {
         let valid =
             !value.is_empty() && value.chars().all(|c| matches!(c, 'a'..='z' | '0'..='9' | '-' | '.'));
         if !valid {
-            let problem = format!("`{value}` is no object name");
-            return Err(wrong(&format!("--{name}"), problem, "use lower-case letters, digits, `-` and `.`"));
+            let problem = format!("`{value}` is not a valid object name");
+            return Err(invalid(
+                &format!("--{name}"),
+                problem,
+                "use lower-case letters, digits, `-` and `.`",
+            ));
         }
     }
     if flags.text("default-ls") == flags.text("node-switch") {
-        let remedy = "give the join subnet a name of its own (Kube-OVN's is join)";
-        return Err(wrong("--node-switch", "is the same as --default-ls", remedy));
+        let remedy = "use a different name for the join subnet (default: join)";
+        return Err(invalid("--node-switch", "is the same as --default-ls", remedy));
     }
     excludes("--default-exclude-ips", flags.text("default-exclude-ips"))?;
     for part in flags.text("node-local-dns-ip").split(',').filter(|part| !part.is_empty()) {
         if part.trim().parse::<IpAddr>().is_err() {
-            let problem = format!("`{part}` is no IP address");
-            return Err(wrong("--node-local-dns-ip", problem, "give a comma list of addresses, or nothing"));
+            let problem = format!("`{part}` is not an IP address");
+            return Err(invalid("--node-local-dns-ip", problem, "specify IP addresses separated by commas"));
         }
     }
     for part in flags.text("skip-conntrack-dst-cidrs").split(',').filter(|part| !part.is_empty()) {
         if part.trim().parse::<ipnet::IpNet>().is_err() {
-            let problem = format!("`{part}` is no CIDR");
-            return Err(wrong(
-                "--skip-conntrack-dst-cidrs",
-                problem,
-                "give a comma list of CIDRs, or nothing",
-            ));
+            let problem = format!("`{part}` is not a CIDR");
+            return Err(invalid("--skip-conntrack-dst-cidrs", problem, "specify CIDRs separated by commas"));
         }
     }
     let backoff = flags.number("northd-backoff-interval-ms");
     let northd_backoff_ms = u32::try_from(backoff).ok().filter(|ms| *ms <= 10_000).ok_or_else(|| {
-        wrong(
+        invalid(
             "--northd-backoff-interval-ms",
             format!("{backoff} ms is too long"),
-            "use 0 to 10000, 100 is a good value",
+            "use 0 to 10000 (default: 100)",
         )
     })?;
     let enforcement = flags.text("np-enforcement");
     if !matches!(enforcement, "standard" | "lax") {
-        return Err(wrong("--np-enforcement", format!("`{enforcement}` is unknown"), "use standard or lax"));
+        return Err(invalid(
+            "--np-enforcement",
+            format!("`{enforcement}` is unknown"),
+            "use standard or lax",
+        ));
     }
-    let bfd = |name: &str, most: u32| {
+    let bfd = |name: &str, max: u32| {
         let value = flags.number(name);
-        u32::try_from(value).ok().filter(|value| (1..=most).contains(value)).ok_or_else(|| {
-            wrong(&format!("--{name}"), format!("{value} is out of range"), format!("use 1 to {most}"))
+        u32::try_from(value).ok().filter(|value| (1..=max).contains(value)).ok_or_else(|| {
+            invalid(&format!("--{name}"), format!("{value} is out of range"), format!("use 1 to {max}"))
         })
     };
     let text = |name: &str| -> Arc<str> { flags.text(name).into() };
@@ -244,10 +244,9 @@ fn core_config(flags: &Flags) -> Result<Config, SettingError> {
 
 fn vlan_id(flags: &Flags, name: &str) -> Result<u16, SettingError> {
     let id = flags.number(name);
-    u16::try_from(id)
-        .ok()
-        .filter(|id| *id <= 4095)
-        .ok_or_else(|| wrong(&format!("--{name}"), format!("{id} is no VLAN id"), "use 0 (untagged) to 4095"))
+    u16::try_from(id).ok().filter(|id| *id <= 4095).ok_or_else(|| {
+        invalid(&format!("--{name}"), format!("{id} is not a VLAN ID"), "use 0 (untagged) to 4095")
+    })
 }
 
 fn default_underlay(flags: &Flags) -> Result<DefaultUnderlay, SettingError> {
@@ -258,7 +257,7 @@ fn default_underlay(flags: &Flags) -> Result<DefaultUnderlay, SettingError> {
     let (logical_gateway, u2o) =
         (flags.bool("default-logical-gateway"), flags.bool("default-u2o-interconnection"));
     if logical_gateway && u2o {
-        return Err(wrong(
+        return Err(invalid(
             "--default-logical-gateway",
             "conflicts with --default-u2o-interconnection",
             "set only one of them",
@@ -266,10 +265,10 @@ fn default_underlay(flags: &Flags) -> Result<DefaultUnderlay, SettingError> {
     }
     let interface = flags.text("default-interface-name");
     if interface.is_empty() {
-        return Err(wrong(
+        return Err(invalid(
             "--network-type",
             "vlan requires --default-interface-name",
-            "name the nodes' NIC on the physical network",
+            "specify the nodes' NIC on the physical network",
         ));
     }
     Ok(DefaultUnderlay {
@@ -286,7 +285,7 @@ fn default_underlay(flags: &Flags) -> Result<DefaultUnderlay, SettingError> {
 fn positive(flags: &Flags, name: &str) -> Result<Duration, SettingError> {
     let value = flags.duration(name);
     if value.is_zero() {
-        return Err(wrong(&format!("--{name}"), "zero is no time limit", "give at least one second"));
+        return Err(invalid(&format!("--{name}"), "zero is no time limit", "must not be zero"));
     }
     Ok(value)
 }
@@ -296,7 +295,11 @@ fn probe_interval(flags: &Flags) -> Result<Duration, SettingError> {
     let connect = positive(flags, "ovsdb-con-timeout")?;
     if probe <= connect {
         let problem = format!("{probe:?} does not exceed --ovsdb-con-timeout={connect:?}");
-        return Err(wrong("--ovsdb-inactivity-timeout", problem, "raise it, Kube-OVN's values are 10 and 3"));
+        return Err(invalid(
+            "--ovsdb-inactivity-timeout",
+            problem,
+            "increase it (the defaults are 10 and 3)",
+        ));
     }
     Ok(probe)
 }
@@ -307,22 +310,22 @@ fn timing(flags: &Flags) -> Result<Timing, SettingError> {
     let retry = positive(flags, "leader-elect-retry-period")?;
     if lease <= renew {
         let problem = format!("{renew:?} is not shorter than --leader-elect-lease-duration={lease:?}");
-        let remedy = "a leader must stop before others take over: lower it, the defaults are 15s, 10s, 2s";
-        return Err(wrong("--leader-elect-renew-deadline", problem, remedy));
+        let remedy = "lower it so that a leader stops before another takes over (defaults: 15s, 10s, 2s)";
+        return Err(invalid("--leader-elect-renew-deadline", problem, remedy));
     }
     if renew <= retry.mul_f64(1.2) {
         let problem =
             format!("{retry:?} leaves no second attempt before --leader-elect-renew-deadline={renew:?}");
-        return Err(wrong("--leader-elect-retry-period", problem, "lower it, the defaults are 15s, 10s, 2s"));
+        return Err(invalid("--leader-elect-retry-period", problem, "lower it (defaults: 15s, 10s, 2s)"));
     }
     if lease < Duration::from_secs(1) {
-        let problem = format!("{lease:?} is below one second, which the Lease can't say");
-        return Err(wrong("--leader-elect-lease-duration", problem, "give whole seconds"));
+        let problem = format!("{lease:?} is below one second, the minimum for a Lease");
+        return Err(invalid("--leader-elect-lease-duration", problem, "specify whole seconds"));
     }
     Ok(Timing { lease, renew, retry })
 }
 
-fn secured(flags: &Flags, pod_name: &str) -> Result<Option<Arc<rustls::ServerConfig>>, SettingError> {
+fn tls_config(flags: &Flags, pod_name: &str) -> Result<Option<Arc<rustls::ServerConfig>>, SettingError> {
     let suites: Vec<String> = flags.text("tls-cipher-suites").split(',').map(str::to_owned).collect();
     let terms = secure::Terms {
         min_version: flags.text("tls-min-version"),
@@ -331,8 +334,8 @@ fn secured(flags: &Flags, pod_name: &str) -> Result<Option<Arc<rustls::ServerCon
     };
     let wanted = flags.bool("secure-serving").then(|| secure::server_config(terms, pod_name));
     wanted.transpose().map_err(|error| {
-        let remedy = "correct the tls-… flags, or drop them for TLS 1.2 and 1.3 with the usual ciphers";
-        wrong("--secure-serving", error.to_string(), remedy)
+        let remedy = "fix the --tls-* flags, or remove them to use TLS 1.2 and 1.3 with default ciphers";
+        invalid("--secure-serving", error.to_string(), remedy)
     })
 }
 
@@ -342,7 +345,7 @@ fn listen(
     local: bool,
 ) -> Result<Vec<SocketAddr>, SettingError> {
     let port = u16::try_from(flags.number("pprof-port"))
-        .map_err(|_| wrong("--pprof-port", "is no port", "give 0 to 65535; 10660 is Kube-OVN's"))?;
+        .map_err(|_| invalid("--pprof-port", "is not a valid port", "use 0 to 65535 (default: 10660)"))?;
     let ips = env("POD_IPS").or_else(|| env("POD_IP"));
     match ips.filter(|_| local) {
         None => {
@@ -359,7 +362,7 @@ fn listen(
             .map(|ip| {
                 ip.trim().parse().map(|ip| SocketAddr::new(ip, port)).map_err(|_| {
                     let remedy = "fill it from status.podIPs, or set ENABLE_BIND_LOCAL_IP=false";
-                    wrong("POD_IPS", format!("`{ip}` is no IP address"), remedy)
+                    invalid("POD_IPS", format!("`{ip}` is not an IP address"), remedy)
                 })
             })
             .collect(),
@@ -381,7 +384,7 @@ mod tests {
     const NB: (&str, &str) = ("OVN_NB_ADDR", "tcp:127.0.0.1:6641");
 
     #[test]
-    fn defaults_are_kube_ovns() {
+    fn defaults_match_kube_ovn() {
         let settings = build(&[], &[NB]).unwrap();
         assert_eq!(&*settings.core.default_cidr, "10.16.0.0/16");
         assert_eq!(&*settings.core.node_switch, "join");
@@ -443,7 +446,7 @@ mod tests {
     #[case(&[], &[NB, ("OVN_SB_ADDR", "tcp:127.0.0.1:6642")], Some("tcp:127.0.0.1:6642"))]
     #[case(&[], &[("OVN_DB_IPS", "1.1.1.1, fd00::1")], Some("tcp:1.1.1.1:6642,tcp:[fd00::1]:6642"))]
     #[case(&[], &[NB, ("OVN_SB_SERVICE_HOST", "10.96.0.9")], Some("tcp:10.96.0.9:6642"))]
-    fn the_southbound_database_may_be_named(
+    fn southbound_endpoints_are_optional(
         #[case] arguments: &[&str],
         #[case] env: &[(&str, &str)],
         #[case] expected: Option<&str>,
@@ -459,7 +462,7 @@ mod tests {
     #[case(&[], &[("OVN_DB_IPS", "1.1.1.1, fd00::1")], "tcp:1.1.1.1:6641,tcp:[fd00::1]:6641")]
     #[case(&[], &[("OVN_NB_SERVICE_HOST", "10.96.0.9")], "tcp:10.96.0.9:6641")]
     #[case(&[], &[("OVN_NB_SERVICE_HOST", "fd00::9"), ("OVN_NB_SERVICE_PORT", "7")], "tcp:[fd00::9]:7")]
-    fn the_database_is_found(
+    fn northbound_endpoints_are_resolved_in_order(
         #[case] arguments: &[&str],
         #[case] env: &[(&str, &str)],
         #[case] expected: &str,
@@ -468,7 +471,7 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_or_encrypted_database_is_an_error_with_a_remedy() {
+    fn missing_or_invalid_database_settings_are_errors() {
         assert_eq!(build(&[], &[]).unwrap_err().name, "--ovn-nb-addr");
         assert_eq!(build(&[], &[NB, ("ENABLE_SSL", "true")]).unwrap_err().name, "ENABLE_SSL");
         assert!(build(&[], &[NB, ("ENABLE_SSL", "false")]).is_ok());

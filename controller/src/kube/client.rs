@@ -1,49 +1,38 @@
-//! The connection to the API server: how requests are sent, how a dead peer is
-//! noticed, how answers become errors.
+//! The API server client.
 //!
-//! Flows in: a path and maybe a body. Flows out: the answer's bytes, or an
-//! [`ApiError`]. The `kube` crate supplies configuration, authentication and TLS;
-//! the sockets below are made here, since its own wait minutes for a peer whose
-//! packets are silently dropped.
+//! The `kube` crate provides configuration, authentication and TLS. Its default connections take minutes to
+//! detect silently dropped packets, so this client sets its own timeouts:
 //!
-//! # How a dead connection is noticed
-//!
-//! 1. *Idle connection* (a quiet watch): TCP keepalive probes after
-//!    [`KEEPALIVE_IDLE`], and `TCP_USER_TIMEOUT` ends the connection when nothing was
-//!    acknowledged for [`USER_TIMEOUT`].
-//! 2. *Connection with data under way* (a request sent into the hole): the same
-//!    `TCP_USER_TIMEOUT`; it is shorter than what is left of a Lease when its leader has
-//!    to stop, so no write of a deposed leader arrives late from a kernel buffer.
-//! 3. *New connections*: [`CONNECT_TIMEOUT`], so that an attempt that began in the
-//!    hole does not sleep in the kernel's growing SYN back-off after it healed.
-//! 4. *A peer behind a proxy that terminates TCP*: the kernel's means end at the
-//!    proxy, so every request has a deadline here, and every watch a window (see
-//!    [`crate::kube::watch`]).
+//! - Idle connections, such as a quiet watch: keepalive probes start after [`KEEPALIVE_IDLE`], and
+//!   [`USER_TIMEOUT`] closes the connection if nothing is acknowledged.
+//! - Unacknowledged data: the same user timeout. It is shorter than the time left on the Lease when a leader
+//!   must stop, so a former leader's write cannot arrive late from a kernel buffer.
+//! - New connections: [`CONNECT_TIMEOUT`], so that an attempt started during an outage does not stay in SYN
+//!   backoff after it.
+//! - Proxies that terminate TCP hide all of these, so every request also has a deadline and every watch a
+//!   window (see [`crate::kube::watch`]).
 
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use http_body_util::BodyExt;
-use hyper_util::client::legacy::Client as HttpClient;
-use hyper_util::client::legacy::connect::HttpConnector;
-use hyper_util::rt::{TokioExecutor, TokioTimer};
-use kube::client::{Body, ClientBuilder, ConfigExt};
+use kube::client::Body;
+use runtime::kube::Timeouts;
 use serde::Deserialize;
 use thiserror::Error;
 use tokio::time::Instant;
-use tower::{BoxError, ServiceExt as _};
 
 use crate::telemetry::metrics::Metrics;
 
-/// Silence after which TCP probes an idle connection.
+/// Idle time before TCP keepalive probes start.
 pub const KEEPALIVE_IDLE: Duration = Duration::from_secs(2);
-/// Time between TCP's probes.
+/// Interval between keepalive probes.
 pub const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
-/// Time without acknowledgement after which the kernel gives a connection up.
+/// `TCP_USER_TIMEOUT`: how long data may remain unacknowledged.
 pub const USER_TIMEOUT: Duration = Duration::from_secs(4);
 /// How long connecting may take.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// Who we are in the API server's audit log.
+/// Identifies the controller in the API server's audit log.
 const USER_AGENT: &str = concat!("kube-ovn-controller/", env!("CARGO_PKG_VERSION"), " (weir)");
 /// How long an unused connection is kept.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -53,7 +42,7 @@ const MAX_RETRY_AFTER: Duration = Duration::from_secs(60);
 /// Why a request failed.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub enum ApiError {
-    /// The API server answered with an error.
+    /// The API server returned an error.
     #[error("{code} {reason}: {message}")]
     Status {
         /// HTTP status.
@@ -68,16 +57,16 @@ pub enum ApiError {
     /// Sending or receiving failed. The outcome of a write is unknown.
     #[error("connection: {0}")]
     Transport(String),
-    /// No answer in time. The outcome of a write is unknown.
-    #[error("no answer within {0:?}")]
+    /// The request timed out. The outcome of a write is unknown.
+    #[error("no response within {0:?}")]
     Timeout(Duration),
-    /// The answer is not what was asked for.
-    #[error("unexpected answer: {0}")]
+    /// The response could not be decoded.
+    #[error("unexpected response: {0}")]
     Decode(String),
 }
 
 impl ApiError {
-    /// HTTP status, when the API server answered.
+    /// The HTTP status, if the API server responded.
     pub fn code(&self) -> Option<u16> {
         match self {
             Self::Status { code, .. } => Some(*code),
@@ -85,12 +74,12 @@ impl ApiError {
         }
     }
 
-    /// There is no such object, or no such kind.
+    /// The object or its kind does not exist.
     pub fn is_not_found(&self) -> bool {
         self.code() == Some(404)
     }
 
-    /// Somebody else wrote first.
+    /// A concurrent write came first.
     pub fn is_conflict(&self) -> bool {
         self.code() == Some(409)
     }
@@ -100,7 +89,7 @@ impl ApiError {
         self.code() == Some(410)
     }
 
-    /// Makes an error from a failed answer's status and body.
+    /// Builds an error from the status code and body of a failed response.
     pub fn from_answer(code: u16, body: &[u8]) -> Self {
         #[derive(Default, Deserialize)]
         #[serde(default)]
@@ -150,13 +139,12 @@ impl Api {
         Self { client, metrics: Arc::default(), retry_at: Arc::default() }
     }
 
-    /// The client of the `kube` crate below.
+    /// The underlying `kube` client.
     pub fn kube(&self) -> kube::Client {
         self.client.clone()
     }
 
-    /// The same client, telling the latency of its requests to metrics that may be
-    /// made later.
+    /// Records request latency in `metrics`, which may be set later.
     #[must_use]
     pub fn observed(self, metrics: Arc<OnceLock<Arc<Metrics>>>) -> Self {
         Self { metrics, ..self }
@@ -171,32 +159,20 @@ impl Api {
         }
     }
 
-    /// Connects as `config` says (nothing is sent yet).
+    /// Builds a client without sending anything.
     ///
     /// # Errors
-    /// Certificates or credentials that can't be read.
+    /// If certificates or credentials cannot be read.
     pub fn connect(config: &kube::Config) -> Result<Self, kube::Error> {
-        let mut connector = HttpConnector::new();
-        connector.enforce_http(false);
-        connector.set_nodelay(true);
-        connector.set_connect_timeout(Some(CONNECT_TIMEOUT));
-        connector.set_keepalive(Some(KEEPALIVE_IDLE));
-        connector.set_keepalive_interval(Some(KEEPALIVE_INTERVAL));
-        connector.set_keepalive_retries(Some(3));
-        connector.set_tcp_user_timeout(Some(USER_TIMEOUT));
-        let https = config.rustls_https_connector_with_connector(connector)?;
-        let http: HttpClient<_, Body> = HttpClient::builder(TokioExecutor::new())
-            .pool_timer(TokioTimer::new())
-            .pool_idle_timeout(IDLE_TIMEOUT)
-            .build(https);
-        let namespace = config.default_namespace.clone();
-        let builder = ClientBuilder::new(http.map_err(BoxError::from), namespace);
-        // The layer added last is the outermost: the address is filled in before the token.
-        let client = match config.auth_layer()? {
-            Some(auth) => builder.with_layer(&auth).with_layer(&config.base_uri_layer()).build(),
-            None => builder.with_layer(&config.base_uri_layer()).build(),
+        let timeouts = Timeouts {
+            connect: CONNECT_TIMEOUT,
+            keepalive_idle: KEEPALIVE_IDLE,
+            keepalive_interval: KEEPALIVE_INTERVAL,
+            keepalive_retries: 3,
+            user_timeout: USER_TIMEOUT,
+            pool_idle: IDLE_TIMEOUT,
         };
-        Ok(Self::new(client))
+        runtime::kube::connect(config, timeouts, |http| http).map(Self::new)
     }
 
     /// Reads one object or page.
@@ -207,7 +183,7 @@ impl Api {
         self.call("GET", path, None, timeout).await
     }
 
-    /// Creates an object below the collection `path`.
+    /// Creates an object in the collection `path`.
     ///
     /// # Errors
     /// See [`ApiError`].
@@ -246,20 +222,19 @@ impl Api {
         self.call("DELETE", path, Some(("application/json", options)), timeout).await
     }
 
-    /// Starts a request whose answer is a stream (a watch). `timeout` is for the
-    /// answer's head alone.
+    /// Starts a watch request. `timeout` covers only the response headers.
     ///
     /// # Errors
     /// See [`ApiError`].
     pub async fn stream(&self, path: &str, timeout: Duration) -> Result<Body, ApiError> {
-        let answer = tokio::time::timeout(timeout, self.send("GET", path, None))
+        let response = tokio::time::timeout(timeout, self.send("GET", path, None))
             .await
             .map_err(|_| ApiError::Timeout(timeout))??;
-        if answer.status().is_success() {
-            return Ok(answer.into_body());
+        if response.status().is_success() {
+            return Ok(response.into_body());
         }
-        let code = answer.status().as_u16();
-        let body = tokio::time::timeout(timeout, collect(answer.into_body()))
+        let code = response.status().as_u16();
+        let body = tokio::time::timeout(timeout, collect(response.into_body()))
             .await
             .map_err(|_| ApiError::Timeout(timeout))??;
         Err(ApiError::from_answer(code, &body))
@@ -273,9 +248,9 @@ impl Api {
         timeout: Duration,
     ) -> Result<Vec<u8>, ApiError> {
         let work = async {
-            let answer = self.send(method, path, body).await?;
-            let status = answer.status();
-            let bytes = collect(answer.into_body()).await?;
+            let response = self.send(method, path, body).await?;
+            let status = response.status();
+            let bytes = collect(response.into_body()).await?;
             if status.is_success() { Ok(bytes) } else { Err(ApiError::from_answer(status.as_u16(), &bytes)) }
         };
         let started = Instant::now();
@@ -305,13 +280,14 @@ impl Api {
             }
         };
         let request = request.body(Body::from(body)).map_err(|error| ApiError::Decode(error.to_string()))?;
-        let answer = self.client.send(request).await.map_err(|error| ApiError::Transport(chain(&error)))?;
-        let seconds = answer.headers().get("retry-after").and_then(|value| value.to_str().ok()?.parse().ok());
+        let response = self.client.send(request).await.map_err(|error| ApiError::Transport(chain(&error)))?;
+        let seconds =
+            response.headers().get("retry-after").and_then(|value| value.to_str().ok()?.parse().ok());
         if let Some(pause) = seconds.map(Duration::from_secs) {
             let mut retry_at = self.retry_at.lock().unwrap_or_else(PoisonError::into_inner);
             *retry_at = (*retry_at).max(Some(Instant::now() + pause.min(MAX_RETRY_AFTER)));
         }
-        Ok(answer)
+        Ok(response)
     }
 }
 
@@ -320,8 +296,7 @@ async fn collect(body: Body) -> Result<Vec<u8>, ApiError> {
     Ok(collected.to_bytes().to_vec())
 }
 
-/// An error with its causes in one line; what a person needs is at the end
-/// ("connection refused").
+/// Formats an error and its causes on one line. The useful part ("connection refused") is usually last.
 pub fn chain(error: &(dyn std::error::Error + 'static)) -> String {
     let mut text = error.to_string();
     let mut source = error.source();
@@ -336,26 +311,27 @@ pub fn chain(error: &(dyn std::error::Error + 'static)) -> String {
     text
 }
 
-/// Where the API server is and who we are: a kubeconfig file, or the pod's service
-/// account (`KUBERNETES_SERVICE_HOST` and `_PORT` decide the address, so that a
-/// node can name a real one where ClusterIPs do not work yet).
+/// Loads the client configuration from a kubeconfig file or the pod's service account. The latter uses
+/// `KUBERNETES_SERVICE_HOST` and `_PORT`, so that a real address can be set where ClusterIPs do not work yet.
 ///
 /// # Errors
-/// A text that names the file or variable and the remedy.
+/// If the file or the service account cannot be read.
 pub async fn load_config(kubeconfig: Option<&std::path::Path>) -> Result<kube::Config, String> {
     match kubeconfig {
         Some(path) => {
             let file = kube::config::Kubeconfig::read_from(path).map_err(|error| {
-                format!("--kubeconfig={}: {}; give a readable kubeconfig file", path.display(), chain(&error))
+                format!(
+                    "--kubeconfig={}: {}; specify a readable kubeconfig file",
+                    path.display(),
+                    chain(&error)
+                )
             })?;
             kube::Config::from_custom_kubeconfig(file, &kube::config::KubeConfigOptions::default())
                 .await
-                .map_err(|error| {
-                    format!("--kubeconfig={}: {}; repair the file", path.display(), chain(&error))
-                })
+                .map_err(|error| format!("--kubeconfig={}: {}; fix the file", path.display(), chain(&error)))
         }
         None => kube::Config::incluster_env().map_err(|error| {
-            format!("service account: {}; run in a pod, or give --kubeconfig", chain(&error))
+            format!("service account: {}; run in a pod, or specify --kubeconfig", chain(&error))
         }),
     }
 }
@@ -365,7 +341,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn errors_keep_what_the_status_says() {
+    fn errors_keep_the_status_fields() {
         let body = br#"{"kind":"Status","reason":"Invalid","message":"Pod \"a\" is invalid: metadata.uid",
             "details":{"causes":[{"reason":"FieldValueInvalid","field":"metadata.uid"}]},"code":422}"#;
         let error = ApiError::from_answer(422, body);
@@ -374,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_that_is_no_status_still_says_something() {
+    fn errors_keep_a_body_that_is_not_a_status() {
         let error = ApiError::from_answer(502, b"<html>bad gateway</html>");
         assert!(error.to_string().contains("bad gateway"), "{error}");
         assert_eq!(ApiError::from_answer(404, b"").code(), Some(404));

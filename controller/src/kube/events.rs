@@ -1,43 +1,39 @@
-//! Kubernetes events: best effort, aggregated, rate limited, off the critical path.
+//! Records Kubernetes Events, best effort: an event is dropped if the queue is full or the write fails.
 //!
-//! Flows in: [`EventFact`]s that the core releases. Flows out: `v1` Events of the
-//! component `kube-ovn-controller`. A full queue drops, a failed write is counted
-//! and forgotten: nothing waits for an event.
-//!
-//! Equal events of one object are one Event whose count grows, at most once a
-//! minute. Normal events share a token bucket; warnings do not, since they are what
-//! a person looks for.
+//! Identical events are aggregated into one Event whose count is updated at most once a minute. Normal events
+//! are rate limited; warnings are not.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use runtime::kube::TokenBucket;
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
 use tracing::debug;
 
 use crate::kube::client::Api;
-use crate::kube::leader_election::Authority;
+use crate::kube::leader_election::LeaderGuard;
 use crate::telemetry::metrics::Metrics;
 use controller_core::model::facts::EventFact;
 use controller_core::model::resource::Resource;
 
-/// Component named in events (contract §8.8, Kube-OVN's).
+/// The event source, as in Kube-OVN.
 const COMPONENT: &str = "kube-ovn-controller";
-/// Events that may wait to be sent.
+/// Capacity of the send queue.
 const QUEUE: usize = 4_096;
 /// Distinct events remembered for aggregation.
 const REMEMBERED: usize = 4_096;
-/// Time between two writes about one and the same event.
+/// Minimum interval between updates of one Event.
 const REPEAT_MS: u64 = 60_000;
-/// Normal events: tokens per second and the most that pile up.
+/// Rate per second and burst of Normal events.
 const NORMAL: (f64, f64) = (20.0, 200.0);
-/// Longest message that the API server takes.
+/// The API server's limit on message length.
 const MESSAGE_LIMIT: usize = 1_024;
 /// How long one event's write may take.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Takes events. Cheap to clone.
+/// Queues events for sending. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Recorder {
     queue: mpsc::Sender<EventFact>,
@@ -46,17 +42,17 @@ pub struct Recorder {
 
 impl Recorder {
     /// Starts the task that sends events. `instance` is this pod's name.
-    pub fn start(api: Api, authority: Authority, metrics: Arc<Metrics>, instance: String) -> Self {
+    pub fn start(api: Api, guard: LeaderGuard, metrics: Arc<Metrics>, instance: String) -> Self {
         let (queue, mut waiting) = mpsc::channel::<EventFact>(QUEUE);
         let counted = metrics.clone();
         tokio::spawn(async move {
             let mut aggregator = Aggregator::new();
             while let Some(fact) = waiting.recv().await {
-                if !authority.valid() {
+                if !guard.valid() {
                     continue;
                 }
                 let now = jiff::Timestamp::now();
-                let action = aggregator.decide(authority.now_ms(), now, &fact, &instance);
+                let action = aggregator.decide(guard.now_ms(), now, &fact, &instance);
                 let (outcome, result) = match action {
                     Action::Create { path, body } => ("sent", api.create(&path, &body, TIMEOUT).await),
                     Action::Bump { path, patch } => ("sent", api.merge_patch(&path, &patch, TIMEOUT).await),
@@ -66,7 +62,7 @@ impl Recorder {
                 match result {
                     Ok(_) => counted.event(outcome),
                     Err(error) => {
-                        debug!(%error, reason = &*fact.reason, "event not recorded");
+                        debug!(%error, reason = &*fact.reason, "failed to record an event");
                         counted.event("failed");
                         aggregator.forget(&fact);
                     }
@@ -99,16 +95,15 @@ struct Seen {
     sent_at: u64,
 }
 
-/// Decides, with the time as input.
+/// Aggregates and rate limits events. Does no I/O and takes the time as a parameter.
 struct Aggregator {
     seen: HashMap<EventFact, Seen>,
-    tokens: f64,
-    refilled_at: u64,
+    limit: TokenBucket,
 }
 
 impl Aggregator {
     fn new() -> Self {
-        Self { seen: HashMap::new(), tokens: NORMAL.1, refilled_at: 0 }
+        Self { seen: HashMap::new(), limit: TokenBucket::new(NORMAL.0, NORMAL.1) }
     }
 
     fn decide(&mut self, now_ms: u64, now: jiff::Timestamp, fact: &EventFact, instance: &str) -> Action {
@@ -124,19 +119,11 @@ impl Aggregator {
                 patch: json!({ "count": seen.count, "lastTimestamp": time }),
             };
         }
-        let elapsed = now_ms.saturating_sub(self.refilled_at);
-        self.refilled_at = now_ms;
-        #[allow(clippy::cast_precision_loss)]
-        let refill = elapsed as f64 / 1_000.0 * NORMAL.0;
-        self.tokens = (self.tokens + refill).min(NORMAL.1);
-        if !fact.warning {
-            if self.tokens < 1.0 {
-                return Action::Limited;
-            }
-            self.tokens -= 1.0;
+        if !fact.warning && !self.limit.take(Duration::from_millis(now_ms)) {
+            return Action::Limited;
         }
         if self.seen.len() >= REMEMBERED {
-            // Forget what was quiet longest; half at once, so that this is rare.
+            // Evict the older half, so that eviction is rare.
             let mut times: Vec<u64> = self.seen.values().map(|seen| seen.sent_at).collect();
             times.sort_unstable();
             let median = times.get(times.len() / 2).copied().unwrap_or(u64::MAX);
@@ -149,7 +136,7 @@ impl Aggregator {
         Action::Create { path, body }
     }
 
-    /// The write failed: the next one of its kind starts anew.
+    /// Forgets an event whose write failed, so that its next occurrence creates a new Event.
     fn forget(&mut self, fact: &EventFact) {
         self.seen.remove(fact);
     }
@@ -158,7 +145,7 @@ impl Aggregator {
 /// The collection and content of a new Event.
 fn new_event(fact: &EventFact, time: &str, instance: &str) -> (String, Value) {
     let object = &fact.object;
-    // Events about cluster-scoped objects live in `default`, as everywhere in Kubernetes.
+    // By convention, events about cluster-scoped objects go in `default`.
     let namespace = if object.namespace.is_empty() { "default" } else { &object.namespace };
     let (api_version, kind) =
         Resource::of(object.kind).map_or(("v1", "Object"), |resource| (resource.api_version, resource.name));
@@ -267,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn memory_is_bounded_and_messages_are_cut_between_characters() {
+    fn memory_is_bounded_and_messages_are_truncated_at_char_boundaries() {
         let mut aggregator = Aggregator::new();
         for n in 0..10_000_u64 {
             decide(&mut aggregator, n, &fact(&format!("w{n}"), true, "m"));

@@ -1,7 +1,5 @@
-//! Writing to Kubernetes: carries out what the core asks for.
-//!
-//! Flows in: [`KubeWrite`]s with their id. Flows out: one result per id. A bounded
-//! number is in flight; what waits when leadership ends is dropped, not sent.
+//! Executes the pipeline's [`KubeWrite`]s with bounded concurrency and returns one result for each. Writes
+//! still queued when leadership ends are dropped.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,24 +10,23 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::client::{Api, ApiError};
-use crate::kube::leader_election::Authority;
+use crate::kube::leader_election::LeaderGuard;
 use crate::telemetry::metrics::Metrics;
 use controller_core::model::facts::ObjectRef;
 use controller_core::model::io::{KubeError, KubeWrite};
 use controller_core::model::resource::Resource;
 
-/// Writes in flight at once. The API server answers one in milliseconds; more of
-/// them only queue there and push other clients out of its fair share.
+/// Maximum concurrent writes. More would only queue in the API server and crowd out other clients.
 const IN_FLIGHT: usize = 64;
 
 /// How long one write may take.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Carries out writes, each in its own task.
+/// Executes each write in its own task.
 #[derive(Clone)]
 pub struct Writer {
     api: Api,
-    authority: Authority,
+    guard: LeaderGuard,
     metrics: Arc<Metrics>,
     replies: mpsc::UnboundedSender<(u64, Result<(), KubeError>)>,
     permits: Arc<Semaphore>,
@@ -38,18 +35,18 @@ pub struct Writer {
 }
 
 impl Writer {
-    /// A writer whose answers go to `replies`. The channel has no bound, since the
-    /// core bounds what it asks for.
+    /// Creates a writer that sends results to `replies`. The channel is unbounded because the core limits its
+    /// outstanding writes.
     pub fn new(
         api: Api,
-        authority: Authority,
+        guard: LeaderGuard,
         metrics: Arc<Metrics>,
         replies: mpsc::UnboundedSender<(u64, Result<(), KubeError>)>,
     ) -> Self {
         let permits = Arc::new(Semaphore::new(IN_FLIGHT));
         Self {
             api,
-            authority,
+            guard,
             metrics,
             replies,
             permits,
@@ -58,7 +55,7 @@ impl Writer {
         }
     }
 
-    /// Starts a write; its answer comes with `id`.
+    /// Starts a write. Its result carries `id`.
     pub fn submit(&self, id: u64, write: KubeWrite) {
         let this = self.clone();
         self.tasks.spawn(async move {
@@ -75,14 +72,14 @@ impl Writer {
     async fn perform(&self, write: &KubeWrite) -> Result<(), KubeError> {
         let _permit = self.permits.acquire().await.map_err(|error| KubeError::Retry(error.to_string()))?;
         self.api.back_off().await;
-        // Asked at the last moment: a process that was paused while it waited must not write.
-        if !self.authority.valid() {
+        // Check last: the process may have been paused while waiting.
+        if !self.guard.valid() {
             return Err(KubeError::Retry("not the leader".to_owned()));
         }
         send(&self.api, write).await
     }
 
-    /// Waits until all writes are answered, `grace` at most, then drops the rest.
+    /// Waits up to `grace` for pending writes, then drops the rest.
     pub async fn finish(&self, grace: Duration) {
         self.tasks.close();
         if tokio::time::timeout(grace, self.tasks.wait()).await.is_err() {
@@ -90,7 +87,7 @@ impl Writer {
         }
     }
 
-    /// Drops everything that is not answered yet.
+    /// Drops all pending writes.
     pub fn abort(&self) {
         self.tasks.close();
         self.stop.cancel();
@@ -129,7 +126,7 @@ pub async fn send(api: &Api, write: &KubeWrite) -> Result<(), KubeError> {
     result.map(drop).map_err(|error| map_error(write, error))
 }
 
-/// The patch with the UID that must match.
+/// Adds the UID to a patch as a precondition.
 fn guarded(patch: &Value, uid: &str) -> Value {
     let mut patch = patch.clone();
     if let Value::Object(fields) = &mut patch {
@@ -141,8 +138,7 @@ fn guarded(patch: &Value, uid: &str) -> Value {
     patch
 }
 
-/// The object to create with what the core leaves to this place: apiVersion, kind,
-/// name, namespace.
+/// Fills in the apiVersion, kind, name and namespace of an object to create.
 fn complete(resource: &Resource, object: &ObjectRef, body: &Value) -> Value {
     let mut body = body.clone();
     if let Value::Object(fields) = &mut body {
@@ -159,16 +155,15 @@ fn complete(resource: &Resource, object: &ObjectRef, body: &Value) -> Value {
     body
 }
 
-/// What a failure means for the core.
+/// Classifies a failed write.
 ///
-/// A UID that does not match is told in two ways: a patch that carries another
-/// `metadata.uid` is *invalid* (the field is immutable), a delete whose precondition
-/// fails is a *conflict*. Both mean that our object is gone.
+/// A UID mismatch is *Invalid* for a patch, since the field is immutable, and a *Conflict* for a delete. Both
+/// mean that the original object is gone.
 pub fn map_error(write: &KubeWrite, error: ApiError) -> KubeError {
     let ApiError::Status { code, reason, message, fields } = &error else {
         return KubeError::Retry(error.to_string());
     };
-    // The API server words a failed precondition in more than one way, but always names it.
+    // The message for a failed precondition varies, but always contains that word.
     let about_uid = || {
         fields.iter().any(|field| field == "metadata.uid") || message.to_lowercase().contains("precondition")
     };
@@ -178,7 +173,7 @@ pub fn map_error(write: &KubeWrite, error: ApiError) -> KubeError {
         (409, _) if about_uid() => KubeError::Gone,
         (422, KubeWrite::Patch { .. }) if about_uid() => KubeError::Gone,
         (403, _) => KubeError::Retry(format!(
-            "{error}; grant this to the controller's ClusterRole (deploy/ has the complete one)"
+            "{error}; grant this permission to the controller's ClusterRole (see deploy/)"
         )),
         (400 | 405 | 413 | 415 | 422, _) => KubeError::Invalid(error.to_string()),
         _ => KubeError::Retry(error.to_string()),

@@ -1,12 +1,11 @@
-//! Gateway nodes that give no answer, long before the API server takes them for dead (contract §5.3).
+//! Detects unreachable gateway nodes long before Kubernetes marks them NotReady.
 //!
-//! Flows in: centralized subnets with at least two listed gateway nodes, the nodes' addresses in the join subnet, the
-//! permission to write. Flows out: the set of nodes that are silent, whenever it changes.
+//! The leader probes the join addresses of the gateway nodes of centralized subnets that list at least two. A
+//! probe is a TCP connect, which needs no raw socket and counts a reset as a reply.
 //!
-//! The probe is an attempt to connect by TCP: a host that lives answers an open port and a closed one, and asking needs
-//! no right to raw sockets. Two things keep it from being wrong. A node counts as silent only if it, or another node
-//! that is not ours, has answered before: a firewall that drops the probe is no dead node. And in a round in which
-//! nobody answers, not even the join subnet's router, the fault is this node's: nothing is concluded from it.
+//! Two rules prevent false positives. A node is marked unreachable only if it or another remote node has
+//! replied before, since a firewall may drop all probes. A round in which nothing replies, not even the join
+//! subnet's router, indicates a local fault and is ignored.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -20,29 +19,28 @@ use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
-use crate::kube::leader_election::Authority;
-use crate::ovn::chassis::Nodes;
-use crate::telemetry::metrics::Shared;
+use crate::kube::leader_election::LeaderGuard;
+use crate::telemetry::metrics::{Nodes, Shared};
 use controller_core::model::io::UnreachableNodes;
 use controller_core::model::objects::Subnet;
 
-/// The port that is tried: that of the agent's probes and metrics, which has to be reachable anyway.
+/// The daemon's health and metrics port, which must be reachable anyway.
 const PORT: u16 = 10_665;
-/// From one round to the next.
+/// Interval between probe rounds.
 const ROUND: Duration = Duration::from_secs(1);
-/// How long an answer may take.
-const ANSWER: Duration = Duration::from_millis(900);
-/// Rounds in a row without an answer after which a node is silent.
+/// Timeout of a probe.
+const TIMEOUT: Duration = Duration::from_millis(900);
+/// Consecutive failures after which a node is unreachable.
 const MISSES: u32 = 3;
-/// Rounds in a row with one after which it no longer is.
+/// Consecutive successes after which it is reachable again.
 const HITS: u32 = 2;
 
-/// Who is asked.
+/// The addresses to probe.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Targets {
     /// Addresses in the join subnet, by node.
     nodes: BTreeMap<Arc<str>, Vec<IpAddr>>,
-    /// Those of its router, which answers by this node's own switch.
+    /// Addresses of the join subnet's router, which the local OVS answers for.
     router: Vec<IpAddr>,
 }
 
@@ -50,7 +48,7 @@ fn addresses(text: &str) -> Vec<IpAddr> {
     text.split(',').filter_map(|ip| ip.trim().parse().ok()).collect()
 }
 
-/// Gateway nodes of which another one could take the place.
+/// Selects the gateway nodes that have a failover alternative.
 fn targets<'a>(subnets: impl Iterator<Item = &'a Arc<Subnet>>, nodes: &Nodes, join: &str) -> Targets {
     let mut targets = Targets::default();
     for subnet in subnets {
@@ -74,15 +72,15 @@ fn targets<'a>(subnets: impl Iterator<Item = &'a Arc<Subnet>>, nodes: &Nodes, jo
     targets
 }
 
-/// What a target said in one round.
+/// The result of one probe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Answer {
-    /// A node elsewhere answered.
-    Yes,
-    /// It is the node that we run on: its answer says nothing about the network.
-    Own,
-    /// None.
-    No,
+enum Reply {
+    /// A remote node replied.
+    Remote,
+    /// The local node replied, which says nothing about the network.
+    Local,
+    /// No reply.
+    Missing,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -90,60 +88,60 @@ struct Record {
     answered: bool,
     misses: u32,
     hits: u32,
-    silent: bool,
+    unreachable: bool,
 }
 
-/// What is known of the nodes that are asked.
+/// Probe history by node.
 #[derive(Debug, Default)]
 struct Records {
     nodes: BTreeMap<Arc<str>, Record>,
-    /// A node elsewhere answered once: the probe works in this cluster.
+    /// A remote node has replied before, so probes work in this cluster.
     works: bool,
 }
 
 impl Records {
-    /// Takes the answers of a round; `router` is whether the join subnet's router answered. Returns the silent nodes if
-    /// they are others than before.
-    fn round(&mut self, answers: &BTreeMap<Arc<str>, Answer>, router: bool) -> Option<UnreachableNodes> {
-        let before = self.silent();
+    /// Records one round; `router` is whether the join subnet's router replied. Returns the unreachable nodes
+    /// if the set changed.
+    fn round(&mut self, answers: &BTreeMap<Arc<str>, Reply>, router: bool) -> Option<UnreachableNodes> {
+        let before = self.unreachable();
         self.nodes.retain(|name, _| answers.contains_key(name));
-        let elsewhere = answers.values().any(|answer| *answer == Answer::Yes);
-        self.works |= elsewhere;
-        if elsewhere || router {
+        let remote = answers.values().any(|answer| *answer == Reply::Remote);
+        self.works |= remote;
+        if remote || router {
             for (name, answer) in answers {
                 let record = self.nodes.entry(name.clone()).or_default();
-                if *answer == Answer::No {
+                if *answer == Reply::Missing {
                     (record.misses, record.hits) = (record.misses.saturating_add(1), 0);
-                    record.silent |= record.misses >= MISSES && (record.answered || self.works);
+                    record.unreachable |= record.misses >= MISSES && (record.answered || self.works);
                 } else {
                     (record.misses, record.hits) = (0, record.hits.saturating_add(1));
-                    record.silent &= record.hits < HITS;
+                    record.unreachable &= record.hits < HITS;
                     record.answered = true;
                 }
             }
         }
-        let now = self.silent();
+        let now = self.unreachable();
         (now != before).then(|| Arc::new(now))
     }
 
-    fn silent(&self) -> BTreeSet<Arc<str>> {
-        let silent = self.nodes.iter().filter(|(_, record)| record.silent);
-        silent.map(|(name, _)| name.clone()).collect()
+    fn unreachable(&self) -> BTreeSet<Arc<str>> {
+        let unreachable = self.nodes.iter().filter(|(_, record)| record.unreachable);
+        unreachable.map(|(name, _)| name.clone()).collect()
     }
 }
 
-/// Whether somebody answers there at all; a refusal is an answer.
+/// Whether the host replies. A refused connection counts.
 async fn answers(to: IpAddr, port: u16) -> bool {
     use std::io::ErrorKind::{ConnectionRefused, ConnectionReset};
-    match tokio::time::timeout(ANSWER, TcpStream::connect(SocketAddr::new(to, port))).await {
+    match tokio::time::timeout(TIMEOUT, TcpStream::connect(SocketAddr::new(to, port))).await {
         Ok(Ok(_)) => true,
         Ok(Err(error)) => matches!(error.kind(), ConnectionRefused | ConnectionReset),
         Err(_) => false,
     }
 }
 
-/// Whether the address is one of this host: what is sent to it comes from it.
-async fn is_own(address: IpAddr) -> bool {
+/// Whether the address is local, in which case it is its own source address.
+async fn is_local(address: IpAddr) -> bool {
     let any: IpAddr = if address.is_ipv4() { [0, 0, 0, 0].into() } else { [0_u16; 8].into() };
     let local = async {
         let socket = UdpSocket::bind((any, 0)).await?;
@@ -157,20 +155,20 @@ async fn any(addresses: &[IpAddr]) -> bool {
     join_all(addresses.iter().map(|ip| answers(*ip, PORT))).await.contains(&true)
 }
 
-async fn ask(targets: &Targets) -> (BTreeMap<Arc<str>, Answer>, bool) {
+async fn probe(targets: &Targets) -> (BTreeMap<Arc<str>, Reply>, bool) {
     let node = |(name, addresses): (&Arc<str>, &Vec<IpAddr>)| {
         let (name, addresses) = (name.clone(), addresses.clone());
         async move {
             let own = match addresses.first() {
-                Some(first) => is_own(*first).await,
+                Some(first) => is_local(*first).await,
                 None => false,
             };
             let answer = if !any(&addresses).await {
-                Answer::No
+                Reply::Missing
             } else if own {
-                Answer::Own
+                Reply::Local
             } else {
-                Answer::Yes
+                Reply::Remote
             };
             (name, answer)
         }
@@ -180,12 +178,12 @@ async fn ask(targets: &Targets) -> (BTreeMap<Arc<str>, Answer>, bool) {
     (nodes.into_iter().collect(), router)
 }
 
-/// Asks while we lead, until `stop`. `join` is the name of the join subnet.
+/// Probes while this process leads, until `stop`. `join` is the name of the join subnet.
 pub async fn run(
     shared: Shared,
-    authority: Authority,
+    guard: LeaderGuard,
     join: Arc<str>,
-    told: mpsc::Sender<UnreachableNodes>,
+    changes: mpsc::Sender<UnreachableNodes>,
     stop: CancellationToken,
 ) {
     let nodes = shared.nodes();
@@ -199,22 +197,20 @@ pub async fn run(
         }
         let known = nodes.borrow().clone();
         let targets = match known {
-            Some(nodes) if authority.valid() => {
-                shared.with_subnets(|all| targets(all.values(), &nodes, &join))
-            }
+            Some(nodes) if guard.valid() => shared.with_subnets(|all| targets(all.values(), &nodes, &join)),
             _ => Targets::default(),
         };
         let (answers, router) =
-            if targets.nodes.is_empty() { Default::default() } else { ask(&targets).await };
-        let before = records.silent();
-        let Some(silent) = records.round(&answers, router) else { continue };
-        for node in silent.difference(&before) {
-            warn!(%node, "a gateway node gives no answer, others take its place; look at its switch and tunnels");
+            if targets.nodes.is_empty() { Default::default() } else { probe(&targets).await };
+        let before = records.unreachable();
+        let Some(unreachable) = records.round(&answers, router) else { continue };
+        for node in unreachable.difference(&before) {
+            warn!(%node, "gateway node is unreachable, failing over; check its OVS and tunnels");
         }
-        for node in before.difference(&silent) {
-            info!(%node, "a gateway node answers again, or is none any more");
+        for node in before.difference(&unreachable) {
+            info!(%node, "gateway node is reachable again or is no longer a gateway");
         }
-        if told.send(silent).await.is_err() {
+        if changes.send(unreachable).await.is_err() {
             return;
         }
     }
@@ -223,60 +219,60 @@ pub async fn run(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ovn::chassis::NodeChassis;
+    use crate::telemetry::metrics::NodeChassis;
     use controller_core::model::objects::Meta;
 
-    fn round(records: &mut Records, answers: &[(&str, Answer)], router: bool) -> Option<Vec<String>> {
+    fn round(records: &mut Records, answers: &[(&str, Reply)], router: bool) -> Option<Vec<String>> {
         let answers = answers.iter().map(|(name, answer)| (Arc::from(*name), *answer)).collect();
-        let silent = records.round(&answers, router)?;
-        Some(silent.iter().map(ToString::to_string).collect())
+        let unreachable = records.round(&answers, router)?;
+        Some(unreachable.iter().map(ToString::to_string).collect())
     }
 
     #[test]
-    fn who_answered_and_is_silent_three_times_is_out_and_back_after_two() {
+    fn a_node_is_unreachable_after_three_misses_and_recovers_after_two_hits() {
         let mut records = Records::default();
-        let all = [("a", Answer::Own), ("b", Answer::Yes)];
-        let one = [("a", Answer::Own), ("b", Answer::No)];
+        let all = [("a", Reply::Local), ("b", Reply::Remote)];
+        let one = [("a", Reply::Local), ("b", Reply::Missing)];
         assert_eq!(round(&mut records, &all, true), None);
         assert_eq!(round(&mut records, &one, true), None);
         assert_eq!(round(&mut records, &one, true), None);
         assert_eq!(round(&mut records, &one, true), Some(vec!["b".to_owned()]));
-        assert_eq!(round(&mut records, &one, true), None, "told once");
+        assert_eq!(round(&mut records, &one, true), None, "reported once");
         assert_eq!(round(&mut records, &all, true), None);
         assert_eq!(round(&mut records, &all, true), Some(vec![]));
         // Not three in a row.
         for answers in [&one, &one, &all, &one, &one] {
             assert_eq!(round(&mut records, answers, true), None);
         }
-        // A node that is no gateway any more is forgotten.
+        // A node that is no longer a gateway is forgotten.
         assert_eq!(round(&mut records, &one, true), Some(vec!["b".to_owned()]));
         assert_eq!(round(&mut records, &[], true), Some(vec![]));
     }
 
     #[test]
-    fn nothing_is_concluded_when_the_fault_may_be_ours_or_the_probes() {
+    fn local_faults_and_firewalls_are_ignored() {
         let mut records = Records::default();
-        // A firewall: nobody elsewhere ever answered.
-        let one = [("a", Answer::Own), ("b", Answer::No)];
+        // A firewall: no remote node has ever replied.
+        let one = [("a", Reply::Local), ("b", Reply::Missing)];
         for _ in 0..10 {
             assert_eq!(round(&mut records, &one, true), None);
         }
-        // Our own switch is away: neither others nor the router answer.
+        // The local OVS is down: neither other nodes nor the router reply.
         let mut records = Records::default();
-        assert_eq!(round(&mut records, &[("a", Answer::Own), ("b", Answer::Yes)], true), None);
+        assert_eq!(round(&mut records, &[("a", Reply::Local), ("b", Reply::Remote)], true), None);
         for _ in 0..10 {
             assert_eq!(round(&mut records, &one, false), None);
         }
-        // A new leader finds one silent, and another one that answers.
+        // A new leader finds one node down and another replying.
         let mut records = Records::default();
-        let two = [("b", Answer::No), ("c", Answer::Yes)];
+        let two = [("b", Reply::Missing), ("c", Reply::Remote)];
         assert_eq!(round(&mut records, &two, false), None);
         assert_eq!(round(&mut records, &two, false), None);
         assert_eq!(round(&mut records, &two, false), Some(vec!["b".to_owned()]));
     }
 
     #[test]
-    fn asked_are_gateways_that_others_can_stand_in_for() {
+    fn only_gateways_with_an_alternative_are_probed() {
         let subnet = |name: &str, kind: &str, nodes: &str, gateway: &str| {
             let meta = Meta { name: name.into(), ..Meta::default() };
             let mut subnet =
@@ -298,20 +294,20 @@ mod tests {
             .into();
         let targets = targets(all.iter(), &nodes, "join");
         assert_eq!(targets.router, addresses("100.64.0.1,fd00::1"));
-        let asked: Vec<_> = targets.nodes.iter().map(|(name, ips)| (&**name, ips.len())).collect();
-        assert_eq!(asked, [("a", 2), ("b", 1)]);
+        let probed: Vec<_> = targets.nodes.iter().map(|(name, ips)| (&**name, ips.len())).collect();
+        assert_eq!(probed, [("a", 2), ("b", 1)]);
     }
 
     #[tokio::test]
-    async fn a_closed_port_answers_and_own_addresses_are_known() {
+    async fn a_closed_port_counts_as_a_reply_and_local_addresses_are_detected() {
         let local: IpAddr = [127, 0, 0, 1].into();
         let listener = tokio::net::TcpListener::bind((local, 0)).await.unwrap();
         let port = listener.local_addr().unwrap().port();
         assert!(answers(local, port).await, "open");
         drop(listener);
         assert!(answers(local, port).await, "closed");
-        assert!(is_own(local).await);
-        // RFC 5737: nobody has it.
-        assert!(!is_own([192, 0, 2, 1].into()).await);
+        assert!(is_local(local).await);
+        // A documentation address (RFC 5737).
+        assert!(!is_local([192, 0, 2, 1].into()).await);
     }
 }

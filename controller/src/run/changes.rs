@@ -1,7 +1,4 @@
-//! The feed of changes for diagnostics: what goes into the core and what comes out.
-//!
-//! Flows in: inputs and outputs as they pass. Flows out: one JSON value each, to
-//! whoever subscribed. Without a subscriber nothing is built.
+//! The diagnostics feed of the core's inputs and outputs. JSON is built only if there is a subscriber.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -9,10 +6,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use serde_json::{Value, json};
 use tokio::sync::broadcast;
 
-use crate::kube::watch::plural;
 use controller_core::model::io::{Input, KubeWrite, Output};
 
-/// Changes kept for a slow subscriber.
+/// Changes buffered for a slow subscriber.
 const KEPT: usize = 4_096;
 
 /// The feed. Cheap to clone.
@@ -46,12 +42,12 @@ impl Changes {
         }
     }
 
-    /// An input on its way into the core.
+    /// Publishes an input of the core.
     pub fn input(&self, unix_ms: i64, input: &Input) {
         self.publish(unix_ms, || input_json(input));
     }
 
-    /// An output of the core.
+    /// Publishes an output of the core.
     pub fn output(&self, unix_ms: i64, output: &Output) {
         self.publish(unix_ms, || output_json(output));
     }
@@ -66,7 +62,7 @@ fn input_json(input: &Input) -> Option<Value> {
         }),
         Input::Deleted(object) => json!({ "change": "deleted", "object": object.to_string() }),
         Input::Listed(kind, objects) => {
-            json!({ "change": "listed", "kind": plural(*kind), "objects": objects.len() })
+            json!({ "change": "listed", "kind": kind.plural(), "objects": objects.len() })
         }
         Input::NbLoaded { changes, .. } => json!({ "change": "database loaded", "rows": changes.len() }),
         Input::NbChanged { changes, .. } => json!({
@@ -89,7 +85,7 @@ fn input_json(input: &Input) -> Option<Value> {
         }),
         Input::Elected { epoch } => json!({ "change": "elected", "epoch": &**epoch }),
         Input::Fresh(kind, number) => {
-            json!({ "change": "known anew", "kind": plural(*kind), "number": number })
+            json!({ "change": "known anew", "kind": kind.plural(), "number": number })
         }
         Input::Deposed => json!({ "change": "deposed" }),
         Input::KubeReply { id, result } => json!({
@@ -124,7 +120,7 @@ fn output_json(output: &Output) -> Option<Value> {
             "reason": &*event.reason,
             "message": &*event.message,
         }),
-        Output::Refresh(kind, number) => json!({ "change": "list", "kind": plural(*kind), "number": number }),
+        Output::Refresh(kind, number) => json!({ "change": "list", "kind": kind.plural(), "number": number }),
         Output::Fenced => json!({ "change": "fenced" }),
         Output::WakeAt(_) => return None,
     })

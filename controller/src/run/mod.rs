@@ -1,13 +1,9 @@
-//! The loop around the core: one task owns it, everything else talks to that task.
+//! The event loop. One task owns the core, feeds it inputs and sends its outputs to the database session, the
+//! [`Writer`] and the [`Recorder`].
 //!
-//! Flows in: watches, the database, leadership, answers of the API server, time,
-//! questions of diagnostics. Flows out: what the core asks for, to the database
-//! session, the [`Writer`] and the [`Recorder`].
-//!
-//! Inputs that are ready are handled one after the other before the loop waits
-//! again (a *batch*), but each is handled when it comes: gathering is the core's
-//! business, which holds back while a transaction is in flight. The order of each
-//! source is kept; between sources there is none, except that leadership comes first.
+//! All ready inputs are handled one by one (a *batch*) before the loop waits again. The core does its own
+//! coalescing while a transaction is in flight. Each source's order is preserved; between sources, only
+//! leadership changes have priority.
 
 pub mod changes;
 pub mod process;
@@ -26,8 +22,8 @@ use tokio_util::sync::CancellationToken;
 use tracing::{error, info};
 
 use crate::kube::events::Recorder;
-use crate::kube::leader_election::{Authority, Change};
-use crate::kube::watch::{Delivery, Refresher, plural};
+use crate::kube::leader_election::{Change, LeaderGuard};
+use crate::kube::watch::{Delivery, Refresher};
 use crate::kube::writer::Writer;
 use crate::ovn::northbound::Translator;
 use crate::telemetry::metrics::{Metrics, Shared, Snapshot};
@@ -36,26 +32,25 @@ use controller_core::model::facts::ObjectRef;
 use controller_core::model::io::{Input, KubeError, Output};
 use controller_core::pipeline::Core;
 
-/// A batch ends after this time, so that diagnostics and the heartbeat are served
-/// under any load.
+/// Maximum duration of a batch, so that diagnostics and the heartbeat run under any load.
 const BATCH: Duration = Duration::from_millis(50);
-/// Longest time between two heartbeats.
+/// Maximum interval between heartbeats.
 const HEARTBEAT: Duration = Duration::from_secs(5);
-/// Shortest time between two snapshots for metrics and probes: counting is not free.
+/// Minimum interval between snapshots for metrics and probes, which are not free to compute.
 const PUBLISH: Duration = Duration::from_millis(200);
-/// How long work in flight may take once the process was told to stop.
+/// How long shutdown waits for in-flight work.
 const DRAIN: Duration = Duration::from_secs(3);
 
-/// A question of diagnostics.
+/// A diagnostics request.
 #[derive(Debug)]
 pub enum Query {
     /// The core's state.
     Status(oneshot::Sender<Value>),
-    /// The core's numbers.
+    /// The core's counters.
     Counters(oneshot::Sender<Value>),
-    /// What would change in the database.
+    /// Pending database changes.
     Plan(oneshot::Sender<Value>),
-    /// Whether what is kept step by step equals what follows from nothing.
+    /// Compares incremental state with a full recompute.
     Verify(oneshot::Sender<Value>),
     /// The facts of an object.
     Explain(ObjectRef, oneshot::Sender<Value>),
@@ -64,13 +59,13 @@ pub enum Query {
 /// Why the loop ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Exit {
-    /// Told to stop; work in flight is finished.
+    /// Shutdown was requested and in-flight work is finished.
     Stopped,
     /// Leadership is lost, with the reason.
     Deposed(&'static str),
-    /// The database refused our epoch token: another leader writes.
+    /// The database rejected the epoch token: another leader is writing.
     Fenced,
-    /// A source of inputs ended, which it never does by itself.
+    /// An input source ended unexpectedly.
     Broken(&'static str),
 }
 
@@ -82,9 +77,9 @@ pub struct Sources {
     pub database: EventStream,
     /// Leadership.
     pub leadership: mpsc::Receiver<Change>,
-    /// Answers to Kubernetes writes.
+    /// Results of Kubernetes writes.
     pub replies: mpsc::UnboundedReceiver<(u64, Result<(), KubeError>)>,
-    /// Gateway nodes that give no answer.
+    /// Unreachable gateway nodes.
     pub silent: mpsc::Receiver<controller_core::model::io::UnreachableNodes>,
     /// Diagnostics.
     pub queries: mpsc::Receiver<Query>,
@@ -99,8 +94,8 @@ pub struct Sinks {
     /// Kubernetes events.
     pub recorder: Recorder,
     /// The permission to write.
-    pub authority: Authority,
-    /// Lists anew.
+    pub authority: LeaderGuard,
+    /// Triggers relists.
     pub refresher: Refresher,
 }
 
@@ -120,7 +115,7 @@ pub struct Engine {
     lag: Duration,
     exit: Option<Exit>,
     published: Option<Instant>,
-    /// Something was handled since.
+    /// An input was handled since the last snapshot.
     unpublished: bool,
 }
 
@@ -146,8 +141,8 @@ impl Engine {
         }
     }
 
-    /// Runs until leadership is lost, the fence refuses us, or `stop`. Nothing is
-    /// written any more when it returns.
+    /// Runs until leadership is lost, the database fences this process, or `stop`. Nothing is written after
+    /// it returns.
     pub async fn run(mut self, mut sources: Sources, stop: CancellationToken) -> Exit {
         let exit = loop {
             if let Some(exit) = self.exit {
@@ -163,7 +158,7 @@ impl Engine {
         if exit == Exit::Stopped {
             self.drain(&mut sources).await;
         }
-        // The core learns of it, and what it still asks for is dropped.
+        // Notify the core and discard its outputs.
         self.sinks.authority.revoke();
         let now = self.now_ms();
         drop(self.core.handle(now, unix_s(), Input::Deposed));
@@ -177,7 +172,7 @@ impl Engine {
         exit
     }
 
-    /// Waits for one input and handles it with all that are ready by then.
+    /// Waits for one input, then handles all that are ready.
     async fn step(&mut self, sources: &mut Sources, stop: &CancellationToken) -> Option<Exit> {
         let timer = match self.wake_at {
             Some(at) => Duration::from_millis(at.saturating_sub(self.now_ms())),
@@ -216,7 +211,7 @@ impl Engine {
         self.published.map_or(Duration::ZERO, |at| PUBLISH.saturating_sub(at.elapsed()))
     }
 
-    /// Handles what is ready, one of each source at most; `false` when nothing was.
+    /// Handles at most one ready input from each source. Returns `false` if there was none.
     fn take_ready(&mut self, sources: &mut Sources) -> bool {
         let mut any = false;
         if let Ok(change) = sources.leadership.try_recv() {
@@ -238,13 +233,12 @@ impl Engine {
         any
     }
 
-    /// Told to stop: nothing new is taken from watches, answers still are, until
-    /// nothing is in flight.
+    /// Stops reading watches and handles replies until nothing is in flight.
     async fn drain(&mut self, sources: &mut Sources) {
         info!(
             transactions = self.transactions.len(),
             writes = self.writes.len(),
-            "stopping, finishing what is in flight"
+            "stopping; waiting for in-flight work"
         );
         let deadline = Instant::now() + DRAIN;
         while (!self.transactions.is_empty() || !self.writes.is_empty()) && self.exit.is_none() {
@@ -312,7 +306,7 @@ impl Engine {
                     .checksums()
                     .into_iter()
                     .map(|(kind, (objects, checksum))| {
-                        json!({ "kind": plural(kind), "objects": objects, "checksum": format!("{checksum:016x}") })
+                        json!({ "kind": kind.plural(), "objects": objects, "checksum": format!("{checksum:016x}") })
                     })
                     .collect();
                 let mut status = self.core.status();
@@ -349,7 +343,7 @@ impl Engine {
         }
     }
 
-    /// The time the core asked for has come.
+    /// Sends a tick if the core's timer has expired.
     fn tick(&mut self) {
         if self.wake_at.is_some_and(|at| at <= self.now_ms()) {
             self.wake_at = None;
@@ -375,9 +369,9 @@ impl Engine {
                     self.transactions.insert(tag, Instant::now());
                     self.sinks.session.submit(tag, operations);
                 } else {
-                    // A paused process that wakes up must not even try. The core waits for an answer that will not
-                    // come, also where permission is given again in a moment: another process begins anew.
-                    self.exit = Some(Exit::Deposed("the permission to write ran out"));
+                    // A process that resumes after a pause must not write. The core would wait forever for
+                    // this reply, even if the guard were renewed, so exit.
+                    self.exit = Some(Exit::Deposed("leadership expired before a transaction"));
                 }
             }
             Output::Kube { id, write } => {
@@ -388,7 +382,7 @@ impl Engine {
             Output::WakeAt(at) => self.wake_at = Some(self.wake_at.map_or(at, |old| old.min(at))),
             Output::Refresh(kind, number) => self.sinks.refresher.ask(kind, number),
             Output::Fenced => {
-                error!("the database refused our epoch token: another leader writes");
+                error!("the database rejected the epoch token: another leader is writing");
                 self.sinks.authority.revoke();
                 self.exit = Some(Exit::Fenced);
             }

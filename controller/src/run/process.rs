@@ -1,7 +1,5 @@
-//! The whole process: starts every part, waits for a reason to end, and ends in
-//! order (SIGTERM → no new inputs → work in flight → Lease → exit).
-//!
-//! Flows in: [`Settings`] and signals. Flows out: an [`Exit`] code.
+//! Process startup and shutdown. On SIGTERM: stop taking inputs, finish in-flight work, release the Lease,
+//! exit.
 
 use std::process::ExitCode;
 use std::sync::{Arc, OnceLock};
@@ -24,32 +22,31 @@ use crate::api::health::{self, Health};
 use crate::flags::settings::Settings;
 use crate::kube::client::{Api, load_config};
 use crate::kube::events::Recorder;
-use crate::kube::leader_election as lease;
-use crate::kube::leader_election::{Authority, Candidate};
-use crate::kube::watch::{Statuses, Watches, plural};
+use crate::kube::leader_election::{self, Candidate, LeaderGuard};
+use crate::kube::watch::Watches;
 use crate::kube::writer::Writer;
 use crate::ovn::chassis;
-use crate::ovn::northbound as nb_io;
-use crate::telemetry::metrics::{Metrics, Shared};
+use crate::ovn::northbound;
+use crate::telemetry::metrics::{Metrics, Shared, Statuses};
 use controller_core::compile::Compile;
 use controller_core::model::facts::ObjectRef;
 use controller_core::model::resource::Resource;
 use controller_core::pipeline::Core;
 
-/// Deliveries of watches that may wait for the core.
+/// Capacity of the queue from the watches to the core.
 const WATCH_QUEUE: usize = 1_024;
-/// How long a look at the own pod may take.
+/// Timeout for reading the controller's own Pod.
 const POD_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Runs the controller until it is told to stop or has to.
+/// Runs the controller until it is signalled or loses leadership.
 ///
 /// # Errors
-/// Settings that can't be used, each with its remedy.
+/// If a setting is invalid.
 pub async fn run(settings: Settings, compile: Compile) -> Result<ExitCode, String> {
     let config = load_config(settings.kubeconfig.as_deref()).await?;
     info!(api = %config.cluster_url, database = settings.nb_endpoints, "starting");
     if let Some(proxy) = &config.proxy_url {
-        warn!(%proxy, "proxies are not used, the API server is reached directly; remove proxy-url or HTTPS_PROXY");
+        warn!(%proxy, "ignoring the proxy and connecting to the API server directly; remove proxy-url or HTTPS_PROXY");
     }
     let latency: Arc<OnceLock<Arc<Metrics>>> = Arc::default();
     let api = Api::connect(&config)
@@ -57,7 +54,7 @@ pub async fn run(settings: Settings, compile: Compile) -> Result<ExitCode, Strin
             format!("API server: {}; check the credentials", crate::kube::client::chain(&error))
         })?
         .observed(latency.clone());
-    let nb_options = nb_io::options(&settings)?;
+    let nb_options = northbound::options(&settings)?;
 
     let mut terminate = signal(SignalKind::terminate()).map_err(|error| error.to_string())?;
     let mut interrupt = signal(SignalKind::interrupt()).map_err(|error| error.to_string())?;
@@ -76,9 +73,9 @@ pub async fn run(settings: Settings, compile: Compile) -> Result<ExitCode, Strin
         metrics.patched_options(&unhonoured);
     }
 
-    // Probes first: a controller that can't reach anything yet must be able to say so.
+    // Start probes first, so that they can report connection failures.
     let servers_stop = CancellationToken::new();
-    let authority = Authority::default();
+    let authority = LeaderGuard::default();
     let health = Health {
         shared: shared.clone(),
         watches: watches.statuses.clone(),
@@ -134,10 +131,10 @@ pub async fn run(settings: Settings, compile: Compile) -> Result<ExitCode, Strin
             tokio::spawn(chassis::session::run(options, parts, stop.clone()));
         }
         None => warn!(
-            "no southbound database is named, so chassis are not tagged; set OVN_SB_ADDR or --ovn-sb-addr"
+            "no southbound database is configured, so chassis are not tagged; set OVN_SB_ADDR or --ovn-sb-addr"
         ),
     }
-    let gateways_authority = authority.clone();
+    let probe_guard = authority.clone();
     let (leadership_out, leadership) = mpsc::channel(4);
     let election_stop = CancellationToken::new();
     let election = tokio::spawn({
@@ -155,37 +152,31 @@ pub async fn run(settings: Settings, compile: Compile) -> Result<ExitCode, Strin
                 metrics.lease_holder(holder);
                 shared.set_holder(holder);
             };
-            lease::run(candidate, stop, leadership_out, note).await;
+            leader_election::run(candidate, stop, leadership_out, note).await;
         }
     });
 
     let (silent_out, silent) = mpsc::channel(4);
     let join = settings.core.node_switch.clone();
-    tokio::spawn(crate::ovn::gateway_probe::run(
-        shared.clone(),
-        gateways_authority,
-        join,
-        silent_out,
-        stop.clone(),
-    ));
+    tokio::spawn(crate::ovn::gateway_probe::run(shared.clone(), probe_guard, join, silent_out, stop.clone()));
     let engine = Engine::new(Core::new(settings.core.clone(), compile), sinks, shared, metrics, changes);
     let sources = Sources { watches: watches_in, database, leadership, replies, silent, queries };
-    // On a thread of its own: a long compile must delay neither probes nor the renewal of the Lease.
+    // Use a dedicated thread, so that a long compile delays neither probes nor Lease renewal.
     let runtime = tokio::runtime::Handle::current();
     let engine_stop = stop.clone();
     let mut engine = tokio::task::spawn_blocking(move || runtime.block_on(engine.run(sources, engine_stop)));
 
     let exit = tokio::select! {
         result = &mut engine => result,
-        _ = terminate.recv() => { info!("told to stop"); stop.cancel(); (&mut engine).await }
-        _ = interrupt.recv() => { info!("interrupted"); stop.cancel(); (&mut engine).await }
+        _ = terminate.recv() => { info!("received SIGTERM"); stop.cancel(); (&mut engine).await }
+        _ = interrupt.recv() => { info!("received SIGINT"); stop.cancel(); (&mut engine).await }
     };
-    let exit = exit.unwrap_or(Exit::Broken("the core ended with a bug"));
+    let exit = exit.unwrap_or(Exit::Broken("the event loop panicked"));
     stop.cancel();
-    // Only now, when nothing of ours can be written any more, may somebody else lead.
+    // Release the Lease only after all writes have stopped.
     election_stop.cancel();
     if tokio::time::timeout(Duration::from_secs(5), election).await.is_err() {
-        warn!("the election did not end in time");
+        warn!("timed out releasing the Lease");
     }
     servers_stop.cancel();
     let _ = tokio::time::timeout(Duration::from_secs(1), diagnostics).await;
@@ -195,25 +186,24 @@ pub async fn run(settings: Settings, compile: Compile) -> Result<ExitCode, Strin
             ExitCode::SUCCESS
         }
         Exit::Deposed(reason) => {
-            error!(reason, "leadership lost, leaving; a fresh process takes part in the next election");
+            error!(reason, "leadership lost; exiting");
             ExitCode::FAILURE
         }
         Exit::Fenced => {
-            error!("another leader has taken over the database, leaving");
+            error!("another leader has taken over the database; exiting");
             ExitCode::FAILURE
         }
         Exit::Broken(reason) => {
-            error!(reason, "leaving");
+            error!(reason, "exiting after a fatal error");
             ExitCode::FAILURE
         }
     })
 }
 
-/// Name of this candidate: the pod's name and UID, so that a restarted container
-/// of the same pod takes its Lease back at once and nobody else does.
+/// The election identity: the pod's name and UID, so that only a restarted container of the same pod can
+/// reclaim the Lease immediately.
 ///
-/// Without the UID in the environment the API server is asked until it answers,
-/// since nothing could be led without it anyway.
+/// Without `POD_UID`, retries the API server until it responds; the election needs it anyway.
 async fn find_identity(api: &Api, namespace: &str, name: &str, uid: Option<String>) -> String {
     #[derive(Deserialize)]
     struct Pod {
@@ -241,13 +231,13 @@ async fn find_identity(api: &Api, namespace: &str, name: &str, uid: Option<Strin
         };
         info!(
             problem,
-            "own pod not found, so a restart waits for the Lease to expire; set POD_UID from metadata.uid"
+            "failed to get the controller's Pod, so a restart will wait for the Lease to expire; set POD_UID from metadata.uid"
         );
         return format!("{name}_{}", uuid::Uuid::new_v4());
     }
 }
 
-/// What diagnostics look at.
+/// Process state for the diagnostics API.
 struct Diagnostics {
     started: Instant,
     /// Known once the election has begun.
@@ -261,7 +251,7 @@ struct Diagnostics {
 }
 
 impl Diagnostics {
-    async fn ask(&self, query: impl FnOnce(oneshot::Sender<Value>) -> Query) -> Option<Value> {
+    async fn query(&self, query: impl FnOnce(oneshot::Sender<Value>) -> Query) -> Option<Value> {
         let (answer, answered) = oneshot::channel();
         self.queries.send(query(answer)).await.ok()?;
         answered.await.ok()
@@ -272,11 +262,11 @@ impl Diagnostics {
     }
 }
 
-/// The state of watches for people and tests.
+/// Watch states as JSON.
 fn watches_json(statuses: &Statuses) -> Value {
     let rows = statuses.all().into_iter().map(|(kind, status)| {
         json!({
-            "kind": plural(kind),
+            "kind": kind.plural(),
             "loaded": status.loaded,
             "absent": status.absent,
             "age_s": status.proof.map(|proof| proof.elapsed().as_secs_f64()),
@@ -296,7 +286,7 @@ fn watches_json(statuses: &Statuses) -> Value {
 impl diagnostics::Source for Diagnostics {
     fn status(&self) -> BoxFuture<'_, Option<Value>> {
         Box::pin(async move {
-            let core = self.ask(Query::Status).await?;
+            let core = self.query(Query::Status).await?;
             let snapshot = self.health.shared.snapshot();
             let database = self.health.shared.database();
             Some(json!({
@@ -332,19 +322,19 @@ impl diagnostics::Source for Diagnostics {
     }
 
     fn plan(&self) -> BoxFuture<'_, Option<Value>> {
-        Box::pin(self.ask(Query::Plan))
+        Box::pin(self.query(Query::Plan))
     }
 
     fn verify(&self) -> BoxFuture<'_, Option<Value>> {
-        Box::pin(self.ask(Query::Verify))
+        Box::pin(self.query(Query::Verify))
     }
 
     fn explain(&self, object: ObjectRef) -> BoxFuture<'_, Option<Value>> {
-        Box::pin(self.ask(move |answer| Query::Explain(object, answer)))
+        Box::pin(self.query(move |answer| Query::Explain(object, answer)))
     }
 
     fn counters(&self) -> BoxFuture<'_, Option<Value>> {
-        Box::pin(self.ask(Query::Counters))
+        Box::pin(self.query(Query::Counters))
     }
 
     fn changes(&self) -> broadcast::Receiver<Arc<Value>> {

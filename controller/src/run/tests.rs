@@ -1,4 +1,4 @@
-//! The loop around the core, with servers that never answer.
+//! Tests of the event loop, with servers that never respond.
 
 use super::*;
 
@@ -14,7 +14,7 @@ fn config() -> controller_core::model::io::Config {
     crate::flags::settings::Settings::new(&flags, environment).unwrap().core
 }
 
-fn engine(authority: &Authority) -> (Engine, Sources) {
+fn engine(authority: &LeaderGuard) -> (Engine, Sources) {
     let metrics = Arc::new(Metrics::new());
     let at = "http://127.0.0.1:1".parse().unwrap();
     let api = crate::kube::client::Api::connect(&kube::Config::new(at)).unwrap();
@@ -40,11 +40,11 @@ fn engine(authority: &Authority) -> (Engine, Sources) {
     (engine, sources)
 }
 
-/// The core waits for the answer of a transaction that was not sent: the process must not go on, also
-/// when it gets permission again a moment later.
+/// The core would wait forever for the reply to an unsent transaction, so the process must exit even if the
+/// guard is renewed.
 #[tokio::test]
 async fn a_transaction_without_permission_ends_the_process() {
-    let authority = Authority::default();
+    let authority = LeaderGuard::default();
     let (mut engine, sources) = engine(&authority);
     let transact = |tag| Output::Transact { tag, operations: Vec::new() };
     authority.grant_until(u64::MAX);
@@ -55,6 +55,6 @@ async fn a_transaction_without_permission_ends_the_process() {
     authority.grant_until(u64::MAX);
     assert!(!engine.transactions.contains_key(&2), "it was not sent");
     let exit = engine.run(sources, CancellationToken::new()).await;
-    assert_eq!(exit, Exit::Deposed("the permission to write ran out"));
+    assert_eq!(exit, Exit::Deposed("leadership expired before a transaction"));
     assert!(!authority.valid(), "nothing is written any more");
 }

@@ -1,9 +1,7 @@
-//! An API server in memory: enough of the real one's behaviour for the runtime's
-//! tests (versions, paging, watches with windows and bookmarks, merge patches,
-//! preconditions, finalizers), plus faults on demand.
+//! An in-memory API server with resource versions, paging, watch windows, bookmarks, merge patches,
+//! preconditions, finalizers and fault injection.
 //!
-//! It is given to a client as a service (no port, works with paused time) or served
-//! on a TCP listener for tests of the whole binary.
+//! Use it as an in-process service, which works with paused time, or on a TCP listener to test the binary.
 #![allow(dead_code, unreachable_pub)]
 
 #[path = "../../../tests/tls/mod.rs"]
@@ -54,7 +52,7 @@ struct State {
 
 #[derive(Clone, Default)]
 pub struct Faults {
-    /// No answer at all, and open watches neither speak nor end.
+    /// Requests hang, and open watches neither send nor end.
     pub mute: bool,
     /// Every request is refused with this status.
     pub refuse: Option<u16>,
@@ -73,12 +71,12 @@ struct Target {
     subresource: String,
 }
 
-/// Takes a path apart: `/apis/<group>/<version>/[namespaces/<ns>/]<plural>[/<name>[/<sub>]]`.
+/// Parses `/apis/<group>/<version>/[namespaces/<ns>/]<plural>[/<name>[/<sub>]]`.
 fn target(path: &str) -> Target {
     let parts: Vec<&str> = path.trim_matches('/').split('/').collect();
     let base = if parts[0] == "api" { 2 } else { 3 };
     let prefix = format!("/{}", parts[..base].join("/"));
-    // A group alone, as discovery asks for it.
+    // A discovery request.
     let rest = if parts.len() > base { &parts[base..] } else { &[""] };
     let (namespace, rest) =
         if rest[0] == "namespaces" && rest.len() > 2 { (rest[1], &rest[2..]) } else { ("", rest) };
@@ -104,7 +102,7 @@ fn merge(into: &mut Value, patch: &Value) {
         }
         (into, patch) => {
             *into = patch.clone();
-            // Nulls inside a new object remove nothing, so they vanish.
+            // Nulls inside a new object are dropped.
             if let Value::Object(fields) = into {
                 fields.retain(|_, value| !value.is_null());
             }
@@ -257,8 +255,7 @@ impl FakeApi {
         state.objects.get(collection).map(|all| all.values().cloned().collect()).unwrap_or_default()
     }
 
-    /// Forgets all events and makes old versions unavailable: open watches are told to
-    /// list again.
+    /// Discards the event history, so that open watches must relist.
     pub fn compact(&self) {
         self.with(|state| {
             state.compacted = state.bump();
@@ -287,7 +284,7 @@ impl FakeApi {
         self.state.lock().unwrap().requests.clear();
     }
 
-    /// Requests that change something, besides the Lease's.
+    /// Write requests, except for the Lease.
     pub fn writes(&self) -> Vec<String> {
         let lease = |request: &&String| !request.starts_with("GET") && !request.contains("/leases");
         self.requests().iter().filter(lease).cloned().collect()
@@ -382,7 +379,7 @@ impl FakeApi {
         response.body(Body::from(answer.to_string())).unwrap()
     }
 
-    /// What discovery says about a group and version that has kinds.
+    /// The discovery response for a group and version.
     fn discovery(&self, path: &str) -> Option<Value> {
         let state = self.state.lock().unwrap();
         let kinds: Vec<Value> = state
@@ -424,7 +421,7 @@ impl FakeApi {
                     (seen < state.compacted, state.faults.mute, state.faults.chop, lines)
                 };
                 if muted {
-                    // A connection that was mute once stays dead: this is what a cut one looks like.
+                    // A connection that was muted stays dead, like a real severed one.
                     std::future::pending::<()>().await;
                 }
                 if expired {

@@ -1,5 +1,4 @@
-//! A node as OVN sees it: a real ovs-vswitchd with dummy interfaces and a real
-//! ovn-controller, and the flows that it installs.
+//! An OVN chassis: a real ovs-vswitchd with dummy interfaces and a real ovn-controller.
 
 use std::process::{Child, Stdio};
 
@@ -7,7 +6,7 @@ use ovsdb::testing::real::{Root, Server};
 
 use super::ovn::Ovn;
 
-/// Ends with the value.
+/// Killed on drop.
 struct Process(Child);
 
 impl Drop for Process {
@@ -18,7 +17,7 @@ impl Drop for Process {
 }
 
 pub struct Chassis {
-    // Ended in this order.
+    // Dropped in this order.
     _controller: Process,
     _switch: Process,
     database: Server,
@@ -26,8 +25,8 @@ pub struct Chassis {
 }
 
 impl Chassis {
-    /// A chassis `chassis-<node>` on which these logical ports have interfaces. Needs no
-    /// rights: devices and datapath are dummies.
+    /// Starts `chassis-<node>` with interfaces for these logical ports. The dummy datapath needs no
+    /// privileges.
     pub fn start(ovn: &Ovn<'_>, node: &str, ip: &str, ports: &[&str]) -> Self {
         let root = Root::from_env().unwrap();
         let database = Server::vswitch().unwrap();
@@ -100,7 +99,7 @@ impl Chassis {
         lines
     }
 
-    /// The end of its logs, for a test that fails.
+    /// The tail of its logs, for failure messages.
     pub fn logs(&self) -> String {
         let read = |name: &str| {
             let text = std::fs::read_to_string(self.database.directory().join(name)).unwrap_or_default();

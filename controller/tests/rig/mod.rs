@@ -1,5 +1,4 @@
-//! Starts the controller's binary against an API server in memory and a real
-//! northbound database, and looks at it from outside.
+//! Runs the controller binary against a fake API server and a real northbound database.
 #![allow(dead_code, unreachable_pub)]
 
 pub mod chassis;
@@ -25,13 +24,13 @@ pub const NODES: &str = "/api/v1/nodes";
 pub const LEASE: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/kube-ovn-controller";
 
 /// How long anything may take before a test gives up. Only failures take this long.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Waits until a condition holds.
 pub async fn eventually(what: &str, mut condition: impl AsyncFnMut() -> bool) {
     let began = Instant::now();
     while !condition().await {
-        assert!(began.elapsed() < PATIENCE, "not within {PATIENCE:?}: {what}");
+        assert!(began.elapsed() < TIMEOUT, "not within {TIMEOUT:?}: {what}");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
@@ -108,7 +107,7 @@ impl Rig {
         lease["spec"]["holderIdentity"].as_str().unwrap_or_default().to_owned()
     }
 
-    /// Somebody else leads, and renews.
+    /// Simulates another leader that keeps renewing the Lease.
     pub fn foreign_leader(&self) {
         let collection = LEASE.rsplit_once('/').unwrap().0;
         self.api.create(
@@ -174,7 +173,7 @@ impl Rig {
         self.configure_as("a", command, arguments);
     }
 
-    /// The same for another replica: its own pod, socket and place in the election.
+    /// The same for another replica, with its own pod name and socket.
     fn configure_as(&self, replica: &str, command: &mut Command, arguments: &[&str]) {
         let (pod, uid) = (format!("controller-{replica}"), format!("uid-{replica}"));
         command
@@ -220,7 +219,7 @@ impl Rig {
         controller
     }
 
-    /// Runs a command that becomes the controller.
+    /// Runs a command that execs the controller.
     pub async fn spawn(&self, command: Command) -> Controller {
         self.spawn_as("a", command).await
     }
@@ -256,7 +255,7 @@ impl Drop for Controller {
 }
 
 impl Controller {
-    /// Asks the diagnostics API.
+    /// Calls the diagnostics API.
     pub async fn call(&self, method: &str, params: Value) -> Value {
         let mut stream = UnixStream::connect(&self.socket).await.unwrap();
         let request = json!({"jsonrpc": "2.0", "id": 1, "method": method, "params": params});
@@ -304,7 +303,7 @@ impl Controller {
 
     /// Waits until nothing is left to do.
     pub async fn quiet(&self) {
-        eventually("it is quiet", async || {
+        eventually("the controller is idle", async || {
             let status = self.call("status", json!([])).await;
             status["core"]["writing"] == true && status["core"]["quiet"] == true
         })
@@ -339,10 +338,10 @@ impl Controller {
         self.child.kill().await.unwrap();
     }
 
-    /// Waits until it leaves by itself; the exit code.
+    /// Waits until it exits by itself and returns the exit code.
     pub async fn ended(mut self) -> Option<i32> {
-        let status = tokio::time::timeout(PATIENCE, self.child.wait()).await;
-        status.expect("leaves by itself").unwrap().code()
+        let status = tokio::time::timeout(TIMEOUT, self.child.wait()).await;
+        status.expect("exits by itself").unwrap().code()
     }
 
     pub fn running(&mut self) -> bool {

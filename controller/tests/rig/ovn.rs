@@ -1,5 +1,4 @@
-//! A real ovn-northd between a northbound and a southbound database, and packets
-//! traced through what it makes.
+//! A real ovn-northd with both databases, and ovn-trace.
 
 use std::process::{Child, Stdio};
 
@@ -46,8 +45,8 @@ impl<'a> Ovn<'a> {
         self.root.run("usr/bin/ovn-nbctl", self.southbound.directory(), &arguments).unwrap();
     }
 
-    /// Waits until a logical port is bound: before that its chassis may be unknown, and
-    /// then nothing waits for it.
+    /// Waits until a logical port is bound. Until then its chassis may be unknown, and a sync would not wait
+    /// for it.
     pub fn wait_up(&self, port: &str) {
         let database = format!("--db=unix:{}", self.northbound.socket().display());
         let arguments = [&*database, "--timeout=60", "wait-until", "Logical_Switch_Port", port, "up=true"];
@@ -70,7 +69,7 @@ impl<'a> Ovn<'a> {
         format!("unix:{}", self.southbound.socket().display())
     }
 
-    /// Where a packet comes out.
+    /// Traces a packet.
     pub fn trace(&self, switch: &str, packet: &str) -> String {
         let database = format!("--db=unix:{}", self.southbound.socket().display());
         let arguments = [&*database, "--minimal", "--ct=new", switch, packet];
@@ -98,7 +97,7 @@ impl<'a> Ovn<'a> {
             .unwrap()
     }
 
-    /// What northd tells hosts about multicast: columns of every `IP_Multicast` row.
+    /// The columns of every `IP_Multicast` row.
     pub fn multicast(&self) -> String {
         let database = format!("--db=unix:{}", self.southbound.socket().display());
         let columns = "--columns=enabled,querier,eth_src,ip4_src,ip6_src";
@@ -106,7 +105,7 @@ impl<'a> Ovn<'a> {
         self.root.run("usr/bin/ovn-sbctl", self.southbound.directory(), &arguments).unwrap()
     }
 
-    /// Lets every BFD session be so, as ovn-controllers would tell.
+    /// Sets the status of every BFD session, as ovn-controller would.
     pub fn sessions(&self, status: &str) {
         let database = format!("--db=unix:{}", self.southbound.socket().display());
         let list = ["--bare", "--columns=_uuid", "list", "BFD"];

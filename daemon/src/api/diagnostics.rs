@@ -1,47 +1,37 @@
-//! Diagnostics: JSON-RPC 2.0 on a local unix socket, one document a line in
-//! both directions; the same shape as the controller's.
+//! The diagnostics API. See [`runtime::rpc`] for the transport.
 //!
-//! - `status` → version, what is missing, the node's steps, watches with age
-//!   and checksum, the switch's session.
-//! - `explain {"kind": "Pod", "namespace", "name"}` → the pod as watched, what
-//!   an ADD would make of it or waits for, and its interfaces in the switch.
-//!   `{"kind": "Subnet" | "Node", "name"}` → the object as watched.
-//! - `log {"filter": "info,daemon=debug"}` → the log's filter from now on; without `filter` only what it is, with an
-//!   empty one back to that of the start.
-//! - `subscribe_changes` → notifications `changes`; `unsubscribe_changes [id]`.
+//! - `status`: version, readiness, node setup steps, watches with age and checksum, and the OVSDB session.
+//! - `explain {"kind": "Pod", "namespace", "name"}`: the cached Pod, what a CNI ADD would do or wait for, and
+//!   its OVS interfaces. For `Subnet` and `Node`, the cached object.
+//! - `log {"filter": "info,daemon=debug"}`: sets the log filter. Without `filter` it returns the current one;
+//!   an empty filter restores the initial one.
+//! - `subscribe_changes`: `changes` notifications until `unsubscribe_changes [id]`.
 
 use std::sync::Arc;
 
 use cni::api::CniRequest;
-use jsonrpsee::core::to_json_raw_value;
 use jsonrpsee::types::ErrorObjectOwned;
 use jsonrpsee::{Methods, RpcModule};
+use runtime::rpc::{self, Limits, invalid_params};
 use serde::Deserialize;
-use serde_json::value::RawValue;
 use serde_json::{Value, json};
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
-use tokio::net::{UnixListener, UnixStream};
-use tokio::sync::{broadcast, mpsc};
+use tokio::net::UnixListener;
+use tokio_util::sync::CancellationToken;
 
 use crate::api::readiness::Readiness;
 use crate::base::changes::Changes;
-use crate::kube::{Fact, PodFacts};
+use crate::kube::{PodView, Projection};
 use crate::pod::plug::{Plugger, desired};
 
-/// Longest request line in bytes.
-const LINE_LIMIT: u64 = 1 << 16;
-/// Messages that may wait for one slow client.
-const BUFFER: usize = 256;
-const PARSE_ERROR: i32 = -32_700;
-const INVALID_PARAMS: i32 = -32_602;
+const LIMITS: Limits = Limits { line: 1 << 16, buffer: 256 };
 
-/// What diagnostics look at.
+/// The data behind the diagnostics methods.
 pub struct Source {
-    /// What is missing.
+    /// Readiness of the daemon.
     pub readiness: Readiness,
-    /// Pods, subnets, switch.
+    /// Access to pods, subnets and OVS.
     pub plugger: Arc<Plugger>,
-    /// The feed.
+    /// The change feed.
     pub changes: Changes,
 }
 
@@ -95,16 +85,12 @@ impl Source {
                 let limits = if own { self.plugger.limits.get(crate::ovs::OVN0) } else { None };
                 Ok(json!({"object": object, "limits": limits}))
             }
-            other => Err(ErrorObjectOwned::owned(
-                INVALID_PARAMS,
-                format!("kind {other:?} is unknown here; ask for Pod, Subnet or Node"),
-                None::<()>,
-            )),
+            other => Err(invalid_params(format!("unknown kind {other:?}; use Pod, Subnet or Node"))),
         }
     }
 
     fn explain_pod(&self, namespace: &str, name: &str) -> Value {
-        let pod = self.plugger.cluster.pods.object(&PodFacts::key(namespace, name));
+        let pod = self.plugger.cluster.pods.object(&PodView::key(namespace, name));
         let interfaces: Vec<Value> = self
             .plugger
             .ovs
@@ -151,10 +137,10 @@ impl Source {
     }
 }
 
-/// The methods over a source.
+/// Registers the diagnostics methods.
 ///
 /// # Errors
-/// A name that is registered twice, which would be a bug.
+/// If a method name is registered twice.
 pub fn module(source: Source) -> Result<Methods, jsonrpsee::core::RegisterMethodError> {
     let mut module = RpcModule::new(source);
     module.register_method("status", |_, source, _| source.status())?;
@@ -168,116 +154,13 @@ pub fn module(source: Source) -> Result<Methods, jsonrpsee::core::RegisterMethod
             None => Ok(crate::telemetry::logs::filter()),
             Some(text) => crate::telemetry::logs::set_filter(&text),
         };
-        filter
-            .map(|filter| json!({"filter": filter}))
-            .map_err(|why| ErrorObjectOwned::owned(INVALID_PARAMS, why, None::<()>))
+        filter.map(|filter| json!({"filter": filter})).map_err(invalid_params)
     })?;
-    module.register_subscription(
-        "subscribe_changes",
-        "changes",
-        "unsubscribe_changes",
-        |_, pending, source, _| async move {
-            let mut changes = source.changes.subscribe();
-            let sink = pending.accept().await?;
-            loop {
-                let change = tokio::select! {
-                    () = sink.closed() => break,
-                    change = changes.recv() => change,
-                };
-                let message = match change {
-                    Ok(change) => to_json_raw_value(&change)?,
-                    Err(broadcast::error::RecvError::Lagged(missed)) => {
-                        to_json_raw_value(&json!({"change": "lagged", "missed": missed}))?
-                    }
-                    Err(broadcast::error::RecvError::Closed) => break,
-                };
-                if sink.send(message).await.is_err() {
-                    break;
-                }
-            }
-            Ok(())
-        },
-    )?;
+    rpc::register_changes(&mut module, |source| source.changes.subscribe())?;
     Ok(module.into())
 }
 
-/// Serves connections for ever.
+/// Serves connections until the future is dropped.
 pub async fn serve(listener: UnixListener, methods: Methods) {
-    loop {
-        match listener.accept().await {
-            Ok((stream, _)) => {
-                let methods = methods.clone();
-                tokio::spawn(async move {
-                    if let Err(error) = connection(stream, methods).await {
-                        tracing::debug!(error = %error, "a diagnostics connection ended");
-                    }
-                });
-            }
-            Err(error) => {
-                // Out of descriptors, most likely: some come back.
-                tracing::warn!(error = %error, "a diagnostics connection was not accepted");
-                tokio::time::sleep(std::time::Duration::from_millis(200)).await;
-            }
-        }
-    }
-}
-
-/// One client: request lines in, answer and notification lines out, until the
-/// client closes its side.
-async fn connection(stream: UnixStream, methods: Methods) -> std::io::Result<()> {
-    let (read, mut write) = stream.into_split();
-    let (answers, mut outgoing) = mpsc::channel::<Box<RawValue>>(BUFFER);
-    let writer = tokio::spawn(async move {
-        while let Some(message) = outgoing.recv().await {
-            write.write_all(message.get().as_bytes()).await?;
-            write.write_all(b"\n").await?;
-        }
-        Ok::<_, std::io::Error>(())
-    });
-    // Dropped with this function: ends the calls and subscriptions.
-    let mut calls = tokio::task::JoinSet::new();
-    let mut reader = BufReader::new(read);
-    loop {
-        let mut line = String::new();
-        if (&mut reader).take(LINE_LIMIT).read_line(&mut line).await? == 0 {
-            break;
-        }
-        if line.trim().is_empty() {
-            continue;
-        }
-        let (methods, answers) = (methods.clone(), answers.clone());
-        calls.spawn(async move { call(&methods, line.trim(), &answers).await });
-        while calls.try_join_next().is_some() {}
-    }
-    drop(answers);
-    // What was asked is answered; subscriptions have no end of their own.
-    let _ = tokio::time::timeout(std::time::Duration::from_millis(200), async {
-        while calls.join_next().await.is_some() {}
-    })
-    .await;
-    calls.shutdown().await;
-    writer.await.map_err(std::io::Error::other)?
-}
-
-async fn call(methods: &Methods, request: &str, answers: &mpsc::Sender<Box<RawValue>>) {
-    match methods.raw_json_request(request, BUFFER).await {
-        Ok((answer, mut notifications)) => {
-            if answers.send(answer).await.is_err() {
-                return;
-            }
-            while let Some(notification) = notifications.recv().await {
-                if answers.send(notification).await.is_err() {
-                    return;
-                }
-            }
-        }
-        Err(problem) => {
-            let text = json!({"jsonrpc": "2.0", "id": null,
-                "error": {"code": PARSE_ERROR, "message": format!("no JSON-RPC request: {problem}")}});
-            if let Ok(answer) = to_json_raw_value(&text) {
-                // The client may be gone.
-                let _ = answers.send(answer).await;
-            }
-        }
-    }
+    rpc::serve(listener, methods, LIMITS, CancellationToken::new()).await;
 }

@@ -1,12 +1,10 @@
-//! Kubernetes Events, off the critical path.
+//! Records Kubernetes Events in the background.
 //!
-//! In: what happened, from requests. Out: one Event object per (object,
-//! reason, message); repetitions raise its count. Normal events are limited
-//! and dropped under load, warnings are always sent. Messages must carry no
-//! container id or namespace path, or nothing would aggregate.
+//! There is one Event per object, reason and message; repeats increase its count. Messages must therefore not
+//! contain container IDs or netns paths. Normal events are rate limited; warnings are not.
 //!
-//! What every node finds is told once: such an event's name follows from what
-//! it says, and the API server refuses the second one.
+//! An event that every node would report gets a name derived from its content, so the API server rejects the
+//! duplicates.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -16,16 +14,17 @@ use std::time::{Duration, Instant};
 use k8s_openapi::api::core::v1::Event;
 use kube::api::{Api, Patch, PatchParams, PostParams};
 use kube::{Client, Resource};
+use runtime::kube::TokenBucket;
 use serde_json::json;
 use sha2::Digest;
 use tokio::sync::mpsc;
 
-/// How serious an event is.
+/// The type of an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum EventType {
-    /// As it should be.
+    /// Informational.
     Normal,
-    /// Someone should look.
+    /// Needs attention.
     Warning,
 }
 
@@ -73,26 +72,26 @@ struct Occurrence {
     kind: EventType,
     reason: &'static str,
     message: String,
-    /// Other nodes find the same, and one of them is enough to tell it.
-    everywhere: bool,
+    /// Every node reports this event, and one Event is enough.
+    cluster_wide: bool,
 }
 
 impl Occurrence {
-    /// The name of its event, made at `nanoseconds` since 1970.
+    /// The name of the Event if created at `nanoseconds` since the Unix epoch.
     fn event_name(&self, nanoseconds: i128) -> String {
         let object = &self.object.name;
-        if !self.everywhere {
+        if !self.cluster_wide {
             return format!("{object}.{nanoseconds:x}");
         }
-        let said =
+        let parts =
             [&self.object.uid, self.reason, &self.message].map(|part| sha2::Sha256::digest(part.as_bytes()));
-        let digest = sha2::Sha256::digest(said.concat());
+        let digest = sha2::Sha256::digest(parts.concat());
         let short: String = digest.iter().take(8).map(|byte| format!("{byte:02x}")).collect();
         format!("{object}.{short}")
     }
 }
 
-/// Where events are handed in. Cheap to clone; never blocks.
+/// Queues events for sending. Cheap to clone; never blocks.
 #[derive(Clone, Debug)]
 pub struct Recorder {
     queue: Option<mpsc::Sender<Occurrence>>,
@@ -100,56 +99,54 @@ pub struct Recorder {
 }
 
 impl Recorder {
-    /// A recorder that forgets everything (tests, no API server).
+    /// A recorder that discards all events.
     pub fn disabled() -> Self {
         Self { queue: None, dropped: Arc::default() }
     }
 
     /// Records an event.
     pub fn record(&self, object: ObjectRef, kind: EventType, reason: &'static str, message: String) {
-        self.hand_in(Occurrence { object, kind, reason, message, everywhere: false });
+        self.enqueue(Occurrence { object, kind, reason, message, cluster_wide: false });
     }
 
-    /// Records an event that all nodes find alike: it is one for the cluster, and names none of them.
+    /// Records an event that every node reports, as a single Event without a source host.
     pub fn record_once(&self, object: ObjectRef, kind: EventType, reason: &'static str, message: String) {
-        self.hand_in(Occurrence { object, kind, reason, message, everywhere: true });
+        self.enqueue(Occurrence { object, kind, reason, message, cluster_wide: true });
     }
 
-    fn hand_in(&self, occurrence: Occurrence) {
+    fn enqueue(&self, occurrence: Occurrence) {
         let Some(queue) = &self.queue else { return };
         if queue.try_send(occurrence).is_err() {
             self.dropped.fetch_add(1, Ordering::Relaxed);
         }
     }
 
-    /// Events that were not sent, because of load.
+    /// Number of events dropped by the rate limit or a full queue.
     pub fn dropped(&self) -> u64 {
         self.dropped.load(Ordering::Relaxed)
     }
 }
 
-/// Source component of what no single node tells.
+/// Source component of cluster-wide events.
 const COMPONENT: &str = "kube-ovn-cni";
-/// Events waiting to be sent.
+/// Capacity of the send queue.
 const QUEUE: usize = 1024;
-/// Occurrences remembered for counting.
+/// Distinct events remembered for aggregation.
 const REMEMBERED: usize = 1024;
-/// How long a repetition raises an old event's count instead of making a new one.
+/// How long a repeat updates the existing Event instead of creating a new one.
 const AGGREGATION: Duration = Duration::from_secs(600);
-/// Normal events per second, with this many saved up.
+/// Rate per second and burst of Normal events.
 const NORMAL_RATE: f64 = 2.0;
 const NORMAL_BURST: f64 = 25.0;
 
-/// Sends what recorders hand in.
+/// Sends queued events to the API server.
 pub struct EventSink {
     client: Client,
-    /// Source component, the node's name (node contract §2.2).
+    /// Source component: the node's name, as in Kube-OVN.
     component: String,
     queue: mpsc::Receiver<Occurrence>,
     dropped: Arc<AtomicU64>,
     sent: HashMap<Occurrence, Sent>,
-    tokens: f64,
-    refilled: Instant,
 }
 
 struct Sent {
@@ -169,36 +166,24 @@ impl EventSink {
             queue,
             dropped: dropped.clone(),
             sent: HashMap::new(),
-            tokens: NORMAL_BURST,
-            refilled: Instant::now(),
         };
         (sink, Recorder { queue: Some(sender), dropped })
     }
 
-    /// Sends until the last recorder is gone.
+    /// Sends events until the last recorder is dropped.
     pub async fn run(mut self) {
+        let (start, mut limit) = (Instant::now(), TokenBucket::new(NORMAL_RATE, NORMAL_BURST));
         while let Some(occurrence) = self.queue.recv().await {
             let now = Instant::now();
-            if occurrence.kind == EventType::Normal && !self.take_token(now) {
+            if occurrence.kind == EventType::Normal && !limit.take(now - start) {
                 self.dropped.fetch_add(1, Ordering::Relaxed);
                 continue;
             }
             if let Err(error) = self.send(occurrence, now).await {
-                // An event is a courtesy: logged, never retried.
-                tracing::debug!(error = %error, "an event could not be sent");
+                // Events are best effort and never retried.
+                tracing::debug!(error = %error, "failed to record an event");
             }
         }
-    }
-
-    fn take_token(&mut self, now: Instant) -> bool {
-        let refill = now.duration_since(self.refilled).as_secs_f64() * NORMAL_RATE;
-        self.tokens = (self.tokens + refill).min(NORMAL_BURST);
-        self.refilled = now;
-        if self.tokens < 1.0 {
-            return false;
-        }
-        self.tokens -= 1.0;
-        true
     }
 
     async fn send(&mut self, occurrence: Occurrence, now: Instant) -> Result<(), kube::Error> {
@@ -208,7 +193,7 @@ impl EventSink {
         let time = jiff::Timestamp::now();
         let stamp = time.strftime("%Y-%m-%dT%H:%M:%SZ").to_string();
         if let Some(sent) = self.sent.get_mut(&occurrence)
-            && !occurrence.everywhere
+            && !occurrence.cluster_wide
             && now.duration_since(sent.at) < AGGREGATION
         {
             let count = sent.count + 1;
@@ -218,13 +203,13 @@ impl EventSink {
                     (sent.count, sent.at) = (count, now);
                     return Ok(());
                 }
-                // Somebody deleted it: what happens now is to be seen all the same.
+                // The Event was deleted; create a new one.
                 Err(kube::Error::Api(status)) if status.code == 404 => {}
                 Err(error) => return Err(error),
             }
         }
         let name = occurrence.event_name(time.as_nanosecond());
-        let source = match occurrence.everywhere {
+        let source = match occurrence.cluster_wide {
             true => json!({"component": COMPONENT}),
             false => json!({"component": self.component, "host": self.component}),
         };
@@ -243,8 +228,8 @@ impl EventSink {
         }));
         let Ok(event) = event else { return Ok(()) };
         match api.create(&PostParams::default(), &event).await {
-            // Another node was first, or this one before its restart.
-            Err(kube::Error::Api(status)) if occurrence.everywhere && status.code == 409 => return Ok(()),
+            // Already created by another node, or by this one before a restart.
+            Err(kube::Error::Api(status)) if occurrence.cluster_wide && status.code == 409 => return Ok(()),
             created => created?,
         };
         if self.sent.len() >= REMEMBERED {
@@ -262,33 +247,33 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_all_nodes_find_has_one_name() {
-        let said = |uid: &str, message: &str, everywhere| Occurrence {
+    fn cluster_wide_events_have_a_stable_name() {
+        let event = |uid: &str, message: &str, cluster_wide| Occurrence {
             object: ObjectRef::service("web", "front", uid),
             kind: EventType::Warning,
             reason: "R",
             message: message.into(),
-            everywhere,
+            cluster_wide,
         };
-        let once = said("u", "m", true).event_name(1);
-        assert_eq!(once, said("u", "m", true).event_name(2));
+        let once = event("u", "m", true).event_name(1);
+        assert_eq!(once, event("u", "m", true).event_name(2));
         assert!(once.starts_with("front.") && once.len() == "front.".len() + 16, "{once}");
-        for other in [said("v", "m", true), said("u", "n", true), said("um", "", true)] {
+        for other in [event("v", "m", true), event("u", "n", true), event("um", "", true)] {
             assert_ne!(other.event_name(1), once);
         }
-        assert_ne!(said("u", "m", false).event_name(1), said("u", "m", false).event_name(2));
+        assert_ne!(event("u", "m", false).event_name(1), event("u", "m", false).event_name(2));
     }
 
     #[tokio::test]
-    async fn a_repetition_of_an_event_that_was_deleted_is_a_new_event() {
-        let asked = Arc::new(std::sync::Mutex::new(Vec::new()));
-        let log = asked.clone();
+    async fn repeating_a_deleted_event_creates_a_new_one() {
+        let requests = Arc::new(std::sync::Mutex::new(Vec::new()));
+        let log = requests.clone();
         let service = tower::service_fn(move |request: hyper::Request<kube::client::Body>| {
             let path = request.uri().path().to_owned();
-            let mut asked = log.lock().unwrap();
-            asked.push((request.method().to_string(), path));
+            let mut requests = log.lock().unwrap();
+            requests.push((request.method().to_string(), path));
             // The second request is the first repetition.
-            let (code, body) = match asked.len() {
+            let (code, body) = match requests.len() {
                 2 => (
                     404,
                     json!({"kind": "Status", "status": "Failure", "reason": "NotFound", "message": "", "code": 404}),
@@ -306,10 +291,10 @@ mod tests {
         }
         drop(recorder);
         sink.run().await;
-        let asked = asked.lock().unwrap();
-        let methods: Vec<&str> = asked.iter().map(|(method, _)| method.as_str()).collect();
+        let requests = requests.lock().unwrap();
+        let methods: Vec<&str> = requests.iter().map(|(method, _)| method.as_str()).collect();
         assert_eq!(methods, ["POST", "PATCH", "POST", "PATCH"]);
-        assert_ne!(asked[1].1, asked[3].1, "the new one's count is raised from then on");
+        assert_ne!(requests[1].1, requests[3].1, "later repeats update the new Event");
     }
 
     #[test]

@@ -10,17 +10,16 @@ use http_body_util::{BodyExt, Either, Full};
 use hyper::body::Bytes;
 use hyper::{Method, Request, Response};
 use kube::client::Body;
+use runtime::kube::path_template;
 use tokio::time::{Instant, sleep_until, timeout};
 use tower::{BoxError, Service, ServiceExt};
 
-use super::client::template;
-
-/// For a whole response; for a watch, for its headers.
+/// Timeout of a whole response, or of the headers of a watch.
 const DEADLINE: Duration = Duration::from_secs(30);
 /// The longest `Retry-After` that is obeyed, in seconds.
 const RETRY_AFTER_MAX: u64 = 300;
 
-/// Fails requests that take too long, and delays those that the server has asked to come later.
+/// Fails requests that time out and delays requests after a `Retry-After`.
 #[derive(Clone)]
 pub(super) struct Paced<S> {
     inner: S,
@@ -52,7 +51,7 @@ where
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
         let Self { inner, deadline, not_before } = self.clone();
-        let key = (request.method().clone(), template(request.uri().path()));
+        let key = (request.method().clone(), path_template(request.uri().path()));
         let watch =
             request.uri().query().is_some_and(|query| query.split('&').any(|pair| pair == "watch=true"));
         Box::pin(async move {

@@ -1,5 +1,5 @@
-//! An API server that knows just what the agent asks for: lists, watches,
-//! merge patches, events. Listens inside a node's namespace.
+//! A fake API server for the daemon's requests: lists, watches, merge patches and events. It listens
+//! inside a network namespace.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
@@ -26,9 +26,9 @@ struct Inner {
     editing: Mutex<()>,
     /// (plural, watch event)
     events: broadcast::Sender<(String, Value)>,
-    /// Wakes those who wait for a write of the agent.
+    /// Counts the daemon's writes.
     writes: watch::Sender<u64>,
-    /// Kinds whose lists and watches are not answered for now.
+    /// Kinds whose lists and watches are blocked.
     held: watch::Sender<BTreeSet<String>>,
 }
 
@@ -37,15 +37,15 @@ struct Objects {
     /// By plural and `namespace/name`.
     objects: BTreeMap<(String, String), Value>,
     version: u64,
-    /// What a watch that resumes has missed: version, plural, watch event.
+    /// Version, plural and watch event of every change, for watches that resume.
     history: Vec<(u64, String, Value)>,
-    /// Events that the agent created.
+    /// Events that the daemon created.
     events: Vec<Value>,
-    /// Single objects that it asked for: plural and `namespace/name`.
+    /// GETs of single objects: plural and `namespace/name`.
     asked: Vec<(String, String)>,
-    /// What it asked for: plural and query of each list and watch.
+    /// Plural and query of each list and watch.
     queries: Vec<(String, String)>,
-    /// Lists and watches that are refused yet: by plural, status and how many.
+    /// By plural: the status to fail lists and watches with, and how many more to fail.
     refusals: BTreeMap<String, (u16, usize)>,
 }
 
@@ -81,7 +81,7 @@ fn merge(target: &mut Value, patch: &Value) {
 }
 
 impl FakeApi {
-    /// Listens on some port of an address in the namespace; returns the URL too.
+    /// Listens on a free port of `ip` in the namespace. Also returns the URL.
     pub fn start(namespace: &Namespace, ip: &'static str) -> (Self, String) {
         let listener = namespace.run(move || std::net::TcpListener::bind((ip, 0)).unwrap()).unwrap();
         listener.set_nonblocking(true).unwrap();
@@ -125,7 +125,7 @@ impl FakeApi {
         let _ = self.0.events.send((plural.to_owned(), event));
     }
 
-    /// Merges a patch into an object, one at a time, as a server does; the result.
+    /// Atomically merges a patch into an object and returns the result.
     pub fn edit(&self, plural: &str, namespace: &str, name: &str, patch: &Value) -> Option<Value> {
         let _one = self.0.editing.lock().unwrap();
         let mut object = self.get(plural, namespace, name)?;
@@ -147,32 +147,32 @@ impl FakeApi {
         }
     }
 
-    /// Answers the next lists and watches of a kind with that status.
+    /// Fails the next lists and watches of a kind with that status.
     pub fn refuse(&self, plural: &str, code: u16, times: usize) {
         self.0.state.lock().unwrap().refusals.insert(plural.to_owned(), (code, times));
     }
 
-    /// How many are to be refused yet.
+    /// How many more requests will fail.
     pub fn refusals_left(&self, plural: &str) -> usize {
         self.0.state.lock().unwrap().refusals.get(plural).map_or(0, |(_, times)| *times)
     }
 
-    /// Ends all watches, as a server does every few minutes, and when it starts again.
+    /// Ends all watches, as a real server does periodically and on restart.
     pub fn hang_up(&self) {
         let _ = self.0.events.send((String::new(), Value::Null));
     }
 
-    /// Has an object without telling the watches of it, until it is [`FakeApi::put`].
+    /// Stores an object without a watch event.
     pub fn put_silently(&self, plural: &str, object: Value) {
         self.0.state.lock().unwrap().objects.insert((plural.to_owned(), key(&object)), object);
     }
 
-    /// Lists and watches of a kind that are asked for from now on wait until [`FakeApi::release`].
+    /// Blocks new lists and watches of a kind until [`FakeApi::release`].
     pub fn hold(&self, plural: &str) {
         self.0.held.send_modify(|held| _ = held.insert(plural.to_owned()));
     }
 
-    /// Answers them.
+    /// Unblocks lists and watches of a kind.
     pub fn release(&self, plural: &str) {
         self.0.held.send_modify(|held| _ = held.remove(plural));
     }
@@ -182,13 +182,13 @@ impl FakeApi {
         let _ = held.wait_for(|held| !held.contains(plural)).await;
     }
 
-    /// How often a single object was asked for.
+    /// Number of GETs of an object.
     pub fn asked(&self, plural: &str, name: &str) -> usize {
         let state = self.0.state.lock().unwrap();
         state.asked.iter().filter(|(of, object)| of == plural && object == name).count()
     }
 
-    /// Waits until a single object was asked for so often.
+    /// Waits for that many GETs of an object.
     pub async fn wait_asked(&self, plural: &str, name: &str, times: usize) {
         let asked = || self.asked(plural, name);
         for _ in 0..1200 {
@@ -197,7 +197,7 @@ impl FakeApi {
             }
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
-        panic!("{plural} {name}: asked for {} times, not {times}", asked());
+        panic!("{plural} {name}: {} GETs, expected {times}", asked());
     }
 
     /// An object as it is now.
@@ -206,7 +206,7 @@ impl FakeApi {
         state.objects.get(&(plural.to_owned(), format!("{namespace}/{name}"))).cloned()
     }
 
-    /// Waits until the agent's writes have made something true.
+    /// Waits until the daemon's writes make a condition true for node n1.
     pub async fn wait_node(&self, what: &str, condition: impl Fn(&Value) -> bool) {
         let mut writes = self.0.writes.subscribe();
         let wait = writes.wait_for(|_| self.get("nodes", "", "n1").is_some_and(|node| condition(&node)));
@@ -216,14 +216,14 @@ impl FakeApi {
             .unwrap();
     }
 
-    /// Reasons of the events that the agent created.
+    /// Reasons of the events that the daemon created.
     pub fn reasons(&self) -> Vec<String> {
         let reason = |event: &Value| event["reason"].as_str().unwrap_or_default().to_owned();
         self.0.state.lock().unwrap().events.iter().map(reason).collect()
     }
 
-    /// Events that the agent created.
-    pub fn told(&self) -> Vec<Value> {
+    /// Events that the daemon created.
+    pub fn events(&self) -> Vec<Value> {
         self.0.state.lock().unwrap().events.clone()
     }
 
@@ -233,7 +233,7 @@ impl FakeApi {
         state.queries.iter().filter(|(of, _)| of == plural).map(|(_, query)| query.clone()).collect()
     }
 
-    /// Writes that the agent made, events apart.
+    /// Number of writes by the daemon, excluding events.
     pub fn writes(&self) -> u64 {
         *self.0.writes.borrow()
     }
@@ -362,7 +362,7 @@ async fn create_event(State(api): State<FakeApi>, body: Bytes) -> Response {
     let id = |event: &Value| (event["metadata"]["namespace"].clone(), event["metadata"]["name"].clone());
     if state.events.iter().any(|other| id(other) == id(&event)) {
         let status = json!({"kind": "Status", "apiVersion": "v1", "status": "Failure", "code": 409,
-            "reason": "AlreadyExists", "message": "it exists already"});
+            "reason": "AlreadyExists", "message": "already exists"});
         return (StatusCode::CONFLICT, axum::Json(status)).into_response();
     }
     state.events.push(event.clone());
@@ -375,10 +375,10 @@ async fn patch_event(
     body: Bytes,
 ) -> Response {
     let mut state = api.0.state.lock().unwrap();
-    let is_it = |event: &&mut Value| {
+    let matches = |event: &&mut Value| {
         event["metadata"]["name"] == name.as_str() && event["metadata"]["namespace"] == namespace.as_str()
     };
-    let Some(event) = state.events.iter_mut().find(is_it) else { return refusal(404) };
+    let Some(event) = state.events.iter_mut().find(matches) else { return refusal(404) };
     merge(event, &serde_json::from_slice(&body).unwrap());
     axum::Json(event.clone()).into_response()
 }

@@ -9,9 +9,9 @@ use clap::Parser;
 use daemon::base::flags::Flags;
 use daemon::host::netlink::Netlink;
 use daemon::host::sys::Namespace;
-use daemon::kube::{EventSink, PodFacts, Recorder};
-use daemon::pod::plug::{Locks, Patience, Plugger};
-use daemon::pod::qos::{Effect, Hold};
+use daemon::kube::{EventSink, PodView, Recorder};
+use daemon::pod::plug::{Locks, Plugger, Timeouts};
+use daemon::pod::qos::{Effect, Enforcement};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::Node;
@@ -19,7 +19,7 @@ use super::api::FakeApi;
 
 pub const LIMIT: Duration = Duration::from_secs(30);
 
-pub fn annotate(pod: &mut PodFacts, pairs: &[(&str, &str)]) {
+pub fn annotate(pod: &mut PodView, pairs: &[(&str, &str)]) {
     for (key, value) in pairs {
         pod.annotations.insert(crds::keys::pod_key("ovn", key), (*value).into());
     }
@@ -27,10 +27,10 @@ pub fn annotate(pod: &mut PodFacts, pairs: &[(&str, &str)]) {
 
 /// A daemon of its own on the same node, as after a restart.
 pub fn restarted(node: &Node) -> Arc<Plugger> {
-    restarted_telling(node, node.plugger.recorder.clone())
+    restarted_with_events(node, node.plugger.recorder.clone())
 }
 
-fn restarted_telling(node: &Node, recorder: Recorder) -> Arc<Plugger> {
+fn restarted_with_events(node: &Node, recorder: Recorder) -> Arc<Plugger> {
     let old = &node.plugger;
     Arc::new(Plugger::new(
         old.node.clone(),
@@ -40,7 +40,7 @@ fn restarted_telling(node: &Node, recorder: Recorder) -> Arc<Plugger> {
         old.network.clone(),
         recorder,
         old.metrics.clone(),
-        Patience::default(),
+        Timeouts::default(),
         Locks::default(),
     ))
 }
@@ -50,11 +50,11 @@ pub async fn told(node: &Node, work: impl AsyncFnOnce(Arc<Plugger>)) -> Vec<(Str
     let (api, url) = FakeApi::start(&Namespace::current().unwrap(), "127.0.0.1");
     let client = kube::Client::try_from(kube::Config::new(url.parse().unwrap())).unwrap();
     let (sink, recorder) = EventSink::new(client, "n1");
-    work(restarted_telling(node, recorder)).await;
+    work(restarted_with_events(node, recorder)).await;
     // The sink ends once its last recorder is dropped and all events are sent.
     sink.run().await;
     let text = |event: &serde_json::Value, key: &str| event[key].as_str().unwrap().to_owned();
-    api.told().iter().map(|event| (text(event, "reason"), text(event, "message"))).collect()
+    api.events().iter().map(|event| (text(event, "reason"), text(event, "message"))).collect()
 }
 
 /// The kind of the root qdisc of a pod's interface.
@@ -66,11 +66,11 @@ pub async fn root_qdisc(namespace: &Namespace) -> Option<String> {
 
 /// The loop that the daemon runs, until the guard is dropped.
 pub fn keep(plugger: &Arc<Plugger>, arguments: &[&str]) -> DropGuard {
-    keep_told(plugger, arguments, tokio::sync::broadcast::Sender::new(16))
+    keep_with_feed(plugger, arguments, tokio::sync::broadcast::Sender::new(16))
 }
 
 /// The same, triggered by a change feed.
-pub fn keep_told(
+pub fn keep_with_feed(
     plugger: &Arc<Plugger>,
     arguments: &[&str],
     changes: tokio::sync::broadcast::Sender<daemon::host::netlink::Change>,
@@ -94,11 +94,11 @@ pub async fn until(what: &str, condition: impl AsyncFn() -> bool) {
 }
 
 /// The mechanism that limits a veth's egress; the userspace datapath reads packets before any policing filter.
-pub fn egress_hold() -> Hold {
-    if super::userspace() { Hold::PodShaper } else { Hold::Police }
+pub fn egress_enforcement() -> Enforcement {
+    if super::userspace() { Enforcement::PodShaper } else { Enforcement::Police }
 }
 
-/// What users read of [`egress_hold`], in metrics and diagnostics.
+/// What users read of [`egress_enforcement`], in metrics and diagnostics.
 pub fn egress_word() -> &'static str {
     if super::userspace() { "pod-shaper" } else { "police" }
 }

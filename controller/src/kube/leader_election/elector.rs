@@ -1,18 +1,15 @@
-//! The decision part of leader election: no clock, no I/O.
+//! The leader election state machine. Does no I/O; times are milliseconds of a monotonic clock.
 //!
-//! Flows in: what the Lease says, how writes ended, and the time (milliseconds of
-//! a clock that never goes back). Flows out: what to do next. The rules are those
-//! of client-go, so replicas of Kube-OVN and Weir respect each other: a Lease is
-//! stale when *this process* has seen it unchanged for its duration (clocks of
-//! other machines are never compared), and a leader stops when it could not renew
-//! for the renew deadline, which is shorter.
+//! It follows client-go's rules, so Kube-OVN and Weir replicas can share a Lease. A Lease expires once *this
+//! process* has seen it unchanged for its duration, so clocks are never compared across machines. A leader
+//! stops if it cannot renew within the shorter renew deadline.
 
 use std::time::Duration;
 
 /// Timings of the election.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Timing {
-    /// How long others wait for a silent leader.
+    /// How long followers wait before taking over an unrenewed Lease.
     pub lease: Duration,
     /// How long a leader may go without a renewal.
     pub renew: Duration,
@@ -27,8 +24,7 @@ impl Default for Timing {
     }
 }
 
-/// The fields of a Lease that matter. Times stay the API server's text: they are
-/// compared for change only.
+/// The relevant fields of a Lease. Timestamps are kept as text and only compared for equality.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Record {
     /// `metadata.resourceVersion`.
@@ -48,11 +44,11 @@ pub struct Record {
 /// A write to try.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Attempt {
-    /// The version that must still be there; `None` creates the Lease.
+    /// The expected resource version; `None` creates the Lease.
     pub version: Option<String>,
-    /// `true`: a new leadership, so acquireTime becomes now.
+    /// Starts a new term and sets `acquireTime` to now.
     pub acquire: bool,
-    /// acquireTime of a leadership that goes on.
+    /// `acquireTime` of the current term.
     pub acquired: Option<String>,
     /// leaseTransitions to write.
     pub transitions: i64,
@@ -65,9 +61,9 @@ pub enum Next {
     Read,
     /// Write it.
     Write(Attempt),
-    /// Nothing before this time.
+    /// Wait until this time.
     Wait(u64),
-    /// We led and lead no more: stop.
+    /// Leadership was lost; stop.
     Lost(&'static str),
 }
 
@@ -76,7 +72,7 @@ pub enum Next {
 pub struct Elector {
     identity: String,
     timing: Timing,
-    /// The Lease as seen last, and when it was first seen like that.
+    /// The last observed Lease, and when that version was first observed.
     seen: Option<(Option<Record>, u64)>,
     /// The record may be outdated: read before deciding.
     stale: bool,
@@ -92,8 +88,7 @@ fn ms(duration: Duration) -> u64 {
 }
 
 impl Elector {
-    /// A candidate that leads nothing yet. `identity` must be unique to the pod
-    /// (its UID is in it) and the same after a restart of its container.
+    /// Creates a follower. `identity` must be unique to the pod and stable across container restarts.
     pub fn new(identity: impl Into<String>, timing: Timing) -> Self {
         Self {
             identity: identity.into(),
@@ -106,17 +101,17 @@ impl Elector {
         }
     }
 
-    /// We lead, as far as we know.
+    /// Whether this candidate believes it is the leader.
     pub fn leading(&self) -> bool {
         self.renewed_at.is_some() && self.lost.is_none()
     }
 
-    /// Until when what we know of the Lease allows to write; `None` for followers.
+    /// When the permission to write expires; `None` for followers.
     pub fn deadline(&self) -> Option<u64> {
         if self.lost.is_some() { None } else { self.renewed_at.map(|at| at + ms(self.timing.renew)) }
     }
 
-    /// Who holds the Lease, as seen last.
+    /// The last observed holder of the Lease.
     pub fn holder(&self) -> &str {
         match &self.seen {
             Some((Some(record), _)) => &record.holder,
@@ -130,7 +125,7 @@ impl Elector {
             return Next::Lost(reason);
         }
         if self.deadline().is_some_and(|deadline| now >= deadline) {
-            return Next::Lost("the Lease could not be renewed in time");
+            return Next::Lost("failed to renew the Lease before the deadline");
         }
         if now < self.not_before {
             // A leader has to notice its deadline even while it waits.
@@ -142,8 +137,8 @@ impl Elector {
         };
         let version = Some(record.version.clone());
         if record.holder == self.identity {
-            // Ours: a renewal, or the Lease of this pod's container before its restart, which is
-            // gone for certain, so there is nothing to wait for.
+            // A renewal, or a Lease left by this pod's previous container. That container has exited, so
+            // there is no need to wait.
             let acquire = self.renewed_at.is_none();
             let acquired = record.acquired.clone();
             return Next::Write(Attempt { version, acquire, acquired, transitions: record.transitions });
@@ -156,7 +151,7 @@ impl Elector {
         Next::Wait(expires)
     }
 
-    /// The Lease was read (`None`: there is none).
+    /// Records a read of the Lease; `None` if it does not exist.
     pub fn read(&mut self, now: u64, record: Option<Record>) {
         if self.leading() && record.as_ref().is_none_or(|record| record.holder != self.identity) {
             self.lost = Some("another candidate holds the Lease");
@@ -168,16 +163,16 @@ impl Elector {
             _ => self.seen = Some((record, now)),
         }
         if foreign && let Next::Wait(expires) = self.next(now) {
-            // Somebody else leads: look again after the retry period, or when the Lease would expire.
+            // Another candidate leads: check again after the retry period or when the Lease expires.
             self.pause_until((now + ms(self.timing.retry)).min(expires));
         }
     }
 
-    /// A write that was started at `started` succeeded. One that is answered after the deadline of a leader comes too
-    /// late: between the two it had no permission, and what it was to write then is lost.
+    /// Records a successful write that began at `started`. A renewal confirmed after the deadline loses
+    /// leadership, because writes were dropped in between.
     pub fn wrote(&mut self, started: u64, now: u64, record: Record) {
         if self.deadline().is_some_and(|deadline| now >= deadline) {
-            self.lost = Some("the Lease was renewed only after its time");
+            self.lost = Some("the Lease was renewed after the deadline");
         }
         self.renewed_at = Some(started);
         self.seen = Some((Some(record), now));
@@ -185,12 +180,11 @@ impl Elector {
         self.not_before = started + ms(self.timing.retry);
     }
 
-    /// A read or write failed. `conflict`: somebody else wrote in between, so what
-    /// we know is outdated.
+    /// Records a failed read or write. `conflict` means that another client updated the Lease.
     pub fn failed(&mut self, now: u64, conflict: bool) {
-        // The outcome of a write that failed otherwise is unknown, so read in that case too.
+        // Other failures leave the outcome of a write unknown, so always read again.
         self.stale = true;
-        // A leader tries again soon, since its deadline runs; conflicts are answered by a look at once.
+        // Retry soon, since a leader's deadline is running, and almost immediately after a conflict.
         let delay = if conflict { 100 } else { ms(self.timing.retry) / 2 };
         self.not_before = now + delay;
     }
@@ -200,8 +194,7 @@ impl Elector {
         self.stale = true;
     }
 
-    /// What to write to release the Lease; `None` when we don't hold it. Leads no
-    /// more afterwards.
+    /// Gives up leadership. Returns the write that releases the Lease, if it is held.
     pub fn release(&mut self) -> Option<Attempt> {
         let held = self.leading();
         self.lost = Some("released");
@@ -269,7 +262,7 @@ mod tests {
         let mut elector = elector();
         elector.read(0, Some(record(ME, "7")));
         let attempt = attempt(elector.next(0));
-        assert!(attempt.acquire, "a restarted container is a new leadership");
+        assert!(attempt.acquire, "a restarted container starts a new term");
         assert_eq!(attempt.transitions, 3, "the holder does not change");
     }
 
@@ -285,7 +278,7 @@ mod tests {
             elector.read(now, Some(record(OTHER, "8")));
             assert!(matches!(elector.next(now), Next::Wait(_)), "{now}");
         }
-        // Seen unchanged since 3 s: the last look is at 18 s sharp, not a retry period later.
+        // Unchanged since 3 s: the last check is at exactly 18 s, not a retry period later.
         assert_eq!(elector.next(17_500), Next::Wait(18_000));
         assert_eq!(elector.next(18_000), Next::Read);
         elector.read(18_000, Some(record(OTHER, "8")));
@@ -293,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lease_that_asks_for_longer_is_given_longer() {
+    fn the_duration_in_the_lease_is_honoured() {
         let mut elector = elector();
         let mut long = record(OTHER, "7");
         long.duration_s = 30;
@@ -317,25 +310,25 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_that_can_not_renew_stops_before_others_start() {
+    fn a_leader_that_cannot_renew_stops_before_others_start() {
         let mut elector = leader(0);
         for now in [3_000, 5_000, 8_000, 9_000] {
             elector.failed(now, false);
             assert!(matches!(elector.next(now), Next::Wait(at) if at <= 10_000));
         }
         assert!(matches!(elector.next(10_000), Next::Lost(_)));
-        // Also when it only wakes up much later (paused process, paused machine).
+        // Also after a long pause of the process or machine.
         assert!(matches!(elector.next(500_000), Next::Lost(_)));
-        assert!(elector.timing.renew < elector.timing.lease, "others wait for longer");
+        assert!(elector.timing.renew < elector.timing.lease, "followers wait longer");
     }
 
     #[test]
-    fn a_renewal_that_is_answered_too_late_is_none() {
+    fn a_late_renewal_loses_leadership() {
         let mut elector = leader(0);
         elector.wrote(9_500, 11_500, record(ME, "2"));
         assert!(matches!(elector.next(11_500), Next::Lost(_)));
         assert!(!elector.leading() && elector.deadline().is_none());
-        // Of a candidate that leads nothing yet, no answer is too late.
+        // A follower has no deadline.
         let mut candidate = self::elector();
         candidate.read(0, None);
         candidate.wrote(0, 500_000, record(ME, "1"));
@@ -344,7 +337,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_that_sees_another_holder_is_lost_for_good() {
+    fn a_leader_that_sees_another_holder_stops_permanently() {
         let mut elector = leader(0);
         elector.failed(2_000, true);
         assert_eq!(elector.next(2_100), Next::Read);

@@ -1,13 +1,10 @@
-//! Leadership: one replica writes, the others keep warm caches.
+//! Leader election on the `kube-ovn-controller` Lease. The leader writes; followers keep warm caches.
 //!
-//! Flows in: the Lease `kube-ovn-controller` of the API server. Flows out:
-//! [`Change`]s of leadership, and [`Authority`], which every writer asks right
-//! before it writes. [`elector`] decides, this file talks to the API server.
+//! [`elector`] makes the decisions and this module does the I/O. Every writer checks the [`LeaderGuard`]
+//! immediately before it writes.
 //!
-//! Losing the Lease is final for a process: it stops writing and exits, so no code
-//! path has to cope with a second leadership on top of the remains of the first.
-//! The database is fenced besides by the epoch token, which is new for every
-//! leadership (DESIGN "Two controllers").
+//! A process that loses the Lease exits, so no code has to handle a second term. The database is also fenced
+//! by an epoch token that changes with every term (see docs/architecture.md).
 
 pub mod elector;
 
@@ -26,36 +23,34 @@ use crate::kube::client::{Api, ApiError};
 pub use elector::Timing;
 use elector::{Attempt, Elector, Next, Record};
 
-/// Name of the Lease (contract §8.2).
+/// Name of the Lease, as in Kube-OVN.
 pub const LEASE_NAME: &str = "kube-ovn-controller";
 
-/// How long one request about the Lease may take: two attempts fit into a renew
-/// deadline.
+/// Timeout of a Lease request. Two attempts fit in the renew deadline.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// A change of leadership.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// We lead, with this epoch token.
+    /// This process became the leader, with this epoch token.
     Elected(Arc<str>),
-    /// We lead no more and never will in this process.
+    /// This process lost leadership permanently.
     Deposed(&'static str),
 }
 
-/// The permission to write, with its end. Cheap to clone and to ask.
+/// An expiring permission to write. Cheap to clone and to check.
 ///
-/// The election task renews it; it runs out by itself when that task is stuck, or
-/// when the whole process was paused: a writer that wakes up too late is refused
-/// before it sends anything.
+/// The election task renews it. It expires by itself if that task is stuck or the process was paused, so a
+/// late writer is stopped before it sends anything.
 #[derive(Clone, Debug)]
-pub struct Authority {
+pub struct LeaderGuard {
     start: Instant,
     until_ms: Arc<AtomicU64>,
     /// Why this process cannot take part in the election.
     obstacle: Arc<Mutex<Option<String>>>,
 }
 
-impl Default for Authority {
+impl Default for LeaderGuard {
     fn default() -> Self {
         Self {
             start: Instant::now(),
@@ -65,18 +60,18 @@ impl Default for Authority {
     }
 }
 
-impl Authority {
-    /// Writing is allowed now.
+impl LeaderGuard {
+    /// Whether writing is allowed now.
     pub fn valid(&self) -> bool {
         self.now_ms() < self.until_ms.load(Ordering::Acquire)
     }
 
-    /// Milliseconds since the start, the clock of the election.
+    /// The election's clock: milliseconds since the guard was created.
     pub fn now_ms(&self) -> u64 {
         u64::try_from(self.start.elapsed().as_millis()).unwrap_or(u64::MAX)
     }
 
-    /// Why this process could never lead. An API server that is down is no such reason.
+    /// Why this process cannot take part in the election. An API server outage does not count.
     pub fn obstacle(&self) -> Option<String> {
         self.obstacle.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
@@ -85,35 +80,34 @@ impl Authority {
         *self.obstacle.lock().unwrap_or_else(PoisonError::into_inner) = obstacle;
     }
 
-    /// Takes the permission away.
+    /// Revokes the permission.
     pub fn revoke(&self) {
         self.until_ms.store(0, Ordering::Release);
     }
 
-    /// Grants the permission until that time of [`Self::now_ms`].
+    /// Grants the permission until `until_ms` on the [`Self::now_ms`] clock.
     pub fn grant_until(&self, until_ms: u64) {
         self.until_ms.store(until_ms, Ordering::Release);
     }
 }
 
-/// What the election needs.
+/// Parameters of the election.
 #[derive(Clone)]
 pub struct Candidate {
     /// The API server.
     pub api: Api,
     /// Namespace of the Lease.
     pub namespace: String,
-    /// Unique to the pod, the same after a restart of its container.
+    /// Unique to the pod and stable across container restarts.
     pub identity: String,
     /// Timings.
     pub timing: Timing,
-    /// The permission that this task keeps.
-    pub authority: Authority,
+    /// The guard that the election task renews.
+    pub authority: LeaderGuard,
 }
 
-/// Takes part in the election until leadership was won and lost, or `stop`.
-/// Releases the Lease before it returns, if it holds it. Every change of
-/// leadership goes to `changes`; `holder` is told who leads.
+/// Runs the election until leadership is lost or `stop`, and releases the Lease on `stop`. Sends leadership
+/// changes to `changes` and calls `holder` when the Lease holder changes.
 pub async fn run(
     candidate: Candidate,
     stop: CancellationToken,
@@ -158,7 +152,7 @@ pub async fn run(
                 }
                 Err(error) => {
                     lease.note_denial(&error, &authority);
-                    warn!(%error, "the Lease could not be read");
+                    warn!(%error, "failed to read the Lease");
                     elector.failed(authority.now_ms(), false);
                 }
             },
@@ -170,12 +164,12 @@ pub async fn run(
                         authority.set_obstacle(None);
                         elector.wrote(now, authority.now_ms(), record);
                         if !was_leading {
-                            // Permission first: the core may write as soon as it hears of it.
+                            // Grant first: the core may write as soon as it is notified.
                             if let Some(until) = elector.deadline() {
                                 authority.grant_until(until);
                             }
                             let epoch: Arc<str> = format!("{identity}/{}", uuid::Uuid::new_v4()).into();
-                            info!(%epoch, "leadership won");
+                            info!(%epoch, "leadership acquired");
                             if changes.send(Change::Elected(epoch)).await.is_err() {
                                 break;
                             }
@@ -185,9 +179,9 @@ pub async fn run(
                         may_write = !lease.note_denial(&error, &authority);
                         let conflict = error.is_conflict();
                         if conflict {
-                            debug!(%error, "somebody else wrote the Lease");
+                            debug!(%error, "the Lease was updated concurrently");
                         } else {
-                            warn!(%error, "the Lease could not be written");
+                            warn!(%error, "failed to update the Lease");
                         }
                         elector.failed(authority.now_ms(), conflict);
                     }
@@ -201,13 +195,13 @@ pub async fn run(
     authority.revoke();
     if let Some(attempt) = elector.release() {
         match lease.write(&attempt, "").await {
-            Ok(_) => info!("the Lease is released"),
-            Err(error) => warn!(%error, "the Lease could not be released; others wait for its duration"),
+            Ok(_) => info!("released the Lease"),
+            Err(error) => warn!(%error, "failed to release the Lease; followers will wait for it to expire"),
         }
     }
 }
 
-/// The Lease object behind the API server.
+/// Reads and writes the Lease.
 struct LeaseObject {
     api: Api,
     namespace: String,
@@ -217,21 +211,21 @@ struct LeaseObject {
 
 /// The fields of a Lease that are read.
 #[derive(Deserialize)]
-struct Wire {
-    metadata: WireMeta,
+struct RawLease {
+    metadata: RawMeta,
     #[serde(default)]
-    spec: WireSpec,
+    spec: RawSpec,
 }
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct WireMeta {
+struct RawMeta {
     resource_version: String,
 }
 
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-struct WireSpec {
+struct RawSpec {
     holder_identity: Option<String>,
     lease_duration_seconds: Option<u64>,
     acquire_time: Option<String>,
@@ -244,8 +238,8 @@ impl LeaseObject {
         format!("/apis/coordination.k8s.io/v1/namespaces/{}/leases", self.namespace)
     }
 
-    /// Makes the process unready if the API server denied a request, and says whether it did.
-    fn note_denial(&self, error: &ApiError, authority: &Authority) -> bool {
+    /// Fails readiness and returns `true` if the API server denied the request.
+    fn note_denial(&self, error: &ApiError, authority: &LeaderGuard) -> bool {
         let denied = matches!(error.code(), Some(401 | 403));
         if denied {
             let namespace = &self.namespace;
@@ -257,14 +251,15 @@ impl LeaseObject {
     }
 
     fn decode(body: &[u8]) -> Result<Record, ApiError> {
-        let wire: Wire = serde_json::from_slice(body).map_err(|error| ApiError::Decode(error.to_string()))?;
+        let lease: RawLease =
+            serde_json::from_slice(body).map_err(|error| ApiError::Decode(error.to_string()))?;
         Ok(Record {
-            version: wire.metadata.resource_version,
-            holder: wire.spec.holder_identity.unwrap_or_default(),
-            duration_s: wire.spec.lease_duration_seconds.unwrap_or_default(),
-            acquired: wire.spec.acquire_time,
-            renewed: wire.spec.renew_time,
-            transitions: wire.spec.lease_transitions.unwrap_or_default(),
+            version: lease.metadata.resource_version,
+            holder: lease.spec.holder_identity.unwrap_or_default(),
+            duration_s: lease.spec.lease_duration_seconds.unwrap_or_default(),
+            acquired: lease.spec.acquire_time,
+            renewed: lease.spec.renew_time,
+            transitions: lease.spec.lease_transitions.unwrap_or_default(),
         })
     }
 
@@ -302,8 +297,8 @@ impl LeaseObject {
         let answer = match attempt.version {
             None => self.api.create(&self.path(), &body, REQUEST_TIMEOUT).await?,
             Some(_) => {
-                // A merge patch leaves labels and owners that others gave the Lease; the resource
-                // version in it makes it conditional.
+                // A merge patch keeps labels and owners added by others. Its resource version makes it
+                // conditional.
                 self.api.merge_patch(&format!("{}/{LEASE_NAME}", self.path()), &body, REQUEST_TIMEOUT).await?
             }
         };

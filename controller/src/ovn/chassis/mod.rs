@@ -1,15 +1,10 @@
-//! Chassis of the southbound database: which node each belongs to (contract §4.9),
-//! and one chassis per node (`pain.md` U54).
+//! Tags southbound chassis with their nodes and keeps one chassis per node.
 //!
-//! Flows in: nodes with the chassis that their agents announced, rows of table
-//! `Chassis`. Flows out: one transaction that tags what is untagged and deletes what
-//! a node left behind. Pure: [`plan`] is called again whenever either side changes,
-//! [`session`] does the I/O.
+//! [`plan`] is pure and runs whenever nodes or chassis change; [`session`] does the I/O.
 //!
-//! A chassis is deleted only when it is known to be nobody's: its tag names a node
-//! that is gone, or its tag or host name is that of a node whose own chassis, another
-//! one, is in the database. Everything else stays: chassis of other zones and vendors,
-//! of hosts that are no nodes, of nodes that have not announced theirs yet.
+//! A chassis is deleted only when it is certainly stale: its tag names a deleted node, or its tag or hostname
+//! names a node whose current chassis is a different row in the database. Chassis of other zones and vendors,
+//! of hosts that are not nodes, and of nodes without a chassis annotation are kept.
 
 pub mod session;
 
@@ -19,34 +14,21 @@ use std::sync::Arc;
 use crds::keys::VENDOR;
 use ovsdb::{Operation, Replica, Row, Value};
 
+use crate::telemetry::metrics::Nodes;
+
 /// Table of chassis.
 pub const TABLE: &str = "Chassis";
-/// Table of what chassis report, a row of the same name each.
+/// Table of per-chassis state, keyed by chassis name.
 pub const PRIVATE: &str = "Chassis_Private";
 
-/// A node as far as chassis are concerned.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct NodeChassis {
-    /// UID.
-    pub uid: Arc<str>,
-    /// Annotation `ovn.kubernetes.io/chassis`, written by the node's agent.
-    pub chassis: Option<Arc<str>>,
-    /// Its addresses in the join subnet, comma separated; empty until given.
-    pub join: Arc<str>,
-}
-
-/// All nodes by name.
-pub type Nodes = BTreeMap<Arc<str>, NodeChassis>;
-
-/// What has to be done.
+/// Pending chassis changes.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Plan {
     /// Chassis to be tagged, with their nodes.
     pub tags: Vec<(String, Arc<str>)>,
     /// Chassis to be deleted.
     pub removals: Vec<Removal>,
-    /// Chassis that several nodes announced: the chassis, the node that has it, and
-    /// one that does not.
+    /// Chassis claimed by several nodes, as (chassis, owner, other node).
     pub conflicts: BTreeSet<(Arc<str>, Arc<str>, Arc<str>)>,
 }
 
@@ -55,9 +37,9 @@ pub struct Plan {
 pub struct Removal {
     /// Its name.
     pub chassis: String,
-    /// Whose it was.
+    /// The node it belonged to.
     pub node: Arc<str>,
-    /// The node's chassis now; `None` when the node is gone.
+    /// The node's current chassis; `None` if the node was deleted.
     pub successor: Option<Arc<str>>,
 }
 
@@ -67,8 +49,8 @@ impl Plan {
         self.tags.is_empty() && self.removals.is_empty()
     }
 
-    /// The one transaction: northd computes everything anew after a change of a
-    /// chassis' external_ids, so all of them change at once.
+    /// All changes as one transaction, since ovn-northd does a full recompute after each change to a
+    /// chassis's external_ids.
     pub fn operations(&self) -> Vec<Operation> {
         let tags = self.tags.iter().map(|(chassis, node)| {
             Operation::mutate(TABLE)
@@ -85,7 +67,7 @@ impl Plan {
     }
 }
 
-/// Not a chassis of this cluster: of another availability zone, or of another vendor.
+/// Whether the chassis belongs to another availability zone or vendor.
 fn foreign(row: &Row) -> bool {
     let remote = |column| row.map_get(column, "is-remote") == Some("true");
     remote("other_config")
@@ -93,13 +75,13 @@ fn foreign(row: &Row) -> bool {
         || row.map_get("external_ids", "vendor").is_some_and(|vendor| vendor != VENDOR)
 }
 
-/// What has to change, given all nodes and all chassis.
+/// Computes the changes needed for all nodes and chassis.
 pub fn plan(nodes: &Nodes, replica: &Replica) -> Plan {
     let mut plan = Plan::default();
     let Some(table) = replica.table(TABLE) else { return plan };
     let rows: BTreeMap<&str, &Row> =
         table.rows().filter_map(|row| Some((row.str("name")?, &**row))).collect();
-    // Of several nodes with one chassis (a cloned disk) the first by name has it.
+    // If several nodes claim one chassis (a cloned disk), the first by name owns it.
     let mut owners: BTreeMap<&str, &Arc<str>> = BTreeMap::new();
     for (node, at) in nodes {
         let Some(chassis) = &at.chassis else { continue };
@@ -120,13 +102,13 @@ pub fn plan(nodes: &Nodes, replica: &Replica) -> Plan {
             }
             continue;
         }
-        // Our own tag says whose it is; without one the host name may.
+        // Identify the node by tag, or else by hostname.
         let tagged = id("vendor").and(id("node"));
         let Some(name) = tagged.or(row.str("hostname")).filter(|name| !name.is_empty()) else { continue };
         let remove = |node: Arc<str>, successor| Removal { chassis: (*chassis).to_owned(), node, successor };
         match nodes.get_key_value(name) {
             Some((node, at)) => {
-                // Only when the node's own one is there: which of two is right must be known.
+                // Delete only once the node's current chassis is registered.
                 let own = at.chassis.clone().filter(|own| rows.contains_key(&**own));
                 if let Some(own) = own.filter(|own| owners.get(&**own) == Some(&node)) {
                     plan.removals.push(remove(node.clone(), Some(own)));
@@ -139,18 +121,17 @@ pub fn plan(nodes: &Nodes, replica: &Replica) -> Plan {
     plan
 }
 
-/// How long a chassis that keeps coming back is left alone: its ovn-controller is
-/// still running, and would otherwise be fought with at full speed.
+/// Backoff for deleting a chassis that a running ovn-controller keeps recreating.
 #[derive(Debug, Default)]
-pub struct Patience {
+pub struct RemovalBackoff {
     removed: BTreeMap<String, (u32, u64)>,
 }
 
-/// First and longest time between two deletions of one chassis, milliseconds.
+/// Initial and maximum interval between deletions of one chassis, in milliseconds.
 const PAUSE_MS: (u64, u64) = (1_000, 60_000);
 
-impl Patience {
-    /// Drops removals whose time has not come. Returns when the next one's comes.
+impl RemovalBackoff {
+    /// Drops removals that are in backoff and returns when the next one is due.
     pub fn filter(&mut self, now_ms: u64, plan: &mut Plan) -> Option<u64> {
         let mut next: Option<u64> = None;
         plan.removals.retain(|removal| match self.removed.get(&removal.chassis) {
@@ -163,9 +144,9 @@ impl Patience {
         next
     }
 
-    /// These were deleted now.
+    /// Records that these chassis were deleted.
     pub fn removed(&mut self, now_ms: u64, removals: &[Removal]) {
-        // Long forgotten ones may be fought anew.
+        // Reset the backoff of chassis that stayed deleted.
         self.removed.retain(|_, (_, until)| *until + PAUSE_MS.1 > now_ms);
         for removal in removals {
             let (times, until) = self.removed.entry(removal.chassis.clone()).or_default();
@@ -181,6 +162,7 @@ mod tests {
     use rstest::rstest;
 
     use super::*;
+    use crate::telemetry::metrics::NodeChassis;
 
     /// Name, host name, external_ids.
     type Chassis<'a> = (&'a str, &'a str, &'a [(&'a str, &'a str)]);
@@ -225,21 +207,20 @@ mod tests {
     const NONE: &[(&str, &str)] = &[];
     const OTHER: &[(&str, &str)] = &[("vendor", "other"), ("node", "n9")];
     const REMOTE: &[(&str, &str)] = &[("is-remote", "true")];
-    const OURS: &[(&str, &str)] = &[("vendor", "kube-ovn"), ("node", "n1")];
+    const TAGGED: &[(&str, &str)] = &[("vendor", "kube-ovn"), ("node", "n1")];
 
-    /// U54: what is deleted, and what is not.
     #[rstest]
-    #[case::old_id_of_a_node_by_tag(&[("n1", "new")], &[("new", "n1", NONE), ("old", "x", OURS)], &["old"])]
+    #[case::old_id_of_a_node_by_tag(&[("n1", "new")], &[("new", "n1", NONE), ("old", "x", TAGGED)], &["old"])]
     #[case::old_id_of_a_node_by_host_name(&[("n1", "new")], &[("new", "n1", NONE), ("old", "n1", NONE)], &["old"])]
-    #[case::node_gone(&[("n2", "c2")], &[("c1", "n1", OURS), ("c2", "n2", NONE)], &["c1"])]
-    #[case::new_one_not_there_yet(&[("n1", "new")], &[("old", "n1", OURS)], &[])]
-    #[case::not_announced_yet(&[("n1", "")], &[("a", "n1", OURS), ("b", "n1", NONE)], &[])]
-    #[case::host_that_is_no_node(&[("n1", "c1")], &[("c1", "n1", OURS), ("gw", "gateway-7", NONE)], &[])]
-    #[case::other_vendor(&[("n1", "c1")], &[("c1", "n1", OURS), ("x", "n1", OTHER)], &[])]
-    #[case::other_zone(&[("n1", "c1")], &[("c1", "n1", OURS), ("x", "n1", REMOTE)], &[])]
+    #[case::node_gone(&[("n2", "c2")], &[("c1", "n1", TAGGED), ("c2", "n2", NONE)], &["c1"])]
+    #[case::new_one_not_there_yet(&[("n1", "new")], &[("old", "n1", TAGGED)], &[])]
+    #[case::not_announced_yet(&[("n1", "")], &[("a", "n1", TAGGED), ("b", "n1", NONE)], &[])]
+    #[case::host_that_is_no_node(&[("n1", "c1")], &[("c1", "n1", TAGGED), ("gw", "gateway-7", NONE)], &[])]
+    #[case::other_vendor(&[("n1", "c1")], &[("c1", "n1", TAGGED), ("x", "n1", OTHER)], &[])]
+    #[case::other_zone(&[("n1", "c1")], &[("c1", "n1", TAGGED), ("x", "n1", REMOTE)], &[])]
     #[case::host_name_differs(&[("n1", "c1")], &[("c1", "n1.example", NONE)], &[])]
     #[case::host_name_of_another_node(&[("n1", "c1"), ("n2", "c2")], &[("c1", "n2", NONE), ("c2", "n2", NONE)], &[])]
-    fn u54_only_what_is_nobodys_goes(
+    fn only_stale_chassis_are_deleted(
         #[case] all: &[(&str, &str)],
         #[case] rows: &[Chassis<'_>],
         #[case] gone: &[&str],
@@ -271,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn one_chassis_of_two_nodes_is_told_and_left_to_the_first() {
+    fn a_shared_chassis_is_reported_and_owned_by_the_first_node() {
         let database = database(&[("c1", "n2", NONE)]);
         let found = plan(&nodes(&[("n1", "c1"), ("n2", "c1")]), &database.replica());
         assert_eq!(found.tags, [("c1".to_owned(), "n1".into())]);
@@ -280,21 +261,21 @@ mod tests {
     }
 
     #[test]
-    fn a_chassis_that_comes_back_is_fought_patiently() {
-        let mut patience = Patience::default();
+    fn deleting_a_recreated_chassis_backs_off() {
+        let mut backoff = RemovalBackoff::default();
         let removal = Removal { chassis: "old".into(), node: "n1".into(), successor: Some("new".into()) };
-        let due = |patience: &mut Patience, now| {
+        let due = |backoff: &mut RemovalBackoff, now| {
             let mut plan = Plan { removals: vec![removal.clone()], ..Plan::default() };
-            let next = patience.filter(now, &mut plan);
+            let next = backoff.filter(now, &mut plan);
             (plan.removals.len(), next)
         };
-        assert_eq!(due(&mut patience, 0), (1, None));
+        assert_eq!(due(&mut backoff, 0), (1, None));
         let mut now = 0;
         let mut times = 0;
         while now < 300_000 {
-            match due(&mut patience, now) {
+            match due(&mut backoff, now) {
                 (1, _) => {
-                    patience.removed(now, std::slice::from_ref(&removal));
+                    backoff.removed(now, std::slice::from_ref(&removal));
                     times += 1;
                     now += 1;
                 }

@@ -1,8 +1,6 @@
-//! The southbound session: keeps [`super::plan`] true while we lead.
+//! The southbound session. The leader applies [`super::plan`], one transaction at a time.
 //!
-//! Flows in: the session's events, nodes, the permission to write. Flows out: one
-//! transaction at a time, a word on what was deleted, the state for diagnostics. A
-//! southbound database that is away holds nothing up: pods need the northbound one.
+//! Pods only need the northbound database, so a southbound outage blocks nothing else.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,29 +12,30 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, info, warn};
 
-use super::{Nodes, PRIVATE, Patience, Plan, Removal, TABLE, plan};
+use super::{PRIVATE, Plan, Removal, RemovalBackoff, TABLE, plan};
 use crate::flags::settings::Settings;
 use crate::kube::events::Recorder;
-use crate::kube::leader_election::Authority;
-use crate::telemetry::metrics::{Metrics, Shared};
+use crate::kube::leader_election::LeaderGuard;
+use crate::telemetry::metrics::{Metrics, Nodes, Shared};
 use controller_core::model::facts::{EventFact, Gate, Kind, ObjectRef};
 
 /// Database name.
 const DATABASE: &str = "OVN_Southbound";
-/// Changes gather for this long: nodes come in crowds, and northd computes
-/// everything anew after each tag.
-const GATHER: Duration = Duration::from_millis(200);
-/// Pause between looks at whether we lead, while something is to be done.
-const LOOK: Duration = Duration::from_secs(1);
+/// Debounce time. Nodes often join in bulk, and each tag causes a full ovn-northd recompute.
+const DEBOUNCE: Duration = Duration::from_millis(200);
+/// Interval between leadership checks while changes are pending.
+const LEADER_CHECK: Duration = Duration::from_secs(1);
 
-/// Session options from the settings; `None` when no southbound database is named.
+/// Session options; `None` if no southbound database is configured.
 ///
 /// # Errors
-/// Endpoints that can't be used, with the remedy.
+/// If the endpoints are invalid.
 pub fn options(settings: &Settings) -> Result<Option<Options>, String> {
     let Some(endpoints) = &settings.sb_endpoints else { return Ok(None) };
     let endpoints = Endpoint::parse_list(endpoints).map_err(|error| {
-        format!("--ovn-sb-addr: {error}; give tcp:HOST:PORT, ssl:HOST:PORT or unix:PATH, several separated by commas")
+        format!(
+            "--ovn-sb-addr: {error}; specify tcp:HOST:PORT, ssl:HOST:PORT or unix:PATH, separated by commas"
+        )
     })?;
     let mut options = Options::new(endpoints, DATABASE)
         .table(TABLE, ["name", "hostname", "external_ids", "other_config"])
@@ -50,12 +49,12 @@ pub fn options(settings: &Settings) -> Result<Option<Options>, String> {
     Ok(Some(options))
 }
 
-/// What the session works with.
+/// Dependencies of the session.
 pub struct Parts {
     /// Nodes, `None` until they are listed.
     pub nodes: watch::Receiver<Option<Arc<Nodes>>>,
     /// The permission to write.
-    pub authority: Authority,
+    pub authority: LeaderGuard,
     /// For events about nodes.
     pub recorder: Recorder,
     /// For the number of deleted chassis.
@@ -64,12 +63,12 @@ pub struct Parts {
     pub shared: Shared,
 }
 
-struct Keeper {
+struct Reconciler {
     parts: Parts,
     replica: Option<Replica>,
-    patience: Patience,
+    backoff: RemovalBackoff,
     in_flight: Option<Plan>,
-    told: BTreeSet<(Arc<str>, Arc<str>, Arc<str>)>,
+    reported: BTreeSet<(Arc<str>, Arc<str>, Arc<str>)>,
     tag: u64,
     start: Instant,
 }
@@ -77,43 +76,43 @@ struct Keeper {
 /// Runs until `stop`.
 pub async fn run(options: Options, parts: Parts, stop: CancellationToken) {
     let (session, mut events) = Session::connect(options);
-    let mut keeper = Keeper {
+    let mut reconciler = Reconciler {
         parts,
         replica: None,
-        patience: Patience::default(),
+        backoff: RemovalBackoff::default(),
         in_flight: None,
-        told: BTreeSet::new(),
+        reported: BTreeSet::new(),
         tag: 0,
         start: Instant::now(),
     };
-    let mut look_at: Option<Instant> = None;
+    let mut next_check: Option<Instant> = None;
     loop {
-        let look = look_at.unwrap_or_else(|| Instant::now() + Duration::from_secs(3600));
+        let check = next_check.unwrap_or_else(|| Instant::now() + Duration::from_secs(3600));
         tokio::select! {
             () = stop.cancelled() => return,
             event = events.next() => {
                 let Some(event) = event else { return };
-                if keeper.event(event) {
-                    look_at.get_or_insert(Instant::now() + GATHER);
+                if reconciler.event(event) {
+                    next_check.get_or_insert(Instant::now() + DEBOUNCE);
                 }
             }
-            changed = keeper.parts.nodes.changed() => {
+            changed = reconciler.parts.nodes.changed() => {
                 if changed.is_err() {
                     return;
                 }
-                look_at.get_or_insert(Instant::now() + GATHER);
+                next_check.get_or_insert(Instant::now() + DEBOUNCE);
             }
-            () = tokio::time::sleep_until(look) => look_at = keeper.look(&session),
+            () = tokio::time::sleep_until(check) => next_check = reconciler.reconcile(&session),
         }
     }
 }
 
-impl Keeper {
+impl Reconciler {
     fn now_ms(&self) -> u64 {
         u64::try_from(self.start.elapsed().as_millis()).unwrap_or(u64::MAX)
     }
 
-    /// Takes an event; `true` when there may be something to do now.
+    /// Handles an event and returns whether to reconcile.
     fn event(&mut self, event: Event) -> bool {
         match event {
             Event::Connected { endpoint, .. } => {
@@ -134,8 +133,8 @@ impl Keeper {
             Event::Reply { result, .. } => {
                 if let Some(done) = self.in_flight.take() {
                     match result {
-                        Ok(_) => self.tell(&done.removals),
-                        Err(error) => warn!(%error, "chassis could not be changed, trying again"),
+                        Ok(_) => self.report_removals(&done.removals),
+                        Err(error) => warn!(%error, "failed to update chassis; retrying"),
                     }
                 }
                 true
@@ -150,15 +149,15 @@ impl Keeper {
             }
             Event::SchemaChanged { .. } | Event::Lock { .. } => false,
             Event::Resync { reason } => {
-                warn!(reason, "southbound database out of sync, loading again");
+                warn!(reason, "southbound database out of sync; reloading");
                 self.replica = None;
                 false
             }
         }
     }
 
-    /// Compares, and writes if we lead. Returns when to look again.
-    fn look(&mut self, session: &Session) -> Option<Instant> {
+    /// Plans changes and applies them if this process leads. Returns when to check again.
+    fn reconcile(&mut self, session: &Session) -> Option<Instant> {
         if self.in_flight.is_some() {
             return None;
         }
@@ -166,62 +165,63 @@ impl Keeper {
         let nodes = self.parts.nodes.borrow_and_update().clone()?;
         let mut plan = plan(&nodes, replica);
         let now = self.now_ms();
-        let later = self.patience.filter(now, &mut plan);
+        let later = self.backoff.filter(now, &mut plan);
         let conflicts = plan.conflicts.iter().map(|c| format!("{} of {} and {}", c.0, c.1, c.2)).collect();
         self.parts.shared.set_southbound(|state| {
             state.chassis = replica.table(TABLE).map_or(0, ovsdb::Table::len);
             state.conflicts = conflicts;
         });
         if !self.parts.authority.valid() {
-            return (!plan.is_empty() || !plan.conflicts.is_empty()).then(|| Instant::now() + LOOK);
+            return (!plan.is_empty() || !plan.conflicts.is_empty()).then(|| Instant::now() + LEADER_CHECK);
         }
-        self.tell_conflicts(&nodes, &plan);
+        self.report_conflicts(&nodes, &plan);
         if plan.is_empty() {
             return later.map(|at| self.start + Duration::from_millis(at));
         }
-        debug!(tags = plan.tags.len(), removals = plan.removals.len(), "changing chassis");
-        self.patience.removed(now, &plan.removals);
+        debug!(tags = plan.tags.len(), removals = plan.removals.len(), "updating chassis");
+        self.backoff.removed(now, &plan.removals);
         self.tag += 1;
         session.submit(self.tag, plan.operations());
         self.in_flight = Some(plan);
         None
     }
 
-    fn tell(&self, removals: &[Removal]) {
+    fn report_removals(&self, removals: &[Removal]) {
         for removal in removals {
             let Removal { chassis, node, successor } = removal;
             self.parts.metrics.chassis_removed();
             self.parts.shared.set_southbound(|state| state.removed += 1);
             match successor {
-                None => info!(chassis, node = &**node, "chassis of a node that is gone deleted"),
+                None => info!(chassis, node = &**node, "deleted the chassis of a removed node"),
                 Some(own) => {
-                    warn!(chassis, node = &**node, own = &**own, "duplicate chassis deleted");
+                    warn!(chassis, node = &**node, own = &**own, "deleted a duplicate chassis");
                     let message = format!(
-                        "chassis {chassis} was deleted: node {node} has chassis {own} now. If it comes back, an \
-                         ovn-controller with the old system-id still runs somewhere; stop it"
+                        "deleted chassis {chassis} because node {node} now uses chassis {own}; if it reappears, \
+                         stop the ovn-controller that still runs with the old system-id"
                     );
-                    self.event_of(node, "DuplicateChassis", message);
+                    self.emit_warning(node, "DuplicateChassis", message);
                 }
             }
         }
     }
 
-    fn tell_conflicts(&mut self, nodes: &Nodes, plan: &Plan) {
-        for conflict in plan.conflicts.difference(&self.told) {
+    fn report_conflicts(&mut self, nodes: &Nodes, plan: &Plan) {
+        for conflict in plan.conflicts.difference(&self.reported) {
             let (chassis, owner, loser) = conflict;
-            warn!(chassis = &**chassis, node = &**owner, other = &**loser, "two nodes with one chassis");
+            warn!(chassis = &**chassis, node = &**owner, other = &**loser, "two nodes use the same chassis");
             let message = format!(
-                "chassis {chassis} is announced by node {owner} too, so no traffic reaches one of the two; give \
-                 this node a system-id of its own (/etc/openvswitch/system-id.conf) and restart its ovn-controller"
+                "chassis {chassis} is also used by node {owner}, so one of the two is unreachable; specify \
+                 this node a unique system-id (/etc/openvswitch/system-id.conf) and restart its \
+                 ovn-controller"
             );
             if nodes.contains_key(loser) {
-                self.event_of(loser, "ChassisConflict", message);
+                self.emit_warning(loser, "ChassisConflict", message);
             }
         }
-        self.told.clone_from(&plan.conflicts);
+        self.reported.clone_from(&plan.conflicts);
     }
 
-    fn event_of(&self, node: &Arc<str>, reason: &str, message: String) {
+    fn emit_warning(&self, node: &Arc<str>, reason: &str, message: String) {
         let nodes = self.parts.nodes.borrow();
         let uid = nodes.as_ref().and_then(|nodes| Some(nodes.get(node)?.uid.clone()));
         self.parts.recorder.record(EventFact {

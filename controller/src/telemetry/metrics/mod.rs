@@ -1,13 +1,9 @@
-//! Prometheus metrics: Kube-OVN's names where they apply (contract §8.7), `weir_*`
-//! for what is Weir's own.
-//!
-//! Flows in: observations from the other runtime modules, and at each scrape the
-//! state of watches, core and process. Flows out: the OpenMetrics text of
-//! [`Metrics::encode`].
+//! Prometheus metrics. Kube-OVN's names are kept where they apply; the others start with `weir_`.
 
 mod shared;
 mod state;
 mod subnets;
+mod watches;
 
 use std::fmt;
 use std::time::Duration;
@@ -18,10 +14,10 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::Registry;
 
-use crate::kube::watch::{Statuses, plural};
 use controller_core::model::io::{KubeError, KubeWrite};
 
-pub use shared::{Database, Shared, Snapshot, Southbound};
+pub use shared::{Database, NodeChassis, Nodes, Shared, Snapshot, Southbound};
+pub use watches::{Statuses, WatchStatus};
 
 type Labels = Vec<(&'static str, String)>;
 type Histograms = Family<Labels, Histogram, fn() -> Histogram>;
@@ -61,8 +57,7 @@ impl Default for Metrics {
 }
 
 impl Metrics {
-    /// A registry with everything that is observed; state is added by
-    /// [`Metrics::with_state`].
+    /// Creates the registry. [`Metrics::with_state`] adds the metrics that are read at scrape time.
     pub fn new() -> Self {
         let mut metrics = Self {
             registry: Registry::default(),
@@ -87,10 +82,10 @@ impl Metrics {
             "Northbound transactions by result",
             metrics.transactions.clone(),
         );
-        registry.register("weir_events", "Kubernetes events by what became of them", metrics.events.clone());
+        registry.register("weir_events", "Kubernetes events by outcome", metrics.events.clone());
         registry.register(
             "weir_handle_seconds",
-            "Time the core took for a batch of inputs",
+            "Time taken to handle a batch of inputs",
             metrics.handle.clone(),
         );
         registry.register(
@@ -100,12 +95,12 @@ impl Metrics {
         );
         registry.register(
             "weir_patched_ovn_options",
-            "1 for an option that a flag asks for and that only Kube-OVN's patched OVN honours",
+            "1 for each enabled option that requires Kube-OVN's patched OVN",
             metrics.patched.clone(),
         );
         registry.register(
             "weir_chassis_removed",
-            "Chassis of nodes that are gone, and duplicates, deleted",
+            "Stale and duplicate chassis deleted",
             metrics.chassis_removed.clone(),
         );
         registry.register(
@@ -121,7 +116,7 @@ impl Metrics {
         metrics
     }
 
-    /// Adds the state that is looked at when a scrape comes.
+    /// Adds the metrics that are read at scrape time.
     pub fn with_state(mut self, shared: Shared, watches: Statuses) -> Self {
         self.registry.register_collector(Box::new(state::State { shared, watches }));
         self
@@ -130,7 +125,7 @@ impl Metrics {
     /// The text of `/metrics`.
     ///
     /// # Errors
-    /// A metric that can't be written, which would be a bug.
+    /// If a metric cannot be encoded.
     pub fn encode(&self) -> Result<String, fmt::Error> {
         let mut text = String::new();
         prometheus_client::encoding::text::encode(&mut text, &self.registry)?;
@@ -153,7 +148,7 @@ impl Metrics {
             Err(KubeError::Invalid(_)) => "invalid",
         };
         let labels = vec![
-            ("kind", plural(object.kind).to_owned()),
+            ("kind", object.kind.plural().to_owned()),
             ("verb", verb.to_owned()),
             ("result", result.to_owned()),
         ];
@@ -162,11 +157,11 @@ impl Metrics {
 
     /// Observes a request to the API server.
     pub fn api_request(&self, verb: &str, path: &str, took: Duration) {
-        let labels = vec![("verb", verb.to_owned()), ("url", url_template(path))];
+        let labels = vec![("verb", verb.to_owned()), ("url", runtime::kube::path_template(path))];
         self.api_latency.get_or_create(&labels).observe(took.as_secs_f64());
     }
 
-    /// Observes an answered transaction. `result` is `ok` or the kind of error.
+    /// Observes a completed transaction. `result` is `ok` or the kind of error.
     pub fn transaction(&self, took: Duration, result: &str) {
         self.transactions.get_or_create(&vec![("result", result.to_owned())]).inc();
         let code = if result == "ok" { "0" } else { "1" };
@@ -183,7 +178,7 @@ impl Metrics {
         self.events.get_or_create(&vec![("outcome", outcome.to_owned())]).inc();
     }
 
-    /// Notes options that stock OVN does not honour.
+    /// Records options that stock OVN does not honour.
     pub fn patched_options(&self, names: &[&'static str]) {
         for name in names {
             self.patched.get_or_create(&vec![("option", (*name).to_owned())]).set(1);
@@ -200,7 +195,7 @@ impl Metrics {
         self.handle.observe(took.as_secs_f64());
     }
 
-    /// Notes who holds the Lease.
+    /// Records the Lease holder.
     pub fn lease_holder(&self, holder: &str) {
         self.holder.clear();
         if !holder.is_empty() {
@@ -209,49 +204,11 @@ impl Metrics {
     }
 }
 
-/// A path without namespaces and names, so that the label has few values.
-fn url_template(path: &str) -> String {
-    let path = path.split('?').next().unwrap_or_default();
-    let mut parts: Vec<&str> = path.split('/').collect();
-    // "", "api", version or "", "apis", group, version
-    let resource = if parts.get(1) == Some(&"api") { 3 } else { 4 };
-    let resource = if parts.get(resource) == Some(&"namespaces") && parts.len() > resource + 2 {
-        if let Some(part) = parts.get_mut(resource + 1) {
-            *part = "{namespace}";
-        }
-        resource + 2
-    } else {
-        resource
-    };
-    if let Some(part) = parts.get_mut(resource + 1) {
-        *part = "{name}";
-    }
-    parts.join("/")
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use controller_core::model::facts::{Kind, ObjectRef};
     use controller_core::model::io::Input;
-
-    #[test]
-    fn urls_have_few_values() {
-        for (path, expected) in [
-            ("/api/v1/pods?watch=true", "/api/v1/pods"),
-            ("/api/v1/nodes/n1", "/api/v1/nodes/{name}"),
-            ("/api/v1/namespaces/n1", "/api/v1/namespaces/{name}"),
-            ("/api/v1/namespaces/a/pods/b", "/api/v1/namespaces/{namespace}/pods/{name}"),
-            ("/apis/kubeovn.io/v1/subnets/s/status", "/apis/kubeovn.io/v1/subnets/{name}/status"),
-            ("/apis/kubeovn.io/v1/ips", "/apis/kubeovn.io/v1/ips"),
-            (
-                "/apis/coordination.k8s.io/v1/namespaces/a/leases",
-                "/apis/coordination.k8s.io/v1/namespaces/{namespace}/leases",
-            ),
-        ] {
-            assert_eq!(url_template(path), expected);
-        }
-    }
 
     #[test]
     fn everything_encodes_under_its_name() {
@@ -310,7 +267,7 @@ mod tests {
             assert!(text.contains(line), "{line} is missing in\n{text}");
         }
         assert!(!text.contains(r#"holder="a""#));
-        // The list of contract §8.7, with the type by which dashboards use them.
+        // Kube-OVN's metrics, with the types that dashboards expect.
         for (name, kind) in [
             ("subnet_available_ip_count", "gauge"),
             ("subnet_used_ip_count", "gauge"),

@@ -1,5 +1,4 @@
-//! State shared between the loop around the core and those who look at it: probes,
-//! metrics, diagnostics, the southbound session.
+//! State that the event loop shares with probes, metrics, diagnostics and the southbound session.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -8,35 +7,48 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::ovn::chassis::{NodeChassis, Nodes};
 use controller_core::model::facts::Kind;
 use controller_core::model::io::Input;
 use controller_core::model::objects::{Ip, Node, Object, Subnet};
 use controller_core::model::validate::subnet_in_effect as in_effect;
 use controller_core::pipeline::Counters;
 
-/// What the loop around the core publishes after every batch.
+/// The parts of a Node that chassis tagging and gateway probes need.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct NodeChassis {
+    /// UID.
+    pub uid: Arc<str>,
+    /// The `ovn.kubernetes.io/chassis` annotation, set by the daemon.
+    pub chassis: Option<Arc<str>>,
+    /// Comma-separated addresses in the join subnet; empty until allocated.
+    pub join: Arc<str>,
+}
+
+/// All nodes by name.
+pub type Nodes = BTreeMap<Arc<str>, NodeChassis>;
+
+/// What the event loop publishes after a batch.
 #[derive(Clone, Debug, Default)]
 pub struct Snapshot {
-    /// The core's numbers.
+    /// The core's counters.
     pub counters: Counters,
-    /// Every watch and the database are loaded, as the core sees it.
+    /// The core has received every list and the database.
     pub ready: bool,
-    /// The core writes.
+    /// The core is writing to the database.
     pub leading: bool,
-    /// We hold the Lease.
+    /// This process holds the Lease.
     pub elected: bool,
     /// Transactions in flight.
     pub transactions_in_flight: usize,
     /// Kubernetes writes in flight or queued.
     pub writes_in_flight: usize,
-    /// How long the input handled last had waited.
+    /// How long the last input was queued.
     pub lag: Duration,
     /// When the loop published this.
     pub at: Option<Instant>,
 }
 
-/// State shared between the loop and those who look at it.
+/// State published by the event loop. Cheap to clone.
 #[derive(Clone, Debug, Default)]
 pub struct Shared {
     snapshot: Arc<Mutex<Snapshot>>,
@@ -48,7 +60,7 @@ pub struct Shared {
     nodes: Arc<watch::Sender<Option<Arc<Nodes>>>>,
 }
 
-/// The southbound session as diagnostics see it.
+/// State of the southbound session.
 #[derive(Clone, Debug, Default, PartialEq, serde::Serialize)]
 pub struct Southbound {
     /// Connected and loaded.
@@ -61,11 +73,11 @@ pub struct Southbound {
     pub chassis: usize,
     /// Chassis deleted since the start.
     pub removed: u64,
-    /// Chassis that several nodes have announced.
+    /// Chassis claimed by several nodes.
     pub conflicts: Vec<String>,
 }
 
-/// The database session as diagnostics see it.
+/// State of the northbound session.
 #[derive(Clone, Debug, Default)]
 pub struct Database {
     /// Connected and loaded.
@@ -98,17 +110,17 @@ impl Shared {
         self.database.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Changes what is known of the database session.
+    /// Updates the state of the northbound session.
     pub fn set_database(&self, change: impl FnOnce(&mut Database)) {
         change(&mut self.database.lock().unwrap_or_else(PoisonError::into_inner));
     }
 
-    /// Who holds the Lease, as seen last; empty when nobody does.
+    /// The last observed Lease holder; empty if there is none.
     pub fn holder(&self) -> String {
         self.holder.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Notes who holds the Lease.
+    /// Records the Lease holder.
     pub fn set_holder(&self, holder: &str) {
         holder.clone_into(&mut self.holder.lock().unwrap_or_else(PoisonError::into_inner));
     }
@@ -118,14 +130,14 @@ impl Shared {
         self.southbound.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Changes what is known of the southbound session.
+    /// Updates the state of the southbound session.
     pub fn set_southbound(&self, change: impl FnOnce(&mut Southbound)) {
         change(&mut self.southbound.lock().unwrap_or_else(PoisonError::into_inner));
     }
 
-    /// Looks at the subnets.
-    pub fn with_subnets<T>(&self, look: impl FnOnce(&BTreeMap<Arc<str>, Arc<Subnet>>) -> T) -> T {
-        look(&self.subnets.lock().unwrap_or_else(PoisonError::into_inner))
+    /// Calls `read` with the cached subnets.
+    pub fn with_subnets<T>(&self, read: impl FnOnce(&BTreeMap<Arc<str>, Arc<Subnet>>) -> T) -> T {
+        read(&self.subnets.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     /// Nodes and their chassis, `None` until they are listed.
@@ -133,7 +145,7 @@ impl Shared {
         self.nodes.subscribe()
     }
 
-    /// Follows nodes for their chassis. Whoever waits is told of differences only.
+    /// Updates the node cache, notifying subscribers only of changes.
     fn observe_nodes(&self, input: &Input) {
         let of = |node: &Node| NodeChassis {
             uid: node.meta.uid.clone(),
@@ -173,7 +185,7 @@ impl Shared {
         }
     }
 
-    /// Follows IP objects for the addresses of pods.
+    /// Updates the cache of IP objects.
     fn observe_ips(&self, input: &Input) {
         let ips = || self.ips.lock().unwrap_or_else(PoisonError::into_inner);
         match input {
@@ -190,7 +202,7 @@ impl Shared {
         }
     }
 
-    /// Follows subnets for their address counts, and nodes for their chassis.
+    /// Updates the caches of subnets, IPs and nodes.
     pub fn observe(&self, input: &Input) {
         self.observe_nodes(input);
         self.observe_ips(input);

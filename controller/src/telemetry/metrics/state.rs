@@ -1,7 +1,4 @@
-//! What a scrape looks at: watches, core, subnets, the process.
-//!
-//! Flows in: [`Shared`] and [`Statuses`] at the moment of the scrape. Flows out: their
-//! metrics.
+//! Metrics that are read at scrape time: watches, core, subnets and the process.
 
 use std::fmt;
 
@@ -11,8 +8,7 @@ use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 
-use super::{Labels, Shared};
-use crate::kube::watch::{Statuses, plural};
+use super::{Labels, Shared, Statuses};
 use controller_core::model::facts::Kind;
 use controller_core::pipeline::Counters;
 
@@ -55,10 +51,15 @@ impl State {
 
     fn watches(&self, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
         let all = self.watches.all();
-        let kind = |kind: &Kind| vec![("kind", plural(*kind).to_owned())];
+        let kind = |kind: &Kind| vec![("kind", kind.plural().to_owned())];
         let age =
             all.iter().filter_map(|(k, s)| s.proof.map(|proof| (kind(k), proof.elapsed().as_secs_f64())));
-        Self::gauges(encoder, "weir_watch_age_seconds", "Time since the watch last proved to be alive", age)?;
+        Self::gauges(
+            encoder,
+            "weir_watch_age_seconds",
+            "Time since the watch last received a response",
+            age,
+        )?;
         let objects = all.iter().map(|(k, s)| (kind(k), i64::try_from(s.objects).unwrap_or(i64::MAX)));
         Self::gauges(encoder, "weir_watch_objects", "Objects in the watch's cache", objects)?;
         let loaded = all.iter().map(|(k, s)| (kind(k), i64::from(s.loaded)));
@@ -100,9 +101,9 @@ impl State {
             encoder,
         )?;
         let inflight = number(snapshot.transactions_in_flight);
-        one("weir_transactions_in_flight", "Transactions without answer", inflight, encoder)?;
+        one("weir_transactions_in_flight", "Transactions awaiting a reply", inflight, encoder)?;
         let inflight = number(snapshot.writes_in_flight);
-        one("weir_api_writes_in_flight", "Writes to the API server without answer", inflight, encoder)?;
+        one("weir_api_writes_in_flight", "API server writes awaiting a response", inflight, encoder)?;
         let lag = snapshot.lag.as_secs_f64();
         Self::gauges(
             encoder,
@@ -113,7 +114,7 @@ impl State {
         Self::counters(
             encoder,
             "weir_database_connections",
-            "Database connections that loaded",
+            "Database connections that completed the initial load",
             [(Labels::new(), database.connections)],
         )?;
         Self::counters(
@@ -150,12 +151,8 @@ impl State {
         let stat = std::fs::read_to_string("/proc/self/stat").unwrap_or_default();
         let after_name = stat.rsplit_once(") ").map_or("", |(_, rest)| rest);
         let ticks: f64 = after_name.split(' ').skip(11).take(2).filter_map(|v| v.parse::<f64>().ok()).sum();
-        let mut metric = encoder.encode_descriptor(
-            "process_cpu_seconds",
-            "Processor time used",
-            None,
-            MetricType::Counter,
-        )?;
+        let mut metric =
+            encoder.encode_descriptor("process_cpu_seconds", "CPU time used", None, MetricType::Counter)?;
         ConstCounter::new(ticks / 100.0).encode(metric.encode_family(&Labels::new())?)?;
         if let Ok(entries) = std::fs::read_dir("/proc/self/fd") {
             let count = i64::try_from(entries.count()).unwrap_or(i64::MAX);
@@ -165,7 +162,7 @@ impl State {
     }
 }
 
-/// The core's numbers as metrics: name, help, gauge (or counter), value.
+/// The core's counters as (name, help, is gauge, value).
 fn core_numbers(counters: &Counters) -> Vec<(&'static str, &'static str, bool, u64)> {
     let size = |value: usize| u64::try_from(value).unwrap_or(u64::MAX);
     let (commit, publish) = (&counters.commit, &counters.publish);
@@ -186,24 +183,24 @@ fn core_numbers(counters: &Counters) -> Vec<(&'static str, &'static str, bool, u
             commit.transactions,
         ),
         ("weir_rows_touched", "Operations on rows sent, fences not counted", COUNTER, commit.operations),
-        ("weir_commit_failures", "Transactions the database refused", COUNTER, commit.failures),
+        ("weir_commit_failures", "Transactions rejected by the database", COUNTER, commit.failures),
         ("weir_commit_lost", "Transactions whose outcome was lost with the connection", COUNTER, commit.lost),
-        ("weir_commit_unconverged", "Groups sent again though acknowledged", COUNTER, commit.unconverged),
         (
-            "weir_publish_retries",
-            "Kubernetes writes that failed and are tried again",
+            "weir_commit_unconverged",
+            "Row groups resent after a successful commit",
             COUNTER,
-            publish.retries,
+            commit.unconverged,
         ),
-        ("weir_publish_invalid", "Kubernetes writes whose content was refused", COUNTER, publish.invalid),
+        ("weir_publish_retries", "Kubernetes writes that failed and were retried", COUNTER, publish.retries),
+        ("weir_publish_invalid", "Kubernetes writes rejected as invalid", COUNTER, publish.invalid),
         ("weir_units", "Units", GAUGE, size(counters.units)),
         ("weir_unit_reads", "Projections that units read", GAUGE, size(counters.reads)),
         ("weir_unit_edges", "Edges between units and what they read", GAUGE, size(counters.edges)),
-        ("weir_rows", "Rows and memberships wanted", GAUGE, size(counters.rows)),
-        ("weir_members", "Memberships wanted", GAUGE, size(counters.members)),
+        ("weir_rows", "Desired rows and memberships", GAUGE, size(counters.rows)),
+        ("weir_members", "Desired memberships", GAUGE, size(counters.members)),
         ("weir_conflicts", "Columns on which two units disagree", GAUGE, size(counters.conflicts)),
-        ("weir_leases", "Address leases held", GAUGE, size(counters.leases)),
-        ("weir_refused", "Ports whose request for an address was refused", GAUGE, size(counters.refused)),
+        ("weir_leases", "Allocated IP addresses", GAUGE, size(counters.leases)),
+        ("weir_refused", "Ports whose IP allocation failed", GAUGE, size(counters.refused)),
         (
             "weir_unclaimed_rows",
             "Rows of known tables that no enabled class claims",
@@ -224,7 +221,7 @@ fn core_numbers(counters: &Counters) -> Vec<(&'static str, &'static str, bool, u
         ),
         (
             "weir_publish_backlog",
-            "Objects that publish has to look at",
+            "Objects waiting to be checked for Kubernetes writes",
             GAUGE,
             size(counters.publish_backlog),
         ),

@@ -1,7 +1,5 @@
-//! Metrics of subnets and addresses, with Kube-OVN's names and labels (contract §8.7).
-//!
-//! Flows in: Subnet, IP and Node objects as the watches showed them last. Flows out:
-//! their gauges; those named `…_info` have the value 1 and say all in labels.
+//! Subnet and IP metrics, with Kube-OVN's names and labels. The `…_info` gauges are always 1 and carry their
+//! data in labels.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -14,8 +12,7 @@ use super::Labels;
 use super::state::State;
 use controller_core::model::objects::Subnet;
 
-/// Addresses listed one by one at most: of more than that nobody reads the list, and
-/// a scrape of 150,000 series costs the monitoring more than it tells.
+/// Maximum number of IP objects exported individually, to bound the cost of a scrape.
 const ASSIGNED: usize = 20_000;
 
 impl State {
@@ -30,7 +27,7 @@ impl State {
             ]
         };
         let count = |count: crds::Count| i64::try_from(count.get()).unwrap_or(i64::MAX);
-        // A dual subnet has one series; the scarcer family is what an operator needs to know.
+        // A dual-stack subnet has one series, for the family with fewer free addresses.
         let available = subnets.values().map(|subnet| {
             let status = &subnet.status;
             let value = match subnet.spec.protocol.as_str() {
@@ -56,7 +53,7 @@ impl State {
         self.assigned(encoder)
     }
 
-    /// One series a family: what is matched, and where it leaves.
+    /// One series per IP family, with the policy match and next hops.
     fn gateways(&self, subnet: &Subnet) -> Vec<Labels> {
         let nets = net::parse_dual_cidrs(&subnet.spec.cidr_block).unwrap_or_default();
         let active = &subnet.status.activate_gateway;
@@ -117,7 +114,7 @@ impl State {
     }
 }
 
-/// One series a family: ranges as the status has them, excludes as the spec has them.
+/// One series per IP family, with ranges from the status and excluded IPs from the spec.
 fn ranges(subnet: &Subnet) -> Vec<Labels> {
     let (spec, status) = (&subnet.spec, &subnet.status);
     let nets = net::parse_dual_cidrs(&spec.cidr_block).unwrap_or_default();

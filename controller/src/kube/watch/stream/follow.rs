@@ -1,4 +1,4 @@
-//! Following a watch: from the bytes of its answer to inputs.
+//! Reads a watch response and turns its events into inputs.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use kube::client::Body;
 use serde::Deserialize;
 use tokio::time::Instant;
 
-use super::super::wire::{Line, VersionOnly, escape};
+use super::super::envelope::{Line, VersionOnly, escape};
 use super::super::{WINDOW, WINDOW_GRACE};
 use super::{Closed, HEAD_TIMEOUT, LINE_LIMIT, Stop, Watch, key};
 use crate::kube::client::ApiError;
@@ -21,7 +21,7 @@ impl Watch {
     /// Watches for one window.
     pub(super) async fn follow(&mut self) -> Result<(), Stop> {
         let version = self.version.clone().unwrap_or_default();
-        // Spread, so that 28 watches do not start again in the same moment for ever.
+        // Jitter, so that watches do not restart in lockstep.
         let window = WINDOW.mul_f64(rand::random_range(0.7..=1.0));
         let path = format!(
             "{}?watch=true&allowWatchBookmarks=true&resourceVersion={}&timeoutSeconds={}",
@@ -35,8 +35,8 @@ impl Watch {
         match tokio::time::timeout_at(deadline, self.read(body)).await {
             Err(_) => Err(ApiError::Timeout(window + WINDOW_GRACE).into()),
             Ok(Err(Stop::Window)) if started.elapsed() < Duration::from_secs(1) => {
-                // A server that ends watches at once (it is shutting down) must not be asked in a loop.
-                Err(ApiError::Transport("the watch was ended at once".to_owned()).into())
+                // Avoid a busy loop against a server that is shutting down.
+                Err(ApiError::Transport("the server closed the watch immediately".to_owned()).into())
             }
             Ok(result) => result,
         }
@@ -55,9 +55,9 @@ impl Watch {
                 Some(Ok(frame)) => {
                     let Ok(data) = frame.into_data() else { continue };
                     self.statuses.with(kind, |status| status.proof = Some(Instant::now()));
-                    // What works is no failure any more, even if the window ends badly.
+                    // Receiving data counts as recovery, even if the window fails later.
                     self.recovered();
-                    // Whole lines only; what is left of the last one waits for the next frame.
+                    // Handle complete lines and buffer the remainder.
                     let mut rest: &[u8] = &data;
                     while let Some(end) = rest.iter().position(|byte| *byte == b'\n') {
                         let (line, tail) = rest.split_at(end);
@@ -72,7 +72,7 @@ impl Watch {
                     }
                     buffer.extend_from_slice(rest);
                     if buffer.len() > LINE_LIMIT {
-                        return Err(ApiError::Decode("an endless event".to_owned()).into());
+                        return Err(ApiError::Decode("watch event is too large".to_owned()).into());
                     }
                     self.publish_content();
                 }
@@ -82,7 +82,7 @@ impl Watch {
         if buffer.is_empty() {
             Err(Stop::Window)
         } else {
-            Err(ApiError::Transport("the watch was cut".to_owned()).into())
+            Err(ApiError::Transport("the watch ended in the middle of an event".to_owned()).into())
         }
     }
 
@@ -134,7 +134,7 @@ impl Watch {
                 let code = serde_json::from_str::<Code>(json).unwrap_or_default().code;
                 return Err(ApiError::from_answer(code, json.as_bytes()).into());
             }
-            other => return Err(ApiError::Decode(format!("event of type {other}")).into()),
+            other => return Err(ApiError::Decode(format!("unknown event type {other}")).into()),
         }
         Ok(())
     }

@@ -1,6 +1,5 @@
-//! Packets to the API server vanish without a word: no RST, no error, links stay
-//! up. Real kernel namespaces, real sockets, the whole binary; needs root, as the
-//! lab does. (The database is on a unix socket here, so only the API server is cut.)
+//! Packets to the API server are silently dropped, with no RST or link change. Runs the binary in network
+//! namespaces and needs root. The database is on a Unix socket and stays reachable.
 
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -9,7 +8,7 @@ use serde_json::json;
 
 use crate::rig::{BINARY, Controller, PODS, Rig, eventually};
 
-/// How long the silence lasts. Longer than every timer that could notice it.
+/// Duration of the outage, longer than every timeout that could detect it.
 const SILENCE: Duration = Duration::from_secs(20);
 
 /// Two namespaces joined by a bridge in a third; removed when dropped.
@@ -85,12 +84,12 @@ impl Drop for Net {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn watches_come_back_with_what_was_missed() {
+async fn watches_catch_up_after_a_blackhole() {
     let net = Net::new();
     let rig = Rig::at(net.listen()).await;
     rig.node("n1", "192.0.2.1");
     rig.pod("goes", "n1");
-    // A Lease that outlives the silence, so that this is about watches alone.
+    // The Lease outlasts the outage, so only the watches are tested.
     let patient = ["--leader-elect-lease-duration=120s", "--leader-elect-renew-deadline=110s"];
     let controller = net.controller(&rig, &patient).await;
     rig.routed("goes").await;
@@ -116,17 +115,17 @@ async fn watches_come_back_with_what_was_missed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_that_can_not_renew_leaves_and_nothing_of_it_arrives_later() {
+async fn a_leader_that_cannot_renew_exits_and_leaves_no_late_writes() {
     let net = Net::new();
     let rig = Rig::at(net.listen()).await;
     rig.node("n1", "192.0.2.1");
     let controller = net.controller(&rig, &[]).await;
     net.cut();
     let cut = Instant::now();
-    // Work that it can't know of yet, and would do.
+    // Work that it would do if it saw it.
     rig.pod("p", "n1");
     assert_eq!(controller.ended().await, Some(1));
-    // It stopped before others may take over (15 s), however long it was cut off.
+    // It stopped before others can take over (15 s).
     assert!(cut.elapsed() < Duration::from_secs(15), "{:?}", cut.elapsed());
     rig.api.forget_requests();
     net.heal();

@@ -1,11 +1,10 @@
-//! The election against an API server in memory, with paused time.
+//! Leader election against a fake API server, with paused time.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use controller::kube::client::Api;
-use controller::kube::leader_election as lease;
-use controller::kube::leader_election::{Authority, Candidate, Change, Timing};
+use controller::kube::leader_election::{self, Candidate, Change, LeaderGuard, Timing};
 use serde_json::json;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
@@ -17,7 +16,7 @@ const LEASE: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/
 
 struct Member {
     changes: mpsc::Receiver<Change>,
-    authority: Authority,
+    authority: LeaderGuard,
     stop: CancellationToken,
     task: tokio::task::JoinHandle<()>,
 }
@@ -25,7 +24,7 @@ struct Member {
 impl Member {
     fn start(api: &FakeApi, identity: &str) -> Self {
         let (sender, changes) = mpsc::channel(4);
-        let (authority, stop) = (Authority::default(), CancellationToken::new());
+        let (authority, stop) = (LeaderGuard::default(), CancellationToken::new());
         let candidate = Candidate {
             api: Api::new(api.client()),
             namespace: "kube-system".to_owned(),
@@ -33,7 +32,7 @@ impl Member {
             timing: Timing::default(),
             authority: authority.clone(),
         };
-        let task = tokio::spawn(lease::run(candidate, stop.clone(), sender, |_| ()));
+        let task = tokio::spawn(leader_election::run(candidate, stop.clone(), sender, |_| ()));
         Self { changes, authority, stop, task }
     }
 
@@ -71,7 +70,7 @@ async fn one_leads_and_releases_and_the_other_follows_at_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_killed_leader_of_the_same_pod_is_replaced_at_once_and_of_another_after_the_duration() {
+async fn a_killed_leader_is_replaced_at_once_by_its_pod_and_after_expiry_by_others() {
     let api = FakeApi::new();
     let mut first = Member::start(&api, "a_1");
     let old = first.elected(Duration::from_millis(100)).await;
@@ -104,17 +103,17 @@ async fn a_leader_that_is_cut_off_loses_its_permission_before_others_may_lead() 
 
 #[tokio::test(start_paused = true)]
 async fn permission_ends_by_time_alone() {
-    let authority = Authority::default();
+    let authority = LeaderGuard::default();
     assert!(!authority.valid());
     authority.grant_until(10_000);
     assert!(authority.valid());
-    // Nobody revokes it: the election task may be stuck, or the process paused.
+    // Nothing revokes it if the election task is stuck or the process is paused.
     tokio::time::advance(Duration::from_secs(11)).await;
     assert!(!authority.valid());
 }
 
 #[tokio::test(start_paused = true)]
-async fn short_troubles_of_the_api_server_are_survived() {
+async fn leadership_survives_short_api_server_outages() {
     let api = FakeApi::new();
     let mut leader = Member::start(&api, "a_1");
     leader.elected(Duration::from_millis(100)).await;
@@ -135,11 +134,11 @@ async fn a_stolen_lease_deposes() {
     api.patch(LEASE, json!({"spec": {"holderIdentity": "thief"}}));
     let change = tokio::time::timeout(Duration::from_secs(5), leader.changes.recv()).await.unwrap();
     assert!(matches!(change, Some(Change::Deposed(_))));
-    assert_eq!(holder(&api), "thief", "nobody else's Lease is released");
+    assert_eq!(holder(&api), "thief", "another holder's Lease is not released");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_forbidden_lease_is_an_obstacle_and_an_outage_is_none() {
+async fn a_forbidden_lease_fails_readiness_but_an_outage_does_not() {
     let api = FakeApi::new();
     api.faults(Faults { forbid: Some("leases".into()), ..Faults::default() });
     let mut member = Member::start(&api, "a_1");

@@ -1,6 +1,4 @@
-//! Lists and events as the API server writes them; the objects inside stay raw text.
-//!
-//! Flows in: JSON of a page or an event line. Flows out: its parts, borrowed.
+//! Envelopes of list pages and watch events. The objects inside stay raw JSON.
 
 use serde::Deserialize;
 use serde_json::value::RawValue;
@@ -31,7 +29,7 @@ pub(super) struct VersionOnly {
     pub(super) metadata: PageMeta,
 }
 
-/// Answer of discovery for one group and version.
+/// The discovery response for one group and version.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub(super) struct Discovery {
@@ -61,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tokens_survive_a_query() {
+    fn continue_tokens_are_escaped() {
         assert_eq!(escape("aZ09-_.~"), "aZ09-_.~");
         assert_eq!(escape("a+b/c="), "a%2Bb%2Fc%3D");
     }
