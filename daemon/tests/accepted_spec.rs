@@ -5,13 +5,13 @@ use std::time::Duration;
 use serde_json::json;
 
 use crate::process_routes::{routes, subnet, via};
-use crate::support::process::{Machine, until};
+use crate::support::process::{TestNode, until};
 use crate::support::underlay::sh;
 use crate::support::{SUBNET, new_namespace, request, routed_pod};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_rejected_spec_changes_nothing_on_the_node() {
-    let machine = Machine::boot().await;
+    let machine = TestNode::boot().await;
     let failed = json!([{"type": "Validated", "status": "False"}]);
     let accepted = subnet("", "10.20.0.0/16", &json!({"natOutgoing": false}))["spec"].take();
     for (name, cidr, status) in [
@@ -23,7 +23,7 @@ async fn a_rejected_spec_changes_nothing_on_the_node() {
         object["status"] = status;
         machine.api.put("subnets", object);
     }
-    let _agent = machine.start_agent();
+    let _agent = machine.start_daemon();
     machine.wait_ready().await;
     assert_eq!(routes(&machine).await, via("100.64.0.1", &[16, 20]));
     let nat = || sh(&machine.namespace, "ipset save ovn40subnets-nat");
@@ -37,11 +37,11 @@ async fn a_rejected_spec_changes_nothing_on_the_node() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn add_waits_until_the_subnet_is_accepted() {
-    let machine = Machine::boot().await;
+    let machine = TestNode::boot().await;
     let mut subnet = machine.api.get("subnets", "", SUBNET).unwrap();
     subnet["status"] = json!({});
     machine.api.put("subnets", subnet.clone());
-    let _agent = machine.start_agent();
+    let _agent = machine.start_daemon();
     machine.wait_ready().await;
     let (pod, namespace) = (routed_pod(1), new_namespace());
     machine.route_pod(&pod);

@@ -8,11 +8,11 @@ use daemon::ovs::{PortSpec, plan};
 use serde_json::json;
 
 use crate::support;
-use crate::support::process::{Machine, call};
+use crate::support::process::{TestNode, call};
 use crate::support::{addresses, answers, new_namespace, request, routed_pod};
 
 /// Runs a script on the node and returns what it printed.
-fn on_node(machine: &Machine, script: &'static str) -> String {
+fn on_node(machine: &TestNode, script: &'static str) -> String {
     let run = move || Command::new("sh").args(["-c", script]).stdin(Stdio::null()).output();
     let output = machine.namespace.run(run).unwrap().unwrap();
     assert!(output.status.success(), "{script}: {}", String::from_utf8_lossy(&output.stderr));
@@ -44,14 +44,14 @@ async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_is_checked_served_and_cleaned_up() {
-    let machine = Machine::boot().await;
-    let (fit, table) = machine.run_agent("--check");
+    let machine = TestNode::boot().await;
+    let (fit, table) = machine.run_daemon("--check");
     assert!(fit, "{table}");
     on_node(&machine, FOREIGN);
     let before = on_node(&machine, FIREWALL);
     let routes = on_node(&machine, ROUTES);
 
-    let agent = machine.start_agent();
+    let agent = machine.start_daemon();
     machine.wait_ready().await;
     let (pod, namespace) = (routed_pod(1), new_namespace());
     machine.route_pod(&pod);
@@ -79,7 +79,7 @@ async fn a_node_is_checked_served_and_cleaned_up() {
     assert_eq!(machine.ask("log", json!({"filter": ""})).await["filter"], "info,daemon=debug");
 
     // A running daemon would recreate everything.
-    let (left, why) = machine.run_agent("--cleanup");
+    let (left, why) = machine.run_daemon("--cleanup");
     assert!(!left && why.contains("the daemon is still serving"), "{why}");
     drop(agent);
     std::fs::create_dir_all(machine.file("bin")).unwrap();
@@ -92,7 +92,7 @@ async fn a_node_is_checked_served_and_cleaned_up() {
     for plugin in ["kube-ovn", "portmap"] {
         std::fs::write(machine.file("bin").join(plugin), "x").unwrap();
     }
-    let (left, told) = machine.run_agent("--cleanup");
+    let (left, told) = machine.run_daemon("--cleanup");
     assert!(left, "{told}");
     assert_eq!(told.contains("eth1 has its addresses and routes back"), support::userspace(), "{told}");
     assert_eq!(on_node(&machine, FIREWALL), before, "others' rules and sets are as they were");
@@ -121,14 +121,14 @@ async fn a_node_is_checked_served_and_cleaned_up() {
         ..PortSpec::default()
     };
     machine.ovs.apply(|view| plan::ensure_port(view, &port)).await.unwrap();
-    let (left, told) = machine.run_agent("--cleanup");
+    let (left, told) = machine.run_daemon("--cleanup");
     assert!(left && told.contains("nothing to clean up on this node"), "{told}");
     assert!(machine.ovs.view().port_names("br-site").contains("mirror0"), "not ours");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn cleanup_removes_stray_pairs_and_keeps_foreign_ones() {
-    let machine = Machine::boot().await;
+    let machine = TestNode::boot().await;
     on_node(
         &machine,
         "for name in 0011223344ff_h 00112233_net1_h storage-link_h facade_h 5566778899aa_h; do
@@ -136,7 +136,7 @@ async fn cleanup_removes_stray_pairs_and_keeps_foreign_ones() {
         done
         ip link add theirs type bridge; ip link set 5566778899aa_h master theirs",
     );
-    let (left, told) = machine.run_agent("--cleanup");
+    let (left, told) = machine.run_daemon("--cleanup");
     assert!(left, "{told}");
     let links = machine.host.netlink.links().await.unwrap().into_iter().map(|link| link.name);
     let staying: Vec<String> = links.filter(|name| name.ends_with("_h")).collect();
@@ -145,13 +145,13 @@ async fn cleanup_removes_stray_pairs_and_keeps_foreign_ones() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn contradictory_flags_fail_startup_with_a_remedy() {
-    let machine = Machine::boot().await;
+    let machine = TestNode::boot().await;
     for (argument, word) in [
         ("--iface=eth[", "not a regular expression"),
         ("--cni-conf-name=kube-ovn.txt", "does not end in .conflist"),
         ("--mirror-iface=br-int", "reserved port name"),
     ] {
-        let (started, why) = machine.run_agent(argument);
+        let (started, why) = machine.run_daemon(argument);
         assert!(!started && (machine.log() + &why).contains(word), "{argument}: {why}");
     }
 }

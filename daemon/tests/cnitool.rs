@@ -8,11 +8,11 @@ use std::process::{Command, Stdio};
 
 use daemon::host::netlink::Netlink;
 use daemon::host::sys::Namespace;
-use daemon::kube::PodFacts;
+use daemon::kube::PodView;
 use daemon::ovs::{BR_INT, plan};
 use serde_json::{Value, json};
 
-use crate::support::process::Machine;
+use crate::support::process::TestNode;
 use crate::support::{MTU, addresses, new_namespace, path_of, routed_pod};
 
 /// The executable that `cargo` builds beside this test's programs.
@@ -29,7 +29,7 @@ fn executable() -> PathBuf {
 }
 
 struct Runtime<'a> {
-    machine: &'a Machine,
+    machine: &'a TestNode,
     configurations: PathBuf,
     plugins: String,
     cnitool: PathBuf,
@@ -42,7 +42,7 @@ struct Outcome {
 }
 
 impl<'a> Runtime<'a> {
-    fn new(machine: &'a Machine) -> Self {
+    fn new(machine: &'a TestNode) -> Self {
         let tools =
             std::env::var("WEIR_CNI_TOOLS").expect("WEIR_CNI_TOOLS names the folder of `lab cni-tools`");
         let (plugins, configurations) = (machine.file("plugins"), machine.file("conf"));
@@ -82,7 +82,7 @@ impl<'a> Runtime<'a> {
         &self,
         verb: &str,
         network: &str,
-        pod: &PodFacts,
+        pod: &PodView,
         namespace: &Namespace,
         capabilities: &str,
     ) -> Outcome {
@@ -112,7 +112,7 @@ impl<'a> Runtime<'a> {
         }
     }
 
-    fn must(&self, verb: &str, network: &str, pod: &PodFacts, namespace: &Namespace) -> Value {
+    fn must(&self, verb: &str, network: &str, pod: &PodView, namespace: &Namespace) -> Value {
         let outcome = self.call(verb, network, pod, namespace, "");
         assert!(outcome.success, "{verb} {network}: {}\n{}", outcome.text, self.machine.log());
         outcome.result
@@ -128,14 +128,14 @@ fn addresses_in(result: &Value) -> Vec<String> {
     }
 }
 
-fn pod_ports(machine: &Machine) -> usize {
+fn pod_ports(machine: &TestNode) -> usize {
     machine.ovs.view().interfaces().filter(daemon::ovs::Interface::is_pod_port).count()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_version_of_the_specification_as_libcni_calls_it() {
-    let machine = Machine::boot().await;
-    let _agent = machine.start_agent();
+    let machine = TestNode::boot().await;
+    let _agent = machine.start_daemon();
     machine.wait_ready().await;
     let runtime = Runtime::new(&machine);
     let versions = [
@@ -192,7 +192,7 @@ async fn every_version_of_the_specification_as_libcni_calls_it() {
 }
 
 /// The result reports the host end without a sandbox, and the addresses refer to the pod's end.
-async fn host_end(machine: &Machine, result: &Value) -> daemon::host::netlink::Link {
+async fn host_end(machine: &TestNode, result: &Value) -> daemon::host::netlink::Link {
     let told = &result["interfaces"][1];
     let name = told["name"].as_str().expect("the host's end has a name");
     let link = machine.host.netlink.require_link(name).await.unwrap();
@@ -207,8 +207,8 @@ async fn host_end(machine: &Machine, result: &Value) -> daemon::host::netlink::L
 /// Chained plugins find the host end, and CHECK accepts their changes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn bandwidth_and_tuning_plugins_work_when_chained() {
-    let machine = Machine::boot().await;
-    let _agent = machine.start_agent();
+    let machine = TestNode::boot().await;
+    let _agent = machine.start_daemon();
     machine.wait_ready().await;
     let runtime = Runtime::new(&machine);
     for (number, version) in ["0.4.0", "1.0.0", "1.1.0"].into_iter().enumerate() {
@@ -240,7 +240,7 @@ async fn bandwidth_and_tuning_plugins_work_when_chained() {
 }
 
 /// CHECK detects each kind of damage, and ADD repairs it.
-async fn tamper(runtime: &Runtime<'_>, network: &str, pod: &PodFacts, namespace: &Namespace) {
+async fn tamper(runtime: &Runtime<'_>, network: &str, pod: &PodView, namespace: &Namespace) {
     let inside = Netlink::in_namespace(namespace).await.unwrap();
     let link = inside.require_link("eth0").await.unwrap();
     let address = format!("10.16.0.{}/16", pod.name.trim_start_matches("pod-").parse::<u8>().unwrap() + 10);
@@ -274,8 +274,8 @@ async fn tamper(runtime: &Runtime<'_>, network: &str, pod: &PodFacts, namespace:
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_host_port_by_the_chained_portmap_reaches_the_pod() {
-    let machine = Machine::boot().await;
-    let _agent = machine.start_agent();
+    let machine = TestNode::boot().await;
+    let _agent = machine.start_daemon();
     machine.wait_ready().await;
     // The gateway routes between the join network and the pods, the node for its pods.
     machine.namespace.run(|| std::fs::write("/proc/sys/net/ipv4/ip_forward", "1").unwrap()).unwrap();
@@ -316,14 +316,14 @@ async fn a_host_port_by_the_chained_portmap_reaches_the_pod() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn macvlan_gets_its_addresses_from_weir() {
-    let machine = Machine::boot().await;
+    let machine = TestNode::boot().await;
     let subnet = json!({
         "metadata": {"name": "lan", "uid": "uid-lan"},
         "spec": {"cidrBlock": "10.77.0.0/24", "gateway": "10.77.0.1", "provider": "lan.web"},
         "status": {"conditions": [{"type": "Validated", "status": "True"}]},
     });
     machine.api.put("subnets", subnet);
-    let _agent = machine.start_agent();
+    let _agent = machine.start_daemon();
     machine.wait_ready().await;
     let runtime = Runtime::new(&machine);
     let mut pod = routed_pod(10);
@@ -370,7 +370,7 @@ async fn macvlan_gets_its_addresses_from_weir() {
 /// Without a daemon, the error names the socket and a remedy.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn add_fails_clearly_without_the_daemon_and_works_later() {
-    let machine = Machine::boot().await;
+    let machine = TestNode::boot().await;
     let runtime = Runtime::new(&machine);
     runtime.write("1.conflist", &runtime.list(Some("1.1.0"), "kube-ovn"));
     let (pod, namespace) = (routed_pod(11), new_namespace());
@@ -384,7 +384,7 @@ async fn add_fails_clearly_without_the_daemon_and_works_later() {
             outcome.text
         );
     }
-    let _agent = machine.start_agent();
+    let _agent = machine.start_daemon();
     machine.wait_ready().await;
     runtime.must("status", "kube-ovn", &pod, &namespace);
     runtime.must("add", "kube-ovn", &pod, &namespace);

@@ -7,11 +7,11 @@ use std::time::{Duration, Instant};
 use daemon::host::netlink::MAIN_TABLE;
 use daemon::host::sys::write_sysctl;
 
-use crate::support::process::Machine;
-use crate::support::drift::{heals, node, node_after, plugged, run};
+use crate::support::drift::{is_restored, node, node_after, plugged, run};
+use crate::support::process::TestNode;
 use crate::support::{Process, addresses, answers};
 
-async fn rules_heal(machine: &Machine, kind: &str) {
+async fn rules_heal(machine: &TestNode, kind: &str) {
     let saved = || {
         let text = run(&machine.namespace, &format!("iptables-{kind}-save"));
         let mut rules: Vec<String> = text
@@ -43,7 +43,7 @@ async fn rules_heal(machine: &Machine, kind: &str) {
             .run(move || Command::new("sh").args(["-c", &line]).status().unwrap().success())
             .unwrap();
         assert!(done, "{what} can't be taken away");
-        heals(machine, &format!("{kind}: {what}"), async || saved() == before).await;
+        is_restored(machine, &format!("{kind}: {what}"), async || saved() == before).await;
     }
 }
 
@@ -69,15 +69,15 @@ async fn ipsets_are_restored() {
     let has = |set: &str, entry: &str| run(&machine.namespace, &format!("ipset list {set}")).contains(entry);
     assert!(has("ovn40subnets", "10.16.0.0/16"));
     run(&machine.namespace, "ipset del ovn40subnets 10.16.0.0/16");
-    heals(&machine, "a set's entry", async || has("ovn40subnets", "10.16.0.0/16")).await;
+    is_restored(&machine, "a set's entry", async || has("ovn40subnets", "10.16.0.0/16")).await;
     run(&machine.namespace, "ipset add ovn40services 192.0.2.0/24");
-    heals(&machine, "a foreign entry", async || !has("ovn40services", "192.0.2.0/24")).await;
+    is_restored(&machine, "a foreign entry", async || !has("ovn40services", "192.0.2.0/24")).await;
     run(&machine.namespace, "ipset flush ovn60subnets");
-    heals(&machine, "a set's content", async || has("ovn60subnets", "fd00::/112")).await;
+    is_restored(&machine, "a set's content", async || has("ovn60subnets", "fd00::/112")).await;
     // No rule refers to it.
     run(&machine.namespace, "ipset destroy ovn40local-pod-ip-nat");
     let there = || run(&machine.namespace, "ipset list -n").contains("ovn40local-pod-ip-nat");
-    heals(&machine, "a set", async || there()).await;
+    is_restored(&machine, "a set", async || there()).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -94,7 +94,7 @@ async fn sysctls_are_restored() {
         };
         assert_eq!(read(), right, "{path}");
         machine.namespace.run(move || write_sysctl(path, wrong).unwrap()).unwrap();
-        heals(&machine, path, async || read() == right).await;
+        is_restored(&machine, path, async || read() == right).await;
     }
 }
 
@@ -112,7 +112,7 @@ async fn routes_are_restored() {
     };
     let route = find().await.unwrap();
     host.delete_route(&route).await.unwrap();
-    heals(&machine, "a route", async || find().await.is_some()).await;
+    is_restored(&machine, "a route", async || find().await.is_some()).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -124,17 +124,18 @@ async fn ovn0_addresses_and_link_are_restored() {
     let nets = ["100.64.0.2/16", "fd00:100::2/112"];
     assert_eq!(addresses(&machine.namespace, "ovn0").await, nets);
     host.delete_address(link.index, nets[0].parse().unwrap()).await.unwrap();
-    heals(&machine, "an address", async || addresses(&machine.namespace, "ovn0").await == nets).await;
+    is_restored(&machine, "an address", async || addresses(&machine.namespace, "ovn0").await == nets).await;
     host.add_address(link.index, "192.0.2.9/24".parse().unwrap(), true).await.unwrap();
-    heals(&machine, "a stray address", async || addresses(&machine.namespace, "ovn0").await == nets).await;
+    is_restored(&machine, "a stray address", async || addresses(&machine.namespace, "ovn0").await == nets)
+        .await;
     host.set_mac(link.index, "0a:00:00:00:00:09".parse().unwrap()).await.unwrap();
     let mac = async || host.require_link("ovn0").await.unwrap().mac.unwrap().to_string();
-    heals(&machine, "the MAC", async || mac().await == "0a:58:64:40:00:02").await;
+    is_restored(&machine, "the MAC", async || mac().await == "0a:58:64:40:00:02").await;
     host.set_mtu(link.index, 1300).await.unwrap();
-    heals(&machine, "the MTU", async || host.require_link("ovn0").await.unwrap().mtu == 1400).await;
+    is_restored(&machine, "the MTU", async || host.require_link("ovn0").await.unwrap().mtu == 1400).await;
     run(&machine.namespace, "ip link set ovn0 down");
-    heals(&machine, "the link's state", async || host.require_link("ovn0").await.unwrap().up).await;
-    heals(&machine, "everything on it", async || {
+    is_restored(&machine, "the link's state", async || host.require_link("ovn0").await.unwrap().up).await;
+    is_restored(&machine, "everything on it", async || {
         addresses(&machine.namespace, "ovn0").await == nets
             && answers(&machine.namespace, "ovn0", "100.64.0.1").await
     })
@@ -145,16 +146,17 @@ async fn ovn0_addresses_and_link_are_restored() {
 async fn socket_and_configuration_are_restored() {
     let (machine, _agent) = node().await;
     let conflist = machine.file("net.d/01-kube-ovn.conflist");
-    heals(&machine, "the configuration's installation", async || conflist.exists()).await;
+    is_restored(&machine, "the configuration's installation", async || conflist.exists()).await;
     let text = std::fs::read_to_string(&conflist).unwrap();
     std::fs::remove_file(&conflist).unwrap();
-    heals(&machine, "the configuration", async || {
+    is_restored(&machine, "the configuration", async || {
         std::fs::read_to_string(&conflist).is_ok_and(|now| now == text)
     })
     .await;
     let socket = machine.file("cni.sock");
     std::fs::remove_file(&socket).unwrap();
-    heals(&machine, "the socket", async || tokio::net::UnixStream::connect(&socket).await.is_ok()).await;
+    is_restored(&machine, "the socket", async || tokio::net::UnixStream::connect(&socket).await.is_ok())
+        .await;
 }
 
 /// Seconds of processor time of the daemon, and of the programs that it has run.
@@ -182,7 +184,7 @@ async fn a_quiet_node_costs_next_to_nothing_and_writes_nothing() {
         (count("ovs_client_request_latency_milliseconds_count").await, count("weir_host_changes_total").await)
     };
     // Let the work caused by startup and the ADD finish.
-    heals(&machine, "silence", async || {
+    is_restored(&machine, "silence", async || {
         let before = counts().await;
         tokio::time::sleep(Duration::from_secs(4)).await;
         counts().await == before

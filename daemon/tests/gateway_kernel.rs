@@ -8,7 +8,7 @@ use daemon::gateway::{Gateway, JoinInput, SubnetInput};
 use daemon::host::firewall::{Backend, Tools};
 use daemon::host::netlink::Netlink;
 
-use crate::topology::{Ns, Wires, inputs, may_run};
+use crate::topology::{Ns, Topology, inputs, may_run};
 
 /// What kube-proxy, another plugin, an administrator and an older Kube-OVN have on a node.
 fn occupy(ns: &Ns, backend: Backend) {
@@ -324,7 +324,7 @@ async fn the_iptables_backend_is_detected() {
 }
 
 async fn refuses_and_translates(backend: Backend) {
-    let wires = Wires::new();
+    let wires = Topology::new();
     let mut gateway = Gateway::with_backend(wires.node.tools(), None, backend);
     let report = gateway.reconcile(&inputs()).await.unwrap();
     assert_eq!(report.problems, Vec::<String>::new());
@@ -425,7 +425,7 @@ async fn routes_to_pods_are_kept() {
     if !may_run() {
         return;
     }
-    let wires = Wires::new();
+    let wires = Topology::new();
     let node = &wires.node;
     let link = node.handle().run(|| nix::net::if_::if_nametoindex("ovn0").unwrap()).unwrap();
     let mut inputs = inputs();

@@ -12,7 +12,7 @@ use daemon::host::netlink::Netlink;
 use daemon::telemetry::metrics::Metrics;
 
 use crate::icmp;
-use crate::topology::{Ns, Wires, inputs, may_run};
+use crate::topology::{Ns, Topology, inputs, may_run};
 
 async fn gateway(ns: &Ns, backend: Backend) -> Gateway {
     let netlink = Netlink::in_namespace(&ns.handle()).await.unwrap();
@@ -47,7 +47,7 @@ async fn external_egress_goes_to_its_gateway_untranslated() {
     if !may_run() {
         return;
     }
-    let wires = Wires::new();
+    let wires = Topology::new();
     let node = &wires.node;
     // A network that only the gateway knows of, and its way back to the pods.
     for (address, back) in [
@@ -104,7 +104,7 @@ async fn an_unreachable_egress_gateway_is_reported_with_a_remedy() {
     if !may_run() {
         return;
     }
-    let wires = Wires::new();
+    let wires = Topology::new();
     let out_of_reach = |distributed| {
         let mut inputs = with_egress(distributed, &["10.16.0.5"]);
         inputs.subnets[0].external_egress.as_mut().unwrap().gateways = vec!["192.0.2.1".parse().unwrap()];
@@ -127,7 +127,7 @@ async fn routes_of_an_earlier_process_are_found_without_a_rule() {
     if !may_run() {
         return;
     }
-    let wires = Wires::new();
+    let wires = Topology::new();
     let node = &wires.node;
     // As Kube-OVN and older versions created it, next to a foreign table.
     node.ip("route add default via 172.30.0.99 table 1000 proto static");
@@ -154,7 +154,7 @@ async fn a_centralized_subnet_uses_its_designated_address() {
     if !may_run() {
         return;
     }
-    let wires = Wires::new();
+    let wires = Topology::new();
     for address in ["172.30.0.100/32", "fd00:172::100/128"] {
         let nodad = if address.contains(':') { " nodad" } else { "" };
         wires.node.ip(&format!("addr add {address} dev eth0{nodad}"));
@@ -180,7 +180,7 @@ async fn a_host_port_hides_its_client_only_where_the_reply_would_leave_by_anothe
         return;
     }
     for backend in [Backend::Nft, Backend::Legacy] {
-        let wires = Wires::new();
+        let wires = Topology::new();
         let mut gateway = gateway(&wires.node, backend).await;
         let listener = wires.pod.listen(8080);
         for (tool, node, pod, outside) in [
@@ -233,7 +233,7 @@ async fn nat_policies_are_first_match() {
     if !may_run() {
         return;
     }
-    let wires = Wires::new();
+    let wires = Topology::new();
     wires.outside.ip("route add 10.16.0.0/16 via 172.30.0.11");
     let policy = |id: &str, translate, destinations: &str| NatPolicy {
         id: id.into(),
@@ -259,7 +259,7 @@ async fn pods_reach_the_dns_cache_of_their_node() {
     if !may_run() {
         return;
     }
-    let wires = Wires::new();
+    let wires = Topology::new();
     wires.node.ip("addr add 169.254.20.10/32 dev lo");
     let mut inputs = inputs();
     inputs.config.node_local_dns = vec!["169.254.20.10".parse().unwrap()];
@@ -276,7 +276,7 @@ async fn pods_reach_the_dns_cache_of_their_node() {
 }
 
 async fn underlay_pods_are_refused(backend: Backend) {
-    let wires = Wires::new();
+    let wires = Topology::new();
     let mut inputs = inputs();
     // 172.30.0.99 is a pod on the physical network now; .12 is a node, .50 an address that no pod gets.
     wires.outside.ip("addr add 172.30.0.50/24 dev eth0");
@@ -325,7 +325,7 @@ async fn underlay_pods_are_refused_legacy() {
 }
 
 async fn counts(backend: Backend) {
-    let wires = Wires::new();
+    let wires = Topology::new();
     let mut inputs = inputs();
     let mut gateway = gateway(&wires.node, backend).await;
     gateway.reconcile(&inputs).await.unwrap();
@@ -457,7 +457,7 @@ async fn nodes_and_pods_reach_each_other() {
     if !may_run() {
         return;
     }
-    let wires = Wires::new();
+    let wires = Topology::new();
     let mut gateway = gateway(&wires.node, Backend::Nft).await;
     gateway.reconcile(&inputs()).await.unwrap();
     let (at_pod, at_node) = (wires.pod.listen(7000), wires.node.listen(7001));

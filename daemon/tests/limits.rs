@@ -4,12 +4,12 @@ use daemon::host::netlink::Netlink;
 use daemon::host::sys::Namespace;
 use daemon::ovs::{BR_INT, Discipline, PortQos};
 use daemon::pod::plug::names;
-use daemon::pod::qos::{Effect, Hold};
+use daemon::pod::qos::{Effect, Enforcement};
 use ovsdb::Value;
 
 use crate::icmp;
 use crate::support::rates::{
-    annotate, effect, egress_hold, is_near, keep, mbits, restarted, root_qdisc, until,
+    annotate, effect, egress_enforcement, is_near, keep, mbits, restarted, root_qdisc, until,
 };
 use crate::support::{Node, new_namespace, request, routed_pod, wait_view};
 
@@ -33,7 +33,10 @@ async fn rates_hold_both_ways_and_change_while_the_pod_lives() {
     let request = request(&pod, &namespace, 1);
     let name = names::host_nic(&request.container_id, "eth0");
     node.plugger.add(&request).await.unwrap();
-    assert_eq!(effect(&node, &name), Some(Effect { egress: egress_hold(), ingress: Hold::Htb }));
+    assert_eq!(
+        effect(&node, &name),
+        Some(Effect { egress: egress_enforcement(), ingress: Enforcement::Htb })
+    );
     let (down, up) =
         (mbits(&node.gateway, &namespace, "10.16.0.11"), mbits(&namespace, &node.gateway, "10.16.0.1"));
     println!("without limit {free:.0}, into the pod {down:.2} of 20, out of it {up:.2} of 10 Mbit/s");
@@ -50,7 +53,10 @@ async fn rates_hold_both_ways_and_change_while_the_pod_lives() {
         node.plugger.limits.get(&name).is_some_and(|entry| entry.wanted == wanted)
     })
     .await;
-    assert_eq!(effect(&node, &name), Some(Effect { egress: egress_hold(), ingress: Hold::Htb }));
+    assert_eq!(
+        effect(&node, &name),
+        Some(Effect { egress: egress_enforcement(), ingress: Enforcement::Htb })
+    );
     let (down, up) =
         (mbits(&node.gateway, &namespace, "10.16.0.11"), mbits(&namespace, &node.gateway, "10.16.0.1"));
     println!("changed: into the pod {down:.2} of 5, out of it {up:.2} of 30 Mbit/s");
@@ -87,7 +93,7 @@ async fn a_change_during_downtime_is_applied() {
     until("the limits after the restart", async || plugger.limits.get(&name).is_some()).await;
     let entry = plugger.limits.get(&name).unwrap();
     assert_eq!(entry.wanted.policing_rate, 40_000);
-    assert_eq!(entry.effect, Effect { egress: egress_hold(), ingress: Hold::Htb });
+    assert_eq!(entry.effect, Effect { egress: egress_enforcement(), ingress: Enforcement::Htb });
     let tbf = inside.qdiscs(index).await.unwrap().into_iter().find_map(|qdisc| qdisc.tbf).unwrap();
     assert_eq!(tbf.rate, 5_000_000);
     drop(first);
@@ -130,9 +136,12 @@ async fn a_limit_that_the_kernel_lacks_is_reported_as_missing() {
     });
     let ingress = effect(&node, &name).unwrap().ingress;
     if probe.unwrap() {
-        assert_eq!(ingress, Hold::Netem);
+        assert_eq!(ingress, Enforcement::Netem);
     } else {
-        assert!(matches!(&ingress, Hold::Missing(reason) if reason.contains("sch_netem")), "{ingress:?}");
+        assert!(
+            matches!(&ingress, Enforcement::Missing(reason) if reason.contains("sch_netem")),
+            "{ingress:?}"
+        );
         assert!(node.plugger.metrics.render().contains("direction=\"ingress\",mechanism=\"missing\"} 1"));
     }
     // New values take two steps, or the kernel would keep the old ones.
@@ -166,7 +175,7 @@ async fn a_foreign_qdisc_in_the_pod_is_kept_and_reported() {
     node.route_pod(&pod);
     until("the verdict", async || effect(&node, &name).is_some()).await;
     let egress = effect(&node, &name).unwrap().egress;
-    assert!(matches!(&egress, Hold::Missing(reason) if reason.contains("tbf 7:")), "{egress:?}");
+    assert!(matches!(&egress, Enforcement::Missing(reason) if reason.contains("tbf 7:")), "{egress:?}");
     let inside = Netlink::in_namespace(&namespace).await.unwrap();
     let index = inside.require_link("eth0").await.unwrap().index;
     assert!(inside.qdiscs(index).await.unwrap().iter().any(|qdisc| qdisc.root && qdisc.major == 7));
@@ -183,7 +192,10 @@ async fn an_internal_port_is_limited_where_it_can_be() {
     let request = request(&pod, &namespace, 1);
     let name = names::container_nic(&request.container_id, "eth0");
     node.plugger.add(&request).await.unwrap();
-    assert_eq!(effect(&node, &name), Some(Effect { egress: Hold::PodShaper, ingress: Hold::Unlimited }));
+    assert_eq!(
+        effect(&node, &name),
+        Some(Effect { egress: Enforcement::PodShaper, ingress: Enforcement::Unlimited })
+    );
     let first = mbits(&namespace, &node.gateway, "10.16.0.1");
     // Change it while the pod runs. Ingress cannot be shaped, which is reported.
     annotate(&mut pod, &[("egress_rate", "30"), ("ingress_rate", "20")]);
@@ -193,8 +205,11 @@ async fn an_internal_port_is_limited_where_it_can_be() {
     })
     .await;
     let held = effect(&node, &name).unwrap();
-    assert_eq!(held.egress, Hold::PodShaper);
-    assert!(matches!(&held.ingress, Hold::Missing(reason) if reason.contains("veth-pair")), "{held:?}");
+    assert_eq!(held.egress, Enforcement::PodShaper);
+    assert!(
+        matches!(&held.ingress, Enforcement::Missing(reason) if reason.contains("veth-pair")),
+        "{held:?}"
+    );
     let second = mbits(&namespace, &node.gateway, "10.16.0.1");
     let view = node.ovs.view();
     let qos = view.port(&name).unwrap().get("qos").unwrap().set_uuids().next().unwrap();

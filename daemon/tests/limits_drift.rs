@@ -5,15 +5,17 @@ use std::time::Duration;
 use daemon::host::hostnet::HostNet;
 use daemon::host::netlink::{Netlink, Veth};
 use daemon::host::sys::Namespace;
-use daemon::kube::PodFacts;
+use daemon::kube::PodView;
 use daemon::ovs::{self, PortQos, View};
 use daemon::pod::plug::names;
-use daemon::pod::qos::{End, Hold, Keeper, PodEnd, settle as hold};
+use daemon::pod::qos::{End, Enforcement, PodEnd, QosReconciler, settle as hold};
 use nix::sys::signal::{Signal, kill};
 use ovsdb::{AtomMap, Operation};
 
 use crate::support::crash::{killed_after, settle};
-use crate::support::rates::{annotate, effect, egress_word, keep_told, restarted, root_qdisc, told, until};
+use crate::support::rates::{
+    annotate, effect, egress_word, keep_with_feed, restarted, root_qdisc, told, until,
+};
 use crate::support::{Node, new_namespace, path_of, request, routed_pod, wait_view};
 
 fn tc(namespace: &Namespace, arguments: &'static str) {
@@ -34,7 +36,7 @@ async fn a_filter_that_does_not_police_is_no_limit() {
     let wanted = PortQos { policing_rate: 10_000, policing_burst: 8000, discipline: None };
     let end = End::Pod(PodEnd { netlink: &inside, index, mtu: 1400 });
     let look = async || hold(&host.netlink, Some(&link), end, false, &wanted).await.unwrap().egress;
-    assert_eq!(look().await, Hold::PodShaper, "nothing polices");
+    assert_eq!(look().await, Enforcement::PodShaper, "nothing polices");
     // A foreign filter that matches all packets.
     tc(&outside, "qdisc add dev a_h ingress");
     tc(
@@ -42,7 +44,7 @@ async fn a_filter_that_does_not_police_is_no_limit() {
         "filter add dev a_h parent ffff: protocol all prio 10 u32 match u32 0 0 \
          action mirred egress mirror dev lo",
     );
-    assert_eq!(look().await, Hold::PodShaper);
+    assert_eq!(look().await, Enforcement::PodShaper);
     assert_eq!(root_qdisc(&pod).await.as_deref(), Some("tbf"), "the pod's own limit stays");
 }
 
@@ -64,7 +66,7 @@ async fn a_pod_that_is_gone_is_counted_no_more() {
     };
     assert_eq!(counted(), 1);
     node.plugger.del(&request).await.unwrap();
-    Keeper::new(node.plugger.clone()).pass(false).await;
+    QosReconciler::new(node.plugger.clone()).pass(false).await;
     assert_eq!(counted(), 0);
 }
 
@@ -86,9 +88,9 @@ async fn a_hanging_ovs_is_waited_for_and_the_change_reported_once() {
     node.plugger.add(&request).await.unwrap();
     let vswitchd = nix::unistd::Pid::from_raw(node.vswitchd.as_ref().unwrap().0.id().cast_signed());
     let told = told(&node, async |plugger| {
-        let mut keeper = Keeper::new(plugger.clone());
+        let mut keeper = QosReconciler::new(plugger.clone());
         assert!(!keeper.pass(true).await.again);
-        assert_eq!(plugger.limits.get(&name).unwrap().effect.ingress, Hold::Htb);
+        assert_eq!(plugger.limits.get(&name).unwrap().effect.ingress, Enforcement::Htb);
         kill(vswitchd, Signal::SIGSTOP).unwrap();
         annotate(&mut pod, &[("ingress_rate", "5")]);
         node.route_pod(&pod);
@@ -106,7 +108,10 @@ async fn a_hanging_ovs_is_waited_for_and_the_change_reported_once() {
             assert!(!keeper.pass(true).await.again, "pass {pass}");
         }
         let entry = plugger.limits.get(&name).unwrap();
-        assert_eq!((entry.wanted.discipline.unwrap().kind(), entry.effect.ingress), ("linux-htb", Hold::Htb));
+        assert_eq!(
+            (entry.wanted.discipline.unwrap().kind(), entry.effect.ingress),
+            ("linux-htb", Enforcement::Htb)
+        );
     })
     .await;
     let about = |(reason, _): &&(String, String)| reason.contains("QoS");
@@ -132,7 +137,7 @@ async fn limits_stay_while_an_annotation_is_invalid() {
     let index = inside.require_link("eth0").await.unwrap().index;
     inside.delete_root_qdisc(index, 0x5745).await.unwrap();
     let told = told(&node, async |plugger| {
-        assert!(!Keeper::new(plugger.clone()).pass(true).await.again);
+        assert!(!QosReconciler::new(plugger.clone()).pass(true).await.again);
         assert_eq!(plugger.limits.get(&name), Some(held));
     })
     .await;
@@ -179,7 +184,7 @@ async fn a_foreign_namespace_is_not_shaped() {
         }
         annotate(&mut pod, &[("egress_rate", "10")]);
         node.route_pod(&pod);
-        let mut keeper = Keeper::new(node.plugger.clone());
+        let mut keeper = QosReconciler::new(node.plugger.clone());
         // Older versions did not record the namespace identity.
         let noted = namespace.identity().unwrap();
         for (somebody_elses, noted) in
@@ -189,7 +194,10 @@ async fn a_foreign_namespace_is_not_shaped() {
             note_namespace(&node, &name, &path_of(somebody_elses), noted).await;
             assert!(!keeper.pass(true).await.again);
             let egress = effect(&node, &name).unwrap().egress;
-            assert!(matches!(&egress, Hold::Missing(reason) if reason.contains("unreachable")), "{egress:?}");
+            assert!(
+                matches!(&egress, Enforcement::Missing(reason) if reason.contains("unreachable")),
+                "{egress:?}"
+            );
             assert_ne!(root_qdisc(&theirs).await.as_deref(), Some("tbf"), "{kind}");
             for link in node.host.netlink.links().await.unwrap() {
                 let qdiscs = node.host.netlink.qdiscs(link.index).await.unwrap();
@@ -198,7 +206,7 @@ async fn a_foreign_namespace_is_not_shaped() {
         }
         note_namespace(&node, &name, &request.net_ns, &noted).await;
         assert!(!keeper.pass(true).await.again);
-        assert_eq!(effect(&node, &name).unwrap().egress, Hold::PodShaper, "{kind}");
+        assert_eq!(effect(&node, &name).unwrap().egress, Enforcement::PodShaper, "{kind}");
     }
 }
 
@@ -221,7 +229,7 @@ async fn limits_survive_a_daemon_that_dies_while_they_are_set_up() {
             let request = request(&pod, &namespace, 1);
             let name = names::host_nic(&request.container_id, "eth0");
             node.plugger.add(&request).await.unwrap();
-            Keeper::new(node.plugger.clone()).pass(true).await;
+            QosReconciler::new(node.plugger.clone()).pass(true).await;
             if let Some(after) = after {
                 annotate(&mut pod, &[after]);
                 node.route_pod(&pod);
@@ -231,7 +239,7 @@ async fn limits_survive_a_daemon_that_dies_while_they_are_set_up() {
             if after.is_none() {
                 node.host.netlink.delete_root_qdisc(link.index, 1).await.unwrap();
             }
-            let died = killed_after(steps, Keeper::new(restarted(&node)).pass(true)).await;
+            let died = killed_after(steps, QosReconciler::new(restarted(&node)).pass(true)).await;
             settle(&node).await;
             let what = format!("{before:?}, died after step {steps} ({died:?})");
             let rows = ovs::qos::read(&node.ovs.view(), &name);
@@ -242,7 +250,7 @@ async fn limits_survive_a_daemon_that_dies_while_they_are_set_up() {
             annotate(&mut pod, &[("ingress_rate", "much"), ("latency", "much")]);
             node.route_pod(&pod);
             let plugger = restarted(&node);
-            let mut keeper = Keeper::new(plugger.clone());
+            let mut keeper = QosReconciler::new(plugger.clone());
             for _ in 0..3 {
                 keeper.pass(true).await;
             }
@@ -251,7 +259,7 @@ async fn limits_survive_a_daemon_that_dies_while_they_are_set_up() {
             assert_eq!(ovs::qos::read(&node.ovs.view(), &name), Some(wanted), "{what}");
             assert!(node.ovs.view().port(&name).unwrap().get("qos").unwrap().set_uuids().next().is_some());
             if after.is_none() {
-                assert_eq!(plugger.limits.get(&name).unwrap().effect.ingress, Hold::Htb, "{what}");
+                assert_eq!(plugger.limits.get(&name).unwrap().effect.ingress, Enforcement::Htb, "{what}");
             }
             node.plugger.del(&request).await.unwrap();
             if died.is_none() {
@@ -262,7 +270,7 @@ async fn limits_survive_a_daemon_that_dies_while_they_are_set_up() {
     }
 }
 
-fn wanted_of(pod: &PodFacts) -> PortQos {
+fn wanted_of(pod: &PodView) -> PortQos {
     daemon::pod::qos::limits::read(|key| pod.annotation("ovn", key)).unwrap().qos
 }
 
@@ -278,7 +286,7 @@ async fn an_incomplete_verification_is_retried_soon() {
     let name = names::host_nic(&request.container_id, "eth0");
     node.plugger.add(&request).await.unwrap();
     let changes = tokio::sync::broadcast::Sender::new(16);
-    let _keeping = keep_told(&node.plugger, &[], changes.clone());
+    let _keeping = keep_with_feed(&node.plugger, &[], changes.clone());
     let host = &node.host.netlink;
     let index = host.require_link(&name).await.unwrap().index;
     let shaped = async || host.htb_ceiling(index, 1).await.unwrap().is_some();

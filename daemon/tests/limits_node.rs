@@ -1,12 +1,12 @@
 //! Limits of the node's own port against a real ovs-vswitchd (userspace datapath), with measured rates.
 
-use daemon::kube::NodeFacts;
+use daemon::kube::NodeView;
 use daemon::ovs::{BR_INT, PortSpec, plan};
-use daemon::pod::qos::{Hold, Keeper};
+use daemon::pod::qos::{Enforcement, QosReconciler};
 use ovsdb::Value;
 
 use crate::support;
-use crate::support::rates::{effect, is_near, keep_told, mbits, until};
+use crate::support::rates::{effect, is_near, keep_with_feed, mbits, until};
 use crate::support::{Node, wait_view};
 
 const SHAPER: &str = "ovn0_ifb";
@@ -21,14 +21,14 @@ fn ovn0() -> PortSpec {
     }
 }
 
-fn facts(pairs: &[(&str, &str)]) -> NodeFacts {
-    NodeFacts {
+fn facts(pairs: &[(&str, &str)]) -> NodeView {
+    NodeView {
         name: "n1".into(),
         annotations: pairs
             .iter()
             .map(|(key, value)| (crds::keys::pod_key("ovn", key), (*value).to_owned()))
             .collect(),
-        ..NodeFacts::default()
+        ..NodeView::default()
     }
 }
 
@@ -41,7 +41,7 @@ async fn led_through_a_shaper(node: &Node) {
         node.plugger.limits.get("ovn0").is_some_and(|entry| entry.wanted.policing_rate == 20_000)
     })
     .await;
-    assert_eq!(effect(node, "ovn0").unwrap().ingress, Hold::NodeShaper);
+    assert_eq!(effect(node, "ovn0").unwrap().ingress, Enforcement::NodeShaper);
     let down = mbits(&node.gateway, &node.namespace, "10.16.0.99");
     println!("into the node {down:.2} of 20 Mbit/s, led through {SHAPER}");
     assert!(is_near(down, 20.0), "{down}");
@@ -75,7 +75,7 @@ async fn the_nodes_annotations_limit_ovn0() {
     nodes.put("n1".into(), Some(facts(&[("ingress_rate", "50"), ("egress_rate", "8")])));
     let feed = support::underlay::changes(&node).await;
     tokio::spawn(daemon::host::drift::listen(node.host.clone(), feed.clone()));
-    let _keeper = keep_told(&node.plugger, &[], feed);
+    let _keeper = keep_with_feed(&node.plugger, &[], feed);
     until("the node's limits", async || effect(&node, "ovn0").is_some()).await;
     let interface = node.interface("ovn0").unwrap();
     let column = |name| interface.column(name).and_then(Value::as_i64);
@@ -88,7 +88,7 @@ async fn the_nodes_annotations_limit_ovn0() {
     assert_eq!(view.qos(&qos).unwrap().map_get("other_config", "max-rate"), Some("8000000"));
     let held = effect(&node, "ovn0").unwrap();
     println!("ovn0: {held:?}");
-    assert_eq!(held.egress, Hold::Htb);
+    assert_eq!(held.egress, Enforcement::Htb);
     // A limit reported as enforced is enforced; any other is reported as missing.
     let host = &node.host.netlink;
     node.host.ethtool.tx_checksum_off("ovn0").unwrap();
@@ -100,9 +100,11 @@ async fn the_nodes_annotations_limit_ovn0() {
     println!("out of the node {up:.2} of 8, into it {down:.2} of 50 Mbit/s");
     assert!(is_near(up, 8.0), "{up}");
     match &held.ingress {
-        Hold::Police => assert!(down < 50.0 * 1.1, "{down}"),
-        Hold::NodeShaper => led_through_a_shaper(&node).await,
-        Hold::Missing(reason) => assert!(reason.contains("act_police") && down > 60.0, "{down} {reason}"),
+        Enforcement::Police => assert!(down < 50.0 * 1.1, "{down}"),
+        Enforcement::NodeShaper => led_through_a_shaper(&node).await,
+        Enforcement::Missing(reason) => {
+            assert!(reason.contains("act_police") && down > 60.0, "{down} {reason}")
+        }
         other => panic!("{other:?}"),
     }
     // The node loop recreates its port.
@@ -125,7 +127,7 @@ async fn limits_count_as_missing_only_after_ovs_failed_to_create_ovn0() {
     let broken = PortSpec { kind: "unheard-of".into(), ..ovn0() };
     node.ovs.apply(|view| plan::ensure_port(view, &broken)).await.unwrap();
     node.plugger.cluster.nodes.put("n1".into(), Some(facts(&[("ingress_rate", "50")])));
-    let mut keeper = Keeper::new(node.plugger.clone());
+    let mut keeper = QosReconciler::new(node.plugger.clone());
     assert!(keeper.pass(false).await.again);
     assert_eq!(effect(&node, "ovn0"), None);
 
@@ -133,5 +135,5 @@ async fn limits_count_as_missing_only_after_ovs_failed_to_create_ovn0() {
     wait_view(&node.ovs, "the refusal", |view| view.interface("ovn0").unwrap().ofport() == Some(-1)).await;
     keeper.pass(false).await;
     let held = effect(&node, "ovn0").unwrap().ingress;
-    assert!(matches!(&held, Hold::Missing(why) if why.contains("has no device")), "{held:?}");
+    assert!(matches!(&held, Enforcement::Missing(why) if why.contains("has no device")), "{held:?}");
 }

@@ -3,18 +3,18 @@
 use daemon::host::netlink::Veth;
 use serde_json::json;
 
-use crate::support::process::{Machine, until};
 use crate::support::drift::run;
 use crate::support::new_namespace;
+use crate::support::process::{TestNode, until};
 use crate::support::underlay::sh;
 
 /// With `--non-primary-cni-mode` another plugin owns the firewall and the node condition. Rules from primary mode
 /// are removed, foreign ones stay, and routes to pods are still maintained.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn beside_another_plugin_there_are_routes_and_no_rules() {
-    let machine = Machine::boot().await;
+    let machine = TestNode::boot().await;
     {
-        let _before = machine.start_agent();
+        let _before = machine.start_daemon();
         machine.wait_ready().await;
     }
     let rules = || {
@@ -30,7 +30,7 @@ async fn beside_another_plugin_there_are_routes_and_no_rules() {
         "reason": "OtherPluginIsUp", "message": "of another plugin"}]}});
     machine.api.edit("nodes", "", "n1", &theirs).unwrap();
 
-    let _agent = machine.start_agent_with(&["--non-primary-cni-mode"]);
+    let _agent = machine.start_daemon_with(&["--non-primary-cni-mode"]);
     machine.wait_ready().await;
     until(&machine, "our rules go", async || !rules().contains("OVN-")).await;
     let sets = run(&machine.namespace, "ipset list -n");
@@ -46,8 +46,8 @@ async fn beside_another_plugin_there_are_routes_and_no_rules() {
 /// Tunnel devices are kept up and without TX checksum offload. VXLAN keeps its offload unless the flag is set.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn tunnel_devices_are_up_and_without_checksum_offload() {
-    let machine = Machine::boot().await;
-    let _agent = machine.start_agent();
+    let machine = TestNode::boot().await;
+    let _agent = machine.start_daemon();
     machine.wait_ready().await;
     let elsewhere = new_namespace();
     let host = &machine.host;

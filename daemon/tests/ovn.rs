@@ -7,8 +7,8 @@ use daemon::host::sys::Namespace;
 
 use crate::icmp;
 use crate::support;
-use crate::support::process::Machine;
 use crate::support::ovn::Ovn;
+use crate::support::process::TestNode;
 use crate::support::{Process, new_namespace, request, routed_pod};
 
 /// One ping out of a namespace; whether it was answered.
@@ -17,7 +17,7 @@ fn ping(namespace: &Namespace, address: &str) -> bool {
 }
 
 /// The join gateways answer.
-async fn wait_join(machine: &Machine) {
+async fn wait_join(machine: &TestNode) {
     machine
         .api
         .wait_node("the join gateway", |node| {
@@ -30,10 +30,10 @@ async fn wait_join(machine: &Machine) {
 }
 
 /// A node with the real OVN and a ready daemon, which lives as long as the last value.
-pub(crate) async fn ready() -> (Machine, Ovn, Process) {
-    let machine = Machine::bare().await;
+pub(crate) async fn ready() -> (TestNode, Ovn, Process) {
+    let machine = TestNode::bare().await;
     let ovn = Ovn::start(&machine).await;
-    let agent = machine.start_agent();
+    let agent = machine.start_daemon();
     machine.wait_ready().await;
     (machine, ovn, agent)
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use cni::api::{Attachment, CheckRequest, ExpectedState, GcRequest};
 use daemon::host::netlink::Netlink;
-use daemon::kube::{Fact, PodFacts};
+use daemon::kube::{PodView, Projection};
 use daemon::pod::plug::orphans::Suspects;
 use daemon::pod::plug::{Stage, names};
 
@@ -17,7 +17,7 @@ fn host_nic(request: &cni::api::CniRequest) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn add_gives_a_pod_everything_and_del_takes_it_away() {
+async fn add_configures_a_pod_and_del_removes_it() {
     let node = Node::start().await;
     let _controller = node.play_ovn_controller();
     let (pod, namespace) = (routed_pod(1), new_namespace());
@@ -223,12 +223,12 @@ async fn a_pod_that_vanishes_ends_the_wait() {
     while pods.subscribers() == 0 {
         tokio::task::yield_now().await;
     }
-    pods.put(PodFacts::key(&pod.namespace, &pod.name), None);
+    pods.put(PodView::key(&pod.namespace, &pod.name), None);
     let error = add.await.unwrap().unwrap_err();
     assert!(matches!(error.stage, Stage::GetPod), "{error}");
 }
 
-/// Nobody installs the port; the pod is deleted, or the runtime gives up.
+/// The port is never installed; the pod is deleted or the runtime gives up.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_abandoned_add_ends_at_once() {
     let node = Node::start().await;
@@ -261,7 +261,7 @@ async fn del_needs_neither_pod_nor_namespace() {
         node.route_pod(&pod);
         let mut request = request(&pod, &namespace, 1);
         node.plugger.add(&request).await.unwrap();
-        node.plugger.cluster.pods.put(PodFacts::key(&pod.namespace, &pod.name), None);
+        node.plugger.cluster.pods.put(PodView::key(&pod.namespace, &pod.name), None);
         if forget_netns {
             request.net_ns.clear();
         }
@@ -436,7 +436,7 @@ async fn an_interface_whose_sandbox_died_is_cleaned_up() {
     }
     // The pod goes.
     let pods = &node.plugger.cluster.pods;
-    pods.put(PodFacts::key(&dead.0.namespace, &dead.0.name), None);
+    pods.put(PodView::key(&dead.0.namespace, &dead.0.name), None);
     assert_eq!(node.plugger.clean_lost(&mut suspects).await, (vec![], true));
     assert_eq!(node.plugger.clean_lost(&mut suspects).await, (vec![gone], false));
     assert_eq!(node.pod_ports(), [kept]);
@@ -455,11 +455,11 @@ async fn calls_before_ovs_is_loaded_find_their_ports() {
     let check = CheckRequest { request: request.clone(), expected: ExpectedState::default() };
     let old = node.ovs.clone();
     node.ovs = daemon::ovs::Ovs::connect(vec![node.server.endpoint()]);
-    node.restart_agent();
+    node.restart_daemon();
     assert!(!node.ovs.view().is_connected());
     node.plugger.check(&check).await.unwrap();
     node.ovs = daemon::ovs::Ovs::connect(vec![node.server.endpoint()]);
-    node.restart_agent();
+    node.restart_daemon();
     assert!(!node.ovs.view().is_connected());
     node.plugger.del(&request).await.unwrap();
     let port = names::container_nic(&request.container_id, &request.if_name);

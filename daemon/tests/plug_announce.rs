@@ -10,7 +10,7 @@ use daemon::host::sys::{ArpMessage, ArpSocket};
 use crate::support::crash::{killed_after, settle};
 use crate::support::{Node, new_namespace, request, routed_pod, wait_view};
 
-/// Waits for the gratuitous ARP of an address; what else is heard is passed over.
+/// Waits for the gratuitous ARP of an address, skipping other frames.
 async fn heard(socket: &tokio::io::unix::AsyncFd<ArpSocket>, address: Ipv4Addr) -> [u8; 6] {
     let listen = async {
         loop {
@@ -31,7 +31,7 @@ async fn listen(node: &Node) -> tokio::io::unix::AsyncFd<ArpSocket> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn neighbours_hear_of_a_new_pod() {
+async fn a_new_pod_is_announced() {
     let node = Node::start().await;
     let _controller = node.play_ovn_controller();
     let socket = listen(&node).await;
@@ -42,7 +42,7 @@ async fn neighbours_hear_of_a_new_pod() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn neighbours_hear_of_it_while_other_calls_go_on() {
+async fn a_new_pod_is_announced_while_other_calls_run() {
     let node = Node::start().await;
     let _controller = node.play_ovn_controller();
     let socket = listen(&node).await;
@@ -106,7 +106,7 @@ async fn a_link_is_complete_before_its_port_is_added() {
             assert!(link.up && link.running, "{died:?}: {link:?}");
             seen += 1;
         }
-        node.restart_agent();
+        node.restart_daemon();
         node.plugger.del(&request).await.unwrap();
         if died.is_none() {
             break;

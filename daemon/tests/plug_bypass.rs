@@ -7,7 +7,7 @@ use daemon::host::sys::Namespace;
 use rstest::rstest;
 
 use crate::support;
-use crate::support::rates::{keep_told, until};
+use crate::support::rates::{keep_with_feed, until};
 use crate::support::underlay::{changes, sh};
 use crate::support::{Node, new_namespace, request, routed_pod};
 
@@ -79,7 +79,7 @@ async fn host_ends_are_isolated_at_startup_and_after_drift() {
     until("the node hears", async || heard(&node, &pod, &end) == NODE).await;
     let feed = changes(&node).await;
     tokio::spawn(daemon::host::drift::listen(node.host.clone(), feed.clone()));
-    let _keeper = keep_told(&node.plugger, &[], feed);
+    let _keeper = keep_with_feed(&node.plugger, &[], feed);
     until("silence at the start", async || heard(&node, &pod, &end).is_empty()).await;
     sh(&node.namespace, &open);
     until("silence again", async || heard(&node, &pod, &end).is_empty()).await;
@@ -90,7 +90,7 @@ async fn the_node_does_not_take_mirrored_packets_for_its_own() {
     let node = Node::start().await;
     let feed = changes(&node).await;
     tokio::spawn(daemon::host::drift::listen(node.host.clone(), feed.clone()));
-    let _keeper = keep_told(&node.plugger, &["--enable-mirror=true"], feed);
+    let _keeper = keep_with_feed(&node.plugger, &["--enable-mirror=true"], feed);
     let read = "cd /proc/sys/net; cat ipv4/conf/mirror0/rp_filter ipv6/conf/mirror0/disable_ipv6 || true";
     until("a silent mirror0", async || sh(&node.namespace, read) == "2\n1\n").await;
 }

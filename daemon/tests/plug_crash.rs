@@ -5,7 +5,7 @@ use std::time::Duration;
 use cni::api::{CheckRequest, CniRequest, ExpectedState};
 use daemon::host::netlink::Netlink;
 use daemon::host::sys::Namespace;
-use daemon::kube::{Fact, PodFacts};
+use daemon::kube::{PodView, Projection};
 use daemon::ovs::qos;
 use daemon::pod::plug::orphans::Suspects;
 
@@ -48,7 +48,7 @@ async fn nothing_is_left(node: &Node, namespace: Option<&Namespace>, what: &str)
 
 /// Everything about one attempt.
 struct Attempt {
-    pod: PodFacts,
+    pod: PodView,
     namespace: Namespace,
     request: CniRequest,
     /// Keeps the namespace's path valid; a descriptor number could be reused.
@@ -77,7 +77,7 @@ fn attempt(node: &Node, number: u8, nic: &str) -> Attempt {
 /// What follows the restart, and that it ends well.
 async fn recover(node: &Node, attempt: Attempt, then: Then, what: &str) {
     let Attempt { pod, namespace, request, folder } = attempt;
-    let key = PodFacts::key(&pod.namespace, &pod.name);
+    let key = PodView::key(&pod.namespace, &pod.name);
     match then {
         Then::Repeat => {
             let answer = node.plugger.add(&request).await.unwrap_or_else(|error| panic!("{what}: {error}"));
@@ -134,7 +134,7 @@ async fn add_dies(nic: &str, ahead: bool) {
             let died = killed_after(steps, node.plugger.add(&attempt.request)).await;
             let what = format!("{nic}, ahead {ahead}, ADD died after step {steps} ({died:?}), then {then:?}");
             settle(&node).await;
-            node.restart_agent();
+            node.restart_daemon();
             if ahead && then == Then::Repeat && died.is_some() {
                 // Release what the crashed process held.
                 node.plugger.add(&attempt.request).await.unwrap_or_else(|error| panic!("{what}: {error}"));
@@ -194,7 +194,7 @@ async fn del_dies_after_every_step() {
                 let died = killed_after(steps, node.plugger.del(&attempt.request)).await;
                 let what = format!("{nic}, DEL died after step {steps} ({died:?}), then {then:?}");
                 settle(&node).await;
-                node.restart_agent();
+                node.restart_daemon();
                 recover(&node, attempt, then, &what).await;
                 if died.is_none() {
                     break;
@@ -213,7 +213,7 @@ async fn a_preparation_that_dies_leaves_nothing() {
         let attempt = attempt(&node, 1, NICS[0]);
         let died = killed_after(steps, node.plugger.prepare()).await;
         settle(&node).await;
-        node.restart_agent();
+        node.restart_daemon();
         recover(&node, attempt, Then::Forget, &format!("preparation died after step {steps} ({died:?})"))
             .await;
         if died.is_none() {
@@ -244,7 +244,7 @@ async fn repair_dies_after_every_step() {
                 let what = format!("{nic}, mending died after step {steps} ({died:?}), then {then:?}");
                 settle(&node).await;
                 noted += notes(&node);
-                node.restart_agent();
+                node.restart_daemon();
                 let mut suspects = Suspects::default();
                 for _ in 0..3 {
                     node.plugger.clean_lost(&mut suspects).await;
@@ -287,7 +287,7 @@ async fn limits_survive_a_crashed_repair_with_invalid_annotations() {
             let died = killed_after(steps, node.plugger.replug(true)).await;
             let what = format!("{nic}, mending died after step {steps} ({died:?})");
             settle(&node).await;
-            node.restart_agent();
+            node.restart_daemon();
             let result = node.plugger.replug(true).await;
             assert!(result.failed.is_empty(), "{what}: {result:?}");
             assert_eq!(addresses(&attempt.namespace, "eth0").await.len(), 2, "{what}");

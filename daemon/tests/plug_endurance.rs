@@ -5,14 +5,14 @@ use std::time::{Duration, Instant};
 
 use cni::api::CniRequest;
 use daemon::host::sys::Namespace;
-use daemon::kube::PodFacts;
+use daemon::kube::PodView;
 
 use crate::support;
-use crate::support::process::Machine;
+use crate::support::process::TestNode;
 use crate::support::{new_namespace, path_of};
 
 /// Pod number `n` of many, in 10.16.0.0/16 from 10.16.1.0 on.
-fn pod(n: u16) -> PodFacts {
+fn pod(n: u16) -> PodView {
     let [high, low] = n.to_be_bytes();
     let (third, fourth) = (1 + high, low);
     let annotations = [
@@ -24,16 +24,16 @@ fn pod(n: u16) -> PodFacts {
         ("gateway", "10.16.0.1".to_owned()),
         ("logical_switch", support::SUBNET.to_owned()),
     ];
-    PodFacts {
+    PodView {
         namespace: "web".into(),
         name: format!("many-{n}"),
         uid: format!("uid-{n}"),
         annotations: annotations.map(|(key, value)| (crds::keys::pod_key("ovn", key), value)).into(),
-        ..PodFacts::default()
+        ..PodView::default()
     }
 }
 
-fn request(pod: &PodFacts, namespace: &Namespace, number: u32) -> CniRequest {
+fn request(pod: &PodView, namespace: &Namespace, number: u32) -> CniRequest {
     CniRequest {
         cni_type: "kube-ovn".into(),
         pod_name: pod.name.clone(),
@@ -103,8 +103,8 @@ async fn resting(process: u32) -> Held {
 }
 
 async fn cycles(count: u32) {
-    let machine = Machine::boot().await;
-    let agent = machine.start_agent();
+    let machine = TestNode::boot().await;
+    let agent = machine.start_daemon();
     machine.wait_ready().await;
     let namespace = new_namespace();
     let run = async |numbers: std::ops::Range<u32>| {
@@ -150,8 +150,8 @@ async fn soak_a_thousand_adds_and_dels_leak_nothing() {
 
 /// Hundreds of concurrent ADDs all succeed, with no subprocess and bounded memory.
 async fn burst(count: u16) {
-    let machine = Machine::boot().await;
-    let agent = machine.start_agent();
+    let machine = TestNode::boot().await;
+    let agent = machine.start_daemon();
     machine.wait_ready().await;
     machine.ask_gateway_alone();
     let pods: Vec<_> = (0..count).map(|n| (pod(n), new_namespace())).collect();
@@ -196,8 +196,8 @@ async fn soak_five_hundred_pods_at_once() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "a measurement"]
 async fn measure_the_memory_with_110_pods() {
-    let machine = Machine::boot().await;
-    let agent = machine.start_agent();
+    let machine = TestNode::boot().await;
+    let agent = machine.start_daemon();
     machine.wait_ready().await;
     let pods: Vec<_> = (0..110).map(|n| (pod(n), new_namespace())).collect();
     for (n, (pod, namespace)) in pods.iter().enumerate() {

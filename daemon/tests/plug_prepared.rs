@@ -2,17 +2,17 @@
 
 use std::time::Duration;
 
-use daemon::kube::{Fact, PodFacts};
+use daemon::kube::{PodView, Projection};
 use daemon::pod::plug::orphans::Suspects;
 use daemon::pod::plug::{names, prepared};
-use daemon::pod::qos::Keeper;
+use daemon::pod::qos::QosReconciler;
 use tokio_util::sync::CancellationToken;
 
 use crate::support;
 use crate::support::rates::{annotate, told};
 use crate::support::{Node, addresses, answers, new_namespace, request, routed_pod, wait_view};
 
-async fn made_ready(node: &Node, n: u8) -> (PodFacts, String) {
+async fn made_ready(node: &Node, n: u8) -> (PodView, String) {
     let pod = routed_pod(n);
     node.route_pod(&pod);
     node.plugger.prepare().await;
@@ -103,7 +103,7 @@ async fn an_add_that_never_comes_leaves_nothing() {
     let running = tokio::spawn(prepared::run(node.plugger.clone(), cancel.clone()));
     for change in 0..3 {
         let mut pod = routed_pod(8 + change);
-        let key = PodFacts::key(&pod.namespace, &pod.name);
+        let key = PodView::key(&pod.namespace, &pod.name);
         node.route_pod(&pod);
         let port = names::prepared_nic(&pod.uid, "eth0");
         wait_view(&node.ovs, "the port", |view| view.interface(&port).is_some()).await;
@@ -142,7 +142,7 @@ async fn prepared_ports_end_with_the_process() {
     let mut node = Node::start().await;
     let _controller = node.play_ovn_controller();
     made_ready(&node, 12).await;
-    node.restart_agent();
+    node.restart_daemon();
     let mut suspects = Suspects::default();
     for _ in 0..500 {
         node.plugger.clean_lost(&mut suspects).await;
@@ -172,16 +172,16 @@ async fn limits_of_a_prepared_port_are_checked_at_add() {
             view.interface(&port).and_then(column) == Some(10_000)
         })
         .await;
-        let mut keeper = Keeper::new(plugger.clone());
+        let mut keeper = QosReconciler::new(plugger.clone());
         for _ in 0..2 {
             assert!(!keeper.pass(true).await.again);
             assert!(plugger.limits.all().is_empty(), "{:?}", plugger.limits);
         }
         let namespace = new_namespace();
         plugger.add(&request(&pod, &namespace, 1)).await.unwrap();
-        assert_eq!(plugger.limits.get(&port).unwrap().effect.egress, support::rates::egress_hold());
+        assert_eq!(plugger.limits.get(&port).unwrap().effect.egress, support::rates::egress_enforcement());
         keeper.pass(true).await;
-        assert_eq!(plugger.limits.get(&port).unwrap().effect.egress, support::rates::egress_hold());
+        assert_eq!(plugger.limits.get(&port).unwrap().effect.egress, support::rates::egress_enforcement());
     })
     .await;
     assert!(told.iter().all(|(reason, _)| !reason.contains("QoS")), "{told:?}");

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use cni::api::CniRequest;
 use daemon::base::changes::Changes;
-use daemon::base::failpoint::{Death, dying};
+use daemon::base::failpoint::{FailpointHook, dying};
 use daemon::host::netlink::Netlink;
 use daemon::host::sys::{Namespace, read_sysctl, write_sysctl};
-use daemon::kube::PodFacts;
+use daemon::kube::PodView;
 use daemon::ovs::plan;
 use daemon::pod::plug::orphans::Suspects;
 use daemon::pod::plug::replug;
@@ -27,7 +27,7 @@ const NICS: [&str; 2] = ["veth-pair", "internal-port"];
 
 /// A pod that runs.
 struct Running {
-    pod: PodFacts,
+    pod: PodView,
     namespace: Namespace,
     request: CniRequest,
     /// Holds the path by which the runtime names the namespace.
@@ -121,7 +121,7 @@ async fn a_reused_namespace_path_is_left_alone() {
         }
         let theirs = anothers();
         running.lead_to(&theirs);
-        node.restart_agent();
+        node.restart_daemon();
         let mended = node.plugger.replug(true).await;
         assert!(mended.done.is_empty() && mended.failed.is_empty(), "{what}: {mended:?}");
         let inside = Netlink::in_namespace(&theirs).await.unwrap();
@@ -188,7 +188,7 @@ async fn a_pod_that_is_deleted_keeps_its_network_until_its_grace_is_over() {
     for nic in NICS {
         let running = Running::start(&node, 1, nic).await;
         let port = node.pod_ports().remove(0);
-        node.route_pod(&PodFacts { deleting: true, ends: at(3600), ..running.pod.clone() });
+        node.route_pod(&PodView { deleting: true, ends: at(3600), ..running.pod.clone() });
         running.lose_device(&node).await;
         clean_up(&node).await;
         assert_eq!(node.plugger.replug(true).await.done, [port], "{nic}");
@@ -196,8 +196,8 @@ async fn a_pod_that_is_deleted_keeps_its_network_until_its_grace_is_over() {
         assert!(answers(&running.namespace, "eth0", "10.16.0.1").await, "{nic}");
 
         for over in [
-            PodFacts { deleting: true, ends: at(-1), ..running.pod.clone() },
-            PodFacts { finished: true, deleting: true, ends: at(3600), ..running.pod.clone() },
+            PodView { deleting: true, ends: at(-1), ..running.pod.clone() },
+            PodView { finished: true, deleting: true, ends: at(3600), ..running.pod.clone() },
         ] {
             node.route_pod(&over);
             if nic == NICS[0] && !node.pod_links().await.is_empty() {
@@ -215,10 +215,10 @@ async fn a_pod_that_is_deleted_keeps_its_network_until_its_grace_is_over() {
 }
 
 /// Panics once, at a step of that name.
-fn breaks_off(step: &'static str) -> (Death, Arc<AtomicBool>) {
+fn breaks_off(step: &'static str) -> (FailpointHook, Arc<AtomicBool>) {
     let broke = Arc::<AtomicBool>::default();
     let seen = broke.clone();
-    let death: Death = Arc::new(move |at| {
+    let death: FailpointHook = Arc::new(move |at| {
         assert!(!at.starts_with(step) || seen.swap(true, Ordering::Relaxed), "breaks off for the test");
         false
     });

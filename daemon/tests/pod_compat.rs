@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use daemon::host::netlink::{Netlink, Route, Veth};
 use daemon::host::sys::Namespace;
-use daemon::kube::{NodeFacts, PodFacts, SubnetFacts};
+use daemon::kube::{NodeView, PodView, SubnetView};
 use daemon::pod::plug::{NodeNetwork, Stage, names};
 
 use crate::support;
 use crate::support::{MTU, Node, SUBNET, addresses, new_namespace, request, routed_pod};
 
-fn annotate(pod: &mut PodFacts, provider: &str, pairs: &[(&str, &str)]) {
+fn annotate(pod: &mut PodView, provider: &str, pairs: &[(&str, &str)]) {
     for (key, value) in pairs {
         pod.annotations.insert(crds::keys::pod_key(provider, key), (*value).to_owned());
     }
@@ -55,7 +55,7 @@ async fn interface_properties_match_kube_ovn() {
         node_networks: storage,
     }));
     let subnets = &node.plugger.cluster.subnets;
-    let mut subnet = SubnetFacts::clone(&subnets.object(&SUBNET.into()).unwrap());
+    let mut subnet = SubnetView::clone(&subnets.object(&SUBNET.into()).unwrap());
     subnet.node_network = "storage".into();
     subnets.put(SUBNET.into(), Some(subnet));
     let (mut pod, namespace) = (routed_pod(2), new_namespace());
@@ -125,7 +125,7 @@ async fn a_pod_on_a_provider_network_waits_for_the_nodes_label() {
     let add = node.plugger.add(&call);
     tokio::pin!(add);
     assert!(tokio::time::timeout(Duration::from_millis(100), &mut add).await.is_err(), "it waits");
-    cluster.nodes.put("n1".into(), Some(NodeFacts { name: "n1".into(), labels, ..NodeFacts::default() }));
+    cluster.nodes.put("n1".into(), Some(NodeView { name: "n1".into(), labels, ..NodeView::default() }));
     assert_eq!(add.await.unwrap().mtu, 1380);
     node.plugger.del(&call).await.unwrap();
 }
@@ -144,11 +144,11 @@ async fn defaults(namespace: &Namespace) -> (bool, bool) {
 async fn default_routes_make_way_for_a_delegating_plugin() {
     let node = Node::start().await;
     let subnets = &node.plugger.cluster.subnets;
-    let subnet = SubnetFacts {
+    let subnet = SubnetView {
         name: "lan".into(),
         cidr_block: "10.18.0.0/16".into(),
         provider: "lan.web".into(),
-        ..SubnetFacts::default()
+        ..SubnetView::default()
     };
     subnets.put("lan".into(), Some(subnet));
     let (mut pod, namespace) = (routed_pod(3), new_namespace());

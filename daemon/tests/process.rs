@@ -8,7 +8,7 @@ use daemon::pod::plug::names;
 use serde_json::{Value, json};
 
 use crate::support;
-use crate::support::process::{Machine, call};
+use crate::support::process::{TestNode, call};
 use crate::support::{
     Process, addresses, answers, new_namespace, request, routed_pod, start_vswitchd, wait_view,
 };
@@ -23,14 +23,14 @@ fn tunnel_link() -> &'static str {
 }
 
 /// Deletes the interfaces that OVS created for the node.
-async fn lose_devices(machine: &Machine) {
+async fn lose_devices(machine: &TestNode) {
     for device in support::userspace().then_some("br-phy").into_iter().chain(["ovn0"]) {
         support::delete_device(&machine.namespace, &machine.namespace, device).await;
     }
 }
 
 /// Asserts everything that node initialisation sets up.
-async fn assert_node_is_set_up(machine: &Machine) {
+async fn assert_node_is_set_up(machine: &TestNode) {
     let phy = addresses(&machine.namespace, tunnel_link()).await;
     assert_eq!(phy, set(["10.9.0.11/24", "fd09::11/64"]), "{}", machine.log());
     assert_eq!(addresses(&machine.namespace, "eth1").await.is_empty(), support::userspace());
@@ -72,8 +72,8 @@ fn condition(node: &Value, kind: &str) -> Option<String> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_comes_up_serves_pods_and_survives_restarts() {
-    let mut machine = Machine::boot().await;
-    let agent = machine.start_agent();
+    let mut machine = TestNode::boot().await;
+    let agent = machine.start_daemon();
     machine.wait_ready().await;
     assert_node_is_set_up(&machine).await;
     machine
@@ -111,7 +111,7 @@ async fn a_node_comes_up_serves_pods_and_survives_restarts() {
     drop(doomed_namespace);
     assert!(answers(&namespace, "eth0", "10.16.0.1").await);
     let writes = machine.api.writes();
-    let agent = machine.start_agent();
+    let agent = machine.start_daemon();
     machine.wait_ready().await;
     wait_view(&machine.ovs, "the lost interface to be removed", |view| view.interface(&lost).is_none()).await;
     assert_node_is_set_up(&machine).await;
@@ -159,7 +159,7 @@ async fn a_node_comes_up_serves_pods_and_survives_restarts() {
     support::underlay::sh(&machine.namespace, "ip addr flush dev eth1 scope global");
     machine.give_eth1(&["10.9.0.12/24", "fd09::11/64"]).await;
     machine.vswitchd = Some(start_vswitchd(&machine.namespace, &machine.server));
-    let agent = machine.start_agent();
+    let agent = machine.start_daemon();
     machine.wait_ready().await;
     assert_eq!(addresses(&machine.namespace, tunnel_link()).await, set(["10.9.0.12/24", "fd09::11/64"]));
     assert_eq!(addresses(&machine.namespace, "eth1").await.is_empty(), support::userspace());
@@ -170,7 +170,7 @@ async fn a_node_comes_up_serves_pods_and_survives_restarts() {
 }
 
 /// `status` and `explain` over the diagnostics socket.
-async fn diagnostics_answer(machine: &Machine) {
+async fn diagnostics_answer(machine: &TestNode) {
     let status = machine.ask("status", json!([])).await;
     assert_eq!(status["ready"], true, "{status}");
     assert_eq!(status["watches"].as_array().unwrap().len(), 11);
@@ -192,10 +192,10 @@ async fn a_silent_api_server_is_noticed() {
         &["-w", "-D", "INPUT", "-i", "peer0", "-j", "DROP"],
         &["-w", "-D", "OUTPUT", "-o", "peer0", "-j", "DROP"],
     ];
-    let machine = Machine::boot().await;
+    let machine = TestNode::boot().await;
     let (pod, late) = (routed_pod(1), routed_pod(2));
     machine.route_pod(&pod);
-    let _agent = machine.start_agent();
+    let _agent = machine.start_daemon();
     machine.wait_ready().await;
     let known = |n: u8| {
         machine.ask("explain", json!({"kind": "Pod", "namespace": "web", "name": format!("pod-{n}")}))
@@ -228,8 +228,8 @@ fn now() -> f64 {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_process_is_started_on_the_pod_path() {
-    let machine = Machine::boot().await;
-    let agent = machine.start_agent();
+    let machine = TestNode::boot().await;
+    let agent = machine.start_daemon();
     // Attach from outside, so that the daemon stays the test's child. Declared later, so that it detaches first.
     let trace = machine.file("trace");
     let _strace = Process(
@@ -286,8 +286,8 @@ async fn no_process_is_started_on_the_pod_path() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "a measurement"]
 async fn measure_add_and_del() {
-    let machine = Machine::boot().await;
-    let _agent = machine.start_agent();
+    let machine = TestNode::boot().await;
+    let _agent = machine.start_daemon();
     machine.wait_ready().await;
     let pods: Vec<_> = (0..60u8).map(|n| (routed_pod(n), new_namespace())).collect();
     for (pod, _) in &pods {

@@ -6,10 +6,10 @@ use std::time::Duration;
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 
-use crate::support::process::{Machine, until};
+use crate::support::process::{TestNode, until};
 use crate::support::tls;
 
-fn connect(machine: &Machine, port: u16) -> TcpStream {
+fn connect(machine: &TestNode, port: u16) -> TcpStream {
     let stream =
         machine.namespace.run(move || std::net::TcpStream::connect(("127.0.0.1", port)).unwrap()).unwrap();
     stream.set_nonblocking(true).unwrap();
@@ -19,9 +19,9 @@ fn connect(machine: &Machine, port: u16) -> TcpStream {
 /// Covers `--secure-serving`, `--enable-verbose-conn-check`, `--log_file`, `--log-perm` and the profiling signals.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn tls_metrics_echo_listeners_and_log_files_work() {
-    let machine = Machine::boot().await;
+    let machine = TestNode::boot().await;
     let log = machine.file("cni.log");
-    let agent = machine.start_agent_with(&[
+    let agent = machine.start_daemon_with(&[
         "--secure-serving",
         "--tls-min-version=TLS13",
         "--enable-verbose-conn-check",

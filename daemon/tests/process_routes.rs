@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use crate::support::process::{Machine, until};
+use crate::support::process::{TestNode, until};
 
 /// A Subnet of the default VPC with some fields of its own.
 pub(crate) fn subnet(name: &str, cidr: &str, fields: &serde_json::Value) -> serde_json::Value {
@@ -20,7 +20,7 @@ pub(crate) fn subnet(name: &str, cidr: &str, fields: &serde_json::Value) -> serd
 }
 
 /// The IPv4 routes to pods with their gateways.
-pub(crate) async fn routes(machine: &Machine) -> Vec<String> {
+pub(crate) async fn routes(machine: &TestNode) -> Vec<String> {
     let ovn0 = machine.host.netlink.require_link("ovn0").await.unwrap().index;
     let all = machine.host.netlink.routes().await.unwrap();
     let mut shown: Vec<String> = all
@@ -38,15 +38,15 @@ pub(crate) fn via(gateway: &str, numbers: &[u8]) -> Vec<String> {
 }
 
 /// The set of pods' prefixes.
-fn sets(machine: &Machine) -> String {
+fn sets(machine: &TestNode) -> String {
     let save = || std::process::Command::new("ipset").args(["save", "ovn40subnets"]).output().unwrap().stdout;
     String::from_utf8(machine.namespace.run(save).unwrap()).unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn routes_follow_every_kind_of_subnet_and_the_nodes_gateway() {
-    let machine = Machine::boot().await;
-    let agent = machine.start_agent();
+    let machine = TestNode::boot().await;
+    let agent = machine.start_daemon();
     machine.wait_ready().await;
     for (name, cidr, fields) in [
         ("central", "10.20.0.0/16", json!({"gatewayType": "centralized", "gatewayNode": "n2"})),
@@ -95,7 +95,7 @@ async fn routes_follow_every_kind_of_subnet_and_the_nodes_gateway() {
     assert!(sets().contains("10.25.0.0/16") && sets().contains("10.20.0.0/16"));
     // A restarted daemon relies on the existing routes.
     drop(agent);
-    let agent = machine.start_agent();
+    let agent = machine.start_daemon();
     machine.wait_ready().await;
     assert_eq!(routes().await, wanted);
     assert!(sets().contains("10.25.0.0/16"));
@@ -119,8 +119,8 @@ async fn routes_follow_every_kind_of_subnet_and_the_nodes_gateway() {
 /// restarted before or after the controller pinned it, or never had the route.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_subnet_in_use_stays_on_every_node_whatever_its_spec_names() {
-    let machine = Machine::boot().await;
-    let agent = machine.start_agent();
+    let machine = TestNode::boot().await;
+    let agent = machine.start_daemon();
     machine.wait_ready().await;
     let edit = |name: &str, fields: serde_json::Value| machine.api.edit("subnets", "", name, &fields);
     let both = ["vpc", "plugin"];
@@ -140,7 +140,7 @@ async fn a_subnet_in_use_stays_on_every_node_whatever_its_spec_names() {
     machine.api.put("subnets", subnet("marker", "10.32.0.0/16", &json!({})));
     until(&machine, "the marker", async || here(&[16, 30, 31, 32]).await).await;
     drop(agent);
-    let agent = machine.start_agent();
+    let agent = machine.start_daemon();
     machine.wait_ready().await;
     assert!(here(&[16, 30, 31, 32]).await, "the controller has yet to say so: {:?}", routes(&machine).await);
     drop(agent);
@@ -155,7 +155,7 @@ async fn a_subnet_in_use_stays_on_every_node_whatever_its_spec_names() {
         }
     };
     lose();
-    let agent = machine.start_agent();
+    let agent = machine.start_daemon();
     until(&machine, "the node has booted", async || here(&[16, 30, 31, 32]).await).await;
     lose();
     until(&machine, "somebody has taken the routes away", async || here(&[16, 30, 31, 32]).await).await;

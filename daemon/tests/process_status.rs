@@ -4,11 +4,11 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use crate::support::process::{Machine, call};
 use crate::support::ovn::{Ovn, start_controller};
+use crate::support::process::{TestNode, call};
 use crate::support::start_vswitchd;
 
-async fn status(machine: &Machine) -> (u16, Value) {
+async fn status(machine: &TestNode) -> (u16, Value) {
     match call(&machine.file("cni.sock"), "GET", "/api/v1/status", &json!({})).await {
         Ok((code, body)) => (code, serde_json::from_slice(&body).unwrap()),
         // It has not started yet.
@@ -17,7 +17,7 @@ async fn status(machine: &Machine) -> (u16, Value) {
 }
 
 /// Waits for STATUS to name a dead process, with code 51 (running pods are affected too).
-async fn names_dead(machine: &Machine, words: &str) {
+async fn names_dead(machine: &TestNode, words: &str) {
     let begin = Instant::now();
     loop {
         let (code, body) = status(machine).await;
@@ -35,9 +35,9 @@ async fn names_dead(machine: &Machine, words: &str) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn status_names_a_dead_program() {
-    let mut machine = Machine::bare().await;
+    let mut machine = TestNode::bare().await;
     let mut ovn = Ovn::start(&machine).await;
-    let _agent = machine.start_agent();
+    let _agent = machine.start_daemon();
     machine.wait_ready().await;
     ovn.controller = None;
     names_dead(&machine, "ovn-controller is down").await;
@@ -65,8 +65,8 @@ async fn status_names_a_dead_program() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn status_names_a_dead_database() {
-    let mut machine = Machine::boot().await;
-    let _agent = machine.start_agent();
+    let mut machine = TestNode::boot().await;
+    let _agent = machine.start_daemon();
     machine.wait_ready().await;
     machine.server.kill();
     names_dead(&machine, "ovsdb-server is down").await;
@@ -75,9 +75,9 @@ async fn status_names_a_dead_database() {
 /// ovn-controller may start long after the daemon.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_resolved_finding_is_reported() {
-    let machine = Machine::boot().await;
+    let machine = TestNode::boot().await;
     std::fs::create_dir_all(machine.file("ovn-run")).unwrap();
-    let _agent = machine.start_agent();
+    let _agent = machine.start_daemon();
     let has = |reason: &str| machine.api.reasons().iter().any(|told| told == reason);
     let wait = async |reason: &str| {
         let begin = Instant::now();
@@ -96,9 +96,9 @@ async fn a_resolved_finding_is_reported() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_ovn_controller_that_starts_a_little_later_is_waited_for() {
-    let machine = Machine::boot().await;
+    let machine = TestNode::boot().await;
     std::fs::create_dir_all(machine.file("ovn-run")).unwrap();
-    let _agent = machine.start_agent();
+    let _agent = machine.start_daemon();
     // The first check found nothing.
     names_dead(&machine, "ovn-controller is down").await;
     let _controller = machine.play_control_socket();
@@ -110,8 +110,8 @@ async fn an_ovn_controller_that_starts_a_little_later_is_waited_for() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn gateway_selectors_follow_the_nodes_labels_at_once() {
-    let machine = Machine::boot().await;
-    let _agent = machine.start_agent();
+    let machine = TestNode::boot().await;
+    let _agent = machine.start_daemon();
     machine.wait_ready().await;
     let mut subnet = machine.api.get("subnets", "", "ovn-default").unwrap();
     for (key, value) in [

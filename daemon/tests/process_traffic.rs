@@ -1,27 +1,27 @@
 //! QoS, external egress gateways and host settings through the running daemon.
 
 use daemon::host::netlink::{Change, Monitor, Netlink};
-use daemon::kube::PodFacts;
+use daemon::kube::PodView;
 use futures::FutureExt;
 use serde_json::json;
 
 use crate::support;
-use crate::support::process::{Machine, until};
+use crate::support::process::{TestNode, until};
 use crate::support::{new_namespace, request, routed_pod, wait_view};
 
-fn annotate(pod: &mut PodFacts, key: &str, value: &str) {
+fn annotate(pod: &mut PodView, key: &str, value: &str) {
     pod.annotations.insert(crds::keys::pod_key("ovn", key), value.into());
 }
 
-async fn limits(machine: &Machine, pod: &PodFacts) -> serde_json::Value {
+async fn limits(machine: &TestNode, pod: &PodView) -> serde_json::Value {
     let asked = json!({"kind": "Pod", "namespace": pod.namespace, "name": pod.name});
     machine.ask("explain", asked).await["interfaces"][0]["limits"].take()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn annotations_limit_a_running_pod_and_invalid_ones_are_reported() {
-    let machine = Machine::boot().await;
-    let _agent = machine.start_agent();
+    let machine = TestNode::boot().await;
+    let _agent = machine.start_daemon();
     machine.wait_ready().await;
     let (mut pod, namespace) = (routed_pod(1), new_namespace());
     machine.route_pod(&pod);
@@ -66,8 +66,8 @@ async fn annotations_limit_a_running_pod_and_invalid_ones_are_reported() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn external_egress_follows_the_subnet_and_its_pods() {
-    let machine = Machine::boot().await;
-    let agent = machine.start_agent();
+    let machine = TestNode::boot().await;
+    let agent = machine.start_daemon();
     machine.wait_ready().await;
     let mut subnet = machine.api.get("subnets", "", "ovn-default").unwrap();
     subnet["spec"]["natOutgoing"] = json!(false);
@@ -114,7 +114,7 @@ async fn external_egress_follows_the_subnet_and_its_pods() {
     let asked = machine.api.queries("pods").len();
     let runtime = tokio::runtime::Handle::current();
     let mut monitor = machine.namespace.run(move || Monitor::open_on(&runtime).unwrap()).unwrap();
-    let _agent = machine.start_agent();
+    let _agent = machine.start_daemon();
     until(&machine, "questions for pods", async || machine.api.queries("pods").len() > asked + 2).await;
     assert_eq!(rules().await, ["10.16.0.11/32 1000"]);
     machine.api.refuse("pods", 503, 0);
@@ -138,8 +138,8 @@ async fn external_egress_follows_the_subnet_and_its_pods() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_quiet_node_is_not_written_to() {
-    let machine = Machine::boot().await;
-    let agent = machine.start_agent();
+    let machine = TestNode::boot().await;
+    let agent = machine.start_daemon();
     machine.wait_ready().await;
     let (mut pod, namespace) = (routed_pod(1), new_namespace());
     annotate(&mut pod, "egress_rate", "10");
@@ -154,7 +154,7 @@ async fn a_quiet_node_is_not_written_to() {
     drop(agent);
     // A new daemon finds everything as it should be.
     let before = machine.ovs.view().configurations().0;
-    let _agent = machine.start_agent();
+    let _agent = machine.start_daemon();
     machine.wait_ready().await;
     until(&machine, "the limits", async || !limits(&machine, &pod).await.is_null()).await;
     let metrics = machine.get("/metrics").await;
@@ -177,8 +177,8 @@ async fn a_quiet_node_is_not_written_to() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn startup_reports_findings_and_fails_on_contradictory_flags() {
-    let machine = Machine::boot().await;
-    let _agent = machine.start_agent();
+    let machine = TestNode::boot().await;
+    let _agent = machine.start_daemon();
     machine.wait_ready().await;
     // ovn-controller is simulated here and has no control socket.
     until(&machine, "the finding", async || {
@@ -211,11 +211,12 @@ async fn startup_reports_findings_and_fails_on_contradictory_flags() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn bandwidth_annotations_are_left_to_a_chained_plugin() {
-    let machine = Machine::boot().await;
+    let machine = TestNode::boot().await;
     let plugins = json!([{"type": "kube-ovn"}, {"type": "bandwidth", "capabilities": {"bandwidth": true}}]);
     std::fs::write(machine.file("chain"), json!({"name": "kube-ovn", "plugins": plugins}).to_string())
         .unwrap();
-    let _agent = machine.start_agent_with(&[&format!("--cni-conf-file={}", machine.file("chain").display())]);
+    let _agent =
+        machine.start_daemon_with(&[&format!("--cni-conf-file={}", machine.file("chain").display())]);
     machine.wait_ready().await;
     let (mut pod, namespace) = (routed_pod(1), new_namespace());
     pod.annotations.insert("kubernetes.io/ingress-bandwidth".into(), "1M".into());

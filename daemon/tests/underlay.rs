@@ -2,13 +2,13 @@
 //! peer pings the node every millisecond.
 
 use daemon::host::netlink::Change;
-use daemon::kube::ProviderNetworkFacts;
+use daemon::kube::ProviderNetworkView;
 use daemon::ovs::{PortSpec, plan};
 use tokio_util::sync::CancellationToken;
 
 use crate::icmp;
 use crate::support;
-use crate::support::underlay::{Agent, Wire, carried, changes, plain, sh, until, until_shown};
+use crate::support::underlay::{Reconciler, Wire, carried, changes, plain, sh, until, until_shown};
 use crate::support::{Node, answers, start_vswitchd, wait_view};
 
 fn mappings(node: &Node) -> String {
@@ -24,7 +24,7 @@ async fn set_root(node: &Node, key: &str, value: &str) {
 async fn a_nic_is_bridged_and_restored() {
     let node = Node::start().await;
     let wire = Wire::plug(&node, "eth1").await;
-    let agent = Agent::new(&node);
+    let agent = Reconciler::new(&node);
     set_root(&node, "ovn-bridge-mappings", "physnet1:br-ex, other:br-other").await;
     let before = carried(&node.namespace, "eth1");
     assert!(before.lines().count() >= 14, "{before}");
@@ -110,7 +110,7 @@ async fn a_nic_is_bridged_and_restored() {
 async fn ovs_never_removes_addresses_from_the_bridge() {
     let node = Node::start().await;
     let _wire = Wire::plug(&node, "eth1").await;
-    let agent = Agent::new(&node);
+    let agent = Reconciler::new(&node);
     let marker = node.host.netlink.require_link("gw-port").await.unwrap();
     for round in 1..=10 {
         let mut monitor = node.host.monitor().await.unwrap();
@@ -170,15 +170,15 @@ async fn a_mapping_edit_is_replanned_after_a_concurrent_write() {
 async fn nic_and_bridge_swap_names_and_swap_back() {
     let node = Node::start().await;
     let wire = Wire::plug(&node, "eth1").await;
-    let agent = Agent::new(&node);
+    let agent = Reconciler::new(&node);
     let before = carried(&node.namespace, "eth1");
     let stream = icmp::stream(&wire.namespace, "10.9.0.11");
     let mut underlay = agent.start(&node);
-    agent.put(ProviderNetworkFacts {
+    agent.put(ProviderNetworkView {
         name: "net1".into(),
         default_interface: "eth1".into(),
         exchange_link_name: true,
-        ..ProviderNetworkFacts::default()
+        ..ProviderNetworkView::default()
     });
     assert!(underlay.pass().await);
     println!("swapped: {:?}", stream.end());
@@ -207,7 +207,7 @@ async fn changing_or_excluding_the_nic_restores_it() {
     let node = Node::start().await;
     let _wire = Wire::plug(&node, "eth1").await;
     let _other = Wire::bare(&node, "eth2").await;
-    let agent = Agent::new(&node);
+    let agent = Reconciler::new(&node);
     let before = carried(&node.namespace, "eth1");
     let mut underlay = agent.start(&node);
     agent.want("net1", "eth1");
@@ -216,11 +216,11 @@ async fn changing_or_excluding_the_nic_restores_it() {
     assert!(underlay.pass().await);
     assert_eq!(carried(&node.namespace, "eth1"), before);
     assert!(node.ovs.view().port_names("br-net1").contains("eth2"));
-    agent.put(ProviderNetworkFacts {
+    agent.put(ProviderNetworkView {
         name: "net1".into(),
         default_interface: "eth2".into(),
         exclude_nodes: vec!["n1".into()],
-        ..ProviderNetworkFacts::default()
+        ..ProviderNetworkView::default()
     });
     assert!(underlay.pass().await);
     assert!(node.ovs.view().bridge("br-net1").is_none());
@@ -231,7 +231,7 @@ async fn changing_or_excluding_the_nic_restores_it() {
 async fn foreign_bridges_and_nics_are_rejected_and_left_alone() {
     let node = Node::start().await;
     let _wire = Wire::plug(&node, "eth1").await;
-    let agent = Agent::new(&node);
+    let agent = Reconciler::new(&node);
     let foreign = support::bridge("br-ex");
     node.ovs.apply(|view| plan::ensure_bridge(view, &foreign)).await.unwrap();
     let port = PortSpec { bridge: "br-ex".into(), name: "eth1".into(), ..PortSpec::default() };
@@ -240,10 +240,10 @@ async fn foreign_bridges_and_nics_are_rejected_and_left_alone() {
     let mut underlay = agent.start(&node);
     agent.want("net1", "eth1");
     assert!(!underlay.pass().await);
-    let wish = daemon::node::underlay::member::Wish {
+    let wish = daemon::node::underlay::member::DesiredNetwork {
         network: "net1".into(),
         nic: "eth1".into(),
-        ..daemon::node::underlay::member::Wish::default()
+        ..daemon::node::underlay::member::DesiredNetwork::default()
     };
     let error = underlay.ensure(&wish).await.unwrap_err();
     assert!(error.to_string().contains("eth1 is a port of bridge br-ex"), "{error}");
@@ -252,7 +252,8 @@ async fn foreign_bridges_and_nics_are_rejected_and_left_alone() {
     let taken = support::bridge("br-net2");
     node.ovs.apply(|view| plan::ensure_bridge(view, &taken)).await.unwrap();
     let _other = Wire::bare(&node, "eth2").await;
-    let wish = daemon::node::underlay::member::Wish { network: "net2".into(), nic: "eth2".into(), ..wish };
+    let wish =
+        daemon::node::underlay::member::DesiredNetwork { network: "net2".into(), nic: "eth2".into(), ..wish };
     let error = underlay.ensure(&wish).await.unwrap_err();
     assert!(error.to_string().contains("br-net2 is not managed by Weir"), "{error}");
     agent.drop("net1");
@@ -268,7 +269,7 @@ async fn foreign_bridges_and_nics_are_rejected_and_left_alone() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn drift_is_repaired_and_a_late_nic_is_picked_up() {
     let mut node = Node::start().await;
-    let agent = Agent::new(&node);
+    let agent = Reconciler::new(&node);
     let feed = changes(&node).await;
     let cancel = CancellationToken::new();
     agent.want("net1", "eth1");
@@ -333,7 +334,7 @@ async fn drift_is_repaired_and_a_late_nic_is_picked_up() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_address_is_lost_between_steps_and_a_reboot_replaces_all() {
     let node = Node::on("netdev").await;
-    let agent = Agent::new(&node);
+    let agent = Reconciler::new(&node);
     let feed = changes(&node).await;
     let cancel = CancellationToken::new();
     let _wire = Wire::plug(&node, "eth1").await;
@@ -363,7 +364,7 @@ async fn no_address_is_lost_between_steps_and_a_reboot_replaces_all() {
         until_shown(&format!("{round}"), || all_there() && carried(&ns, "eth1").is_empty(), shown).await;
     }
     until_shown("IPv6 is off again once the NIC is quiet", silent, shown).await;
-    // The machine boots with another configuration, in which IPv4 is no more.
+    // Reboot with a configuration without IPv4.
     let record = node.ovs.view().root_external_id("weir-nic-net1").unwrap().to_owned();
     let boot = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap();
     assert!(record.contains(boot.trim()), "{record}");
@@ -379,7 +380,7 @@ async fn no_address_is_lost_between_steps_and_a_reboot_replaces_all() {
 async fn a_kube_ovn_bridge_is_adopted_unchanged() {
     let node = Node::start().await;
     let wire = Wire::plug(&node, "eth1").await;
-    let agent = Agent::new(&node);
+    let agent = Reconciler::new(&node);
     let before = carried(&node.namespace, "eth1");
     let mut underlay = agent.start(&node);
     agent.want("net1", "eth1");

@@ -1,20 +1,20 @@
 //! Crashes after every step of bridging and restoring a NIC. The node keeps its addresses and default route
 //! throughout, and the next daemon converges in either direction.
 
-use daemon::kube::ProviderNetworkFacts;
+use daemon::kube::ProviderNetworkView;
 
 use crate::support::Node;
 use crate::support::crash::{killed_after, settle};
-use crate::support::underlay::{Agent, CONFIGURE, Wire, carried, plain, reachable, sh};
+use crate::support::underlay::{CONFIGURE, Reconciler, Wire, carried, plain, reachable, sh};
 
 const RECORD: &str = "weir-nic-net1";
 
-fn network(exchange: bool) -> ProviderNetworkFacts {
-    ProviderNetworkFacts {
+fn network(exchange: bool) -> ProviderNetworkView {
+    ProviderNetworkView {
         name: "net1".into(),
         default_interface: "eth1".into(),
         exchange_link_name: exchange,
-        ..ProviderNetworkFacts::default()
+        ..ProviderNetworkView::default()
     }
 }
 
@@ -23,7 +23,7 @@ async fn every_step(exchange: bool) {
     let _ = tracing_subscriber::fmt().with_max_level(tracing::Level::WARN).with_test_writer().try_init();
     let node = Node::start().await;
     let _wire = Wire::plug(&node, "eth1").await;
-    let agent = Agent::new(&node);
+    let agent = Reconciler::new(&node);
     let before = carried(&node.namespace, "eth1");
     let bridge = if exchange { "eth1" } else { "br-net1" };
     let mut survived = [0, 0];
@@ -81,7 +81,7 @@ async fn crash_after_every_step_of_a_repeated_nic_move() {
     let _ = tracing_subscriber::fmt().with_max_level(tracing::Level::WARN).with_test_writer().try_init();
     let node = Node::start().await;
     let _wire = Wire::plug(&node, "eth1").await;
-    let agent = Agent::new(&node);
+    let agent = Reconciler::new(&node);
     let before = plain(&carried(&node.namespace, "eth1"));
     agent.put(network(false));
     for steps in 1.. {

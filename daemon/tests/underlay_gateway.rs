@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use daemon::kube::{ExternalGatewayFacts, SubnetFacts, VlanFacts};
+use daemon::kube::{ExternalGatewayView, SubnetView, VlanView};
 use daemon::ovs::{PortSpec, plan};
 use ovsdb::Value;
 
 use crate::support;
 use crate::support::Node;
-use crate::support::underlay::{Agent, Wire, carried, patch};
+use crate::support::underlay::{Reconciler, Wire, carried, patch};
 
 const EXTERNAL: (&str, &str) = (crds::keys::EXTERNAL_GW_LABEL, "true");
 
@@ -24,7 +24,7 @@ async fn set_mappings(node: &Node, value: &str) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_interconnection_is_written_once() {
     let node = Node::start().await;
-    let agent = Agent::new(&node);
+    let agent = Reconciler::new(&node);
     let mut underlay = agent.start(&node);
     let is = |value: &str| node.ovs.view().root_external_id("ovn-is-interconn") == Some(value);
     assert!(underlay.pass().await && is("false"));
@@ -45,13 +45,13 @@ async fn the_interconnection_is_written_once() {
 async fn the_external_gateway_is_added_and_removed_without_touching_foreign_state() {
     let node = Node::start().await;
     let _wire = Wire::bare(&node, "eth2").await;
-    let agent = Agent::new(&node);
+    let agent = Reconciler::new(&node);
     set_mappings(&node, "net1:br-net1,other:br-other").await;
     let mut underlay = agent.start(&node);
     agent.label(&[EXTERNAL]);
     assert!(!underlay.pass().await, "the ConfigMap names no NIC");
     let config = |nic: &str| {
-        let facts = ExternalGatewayFacts { nic: nic.into() };
+        let facts = ExternalGatewayView { nic: nic.into() };
         agent.cluster.external_gateway.put("ovn-external-gw-config".into(), Some(facts));
     };
     config("eth2");
@@ -79,7 +79,7 @@ async fn the_external_gateway_is_added_and_removed_without_touching_foreign_stat
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_unknown_network_removes_no_mapping() {
     let node = Node::start().await;
-    let agent = Agent::new(&node);
+    let agent = Reconciler::new(&node);
     let underlay = agent.start(&node);
     for list in ["net1:br-net1,other:br-other", "other:br-other", ""] {
         set_mappings(&node, list).await;
@@ -93,10 +93,10 @@ async fn a_foreign_bridge_and_a_nic_with_addresses_are_left_alone() {
     let node = Node::start().await;
     let _wire = Wire::plug(&node, "eth1").await;
     let _other = Wire::bare(&node, "eth2").await;
-    let agent = Agent::new(&node);
+    let agent = Reconciler::new(&node);
     let before = carried(&node.namespace, "eth1");
     let config = |nic: &str| {
-        let facts = ExternalGatewayFacts { nic: nic.into() };
+        let facts = ExternalGatewayView { nic: nic.into() };
         agent.cluster.external_gateway.put("ovn-external-gw-config".into(), Some(facts));
     };
     agent.label(&[EXTERNAL]);
@@ -133,15 +133,15 @@ async fn an_interconnected_subnet_has_its_static_mac_entry() {
     let node = Node::start().await;
     let _wire = Wire::bare(&node, "eth1").await;
     let folder = node.server.directory();
-    let agent = Agent::new(&node);
+    let agent = Reconciler::new(&node);
     agent.want("net1", "eth1");
-    agent.cluster.vlans.put("v100".into(), Some(VlanFacts { id: 100, provider: "net1".into() }));
-    let subnet = SubnetFacts {
+    agent.cluster.vlans.put("v100".into(), Some(VlanView { id: 100, provider: "net1".into() }));
+    let subnet = SubnetView {
         name: "u1".into(),
         vlan: "v100".into(),
         u2o_interconnection: true,
         u2o_interconnection_mac: "00:00:00:aa:bb:01".into(),
-        ..SubnetFacts::default()
+        ..SubnetView::default()
     };
     agent.cluster.subnets.put("u1".into(), Some(subnet.clone()));
     let mut underlay = agent.start(&node);
@@ -167,7 +167,7 @@ async fn an_interconnected_subnet_has_its_static_mac_entry() {
     agent
         .cluster
         .subnets
-        .put("u1".into(), Some(SubnetFacts { u2o_interconnection_mac: mac, ..subnet.clone() }));
+        .put("u1".into(), Some(SubnetView { u2o_interconnection_mac: mac, ..subnet.clone() }));
     assert!(underlay.pass().await);
     let shown = show().await;
     assert!(shown.contains("aa:bb:02") && !shown.contains("aa:bb:01"), "{shown}");

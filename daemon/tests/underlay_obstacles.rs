@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use daemon::kube::{ExternalGatewayFacts, ProviderNetworkFacts};
+use daemon::kube::{ExternalGatewayView, ProviderNetworkView};
 use daemon::ovs::{BridgeSpec, PortSpec, plan};
 
 use crate::support;
-use crate::support::underlay::{Agent, CONFIGURE, Wire, carried, plain, sh};
+use crate::support::underlay::{CONFIGURE, Reconciler, Wire, carried, plain, sh};
 use crate::support::{Node, answers, start_vswitchd, wait_view};
 
 const RECORD: &str = "weir-nic-net1";
@@ -20,12 +20,12 @@ fn root(node: &Node, key: &str) -> String {
     node.ovs.view().root_external_id(key).unwrap_or_default().to_owned()
 }
 
-fn swapped(name: &str) -> ProviderNetworkFacts {
-    ProviderNetworkFacts {
+fn swapped(name: &str) -> ProviderNetworkView {
+    ProviderNetworkView {
         name: name.into(),
         default_interface: "eth1".into(),
         exchange_link_name: true,
-        ..ProviderNetworkFacts::default()
+        ..ProviderNetworkView::default()
     }
 }
 
@@ -48,7 +48,7 @@ async fn add_port(node: &Node, bridge: &str, name: &str, kind: &str, vendor: Opt
 async fn a_rejected_route_does_not_block_others() {
     let node = Node::start().await;
     let _wire = Wire::plug(&node, "eth1").await;
-    let agent = Agent::new(&node);
+    let agent = Reconciler::new(&node);
     let before = plain(&carried(&node.namespace, "eth1"));
     let source = "ip link add other type veth peer name end && ip link set other up && ip addr add 10.8.0.1/24 dev other";
     sh(&node.namespace, source);
@@ -91,7 +91,7 @@ async fn boot(node: &mut Node) {
 async fn swapped_names_survive_a_boot_and_teardown() {
     let mut node = Node::start().await;
     let _wire = Wire::plug(&node, "eth1").await;
-    let agent = Agent::new(&node);
+    let agent = Reconciler::new(&node);
     let before = plain(&carried(&node.namespace, "eth1"));
     agent.put(swapped("net1"));
     assert!(agent.start(&node).pass().await);
@@ -115,7 +115,7 @@ async fn swapped_names_survive_a_boot_and_teardown() {
 async fn a_nic_that_is_renamed_stays_in_its_bridge() {
     let node = Node::start().await;
     let _wire = Wire::plug(&node, "eth1").await;
-    let agent = Agent::new(&node);
+    let agent = Reconciler::new(&node);
     let before = plain(&carried(&node.namespace, "eth1"));
     agent.want("net1", "eth1");
     let mut underlay = agent.start(&node);
@@ -139,7 +139,7 @@ async fn a_nic_that_is_renamed_stays_in_its_bridge() {
 async fn a_renamed_nic_is_restored_under_its_new_name() {
     let mut node = Node::start().await;
     let _wire = Wire::plug(&node, "eth1").await;
-    let agent = Agent::new(&node);
+    let agent = Reconciler::new(&node);
     let before = plain(&carried(&node.namespace, "eth1"));
     agent.want("net1", "eth1");
     let mut underlay = agent.start(&node);
@@ -196,7 +196,7 @@ async fn a_renamed_nic_is_restored_under_its_new_name() {
 async fn the_desired_one_of_two_nics_on_a_kube_ovn_bridge_is_adopted() {
     let node = Node::start().await;
     let _wires = [Wire::plug(&node, "eth1").await, Wire::bare(&node, "eth0").await];
-    let agent = Agent::new(&node);
+    let agent = Reconciler::new(&node);
     let before = plain(&carried(&node.namespace, "eth1"));
     agent.want("net1", "eth1");
     assert!(agent.start(&node).pass().await);
@@ -223,7 +223,7 @@ async fn other_managed_nics_leave_the_bridge() {
     let node = Node::start().await;
     let _wire = Wire::plug(&node, "eth1").await;
     let _others = [Wire::bare(&node, "eth2").await, Wire::bare(&node, "eth3").await];
-    let agent = Agent::new(&node);
+    let agent = Reconciler::new(&node);
     agent.want("net1", "eth1");
     let mut underlay = agent.start(&node);
     assert!(underlay.pass().await);
@@ -240,7 +240,7 @@ async fn a_clean_up_does_all_that_it_can_and_names_the_rest() {
     let _wire = Wire::plug(&node, "eth1").await;
     let _other = Wire::bare(&node, "eth2").await;
     sh(&node.namespace, "ip addr add 10.5.0.11/24 dev eth2");
-    let agent = Agent::new(&node);
+    let agent = Reconciler::new(&node);
     let mut underlay = agent.start(&node);
     agent.want("net1", "eth1");
     agent.want("net2", "eth2");
@@ -275,7 +275,7 @@ async fn a_clean_up_does_all_that_it_can_and_names_the_rest() {
 async fn a_provider_network_of_the_external_gateways_name_keeps_its_mapping() {
     let node = Node::start().await;
     let _wire = Wire::plug(&node, "eth1").await;
-    let agent = Agent::new(&node);
+    let agent = Reconciler::new(&node);
     let before = plain(&carried(&node.namespace, "eth1"));
     agent.put(swapped("external"));
     let mut underlay = agent.start(&node);
@@ -293,7 +293,7 @@ async fn a_provider_network_of_the_external_gateways_name_keeps_its_mapping() {
 async fn a_foreign_bridge_with_the_external_gateway_name_is_left_alone() {
     let node = Node::start().await;
     let _wires = [Wire::bare(&node, "eth2").await, Wire::bare(&node, "eth3").await];
-    let agent = Agent::new(&node);
+    let agent = Reconciler::new(&node);
     let theirs = BridgeSpec {
         name: "br-external".into(),
         datapath_type: support::datapath().into(),
@@ -308,7 +308,7 @@ async fn a_foreign_bridge_with_the_external_gateway_name_is_left_alone() {
             .map(|column| format!("{:?}", row.get(column)))
     };
     let before = row();
-    let facts = ExternalGatewayFacts { nic: "eth2".into() };
+    let facts = ExternalGatewayView { nic: "eth2".into() };
     agent.cluster.external_gateway.put("ovn-external-gw-config".into(), Some(facts));
     let mut underlay = agent.start(&node);
     for on in ["true", "false"] {
@@ -324,7 +324,7 @@ async fn a_foreign_bridge_with_the_external_gateway_name_is_left_alone() {
 async fn neighbour_entries_move_with_the_nic() {
     let node = Node::start().await;
     let _wire = Wire::plug(&node, "eth1").await;
-    let agent = Agent::new(&node);
+    let agent = Reconciler::new(&node);
     let entries =
         [("10.9.0.7", "STALE"), ("fd09::7", "STALE"), ("10.9.0.8", "PERMANENT"), ("fd09::8", "PERMANENT")];
     for (address, state) in entries {

@@ -1,14 +1,14 @@
 //! Pods on the physical network, through a provider bridge whose NIC carries the node's own address: MTU, gateway check,
 //! duplicate detection, and the way to the node itself. OVS is real; OVN's part is a pair of patch ports.
 
-use daemon::kube::{NodeFacts, PodFacts, SubnetFacts, VlanFacts};
+use daemon::kube::{NodeView, PodView, SubnetView, VlanView};
 
 use crate::icmp;
-use crate::support::underlay::{Agent, Wire, patch, sh};
+use crate::support::underlay::{Reconciler, Wire, patch, sh};
 use crate::support::{Node, addresses, new_namespace, request, routed_pod};
 
 /// Pod `n` at 10.9.0.(20+n) and fd09::(20+n).
-fn pod_on_the_lan(n: u8) -> PodFacts {
+fn pod_on_the_lan(n: u8) -> PodView {
     let mut pod = routed_pod(n);
     for (key, value) in [
         ("ip_address", format!("10.9.0.{},fd09::{}", 20 + n, 20 + n)),
@@ -29,34 +29,34 @@ async fn pods_of_a_vlan_subnet_are_on_the_physical_network() {
     let wire = Wire::plug(&node, "eth1").await;
     sh(&wire.namespace, "ip link set wire mtu 1450");
     sh(&node.namespace, "ip link set eth1 mtu 1450");
-    let agent = Agent::new(&node);
-    agent.cluster.vlans.put("v0".into(), Some(VlanFacts { id: 0, provider: "net1".into() }));
+    let agent = Reconciler::new(&node);
+    agent.cluster.vlans.put("v0".into(), Some(VlanView { id: 0, provider: "net1".into() }));
     agent.want("net1", "eth1");
     let mut underlay = agent.start(&node);
     assert!(underlay.pass().await);
-    let wish = daemon::node::underlay::member::Wish {
+    let wish = daemon::node::underlay::member::DesiredNetwork {
         network: "net1".into(),
         nic: "eth1".into(),
         trunks: [0].into(),
-        ..daemon::node::underlay::member::Wish::default()
+        ..daemon::node::underlay::member::DesiredNetwork::default()
     };
     let ready = underlay.ensure(&wish).await.unwrap();
     assert_eq!(ready.mtu, 1450);
     patch(&node, "br-net1", "patch-localnet.lan-to-br-int", "br-int", "patch-br-int-to-localnet.lan").await;
     let label = crds::keys::provider_network_key("net1", "mtu");
-    let facts = NodeFacts {
+    let facts = NodeView {
         name: "n1".into(),
         labels: [(label, ready.mtu.to_string())].into(),
-        ..NodeFacts::default()
+        ..NodeView::default()
     };
     agent.cluster.nodes.put("n1".into(), Some(facts));
-    let subnet = SubnetFacts {
+    let subnet = SubnetView {
         name: "lan".into(),
         vlan: "v0".into(),
         cidr_block: "10.9.0.0/24,fd09::/64".into(),
         gateway: "10.9.0.1,fd09::1".into(),
         validated: true,
-        ..SubnetFacts::default()
+        ..SubnetView::default()
     };
     agent.cluster.subnets.put("lan".into(), Some(subnet));
     let _controller = node.play_ovn_controller();

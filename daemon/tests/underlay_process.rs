@@ -4,7 +4,7 @@
 use serde_json::json;
 
 use crate::support::addresses;
-use crate::support::process::Machine;
+use crate::support::process::TestNode;
 use crate::support::underlay::{Wire, carried, until};
 
 fn network(spec: serde_json::Value) -> serde_json::Value {
@@ -27,9 +27,9 @@ fn pairs<const N: usize>(pairs: [(&str, &str); N]) -> Vec<(String, String)> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_node_reports_its_networks_and_is_cleaned_up() {
-    let machine = Machine::boot().await;
+    let machine = TestNode::boot().await;
     machine.api.put("provider-networks", network(json!({"defaultInterface": "eth2"})));
-    let agent = machine.start_agent();
+    let agent = machine.start_daemon();
     machine.wait_ready().await;
     // The NIC is not there.
     let failed = || machine.api.reasons().iter().any(|reason| reason == "InitOVSBridgeFailed");
@@ -79,7 +79,7 @@ async fn the_node_reports_its_networks_and_is_cleaned_up() {
     };
     let (works, events) = (told("provider network is ready"), succeeded());
     drop(agent);
-    let agent = machine.start_agent();
+    let agent = machine.start_daemon();
     until("the next process finds it well", || told("provider network is ready") > works).await;
     // Wait for a later event, so that a repeated one would have arrived.
     machine.api.delete("provider-networks", "", "net1");
@@ -90,13 +90,13 @@ async fn the_node_reports_its_networks_and_is_cleaned_up() {
     until("the success is told", || succeeded() > events).await;
     until("moved", || carried(&ns, "eth2").is_empty()).await;
     drop(agent);
-    let (left, told) = machine.run_agent("--cleanup");
+    let (left, told) = machine.run_daemon("--cleanup");
     assert!(left && told.contains("provider network net1 has its addresses and routes back"), "{told}");
     assert_eq!(carried(&machine.namespace, "eth2"), before, "byte for byte");
     let view = machine.ovs.view();
     assert!(view.bridge("br-net1").is_none() && mappings().is_none());
     assert!(view.root_external_id("ovn-is-interconn").is_none());
     assert!(view.root_external_ids().all(|(key, _)| !key.starts_with("weir-")));
-    let (left, told) = machine.run_agent("--cleanup");
+    let (left, told) = machine.run_daemon("--cleanup");
     assert!(left && told.contains("nothing to clean up on this node"), "{told}");
 }

@@ -3,29 +3,29 @@
 
 use std::task::Poll;
 
-use daemon::kube::ProviderNetworkFacts;
-use daemon::node::underlay::member::Wish;
+use daemon::kube::ProviderNetworkView;
+use daemon::node::underlay::member::DesiredNetwork;
 use daemon::ovs::{PortSpec, plan};
 
 use crate::support::crash::{killed_after, settle};
-use crate::support::underlay::{Agent, CONFIGURE, Wire, carried, plain, sh};
+use crate::support::underlay::{CONFIGURE, Reconciler, Wire, carried, plain, sh};
 use crate::support::{Node, wait_view};
 
-fn network(vlans: bool) -> ProviderNetworkFacts {
-    ProviderNetworkFacts {
+fn network(vlans: bool) -> ProviderNetworkView {
+    ProviderNetworkView {
         name: "net1".into(),
         default_interface: "eth1".into(),
         preserve_vlan_interfaces: vlans,
-        ..ProviderNetworkFacts::default()
+        ..ProviderNetworkView::default()
     }
 }
 
-/// keepalived and kube-vip put such addresses on the NIC, and take them away where they are.
+/// keepalived and kube-vip add such addresses to the NIC and remove them from whichever link has them.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_vip_removed_from_the_bridge_stays_removed() {
     let node = Node::start().await;
     let _wire = Wire::plug(&node, "eth1").await;
-    let agent = Agent::new(&node);
+    let agent = Reconciler::new(&node);
     let own = plain(&carried(&node.namespace, "eth1"));
     agent.want("net1", "eth1");
     let mut underlay = agent.start(&node);
@@ -77,7 +77,7 @@ async fn a_vip_removed_from_the_bridge_stays_removed() {
 async fn a_vip_removed_from_a_vlan_port_stays_removed() {
     let node = Node::start().await;
     let _wire = Wire::plug(&node, "eth1").await;
-    let agent = Agent::new(&node);
+    let agent = Reconciler::new(&node);
     agent.put(network(true));
     let mut underlay = agent.start(&node);
     assert!(underlay.pass().await);
@@ -123,7 +123,7 @@ async fn a_dropped_address_is_not_restored() {
     let _ = tracing_subscriber::fmt().with_max_level(tracing::Level::WARN).with_test_writer().try_init();
     let node = Node::start().await;
     let _wire = Wire::bare(&node, "eth1").await;
-    let agent = Agent::new(&node);
+    let agent = Reconciler::new(&node);
     let configure = |link: &str| sh(&node.namespace, &CONFIGURE.replace("NIC", link));
     for leaves in [true, false] {
         for steps in 1.. {
@@ -162,12 +162,12 @@ async fn a_dropped_address_is_not_restored() {
 async fn stale_addresses_are_removed_even_if_another_step_fails() {
     let node = Node::start().await;
     let _wire = Wire::plug(&node, "eth1").await;
-    let agent = Agent::new(&node);
+    let agent = Reconciler::new(&node);
     agent.put(network(false));
     let mut underlay = agent.start(&node);
     assert!(underlay.pass().await);
     // Someone else's link.
-    agent.put(ProviderNetworkFacts { vlan_interfaces: vec!["gw-port".into()], ..network(false) });
+    agent.put(ProviderNetworkView { vlan_interfaces: vec!["gw-port".into()], ..network(false) });
     sh(&node.namespace, "ip addr add 10.9.0.99/24 dev eth1");
     assert!(!underlay.pass().await);
     let has = carried(&node.namespace, "br-net1");
@@ -179,10 +179,15 @@ async fn stale_addresses_are_removed_even_if_another_step_fails() {
 async fn later_vlan_changes_reach_ovs() {
     let node = Node::start().await;
     let _wire = Wire::bare(&node, "eth1").await;
-    let underlay = Agent::new(&node).start(&node);
+    let underlay = Reconciler::new(&node).start(&node);
     for trunks in [&[0][..], &[0, 5], &[0, 7], &[0, 5, 7], &[0]] {
         let trunks = trunks.iter().copied().collect();
-        let wish = Wish { network: "net1".into(), nic: "eth1".into(), trunks, ..Wish::default() };
+        let wish = DesiredNetwork {
+            network: "net1".into(),
+            nic: "eth1".into(),
+            trunks,
+            ..DesiredNetwork::default()
+        };
         underlay.ensure(&wish).await.unwrap();
         assert!(node.ovs.applied().await);
         let trace = ["ofproto/trace", "br-net1", "in_port=eth1,dl_vlan=5"];
@@ -196,10 +201,15 @@ async fn a_network_is_repaired_from_its_journal_without_an_api_server() {
     let node = Node::start().await;
     let _wire = Wire::plug(&node, "eth1").await;
     let before = plain(&carried(&node.namespace, "eth1"));
-    let wish = Wish { network: "net1".into(), nic: "eth1".into(), trunks: [0, 7].into(), ..Wish::default() };
-    Agent::new(&node).start(&node).ensure(&wish).await.unwrap();
+    let wish = DesiredNetwork {
+        network: "net1".into(),
+        nic: "eth1".into(),
+        trunks: [0, 7].into(),
+        ..DesiredNetwork::default()
+    };
+    Reconciler::new(&node).start(&node).ensure(&wish).await.unwrap();
     sh(&node.namespace, "ip addr flush dev br-net1 scope global");
-    assert!(Agent::cut_off().start(&node).pass().await);
+    assert!(Reconciler::cut_off().start(&node).pass().await);
     assert_eq!(plain(&carried(&node.namespace, "br-net1")), before);
     assert_eq!(node.ovs.view().port("eth1").unwrap().get("trunks"), Some(&ovsdb::Value::integers([0, 7])));
 }
@@ -210,7 +220,7 @@ async fn ipv6_that_is_switched_on_in_the_middle_of_a_pass_stays_on() {
     const OFF: &str = "/proc/sys/net/ipv6/conf/eth1/disable_ipv6";
     let node = Node::on("netdev").await;
     let _wire = Wire::plug(&node, "eth1").await;
-    let agent = Agent::new(&node);
+    let agent = Reconciler::new(&node);
     agent.want("net1", "eth1");
     let mut underlay = agent.start(&node);
     assert!(underlay.pass().await);
@@ -227,7 +237,7 @@ async fn ipv6_that_is_switched_on_in_the_middle_of_a_pass_stays_on() {
             continue;
         }
         sh(&node.namespace, &format!("echo 0 > {OFF}"));
-        // A pass that has seen it waits for a lull, which is not waited out.
+        // A pass that has seen it waits for a quiet period, which the test does not wait out.
         let _ = tokio::time::timeout(std::time::Duration::from_millis(100), pass).await;
         assert_eq!(sh(&node.namespace, &format!("cat {OFF}; echo 1 > {OFF}")), "0\n", "at wait {at}");
         (at, short) = (at + 1, 0);

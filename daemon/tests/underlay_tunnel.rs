@@ -3,24 +3,24 @@
 
 use std::collections::BTreeMap;
 
-use daemon::node::init::NotYet;
+use daemon::node::init::StepError;
 use daemon::node::underlay::{Underlay, tunnel_is_recorded};
 use daemon::ovs::{BridgeSpec, PortSpec, plan};
 
 use crate::support::Node;
 use crate::support::crash::{killed_after, settle};
-use crate::support::underlay::{Agent, Wire, carried, plain, reachable, sh};
+use crate::support::underlay::{Reconciler, Wire, carried, plain, reachable, sh};
 
 const BRIDGE: &str = "br-phy";
 const RECORD: &str = "weir-tunnel-nic";
 
-async fn moves_in(node: &Node, underlay: &Underlay) -> Result<(), NotYet> {
+async fn moves_in(node: &Node, underlay: &Underlay) -> Result<(), StepError> {
     let recorded = underlay.tunnel_record(&node.ovs.view(), BRIDGE).await?;
     let nic = node.host.netlink.require_link("eth1").await.unwrap();
     underlay.tunnel_in(BRIDGE, &nic, recorded).await
 }
 
-async fn goes_home(node: &Node, underlay: &Underlay) -> Result<(), NotYet> {
+async fn restore_nic(node: &Node, underlay: &Underlay) -> Result<(), StepError> {
     match underlay.tunnel_record(&node.ovs.view(), BRIDGE).await? {
         Some(journal) => underlay.tunnel_home(BRIDGE, journal).await,
         None => Ok(()),
@@ -31,7 +31,7 @@ async fn goes_home(node: &Node, underlay: &Underlay) -> Result<(), NotYet> {
 async fn crash_after_every_step_of_a_tunnel_nic_move() {
     let node = Node::start().await;
     let _wire = Wire::plug(&node, "eth1").await;
-    let agent = Agent::new(&node);
+    let agent = Reconciler::new(&node);
     let before = carried(&node.namespace, "eth1");
     let mut survived = [0, 0];
     // Crashes while bridging (0) or restoring (1) the NIC; the next daemon continues or reverts.
@@ -44,7 +44,7 @@ async fn crash_after_every_step_of_a_tunnel_nic_move() {
                 }
                 let died = match dies_at {
                     0 => killed_after(steps, moves_in(&node, &underlay)).await,
-                    _ => killed_after(steps, goes_home(&node, &underlay)).await,
+                    _ => killed_after(steps, restore_nic(&node, &underlay)).await,
                 };
                 settle(&node).await;
                 let what = format!("{dies_at}, died after step {steps} ({died:?}), turn {turn}");
@@ -55,7 +55,7 @@ async fn crash_after_every_step_of_a_tunnel_nic_move() {
                     assert_eq!(plain(&carried(&node.namespace, BRIDGE)), plain(&before), "{what}");
                     assert_eq!(carried(&node.namespace, "eth1"), "", "{what}");
                 }
-                goes_home(&node, &underlay).await.unwrap();
+                restore_nic(&node, &underlay).await.unwrap();
                 reachable(&node, RECORD, &what, false);
                 assert_eq!(carried(&node.namespace, "eth1"), before, "{what}");
                 let view = node.ovs.view();
@@ -71,12 +71,12 @@ async fn crash_after_every_step_of_a_tunnel_nic_move() {
     assert!(survived[0] >= 40 && survived[1] >= 20, "{survived:?}");
 }
 
-/// The bridge's row says what there was; OVS has been restarted since, so that it is nowhere else.
+/// OVS was restarted, so the addresses are only in the bridge's legacy journal.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_legacy_journal_is_migrated() {
     let node = Node::start().await;
     let _wire = Wire::bare(&node, "eth1").await;
-    let agent = Agent::new(&node);
+    let agent = Reconciler::new(&node);
     let old = [
         ("vendor", "kube-ovn"),
         ("weir-nic", "eth1"),
@@ -107,7 +107,7 @@ async fn a_legacy_journal_is_migrated() {
         old.iter().map(|(key, _)| (*key, row.map_get("external_ids", key))).collect();
     assert_eq!(left.values().flatten().collect::<Vec<_>>(), [&"kube-ovn"], "{left:?}");
     assert!(node.ovs.view().root_external_id(RECORD).is_some());
-    goes_home(&node, &underlay).await.unwrap();
+    restore_nic(&node, &underlay).await.unwrap();
     assert_eq!(carries("eth1"), [true; 3]);
     assert!(!tunnel_is_recorded(&node.ovs.view(), BRIDGE));
 }
@@ -117,7 +117,7 @@ async fn a_legacy_journal_is_migrated() {
 async fn a_dropped_address_is_not_restored_to_the_tunnel_nic() {
     let node = Node::start().await;
     let _wire = Wire::bare(&node, "eth1").await;
-    let agent = Agent::new(&node);
+    let agent = Reconciler::new(&node);
     for steps in 1.. {
         sh(&node.namespace, "ip addr flush dev eth1; ip addr add 10.9.0.11/24 dev eth1");
         moves_in(&node, &agent.start(&node)).await.unwrap();
@@ -127,7 +127,7 @@ async fn a_dropped_address_is_not_restored_to_the_tunnel_nic() {
         // Under another name too.
         let renamed = "ip link set eth1 down; ip link set eth1 name lan1; ip link set lan1 up";
         sh(&node.namespace, renamed);
-        goes_home(&node, &agent.start(&node)).await.unwrap();
+        restore_nic(&node, &agent.start(&node)).await.unwrap();
         let has = carried(&node.namespace, "lan1");
         let what = format!("died after step {steps} ({died:?}): {has}");
         assert!(has.contains("10.9.0.99/24") && !has.contains("10.9.0.11/24"), "{what}");

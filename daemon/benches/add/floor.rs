@@ -8,10 +8,10 @@ use std::time::{Duration, Instant};
 use cni_bench::{Series, Times};
 use daemon::host::netlink::{Netlink, Veth};
 use daemon::host::sys::Namespace;
-use daemon::kube::PodFacts;
+use daemon::kube::PodView;
 use daemon::ovs::{BR_INT, Installed, PortSpec, View, plan};
 
-use crate::support::process::Machine;
+use crate::support::process::TestNode;
 use crate::support::{new_namespace, userspace, wait_view};
 
 /// After so long OVS is done with a change of ports.
@@ -21,15 +21,15 @@ const BURSTS: usize = 5;
 
 /// Pairs for pods that have logical ports and no interfaces.
 pub(crate) struct Floor<'a> {
-    machine: &'a Machine,
+    machine: &'a TestNode,
     ports: Vec<PortSpec>,
     far_ends: Namespace,
 }
 
 impl<'a> Floor<'a> {
-    pub(crate) async fn new(machine: &'a Machine, pods: impl Iterator<Item = PodFacts>) -> Self {
+    pub(crate) async fn new(machine: &'a TestNode, pods: impl Iterator<Item = PodView>) -> Self {
         let (mut ports, far_ends) = (Vec::new(), new_namespace());
-        for PodFacts { name, namespace, .. } in pods {
+        for PodView { name, namespace, .. } in pods {
             let veth =
                 Veth { name: &name, peer: &name, peer_mac: None, peer_namespace: Some(&far_ends), mtu: None };
             machine.host.add_port_veth(&veth, userspace()).await.unwrap();
@@ -59,7 +59,7 @@ impl<'a> Floor<'a> {
         series(times)
     }
 
-    /// A far end's move into another namespace, which a port made ready needs. The pairs are gone afterwards.
+    /// Times moving a pod end into another namespace, as a prepared port needs. Consumes the pairs.
     pub(crate) async fn moves(self) -> Series {
         let (here, there) = (Netlink::in_namespace(&self.far_ends).await.unwrap(), new_namespace());
         let names: Vec<String> = self.ports.into_iter().map(|port| port.name).collect();

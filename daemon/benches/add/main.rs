@@ -16,10 +16,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cni_bench::{Attachment, Plugin, Sandbox, Series, Times, at_once, one_by_one};
-use daemon::kube::PodFacts;
+use daemon::kube::PodView;
 use floor::Floor;
-use support::process::Machine;
 use support::ovn::Ovn;
+use support::process::TestNode;
 use support::routed_pod;
 
 /// Pods that are there before anything is measured.
@@ -43,9 +43,9 @@ fn executable() -> PathBuf {
     folder.join("kube-ovn")
 }
 
-/// A pod that nobody made before: its UID and sandbox are the series'.
+/// A new pod whose UID and sandbox are unique to the series.
 struct Pod {
-    facts: PodFacts,
+    facts: PodView,
     sandbox: Sandbox,
     attachment: Attachment,
 }
@@ -94,7 +94,7 @@ async fn print_memory(agent: u32) {
     );
 }
 
-/// What the daemon's log says of its phases since `from`: median and 99th percentile of each.
+/// The median and 99th percentile of each phase in the daemon's log since `from`.
 fn phases(log: &str) -> String {
     let mut times: BTreeMap<&str, Vec<Duration>> = BTreeMap::new();
     for line in log.lines() {
@@ -116,13 +116,13 @@ fn phases(log: &str) -> String {
     times.iter().map(|(phase, times)| cell((phase, times))).collect::<Vec<_>>().join(", ")
 }
 
-/// Lets northd and ovn-controller come to rest; nothing tells from outside when.
+/// Lets northd and ovn-controller settle; there is no signal for that.
 async fn settle() {
     tokio::time::sleep(Duration::from_secs(2)).await;
 }
 
 struct Bench {
-    machine: Arc<Machine>,
+    machine: Arc<TestNode>,
     ovn: Arc<Ovn>,
     plugin: Plugin,
     logged: usize,
@@ -231,10 +231,10 @@ impl Bench {
 
 #[tokio::main(worker_threads = 2)]
 async fn main() {
-    let machine = Arc::new(Machine::bare().await);
+    let machine = Arc::new(TestNode::bare().await);
     let ovn = Arc::new(Ovn::start(&machine).await);
     let plugin = Plugin::new(&executable(), &Plugin::kube_ovn(&machine.file("cni.sock"))).unwrap();
-    let agent = machine.start_agent_with(&["--prepare-ports=false"]);
+    let agent = machine.start_daemon_with(&["--prepare-ports=false"]);
     machine.wait_ready().await;
     let mut bench = Bench { machine: machine.clone(), ovn: ovn.clone(), plugin, logged: 0, failures: 0 };
 
@@ -270,11 +270,11 @@ async fn main() {
     println!("{}", floor.one_by_one().await.row("no agent: one row to ovn-installed"));
     println!("{}", floor.at_once().await.row("no agent: 30 rows to the last ovn-installed"));
     println!("{}", floor.moves().await.row("no agent: a link into another namespace"));
-    // Or ports would be made ready for these, instead of those that are measured.
+    // Otherwise ports would be prepared for these pods instead of the measured ones.
     for pod in (self::before()..self::before() + 3 * CALLS).map(routed_pod) {
         machine.api.delete("pods", &pod.namespace, &pod.name);
     }
-    let agent = machine.start_agent_with(&["--prepare-ports=true"]);
+    let agent = machine.start_daemon_with(&["--prepare-ports=true"]);
     machine.wait_ready().await;
     settle().await;
     bench.logged = machine.log().len();

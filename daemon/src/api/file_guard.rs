@@ -18,15 +18,15 @@ use crate::host::install;
 use crate::host::sys::FolderWatch;
 
 /// The resync interval.
-const LOOK: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_secs(60);
 /// The polling interval without inotify.
-const LOOK_BLIND: Duration = Duration::from_secs(3);
+const POLL_WITHOUT_INOTIFY: Duration = Duration::from_secs(3);
 /// The retry delay.
 const RETRY: Duration = Duration::from_secs(3);
 /// The debounce delay.
-const GATHER: Duration = Duration::from_millis(20);
+const DEBOUNCE: Duration = Duration::from_millis(20);
 
-/// Wakes when names in a directory come, go or are written.
+/// Wakes on changes in a directory.
 struct Folder(Option<FolderWatch>);
 
 impl Folder {
@@ -40,11 +40,11 @@ impl Folder {
     /// Returns after an event, or after a while.
     async fn changed(&self) {
         let Some(watch) = &self.0 else {
-            tokio::time::sleep(LOOK_BLIND).await;
+            tokio::time::sleep(POLL_WITHOUT_INOTIFY).await;
             return;
         };
-        if let Ok(Ok(())) = tokio::time::timeout(LOOK, watch.changed()).await {
-            tokio::time::sleep(GATHER).await;
+        if let Ok(Ok(())) = tokio::time::timeout(POLL_INTERVAL, watch.changed()).await {
+            tokio::time::sleep(DEBOUNCE).await;
             watch.drain();
         }
     }
@@ -123,12 +123,7 @@ async fn keep_conflist(flags: &Flags, cancel: CancellationToken) {
             Ok(install::Outcome::Unchanged) if watch.is_some() => false,
             Ok(outcome) => {
                 let name = flags.cni_conf_name.as_str();
-                tracing::info!(
-                    ?outcome,
-                    name,
-                    again = watch.is_some(),
-                    "installed the CNI configuration"
-                );
+                tracing::info!(?outcome, name, again = watch.is_some(), "installed the CNI configuration");
                 // Only now the directory is sure to exist; it may be a new one.
                 watch = Some(Folder::watch(&flags.cni_conf_dir));
                 // It may have gone between the installation and the watch.

@@ -6,7 +6,7 @@ use tokio::sync::watch;
 
 use crate::kube::{Cluster, Unknown};
 use crate::node::daemons::Daemons;
-use crate::node::init::{NodeStatus, NotYet};
+use crate::node::init::{NodeStatus, StepError};
 use crate::ovs::{BR_INT, Ovs};
 
 /// Checks everything that an ADD needs. Cheap to clone.
@@ -26,16 +26,16 @@ pub struct Readiness {
 
 impl Readiness {
     /// What is missing; empty when ready. An unreachable join gateway only affects the node's condition.
-    pub fn missing(&self) -> Vec<NotYet> {
+    pub fn missing(&self) -> Vec<StepError> {
         let mut missing = Vec::new();
         if !self.ovs.view().is_connected() {
-            missing.push(NotYet::new(
+            missing.push(StepError::new(
                 "ovs",
                 "no connection to the local OVS database: ovsdb-server is down or still starting",
                 "is the ovs-ovn pod running on this node?",
             ));
         } else if self.ovs.view().bridge(BR_INT).is_none() {
-            missing.push(NotYet::new(
+            missing.push(StepError::new(
                 "br-int",
                 "OVS has no bridge br-int",
                 "ovn-controller creates it; check that the ovs-ovn pod is running on this node",
@@ -45,11 +45,11 @@ impl Readiness {
         missing.extend(unloaded(&self.cluster.unknown()));
         let node = self.node.borrow();
         if node.missing.is_empty() && !node.ready {
-            missing.push(NotYet::new("node", "initialisation has not run yet", ""));
+            missing.push(StepError::new("node", "initialisation has not run yet", ""));
         }
         missing.extend(node.missing.values().filter(|step| step.step != "ovs").cloned());
         if !*self.host_applied.borrow() {
-            missing.push(NotYet::new(
+            missing.push(StepError::new(
                 "host",
                 "routes and firewall are not applied yet",
                 "check the kube-ovn-cni log",
@@ -84,7 +84,7 @@ impl Readiness {
 }
 
 /// The kinds that are not listed yet, with a remedy for refused ones.
-fn unloaded(unknown: &[Unknown]) -> Option<NotYet> {
+fn unloaded(unknown: &[Unknown]) -> Option<StepError> {
     let named = |kind: &Unknown| match kind.refused {
         Some(code) => format!("{} (the API server refuses it: {code})", kind.kind),
         None => kind.kind.to_owned(),
@@ -97,7 +97,7 @@ fn unloaded(unknown: &[Unknown]) -> Option<NotYet> {
         false => permit(&refused),
     };
     (!names.is_empty())
-        .then(|| NotYet::new("watches", format!("not loaded yet: {}", names.join(", ")), remedy))
+        .then(|| StepError::new("watches", format!("not loaded yet: {}", names.join(", ")), remedy))
 }
 
 /// The remedy for forbidden kinds.

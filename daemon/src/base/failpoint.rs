@@ -7,14 +7,14 @@
 use std::sync::Arc;
 
 /// Called with the name of each completed step; returns `true` to simulate a crash there.
-pub type Death = Arc<dyn Fn(&str) -> bool + Send + Sync>;
+pub type FailpointHook = Arc<dyn Fn(&str) -> bool + Send + Sync>;
 
 tokio::task_local! {
-    static DEATH: Death;
+    static DEATH: FailpointHook;
 }
 
 /// Runs `work`, stopping it at the first step for which `death` returns `true`.
-pub async fn dying<T>(death: Death, work: impl Future<Output = T>) -> T {
+pub async fn dying<T>(death: FailpointHook, work: impl Future<Output = T>) -> T {
     DEATH.scope(death, work).await
 }
 
@@ -48,7 +48,7 @@ mod tests {
         done("outside of a test").await;
         let seen = Arc::new(Mutex::new(Vec::new()));
         let log = seen.clone();
-        let death: Death = Arc::new(move |step| {
+        let death: FailpointHook = Arc::new(move |step| {
             log.lock().unwrap().push(step.to_owned());
             step == "second"
         });

@@ -15,7 +15,12 @@ use values::{go_bool, parse_addresses, parse_ports};
 
 /// All flags, with Kube-OVN's names and defaults.
 #[derive(Clone, Debug, Parser)]
-#[command(name = "kube-ovn-daemon", version, about = "Weir's node daemon: attaches pods to Open vSwitch and configures the host network", args_override_self = true)]
+#[command(
+    name = "kube-ovn-daemon",
+    version,
+    about = "Weir's node daemon: attaches pods to Open vSwitch and configures the host network",
+    args_override_self = true
+)]
 pub struct Flags {
     /// Install the CNI plugins, enable IP forwarding and exit.
     #[arg(long, value_parser = go_bool, default_value = "false", num_args = 0..=1, require_equals = true, default_missing_value = "true", action = clap::ArgAction::Set)]

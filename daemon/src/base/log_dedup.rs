@@ -5,9 +5,9 @@ use std::sync::{Mutex, PoisonError};
 
 /// The lines last logged, by subject.
 #[derive(Debug, Default)]
-pub struct Told(Mutex<BTreeMap<String, BTreeSet<String>>>);
+pub struct LogDedup(Mutex<BTreeMap<String, BTreeSet<String>>>);
 
-impl Told {
+impl LogDedup {
     /// Records `lines` as the complete current set for `what` and returns those that were not in the previous set.
     pub fn news(&self, what: &str, lines: impl IntoIterator<Item = String>) -> Vec<String> {
         let lines: BTreeSet<String> = lines.into_iter().collect();
@@ -26,7 +26,7 @@ mod tests {
 
     #[test]
     fn a_line_is_logged_once_until_it_changes() {
-        let told = Told::default();
+        let told = LogDedup::default();
         let say = |what: &str, lines: &[&str]| told.news(what, lines.iter().map(|line| (*line).to_owned()));
         assert_eq!(say("a", &["x", "y"]), ["x", "y"]);
         assert_eq!(say("a", &["x", "z"]), ["z"]);

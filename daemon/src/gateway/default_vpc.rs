@@ -1,7 +1,7 @@
 //! Decides which Subnets the node serves: OVN subnets in the default VPC.
 //!
 //! A Subnet whose spec moves it to another VPC or another CNI's provider is pinned where it is while it has IPs in
-//! use, so that running pods keep working. The controller reports this in a condition ([`Kept`]); until it does, the
+//! use, so that running pods keep working. The controller reports this in a condition ([`Pinning`]); until it does, the
 //! daemon relies on what it saw earlier or on the host's routes. A Subnet with an accepted spec needs none of this.
 
 use std::collections::BTreeSet;
@@ -11,39 +11,39 @@ use ipnet::IpNet;
 
 use super::inputs::prefixes;
 use crate::kube::is_ovn_provider;
-use crate::kube::{Acceptance, Kept, SubnetFacts};
+use crate::kube::{Acceptance, Pinning, SubnetView};
 
 /// How long after startup the controller may still not have validated an earlier edit. After that, a validated
 /// Subnet in another VPC is assumed to have moved while the daemon was down, and its route to be stale.
 const VERDICT: Duration = Duration::from_secs(600);
 
 /// Whether a Subnet is an OVN subnet in the default VPC (`cluster_router`), by its pinning or else its spec.
-pub(super) fn is_here(subnet: &SubnetFacts, cluster_router: &str) -> bool {
+pub(super) fn is_here(subnet: &SubnetView, cluster_router: &str) -> bool {
     match subnet.kept {
         _ if !subnet.in_force() => false,
-        Some(kept) => kept == Kept::InDefaultVpc,
+        Some(kept) => kept == Pinning::InDefaultVpc,
         None => subnet.in_default_vpc(cluster_router) && is_ovn_provider(&subnet.provider),
     }
 }
 
 /// Remembers which Subnets were seen in the default VPC.
 #[derive(Debug)]
-pub struct Home {
+pub struct DefaultVpcTracker {
     /// UIDs of those seen there that the controller has not pinned since.
     known: BTreeSet<String>,
     /// When tracking began.
     since: Instant,
 }
 
-impl Home {
+impl DefaultVpcTracker {
     /// Starts tracking at `now`.
     pub fn new(now: Instant) -> Self {
         Self { known: BTreeSet::new(), since: now }
     }
 
     /// Whether [`Self::staying`] needs the host's routes.
-    pub fn depends_on_routes(&self, subnets: &[&SubnetFacts], cluster_router: &str, now: Instant) -> bool {
-        let doubtful = |subnet: &SubnetFacts| {
+    pub fn depends_on_routes(&self, subnets: &[&SubnetView], cluster_router: &str, now: Instant) -> bool {
+        let doubtful = |subnet: &SubnetView| {
             !self.known.contains(&subnet.uid) && (self.is_early(now) || !subnet.validated)
         };
         unjudged(subnets, cluster_router).any(doubtful)
@@ -57,7 +57,7 @@ impl Home {
     /// destinations of the host's routes to pods.
     pub fn staying(
         &mut self,
-        subnets: &[&SubnetFacts],
+        subnets: &[&SubnetView],
         cluster_router: &str,
         routed: &BTreeSet<IpNet>,
         now: Instant,
@@ -65,14 +65,14 @@ impl Home {
         let here: Vec<_> = subnets.iter().filter(|subnet| is_here(subnet, cluster_router)).collect();
         // A custom VPC may reuse the CIDR of a default VPC Subnet, which then owns the route.
         let taken: BTreeSet<IpNet> = here.iter().flat_map(|subnet| prefixes(&subnet.cidr_block)).collect();
-        let found = |subnet: &&SubnetFacts| {
+        let found = |subnet: &&SubnetView| {
             let cidrs = prefixes(&subnet.cidr_block);
             let there = cidrs.iter().any(|cidr| routed.contains(cidr) && !taken.contains(cidr));
             there && (self.is_early(now) || !subnet.validated)
         };
         let (known, others): (Vec<_>, Vec<_>) =
             unjudged(subnets, cluster_router).partition(|subnet| self.known.contains(&subnet.uid));
-        let uid = |subnet: &SubnetFacts| subnet.uid.clone();
+        let uid = |subnet: &SubnetView| subnet.uid.clone();
         let staying = known.iter().copied().chain(others.into_iter().filter(found)).map(uid).collect();
         // Once a Subnet is pinned, the controller's condition decides.
         let named = here.into_iter().copied().filter(|subnet| subnet.kept.is_none());
@@ -82,8 +82,8 @@ impl Home {
 }
 
 /// Subnets in use whose spec points elsewhere and that the controller has not pinned.
-fn unjudged<'a>(subnets: &[&'a SubnetFacts], cluster_router: &str) -> impl Iterator<Item = &'a SubnetFacts> {
-    let elsewhere = |subnet: &&SubnetFacts| {
+fn unjudged<'a>(subnets: &[&'a SubnetView], cluster_router: &str) -> impl Iterator<Item = &'a SubnetView> {
+    let elsewhere = |subnet: &&SubnetView| {
         let judged = subnet.acceptance != Acceptance::Unrecorded || subnet.kept.is_some();
         subnet.in_use && !judged && !is_here(subnet, cluster_router)
     };
@@ -94,15 +94,15 @@ fn unjudged<'a>(subnets: &[&'a SubnetFacts], cluster_router: &str) -> impl Itera
 mod tests {
     use super::*;
 
-    fn subnet(vpc: &str, provider: &str) -> SubnetFacts {
-        SubnetFacts {
+    fn subnet(vpc: &str, provider: &str) -> SubnetView {
+        SubnetView {
             uid: "u".into(),
             vpc: vpc.into(),
             provider: provider.into(),
             cidr_block: "10.25.0.0/16".into(),
             in_use: true,
             validated: true,
-            ..SubnetFacts::default()
+            ..SubnetView::default()
         }
     }
 
@@ -113,29 +113,30 @@ mod tests {
         let none = BTreeSet::new();
         let here = subnet("ovn-cluster", "ovn");
         for moved in [subnet("tenant", "ovn"), subnet("ovn-cluster", "vlan.web"), subnet("", "vlan.web")] {
-            let stays = |home: &mut Home, subnet: &SubnetFacts, routed: &BTreeSet<IpNet>, seconds| {
-                let now = start + Duration::from_secs(seconds);
-                let stays = home.staying(&[subnet], "ovn-cluster", routed, now).contains("u");
-                stays || is_here(subnet, "ovn-cluster")
-            };
-            let refused = SubnetFacts { validated: false, ..moved.clone() };
-            let kept = SubnetFacts { kept: Some(Kept::InDefaultVpc), ..refused.clone() };
-            let free = SubnetFacts { in_use: false, ..moved.clone() };
+            let stays =
+                |home: &mut DefaultVpcTracker, subnet: &SubnetView, routed: &BTreeSet<IpNet>, seconds| {
+                    let now = start + Duration::from_secs(seconds);
+                    let stays = home.staying(&[subnet], "ovn-cluster", routed, now).contains("u");
+                    stays || is_here(subnet, "ovn-cluster")
+                };
+            let refused = SubnetView { validated: false, ..moved.clone() };
+            let kept = SubnetView { kept: Some(Pinning::InDefaultVpc), ..refused.clone() };
+            let free = SubnetView { in_use: false, ..moved.clone() };
             // A daemon that saw the edit.
-            let mut seeing = Home::new(start);
+            let mut seeing = DefaultVpcTracker::new(start);
             assert!(stays(&mut seeing, &here, &none, 0));
             assert!(stays(&mut seeing, &moved, &none, 9_000), "the controller has yet to say so");
             assert!(stays(&mut seeing, &moved, &none, 9_001), "however long");
             assert!(stays(&mut seeing, &refused, &none, 9_002), "an older controller");
             assert!(stays(&mut seeing, &kept, &none, 9_003));
             assert!(!stays(&mut seeing, &moved, &none, 9_004), "it moved, and is used again");
-            let mut seeing = Home::new(start);
+            let mut seeing = DefaultVpcTracker::new(start);
             assert!(
                 stays(&mut seeing, &here, &none, 0) && !stays(&mut seeing, &free, &routes, 1),
                 "nobody uses it"
             );
             // A daemon that started after it.
-            let mut new = Home::new(start);
+            let mut new = DefaultVpcTracker::new(start);
             assert!(stays(&mut new, &kept, &none, 1), "a new node, or the route is lost");
             assert!(stays(&mut new, &moved, &routes, 2), "the controller has yet to say so");
             assert!(stays(&mut new, &refused, &routes, 9_000), "an older controller");
@@ -143,16 +144,16 @@ mod tests {
             assert!(!stays(&mut new, &moved, &routes, 9_001), "the route is a leftover");
         }
         // An accepted move is final.
-        let moved = SubnetFacts { acceptance: Acceptance::Accepted, ..subnet("tenant", "ovn") };
-        let mut home = Home::new(start);
+        let moved = SubnetView { acceptance: Acceptance::Accepted, ..subnet("tenant", "ovn") };
+        let mut home = DefaultVpcTracker::new(start);
         home.staying(&[&here], "ovn-cluster", &routes, start);
         assert!(home.staying(&[&moved], "ovn-cluster", &routes, start).is_empty());
         // A custom VPC's Subnet may reuse a CIDR of the default VPC.
-        let (tenant, twin) = (subnet("tenant", "ovn"), SubnetFacts { uid: "twin".into(), ..here.clone() });
-        let staying = Home::new(start).staying(&[&tenant, &twin], "ovn-cluster", &routes, start);
+        let (tenant, twin) = (subnet("tenant", "ovn"), SubnetView { uid: "twin".into(), ..here.clone() });
+        let staying = DefaultVpcTracker::new(start).staying(&[&tenant, &twin], "ovn-cluster", &routes, start);
         assert_eq!(staying, BTreeSet::new());
         // A Subnet pinned in a custom VPC whose spec names the default VPC.
-        let elsewhere = SubnetFacts { kept: Some(Kept::Elsewhere), ..here };
+        let elsewhere = SubnetView { kept: Some(Pinning::Elsewhere), ..here };
         assert!(!is_here(&elsewhere, "ovn-cluster"));
     }
 
@@ -161,9 +162,9 @@ mod tests {
         let of = |reason: &str| {
             let conditions = serde_json::json!([{"type": "Validated", "status": "False", "reason": reason}]);
             let object = serde_json::json!({"metadata": {"name": "s"}, "status": {"conditions": conditions}});
-            <SubnetFacts as crate::kube::Fact>::decode(&object).unwrap().kept
+            <SubnetView as crate::kube::Projection>::decode(&object).unwrap().kept
         };
         let said = ["KeptInDefaultVpc", "KeptInOtherVpc", "ValidateLogicalSwitchFailed"].map(of);
-        assert_eq!(said, [Some(Kept::InDefaultVpc), Some(Kept::Elsewhere), None]);
+        assert_eq!(said, [Some(Pinning::InDefaultVpc), Some(Pinning::Elsewhere), None]);
     }
 }

@@ -23,7 +23,7 @@ mod state;
 
 pub use crate::telemetry::metrics::Counted;
 pub use counters::Counters;
-pub use default_vpc::Home;
+pub use default_vpc::DefaultVpcTracker;
 pub use driver::{Gateway, Report};
 pub(crate) use inputs::prefixes;
 pub use inputs::{Clamp, Config, Inputs, JoinInput, NatPolicy, SubnetInput, UnderlayInput};
@@ -31,3 +31,6 @@ pub use objects::Objects;
 pub(crate) use objects::selects;
 pub use routes::{HostRoute, RouteChanges};
 pub use state::{FamilyRules, HostChanges, HostState, Observed};
+
+#[doc(hidden)]
+pub use crate::compat::in_gateway::*;

@@ -11,19 +11,19 @@ use super::inputs::{
 };
 use super::policy::ExternalEgress;
 use crate::host::firewall::Family;
-use crate::kube::{IpFacts, NodeFacts, PodFacts, ServiceCidrFacts, SubnetFacts};
+use crate::kube::{IpView, NodeView, PodView, ServiceCidrView, SubnetView};
 
 /// The objects and flags that a node's gateway follows from.
 #[derive(Clone, Debug)]
 pub struct Objects<'a> {
     /// All Subnets.
-    pub subnets: Vec<&'a SubnetFacts>,
+    pub subnets: Vec<&'a SubnetView>,
     /// This node.
-    pub node: &'a NodeFacts,
+    pub node: &'a NodeView,
     /// All nodes; this one may be among them.
-    pub nodes: Vec<&'a NodeFacts>,
+    pub nodes: Vec<&'a NodeView>,
     /// All ServiceCIDRs.
-    pub service_cidrs: Vec<&'a ServiceCidrFacts>,
+    pub service_cidrs: Vec<&'a ServiceCidrView>,
     /// `--service-cluster-ip-range`: used while no ServiceCIDR is ready.
     pub service_cluster_ip_range: &'a str,
     /// `--cluster-router`: name of the default VPC.
@@ -37,19 +37,19 @@ pub struct Objects<'a> {
     /// From [`super::Gateway::proxy_sets`].
     pub proxy_sets: BTreeSet<String>,
     /// Pods of this node, for policy routing.
-    pub pods: Vec<&'a PodFacts>,
+    pub pods: Vec<&'a PodView>,
     /// Their IP objects.
-    pub ips: Vec<&'a IpFacts>,
+    pub ips: Vec<&'a IpView>,
     /// This node's labels, where a Subnet selects its gateways by labels.
     pub node_labels: BTreeMap<String, String>,
-    /// UIDs of Subnets that are [still served](super::Home) although their spec points elsewhere.
+    /// UIDs of Subnets that are [still served](super::DefaultVpcTracker) although their spec points elsewhere.
     pub staying: BTreeSet<String>,
     /// Settings.
     pub config: Config,
 }
 
 impl Objects<'_> {
-    fn serves(&self, subnet: &SubnetFacts) -> bool {
+    fn serves(&self, subnet: &SubnetView) -> bool {
         is_here(subnet, self.cluster_router) || self.staying.contains(&subnet.uid)
     }
 }
@@ -107,7 +107,7 @@ impl Inputs {
     }
 }
 
-fn subnet_input(subnet: &SubnetFacts, objects: &Objects<'_>, problems: &mut Vec<String>) -> SubnetInput {
+fn subnet_input(subnet: &SubnetView, objects: &Objects<'_>, problems: &mut Vec<String>) -> SubnetInput {
     let node = &objects.node.name;
     // There is no single active gateway with ECMP, or when none is ready.
     let active = subnet.enable_ecmp || subnet.activate_gateway.is_empty() || subnet.activate_gateway == *node;
@@ -144,13 +144,13 @@ fn subnet_input(subnet: &SubnetFacts, objects: &Objects<'_>, problems: &mut Vec<
 }
 
 /// Whether all that leaves a centralized subnet goes through this node.
-fn is_only_gateway(subnet: &SubnetFacts, node: &str) -> bool {
+fn is_only_gateway(subnet: &SubnetView, node: &str) -> bool {
     let mut listed = subnet.gateway_node.split(',').filter(|entry| !entry.trim().is_empty());
     let alone = is_named(&subnet.gateway_node, node) && listed.all(|entry| is_named(entry, node));
     alone || (!subnet.enable_ecmp && subnet.activate_gateway == node)
 }
 
-fn external_egress(subnet: &SubnetFacts, objects: &Objects<'_>) -> Option<ExternalEgress> {
+fn external_egress(subnet: &SubnetView, objects: &Objects<'_>) -> Option<ExternalEgress> {
     let gateways: Vec<IpAddr> =
         subnet.external_egress_gateway.split(',').filter_map(|ip| ip.trim().parse().ok()).collect();
     if gateways.is_empty() || subnet.nat_outgoing {
@@ -162,7 +162,7 @@ fn external_egress(subnet: &SubnetFacts, objects: &Objects<'_>) -> Option<Extern
             && subnet.gateway_node_selectors.iter().any(|selector| selects(selector, &objects.node_labels))
     };
     // A terminating pod still sends during its grace period.
-    let is_local = |ip: &IpFacts| objects.pods.iter().any(|pod| !pod.finished && ip.belongs_to(pod));
+    let is_local = |ip: &IpView| objects.pods.iter().any(|pod| !pod.finished && ip.belongs_to(pod));
     let local = objects.ips.iter().filter(|ip| distributed && ip.subnet == subnet.name && is_local(ip));
     Some(ExternalEgress {
         gateways,
@@ -202,7 +202,7 @@ pub(crate) fn selects(selector: &Value, labels: &BTreeMap<String, String>) -> bo
 }
 
 /// Collects the ranges of underlay pods, and the IPs in them that no pod gets.
-fn underlay<'a>(subnets: impl Iterator<Item = &'a SubnetFacts>) -> UnderlayInput {
+fn underlay<'a>(subnets: impl Iterator<Item = &'a SubnetView>) -> UnderlayInput {
     let mut underlay = UnderlayInput::default();
     for subnet in subnets {
         underlay.pods.extend(prefixes(&subnet.cidr_block));
@@ -218,7 +218,7 @@ mod tests {
 
     #[test]
     fn gathers_the_relevant_objects() {
-        let subnet = |name: &str, vpc: &str, cidr: &str| SubnetFacts {
+        let subnet = |name: &str, vpc: &str, cidr: &str| SubnetView {
             name: name.into(),
             vpc: vpc.into(),
             cidr_block: cidr.into(),
@@ -226,24 +226,24 @@ mod tests {
             nat_outgoing: true,
             gateway_type: "centralized".into(),
             gateway_node: "n1:172.30.0.100".into(),
-            ..SubnetFacts::default()
+            ..SubnetView::default()
         };
-        let default = SubnetFacts {
+        let default = SubnetView {
             activate_gateway: "n1".into(),
             ..subnet("ovn-default", "ovn-cluster", "10.16.0.0/16,fd00:10:16::/112")
         };
-        let join = SubnetFacts { activate_gateway: "n2".into(), ..subnet("join", "", "100.64.0.0/16") };
+        let join = SubnetView { activate_gateway: "n2".into(), ..subnet("join", "", "100.64.0.0/16") };
         let custom = subnet("custom", "vpc1", "10.99.0.0/16");
-        let node = |name: &str, ip: &str, networks: &str| NodeFacts {
+        let node = |name: &str, ip: &str, networks: &str| NodeView {
             name: name.into(),
             internal_ips: vec![ip.parse().unwrap()],
             annotations: [("ovn.kubernetes.io/node_networks".to_owned(), networks.to_owned())].into(),
-            ..NodeFacts::default()
+            ..NodeView::default()
         };
         let (n1, n2) =
             (node("n1", "172.30.0.11", ""), node("n2", "172.30.0.12", r#"{"storage":"172.31.0.12"}"#));
-        let not_ready = ServiceCidrFacts { cidrs: vec!["10.200.0.0/16".into()], ready: false };
-        let ready = ServiceCidrFacts { cidrs: vec!["10.100.0.0/16".into()], ready: true };
+        let not_ready = ServiceCidrView { cidrs: vec!["10.200.0.0/16".into()], ready: false };
+        let ready = ServiceCidrView { cidrs: vec!["10.100.0.0/16".into()], ready: true };
         let objects = |service_cidrs| Objects {
             subnets: vec![&default, &join, &custom],
             node: &n1,
@@ -266,7 +266,7 @@ mod tests {
         assert_eq!(inputs.subnets.len(), 2);
         assert_eq!(inputs.subnets[0].egress_ips, ["172.30.0.100".parse::<IpAddr>().unwrap()]);
         assert!(inputs.subnets[1].join && inputs.subnets[1].egress_ips.is_empty());
-        let shared = SubnetFacts { activate_gateway: String::new(), ..default.clone() };
+        let shared = SubnetView { activate_gateway: String::new(), ..default.clone() };
         let inputs = Inputs::gather(Objects { subnets: vec![&shared], ..objects(vec![&not_ready]) });
         assert_eq!(
             inputs.subnets[0].egress_ips.len(),
@@ -287,8 +287,8 @@ mod tests {
         );
     }
 
-    fn gathered(subnets: &[SubnetFacts], pods: &[(PodFacts, IpFacts)], labels: &[(&str, &str)]) -> Inputs {
-        let node = NodeFacts { name: "n1".into(), ..NodeFacts::default() };
+    fn gathered(subnets: &[SubnetView], pods: &[(PodView, IpView)], labels: &[(&str, &str)]) -> Inputs {
+        let node = NodeView { name: "n1".into(), ..NodeView::default() };
         Inputs::gather(Objects {
             subnets: subnets.iter().collect(),
             node: &node,
@@ -310,11 +310,11 @@ mod tests {
 
     #[test]
     fn subnets_of_other_plugins_are_skipped() {
-        let subnet = |name: &str, provider: &str| SubnetFacts {
+        let subnet = |name: &str, provider: &str| SubnetView {
             name: name.into(),
             provider: provider.into(),
             cidr_block: "10.60.0.0/16".into(),
-            ..SubnetFacts::default()
+            ..SubnetView::default()
         };
         let inputs = gathered(
             &[subnet("ipam", "macvlan.web"), subnet("second", "net.web.ovn"), subnet("first", "ovn")],
@@ -336,12 +336,12 @@ mod tests {
             ("centralized", "n1,n2", "n1", true, true),
             ("centralized", "", "", true, true),
         ] {
-            let subnet = SubnetFacts {
+            let subnet = SubnetView {
                 gateway_type: kind.into(),
                 gateway_node: nodes.into(),
                 activate_gateway: active.into(),
                 enable_ecmp: ecmp,
-                ..SubnetFacts::default()
+                ..SubnetView::default()
             };
             assert_eq!(
                 gathered(&[subnet], &[], &[]).subnets[0].remote_gateway,
@@ -354,7 +354,7 @@ mod tests {
     proptest::proptest! {
         #![proptest_config(crate::seeded())]
 
-        /// Whatever a Subnet says, ipset and iptables only get hex digits and parsed addresses from it.
+        /// ipset and iptables only ever get hex digits and parsed addresses from a Subnet.
         #[test]
         fn text_of_a_subnet_never_reaches_the_firewall(
             id in "[0-9a-f]{12}|[0-9a-f]{0,14}(§|\n| -j §|\"§)?",
@@ -366,7 +366,7 @@ mod tests {
                 sources: list.clone(),
                 destinations: "192.0.2.0/24".into(),
             };
-            let subnet = SubnetFacts {
+            let subnet = SubnetView {
                 name: "join".into(),
                 uid: format!("00000000000{id}"),
                 cidr_block: format!("10.1.0.0/16,{list}"),
@@ -376,7 +376,7 @@ mod tests {
                 allow_subnets: vec![list.clone()],
                 nat_outgoing: true,
                 nat_policy_rules: vec![rule],
-                ..SubnetFacts::default()
+                ..SubnetView::default()
             };
             let inputs = gathered(&[subnet], &[], &[]);
             let rules = &inputs.subnets[0].nat_policy;
@@ -392,16 +392,16 @@ mod tests {
 
     #[test]
     fn underlay_pods_are_distinguished_from_hosts() {
-        let subnet = SubnetFacts {
+        let subnet = SubnetView {
             name: "vlan10".into(),
             vpc: "custom".into(),
             vlan: "vlan10".into(),
             cidr_block: "172.30.0.0/24".into(),
             gateway: "172.30.0.1".into(),
             exclude_ips: vec!["172.30.0.8..172.30.0.15".into(), "172.30.0.254".into()],
-            ..SubnetFacts::default()
+            ..SubnetView::default()
         };
-        let logical = SubnetFacts { name: "v".into(), logical_gateway: true, ..subnet.clone() };
+        let logical = SubnetView { name: "v".into(), logical_gateway: true, ..subnet.clone() };
         let underlay = gathered(&[subnet, logical], &[], &[]).underlay;
         let shown = |nets: &BTreeSet<ipnet::IpNet>| nets.iter().map(ToString::to_string).collect::<Vec<_>>();
         assert_eq!(shown(&underlay.pods), ["172.30.0.0/24"]);
@@ -410,14 +410,14 @@ mod tests {
 
     #[test]
     fn gateways_and_pods_of_an_external_egress() {
-        let subnet = SubnetFacts {
+        let subnet = SubnetView {
             name: "out".into(),
             cidr_block: "10.17.0.0/16".into(),
             gateway_type: "distributed".into(),
             external_egress_gateway: "172.30.0.9, fd00:172::9".into(),
             policy_routing_table_id: 1000,
             policy_routing_priority: 900,
-            ..SubnetFacts::default()
+            ..SubnetView::default()
         };
         // The annotations claim an address that the IP object does not have.
         let pod = |name: &str, subnet: &str, ips: &str| {
@@ -425,8 +425,8 @@ mod tests {
             let annotations =
                 claims.map(|(key, value)| (crds::keys::pod_key("ovn", key), value.to_owned())).into();
             let addresses = ips.split(',').map(|ip| ip.parse().unwrap()).collect();
-            let ip = IpFacts { owner: name.into(), subnet: subnet.into(), addresses, ..IpFacts::default() };
-            (PodFacts { name: name.into(), annotations, ..PodFacts::default() }, ip)
+            let ip = IpView { owner: name.into(), subnet: subnet.into(), addresses, ..IpView::default() };
+            (PodView { name: name.into(), annotations, ..PodView::default() }, ip)
         };
         let mut pods = [
             pod("a", "out", "10.17.0.5,fd00::5"),
@@ -435,25 +435,25 @@ mod tests {
             pod("elsewhere", "tenant", "10.17.0.7"),
         ];
         (pods[1].0.deleting, pods[2].0.finished) = (true, true);
-        let egress = |subnet: &SubnetFacts, labels: &[(&str, &str)]| {
+        let egress = |subnet: &SubnetView, labels: &[(&str, &str)]| {
             gathered(std::slice::from_ref(subnet), &pods, labels).subnets[0].external_egress.clone()
         };
         let found = egress(&subnet, &[]).unwrap();
         assert_eq!((found.table, found.priority, found.gateways.len()), (1000, 900, 2));
         let ips: Vec<String> = found.local_pods.iter().map(ToString::to_string).collect();
         assert_eq!(ips, ["10.17.0.5", "10.17.0.6", "fd00::5"]);
-        assert_eq!(egress(&SubnetFacts { nat_outgoing: true, ..subnet.clone() }, &[]), None);
+        assert_eq!(egress(&SubnetView { nat_outgoing: true, ..subnet.clone() }, &[]), None);
 
-        let central = SubnetFacts { gateway_type: "centralized".into(), ..subnet };
+        let central = SubnetView { gateway_type: "centralized".into(), ..subnet };
         let here =
-            |subnet: &SubnetFacts, labels: &[(&str, &str)]| egress(subnet, labels).unwrap().gateway_here;
+            |subnet: &SubnetView, labels: &[(&str, &str)]| egress(subnet, labels).unwrap().gateway_here;
         assert!(!here(&central, &[]) && egress(&central, &[]).unwrap().local_pods.is_empty());
-        assert!(here(&SubnetFacts { gateway_node: "n2,n1:172.30.0.1".into(), ..central.clone() }, &[]));
+        assert!(here(&SubnetView { gateway_node: "n2,n1:172.30.0.1".into(), ..central.clone() }, &[]));
         let selectors = vec![serde_json::json!({
             "matchLabels": {"zone": "a"},
             "matchExpressions": [{"key": "old", "operator": "DoesNotExist"}, {"key": "r", "operator": "In", "values": ["x"]}],
         })];
-        let selected = SubnetFacts { gateway_node_selectors: selectors, ..central };
+        let selected = SubnetView { gateway_node_selectors: selectors, ..central };
         assert!(here(&selected, &[("zone", "a"), ("r", "x")]));
         for labels in [
             vec![("zone", "b"), ("r", "x")],
@@ -462,7 +462,7 @@ mod tests {
         ] {
             assert!(!here(&selected, &labels), "{labels:?}");
         }
-        let named = SubnetFacts { gateway_node: "n2".into(), ..selected };
+        let named = SubnetView { gateway_node: "n2".into(), ..selected };
         assert!(!here(&named, &[("zone", "a"), ("r", "x")]), "names win over selectors");
     }
 }

@@ -17,7 +17,7 @@ use super::default_vpc::is_here;
 use super::inputs::{Inputs, SubnetInput};
 use crate::host::firewall::Family;
 use crate::host::netlink::{MAIN_TABLE, Route, Rule, protocol};
-use crate::kube::SubnetFacts;
+use crate::kube::SubnetView;
 
 /// The protocol number of managed rules and routes; unassigned in `iproute2`.
 pub const PROTOCOL: u8 = 0x57;
@@ -151,7 +151,7 @@ pub(super) fn wanted(inputs: &Inputs) -> Policies {
 
 /// The rules that a pod's first packet needs. ADD creates them rather than waiting for the host loop, which
 /// maintains and removes them. With a non-default `--cluster-router`, only the loop creates them.
-pub fn rules_of_pod(subnet: &SubnetFacts, addresses: &[IpNet]) -> Vec<PolicyRule> {
+pub fn rules_of_pod(subnet: &SubnetView, addresses: &[IpNet]) -> Vec<PolicyRule> {
     let (table, priority) = (subnet.policy_routing_table_id, subnet.policy_routing_priority);
     let applies = !subnet.external_egress_gateway.is_empty()
         && !subnet.nat_outgoing

@@ -131,25 +131,25 @@ fn only_managed_rules_and_routes_are_deleted() {
 
 #[test]
 fn a_new_pod_has_its_rule_from_the_start() {
-    let subnet = SubnetFacts {
+    let subnet = SubnetView {
         gateway_type: "distributed".into(),
         external_egress_gateway: "172.30.0.9".into(),
         policy_routing_table_id: 1000,
         policy_routing_priority: 900,
-        ..SubnetFacts::default()
+        ..SubnetView::default()
     };
     let addresses: Vec<IpNet> =
         ["10.17.0.5/16", "fd00::5/112"].iter().map(|net| net.parse().unwrap()).collect();
-    let rules = |subnet: &SubnetFacts| rules_of_pod(subnet, &addresses);
+    let rules = |subnet: &SubnetView| rules_of_pod(subnet, &addresses);
     let wanted = PolicyRule { priority: 900, source: "10.17.0.5/32".parse().unwrap(), table: 1000 };
     assert_eq!(rules(&subnet), [wanted], "there is no gateway of the other family");
     for exempt in [
-        SubnetFacts { nat_outgoing: true, ..subnet.clone() },
-        SubnetFacts { gateway_type: "centralized".into(), ..subnet.clone() },
-        SubnetFacts { vlan: "v".into(), ..subnet.clone() },
-        SubnetFacts { vpc: "custom".into(), ..subnet.clone() },
-        SubnetFacts { policy_routing_table_id: 254, ..subnet.clone() },
-        SubnetFacts { external_egress_gateway: String::new(), ..subnet.clone() },
+        SubnetView { nat_outgoing: true, ..subnet.clone() },
+        SubnetView { gateway_type: "centralized".into(), ..subnet.clone() },
+        SubnetView { vlan: "v".into(), ..subnet.clone() },
+        SubnetView { vpc: "custom".into(), ..subnet.clone() },
+        SubnetView { policy_routing_table_id: 254, ..subnet.clone() },
+        SubnetView { external_egress_gateway: String::new(), ..subnet.clone() },
     ] {
         assert_eq!(rules(&exempt), [], "{exempt:?}");
     }

@@ -18,7 +18,7 @@ use super::matches::{
 };
 use super::obsolete;
 use super::sets::{overlay, policy_sets};
-use crate::host::firewall::{Family, Jump, Rule, Table, WantedTable};
+use crate::host::firewall::{DesiredTable, Family, Jump, Rule, Table};
 
 /// `-m multiport` takes fifteen ports; a range counts twice.
 const MULTIPORT: usize = 15;
@@ -45,7 +45,7 @@ pub(super) const INGRESS_COUNTERS: &str = "OVN-SUBNET-INGRESS";
 const COMMENT: usize = 255;
 
 /// All tables of a family.
-pub(super) fn wanted(inputs: &Inputs, family: Family) -> BTreeMap<Table, WantedTable> {
+pub(super) fn wanted(inputs: &Inputs, family: Family) -> BTreeMap<Table, DesiredTable> {
     let names = Names::new(family);
     BTreeMap::from([
         (Table::Nat, nat(inputs, family, &names)),
@@ -55,14 +55,14 @@ pub(super) fn wanted(inputs: &Inputs, family: Family) -> BTreeMap<Table, WantedT
 }
 
 /// Tables without any managed rule, for cleanup and for the unused backend.
-pub(super) fn unwanted(family: Family) -> BTreeMap<Table, WantedTable> {
+pub(super) fn unwanted(family: Family) -> BTreeMap<Table, DesiredTable> {
     let names = Names::new(family);
     [Table::Nat, Table::Filter, Table::Mangle]
         .into_iter()
         .map(|table| {
             let obsolete = obsolete::of(table, family, &names);
             let retired = CHAINS.iter().map(|chain| (*chain).to_owned()).collect();
-            (table, WantedTable { obsolete, retired, ..WantedTable::default() })
+            (table, DesiredTable { obsolete, retired, ..DesiredTable::default() })
         })
         .collect()
 }
@@ -76,7 +76,7 @@ fn comment(begin: &str, subnet: &str) -> String {
     begin.chars().chain(subnet.chars()).take(COMMENT).collect()
 }
 
-fn nat(inputs: &Inputs, family: Family, names: &Names) -> WantedTable {
+fn nat(inputs: &Inputs, family: Family, names: &Names) -> DesiredTable {
     let random = if inputs.config.random_fully { " --random-fully" } else { "" };
     let mut chains = BTreeMap::from([
         ("OVN-PREROUTING".to_owned(), nat_prerouting(inputs, family, names)),
@@ -86,7 +86,7 @@ fn nat(inputs: &Inputs, family: Family, names: &Names) -> WantedTable {
     nat_policy(inputs, family, &mut chains);
     let prerouting =
         Jump { before: Some("KUBE-SERVICES".into()), ..jump("PREROUTING", "OVN-PREROUTING", "prerouting") };
-    WantedTable {
+    DesiredTable {
         chains,
         jumps: vec![prerouting, jump("POSTROUTING", "OVN-POSTROUTING", "postrouting")],
         retired: BTreeSet::from(["OVN-NAT-PSUBNET-*".to_owned()]),
@@ -214,7 +214,7 @@ fn nat_policy(inputs: &Inputs, family: Family, chains: &mut BTreeMap<String, Vec
                 if of_family(nets) {
                     matches.push(expression);
                 } else if !nets.is_empty() {
-                    // Only addresses of the other family: the rule says nothing about this one.
+                    // The rule has only addresses of the other family, so it does not apply.
                     matches.clear();
                     break;
                 }
@@ -237,7 +237,7 @@ fn short_uid(uid: &str) -> Option<&str> {
     short.chars().all(|c| c.is_ascii_alphanumeric()).then_some(short)
 }
 
-fn filter(inputs: &Inputs, family: Family, names: &Names) -> WantedTable {
+fn filter(inputs: &Inputs, family: Family, names: &Names) -> DesiredTable {
     let accepts: Vec<Rule> = accepts(names);
     // Anything arriving on ovn0 is from a pod, whatever its source; on other links match by source. Exclude
     // loopback, where the node may use its join IP as the source.
@@ -274,7 +274,7 @@ fn filter(inputs: &Inputs, family: Family, names: &Names) -> WantedTable {
         ("OVN-OUTPUT".to_owned(), output),
     ]);
     chains.extend(counters);
-    WantedTable {
+    DesiredTable {
         chains,
         jumps: vec![
             jump("INPUT", "OVN-INPUT", "input"),
@@ -348,7 +348,7 @@ fn port_lists(ports: &[(u16, u16)]) -> Vec<String> {
     lists.into_iter().map(|(_, list)| list.join(",")).collect()
 }
 
-fn mangle(inputs: &Inputs, family: Family, names: &Names) -> WantedTable {
+fn mangle(inputs: &Inputs, family: Family, names: &Names) -> DesiredTable {
     let mut rules = vec![rule(&[
         "-p tcp",
         &from(&names.subnets),
@@ -373,11 +373,11 @@ fn mangle(inputs: &Inputs, family: Family, names: &Names) -> WantedTable {
             &format!("--set-mss {size}"),
         ]));
     }
-    WantedTable {
+    DesiredTable {
         chains: BTreeMap::from([("OVN-POSTROUTING".to_owned(), rules)]),
         jumps: vec![jump("POSTROUTING", "OVN-POSTROUTING", "postrouting")],
         obsolete: obsolete::of(Table::Mangle, family, names),
-        ..WantedTable::default()
+        ..DesiredTable::default()
     }
 }
 

@@ -10,12 +10,12 @@ use super::policy::{self, Policies, PolicyRoute, PolicyRule};
 use super::routes::{self, HostRoute, RouteChanges};
 use super::{rules, sets};
 use crate::host::firewall::{
-    Family, Learned, Saved, SavedSets, SetPlan, SetSpec, Table, TableChange, WantedTable, diff, plan_sets,
+    DesiredTable, Family, Learned, Saved, SavedSets, SetPlan, SetSpec, Table, TableChange, diff, plan_sets,
 };
 use crate::host::netlink::{Route, Rule};
 
 /// Wanted tables of one family.
-pub type FamilyRules = BTreeMap<Table, WantedTable>;
+pub type FamilyRules = BTreeMap<Table, DesiredTable>;
 
 /// The desired state of a host.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

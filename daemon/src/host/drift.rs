@@ -4,8 +4,8 @@
 //! |---|---|
 //! | links, addresses, routes, rules | rtnetlink ([`Monitor`](super::netlink::Monitor)) |
 //! | `iptables-nft` chains and rules | nfnetlink ([`Hints`](super::netlink::Hints)) |
-//! | `iptables-legacy` tables | a hash without counters every [`LOOK`]; only the size above 1 MiB |
-//! | ipsets | a netlink dump every [`LOOK`] |
+//! | `iptables-legacy` tables | a hash without counters every [`POLL_INTERVAL`]; only the size above 1 MiB |
+//! | ipsets | a netlink dump every [`POLL_INTERVAL`] |
 //! | link sysctls | rtnetlink netconf notifications |
 //! | qdiscs, including those in pods | rtnetlink notifications from peer namespaces |
 //! | OVS rows and pod ports | the OVS database (`pod::plug::replug`, `pod::portloop`) |
@@ -24,9 +24,9 @@ use crate::host::hostnet::HostNet;
 use crate::host::netlink::Change;
 
 /// Polling interval for ipsets and legacy tables. One poll takes well under a millisecond.
-pub const LOOK: Duration = Duration::from_secs(2);
+pub const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Polling interval for a legacy table that another program changes constantly.
-const LOOK_BUSY: Duration = Duration::from_secs(30);
+const BUSY_POLL_INTERVAL: Duration = Duration::from_secs(30);
 /// Consecutive changed polls before backing off. Manual edits come in runs, and each repair counts as a change too.
 const IN_A_ROW: u32 = 10;
 /// Pause after a failure.
@@ -68,7 +68,7 @@ pub async fn look(
         loop {
             let opened = host.namespace.run_async(move || Probe::open(backend == Backend::Legacy)).await;
             let error = match opened.and_then(|probe| probe) {
-                Ok(mut probe) => keep_looking(&mut probe, &changes).await,
+                Ok(mut probe) => poll_forever(&mut probe, &changes).await,
                 Err(error) => error,
             };
             tracing::warn!(%error, "failed to poll ipsets and iptables; external changes will be detected late");
@@ -81,7 +81,7 @@ pub async fn look(
     }
 }
 
-async fn keep_looking(probe: &mut Probe, changes: &broadcast::Sender<Change>) -> std::io::Error {
+async fn poll_forever(probe: &mut Probe, changes: &broadcast::Sender<Change>) -> std::io::Error {
     let mut sets: Option<Fingerprint> = None;
     let mut tables = Pace::default();
     loop {
@@ -104,7 +104,7 @@ async fn keep_looking(probe: &mut Probe, changes: &broadcast::Sender<Change>) ->
                 Err(error) => return error,
             }
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -129,7 +129,7 @@ impl Pace {
     fn differs(&mut self, now: Vec<u64>) -> bool {
         let differs = self.before.as_ref().is_some_and(|before| *before != now);
         self.before = Some(now);
-        let most = u32::try_from(LOOK_BUSY.as_secs() / LOOK.as_secs()).unwrap_or(1);
+        let most = u32::try_from(BUSY_POLL_INTERVAL.as_secs() / POLL_INTERVAL.as_secs()).unwrap_or(1);
         self.row = if differs { self.row.saturating_add(1) } else { 0 };
         // The first changes after a quiet period cause no backoff.
         self.pause = if self.row > IN_A_ROW { (self.pause * 2 + 1).min(most) } else { 0 };

@@ -8,56 +8,56 @@ use kube::{Api, Client};
 use tokio_util::sync::CancellationToken;
 
 use super::Subscriptions;
-use super::reflect::{Followed, Reflection, Unknown, WatchStatus};
+use super::reflect::{AnyReflector, Reflector, Unknown, WatchStatus};
 use super::underlay::{
-    ExternalGatewayFacts, OvnEipFacts, OwnNodeFacts, ProviderNetworkFacts, ServiceFacts, VlanFacts,
+    ExternalGatewayView, OvnEipView, OwnNodeView, ProviderNetworkView, ServiceView, VlanView,
 };
-use super::views::{BANDWIDTH, IpFacts, NodeFacts, PodFacts, ServiceCidrFacts, SubnetFacts};
+use super::views::{BANDWIDTH, IpView, NodeView, PodView, ServiceCidrView, SubnetView};
 
 /// Everything that the daemon watches.
 #[derive(Debug)]
 pub struct Cluster {
     /// This node's pods, except those on the host network.
-    pub pods: Reflection<PodFacts>,
+    pub pods: Reflector<PodView>,
     /// IP objects labelled with this node.
-    pub ips: Reflection<IpFacts>,
+    pub ips: Reflector<IpView>,
     /// IP objects of this node's pods that had to be fetched by name, such as that of a VM migrating here. Not watched.
-    pub fetched_ips: Reflection<IpFacts>,
+    pub fetched_ips: Reflector<IpView>,
     /// All nodes.
-    pub nodes: Reflection<NodeFacts>,
+    pub nodes: Reflector<NodeView>,
     /// All subnets.
-    pub subnets: Reflection<SubnetFacts>,
+    pub subnets: Reflector<SubnetView>,
     /// Service CIDRs of the API, where it has them.
-    pub service_cidrs: Reflection<ServiceCidrFacts>,
+    pub service_cidrs: Reflector<ServiceCidrView>,
     /// ProviderNetworks.
-    pub provider_networks: Reflection<ProviderNetworkFacts>,
+    pub provider_networks: Reflector<ProviderNetworkView>,
     /// Vlans.
-    pub vlans: Reflection<VlanFacts>,
+    pub vlans: Reflector<VlanView>,
     /// This node with all its labels.
-    pub own_node: Reflection<OwnNodeFacts>,
+    pub own_node: Reflector<OwnNodeView>,
     /// The external gateway's configuration.
-    pub external_gateway: Reflection<ExternalGatewayFacts>,
+    pub external_gateway: Reflector<ExternalGatewayView>,
     /// OvnEips of routers' and nodes' ports.
-    pub ovn_eips: Reflection<OvnEipFacts>,
+    pub ovn_eips: Reflector<OvnEipView>,
     /// Services of type LoadBalancer.
-    pub services: Reflection<ServiceFacts>,
+    pub services: Reflector<ServiceView>,
 }
 
 impl Default for Cluster {
     fn default() -> Self {
         Self {
-            pods: Reflection::new("pods"),
-            ips: Reflection::new("ips").selector_optional(),
-            fetched_ips: Reflection::new("ips"),
-            nodes: Reflection::new("nodes"),
-            subnets: Reflection::new("subnets"),
-            service_cidrs: Reflection::new("servicecidrs").optional(),
-            provider_networks: Reflection::new("provider-networks").optional(),
-            vlans: Reflection::new("vlans").optional(),
-            own_node: Reflection::new("own-node"),
-            external_gateway: Reflection::new("configmaps").optional(),
-            ovn_eips: Reflection::new("ovn-eips").optional(),
-            services: Reflection::new("services").optional().selector_optional(),
+            pods: Reflector::new("pods"),
+            ips: Reflector::new("ips").selector_optional(),
+            fetched_ips: Reflector::new("ips"),
+            nodes: Reflector::new("nodes"),
+            subnets: Reflector::new("subnets"),
+            service_cidrs: Reflector::new("servicecidrs").optional(),
+            provider_networks: Reflector::new("provider-networks").optional(),
+            vlans: Reflector::new("vlans").optional(),
+            own_node: Reflector::new("own-node"),
+            external_gateway: Reflector::new("configmaps").optional(),
+            ovn_eips: Reflector::new("ovn-eips").optional(),
+            services: Reflector::new("services").optional().selector_optional(),
         }
     }
 }
@@ -66,11 +66,11 @@ impl Cluster {
     /// Hides Kubernetes' bandwidth annotations from the daemon, because a chained plugin acts on them.
     #[must_use]
     pub(crate) fn without_bandwidth(self) -> Self {
-        let hide = |pod: &mut PodFacts| pod.annotations.retain(|key, _| !BANDWIDTH.contains(&key.as_str()));
+        let hide = |pod: &mut PodView| pod.annotations.retain(|key, _| !BANDWIDTH.contains(&key.as_str()));
         Self { pods: self.pods.edited(hide), ..self }
     }
 
-    fn all(&self) -> [&dyn Followed; 11] {
+    fn all(&self) -> [&dyn AnyReflector; 11] {
         [
             &self.pods,
             &self.ips,
@@ -88,12 +88,12 @@ impl Cluster {
 
     /// Kinds that have not been listed yet.
     pub fn unknown(&self) -> Vec<Unknown> {
-        self.all().into_iter().filter_map(Followed::unknown).collect()
+        self.all().into_iter().filter_map(AnyReflector::unknown).collect()
     }
 
     /// Kinds that the API server forbids the daemon to see.
     pub fn forbidden(&self) -> Vec<&'static str> {
-        self.all().into_iter().filter_map(Followed::forbidden).collect()
+        self.all().into_iter().filter_map(AnyReflector::forbidden).collect()
     }
 
     /// Wakes on every change of every kind.
@@ -103,7 +103,7 @@ impl Cluster {
 
     /// The status of all watches. Visits every object, so it is for diagnostics only.
     pub fn status(&self) -> Vec<WatchStatus> {
-        self.all().into_iter().map(Followed::status).collect()
+        self.all().into_iter().map(AnyReflector::status).collect()
     }
 }
 
@@ -142,7 +142,7 @@ pub fn spawn_watches(
         }};
     }
     follow!(pods, resource("", "v1", "Pod", "pods"), mine);
-    // A node name of more than 63 characters is no label value; all IP objects are watched then.
+    // A node name of more than 63 characters is not a valid label value; all IP objects are watched then.
     let local = watcher::Config::default().labels(&format!("{}={node}", crds::keys::NODE_NAME_LABEL));
     follow!(ips, resource(crds::GROUP, "v1", "IP", "ips"), local);
     follow!(nodes, resource("", "v1", "Node", "nodes"), all.clone());

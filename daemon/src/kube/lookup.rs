@@ -13,18 +13,18 @@ use tokio::sync::Semaphore;
 
 use super::cluster::resource;
 use super::patch::KubeError;
-use super::views::{IpFacts, PodFacts};
+use super::views::{IpView, PodView};
 
 /// Concurrent requests, limited so that a burst of pods does not flood the API server.
 const AT_ONCE: usize = 8;
 /// Timeout of one request.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A pod as the API server has it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FoundPod {
     /// The pod's projection.
-    pub facts: PodFacts,
+    pub facts: PodView,
     /// Node that it is bound to; empty while it is not.
     pub node: String,
     /// It uses the node's own network.
@@ -52,7 +52,7 @@ impl PodLookup {
         let pods = Api::namespaced_with(self.client.clone(), namespace, &resource("", "v1", "Pod", "pods"));
         let found = self.get(pods, name, |pod| {
             Ok(FoundPod {
-                facts: PodFacts::project(pod)?,
+                facts: PodView::project(pod)?,
                 node: pod.pointer("/spec/nodeName").and_then(Value::as_str).unwrap_or_default().to_owned(),
                 host_network: pod.pointer("/spec/hostNetwork") == Some(&Value::Bool(true)),
             })
@@ -64,15 +64,13 @@ impl PodLookup {
     ///
     /// # Errors
     /// As [`PodLookup::pod`].
-    pub async fn ip(&self, name: &str) -> Result<Option<IpFacts>, KubeError> {
+    pub async fn ip(&self, name: &str) -> Result<Option<IpView>, KubeError> {
         // Pod authors choose parts of the name, and it becomes a URL path.
         if !name.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-' | b'.')) {
             return Ok(None);
         }
         let ips = Api::all_with(self.client.clone(), &resource(crds::GROUP, "v1", "IP", "ips"));
-        self.get(ips, name, IpFacts::project)
-            .await
-            .map_err(|error| KubeError::new("get the IP object", error))
+        self.get(ips, name, IpView::project).await.map_err(|error| KubeError::new("get the IP object", error))
     }
 
     async fn get<T>(
@@ -83,7 +81,7 @@ impl PodLookup {
     ) -> Result<Option<T>, kube::Error> {
         // The semaphore is never closed.
         let _permit = self.at_once.acquire().await.ok();
-        let answer = tokio::time::timeout(PATIENCE, api.get_opt(name)).await;
+        let answer = tokio::time::timeout(TIMEOUT, api.get_opt(name)).await;
         let answer = answer.map_err(|_| kube::Error::Service("request timed out".into()))?;
         let Some(object) = answer? else { return Ok(None) };
         let object = serde_json::to_value(object).map_err(kube::Error::SerdeError)?;

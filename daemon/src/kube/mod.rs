@@ -1,7 +1,7 @@
 //! The Kubernetes side of the daemon: watches, patches and events.
 //!
 //! Watched objects are decoded into views that hold only the fields in use, and published as snapshots behind watch
-//! channels ([`Reflection`]).
+//! channels ([`Reflector`]).
 
 mod client;
 mod cluster;
@@ -22,13 +22,16 @@ pub use cluster::{Cluster, WatchScope, spawn_watches};
 pub use events::{EventSink, EventType, ObjectRef, Recorder};
 pub use lookup::{FoundPod, PodLookup};
 pub use patch::{KubeError, annotate_node, annotate_pod, label_node, ovn_eip_ready, set_network_unavailable};
-pub use projection::Fact;
-pub use reflect::{Loaded, Reflection, Unknown, WatchStatus};
+pub use projection::Projection;
+pub use reflect::{Reflector, Snapshot, Unknown, WatchStatus};
 pub use subscriptions::Subscriptions;
 pub use underlay::{
-    ExternalGatewayFacts, OvnEipFacts, OwnNodeFacts, ProviderNetworkFacts, ServiceFacts, VlanFacts,
+    ExternalGatewayView, OvnEipView, OwnNodeView, ProviderNetworkView, ServiceView, VlanView,
 };
 pub use views::{
-    Acceptance, BANDWIDTH, IpFacts, Kept, NatPolicyRule, NodeFacts, PodFacts, PodKey, ServiceCidrFacts,
-    SubnetFacts, UnavailableCondition, is_ovn_provider, node_networks,
+    Acceptance, BANDWIDTH, IpView, NatPolicyRule, NodeView, Pinning, PodKey, PodView, ServiceCidrView,
+    SubnetView, UnavailableCondition, is_ovn_provider, node_networks,
 };
+
+#[doc(hidden)]
+pub use crate::compat::in_kube::*;

@@ -6,12 +6,12 @@ use std::sync::Arc;
 use serde_json::Value;
 
 use super::underlay::{
-    ExternalGatewayFacts, OvnEipFacts, OwnNodeFacts, ProviderNetworkFacts, ServiceFacts, VlanFacts,
+    ExternalGatewayView, OvnEipView, OwnNodeView, ProviderNetworkView, ServiceView, VlanView,
 };
-use super::views::{IpFacts, NodeFacts, PodFacts, PodKey, ServiceCidrFacts, SubnetFacts};
+use super::views::{IpView, NodeView, PodKey, PodView, ServiceCidrView, SubnetView};
 
 /// A projection of a Kubernetes object.
-pub trait Fact: Clone + PartialEq + std::fmt::Debug + Send + Sync + 'static {
+pub trait Projection: Clone + PartialEq + std::fmt::Debug + Send + Sync + 'static {
     /// The key that identifies an object.
     type Key: Clone + Ord + Hash + Send + Sync + std::fmt::Debug;
 
@@ -27,7 +27,7 @@ pub trait Fact: Clone + PartialEq + std::fmt::Debug + Send + Sync + 'static {
 
 macro_rules! cluster_fact {
     ($($fact:ty),*) => {$(
-        impl Fact for $fact {
+        impl Projection for $fact {
             type Key = Arc<str>;
             fn decode(value: &Value) -> Result<Self, String> {
                 Self::project(value)
@@ -40,20 +40,20 @@ macro_rules! cluster_fact {
 }
 
 cluster_fact!(
-    IpFacts,
-    NodeFacts,
-    SubnetFacts,
-    ServiceCidrFacts,
-    ProviderNetworkFacts,
-    VlanFacts,
-    OwnNodeFacts,
-    ExternalGatewayFacts,
-    OvnEipFacts
+    IpView,
+    NodeView,
+    SubnetView,
+    ServiceCidrView,
+    ProviderNetworkView,
+    VlanView,
+    OwnNodeView,
+    ExternalGatewayView,
+    OvnEipView
 );
 
 macro_rules! namespaced_fact {
     ($($fact:ty),*) => {$(
-        impl Fact for $fact {
+        impl Projection for $fact {
             type Key = PodKey;
             fn decode(value: &Value) -> Result<Self, String> {
                 Self::project(value)
@@ -65,4 +65,4 @@ macro_rules! namespaced_fact {
     )*};
 }
 
-namespaced_fact!(PodFacts, ServiceFacts);
+namespaced_fact!(PodView, ServiceView);

@@ -17,13 +17,13 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::Subscriptions;
-use super::projection::Fact;
+use super::projection::Projection;
 use super::refusal::{self, Bounds, Refusals, Verdict};
 use super::watched::Watched;
 
 /// A snapshot of one kind.
 #[derive(Debug)]
-pub struct Loaded<T: Fact> {
+pub struct Snapshot<T: Projection> {
     /// The objects.
     pub objects: Arc<BTreeMap<T::Key, Arc<T>>>,
     /// The first list is complete, or the kind does not exist. Only then does a missing object count as deleted.
@@ -32,20 +32,20 @@ pub struct Loaded<T: Fact> {
     pub denied: bool,
 }
 
-impl<T: Fact> Loaded<T> {
+impl<T: Projection> Snapshot<T> {
     /// Whether the kind is synced or denied, so that waiting is pointless.
     pub fn settled(&self) -> bool {
         self.synced || self.denied
     }
 }
 
-impl<T: Fact> Clone for Loaded<T> {
+impl<T: Projection> Clone for Snapshot<T> {
     fn clone(&self) -> Self {
         Self { objects: self.objects.clone(), synced: self.synced, denied: self.denied }
     }
 }
 
-impl<T: Fact> Default for Loaded<T> {
+impl<T: Projection> Default for Snapshot<T> {
     fn default() -> Self {
         Self { objects: Arc::default(), synced: false, denied: false }
     }
@@ -74,7 +74,7 @@ pub struct WatchStatus {
 
 /// The current objects of one kind, and a wake-up when they change.
 #[derive(Debug)]
-pub struct Reflection<T: Fact> {
+pub struct Reflector<T: Projection> {
     kind: &'static str,
     /// The daemon can run without this kind.
     optional: bool,
@@ -83,7 +83,7 @@ pub struct Reflection<T: Fact> {
     /// Applied to each object that the watch delivers.
     edit: fn(&mut T),
     bounds: Bounds,
-    state: watch::Sender<Loaded<T>>,
+    state: watch::Sender<Snapshot<T>>,
     meter: std::sync::Mutex<Meter>,
 }
 
@@ -105,7 +105,7 @@ pub struct Unknown {
 }
 
 /// A watch, whatever its kind.
-pub(super) trait Followed {
+pub(super) trait AnyReflector {
     /// The kind, if it has not been listed yet.
     fn unknown(&self) -> Option<Unknown>;
     /// The kind, if access to it is forbidden.
@@ -116,7 +116,7 @@ pub(super) trait Followed {
     fn add_to(&self, objects: Subscriptions) -> Subscriptions;
 }
 
-impl<T: Fact> Followed for Reflection<T> {
+impl<T: Projection> AnyReflector for Reflector<T> {
     fn unknown(&self) -> Option<Unknown> {
         let settled = self.state.borrow().settled();
         (!settled).then(|| Unknown { kind: self.kind, refused: self.meter().refused })
@@ -135,7 +135,7 @@ impl<T: Fact> Followed for Reflection<T> {
     }
 }
 
-impl<T: Fact> Reflection<T> {
+impl<T: Projection> Reflector<T> {
     /// An empty one, not synced.
     pub fn new(kind: &'static str) -> Self {
         Self {
@@ -170,7 +170,7 @@ impl<T: Fact> Reflection<T> {
     }
 
     /// A snapshot.
-    pub fn get(&self) -> Loaded<T> {
+    pub fn get(&self) -> Snapshot<T> {
         self.state.borrow().clone()
     }
 
@@ -180,7 +180,7 @@ impl<T: Fact> Reflection<T> {
     }
 
     /// A receiver that wakes on every change.
-    pub fn subscribe(&self) -> watch::Receiver<Loaded<T>> {
+    pub fn subscribe(&self) -> watch::Receiver<Snapshot<T>> {
         self.state.subscribe()
     }
 
@@ -296,7 +296,7 @@ impl<T: Fact> Reflection<T> {
                         tracing::info!(kind = self.kind, seconds, "watch recovered");
                     }
                     self.measure(|meter| (meter.heard, meter.refused) = (Some(Instant::now()), None));
-                    self.hear(event, &mut listing);
+                    self.apply_event(event, &mut listing);
                     continue;
                 }
                 Some(Err(error)) => error,
@@ -313,7 +313,7 @@ impl<T: Fact> Reflection<T> {
             let refused = refusal::code(&error);
             self.measure(|meter| (meter.breaks, meter.refused) = (meter.breaks + 1, refused));
             let verdict = match refused.filter(|_| self.optional) {
-                Some(code) => refusals.judge(code, &self.state.borrow(), Instant::now()),
+                Some(code) => refusals.classify(code, &self.state.borrow(), Instant::now()),
                 None => Verdict::Retry,
             };
             let wait = match verdict {
@@ -356,7 +356,7 @@ impl<T: Fact> Reflection<T> {
     }
 
     /// Applies a watch event.
-    fn hear(&self, event: watcher::Event<Watched<T>>, listing: &mut Option<BTreeMap<T::Key, T>>) {
+    fn apply_event(&self, event: watcher::Event<Watched<T>>, listing: &mut Option<BTreeMap<T::Key, T>>) {
         match event {
             watcher::Event::Init => *listing = Some(BTreeMap::new()),
             watcher::Event::InitApply(object) => {

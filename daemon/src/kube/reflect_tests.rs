@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::super::cluster::resource;
-use super::super::views::{NodeFacts, SubnetFacts};
+use super::super::views::{NodeView, SubnetView};
 use super::*;
 
 /// What an API server answers, one request after another: a status with a body.
@@ -34,7 +34,7 @@ impl Script {
     }
 
     /// Watches a kind against the scripted responses. After the last one the server blocks until more are added.
-    fn follow(&self, bounds: Bounds) -> (Arc<Reflection<SubnetFacts>>, AbortOnDropHandle<()>) {
+    fn follow(&self, bounds: Bounds) -> (Arc<Reflector<SubnetView>>, AbortOnDropHandle<()>) {
         let script = self.0.clone();
         let service = tower::service_fn(move |_: Request<Body>| {
             let script = script.clone();
@@ -51,7 +51,7 @@ impl Script {
         });
         let api =
             Api::all_with(Client::new(service, "default"), &resource(crds::GROUP, "v1", "Subnet", "subnets"));
-        let kind = Reflection::<SubnetFacts> { bounds, ..Reflection::new("subnets").optional() };
+        let kind = Reflector::<SubnetView> { bounds, ..Reflector::new("subnets").optional() };
         let kind = Arc::new(kind);
         let followed = kind.clone();
         let task = async move {
@@ -70,7 +70,7 @@ async fn until(mut holds: impl FnMut() -> bool) {
     tokio::time::timeout(Duration::from_secs(30), waiting).await.unwrap();
 }
 
-fn names(kind: &Reflection<SubnetFacts>) -> Vec<String> {
+fn names(kind: &Reflector<SubnetView>) -> Vec<String> {
     kind.get().objects.keys().map(|key| key.to_string()).collect()
 }
 
@@ -159,13 +159,13 @@ async fn services_are_watched_without_a_selector_that_the_server_rejects() {
     until(|| cluster.services.synced() && cluster.unknown().is_empty()).await;
 }
 
-fn node(name: &str, address: &str) -> NodeFacts {
-    NodeFacts { name: name.into(), internal_ips: vec![address.parse().unwrap()], ..NodeFacts::default() }
+fn node(name: &str, address: &str) -> NodeView {
+    NodeView { name: name.into(), internal_ips: vec![address.parse().unwrap()], ..NodeView::default() }
 }
 
 #[test]
 fn equal_content_wakes_no_subscriber() {
-    let nodes = Reflection::<NodeFacts>::new("nodes");
+    let nodes = Reflector::<NodeView>::new("nodes");
     nodes.put("a".into(), Some(node("a", "10.0.0.1")));
     let mut receiver = nodes.subscribe();
     nodes.put("a".into(), Some(node("a", "10.0.0.1")));
@@ -183,7 +183,7 @@ fn equal_content_wakes_no_subscriber() {
 
 #[test]
 fn a_relist_delivers_deletions() {
-    let nodes = Reflection::<NodeFacts>::new("nodes");
+    let nodes = Reflector::<NodeView>::new("nodes");
     nodes.put("gone".into(), Some(node("gone", "10.0.0.1")));
     nodes.replace(BTreeMap::from([("kept".into(), node("kept", "10.0.0.2"))]));
     let state = nodes.get();
@@ -193,11 +193,11 @@ fn a_relist_delivers_deletions() {
 
 #[test]
 fn a_bad_object_is_counted_and_left_out() {
-    let subnets = Reflection::<SubnetFacts>::new("subnets");
-    let bad: Watched<SubnetFacts> = serde_json::from_str(r#"{"spec": 3}"#).unwrap();
+    let subnets = Reflector::<SubnetView>::new("subnets");
+    let bad: Watched<SubnetView> = serde_json::from_str(r#"{"spec": 3}"#).unwrap();
     assert!(subnets.take(bad).is_none());
     assert_eq!(subnets.status().undecodable, 1);
-    let good: Watched<SubnetFacts> =
+    let good: Watched<SubnetView> =
         serde_json::from_str(r#"{"metadata": {"name": "s"}, "spec": {"cidrBlock": "10.16.0.0/16"}}"#)
             .unwrap();
     assert!(subnets.take(good).unwrap().1.is_some());

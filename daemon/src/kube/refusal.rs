@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 
 use kube::runtime::watcher;
 
-use super::projection::Fact;
-use super::reflect::Loaded;
+use super::projection::Projection;
+use super::reflect::Snapshot;
 
 /// The daemon may not see the kind.
 pub(super) const FORBIDDEN: u16 = 403;
@@ -54,12 +54,12 @@ pub(super) enum Verdict {
 #[derive(Debug)]
 pub(super) struct Refusals {
     bounds: Bounds,
-    row: Option<Row>,
+    streak: Option<Streak>,
     absent: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Row {
+struct Streak {
     code: u16,
     since: Instant,
     last: Instant,
@@ -67,20 +67,26 @@ struct Row {
 
 impl Refusals {
     pub(super) fn new(bounds: Bounds) -> Self {
-        Self { bounds, row: None, absent: false }
+        Self { bounds, streak: None, absent: false }
     }
 
     /// Ends the streak after a successful response.
     pub(super) fn over(&mut self) {
-        (self.row, self.absent) = (None, false);
+        (self.streak, self.absent) = (None, false);
     }
 
     /// Classifies one refusal.
-    pub(super) fn judge<T: Fact>(&mut self, code: u16, known: &Loaded<T>, now: Instant) -> Verdict {
+    pub(super) fn classify<T: Projection>(
+        &mut self,
+        code: u16,
+        known: &Snapshot<T>,
+        now: Instant,
+    ) -> Verdict {
         // A resumed watch without events is silent, so a long gap may have been a success.
-        let goes_on = |row: &Row| row.code == code && now.duration_since(row.last) <= self.bounds.again;
-        let since = self.row.filter(goes_on).map_or(now, |row| row.since);
-        self.row = Some(Row { code, since, last: now });
+        let goes_on =
+            |streak: &Streak| streak.code == code && now.duration_since(streak.last) <= self.bounds.again;
+        let since = self.streak.filter(goes_on).map_or(now, |streak| streak.since);
+        self.streak = Some(Streak { code, since, last: now });
         let lasts = now.duration_since(since);
         let verdict = match code {
             NOT_FOUND if !known.synced || self.absent || lasts >= self.bounds.gone => Verdict::Absent,
@@ -110,22 +116,25 @@ pub(super) fn status(error: &watcher::Error) -> Option<u16> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::views::SubnetFacts;
+    use super::super::views::SubnetView;
     use super::*;
 
     /// The verdicts for a series of refusals, each given as seconds since the start and status.
-    fn verdicts(known: &Loaded<SubnetFacts>, row: &[(u64, u16)]) -> Vec<Verdict> {
+    fn verdicts(known: &Snapshot<SubnetView>, streak: &[(u64, u16)]) -> Vec<Verdict> {
         let start = Instant::now();
         let mut refusals = Refusals::new(Bounds::default());
-        row.iter().map(|(at, code)| refusals.judge(*code, known, start + Duration::from_secs(*at))).collect()
+        streak
+            .iter()
+            .map(|(at, code)| refusals.classify(*code, known, start + Duration::from_secs(*at)))
+            .collect()
     }
 
     #[test]
     fn only_a_persistent_404_means_absent() {
         use Verdict::{Absent, Denied, Retry};
-        let never = Loaded::<SubnetFacts>::default();
-        let synced = Loaded::<SubnetFacts> { synced: true, ..Loaded::default() };
-        let denied = Loaded::<SubnetFacts> { denied: true, ..Loaded::default() };
+        let never = Snapshot::<SubnetView>::default();
+        let synced = Snapshot::<SubnetView> { synced: true, ..Snapshot::default() };
+        let denied = Snapshot::<SubnetView> { denied: true, ..Snapshot::default() };
         assert_eq!(verdicts(&never, &[(0, 404), (60, 404)]), [Absent, Absent]);
         assert_eq!(verdicts(&never, &[(0, 403), (19, 403), (20, 403)]), [Retry, Retry, Denied]);
         assert_eq!(verdicts(&denied, &[(0, 403), (1, 404)]), [Denied, Absent]);
@@ -142,11 +151,11 @@ mod tests {
     #[test]
     fn an_absent_kind_stays_absent_until_it_is_listed() {
         let mut refusals = Refusals::new(Bounds::default());
-        let (never, start) = (Loaded::<SubnetFacts>::default(), Instant::now());
-        let synced = Loaded::<SubnetFacts> { synced: true, ..Loaded::default() };
-        assert_eq!(refusals.judge(404, &never, start), Verdict::Absent);
-        assert_eq!(refusals.judge(404, &synced, start), Verdict::Absent);
+        let (never, start) = (Snapshot::<SubnetView>::default(), Instant::now());
+        let synced = Snapshot::<SubnetView> { synced: true, ..Snapshot::default() };
+        assert_eq!(refusals.classify(404, &never, start), Verdict::Absent);
+        assert_eq!(refusals.classify(404, &synced, start), Verdict::Absent);
         refusals.over();
-        assert_eq!(refusals.judge(404, &synced, start), Verdict::Retry);
+        assert_eq!(refusals.classify(404, &synced, start), Verdict::Retry);
     }
 }

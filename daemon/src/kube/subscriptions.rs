@@ -3,14 +3,14 @@
 use futures::future::{BoxFuture, select_all};
 use tokio::sync::watch;
 
-use super::{Fact, Loaded};
+use super::{Projection, Snapshot};
 
 trait Source: Send {
     fn mark_unchanged(&mut self);
     fn changed(&mut self) -> BoxFuture<'_, bool>;
 }
 
-impl<T: Fact> Source for watch::Receiver<Loaded<T>> {
+impl<T: Projection> Source for watch::Receiver<Snapshot<T>> {
     fn mark_unchanged(&mut self) {
         watch::Receiver::mark_unchanged(self);
     }
@@ -27,7 +27,7 @@ pub struct Subscriptions(Vec<Box<dyn Source>>);
 impl Subscriptions {
     /// Adds a kind.
     #[must_use]
-    pub fn and<T: Fact>(mut self, kind: watch::Receiver<Loaded<T>>) -> Self {
+    pub fn and<T: Projection>(mut self, kind: watch::Receiver<Snapshot<T>>) -> Self {
         self.0.push(Box::new(kind));
         self
     }

@@ -8,7 +8,7 @@ use super::views::{flag, list, map, named, text};
 
 /// A ProviderNetwork: a physical network that some nodes are bridged to.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ProviderNetworkFacts {
+pub struct ProviderNetworkView {
     /// Name.
     pub name: String,
     /// UID.
@@ -21,7 +21,7 @@ pub struct ProviderNetworkFacts {
     pub custom_interfaces: Vec<(String, Vec<String>)>,
     /// Label selector of the member nodes; `exclude_nodes` counts only without it.
     pub node_selector: Option<Value>,
-    /// Nodes that are no members.
+    /// Nodes that are not members.
     pub exclude_nodes: Vec<String>,
     /// The bridge gets the NIC's name, the NIC the bridge's.
     pub exchange_link_name: bool,
@@ -37,7 +37,7 @@ pub struct ProviderNetworkFacts {
 
 /// A Vlan.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct VlanFacts {
+pub struct VlanView {
     /// VLAN id, 0 is untagged.
     pub id: u16,
     /// ProviderNetwork.
@@ -46,7 +46,7 @@ pub struct VlanFacts {
 
 /// This node, with everything that a selector may ask for.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct OwnNodeFacts {
+pub struct OwnNodeView {
     /// UID.
     pub uid: String,
     /// All labels.
@@ -55,14 +55,14 @@ pub struct OwnNodeFacts {
 
 /// The ConfigMap `ovn-external-gw-config`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ExternalGatewayFacts {
+pub struct ExternalGatewayView {
     /// Key `external-gw-nic`.
     pub nic: String,
 }
 
 /// An OvnEip of a router's port or of a node's.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct OvnEipFacts {
+pub struct OvnEipView {
     /// UID.
     pub uid: String,
     /// `lrp` or `lsp`, from the controller's label.
@@ -81,7 +81,7 @@ pub struct OvnEipFacts {
 
 /// A Service of type LoadBalancer: what is reached at addresses of the physical network.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ServiceFacts {
+pub struct ServiceView {
     /// UID.
     pub uid: String,
     /// Whether it is being deleted.
@@ -98,7 +98,7 @@ fn names(value: &Value, pointer: &str) -> Vec<String> {
     list(value, pointer).iter().filter_map(Value::as_str).map(str::to_owned).collect()
 }
 
-impl ProviderNetworkFacts {
+impl ProviderNetworkView {
     /// Decodes the JSON object.
     pub(super) fn project(value: &Value) -> Result<Self, String> {
         Ok(Self {
@@ -124,7 +124,7 @@ impl ProviderNetworkFacts {
     }
 }
 
-impl VlanFacts {
+impl VlanView {
     /// Decodes the object, falling back to the deprecated field names.
     pub(super) fn project(value: &Value) -> Result<Self, String> {
         named(value)?;
@@ -139,7 +139,7 @@ impl VlanFacts {
     }
 }
 
-impl OwnNodeFacts {
+impl OwnNodeView {
     /// Decodes the JSON object.
     pub(super) fn project(value: &Value) -> Result<Self, String> {
         named(value)?;
@@ -147,7 +147,7 @@ impl OwnNodeFacts {
     }
 }
 
-impl OvnEipFacts {
+impl OvnEipView {
     /// Decodes the JSON object.
     pub(super) fn project(value: &Value) -> Result<Self, String> {
         named(value)?;
@@ -166,7 +166,7 @@ impl OvnEipFacts {
     }
 }
 
-impl ServiceFacts {
+impl ServiceView {
     /// Decodes the object. A Service without a load balancer IP yields the default value.
     pub(super) fn project(value: &Value) -> Result<Self, String> {
         named(value)?;
@@ -191,7 +191,7 @@ impl ServiceFacts {
     }
 }
 
-impl ExternalGatewayFacts {
+impl ExternalGatewayView {
     /// Decodes the JSON object.
     pub(super) fn project(value: &Value) -> Result<Self, String> {
         named(value)?;
@@ -206,7 +206,7 @@ mod tests {
 
     #[test]
     fn a_provider_network_is_read() {
-        let network = ProviderNetworkFacts::project(&json!({
+        let network = ProviderNetworkView::project(&json!({
             "metadata": {"name": "net1", "uid": "u"},
             "spec": {"defaultInterface": "eth0", "excludeNodes": ["node2"],
                 "customInterfaces": [{"interface": "enp1s0", "nodes": ["node1"]}], "vlanInterfaces": ["eth0.5"]},
@@ -220,7 +220,7 @@ mod tests {
 
     #[test]
     fn an_ovneip_is_read_from_its_labels_and_status() {
-        let eip = OvnEipFacts::project(&json!({
+        let eip = OvnEipView::project(&json!({
             "metadata": {"name": "n1", "uid": "u", "labels": {"ovn.kubernetes.io/ovn_eip_type": "lsp",
                 "ovn.kubernetes.io/subnet": "ext"}},
             "spec": {"type": "lsp", "v4Ip": "172.16.0.77"},
@@ -238,7 +238,7 @@ mod tests {
     #[test]
     fn a_service_is_its_addresses_and_ports() {
         let service = |status: Value| {
-            ServiceFacts::project(&json!({
+            ServiceView::project(&json!({
                 "metadata": {"name": "s", "namespace": "n", "uid": "u",
                     "annotations": {"ovn.kubernetes.io/service_external_ip_from_subnet": "u1", "x": "y"}},
                 "spec": {"ports": [{"port": 80}, {"port": 53, "protocol": "UDP"}, {"port": 53, "protocol": "TCP"}]},
@@ -250,13 +250,13 @@ mod tests {
         assert_eq!(read.addresses.len(), 2);
         let ports = [("TCP".to_owned(), 53), ("TCP".to_owned(), 80), ("UDP".to_owned(), 53)];
         assert_eq!((read.ports, read.subnet.as_str()), (ports.into(), "u1"));
-        assert_eq!(service(json!({})), ServiceFacts::default(), "what changes there wakes nobody");
+        assert_eq!(service(json!({})), ServiceView::default(), "what changes there wakes nobody");
     }
 
     #[test]
     fn a_vlan_is_read_by_its_old_names_too_and_a_bad_id_is_refused() {
-        let vlan = |spec: Value| VlanFacts::project(&json!({"metadata": {"name": "v"}, "spec": spec}));
-        let expected = VlanFacts { id: 100, provider: "net1".into() };
+        let vlan = |spec: Value| VlanView::project(&json!({"metadata": {"name": "v"}, "spec": spec}));
+        let expected = VlanView { id: 100, provider: "net1".into() };
         assert_eq!(vlan(json!({"id": 100, "provider": "net1"})).unwrap(), expected);
         assert_eq!(vlan(json!({"vlanId": 100, "providerInterfaceName": "net1"})).unwrap(), expected);
         assert!(vlan(json!({"id": 5000, "provider": "net1"})).is_err());

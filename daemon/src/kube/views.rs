@@ -13,7 +13,7 @@ pub type PodKey = (Arc<str>, Arc<str>);
 
 /// A pod of this node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct PodFacts {
+pub struct PodView {
     /// Namespace.
     pub namespace: String,
     /// Name.
@@ -37,7 +37,7 @@ pub struct PodFacts {
 /// Kubernetes' standard annotations that limit what a pod receives and sends.
 pub const BANDWIDTH: [&str; 2] = ["kubernetes.io/ingress-bandwidth", "kubernetes.io/egress-bandwidth"];
 
-impl PodFacts {
+impl PodView {
     /// Whether a call with this UID (`K8S_POD_UID`; empty when the runtime gives none) is about this pod.
     pub fn is_called(&self, uid: &str) -> bool {
         uid.is_empty() || uid == self.uid || uid == self.mirror_of
@@ -77,7 +77,7 @@ impl PodFacts {
 
 /// An IP object: the controller's record of a logical switch port's addresses. Pod authors cannot write it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct IpFacts {
+pub struct IpView {
     /// Namespace of the pod; empty for a node's port.
     pub namespace: String,
     /// Name of the pod or the virtual machine.
@@ -94,9 +94,9 @@ pub struct IpFacts {
     pub deleting: bool,
 }
 
-impl IpFacts {
+impl IpView {
     /// Whether it was allocated to this pod. The object's name is ambiguous, because pod names may contain dots.
-    pub fn belongs_to(&self, pod: &PodFacts) -> bool {
+    pub fn belongs_to(&self, pod: &PodView) -> bool {
         let named = match (&pod.vmi, self.vm) {
             (Some(vmi), true) => self.owner == *vmi || self.owner == pod.name,
             (None, true) => false,
@@ -119,7 +119,7 @@ pub struct UnavailableCondition {
 
 /// A node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct NodeFacts {
+pub struct NodeView {
     /// Name.
     pub name: String,
     /// UID.
@@ -134,7 +134,7 @@ pub struct NodeFacts {
     pub network_unavailable: Option<UnavailableCondition>,
 }
 
-impl NodeFacts {
+impl NodeView {
     /// An annotation, trimmed, unless empty.
     pub fn annotation(&self, key: &str) -> Option<&str> {
         self.annotations.get(key).map(|value| value.trim()).filter(|value| !value.is_empty())
@@ -157,14 +157,14 @@ pub struct NatPolicyRule {
 /// Where the controller pins a Subnet that still has IPs in use after its spec moved it to another VPC or another
 /// CNI's provider.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kept {
+pub enum Pinning {
     /// In the default VPC.
     InDefaultVpc,
     /// In another one.
     Elsewhere,
 }
 
-impl Kept {
+impl Pinning {
     /// From the reason of the condition Validated.
     fn from_reason(reason: &str) -> Option<Self> {
         match reason {
@@ -202,7 +202,7 @@ impl Acceptance {
 
 /// A Subnet, with the spec that is in force. Without one it has no CIDR and no settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct SubnetFacts {
+pub struct SubnetView {
     /// Where the spec comes from.
     pub acceptance: Acceptance,
     /// Name.
@@ -225,7 +225,7 @@ pub struct SubnetFacts {
     pub gateway_node: String,
     /// Label selectors of gateway nodes, used when `gateway_node` is empty.
     pub gateway_node_selectors: Vec<Value>,
-    /// Addresses and ranges that are no pods'.
+    /// IPs and ranges that are not given to pods.
     pub exclude_ips: Vec<String>,
     /// Isolated from everything but `allow_subnets`.
     pub private: bool,
@@ -268,12 +268,12 @@ pub struct SubnetFacts {
     /// Status: the spec was accepted, or the Validated condition is True.
     pub validated: bool,
     /// Status: where the controller has pinned it.
-    pub kept: Option<Kept>,
+    pub kept: Option<Pinning>,
     /// Status: NAT exceptions with ids.
     pub nat_policy_rules: Vec<NatPolicyRule>,
 }
 
-impl SubnetFacts {
+impl SubnetView {
     /// Whether it has a spec that nodes may act on.
     pub fn in_force(&self) -> bool {
         matches!(self.acceptance, Acceptance::Accepted | Acceptance::Unrecorded)
@@ -292,7 +292,7 @@ impl SubnetFacts {
 
 /// A ServiceCIDR.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ServiceCidrFacts {
+pub struct ServiceCidrView {
     /// Its prefixes.
     pub cidrs: Vec<String>,
     /// The Ready condition is True.
@@ -346,7 +346,7 @@ pub(super) fn named(value: &Value) -> Result<String, String> {
     }
 }
 
-impl PodFacts {
+impl PodView {
     /// Decodes the JSON object.
     pub(super) fn project(value: &Value) -> Result<Self, String> {
         Ok(Self {
@@ -371,7 +371,7 @@ impl PodFacts {
     }
 }
 
-impl IpFacts {
+impl IpView {
     /// Decodes the JSON object.
     pub(super) fn project(value: &Value) -> Result<Self, String> {
         named(value)?;
@@ -388,7 +388,7 @@ impl IpFacts {
     }
 }
 
-impl NodeFacts {
+impl NodeView {
     /// Decodes the JSON object.
     pub(super) fn project(value: &Value) -> Result<Self, String> {
         Ok(Self {
@@ -414,7 +414,7 @@ impl NodeFacts {
     }
 }
 
-impl SubnetFacts {
+impl SubnetView {
     /// Decodes the JSON object.
     pub(super) fn project(value: &Value) -> Result<Self, String> {
         let (name, uid, acceptance) = (named(value)?, text(value, "/metadata/uid"), Acceptance::of(value));
@@ -467,7 +467,7 @@ impl SubnetFacts {
                 .any(|path| value.pointer(path).and_then(Value::as_f64).is_some_and(|count| count > 0.0)),
             validated: acceptance == Acceptance::Accepted
                 || validated.is_some_and(|c| text(c, "/status") == "True"),
-            kept: validated.and_then(|c| Kept::from_reason(&text(c, "/reason"))),
+            kept: validated.and_then(|c| Pinning::from_reason(&text(c, "/reason"))),
             nat_policy_rules: list(value, "/status/natOutgoingPolicyRules")
                 .iter()
                 .map(|rule| NatPolicyRule {
@@ -481,7 +481,7 @@ impl SubnetFacts {
     }
 }
 
-impl ServiceCidrFacts {
+impl ServiceCidrView {
     /// Decodes the JSON object.
     pub(super) fn project(value: &Value) -> Result<Self, String> {
         named(value)?;
@@ -500,7 +500,7 @@ pub fn is_ovn_provider(provider: &str) -> bool {
 }
 
 /// The node's IP in each node network. Invalid entries are skipped, so ADD reports that network as not found.
-pub fn node_networks(node: Option<&NodeFacts>) -> BTreeMap<String, IpAddr> {
+pub fn node_networks(node: Option<&NodeView>) -> BTreeMap<String, IpAddr> {
     node.and_then(|node| node.annotation(crds::keys::NODE_NETWORKS))
         .and_then(|json| serde_json::from_str::<BTreeMap<String, String>>(json).ok())
         .into_iter()
@@ -517,7 +517,7 @@ mod tests {
     #[test]
     fn heartbeats_and_foreign_labels_do_not_change_a_node_view() {
         let node = |heartbeat: &str, label: &str| {
-            NodeFacts::project(&json!({
+            NodeView::project(&json!({
                 "metadata": {"name": "n1", "uid": "u", "resourceVersion": heartbeat, "labels": {"team": label},
                     "annotations": {"ovn.kubernetes.io/ip_address": "100.64.0.2", "other/x": label}},
                 "status": {"addresses": [{"type": "Hostname", "address": "n1"}, {"type": "InternalIP", "address": "172.30.0.11"}],
@@ -533,7 +533,7 @@ mod tests {
     #[test]
     fn status_counters_do_not_change_a_subnet_view() {
         let subnet = |using: u32| {
-            SubnetFacts::project(&json!({
+            SubnetView::project(&json!({
                 "metadata": {"name": "ovn-default"},
                 "spec": {"cidrBlock": "10.16.0.0/16", "natOutgoing": true, "vlan": "", "gatewayType": "distributed"},
                 "status": {"v4usingIPs": using, "conditions": [{"type": "Validated", "status": "True"}]}
@@ -549,7 +549,7 @@ mod tests {
     fn a_subnet_is_read_from_the_spec_that_is_in_force() {
         let subnet = |status: Value| {
             let spec = json!({"cidrBlock": "10.78.0.0/16\n", "natOutgoing": true, "vlan": "v", "excludeIps": ["10.78.1.9"]});
-            SubnetFacts::project(&json!({"metadata": {"name": "s"}, "spec": spec, "status": status})).unwrap()
+            SubnetView::project(&json!({"metadata": {"name": "s"}, "spec": spec, "status": status})).unwrap()
         };
         let failed =
             json!([{"type": "Validated", "status": "False", "reason": crds::keys::KEPT_IN_OTHER_VPC}]);
@@ -563,7 +563,7 @@ mod tests {
         assert!(subnet(json!({"acceptedSpec": {"excludeIps": []}})).exclude_ips.is_empty());
 
         let older = subnet(json!({"conditions": failed}));
-        assert_eq!((older.cidr_block.as_str(), older.kept), ("10.78.0.0/16", Some(Kept::Elsewhere)));
+        assert_eq!((older.cidr_block.as_str(), older.kept), ("10.78.0.0/16", Some(Pinning::Elsewhere)));
         assert!(older.in_force() && !older.validated);
 
         for (status, acceptance) in [
@@ -571,10 +571,7 @@ mod tests {
             (json!({"conditions": []}), Acceptance::Pending),
             (Value::Null, Acceptance::Pending),
         ] {
-            assert_eq!(
-                subnet(status),
-                SubnetFacts { name: "s".into(), acceptance, ..SubnetFacts::default() }
-            );
+            assert_eq!(subnet(status), SubnetView { name: "s".into(), acceptance, ..SubnetView::default() });
         }
     }
 
@@ -582,7 +579,7 @@ mod tests {
     fn booleans_are_trimmed_and_read_in_any_case() {
         let mirror = |text: &str| {
             let metadata = json!({"name": "p", "annotations": {"ovn.kubernetes.io/mirror": text}});
-            PodFacts::project(&json!({"metadata": metadata})).unwrap().boolean("ovn", "mirror")
+            PodView::project(&json!({"metadata": metadata})).unwrap().boolean("ovn", "mirror")
         };
         for (text, value) in
             [("True", Some(true)), ("true\n", Some(true)), (" FALSE", Some(false)), (" ", None)]
@@ -597,7 +594,7 @@ mod tests {
     fn a_static_pod_is_known_by_its_mirror() {
         let pod = |annotations| {
             let metadata = json!({"name": "p", "namespace": "n", "uid": "u-api", "annotations": annotations});
-            PodFacts::project(&json!({ "metadata": metadata })).unwrap()
+            PodView::project(&json!({ "metadata": metadata })).unwrap()
         };
         let mirror =
             pod(json!({"kubernetes.io/config.mirror": "u-file", "kubernetes.io/config.source": "file"}));
@@ -612,7 +609,7 @@ mod tests {
     fn a_pod_that_is_deleted_may_serve_until_its_grace_is_over() {
         let pod = |deletion: Value, phase: &str| {
             let metadata = json!({"name": "p", "namespace": "n", "deletionTimestamp": deletion});
-            PodFacts::project(&json!({"metadata": metadata, "status": {"phase": phase}})).unwrap()
+            PodView::project(&json!({"metadata": metadata, "status": {"phase": phase}})).unwrap()
         };
         let at = |seconds| {
             let time = jiff::Timestamp::now() + jiff::SignedDuration::from_secs(seconds);
@@ -627,19 +624,19 @@ mod tests {
             assert_eq!(pod.may_serve(), serves, "{pod:?}");
             assert!(pod.deleting && !pod.goes_on());
         }
-        let usual = PodFacts::project(&json!({"metadata": {"name": "p"}})).unwrap();
+        let usual = PodView::project(&json!({"metadata": {"name": "p"}})).unwrap();
         assert!(usual.may_serve() && usual.goes_on());
     }
 
     #[test]
     fn odd_types_do_not_fail_a_projection() {
-        let pod = PodFacts::project(&json!({
+        let pod = PodView::project(&json!({
             "metadata": {"name": "p", "namespace": "n", "annotations": {"ovn.kubernetes.io/routed": 7, "ovn.kubernetes.io/mac_address": "m"}},
             "status": {"phase": 3}
         }))
         .unwrap();
         assert_eq!(pod.annotation("ovn", "mac_address"), Some("m"));
         assert_eq!(pod.annotation("ovn", "routed"), None);
-        assert!(PodFacts::project(&json!({})).is_err());
+        assert!(PodView::project(&json!({})).is_err());
     }
 }

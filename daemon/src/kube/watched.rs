@@ -5,17 +5,17 @@ use kube::core::{ApiResource, DynamicResourceScope};
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 
-use super::projection::Fact;
+use super::projection::Projection;
 
 /// An object as watched: enough metadata for the watch, and its projection.
 #[derive(Clone, Debug)]
-pub(super) struct Watched<T: Fact> {
+pub(super) struct Watched<T: Projection> {
     metadata: ObjectMeta,
     /// The projection, or why there is none.
     pub(super) fact: Result<T, String>,
 }
 
-impl<T: Fact> Watched<T> {
+impl<T: Projection> Watched<T> {
     /// Its key.
     pub(super) fn key(&self) -> Option<T::Key> {
         let name = self.metadata.name.as_deref()?;
@@ -23,7 +23,7 @@ impl<T: Fact> Watched<T> {
     }
 }
 
-impl<'de, T: Fact> Deserialize<'de> for Watched<T> {
+impl<'de, T: Projection> Deserialize<'de> for Watched<T> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let value = Value::deserialize(deserializer)?;
         let text = |pointer: &str| value.pointer(pointer).and_then(Value::as_str).map(str::to_owned);
@@ -38,7 +38,7 @@ impl<'de, T: Fact> Deserialize<'de> for Watched<T> {
     }
 }
 
-impl<T: Fact> kube::Resource for Watched<T> {
+impl<T: Projection> kube::Resource for Watched<T> {
     type DynamicType = ApiResource;
     type Scope = DynamicResourceScope;
 

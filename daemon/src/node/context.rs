@@ -12,7 +12,7 @@ use crate::ovs::Ovs;
 
 /// Clients and state that every loop needs. Cheap to clone.
 #[derive(Clone)]
-pub struct NodeParts {
+pub struct NodeContext {
     /// This node.
     pub node: String,
     /// The API server; `None` writes nothing (tests, clean-up).
@@ -31,7 +31,7 @@ pub struct NodeParts {
     pub feed: Changes,
 }
 
-impl NodeParts {
+impl NodeContext {
     /// A context without an API server: no objects, patches or events.
     pub fn alone(node: String, ovs: Ovs, host: HostNet, status: watch::Receiver<NodeStatus>) -> Self {
         Self {

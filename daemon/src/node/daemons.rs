@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::base::flags::Flags;
-use crate::node::init::NotYet;
+use crate::node::init::StepError;
 
 /// The interval between liveness requests.
 const ASK: Duration = Duration::from_secs(10);
@@ -20,7 +20,7 @@ const ANSWER: Duration = Duration::from_secs(8);
 /// The interval between full recomputes of ovn-controller.
 pub const RECOMPUTE: Duration = Duration::from_secs(600);
 /// The reconnect interval.
-const LOOK: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The liveness of a process.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -45,7 +45,7 @@ pub struct Daemons {
 
 impl Daemons {
     /// The processes that are down.
-    pub fn missing(&self) -> Vec<NotYet> {
+    pub fn missing(&self) -> Vec<StepError> {
         let remedy = "check that the ovs-ovn pod is running on this node, and its log";
         [
             ("vswitchd", "ovs-vswitchd", &self.vswitchd),
@@ -53,7 +53,7 @@ impl Daemons {
         ]
         .into_iter()
         .filter_map(|(step, name, alive)| match alive {
-            Alive::No(reason) => Some(NotYet::new(step, format!("{name} is down: {reason}"), remedy)),
+            Alive::No(reason) => Some(StepError::new(step, format!("{name} is down: {reason}"), remedy)),
             Alive::Yes | Alive::Unknown => None,
         })
         .collect()
@@ -77,12 +77,12 @@ pub fn ovn_folder() -> PathBuf {
 }
 
 /// Monitors both processes until cancelled.
-pub async fn follow(ovs: PathBuf, ovn: PathBuf, told: watch::Sender<Daemons>, cancel: CancellationToken) {
+pub async fn follow(ovs: PathBuf, ovn: PathBuf, reported: watch::Sender<Daemons>, cancel: CancellationToken) {
     let vswitchd = follow_one(&ovs, "ovs-vswitchd", |alive| {
-        told.send_if_modified(|all| tell(&mut all.vswitchd, alive));
+        reported.send_if_modified(|all| report(&mut all.vswitchd, alive));
     });
     let controller = follow_one(&ovn, "ovn-controller", |alive| {
-        told.send_if_modified(|all| tell(&mut all.ovn_controller, alive));
+        reported.send_if_modified(|all| report(&mut all.ovn_controller, alive));
     });
     tokio::select! {
         () = cancel.cancelled() => {}
@@ -111,13 +111,13 @@ pub async fn recompute(folder: PathBuf, every: Duration, cancel: CancellationTok
     }
 }
 
-fn tell(known: &mut Alive, now: Alive) -> bool {
+fn report(known: &mut Alive, now: Alive) -> bool {
     let news = *known != now;
     *known = now;
     news
 }
 
-async fn follow_one(folder: &Path, name: &str, tell: impl Fn(Alive)) {
+async fn follow_one(folder: &Path, name: &str, report: impl Fn(Alive)) {
     let mut lived = None;
     loop {
         let reason = if folder.is_dir() {
@@ -125,7 +125,7 @@ async fn follow_one(folder: &Path, name: &str, tell: impl Fn(Alive)) {
                 if lived.replace(true) != Some(true) {
                     tracing::info!(program = name, "process is responding");
                 }
-                tell(Alive::Yes);
+                report(Alive::Yes);
             };
             Some(hold(folder, name, ANSWER, tell_alive).await)
         } else {
@@ -136,11 +136,11 @@ async fn follow_one(folder: &Path, name: &str, tell: impl Fn(Alive)) {
                 if lived.replace(false) != Some(false) {
                     tracing::warn!(program = name, reason, "process is not responding");
                 }
-                tell(Alive::No(reason));
+                report(Alive::No(reason));
             }
-            None => tell(Alive::Unknown),
+            None => report(Alive::Unknown),
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -201,11 +201,11 @@ mod tests {
     async fn an_exit_and_a_restart_are_detected() {
         let (ovs, ovn) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         let nowhere = ovs.path().join("none");
-        let (told, mut known) = watch::channel(Daemons::default());
+        let (reported, mut known) = watch::channel(Daemons::default());
         let cancel = CancellationToken::new();
         let _guard = cancel.clone().drop_guard();
         let first = program(ovn.path(), 7, true);
-        tokio::spawn(follow(nowhere, ovn.path().to_owned(), told, cancel));
+        tokio::spawn(follow(nowhere, ovn.path().to_owned(), reported, cancel));
         let wait = async |known: &mut watch::Receiver<Daemons>, alive: fn(&Alive) -> bool| {
             let waiting = known.wait_for(|daemons| alive(&daemons.ovn_controller));
             tokio::time::timeout(Duration::from_secs(30), waiting).await.unwrap().unwrap().clone()

@@ -13,24 +13,24 @@ use tokio_util::sync::CancellationToken;
 use crate::base::changes::Changes;
 use crate::base::flags::Flags;
 use crate::base::supervise;
-use crate::gateway::{Clamp, Config, Counters, Gateway, Home, Inputs, JoinInput, Objects};
+use crate::gateway::{Clamp, Config, Counters, DefaultVpcTracker, Gateway, Inputs, JoinInput, Objects};
 use crate::host::drift;
 use crate::host::firewall::Tools;
 use crate::host::install::{enable_forwarding, loosen_reverse_path};
 use crate::host::netlink::{self, ALL_LINKS, Change, MAIN_TABLE, Route, waiting};
 use crate::host::sys::SysctlOutcome;
-use crate::kube::{Cluster, EventType, IpFacts, Loaded, NodeFacts, ObjectRef, PodFacts, SubnetFacts};
+use crate::kube::{Cluster, EventType, IpView, NodeView, ObjectRef, PodView, Snapshot, SubnetView};
 use crate::node::init::{Join, NodeStatus};
 use crate::ovs::OVN0;
 use crate::pod::plug::Plugger;
 
 /// The resync interval.
-const VERIFY: Duration = Duration::from_secs(60);
+const RESYNC: Duration = Duration::from_secs(60);
 /// A resync waits for this long a pause in CNI calls, so that its subprocesses do not slow pod starts.
 const QUIET: Duration = Duration::from_secs(10);
-const VERIFY_AT_LAST: Duration = Duration::from_secs(600);
+const MAX_RESYNC: Duration = Duration::from_secs(600);
 /// The debounce delay.
-const GATHER: Duration = Duration::from_millis(50);
+const DEBOUNCE: Duration = Duration::from_millis(50);
 /// The minimum interval between passes triggered by firewall or sysctl events.
 const HINTS: Duration = Duration::from_secs(1);
 /// The retry delay.
@@ -55,7 +55,7 @@ pub struct HostLoop {
     /// Counters to follow once their chains exist.
     pub counters: Arc<Counters>,
     /// Which Subnets are in the default VPC.
-    pub home: Home,
+    pub home: DefaultVpcTracker,
 }
 
 /// Subscriptions to the objects that the inputs depend on.
@@ -63,9 +63,9 @@ struct Watched {
     /// Kinds whose changes always wake the loop. Unchanged inputs cause no pass.
     any: crate::kube::Subscriptions,
     /// Pods change constantly and matter only for policy routing.
-    pods: watch::Receiver<Loaded<PodFacts>>,
+    pods: watch::Receiver<Snapshot<PodView>>,
     /// Their IP objects, likewise.
-    ips: watch::Receiver<Loaded<IpFacts>>,
+    ips: watch::Receiver<Snapshot<IpView>>,
     /// Pods or IP objects are not listed yet.
     awaits_pods: bool,
 }
@@ -127,7 +127,7 @@ impl HostLoop {
         let mut last: Option<Inputs> = None;
         let mut failing = false;
         let mut verified = Instant::now();
-        let mut told = BTreeSet::new();
+        let mut reported = BTreeSet::new();
         loop {
             objects.mark_unchanged();
             // Without them, the policy rules of all local pods would look stale.
@@ -138,19 +138,19 @@ impl HostLoop {
                 && !objects.awaits_pods;
             let inputs = if ready { self.inputs(&gateway).await } else { Ok(None) };
             let inputs = inputs.unwrap_or_else(|error| {
-                self.tell_unread(&error, &mut told);
+                self.report_unreadable(&error, &mut reported);
                 failing = true;
                 None
             });
-            let due = verified.elapsed() >= VERIFY && self.is_quiet(verified);
+            let due = verified.elapsed() >= RESYNC && self.is_quiet(verified);
             if let Some(inputs) = inputs
                 && (failing || due || last.as_ref() != Some(&inputs))
             {
-                last = self.pass(&mut gateway, inputs, &mut told).await;
+                last = self.pass(&mut gateway, inputs, &mut reported).await;
                 failing = last.is_none();
                 verified = Instant::now();
             }
-            let pause = if failing { RETRY } else { VERIFY.saturating_sub(verified.elapsed()).max(RETRY) };
+            let pause = if failing { RETRY } else { RESYNC.saturating_sub(verified.elapsed()).max(RETRY) };
             if !self.wait(&mut objects, pause, verified, &mut last, &cancel).await {
                 return;
             }
@@ -166,7 +166,7 @@ impl HostLoop {
         last: &mut Option<Inputs>,
         cancel: &CancellationToken,
     ) -> bool {
-        let mut gather = GATHER;
+        let mut gather = DEBOUNCE;
         let sleep = tokio::time::sleep(pause);
         tokio::pin!(sleep);
         let mut views = self.plugger.ovs.subscribe();
@@ -220,7 +220,7 @@ impl HostLoop {
     }
 
     fn is_quiet(&self, verified: Instant) -> bool {
-        self.plugger.idle() >= QUIET || verified.elapsed() >= VERIFY_AT_LAST
+        self.plugger.idle() >= QUIET || verified.elapsed() >= MAX_RESYNC
     }
 
     /// Gathers the inputs; `None` until all are known.
@@ -262,7 +262,7 @@ impl HostLoop {
     /// Subnets that are still served although the controller has not pinned them yet.
     async fn staying(
         &mut self,
-        subnets: &Loaded<SubnetFacts>,
+        subnets: &Snapshot<SubnetView>,
         join: Option<&JoinInput>,
     ) -> Result<BTreeSet<String>, netlink::Error> {
         let (now, router) = (Instant::now(), self.flags.cluster_router.as_str());
@@ -301,7 +301,7 @@ impl HostLoop {
     }
 
     /// `ovn0`, once it is up with the node's addresses.
-    async fn join(&self, node: &NodeFacts) -> Option<JoinInput> {
+    async fn join(&self, node: &NodeView) -> Option<JoinInput> {
         let join = Join::read(node).ok()?;
         let host = &self.plugger.host.netlink;
         let link = host.link(OVN0).await.ok()?.filter(|link| link.up)?;
@@ -319,13 +319,13 @@ impl HostLoop {
         &mut self,
         gateway: &mut Gateway,
         mut inputs: Inputs,
-        told: &mut BTreeSet<String>,
+        reported: &mut BTreeSet<String>,
     ) -> Option<Inputs> {
         self.let_forward(&inputs).await;
         let observed = match gateway.observe(&inputs).await {
             Ok(observed) => observed,
             Err(error) => {
-                self.tell_unread(&error, told);
+                self.report_unreadable(&error, reported);
                 return None;
             }
         };
@@ -344,28 +344,28 @@ impl HostLoop {
             self.feed.say("host", json!({"report": report}));
         }
         let problems: BTreeSet<String> = report.problems.into_iter().chain(inputs.problems.clone()).collect();
-        for problem in problems.difference(told) {
+        for problem in problems.difference(reported) {
             tracing::warn!(problem, "failed to reconcile the host network");
             self.warn_of(problem);
         }
         // Problems that need an operator wait for the next change or resync.
-        let well = !report.retry;
-        *told = problems;
+        let ok = !report.retry;
+        *reported = problems;
         // Without ovn0 the routes are still to come.
         if inputs.join.is_some() {
             self.counters.follow(gateway.backend(), inputs.families()).await;
             self.applied.send_if_modified(|applied| !std::mem::replace(applied, true));
         }
-        well.then_some(inputs)
+        ok.then_some(inputs)
     }
 
     /// Reports that the host state could not be read.
-    fn tell_unread(&self, error: &dyn std::error::Error, told: &mut BTreeSet<String>) {
+    fn report_unreadable(&self, error: &dyn std::error::Error, reported: &mut BTreeSet<String>) {
         let problem = format!(
             "failed to read the host's routes and rules, so they are left unchanged: {error}; remedy: the \
              daemon needs CAP_NET_ADMIN in the host's namespace; retrying"
         );
-        if told.insert(problem.clone()) {
+        if reported.insert(problem.clone()) {
             tracing::warn!(problem);
             self.warn_of(&problem);
         }
@@ -412,7 +412,7 @@ impl HostLoop {
 }
 
 /// Whether which nodes are a subnet's gateways for external egress follows from labels.
-fn selects_gateways(subnet: &SubnetFacts) -> bool {
+fn selects_gateways(subnet: &SubnetView) -> bool {
     !subnet.external_egress_gateway.is_empty()
         && subnet.gateway_node.trim().is_empty()
         && !subnet.gateway_node_selectors.is_empty()

@@ -27,9 +27,9 @@ impl Pace {
         Self { verify, first, last, retry: first }
     }
 
-    /// The delay after a pass that succeeded (`well`) or failed.
-    pub fn after(&mut self, well: bool) -> Duration {
-        if well {
+    /// The delay after a pass that succeeded (`ok`) or failed.
+    pub fn after(&mut self, ok: bool) -> Duration {
+        if ok {
             self.retry = self.first;
             return self.verify;
         }
@@ -39,7 +39,7 @@ impl Pace {
 }
 
 /// Decides when a loop runs its next pass.
-pub struct Frame {
+pub struct Scheduler {
     /// Kinds that it follows.
     pub objects: Subscriptions,
     views: watch::Receiver<View>,
@@ -48,7 +48,7 @@ pub struct Frame {
     cancel: CancellationToken,
 }
 
-impl Frame {
+impl Scheduler {
     /// A scheduler triggered by `objects`, `ovs` and kernel `changes`, until `cancel`.
     pub fn new(
         objects: Subscriptions,
@@ -76,7 +76,7 @@ impl Frame {
     /// `other`, or the timer. Returns `false` on shutdown.
     pub async fn wait(
         &mut self,
-        well: bool,
+        ok: bool,
         is_news: impl Fn(&View) -> bool,
         concerns: impl Fn(&Change) -> bool,
         other: impl Future<Output = ()>,
@@ -85,7 +85,7 @@ impl Frame {
         if is_news(&self.views.borrow_and_update()) {
             return true;
         }
-        let pause = tokio::time::sleep(self.pace.after(well));
+        let pause = tokio::time::sleep(self.pace.after(ok));
         tokio::pin!(pause, other);
         loop {
             tokio::select! {
@@ -113,13 +113,13 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::kube::{Cluster, VlanFacts};
+    use crate::kube::{Cluster, VlanView};
 
     #[test]
     fn failures_back_off_and_success_resets_the_delay() {
         let seconds = Duration::from_secs;
         let mut pace = Pace::new(seconds(60), seconds(1), seconds(5));
-        let pauses = [false, false, false, false, true, false].map(|well| pace.after(well).as_secs());
+        let pauses = [false, false, false, false, true, false].map(|ok| pace.after(ok).as_secs());
         assert_eq!(pauses, [1, 2, 4, 5, 60, 1]);
     }
 
@@ -130,22 +130,22 @@ mod tests {
         let (feed, changes) = broadcast::channel(512);
         let pace = Pace::new(Duration::from_secs(3600), Duration::from_secs(3600), Duration::from_secs(3600));
         let cancel = CancellationToken::new();
-        let mut frame = Frame::new(Subscriptions::default(), &ovs, changes, pace, cancel.clone());
+        let mut scheduler = Scheduler::new(Subscriptions::default(), &ovs, changes, pace, cancel.clone());
         let mut passes = 0;
         for burst in [100, 1000] {
             for _ in 0..burst {
                 feed.send(Change::Rule).unwrap();
             }
-            assert!(frame.wait(true, |_| false, |_| true, std::future::pending()).await);
-            assert_eq!(frame.pass(async { true }).await, Some(true));
+            assert!(scheduler.wait(true, |_| false, |_| true, std::future::pending()).await);
+            assert_eq!(scheduler.pass(async { true }).await, Some(true));
             passes += 1;
         }
         // All are drained; an event during a pass triggers another.
-        let quiet = frame.wait(true, |_| false, |_| true, std::future::ready(()));
+        let quiet = scheduler.wait(true, |_| false, |_| true, std::future::ready(()));
         assert!(quiet.await && passes == 2);
-        assert_eq!(frame.changes.len(), 0);
-        frame.pass(async { feed.send(Change::Rule).is_ok() }).await;
-        assert!(frame.wait(true, |_| false, |_| true, std::future::pending()).await);
+        assert_eq!(scheduler.changes.len(), 0);
+        scheduler.pass(async { feed.send(Change::Rule).is_ok() }).await;
+        assert!(scheduler.wait(true, |_| false, |_| true, std::future::pending()).await);
         cancel.cancel();
     }
 
@@ -154,7 +154,7 @@ mod tests {
         let cluster = Arc::new(Cluster::default());
         let mut objects =
             Subscriptions::default().and(cluster.subnets.subscribe()).and(cluster.vlans.subscribe());
-        let vlan = |id| Some(VlanFacts { id, ..VlanFacts::default() });
+        let vlan = |id| Some(VlanView { id, ..VlanView::default() });
         cluster.vlans.put("v".into(), vlan(1));
         assert!(objects.changed().await);
         cluster.vlans.put("v".into(), vlan(2));

@@ -36,7 +36,7 @@ pub const BR_INT: &str = "br-int";
 pub const OVN0: &str = "ovn0";
 
 /// How long a change waits for the database: longer than an OVS restart, shorter than a runtime's CNI timeout.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A failure to change the OVS database.
 #[derive(Debug, thiserror::Error)]
@@ -48,7 +48,7 @@ pub enum OvsError {
     #[error(transparent)]
     Plan(#[from] PlanError),
     /// There was no connection for too long.
-    #[error("no connection to the local OVS database for {PATIENCE:?}")]
+    #[error("no connection to the local OVS database for {TIMEOUT:?}")]
     NotConnected,
     /// A row that the transaction changes was deleted, or a precondition no longer held.
     #[error("the OVS database was changed concurrently")]
@@ -228,7 +228,7 @@ impl Ovs {
         let (asked, _) = self.view().configurations();
         let mut views = self.views.clone();
         let wait = views.wait_for(|view| view.configurations().1 >= asked);
-        tokio::time::timeout(PATIENCE, wait).await.is_ok_and(|view| view.is_ok())
+        tokio::time::timeout(TIMEOUT, wait).await.is_ok_and(|view| view.is_ok())
     }
 
     /// Removes a port and waits until ovs-vswitchd has released its device; `false` on timeout. Without the wait, a
@@ -247,13 +247,13 @@ impl Ovs {
     /// If the plan is impossible, or the database refuses.
     pub async fn apply(
         &self,
-        wish: impl Fn(&View) -> Result<Vec<Operation>, PlanError>,
+        planner: impl Fn(&View) -> Result<Vec<Operation>, PlanError>,
     ) -> Result<(), OvsError> {
-        let connected = tokio::time::timeout(PATIENCE, self.connected()).await;
+        let connected = tokio::time::timeout(TIMEOUT, self.connected()).await;
         connected.map_err(|_| OvsError::NotConnected)?;
         let mut attempts = 0;
         loop {
-            let operations = wish(&self.view())?;
+            let operations = planner(&self.view())?;
             match self.commit(operations).await {
                 Err(OvsError::Raced) if attempts < 3 => attempts += 1,
                 result => return result,

@@ -210,8 +210,8 @@ fn insert_port(bridge: Uuid, spec: &PortSpec, operations: &mut Vec<Operation>) {
         row = row.column("external_ids", string_map(&spec.port_external_ids));
     }
     if let Some(discipline) = spec.qos.as_ref().and_then(|qos| qos.discipline.as_ref()) {
-        let marks = qos::marks(|key| spec.external_ids.get(key).cloned());
-        row = row.column("qos", Value::uuids([qos::insert(discipline, &marks, operations)]));
+        let owner_ids = qos::owner_ids(|key| spec.external_ids.get(key).cloned());
+        row = row.column("qos", Value::uuids([qos::insert(discipline, &owner_ids, operations)]));
     }
     operations.push(row.build());
     operations
@@ -269,10 +269,10 @@ fn update_port(view: &View, spec: &PortSpec, operations: &mut Vec<Operation>) {
     }
     if let Some(qos) = &spec.qos {
         // Use the external IDs that the interface is about to get.
-        let marks = qos::marks(|key| {
+        let owner_ids = qos::owner_ids(|key| {
             spec.external_ids.get(key).cloned().or_else(|| interface.external_id(key).map(str::to_owned))
         });
-        qos::set_marked(view, &spec.name, &marks, qos, operations);
+        qos::set_with_owner(view, &spec.name, &owner_ids, qos, operations);
     }
 }
 

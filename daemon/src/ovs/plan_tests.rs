@@ -67,11 +67,11 @@ pub(crate) fn database() -> Database {
 /// Plans, commits, and checks that planning again finds nothing to do.
 pub(in crate::ovs) fn carry_out(
     database: &mut Database,
-    wish: impl Fn(&View) -> Result<Vec<Operation>, PlanError>,
+    planner: impl Fn(&View) -> Result<Vec<Operation>, PlanError>,
 ) {
-    let operations = wish(&View::new(database.replica())).unwrap();
+    let operations = planner(&View::new(database.replica())).unwrap();
     database.must(&operations);
-    assert_eq!(wish(&View::new(database.replica())).unwrap().len(), 0, "the plan is not idempotent");
+    assert_eq!(planner(&View::new(database.replica())).unwrap().len(), 0, "the plan is not idempotent");
 }
 
 pub(in crate::ovs) fn pod_port(name: &str, iface_id: &str) -> PortSpec {

@@ -94,21 +94,21 @@ const CONFIG_KEYS: [&str; 5] = ["max-rate", "latency", "jitter", "limit", "loss"
 const QUEUE_KEYS: [&str; 2] = ["max-rate", "burst"];
 
 /// The external IDs that identify the owner of QoS and Queue rows.
-pub(super) fn marks(external_id: impl Fn(&str) -> Option<String>) -> BTreeMap<String, String> {
-    let mut marks = BTreeMap::new();
+pub(super) fn owner_ids(external_id: impl Fn(&str) -> Option<String>) -> BTreeMap<String, String> {
+    let mut owner_ids = BTreeMap::new();
     if let Some(id) = external_id("iface-id") {
-        marks.insert("iface-id".to_owned(), id);
+        owner_ids.insert("iface-id".to_owned(), id);
     }
     if let (Some(namespace), Some(name)) = (external_id("pod_namespace"), external_id("pod_name")) {
-        marks.insert("pod".to_owned(), format!("{namespace}/{name}"));
+        owner_ids.insert("pod".to_owned(), format!("{namespace}/{name}"));
     }
-    marks
+    owner_ids
 }
 
 /// Inserts the rows of a discipline; the port has to refer to the QoS returned.
 pub(super) fn insert(
     discipline: &Discipline,
-    marks: &BTreeMap<String, String>,
+    owner_ids: &BTreeMap<String, String>,
     operations: &mut Vec<Operation>,
 ) -> Uuid {
     let qos = Uuid::new_v4();
@@ -116,9 +116,9 @@ pub(super) fn insert(
         .uuid(qos)
         .column("type", discipline.kind())
         .column("other_config", string_map(&discipline.config()))
-        .column("external_ids", string_map(marks));
+        .column("external_ids", string_map(owner_ids));
     if let Some(config) = discipline.queue() {
-        row = row.column("queues", Value::Map(insert_queue(&config, marks, operations)));
+        row = row.column("queues", Value::Map(insert_queue(&config, owner_ids, operations)));
     }
     operations.push(row.build());
     qos
@@ -127,7 +127,7 @@ pub(super) fn insert(
 /// Makes a queue. Returns it as queue 0 of a QoS.
 fn insert_queue(
     config: &BTreeMap<String, String>,
-    marks: &BTreeMap<String, String>,
+    owner_ids: &BTreeMap<String, String>,
     operations: &mut Vec<Operation>,
 ) -> AtomMap {
     let queue = Uuid::new_v4();
@@ -135,7 +135,7 @@ fn insert_queue(
         Operation::insert("Queue")
             .uuid(queue)
             .column("other_config", string_map(config))
-            .column("external_ids", string_map(marks))
+            .column("external_ids", string_map(owner_ids))
             .build(),
     );
     [(Atom::from(0i64), Atom::from(queue))].into_iter().collect()
@@ -158,7 +158,7 @@ pub fn of(view: &View, name: &str) -> PortQos {
 }
 
 fn discipline_of(view: &View, port: &Row) -> Option<Discipline> {
-    let qos = qos_of(view, port).filter(|qos| is_ours(qos))?;
+    let qos = qos_of(view, port).filter(|qos| is_managed(qos))?;
     let number = |row: &Row, key| row.map_get("other_config", key).and_then(|text| text.parse().ok());
     match qos.str("type")? {
         HTB => {
@@ -179,19 +179,19 @@ fn discipline_of(view: &View, port: &Row) -> Option<Discipline> {
 
 /// Sets the limits of an existing port.
 pub fn set(view: &View, name: &str, wanted: &PortQos) -> Vec<Operation> {
-    say(view, name, wanted, None)
+    write(view, name, wanted, None)
 }
 
 /// Writes the intermediate limits `first` and records `wanted`, which [`of`] returns until the next [`set`].
 pub fn set_first(view: &View, name: &str, first: &PortQos, wanted: &PortQos) -> Vec<Operation> {
-    say(view, name, first, Some(wanted))
+    write(view, name, first, Some(wanted))
 }
 
-fn say(view: &View, name: &str, said: &PortQos, goal: Option<&PortQos>) -> Vec<Operation> {
+fn write(view: &View, name: &str, limits: &PortQos, goal: Option<&PortQos>) -> Vec<Operation> {
     let mut operations = Vec::new();
     if let Some(interface) = view.interface(name) {
-        let marks = marks(|key| interface.external_id(key).map(str::to_owned));
-        say_marked(view, name, &marks, (said, goal), &mut operations);
+        let owner_ids = owner_ids(|key| interface.external_id(key).map(str::to_owned));
+        write_with_owner(view, name, &owner_ids, (limits, goal), &mut operations);
     }
     operations
 }
@@ -203,7 +203,7 @@ pub fn read(view: &View, name: &str) -> Option<PortQos> {
     if goal::of(&interface).is_some() {
         return Some(read);
     }
-    let unreadable = read.discipline.is_none() && qos_of(view, port).is_some_and(is_ours);
+    let unreadable = read.discipline.is_none() && qos_of(view, port).is_some_and(is_managed);
     (!unreadable && set(view, name, &read).is_empty()).then_some(read)
 }
 
@@ -213,7 +213,8 @@ pub fn read(view: &View, name: &str) -> Option<PortQos> {
 /// the old QoS has to be removed first. That takes a separate transaction, or it sees only one change.
 pub fn before(view: &View, name: &str, wanted: &PortQos) -> Option<PortQos> {
     let config = wanted.discipline.filter(|discipline| discipline.kind() == NETEM)?.config();
-    let qos = qos_of(view, view.port(name)?).filter(|qos| qos.str("type") == Some(NETEM) && is_ours(qos))?;
+    let qos =
+        qos_of(view, view.port(name)?).filter(|qos| qos.str("type") == Some(NETEM) && is_managed(qos))?;
     let same = CONFIG_KEYS
         .iter()
         .all(|key| qos.map_get("other_config", key) == config.get(*key).map(String::as_str));
@@ -221,27 +222,27 @@ pub fn before(view: &View, name: &str, wanted: &PortQos) -> Option<PortQos> {
 }
 
 /// Like [`set`], with explicit owner IDs.
-pub(super) fn set_marked(
+pub(super) fn set_with_owner(
     view: &View,
     name: &str,
-    marks: &BTreeMap<String, String>,
+    owner_ids: &BTreeMap<String, String>,
     wanted: &PortQos,
     operations: &mut Vec<Operation>,
 ) {
-    say_marked(view, name, marks, (wanted, None), operations);
+    write_with_owner(view, name, owner_ids, (wanted, None), operations);
 }
 
 /// Writes the limits and records the target, if there is one.
-fn say_marked(
+fn write_with_owner(
     view: &View,
     name: &str,
-    marks: &BTreeMap<String, String>,
-    (said, goal): (&PortQos, Option<&PortQos>),
+    owner_ids: &BTreeMap<String, String>,
+    (limits, goal): (&PortQos, Option<&PortQos>),
     operations: &mut Vec<Operation>,
 ) {
     if let (Some(port), Some(interface)) = (view.port(name), view.interface(name)) {
-        set_policing(&interface, said, operations);
-        set_discipline(view, port, marks, said.discipline.as_ref(), operations);
+        set_policing(&interface, limits, operations);
+        set_discipline(view, port, owner_ids, limits.discipline.as_ref(), operations);
         goal::set(&interface, goal, operations);
     }
 }
@@ -263,35 +264,35 @@ fn qos_of<'a>(view: &'a View, port: &Row) -> Option<&'a Row> {
 }
 
 /// Whether Weir or Kube-OVN created this row.
-fn is_ours(qos: &Row) -> bool {
+fn is_managed(qos: &Row) -> bool {
     qos.map_get("external_ids", "iface-id").is_some() || qos.map_get("external_ids", "pod").is_some()
 }
 
 fn set_discipline(
     view: &View,
     port: &Row,
-    marks: &BTreeMap<String, String>,
+    owner_ids: &BTreeMap<String, String>,
     wanted: Option<&Discipline>,
     operations: &mut Vec<Operation>,
 ) {
     let present = qos_of(view, port);
     match (wanted, present) {
         (None, None) => {}
-        (None, Some(qos)) if !is_ours(qos) => {}
+        (None, Some(qos)) if !is_managed(qos) => {}
         (None, Some(qos)) => {
             if !strip(view, qos, operations) {
                 remove(view, port, operations);
             }
         }
-        (Some(wanted), Some(qos)) if qos.str("type") == Some(wanted.kind()) && is_ours(qos) => {
-            edit(view, qos, marks, wanted, operations);
+        (Some(wanted), Some(qos)) if qos.str("type") == Some(wanted.kind()) && is_managed(qos) => {
+            edit(view, qos, owner_ids, wanted, operations);
         }
         // Replace a QoS of another type. A foreign one is detached but not deleted.
         (Some(wanted), present) => {
-            if present.is_some_and(is_ours) {
+            if present.is_some_and(is_managed) {
                 remove(view, port, operations);
             }
-            let uuid = insert(wanted, marks, operations);
+            let uuid = insert(wanted, owner_ids, operations);
             operations.push(
                 Operation::update("Port").by_uuid(port.uuid).column("qos", Value::uuids([uuid])).build(),
             );
@@ -316,7 +317,7 @@ fn strip(view: &View, qos: &Row, operations: &mut Vec<Operation>) -> bool {
     }
     take_keys("QoS", qos, &CONFIG_KEYS, operations);
     for uuid in view.queues_of(&qos.uuid) {
-        if let Some(queue) = view.queue(&uuid).filter(|queue| is_ours(queue)) {
+        if let Some(queue) = view.queue(&uuid).filter(|queue| is_managed(queue)) {
             take_keys("Queue", queue, &QUEUE_KEYS, operations);
         }
     }
@@ -336,17 +337,17 @@ fn take_keys(table: &str, row: &Row, keys: &[&str], operations: &mut Vec<Operati
 fn edit(
     view: &View,
     qos: &Row,
-    marks: &BTreeMap<String, String>,
+    owner_ids: &BTreeMap<String, String>,
     wanted: &Discipline,
     operations: &mut Vec<Operation>,
 ) {
-    set_keys("QoS", qos, &wanted.config(), &CONFIG_KEYS, marks, operations);
+    set_keys("QoS", qos, &wanted.config(), &CONFIG_KEYS, owner_ids, operations);
     let Some(config) = wanted.queue() else { return };
     let queue = qos.map("queues").and_then(|queues| queues.get(&Atom::from(0i64))?.as_uuid());
     match queue.and_then(|uuid| view.queue(&uuid)) {
-        Some(queue) => set_keys("Queue", queue, &config, &QUEUE_KEYS, marks, operations),
+        Some(queue) => set_keys("Queue", queue, &config, &QUEUE_KEYS, owner_ids, operations),
         None => {
-            let pairs = insert_queue(&config, marks, operations);
+            let pairs = insert_queue(&config, owner_ids, operations);
             operations.push(Operation::mutate("QoS").by_uuid(qos.uuid).set_map("queues", pairs).build());
         }
     }
@@ -357,7 +358,7 @@ fn set_keys(
     row: &Row,
     config: &BTreeMap<String, String>,
     ours: &[&str],
-    marks: &BTreeMap<String, String>,
+    owner_ids: &BTreeMap<String, String>,
     operations: &mut Vec<Operation>,
 ) {
     let stale: Vec<&str> = ours
@@ -369,7 +370,7 @@ fn set_keys(
         operations
             .push(Operation::mutate(table).by_uuid(row.uuid).delete_map_keys("other_config", stale).build());
     }
-    for (column, wanted) in [("other_config", config), ("external_ids", marks)] {
+    for (column, wanted) in [("other_config", config), ("external_ids", owner_ids)] {
         if let Some(pairs) = super::plan::differing_keys(row, column, wanted) {
             operations.push(Operation::mutate(table).by_uuid(row.uuid).set_map(column, pairs).build());
         }
@@ -384,7 +385,7 @@ pub(super) fn remove(view: &View, port: &Row, operations: &mut Vec<Operation>) {
         return;
     }
     operations.push(Operation::update("Port").by_uuid(port.uuid).column("qos", Value::empty_set()).build());
-    for uuid in qos.iter().filter(|uuid| view.qos(uuid).is_none_or(is_ours)) {
+    for uuid in qos.iter().filter(|uuid| view.qos(uuid).is_none_or(is_managed)) {
         delete(view, uuid, operations);
     }
 }

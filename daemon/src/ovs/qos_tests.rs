@@ -187,7 +187,7 @@ fn a_foreign_qos_is_detached_but_kept() {
 }
 
 #[test]
-fn policing_is_set_and_taken_away() {
+fn policing_is_set_and_removed() {
     let mut database = database();
     let policed = PortQos { policing_rate: 1000, policing_burst: 800, discipline: None };
     carry_out(&mut database, |view| ensure_port(view, &spec(policed.clone())));
@@ -208,11 +208,12 @@ fn policing_is_set_and_taken_away() {
 fn rows_of_dead_ports_are_swept_and_others_kept() {
     let mut database = database();
     carry_out(&mut database, |view| ensure_port(view, &spec(shaped(HTB_2M))));
-    let marks = Value::string_map([("iface-id", "gone.web"), ("pod", "web/gone")]);
-    let row = |table: &str, marks: Value| Operation::insert(table).column("external_ids", marks).build();
+    let owner_ids = Value::string_map([("iface-id", "gone.web"), ("pod", "web/gone")]);
+    let row =
+        |table: &str, owner_ids: Value| Operation::insert(table).column("external_ids", owner_ids).build();
     database.must(&[
-        row("QoS", marks.clone()),
-        row("Queue", marks),
+        row("QoS", owner_ids.clone()),
+        row("Queue", owner_ids),
         row("QoS", Value::string_map([("owner", "x")])),
         row("Queue", Value::string_map([("owner", "x")])),
     ]);

@@ -68,9 +68,9 @@ pub fn edit_root_external_ids(
 /// Those of the plan.
 pub fn and_apply(
     view: &View,
-    wish: impl FnOnce(&View) -> Result<Vec<Operation>, PlanError>,
+    planner: impl FnOnce(&View) -> Result<Vec<Operation>, PlanError>,
 ) -> Result<Vec<Operation>, PlanError> {
-    let mut operations = wish(view)?;
+    let mut operations = planner(view)?;
     if !operations.is_empty() {
         operations.extend(ask_for_applying(view));
     }

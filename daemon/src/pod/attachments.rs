@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use crate::kube::{Fact, Loaded, PodFacts};
+use crate::kube::{PodView, Projection, Snapshot};
 use crate::ovs::Interface;
 use crate::pod::plug::{IF_NAME, POD_UID};
 
@@ -12,8 +12,8 @@ use crate::pod::plug::{IF_NAME, POD_UID};
 const MARKS: [&str; 3] = ["ip_address", "allocated", "mac_address"];
 
 /// The pod of an interface, unless it was deleted or recreated.
-pub fn pod_of(interface: &Interface, pods: &Loaded<PodFacts>) -> Option<Arc<PodFacts>> {
-    let key = PodFacts::key(interface.external_id("pod_namespace")?, interface.external_id("pod_name")?);
+pub fn pod_of(interface: &Interface, pods: &Snapshot<PodView>) -> Option<Arc<PodView>> {
+    let key = PodView::key(interface.external_id("pod_namespace")?, interface.external_id("pod_name")?);
     let pod = pods.objects.get(&key)?;
     let same = interface.external_id(POD_UID).is_none_or(|uid| uid == pod.uid);
     same.then(|| pod.clone())
@@ -21,7 +21,7 @@ pub fn pod_of(interface: &Interface, pods: &Loaded<PodFacts>) -> Option<Arc<PodF
 
 /// The provider prefix of the interface's annotations: `ovn` or `<nad>.<ns>.ovn`, followed by the interface name if
 /// the pod has the attachment more than once.
-pub fn provider_of(interface: &Interface, pod: &PodFacts) -> Option<String> {
+pub fn provider_of(interface: &Interface, pod: &PodView) -> Option<String> {
     let id = interface.external_id("iface-id")?;
     let suffix = interface.external_id(IF_NAME).map(|name| format!(".{name}"));
     providers(pod).find(|provider| {
@@ -36,7 +36,7 @@ pub fn provider_of(interface: &Interface, pod: &PodFacts) -> Option<String> {
 }
 
 /// All providers that the pod's annotations name. Longer names first: `nad.ns.ovn.net1` before `nad.ns.ovn`.
-fn providers(pod: &PodFacts) -> impl Iterator<Item = String> {
+fn providers(pod: &PodView) -> impl Iterator<Item = String> {
     let mut names: Vec<String> = pod
         .annotations
         .keys()
@@ -72,8 +72,8 @@ mod tests {
         View::new(database.replica()).interface("a_h").unwrap()
     }
 
-    fn pod(providers: &[&str]) -> PodFacts {
-        PodFacts {
+    fn pod(providers: &[&str]) -> PodView {
+        PodView {
             namespace: "web".into(),
             name: "a".into(),
             uid: "u1".into(),
@@ -81,7 +81,7 @@ mod tests {
                 .iter()
                 .map(|provider| (crds::keys::pod_key(provider, "ip_address"), "10.16.0.5".to_owned()))
                 .collect(),
-            ..PodFacts::default()
+            ..PodView::default()
         }
     }
 
@@ -113,8 +113,8 @@ mod tests {
 
     #[test]
     fn a_successor_of_the_same_name_is_another_pod() {
-        let objects = BTreeMap::from([(PodFacts::key("web", "a"), Arc::new(pod(&["ovn"])))]);
-        let pods = Loaded { objects: Arc::new(objects), synced: true, denied: false };
+        let objects = BTreeMap::from([(PodView::key("web", "a"), Arc::new(pod(&["ovn"])))]);
+        let pods = Snapshot { objects: Arc::new(objects), synced: true, denied: false };
         let ids = |uid| [("pod_namespace", "web"), ("pod_name", "a"), (POD_UID, uid)];
         assert!(pod_of(&interface(&ids("u1")), &pods).is_some());
         assert!(pod_of(&interface(&ids("u0")), &pods).is_none());

@@ -1,4 +1,4 @@
-//! The loop that reconciles per-port settings: QoS ([`Keeper`]), mirroring ([`mirror::pass`]) and isolation from the
+//! The loop that reconciles per-port settings: QoS ([`QosReconciler`]), mirroring ([`mirror::pass`]) and isolation from the
 //! host stack.
 
 use std::sync::Arc;
@@ -13,16 +13,16 @@ use crate::host::netlink::Change;
 use crate::ovs::BR_INT;
 use crate::pod::mirror;
 use crate::pod::plug::Plugger;
-use crate::pod::qos::{Keeper, NODE_SHAPER};
+use crate::pod::qos::{NODE_SHAPER, QosReconciler};
 
 /// The debounce delay.
-const GATHER: Duration = Duration::from_millis(50);
+const DEBOUNCE: Duration = Duration::from_millis(50);
 /// The minimum interval between passes while CNI calls run, to leave them the CPU.
 const BUSY: Duration = Duration::from_secs(1);
 /// The delay before retrying an incomplete pass.
 const RETRY: Duration = Duration::from_secs(2);
 /// The interval at which kernel state is verified.
-const VERIFY: Duration = Duration::from_secs(60);
+const RESYNC: Duration = Duration::from_secs(60);
 
 /// The minimum interval between checks triggered by qdisc or sysctl changes.
 const TOUCHED: Duration = Duration::from_secs(2);
@@ -47,7 +47,7 @@ pub async fn keep_ports(
     mut changes: broadcast::Receiver<Change>,
     cancel: CancellationToken,
 ) {
-    let mut keeper = Keeper::new(plugger.clone());
+    let mut keeper = QosReconciler::new(plugger.clone());
     let (mut pods, mut nodes) = (plugger.cluster.pods.subscribe(), plugger.cluster.nodes.subscribe());
     let (mut views, mut network) = (plugger.ovs.subscribe(), plugger.network.clone());
     let (mut verified, mut told) = (None, None::<String>);
@@ -61,7 +61,7 @@ pub async fn keep_ports(
         views.mark_unchanged();
         network.mark_unchanged();
         let verify =
-            std::mem::take(&mut touched) || verified.is_none_or(|at: Instant| at.elapsed() >= VERIFY);
+            std::mem::take(&mut touched) || verified.is_none_or(|at: Instant| at.elapsed() >= RESYNC);
         let passed = keeper.pass(verify).await;
         let mirrored = mirror::pass(&plugger, &flags).await.map_err(|error| error.to_string()).err();
         if let Some(problem) = mirrored.as_ref().filter(|problem| told.as_ref() != Some(problem)) {
@@ -79,7 +79,7 @@ pub async fn keep_ports(
             (false, _) => {}
         }
         let mut next = match verified {
-            Some(at) if !again => at + VERIFY,
+            Some(at) if !again => at + RESYNC,
             _ => Instant::now() + RETRY,
         };
         loop {
@@ -120,10 +120,10 @@ pub async fn keep_ports(
             }
         }
         let first = Instant::now();
-        sleep(GATHER).await;
+        sleep(DEBOUNCE).await;
         // ADD configures its own port, so wait for a pause in CNI calls.
-        while plugger.idle() < GATHER && first.elapsed() < BUSY {
-            sleep(GATHER).await;
+        while plugger.idle() < DEBOUNCE && first.elapsed() < BUSY {
+            sleep(DEBOUNCE).await;
         }
     }
 }

@@ -11,18 +11,18 @@ use crate::host::sys::trim_heap;
 use crate::pod::plug::Plugger;
 
 /// The debounce delay after an OVS change.
-const GATHER: Duration = Duration::from_secs(10);
+const DEBOUNCE: Duration = Duration::from_secs(10);
 /// How long no CNI call must have run.
-const LULL: Duration = Duration::from_secs(1);
+const QUIET_PERIOD: Duration = Duration::from_secs(1);
 
 /// Trims the heap after OVS changes, until cancelled.
 pub async fn give_back(plugger: Arc<Plugger>, cancel: CancellationToken) {
     let mut views = plugger.ovs.subscribe();
     let work = async {
         while views.changed().await.is_ok() {
-            tokio::time::sleep(GATHER).await;
-            while plugger.idle() < LULL {
-                tokio::time::sleep(LULL).await;
+            tokio::time::sleep(DEBOUNCE).await;
+            while plugger.idle() < QUIET_PERIOD {
+                tokio::time::sleep(QUIET_PERIOD).await;
             }
             views.mark_unchanged();
             // Trimming holds the allocator's locks for milliseconds, so keep it off the workers.

@@ -21,8 +21,8 @@ use crate::host::hostnet::HostNet;
 use crate::host::install;
 use crate::host::netlink::Link;
 use crate::kube::Cluster;
-use crate::node::context::NodeParts;
-use crate::node::external_port::{Exit, OVNEXT, OVNEXT0, Place};
+use crate::node::context::NodeContext;
+use crate::node::external_port::{ExternalPort, NetnsDir, OVNEXT, OVNEXT0};
 use crate::node::init::{Initialiser, Inputs};
 use crate::node::underlay::Underlay;
 use crate::node::underlay::managers::Managers;
@@ -32,7 +32,7 @@ use crate::pod::plug::{journal, names, without_port};
 use crate::pod::qos::{NODE_SHAPER, NODE_SHAPER_ALIAS};
 
 /// How long OVS's database may take to answer.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 /// Keys of `Open_vSwitch:external_ids` that the daemon writes.
 const ROOT_KEYS: [&str; 4] = ["ovn-encap-ip", "ovn-encap-ip-default", "ovn-encap-csum", "ovn-is-interconn"];
 
@@ -87,7 +87,7 @@ fn files(flags: &Flags, done: &mut Vec<String>, left: &mut Vec<String>) {
 }
 
 /// Whether an OVS interface is a pod's port or the node's join interface.
-fn is_ours(interface: &Interface) -> bool {
+fn is_managed(interface: &Interface) -> bool {
     let join = interface.name() == OVN0
         && interface.external_id("iface-id").is_some_and(|id| id.starts_with("node-"));
     interface.is_pod_port() || join
@@ -110,7 +110,7 @@ async fn switch(
 ) -> anyhow::Result<()> {
     let endpoint = flags.ovs_endpoint();
     let ovs = Ovs::connect(Endpoint::parse_list(&endpoint).context("--ovs-socket")?);
-    if tokio::time::timeout(PATIENCE, ovs.connected()).await.is_err() {
+    if tokio::time::timeout(TIMEOUT, ovs.connected()).await.is_err() {
         bail!(
             "its database does not answer on {endpoint}; start Open vSwitch, or its ports and bridges \
              will return with it"
@@ -118,7 +118,7 @@ async fn switch(
     }
     note(mirror(flags, &ovs, done).await, "the mirror", left);
     let view = ovs.view();
-    let rows = view.interfaces().filter(is_ours).map(|interface| interface.name().to_owned());
+    let rows = view.interfaces().filter(is_managed).map(|interface| interface.name().to_owned());
     // An interrupted repair leaves a journal entry and possibly a veth pair without a row.
     let mut ports: BTreeSet<String> = rows.chain(journal::ports(&view)).collect();
     match host.netlink.links().await {
@@ -135,11 +135,11 @@ async fn switch(
     }
     note(shaper(host, done).await, &format!("link {NODE_SHAPER}"), left);
     // An interrupted cleanup may have left only the namespace.
-    let place = Place::of(&flags.netns_dir);
+    let place = NetnsDir::of(&flags.netns_dir);
     if ovs.view().interface(OVNEXT0).is_some() || place.is_taken(OVNEXT) {
         let (_told, status) = tokio::sync::watch::channel(crate::node::init::NodeStatus::default());
-        let parts = NodeParts::alone(flags.node_name(), ovs.clone(), host.clone(), status);
-        let mut exit = Exit::new(parts, place);
+        let parts = NodeContext::alone(flags.node_name(), ovs.clone(), host.clone(), status);
+        let mut exit = ExternalPort::new(parts, place);
         match exit.clean_up().await {
             Ok(()) => done.push(format!("removed port {OVNEXT0} and its namespace")),
             Err(missing) => left.push(format!("port {OVNEXT0}: {missing}")),
@@ -206,7 +206,7 @@ async fn interfaces(
         changes,
     };
     let (initialiser, _network, status) = Initialiser::new(inputs).await?;
-    let parts = NodeParts::alone(flags.node_name(), ovs.clone(), host.clone(), status);
+    let parts = NodeContext::alone(flags.node_name(), ovs.clone(), host.clone(), status);
     let underlay = Underlay::new(parts, Arc::new(flags.clone()), Managers::default());
     left.extend(underlay.clean_up(done).await);
     if let Some(nic) = initialiser.leave().await.map_err(|missing| anyhow::anyhow!("{missing}"))? {

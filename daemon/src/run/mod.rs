@@ -27,24 +27,24 @@ use crate::base::changes::Changes;
 use crate::base::flags::Flags;
 use crate::base::socket;
 use crate::base::supervise::{Tasks, until_end};
-use crate::gateway::{Counters, Home};
+use crate::gateway::{Counters, DefaultVpcTracker};
 use crate::host::drift;
 use crate::host::firewall::Tools;
 use crate::host::hostnet::HostNet;
 use crate::host::install;
 use crate::host::netlink::Change;
 use crate::kube::{Cluster, EventSink, PodLookup, WatchScope, client, spawn_watches};
-use crate::node::context::NodeParts;
+use crate::node::context::NodeContext;
 use crate::node::daemons;
-use crate::node::external_port::{Exit, Place};
+use crate::node::external_port::{ExternalPort, NetnsDir};
 use crate::node::hostloop::HostLoop;
 use crate::node::init::{Initialiser, Inputs};
 use crate::node::mtu;
 use crate::node::underlay::{Underlay, managers::Managers};
-use crate::node::underlay_lb::Shortcut;
+use crate::node::underlay_lb::UnderlayLb;
 use crate::ovs::Ovs;
 use crate::pod::plug;
-use crate::pod::plug::{Locks, Patience, Plugger};
+use crate::pod::plug::{Locks, Plugger, Timeouts};
 use crate::pod::portloop;
 use crate::pod::trim;
 use crate::telemetry::metrics::Metrics;
@@ -54,7 +54,7 @@ const CHANGES: usize = 4096;
 /// How long calls in flight may take to end at shutdown: less than the manifest's `terminationGracePeriodSeconds`, 20.
 const GRACE: Duration = Duration::from_secs(15);
 /// How long `--check` waits for an answer.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Runs the daemon until SIGTERM or SIGINT.
 ///
@@ -75,13 +75,17 @@ pub async fn run(flags: Flags) -> anyhow::Result<()> {
     let cancel = CancellationToken::new();
     let _cancel_on_error = cancel.clone().drop_guard();
     let metrics = Arc::new(Metrics::new(&node));
-    let kube = client(&flags.kubeconfig, metrics.clone()).await.context("failed to load the API server configuration")?;
+    let kube = client(&flags.kubeconfig, metrics.clone())
+        .await
+        .context("failed to load the API server configuration")?;
     let endpoints = Endpoint::parse_list(&flags.ovs_endpoint()).context("--ovs-socket")?;
     anyhow::ensure!(
         !endpoints.iter().any(Endpoint::needs_tls),
         "--ovs-socket: TLS is not supported for the local database; give the path of its socket"
     );
-    let host = HostNet::own().await.context("failed to open the host's network namespace (the daemon needs CAP_NET_ADMIN)")?;
+    let host = HostNet::own()
+        .await
+        .context("failed to open the host's network namespace (the daemon needs CAP_NET_ADMIN)")?;
 
     let mtu_before = mtu::before(&host.netlink).await;
 
@@ -128,7 +132,7 @@ pub async fn run(flags: Flags) -> anyhow::Result<()> {
         network,
         recorder,
         metrics.clone(),
-        Patience::default(),
+        Timeouts::default(),
         Locks::default(),
     );
     plugger.lookup = Some(PodLookup::new(kube.clone()));
@@ -199,7 +203,7 @@ pub async fn run(flags: Flags) -> anyhow::Result<()> {
     };
 
     tasks.keep("node initialisation loop", initialiser.run(cancel.clone()));
-    let parts = NodeParts {
+    let parts = NodeContext {
         node: plugger.node.clone(),
         client: Some(kube.clone()),
         cluster: plugger.cluster.clone(),
@@ -211,9 +215,9 @@ pub async fn run(flags: Flags) -> anyhow::Result<()> {
     };
     let underlay = Underlay::new(parts.clone(), flags.clone(), Managers::default());
     tasks.keep("provider network loop", underlay.run(changes.subscribe(), cancel.clone()));
-    let shortcut = Shortcut::new(parts.clone(), ovs_sockets);
+    let shortcut = UnderlayLb::new(parts.clone(), ovs_sockets);
     tasks.keep("underlay Service flow loop", shortcut.run(changes.subscribe(), cancel.clone()));
-    let exit = Exit::new(parts, Place::of(&flags.netns_dir));
+    let exit = ExternalPort::new(parts, NetnsDir::of(&flags.netns_dir));
     // Awaited at shutdown, so that it can close its BFD sessions.
     let mut last = Tasks::default();
     last.keep("external port loop", exit.run(changes.subscribe(), cancel.clone()));
@@ -241,7 +245,7 @@ pub async fn run(flags: Flags) -> anyhow::Result<()> {
         feed: feed.clone(),
         status: readiness.node.clone(),
         counters,
-        home: Home::new(std::time::Instant::now()),
+        home: DefaultVpcTracker::new(std::time::Instant::now()),
     };
     tasks.keep("host network loop", host_loop.run(cancel.clone()));
     let ports = portloop::keep_ports(plugger.clone(), flags.clone(), changes.subscribe(), cancel.clone());
@@ -312,7 +316,9 @@ fn fatal_flags(flags: &Flags) -> Option<preflight::Finding> {
 /// If a finding is fatal or the checks cannot run.
 pub async fn check(flags: Flags) -> anyhow::Result<()> {
     let node = flags.node_name();
-    let host = HostNet::own().await.context("failed to open the host's network namespace (the daemon needs CAP_NET_ADMIN)")?;
+    let host = HostNet::own()
+        .await
+        .context("failed to open the host's network namespace (the daemon needs CAP_NET_ADMIN)")?;
     let ovs = Ovs::connect(Endpoint::parse_list(&flags.ovs_endpoint()).context("--ovs-socket")?);
     // Most checks work without an API server.
     let kube = client(&flags.kubeconfig, Arc::new(Metrics::new(&node))).await;
@@ -324,7 +330,7 @@ pub async fn check(flags: Flags) -> anyhow::Result<()> {
     let _watches =
         kube.as_ref().ok().map(|kube| spawn_watches(kube, watch_scope(&flags, &node), &cluster, &cancel));
     let mut subnets = cluster.subnets.subscribe();
-    let _ = tokio::time::timeout(PATIENCE, subnets.wait_for(|subnets| subnets.synced)).await;
+    let _ = tokio::time::timeout(TIMEOUT, subnets.wait_for(|subnets| subnets.synced)).await;
     let tunnel = ovs_tunnel(&ovs, &host).await;
     let wants_ipv6 = preflight::wants_ipv6(&flags, &cluster);
     let mut facts =
@@ -348,7 +354,7 @@ fn watch_scope<'a>(flags: &'a Flags, node: &'a str) -> WatchScope<'a> {
 
 /// The tunnel's link as OVS has it configured.
 async fn ovs_tunnel(ovs: &Ovs, host: &HostNet) -> Option<(String, std::net::IpAddr)> {
-    tokio::time::timeout(PATIENCE, ovs.connected()).await.ok()?;
+    tokio::time::timeout(TIMEOUT, ovs.connected()).await.ok()?;
     let view = ovs.view();
     let text =
         view.root_external_id("ovn-encap-ip-default").or_else(|| view.root_external_id("ovn-encap-ip"))?;

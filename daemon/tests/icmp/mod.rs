@@ -11,7 +11,7 @@ use daemon::host::sys::{Namespace, PacketSocket};
 use socket2::{Domain, Protocol, Socket, Type};
 
 static IDENTIFIER: AtomicU16 = AtomicU16::new(1);
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 const PAYLOAD: usize = 56;
 
 fn sum(parts: &[&[u8]]) -> u16 {
@@ -37,7 +37,7 @@ fn request(ipv6: bool, identifier: u16, sequence: u16, length: usize) -> Vec<u8>
     message
 }
 
-/// A raw socket that hears answers from `to`; opened in the calling thread's namespace.
+/// A raw socket for replies from `to`, opened in the calling thread's namespace.
 fn socket(to: IpAddr) -> UdpSocket {
     let (domain, protocol) = match to {
         IpAddr::V4(_) => (Domain::IPV4, Protocol::ICMPV4),
@@ -52,7 +52,7 @@ fn socket(to: IpAddr) -> UdpSocket {
 fn answered(socket: &UdpSocket, ipv6: bool, identifier: u16, sequence: u16) -> bool {
     let begin = Instant::now();
     let mut buffer = [0; 4096];
-    while let Some(left) = PATIENCE.checked_sub(begin.elapsed()).filter(|left| !left.is_zero()) {
+    while let Some(left) = TIMEOUT.checked_sub(begin.elapsed()).filter(|left| !left.is_zero()) {
         socket.set_read_timeout(Some(left)).unwrap();
         let Ok(length) = socket.recv(&mut buffer) else { return false };
         let message = if ipv6 { &buffer[..length] } else { &buffer[usize::from(buffer[0] & 15) * 4..length] };
@@ -200,7 +200,7 @@ pub fn stream(from: &Namespace, to: &str) -> Streaming {
             let next = begin + Duration::from_millis(answers.len() as u64);
             std::thread::sleep(next.saturating_duration_since(Instant::now()));
         }
-        let until = Instant::now() + PATIENCE;
+        let until = Instant::now() + TIMEOUT;
         while Instant::now() < until && answers.last() == Some(&0) {
             receive(&mut answers);
             std::thread::sleep(Duration::from_millis(1));

@@ -3,7 +3,7 @@
 use rstest::rstest;
 
 use super::assert_reaches;
-use crate::support::underlay::{Agent, CONFIGURE, carried, plain, sh};
+use crate::support::underlay::{CONFIGURE, Reconciler, carried, plain, sh};
 use crate::support::{Node, new_namespace, path_of};
 
 const FAR: [&str; 2] = ["10.9.0.1", "fd09::1"];
@@ -13,10 +13,7 @@ const FAR: [&str; 2] = ["10.9.0.1", "fd09::1"];
 #[case::balance_alb("balance-alb", false)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "make test-kernel"]
-async fn a_bond_is_bridged_loses_a_member_and_is_restored(
-    #[case] mode: &str,
-    #[case] same_mac: bool,
-) {
+async fn a_bond_is_bridged_loses_a_member_and_is_restored(#[case] mode: &str, #[case] same_mac: bool) {
     let (node, wire) = (Node::start().await, new_namespace());
     let bond = format!(
         "ip link add bond1 type bond mode {mode} miimon 100
@@ -37,7 +34,7 @@ async fn a_bond_is_bridged_loses_a_member_and_is_restored(
     sh(&node.namespace, &CONFIGURE.replace("NIC", "bond1"));
     assert_reaches(&node.namespace, &FAR, "before");
     let before = carried(&node.namespace, "bond1");
-    let agent = Agent::new(&node);
+    let agent = Reconciler::new(&node);
 
     agent.want("net1", "eth1");
     assert!(!agent.start(&node).pass().await, "a member is refused");

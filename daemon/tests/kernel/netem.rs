@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use daemon::pod::plug::names;
-use daemon::pod::qos::Hold;
+use daemon::pod::qos::Enforcement;
 
 use crate::icmp::ping;
 use crate::support::rates::{annotate, effect, keep, until};
@@ -24,17 +24,21 @@ async fn delays_and_losses_reach_the_kernel_change_and_end() {
     node.plugger.add(&request).await.unwrap();
     let shown = || sh(&node.namespace, &format!("tc qdisc show dev {name}"));
     let held = || effect(&node, &name).map(|effect| effect.ingress);
-    assert_eq!(held(), Some(Hold::Netem), "{}", shown());
+    assert_eq!(held(), Some(Enforcement::Netem), "{}", shown());
     let begin = Instant::now();
     assert_eq!(ping(&namespace, "10.16.0.1", 3), 3);
     assert!(begin.elapsed() >= Duration::from_millis(600));
 
     for (wish, words, hold) in [
-        (&[("latency", "30"), ("jitter", "5"), ("limit", "77")][..], "limit 77 delay 30ms  5ms", Hold::Netem),
-        (&[("loss", "7")], "loss 7%", Hold::Netem),
-        (&[("ingress_rate", "5")], "htb", Hold::Htb),
-        (&[("latency", "5000")], "delay 5s", Hold::Netem),
-        (&[("loss", "100")], "loss 100%", Hold::Netem),
+        (
+            &[("latency", "30"), ("jitter", "5"), ("limit", "77")][..],
+            "limit 77 delay 30ms  5ms",
+            Enforcement::Netem,
+        ),
+        (&[("loss", "7")], "loss 7%", Enforcement::Netem),
+        (&[("ingress_rate", "5")], "htb", Enforcement::Htb),
+        (&[("latency", "5000")], "delay 5s", Enforcement::Netem),
+        (&[("loss", "100")], "loss 100%", Enforcement::Netem),
     ] {
         let before = node.plugger.limits.get(&name).unwrap().wanted;
         let mut pod = routed_pod(1);

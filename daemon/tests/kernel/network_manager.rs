@@ -3,13 +3,13 @@
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use daemon::kube::ProviderNetworkFacts;
+use daemon::kube::ProviderNetworkView;
 use daemon::node::underlay::managers::Managers;
 use rstest::rstest;
 use tokio_util::sync::CancellationToken;
 
 use super::assert_reaches;
-use crate::support::underlay::{Agent, Wire, carried, changes, plain, sh, until, until_shown};
+use crate::support::underlay::{Reconciler, Wire, carried, changes, plain, sh, until, until_shown};
 use crate::support::{Node, Process};
 
 /// `$0` is its `/run`, with a bus of its own. With a read-only `/sys` it does not wait for udev.
@@ -63,12 +63,12 @@ async fn network_manager_releases_a_nic_and_gets_it_back(
 
     let address = format!("unix:path={}/dbus/system_bus_socket", run.path().display());
     let bus = zbus::connection::Builder::address(address.as_str()).unwrap().build().await.unwrap();
-    let (agent, feed, cancel) = (Agent::new(&node), changes(&node).await, CancellationToken::new());
-    agent.put(ProviderNetworkFacts {
+    let (agent, feed, cancel) = (Reconciler::new(&node), changes(&node).await, CancellationToken::new());
+    agent.put(ProviderNetworkView {
         name: "net1".into(),
         default_interface: "eth1".into(),
         exchange_link_name: swap,
-        ..ProviderNetworkFacts::default()
+        ..ProviderNetworkView::default()
     });
     let running =
         tokio::spawn(agent.start_with(&node, Managers::on(bus)).run(feed.subscribe(), cancel.clone()));

@@ -1,19 +1,19 @@
 //! VLAN links on the NIC of a provider network, and as its NIC.
 
-use daemon::kube::ProviderNetworkFacts;
+use daemon::kube::ProviderNetworkView;
 use ovsdb::Value;
 use rstest::rstest;
 
 use super::assert_reaches;
 use crate::support::crash::{killed_after, settle};
-use crate::support::underlay::{Agent, Wire, carried, netns_dir, plain, sh};
+use crate::support::underlay::{Reconciler, Wire, carried, netns_dir, plain, sh};
 use crate::support::{Node, new_namespace, path_of};
 
 /// The physical peer, untagged and in VLAN 5.
 const FAR: [&str; 4] = ["10.9.0.1", "fd09::1", "10.5.0.1", "fd05::1"];
 
 /// A node with addresses on `eth1` and `eth1.5`.
-async fn tagged() -> (Node, Wire, Agent) {
+async fn tagged() -> (Node, Wire, Reconciler) {
     let _ = tracing_subscriber::fmt().with_max_level(tracing::Level::WARN).with_test_writer().try_init();
     let node = Node::start().await;
     let wire = Wire::bare(&node, "eth1").await;
@@ -29,20 +29,20 @@ async fn tagged() -> (Node, Wire, Agent) {
         ip addr add 10.5.0.11/24 dev eth1.5; ip addr add fd05::11/64 dev eth1.5 nodad
         ip route add 10.55.0.0/16 via 10.5.0.1; ip route add fd55::/64 via fd05::1",
     );
-    let agent = Agent::new(&node);
+    let agent = Reconciler::new(&node);
     (node, wire, agent)
 }
 
-fn preserving() -> ProviderNetworkFacts {
-    ProviderNetworkFacts {
+fn preserving() -> ProviderNetworkView {
+    ProviderNetworkView {
         name: "net1".into(),
         default_interface: "eth1".into(),
         preserve_vlan_interfaces: true,
-        ..ProviderNetworkFacts::default()
+        ..ProviderNetworkView::default()
     }
 }
 
-async fn assert_home(node: &Node, before: &str, what: &str) {
+async fn assert_restored(node: &Node, before: &str, what: &str) {
     assert_eq!(plain(&carried(&node.namespace, "eth1.5")), plain(before), "{what}");
     let link = node.host.netlink.require_link("eth1.5").await.unwrap();
     assert_eq!((link.mtu, link.alias.as_deref(), link.up), (1400, Some("storage"), true), "{what}");
@@ -61,7 +61,7 @@ async fn a_vlan_link_becomes_a_port_and_a_link_again(
 ) {
     let (node, _wire, agent) = tagged().await;
     let before = carried(&node.namespace, "eth1.5");
-    let network = ProviderNetworkFacts { exchange_link_name: swap, ..preserving() };
+    let network = ProviderNetworkView { exchange_link_name: swap, ..preserving() };
     let trunks = || node.ovs.view().port(nic).unwrap().get("trunks").cloned();
     agent.put(network.clone());
     assert!(agent.start(&node).pass().await);
@@ -69,14 +69,14 @@ async fn a_vlan_link_becomes_a_port_and_a_link_again(
     assert_eq!(trunks(), Some(Value::integers([0, 5])));
     assert_reaches(&node.namespace, &FAR, "as a port");
 
-    agent.put(ProviderNetworkFacts { preserve_vlan_interfaces: false, ..network });
+    agent.put(ProviderNetworkView { preserve_vlan_interfaces: false, ..network });
     assert!(agent.start(&node).pass().await);
-    assert_home(&node, &before, "as a link beside the bridge").await;
+    assert_restored(&node, &before, "as a link beside the bridge").await;
     assert_eq!(trunks(), Some(Value::integers([0])));
 
     agent.drop("net1");
     assert!(agent.start(&node).pass().await);
-    assert_home(&node, &before, "without the network").await;
+    assert_restored(&node, &before, "without the network").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -89,7 +89,7 @@ async fn additions_to_a_vlan_port_are_restored_to_the_link() {
     let before = carried(&node.namespace, "br-net1-vlan5");
     agent.drop("net1");
     assert!(agent.start(&node).pass().await);
-    assert_home(&node, &before, "home").await;
+    assert_restored(&node, &before, "home").await;
 }
 
 #[rstest]
@@ -130,8 +130,8 @@ async fn a_vlan_link_used_by_a_pod_is_not_deleted() {
 #[ignore = "make test-kernel"]
 async fn an_auto_created_nic_is_recognised_after_a_crash() {
     let (node, _wire, agent) = tagged().await;
-    let network = ProviderNetworkFacts { default_interface: "eth1.7".into(), ..preserving() };
-    agent.put(ProviderNetworkFacts { auto_create_vlan_subinterfaces: true, ..network });
+    let network = ProviderNetworkView { default_interface: "eth1.7".into(), ..preserving() };
+    agent.put(ProviderNetworkView { auto_create_vlan_subinterfaces: true, ..network });
     assert_eq!(killed_after(1, agent.start(&node).pass()).await.as_deref(), Some("create VLAN link"));
     assert!(agent.start(&node).pass().await);
     assert!(sh(&node.namespace, "ip link show eth1.7").contains("group default"));
@@ -145,8 +145,8 @@ async fn an_auto_created_nic_is_recognised_after_a_crash() {
 async fn an_auto_created_nic_is_deleted_with_its_network() {
     let (node, _wire, agent) = tagged().await;
     for (nic, stays) in [("eth1.7", false), ("eth1.5", true)] {
-        let network = ProviderNetworkFacts { default_interface: nic.into(), ..preserving() };
-        agent.put(ProviderNetworkFacts { auto_create_vlan_subinterfaces: true, ..network });
+        let network = ProviderNetworkView { default_interface: nic.into(), ..preserving() };
+        agent.put(ProviderNetworkView { auto_create_vlan_subinterfaces: true, ..network });
         assert!(agent.start(&node).pass().await);
         assert!(node.ovs.view().port_names("br-net1").contains(nic));
         assert_reaches(&node.namespace, &FAR, nic);
@@ -175,11 +175,11 @@ async fn no_crash_cuts_a_node_off_from_the_api_server(#[case] leaving: bool) {
         settle(&node).await;
         assert!(node.ovs.applied().await);
         let what = format!("died after step {steps} ({died:?})");
-        assert!(Agent::cut_off().start(&node).pass().await, "{what}");
+        assert!(Reconciler::cut_off().start(&node).pass().await, "{what}");
         assert_reaches(&node.namespace, &FAR, &what);
         agent.drop("net1");
         assert!(agent.start(&node).pass().await, "{what}");
-        assert_home(&node, &before, &what).await;
+        assert_restored(&node, &before, &what).await;
         if died.is_none() {
             assert!(steps > 10, "{steps}");
             return;

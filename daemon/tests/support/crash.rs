@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use daemon::base::failpoint::{Death, dying};
+use daemon::base::failpoint::{FailpointHook, dying};
 use daemon::ovs::plan;
 use tokio::sync::Notify;
 
@@ -14,7 +14,7 @@ pub async fn killed_after<T>(steps: usize, work: impl Future<Output = T>) -> Opt
     let count = AtomicUsize::new(0);
     let died = Arc::new((Notify::new(), std::sync::Mutex::new(String::new())));
     let seen = died.clone();
-    let death: Death = Arc::new(move |step| {
+    let death: FailpointHook = Arc::new(move |step| {
         let dies = count.fetch_add(1, Ordering::Relaxed) + 1 >= steps;
         if dies {
             step.clone_into(&mut seen.1.lock().unwrap());

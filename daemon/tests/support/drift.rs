@@ -7,20 +7,20 @@ use cni::api::CniRequest;
 use daemon::base::changes::Changes;
 use daemon::host::netlink::Change;
 use daemon::host::sys::Namespace;
-use daemon::kube::PodFacts;
+use daemon::kube::PodView;
 use daemon::ovs::View;
 use daemon::pod::plug::replug;
 use tokio::sync::broadcast;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::process::Machine;
+use super::process::TestNode;
 use super::{Node, Process, new_namespace, request, routed_pod};
 
 /// Far below the resync interval.
 pub const LIMIT: Duration = Duration::from_secs(25);
 
 /// Polls: the daemon is another process.
-pub async fn heals(machine: &Machine, what: &str, healed: impl AsyncFn() -> bool) {
+pub async fn is_restored(machine: &TestNode, what: &str, healed: impl AsyncFn() -> bool) {
     let begin = Instant::now();
     while !healed().await {
         assert!(begin.elapsed() < LIMIT, "not healed: {what}\n{}", machine.log());
@@ -38,20 +38,20 @@ pub fn run(namespace: &Namespace, line: &str) -> String {
 }
 
 /// A ready node; `before` runs ahead of the daemon.
-pub async fn node_after(before: impl FnOnce(&Machine)) -> (Machine, Process) {
-    let machine = Machine::boot().await;
+pub async fn node_after(before: impl FnOnce(&TestNode)) -> (TestNode, Process) {
+    let machine = TestNode::boot().await;
     before(&machine);
-    let agent = machine.start_agent();
+    let agent = machine.start_daemon();
     machine.wait_ready().await;
     (machine, agent)
 }
 
-pub async fn node() -> (Machine, Process) {
+pub async fn node() -> (TestNode, Process) {
     node_after(|_| ()).await
 }
 
 /// A pod on it.
-pub async fn plugged(machine: &Machine, pairs: &[(&str, &str)]) -> (PodFacts, Namespace, CniRequest, String) {
+pub async fn plugged(machine: &TestNode, pairs: &[(&str, &str)]) -> (PodView, Namespace, CniRequest, String) {
     let (mut pod, namespace) = (routed_pod(1), new_namespace());
     for (key, value) in pairs {
         pod.annotations.insert(crds::keys::pod_key("ovn", key), (*value).to_owned());
@@ -70,7 +70,7 @@ pub async fn plugged(machine: &Machine, pairs: &[(&str, &str)]) -> (PodFacts, Na
 }
 
 /// Runs the daemon's loop that repairs ports until the guard is dropped.
-pub async fn mend(node: &Node) -> DropGuard {
+pub async fn run_repair_loop(node: &Node) -> DropGuard {
     let (cancel, changes) = (CancellationToken::new(), broadcast::Sender::new(1024));
     let receiver = hear(node, &changes, &cancel).await;
     tokio::spawn(replug::run(node.plugger.clone(), receiver, Changes::default(), cancel.clone()));

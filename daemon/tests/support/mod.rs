@@ -3,11 +3,11 @@
 //! everything ends on drop.
 #![allow(dead_code, unreachable_pub, clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
-pub mod process;
 pub mod api;
 pub mod crash;
 pub mod drift;
 pub mod ovn;
+pub mod process;
 pub mod rates;
 #[path = "../../../tests/tls/mod.rs"]
 pub mod tls;
@@ -23,9 +23,9 @@ use cni::api::CniRequest;
 use daemon::host::hostnet::HostNet;
 use daemon::host::netlink::{Netlink, Veth};
 use daemon::host::sys::{EthtoolSocket, Namespace};
-use daemon::kube::{Cluster, Fact, IpFacts, PodFacts, Recorder, SubnetFacts};
+use daemon::kube::{Cluster, IpView, PodView, Projection, Recorder, SubnetView};
 use daemon::ovs::{BR_INT, BridgeSpec, Ovs, PortSpec, View, plan};
-use daemon::pod::plug::{Locks, NodeNetwork, Patience, Plugger};
+use daemon::pod::plug::{Locks, NodeNetwork, Plugger, Timeouts};
 use daemon::telemetry::metrics::Metrics;
 use nix::sched::{CloneFlags, unshare};
 use ovsdb::testing::real::{Root, Server};
@@ -171,12 +171,12 @@ impl Node {
         cluster.ips.replace(BTreeMap::new());
         cluster.nodes.replace(BTreeMap::new());
         cluster.service_cidrs.replace(BTreeMap::new());
-        let subnet = SubnetFacts {
+        let subnet = SubnetView {
             name: SUBNET.into(),
             cidr_block: "10.16.0.0/16,fd00::/112".into(),
             gateway: "10.16.0.1,fd00::1".into(),
             validated: true,
-            ..SubnetFacts::default()
+            ..SubnetView::default()
         };
         cluster.subnets.replace(BTreeMap::from([(SUBNET.into(), subnet)]));
         let (network, receiver) = watch::channel(Some(NodeNetwork {
@@ -189,7 +189,7 @@ impl Node {
     }
 
     /// Simulates a daemon restart: in-memory state and namespaces are lost, and the watches keep their objects.
-    pub fn restart_agent(&mut self) {
+    pub fn restart_daemon(&mut self) {
         let old = &self.plugger;
         let new = new_plugger(old.cluster.clone(), &self.ovs, &self.host, old.network.clone());
         self.plugger = Arc::new(new);
@@ -211,23 +211,23 @@ impl Node {
     }
 
     /// Adds a pod as the controller leaves it after routing.
-    pub fn route_pod(&self, pod: &PodFacts) {
+    pub fn route_pod(&self, pod: &PodView) {
         for ip in ip_objects(pod) {
             let name = ip["metadata"]["name"].as_str().unwrap();
-            self.plugger.cluster.ips.put(name.into(), Some(IpFacts::decode(&ip).unwrap()));
+            self.plugger.cluster.ips.put(name.into(), Some(IpView::decode(&ip).unwrap()));
         }
         self.write_pod(pod);
     }
 
     /// Adds or edits a pod as a user would.
-    pub fn write_pod(&self, pod: &PodFacts) {
-        self.plugger.cluster.pods.put(PodFacts::key(&pod.namespace, &pod.name), Some(pod.clone()));
+    pub fn write_pod(&self, pod: &PodView) {
+        self.plugger.cluster.pods.put(PodView::key(&pod.namespace, &pod.name), Some(pod.clone()));
     }
 
     /// Subnets whose gateway need not answer.
     pub fn without_gateway_check(&self) {
         let subnets = &self.plugger.cluster.subnets;
-        let mut subnet = SubnetFacts::clone(&subnets.object(&SUBNET.into()).unwrap());
+        let mut subnet = SubnetView::clone(&subnets.object(&SUBNET.into()).unwrap());
         subnet.disable_gateway_check = true;
         subnets.put(SUBNET.into(), Some(subnet));
     }
@@ -269,7 +269,7 @@ fn new_plugger(
         network,
         Recorder::disabled(),
         Arc::new(Metrics::new("n1")),
-        Patience {
+        Timeouts {
             annotations: Duration::from_secs(20),
             watch: Duration::from_secs(20),
             unknown_pod: Duration::from_millis(500),
@@ -344,7 +344,7 @@ async fn add_gateway(host: &HostNet, ovs: &Ovs, gateway: &Namespace) {
 }
 
 /// A pod as the controller leaves it: number `n` has 10.16.0.(10+n).
-pub fn routed_pod(n: u8) -> PodFacts {
+pub fn routed_pod(n: u8) -> PodView {
     let annotations = [
         ("allocated", "true".to_owned()),
         ("routed", "true".to_owned()),
@@ -354,17 +354,17 @@ pub fn routed_pod(n: u8) -> PodFacts {
         ("gateway", "10.16.0.1,fd00::1".to_owned()),
         ("logical_switch", SUBNET.to_owned()),
     ];
-    PodFacts {
+    PodView {
         namespace: "web".into(),
         name: format!("pod-{n}"),
         uid: format!("uid-{n}"),
         annotations: annotations.map(|(key, value)| (crds::keys::pod_key("ovn", key), value)).into(),
-        ..PodFacts::default()
+        ..PodView::default()
     }
 }
 
 /// The IP objects that the controller writes along with the pod's annotations.
-pub fn ip_objects(pod: &PodFacts) -> Vec<serde_json::Value> {
+pub fn ip_objects(pod: &PodView) -> Vec<serde_json::Value> {
     let providers = pod.annotations.keys().filter_map(|key| key.strip_suffix(".kubernetes.io/mac_address"));
     let object = |provider| {
         let get = |key| pod.annotation(provider, key).unwrap_or_default();
@@ -384,7 +384,7 @@ pub fn ip_objects(pod: &PodFacts) -> Vec<serde_json::Value> {
 }
 
 /// An ADD of the pod in a namespace; container ids differ by `generation`.
-pub fn request(pod: &PodFacts, namespace: &Namespace, generation: u8) -> CniRequest {
+pub fn request(pod: &PodView, namespace: &Namespace, generation: u8) -> CniRequest {
     let seed: u32 = pod.name.bytes().fold(17, |hash, byte| hash.wrapping_mul(31).wrapping_add(byte.into()));
     CniRequest {
         cni_type: "kube-ovn".into(),
@@ -428,7 +428,7 @@ pub async fn answers(namespace: &Namespace, interface: &str, address: &str) -> b
     reach.resolve(link.index, address, Duration::from_secs(5)).await.unwrap().is_some()
 }
 
-/// What `ovs-ofctl` says of a bridge of OVS whose database that is.
+/// Runs `ovs-ofctl` on a bridge of the OVS that uses this database.
 pub fn ofctl(server: &Server, bridge: &str, arguments: &[&str]) -> String {
     let directory = server.directory();
     let mut command = server.root().command("usr/bin/ovs-ofctl", directory).unwrap();

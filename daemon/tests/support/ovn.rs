@@ -1,15 +1,15 @@
-//! Real OVN on a [`Machine`]: databases, northd, ovn-controller and the rows that the controller would write for one
+//! Real OVN on a [`TestNode`]: databases, northd, ovn-controller and the rows that the controller would write for one
 //! node.
 
 use std::process::Stdio;
 
-use daemon::kube::PodFacts;
+use daemon::kube::PodView;
 use daemon::ovs::plan;
 use ovsdb::testing::real::{Root, Server};
 use ovsdb::{Operation, Options, Session, Uuid, Value};
 
 use super::Process;
-use super::process::Machine;
+use super::process::TestNode;
 
 pub struct Ovn {
     northbound: Session,
@@ -53,7 +53,7 @@ fn switch(name: &str, networks: [&str; 2], mac: &str, ports: &[Uuid]) -> (Vec<Op
 }
 
 /// Starts ovn-controller in the machine's namespace, with its pid file and control socket where the daemon looks.
-pub fn start_controller(machine: &Machine) -> Process {
+pub fn start_controller(machine: &TestNode) -> Process {
     let root = Root::from_env().unwrap();
     // It looks for br-int's management socket where ovs-vswitchd runs.
     let directory = machine.server.directory().to_owned();
@@ -72,7 +72,7 @@ pub fn start_controller(machine: &Machine) -> Process {
 
 impl Ovn {
     /// Starts everything; ovn-controller in the machine's namespace.
-    pub async fn start(machine: &Machine) -> Self {
+    pub async fn start(machine: &TestNode) -> Self {
         let central = Self::central().await;
         let remote = central.southbound();
         let ids = [("ovn-remote", remote.as_str()), ("ovn-encap-type", "geneve")];
@@ -155,7 +155,7 @@ impl Ovn {
     }
 
     /// The logical port of a pod, with port security as the controller sets it.
-    pub async fn add_pod(&self, pod: &PodFacts) -> Uuid {
+    pub async fn add_pod(&self, pod: &PodView) -> Uuid {
         let get = |key| pod.annotation("ovn", key).unwrap().replace(',', " ");
         let address = format!("{} {}", get("mac_address"), get("ip_address"));
         let port = Uuid::new_v4();

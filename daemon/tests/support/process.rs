@@ -8,7 +8,7 @@ use cni::api::{CniRequest, CniResponse};
 use daemon::host::hostnet::HostNet;
 use daemon::host::netlink::{Netlink, Veth};
 use daemon::host::sys::{EthtoolSocket, Namespace};
-use daemon::kube::PodFacts;
+use daemon::kube::PodView;
 use daemon::ovs::{BR_INT, Ovs, PortSpec, plan};
 use http_body_util::{BodyExt, Full};
 use ovsdb::testing::real::Server;
@@ -21,7 +21,7 @@ use super::{
 };
 
 /// A node with `eth0` for the API and `eth1` for tunnels.
-pub struct Machine {
+pub struct TestNode {
     pub namespace: Namespace,
     pub host: HostNet,
     /// The other end of eth1: 10.9.0.1 and fd09::1.
@@ -68,7 +68,7 @@ async fn give_eth1(host: &HostNet, nets: &[&str]) {
     }
 }
 
-impl Machine {
+impl TestNode {
     /// Configures eth1 as at boot.
     pub async fn give_eth1(&self, nets: &[&str]) {
         give_eth1(&self.host, nets).await;
@@ -149,32 +149,32 @@ impl Machine {
     }
 
     /// Starts the daemon.
-    pub fn start_agent(&self) -> Process {
-        self.start_agent_with(&[])
+    pub fn start_daemon(&self) -> Process {
+        self.start_daemon_with(&[])
     }
 
     /// Starts the daemon with more flags.
-    pub fn start_agent_with(&self, flags: &[&str]) -> Process {
-        let mut command = self.agent_command();
+    pub fn start_daemon_with(&self, flags: &[&str]) -> Process {
+        let mut command = self.daemon_command();
         command.args(flags);
         Process(self.namespace.run(move || command.spawn()).unwrap().unwrap())
     }
 
     /// Runs the daemon's executable to its end with one more argument: its status and what it printed.
-    pub fn run_agent(&self, argument: &str) -> (bool, String) {
-        self.run_agent_with(&[argument])
+    pub fn run_daemon(&self, argument: &str) -> (bool, String) {
+        self.run_daemon_with(&[argument])
     }
 
     /// The same with more arguments.
-    pub fn run_agent_with(&self, arguments: &[&str]) -> (bool, String) {
-        let mut command = self.agent_command();
+    pub fn run_daemon_with(&self, arguments: &[&str]) -> (bool, String) {
+        let mut command = self.daemon_command();
         command.args(arguments).stdout(Stdio::piped()).stderr(Stdio::piped());
         let output = self.namespace.run(move || command.output()).unwrap().unwrap();
         let text = [output.stdout, output.stderr].map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
         (output.status.success(), text.concat())
     }
 
-    fn agent_command(&self) -> Command {
+    fn daemon_command(&self) -> Command {
         let kubeconfig = json!({
             "apiVersion": "v1", "kind": "Config", "current-context": "test",
             "clusters": [{"name": "test", "cluster": {"server": self.url}}],
@@ -285,14 +285,14 @@ impl Machine {
     }
 
     /// Adds a pod as the controller leaves it after routing.
-    pub fn route_pod(&self, pod: &PodFacts) {
+    pub fn route_pod(&self, pod: &PodView) {
         super::ip_objects(pod).into_iter().for_each(|ip| self.api.put("ips", ip));
         self.api.put("pods", pod_object(pod));
     }
 }
 
 /// A pod of this node as the API server has it.
-pub fn pod_object(pod: &PodFacts) -> serde_json::Value {
+pub fn pod_object(pod: &PodView) -> serde_json::Value {
     json!({
         "metadata": {"namespace": pod.namespace, "name": pod.name, "uid": pod.uid, "annotations": pod.annotations},
         "spec": {"nodeName": "n1", "containers": []},
@@ -345,7 +345,7 @@ pub async fn call(
 }
 
 /// Polls: the daemon is another process.
-pub async fn until(machine: &Machine, what: &str, condition: impl AsyncFn() -> bool) {
+pub async fn until(machine: &TestNode, what: &str, condition: impl AsyncFn() -> bool) {
     let begin = Instant::now();
     while !condition().await {
         assert!(begin.elapsed() < Duration::from_secs(30), "timed out: {what}\n{}", machine.log());

@@ -10,8 +10,8 @@ use daemon::base::flags::Flags;
 use daemon::host::hostnet::HostNet;
 use daemon::host::netlink::{Change, Netlink, Veth};
 use daemon::host::sys::{EthtoolSocket, Namespace};
-use daemon::kube::{OwnNodeFacts, ProviderNetworkFacts};
-use daemon::node::context::NodeParts;
+use daemon::kube::{OwnNodeView, ProviderNetworkView};
+use daemon::node::context::NodeContext;
 use daemon::node::init::NodeStatus;
 use daemon::node::underlay::Underlay;
 use daemon::node::underlay::managers::Managers;
@@ -37,7 +37,7 @@ pub fn sh(namespace: &Namespace, script: &str) -> String {
     namespace.run(run).unwrap()
 }
 
-/// Where an [`Agent`] finds the namespaces of pods; a test that has some makes it.
+/// Where an [`Reconciler`] finds the namespaces of pods; a test that has some makes it.
 pub fn netns_dir(node: &Node) -> std::path::PathBuf {
     node.server.directory().join("netns")
 }
@@ -141,17 +141,17 @@ pub fn reachable(node: &Node, record: &str, what: &str, leaving: bool) {
 }
 
 /// The underlay reconciler and its inputs.
-pub struct Agent {
+pub struct Reconciler {
     pub cluster: Arc<daemon::kube::Cluster>,
     status: watch::Sender<NodeStatus>,
 }
 
-impl Agent {
+impl Reconciler {
     pub fn new(node: &Node) -> Self {
         let cluster = node.plugger.cluster.clone();
         cluster.provider_networks.replace(BTreeMap::new());
         cluster.vlans.replace(BTreeMap::new());
-        cluster.own_node.replace(BTreeMap::from([("n1".into(), OwnNodeFacts::default())]));
+        cluster.own_node.replace(BTreeMap::from([("n1".into(), OwnNodeView::default())]));
         cluster.external_gateway.replace(BTreeMap::new());
         Self { cluster, status: watch::Sender::default() }
     }
@@ -162,10 +162,10 @@ impl Agent {
     }
 
     /// What its loops work with.
-    pub fn parts(&self, node: &Node) -> NodeParts {
+    pub fn parts(&self, node: &Node) -> NodeContext {
         let (ovs, host) = (node.ovs.clone(), node.host.clone());
-        let alone = NodeParts::alone("n1".into(), ovs, host, self.status.subscribe());
-        NodeParts { cluster: self.cluster.clone(), ..alone }
+        let alone = NodeContext::alone("n1".into(), ovs, host, self.status.subscribe());
+        NodeContext { cluster: self.cluster.clone(), ..alone }
     }
 
     /// A new instance, as after a restart.
@@ -181,15 +181,15 @@ impl Agent {
     }
 
     pub fn want(&self, name: &str, nic: &str) {
-        self.put(ProviderNetworkFacts {
+        self.put(ProviderNetworkView {
             name: name.into(),
             uid: "u".into(),
             default_interface: nic.into(),
-            ..ProviderNetworkFacts::default()
+            ..ProviderNetworkView::default()
         });
     }
 
-    pub fn put(&self, network: ProviderNetworkFacts) {
+    pub fn put(&self, network: ProviderNetworkView) {
         self.cluster.provider_networks.put(network.name.as_str().into(), Some(network.clone()));
     }
 
@@ -199,7 +199,7 @@ impl Agent {
 
     pub fn label(&self, labels: &[(&str, &str)]) {
         let labels = labels.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
-        self.cluster.own_node.put("n1".into(), Some(OwnNodeFacts { labels, ..OwnNodeFacts::default() }));
+        self.cluster.own_node.put("n1".into(), Some(OwnNodeView { labels, ..OwnNodeView::default() }));
     }
 }
 

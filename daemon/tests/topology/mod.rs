@@ -13,7 +13,7 @@ use daemon::host::sys::Namespace;
 
 static NUMBER: AtomicU32 = AtomicU32::new(0);
 
-/// A namespace with a name; goes with the value.
+/// A named namespace, deleted on drop.
 pub struct Ns(pub String);
 
 impl Ns {
@@ -121,13 +121,13 @@ pub fn inputs() -> Inputs {
 }
 
 /// A pod, its node, another node and an external host.
-pub struct Wires {
+pub struct Topology {
     pub pod: Ns,
     pub node: Ns,
     pub outside: Ns,
 }
 
-impl Wires {
+impl Topology {
     pub fn new() -> Self {
         let (pod, node, outside) = (Ns::new("pod"), Ns::new("node"), Ns::new("out"));
         node.ip(&format!("link add ovn0 type veth peer name eth0 netns {}", pod.0));

@@ -94,7 +94,7 @@ impl Tools {
             // Write while reading the output, so that a full pipe cannot deadlock.
             let feed = async {
                 if let (Some(mut stdin), Some(input)) = (stdin, input) {
-                    // A program that stops reading says why on standard error.
+                    // A program that stops reading reports why on standard error.
                     let _ = stdin.write_all(input.as_bytes()).await;
                 }
             };

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::ruleset::{Jump, Rule, Saved, SavedTable, Table, WantedTable};
+use super::ruleset::{DesiredTable, Jump, Rule, Saved, SavedTable, Table};
 
 /// The changes to one table.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,7 +33,7 @@ impl Learned {
     /// differs.
     pub fn learn(
         &mut self,
-        wanted: &BTreeMap<Table, WantedTable>,
+        wanted: &BTreeMap<Table, DesiredTable>,
         now: &Saved,
         changes: &[TableChange],
     ) -> Vec<String> {
@@ -66,7 +66,7 @@ impl Learned {
 }
 
 /// Computes the changes from the saved tables to the desired ones, omitting tables that are up to date.
-pub fn diff(wanted: &BTreeMap<Table, WantedTable>, saved: &Saved, learned: &Learned) -> Vec<TableChange> {
+pub fn diff(wanted: &BTreeMap<Table, DesiredTable>, saved: &Saved, learned: &Learned) -> Vec<TableChange> {
     let nothing = SavedTable::default();
     wanted
         .iter()
@@ -77,7 +77,7 @@ pub fn diff(wanted: &BTreeMap<Table, WantedTable>, saved: &Saved, learned: &Lear
         .collect()
 }
 
-fn table_change(name: Table, wanted: &WantedTable, saved: &SavedTable, learned: &Learned) -> TableChange {
+fn table_change(name: Table, wanted: &DesiredTable, saved: &SavedTable, learned: &Learned) -> TableChange {
     let retired: Vec<&String> = saved.chains.keys().filter(|chain| wanted.is_retired(chain)).collect();
     let (mut declared, mut filled, mut edited) = (Vec::new(), Vec::new(), Vec::new());
     let mut chains = Vec::new();

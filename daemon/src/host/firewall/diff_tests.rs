@@ -5,8 +5,8 @@ use crate::host::firewall::Obsolete;
 use proptest::prelude::*;
 use std::collections::BTreeSet;
 
-fn wanted() -> BTreeMap<Table, WantedTable> {
-    let table = WantedTable {
+fn wanted() -> BTreeMap<Table, DesiredTable> {
+    let table = DesiredTable {
         chains: BTreeMap::from([
             ("OVN-PREROUTING".into(), vec![Rule::new("-i ovn0 -j RETURN"), Rule::new("-j OVN-MASQUERADE")]),
             ("OVN-MASQUERADE".into(), vec![Rule::new("-j MASQUERADE")]),
@@ -99,7 +99,7 @@ fn removal_leaves_only_foreign_rules() {
     let mut host = Tables::with_nat(&[("PREROUTING", "-j FIRST"), ("PREROUTING", PORTALS)]);
     let before = host.clone();
     settle(&mut host);
-    let nothing = WantedTable { retired: BTreeSet::from(["OVN-*".into()]), ..WantedTable::default() };
+    let nothing = DesiredTable { retired: BTreeSet::from(["OVN-*".into()]), ..DesiredTable::default() };
     let nothing = BTreeMap::from([(Table::Nat, nothing)]);
     host.restore(&diff(&nothing, &host.saved(), &Learned::default()));
     assert_eq!(host, before);
@@ -110,7 +110,7 @@ fn edit(before: &[&str], after: &[&str]) -> Vec<String> {
     let mut host = Tables::with_nat(&[]);
     host.nat_mut().insert("OVN-X".into(), before.iter().map(|rule| (*rule).to_owned()).collect());
     let chain = after.iter().map(|rule| Rule::new(*rule)).collect();
-    let table = WantedTable { chains: BTreeMap::from([("OVN-X".into(), chain)]), ..WantedTable::default() };
+    let table = DesiredTable { chains: BTreeMap::from([("OVN-X".into(), chain)]), ..DesiredTable::default() };
     let changes = diff(&BTreeMap::from([(Table::Nat, table)]), &host.saved(), &Learned::default());
     host.restore(&changes);
     assert_eq!(host.nat()["OVN-X"], after);

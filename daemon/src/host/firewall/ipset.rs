@@ -136,7 +136,7 @@ impl SavedSets {
 }
 
 /// Whether Weir manages the set: `ovn40…`, `ovn60…`, or the temporary `ovn4t…` and `ovn6t…`.
-pub(super) fn is_ours(name: &str) -> bool {
+pub(super) fn is_managed(name: &str) -> bool {
     ["ovn40", "ovn60"].iter().any(|prefix| name.starts_with(prefix)) || is_temporary(name)
 }
 
@@ -158,7 +158,7 @@ pub fn parse_save(text: &str) -> SavedSets {
     for line in text.lines() {
         let mut words = line.split_ascii_whitespace();
         match (words.next(), words.next(), words.next()) {
-            (Some("create"), Some(name), Some(kind)) if is_ours(name) => {
+            (Some("create"), Some(name), Some(kind)) if is_managed(name) => {
                 let options: Vec<&str> = words.collect();
                 let option = |key: &str| {
                     let at = options.iter().position(|word| *word == key)?;
@@ -172,7 +172,7 @@ pub fn parse_save(text: &str) -> SavedSets {
             (Some("create"), Some(name), _) => {
                 sets.others.insert(name.to_owned());
             }
-            (Some("add"), Some(name), Some(entry)) if is_ours(name) => {
+            (Some("add"), Some(name), Some(entry)) if is_managed(name) => {
                 let set = sets.ours.entry(name.to_owned()).or_default();
                 let parsed = entry
                     .parse::<IpNet>()

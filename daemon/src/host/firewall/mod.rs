@@ -1,6 +1,6 @@
 //! Declarative ipsets and iptables rules, applied with `ipset restore` and `iptables-restore --noflush`.
 //!
-//! Computes the smallest batch that brings the host to the desired sets ([`SetSpec`]) and chains ([`WantedTable`]).
+//! Computes the smallest batch that brings the host to the desired sets ([`SetSpec`]) and chains ([`DesiredTable`]).
 //! Only [`Tools`] and [`Probe`] do I/O. Subprocesses are acceptable here because no CNI command waits for them.
 //! Other programs' rules and sets are never moved, rewritten or flushed.
 
@@ -23,6 +23,6 @@ pub use ipset::{
 };
 pub use probe::{Fingerprint, Probe};
 pub(crate) use ruleset::is_kept;
-pub use ruleset::{Jump, Obsolete, Rule, Saved, SavedTable, Table, WantedTable, parse_rules};
+pub use ruleset::{DesiredTable, Jump, Obsolete, Rule, Saved, SavedTable, Table, parse_rules};
 
 pub use crds::net::Family;

@@ -93,7 +93,10 @@ fn one_line(chains: &mut BTreeMap<String, Vec<String>>, line: &str) {
     if verb != "-D"
         && let Some((_, target)) = rule.rsplit_once("-j ")
     {
-        assert!(!target.starts_with("OVN-") || chains.contains_key(target), "{line} jumps to a missing chain");
+        assert!(
+            !target.starts_with("OVN-") || chains.contains_key(target),
+            "{line} jumps to a missing chain"
+        );
     }
     let rules = chains.get_mut(chain).expect("the chain exists");
     match verb {

@@ -10,7 +10,7 @@ use std::io::{self, Read, Seek};
 use rtnetlink::sys::Socket;
 use rtnetlink::sys::protocols::NETLINK_NETFILTER;
 
-use super::ipset::is_ours;
+use super::ipset::is_managed;
 use crate::host::netlink::wire::{DONE, ERROR, attributes, messages, put_attribute, put_message};
 use crate::host::sys::TablesSocket;
 
@@ -81,7 +81,7 @@ impl Probe {
         self.dump(None, |body| {
             let name = attributes(body).find(|(kind, _)| *kind == ATTR_SETNAME).map(|(_, name)| name);
             let name = name.and_then(|name| std::str::from_utf8(name.strip_suffix(&[0])?).ok());
-            names.extend(name.filter(|name| is_ours(name)).map(str::to_owned));
+            names.extend(name.filter(|name| is_managed(name)).map(str::to_owned));
         })?;
         let mut fingerprint = Fingerprint::new();
         for name in names {

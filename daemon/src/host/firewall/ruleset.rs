@@ -169,7 +169,7 @@ impl Obsolete {
 
 /// The desired state of one table of one family.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct WantedTable {
+pub struct DesiredTable {
     /// The managed chains and their rules.
     pub chains: BTreeMap<String, Vec<Rule>>,
     /// Jumps to them from built-in chains.
@@ -180,7 +180,7 @@ pub struct WantedTable {
     pub retired: BTreeSet<String>,
 }
 
-impl WantedTable {
+impl DesiredTable {
     pub(crate) fn is_retired(&self, chain: &str) -> bool {
         !self.chains.contains_key(chain)
             && self.retired.iter().any(|pattern| match pattern.strip_suffix('*') {

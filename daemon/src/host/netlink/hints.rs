@@ -120,7 +120,7 @@ fn filter(message: &Message<'_>) -> Option<Change> {
     }
     // Attributes of the table's and of the chain's name.
     let (table, chain) = match message.kind & 0xff {
-        // A table comes or goes.
+        // A table was added or deleted.
         0 | 2 => (1, None),
         // A chain.
         3 | 5 => (1, Some(3)),

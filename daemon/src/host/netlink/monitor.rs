@@ -10,8 +10,7 @@ use tokio::sync::broadcast::{self, error::TryRecvError};
 
 use super::{Address, Error, Link, Result, Route};
 
-/// Something changed in the namespace. Level-triggered users re-read what they
-/// care about; the payload only says whether they care.
+/// A change in the namespace. Subscribers use the payload only to decide whether to reread the state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
     /// A link appeared or changed.

@@ -63,9 +63,8 @@ impl Reachability {
         &self.netlink
     }
 
-    /// Resolves `address` on link `index`, or confirms an entry that has grown
-    /// old. `None` when nobody answered within `patience`; the kernel is asked
-    /// again whenever it gave up.
+    /// Resolves `address` on link `index`, or confirms a stale entry, retrying until `patience` expires. `None` if
+    /// there was no reply.
     ///
     /// # Errors
     /// If the netlink request fails.
@@ -73,8 +72,7 @@ impl Reachability {
         Ok(self.resolve_all(index, &[address], patience, Pace::Gentle).await?.remove(&address))
     }
 
-    /// As [`Reachability::resolve`], for several addresses at once. Those that
-    /// nobody answered for are not in the result.
+    /// Like [`Reachability::resolve`] for several addresses. Those without a reply are omitted.
     ///
     /// # Errors
     /// If the netlink request fails.
@@ -269,7 +267,7 @@ enum Verdict {
     Old,
     /// Being resolved.
     Unknown,
-    /// Nobody answered.
+    /// Resolution failed.
     Failed,
 }
 

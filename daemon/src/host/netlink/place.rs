@@ -33,8 +33,12 @@ impl Netlink {
         }
         if let Some(message) = address.unmarked(link).filter(|_| placed == Placed::AsItWas) {
             let message = RouteNetlinkMessage::NewAddress(message);
-            self.acknowledged(message, NLM_F_REPLACE, format!("restore the flags of address {address} on link {link}"))
-                .await?;
+            self.acknowledged(
+                message,
+                NLM_F_REPLACE,
+                format!("restore the flags of address {address} on link {link}"),
+            )
+            .await?;
         }
         failpoint::done("place address").await;
         Ok(())

@@ -185,7 +185,7 @@ impl Netlink {
             // OVS policing also creates the qdisc.
             _ => {}
         }
-        self.unlead(index).await?;
+        self.delete_redirect(index).await?;
         let filter = self.handle.traffic_filter(link).add();
         let filter = filter.parent(INGRESS.into()).priority(PRIORITY).protocol(ETH_P_ALL.to_be());
         filter.redirect(to).map_err(error)?.execute().await.map_err(error)?;
@@ -198,7 +198,7 @@ impl Netlink {
     /// # Errors
     /// If the netlink request fails.
     pub async fn end_lead(&self, index: u32) -> Result<()> {
-        self.unlead(index).await?;
+        self.delete_redirect(index).await?;
         let there = self.qdiscs(index).await?.iter().any(|qdisc| qdisc.kind == "ingress");
         if there && self.ingress_filters(index).await?.is_empty() {
             let mut message = TcMessage::with_index(signed(index)?);
@@ -214,7 +214,7 @@ impl Netlink {
         Ok(())
     }
 
-    async fn unlead(&self, index: u32) -> Result<()> {
+    async fn delete_redirect(&self, index: u32) -> Result<()> {
         let mut message = TcMessage::with_index(signed(index)?);
         message.header.parent = INGRESS;
         message.header.info = TcHandle { major: PRIORITY, minor: ETH_P_ALL.to_be() }.into();

@@ -27,7 +27,7 @@ pub struct Rule {
     pub input: Option<String>,
     /// Table to look up.
     pub table: u32,
-    /// Who made it (`FRA_PROTOCOL`), 0 for nobody in particular.
+    /// The rule's origin (`FRA_PROTOCOL`); 0 is unspecified.
     pub protocol: u8,
 }
 

@@ -258,7 +258,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_kernels_rounding_is_no_difference() {
+    fn kernel_rounding_is_not_a_difference() {
         let wanted = Tbf { rate: 1_250_000, burst: 100_000, limit: 200_000 };
         assert!(wanted.is_shown_as(&Tbf { burst: 99_960, ..wanted }));
         assert!(!wanted.is_shown_as(&Tbf { burst: 50_000, ..wanted }));

@@ -21,7 +21,7 @@ pub(crate) const ERROR: u16 = 2;
 pub(crate) const DONE: u16 = 3;
 
 impl Message<'_> {
-    /// What an error message says: an errno, 0 for an acknowledgement.
+    /// The errno of an error message; 0 is an acknowledgement.
     pub(crate) fn errno(&self) -> Option<i32> {
         let code = self.body.get(..4)?.try_into().ok().map(i32::from_ne_bytes)?;
         (self.kind == ERROR).then_some(code.wrapping_neg())

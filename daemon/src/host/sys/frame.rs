@@ -30,7 +30,7 @@ pub fn arp_probe(mac: [u8; 6], address: Ipv4Addr) -> Vec<u8> {
     frame
 }
 
-/// What an ARP message says.
+/// A parsed ARP message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ArpMessage {
     /// MAC of the sender.
@@ -42,7 +42,7 @@ pub struct ArpMessage {
 }
 
 impl ArpMessage {
-    /// Reads an Ethernet frame; `None` if it is no ARP for IPv4.
+    /// Parses an Ethernet frame; `None` if it is not IPv4 ARP.
     pub fn parse(frame: &[u8]) -> Option<Self> {
         let body = frame.get(12..)?.strip_prefix(&[0x08, 0x06, 0, 1, 8, 0, 6, 4])?;
         let four = |at: usize| Some(Ipv4Addr::from(<[u8; 4]>::try_from(body.get(at..at + 4)?).ok()?));

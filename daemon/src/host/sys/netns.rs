@@ -32,8 +32,8 @@ impl Namespace {
     /// Opens the namespace behind `path` (`/run/netns/x`, `/proc/N/ns/net`).
     ///
     /// # Errors
-    /// `NotFound` when the path is gone; `InvalidInput` when the file is no
-    /// network namespace (an unmounted leftover of one is an empty file).
+    /// `NotFound` if the path is gone; `InvalidInput` if it is not a network namespace, such as the empty file left
+    /// by an unmount.
     pub fn open(path: &Path) -> io::Result<Self> {
         let file = File::open(path)?;
         // NS_GET_NSTYPE distinguishes namespaces from plain files.
@@ -136,7 +136,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_plain_file_is_no_namespace() {
+    fn a_plain_file_is_not_a_namespace() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let error = Namespace::open(file.path()).unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::InvalidInput);

@@ -51,8 +51,8 @@ impl TablesSocket {
         Ok(Self { socket, level })
     }
 
-    /// What the kernel says of a table: hooks, number of entries, bytes. Asking for a table that is not loaded loads it:
-    /// ask only for those that `/proc/net/ip_tables_names` lists.
+    /// A table's hooks, entry count and size. This loads the table, so query only those in
+    /// `/proc/net/ip_tables_names`.
     ///
     /// # Errors
     /// As `getsockopt` (needs CAP_NET_ADMIN).
@@ -119,7 +119,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn counters_are_no_part_of_rules() {
+    fn counters_are_ignored() {
         for entry in [ENTRY_V4, ENTRY_V6] {
             let length = entry.counters + COUNTERS + 8;
             let rule = |counter: u8, target: u8| {

@@ -6,8 +6,8 @@ use std::net::IpAddr;
 use ipnet::IpNet;
 
 use crate::host::netlink::Mac;
-use crate::kube::{OvnEipFacts, SubnetFacts};
-use crate::node::init::NotYet;
+use crate::kube::{OvnEipView, SubnetView};
+use crate::node::init::StepError;
 use crate::ovs::{BR_INT, PortSpec};
 
 /// The step name in errors.
@@ -19,7 +19,7 @@ pub const OVNEXT: &str = "ovnext";
 
 /// The desired external port.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Wish {
+pub struct DesiredPort {
     /// Logical port: the node's name.
     pub port_name: String,
     /// UID of the OvnEip.
@@ -40,23 +40,23 @@ pub struct Wish {
     pub peers: BTreeSet<IpAddr>,
 }
 
-impl Wish {
+impl DesiredPort {
     /// From the OvnEip with the node's name; `None` when there is none, or it has no address yet.
     ///
     /// # Errors
     /// What is missing or wrong, with the remedy.
     pub fn read(
         node: &str,
-        eips: &BTreeMap<std::sync::Arc<str>, std::sync::Arc<OvnEipFacts>>,
-        subnet: impl Fn(&str) -> Option<std::sync::Arc<SubnetFacts>>,
-    ) -> Result<Option<Self>, NotYet> {
+        eips: &BTreeMap<std::sync::Arc<str>, std::sync::Arc<OvnEipView>>,
+        subnet: impl Fn(&str) -> Option<std::sync::Arc<SubnetView>>,
+    ) -> Result<Option<Self>, StepError> {
         let Some(eip) = eips.get(node).filter(|eip| eip.kind == "lsp" && !eip.deleting) else {
             return Ok(None);
         };
         if eip.addresses.is_empty() {
             return Ok(None);
         }
-        let wrong = |what: String, remedy: &str| NotYet::new(STEP, what, remedy);
+        let wrong = |what: String, remedy: &str| StepError::new(STEP, what, remedy);
         let Some(of) = subnet(&eip.subnet) else {
             return Err(wrong(
                 format!("Subnet {} of OvnEip {node} does not exist", eip.subnet),
@@ -66,7 +66,10 @@ impl Wish {
         let cidrs: Vec<IpNet> =
             of.cidr_block.split(',').filter_map(|text| text.trim().parse().ok()).collect();
         let mac = eip.mac.parse().map_err(|_| {
-            wrong(format!("OvnEip {node} has an invalid MAC {:?}", eip.mac), "delete the OvnEip and create it again")
+            wrong(
+                format!("OvnEip {node} has an invalid MAC {:?}", eip.mac),
+                "delete the OvnEip and create it again",
+            )
         })?;
         let with_prefix = |ip: &IpAddr| {
             let net = cidrs.iter().find(|net| net.contains(ip));
@@ -135,8 +138,8 @@ mod tests {
     use super::*;
     use std::sync::Arc;
 
-    fn eip(kind: &str, addresses: &[&str], ready: bool) -> Arc<OvnEipFacts> {
-        Arc::new(OvnEipFacts {
+    fn eip(kind: &str, addresses: &[&str], ready: bool) -> Arc<OvnEipView> {
+        Arc::new(OvnEipView {
             uid: "u".into(),
             kind: kind.into(),
             ready,
@@ -147,13 +150,13 @@ mod tests {
         })
     }
 
-    fn subnet(name: &str) -> Option<Arc<SubnetFacts>> {
+    fn subnet(name: &str) -> Option<Arc<SubnetView>> {
         (name == "ext").then(|| {
-            Arc::new(SubnetFacts {
+            Arc::new(SubnetView {
                 name: name.into(),
                 cidr_block: "172.16.0.0/24,fd16::/64".into(),
                 gateway: "172.16.0.1,fd16::1".into(),
-                ..SubnetFacts::default()
+                ..SubnetView::default()
             })
         })
     }
@@ -166,32 +169,36 @@ mod tests {
             ("red-ext".into(), eip("lrp", &["172.16.0.6"], false)),
             ("n-2".into(), eip("lsp", &["172.16.0.8"], true)),
         ]);
-        let wish = Wish::read("n-1", &eips, subnet).unwrap().unwrap();
-        assert_eq!(wish.addresses, ["172.16.0.9/24".parse::<IpNet>().unwrap()]);
-        assert_eq!(wish.gateways, ["172.16.0.1".parse::<IpAddr>().unwrap()], "of its families only");
-        assert_eq!(wish.peers, BTreeSet::from(["172.16.0.5".parse().unwrap()]), "ready routers' ports only");
-        let port = wish.port();
+        let desired = DesiredPort::read("n-1", &eips, subnet).unwrap().unwrap();
+        assert_eq!(desired.addresses, ["172.16.0.9/24".parse::<IpNet>().unwrap()]);
+        assert_eq!(desired.gateways, ["172.16.0.1".parse::<IpAddr>().unwrap()], "of its families only");
+        assert_eq!(
+            desired.peers,
+            BTreeSet::from(["172.16.0.5".parse().unwrap()]),
+            "ready routers' ports only"
+        );
+        let port = desired.port();
         assert_eq!((&*port.external_ids["iface-id"], &*port.external_ids["ip"]), ("n-1", "172.16.0.9"));
-        assert_eq!(Wish::read("n-3", &eips, subnet).unwrap(), None);
-        assert_eq!(Wish::read("blue-ext", &eips, subnet).unwrap(), None, "a router's is no node's");
+        assert_eq!(DesiredPort::read("n-3", &eips, subnet).unwrap(), None);
+        assert_eq!(DesiredPort::read("blue-ext", &eips, subnet).unwrap(), None, "a router's is no node's");
     }
 
     #[test]
     fn errors_carry_a_remedy() {
-        let with = |eip: OvnEipFacts| BTreeMap::from([("n-1".into(), Arc::new(eip))]);
+        let with = |eip: OvnEipView| BTreeMap::from([("n-1".into(), Arc::new(eip))]);
         let good = (*eip("lsp", &["172.16.0.9"], false)).clone();
         for (bad, word) in [
-            (OvnEipFacts { subnet: "gone".into(), ..good.clone() }, "gone"),
-            (OvnEipFacts { addresses: vec!["10.0.0.1".parse().unwrap()], ..good.clone() }, "10.0.0.1"),
-            (OvnEipFacts { mac: "x".into(), ..good.clone() }, "MAC"),
+            (OvnEipView { subnet: "gone".into(), ..good.clone() }, "gone"),
+            (OvnEipView { addresses: vec!["10.0.0.1".parse().unwrap()], ..good.clone() }, "10.0.0.1"),
+            (OvnEipView { mac: "x".into(), ..good.clone() }, "MAC"),
         ] {
-            let error = Wish::read("n-1", &with(bad), subnet).unwrap_err();
+            let error = DesiredPort::read("n-1", &with(bad), subnet).unwrap_err();
             assert!(error.reason.contains(word) && !error.remedy.is_empty(), "{error}");
         }
         for none in
-            [OvnEipFacts { deleting: true, ..good.clone() }, OvnEipFacts { addresses: Vec::new(), ..good }]
+            [OvnEipView { deleting: true, ..good.clone() }, OvnEipView { addresses: Vec::new(), ..good }]
         {
-            assert_eq!(Wish::read("n-1", &with(none), subnet).unwrap(), None);
+            assert_eq!(DesiredPort::read("n-1", &with(none), subnet).unwrap(), None);
         }
     }
 }

@@ -17,28 +17,28 @@ use crate::host::sys::Namespace;
 /// The probe interval.
 const EVERY: Duration = Duration::from_secs(1);
 /// How long a gateway may take to answer; the kernel sends three probes meanwhile.
-const PATIENCE: Duration = Duration::from_millis(3500);
+const TIMEOUT: Duration = Duration::from_millis(3500);
 
 /// Probes the gateways until dropped.
 #[derive(Debug)]
-pub(super) struct Watch {
+pub(super) struct GatewayProbe {
     namespace: Namespace,
     gateways: Vec<IpAddr>,
     silent: watch::Receiver<BTreeSet<IpAddr>>,
     task: JoinHandle<()>,
 }
 
-impl Drop for Watch {
+impl Drop for GatewayProbe {
     fn drop(&mut self) {
         self.task.abort();
     }
 }
 
-impl Watch {
+impl GatewayProbe {
     /// Starts probing in `namespace`.
     pub(super) fn start(namespace: &Namespace, gateways: &[IpAddr]) -> Self {
-        let (told, silent) = watch::channel(BTreeSet::new());
-        let task = tokio::spawn(ask(namespace.clone(), gateways.to_vec(), told));
+        let (reported, silent) = watch::channel(BTreeSet::new());
+        let task = tokio::spawn(ask(namespace.clone(), gateways.to_vec(), reported));
         Self { namespace: namespace.clone(), gateways: gateways.to_vec(), silent, task }
     }
 
@@ -61,13 +61,13 @@ impl Watch {
     }
 }
 
-async fn ask(namespace: Namespace, gateways: Vec<IpAddr>, told: watch::Sender<BTreeSet<IpAddr>>) {
+async fn ask(namespace: Namespace, gateways: Vec<IpAddr>, reported: watch::Sender<BTreeSet<IpAddr>>) {
     let mut reach = None;
     loop {
         tokio::time::sleep(EVERY).await;
         match silent(&mut reach, &namespace, &gateways).await {
             Ok(Some(silent)) => {
-                told.send_if_modified(|old| std::mem::replace(old, silent.clone()) != silent);
+                reported.send_if_modified(|old| std::mem::replace(old, silent.clone()) != silent);
             }
             // The reconcile loop handles a missing device.
             Ok(None) => {}
@@ -94,6 +94,6 @@ async fn silent(
         }
     };
     let Ok(Some(link)) = reach.netlink().link(OVNEXT0).await else { return Ok(None) };
-    let found = reach.confirm_all(link.index, gateways, PATIENCE).await.map_err(|error| error.to_string())?;
+    let found = reach.confirm_all(link.index, gateways, TIMEOUT).await.map_err(|error| error.to_string())?;
     Ok(Some(gateways.iter().filter(|gateway| !found.contains_key(gateway)).copied().collect()))
 }

@@ -14,7 +14,7 @@ pub mod responder;
 mod run;
 pub mod session;
 
-pub use desired::{OVNEXT, OVNEXT0, Wish};
-pub use netns::Place;
+pub use desired::{DesiredPort, OVNEXT, OVNEXT0};
+pub use netns::NetnsDir;
 pub use responder::Responder;
-pub use run::Exit;
+pub use run::ExternalPort;

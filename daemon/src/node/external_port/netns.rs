@@ -18,7 +18,7 @@ const FIRST: &str = "/proc/1";
 
 /// A directory of named namespaces.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Place {
+pub struct NetnsDir {
     /// The path in the mount namespace where names are created.
     folder: PathBuf,
     /// The same directory as the daemon sees it.
@@ -32,7 +32,7 @@ fn same(a: &Path, b: &Path) -> bool {
     id(a).is_some() && id(a) == id(b)
 }
 
-impl Place {
+impl NetnsDir {
     /// Uses `folder` in the node's mount namespace if possible.
     pub fn of(folder: &Path) -> Self {
         let first = Path::new(FIRST);
@@ -112,14 +112,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_named_namespace_outlives_its_handles_and_goes_by_name() {
+    fn a_named_namespace_outlives_its_handles_and_is_removed_by_name() {
         let folder = tempfile::tempdir().unwrap();
-        let place = Place::of(folder.path());
+        let place = NetnsDir::of(folder.path());
         assert_eq!(place.open("x"), None);
         let first = place.make("x").unwrap();
         assert_eq!(place.make("x").unwrap(), first, "made once");
         drop(first);
-        let again = Place::of(folder.path()).open("x").unwrap();
+        let again = NetnsDir::of(folder.path()).open("x").unwrap();
         assert_ne!(again, Namespace::current().unwrap());
         place.remove("x").unwrap();
         place.remove("x").unwrap();

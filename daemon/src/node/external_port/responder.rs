@@ -61,12 +61,12 @@ impl Responder {
             })
             .await??;
         let (peers, allowed) = watch::channel(BTreeSet::new());
-        let (told, states) = watch::channel(BTreeMap::new());
+        let (reported, states) = watch::channel(BTreeMap::new());
         let stop = CancellationToken::new();
         let work = Work {
             links,
             allowed,
-            told,
+            reported,
             stop: stop.clone(),
             began: Instant::now(),
             sessions: BTreeMap::new(),
@@ -167,7 +167,7 @@ fn receive_once(socket: &UdpSocket) -> io::Result<Option<(IpAddr, Packet)>> {
 struct Work {
     links: [Option<Link>; 2],
     allowed: watch::Receiver<BTreeSet<IpAddr>>,
-    told: watch::Sender<BTreeMap<IpAddr, State>>,
+    reported: watch::Sender<BTreeMap<IpAddr, State>>,
     stop: CancellationToken,
     began: Instant,
     sessions: BTreeMap<IpAddr, Session>,
@@ -200,7 +200,7 @@ impl Work {
     async fn run(mut self) {
         let stop = self.stop.clone();
         loop {
-            self.tell();
+            self.report();
             let wake = self.sessions.values().filter_map(Session::wake_at).min();
             let sleep = match wake {
                 Some(at) => tokio::time::sleep(Duration::from_micros(at.saturating_sub(self.now()))),
@@ -224,7 +224,7 @@ impl Work {
                 }
             };
             match heard {
-                Ok((peer, packet)) => self.hear(peer, &packet).await,
+                Ok((peer, packet)) => self.receive_packet(peer, &packet).await,
                 Err(error) => {
                     tracing::warn!(error = %error, "failed to receive BFD packets");
                     tokio::time::sleep(Duration::from_millis(100)).await;
@@ -236,10 +236,10 @@ impl Work {
         self.dismiss(true).await;
     }
 
-    fn tell(&self) {
+    fn report(&self) {
         let states: BTreeMap<IpAddr, State> =
             self.sessions.iter().map(|(peer, session)| (*peer, session.state())).collect();
-        self.told.send_if_modified(|old| {
+        self.reported.send_if_modified(|old| {
             let changed = *old != states;
             if changed {
                 for (peer, state) in states.iter().filter(|(peer, state)| old.get(*peer) != Some(*state)) {
@@ -251,7 +251,7 @@ impl Work {
         });
     }
 
-    async fn hear(&mut self, peer: IpAddr, packet: &Packet) {
+    async fn receive_packet(&mut self, peer: IpAddr, packet: &Packet) {
         if !self.allowed.borrow().contains(&peer) {
             return;
         }
@@ -289,6 +289,6 @@ impl Work {
             let last = self.sessions.remove(&peer).and_then(|mut session| session.close());
             self.send(peer, last).await;
         }
-        self.tell();
+        self.report();
     }
 }

@@ -9,23 +9,23 @@ use serde_json::json;
 use tokio::sync::broadcast;
 use tokio_util::sync::CancellationToken;
 
-use super::desired::{OVNEXT, OVNEXT0, STEP, Wish};
-use super::gateway_probe::Watch;
-use super::netns::Place;
+use super::desired::{DesiredPort, OVNEXT, OVNEXT0, STEP};
+use super::gateway_probe::GatewayProbe;
+use super::netns::NetnsDir;
 use super::responder::Responder;
 use crate::host::netlink::{Change, Monitor, Netlink, Route};
 use crate::host::sys::{Namespace, write_sysctl};
 use crate::kube::Subscriptions;
 use crate::kube::{EventType, ObjectRef, label_node, ovn_eip_ready};
-use crate::node::context::NodeParts;
-use crate::node::init::NotYet;
-use crate::node::reconcile::{Frame, Pace};
+use crate::node::context::NodeContext;
+use crate::node::init::StepError;
+use crate::node::reconcile::{Pace, Scheduler};
 use crate::ovs::{View, plan};
 use crate::pod::plug::conflict::probe;
 use crate::pod::plug::container::{Container, Interface};
 
 /// The resync interval.
-const VERIFY: Duration = Duration::from_secs(60);
+const RESYNC: Duration = Duration::from_secs(60);
 /// The initial retry delay, doubled up to [`RETRY_MAX`].
 const RETRY: Duration = Duration::from_secs(1);
 const RETRY_MAX: Duration = Duration::from_secs(30);
@@ -35,21 +35,21 @@ const GATEWAY: Duration = Duration::from_secs(3);
 const DEVICE: Duration = Duration::from_secs(5);
 
 /// The external port reconciler.
-pub struct Exit {
-    parts: NodeParts,
+pub struct ExternalPort {
+    context: NodeContext,
     /// The directory of named namespaces.
-    place: Place,
+    place: NetnsDir,
     responder: Option<Responder>,
     /// Whether the network's gateways answer.
-    watch: Option<Watch>,
+    watch: Option<GatewayProbe>,
     /// Netlink events in the namespace.
     monitor: Option<(Namespace, Monitor)>,
     /// The last error reported.
     told: Option<String>,
 }
 
-fn failed(what: &str, error: impl std::fmt::Display) -> NotYet {
-    NotYet::new(STEP, format!("{what}: {error}"), "check the kube-ovn-cni log; the daemon will retry")
+fn failed(what: &str, error: impl std::fmt::Display) -> StepError {
+    StepError::new(STEP, format!("{what}: {error}"), "check the kube-ovn-cni log; the daemon will retry")
 }
 
 /// A fingerprint of the port's OVS state.
@@ -76,15 +76,15 @@ async fn inside(monitor: Option<&mut (Namespace, Monitor)>) -> Option<Change> {
     }
 }
 
-async fn gateways_changed(watch: Option<&mut Watch>) {
+async fn gateways_changed(watch: Option<&mut GatewayProbe>) {
     match watch {
         Some(watch) => watch.changed().await,
         None => std::future::pending().await,
     }
 }
 
-fn silence(gateway: &IpAddr) -> NotYet {
-    NotYet::new(
+fn silence(gateway: &IpAddr) -> StepError {
+    StepError::new(
         STEP,
         format!("gateway {gateway} of the external network does not answer"),
         "check the Subnet's gateway and that its ProviderNetwork is ready on this node; set \
@@ -92,10 +92,10 @@ fn silence(gateway: &IpAddr) -> NotYet {
     )
 }
 
-impl Exit {
+impl ExternalPort {
     /// Creates the reconciler.
-    pub fn new(parts: NodeParts, place: Place) -> Self {
-        Self { parts, place, responder: None, watch: None, monitor: None, told: None }
+    pub fn new(context: NodeContext, place: NetnsDir) -> Self {
+        Self { context, place, responder: None, watch: None, monitor: None, told: None }
     }
 
     /// The state of the BFD session with each peer.
@@ -105,16 +105,16 @@ impl Exit {
 
     /// Runs until cancelled, then closes the BFD sessions.
     pub async fn run(mut self, changes: broadcast::Receiver<Change>, cancel: CancellationToken) {
-        let cluster = self.parts.cluster.clone();
+        let cluster = self.context.cluster.clone();
         let objects = Subscriptions::default()
             .and(cluster.ovn_eips.subscribe())
             .and(cluster.subnets.subscribe())
             .and(cluster.own_node.subscribe());
-        let pace = Pace::new(VERIFY, RETRY, RETRY_MAX);
-        let mut frame = Frame::new(objects, &self.parts.ovs.clone(), changes, pace, cancel);
-        while let Some(well) = frame.pass(self.pass()).await {
+        let pace = Pace::new(RESYNC, RETRY, RETRY_MAX);
+        let mut scheduler = Scheduler::new(objects, &self.context.ovs.clone(), changes, pace, cancel);
+        while let Some(ok) = scheduler.pass(self.pass()).await {
             // Ignore the pass's own writes.
-            let seen = relevant(&frame.view());
+            let seen = relevant(&scheduler.view());
             let (monitor, watch) = (&mut self.monitor, &mut self.watch);
             let within = async {
                 tokio::select! {
@@ -122,7 +122,7 @@ impl Exit {
                     () = gateways_changed(watch.as_mut()) => {}
                 }
             };
-            if !frame.wait(well, |view| relevant(view) != seen, concerns, within).await {
+            if !scheduler.wait(ok, |view| relevant(view) != seen, concerns, within).await {
                 break;
             }
         }
@@ -138,16 +138,16 @@ impl Exit {
 
     /// Runs one pass and returns whether it succeeded.
     pub async fn pass(&mut self) -> bool {
-        let (eips, subnets) = (self.parts.cluster.ovn_eips.get(), self.parts.cluster.subnets.get());
+        let (eips, subnets) = (self.context.cluster.ovn_eips.get(), self.context.cluster.subnets.get());
         // An object that is not listed yet must not count as deleted.
-        if !eips.synced || !subnets.synced || !self.parts.ovs.view().is_connected() {
+        if !eips.synced || !subnets.synced || !self.context.ovs.view().is_connected() {
             return true;
         }
-        let wish = Wish::read(&self.parts.node, &eips.objects, |name| {
+        let desired = DesiredPort::read(&self.context.node, &eips.objects, |name| {
             subnets.objects.get(name).filter(|subnet| subnet.in_force()).cloned()
         });
-        let result = match wish {
-            Ok(Some(wish)) => self.ensure(&wish).await,
+        let result = match desired {
+            Ok(Some(desired)) => self.ensure(&desired).await,
             Ok(None) => self.leave().await,
             Err(reason) => Err(reason),
         };
@@ -156,47 +156,47 @@ impl Exit {
             match &said {
                 Some(message) => {
                     tracing::warn!(message, "failed to configure the external port");
-                    let node = ObjectRef::node(&self.parts.node, &self.parts.node);
+                    let node = ObjectRef::node(&self.context.node, &self.context.node);
                     let kind = EventType::Warning;
-                    self.parts.recorder.record(node, kind, "ExternalPortFailed", message.clone());
+                    self.context.recorder.record(node, kind, "ExternalPortFailed", message.clone());
                 }
                 None => tracing::info!("the external port is up to date"),
             }
-            self.parts.feed.say("external-port", json!({ "error": said }));
+            self.context.feed.say("external-port", json!({ "error": said }));
             self.told = said;
         }
         result.is_ok()
     }
 
-    async fn ensure(&mut self, wish: &Wish) -> Result<(), NotYet> {
+    async fn ensure(&mut self, desired: &DesiredPort) -> Result<(), StepError> {
         let namespace = self.place.make(OVNEXT).map_err(|error| failed("the namespace ovnext", error))?;
         crate::base::failpoint::done("name the namespace").await;
-        self.device(wish, &namespace).await?;
-        self.configure(wish, &namespace).await?;
+        self.device(desired, &namespace).await?;
+        self.configure(desired, &namespace).await?;
         if !self.responder.as_ref().is_some_and(|responder| responder.serves(&namespace)) {
             self.end().await;
             let responder = Responder::start(&namespace).await;
             self.responder = Some(responder.map_err(|error| failed("UDP port 3784, for BFD", error))?);
         }
-        let asked = wish.asked_gateways();
+        let asked = desired.asked_gateways();
         if !self.watch.as_ref().is_some_and(|watch| watch.serves(&namespace, asked)) {
-            self.watch = (!asked.is_empty()).then(|| Watch::start(&namespace, asked));
+            self.watch = (!asked.is_empty()).then(|| GatewayProbe::start(&namespace, asked));
         }
-        let silent = self.watch.as_mut().map(Watch::silent).unwrap_or_default();
+        let silent = self.watch.as_mut().map(GatewayProbe::silent).unwrap_or_default();
         if let Some(responder) = &self.responder {
-            responder.allow(wish.served(&silent));
+            responder.allow(desired.served(&silent));
         }
-        self.tell(wish).await?;
+        self.report(desired).await?;
         silent.first().map_or(Ok(()), |gateway| Err(silence(gateway)))
     }
 
     /// Creates the port and moves its device into the namespace, replacing one that died with ovs-vswitchd.
-    async fn device(&self, wish: &Wish, namespace: &Namespace) -> Result<(), NotYet> {
-        let spec = wish.port();
+    async fn device(&self, desired: &DesiredPort, namespace: &Namespace) -> Result<(), StepError> {
+        let spec = desired.port();
         let make = |view: &View| plan::and_apply(view, |view| plan::ensure_port(view, &spec));
-        self.parts.ovs.apply(make).await.map_err(|error| failed("OVS", error))?;
-        crate::node::init::acted(&self.parts.ovs, STEP, OVNEXT0).await?;
-        let mut views = self.parts.ovs.subscribe();
+        self.context.ovs.apply(make).await.map_err(|error| failed("OVS", error))?;
+        crate::node::init::acted(&self.context.ovs, STEP, OVNEXT0).await?;
+        let mut views = self.context.ovs.subscribe();
         let opened =
             views.wait_for(|view| view.interface(OVNEXT0).is_some_and(|port| port.ofport() > Some(0)));
         if tokio::time::timeout(DEVICE, opened).await.is_err() {
@@ -209,14 +209,19 @@ impl Exit {
         }
         let netlink = |error: crate::host::netlink::Error| failed("device ovnext0", error);
         let within = Netlink::in_namespace(namespace).await.map_err(netlink)?;
-        let here = self.parts.host.netlink.link(OVNEXT0).await.map_err(netlink)?;
+        let here = self.context.host.netlink.link(OVNEXT0).await.map_err(netlink)?;
         let there = within.link(OVNEXT0).await.map_err(netlink)?;
         match (here, there) {
             (Some(here), dead) => {
                 if dead.is_some() {
                     within.delete_link(OVNEXT0).await.map_err(netlink)?;
                 }
-                self.parts.host.netlink.move_link(here.index, namespace, None, OVNEXT0).await.map_err(netlink)
+                self.context
+                    .host
+                    .netlink
+                    .move_link(here.index, namespace, None, OVNEXT0)
+                    .await
+                    .map_err(netlink)
             }
             (None, Some(_)) => Ok(()),
             // The device was deleted, and ovs-vswitchd recreates it only for a new port.
@@ -227,8 +232,8 @@ impl Exit {
         }
     }
 
-    async fn drop_port(&self) -> Result<(), NotYet> {
-        let dropped = self.parts.ovs.forget_port(OVNEXT0).await;
+    async fn drop_port(&self) -> Result<(), StepError> {
+        let dropped = self.context.ovs.forget_port(OVNEXT0).await;
         if dropped.map_err(|error| failed("OVS", error))? {
             return Ok(());
         }
@@ -236,8 +241,8 @@ impl Exit {
     }
 
     /// Configures addresses, routes and forwarding.
-    async fn configure(&mut self, wish: &Wish, namespace: &Namespace) -> Result<(), NotYet> {
-        let userspace = self.parts.status.borrow().userspace || self.parts.ovs.view().is_userspace();
+    async fn configure(&mut self, desired: &DesiredPort, namespace: &Namespace) -> Result<(), StepError> {
+        let userspace = self.context.status.borrow().userspace || self.context.ovs.view().is_userspace();
         let plug = |error: crate::pod::plug::PlugError| failed("namespace ovnext", error);
         let mut container = Container::enter(namespace, OVNEXT0, userspace).await.map_err(plug)?;
         if !self.monitor.as_ref().is_some_and(|(of, _)| of == namespace) {
@@ -280,68 +285,72 @@ impl Exit {
             };
             routes.iter().any(ours)
         };
-        let missing = wish.gateways.iter().copied().filter(|gateway| !leads(gateway));
+        let missing = desired.gateways.iter().copied().filter(|gateway| !leads(gateway));
         let interface = Interface {
             name: OVNEXT0.to_owned(),
-            mac: wish.mac,
-            mtu: wish.mtu,
-            addresses: wish.addresses.clone(),
+            mac: desired.mac,
+            mtu: desired.mtu,
+            addresses: desired.addresses.clone(),
             default_gateways: missing.collect(),
             routes: Vec::new(),
             no_dad: false,
             alias: OVNEXT0.to_owned(),
         };
         let present = container.netlink.addresses(Some(device)).await.map_err(netlink)?;
-        let new = wish.addresses.iter().filter(|net| !present.iter().any(|has| has.net == **net));
+        let new = desired.addresses.iter().filter(|net| !present.iter().any(|has| has.net == **net));
         let new: Vec<IpAddr> = new.map(ipnet::IpNet::addr).collect();
         if !new.is_empty() {
             let link = container.bring_up(&interface, false).await.map_err(plug)?;
-            probe(namespace, &link, wish.mac, &new).await.map_err(|error| {
+            probe(namespace, &link, desired.mac, &new).await.map_err(|error| {
                 let text = format!("{}: {}", OVNEXT0, error.message);
-                NotYet::new(STEP, text, "remove the address from that host, or give the OvnEip another one")
+                StepError::new(
+                    STEP,
+                    text,
+                    "remove the address from that host, or give the OvnEip another one",
+                )
             })?;
         }
         let link = container.configure(&interface).await.map_err(plug)?;
-        if new.is_empty() && wish.told {
+        if new.is_empty() && desired.told {
             return Ok(());
         }
-        let asked = wish.asked_gateways();
+        let asked = desired.asked_gateways();
         let silent = container.silent_gateways(&link, asked, GATEWAY).await.map_err(plug)?;
         silent.first().map_or(Ok(()), |gateway| Err(silence(gateway)))
     }
 
     /// Sets the node label and the OvnEip's ready status.
-    async fn tell(&self, wish: &Wish) -> Result<(), NotYet> {
-        let Some(client) = &self.parts.client else { return Ok(()) };
+    async fn report(&self, desired: &DesiredPort) -> Result<(), StepError> {
+        let Some(client) = &self.context.client else { return Ok(()) };
         self.label(true).await?;
-        if wish.told {
+        if desired.told {
             return Ok(());
         }
-        let told = ovn_eip_ready(client, &self.parts.node, &wish.uid).await;
+        let told = ovn_eip_ready(client, &self.context.node, &desired.uid).await;
         told.map_err(|error| failed("the OvnEip's status", error))
     }
 
-    async fn label(&self, on: bool) -> Result<(), NotYet> {
-        let Some(client) = &self.parts.client else { return Ok(()) };
+    async fn label(&self, on: bool) -> Result<(), StepError> {
+        let Some(client) = &self.context.client else { return Ok(()) };
         let (key, value) = (crds::keys::NODE_EXT_GW_LABEL, if on { "true" } else { "false" });
         if self.label_is(value) != Some(false) {
             return Ok(());
         }
         let labels = BTreeMap::from([(key.to_owned(), Some(value.to_owned()))]);
-        let told = label_node(client, &self.parts.node, &labels).await;
+        let told = label_node(client, &self.context.node, &labels).await;
         told.map_err(|error| failed("the node's label", error))
     }
 
     /// Whether the node's label has that value; `None` while the node is not known.
     fn label_is(&self, value: &str) -> Option<bool> {
-        let own = self.parts.cluster.own_node.get();
+        let own = self.context.cluster.own_node.get();
         let node = own.objects.values().next()?;
         Some(node.labels.get(crds::keys::NODE_EXT_GW_LABEL).is_some_and(|label| label == value))
     }
 
     /// Removes the port, the namespace and last the label, which marks an unfinished teardown.
-    async fn leave(&mut self) -> Result<(), NotYet> {
-        let there = self.parts.ovs.view().interface(OVNEXT0).is_some();
+    async fn leave(&mut self) -> Result<(), StepError> {
+        let there = self.context.ovs.view().interface(OVNEXT0).is_some();
         if !there && self.label_is("true") != Some(true) && self.responder.is_none() {
             return Ok(());
         }
@@ -354,9 +363,9 @@ impl Exit {
     ///
     /// # Errors
     /// The step that fails; it can be called again.
-    pub async fn clean_up(&mut self) -> Result<(), NotYet> {
+    pub async fn clean_up(&mut self) -> Result<(), StepError> {
         self.monitor = None;
-        if self.parts.ovs.view().interface(OVNEXT0).is_some() {
+        if self.context.ovs.view().interface(OVNEXT0).is_some() {
             self.drop_port().await?;
         }
         self.place.remove(OVNEXT).map_err(|error| failed("the namespace ovnext", error))?;

@@ -45,7 +45,7 @@ pub struct Session {
     remote_mult: u8,
     /// When the last packet came.
     heard: Option<u64>,
-    /// When the next one goes.
+    /// When the next packet is due.
     next: Option<u64>,
     /// A poll sequence is in progress.
     polling: bool,

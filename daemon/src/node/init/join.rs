@@ -6,14 +6,14 @@ use std::time::{Duration, Instant};
 use super::ovn0::Join;
 use super::run::{Initialiser, host_error};
 use super::tunnel::Tunnel;
-use super::{NotYet, OVN0};
+use super::{OVN0, StepError};
 use crate::host::install::loosen_reverse_path;
 use crate::host::netlink::{Link, Pace};
-use crate::kube::{NodeFacts, set_network_unavailable};
+use crate::kube::{NodeView, set_network_unavailable};
 use crate::ovs::{Installed, View, plan};
 
 /// How long the join gateways may take to answer.
-const GATEWAY_PATIENCE: Duration = Duration::from_secs(3);
+const GATEWAY_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long the gateways may be unreachable before the node is marked unavailable, allowing for startup.
 const SILENCE: Duration = Duration::from_secs(15);
 /// The transmit queue length of `ovn0` in packets, as in Kube-OVN.
@@ -23,18 +23,22 @@ impl Initialiser {
     /// `ovn0` and the join gateways. Returns whether they answer.
     pub(super) async fn join(
         &mut self,
-        node: Option<&NodeFacts>,
+        node: Option<&NodeView>,
         tunnel: Option<&Tunnel>,
         userspace: bool,
-    ) -> Result<bool, NotYet> {
-        let node = node.ok_or_else(|| NotYet::new("ovn0", "the node is not known yet", ""))?;
+    ) -> Result<bool, StepError> {
+        let node = node.ok_or_else(|| StepError::new("ovn0", "the node is not known yet", ""))?;
         let join = Join::read(node)?;
         let tunnel =
-            tunnel.ok_or_else(|| NotYet::new("ovn0", "the tunnel interface is not chosen yet", ""))?;
+            tunnel.ok_or_else(|| StepError::new("ovn0", "the tunnel interface is not chosen yet", ""))?;
         let spec = join.port(tunnel.mtu);
         let make = |view: &View| plan::and_apply(view, |view| plan::ensure_port(view, &spec));
         self.inputs.ovs.apply(make).await.map_err(|error| {
-            NotYet::new("ovn0", error.to_string(), "check that ovn-controller is running; it creates br-int")
+            StepError::new(
+                "ovn0",
+                error.to_string(),
+                "check that ovn-controller is running; it creates br-int",
+            )
         })?;
         super::acted(&self.inputs.ovs, "ovn0", OVN0).await?;
         let link = self.ovn0_link(&join, tunnel.mtu, userspace).await?;
@@ -42,7 +46,7 @@ impl Initialiser {
         let installed = self.inputs.ovs.view().installed(OVN0) == Installed::Yes;
         let found = if installed {
             self.reach
-                .resolve_all(link.index, &join.gateways, GATEWAY_PATIENCE, Pace::Gentle)
+                .resolve_all(link.index, &join.gateways, GATEWAY_TIMEOUT, Pace::Gentle)
                 .await
                 .map_err(host_error("ovn0"))?
         } else {
@@ -66,11 +70,11 @@ impl Initialiser {
         Ok(silent.is_empty())
     }
 
-    async fn ovn0_link(&self, join: &Join, mtu: u32, userspace: bool) -> Result<Link, NotYet> {
+    async fn ovn0_link(&self, join: &Join, mtu: u32, userspace: bool) -> Result<Link, StepError> {
         let host = &self.inputs.host.netlink;
         let error = host_error("ovn0");
         let link = host.link(OVN0).await.map_err(&error)?.ok_or_else(|| {
-            NotYet::new("ovn0", "ovs-vswitchd has not created ovn0 yet", "is ovs-vswitchd running?")
+            StepError::new("ovn0", "ovs-vswitchd has not created ovn0 yet", "is ovs-vswitchd running?")
         })?;
         if link.mac != Some(join.mac) {
             host.set_mac(link.index, join.mac).await.map_err(&error)?;
@@ -98,7 +102,8 @@ impl Initialiser {
             tracing::warn!(error = %e, "failed to loosen the reverse-path filter of ovn0");
         }
         if userspace {
-            self.offload_off(OVN0).map_err(|e| NotYet::new("ovn0", format!("checksum offload: {e}"), ""))?;
+            self.offload_off(OVN0)
+                .map_err(|e| StepError::new("ovn0", format!("checksum offload: {e}"), ""))?;
         }
         let present = host.addresses(Some(link.index)).await.map_err(&error)?;
         for extra in present.iter().filter(|a| !a.link_scope && !join.addresses.contains(&a.net)) {
@@ -112,7 +117,7 @@ impl Initialiser {
     }
 
     /// Updates the node's condition if it differs.
-    async fn condition(&self, node: &NodeFacts, join: &Join, silent: &[String]) -> Result<(), NotYet> {
+    async fn condition(&self, node: &NodeView, join: &Join, silent: &[String]) -> Result<(), StepError> {
         let (Some(client), false) = (&self.inputs.client, self.inputs.flags.non_primary_cni_mode) else {
             return Ok(());
         };
@@ -137,7 +142,7 @@ impl Initialiser {
             return Ok(());
         }
         set_network_unavailable(client, &node.name, unavailable, reason, &message).await.map_err(|error| {
-            NotYet::new(
+            StepError::new(
                 "condition",
                 error.to_string(),
                 "the service account must be allowed to patch nodes/status",

@@ -19,7 +19,7 @@ pub use run::{Initialiser, Inputs};
 
 /// Why a step cannot be completed yet.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
-pub struct NotYet {
+pub struct StepError {
     /// The step.
     pub step: &'static str,
     /// What is missing.
@@ -28,7 +28,7 @@ pub struct NotYet {
     pub remedy: String,
 }
 
-impl NotYet {
+impl StepError {
     /// A reason and its remedy.
     pub fn new(step: &'static str, reason: impl Into<String>, remedy: impl Into<String>) -> Self {
         Self { step, reason: reason.into(), remedy: remedy.into() }
@@ -40,15 +40,15 @@ impl NotYet {
 ///
 /// # Errors
 /// On timeout.
-pub async fn acted(ovs: &Ovs, step: &'static str, interface: &str) -> Result<(), NotYet> {
+pub async fn acted(ovs: &Ovs, step: &'static str, interface: &str) -> Result<(), StepError> {
     if ovs.applied().await {
         return Ok(());
     }
     let reason = format!("ovs-vswitchd has not applied the configuration of interface {interface}");
-    Err(NotYet::new(step, reason, "is ovs-vswitchd running, and does `ovs-appctl version` answer?"))
+    Err(StepError::new(step, reason, "is ovs-vswitchd running, and does `ovs-appctl version` answer?"))
 }
 
-impl std::fmt::Display for NotYet {
+impl std::fmt::Display for StepError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{}: {}", self.step, self.reason)?;
         if self.remedy.is_empty() { Ok(()) } else { write!(f, " ({})", self.remedy) }
@@ -61,7 +61,7 @@ pub struct NodeStatus {
     /// Every step is done.
     pub ready: bool,
     /// Steps that are not, by name.
-    pub missing: BTreeMap<&'static str, NotYet>,
+    pub missing: BTreeMap<&'static str, StepError>,
     /// The tunnel interface in use.
     pub tunnel_interface: Option<String>,
     /// Its address.

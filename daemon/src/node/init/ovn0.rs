@@ -5,9 +5,9 @@ use std::net::IpAddr;
 
 use ipnet::IpNet;
 
-use super::{NotYet, OVN0};
+use super::{OVN0, StepError};
 use crate::host::netlink::Mac;
-use crate::kube::NodeFacts;
+use crate::kube::NodeView;
 use crate::ovs::{BR_INT, PortSpec};
 
 const STEP: &str = "ovn0";
@@ -30,9 +30,9 @@ impl Join {
     ///
     /// # Errors
     /// What is missing or wrong; the controller may still put it right.
-    pub fn read(node: &NodeFacts) -> Result<Self, NotYet> {
+    pub fn read(node: &NodeView) -> Result<Self, StepError> {
         let missing = |key: &str| {
-            NotYet::new(
+            StepError::new(
                 STEP,
                 format!("the node has no annotation {key} yet"),
                 "the controller sets it; check the kube-ovn-controller log",
@@ -40,7 +40,7 @@ impl Join {
         };
         let get = |key: &str| node.annotation(key).ok_or_else(|| missing(key));
         let wrong = |key: &str, text: &str| {
-            NotYet::new(
+            StepError::new(
                 STEP,
                 format!("annotation {key} is invalid: {text:?}"),
                 "remove it; the controller will set it again",
@@ -98,11 +98,11 @@ fn list<T: std::str::FromStr>(text: &str) -> Result<Vec<T>, String> {
 mod tests {
     use super::*;
 
-    fn node(pairs: &[(&str, &str)]) -> NodeFacts {
-        NodeFacts {
+    fn node(pairs: &[(&str, &str)]) -> NodeView {
+        NodeView {
             name: "n-1".into(),
             annotations: pairs.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned())).collect(),
-            ..NodeFacts::default()
+            ..NodeView::default()
         }
     }
 

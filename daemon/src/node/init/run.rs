@@ -7,15 +7,15 @@ use std::time::{Duration, Instant};
 use tokio::sync::{broadcast, watch};
 use tokio_util::sync::CancellationToken;
 
-use super::tunnel::{self, HostView, Tunnel, Wish};
-use super::{NodeStatus, NotYet, OVN0};
+use super::tunnel::{self, HostView, NicSelector, Tunnel};
+use super::{NodeStatus, OVN0, StepError};
 use crate::base::flags::Flags;
-use crate::base::log_dedup::Told;
+use crate::base::log_dedup::LogDedup;
 use crate::host::hostnet::HostNet;
 use crate::host::netlink::{Change, Link, Reachability};
 use crate::kube::Subscriptions;
-use crate::kube::{Cluster, NodeFacts, annotate_node};
-use crate::node::reconcile::{Frame, Pace};
+use crate::kube::{Cluster, NodeView, annotate_node};
+use crate::node::reconcile::{Pace, Scheduler};
 use crate::node::underlay::Underlay;
 use crate::ovs::{BR_INT, Ovs, OvsError, View, plan};
 use crate::pod::plug::NodeNetwork;
@@ -48,15 +48,15 @@ pub struct Initialiser {
     pub(super) silent_since: Option<Instant>,
     /// What moves the tunnel NIC.
     pub(super) mover: Underlay,
-    lines: Told,
+    lines: LogDedup,
 }
 
 /// The retry delay.
 const RETRY: Duration = Duration::from_secs(2);
 /// The debounce delay.
-const GATHER: Duration = Duration::from_millis(50);
+const DEBOUNCE: Duration = Duration::from_millis(50);
 /// The resync interval.
-const VERIFY: Duration = Duration::from_secs(60);
+const RESYNC: Duration = Duration::from_secs(60);
 
 /// A fingerprint of the relevant OVS state; pod ports do not affect it.
 fn relevant(view: &View, bridge: &str) -> String {
@@ -88,12 +88,14 @@ fn concerns(change: &Change, silent: &BTreeSet<u32>) -> bool {
     }
 }
 
-pub(super) fn ovs_error(step: &'static str) -> impl Fn(OvsError) -> NotYet {
-    move |error| NotYet::new(step, error.to_string(), "check the ovs-vswitchd and ovsdb-server logs")
+pub(super) fn ovs_error(step: &'static str) -> impl Fn(OvsError) -> StepError {
+    move |error| StepError::new(step, error.to_string(), "check the ovs-vswitchd and ovsdb-server logs")
 }
 
-pub(super) fn host_error(step: &'static str) -> impl Fn(crate::host::netlink::Error) -> NotYet {
-    move |error| NotYet::new(step, error.to_string(), "the daemon needs CAP_NET_ADMIN in the host's namespace")
+pub(super) fn host_error(step: &'static str) -> impl Fn(crate::host::netlink::Error) -> StepError {
+    move |error| {
+        StepError::new(step, error.to_string(), "the daemon needs CAP_NET_ADMIN in the host's namespace")
+    }
 }
 
 impl Initialiser {
@@ -108,7 +110,7 @@ impl Initialiser {
         let (status, statuses) = watch::channel(NodeStatus::default());
         let reach = inputs.host.reachability().await?;
         let mover = super::bridge::mover(&inputs, status.subscribe());
-        let lines = Told::default();
+        let lines = LogDedup::default();
         Ok((Self { inputs, reach, network, status, silent_since: None, mover, lines }, networks, statuses))
     }
 
@@ -117,25 +119,26 @@ impl Initialiser {
         let mut nodes = self.inputs.cluster.nodes.subscribe();
         let bridge = self.inputs.flags.dpdk_tunnel_iface.clone();
         let changes = std::mem::replace(&mut self.inputs.changes, broadcast::channel(1).1);
-        let pace = Pace::new(VERIFY, RETRY, RETRY);
-        let mut frame = Frame::new(Subscriptions::default(), &self.inputs.ovs.clone(), changes, pace, cancel);
+        let pace = Pace::new(RESYNC, RETRY, RETRY);
+        let mut scheduler =
+            Scheduler::new(Subscriptions::default(), &self.inputs.ovs.clone(), changes, pace, cancel);
         loop {
-            let seen = relevant(&frame.view(), &bridge);
+            let seen = relevant(&scheduler.view(), &bridge);
             let node = self.own_node();
             let pass = async {
                 self.pass().await;
                 let status = self.status.borrow();
                 status.ready && status.gateway_reachable == Some(true)
             };
-            let Some(well) = frame.pass(pass).await else { return };
+            let Some(ok) = scheduler.pass(pass).await else { return };
             let silent = self.silent_links().await;
             // Ignore other nodes.
             let own_node = async { while self.own_node() == node && nodes.changed().await.is_ok() {} };
             let is_news = |view: &View| relevant(view, &bridge) != seen;
-            if !frame.wait(well, is_news, |change| concerns(change, &silent), own_node).await {
+            if !scheduler.wait(ok, is_news, |change| concerns(change, &silent), own_node).await {
                 return;
             }
-            tokio::time::sleep(GATHER).await;
+            tokio::time::sleep(DEBOUNCE).await;
         }
     }
 
@@ -146,7 +149,7 @@ impl Initialiser {
         links.into_iter().filter(silent).map(|link| link.index).collect()
     }
 
-    fn own_node(&self) -> Option<Arc<NodeFacts>> {
+    fn own_node(&self) -> Option<Arc<NodeView>> {
         self.inputs.cluster.nodes.object(&Arc::from(self.inputs.node.as_str()))
     }
 
@@ -154,12 +157,12 @@ impl Initialiser {
     pub async fn pass(&mut self) {
         let mut status =
             NodeStatus { gateway_reachable: self.status.borrow().gateway_reachable, ..NodeStatus::default() };
-        let mut miss = |missing: NotYet| {
+        let mut miss = |missing: StepError| {
             status.missing.insert(missing.step, missing);
         };
         let view = self.inputs.ovs.view();
         if !view.is_connected() {
-            miss(NotYet::new(
+            miss(StepError::new(
                 "ovs",
                 "no connection to the local OVS database",
                 "is the ovs-ovn pod running here?",
@@ -226,16 +229,12 @@ impl Initialiser {
     }
 
     /// The chassis annotation: OVS's system-id on the Node.
-    async fn chassis(&self, view: &View, node: Option<&NodeFacts>) -> Result<(), NotYet> {
+    async fn chassis(&self, view: &View, node: Option<&NodeView>) -> Result<(), StepError> {
         let system_id = view.root_external_id("system-id").ok_or_else(|| {
-            NotYet::new(
-                "chassis",
-                "OVS has no system-id",
-                "ovs-ctl sets it when the ovs-ovn pod starts",
-            )
+            StepError::new("chassis", "OVS has no system-id", "ovs-ctl sets it when the ovs-ovn pod starts")
         })?;
         let node = node.ok_or_else(|| {
-            NotYet::new(
+            StepError::new(
                 "chassis",
                 format!("node {} is not known", self.inputs.node),
                 "check NODE_NAME and the API server",
@@ -246,11 +245,11 @@ impl Initialiser {
         }
         let Some(client) = &self.inputs.client else { return Ok(()) };
         annotate_node(client, &node.name, crds::keys::CHASSIS, system_id).await.map_err(|error| {
-            NotYet::new("chassis", error.to_string(), "the service account must be allowed to patch nodes")
+            StepError::new("chassis", error.to_string(), "the service account must be allowed to patch nodes")
         })
     }
 
-    pub(super) async fn host_view(&self) -> Result<HostView, NotYet> {
+    pub(super) async fn host_view(&self) -> Result<HostView, StepError> {
         let host = &self.inputs.host.netlink;
         let (links, addresses, routes) = tokio::join!(host.links(), host.addresses(None), host.routes());
         let error = host_error("tunnel");
@@ -262,21 +261,26 @@ impl Initialiser {
     }
 
     /// Tunnel interface, its address in the database, MTU for pods.
-    async fn tunnel(&self, view: &View, node: Option<&NodeFacts>, userspace: bool) -> Result<Tunnel, NotYet> {
+    async fn tunnel(
+        &self,
+        view: &View,
+        node: Option<&NodeView>,
+        userspace: bool,
+    ) -> Result<Tunnel, StepError> {
         let flags = &self.inputs.flags;
         let host = self.host_view().await?;
-        let wish = tunnel::wish(flags, &host, node)?;
-        let (host, link_name, wish) = if userspace {
-            self.userspace_bridge(view, host, &wish).await?
+        let selector = tunnel::selector(flags, &host, node)?;
+        let (host, link_name, selector) = if userspace {
+            self.userspace_bridge(view, host, &selector).await?
         } else {
             let host = self.undo_bridge(view, host).await?;
-            let link = tunnel::find_link(&host, &wish).ok_or_else(|| no_link(&wish))?;
+            let link = tunnel::find_link(&host, &selector).ok_or_else(|| no_link(&selector))?;
             // If a provider network owns the NIC, use its bridge.
             let name = vendor_bridge_of(view, &link.name).unwrap_or_else(|| link.name.clone());
-            (host, name, wish)
+            (host, name, selector)
         };
-        let link = host.link(&link_name).ok_or_else(|| no_link(&Wish::Named(link_name.clone())))?;
-        let choice = tunnel::choose(flags, &host, link, &wish)?;
+        let link = host.link(&link_name).ok_or_else(|| no_link(&NicSelector::Named(link_name.clone())))?;
+        let choice = tunnel::choose(flags, &host, link, &selector)?;
         let small = (choice.mtu < 1280 && choice.encap_ip.is_ipv6()).then(|| choice.mtu.to_string());
         for mtu in self.lines.news("mtu", small) {
             tracing::warn!(mtu, "IPv6 needs an MTU of 1280 or more");
@@ -324,12 +328,16 @@ impl Initialiser {
     }
 }
 
-pub(super) fn no_link(wish: &Wish) -> NotYet {
-    let text = match wish {
-        Wish::Named(name) => format!("no interface matches {name:?}"),
-        Wish::OwnerOf(ip) => format!("no interface has the node's address {ip}"),
+pub(super) fn no_link(selector: &NicSelector) -> StepError {
+    let text = match selector {
+        NicSelector::Named(name) => format!("no interface matches {name:?}"),
+        NicSelector::OwnerOf(ip) => format!("no interface has the node's address {ip}"),
     };
-    NotYet::new("tunnel", text, "correct --iface or the node's annotation ovn.kubernetes.io/tunnel_interface")
+    StepError::new(
+        "tunnel",
+        text,
+        "correct --iface or the node's annotation ovn.kubernetes.io/tunnel_interface",
+    )
 }
 
 /// The Kube-OVN bridge that holds a NIC.

@@ -5,10 +5,10 @@ use std::net::IpAddr;
 
 use regex::Regex;
 
-use super::NotYet;
+use super::StepError;
 use crate::base::flags::{Flags, NetworkType};
 use crate::host::netlink::{Address, Link, MAIN_TABLE, Route, Scope};
-use crate::kube::NodeFacts;
+use crate::kube::NodeView;
 pub use crate::kube::node_networks;
 
 /// The host's network as read by netlink.
@@ -55,7 +55,7 @@ pub struct Tunnel {
 
 /// How the tunnel NIC is selected.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Wish {
+pub enum NicSelector {
     /// A name, or regular expressions.
     Named(String),
     /// The interface that owns the node's own address.
@@ -70,13 +70,13 @@ pub enum Wish {
 ///
 /// # Errors
 /// If the node's address is not known either.
-pub fn wish(flags: &Flags, host: &HostView, node: Option<&NodeFacts>) -> Result<Wish, NotYet> {
+pub fn selector(flags: &Flags, host: &HostView, node: Option<&NodeView>) -> Result<NicSelector, StepError> {
     let annotated = node.and_then(|node| node.annotation(crds::keys::TUNNEL_INTERFACE));
     if let Some(name) = annotated {
-        return Ok(Wish::Named(name.to_owned()));
+        return Ok(NicSelector::Named(name.to_owned()));
     }
     if !flags.iface.is_empty() {
-        return Ok(Wish::Named(flags.iface.clone()));
+        return Ok(NicSelector::Named(flags.iface.clone()));
     }
     let told = flags.pod_ip();
     let listed = |ip: &IpAddr| node.is_some_and(|node| node.internal_ips.contains(ip));
@@ -86,8 +86,8 @@ pub fn wish(flags: &Flags, host: &HostView, node: Option<&NodeFacts>) -> Result<
         ips.iter().find(|ip| ip.is_ipv6() == ipv6).or_else(|| ips.first()).copied()
     };
     let own = told.filter(|ip| host.link_with(*ip).is_some() || listed(ip)).or_else(internal).or(told);
-    own.map(Wish::OwnerOf).ok_or_else(|| {
-        NotYet::new("tunnel", "neither --iface nor the node's address is known", "set --iface or POD_IP")
+    own.map(NicSelector::OwnerOf).ok_or_else(|| {
+        StepError::new("tunnel", "neither --iface nor the node's address is known", "set --iface or POD_IP")
     })
 }
 
@@ -107,25 +107,29 @@ pub(super) fn never_carries_tunnels(link: &Link) -> bool {
 }
 
 /// The selected link: an exact name, else the first non-loopback link in kernel order that a pattern matches.
-pub fn find_link<'a>(host: &'a HostView, wish: &Wish) -> Option<&'a Link> {
-    match wish {
-        Wish::OwnerOf(ip) => host.link_with(*ip),
-        Wish::Named(text) => host.link(text).filter(|link| !never_carries_tunnels(link)).or_else(|| {
-            let patterns: Vec<Regex> = text
-                .split(',')
-                .map(str::trim)
-                .filter(|pattern| !pattern.is_empty())
-                .filter_map(|pattern| Regex::new(&format!("^(?:{pattern})$")).ok())
-                .collect();
-            let named = |link: &&Link| patterns.iter().any(|pattern| pattern.is_match(&link.name));
-            host.links.iter().filter(|link| !never_carries_tunnels(link) && !is_loopback(link)).find(named)
-        }),
+pub fn find_link<'a>(host: &'a HostView, selector: &NicSelector) -> Option<&'a Link> {
+    match selector {
+        NicSelector::OwnerOf(ip) => host.link_with(*ip),
+        NicSelector::Named(text) => {
+            host.link(text).filter(|link| !never_carries_tunnels(link)).or_else(|| {
+                let patterns: Vec<Regex> = text
+                    .split(',')
+                    .map(str::trim)
+                    .filter(|pattern| !pattern.is_empty())
+                    .filter_map(|pattern| Regex::new(&format!("^(?:{pattern})$")).ok())
+                    .collect();
+                let named = |link: &&Link| patterns.iter().any(|pattern| pattern.is_match(&link.name));
+                host.links
+                    .iter()
+                    .filter(|link| !never_carries_tunnels(link) && !is_loopback(link))
+                    .find(named)
+            })
+        }
     }
 }
 
-/// The encapsulation address on a link: the first that is no host address
-/// (unless `--host-tunnel-src`), not link-local, not loopback, and a preferred
-/// source if the link's on-link routes have any.
+/// The first address on a link that is not a /32 or /128 (unless `--host-tunnel-src`), link-local or loopback, and
+/// that is a preferred source if the link's on-link routes have any.
 pub fn encap_ip(host: &HostView, link: &Link, host_source_allowed: bool) -> Option<IpAddr> {
     let sources: Vec<IpAddr> = host
         .routes
@@ -151,13 +155,18 @@ pub fn pod_mtu(flag: u32, kind: NetworkType, link_mtu: u32, encap_ip: IpAddr) ->
 ///
 /// # Errors
 /// If the link has no usable address.
-pub fn choose(flags: &Flags, host: &HostView, link: &Link, wish: &Wish) -> Result<Tunnel, NotYet> {
-    let encap = match wish {
-        Wish::OwnerOf(ip) if host.addresses_of(link.index).any(|a| a.net.addr() == *ip) => Some(*ip),
+pub fn choose(
+    flags: &Flags,
+    host: &HostView,
+    link: &Link,
+    selector: &NicSelector,
+) -> Result<Tunnel, StepError> {
+    let encap = match selector {
+        NicSelector::OwnerOf(ip) if host.addresses_of(link.index).any(|a| a.net.addr() == *ip) => Some(*ip),
         _ => encap_ip(host, link, flags.host_tunnel_src),
     };
     let encap_ip = encap.ok_or_else(|| {
-        NotYet::new(
+        StepError::new(
             "tunnel",
             format!("interface {} has no address for tunnels", link.name),
             "give it an address that is not a /32 or /128, or set --host-tunnel-src",

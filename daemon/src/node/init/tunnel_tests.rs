@@ -56,26 +56,29 @@ fn flags(arguments: &[&str]) -> Flags {
 
 #[test]
 fn the_annotation_beats_the_flag_beats_the_nodes_address() {
-    let mut node = NodeFacts { internal_ips: vec!["172.30.0.11".parse().unwrap()], ..NodeFacts::default() };
+    let mut node = NodeView { internal_ips: vec!["172.30.0.11".parse().unwrap()], ..NodeView::default() };
     let f = flags(&[]);
     let host = host();
-    assert_eq!(wish(&f, &host, None).unwrap_err().step, "tunnel");
-    assert_eq!(wish(&f, &host, Some(&node)).unwrap(), Wish::OwnerOf("172.30.0.11".parse().unwrap()));
+    assert_eq!(selector(&f, &host, None).unwrap_err().step, "tunnel");
+    assert_eq!(
+        selector(&f, &host, Some(&node)).unwrap(),
+        NicSelector::OwnerOf("172.30.0.11".parse().unwrap())
+    );
     let f = flags(&["--iface=eth1"]);
-    assert_eq!(wish(&f, &host, Some(&node)).unwrap(), Wish::Named("eth1".into()));
+    assert_eq!(selector(&f, &host, Some(&node)).unwrap(), NicSelector::Named("eth1".into()));
     node.annotations.insert(crds::keys::TUNNEL_INTERFACE.into(), "eth2".into());
-    assert_eq!(wish(&f, &host, Some(&node)).unwrap(), Wish::Named("eth2".into()));
+    assert_eq!(selector(&f, &host, Some(&node)).unwrap(), NicSelector::Named("eth2".into()));
 }
 
 #[test]
 fn a_nodes_new_address_is_followed() {
     let mut f = flags(&[]);
     f.env.pod_ip = Some("172.30.0.11".into());
-    let node = NodeFacts { internal_ips: vec!["172.30.0.12".parse().unwrap()], ..NodeFacts::default() };
+    let node = NodeView { internal_ips: vec!["172.30.0.12".parse().unwrap()], ..NodeView::default() };
     let mut host = host();
-    let owner = |host: &HostView, node: Option<&NodeFacts>| match wish(&f, host, node).unwrap() {
-        Wish::OwnerOf(ip) => ip.to_string(),
-        Wish::Named(name) => name,
+    let owner = |host: &HostView, node: Option<&NodeView>| match selector(&f, host, node).unwrap() {
+        NicSelector::OwnerOf(ip) => ip.to_string(),
+        NicSelector::Named(name) => name,
     };
     assert_eq!(owner(&host, Some(&node)), "172.30.0.11", "the node has it still");
     host.addresses[0] = address(2, "172.30.0.12/24");
@@ -86,7 +89,7 @@ fn a_nodes_new_address_is_followed() {
     host.addresses.insert(0, address(9, "172.30.0.11/32"));
     host.addresses.insert(0, address(9, "172.30.0.12/32"));
     assert_eq!(owner(&host, Some(&node)), "172.30.0.12");
-    let found = find_link(&host, &wish(&f, &host, Some(&node)).unwrap()).map(|link| link.name.as_str());
+    let found = find_link(&host, &selector(&f, &host, Some(&node)).unwrap()).map(|link| link.name.as_str());
     assert_eq!(found, Some("eth0"));
 }
 
@@ -97,11 +100,13 @@ fn a_node_whose_address_is_on_the_loopback_has_its_tunnels_there() {
     f.env.pod_ip = Some("10.255.0.11".into());
     let mut host = host();
     host.addresses.insert(0, address(1, "10.255.0.11/32"));
-    let node = NodeFacts { internal_ips: vec!["10.255.0.11".parse().unwrap()], ..NodeFacts::default() };
+    let node = NodeView { internal_ips: vec!["10.255.0.11".parse().unwrap()], ..NodeView::default() };
     let chosen = |f: &Flags, host: &HostView| {
-        let wish = wish(f, host, Some(&node)).unwrap();
-        let link = find_link(host, &wish)?;
-        choose(f, host, link, &wish).map(|tunnel| format!("{} {}", tunnel.interface, tunnel.encap_ip)).ok()
+        let selector = selector(f, host, Some(&node)).unwrap();
+        let link = find_link(host, &selector)?;
+        choose(f, host, link, &selector)
+            .map(|tunnel| format!("{} {}", tunnel.interface, tunnel.encap_ip))
+            .ok()
     };
     assert_eq!(chosen(&f, &host).as_deref(), Some("lo 10.255.0.11"));
     let mut named = flags(&["--iface=lo", "--host-tunnel-src"]);
@@ -124,23 +129,23 @@ fn a_link_that_flaps_does_not_change_the_tunnels_family() {
     let mut host = host();
     let ips = |ips: &[&str]| ips.iter().map(|ip| ip.parse().unwrap()).collect();
     let mut node =
-        NodeFacts { internal_ips: ips(&["172.30.0.11", "fd09::10", "fd09::11"]), ..NodeFacts::default() };
-    let owner = |host: &HostView, node: &NodeFacts| wish(&f, host, Some(node)).unwrap();
-    let told = Wish::OwnerOf("fd09::11".parse().unwrap());
+        NodeView { internal_ips: ips(&["172.30.0.11", "fd09::10", "fd09::11"]), ..NodeView::default() };
+    let owner = |host: &HostView, node: &NodeView| selector(&f, host, Some(node)).unwrap();
+    let told = NicSelector::OwnerOf("fd09::11".parse().unwrap());
     assert_eq!(owner(&host, &node), told);
     host.addresses.retain(|address| address.net.addr().is_ipv4());
     assert_eq!(owner(&host, &node), told, "the node's still, says the Node");
     assert_eq!(find_link(&host, &told), None, "and what there is stays until it is back");
     node.internal_ips = ips(&["172.30.0.11", "fd09::12"]);
-    assert_eq!(owner(&host, &node), Wish::OwnerOf("fd09::12".parse().unwrap()), "of its family first");
+    assert_eq!(owner(&host, &node), NicSelector::OwnerOf("fd09::12".parse().unwrap()), "of its family first");
     node.internal_ips = ips(&["172.30.0.11"]);
-    assert_eq!(owner(&host, &node), Wish::OwnerOf("172.30.0.11".parse().unwrap()));
+    assert_eq!(owner(&host, &node), NicSelector::OwnerOf("172.30.0.11".parse().unwrap()));
 }
 
 #[test]
 fn names_may_be_expressions() {
     let host = host();
-    let named = |text: &str| find_link(&host, &Wish::Named(text.into())).map(|link| link.name.clone());
+    let named = |text: &str| find_link(&host, &NicSelector::Named(text.into())).map(|link| link.name.clone());
     assert_eq!(named("eth1").as_deref(), Some("eth1"));
     assert_eq!(named("bond.*,eth[1-9]").as_deref(), Some("eth1"));
     assert_eq!(named("eth").as_deref(), None);
@@ -149,8 +154,8 @@ fn names_may_be_expressions() {
     host.links.insert(0, link(9, "kube-ipvs0", 1500));
     host.links.insert(0, link(8, "ovn0", 1400));
     host.links.insert(0, link(7, "abc123_h", 1400));
-    let any = find_link(&host, &Wish::Named(".*".into())).map(|link| link.name.clone());
-    assert_eq!(find_link(&host, &Wish::Named("ovn0".into())), None, "not by its name either");
+    let any = find_link(&host, &NicSelector::Named(".*".into())).map(|link| link.name.clone());
+    assert_eq!(find_link(&host, &NicSelector::Named("ovn0".into())), None, "not by its name either");
     assert_eq!(any.as_deref(), Some("eth0"), "never the loopback, our own links or kube-proxy's");
 }
 
@@ -187,7 +192,7 @@ fn the_mtu_is_what_the_encapsulation_leaves() {
 
 #[test]
 fn node_networks_follow_the_default_address() {
-    let mut node = NodeFacts::default();
+    let mut node = NodeView::default();
     node.annotations.insert(
         crds::keys::NODE_NETWORKS.into(),
         r#"{"b":"10.9.0.30","a":"10.9.0.20","same":"10.9.0.11"}"#.into(),

@@ -15,11 +15,11 @@ use super::network::is_provider_bridge;
 use super::not_yet;
 use super::run::Underlay;
 use crate::host::netlink::Mac;
-use crate::node::init::NotYet;
+use crate::node::init::StepError;
 use crate::ovs::{BR_INT, View};
 
 /// The timeout of a control socket command.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A static entry.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -64,8 +64,8 @@ impl Underlay {
                 wanted.entry(bridge.to_owned()).or_default();
             }
         }
-        let vlans = self.parts.cluster.vlans.get();
-        for subnet in self.parts.cluster.subnets.get().objects.values() {
+        let vlans = self.context.cluster.vlans.get();
+        for subnet in self.context.cluster.subnets.get().objects.values() {
             let Some(vlan) = vlans.objects.get(subnet.vlan.as_str()) else { continue };
             let bridge = mappings::get(list, &vlan.provider).and_then(|bridge| wanted.get_mut(bridge));
             let patch = format!("patch-{}-to-{BR_INT}", crds::names::localnet_port(&subnet.name));
@@ -86,8 +86,8 @@ impl Underlay {
     ///
     /// # Errors
     /// If OVS does not answer.
-    pub async fn entries(&self) -> Result<(), NotYet> {
-        let view = self.parts.ovs.view();
+    pub async fn entries(&self) -> Result<(), StepError> {
+        let view = self.context.ovs.view();
         let wanted = self.wanted_entries(&view);
         for (bridge, wanted) in wanted {
             let patches: BTreeMap<i64, String> = view
@@ -119,7 +119,7 @@ impl Underlay {
         Ok(())
     }
 
-    async fn control(&self, command: &str, arguments: &[&str]) -> Result<String, NotYet> {
+    async fn control(&self, command: &str, arguments: &[&str]) -> Result<String, StepError> {
         let failed = |error: &dyn std::fmt::Display| {
             not_yet(format!("ovs-vswitchd's {command}: {error}"), "is ovs-vswitchd running on this node?")
         };
@@ -127,7 +127,7 @@ impl Underlay {
         let database = PathBuf::from(endpoint.strip_prefix("unix:").unwrap_or(&endpoint));
         let folder = database.parent().map(PathBuf::from).unwrap_or_default();
         let socket = unixctl::socket_of(&folder, "ovs-vswitchd").map_err(|error| failed(&error))?;
-        unixctl::call(&socket, command, arguments, PATIENCE).await.map_err(|error| failed(&error))
+        unixctl::call(&socket, command, arguments, TIMEOUT).await.map_err(|error| failed(&error))
     }
 }
 

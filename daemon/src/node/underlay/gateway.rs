@@ -11,7 +11,7 @@ use super::network::is_provider_bridge;
 use super::not_yet;
 use super::run::Underlay;
 use crate::kube::{EventType, ObjectRef};
-use crate::node::init::NotYet;
+use crate::node::init::StepError;
 use crate::ovs::{BridgeSpec, PlanError, PortSpec, View, plan};
 
 /// The external ID that marks an external gateway bridge.
@@ -28,7 +28,7 @@ fn is_marked(view: &View, bridge: &str) -> bool {
 }
 
 /// Kube-OVN sets no external IDs on this bridge, so recognise it by its name and mapping.
-fn is_unmarked_but_ours(view: &View, switch: &str, bridge: &str) -> bool {
+fn is_kube_ovn_bridge(view: &View, switch: &str, bridge: &str) -> bool {
     let mapped = mappings::get(view.root_external_id(BRIDGES).unwrap_or_default(), switch) == Some(bridge);
     mapped
         && view
@@ -49,30 +49,30 @@ impl Underlay {
             Err(reason) => Err(reason),
         };
         let said = done.as_ref().err().map(ToString::to_string);
-        if said != self.gateway_told
+        if said != self.gateway_reported
             && let Some(message) = &said
         {
             tracing::warn!(message, "failed to configure this node as a gateway");
-            let node = ObjectRef::node(&self.parts.node, &self.parts.node);
-            self.parts.recorder.record(node, EventType::Warning, "ExternalGatewayFailed", message.clone());
+            let node = ObjectRef::node(&self.context.node, &self.context.node);
+            self.context.recorder.record(node, EventType::Warning, "ExternalGatewayFailed", message.clone());
         }
-        self.gateway_told = said;
+        self.gateway_reported = said;
         done.is_ok()
     }
 
     /// Sets `ovn-is-interconn`.
-    async fn interconnection(&self, on: bool) -> Result<(), NotYet> {
+    async fn interconnection(&self, on: bool) -> Result<(), StepError> {
         let ids = BTreeMap::from([(INTERCONNECTION.to_owned(), on.to_string())]);
         self.change(|view| plan::set_root_external_ids(view, &ids)).await
     }
 
-    async fn external_gateway(&self, on: bool) -> Result<(), NotYet> {
+    async fn external_gateway(&self, on: bool) -> Result<(), StepError> {
         let switch = self.flags.external_gateway_switch.as_str();
         let own = crds::names::provider_bridge(switch);
         if !on {
             return self.leave_gateway(switch, &own).await;
         }
-        let config = self.parts.cluster.external_gateway.get();
+        let config = self.context.cluster.external_gateway.get();
         if !config.synced {
             return Ok(());
         }
@@ -83,7 +83,7 @@ impl Underlay {
                 "set key external-gw-nic of ConfigMap ovn-external-gw-config",
             ));
         }
-        let view = self.parts.ovs.view();
+        let view = self.context.ovs.view();
         let holder =
             view.port(&nic).and_then(|port| view.bridge_of_port(&port.uuid)?.str("name").map(str::to_owned));
         let bridge = match holder {
@@ -110,8 +110,8 @@ impl Underlay {
     }
 
     /// Creates the bridge with the NIC, which must have no addresses.
-    async fn own_bridge(&self, bridge: &str, nic: &str, attached: bool) -> Result<(), NotYet> {
-        let view = self.parts.ovs.view();
+    async fn own_bridge(&self, bridge: &str, nic: &str, attached: bool) -> Result<(), StepError> {
+        let view = self.context.ovs.view();
         if is_provider_bridge(&view, bridge) || is_network(&view, &self.flags.external_gateway_switch) {
             return Err(not_yet(
                 format!("bridge {bridge} belongs to the provider network of that name"),
@@ -119,7 +119,7 @@ impl Underlay {
             ));
         }
         let switch = self.flags.external_gateway_switch.as_str();
-        let ours = is_marked(&view, bridge) || is_unmarked_but_ours(&view, switch, bridge);
+        let ours = is_marked(&view, bridge) || is_kube_ovn_bridge(&view, switch, bridge);
         if view.bridge(bridge).is_some() && !ours {
             return Err(not_yet(
                 format!("bridge {bridge} is not managed by Weir"),
@@ -139,11 +139,11 @@ impl Underlay {
             ));
         }
         if !link.up {
-            self.parts.host.netlink.set_up(link.index).await.map_err(|error| super::host_failed(&error))?;
+            self.context.host.netlink.set_up(link.index).await.map_err(|error| super::host_failed(&error))?;
         }
         let userspace = view.is_userspace();
         if userspace {
-            let off = self.parts.host.ethtool.tx_checksum_off(nic);
+            let off = self.context.host.ethtool.tx_checksum_off(nic);
             off.map_err(|error| not_yet(format!("checksum offload of {nic}: {error}"), ""))?;
         }
         let spec = BridgeSpec {
@@ -158,9 +158,9 @@ impl Underlay {
         let port = PortSpec { bridge: bridge.to_owned(), name: nic.to_owned(), ..PortSpec::default() };
         self.change(|view| plan::ensure_bridge(view, &spec)).await?;
         // Remove the previous NIC.
-        let others: Vec<String> = self.parts.ovs.view().port_names(bridge).into_iter().collect();
+        let others: Vec<String> = self.context.ovs.view().port_names(bridge).into_iter().collect();
         for other in others {
-            let kind = self.parts.ovs.view().interface(&other).map(|port| port.kind().to_owned());
+            let kind = self.context.ovs.view().interface(&other).map(|port| port.kind().to_owned());
             if other != nic && kind.as_deref() == Some("") {
                 self.change(|view| Ok(plan::remove_port(view, &other))).await?;
             }
@@ -169,18 +169,18 @@ impl Underlay {
     }
 
     /// Removes the external gateway's bridge and mapping.
-    pub(super) async fn leave_gateway(&self, switch: &str, own: &str) -> Result<(), NotYet> {
-        let view = self.parts.ovs.view();
+    pub(super) async fn leave_gateway(&self, switch: &str, own: &str) -> Result<(), StepError> {
+        let view = self.context.ovs.view();
         let list = view.root_external_id(BRIDGES).unwrap_or_default();
         let mapped = mappings::get(list, switch).map(str::to_owned);
         // A provider network may have OVS's name.
         let ours = mapped.as_deref().filter(|_| !is_network(&view, switch)).is_some_and(|bridge| {
             is_marked(&view, bridge)
-                || is_unmarked_but_ours(&view, switch, bridge)
+                || is_kube_ovn_bridge(&view, switch, bridge)
                 || (is_provider_bridge(&view, bridge) && bridge != own)
                 || view.bridge(bridge).is_none()
         });
-        let drop = is_marked(&view, own) || is_unmarked_but_ours(&view, switch, own);
+        let drop = is_marked(&view, own) || is_kube_ovn_bridge(&view, switch, own);
         self.change(|view| -> Result<_, PlanError> {
             let edit = |now: &dyn Fn(&str) -> Option<String>| {
                 let list = now(BRIDGES).unwrap_or_default();
@@ -198,8 +198,8 @@ impl Underlay {
         .await
     }
 
-    async fn drop_bridge(&self, bridge: &str) -> Result<(), NotYet> {
-        if !is_marked(&self.parts.ovs.view(), bridge) {
+    async fn drop_bridge(&self, bridge: &str) -> Result<(), StepError> {
+        if !is_marked(&self.context.ovs.view(), bridge) {
             return Ok(());
         }
         self.change(|view| plan::remove_bridge(view, bridge)).await

@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
-use super::member::Wish;
+use super::member::DesiredNetwork;
 use super::nic::Make;
 use super::not_yet;
 use super::settings::Settings;
 use super::vlans::{self, SubInterface};
 use crate::host::netlink::{Carried, ExactAddress, ExactRoute, protocol};
-use crate::node::init::NotYet;
+use crate::node::init::StepError;
 use crate::ovs::View;
 
 /// The prefix of journal keys in `Open_vSwitch:external_ids`.
@@ -179,7 +179,7 @@ impl Journal {
     ///
     /// # Errors
     /// If the entry cannot be parsed.
-    pub fn read(view: &View, network: &str) -> Result<Option<Self>, NotYet> {
+    pub fn read(view: &View, network: &str) -> Result<Option<Self>, StepError> {
         Self::read_at(view, &Self::key(network))
     }
 
@@ -187,7 +187,7 @@ impl Journal {
     ///
     /// # Errors
     /// If the entry cannot be parsed.
-    pub fn read_at(view: &View, key: &str) -> Result<Option<Self>, NotYet> {
+    pub fn read_at(view: &View, key: &str) -> Result<Option<Self>, StepError> {
         let Some(text) = view.root_external_id(key) else { return Ok(None) };
         serde_json::from_str(text).map(Some).map_err(|error| {
             not_yet(
@@ -203,18 +203,18 @@ impl Journal {
     }
 
     /// The names of NIC and bridge, as a desired state.
-    pub(super) fn wish(&self, network: &str) -> Wish {
-        Wish {
+    pub(super) fn desired(&self, network: &str) -> DesiredNetwork {
+        DesiredNetwork {
             network: network.to_owned(),
             nic: self.nic.clone(),
             exchange: self.exchange,
-            ..Wish::default()
+            ..DesiredNetwork::default()
         }
     }
 
     /// Names of the links that the network is made of: NIC, bridge, VLAN links and their ports.
     pub fn links(&self, network: &str) -> Vec<String> {
-        let bridge = self.wish(network).bridge();
+        let bridge = self.desired(network).bridge();
         let vlans =
             self.vlans.iter().flat_map(|(id, sub)| [sub.name.clone(), vlans::port_name(&bridge, *id)]);
         [self.nic.clone(), crds::names::provider_bridge(network)].into_iter().chain(vlans).collect()
@@ -224,8 +224,9 @@ impl Journal {
     ///
     /// # Errors
     /// Never for what [`Journal::read`] gave.
-    pub fn text(&self) -> Result<String, NotYet> {
-        serde_json::to_string(self).map_err(|error| not_yet(format!("failed to serialize the NIC journal: {error}"), ""))
+    pub fn text(&self) -> Result<String, StepError> {
+        serde_json::to_string(self)
+            .map_err(|error| not_yet(format!("failed to serialize the NIC journal: {error}"), ""))
     }
 
     /// Whether the entry predates this boot and the host has configured the NIC since, so that the NIC's state
@@ -235,10 +236,10 @@ impl Journal {
     }
 
     /// The first entry for a NIC. `boot` is the current boot ID.
-    pub fn first(wish: &Wish, nic: Load, settings: Settings, boot: &str) -> Self {
+    pub fn first(desired: &DesiredNetwork, nic: Load, settings: Settings, boot: &str) -> Self {
         Self {
-            nic: wish.nic.clone(),
-            exchange: wish.exchange,
+            nic: desired.nic.clone(),
+            exchange: desired.exchange,
             load: nic,
             settings,
             boot: boot.to_owned(),

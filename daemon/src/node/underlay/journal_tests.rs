@@ -21,8 +21,8 @@ fn destinations(load: &Load) -> Vec<String> {
 const STATIC: u8 = protocol::STATIC;
 const HOME: Routes<'_> = &[("0.0.0.0/0", Some("10.9.0.1"), STATIC), ("::/0", Some("fd09::1"), STATIC)];
 
-fn wish() -> Wish {
-    Wish { network: "net1".into(), nic: "eth1".into(), ..Wish::default() }
+fn desired() -> DesiredNetwork {
+    DesiredNetwork { network: "net1".into(), nic: "eth1".into(), ..DesiredNetwork::default() }
 }
 
 fn moved(load: Load) -> Journal {
@@ -32,7 +32,7 @@ fn moved(load: Load) -> Journal {
 #[test]
 fn the_first_time_the_nic_is_recorded() {
     let nic = load(&["10.9.0.11/24"], HOME);
-    let journal = Journal::first(&wish(), nic.clone(), Settings::default(), BOOT);
+    let journal = Journal::first(&desired(), nic.clone(), Settings::default(), BOOT);
     assert_eq!((journal.nic.as_str(), journal.moved, &journal.load), ("eth1", false, &nic));
     let text = journal.text().unwrap();
     assert_eq!(serde_json::from_str::<Journal>(&text).unwrap(), journal);

@@ -7,7 +7,7 @@ use serde_json::json;
 use super::network::Ready;
 use super::run::Underlay;
 use crate::kube::{EventType, ObjectRef, annotate_pod, label_node};
-use crate::node::init::NotYet;
+use crate::node::init::StepError;
 
 /// The state of a provider network on this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -15,7 +15,7 @@ pub(super) enum State {
     /// It works here.
     Ready(Ready),
     /// Its setup failed.
-    Failed(NotYet),
+    Failed(StepError),
     /// The node is not a member.
     Excluded,
     /// The network was deleted.
@@ -59,8 +59,8 @@ pub(super) fn labelled(labels: &BTreeMap<String, String>) -> BTreeSet<String> {
 
 impl Underlay {
     /// Publishes all states and returns whether the labels were written.
-    pub(super) async fn tell(&mut self, states: &BTreeMap<String, State>) -> bool {
-        let own = self.parts.cluster.own_node.get();
+    pub(super) async fn report(&mut self, states: &BTreeMap<String, State>) -> bool {
+        let own = self.context.cluster.own_node.get();
         let Some(node) = own.objects.values().next() else { return true };
         let (mut changes, mut changed) = (BTreeMap::new(), BTreeSet::new());
         for (network, state) in states {
@@ -71,28 +71,28 @@ impl Underlay {
             }
             changes.append(&mut wanted);
         }
-        let mut well = true;
+        let mut ok = true;
         if !changes.is_empty()
-            && let Some(client) = &self.parts.client
-            && let Err(error) = label_node(client, &self.parts.node, &changes).await
+            && let Some(client) = &self.context.client
+            && let Err(error) = label_node(client, &self.context.node, &changes).await
         {
             tracing::warn!(error = %error, "failed to write provider network labels; retrying");
-            well = false;
+            ok = false;
         }
         for (network, state) in states {
-            if self.told.get(network) != Some(state) {
-                self.tell_one(network, state, changed.contains(network.as_str())).await;
+            if self.reported.get(network) != Some(state) {
+                self.report_one(network, state, changed.contains(network.as_str())).await;
             }
         }
-        self.told.clone_from(states);
-        self.told.retain(|_, state| *state != State::Gone);
-        well
+        self.reported.clone_from(states);
+        self.reported.retain(|_, state| *state != State::Gone);
+        ok
     }
 
     /// Reports one network's state. Success is an event only if the labels changed, so a restart repeats none.
-    async fn tell_one(&self, network: &str, state: &State, changed: bool) {
+    async fn report_one(&self, network: &str, state: &State, changed: bool) {
         let uid =
-            self.parts.cluster.provider_networks.object(&network.into()).map(|object| object.uid.clone());
+            self.context.cluster.provider_networks.object(&network.into()).map(|object| object.uid.clone());
         let object = ObjectRef {
             api_version: "kubeovn.io/v1",
             kind: "ProviderNetwork",
@@ -105,8 +105,13 @@ impl Underlay {
                 tracing::info!(network, nic = ready.interface, mtu = ready.mtu, "provider network is ready");
                 if changed {
                     let message =
-                        format!("node {}: interface {} is bridged", self.parts.node, ready.interface);
-                    self.parts.recorder.record(object, EventType::Normal, "InitOVSBridgeSucceeded", message);
+                        format!("node {}: interface {} is bridged", self.context.node, ready.interface);
+                    self.context.recorder.record(
+                        object,
+                        EventType::Normal,
+                        "InitOVSBridgeSucceeded",
+                        message,
+                    );
                 }
                 None
             }
@@ -116,8 +121,8 @@ impl Underlay {
                     remedy => format!("{} ({remedy})", reason.reason),
                 };
                 tracing::warn!(network, why, "provider network setup failed");
-                let message = format!("node {}: {why}", self.parts.node);
-                self.parts.recorder.record(object, EventType::Warning, "InitOVSBridgeFailed", message);
+                let message = format!("node {}: {why}", self.context.node);
+                self.context.recorder.record(object, EventType::Warning, "InitOVSBridgeFailed", message);
                 Some(why)
             }
             State::Excluded | State::Gone => None,
@@ -128,7 +133,7 @@ impl Underlay {
             State::Excluded => ("excluded", true),
             State::Gone => ("gone", false),
         };
-        self.parts.feed.say(
+        self.context.feed.say(
             "provider-network",
             json!({"network": network, "state": text, "known": known, "error": message}),
         );
@@ -139,7 +144,7 @@ impl Underlay {
     async fn annotate(&self, network: &str, message: Option<String>) {
         let env = &self.flags.env;
         let (Some(client), Some(pod), Some(namespace)) =
-            (&self.parts.client, &env.pod_name, &env.pod_namespace)
+            (&self.context.client, &env.pod_name, &env.pod_namespace)
         else {
             return;
         };
@@ -167,7 +172,9 @@ mod tests {
         let ready = State::Ready(Ready { interface: "eth1".into(), mtu: 9000, vlan_interfaces: false });
         assert_eq!(said(&ready), [pair("interface", "eth1"), pair("mtu", "9000"), pair("ready", "true")]);
         assert_eq!(said(&State::Excluded), [pair("exclude", "true")]);
-        assert!(said(&State::Failed(NotYet::new("x", "y", "z"))).is_empty() && said(&State::Gone).is_empty());
+        assert!(
+            said(&State::Failed(StepError::new("x", "y", "z"))).is_empty() && said(&State::Gone).is_empty()
+        );
         assert_eq!(labels("net1", &State::Gone).len(), 5, "all are taken away");
         let node = [("net1.provider-network.kubernetes.io/ready", "true"), ("kubernetes.io/os", "linux")];
         let node = node.map(|(key, value)| (key.to_owned(), value.to_owned())).into();

@@ -14,7 +14,7 @@ pub(super) const KEYS: [&str; 3] = ["weir-nic", "weir-nic-addresses", "weir-nic-
 
 /// A route, without link indexes, which a reboot changes.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
-pub(super) struct OldRoute {
+pub(super) struct LegacyRoute {
     destination: IpNet,
     #[serde(default)]
     gateway: Option<IpAddr>,
@@ -29,7 +29,7 @@ pub(super) struct OldRoute {
     onlink: bool,
 }
 
-impl OldRoute {
+impl LegacyRoute {
     /// The route on a link.
     pub(super) fn on(&self, link: u32) -> Route {
         Route {
@@ -48,16 +48,16 @@ impl OldRoute {
 
 /// The record.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct OldRecord {
+pub(super) struct LegacyJournal {
     /// The NIC.
     pub(super) nic: String,
     /// Its addresses.
     pub(super) addresses: BTreeSet<IpNet>,
     /// Its routes, in the order in which they must be made.
-    pub(super) routes: Vec<OldRoute>,
+    pub(super) routes: Vec<LegacyRoute>,
 }
 
-impl OldRecord {
+impl LegacyJournal {
     /// From the bridge's row.
     pub(super) fn read(view: &View, bridge: &str) -> Option<Self> {
         let row = view.bridge(bridge)?;

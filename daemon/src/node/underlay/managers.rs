@@ -10,7 +10,7 @@ use zbus::Connection;
 use zbus::zvariant::OwnedObjectPath;
 
 use super::not_yet;
-use crate::node::init::NotYet;
+use crate::node::init::StepError;
 
 /// Its name on the bus.
 const SERVICE: &str = "org.freedesktop.NetworkManager";
@@ -22,7 +22,7 @@ const IP4: &str = "org.freedesktop.NetworkManager.IP4Config";
 const TYPE_VLAN: u32 = 11;
 const TYPE_TEAM: u32 = 15;
 /// How long the bus may take to answer.
-const PATIENCE: Duration = Duration::from_millis(200);
+const TIMEOUT: Duration = Duration::from_millis(200);
 /// How long a change may take.
 const CHANGE: Duration = Duration::from_secs(5);
 
@@ -35,7 +35,7 @@ pub struct Managers {
     off: bool,
 }
 
-fn failed(error: &zbus::Error) -> NotYet {
+fn failed(error: &zbus::Error) -> StepError {
     not_yet(
         format!("NetworkManager: {error}"),
         "mark the interface as unmanaged (unmanaged-devices in NetworkManager.conf)",
@@ -84,7 +84,7 @@ impl Managers {
             let runs: bool = message.await.ok()?.body().deserialize().ok()?;
             runs.then_some(bus)
         };
-        tokio::time::timeout(PATIENCE, look).await.ok().flatten()
+        tokio::time::timeout(TIMEOUT, look).await.ok().flatten()
     }
 
     /// Whether NetworkManager manages a NIC and can release it. Errors count as no.
@@ -109,16 +109,16 @@ impl Managers {
     }
 
     /// Marks a NIC as unmanaged.
-    pub(super) async fn release(&self, nic: &str) -> Result<(), NotYet> {
+    pub(super) async fn release(&self, nic: &str) -> Result<(), StepError> {
         self.set(nic, false).await
     }
 
     /// Lets NetworkManager manage a NIC again.
-    pub(super) async fn hand_back(&self, nic: &str) -> Result<(), NotYet> {
+    pub(super) async fn hand_back(&self, nic: &str) -> Result<(), StepError> {
         self.set(nic, true).await
     }
 
-    async fn set(&self, nic: &str, managed: bool) -> Result<(), NotYet> {
+    async fn set(&self, nic: &str, managed: bool) -> Result<(), StepError> {
         let Some(bus) = self.bus().await else { return Ok(()) };
         let change = async {
             let device = zbus::Proxy::new(&bus, SERVICE, device(&bus, nic).await?, DEVICE).await?;

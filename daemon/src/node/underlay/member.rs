@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::gateway::selects;
-use crate::kube::{OwnNodeFacts, ProviderNetworkFacts, VlanFacts};
-use crate::node::init::NotYet;
+use crate::kube::{OwnNodeView, ProviderNetworkView, VlanView};
+use crate::node::init::StepError;
 
 use super::not_yet;
 
@@ -14,7 +14,7 @@ const LINK_NAME: usize = 15;
 
 /// The desired state of a provider network on a member node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Wish {
+pub struct DesiredNetwork {
     /// ProviderNetwork.
     pub network: String,
     /// The NIC's own name.
@@ -31,7 +31,7 @@ pub struct Wish {
     pub auto_create: bool,
 }
 
-impl Wish {
+impl DesiredNetwork {
     /// Name of the OVS bridge.
     pub fn bridge(&self) -> String {
         if self.exchange { self.nic.clone() } else { crds::names::provider_bridge(&self.network) }
@@ -47,19 +47,19 @@ impl Wish {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Membership {
     /// It does.
-    Member(Wish),
+    Member(DesiredNetwork),
     /// It does not.
     Excluded,
     /// The ProviderNetwork is invalid for this node.
-    Wrong(NotYet),
+    Wrong(StepError),
 }
 
 /// Decides membership by `nodeSelector` if set, else by `excludeNodes`.
 pub fn membership(
-    network: &ProviderNetworkFacts,
-    vlans: &BTreeMap<Arc<str>, Arc<VlanFacts>>,
+    network: &ProviderNetworkView,
+    vlans: &BTreeMap<Arc<str>, Arc<VlanView>>,
     node: &str,
-    own: &OwnNodeFacts,
+    own: &OwnNodeView,
 ) -> Membership {
     let excluded = match &network.node_selector {
         Some(selector) => !selects(selector, &own.labels),
@@ -87,7 +87,7 @@ pub fn membership(
     let used = vlans.iter().filter(|(name, vlan)| {
         vlan.provider == network.name || network.vlans.iter().any(|listed| **listed == ***name)
     });
-    Membership::Member(Wish {
+    Membership::Member(DesiredNetwork {
         network: network.name.clone(),
         nic: nic.to_owned(),
         exchange: network.exchange_link_name,
@@ -103,19 +103,19 @@ mod tests {
     use super::*;
     use serde_json::json;
 
-    fn net1() -> ProviderNetworkFacts {
-        ProviderNetworkFacts {
+    fn net1() -> ProviderNetworkView {
+        ProviderNetworkView {
             name: "net1".into(),
             default_interface: "eth0".into(),
             custom_interfaces: vec![("enp1s0".into(), vec!["node1".into()])],
             exclude_nodes: vec!["node2".into()],
             vlans: vec!["vlan1".into()],
-            ..ProviderNetworkFacts::default()
+            ..ProviderNetworkView::default()
         }
     }
 
-    fn vlans() -> BTreeMap<Arc<str>, Arc<VlanFacts>> {
-        let vlan = |id, provider: &str| Arc::new(VlanFacts { id, provider: provider.into() });
+    fn vlans() -> BTreeMap<Arc<str>, Arc<VlanView>> {
+        let vlan = |id, provider: &str| Arc::new(VlanView { id, provider: provider.into() });
         BTreeMap::from([
             ("vlan1".into(), vlan(100, "net1")),
             ("new".into(), vlan(101, "net1")),
@@ -123,10 +123,10 @@ mod tests {
         ])
     }
 
-    fn nic(network: &ProviderNetworkFacts, node: &str, labels: &[(&str, &str)]) -> Option<String> {
+    fn nic(network: &ProviderNetworkView, node: &str, labels: &[(&str, &str)]) -> Option<String> {
         let labels = labels.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned())).collect();
-        match membership(network, &vlans(), node, &OwnNodeFacts { labels, ..OwnNodeFacts::default() }) {
-            Membership::Member(wish) => Some(wish.nic),
+        match membership(network, &vlans(), node, &OwnNodeView { labels, ..OwnNodeView::default() }) {
+            Membership::Member(desired) => Some(desired.nic),
             Membership::Excluded => None,
             Membership::Wrong(reason) => panic!("{reason}"),
         }
@@ -150,14 +150,14 @@ mod tests {
 
     #[test]
     fn the_nic_carries_the_vlans_of_its_network() {
-        let Membership::Member(mut wish) = membership(&net1(), &vlans(), "node3", &OwnNodeFacts::default())
+        let Membership::Member(mut desired) = membership(&net1(), &vlans(), "node3", &OwnNodeView::default())
         else {
             panic!("a member");
         };
-        assert_eq!(wish.trunks, BTreeSet::from([0, 100, 101]));
-        assert_eq!((wish.bridge().as_str(), wish.device().as_str()), ("br-net1", "eth0"));
-        wish.exchange = true;
-        assert_eq!((wish.bridge().as_str(), wish.device().as_str()), ("eth0", "br-net1"));
+        assert_eq!(desired.trunks, BTreeSet::from([0, 100, 101]));
+        assert_eq!((desired.bridge().as_str(), desired.device().as_str()), ("br-net1", "eth0"));
+        desired.exchange = true;
+        assert_eq!((desired.bridge().as_str(), desired.device().as_str()), ("eth0", "br-net1"));
     }
 
     #[test]
@@ -168,13 +168,13 @@ mod tests {
             ("net1", "e/0", "defaultInterface"),
             ("net1", "br-net1", "defaultInterface"),
         ] {
-            let network = ProviderNetworkFacts {
+            let network = ProviderNetworkView {
                 name: name.into(),
                 default_interface: nic.into(),
-                ..ProviderNetworkFacts::default()
+                ..ProviderNetworkView::default()
             };
             let Membership::Wrong(reason) =
-                membership(&network, &BTreeMap::new(), "n", &OwnNodeFacts::default())
+                membership(&network, &BTreeMap::new(), "n", &OwnNodeView::default())
             else {
                 panic!("{name} {nic}");
             };

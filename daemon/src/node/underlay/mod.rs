@@ -35,19 +35,19 @@ pub(crate) use network::is_provider_bridge;
 pub use run::Underlay;
 pub use tunnel::tunnel_is_recorded;
 
-use crate::node::init::NotYet;
+use crate::node::init::StepError;
 
 /// The step name in errors.
 const STEP: &str = "underlay";
 
-fn not_yet(reason: impl Into<String>, remedy: impl Into<String>) -> NotYet {
-    NotYet::new(STEP, reason, remedy)
+fn not_yet(reason: impl Into<String>, remedy: impl Into<String>) -> StepError {
+    StepError::new(STEP, reason, remedy)
 }
 
-fn ovs_failed(error: &crate::ovs::OvsError) -> NotYet {
+fn ovs_failed(error: &crate::ovs::OvsError) -> StepError {
     not_yet(error.to_string(), "check the ovs-vswitchd and ovsdb-server logs")
 }
 
-fn host_failed(error: &crate::host::netlink::Error) -> NotYet {
+fn host_failed(error: &crate::host::netlink::Error) -> StepError {
     not_yet(error.to_string(), "the daemon needs CAP_NET_ADMIN in the host's namespace")
 }

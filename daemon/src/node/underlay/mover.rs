@@ -7,22 +7,22 @@ use super::run::Underlay;
 use super::{host_failed, not_yet, ovs_failed};
 use crate::host::netlink::{ExactRoute, Link, Mac, Placed};
 use crate::host::sys::boot_id;
-use crate::node::init::NotYet;
+use crate::node::init::StepError;
 use crate::ovs::plan;
 
 /// How long ovs-vswitchd may take to create or release an interface.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 /// How often to reread a NIC that is being configured while it is emptied.
 const MEANWHILE: usize = 5;
 /// The quiet period after which an external configuration counts as complete.
-const LULL: Duration = Duration::from_secs(2);
+const QUIET_PERIOD: Duration = Duration::from_secs(2);
 /// The polling interval; ovs-vswitchd creates a link in milliseconds.
-const LOOK: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 impl Underlay {
     /// The current addresses and routes of a link.
-    pub(super) async fn load(&self, link: u32) -> Result<Load, NotYet> {
-        let carried = self.parts.host.netlink.carried().await.map_err(|error| host_failed(&error))?;
+    pub(super) async fn load(&self, link: u32) -> Result<Load, StepError> {
+        let carried = self.context.host.netlink.carried().await.map_err(|error| host_failed(&error))?;
         Ok(Load::of(&carried, link))
     }
 
@@ -34,8 +34,8 @@ impl Underlay {
         link: &Link,
         load: &Load,
         placed: Placed,
-    ) -> Result<Vec<ExactRoute>, NotYet> {
-        let host = &self.parts.host.netlink;
+    ) -> Result<Vec<ExactRoute>, StepError> {
+        let host = &self.context.host.netlink;
         let missing = load.beyond(&self.load(link.index).await?);
         // The kernel puts the newest IPv6 address first.
         let (v4, v6) = (missing.family(false).addresses, missing.family(true).addresses);
@@ -68,13 +68,17 @@ impl Underlay {
         };
         let (refused, reasons): (Vec<_>, Vec<_>) = refused.into_iter().unzip();
         for reason in self.lines.news(&link.name, reasons) {
-            tracing::warn!(link = link.name, reason, "the kernel rejected a route; keeping it in the journal");
+            tracing::warn!(
+                link = link.name,
+                reason,
+                "the kernel rejected a route; keeping it in the journal"
+            );
         }
         Ok(refused)
     }
 
     /// Whether the error is specific to the route, rather than caused by the link being down.
-    async fn is_refused(&self, link: &Link, error: &crate::host::netlink::Error) -> Result<bool, NotYet> {
+    async fn is_refused(&self, link: &Link, error: &crate::host::netlink::Error) -> Result<bool, StepError> {
         match error.errno() {
             Some(libc::EINVAL | libc::ENETUNREACH | libc::EHOSTUNREACH) => Ok(true),
             Some(libc::ENODEV | libc::ENETDOWN) => {
@@ -86,11 +90,11 @@ impl Underlay {
     }
 
     /// Removes routes, then addresses, in reverse order.
-    pub(super) async fn take(&self, link: &Link, load: &Load) -> Result<(), NotYet> {
+    pub(super) async fn take(&self, link: &Link, load: &Load) -> Result<(), StepError> {
         if load.is_empty() {
             return Ok(());
         }
-        let host = &self.parts.host.netlink;
+        let host = &self.context.host.netlink;
         let carried = host.carried().await.map_err(|error| host_failed(&error))?;
         for route in load.routes.iter().rev() {
             tracing::info!(%route, link = link.name, "removing a route");
@@ -107,8 +111,8 @@ impl Underlay {
 
     /// Copies the neighbour table to the link that takes over. A probe sent during the move can be lost or lack a
     /// source address, and the kernel would retry only after a second.
-    pub(super) async fn introduce(&self, from: &Link, to: &Link) {
-        if let Err(error) = self.parts.host.netlink.copy_neighbours(from.index, to.index).await {
+    pub(super) async fn copy_neighbours_to(&self, from: &Link, to: &Link) {
+        if let Err(error) = self.context.host.netlink.copy_neighbours(from.index, to.index).await {
             tracing::warn!(%error, link = to.name, "failed to copy neighbour entries");
         }
     }
@@ -119,10 +123,10 @@ impl Underlay {
         &self,
         (nic, bridge): (&Link, &Link),
         load: &Load,
-        attach: impl Future<Output = Result<(), NotYet>>,
-    ) -> Result<Vec<ExactRoute>, NotYet> {
+        attach: impl Future<Output = Result<(), StepError>>,
+    ) -> Result<Vec<ExactRoute>, StepError> {
         if !self.load(nic.index).await?.is_empty() {
-            self.introduce(nic, bridge).await;
+            self.copy_neighbours_to(nic, bridge).await;
         }
         // Addresses first, so that the bridge answers ARP as soon as the NIC is attached. IPv6 prefix routes wait,
         // or the kernel would choose between two links.
@@ -141,7 +145,7 @@ impl Underlay {
         (nic, bridge): (&Link, &Link),
         mut refused: Vec<ExactRoute>,
         journal: &mut Journal,
-    ) -> Result<(), NotYet> {
+    ) -> Result<(), StepError> {
         let mut left = self.load(nic.index).await?;
         for _ in 0..MEANWHILE {
             if left.beyond(&journal.load).is_empty() {
@@ -162,13 +166,13 @@ impl Underlay {
 
     /// Isolates a moved NIC from the host stack. Disabling IPv6 would drop addresses that are just being configured,
     /// so that waits for a quiet period.
-    pub(super) async fn silence(&self, nic: &Link, journal: &Journal) -> Result<(), NotYet> {
-        let host = &self.parts.host;
+    pub(super) async fn silence(&self, nic: &Link, journal: &Journal) -> Result<(), StepError> {
+        let host = &self.context.host;
         // If IPv6 is off now, do not write it: that could undo an enable that happens a moment later.
         let mut ipv6 = !journal.load.family(true).addresses.is_empty()
             && journal.settings.is_ipv6_on(host, &nic.name).await;
         if ipv6 && (journal.moved || journal.renewing) {
-            tokio::time::sleep(LULL).await;
+            tokio::time::sleep(QUIET_PERIOD).await;
         }
         // If addresses arrived meanwhile, their events trigger another pass.
         ipv6 = ipv6 && self.load(nic.index).await?.family(true).is_empty();
@@ -177,68 +181,68 @@ impl Underlay {
     }
 
     /// A link by its name.
-    pub(super) async fn link(&self, name: &str) -> Result<Option<Link>, NotYet> {
-        let found = self.parts.host.netlink.link(name).await.map_err(|error| host_failed(&error))?;
+    pub(super) async fn link(&self, name: &str) -> Result<Option<Link>, StepError> {
+        let found = self.context.host.netlink.link(name).await.map_err(|error| host_failed(&error))?;
         // The kernel also matches altnames.
         Ok(found.filter(|link| link.name == name))
     }
 
     /// Waits for the interface of a bridge or an internal port.
-    pub(super) async fn wait_link(&self, name: &str) -> Result<Link, NotYet> {
+    pub(super) async fn wait_link(&self, name: &str) -> Result<Link, StepError> {
         let wait = async {
             loop {
                 if let Some(link) = self.link(name).await? {
-                    return Ok::<Link, NotYet>(link);
+                    return Ok::<Link, StepError>(link);
                 }
-                tokio::time::sleep(LOOK).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
         };
-        tokio::time::timeout(PATIENCE, wait).await.unwrap_or_else(|_| {
+        tokio::time::timeout(TIMEOUT, wait).await.unwrap_or_else(|_| {
             Err(not_yet(format!("ovs-vswitchd has not created interface {name}"), "is ovs-vswitchd running?"))
         })
     }
 
     /// Waits for carrier: a userspace datapath interface outlives ovs-vswitchd but passes no traffic.
-    pub(super) async fn wait_served(&self, name: &str) -> Result<(), NotYet> {
+    pub(super) async fn wait_served(&self, name: &str) -> Result<(), StepError> {
         let wait = async {
             while !self.link(name).await?.is_some_and(|link| link.running) {
-                tokio::time::sleep(LOOK).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
-            Ok::<(), NotYet>(())
+            Ok::<(), StepError>(())
         };
-        tokio::time::timeout(PATIENCE, wait).await.unwrap_or_else(|_| {
+        tokio::time::timeout(TIMEOUT, wait).await.unwrap_or_else(|_| {
             let reason = format!("interface {name} has no carrier from ovs-vswitchd");
             Err(not_yet(reason, "is ovs-vswitchd running?"))
         })
     }
 
     /// Waits until a link that OVS made is gone.
-    pub(super) async fn wait_gone(&self, name: &str, index: u32) -> Result<(), NotYet> {
+    pub(super) async fn wait_gone(&self, name: &str, index: u32) -> Result<(), StepError> {
         let wait = async {
             while self.link(name).await?.is_some_and(|link| link.index == index) {
-                tokio::time::sleep(LOOK).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
-            Ok::<(), NotYet>(())
+            Ok::<(), StepError>(())
         };
-        tokio::time::timeout(PATIENCE, wait).await.unwrap_or_else(|_| {
+        tokio::time::timeout(TIMEOUT, wait).await.unwrap_or_else(|_| {
             let reason = format!("ovs-vswitchd has not deleted interface {name} yet");
             Err(not_yet(reason, "is ovs-vswitchd running?"))
         })
     }
 
     /// Waits until OVS has opened a device.
-    pub(super) async fn wait_opened(&self, port: &str) -> Result<(), NotYet> {
-        let mut views = self.parts.ovs.subscribe();
+    pub(super) async fn wait_opened(&self, port: &str) -> Result<(), StepError> {
+        let mut views = self.context.ovs.subscribe();
         let settled = |view: &crate::ovs::View| {
             view.interface(port).is_some_and(|interface| interface.ofport().is_some_and(|number| number != 0))
         };
         let waited =
-            tokio::time::timeout(PATIENCE, views.wait_for(settled)).await.is_ok_and(|view| view.is_ok());
-        let interface = self.parts.ovs.view().interface(port);
+            tokio::time::timeout(TIMEOUT, views.wait_for(settled)).await.is_ok_and(|view| view.is_ok());
+        let interface = self.context.ovs.view().interface(port);
         match interface.as_ref().and_then(crate::ovs::Interface::ofport) {
             Some(number) if number > 0 => Ok(()),
             _ if !waited => Err(not_yet(
-                format!("ovs-vswitchd has not opened {port} within {PATIENCE:?}"),
+                format!("ovs-vswitchd has not opened {port} within {TIMEOUT:?}"),
                 "is ovs-vswitchd running?",
             )),
             _ => {
@@ -253,11 +257,11 @@ impl Underlay {
     pub(super) async fn make_inner(
         &self,
         name: &str,
-        wish: impl Fn(&crate::ovs::View) -> Result<Vec<ovsdb::Operation>, crate::ovs::PlanError>,
-    ) -> Result<Link, NotYet> {
-        self.change(|view| plan::and_apply(view, &wish)).await?;
+        desired: impl Fn(&crate::ovs::View) -> Result<Vec<ovsdb::Operation>, crate::ovs::PlanError>,
+    ) -> Result<Link, StepError> {
+        self.change(|view| plan::and_apply(view, &desired)).await?;
         // This also covers a change requested before a restart.
-        crate::node::init::acted(&self.parts.ovs, super::STEP, name).await?;
+        crate::node::init::acted(&self.context.ovs, super::STEP, name).await?;
         self.wait_link(name).await
     }
 
@@ -268,8 +272,8 @@ impl Underlay {
         mac: Option<Mac>,
         mtu: u32,
         load: &Load,
-    ) -> Result<(), NotYet> {
-        let host = &self.parts.host.netlink;
+    ) -> Result<(), StepError> {
+        let host = &self.context.host.netlink;
         let error = |error: crate::host::netlink::Error| host_failed(&error);
         if let Some(mac) = mac.filter(|mac| link.mac != Some(*mac)) {
             host.set_mac(link.index, mac).await.map_err(error)?;
@@ -277,14 +281,18 @@ impl Underlay {
         if link.mtu != mtu {
             host.set_mtu(link.index, mtu).await.map_err(error)?;
         }
-        if self.parts.ovs.view().is_userspace() {
-            let off = self.parts.host.ethtool.tx_checksum_off(&link.name);
+        if self.context.ovs.view().is_userspace() {
+            let off = self.context.host.ethtool.tx_checksum_off(&link.name);
             off.map_err(|error| not_yet(format!("checksum offload of {}: {error}", link.name), ""))?;
         }
         if load.addresses.iter().any(crate::host::netlink::ExactAddress::is_ipv6) {
             let file = format!("net/ipv6/conf/{}/disable_ipv6", link.name);
-            let allowed =
-                self.parts.host.namespace.run_async(move || crate::host::sys::write_sysctl(&file, "0")).await;
+            let allowed = self
+                .context
+                .host
+                .namespace
+                .run_async(move || crate::host::sys::write_sysctl(&file, "0"))
+                .await;
             allowed
                 .and_then(|result| result)
                 .map_err(|error| not_yet(format!("IPv6 on {}: {error}", link.name), ""))?;
@@ -304,8 +312,8 @@ impl Underlay {
     /// Applies a plan to the OVS database.
     pub(super) async fn change(
         &self,
-        wish: impl Fn(&crate::ovs::View) -> Result<Vec<ovsdb::Operation>, crate::ovs::PlanError>,
-    ) -> Result<(), NotYet> {
-        self.parts.ovs.apply(wish).await.map_err(|error| ovs_failed(&error))
+        desired: impl Fn(&crate::ovs::View) -> Result<Vec<ovsdb::Operation>, crate::ovs::PlanError>,
+    ) -> Result<(), StepError> {
+        self.context.ovs.apply(desired).await.map_err(|error| ovs_failed(&error))
     }
 }

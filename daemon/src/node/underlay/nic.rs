@@ -5,13 +5,13 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use super::journal::Journal;
-use super::member::Wish;
+use super::member::DesiredNetwork;
 use super::network::is_made_by_switch;
 use super::run::Underlay;
 use super::vlans::{alias, parse_name};
 use super::{host_failed, not_yet};
 use crate::host::netlink::{Link, Mac, NewVlan};
-use crate::node::init::NotYet;
+use crate::node::init::StepError;
 use crate::ovs::View;
 
 /// A NIC's link type, which distinguishes it from links with the same MAC (its VLANs, bond members).
@@ -31,25 +31,25 @@ pub(super) fn hwaddr(view: &View, bridge: &str) -> Option<Mac> {
 
 impl Underlay {
     /// The NIC under its current name; `None` for a DPDK port.
-    pub(super) async fn nic(&self, view: &View, wish: &Wish) -> Result<Option<Link>, NotYet> {
-        let renamed = match wish.exchange && view.bridge(&wish.device()).is_none() {
-            true => self.link(&wish.device()).await?,
+    pub(super) async fn nic(&self, view: &View, desired: &DesiredNetwork) -> Result<Option<Link>, StepError> {
+        let renamed = match desired.exchange && view.bridge(&desired.device()).is_none() {
+            true => self.link(&desired.device()).await?,
             false => None,
         };
         let own = match renamed {
             // The bridge may have its name already.
-            None if view.bridge(&wish.nic).is_none() => {
-                self.make_nic(wish).await?;
-                self.link(&wish.nic).await?
+            None if view.bridge(&desired.nic).is_none() => {
+                self.make_nic(desired).await?;
+                self.link(&desired.nic).await?
             }
             renamed => renamed,
         };
-        let by_switch = view.interface(&wish.nic).is_some_and(|port| port.kind().starts_with("dpdk"));
+        let by_switch = view.interface(&desired.nic).is_some_and(|port| port.kind().starts_with("dpdk"));
         match own {
             Some(nic) => Ok(Some(nic)),
             None if by_switch && view.is_userspace() => Ok(None),
             None => Err(not_yet(
-                format!("this node has no interface {}", wish.nic),
+                format!("this node has no interface {}", desired.nic),
                 "correct spec.defaultInterface or spec.customInterfaces, or exclude the node; setup \
                  continues when the interface appears",
             )),
@@ -57,29 +57,41 @@ impl Underlay {
     }
 
     /// Makes a NIC that is a VLAN of another one, if the network asks for that and it is not there.
-    async fn make_nic(&self, wish: &Wish) -> Result<(), NotYet> {
-        let Some((parent, id)) = parse_name(&wish.nic).filter(|_| wish.auto_create) else { return Ok(()) };
-        let (host, alias) = (&self.parts.host.netlink, alias(&wish.network));
-        if let Some(nic) = self.link(&wish.nic).await? {
+    async fn make_nic(&self, desired: &DesiredNetwork) -> Result<(), StepError> {
+        let Some((parent, id)) = parse_name(&desired.nic).filter(|_| desired.auto_create) else {
+            return Ok(());
+        };
+        let (host, alias) = (&self.context.host.netlink, alias(&desired.network));
+        if let Some(nic) = self.link(&desired.nic).await? {
             return host.finish_vlan(nic.index, &alias).await.map_err(|error| host_failed(&error));
         }
         let Some(parent) = self.link(parent).await? else { return Ok(()) };
-        let new =
-            NewVlan { name: &wish.nic, parent: parent.index, id, mac: None, mtu: None, alias: Some(&alias) };
+        let new = NewVlan {
+            name: &desired.nic,
+            parent: parent.index,
+            id,
+            mac: None,
+            mtu: None,
+            alias: Some(&alias),
+        };
         host.add_vlan(&new).await.map_err(|error| host_failed(&error))
     }
 
     /// Deletes VLAN links that were auto-created for the network and are no longer used.
-    pub(super) async fn drop_made(&self, wish: &Wish, journal: &Journal) -> Result<(), NotYet> {
-        let host = &self.parts.host.netlink;
-        let alias = alias(&wish.network);
+    pub(super) async fn drop_made(
+        &self,
+        desired: &DesiredNetwork,
+        journal: &Journal,
+    ) -> Result<(), StepError> {
+        let host = &self.context.host.netlink;
+        let alias = alias(&desired.network);
         for link in host.links().await.map_err(|error| host_failed(&error))? {
-            let kept = [&wish.nic, &wish.device()].contains(&&link.name)
-                || wish.vlan_interfaces.contains(&link.name)
+            let kept = [&desired.nic, &desired.device()].contains(&&link.name)
+                || desired.vlan_interfaces.contains(&link.name)
                 || journal.vlans.values().any(|sub| sub.name == link.name);
             if link.kind.as_deref() == Some("vlan") && link.alias.as_ref() == Some(&alias) && !kept {
                 tracing::info!(
-                    network = wish.network,
+                    network = desired.network,
                     link = link.name,
                     "deleting an auto-created VLAN link"
                 );
@@ -90,19 +102,25 @@ impl Underlay {
     }
 
     /// Whether the desired NIC is the journalled one under a new name.
-    pub(super) async fn is_renamed(&self, view: &View, old: &Journal, wish: &Wish) -> Result<bool, NotYet> {
-        if old.nic == wish.nic || old.exchange || wish.exchange || self.link(&old.nic).await?.is_some() {
+    pub(super) async fn is_renamed(
+        &self,
+        view: &View,
+        old: &Journal,
+        desired: &DesiredNetwork,
+    ) -> Result<bool, StepError> {
+        if old.nic == desired.nic || old.exchange || desired.exchange || self.link(&old.nic).await?.is_some()
+        {
             return Ok(false);
         }
-        let mac = self.link(&wish.nic).await?.and_then(|nic| nic.mac);
-        Ok(mac.is_some() && mac == self.mac_of(view, &wish.bridge()).await?)
+        let mac = self.link(&desired.nic).await?.and_then(|nic| nic.mac);
+        Ok(mac.is_some() && mac == self.mac_of(view, &desired.bridge()).await?)
     }
 
     /// The type of a link.
-    pub(super) async fn make_of(&self, link: &Link) -> Result<Make, NotYet> {
+    pub(super) async fn make_of(&self, link: &Link) -> Result<Make, StepError> {
         let kind = link.kind.clone().unwrap_or_default();
         let vlan = match kind.as_str() {
-            "vlan" => self.parts.host.netlink.vlan_link(link.index).await,
+            "vlan" => self.context.host.netlink.vlan_link(link.index).await,
             _ => Ok(None),
         };
         let vlan = vlan.map_err(|error| host_failed(&error))?;
@@ -110,7 +128,7 @@ impl Underlay {
     }
 
     /// MAC of a bridge, which is its NIC's; from its row while OVS has not made its interface.
-    async fn mac_of(&self, view: &View, bridge: &str) -> Result<Option<Mac>, NotYet> {
+    async fn mac_of(&self, view: &View, bridge: &str) -> Result<Option<Mac>, StepError> {
         let link = self.link(bridge).await?.filter(|link| is_made_by_switch(view, link));
         Ok(link.and_then(|link| link.mac).or_else(|| hwaddr(view, bridge)))
     }
@@ -124,9 +142,9 @@ impl Underlay {
         view: &View,
         bridge: &str,
         old: &Journal,
-    ) -> Result<Option<Link>, NotYet> {
+    ) -> Result<Option<Link>, StepError> {
         let Some(mac) = self.mac_of(view, bridge).await? else { return Ok(None) };
-        let links = self.parts.host.netlink.links().await.map_err(|error| host_failed(&error))?;
+        let links = self.context.host.netlink.links().await.map_err(|error| host_failed(&error))?;
         let by_switch: BTreeSet<u32> =
             links.iter().filter(|link| is_made_by_switch(view, link)).map(|link| link.index).collect();
         let mut found: Option<Link> = None;

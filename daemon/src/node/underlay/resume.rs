@@ -6,9 +6,9 @@
 //! objects are known.
 
 use super::journal::Journal;
-use super::member::Wish;
+use super::member::DesiredNetwork;
 use super::run::Underlay;
-use crate::node::init::NotYet;
+use crate::node::init::StepError;
 use crate::ovs::View;
 
 impl Underlay {
@@ -20,26 +20,26 @@ impl Underlay {
                 failed.push(format!("{network}: {reason}"));
             }
         }
-        let well = failed.is_empty();
+        let ok = failed.is_empty();
         for reason in self.lines.news("resume", failed) {
             tracing::warn!(reason, "failed to resume a provider network from its journal");
         }
-        well
+        ok
     }
 
-    async fn resume_one(&self, view: &View, network: &str) -> Result<(), NotYet> {
+    async fn resume_one(&self, view: &View, network: &str) -> Result<(), StepError> {
         let Some(journal) = Journal::read(view, network)? else { return Ok(()) };
-        let mut wish = Wish {
+        let mut desired = DesiredNetwork {
             vlan_interfaces: journal.vlans.values().map(|sub| sub.name.clone()).collect(),
-            ..journal.wish(network)
+            ..journal.desired(network)
         };
-        let port = view.port(&wish.device());
+        let port = view.port(&desired.device());
         // After a boot the detached NIC has the node's addresses and works on its own.
         if port.is_none() && journal.moved {
             return Ok(());
         }
         let trunks = port.and_then(|port| port.get("trunks")).into_iter().flat_map(ovsdb::Value::atoms);
-        wish.trunks = trunks.filter_map(|id| u16::try_from(id.as_i64()?).ok()).chain([0]).collect();
-        self.ensure(&wish).await.map(drop)
+        desired.trunks = trunks.filter_map(|id| u16::try_from(id.as_i64()?).ok()).chain([0]).collect();
+        self.ensure(&desired).await.map(drop)
     }
 }

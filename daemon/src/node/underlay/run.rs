@@ -11,36 +11,36 @@ use super::journal::Journal;
 use super::labels::{State, labelled};
 use super::managers::Managers;
 use super::mappings::{self, BRIDGES};
-use super::member::{Membership, Wish, membership};
+use super::member::{DesiredNetwork, Membership, membership};
 use super::network::is_provider_bridge;
 use crate::base::flags::Flags;
-use crate::base::log_dedup::Told;
+use crate::base::log_dedup::LogDedup;
 use crate::host::netlink::{Change, Link};
 use crate::kube::Subscriptions;
-use crate::node::context::NodeParts;
-use crate::node::reconcile::{Frame, Pace};
+use crate::node::context::NodeContext;
+use crate::node::reconcile::{Pace, Scheduler};
 use crate::ovs::{BR_INT, View};
 
 /// The resync interval.
-const VERIFY: Duration = Duration::from_secs(60);
+const RESYNC: Duration = Duration::from_secs(60);
 /// The initial retry delay, doubled up to [`RETRY_MAX`].
 const RETRY: Duration = Duration::from_secs(2);
 const RETRY_MAX: Duration = Duration::from_secs(30);
 /// The debounce delay; a NIC gets its addresses one by one.
-const GATHER: Duration = Duration::from_millis(100);
+const DEBOUNCE: Duration = Duration::from_millis(100);
 
 /// The underlay reconciler.
 pub struct Underlay {
-    pub(super) parts: NodeParts,
+    pub(super) context: NodeContext,
     pub(super) flags: Arc<Flags>,
     /// The NetworkManager client.
     pub(super) managers: Managers,
     /// The last state reported for each network.
-    pub(super) told: BTreeMap<String, State>,
+    pub(super) reported: BTreeMap<String, State>,
     /// The last external gateway error reported.
-    pub(super) gateway_told: Option<String>,
+    pub(super) gateway_reported: Option<String>,
     /// Deduplicates other log lines.
-    pub(super) lines: Told,
+    pub(super) lines: LogDedup,
 }
 
 /// The links whose changes trigger a pass.
@@ -108,45 +108,52 @@ fn relevant(view: &View) -> String {
 
 impl Underlay {
     /// Creates the reconciler.
-    pub fn new(parts: NodeParts, flags: Arc<Flags>, managers: Managers) -> Self {
-        Self { parts, flags, managers, told: BTreeMap::new(), gateway_told: None, lines: Told::default() }
+    pub fn new(context: NodeContext, flags: Arc<Flags>, managers: Managers) -> Self {
+        Self {
+            context,
+            flags,
+            managers,
+            reported: BTreeMap::new(),
+            gateway_reported: None,
+            lines: LogDedup::default(),
+        }
     }
 
     /// Runs until cancelled.
     pub async fn run(mut self, changes: broadcast::Receiver<Change>, cancel: CancellationToken) {
-        let cluster = self.parts.cluster.clone();
+        let cluster = self.context.cluster.clone();
         let objects = Subscriptions::default()
             .and(cluster.provider_networks.subscribe())
             .and(cluster.vlans.subscribe())
             .and(cluster.subnets.subscribe())
             .and(cluster.own_node.subscribe())
             .and(cluster.external_gateway.subscribe());
-        let pace = Pace::new(VERIFY, RETRY, RETRY_MAX);
-        let mut frame = Frame::new(objects, &self.parts.ovs.clone(), changes, pace, cancel);
+        let pace = Pace::new(RESYNC, RETRY, RETRY_MAX);
+        let mut scheduler = Scheduler::new(objects, &self.context.ovs.clone(), changes, pace, cancel);
         loop {
-            let Some(well) = frame.pass(self.pass()).await else { return };
+            let Some(ok) = scheduler.pass(self.pass()).await else { return };
             // Ignore the pass's own writes.
-            let seen = relevant(&frame.view());
+            let seen = relevant(&scheduler.view());
             let concern = self.concern().await;
             let is_news = |view: &View| relevant(view) != seen;
             let concerns = |change: &Change| concern.concerns(change);
-            if !frame.wait(well, is_news, concerns, std::future::pending()).await {
+            if !scheduler.wait(ok, is_news, concerns, std::future::pending()).await {
                 return;
             }
-            tokio::time::sleep(GATHER).await;
+            tokio::time::sleep(DEBOUNCE).await;
         }
     }
 
     /// Reconciles all networks and returns whether it succeeded.
     pub async fn pass(&mut self) -> bool {
-        let view = self.parts.ovs.view();
-        let reasons = self.stand_in(&view).await;
+        let view = self.context.ovs.view();
+        let reasons = self.fall_back_to_nics(&view).await;
         for reason in self.lines.news("stand-in", reasons.iter().map(ToString::to_string)) {
             tracing::warn!(reason, "OVS is down; failed to move node IPs back to the NIC");
         }
-        let networks = self.parts.cluster.provider_networks.get();
-        let vlans = self.parts.cluster.vlans.get();
-        let own = self.parts.cluster.own_node.get();
+        let networks = self.context.cluster.provider_networks.get();
+        let vlans = self.context.cluster.vlans.get();
+        let own = self.context.cluster.own_node.get();
         if !view.is_connected() {
             return true;
         }
@@ -156,13 +163,13 @@ impl Underlay {
             return self.resume(&view).await;
         };
         let mut states: BTreeMap<String, State> = BTreeMap::new();
-        let mut members: Vec<Wish> = Vec::new();
+        let mut members: Vec<DesiredNetwork> = Vec::new();
         for network in networks.objects.values() {
             let there = self.is_here(&view, &network.name);
-            match membership(network, &vlans.objects, &self.parts.node, node) {
+            match membership(network, &vlans.objects, &self.context.node, node) {
                 // A terminating network keeps what it has but is not set up on new nodes.
                 _ if network.deleting && !there => {}
-                Membership::Member(wish) => members.push(wish),
+                Membership::Member(desired) => members.push(desired),
                 Membership::Excluded => {
                     states.insert(network.name.clone(), State::Excluded);
                 }
@@ -190,12 +197,12 @@ impl Underlay {
                 }
             }
         }
-        for wish in members {
-            let state = match self.ensure(&wish).await {
+        for desired in members {
+            let state = match self.ensure(&desired).await {
                 Ok(ready) => State::Ready(ready),
                 Err(reason) => State::Failed(reason),
             };
-            states.insert(wish.network, state);
+            states.insert(desired.network, state);
         }
         let failed = states.values().any(|state| matches!(state, State::Failed(_)));
         let gateways = self.gateways(&node.labels).await;
@@ -203,14 +210,14 @@ impl Underlay {
         for reason in self.lines.news("entries", entries.as_ref().err().map(ToString::to_string)) {
             tracing::warn!(reason, "failed to update static MAC entries of provider bridges");
         }
-        self.tell(&states).await && gateways && entries.is_ok() && !failed
+        self.report(&states).await && gateways && entries.is_ok() && !failed
     }
 
     /// Restores every NIC for `--cleanup`, adding a line to `done` for each. Returns the failures; it can be
     /// repeated.
     pub async fn clean_up(&self, done: &mut Vec<String>) -> Vec<String> {
         let mut left = Vec::new();
-        for network in self.here(&self.parts.ovs.view()) {
+        for network in self.here(&self.context.ovs.view()) {
             match self.leave(&network).await {
                 Ok(true) => done.push(format!(
                     "the NIC of provider network {network} has its addresses and routes back; removed its bridge"
@@ -242,9 +249,9 @@ impl Underlay {
     }
 
     async fn concern(&self) -> Concern {
-        let view = self.parts.ovs.view();
+        let view = self.context.ovs.view();
         let mut names = BTreeSet::new();
-        let wanted = self.parts.cluster.provider_networks.get();
+        let wanted = self.context.cluster.provider_networks.get();
         for network in wanted.objects.values() {
             names.insert(network.default_interface.clone());
             names.extend(network.custom_interfaces.iter().map(|(nic, _)| nic.clone()));
@@ -257,9 +264,9 @@ impl Underlay {
             }
         }
         names.extend(
-            self.parts.cluster.external_gateway.get().objects.values().map(|config| config.nic.clone()),
+            self.context.cluster.external_gateway.get().objects.values().map(|config| config.nic.clone()),
         );
-        let links = self.parts.host.netlink.links().await.unwrap_or_default();
+        let links = self.context.host.netlink.links().await.unwrap_or_default();
         Concern::with_links(names, &links)
     }
 }

@@ -2,18 +2,18 @@
 //! from an address on a bridge, so the NIC is attached to one.
 //!
 //! It moves like a provider network's NIC, but without mappings or VLANs and under its own journal key. Older
-//! versions journalled it in the bridge's row ([`OldRecord`]).
+//! versions journalled it in the bridge's row ([`LegacyJournal`]).
 
 use std::collections::BTreeMap;
 
 use super::journal::Journal;
-use super::legacy_journal::{KEYS, OldRecord};
-use super::member::Wish;
+use super::legacy_journal::{KEYS, LegacyJournal};
+use super::member::DesiredNetwork;
 use super::network::string;
 use super::run::Underlay;
 use super::{host_failed, not_yet};
 use crate::host::netlink::{Link, Placed};
-use crate::node::init::NotYet;
+use crate::node::init::StepError;
 use crate::ovs::{BridgeSpec, PlanError, PortSpec, View, plan};
 
 /// Key of `Open_vSwitch:external_ids`.
@@ -21,7 +21,7 @@ const RECORD: &str = "weir-tunnel-nic";
 
 /// Whether the journal shows a NIC moved into `bridge`.
 pub fn tunnel_is_recorded(view: &View, bridge: &str) -> bool {
-    view.root_external_id(RECORD).is_some() || OldRecord::read(view, bridge).is_some()
+    view.root_external_id(RECORD).is_some() || LegacyJournal::read(view, bridge).is_some()
 }
 
 impl Underlay {
@@ -30,12 +30,12 @@ impl Underlay {
     ///
     /// # Errors
     /// If the entry cannot be parsed, or a legacy entry's bridge has no interface.
-    pub async fn tunnel_record(&self, view: &View, bridge: &str) -> Result<Option<Journal>, NotYet> {
+    pub async fn tunnel_record(&self, view: &View, bridge: &str) -> Result<Option<Journal>, StepError> {
         if let Some(journal) = Journal::read_at(view, RECORD)? {
             return Ok(Some(journal));
         }
-        let Some(old) = OldRecord::read(view, bridge) else { return Ok(None) };
-        let (host, link) = (&self.parts.host.netlink, self.wait_link(bridge).await?);
+        let Some(old) = LegacyJournal::read(view, bridge) else { return Ok(None) };
+        let (host, link) = (&self.context.host.netlink, self.wait_link(bridge).await?);
         tracing::info!(bridge, nic = old.nic, "migrating the legacy journal of the tunnel NIC");
         if !link.up {
             host.set_up(link.index).await.map_err(|error| host_failed(&error))?;
@@ -59,9 +59,14 @@ impl Underlay {
     ///
     /// # Errors
     /// If a step fails; the node then still has its addresses, on the NIC or the bridge.
-    pub async fn tunnel_in(&self, bridge: &str, nic: &Link, recorded: Option<Journal>) -> Result<(), NotYet> {
-        let wish = Wish { nic: nic.name.clone(), ..Wish::default() };
-        let mut journal = self.journal(recorded, &wish, nic, bridge).await?;
+    pub async fn tunnel_in(
+        &self,
+        bridge: &str,
+        nic: &Link,
+        recorded: Option<Journal>,
+    ) -> Result<(), StepError> {
+        let desired = DesiredNetwork { nic: nic.name.clone(), ..DesiredNetwork::default() };
+        let mut journal = self.journal(recorded, &desired, nic, bridge).await?;
         self.record(RECORD, &journal).await?;
         let spec = BridgeSpec {
             name: bridge.to_owned(),
@@ -72,7 +77,7 @@ impl Underlay {
         };
         let inner = self.make_inner(bridge, |view| plan::ensure_bridge(view, &spec)).await?;
         // br-int may not show the userspace datapath yet.
-        let off = self.parts.host.ethtool.tx_checksum_off(bridge);
+        let off = self.context.host.ethtool.tx_checksum_off(bridge);
         off.map_err(|error| not_yet(format!("checksum offload of {bridge}: {error}"), ""))?;
         self.prepare_inner(&inner, nic.mac, nic.mtu, &journal.load).await?;
         let load = journal.load.clone();
@@ -96,8 +101,8 @@ impl Underlay {
     ///
     /// # Errors
     /// If a step fails; the journal is kept, so the call can be repeated.
-    pub async fn tunnel_home(&self, bridge: &str, journal: Journal) -> Result<(), NotYet> {
-        let view = self.parts.ovs.view();
+    pub async fn tunnel_home(&self, bridge: &str, journal: Journal) -> Result<(), StepError> {
+        let view = self.context.ovs.view();
         let nic = match self.link(&journal.nic).await? {
             None => self.renamed(&view, bridge, &journal).await?,
             nic => nic,
@@ -111,10 +116,10 @@ impl Underlay {
         let inner = self.link(bridge).await?;
         let journal = self.going_home(journal, Some(&nic), inner.as_ref()).await?;
         self.record(RECORD, &journal).await?;
-        self.settings_home(&journal, &nic.name).await?;
+        self.restore_settings(&journal, &nic.name).await?;
         // IPv4 only for now; with IPv6 the kernel would choose between the two links.
         if let Some(inner) = &inner {
-            self.introduce(inner, &nic).await;
+            self.copy_neighbours_to(inner, &nic).await;
             self.place(&nic, &journal.load.family(false), Placed::AsItWas).await?;
         }
         self.change(|view| -> Result<_, PlanError> { plan::remove_bridge(view, bridge) }).await?;
@@ -122,7 +127,7 @@ impl Underlay {
             self.wait_gone(&inner.name, inner.index).await?;
         }
         self.place(&nic, &journal.load, Placed::AsItWas).await?;
-        let restored = journal.settings.restore_offload(&self.parts.host, &nic.name);
+        let restored = journal.settings.restore_offload(&self.context.host, &nic.name);
         restored.map_err(|error| not_yet(format!("checksum offload of {}: {error}", nic.name), ""))?;
         if journal.settings.managed {
             self.managers.hand_back(&nic.name).await?;

@@ -7,7 +7,7 @@ use super::run::Underlay;
 use super::{host_failed, not_yet};
 use crate::host::netlink::{self, Link, Netlink};
 use crate::host::sys::Namespace;
-use crate::node::init::NotYet;
+use crate::node::init::StepError;
 
 /// Kinds of links whose peer is the link below.
 const STACKED: [&str; 6] = ["vlan", "macvlan", "macvtap", "ipvlan", "ipvtap", "macsec"];
@@ -18,7 +18,7 @@ fn stands_on(upper: &Link, lower: &Link) -> bool {
 
 impl Underlay {
     /// Fails if a host link (from `all`) or a pod's link depends on `link`.
-    pub(super) async fn check_unused(&self, link: &Link, all: &[Link]) -> Result<(), NotYet> {
+    pub(super) async fn check_unused(&self, link: &Link, all: &[Link]) -> Result<(), StepError> {
         let user =
             match all.iter().find(|other| link.controller == Some(other.index) || stands_on(other, link)) {
                 Some(user) => Some(user.name.clone()),
@@ -38,7 +38,7 @@ impl Underlay {
             let Ok(namespace) = Namespace::open(&entry.path()) else { continue };
             let inside = Netlink::in_namespace(&namespace).await?;
             for upper in inside.links().await? {
-                if stands_on(&upper, link) && inside.peer_is_in(&upper, &self.parts.host.namespace).await? {
+                if stands_on(&upper, link) && inside.peer_is_in(&upper, &self.context.host.namespace).await? {
                     return Ok(Some(format!("{} in namespace {}", upper.name, entry.file_name().display())));
                 }
             }

@@ -10,11 +10,11 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 use super::journal::{Journal, Load};
-use super::member::Wish;
+use super::member::DesiredNetwork;
 use super::run::Underlay;
 use super::{host_failed, not_yet};
 use crate::host::netlink::{Link, Mac, NewVlan, Placed, VlanLink};
-use crate::node::init::NotYet;
+use crate::node::init::StepError;
 use crate::ovs::{PortSpec, View, plan};
 
 /// The external ID of a Port that names the VLAN link it replaces.
@@ -104,11 +104,11 @@ pub fn port_name(bridge: &str, id: u16) -> String {
 /// # Errors
 /// If a listed link is not a VLAN on the NIC, or two have the same ID.
 pub fn wanted(
-    wish: &Wish,
+    desired: &DesiredNetwork,
     on_nic: &[(String, u16)],
     others: &BTreeSet<String>,
     recorded: &BTreeMap<u16, SubInterface>,
-) -> Result<BTreeMap<u16, String>, NotYet> {
+) -> Result<BTreeMap<u16, String>, StepError> {
     let known: Vec<(&str, u16)> = on_nic
         .iter()
         .map(|(name, id)| (name.as_str(), *id))
@@ -117,26 +117,26 @@ pub fn wanted(
     let mut names: BTreeMap<u16, String> = BTreeMap::new();
     let mut take = |name: &str, id: u16| match names.insert(id, name.to_owned()) {
         Some(old) if old != name => Err(not_yet(
-            format!("{old} and {name} are both VLAN {id} of {}", wish.nic),
+            format!("{old} and {name} are both VLAN {id} of {}", desired.nic),
             "name one of them in spec.vlanInterfaces",
         )),
         _ => Ok(()),
     };
-    for name in &wish.vlan_interfaces {
+    for name in &desired.vlan_interfaces {
         match known.iter().find(|(known, _)| known == name) {
             Some((name, id)) => take(name, *id)?,
             None if others.contains(name) => {
                 return Err(not_yet(
-                    format!("{name} of spec.vlanInterfaces is not a VLAN link on {}", wish.nic),
+                    format!("{name} of spec.vlanInterfaces is not a VLAN link on {}", desired.nic),
                     "remove it from the list, or use its parent as the network's interface",
                 ));
             }
-            None => tracing::info!(name, network = wish.network, "a listed VLAN link does not exist yet"),
+            None => tracing::info!(name, network = desired.network, "a listed VLAN link does not exist yet"),
         }
     }
-    if wish.preserve_vlans {
+    if desired.preserve_vlans {
         for (name, id) in known {
-            if parse_name(name) == Some((wish.nic.as_str(), id)) {
+            if parse_name(name) == Some((desired.nic.as_str(), id)) {
                 take(name, id)?;
             }
         }
@@ -146,8 +146,8 @@ pub fn wanted(
 
 impl Underlay {
     /// VLAN links of the node with their parents.
-    async fn vlan_links(&self) -> Result<Vec<(Link, VlanLink)>, NotYet> {
-        let host = &self.parts.host.netlink;
+    async fn vlan_links(&self) -> Result<Vec<(Link, VlanLink)>, StepError> {
+        let host = &self.context.host.netlink;
         let mut found = Vec::new();
         for link in host.links().await.map_err(|error| host_failed(&error))? {
             if link.kind.as_deref() == Some("vlan")
@@ -160,14 +160,20 @@ impl Underlay {
     }
 
     /// Reconciles the VLAN ports; those no longer desired become links again.
-    pub(super) async fn vlans(&self, wish: &Wish, nic: &Link, journal: &mut Journal) -> Result<(), NotYet> {
+    pub(super) async fn vlans(
+        &self,
+        desired: &DesiredNetwork,
+        nic: &Link,
+        journal: &mut Journal,
+    ) -> Result<(), StepError> {
         // Adopt Kube-OVN's ports, which are not journalled.
-        let mut unknown = self.adopt_vlans(&self.parts.ovs.view(), &wish.bridge(), &journal.vlans).await?;
+        let mut unknown =
+            self.adopt_vlans(&self.context.ovs.view(), &desired.bridge(), &journal.vlans).await?;
         if !unknown.is_empty() {
             journal.vlans.append(&mut unknown);
-            self.write(&wish.network, journal).await?;
+            self.write(&desired.network, journal).await?;
         }
-        if wish.vlan_interfaces.is_empty() && !wish.preserve_vlans && journal.vlans.is_empty() {
+        if desired.vlan_interfaces.is_empty() && !desired.preserve_vlans && journal.vlans.is_empty() {
             return Ok(());
         }
         let links = self.vlan_links().await?;
@@ -175,37 +181,37 @@ impl Underlay {
             links.iter().filter(|(_, vlan)| vlan.parent == nic.index && vlan.plain).collect();
         let names: Vec<(String, u16)> =
             on_nic.iter().map(|(link, vlan)| (link.name.clone(), vlan.id)).collect();
-        let all = self.parts.host.netlink.links().await.map_err(|error| host_failed(&error))?;
+        let all = self.context.host.netlink.links().await.map_err(|error| host_failed(&error))?;
         let others = all.iter().map(|link| link.name.clone()).collect();
-        let wanted = wanted(wish, &names, &others, &journal.vlans)?;
+        let wanted = wanted(desired, &names, &others, &journal.vlans)?;
         let unwanted: Vec<u16> =
             journal.vlans.keys().filter(|id| !wanted.contains_key(id)).copied().collect();
         for id in unwanted {
-            self.vlan_home(wish, nic, id, journal).await?;
+            self.restore_vlan(desired, nic, id, journal).await?;
             journal.vlans.remove(&id);
-            self.write(&wish.network, journal).await?;
+            self.write(&desired.network, journal).await?;
         }
         for (id, name) in &wanted {
             let link = on_nic.iter().find(|(link, _)| link.name == *name).map(|(link, _)| link);
             if let Some(link) = link {
                 self.check_unused(link, &all).await?;
             }
-            self.vlan_port(wish, nic, (*id, name), link, journal).await?;
+            self.vlan_port(desired, nic, (*id, name), link, journal).await?;
         }
-        self.attach(wish, nic, journal).await
+        self.attach(desired, nic, journal).await
     }
 
     /// Replaces one VLAN link with its port.
     async fn vlan_port(
         &self,
-        wish: &Wish,
+        desired: &DesiredNetwork,
         nic: &Link,
         (id, name): (u16, &str),
         link: Option<&Link>,
         journal: &mut Journal,
-    ) -> Result<(), NotYet> {
-        let port = port_name(&wish.bridge(), id);
-        self.check_vlan_port(&self.parts.ovs.view(), &port, name)?;
+    ) -> Result<(), StepError> {
+        let port = port_name(&desired.bridge(), id);
+        self.check_vlan_port(&self.context.ovs.view(), &port, name)?;
         if let Some(link) = link {
             let mut sub = journal.vlans.remove(&id).unwrap_or_default();
             name.clone_into(&mut sub.name);
@@ -214,17 +220,17 @@ impl Underlay {
             sub.alias = link.alias.clone().or(sub.alias);
             sub.renew(&self.load(link.index).await?);
             journal.vlans.insert(id, sub);
-            self.write(&wish.network, journal).await?;
+            self.write(&desired.network, journal).await?;
         } else if let Some(sub) = journal.vlans.get_mut(&id)
-            && self.look_at_port(&port, sub).await?
+            && self.update_from_port(&port, sub).await?
         {
-            self.write(&wish.network, journal).await?;
+            self.write(&desired.network, journal).await?;
         }
         let Some(sub) = journal.vlans.get(&id) else { return Ok(()) };
         let mac: Option<Mac> = sub.mac.as_deref().and_then(|mac| mac.parse().ok()).or(nic.mac);
         let mtu = if sub.mtu > 0 { sub.mtu } else { nic.mtu };
         let spec = PortSpec {
-            bridge: wish.bridge(),
+            bridge: desired.bridge(),
             name: port.clone(),
             kind: "internal".to_owned(),
             tag: Some(id),
@@ -240,12 +246,12 @@ impl Underlay {
         self.prepare_inner(&inner, mac, mtu, &sub.load).await?;
         if let Some(link) = link {
             // The NIC must trunk the VLAN before the link is deleted.
-            self.attach(wish, nic, journal).await?;
-            self.introduce(link, &inner).await;
+            self.attach(desired, nic, journal).await?;
+            self.copy_neighbours_to(link, &inner).await;
         }
         self.place(&inner, &sub.load, Placed::Elsewhere).await?;
         if let Some(link) = link {
-            self.parts.host.netlink.delete_link(&link.name).await.map_err(|error| host_failed(&error))?;
+            self.context.host.netlink.delete_link(&link.name).await.map_err(|error| host_failed(&error))?;
             self.place(&inner, &sub.load, Placed::Elsewhere).await?;
         }
         if sub.stale.is_empty() && !sub.filling {
@@ -259,12 +265,12 @@ impl Underlay {
             sub.stale = Load::default();
             sub.filling = false;
         }
-        self.write(&wish.network, journal).await
+        self.write(&desired.network, journal).await
     }
 
     /// Updates the entry from a port whose link is gone: drops removed VIPs and notes missing addresses. Returns
     /// whether it changed.
-    async fn look_at_port(&self, port: &str, sub: &mut SubInterface) -> Result<bool, NotYet> {
+    async fn update_from_port(&self, port: &str, sub: &mut SubInterface) -> Result<bool, StepError> {
         let before = sub.clone();
         let on_port = match self.link(port).await?.filter(|link| link.running) {
             Some(link) => self.load(link.index).await?,
@@ -276,7 +282,7 @@ impl Underlay {
     }
 
     /// Checks that an existing port of this name replaces this link.
-    fn check_vlan_port(&self, view: &View, port: &str, name: &str) -> Result<(), NotYet> {
+    fn check_vlan_port(&self, view: &View, port: &str, name: &str) -> Result<(), StepError> {
         let Some(row) = view.port(port) else { return Ok(()) };
         let ours = row.map_get("external_ids", "vendor") == Some(crds::keys::VENDOR);
         match row.map_get("external_ids", SOURCE) {
@@ -290,11 +296,11 @@ impl Underlay {
     }
 
     /// Merges a port's current state into the entry and returns its interface.
-    pub(super) async fn vlan_going_home(
+    pub(super) async fn merge_vlan_port(
         &self,
         port: &str,
         sub: &mut SubInterface,
-    ) -> Result<Option<Link>, NotYet> {
+    ) -> Result<Option<Link>, StepError> {
         let Some(inner) = self.link(port).await? else { return Ok(None) };
         let on_port = self.load(inner.index).await?;
         if inner.running {
@@ -305,17 +311,17 @@ impl Underlay {
     }
 
     /// Turns one port back into a VLAN link. The entry is kept until that is complete.
-    pub(super) async fn vlan_home(
+    pub(super) async fn restore_vlan(
         &self,
-        wish: &Wish,
+        desired: &DesiredNetwork,
         nic: &Link,
         id: u16,
         journal: &mut Journal,
-    ) -> Result<(), NotYet> {
-        let port = port_name(&wish.bridge(), id);
+    ) -> Result<(), StepError> {
+        let port = port_name(&desired.bridge(), id);
         let Some(sub) = journal.vlans.get_mut(&id) else { return Ok(()) };
-        let inner = self.vlan_going_home(&port, sub).await?;
-        self.write(&wish.network, journal).await?;
+        let inner = self.merge_vlan_port(&port, sub).await?;
+        self.write(&desired.network, journal).await?;
         let Some(sub) = journal.vlans.get(&id).cloned() else { return Ok(()) };
         self.change(|view| Ok(plan::remove_port(view, &port))).await?;
         if let Some(inner) = inner {
@@ -324,7 +330,7 @@ impl Underlay {
         let link = match self.link(&sub.name).await? {
             Some(link) => {
                 let vlan = self
-                    .parts
+                    .context
                     .host
                     .netlink
                     .vlan_link(link.index)
@@ -337,7 +343,7 @@ impl Underlay {
                     ));
                 }
                 if let Some(alias) = &sub.alias {
-                    let finished = self.parts.host.netlink.finish_vlan(link.index, alias).await;
+                    let finished = self.context.host.netlink.finish_vlan(link.index, alias).await;
                     finished.map_err(|error| host_failed(&error))?;
                 }
                 link
@@ -351,7 +357,7 @@ impl Underlay {
                     mtu: (sub.mtu > 0).then_some(sub.mtu),
                     alias: sub.alias.as_deref(),
                 };
-                self.parts.host.netlink.add_vlan(&new).await.map_err(|error| host_failed(&error))?;
+                self.context.host.netlink.add_vlan(&new).await.map_err(|error| host_failed(&error))?;
                 self.wait_link(&sub.name).await?
             }
         };
@@ -364,7 +370,7 @@ impl Underlay {
         view: &View,
         bridge: &str,
         recorded: &BTreeMap<u16, SubInterface>,
-    ) -> Result<BTreeMap<u16, SubInterface>, NotYet> {
+    ) -> Result<BTreeMap<u16, SubInterface>, StepError> {
         let mut found = BTreeMap::new();
         for name in view.port_names(bridge) {
             let ours = |row: &&std::sync::Arc<ovsdb::Row>| {

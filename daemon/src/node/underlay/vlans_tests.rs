@@ -1,12 +1,12 @@
 use super::*;
 
-fn wish(names: &[&str], preserve: bool) -> Wish {
-    Wish {
+fn desired(names: &[&str], preserve: bool) -> DesiredNetwork {
+    DesiredNetwork {
         network: "net1".into(),
         nic: "eth0".into(),
         vlan_interfaces: names.iter().map(|name| (*name).to_owned()).collect(),
         preserve_vlans: preserve,
-        ..Wish::default()
+        ..DesiredNetwork::default()
     }
 }
 
@@ -54,18 +54,18 @@ fn the_spec_selects_the_vlans_to_keep() {
     let on_nic = [("eth0.5".to_owned(), 5), ("storage".to_owned(), 6)];
     let others = BTreeSet::from(["eth0.5".to_owned(), "storage".to_owned(), "eth1.7".to_owned()]);
     let none = BTreeMap::new();
-    let ids = |wish: &Wish, recorded: &BTreeMap<u16, SubInterface>| {
-        wanted(wish, &on_nic, &others, recorded).map(|names| names.into_keys().collect::<Vec<_>>())
+    let ids = |desired: &DesiredNetwork, recorded: &BTreeMap<u16, SubInterface>| {
+        wanted(desired, &on_nic, &others, recorded).map(|names| names.into_keys().collect::<Vec<_>>())
     };
-    assert_eq!(ids(&wish(&[], false), &none).unwrap(), Vec::<u16>::new());
-    assert_eq!(ids(&wish(&["storage", "late"], false), &none).unwrap(), [6]);
-    assert_eq!(ids(&wish(&[], true), &none).unwrap(), [5], "only those named after the NIC");
-    let error = ids(&wish(&["eth1.7"], false), &none).unwrap_err();
+    assert_eq!(ids(&desired(&[], false), &none).unwrap(), Vec::<u16>::new());
+    assert_eq!(ids(&desired(&["storage", "late"], false), &none).unwrap(), [6]);
+    assert_eq!(ids(&desired(&[], true), &none).unwrap(), [5], "only those named after the NIC");
+    let error = ids(&desired(&["eth1.7"], false), &none).unwrap_err();
     assert!(error.to_string().contains("eth1.7"), "{error}");
     // The link has been replaced by its port.
     let recorded = BTreeMap::from([(9, SubInterface { name: "eth0.9".into(), ..SubInterface::default() })]);
-    assert_eq!(ids(&wish(&["eth0.9"], true), &recorded).unwrap(), [5, 9]);
+    assert_eq!(ids(&desired(&["eth0.9"], true), &recorded).unwrap(), [5, 9]);
     let twice = BTreeMap::from([(5, SubInterface { name: "other".into(), ..SubInterface::default() })]);
-    let error = ids(&wish(&["eth0.5", "other"], false), &twice).unwrap_err();
+    let error = ids(&desired(&["eth0.5", "other"], false), &twice).unwrap_err();
     assert!(error.to_string().contains("both VLAN 5"), "{error}");
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use crate::gateway::prefixes;
 use crate::host::netlink::Mac;
-use crate::kube::{PodKey, ServiceFacts, SubnetFacts, VlanFacts};
+use crate::kube::{PodKey, ServiceView, SubnetView, VlanView};
 use crate::node::underlay::is_provider_bridge;
 use crate::node::underlay::mappings::{self, BRIDGES};
 use crate::ovs::openflow::{Flow, Protocol};
@@ -18,22 +18,22 @@ pub const COOKIE: u64 = 0x1000;
 pub const COOKIES: u64 = !1;
 const PRIORITY: u16 = 10_000;
 /// The placeholder destination MAC for a Subnet without a router port to the overlay.
-const NOBODY: Mac = Mac([0, 0, 0, 1, 0, 1]);
+const PLACEHOLDER_MAC: Mac = Mac([0, 0, 0, 1, 0, 1]);
 
 /// The objects.
 #[derive(Clone, Copy, Debug)]
 pub struct Objects<'a> {
     /// Services of type LoadBalancer.
-    pub services: &'a BTreeMap<PodKey, Arc<ServiceFacts>>,
+    pub services: &'a BTreeMap<PodKey, Arc<ServiceView>>,
     /// All Subnets.
-    pub subnets: &'a BTreeMap<Arc<str>, Arc<SubnetFacts>>,
+    pub subnets: &'a BTreeMap<Arc<str>, Arc<SubnetView>>,
     /// All Vlans.
-    pub vlans: &'a BTreeMap<Arc<str>, Arc<VlanFacts>>,
+    pub vlans: &'a BTreeMap<Arc<str>, Arc<VlanView>>,
 }
 
 /// The desired flows on this node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Wishes {
+pub struct DesiredFlows {
     /// The flows of every provider bridge, including those with none.
     pub bridges: BTreeMap<String, BTreeSet<Flow>>,
     /// Services that cannot be served, with UID and reason.
@@ -41,7 +41,7 @@ pub struct Wishes {
 }
 
 /// The path of packets to a Subnet's addresses.
-struct Way {
+struct Path {
     bridge: String,
     in_port: u32,
     vlan: u16,
@@ -65,7 +65,7 @@ fn nic(view: &View, bridge: &str) -> Option<u32> {
 }
 
 /// The path for a Subnet; `None` until all its ports exist.
-fn way(view: &View, vlans: &BTreeMap<Arc<str>, Arc<VlanFacts>>, subnet: &SubnetFacts) -> Option<Way> {
+fn way(view: &View, vlans: &BTreeMap<Arc<str>, Arc<VlanView>>, subnet: &SubnetView) -> Option<Path> {
     let vlan = vlans.get(subnet.vlan.as_str())?;
     let bridge = mappings::get(view.root_external_id(BRIDGES)?, &vlan.provider)?;
     if !is_provider_bridge(view, bridge) {
@@ -73,18 +73,18 @@ fn way(view: &View, vlans: &BTreeMap<Arc<str>, Arc<VlanFacts>>, subnet: &SubnetF
     }
     let mac = match subnet.u2o_interconnection {
         true => subnet.u2o_interconnection_mac.parse().ok()?,
-        false => NOBODY,
+        false => PLACEHOLDER_MAC,
     };
     let patch = format!("patch-{}-to-{BR_INT}", crds::names::localnet_port(&subnet.name));
     let (in_port, output) = (nic(view, bridge)?, number(view, &patch)?);
-    Some(Way { bridge: bridge.to_owned(), in_port, vlan: vlan.id, mac, output })
+    Some(Path { bridge: bridge.to_owned(), in_port, vlan: vlan.id, mac, output })
 }
 
 /// The Subnet with `enableExternalLBAddress` that contains an address. The Service's annotation breaks ties and is
 /// the fallback.
-fn subnet_of<'a>(objects: Objects<'a>, service: &ServiceFacts, address: IpAddr) -> Option<&'a SubnetFacts> {
-    let serves = |subnet: &&SubnetFacts| subnet.external_lb_addresses && !subnet.deleting;
-    let holds = |subnet: &SubnetFacts| prefixes(&subnet.cidr_block).iter().any(|net| net.contains(&address));
+fn subnet_of<'a>(objects: Objects<'a>, service: &ServiceView, address: IpAddr) -> Option<&'a SubnetView> {
+    let serves = |subnet: &&SubnetView| subnet.external_lb_addresses && !subnet.deleting;
+    let holds = |subnet: &SubnetView| prefixes(&subnet.cidr_block).iter().any(|net| net.contains(&address));
     let named = objects.subnets.get(service.subnet.as_str()).map(|subnet| &**subnet).filter(serves);
     let other =
         || objects.subnets.values().map(|subnet| &**subnet).filter(serves).find(|subnet| holds(subnet));
@@ -95,15 +95,15 @@ fn subnet_of<'a>(objects: Objects<'a>, service: &ServiceFacts, address: IpAddr) 
 }
 
 /// Computes the flows. If two Services use the same address and port, the first by namespace and name wins.
-pub fn wishes(view: &View, objects: Objects<'_>) -> Wishes {
-    let mut wishes = Wishes::default();
+pub fn desired_flows(view: &View, objects: Objects<'_>) -> DesiredFlows {
+    let mut desired_flows = DesiredFlows::default();
     for (_, bridge) in mappings::all(view.root_external_id(BRIDGES).unwrap_or_default()) {
         if is_provider_bridge(view, bridge) {
-            wishes.bridges.entry(bridge.to_owned()).or_default();
+            desired_flows.bridges.entry(bridge.to_owned()).or_default();
         }
     }
-    if wishes.bridges.is_empty() {
-        return wishes;
+    if desired_flows.bridges.is_empty() {
+        return desired_flows;
     }
     let mut taken = BTreeSet::new();
     for (key, service) in objects.services.iter().filter(|(_, service)| !service.deleting) {
@@ -122,7 +122,7 @@ pub fn wishes(view: &View, objects: Objects<'_>) -> Wishes {
                              network: only TCP and UDP are supported; remove the port from the Service, \
                              or expose it as a NodePort"
                         );
-                        wishes.problems.insert(key.clone(), (service.uid.clone(), reason));
+                        desired_flows.problems.insert(key.clone(), (service.uid.clone(), reason));
                         continue;
                     }
                 };
@@ -141,11 +141,11 @@ pub fn wishes(view: &View, objects: Objects<'_>) -> Wishes {
                     mac: way.mac,
                     output: way.output,
                 };
-                wishes.bridges.entry(way.bridge.clone()).or_default().insert(flow);
+                desired_flows.bridges.entry(way.bridge.clone()).or_default().insert(flow);
             }
         }
     }
-    wishes
+    desired_flows
 }
 
 #[cfg(test)]
@@ -157,12 +157,12 @@ mod tests {
         ("web".into(), name.into())
     }
 
-    fn subnet(name: &str, block: &str, serves: bool) -> (Arc<str>, Arc<SubnetFacts>) {
-        let facts = SubnetFacts {
+    fn subnet(name: &str, block: &str, serves: bool) -> (Arc<str>, Arc<SubnetView>) {
+        let facts = SubnetView {
             name: name.into(),
             cidr_block: block.into(),
             external_lb_addresses: serves,
-            ..SubnetFacts::default()
+            ..SubnetView::default()
         };
         (name.into(), Arc::new(facts))
     }
@@ -177,7 +177,7 @@ mod tests {
         let (services, vlans) = (BTreeMap::new(), BTreeMap::new());
         let objects = Objects { services: &services, subnets: &subnets, vlans: &vlans };
         let of = |named: &str, ip: &str| {
-            let service = ServiceFacts { subnet: named.into(), ..ServiceFacts::default() };
+            let service = ServiceView { subnet: named.into(), ..ServiceView::default() };
             subnet_of(objects, &service, ip.parse().unwrap())
                 .map(|subnet| subnet.name.clone())
                 .unwrap_or_default()
@@ -198,8 +198,8 @@ mod tests {
         ids.insert(text("exchange-link-name"), text("false"));
         let bridge = BridgeSpec { name: "br-net1".into(), external_ids: ids, ..BridgeSpec::default() };
         let mappings = BTreeMap::from([(text(BRIDGES), text("net1:br-net1"))]);
-        let mut act = |wish: &dyn Fn(&View) -> Result<Vec<ovsdb::Operation>, plan::PlanError>| {
-            let operations = wish(&View::new(database.replica())).unwrap();
+        let mut act = |desired: &dyn Fn(&View) -> Result<Vec<ovsdb::Operation>, plan::PlanError>| {
+            let operations = desired(&View::new(database.replica())).unwrap();
             database.must(&operations);
         };
         act(&|view| plan::ensure_bridge(view, &bridge));
@@ -232,12 +232,12 @@ mod tests {
         let (name, mut facts) = subnet("u1", "10.0.0.0/24", true);
         Arc::make_mut(&mut facts).vlan = "v0".into();
         let subnets = BTreeMap::from([(name, facts)]);
-        let vlan = VlanFacts { id: 0, provider: "net1".into() };
+        let vlan = VlanView { id: 0, provider: "net1".into() };
         let vlans = BTreeMap::from([(Arc::from("v0"), Arc::new(vlan))]);
         let service = |ports: &[(&str, u16)]| {
             let ports = ports.iter().map(|(protocol, port)| ((*protocol).to_owned(), *port)).collect();
             let addresses = ["10.0.0.9".parse().unwrap()].into();
-            Arc::new(ServiceFacts { uid: "u".into(), addresses, ports, ..ServiceFacts::default() })
+            Arc::new(ServiceView { uid: "u".into(), addresses, ports, ..ServiceView::default() })
         };
         let services = BTreeMap::from([
             (key("first"), service(&[("TCP", 80), ("SCTP", 99), ("UDP", 80)])),
@@ -246,7 +246,7 @@ mod tests {
         let objects = Objects { services: &services, subnets: &subnets, vlans: &vlans };
         let patch = "patch-localnet.u1-to-br-int";
         for ports in [&[][..], &["eth1"], &[patch]] {
-            let wanted = wishes(&switch(ports), objects);
+            let wanted = desired_flows(&switch(ports), objects);
             assert_eq!(
                 wanted.bridges,
                 BTreeMap::from([("br-net1".to_owned(), BTreeSet::new())]),
@@ -254,15 +254,15 @@ mod tests {
             );
             assert!(wanted.problems.is_empty(), "nobody is told of what nobody could reach anyway");
         }
-        let wanted = wishes(&switch(&["eth1", patch]), objects);
+        let wanted = desired_flows(&switch(&["eth1", patch]), objects);
         let flows = &wanted.bridges["br-net1"];
         assert_eq!(flows.len(), 2, "{flows:?}");
-        assert!(flows.iter().all(|flow| (flow.in_port, flow.output, flow.mac) == (1, 2, NOBODY)));
+        assert!(flows.iter().all(|flow| (flow.in_port, flow.output, flow.mac) == (1, 2, PLACEHOLDER_MAC)));
         let (uid, reason) = &wanted.problems[&key("first")];
         assert!(uid == "u" && reason.contains("99/SCTP") && reason.contains("10.0.0.9"), "{reason}");
         assert_eq!(wanted.problems.len(), 1);
         let none = BTreeMap::new();
-        let nothing = wishes(&switch(&["eth1", patch]), Objects { services: &none, ..objects });
+        let nothing = desired_flows(&switch(&["eth1", patch]), Objects { services: &none, ..objects });
         assert!(nothing.bridges["br-net1"].is_empty());
     }
 }

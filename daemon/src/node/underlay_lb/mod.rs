@@ -9,4 +9,4 @@
 pub mod desired;
 mod run;
 
-pub use run::Shortcut;
+pub use run::UnderlayLb;

@@ -75,7 +75,7 @@ pub struct Flow {
     pub priority: u16,
     /// OpenFlow number of the port that packets come in by.
     pub in_port: u32,
-    /// Id of their VLAN tag; 0 is no tag, or one that has a priority alone.
+    /// Their VLAN ID; 0 matches untagged and priority-tagged packets.
     pub vlan: u16,
     /// Their protocol.
     pub protocol: Protocol,

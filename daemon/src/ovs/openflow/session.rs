@@ -11,7 +11,7 @@ use super::flow::{ALL_TABLES, ANY, Flow, Seen, match_field};
 use super::wire::{Message, Reader, VERSION, Writer, kind};
 
 /// Timeout for each reply.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 const FLOW_STATS: u16 = 1;
 const FLOW_MONITOR: u16 = 16;
@@ -44,13 +44,13 @@ impl Session {
         let failed = |source| Error::Socket { bridge: bridge.to_owned(), source };
         let connect = UnixStream::connect(folder.join(format!("{bridge}.mgmt")));
         let silent = |_| Error::Silent { bridge: bridge.to_owned() };
-        let stream = tokio::time::timeout(PATIENCE, connect).await.map_err(silent)?.map_err(failed)?;
+        let stream = tokio::time::timeout(TIMEOUT, connect).await.map_err(silent)?.map_err(failed)?;
         let mut session = Self { bridge: bridge.to_owned(), stream, buffer: Vec::new(), xid: 1 };
         let mut versions = Writer::default();
         versions.u16(1).u16(8).u32(1 << VERSION);
         let greeting = Message::new(kind::HELLO, 1, versions.0);
         session.send(&[greeting]).await?;
-        let answer = session.patient_read().await?;
+        let answer = session.read_with_timeout().await?;
         if answer.kind != kind::HELLO || !answer.speaks() {
             return Err(Error::Version { bridge: session.bridge });
         }
@@ -162,7 +162,7 @@ impl Session {
 
     async fn send(&mut self, messages: &[Message]) -> Result<(), Error> {
         let bytes: Vec<u8> = messages.iter().flat_map(Message::encode).collect();
-        let sent = tokio::time::timeout(PATIENCE, self.stream.write_all(&bytes)).await;
+        let sent = tokio::time::timeout(TIMEOUT, self.stream.write_all(&bytes)).await;
         let sent = sent.map_err(|_| Error::Silent { bridge: self.bridge.clone() })?;
         sent.map_err(|source| Error::Socket { bridge: self.bridge.clone(), source })
     }
@@ -171,7 +171,7 @@ impl Session {
     /// bundle.
     async fn answer(&mut self, xid: u32, wanted: u8) -> Result<Message, Error> {
         loop {
-            let message = self.patient_read().await?;
+            let message = self.read_with_timeout().await?;
             if let Some((kind, code)) = message.error() {
                 return Err(Error::Refused { bridge: self.bridge.clone(), kind, code });
             }
@@ -181,9 +181,9 @@ impl Session {
         }
     }
 
-    async fn patient_read(&mut self) -> Result<Message, Error> {
+    async fn read_with_timeout(&mut self) -> Result<Message, Error> {
         let silent = Error::Silent { bridge: self.bridge.clone() };
-        tokio::time::timeout(PATIENCE, self.read()).await.unwrap_or(Err(silent))
+        tokio::time::timeout(TIMEOUT, self.read()).await.unwrap_or(Err(silent))
     }
 
     /// Reads the next message, answering echo requests.

@@ -8,7 +8,7 @@ use cni::api::{CniRequest, CniResponse, HostEnd};
 use super::choices::{answer, api_routes, redact, validate};
 use super::container::Container;
 use super::del::without_port;
-use super::desired::{NicKind, Wanted};
+use super::desired::{DesiredInterface, NicKind};
 use super::error::{PlugError, Stage};
 use super::target::{Target, physical_network};
 use super::waits::unwanted;
@@ -62,9 +62,8 @@ pub(super) fn failed(error: impl std::fmt::Display) -> PlugError {
 
 /// The error for an ADD that timed out in the queue.
 fn busy() -> PlugError {
-    failed("too many interfaces are being created concurrently").remedy(
-        "the runtime will retry; if this persists, check the kube-ovn-cni log for slow ADDs",
-    )
+    failed("too many interfaces are being created concurrently")
+        .remedy("the runtime will retry; if this persists, check the kube-ovn-cni log for slow ADDs")
 }
 
 impl Plugger {
@@ -129,7 +128,7 @@ impl Plugger {
         )
     }
 
-    async fn try_add(&self, request: &CniRequest) -> Result<(CniResponse, Wanted), PlugError> {
+    async fn try_add(&self, request: &CniRequest) -> Result<(CniResponse, DesiredInterface), PlugError> {
         validate(request)?;
         let mut phase = Phases::start(&request.container_id);
         let end = tokio::time::Instant::from_std(phase.begun) + self.patience.whole;
@@ -211,7 +210,7 @@ impl Plugger {
     }
 
     /// IPAM for another plugin: creates nothing, but removes default routes that would conflict with that plugin's.
-    async fn delegate(&self, request: &CniRequest, wanted: &Wanted) -> Result<(), PlugError> {
+    async fn delegate(&self, request: &CniRequest, wanted: &DesiredInterface) -> Result<(), PlugError> {
         let families: Vec<bool> = [false, true]
             .into_iter()
             .filter(|ipv6| {
@@ -234,8 +233,9 @@ impl Plugger {
     }
 
     pub(super) fn open_namespace(&self, request: &CniRequest) -> Result<Namespace, PlugError> {
-        let namespace = Namespace::open(Path::new(&request.net_ns))
-            .map_err(|error| failed(format!("failed to open the pod's network namespace: {error}")).code(8))?;
+        let namespace = Namespace::open(Path::new(&request.net_ns)).map_err(|error| {
+            failed(format!("failed to open the pod's network namespace: {error}")).code(8)
+        })?;
         if namespace == self.host.namespace {
             return Err(failed("the pod's network namespace is the host's").code(8));
         }
@@ -254,7 +254,7 @@ impl Plugger {
     ) -> Result<(u32, Vec<cni::api::Route>, Option<HostEnd>), PlugError> {
         phase.done("queue");
         let mut plugged = self.make(target, namespace, made, phase).await?;
-        self.forget_notes(target.request).await?;
+        self.erase_journal(target.request).await?;
         tokio::select! {
             finished = self.finish(target, namespace, &mut plugged, phase) => finished?,
             error = abandoned => return Err(error),

@@ -1,23 +1,28 @@
 //! Checks a pod's annotations against the controller's IP object.
 //!
-//! Whoever creates or edits a pod writes its annotations, so they only say that the controller may be done. An interface
-//! gets an address, a MAC and a logical switch port only if the IP object of that port records them for this pod.
+//! Anyone who can create or edit a pod can write its annotations, so they only signal that the controller may be
+//! done. An interface gets an IP, a MAC and a logical switch port only if that port's IP object records them for
+//! this pod.
 
 use std::sync::Arc;
 
 use cni::api::CniRequest;
 
-use super::desired::{Readiness, Wanted, readiness_again};
+use super::desired::{DesiredInterface, Readiness, readiness_again};
 use super::error::{PlugError, Stage};
 use super::{Plugger, names};
-use crate::kube::{IpFacts, PodFacts, SubnetFacts};
+use crate::kube::{IpView, PodView, SubnetView};
 use crate::ovs::PortQos;
 
 /// Returns `wanted` with the IP object's subnet if that object confirms it.
 ///
 /// A mismatch is an error rather than overridden, because the IP object may still belong to an earlier pod of the
 /// same name.
-fn confirm(wanted: &Wanted, pod: &PodFacts, ip: Option<&IpFacts>) -> Result<Wanted, String> {
+fn confirm(
+    wanted: &DesiredInterface,
+    pod: &PodView,
+    ip: Option<&IpView>,
+) -> Result<DesiredInterface, String> {
     let name = &wanted.port_name;
     let Some(ip) = ip.filter(|ip| !ip.deleting) else {
         return Err(format!(
@@ -34,7 +39,7 @@ fn confirm(wanted: &Wanted, pod: &PodFacts, ip: Option<&IpFacts>) -> Result<Want
     } else if !wanted.subnet.is_empty() && wanted.subnet != ip.subnet {
         "logical_switch"
     } else {
-        return Ok(Wanted { subnet: ip.subnet.clone(), ..wanted.clone() });
+        return Ok(DesiredInterface { subnet: ip.subnet.clone(), ..wanted.clone() });
     };
     Err(format!(
         "annotation {differing} differs from IP object {name}: it was copied from another pod or edited"
@@ -42,7 +47,7 @@ fn confirm(wanted: &Wanted, pod: &PodFacts, ip: Option<&IpFacts>) -> Result<Want
 }
 
 /// The pod with the annotations that the controller writes for `ip` under `provider`.
-fn annotated(pod: &PodFacts, provider: &str, ip: &IpFacts, subnet: &SubnetFacts) -> PodFacts {
+fn annotated(pod: &PodView, provider: &str, ip: &IpView, subnet: &SubnetView) -> PodView {
     let addresses: Vec<String> = ip.addresses.iter().map(ToString::to_string).collect();
     let cidr = if addresses.is_empty() { "" } else { &subnet.cidr_block };
     let mut pod = pod.clone();
@@ -66,13 +71,21 @@ impl Plugger {
     ///
     /// # Errors
     /// Why it is not confirmed.
-    pub(crate) fn confirm(&self, wanted: &Wanted, pod: &PodFacts) -> Result<Wanted, String> {
+    pub(crate) fn confirm(
+        &self,
+        wanted: &DesiredInterface,
+        pod: &PodView,
+    ) -> Result<DesiredInterface, String> {
         confirm(wanted, pod, self.cluster.ips.object(&wanted.port_name.as_str().into()).as_deref())
     }
 
     /// Like [`Self::confirm`], falling back to the API server. The watch misses IP objects labelled with another
     /// node (during VM migration) or with none (from Kube-OVN's controller).
-    pub(super) async fn confirm_or_fetch(&self, wanted: &Wanted, pod: &PodFacts) -> Result<Wanted, String> {
+    pub(super) async fn confirm_or_fetch(
+        &self,
+        wanted: &DesiredInterface,
+        pod: &PodView,
+    ) -> Result<DesiredInterface, String> {
         let watched = self.confirm(wanted, pod);
         let (Err(reason), Some(lookup)) = (&watched, &self.lookup) else { return watched };
         let ip = lookup.ip(&wanted.port_name).await.map_err(|error| format!("{reason}; {error}"))?;
@@ -88,12 +101,12 @@ impl Plugger {
     }
 
     /// The interface of a running pod. If its annotations were edited, the IP object decides.
-    pub(super) async fn wanted_again(
+    pub(super) async fn desired_for_repair(
         &self,
         request: &CniRequest,
-        pod: &PodFacts,
+        pod: &PodView,
         limits: &PortQos,
-    ) -> Result<Wanted, PlugError> {
+    ) -> Result<DesiredInterface, PlugError> {
         if let Readiness::Ready(wanted) = readiness_again(request, pod, limits.clone())
             && let Ok(wanted) = self.confirm_or_fetch(&wanted, pod).await
         {
@@ -109,7 +122,7 @@ impl Plugger {
         }
     }
 
-    fn as_allocated(&self, request: &CniRequest, pod: &PodFacts) -> Option<PodFacts> {
+    fn as_allocated(&self, request: &CniRequest, pod: &PodView) -> Option<PodView> {
         let base = if request.provider.is_empty() { crds::keys::DEFAULT_PROVIDER } else { &request.provider };
         let suffix = format!(".{}", names::in_pod(&request.if_name));
         let mut pod = pod.clone();
@@ -130,22 +143,22 @@ mod tests {
     use super::super::desired::readiness;
     use super::*;
 
-    fn ip() -> IpFacts {
-        IpFacts {
+    fn ip() -> IpView {
+        IpView {
             namespace: "web".into(),
             owner: "db".into(),
             subnet: "default".into(),
             addresses: vec!["10.16.0.5".parse().unwrap()],
             mac: "0a:58:0a:10:00:05".parse().ok(),
-            ..IpFacts::default()
+            ..IpView::default()
         }
     }
 
     /// Why `ip` does not confirm a pod that has the annotations of [`ip`], with `edits`.
-    fn refusal(name: &str, vmi: Option<&str>, edits: &[(&str, &str)], ip: Option<&IpFacts>) -> String {
-        let subnet = SubnetFacts { cidr_block: "10.16.0.0/16".into(), ..SubnetFacts::default() };
+    fn refusal(name: &str, vmi: Option<&str>, edits: &[(&str, &str)], ip: Option<&IpView>) -> String {
+        let subnet = SubnetView { cidr_block: "10.16.0.0/16".into(), ..SubnetView::default() };
         let vmi = vmi.map(str::to_owned);
-        let pod = PodFacts { namespace: "web".into(), name: name.into(), vmi, ..PodFacts::default() };
+        let pod = PodView { namespace: "web".into(), name: name.into(), vmi, ..PodView::default() };
         let mut pod = annotated(&pod, "ovn", &self::ip(), &subnet);
         pod.annotations
             .extend(edits.iter().map(|(key, value)| (crds::keys::pod_key("ovn", key), (*value).into())));
@@ -159,7 +172,7 @@ mod tests {
     fn annotations_must_match_the_ip_object() {
         assert_eq!(refusal("db", None, &[], Some(&ip())), "");
         assert!(refusal("db", None, &[], None).contains("db.web not found"));
-        assert!(refusal("db", None, &[], Some(&IpFacts { deleting: true, ..ip() })).contains("not found"));
+        assert!(refusal("db", None, &[], Some(&IpView { deleting: true, ..ip() })).contains("not found"));
         for edit in [
             ("ip_address", "10.16.0.6"),
             ("ip_address", "10.16.0.5,10.16.0.6"),
@@ -172,7 +185,7 @@ mod tests {
 
     #[test]
     fn the_ip_object_must_belong_to_the_pod() {
-        let vm = IpFacts { vm: true, ..ip() };
+        let vm = IpView { vm: true, ..ip() };
         assert_eq!(refusal("launcher", Some("db"), &[], Some(&vm)), "");
         for (name, vmi, ip) in [
             ("copy", None, &ip()),
@@ -180,7 +193,7 @@ mod tests {
             ("copy", None, &vm),
             ("db", None, &vm),
             ("launcher", Some("other"), &vm),
-            ("db", None, &IpFacts { namespace: "prod".into(), ..ip() }),
+            ("db", None, &IpView { namespace: "prod".into(), ..ip() }),
         ] {
             assert!(refusal(name, vmi, &[], Some(ip)).contains("not allocated to this pod"), "{name} {ip:?}");
         }

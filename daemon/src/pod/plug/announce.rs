@@ -13,7 +13,7 @@ use super::Plugger;
 use super::container::Announcement;
 
 /// How long no CNI call must have run before announcing.
-const LULL: Duration = Duration::from_millis(50);
+const QUIET_PERIOD: Duration = Duration::from_millis(50);
 /// The maximum delay.
 const LATEST: Duration = Duration::from_secs(3);
 
@@ -25,7 +25,7 @@ impl Plugger {
             let latest = Instant::now() + LATEST;
             let mut quiet = 0;
             while quiet < 2 && Instant::now() < latest {
-                tokio::time::sleep(LULL / 2).await;
+                tokio::time::sleep(QUIET_PERIOD / 2).await;
                 quiet = if running.load(Ordering::Relaxed) == 0 { quiet + 1 } else { 0 };
             }
             announcement.send();

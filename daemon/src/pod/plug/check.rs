@@ -13,7 +13,8 @@ use crate::host::sys::Namespace;
 use crate::ovs::{Interface, View};
 
 fn missing(message: impl Into<String>) -> PlugError {
-    PlugError::new(Stage::ConfigureNic, message).remedy("delete the pod so that it is recreated with a new interface")
+    PlugError::new(Stage::ConfigureNic, message)
+        .remedy("delete the pod so that it is recreated with a new interface")
 }
 
 fn refused(error: impl std::fmt::Display) -> PlugError {
@@ -46,10 +47,9 @@ impl Plugger {
             return Ok(());
         }
         let _lock = self.locks.lock(&request.container_id).await;
-        if !self.switch_is_known().await {
-            return Err(PlugError::new(Stage::ConfigureNic, "not connected to the local OVS database").remedy(
-                "check that ovsdb-server is running on this node; the pod itself may be fine",
-            ));
+        if !self.wait_ovs_loaded().await {
+            return Err(PlugError::new(Stage::ConfigureNic, "not connected to the local OVS database")
+                .remedy("check that ovsdb-server is running on this node; the pod itself may be fine"));
         }
         let port = port(&self.ovs.view(), request).ok_or_else(|| missing("the OVS port is gone"))?;
         if port.external_id("iface-id").is_none() {

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use cni::api::{CniRequest, CniResponse, IpConfig, PLUGIN_TYPE};
 use ipnet::IpNet;
 
-use super::desired::Wanted;
+use super::desired::DesiredInterface;
 use super::error::{PlugError, Stage};
 use super::names;
 
@@ -75,7 +75,12 @@ pub(super) fn api_routes(routes: &[(Option<IpNet>, Option<IpAddr>)]) -> Vec<cni:
         .collect()
 }
 
-pub(super) fn answer(wanted: &Wanted, nic: &str, mtu: i64, routes: Vec<cni::api::Route>) -> CniResponse {
+pub(super) fn answer(
+    wanted: &DesiredInterface,
+    nic: &str,
+    mtu: i64,
+    routes: Vec<cni::api::Route>,
+) -> CniResponse {
     let ips = wanted
         .addresses
         .iter()

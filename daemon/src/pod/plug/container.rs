@@ -136,9 +136,9 @@ impl Container {
     async fn try_bring_up(&self, wanted: &Interface, addressed: bool) -> Result<Link, netlink::Error> {
         let mut link = self.netlink.require_link(&wanted.name).await?;
         if let Some(ethtool) = &self.ethtool {
-            ethtool
-                .tx_checksum_off(&link.name)
-                .map_err(|source| netlink::Error::io(format!("disable checksum offload on {}", link.name), source))?;
+            ethtool.tx_checksum_off(&link.name).map_err(|source| {
+                netlink::Error::io(format!("disable checksum offload on {}", link.name), source)
+            })?;
         }
         if link.mac != Some(wanted.mac) {
             self.netlink.set_mac(link.index, wanted.mac).await?;

@@ -11,7 +11,7 @@ use ovsdb::Operation;
 use super::device::delete_inside;
 use super::error::{PlugError, Stage};
 use super::{CONTAINER_ID, Plugger, choices, journal, names};
-use crate::kube::{EventType, Fact, ObjectRef, PodFacts};
+use crate::kube::{EventType, ObjectRef, PodView, Projection};
 use crate::ovs::{Interface, View, plan};
 
 impl Plugger {
@@ -29,7 +29,7 @@ impl Plugger {
         self.locks.cancel_add(&request.container_id, &request.if_name);
         let _lock = self.locks.lock(&request.container_id).await;
         // The database is needed to find ports with non-default names.
-        self.switch_is_known().await;
+        self.wait_ovs_loaded().await;
         let had = AtomicBool::new(false);
         let (ports, result) = self
             .unplug_all(|view| {
@@ -40,8 +40,8 @@ impl Plugger {
             .await;
         let had = had.into_inner();
         delete_inside(request, &ports).await;
-        let key = PodFacts::key(&request.pod_namespace, &request.pod_name);
-        let pod: Option<Arc<PodFacts>> = self.cluster.pods.object(&key);
+        let key = PodView::key(&request.pod_namespace, &request.pod_name);
+        let pod: Option<Arc<PodView>> = self.cluster.pods.object(&key);
         if let Some(pod) = pod {
             let object = ObjectRef::pod(&request.pod_namespace, &request.pod_name, &pod.uid);
             match &result {
@@ -78,10 +78,10 @@ impl Plugger {
         look(&self.ovs.view());
         // Remove the port first, as Kube-OVN does, so ovn-controller releases the logical port while the link
         // exists.
-        let wish =
+        let planner =
             |view: &View| Ok(look(view).iter().flat_map(|port| without_port(view, port)).collect::<Vec<_>>());
         let begin = Instant::now();
-        let mut result = self.ovs.apply(wish).await.map_err(|e| error(&e));
+        let mut result = self.ovs.apply(planner).await.map_err(|e| error(&e));
         let ports: Vec<String> =
             all.into_inner().unwrap_or_else(PoisonError::into_inner).into_iter().collect();
         let took = |begin: Instant| begin.elapsed().as_secs_f64() * 1000.0;

@@ -12,13 +12,13 @@ use super::error::{PlugError, Stage};
 use super::names;
 use crate::host::netlink::Mac;
 pub use crate::kube::is_ovn_provider;
-use crate::kube::{PodFacts, SubnetFacts};
+use crate::kube::{PodView, SubnetView};
 use crate::ovs::PortQos;
 use crate::pod::qos::limits;
 
 /// The desired state of one pod interface.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Wanted {
+pub struct DesiredInterface {
     /// UID of the pod.
     pub pod_uid: String,
     /// `iface-id`, the name of the logical switch port.
@@ -80,7 +80,7 @@ const MIGRATION_JOB: &str = "kubevirt.io/migrationJobName";
 #[derive(Clone, Debug)]
 pub enum Readiness {
     /// Everything is there.
-    Ready(Box<Wanted>),
+    Ready(Box<DesiredInterface>),
     /// Not yet; the stage and message are reported on timeout.
     Waiting(Stage, String),
     /// A permanent failure.
@@ -98,7 +98,7 @@ pub fn base_provider<'a>(provider: &'a str, if_name: &str) -> &'a str {
 /// Stage `provider` when no subnet names it.
 pub fn check_provider<'a>(
     request: &CniRequest,
-    subnets: impl Iterator<Item = &'a SubnetFacts>,
+    subnets: impl Iterator<Item = &'a SubnetView>,
 ) -> Result<Option<String>, PlugError> {
     let provider = request.provider.as_str();
     if provider.is_empty() || provider == crds::keys::DEFAULT_PROVIDER {
@@ -116,17 +116,17 @@ pub fn check_provider<'a>(
 }
 
 /// Reads the pod's annotations. They are untrusted until the IP object confirms them.
-pub fn readiness(request: &CniRequest, pod: &PodFacts) -> Readiness {
+pub fn readiness(request: &CniRequest, pod: &PodView) -> Readiness {
     ready(read(request, pod, None))
 }
 
 /// Like [`readiness`], for repairing a running pod. Annotations that have become invalid must not cost it its
 /// network: invalid limits stay `as_before` and invalid routes are dropped.
-pub fn readiness_again(request: &CniRequest, pod: &PodFacts, as_before: PortQos) -> Readiness {
+pub fn readiness_again(request: &CniRequest, pod: &PodView, as_before: PortQos) -> Readiness {
     ready(read(request, pod, Some(as_before)))
 }
 
-fn ready(read: Result<Wanted, Stop>) -> Readiness {
+fn ready(read: Result<DesiredInterface, Stop>) -> Readiness {
     match read {
         Ok(wanted) => Readiness::Ready(Box::new(wanted)),
         Err(Stop::Wait(stage, text)) => Readiness::Waiting(stage, text),
@@ -143,7 +143,7 @@ fn wait(text: impl Into<String>) -> Stop {
     Stop::Wait(Stage::WaitAddress, text.into())
 }
 
-fn read(request: &CniRequest, pod: &PodFacts, as_before: Option<PortQos>) -> Result<Wanted, Stop> {
+fn read(request: &CniRequest, pod: &PodView, as_before: Option<PortQos>) -> Result<DesiredInterface, Stop> {
     let base =
         if request.provider.is_empty() { crds::keys::DEFAULT_PROVIDER } else { request.provider.as_str() };
     let if_name = names::in_pod(&request.if_name);
@@ -179,7 +179,10 @@ fn read(request: &CniRequest, pod: &PodFacts, as_before: Option<PortQos>) -> Res
         cidrs.push(cidr.trunc());
     }
     let mut gateways = parse_list::<IpAddr>(get("gateway").unwrap_or_default()).map_err(|text| {
-        Stop::Fail(PlugError::new(Stage::ParseAddress, format!("annotation gateway: {text:?} is not an IP address")))
+        Stop::Fail(PlugError::new(
+            Stage::ParseAddress,
+            format!("annotation gateway: {text:?} is not an IP address"),
+        ))
     })?;
     gateways.retain(|gateway| addresses.iter().any(|net| net.addr().is_ipv6() == gateway.is_ipv6()));
 
@@ -233,7 +236,7 @@ fn read(request: &CniRequest, pod: &PodFacts, as_before: Option<PortQos>) -> Res
         }
     };
     // Older CNI binaries send no type.
-    let is_ours = request.cni_type.is_empty() || request.cni_type == PLUGIN_TYPE;
+    let is_managed = request.cni_type.is_empty() || request.cni_type == PLUGIN_TYPE;
     let mut unsupported = Vec::new();
     let nic = match get("pod_nic_type") {
         Some("internal-port") => NicKind::Internal,
@@ -245,7 +248,7 @@ fn read(request: &CniRequest, pod: &PodFacts, as_before: Option<PortQos>) -> Res
             NicKind::Veth
         }
     };
-    Ok(Wanted {
+    Ok(DesiredInterface {
         pod_uid: pod.uid.clone(),
         port_name,
         if_name: if_name.to_owned(),
@@ -258,7 +261,7 @@ fn read(request: &CniRequest, pod: &PodFacts, as_before: Option<PortQos>) -> Res
         routes,
         bad_routes,
         warnings,
-        is_ovn: is_ours && is_ovn_provider(base_provider(base, if_name)),
+        is_ovn: is_managed && is_ovn_provider(base_provider(base, if_name)),
         qos: limits.qos,
         qos_notes: limits.notes,
         unsupported,

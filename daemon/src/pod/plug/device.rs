@@ -53,7 +53,7 @@ impl Plugger {
                 }
             }
             // Left by a call that crashed after moving a prepared port into the pod but before updating its row.
-            (None, Some(there)) if is_ours(there, target) => {
+            (None, Some(there)) if is_managed(there, target) => {
                 inside.delete_link(&target.interface.name).await.map_err(failed)?;
                 made.link = true;
                 self.host.add_port_veth(&veth, target.userspace).await.map_err(failed)?;
@@ -83,7 +83,7 @@ impl Plugger {
             let here = self.host.netlink.link(&target.port).await.map_err(failed)?;
             let there = inside.link(&target.interface.name).await.map_err(failed)?;
             match (here, there) {
-                (_, Some(there)) if !is_ours(&there, target) => return Err(of_another_plugin(target)),
+                (_, Some(there)) if !is_managed(&there, target) => return Err(of_another_plugin(target)),
                 (None, Some(_)) => return Ok(()),
                 (Some(here), dead) => {
                     // ovs-vswitchd leaves its device behind when it is killed.
@@ -139,7 +139,7 @@ pub(super) async fn delete_inside(request: &CniRequest, ports: &[String]) {
 }
 
 /// Whether a link in the pod is the internal port's device.
-fn is_ours(link: &Link, target: &Target<'_>) -> bool {
+fn is_managed(link: &Link, target: &Target<'_>) -> bool {
     link.name == target.port || link.alias.as_deref() == Some(&target.interface.alias)
 }
 

@@ -66,7 +66,9 @@ impl Stage {
     fn remedy(self, request: &CniRequest) -> String {
         let pod = format!("-n {} get pod {}", request.pod_namespace, request.pod_name);
         match self {
-            Self::ValidateRequest => "the container runtime sent an invalid request; check its CNI configuration and log".into(),
+            Self::ValidateRequest => {
+                "the container runtime sent an invalid request; check its CNI configuration and log".into()
+            }
             Self::Provider => "check `kubectl get subnets`: one of them must have this spec.provider".into(),
             Self::GetPod => format!(
                 "check that `kubectl {pod} -o wide` shows the pod on this node; if it does, check the \
@@ -83,12 +85,14 @@ impl Stage {
             }
             Self::GetNode => {
                 "check that `kubectl get nodes` lists this node under the daemon's NODE_NAME, and check \
-                 the kube-ovn-cni log".into()
+                 the kube-ovn-cni log"
+                    .into()
             }
             Self::Mtu | Self::EncapIp => "check the daemon's `weir status` or /readyz".into(),
             Self::ConfigureNic | Self::Egress | Self::RemoveDefaultRoute | Self::DeleteNic => {
                 "the runtime will retry; if this persists, check the kube-ovn-cni and ovs-vswitchd logs \
-                 on this node".into()
+                 on this node"
+                    .into()
             }
         }
     }

@@ -26,7 +26,7 @@ impl Plugger {
         let request = target.request;
         let pod = ObjectRef::pod(&request.pod_namespace, &request.pod_name, &target.wanted.pod_uid);
         let end = PodEnd { netlink: &container.netlink, index: link.index, mtu: link.mtu };
-        self.hold_limits(pod, &target.port, end, target.userspace, &target.wanted.qos).await;
+        self.enforce_limits(pod, &target.port, end, target.userspace, &target.wanted.qos).await;
         for rule in &target.rules {
             let added = self.host.netlink.add_rule(&rule.to_netlink()).await;
             added.map_err(|error| PlugError::new(Stage::Egress, error.to_string()))?;

@@ -48,7 +48,7 @@ impl Plugger {
     /// # Errors
     /// The first error; the remaining ports are still removed.
     pub async fn gc(&self, request: &GcRequest) -> Result<(), PlugError> {
-        if !self.switch_is_known().await {
+        if !self.wait_ovs_loaded().await {
             return Err(PlugError::new(Stage::DeleteNic, "not connected to the local OVS database")
                 .remedy("check that ovsdb-server is running on this node; the runtime will retry")
                 .about_network(&request.network));

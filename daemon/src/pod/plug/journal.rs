@@ -21,7 +21,7 @@ const KIND: &str = "type";
 const LIMITS: &str = "limits";
 
 /// A journal entry: an interface under repair.
-pub(super) struct Note {
+pub(super) struct Entry {
     pub(super) port: String,
     pub(super) origin: Origin,
 }
@@ -31,12 +31,12 @@ pub(super) struct Note {
 /// # Errors
 /// If the database has no root row.
 pub(super) fn write(view: &View, spec: &PortSpec) -> Result<Vec<Operation>, PlanError> {
-    let mut marks = spec.external_ids.clone();
-    marks.insert(KIND.to_owned(), spec.kind.clone());
+    let mut external_ids = spec.external_ids.clone();
+    external_ids.insert(KIND.to_owned(), spec.kind.clone());
     // Serializing strings and numbers cannot fail.
     let limits = spec.qos.as_ref().and_then(|qos| serde_json::to_string(qos).ok());
-    marks.extend(limits.map(|limits| (LIMITS.to_owned(), limits)));
-    let text = serde_json::to_string(&marks).unwrap_or_default();
+    external_ids.extend(limits.map(|limits| (LIMITS.to_owned(), limits)));
+    let text = serde_json::to_string(&external_ids).unwrap_or_default();
     plan::set_root_external_ids(view, &BTreeMap::from([(format!("{KEY}{}", spec.name), text)]))
 }
 
@@ -53,26 +53,29 @@ pub(crate) fn ports(view: &View) -> impl Iterator<Item = String> {
 }
 
 /// All readable entries.
-pub(super) fn all(view: &View) -> impl Iterator<Item = Note> {
+pub(super) fn all(view: &View) -> impl Iterator<Item = Entry> {
     view.root_external_ids().filter_map(|(key, text)| {
         let port = key.strip_prefix(KEY)?.to_owned();
-        let marks: BTreeMap<String, String> = serde_json::from_str(text).ok()?;
+        let external_ids: BTreeMap<String, String> = serde_json::from_str(text).ok()?;
         let origin = Origin {
-            request: request_from(|key| marks.get(key).cloned())?,
-            namespace: marks.get(NETNS_ID).cloned(),
-            internal: marks.get(KIND).is_some_and(|kind| kind == "internal"),
+            request: request_from(|key| external_ids.get(key).cloned())?,
+            namespace: external_ids.get(NETNS_ID).cloned(),
+            internal: external_ids.get(KIND).is_some_and(|kind| kind == "internal"),
             // Absent in entries of older versions.
-            limits: marks.get(LIMITS).and_then(|json| serde_json::from_str(json).ok()).unwrap_or_default(),
+            limits: external_ids
+                .get(LIMITS)
+                .and_then(|json| serde_json::from_str(json).ok())
+                .unwrap_or_default(),
         };
-        Some(Note { port, origin })
+        Some(Entry { port, origin })
     })
 }
 
 /// The journalled ports of one interface.
 pub(super) fn of(view: &View, container_id: &str, if_name: &str) -> impl Iterator<Item = String> {
-    let own = move |note: &Note| {
-        let request = &note.origin.request;
+    let own = move |entry: &Entry| {
+        let request = &entry.origin.request;
         request.container_id == container_id && request.if_name == names::in_pod(if_name)
     };
-    all(view).filter(own).map(|note| note.port)
+    all(view).filter(own).map(|entry| entry.port)
 }

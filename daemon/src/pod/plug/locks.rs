@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard};
 use tokio_util::sync::CancellationToken;
 
-/// Locks by container id; those that nobody holds are forgotten.
+/// Locks by container ID; unused ones are dropped.
 #[derive(Debug, Default)]
 pub struct Locks {
     containers: Mutex<HashMap<String, Weak<AsyncMutex<()>>>>,
@@ -48,7 +48,7 @@ impl Locks {
         self.entry(container).lock_owned().await
     }
 
-    /// The container's lock if nobody holds it.
+    /// The container's lock, if it is free.
     pub fn try_lock(&self, container: &str) -> Option<OwnedMutexGuard<()>> {
         self.entry(container).try_lock_owned().ok()
     }

@@ -62,11 +62,11 @@ pub struct NodeNetwork {
 const AT_ONCE: usize = 128;
 
 /// How long a call waits for the OVS database; longer than an OVS restart.
-const SWITCH: Duration = Duration::from_secs(10);
+const OVS_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Timeouts of CNI calls.
 #[derive(Clone, Copy, Debug)]
-pub struct Patience {
+pub struct Timeouts {
     /// For the watch to deliver an existing pod; it lags on a busy node.
     pub watch: Duration,
     /// Before querying the API server for a pod that the watch lacks. Doubles up to 5 s.
@@ -83,7 +83,7 @@ pub struct Patience {
     pub whole: Duration,
 }
 
-impl Patience {
+impl Timeouts {
     /// The time left for OVS after `spent`; at least a second.
     fn for_switch(&self, spent: Duration) -> Duration {
         self.whole.saturating_sub(spent).max(Duration::from_secs(1)).min(self.installed)
@@ -98,10 +98,10 @@ impl Patience {
 }
 
 /// The longest interval between queries for an unknown pod.
-const ASK_AT_LEAST: Duration = Duration::from_secs(5);
+const MAX_LOOKUP_INTERVAL: Duration = Duration::from_secs(5);
 
 // `whole` stays below what the CNI executable waits (`cni::plugin::ADD_TIMEOUT`), and that below kubelet's.
-impl Default for Patience {
+impl Default for Timeouts {
     fn default() -> Self {
         Self {
             watch: Duration::from_secs(30),
@@ -133,7 +133,7 @@ pub struct Plugger {
     /// Metrics.
     pub metrics: Arc<Metrics>,
     /// How long to wait.
-    pub patience: Patience,
+    pub patience: Timeouts,
     /// Asks for pods that the watch does not know; without it such pods are just waited for.
     pub lookup: Option<PodLookup>,
     /// Detect duplicate addresses on underlay subnets.
@@ -148,9 +148,9 @@ pub struct Plugger {
     /// One call per container.
     pub locks: Locks,
     /// The QoS status of each port.
-    pub limits: crate::pod::qos::Book,
+    pub limits: crate::pod::qos::QosStatus,
     /// Ports that the daemon itself created or removed.
-    pub(crate) own: port_cache::Own,
+    pub(crate) own: port_cache::OwnChanges,
     /// Calls running now.
     pub(crate) running: Arc<AtomicUsize>,
     /// When the last call ended.
@@ -178,7 +178,7 @@ impl Plugger {
         network: watch::Receiver<Option<NodeNetwork>>,
         recorder: Recorder,
         metrics: Arc<Metrics>,
-        patience: Patience,
+        patience: Timeouts,
         locks: Locks,
     ) -> Self {
         Self {
@@ -196,16 +196,16 @@ impl Plugger {
             at_once: tokio::sync::Semaphore::new(AT_ONCE),
             reaper: reaper::Reaper::default(),
             locks,
-            limits: crate::pod::qos::Book::default(),
-            own: port_cache::Own::default(),
+            limits: crate::pod::qos::QosStatus::default(),
+            own: port_cache::OwnChanges::default(),
             running: Arc::default(),
             last_call: Mutex::new(Instant::now()),
         }
     }
 
     /// Waits until the OVS database is loaded; before that, a missing row means nothing.
-    async fn switch_is_known(&self) -> bool {
-        tokio::time::timeout(SWITCH, self.ovs.connected()).await.is_ok()
+    async fn wait_ovs_loaded(&self) -> bool {
+        tokio::time::timeout(OVS_TIMEOUT, self.ovs.connected()).await.is_ok()
     }
 
     fn begin(&self) -> Running<'_> {
@@ -238,7 +238,7 @@ mod tests {
     /// The daemon returns an error before the CNI binary times out.
     #[test]
     fn all_waits_of_an_add_end_before_its_caller_gives_up() {
-        let patience = Patience::default();
+        let patience = Timeouts::default();
         assert!(patience.whole < cni::plugin::ADD_TIMEOUT);
         // Without queueing each wait gets its full timeout, and the gateway check the rest.
         let before = patience.watch + patience.annotations + patience.installed + patience.unique;
@@ -249,7 +249,7 @@ mod tests {
         assert_eq!(patience.for_switch(Duration::ZERO), patience.installed);
         assert_eq!(patience.for_switch(Duration::from_secs(90)), Duration::from_secs(10));
         assert_eq!(patience.for_switch(Duration::from_secs(1000)), Duration::from_secs(1));
-        assert!(SWITCH + patience.installed < cni::plugin::CHECK_TIMEOUT);
+        assert!(OVS_TIMEOUT + patience.installed < cni::plugin::CHECK_TIMEOUT);
         // Kubelet waits four minutes for a sandbox (twice its runtime-request-timeout).
         assert!(cni::plugin::ADD_TIMEOUT < Duration::from_secs(240));
     }

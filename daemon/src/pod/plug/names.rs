@@ -58,7 +58,7 @@ pub(super) fn in_pod(if_name: &str) -> &str {
 }
 
 /// Whether a row's external IDs name a different interface.
-pub(super) fn is_anothers(row: &Interface, container_id: &str, if_name: &str) -> bool {
+pub(super) fn belongs_to_other(row: &Interface, container_id: &str, if_name: &str) -> bool {
     let differs = |key, own| row.external_id(key).is_some_and(|mark| mark != own);
     differs(CONTAINER_ID, container_id) || differs(IF_NAME, in_pod(if_name))
 }
@@ -67,7 +67,7 @@ pub(super) fn is_anothers(row: &Interface, container_id: &str, if_name: &str) ->
 pub(super) fn free(view: &View, container_id: &str, if_name: &str, suffix: &str) -> String {
     let usual = usual(container_id, if_name, suffix);
     match view.interface(&usual) {
-        Some(row) if is_anothers(&row, container_id, if_name) => hashed(container_id, if_name, suffix),
+        Some(row) if belongs_to_other(&row, container_id, if_name) => hashed(container_id, if_name, suffix),
         _ => usual,
     }
 }

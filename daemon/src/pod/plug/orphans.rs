@@ -19,13 +19,13 @@ use super::sandbox::{self, may_stand};
 use super::{CONTAINER_ID, POD_UID, Plugger, journal};
 use crate::base::changes::Changes;
 use crate::host::netlink::Change;
-use crate::kube::{Fact, Loaded, PodFacts};
+use crate::kube::{PodView, Projection, Snapshot};
 use crate::ovs::{Interface, View};
 
 /// The resync interval.
-const VERIFY: Duration = Duration::from_secs(60);
+const RESYNC: Duration = Duration::from_secs(60);
 /// The delay before a suspected orphan is checked again.
-const SECOND_LOOK: Duration = Duration::from_secs(2);
+const CONFIRM_DELAY: Duration = Duration::from_secs(2);
 
 /// Whether an interface is orphaned, and why.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,12 +50,12 @@ struct Seen {
 }
 
 /// Classifies one interface. Keeps everything until the pod list is synced.
-fn verdict(interface: &Interface, pods: &Loaded<PodFacts>, seen: Seen) -> Verdict {
+fn verdict(interface: &Interface, pods: &Snapshot<PodView>, seen: Seen) -> Verdict {
     match interface.kind() {
         "" | "internal" if interface.is_pod_port() && pods.synced => {}
         _ => return Verdict::Keep,
     }
-    let key = PodFacts::key(
+    let key = PodView::key(
         interface.external_id("pod_namespace").unwrap_or_default(),
         interface.external_id("pod_name").unwrap_or_default(),
     );
@@ -63,11 +63,11 @@ fn verdict(interface: &Interface, pods: &Loaded<PodFacts>, seen: Seen) -> Verdic
     let pod = pods.objects.get(&key).filter(|pod| pod.is_called(uid));
     // An internal port's device is inside the pod, invisible on the host and reported as down, so it lives as long
     // as the namespace. The same goes for a veth pair that can be repaired.
-    let mended =
+    let repaired =
         !seen.superseded && request_of(interface).is_some() && pod.is_some_and(|pod| pod.may_serve());
     let gone = match interface.kind() {
         "internal" => !seen.namespace,
-        _ => !(seen.link || seen.namespace && mended),
+        _ => !(seen.link || seen.namespace && repaired),
     };
     match pod {
         _ if gone => Verdict::LinkGone,
@@ -129,7 +129,7 @@ impl Plugger {
             }
             drop(lock);
         }
-        self.clean_notes(&view).await;
+        self.clean_journal(&view).await;
         self.metrics.lost_interfaces(removed.len() as u64);
         let remain = !found.is_empty();
         suspects.0 = found;
@@ -137,17 +137,17 @@ impl Plugger {
     }
 
     /// Erases the journal entries of interfaces that will never be repaired.
-    async fn clean_notes(&self, view: &View) {
-        for note in journal::all(view) {
-            let request = &note.origin.request;
+    async fn clean_journal(&self, view: &View) {
+        for entry in journal::all(view) {
+            let request = &entry.origin.request;
             let alive = self.served_pod(request).is_some();
-            if alive && may_stand(&note.port, note.origin.open(&self.host.namespace)) {
+            if alive && may_stand(&entry.port, entry.origin.open(&self.host.namespace)) {
                 continue;
             }
             let Some(_lock) = self.locks.try_lock(&request.container_id) else { continue };
-            let erase = |view: &View| Ok(journal::erase(view, std::iter::once(note.port.as_str())));
+            let erase = |view: &View| Ok(journal::erase(view, std::iter::once(entry.port.as_str())));
             if let Err(error) = self.ovs.apply(erase).await {
-                tracing::warn!(port = note.port, error = %error, "failed to erase a repair journal entry");
+                tracing::warn!(port = entry.port, error = %error, "failed to erase a repair journal entry");
             }
         }
     }
@@ -186,7 +186,7 @@ pub async fn run(
         if !removed.is_empty() {
             feed.say("lost", json!({"removed": removed}));
         }
-        let pause = if remain { SECOND_LOOK } else { VERIFY };
+        let pause = if remain { CONFIRM_DELAY } else { RESYNC };
         let sleep = tokio::time::sleep(pause);
         tokio::pin!(sleep);
         loop {
@@ -215,7 +215,7 @@ mod tests {
     use ovsdb::testing::{Database, SchemaBuilder, string};
     use ovsdb::{Operation, Value};
 
-    fn interface(kind: &str, ours: bool, marks: &[(&str, &str)]) -> Interface {
+    fn interface(kind: &str, ours: bool, external_ids: &[(&str, &str)]) -> Interface {
         let schema = SchemaBuilder::new("Open_vSwitch", "8.8.0")
             .table("Interface", |t| {
                 t.root()
@@ -230,22 +230,18 @@ mod tests {
         let vendor = if ours { "kube-ovn" } else { "another" };
         let ids = [("vendor", vendor), ("pod_name", "a"), ("pod_namespace", "web"), (POD_UID, "u-1")];
         let row = Operation::insert("Interface").column("name", "a_h").column("type", kind);
-        let ids = Value::string_map(ids.into_iter().chain(marks.iter().copied()));
+        let ids = Value::string_map(ids.into_iter().chain(external_ids.iter().copied()));
         let row = row.column("error", "could not set policing").column("external_ids", ids);
         database.must(&[row.build()]);
         View::new(database.replica()).interface("a_h").unwrap()
     }
 
-    fn pods(uid: Option<&str>, synced: bool) -> Loaded<PodFacts> {
-        let mut pods = Loaded::<PodFacts> { synced, ..Loaded::default() };
+    fn pods(uid: Option<&str>, synced: bool) -> Snapshot<PodView> {
+        let mut pods = Snapshot::<PodView> { synced, ..Snapshot::default() };
         if let Some(uid) = uid {
-            let pod = PodFacts {
-                namespace: "web".into(),
-                name: "a".into(),
-                uid: uid.into(),
-                ..PodFacts::default()
-            };
-            pods.objects = Arc::new(BTreeMap::from([(PodFacts::key("web", "a"), Arc::new(pod))]));
+            let pod =
+                PodView { namespace: "web".into(), name: "a".into(), uid: uid.into(), ..PodView::default() };
+            pods.objects = Arc::new(BTreeMap::from([(PodView::key("web", "a"), Arc::new(pod))]));
         }
         pods
     }
@@ -256,7 +252,7 @@ mod tests {
 
     #[test]
     fn only_unusable_interfaces_are_orphans() {
-        let judge = |kind, pods: &Loaded<PodFacts>, link, namespace| {
+        let judge = |kind, pods: &Snapshot<PodView>, link, namespace| {
             verdict(&interface(kind, true, &[]), pods, seen(link, namespace))
         };
         let (alive, gone, unknown) = (pods(Some("u-1"), true), pods(None, true), pods(None, false));
@@ -283,8 +279,8 @@ mod tests {
     /// The row is needed to recreate the pair.
     #[test]
     fn a_repairable_pair_is_not_an_orphan() {
-        let marks = [(CONTAINER_ID, "c"), (IF_NAME, "eth0"), (NETNS, "/n"), (PROVIDER, "ovn")];
-        let row = interface("", true, &marks);
+        let external_ids = [(CONTAINER_ID, "c"), (IF_NAME, "eth0"), (NETNS, "/n"), (PROVIDER, "ovn")];
+        let row = interface("", true, &external_ids);
         let alive = pods(Some("u-1"), true);
         assert_eq!(verdict(&row, &alive, seen(false, true)), Verdict::Keep);
         assert_eq!(verdict(&row, &alive, seen(false, false)), Verdict::LinkGone, "the sandbox is gone");
@@ -293,18 +289,18 @@ mod tests {
         let older = Seen { superseded: true, ..seen(false, true) };
         assert_eq!(verdict(&row, &alive, older), Verdict::LinkGone, "the pod has another sandbox");
         let mut going = alive;
-        let mut pod = PodFacts::clone(going.objects.values().next().unwrap());
+        let mut pod = PodView::clone(going.objects.values().next().unwrap());
         pod.deleting = true;
-        going.objects = Arc::new(BTreeMap::from([(PodFacts::key("web", "a"), Arc::new(pod))]));
+        going.objects = Arc::new(BTreeMap::from([(PodView::key("web", "a"), Arc::new(pod))]));
         assert_eq!(verdict(&row, &going, seen(false, true)), Verdict::LinkGone, "nobody mends it");
         let hour = jiff::SignedDuration::from_hours(1);
         for (end, left) in [
             (jiff::Timestamp::now() + hour, Verdict::Keep),
             (jiff::Timestamp::now() - hour, Verdict::LinkGone),
         ] {
-            let mut pod = PodFacts::clone(going.objects.values().next().unwrap());
+            let mut pod = PodView::clone(going.objects.values().next().unwrap());
             pod.ends = Some(end);
-            going.objects = Arc::new(BTreeMap::from([(PodFacts::key("web", "a"), Arc::new(pod))]));
+            going.objects = Arc::new(BTreeMap::from([(PodView::key("web", "a"), Arc::new(pod))]));
             assert_eq!(verdict(&row, &going, seen(false, true)), left, "deleted, with a grace until {end}");
         }
     }

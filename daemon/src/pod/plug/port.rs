@@ -70,7 +70,7 @@ impl Plugger {
         }
         let row = self.ovs.view().interface(&target.port);
         let anothers =
-            row.filter(|row| names::is_anothers(row, &request.container_id, &target.wanted.if_name));
+            row.filter(|row| names::belongs_to_other(row, &request.container_id, &target.wanted.if_name));
         let Some(row) = anothers else { return Ok(()) };
         let mark = |key| row.external_id(key).unwrap_or_default();
         let message = format!(
@@ -98,14 +98,14 @@ impl Plugger {
     }
 
     /// Erases the interface's repair journal entries.
-    pub(super) async fn forget_notes(&self, request: &CniRequest) -> Result<(), PlugError> {
+    pub(super) async fn erase_journal(&self, request: &CniRequest) -> Result<(), PlugError> {
         let noted =
             |view: &View| journal::of(view, &request.container_id, &request.if_name).collect::<Vec<_>>();
         if noted(&self.ovs.view()).is_empty() {
             return Ok(());
         }
-        let wish = |view: &View| Ok(journal::erase(view, noted(view).iter().map(String::as_str)));
-        self.ovs.apply(wish).await.map_err(failed)
+        let planner = |view: &View| Ok(journal::erase(view, noted(view).iter().map(String::as_str)));
+        self.ovs.apply(planner).await.map_err(failed)
     }
 
     /// Takes the port out of OVS ([`crate::ovs::Ovs::forget_port`]).
@@ -150,7 +150,9 @@ impl Plugger {
             None => Progress::NotYet("ovn-controller has not created it".into()),
         });
         waited.await.map_err(|error| {
-            error.remedy("check that the subnet's ProviderNetwork is ready on this node and its bridge is mapped")
+            error.remedy(
+                "check that the subnet's ProviderNetwork is ready on this node and its bridge is mapped",
+            )
         })
     }
 

@@ -11,7 +11,7 @@ use super::{CONTAINER_ID, IF_NAME, NETNS, NETNS_ID, NETWORK, POD_UID, PROVIDER, 
 use crate::ovs::{Interface, PortSpec, View, qos};
 
 /// The managed external IDs.
-const MARKS: [&str; 14] = [
+const EXTERNAL_IDS: [&str; 14] = [
     "iface-id",
     "vendor",
     "pod_name",
@@ -30,41 +30,41 @@ const MARKS: [&str; 14] = [
 
 /// The daemon's own port changes since the last scan.
 #[derive(Debug, Default)]
-pub struct Own(Mutex<Doings>);
+pub struct OwnChanges(Mutex<Changes>);
 
 #[derive(Debug, Default)]
-struct Doings {
+struct Changes {
     removed: BTreeSet<String>,
     made: BTreeMap<String, Seen>,
 }
 
-impl Own {
-    fn doings(&self) -> std::sync::MutexGuard<'_, Doings> {
+impl OwnChanges {
+    fn changes(&self) -> std::sync::MutexGuard<'_, Changes> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Records that the daemon is about to remove a port.
     pub(super) fn removes(&self, port: &str) {
-        let mut doings = self.doings();
-        doings.made.remove(port);
-        doings.removed.insert(port.to_owned());
+        let mut changes = self.changes();
+        changes.made.remove(port);
+        changes.removed.insert(port.to_owned());
     }
 
     /// Records that the daemon is creating a port.
     pub(super) fn makes(&self, port: &str) {
-        self.doings().removed.remove(port);
+        self.changes().removed.remove(port);
     }
 
     /// Records a finished port, so that it is known even if it is changed or removed before the next scan.
     pub(super) fn made(&self, view: &View, spec: &PortSpec, request: &CniRequest) {
-        let marks = MARKS.iter().map(|key| spec.external_ids.get(*key).cloned()).collect();
+        let external_ids = EXTERNAL_IDS.iter().map(|key| spec.external_ids.get(*key).cloned()).collect();
         let row = view.interface(&spec.name).map(|row| row.uuid());
-        let seen = Seen { origin: Origin::new(spec, request), row, marks };
-        self.doings().made.insert(spec.name.clone(), seen);
+        let seen = Seen { origin: Origin::new(spec, request), row, external_ids };
+        self.changes().made.insert(spec.name.clone(), seen);
     }
 
     pub(super) fn has_removed(&self, port: &str) -> bool {
-        self.doings().removed.contains(port)
+        self.changes().removed.contains(port)
     }
 }
 
@@ -74,41 +74,44 @@ pub(super) struct Seen {
     pub(super) origin: Origin,
     /// The row's UUID; the name may be reused later.
     pub(super) row: Option<Uuid>,
-    marks: Vec<Option<String>>,
+    external_ids: Vec<Option<String>>,
 }
 
-fn marks(interface: &Interface) -> Vec<Option<String>> {
-    MARKS.iter().map(|key| interface.external_id(key).map(str::to_owned)).collect()
+fn external_ids(interface: &Interface) -> Vec<Option<String>> {
+    EXTERNAL_IDS.iter().map(|key| interface.external_id(key).map(str::to_owned)).collect()
 }
 
 /// Pods' ports as they were last seen.
 #[derive(Debug, Default)]
-pub struct Memory(BTreeMap<String, Seen>);
+pub struct PortCache(BTreeMap<String, Seen>);
 
-impl Memory {
+impl PortCache {
     /// Updates the cache from `view`. Returns ports that were removed externally or whose external IDs changed.
-    pub(super) fn look(&mut self, view: &View, own: &Own) -> BTreeMap<String, Seen> {
+    pub(super) fn scan(&mut self, view: &View, own: &OwnChanges) -> BTreeMap<String, Seen> {
         let mut touched = BTreeMap::new();
         let mut now = BTreeMap::new();
-        let made = std::mem::take(&mut own.doings().made);
+        let made = std::mem::take(&mut own.changes().made);
         self.0.extend(made);
         for interface in view.interfaces() {
             let row = Some(interface.uuid());
             let Some(before) = self.0.get(interface.name()) else {
                 if let Some(origin) = Origin::of(view, &interface).filter(|_| interface.is_pod_port()) {
-                    let seen = Seen { origin, row, marks: marks(&interface) };
+                    let seen = Seen { origin, row, external_ids: external_ids(&interface) };
                     now.insert(interface.name().to_owned(), seen);
                 }
                 continue;
             };
             let mut seen = before.clone();
-            let same =
-                before.marks.iter().zip(MARKS).all(|(was, key)| was.as_deref() == interface.external_id(key));
+            let same = before
+                .external_ids
+                .iter()
+                .zip(EXTERNAL_IDS)
+                .all(|(was, key)| was.as_deref() == interface.external_id(key));
             if same {
                 seen.origin.limits = qos::of(view, interface.name());
             } else {
                 touched.insert(interface.name().to_owned(), before.clone());
-                seen.marks = marks(&interface);
+                seen.external_ids = external_ids(&interface);
                 // If an ADD changed it, the row is complete and gives the new origin.
                 seen.origin = Origin::of(view, &interface).unwrap_or(seen.origin);
             }
@@ -120,7 +123,7 @@ impl Memory {
                 touched.insert(name.clone(), seen.clone());
             }
         }
-        own.doings().removed.retain(|name| now.contains_key(name));
+        own.changes().removed.retain(|name| now.contains_key(name));
         self.0 = now;
         touched
     }
@@ -174,59 +177,59 @@ mod tests {
 
     #[test]
     fn only_external_removals_are_reported() {
-        let (mut database, own, mut memory) = (database(), Own::default(), Memory::default());
-        let look = |memory: &mut Memory, database: &Database| {
-            let touched = memory.look(&View::new(database.replica()), &own);
+        let (mut database, own, mut memory) = (database(), OwnChanges::default(), PortCache::default());
+        let scan = |memory: &mut PortCache, database: &Database| {
+            let touched = memory.scan(&View::new(database.replica()), &own);
             touched.into_keys().collect::<Vec<_>>()
         };
         insert(&mut database, "a_h", &[]);
         insert(&mut database, "b_h", &[]);
-        assert!(look(&mut memory, &database).is_empty());
-        assert!(look(&mut memory, &database).is_empty(), "nothing happened");
+        assert!(scan(&mut memory, &database).is_empty());
+        assert!(scan(&mut memory, &database).is_empty(), "nothing happened");
         own.removes("a_h");
         delete(&mut database, "a_h");
         delete(&mut database, "b_h");
-        assert_eq!(look(&mut memory, &database), ["b_h"]);
+        assert_eq!(scan(&mut memory, &database), ["b_h"]);
         assert!(!own.has_removed("a_h"), "a removal is forgotten once it was seen");
-        assert!(look(&mut memory, &database).is_empty(), "it is told once");
+        assert!(scan(&mut memory, &database).is_empty(), "it is told once");
         // A new port is removed before the first scan.
         let request = CniRequest { container_id: "d".into(), ..CniRequest::default() };
         let ids = std::collections::BTreeMap::from([("iface-id".to_owned(), "d.web".to_owned())]);
         let spec = PortSpec { name: "d_h".into(), external_ids: ids, ..PortSpec::default() };
         let made = |database: &Database| own.made(&View::new(database.replica()), &spec, &request);
         made(&database);
-        assert_eq!(look(&mut memory, &database), ["d_h"]);
+        assert_eq!(scan(&mut memory, &database), ["d_h"]);
         made(&database);
         own.removes("d_h");
-        assert!(look(&mut memory, &database).is_empty(), "we removed it");
+        assert!(scan(&mut memory, &database).is_empty(), "we removed it");
         // Or changed before it.
         made(&database);
         database.must(&[Operation::insert("Interface").column("name", "d_h").build()]);
-        assert_eq!(look(&mut memory, &database), ["d_h"]);
-        assert!(look(&mut memory, &database).is_empty(), "it is told once");
+        assert_eq!(scan(&mut memory, &database), ["d_h"]);
+        assert!(scan(&mut memory, &database).is_empty(), "it is told once");
         insert(&mut database, "c_h", &[]);
-        look(&mut memory, &database);
+        scan(&mut memory, &database);
         delete(&mut database, "c_h");
-        let seen = memory.look(&View::new(database.replica()), &own).remove("c_h").unwrap();
+        let seen = memory.scan(&View::new(database.replica()), &own).remove("c_h").unwrap();
         memory.put_back("c_h", seen);
-        assert_eq!(look(&mut memory, &database), ["c_h"], "what failed is tried again");
+        assert_eq!(scan(&mut memory, &database), ["c_h"], "what failed is tried again");
     }
 
     #[test]
     fn only_changes_to_managed_external_ids_are_reported() {
-        let (mut database, own, mut memory) = (database(), Own::default(), Memory::default());
+        let (mut database, own, mut memory) = (database(), OwnChanges::default(), PortCache::default());
         insert(&mut database, "a_h", &[]);
-        memory.look(&View::new(database.replica()), &own);
+        memory.scan(&View::new(database.replica()), &own);
         delete(&mut database, "a_h");
         insert(&mut database, "a_h", &[("ovn-installed", "true")]);
-        assert!(memory.look(&View::new(database.replica()), &own).is_empty());
+        assert!(memory.scan(&View::new(database.replica()), &own).is_empty());
         delete(&mut database, "a_h");
         insert(&mut database, "a_h", &[("iface-id", "other")]);
-        let touched = memory.look(&View::new(database.replica()), &own);
+        let touched = memory.scan(&View::new(database.replica()), &own);
         assert_eq!(touched["a_h"].origin.request.container_id, "c");
         // A row that lost all its external IDs is still known.
         delete(&mut database, "a_h");
         database.must(&[Operation::insert("Interface").column("name", "a_h").build()]);
-        assert_eq!(memory.look(&View::new(database.replica()), &own).len(), 1);
+        assert_eq!(memory.scan(&View::new(database.replica()), &own).len(), 1);
     }
 }

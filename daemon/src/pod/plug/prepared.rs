@@ -17,13 +17,13 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::add::failed;
-use super::desired::{NicKind, Readiness, Wanted, readiness};
+use super::desired::{DesiredInterface, NicKind, Readiness, readiness};
 use super::error::PlugError;
 use super::target::Target;
 use super::{Plugger, names, port};
 use crate::host::netlink::{Mac, Netlink, Veth};
 use crate::host::sys::{EthtoolSocket, Namespace};
-use crate::kube::PodFacts;
+use crate::kube::PodView;
 use crate::ovs::{View, plan};
 
 /// How long an unclaimed port is kept.
@@ -36,7 +36,7 @@ const CAP: usize = 2;
 const INTERFACE: &str = "eth0";
 
 /// The namespace in which pod ends wait.
-struct Home {
+struct Staging {
     namespace: Namespace,
     netlink: Netlink,
 }
@@ -56,7 +56,7 @@ struct Slot(Option<Shape>);
 /// The ports that wait, by the pod's UID.
 #[derive(Default)]
 pub struct Prepared {
-    home: OnceCell<Home>,
+    staging: OnceCell<Staging>,
     inner: Mutex<Inner>,
 }
 
@@ -83,12 +83,12 @@ impl Prepared {
         self.inner().slots.len()
     }
 
-    async fn home(&self) -> Result<&Home, PlugError> {
-        self.home
+    async fn staging(&self) -> Result<&Staging, PlugError> {
+        self.staging
             .get_or_try_init(async || {
                 let namespace = Namespace::fresh().map_err(failed)?;
                 let netlink = Netlink::in_namespace(&namespace).await.map_err(failed)?;
-                Ok(Home { namespace, netlink })
+                Ok(Staging { namespace, netlink })
             })
             .await
     }
@@ -124,9 +124,10 @@ impl Plugger {
         target: &Target<'_>,
         namespace: &Namespace,
     ) -> Result<(), PlugError> {
-        let home = self.prepared.home().await?;
-        let link = home.netlink.require_link(&target.port).await.map_err(failed)?;
-        home.netlink
+        let staging = self.prepared.staging().await?;
+        let link = staging.netlink.require_link(&target.port).await.map_err(failed)?;
+        staging
+            .netlink
             .move_link(link.index, namespace, Some(&target.interface.name), &target.interface.alias)
             .await
             .map_err(failed)
@@ -142,7 +143,7 @@ impl Plugger {
     /// Removes expired ports and prepares new ones. Returns when the next one expires.
     pub async fn prepare(&self) -> Option<Instant> {
         let pods = self.cluster.pods.get();
-        let by_uid: BTreeMap<&str, &Arc<PodFacts>> =
+        let by_uid: BTreeMap<&str, &Arc<PodView>> =
             pods.objects.values().map(|pod| (pod.uid.as_str(), pod)).collect();
         let wanted_still = |uid: &str| by_uid.get(uid).is_some_and(|pod| pod.goes_on());
         let (dropped, next) = {
@@ -171,7 +172,7 @@ impl Plugger {
             return next;
         }
         let view = self.ovs.view();
-        let due: Vec<(String, CniRequest, Wanted)> = by_uid
+        let due: Vec<(String, CniRequest, DesiredInterface)> = by_uid
             .iter()
             .filter(|(uid, _)| wanted_still(uid) && !self.prepared.inner().done.contains(**uid))
             .filter_map(|(uid, pod)| self.due(uid, pod))
@@ -218,7 +219,7 @@ impl Plugger {
 
     /// The call that the runtime will make for a pod, if everything about its
     /// interface is known by now.
-    fn due(&self, uid: &str, pod: &PodFacts) -> Option<(String, CniRequest, Wanted)> {
+    fn due(&self, uid: &str, pod: &PodView) -> Option<(String, CniRequest, DesiredInterface)> {
         let request = CniRequest {
             cni_type: PLUGIN_TYPE.to_owned(),
             pod_name: pod.name.clone(),
@@ -240,7 +241,11 @@ impl Plugger {
     }
 
     /// Creates the pair and the port. `None` if the pod already has an interface or needs duplicate detection.
-    async fn make_ready(&self, request: &CniRequest, wanted: &Wanted) -> Result<Option<Shape>, PlugError> {
+    async fn make_ready(
+        &self,
+        request: &CniRequest,
+        wanted: &DesiredInterface,
+    ) -> Result<Option<Shape>, PlugError> {
         let network = self.network.borrow().clone();
         let subnets = self.cluster.subnets.get();
         let nodes = self.cluster.nodes.get();
@@ -253,19 +258,19 @@ impl Plugger {
             return Ok(None);
         }
         target.port = names::prepared_nic(&wanted.pod_uid, INTERFACE);
-        let home = self.prepared.home().await?;
+        let staging = self.prepared.staging().await?;
         let veth = Veth {
             name: &target.port,
             peer: &target.port,
             peer_mac: Some(target.interface.mac),
-            peer_namespace: Some(&home.namespace),
+            peer_namespace: Some(&staging.namespace),
             mtu: target.interface.mtu,
         };
         self.host.add_port_veth(&veth, target.userspace).await.map_err(failed)?;
         if target.userspace {
             let name = target.port.clone();
             let off = move || EthtoolSocket::open().and_then(|socket| socket.tx_checksum_off(&name));
-            home.namespace.run_async(off).await.and_then(|result| result).map_err(failed)?;
+            staging.namespace.run_async(off).await.and_then(|result| result).map_err(failed)?;
         }
         let spec = port::spec(&target);
         let committed = self.ovs.apply(|view| {
@@ -286,7 +291,7 @@ impl Plugger {
 
 /// Whether an interface carries the pod's logical port already: of an older
 /// sandbox, or of the source of a migration.
-fn is_taken(view: &View, wanted: &Wanted) -> bool {
+fn is_taken(view: &View, wanted: &DesiredInterface) -> bool {
     view.interfaces().any(|interface| interface.external_id("iface-id") == Some(&wanted.port_name))
 }
 

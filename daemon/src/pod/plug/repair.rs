@@ -26,7 +26,7 @@ pub(super) struct Broken<'a> {
 
 impl Plugger {
     /// Repairs the port if necessary and returns whether it did. The caller holds the container's lock.
-    pub(super) async fn mend(&self, broken: &Broken<'_>, running: &RunningAdd) -> Result<bool, PlugError> {
+    pub(super) async fn repair(&self, broken: &Broken<'_>, running: &RunningAdd) -> Result<bool, PlugError> {
         let &Broken { port, origin, namespace, .. } = broken;
         let request = &origin.request;
         let view = self.ovs.view();
@@ -34,7 +34,7 @@ impl Plugger {
             return Ok(false);
         }
         let Some(pod) = self.served_pod(request) else { return Ok(false) };
-        let mut wanted = self.wanted_again(request, &pod, &origin.limits).await?;
+        let mut wanted = self.desired_for_repair(request, &pod, &origin.limits).await?;
         // A changed NIC type takes effect only for a new pod.
         wanted.nic = if origin.internal { NicKind::Internal } else { NicKind::Veth };
         let subnets = self.cluster.subnets.get();
@@ -72,7 +72,7 @@ impl Plugger {
             let mut phase = Phases::start(&request.container_id);
             let (mut container, link) =
                 self.make(&target, namespace, &mut Made::default(), &mut phase).await?;
-            self.forget_notes(request).await?;
+            self.erase_journal(request).await?;
             // Skip the gateway check and ADD's warnings: the pod is already running.
             let waited = tokio::select! {
                 waited = self.settle(&target, &container, &link, self.patience.installed) => waited,

@@ -2,7 +2,7 @@
 //!
 //! With the userspace datapath, restarting ovs-vswitchd leaves a dead internal port device in the pod and a new one
 //! on the host. A veth pair or OVS port can also be deleted externally. The interface is rebuilt from the row's
-//! external IDs (or the [`Memory`]) and the pod's annotations. If the device still exists only the OVS side is
+//! external IDs (or the [`PortCache`]) and the pod's annotations. If the device still exists only the OVS side is
 //! repaired, because the pod may have changed its own addresses and routes.
 //!
 //! Link events, row changes, reconnects and a periodic resync trigger a check. Each port is repaired in its own
@@ -23,7 +23,7 @@ use super::add::failed;
 use super::error::PlugError;
 use super::names::{INTERNAL, is_host_end};
 use super::origin::Origin;
-use super::port_cache::{Memory, Seen};
+use super::port_cache::{PortCache, Seen};
 use super::repair::Broken;
 use super::sandbox::Absent;
 use super::{CONTAINER_ID, IF_NAME, Plugger, journal};
@@ -32,11 +32,11 @@ use crate::host::netlink::{Change, waiting};
 use crate::ovs::{Interface, View};
 
 /// The resync interval.
-const VERIFY: Duration = Duration::from_secs(60);
+const RESYNC: Duration = Duration::from_secs(60);
 /// The delay before retrying a failed repair.
 const RETRY: Duration = Duration::from_secs(2);
 /// The debounce delay: devices appear in bursts, and ADD moves them into their pods moments later.
-const GATHER: Duration = Duration::from_millis(100);
+const DEBOUNCE: Duration = Duration::from_millis(100);
 
 /// Whether a row is an internal port of a pod.
 pub(super) fn is_internal(interface: &Interface) -> bool {
@@ -70,7 +70,7 @@ struct Ended {
     /// The cache entry, if a row change triggered the repair.
     seen: Option<Seen>,
     /// Whether a repair was needed.
-    mended: Result<bool, PlugError>,
+    repaired: Result<bool, PlugError>,
 }
 
 /// A running repair task.
@@ -81,9 +81,9 @@ struct Task {
 }
 
 /// Finds and repairs broken ports.
-struct Mender {
+struct Repairer {
     plugger: Arc<Plugger>,
-    memory: Memory,
+    memory: PortCache,
     tasks: JoinSet<Result<bool, PlugError>>,
     /// Running tasks by port.
     at_work: BTreeMap<String, Task>,
@@ -91,11 +91,11 @@ struct Mender {
     again: BTreeSet<String>,
 }
 
-impl Mender {
+impl Repairer {
     fn new(plugger: Arc<Plugger>) -> Self {
         Self {
             plugger,
-            memory: Memory::default(),
+            memory: PortCache::default(),
             tasks: JoinSet::default(),
             at_work: BTreeMap::default(),
             again: BTreeSet::default(),
@@ -103,7 +103,7 @@ impl Mender {
     }
 
     /// Whether OVS is connected and the pod list is synced.
-    fn can_tell(&self, view: &View) -> bool {
+    fn is_synced(&self, view: &View) -> bool {
         view.is_connected() && self.plugger.cluster.pods.get().synced
     }
 
@@ -111,7 +111,7 @@ impl Mender {
     /// or listed in `again`. Returns `false` if the check could not run.
     async fn devices(&mut self, thorough: bool, again: &BTreeSet<String>) -> bool {
         let view = self.plugger.ovs.view();
-        if !self.can_tell(&view) {
+        if !self.is_synced(&view) {
             return false;
         }
         let host: BTreeSet<String> = match self.plugger.host.netlink.links().await {
@@ -134,7 +134,7 @@ impl Mender {
             }
         }
         // Repairs that a crash interrupted.
-        suspects.extend(journal::all(&view).map(|note| (note.port, note.origin)));
+        suspects.extend(journal::all(&view).map(|entry| (entry.port, entry.origin)));
         for (port, origin) in suspects {
             self.begin(&port, origin, None);
         }
@@ -147,8 +147,8 @@ impl Mender {
         if !view.is_connected() {
             return;
         }
-        for (port, seen) in self.memory.look(&view, &self.plugger.own) {
-            if self.can_tell(&view) {
+        for (port, seen) in self.memory.scan(&view, &self.plugger.own) {
+            if self.is_synced(&view) {
                 self.begin(&port, seen.origin.clone(), Some(seen));
             } else {
                 self.put_back(&port, Some(seen));
@@ -192,7 +192,7 @@ impl Mender {
             // A panic here must not lose the repair, as this task holds the only record of it.
             crate::base::failpoint::done("take up a port").await;
             let broken = Broken { port: &name, origin: &origin, row, namespace: &namespace };
-            plugger.mend(&broken, &running).await
+            plugger.repair(&broken, &running).await
         }));
         self.at_work.insert(port.to_owned(), Task { id: task.id(), seen });
     }
@@ -200,20 +200,20 @@ impl Mender {
     /// Waits for the next task to finish; `None` if there are none.
     async fn next(&mut self) -> Option<Ended> {
         loop {
-            let (id, mended) = match self.tasks.join_next_with_id().await? {
-                Ok((id, mended)) => (id, mended),
+            let (id, repaired) = match self.tasks.join_next_with_id().await? {
+                Ok((id, repaired)) => (id, repaired),
                 Err(error) => (error.id(), Err(failed(format!("the repair task failed: {error}")))),
             };
             let port = self.at_work.iter().find(|(_, task)| task.id == id).map(|(port, _)| port.clone());
             let Some((port, task)) = port.and_then(|port| self.at_work.remove_entry(&port)) else { continue };
-            return Some(Ended { port, seen: task.seen, mended });
+            return Some(Ended { port, seen: task.seen, repaired });
         }
     }
 
     /// Handles a task's result and returns the port if it was repaired.
     fn end(&mut self, ended: Ended) -> Option<String> {
-        match ended.mended {
-            Ok(mended) => mended.then_some(ended.port),
+        match ended.repaired {
+            Ok(repaired) => repaired.then_some(ended.port),
             Err(error) => {
                 tracing::warn!(port = ended.port, error = %error, "failed to repair a running pod's port");
                 self.put_back(&ended.port, ended.seen);
@@ -226,13 +226,13 @@ impl Mender {
 impl Plugger {
     /// Runs one pass to completion. `thorough` also inspects internal ports that have no device on the host.
     pub async fn replug(self: &Arc<Self>, thorough: bool) -> Replugged {
-        let mut mender = Mender::new(self.clone());
-        mender.devices(thorough, &BTreeSet::new()).await;
+        let mut repairer = Repairer::new(self.clone());
+        repairer.devices(thorough, &BTreeSet::new()).await;
         let mut done = Vec::new();
-        while let Some(ended) = mender.next().await {
-            done.extend(mender.end(ended));
+        while let Some(ended) = repairer.next().await {
+            done.extend(repairer.end(ended));
         }
-        Replugged { done, failed: mender.again.into_iter().collect() }
+        Replugged { done, failed: repairer.again.into_iter().collect() }
     }
 }
 
@@ -244,10 +244,10 @@ pub async fn run(
     cancel: CancellationToken,
 ) {
     let mut views = plugger.ovs.subscribe();
-    let mut mender = Mender::new(plugger.clone());
+    let mut repairer = Repairer::new(plugger.clone());
     // `Some(thorough)` if a device check is due.
     let mut devices = Some(true);
-    let mut verify = Instant::now() + VERIFY;
+    let mut verify = Instant::now() + RESYNC;
     let mut retry = None;
     loop {
         tokio::select! {
@@ -255,17 +255,17 @@ pub async fn run(
             () = plugger.ovs.connected() => {}
         }
         views.mark_unchanged();
-        let again = devices.map(|_| std::mem::take(&mut mender.again)).unwrap_or_default();
-        mender.rows();
+        let again = devices.map(|_| std::mem::take(&mut repairer.again)).unwrap_or_default();
+        repairer.rows();
         if let Some(thorough) = devices {
             retry = None;
-            if mender.devices(thorough, &again).await {
+            if repairer.devices(thorough, &again).await {
                 devices = None;
             } else {
-                mender.again.extend(again);
+                repairer.again.extend(again);
             }
         }
-        if retry.is_none() && !(mender.again.is_empty() && devices.is_none()) {
+        if retry.is_none() && !(repairer.again.is_empty() && devices.is_none()) {
             retry = Some(Instant::now() + RETRY);
         }
         let sleep = tokio::time::sleep_until(retry.unwrap_or(verify).min(verify));
@@ -276,16 +276,16 @@ pub async fn run(
                 () = &mut sleep => {
                     let due = Instant::now() >= verify;
                     if due {
-                        verify = Instant::now() + VERIFY;
+                        verify = Instant::now() + RESYNC;
                     }
                     devices = Some(devices.unwrap_or_default() || due);
                 }
-                Some(ended) = mender.next() => {
-                    if let Some(port) = mender.end(ended) {
+                Some(ended) = repairer.next() => {
+                    if let Some(port) = repairer.end(ended) {
                         tracing::info!(port, "repaired a pod's port");
                         feed.say("replug", json!({"ports": [port]}));
                     }
-                    if retry.is_none() && !mender.again.is_empty() {
+                    if retry.is_none() && !repairer.again.is_empty() {
                         let soon = Instant::now() + RETRY;
                         retry = Some(soon);
                         sleep.as_mut().reset(soon.min(verify));
@@ -294,7 +294,7 @@ pub async fn run(
                 }
                 changed = views.changed() => if changed.is_err() { return },
                 change = changes.recv() => match change {
-                    Ok(change) => match look_for(&change, &plugger) {
+                    Ok(change) => match device_check_for(&change, &plugger) {
                         Some(thorough) => devices = Some(devices.unwrap_or_default() || thorough),
                         None => continue,
                     },
@@ -304,9 +304,9 @@ pub async fn run(
             }
             break;
         }
-        tokio::time::sleep(GATHER).await;
+        tokio::time::sleep(DEBOUNCE).await;
         for change in waiting(&mut changes) {
-            if let Some(thorough) = look_for(&change, &plugger) {
+            if let Some(thorough) = device_check_for(&change, &plugger) {
                 devices = Some(devices.unwrap_or_default() || thorough);
             }
         }
@@ -314,7 +314,7 @@ pub async fn run(
 }
 
 /// `Some(thorough)` if a link change calls for a device check.
-fn look_for(change: &Change, plugger: &Plugger) -> Option<bool> {
+fn device_check_for(change: &Change, plugger: &Plugger) -> Option<bool> {
     match change {
         Change::LinkChanged(link) if link.name.ends_with(INTERNAL) => Some(false),
         // DEL removes the port before the link.

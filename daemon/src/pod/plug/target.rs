@@ -1,4 +1,4 @@
-//! Combines the request, annotations ([`Wanted`]), Subnet and Node into the [`Target`] that [`super::device`],
+//! Combines the request, annotations ([`DesiredInterface`]), Subnet and Node into the [`Target`] that [`super::device`],
 //! [`super::container`] and [`super::port`] create.
 
 use std::net::IpAddr;
@@ -8,11 +8,11 @@ use cni::api::CniRequest;
 use ipnet::IpNet;
 
 use super::container::Interface;
-use super::desired::{NicKind, Wanted};
+use super::desired::{DesiredInterface, NicKind};
 use super::error::{PlugError, Stage};
 use super::{NodeNetwork, names};
 use crate::gateway::policy::{PolicyRule, rules_of_pod};
-use crate::kube::{NodeFacts, SubnetFacts};
+use crate::kube::{NodeView, SubnetView};
 use crate::ovs::BR_INT;
 
 /// Below this the kernel has no IPv6 (RFC 8200 §5).
@@ -45,7 +45,7 @@ pub(super) struct Target<'a> {
     /// The request; its routes and network are recorded for repairs.
     pub request: &'a CniRequest,
     /// The annotations.
-    pub wanted: &'a Wanted,
+    pub wanted: &'a DesiredInterface,
     /// Name of the OVS port and of the device on the host.
     pub port: String,
     /// The userspace datapath is in use.
@@ -79,10 +79,10 @@ impl<'a> Target<'a> {
     /// Stages `get-subnet`, `u2o-address`, `get-node`, `mtu`, `encap-ip`: what is missing or contradicts itself.
     pub(super) fn new(
         request: &'a CniRequest,
-        wanted: &'a Wanted,
-        subnet: &SubnetFacts,
+        wanted: &'a DesiredInterface,
+        subnet: &SubnetView,
         network: &NodeNetwork,
-        node: Option<&NodeFacts>,
+        node: Option<&NodeView>,
         detect_conflicts: bool,
     ) -> Result<Self, PlugError> {
         let mtu = mtu(wanted, subnet, network, node)?;
@@ -189,12 +189,12 @@ impl<'a> Target<'a> {
     }
 }
 
-fn has_family(wanted: &Wanted, ip: &IpAddr) -> bool {
+fn has_family(wanted: &DesiredInterface, ip: &IpAddr) -> bool {
     wanted.addresses.iter().any(|net| net.addr().is_ipv6() == ip.is_ipv6())
 }
 
 /// The addresses through which an underlay subnet reaches the overlay, if it does.
-fn u2o_addresses(subnet: &SubnetFacts) -> Result<Vec<IpAddr>, PlugError> {
+fn u2o_addresses(subnet: &SubnetView) -> Result<Vec<IpAddr>, PlugError> {
     if !subnet.is_underlay() || !subnet.u2o_interconnection {
         return Ok(Vec::new());
     }
@@ -209,7 +209,7 @@ fn u2o_addresses(subnet: &SubnetFacts) -> Result<Vec<IpAddr>, PlugError> {
 }
 
 /// u2o subnets leave through the interconnection address.
-fn default_gateways(wanted: &Wanted, u2o: &[IpAddr]) -> Vec<IpAddr> {
+fn default_gateways(wanted: &DesiredInterface, u2o: &[IpAddr]) -> Vec<IpAddr> {
     if !wanted.default_route {
         return Vec::new();
     }
@@ -221,7 +221,7 @@ fn default_gateways(wanted: &Wanted, u2o: &[IpAddr]) -> Vec<IpAddr> {
 }
 
 /// The provider network that determines the pod's MTU, if any.
-pub(super) fn physical_network<'a>(wanted: &'a Wanted, subnet: &SubnetFacts) -> Option<&'a str> {
+pub(super) fn physical_network<'a>(wanted: &'a DesiredInterface, subnet: &SubnetView) -> Option<&'a str> {
     let routed = subnet.logical_gateway || subnet.u2o_interconnection;
     wanted.provider_network.as_deref().filter(|_| subnet.mtu == 0 && !routed)
 }
@@ -238,10 +238,10 @@ pub(super) fn node_unknown() -> PlugError {
 ///
 /// A provider network's MTU comes from a node label. Without the label the result is 0, the kernel's default.
 fn mtu(
-    wanted: &Wanted,
-    subnet: &SubnetFacts,
+    wanted: &DesiredInterface,
+    subnet: &SubnetView,
     network: &NodeNetwork,
-    node: Option<&NodeFacts>,
+    node: Option<&NodeView>,
 ) -> Result<u32, PlugError> {
     let physical =
         physical_network(wanted, subnet).map(|network| crds::keys::provider_network_key(network, "mtu"));
@@ -251,8 +251,11 @@ fn mtu(
         Some(label) => match node.ok_or_else(node_unknown)?.labels.get(&label) {
             None => 0,
             Some(text) => text.parse().ok().filter(|mtu| *mtu > 0).ok_or_else(|| {
-                PlugError::new(Stage::Mtu, format!("label {label} of this node is {text:?}, which is not an MTU"))
-                    .remedy("remove the label; the daemon will set it again")
+                PlugError::new(
+                    Stage::Mtu,
+                    format!("label {label} of this node is {text:?}, which is not an MTU"),
+                )
+                .remedy("remove the label; the daemon will set it again")
             })?,
         },
     };
@@ -266,7 +269,7 @@ fn mtu(
 }
 
 /// Pods of a subnet on a node network tunnel from that network's address.
-fn encap_ip(subnet: &SubnetFacts, network: &NodeNetwork) -> Result<Option<IpAddr>, PlugError> {
+fn encap_ip(subnet: &SubnetView, network: &NodeNetwork) -> Result<Option<IpAddr>, PlugError> {
     if subnet.node_network.is_empty() {
         return Ok(None);
     }

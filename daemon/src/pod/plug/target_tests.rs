@@ -2,8 +2,8 @@ use super::*;
 use rstest::rstest;
 use std::collections::BTreeMap;
 
-fn wanted(addresses: &[&str]) -> Wanted {
-    Wanted {
+fn wanted(addresses: &[&str]) -> DesiredInterface {
+    DesiredInterface {
         pod_uid: "u".into(),
         port_name: "a.web".into(),
         if_name: "eth0".into(),
@@ -38,19 +38,19 @@ fn network() -> NodeNetwork {
     NodeNetwork { mtu: 1400, userspace: true, node_networks: BTreeMap::new() }
 }
 
-fn underlay() -> SubnetFacts {
-    SubnetFacts { name: "lan".into(), vlan: "v100".into(), ..SubnetFacts::default() }
+fn underlay() -> SubnetView {
+    SubnetView { name: "lan".into(), vlan: "v100".into(), ..SubnetView::default() }
 }
 
-fn node(label: &str) -> NodeFacts {
+fn node(label: &str) -> NodeView {
     let key = crds::keys::provider_network_key("physnet", "mtu");
-    NodeFacts { labels: BTreeMap::from([(key, label.to_owned())]), ..NodeFacts::default() }
+    NodeView { labels: BTreeMap::from([(key, label.to_owned())]), ..NodeView::default() }
 }
 
 fn decide(
-    wanted: &Wanted,
-    subnet: &SubnetFacts,
-    node: Option<&NodeFacts>,
+    wanted: &DesiredInterface,
+    subnet: &SubnetView,
+    node: Option<&NodeView>,
 ) -> Result<Target<'static>, PlugError> {
     let request = Box::leak(Box::new(request()));
     let wanted = Box::leak(Box::new(wanted.clone()));
@@ -71,7 +71,7 @@ fn mtu_sources_have_a_fixed_precedence(
 ) {
     let mut wanted = wanted(&["10.16.0.5/16"]);
     wanted.provider_network = provider.map(str::to_owned);
-    let subnet = SubnetFacts { mtu: subnet_mtu, ..underlay() };
+    let subnet = SubnetView { mtu: subnet_mtu, ..underlay() };
     let node = label.map(node);
     assert_eq!(decide(&wanted, &subnet, node.as_ref()).unwrap().interface.mtu, expected);
 }
@@ -82,7 +82,7 @@ fn an_unknown_node_is_an_error() {
     decide(&wanted, &underlay(), None).unwrap();
     wanted.provider_network = Some("physnet".into());
     assert_eq!(decide(&wanted, &underlay(), None).unwrap_err().stage, Stage::GetNode);
-    decide(&wanted, &SubnetFacts { mtu: 1400, ..underlay() }, None).unwrap();
+    decide(&wanted, &SubnetView { mtu: 1400, ..underlay() }, None).unwrap();
 }
 
 /// Where gateways have to answer there is one for each address; an interface without addresses needs none.
@@ -99,7 +99,7 @@ fn an_unknown_node_is_an_error() {
 fn each_address_has_its_gateway(#[case] addresses: &[&str], #[case] gateways: &[&str], #[case] fits: bool) {
     let mut wanted = wanted(addresses);
     wanted.gateways = gateways.iter().map(|text| text.parse().unwrap()).collect();
-    let refused = decide(&wanted, &SubnetFacts::default(), None).unwrap().has_its_gateways().err();
+    let refused = decide(&wanted, &SubnetView::default(), None).unwrap().has_its_gateways().err();
     assert_eq!(refused.is_none(), fits, "{refused:?}");
     if let Some(error) = refused {
         let error = error.about(&request());
@@ -114,10 +114,10 @@ fn each_address_has_its_gateway(#[case] addresses: &[&str], #[case] gateways: &[
         );
     }
     // Without a required check no gateway is needed.
-    let silent = SubnetFacts { disable_gateway_check: true, ..SubnetFacts::default() };
+    let silent = SubnetView { disable_gateway_check: true, ..SubnetView::default() };
     decide(&wanted, &silent, None).unwrap().has_its_gateways().unwrap();
     wanted.migrating = true;
-    decide(&wanted, &SubnetFacts::default(), None).unwrap().has_its_gateways().unwrap();
+    decide(&wanted, &SubnetView::default(), None).unwrap().has_its_gateways().unwrap();
 }
 
 #[test]
@@ -125,7 +125,7 @@ fn a_subnet_that_is_routed_has_the_tunnels_mtu() {
     let mut wanted = wanted(&["10.16.0.5/16"]);
     wanted.provider_network = Some("physnet".into());
     let node = node("9000");
-    let logical = SubnetFacts { logical_gateway: true, ..underlay() };
+    let logical = SubnetView { logical_gateway: true, ..underlay() };
     assert_eq!(decide(&wanted, &logical, Some(&node)).unwrap().interface.mtu, Some(1400));
 }
 
@@ -141,7 +141,7 @@ fn an_invalid_mtu_label_is_an_error(#[case] label: &str) {
 
 #[test]
 fn ipv6_below_the_minimum_mtu_is_rejected() {
-    let subnet = SubnetFacts { name: "s".into(), mtu: 1200, ..SubnetFacts::default() };
+    let subnet = SubnetView { name: "s".into(), mtu: 1200, ..SubnetView::default() };
     let error = decide(&wanted(&["10.16.0.5/16", "fd00::5/112"]), &subnet, None).unwrap_err();
     assert!(error.message.contains("1280") && !error.remedy.is_empty(), "{error}");
     assert_eq!(decide(&wanted(&["10.16.0.5/16"]), &subnet, None).unwrap().interface.mtu, Some(1200));
@@ -149,7 +149,7 @@ fn ipv6_below_the_minimum_mtu_is_rejected() {
 
 #[test]
 fn a_node_network_must_be_known() {
-    let subnet = SubnetFacts { node_network: "storage".into(), ..SubnetFacts::default() };
+    let subnet = SubnetView { node_network: "storage".into(), ..SubnetView::default() };
     let (request, wanted) = (request(), wanted(&["10.16.0.5/16"]));
     let mut network = network();
     let target = |network: &NodeNetwork| {
@@ -164,7 +164,7 @@ fn a_node_network_must_be_known() {
 
 #[test]
 fn u2o_pods_route_through_the_interconnection_ip_and_check_both_gateways() {
-    let mut subnet = SubnetFacts { u2o_interconnection: true, ..underlay() };
+    let mut subnet = SubnetView { u2o_interconnection: true, ..underlay() };
     let wanted = wanted(&["10.16.0.5/16"]);
     assert_eq!(decide(&wanted, &subnet, None).unwrap_err().stage, Stage::U2oAddress);
     subnet.u2o_interconnection_ip = "10.16.0.9,fd00::9".into();
@@ -180,7 +180,7 @@ fn u2o_pods_route_through_the_interconnection_ip_and_check_both_gateways() {
 
 #[test]
 fn one_family_is_enough_for_a_dual_stack_pod() {
-    let mut subnet = SubnetFacts { u2o_interconnection: true, ..underlay() };
+    let mut subnet = SubnetView { u2o_interconnection: true, ..underlay() };
     subnet.u2o_interconnection_ip = "10.16.0.9,fd00::9".into();
     let target = decide(&wanted(&["10.16.0.5/16", "fd00::5/112"]), &subnet, None).unwrap();
     for (silent, enough) in [
@@ -198,7 +198,7 @@ fn one_family_is_enough_for_a_dual_stack_pod() {
 #[test]
 fn duplicate_detection_runs_only_on_underlay_subnets() {
     let wanted = wanted(&["10.16.0.5/16"]);
-    let overlay = decide(&wanted, &SubnetFacts::default(), None).unwrap();
+    let overlay = decide(&wanted, &SubnetView::default(), None).unwrap();
     assert!(!overlay.detect && overlay.interface.no_dad && overlay.localnet.is_none());
     let physical = decide(&wanted, &underlay(), None).unwrap();
     assert!(physical.detect && !physical.interface.no_dad);
@@ -223,13 +223,10 @@ fn a_migrating_vm_skips_duplicate_detection() {
 #[rstest]
 #[case(false, GatewayCheck::Required)]
 #[case(true, GatewayCheck::BestEffort)]
-fn the_gateway_check_is_required_unless_disabled(
-    #[case] disabled: bool,
-    #[case] expected: GatewayCheck,
-) {
+fn the_gateway_check_is_required_unless_disabled(#[case] disabled: bool, #[case] expected: GatewayCheck) {
     let mut wanted = wanted(&["10.16.0.5/16"]);
-    for subnet in [SubnetFacts::default(), underlay()] {
-        let subnet = SubnetFacts { disable_gateway_check: disabled, ..subnet };
+    for subnet in [SubnetView::default(), underlay()] {
+        let subnet = SubnetView { disable_gateway_check: disabled, ..subnet };
         assert_eq!(decide(&wanted, &subnet, None).unwrap().check, expected);
     }
     wanted.addresses.clear();
@@ -239,9 +236,9 @@ fn the_gateway_check_is_required_unless_disabled(
 #[test]
 fn internal_ports_are_named_as_in_kube_ovn() {
     let mut wanted = wanted(&["10.16.0.5/16"]);
-    assert_eq!(decide(&wanted, &SubnetFacts::default(), None).unwrap().port, "0123456789ab_h");
+    assert_eq!(decide(&wanted, &SubnetView::default(), None).unwrap().port, "0123456789ab_h");
     wanted.nic = NicKind::Internal;
-    let target = decide(&wanted, &SubnetFacts::default(), None).unwrap();
+    let target = decide(&wanted, &SubnetView::default(), None).unwrap();
     assert_eq!(target.port, "0123456789ab_c");
     assert_eq!(target.device_inside(), "eth0");
     let kernel = Target { userspace: false, ..target };

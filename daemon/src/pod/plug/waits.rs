@@ -8,12 +8,12 @@ use cni::api::CniRequest;
 use tokio::sync::watch;
 use tokio::time::timeout_at;
 
-use super::desired::{Readiness, Wanted, check_provider, readiness};
+use super::desired::{DesiredInterface, Readiness, check_provider, readiness};
 use super::error::{PlugError, Stage};
 use super::locks::RunningAdd;
 use super::target::node_unknown;
-use super::{ASK_AT_LEAST, NodeNetwork, Plugger};
-use crate::kube::{Acceptance, Fact, FoundPod, Loaded, NodeFacts, PodFacts, SubnetFacts};
+use super::{MAX_LOOKUP_INTERVAL, NodeNetwork, Plugger};
+use crate::kube::{Acceptance, FoundPod, NodeView, PodView, Projection, Snapshot, SubnetView};
 
 /// The error for an ADD that a DEL cancelled.
 pub(super) fn unwanted() -> PlugError {
@@ -50,12 +50,12 @@ fn never_comes(request: &CniRequest, found: Option<&FoundPod>, node: &str) -> Re
 
 impl Plugger {
     /// The pod of a request, if the watch knows it.
-    pub(super) fn pod(&self, request: &CniRequest) -> Option<Arc<PodFacts>> {
-        self.cluster.pods.object(&PodFacts::key(&request.pod_namespace, &request.pod_name))
+    pub(super) fn pod(&self, request: &CniRequest) -> Option<Arc<PodView>> {
+        self.cluster.pods.object(&PodView::key(&request.pod_namespace, &request.pod_name))
     }
 
     /// The request's pod, if it may still use its network.
-    pub(super) fn served_pod(&self, request: &CniRequest) -> Option<Arc<PodFacts>> {
+    pub(super) fn served_pod(&self, request: &CniRequest) -> Option<Arc<PodView>> {
         self.pod(request).filter(|pod| pod.may_serve() && pod.is_called(&request.pod_uid))
     }
 
@@ -73,9 +73,9 @@ impl Plugger {
     async fn wait_known(
         &self,
         request: &CniRequest,
-        pods: &mut watch::Receiver<Loaded<PodFacts>>,
+        pods: &mut watch::Receiver<Snapshot<PodView>>,
     ) -> Result<(), PlugError> {
-        let key = PodFacts::key(&request.pod_namespace, &request.pod_name);
+        let key = PodView::key(&request.pod_namespace, &request.pod_name);
         let started = tokio::time::Instant::now();
         let deadline = started + self.patience.watch;
         let mut pause = self.patience.unknown_pod;
@@ -107,7 +107,7 @@ impl Plugger {
                 let message = format!("{reason} (waited {:.0?})", started.elapsed());
                 return Err(PlugError::new(Stage::GetPod, message));
             }
-            pause = (pause * 2).min(ASK_AT_LEAST);
+            pause = (pause * 2).min(MAX_LOOKUP_INTERVAL);
         }
     }
 
@@ -116,8 +116,8 @@ impl Plugger {
     pub(super) async fn wait_ready(
         &self,
         request: &CniRequest,
-    ) -> Result<(Wanted, tokio::time::Instant), PlugError> {
-        let key = PodFacts::key(&request.pod_namespace, &request.pod_name);
+    ) -> Result<(DesiredInterface, tokio::time::Instant), PlugError> {
+        let key = PodView::key(&request.pod_namespace, &request.pod_name);
         let mut pods = self.cluster.pods.subscribe();
         self.wait_known(request, &mut pods).await?;
         let started = Instant::now();
@@ -137,7 +137,7 @@ impl Plugger {
                     let now = tokio::time::Instant::now();
                     let due = fetch_at.get_or_insert(if wanted.migrating { now } else { now + pause });
                     let confirmed = if now >= *due {
-                        pause = (pause * 2).min(ASK_AT_LEAST);
+                        pause = (pause * 2).min(MAX_LOOKUP_INTERVAL);
                         *due = now + pause;
                         self.confirm_or_fetch(&wanted, &pod).await
                     } else {
@@ -169,7 +169,7 @@ impl Plugger {
 
     /// Resolves when the ADD is no longer needed: the pod was deleted or replaced, or a DEL arrived.
     pub(super) async fn abandoned(&self, request: &CniRequest, uid: &str, running: &RunningAdd) -> PlugError {
-        let key = PodFacts::key(&request.pod_namespace, &request.pod_name);
+        let key = PodView::key(&request.pod_namespace, &request.pod_name);
         let mut pods = self.cluster.pods.subscribe();
         let goes = pods.wait_for(|pods| {
             let pod = pods.objects.get(&key);
@@ -185,7 +185,7 @@ impl Plugger {
         &self,
         name: &str,
         deadline: tokio::time::Instant,
-    ) -> Result<Arc<SubnetFacts>, PlugError> {
+    ) -> Result<Arc<SubnetView>, PlugError> {
         let mut subnets = self.cluster.subnets.subscribe();
         loop {
             let subnet = subnets.borrow_and_update().objects.get(name).cloned();
@@ -202,10 +202,7 @@ impl Plugger {
     }
 
     /// Waits for this Node, whose labels hold the provider networks' MTUs.
-    pub(super) async fn wait_node(
-        &self,
-        deadline: tokio::time::Instant,
-    ) -> Result<Arc<NodeFacts>, PlugError> {
+    pub(super) async fn wait_node(&self, deadline: tokio::time::Instant) -> Result<Arc<NodeView>, PlugError> {
         let mut nodes = self.cluster.nodes.subscribe();
         loop {
             if let Some(node) = nodes.borrow_and_update().objects.get(self.node.as_str()) {
@@ -237,7 +234,7 @@ mod tests {
     #[test]
     fn the_api_server_decides_whether_to_keep_waiting_for_a_pod() {
         let request = |uid: &str| CniRequest { pod_uid: uid.into(), ..CniRequest::default() };
-        let facts = PodFacts { uid: "u".into(), ..PodFacts::default() };
+        let facts = PodView { uid: "u".into(), ..PodView::default() };
         let found = FoundPod { facts: facts.clone(), node: "n1".into(), ..FoundPod::default() };
         let says = |uid: &str, found: Option<&FoundPod>| {
             never_comes(&request(uid), found, "n1").map_err(|error| error.message).err().unwrap_or_default()
@@ -245,7 +242,7 @@ mod tests {
         assert_eq!(says("u", Some(&found)), "");
         assert_eq!(says("", Some(&found)), "");
         assert_eq!(says("u", Some(&FoundPod { node: String::new(), ..found.clone() })), "", "not bound yet");
-        let mirror = FoundPod { facts: PodFacts { mirror_of: "file".into(), ..facts }, ..found.clone() };
+        let mirror = FoundPod { facts: PodView { mirror_of: "file".into(), ..facts }, ..found.clone() };
         assert_eq!(says("file", Some(&mirror)), "");
         assert!(says("u", None).contains("does not exist"));
         assert!(says("old", Some(&found)).contains("replaced by another of the same name"));

@@ -30,7 +30,7 @@ const HEADER: u32 = 18;
 /// The mechanism that enforces the limit in one direction.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Hold {
+pub enum Enforcement {
     /// No limit is requested.
     Unlimited,
     /// OVS policing: a filter on the host end.
@@ -47,7 +47,7 @@ pub enum Hold {
     Missing(String),
 }
 
-impl Hold {
+impl Enforcement {
     /// All metric label values.
     pub const WORDS: [&'static str; 7] = crate::telemetry::metrics::QOS_MECHANISMS;
 
@@ -65,7 +65,7 @@ impl Hold {
     }
 }
 
-impl fmt::Display for Hold {
+impl fmt::Display for Enforcement {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Missing(reason) => write!(f, "not in effect: {reason}"),
@@ -78,9 +78,9 @@ impl fmt::Display for Hold {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Effect {
     /// What the pod sends.
-    pub egress: Hold,
+    pub egress: Enforcement,
     /// What it receives.
-    pub ingress: Hold,
+    pub ingress: Enforcement,
 }
 
 impl Effect {
@@ -95,12 +95,12 @@ impl Effect {
     #[must_use]
     pub fn without_lost(&self, before: Option<&Self>, wanted: &PortQos) -> PortQos {
         let mut kept = wanted.clone();
-        if before.is_some_and(|before| before.egress == Hold::Police)
-            && !matches!(self.egress, Hold::Police | Hold::Unlimited)
+        if before.is_some_and(|before| before.egress == Enforcement::Police)
+            && !matches!(self.egress, Enforcement::Police | Enforcement::Unlimited)
         {
             (kept.policing_rate, kept.policing_burst) = (0, 0);
         }
-        if matches!(self.ingress, Hold::Missing(_))
+        if matches!(self.ingress, Enforcement::Missing(_))
             && before.is_none_or(|before| before.ingress != self.ingress)
         {
             kept.discipline = None;
@@ -112,7 +112,7 @@ impl Effect {
     pub fn missing(&self) -> impl Iterator<Item = (&'static str, &str)> {
         [("egress", &self.egress), ("ingress", &self.ingress)].into_iter().filter_map(|(direction, hold)| {
             match hold {
-                Hold::Missing(reason) => Some((direction, reason.as_str())),
+                Enforcement::Missing(reason) => Some((direction, reason.as_str())),
                 _ => None,
             }
         })
@@ -176,7 +176,7 @@ async fn egress(
     end: End<'_>,
     userspace: bool,
     wanted: &PortQos,
-) -> Result<Hold> {
+) -> Result<Enforcement> {
     let limited = wanted.policing_rate > 0;
     // The userspace datapath reads from a veth before any filter, but what it writes to a tap passes the stack.
     let filters_count = !userspace || matches!(end, End::Node);
@@ -190,42 +190,42 @@ async fn egress(
     let end = match (end, limited, policed) {
         (End::Pod(end), ..) => end,
         (End::Node, ..) => return node_egress(host, host_end, wanted, limited, policed).await,
-        (_, false, _) => return Ok(Hold::Unlimited),
-        (_, true, true) => return Ok(Hold::Police),
+        (_, false, _) => return Ok(Enforcement::Unlimited),
+        (_, true, true) => return Ok(Enforcement::Police),
         (End::Lost, ..) => {
-            return Ok(Hold::Missing(
+            return Ok(Enforcement::Missing(
                 "OVS policing has no effect here, and the pod's namespace is unreachable; delete the pod"
                     .to_owned(),
             ));
         }
     };
     let shaped = shape_pod(end, wanted).await?;
-    Ok(if policed { Hold::Police } else { shaped })
+    Ok(if policed { Enforcement::Police } else { shaped })
 }
 
 /// Adds, updates or removes the shaper on a pod's end.
-async fn shape_pod(end: PodEnd<'_>, wanted: &PortQos) -> Result<Hold> {
+async fn shape_pod(end: PodEnd<'_>, wanted: &PortQos) -> Result<Enforcement> {
     let root = end.netlink.qdiscs(end.index).await?.into_iter().find(|qdisc| qdisc.root);
     let ours = root.as_ref().filter(|qdisc| qdisc.major == MAJOR);
     if wanted.policing_rate == 0 {
         if ours.is_some() {
             end.netlink.delete_root_qdisc(end.index, MAJOR).await?;
         }
-        return Ok(Hold::Unlimited);
+        return Ok(Enforcement::Unlimited);
     }
     if let Some(foreign) = root.as_ref().filter(|qdisc| qdisc.major != 0 && qdisc.major != MAJOR) {
-        return Ok(Hold::Missing(format!(
+        return Ok(Enforcement::Missing(format!(
             "the pod has its own root qdisc ({} {:x}:); remove it",
             foreign.kind, foreign.major
         )));
     }
     let shaper = shaper(wanted, end.mtu);
     if ours.and_then(|qdisc| qdisc.tbf).is_some_and(|shown| shaper.is_shown_as(&shown)) {
-        return Ok(Hold::PodShaper);
+        return Ok(Enforcement::PodShaper);
     }
     match end.netlink.set_tbf(end.index, MAJOR, &shaper).await {
-        Ok(()) => Ok(Hold::PodShaper),
-        Err(error) => Ok(Hold::Missing(format!(
+        Ok(()) => Ok(Enforcement::PodShaper),
+        Err(error) => Ok(Enforcement::Missing(format!(
             "OVS policing has no effect here, and shaping in the pod failed: {error}; load module sch_tbf"
         ))),
     }
@@ -238,7 +238,7 @@ async fn node_egress(
     wanted: &PortQos,
     limited: bool,
     policed: bool,
-) -> Result<Hold> {
+) -> Result<Enforcement> {
     let there = host.link(NODE_SHAPER).await?;
     let ours = there.as_ref().filter(|link| link.alias.as_deref() == Some(NODE_SHAPER_ALIAS));
     if !limited || policed {
@@ -248,17 +248,19 @@ async fn node_egress(
         if ours.is_some() {
             host.delete_link(NODE_SHAPER).await?;
         }
-        return Ok(if policed { Hold::Police } else { Hold::Unlimited });
+        return Ok(if policed { Enforcement::Police } else { Enforcement::Unlimited });
     }
     let Some(port) = port else {
-        return Ok(Hold::Missing("the node's port has no device; is ovs-vswitchd running?".to_owned()));
+        return Ok(Enforcement::Missing(
+            "the node's port has no device; is ovs-vswitchd running?".to_owned(),
+        ));
     };
     if there.is_some() && ours.is_none() {
-        return Ok(Hold::Missing(format!("link {NODE_SHAPER} is not managed by Weir; rename it")));
+        return Ok(Enforcement::Missing(format!("link {NODE_SHAPER} is not managed by Weir; rename it")));
     }
-    match lead(host, port, ours, wanted).await {
-        Ok(()) => Ok(Hold::NodeShaper),
-        Err(error) => Ok(Hold::Missing(format!(
+    match redirect_to_shaper(host, port, ours, wanted).await {
+        Ok(()) => Ok(Enforcement::NodeShaper),
+        Err(error) => Ok(Enforcement::Missing(format!(
             "this kernel has no policing filter (cls_basic or cls_matchall, act_police), and the ifb \
              fallback failed: {error}; load these modules, or ifb, sch_ingress, cls_u32, act_mirred and \
              sch_tbf, or limit the pods instead"
@@ -267,7 +269,12 @@ async fn node_egress(
 }
 
 /// Sets up the `ifb` link and its shaper, then the redirect.
-async fn lead(host: &Netlink, port: &Link, ours: Option<&Link>, wanted: &PortQos) -> Result<()> {
+async fn redirect_to_shaper(
+    host: &Netlink,
+    port: &Link,
+    ours: Option<&Link>,
+    wanted: &PortQos,
+) -> Result<()> {
     let shaping = match ours {
         Some(link) => link.clone(),
         None => {
@@ -290,23 +297,23 @@ async fn lead(host: &Netlink, port: &Link, ours: Option<&Link>, wanted: &PortQos
     Ok(())
 }
 
-async fn ingress(host: &Netlink, host_end: Option<&Link>, wanted: &PortQos) -> Result<Hold> {
-    let Some(discipline) = wanted.discipline else { return Ok(Hold::Unlimited) };
+async fn ingress(host: &Netlink, host_end: Option<&Link>, wanted: &PortQos) -> Result<Enforcement> {
+    let Some(discipline) = wanted.discipline else { return Ok(Enforcement::Unlimited) };
     let Some(link) = host_end else {
-        return Ok(Hold::Missing(
-            "an internal port's ingress cannot be shaped; use a veth (pod_nic_type veth-pair)"
-                .to_owned(),
+        return Ok(Enforcement::Missing(
+            "an internal port's ingress cannot be shaped; use a veth (pod_nic_type veth-pair)".to_owned(),
         ));
     };
     match discipline {
         Discipline::Htb { max_rate, .. } => {
             let wanted = max_rate / 8;
             Ok(match host.htb_ceiling(link.index, 1).await? {
-                Some(ceiling) if is_near(ceiling, wanted) => Hold::Htb,
-                Some(ceiling) => {
-                    Hold::Missing(format!("the kernel shapes to {} bit/s instead", ceiling.saturating_mul(8)))
-                }
-                None => Hold::Missing(
+                Some(ceiling) if is_near(ceiling, wanted) => Enforcement::Htb,
+                Some(ceiling) => Enforcement::Missing(format!(
+                    "the kernel shapes to {} bit/s instead",
+                    ceiling.saturating_mul(8)
+                )),
+                None => Enforcement::Missing(
                     "ovs-vswitchd has not set up htb; check its log and load module sch_htb".to_owned(),
                 ),
             })
@@ -316,8 +323,8 @@ async fn ingress(host: &Netlink, host_end: Option<&Link>, wanted: &PortQos) -> R
             let shown = qdiscs.iter().find(|qdisc| qdisc.root && qdisc.kind == "netem");
             Ok(match shown.map(|qdisc| qdisc.netem) {
                 Some(Some(shown)) => netem(&discipline, &shown),
-                Some(None) => Hold::Missing("failed to parse the netem qdisc".to_owned()),
-                None => Hold::Missing("this kernel has no netem; load module sch_netem".to_owned()),
+                Some(None) => Enforcement::Missing("failed to parse the netem qdisc".to_owned()),
+                None => Enforcement::Missing("this kernel has no netem; load module sch_netem".to_owned()),
             })
         }
     }
@@ -330,8 +337,8 @@ fn is_near(shown: u64, wanted: u64) -> bool {
 
 /// Compares the kernel's netem with the desired one; ovs-vswitchd keeps an existing qdisc and cannot express all
 /// values.
-fn netem(wanted: &Discipline, shown: &Netem) -> Hold {
-    let &Discipline::Netem { latency, jitter, limit, loss } = wanted else { return Hold::Netem };
+fn netem(wanted: &Discipline, shown: &Netem) -> Enforcement {
+    let &Discipline::Netem { latency, jitter, limit, loss } = wanted else { return Enforcement::Netem };
     // The kernel rounds to ticks of 64 ns.
     let near = |wanted: u64, shown: u64| wanted.saturating_mul(1000).abs_diff(shown) <= 1000;
     let share = (f64::from(u32::MAX) * loss / 100.0) as u32;
@@ -339,10 +346,10 @@ fn netem(wanted: &Discipline, shown: &Netem) -> Hold {
     let (in_time, lost) =
         (near(latency, shown.latency) && near(jitter, shown.jitter), share.abs_diff(shown.loss) <= 1);
     if in_time && lost && limit == u64::from(shown.limit) {
-        return Hold::Netem;
+        return Enforcement::Netem;
     }
     let hint = if lost || loss.fract() == 0.0 { "" } else { "OVS supports only whole percents of loss; " };
-    Hold::Missing(format!(
+    Enforcement::Missing(format!(
         "{hint}the kernel has latency {} ms (jitter {} ms), loss {:.2} percent and a limit of {} packets \
          instead",
         shown.latency as f64 / 1e6,

@@ -18,41 +18,41 @@ fn the_pods_shaper_lets_packets_pass_at_any_rate() {
 #[test]
 fn every_metric_label_is_listed() {
     let all = [
-        Hold::Unlimited,
-        Hold::Police,
-        Hold::PodShaper,
-        Hold::NodeShaper,
-        Hold::Htb,
-        Hold::Netem,
-        Hold::Missing("x".into()),
+        Enforcement::Unlimited,
+        Enforcement::Police,
+        Enforcement::PodShaper,
+        Enforcement::NodeShaper,
+        Enforcement::Htb,
+        Enforcement::Netem,
+        Enforcement::Missing("x".into()),
     ];
-    assert_eq!(all.each_ref().map(Hold::as_str), Hold::WORDS);
+    assert_eq!(all.each_ref().map(Enforcement::as_str), Enforcement::WORDS);
 }
 
 #[test]
 fn a_lost_limit_is_reinstalled_once() {
     let htb = PortQos { discipline: Some(Discipline::Htb { max_rate: 8, burst: 8 }), ..PortQos::default() };
-    let missing = || Hold::Missing("x".into());
+    let missing = || Enforcement::Missing("x".into());
     let effect = |egress, ingress| Effect { egress, ingress };
-    let gone = effect(Hold::Unlimited, missing());
+    let gone = effect(Enforcement::Unlimited, missing());
     let lost = |effect: &Effect, before: Option<&Effect>, wanted: &PortQos| {
         effect.without_lost(before, wanted) != *wanted
     };
-    assert!(lost(&gone, Some(&effect(Hold::Unlimited, Hold::Htb)), &htb));
+    assert!(lost(&gone, Some(&effect(Enforcement::Unlimited, Enforcement::Htb)), &htb));
     assert!(lost(&gone, None, &htb), "a restart of the agent hides who took it away");
     assert!(!lost(&gone, Some(&gone), &htb), "a kernel without it is not asked again and again");
     assert!(!lost(&gone, None, &PortQos::default()));
-    let shaper = effect(Hold::PodShaper, Hold::Htb);
+    let shaper = effect(Enforcement::PodShaper, Enforcement::Htb);
     let both = PortQos { policing_rate: 8000, policing_burst: 800, ..htb.clone() };
-    let kept = shaper.without_lost(Some(&effect(Hold::Police, Hold::Htb)), &both);
+    let kept = shaper.without_lost(Some(&effect(Enforcement::Police, Enforcement::Htb)), &both);
     assert_eq!(kept, htb, "what holds is left in place");
     assert!(!lost(&shaper, Some(&shaper), &both));
-    assert_eq!(gone.crossed(), effect(missing(), Hold::Unlimited));
+    assert_eq!(gone.crossed(), effect(missing(), Enforcement::Unlimited));
 }
 
 #[test]
 fn reasons_name_the_direction() {
-    let effect = Effect { egress: Hold::Missing("x".into()), ingress: Hold::Htb };
+    let effect = Effect { egress: Enforcement::Missing("x".into()), ingress: Enforcement::Htb };
     assert_eq!(effect.missing().collect::<Vec<_>>(), [("egress", "x")]);
 }
 
@@ -66,8 +66,8 @@ fn shown(latency: u64, jitter: u64, limit: u32, loss: f64) -> Netem {
 fn a_netem_with_other_values_counts_as_missing() {
     let wanted = Discipline::Netem { latency: 20_000, jitter: 1000, limit: 0, loss: 3.0 };
     let right = shown(20_000, 1000, 1000, 3.0);
-    assert_eq!(netem(&wanted, &right), Hold::Netem);
-    assert_eq!(netem(&wanted, &Netem { latency: right.latency - 63, ..right }), Hold::Netem, "ticks");
+    assert_eq!(netem(&wanted, &right), Enforcement::Netem);
+    assert_eq!(netem(&wanted, &Netem { latency: right.latency - 63, ..right }), Enforcement::Netem, "ticks");
     for other in [
         shown(10_000, 1000, 1000, 3.0),
         shown(20_000, 0, 1000, 3.0),
@@ -75,15 +75,16 @@ fn a_netem_with_other_values_counts_as_missing() {
         shown(20_000, 1000, 1000, 4.0),
     ] {
         let hold = netem(&wanted, &other);
-        assert!(matches!(&hold, Hold::Missing(reason) if !reason.contains("whole")), "{hold:?}");
-        let (effect, held) = (|ingress| Effect { egress: Hold::Unlimited, ingress }, Hold::Netem);
+        assert!(matches!(&hold, Enforcement::Missing(reason) if !reason.contains("whole")), "{hold:?}");
+        let (effect, held) =
+            (|ingress| Effect { egress: Enforcement::Unlimited, ingress }, Enforcement::Netem);
         let wanted = PortQos { discipline: Some(wanted), ..PortQos::default() };
         let first = effect(hold.clone()).without_lost(Some(&effect(held)), &wanted);
         assert_eq!(first, PortQos::default(), "it is set up anew");
         assert_eq!(effect(hold.clone()).without_lost(Some(&effect(hold)), &wanted), wanted, "once");
     }
     let all = Discipline::Netem { latency: 0, jitter: 0, limit: 7, loss: 100.0 };
-    assert_eq!(netem(&all, &shown(0, 0, 7, 100.0)), Hold::Netem);
+    assert_eq!(netem(&all, &shown(0, 0, 7, 100.0)), Enforcement::Netem);
 }
 
 #[test]
@@ -91,7 +92,10 @@ fn fractional_loss_counts_as_missing() {
     for (asked, carried) in [(0.5, 0.0), (12.5, 12.0), (12.5, 0.0)] {
         let wanted = Discipline::Netem { latency: 0, jitter: 0, limit: 0, loss: asked };
         let hold = netem(&wanted, &shown(0, 0, 1000, carried));
-        assert!(matches!(&hold, Hold::Missing(reason) if reason.contains("whole percents")), "{hold:?}");
-        assert_eq!(netem(&wanted, &shown(0, 0, 1000, asked)), Hold::Netem, "one that does");
+        assert!(
+            matches!(&hold, Enforcement::Missing(reason) if reason.contains("whole percents")),
+            "{hold:?}"
+        );
+        assert_eq!(netem(&wanted, &shown(0, 0, 1000, asked)), Enforcement::Netem, "one that does");
     }
 }

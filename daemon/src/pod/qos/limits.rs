@@ -7,7 +7,7 @@
 use std::fmt::Display;
 use std::str::FromStr;
 
-use crate::kube::{BANDWIDTH, PodFacts};
+use crate::kube::{BANDWIDTH, PodView};
 use crate::ovs::{Discipline, PortQos};
 
 /// An invalid annotation.
@@ -53,7 +53,7 @@ pub fn read<'a>(get: impl Fn(&'static str) -> Option<&'a str>) -> Result<Limits,
 ///
 /// # Errors
 /// As [`read`]. A bad bandwidth annotation is only a note.
-pub fn read_pod(pod: &PodFacts, provider: &str, primary: bool) -> Result<Limits, Invalid> {
+pub fn read_pod(pod: &PodView, provider: &str, primary: bool) -> Result<Limits, Invalid> {
     let mut notes = Vec::new();
     let [ingress, egress] = BANDWIDTH.map(|key| {
         let text = pod.annotations.get(key).filter(|_| primary)?.trim();

@@ -77,10 +77,10 @@ fn an_invalid_number_is_an_error_that_names_the_annotation() {
     }
 }
 
-fn pod(annotations: &[(&str, &str)]) -> PodFacts {
+fn pod(annotations: &[(&str, &str)]) -> PodView {
     let annotations: std::collections::BTreeMap<_, _> = annotations.iter().copied().collect();
     let object = serde_json::json!({"metadata": {"name": "p", "annotations": annotations}});
-    crate::kube::Fact::decode(&object).unwrap()
+    crate::kube::Projection::decode(&object).unwrap()
 }
 
 #[test]

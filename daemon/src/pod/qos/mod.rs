@@ -15,7 +15,7 @@ mod pod_end;
 mod reconciler;
 mod status;
 
-pub use effect::{Effect, End, Hold, PodEnd, settle};
+pub use effect::{Effect, End, Enforcement, PodEnd, settle};
 pub(crate) use effect::{NODE_SHAPER, NODE_SHAPER_ALIAS};
-pub use reconciler::Keeper;
-pub use status::{Book, Entry};
+pub use reconciler::QosReconciler;
+pub use status::{Entry, QosStatus};

@@ -1,5 +1,5 @@
 //! Reconciles OVS rows and pod shapers with the QoS annotations, and reports the result as events and in the
-//! [`Book`](super::Book).
+//! [`QosStatus`](super::QosStatus).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use super::effect::{Effect, End, PodEnd, settle};
 use super::limits::{self, Limits};
 use super::pod_end::Inside;
 use crate::host::netlink::Link;
-use crate::kube::{EventType, NodeFacts, ObjectRef, PodFacts};
+use crate::kube::{EventType, NodeView, ObjectRef, PodView};
 use crate::ovs::OVN0;
 use crate::ovs::{Interface, PortQos, View, qos as rows};
 use crate::pod::attachments::{pod_of, provider_of};
@@ -21,19 +21,19 @@ const INVALID: &str = "ValidatePodNetworkFailed";
 const IGNORED: &str = "PodNetworkOptionIgnored";
 /// Weir only.
 const NODE_FAILED: &str = "NodeQoSUpdateFailed";
-const NOT_ACTED: &str = "ovs-vswitchd has not applied the change yet";
+const NOT_APPLIED: &str = "ovs-vswitchd has not applied the change yet";
 
 /// The QoS reconciler of a node.
-pub struct Keeper {
+pub struct QosReconciler {
     plugger: Arc<Plugger>,
     /// The last warning reported per interface.
-    told: BTreeMap<String, String>,
+    reported: BTreeMap<String, String>,
     /// Interfaces whose rows changed and whose result has not been reported yet.
-    untold: BTreeSet<String>,
+    unreported: BTreeSet<String>,
 }
 
 /// The devices of one port.
-struct Place<'a> {
+struct PortDevices<'a> {
     name: &'a str,
     /// OVS's device, `None` where it is not in the host's namespace.
     link: Option<&'a Link>,
@@ -50,10 +50,10 @@ pub struct Passed {
     pub again: bool,
 }
 
-impl Keeper {
+impl QosReconciler {
     /// Creates the reconciler.
     pub fn new(plugger: Arc<Plugger>) -> Self {
-        Self { plugger, told: BTreeMap::new(), untold: BTreeSet::new() }
+        Self { plugger, reported: BTreeMap::new(), unreported: BTreeSet::new() }
     }
 
     /// Runs one pass. With `verify`, also checks the kernel state of unchanged ports.
@@ -67,8 +67,8 @@ impl Keeper {
         if self.plugger.limits.retain(exists) {
             self.plugger.metrics.limited_interfaces(&self.plugger.limits.counts());
         }
-        self.told.retain(|name, _| exists(name));
-        self.untold.retain(|name| exists(name));
+        self.reported.retain(|name, _| exists(name));
+        self.unreported.retain(|name| exists(name));
         if verify && let Err(error) = self.plugger.ovs.apply(|view| Ok(rows::sweep(view))).await {
             tracing::warn!(error = %error, "failed to remove QoS rows of deleted ports");
             passed.again = true;
@@ -130,19 +130,19 @@ impl Keeper {
             Ok(limits) => (limits.notes.join("; "), IGNORED, Some(limits)),
             Err(error) => (format!("{error}; until then the limits stay as they are"), reason, None),
         };
-        if self.told.get(interface.name()).map_or("", String::as_str) != complaint {
+        if self.reported.get(interface.name()).map_or("", String::as_str) != complaint {
             if !complaint.is_empty() {
                 tracing::warn!(port = interface.name(), complaint, "limits");
                 self.plugger.recorder.record(object, EventType::Warning, reason, complaint.clone());
             }
-            self.told.insert(interface.name().to_owned(), complaint);
+            self.reported.insert(interface.name().to_owned(), complaint);
         }
         limits
     }
 
     /// Whether a port needs an update or a check.
     fn is_due(&self, view: &View, name: &str, wanted: &PortQos, verify: bool) -> bool {
-        if self.untold.contains(name) {
+        if self.unreported.contains(name) {
             return true;
         }
         let known = self.plugger.limits.get(name);
@@ -156,7 +156,7 @@ impl Keeper {
     async fn pod_port(
         &mut self,
         interface: &Interface,
-        pod: &PodFacts,
+        pod: &PodView,
         object: ObjectRef,
         wanted: &PortQos,
         userspace: bool,
@@ -168,9 +168,9 @@ impl Keeper {
         let link = if internal { None } else { plugger.host.netlink.link(name).await.map_err(text)? };
         let inside = Inside::open(&plugger.host, interface, link.as_ref()).await.map_err(text)?;
         let before = plugger.limits.get(name).map(|entry| entry.effect);
-        let place = Place { name, link: link.as_ref(), end: inside.end(), userspace };
-        let (changed, effect) = self.hold(&place, wanted, before.as_ref()).await?;
-        plugger.tell_effect(object, FAILED, name, wanted, &effect);
+        let place = PortDevices { name, link: link.as_ref(), end: inside.end(), userspace };
+        let (changed, effect) = self.enforce(&place, wanted, before.as_ref()).await?;
+        plugger.report_effect(object, FAILED, name, wanted, &effect);
         if changed {
             let message =
                 format!("interface={} ingress={} egress={}", inside.name, effect.ingress, effect.egress);
@@ -185,47 +185,47 @@ impl Keeper {
 
     /// Applies `wanted` and checks its enforcement. Returns whether the rows changed since the last report, and the
     /// result. Fails while ovs-vswitchd has not applied the change.
-    async fn hold(
+    async fn enforce(
         &mut self,
-        place: &Place<'_>,
+        place: &PortDevices<'_>,
         wanted: &PortQos,
         before: Option<&Effect>,
     ) -> Result<(bool, Effect), String> {
         let plugger = self.plugger.clone();
-        let look = async || {
+        let check = async || {
             let settled = settle(&plugger.host.netlink, place.link, place.end, place.userspace, wanted).await;
             settled.map_err(|error| error.to_string())
         };
         // Remove the shaper before its row, so that after a crash the row still leads to it.
         if wanted.policing_rate == 0 {
-            look().await?;
+            check().await?;
         }
         let acted = match plugger.write_rows(place.name, wanted).await? {
             true => {
-                self.untold.insert(place.name.to_owned());
+                self.unreported.insert(place.name.to_owned());
                 plugger.ovs.applied().await
             }
             // Do not wait again; a view update triggers the next pass.
-            false => plugger.is_acted_on(),
+            false => plugger.is_applied(),
         };
-        let changed = self.untold.contains(place.name);
+        let changed = self.unreported.contains(place.name);
         if changed && !acted {
-            return Err(NOT_ACTED.to_owned());
+            return Err(NOT_APPLIED.to_owned());
         }
-        let mut effect = look().await?;
+        let mut effect = check().await?;
         let first = effect.without_lost(before, wanted);
         // OVS can only reinstall limits on a device in the host namespace.
         if place.link.is_some() && first != *wanted {
-            plugger.set_up_anew(place.name, &first, wanted).await?;
-            effect = look().await?;
+            plugger.reinstall(place.name, &first, wanted).await?;
+            effect = check().await?;
         }
-        self.untold.remove(place.name);
+        self.unreported.remove(place.name);
         Ok((changed, effect))
     }
 
     /// Reconciles `ovn0` with the node's annotations.
     async fn node_port(&mut self, view: &View, verify: bool, userspace: bool) -> Result<bool, String> {
-        let node: Option<Arc<NodeFacts>> =
+        let node: Option<Arc<NodeView>> =
             self.plugger.cluster.nodes.object(&Arc::from(self.plugger.node.as_str()));
         let (Some(node), Some(interface)) = (node, view.interface(OVN0)) else { return Ok(false) };
         let limits =
@@ -241,12 +241,12 @@ impl Keeper {
         let link = plugger.host.netlink.link(OVN0).await.map_err(|error| error.to_string())?;
         if link.is_none() && interface.ofport().is_none() && wanted != PortQos::default() {
             // ovs-vswitchd has not created the device yet.
-            return Err(NOT_ACTED.to_owned());
+            return Err(NOT_APPLIED.to_owned());
         }
-        let place = Place { name: OVN0, link: link.as_ref(), end: End::Node, userspace };
-        let (changed, effect) = self.hold(&place, &wanted, before.as_ref()).await?;
+        let place = PortDevices { name: OVN0, link: link.as_ref(), end: End::Node, userspace };
+        let (changed, effect) = self.enforce(&place, &wanted, before.as_ref()).await?;
         let effect = effect.crossed();
-        plugger.tell_effect(object, NODE_FAILED, OVN0, &wanted, &effect);
+        plugger.report_effect(object, NODE_FAILED, OVN0, &wanted, &effect);
         if changed {
             tracing::info!(ingress = %effect.ingress, egress = %effect.egress, "limits of the node changed");
         }
@@ -256,7 +256,7 @@ impl Keeper {
 
 impl Plugger {
     /// Whether ovs-vswitchd has applied all requested changes.
-    fn is_acted_on(&self) -> bool {
+    fn is_applied(&self) -> bool {
         let (asked, acted) = self.ovs.view().configurations();
         acted >= asked
     }
@@ -278,7 +278,7 @@ impl Plugger {
 
     /// Writes the intermediate limits `first`, or else `wanted`.
     async fn write_step(&self, name: &str, first: Option<&PortQos>, wanted: &PortQos) -> Result<(), String> {
-        let wish = |view: &View| {
+        let planner = |view: &View| {
             let mut operations = match first {
                 Some(first) => rows::set_first(view, name, first, wanted),
                 None => rows::set(view, name, wanted),
@@ -288,26 +288,26 @@ impl Plugger {
             }
             Ok(operations)
         };
-        self.ovs.apply(wish).await.map_err(|error| error.to_string())
+        self.ovs.apply(planner).await.map_err(|error| error.to_string())
     }
 
     /// Makes ovs-vswitchd reinstall limits that were changed in the kernel, which it does not notice, by writing
     /// `first` and then `wanted`. Does nothing while ovs-vswitchd is unresponsive, so the rows are right when it
     /// returns.
-    async fn set_up_anew(&self, name: &str, first: &PortQos, wanted: &PortQos) -> Result<(), String> {
-        if !self.is_acted_on() {
-            return Err(NOT_ACTED.to_owned());
+    async fn reinstall(&self, name: &str, first: &PortQos, wanted: &PortQos) -> Result<(), String> {
+        if !self.is_applied() {
+            return Err(NOT_APPLIED.to_owned());
         }
         tracing::info!(port = name, "QoS configuration changed externally; reapplying");
         self.write_step(name, Some(first), wanted).await?;
         let let_go = self.ovs.applied().await;
         self.write_step(name, None, wanted).await?;
-        if self.ovs.applied().await && let_go { Ok(()) } else { Err(NOT_ACTED.to_owned()) }
+        if self.ovs.applied().await && let_go { Ok(()) } else { Err(NOT_APPLIED.to_owned()) }
     }
 
     /// Checks enforcement at the end of an ADD and installs the pod's shaper. Failures become events and do not fail
     /// the pod. Limits that OVS has not installed are left to the reconciler, which can wait.
-    pub(crate) async fn hold_limits(
+    pub(crate) async fn enforce_limits(
         &self,
         object: ObjectRef,
         name: &str,
@@ -330,7 +330,7 @@ impl Plugger {
                     self.metrics.limited_interfaces(&self.limits.counts());
                 }
             }
-            Ok((_, effect)) => self.tell_effect(object, FAILED, name, wanted, &effect),
+            Ok((_, effect)) => self.report_effect(object, FAILED, name, wanted, &effect),
             Err(error) => {
                 let message = format!("stage=effect error={error}");
                 self.recorder.record(object, EventType::Warning, FAILED, message);
@@ -339,7 +339,7 @@ impl Plugger {
     }
 
     /// Records a port's status and emits one event for each limit that is not enforced.
-    fn tell_effect(
+    fn report_effect(
         &self,
         object: ObjectRef,
         reason: &'static str,

@@ -19,9 +19,9 @@ pub struct Entry {
 
 /// The status of limited ports, by OVS interface name.
 #[derive(Debug, Default)]
-pub struct Book(Mutex<BTreeMap<String, Entry>>);
+pub struct QosStatus(Mutex<BTreeMap<String, Entry>>);
 
-impl Book {
+impl QosStatus {
     /// A port's entry.
     pub fn get(&self, name: &str) -> Option<Entry> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).get(name).cloned()

@@ -56,16 +56,10 @@ pub fn contradictions(flags: &Flags) -> Vec<Finding> {
     };
     for taken in [crate::ovs::BR_INT, crate::ovs::OVN0] {
         if flags.mirror_iface == taken {
-            fatal(
-                format!("--mirror-iface={taken} is a reserved port name"),
-                "use mirror0",
-            );
+            fatal(format!("--mirror-iface={taken} is a reserved port name"), "use mirror0");
         }
         if flags.dpdk_tunnel_iface == taken {
-            fatal(
-                format!("--dpdk-tunnel-iface={taken} is a reserved port name"),
-                "use br-phy",
-            );
+            fatal(format!("--dpdk-tunnel-iface={taken} is a reserved port name"), "use br-phy");
         }
     }
     if flags.mirror_iface.is_empty() || flags.mirror_iface.len() > 15 {
@@ -259,7 +253,9 @@ fn kernel(facts: &Facts, flags: &Flags) -> Vec<Finding> {
                 "sysctls",
                 Severity::Warning,
                 format!("{path} is off: pods reach nothing beyond this node"),
-                format!("the daemon sets it; if another tool resets it, configure that tool to write {value}"),
+                format!(
+                    "the daemon sets it; if another tool resets it, configure that tool to write {value}"
+                ),
             ));
         }
     }

@@ -150,10 +150,13 @@ fn an_earlier_cni_configuration_is_reported() {
     let names = gather::read_configurations(folder.path());
     assert_eq!(names, ["00-old.conf", "01-kube-ovn.conflist", "99-x.json"]);
     let facts = Facts { configurations: names, ..Facts::default() };
-    let told = |flags: &Flags| check(&facts, flags).into_iter().any(|finding| finding.check == "cni");
-    assert!(told(&Flags::parse_from(["x"])));
-    assert!(!told(&Flags::parse_from(["x", "--non-primary-cni-mode"])), "the other one is meant to be first");
-    assert!(!told(&Flags::parse_from(["x", "--cni-conf-name=00-kube-ovn.conflist"])));
+    let reported = |flags: &Flags| check(&facts, flags).into_iter().any(|finding| finding.check == "cni");
+    assert!(reported(&Flags::parse_from(["x"])));
+    assert!(
+        !reported(&Flags::parse_from(["x", "--non-primary-cni-mode"])),
+        "the other one is meant to be first"
+    );
+    assert!(!reported(&Flags::parse_from(["x", "--cni-conf-name=00-kube-ovn.conflist"])));
 }
 
 #[test]

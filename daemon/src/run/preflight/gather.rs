@@ -10,7 +10,7 @@ use crate::host::hostnet::HostNet;
 use crate::ovs::{Ovs, View};
 
 /// How long OVS and ovn-controller may take to answer.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 const MODULES: [&str; 9] = [
     "openvswitch",
     "geneve",
@@ -45,7 +45,7 @@ pub async fn gather(
     tunnel: Option<(String, IpAddr)>,
     wants_ipv6: bool,
 ) -> Facts {
-    let connected = tokio::time::timeout(PATIENCE, ovs.connected()).await.is_ok();
+    let connected = tokio::time::timeout(TIMEOUT, ovs.connected()).await.is_ok();
     let view = ovs.view();
     let tunnel = match tunnel {
         Some((link, address)) => {
@@ -101,7 +101,7 @@ fn describe(view: &View) -> Switch {
 
 async fn ovn_version() -> Option<String> {
     let socket = ovsdb::unixctl::socket_of(&crate::node::daemons::ovn_folder(), "ovn-controller").ok()?;
-    let text = ovsdb::unixctl::call(&socket, "version", &[], PATIENCE).await.ok()?;
+    let text = ovsdb::unixctl::call(&socket, "version", &[], TIMEOUT).await.ok()?;
     text.lines().next().and_then(|line| line.split_whitespace().nth(1)).map(str::to_owned)
 }
 
@@ -145,13 +145,13 @@ fn missing_programs() -> Vec<String> {
 /// The clock skew, from the `Date` header of a response (in whole seconds).
 async fn clock_ahead(client: &kube::Client) -> Option<i64> {
     let request = hyper::Request::get("/version").body(kube::client::Body::empty()).ok()?;
-    let answer = tokio::time::timeout(PATIENCE, client.send(request)).await.ok()?.ok()?;
+    let answer = tokio::time::timeout(TIMEOUT, client.send(request)).await.ok()?.ok()?;
     let date = answer.headers().get(hyper::header::DATE)?.to_str().ok()?;
     let theirs = jiff::fmt::rfc2822::parse(date).ok()?.timestamp();
     Some(jiff::Timestamp::now().as_second() - theirs.as_second())
 }
 
-/// Every module that is looked for, there or not.
+/// Every checked module, all marked as `there`.
 #[cfg(test)]
 pub(super) fn modules_for_tests(there: bool) -> BTreeMap<String, bool> {
     MODULES.iter().map(|module| ((*module).to_owned(), there)).collect()

@@ -24,15 +24,15 @@ use crate::node::init::NodeStatus;
 use crate::pod::plug::Plugger;
 
 /// How long to wait at startup for the facts to become available.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// How long to wait for the first liveness result.
-const FIRST_LOOK: Duration = Duration::from_secs(2);
+const FIRST_CHECK: Duration = Duration::from_secs(2);
 /// The initial and maximum interval between rechecks while there are findings.
 const AGAIN: Duration = Duration::from_secs(5);
 const AGAIN_AT_LAST: Duration = Duration::from_secs(300);
 /// Reasons of the node's events.
 const FOUND: &str = "PreflightFinding";
-const HEALED: &str = "PreflightFindingHealed";
+const RESOLVED: &str = "PreflightFindingHealed";
 
 /// How bad a finding is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -144,11 +144,11 @@ pub async fn tell(mut sources: Sources) {
         let mut objects = plugger.cluster.objects();
         while !plugger.cluster.unknown().is_empty() && objects.changed().await {}
         // The first liveness result shows whether there is anything to wait for.
-        let _ = tokio::time::timeout(FIRST_LOOK, daemons.changed()).await;
+        let _ = tokio::time::timeout(FIRST_CHECK, daemons.changed()).await;
         let _ = daemons.wait_for(|daemons| !matches!(daemons.ovn_controller, Alive::No(_))).await;
     };
-    let _ = tokio::time::timeout(PATIENCE, known).await;
-    let mut told: Vec<Finding> = Vec::new();
+    let _ = tokio::time::timeout(TIMEOUT, known).await;
+    let mut reported: Vec<Finding> = Vec::new();
     let mut pause = AGAIN;
     loop {
         let tunnel = {
@@ -162,7 +162,7 @@ pub async fn tell(mut sources: Sources) {
         let mut facts = gather(folder, &plugger.ovs, host, Some(&*client), tunnel, wants_ipv6).await;
         facts.forbidden = plugger.cluster.forbidden();
         let found = check(&facts, flags);
-        for finding in found.iter().filter(|finding| !told.iter().any(|old| old.is_same(finding))) {
+        for finding in found.iter().filter(|finding| !reported.iter().any(|old| old.is_same(finding))) {
             let text = finding.to_string();
             if finding.severity == Severity::Fatal {
                 tracing::error!("pre-flight: {text}");
@@ -171,14 +171,14 @@ pub async fn tell(mut sources: Sources) {
             }
             record(plugger, EventType::Warning, FOUND, text);
         }
-        for finding in told.iter().filter(|old| !found.iter().any(|finding| finding.is_same(old))) {
+        for finding in reported.iter().filter(|old| !found.iter().any(|finding| finding.is_same(old))) {
             let text = format!("{}: resolved: {}", finding.check, finding.problem);
             tracing::info!("pre-flight: {text}");
-            record(plugger, EventType::Normal, HEALED, text);
+            record(plugger, EventType::Normal, RESOLVED, text);
         }
-        told = found;
+        reported = found;
         // Flags cannot change until a restart.
-        if told.iter().all(|finding| finding.check == "flags") {
+        if reported.iter().all(|finding| finding.check == "flags") {
             return;
         }
         let changed = async {

@@ -116,10 +116,14 @@ impl Metrics {
             registry.register(name, help, family.clone());
             family.get_or_create(&node_labels).clone()
         };
-        let wait_address = seconds("cni_wait_address_seconds", "Time that CNI ADD spent waiting for an IP allocation");
-        let wait_route = seconds("cni_wait_route_seconds", "Time that CNI ADD spent waiting for the routed annotation");
-        let wait_connectivity =
-            seconds("cni_wait_connectivity_seconds", "Time that CNI ADD spent waiting for the gateway to respond");
+        let wait_address =
+            seconds("cni_wait_address_seconds", "Time that CNI ADD spent waiting for an IP allocation");
+        let wait_route =
+            seconds("cni_wait_route_seconds", "Time that CNI ADD spent waiting for the routed annotation");
+        let wait_connectivity = seconds(
+            "cni_wait_connectivity_seconds",
+            "Time that CNI ADD spent waiting for the gateway to respond",
+        );
         let lost = Counter::default();
         registry.register(
             "weir_lost_interfaces_removed",

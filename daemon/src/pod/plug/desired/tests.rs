@@ -15,8 +15,8 @@ fn request() -> CniRequest {
     }
 }
 
-fn pod(provider: &str, annotations: &[(&str, &str)]) -> PodFacts {
-    PodFacts {
+fn pod(provider: &str, annotations: &[(&str, &str)]) -> PodView {
+    PodView {
         namespace: "web".into(),
         name: "a-0".into(),
         uid: "uid-1".into(),
@@ -24,7 +24,7 @@ fn pod(provider: &str, annotations: &[(&str, &str)]) -> PodFacts {
             .iter()
             .map(|(key, value)| (crds::keys::pod_key(provider, key), (*value).to_owned()))
             .collect(),
-        ..PodFacts::default()
+        ..PodView::default()
     }
 }
 
@@ -48,7 +48,7 @@ fn with(key: &'static str, value: &'static str) -> Vec<(&'static str, &'static s
     list
 }
 
-fn ready(readiness: Readiness) -> Wanted {
+fn ready(readiness: Readiness) -> DesiredInterface {
     match readiness {
         Readiness::Ready(wanted) => *wanted,
         other => panic!("{other:?}"),
@@ -251,8 +251,7 @@ fn an_invalid_limit_fails_the_add() {
 
 #[test]
 fn providers_must_have_a_subnet() {
-    let subnets =
-        [SubnetFacts { name: "s".into(), provider: "nad.web.ovn".into(), ..SubnetFacts::default() }];
+    let subnets = [SubnetView { name: "s".into(), provider: "nad.web.ovn".into(), ..SubnetView::default() }];
     let mut request = request();
     assert_eq!(check_provider(&request, subnets.iter()).unwrap(), None);
     request.provider = "nad.web.ovn.eth0".into();
