@@ -18,7 +18,7 @@ use crate::model::facts::{MemberFact, RowFact, RowKey, Table};
 impl Commit {
     pub(super) fn touch_row(&mut self, desired: &Desired, key: &RowKey) {
         let item = Item::Row(key.clone());
-        let (clean, strays) = self.judged_row(desired, key);
+        let (clean, strays) = self.compared_row(desired, key);
         match (clean, desired.owner(key)) {
             (Some(false), Some(owner)) => self.pending.open(item, Group::Unit(owner.clone()), false),
             _ => self.close(&item),
@@ -57,7 +57,7 @@ impl Commit {
 
     /// Whether a row is as it is wanted (`None` when no unit states it), and the rows
     /// of that key that have to go.
-    pub(super) fn judged_row(&self, desired: &Desired, key: &RowKey) -> (Option<bool>, BTreeSet<Uuid>) {
+    pub(super) fn compared_row(&self, desired: &Desired, key: &RowKey) -> (Option<bool>, BTreeSet<Uuid>) {
         let fact = desired.row(key);
         let chosen = fact.as_deref().and_then(|fact| self.choose(fact));
         let clean =
@@ -132,7 +132,7 @@ impl Commit {
             self.notify.extend(desired.member_owners(&member).iter().cloned());
         }
         let retires = desired.member_owners(&member).is_empty();
-        match self.judged_member(desired, &member) {
+        match self.compared_member(desired, &member) {
             Some((clean, group)) => self.judge(Item::Member(member), clean, group, retires),
             None => self.close(&Item::Member(member)),
         }
@@ -140,7 +140,7 @@ impl Commit {
 
     /// Whether a membership is as it is wanted, and the group that would change it;
     /// `None` when it is nobody's.
-    pub(super) fn judged_member(&self, desired: &Desired, member: &MemberFact) -> Option<(bool, Group)> {
+    pub(super) fn compared_member(&self, desired: &Desired, member: &MemberFact) -> Option<(bool, Group)> {
         let owners = desired.member_owners(member);
         let present = self.member_present(desired, member);
         let group = match owners.first() {
@@ -176,7 +176,7 @@ impl Commit {
     }
 
     /// Looks at everything of a group once more.
-    pub(super) fn judge_again(&mut self, desired: &Desired, group: &Group) {
+    pub(super) fn compare_again(&mut self, desired: &Desired, group: &Group) {
         for item in self.pending.items(group) {
             match item {
                 Item::Row(key) => self.touch_row(desired, &key),

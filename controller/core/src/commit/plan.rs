@@ -92,7 +92,7 @@ impl Commit {
         let Planner { drafts, idle, .. } = planner;
         // What they were opened for is over, which no change of a row of theirs told: or they would stay for ever.
         for group in &idle {
-            self.judge_again(desired, group);
+            self.compare_again(desired, group);
         }
         self.send(drafts, token)
     }

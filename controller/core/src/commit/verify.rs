@@ -32,7 +32,7 @@ impl Commit {
         let keys: BTreeSet<&RowKey> =
             self.index.keys().chain(desired.keys()).chain(self.strays.keys()).collect();
         for key in keys {
-            let (clean, strays) = self.judged_row(desired, key);
+            let (clean, strays) = self.compared_row(desired, key);
             let open = self.pending.has(&Item::Row(key.clone()));
             found.same(|| format!("{key} is to be written"), &open, &(clean == Some(false)));
             let known: BTreeSet<Uuid> = self.strays.get(key).cloned().unwrap_or_default();
@@ -46,7 +46,7 @@ impl Commit {
         let members: BTreeSet<MemberFact> = desired.members().chain(self.index.members()).collect();
         for member in members {
             let open = self.pending.has(&Item::Member(member.clone()));
-            let expected = self.judged_member(desired, &member).is_some_and(|(clean, _)| !clean);
+            let expected = self.compared_member(desired, &member).is_some_and(|(clean, _)| !clean);
             found.same(|| format!("membership {member:?} is to be changed"), &open, &expected);
         }
     }

@@ -19,7 +19,7 @@ fn size(first: u128, last: u128) -> u128 {
     (last - first).saturating_add(1)
 }
 
-/// Looks into sets so far, for tests that count.
+/// Counts set lookups, for tests.
 #[cfg(test)]
 pub(super) mod steps {
     use std::cell::Cell;
@@ -35,7 +35,7 @@ pub(super) mod steps {
     }
 }
 
-/// One look into a set.
+/// Counts one lookup.
 #[inline]
 fn step() {
     #[cfg(test)]
@@ -65,8 +65,7 @@ impl IntervalSet {
         self.spans.is_empty()
     }
 
-    /// The elements inside `first..=last`. Costs as much as there are intervals
-    /// inside, not as the set has.
+    /// The elements inside `first..=last`. The cost depends only on the intervals inside.
     pub(crate) fn within(&self, first: u128, last: u128) -> Self {
         let mut set = Self::default();
         let before = self.spans.range(..=first).next_back().map(|(a, b)| (*a, *b));
@@ -80,7 +79,7 @@ impl IntervalSet {
         set
     }
 
-    /// The two sets have an element in common; the lowest such.
+    /// The lowest element that both sets contain.
     pub(crate) fn meets(&self, other: &Self) -> Option<u128> {
         other.spans().find_map(|(first, last)| self.within(first, last).spans().next().map(|(a, _)| a))
     }

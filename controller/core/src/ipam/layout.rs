@@ -1,4 +1,4 @@
-//! A subnet's address fields, parsed (contract §1.1).
+//! Parsing of a subnet's address fields.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use ipnet::IpNet;
 use super::pool::Layout;
 use super::request::{Error, Family};
 
-/// What a subnet's fields say, parsed.
+/// A subnet's parsed address fields.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct SubnetLayout {
     pub(crate) name: Arc<str>,
@@ -18,8 +18,8 @@ pub(crate) struct SubnetLayout {
 }
 
 impl SubnetLayout {
-    /// Parses `cidrBlock`, `gateway`, `excludeIps` and `vips` (contract §1.1). A virtual
-    /// address that is none of the block is left out: the subnet's condition names it.
+    /// Parses `cidrBlock`, `gateway`, `excludeIps` and `vips`. A VIP outside the CIDR is skipped; the
+    /// subnet's condition reports it.
     pub(crate) fn parse<'a>(
         name: &str,
         cidr: &str,

@@ -1,4 +1,4 @@
-//! MAC addresses: parsing, printing, drawing.
+//! Parsing, formatting and generation of MAC addresses.
 
 use sha2::{Digest, Sha256};
 
@@ -30,12 +30,10 @@ pub fn is_usable(mac: Mac) -> bool {
     mac[0] & 1 == 0 && mac != [0; 6]
 }
 
-/// Draws a locally administered unicast MAC.
+/// Generates a locally administered unicast MAC.
 ///
-/// It is a function of the seed and of what it is for, not of the order of the
-/// draws: two orders of the same events give the same addresses, and a port
-/// compiled twice before its row exists gets one MAC. `attempt` counts draws
-/// that were refused because the address is taken.
+/// It depends on the seed and the purpose, not on the order of calls, so a port that is compiled twice before
+/// its row exists gets the same MAC. `attempt` counts earlier collisions.
 pub fn draw(seed: u64, what: &[&str], attempt: u32) -> Mac {
     let mut hash = Sha256::new();
     hash.update(seed.to_be_bytes());

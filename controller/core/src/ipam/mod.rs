@@ -1,12 +1,10 @@
-//! IPAM: which port has which address (contract §3.3, §3.4).
+//! IP address management.
 //!
-//! Flows in: subnets (CIDR, gateway, excludes), existing leases after a start,
-//! requests and releases of ports. Flows out: leases, usage per subnet. Owned by
-//! the world, pure and sans-I/O; no clock, no locks. Truth lives in the IP
-//! objects and annotations; after a restart [`Ipam::restore`] is called with them.
+//! IPAM is in memory only. IP objects and annotations are the durable record, and [`Ipam::restore`] loads
+//! them after a restart.
 //!
-//! A refusal changes nothing. A running port never loses its address: not by a
-//! changed CIDR, not by a removed exclude.
+//! A failed request changes nothing. A running port keeps its address even if the CIDR or the excluded IPs
+//! change.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::IpAddr;
@@ -35,30 +33,28 @@ pub use unsupported::unsupported;
 
 pub use crate::model::view::{Allocation, Usage};
 
-/// All subnets' pools and all leases.
+/// The pools and allocations of all subnets.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Ipam {
     seed: u64,
     subnets: HashMap<Arc<str>, SubnetPool>,
-    /// By port name: a port has one lease.
-    leases: HashMap<Arc<str>, Arc<Allocation>>,
+    /// One allocation per port name.
+    allocations: HashMap<Arc<str>, Arc<Allocation>>,
     /// Subnets whose usage changed since the last [`Ipam::take_changed`].
     changed: BTreeSet<Arc<str>>,
 }
 
 impl Ipam {
-    /// An empty IPAM; `seed` decides which MAC addresses are drawn.
+    /// An empty IPAM. `seed` determines the generated MACs.
     pub fn new(seed: u64) -> Self {
         Self { seed, ..Self::default() }
     }
 
-    /// Adds a subnet or applies a change of its `cidrBlock`, `gateway`, `excludeIps` or
-    /// `vips`; anything else in the spec is not looked at. A change resets
-    /// the rotation order of released addresses; every port keeps its lease.
+    /// Adds a subnet, or applies a change of its `cidrBlock`, `gateway`, `excludeIps` or `vips`. A change
+    /// resets the reuse order of released addresses; every port keeps its allocation.
     ///
     /// # Errors
-    /// [`Error::InvalidSubnet`] when a field does not parse; the subnet then keeps
-    /// its previous configuration, if it had one.
+    /// [`Error::InvalidSubnet`] if a field does not parse. The previous configuration then stays.
     pub fn set_subnet(&mut self, name: &str, spec: &crds::SubnetSpec) -> Result<(), Error> {
         if spec.cidr_block.is_empty() && !spec.vlan.is_empty() {
             // Only MACs are allocated.
@@ -79,7 +75,7 @@ impl Ipam {
     fn set_layout(&mut self, name: &str, layout: SubnetLayout) {
         match self.subnets.get_mut(name) {
             Some(pool) if !pool.differs(&layout) => return,
-            Some(pool) => pool.reconfigure(layout, self.leases.values().filter(|l| &*l.subnet == name)),
+            Some(pool) => pool.reconfigure(layout, self.allocations.values().filter(|l| &*l.subnet == name)),
             None => {
                 self.subnets.insert(name.into(), SubnetPool::new(layout));
             }
@@ -87,23 +83,23 @@ impl Ipam {
         self.changed.insert(name.into());
     }
 
-    /// Forgets a subnet and its leases; returns the ports that had one.
+    /// Removes a subnet and its allocations, and returns the affected ports.
     pub fn remove_subnet(&mut self, name: &str) -> Vec<Arc<str>> {
         if self.subnets.remove(name).is_none() {
             return Vec::new();
         }
         self.changed.insert(name.into());
         let mut ports: Vec<_> =
-            self.leases.values().filter(|l| &*l.subnet == name).map(|l| l.port.clone()).collect();
+            self.allocations.values().filter(|l| &*l.subnet == name).map(|l| l.port.clone()).collect();
         ports.sort();
         for port in &ports {
-            self.leases.remove(port);
+            self.allocations.remove(port);
         }
         ports
     }
 
-    /// The named pools of a subnet, which must be disjoint. A change resets the
-    /// rotation order of released addresses; every port keeps its lease.
+    /// Sets the named pools of a subnet, which must be disjoint. A change resets the reuse order of released
+    /// addresses; every port keeps its allocation.
     pub fn set_pools(&mut self, subnet: &str, pools: BTreeMap<Arc<str>, PoolSpec>) {
         if let Some(pool) = self.subnets.get_mut(subnet)
             && *pool.pools() != pools
@@ -118,9 +114,8 @@ impl Ipam {
         self.subnets.get(subnet).map(|s| s.pool_usage(pool)).unwrap_or_default()
     }
 
-    /// Free addresses of a subnet that a pool of `size` addresses lacks in each family:
-    /// the lowest that no pool has and that are in none of `taken` and not in `avoid`.
-    /// `None` when there are not enough.
+    /// The lowest free addresses that bring a pool up to `size` in each family, skipping other pools, `taken`
+    /// and `avoid`. `None` if there are not enough.
     pub fn choose_free(
         &self,
         subnet: &str,
@@ -137,12 +132,12 @@ impl Ipam {
         self.subnets.get(subnet).map(|s| s.holders_in(pool, most)).unwrap_or_default()
     }
 
-    /// Counts, ranges and some holders of what is in use of addresses that no named pool has.
+    /// Usage and some holders of those `ranges` that belong to no named pool.
     pub fn usage_of(&self, subnet: &str, ranges: &Ranges, most: usize) -> (Usage, Vec<Arc<str>>) {
         self.subnets.get(subnet).map(|s| s.usage_of(ranges, most)).unwrap_or_default()
     }
 
-    /// The named pool that an address of a subnet is of.
+    /// The named pool that contains an address.
     pub fn pool_of(&self, subnet: &str, ip: IpAddr) -> Option<&Arc<str>> {
         self.subnets.get(subnet)?.pool_of(ip)
     }
@@ -152,19 +147,19 @@ impl Ipam {
         self.subnets.get(subnet)?.holder(ip)
     }
 
-    /// Addresses of the lease that are its subnet's gateways.
-    pub fn gateways_of(&self, lease: &Allocation) -> Vec<IpAddr> {
-        let pool = self.subnets.get(&lease.subnet);
-        pool.map(|pool| lease.ips().filter(|ip| pool.is_gateway(*ip)).collect()).unwrap_or_default()
+    /// The allocation's addresses that are gateways of its subnet.
+    pub fn gateways_of(&self, allocation: &Allocation) -> Vec<IpAddr> {
+        let pool = self.subnets.get(&allocation.subnet);
+        pool.map(|pool| allocation.ips().filter(|ip| pool.is_gateway(*ip)).collect()).unwrap_or_default()
     }
 
-    /// A port has the address that is to be the subnet's gateway.
+    /// Whether a port holds the subnet's configured gateway address.
     pub fn gateway_contested(&self, subnet: &str) -> bool {
         self.subnets.get(subnet).is_some_and(SubnetPool::gateway_contested)
     }
 
-    /// While that is so these serve, and no port gets them. Until the next
-    /// [`Ipam::set_subnet`] that changes anything.
+    /// Reserves the interim gateways that serve while a port holds the configured one, until the next change
+    /// by [`Ipam::set_subnet`].
     pub fn serve_gateways(&mut self, subnet: &str, gateways: &DualIps) {
         if let Some(pool) = self.subnets.get_mut(subnet)
             && pool.serve(gateways)
@@ -180,55 +175,55 @@ impl Ipam {
         }
     }
 
-    /// Puts back a lease that exists already (an IP object, an annotation). An
-    /// address outside the subnet's present block is kept, uncounted.
+    /// Restores an existing allocation. An address outside the subnet's current CIDR is kept but not counted.
     ///
     /// # Errors
-    /// [`Error::NoSubnet`], [`Error::Conflict`] when another port has the address,
-    /// [`Error::InvalidRequest`] for an unreadable MAC.
-    pub fn restore(&mut self, lease: &Allocation) -> Result<(), Error> {
-        let pool =
-            self.subnets.get(&lease.subnet).ok_or_else(|| Error::NoSubnet(lease.subnet.to_string()))?;
-        pool.restorable(lease)?;
-        if self.leases.get(&lease.port).is_some_and(|held| **held == *lease) {
+    /// [`Error::NoSubnet`], [`Error::Conflict`] if another port has the address, [`Error::InvalidRequest`]
+    /// for an invalid MAC.
+    pub fn restore(&mut self, allocation: &Allocation) -> Result<(), Error> {
+        let pool = self
+            .subnets
+            .get(&allocation.subnet)
+            .ok_or_else(|| Error::NoSubnet(allocation.subnet.to_string()))?;
+        pool.restorable(allocation)?;
+        if self.allocations.get(&allocation.port).is_some_and(|held| **held == *allocation) {
             return Ok(());
         }
-        self.release(&lease.port);
-        if let Some(pool) = self.subnets.get_mut(&lease.subnet) {
-            // The subnet's own name: a text less for each lease.
-            let mut lease = Allocation { subnet: pool.name().clone(), ..lease.clone() };
-            if let Some(mac) = mac::parse(&lease.mac) {
-                lease.mac = mac::format(mac).into();
+        self.release(&allocation.port);
+        if let Some(pool) = self.subnets.get_mut(&allocation.subnet) {
+            // Share the subnet's name to save one string per allocation.
+            let mut allocation = Allocation { subnet: pool.name().clone(), ..allocation.clone() };
+            if let Some(mac) = mac::parse(&allocation.mac) {
+                allocation.mac = mac::format(mac).into();
             }
-            pool.put_back(&lease);
-            self.changed.insert(lease.subnet.clone());
-            self.leases.insert(lease.port.clone(), Arc::new(lease));
+            pool.put_back(&allocation);
+            self.changed.insert(allocation.subnet.clone());
+            self.allocations.insert(allocation.port.clone(), Arc::new(allocation));
         }
         Ok(())
     }
 
-    /// Gives the port its address. A port that has one keeps it (a successor of
-    /// the same name inherits it) unless the request names another address, MAC,
-    /// family or subnet.
+    /// Allocates an address. A port keeps the one it has, also across pods of the same name, unless the
+    /// request names another address, MAC, family or subnet.
     ///
     /// # Errors
-    /// See [`Error`]; nothing has changed then.
+    /// See [`Error`]. Nothing changes on error.
     pub fn allocate(&mut self, request: &Request) -> Result<Arc<Allocation>, Error> {
         if request.choices.is_empty() { self.allocate_one(request) } else { self.choose(request) }
     }
 
-    /// The first entry of a list that is free; the one that the port has, if it has
-    /// one already.
+    /// The list entry that the port already has, or else the first free one.
     fn choose(&mut self, request: &Request) -> Result<Arc<Allocation>, Error> {
-        let has =
-            |choice: &&Choice| self.leases.get(&request.port).is_some_and(|held| choice.is_held_by(held));
+        let has = |choice: &&Choice| {
+            self.allocations.get(&request.port).is_some_and(|held| choice.is_held_by(held))
+        };
         let first = request.choices.iter().find(has).copied();
         let mut error = None;
         for choice in first.into_iter().chain(request.choices.iter().copied()) {
             let one = Request { v4: choice.v4, v6: choice.v6, choices: Vec::new(), ..request.clone() };
             match (self.allocate_one(&one), &error) {
-                (Ok(lease), _) => return Ok(lease),
-                // An entry that can't be had by anybody says more than one that is taken.
+                (Ok(allocation), _) => return Ok(allocation),
+                // An invalid entry is the more useful error than one that is in use.
                 (Err(e), None | Some(Error::Conflict { .. })) if !matches!(e, Error::Conflict { .. }) => {
                     error = Some(e);
                 }
@@ -245,41 +240,41 @@ impl Ipam {
         })
     }
 
-    /// Hands the lease of one port over to another: addresses and MAC stay, the old
-    /// port has none any more. Nothing happens if `from` has no lease or `port` has one.
+    /// Transfers addresses and MAC to another port. Does nothing if `from` has no allocation or `port` has
+    /// one.
     pub fn hand_to(&mut self, from: &str, port: &Arc<str>, owner: &Arc<str>) -> Option<Arc<Allocation>> {
-        if self.leases.contains_key(port) {
+        if self.allocations.contains_key(port) {
             return None;
         }
-        let old = self.leases.remove(from)?;
-        let lease = Allocation { port: port.clone(), owner: owner.clone(), ..(*old).clone() };
-        if let Some(pool) = self.subnets.get_mut(&lease.subnet) {
+        let old = self.allocations.remove(from)?;
+        let allocation = Allocation { port: port.clone(), owner: owner.clone(), ..(*old).clone() };
+        if let Some(pool) = self.subnets.get_mut(&allocation.subnet) {
             pool.release(&old);
-            pool.put_back(&lease);
+            pool.put_back(&allocation);
         }
-        self.changed.insert(lease.subnet.clone());
-        let lease = Arc::new(lease);
-        self.leases.insert(port.clone(), lease.clone());
-        Some(lease)
+        self.changed.insert(allocation.subnet.clone());
+        let allocation = Arc::new(allocation);
+        self.allocations.insert(port.clone(), allocation.clone());
+        Some(allocation)
     }
 
     fn allocate_one(&mut self, request: &Request) -> Result<Arc<Allocation>, Error> {
-        let held = self.leases.get(&request.port).cloned();
+        let held = self.allocations.get(&request.port).cloned();
         let asks = request.v4.is_some() || request.v6.is_some() || request.mac.is_some();
-        if let Some(lease) = &held
+        if let Some(allocation) = &held
             && !asks
         {
-            // The same owner's running port: whatever changed around it, it stays.
-            if lease.owner == request.owner {
-                return Ok(lease.clone());
+            // A running port keeps its address whatever else changed.
+            if allocation.owner == request.owner {
+                return Ok(allocation.clone());
             }
-            // A lease restored from an IP object does not know whom it serves.
-            if lease.owner.is_empty() {
-                return Ok(self.hand_over(lease, &request.owner));
+            // An allocation restored from an IP object has no owner yet.
+            if allocation.owner.is_empty() {
+                return Ok(self.hand_over(allocation, &request.owner));
             }
         }
         let held_subnet = held.as_ref().map(|l| l.subnet.clone());
-        // The subnet that the port is on comes first: inheriting beats moving.
+        // Prefer the port's current subnet, so that it keeps its address.
         let mut order: Vec<&Arc<str>> = request.subnets.iter().collect();
         order.sort_by_key(|name| Some(*name) != held_subnet.as_ref());
         let mut error = Error::NoSubnet(request.subnets.join(", "));
@@ -290,10 +285,10 @@ impl Ipam {
                 Ok(plan) => {
                     self.release(&request.port);
                     let Some(pool) = self.subnets.get_mut(name) else { continue };
-                    let lease = Arc::new(pool.carry_out(&plan, request));
+                    let allocation = Arc::new(pool.carry_out(&plan, request));
                     self.changed.insert(name.clone());
-                    self.leases.insert(request.port.clone(), lease.clone());
-                    return Ok(lease);
+                    self.allocations.insert(request.port.clone(), allocation.clone());
+                    return Ok(allocation);
                 }
                 Err(e) if e.weight() > error.weight() => error = e,
                 Err(_) => {}
@@ -302,56 +297,54 @@ impl Ipam {
         Err(error)
     }
 
-    fn hand_over(&mut self, lease: &Allocation, owner: &Arc<str>) -> Arc<Allocation> {
-        let lease = Arc::new(Allocation { owner: owner.clone(), ..lease.clone() });
-        self.leases.insert(lease.port.clone(), lease.clone());
-        lease
+    fn hand_over(&mut self, allocation: &Allocation, owner: &Arc<str>) -> Arc<Allocation> {
+        let allocation = Arc::new(Allocation { owner: owner.clone(), ..allocation.clone() });
+        self.allocations.insert(allocation.port.clone(), allocation.clone());
+        allocation
     }
 
-    /// Frees the port's address. It is given again as late as possible.
+    /// Releases the port's address, which is reused as late as possible.
     pub fn release(&mut self, port: &str) {
-        if let Some(lease) = self.leases.remove(port) {
-            if let Some(pool) = self.subnets.get_mut(&lease.subnet) {
-                pool.release(&lease);
+        if let Some(allocation) = self.allocations.remove(port) {
+            if let Some(pool) = self.subnets.get_mut(&allocation.subnet) {
+                pool.release(&allocation);
             }
-            self.changed.insert(lease.subnet.clone());
+            self.changed.insert(allocation.subnet.clone());
         }
     }
 
-    /// The port's lease.
+    /// The port's allocation.
     pub fn lease(&self, port: &str) -> Option<&Arc<Allocation>> {
-        self.leases.get(port)
+        self.allocations.get(port)
     }
 
-    /// Some ports that have addresses of a subnet: those with the lowest addresses. Costs
-    /// no more in a subnet with many.
+    /// The ports with the lowest addresses of a subnet, in time independent of its size.
     pub fn holders(&self, subnet: &str, most: usize) -> Vec<Arc<str>> {
         self.subnets.get(subnet).map(|s| s.holders(most)).unwrap_or_default()
     }
 
-    /// Number of leases.
+    /// Number of allocations.
     pub fn len(&self) -> usize {
-        self.leases.len()
+        self.allocations.len()
     }
 
-    /// There is no lease.
+    /// Whether there are no allocations.
     pub fn is_empty(&self) -> bool {
-        self.leases.is_empty()
+        self.allocations.is_empty()
     }
 
-    /// All leases, in no order.
+    /// All allocations, in no order.
     pub fn leases(&self) -> impl Iterator<Item = &Arc<Allocation>> {
-        self.leases.values()
+        self.allocations.values()
     }
 
-    /// Counts and ranges of a subnet; zero for one that is not known. Costs as
-    /// much as the ranges are many: ask once per change of the status, not per port.
+    /// Counts and ranges of a subnet; zero if it is unknown. Linear in the number of ranges, so call it per
+    /// status update, not per port.
     pub fn usage(&self, subnet: &str) -> Usage {
         self.subnets.get(subnet).map(SubnetPool::usage).unwrap_or_default()
     }
 
-    /// Subnets whose usage changed since the last call. Refused requests of these
-    /// are worth another try.
+    /// Subnets whose usage changed since the last call. Their failed requests may succeed now.
     pub fn take_changed(&mut self) -> BTreeSet<Arc<str>> {
         std::mem::take(&mut self.changed)
     }

@@ -31,7 +31,7 @@ struct ModelAllocation {
 #[derive(Clone, Debug, Default)]
 struct Model {
     families: [ModelFamily; 2],
-    leases: BTreeMap<u8, ModelAllocation>,
+    allocations: BTreeMap<u8, ModelAllocation>,
     excludes: Vec<u8>,
     vips: Vec<u8>,
     /// Offsets of the pools.
@@ -45,7 +45,7 @@ fn base(family: usize) -> u128 {
 }
 
 impl Model {
-    /// Excluded addresses or pools changed: everything starts anew but the leases.
+    /// Excluded addresses or pools changed: everything starts anew but the allocations.
     fn rebuild(&mut self) {
         for (f, family) in self.families.iter_mut().enumerate() {
             family.usable = (1..15).map(|x| base(f) + x).collect();
@@ -53,7 +53,7 @@ impl Model {
             let reserved = self.excludes.iter().chain(&self.vips);
             family.reserved = reserved.map(|x| base(f) + u128::from(*x)).collect();
             family.reserved.insert(family.gateway);
-            let using: BTreeSet<u128> = self.leases.values().filter_map(|l| l.addresses[f]).collect();
+            let using: BTreeSet<u128> = self.allocations.values().filter_map(|l| l.addresses[f]).collect();
             family.free = Default::default();
             family.released = Default::default();
             for address in &family.usable {
@@ -65,7 +65,7 @@ impl Model {
     }
 
     fn release(&mut self, port: u8) {
-        if let Some(lease) = self.leases.remove(&port) {
+        if let Some(lease) = self.allocations.remove(&port) {
             for (f, address) in lease.addresses.into_iter().enumerate() {
                 let pools = &self.pools;
                 let family = &mut self.families[f];
@@ -80,11 +80,11 @@ impl Model {
     }
 
     fn hand(&mut self, from: u8, to: u8, owner: u8) -> bool {
-        if self.leases.contains_key(&to) {
+        if self.allocations.contains_key(&to) {
             return false;
         }
-        let Some(lease) = self.leases.remove(&from) else { return false };
-        self.leases.insert(to, ModelAllocation { owner, ..lease });
+        let Some(lease) = self.allocations.remove(&from) else { return false };
+        self.allocations.insert(to, ModelAllocation { owner, ..lease });
         true
     }
 
@@ -111,7 +111,7 @@ impl Model {
         only: Option<usize>,
         avoid: u8,
     ) -> bool {
-        let held = self.leases.get(&port).cloned();
+        let held = self.allocations.get(&port).cloned();
         if asked == [None, None] && held.as_ref().is_some_and(|h| h.owner == owner) {
             return true;
         }
@@ -126,7 +126,7 @@ impl Model {
             }
             let family = &self.families[f];
             addresses[f] = if let Some(a) = asked[f] {
-                let taken = self.leases.iter().any(|(p, l)| *p != port && l.addresses[f] == Some(a));
+                let taken = self.allocations.iter().any(|(p, l)| *p != port && l.addresses[f] == Some(a));
                 let has = held.as_ref().is_some_and(|h| h.addresses[f] == Some(a));
                 let is_virtual = !has && self.vips.iter().any(|x| base(f) + u128::from(*x) == a);
                 if !family.usable.contains(&a) || a == family.gateway || taken || is_virtual {
@@ -163,7 +163,7 @@ impl Model {
                 }
             }
         }
-        self.leases.insert(port, ModelAllocation { owner, addresses });
+        self.allocations.insert(port, ModelAllocation { owner, addresses });
         true
     }
 }
@@ -330,7 +330,7 @@ proptest! {
             }
             check(&ipam, &model)?;
         }
-        // A restart: the same leases put back in any order give the same users.
+        // A restart: the same allocations put back in any order give the same users.
         let mut again = Ipam::new(2);
         again.set_subnet("s", &spec(&fields_now.0, &fields_now.1)).unwrap();
         again.set_pools("s", pools_now);
@@ -346,8 +346,8 @@ proptest! {
 
 fn check(ipam: &Ipam, model: &Model) -> Result<(), TestCaseError> {
     let mut macs = BTreeSet::new();
-    prop_assert_eq!(ipam.leases().count(), model.leases.len());
-    for (port, wanted) in &model.leases {
+    prop_assert_eq!(ipam.leases().count(), model.allocations.len());
+    for (port, wanted) in &model.allocations {
         let lease = ipam.lease(&format!("p{port}")).expect("the model has a lease");
         let v4 = lease.v4.map(|a| Family::number(a.into()).1);
         let v6 = lease.v6.map(|a| Family::number(a.into()).1);
@@ -370,7 +370,7 @@ fn check(ipam: &Ipam, model: &Model) -> Result<(), TestCaseError> {
         }
         let using = [usage.v4_using, usage.v6_using];
         for (f, using) in using.into_iter().enumerate() {
-            let wanted = model.leases.values().filter_map(|lease| lease.addresses[f]);
+            let wanted = model.allocations.values().filter_map(|lease| lease.addresses[f]);
             prop_assert_eq!(using, wanted.filter(|a| pool_of(&model.pools, f, *a) == pool).count() as u128);
         }
     }

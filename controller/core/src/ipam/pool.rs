@@ -1,14 +1,10 @@
-//! The addresses of one subnet and family, and the order in which they are
-//! given (contract §3.4).
+//! The addresses of one subnet and family, and their allocation order.
 //!
-//! `free` holds what was never given since the last reconfiguration, `released`
-//! what came back. The lowest free address goes first; only when none is left do
-//! the released ones become free again. So a freed address is reused as late as
-//! possible.
+//! `free` holds addresses not used since the last reconfiguration, `released` those that came back. The
+//! lowest free address goes first, and released ones are reused only when none is left.
 //!
-//! Named pools are carved out of the block: an address is drawn only for requests
-//! that name its pool, or, when no pool has it, for those that name none. Each part
-//! rotates by itself.
+//! A named pool serves only requests that name it; other requests use the remainder. Each part has its own
+//! reuse order.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, HashMap};
@@ -20,7 +16,7 @@ use ipnet::IpNet;
 use super::interval::IntervalSet;
 use super::request::Family;
 
-/// What a family of a subnet is made of, parsed.
+/// The parsed configuration of one family.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Layout {
     /// The family.
@@ -29,16 +25,16 @@ pub(crate) struct Layout {
     pub(crate) cidr: IpNet,
     /// Gateway, never given.
     pub(crate) gateway: Option<u128>,
-    /// The gateway that serves while a port has that one, never given either.
+    /// The interim gateway while a port holds the configured one. Never allocated.
     pub(crate) serving: Option<u128>,
     /// Excluded addresses without the gateway.
     pub(crate) excludes: IntervalSet,
-    /// Virtual addresses of the subnet without the gateway: no port has one for itself.
+    /// The subnet's `vips` without the gateway. Never allocated.
     pub(crate) vips: IntervalSet,
 }
 
 impl Layout {
-    /// It is the gateway, or still is.
+    /// Whether this is the configured or the interim gateway.
     pub(crate) fn is_gateway(&self, address: u128) -> bool {
         [self.gateway, self.serving].contains(&Some(address))
     }
@@ -52,7 +48,7 @@ impl Layout {
     }
 }
 
-/// A draw that [`Pool::take`] can carry out.
+/// A chosen address, for [`Pool::take`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Draw {
     pub(crate) address: u128,
@@ -60,7 +56,7 @@ pub(crate) struct Draw {
     pub(crate) refill: bool,
 }
 
-/// Why a requested address can't be had.
+/// Why a requested address is unavailable.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Refusal {
     OutOfRange,
@@ -69,7 +65,7 @@ pub(crate) enum Refusal {
     Held(Arc<str>),
 }
 
-/// A named pool's addresses, or what no named pool has.
+/// The addresses of a named pool, or the remainder.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Part {
     /// All of its usable addresses that are not reserved.
@@ -101,14 +97,13 @@ pub(crate) struct Pool {
     reserved: IntervalSet,
     /// What no named pool has.
     common: Part,
-    /// Named pools as configured, and what of them is usable.
+    /// Named pools as configured.
     named: Named,
     parts: BTreeMap<Arc<str>, Part>,
     /// First address of each interval of a named pool, to its last and the pool.
     owners: BTreeMap<u128, (u128, Arc<str>)>,
     using: IntervalSet,
-    /// Who has which address; also addresses outside the block (leases older
-    /// than a change of the CIDR), which are in none of the sets.
+    /// The port of each address, including addresses outside the CIDR that predate a change of it.
     holders: HashMap<u128, Arc<str>>,
 }
 
@@ -168,8 +163,7 @@ impl Pool {
         (self.first..=self.last).contains(&address)
     }
 
-    /// The next dynamic address of a named pool or of what no pool has; `None` when
-    /// there is none that `skip` allows.
+    /// The next dynamic address of a named pool or the remainder that `skip` allows.
     pub(crate) fn draw(&self, pool: Option<&str>, skip: impl Fn(u128) -> bool) -> Option<Draw> {
         let part = match pool {
             None => &self.common,
@@ -182,7 +176,7 @@ impl Pool {
         Some(Draw { address, refill: true })
     }
 
-    /// The named pool that an address is of.
+    /// The named pool that contains an address.
     pub(crate) fn pool_of(&self, address: u128) -> Option<&Arc<str>> {
         let (_, (last, name)) = self.owners.range(..=address).next_back()?;
         (*last >= address).then_some(name)
@@ -196,8 +190,8 @@ impl Pool {
         }
     }
 
-    /// Whether `port` may have exactly this address. Excluded addresses may be
-    /// asked for by name; the gateway and virtual ones may not, unless the port has it.
+    /// Whether `port` may have this address. Excluded addresses may be requested; the gateway and `vips` may
+    /// not, unless the port already has the address.
     pub(crate) fn check(&self, address: u128, port: &str) -> Result<Draw, Refusal> {
         if !self.usable(address) {
             return Err(Refusal::OutOfRange);
@@ -222,7 +216,7 @@ impl Pool {
         self.using.insert(address, address);
         let part = self.part_mut(address);
         if draw.refill {
-            // Nothing reserved comes back: see `give_back`.
+            // `released` holds no reserved address; see `give_back`.
             let back = std::mem::take(&mut part.released);
             part.free.extend(&back);
         }
@@ -247,14 +241,13 @@ impl Pool {
         self.layout.excludes.contains(address) || self.layout.vips.contains(address)
     }
 
-    /// Virtual addresses that a port has for itself all the same, since it had them
-    /// first: each with its port.
+    /// Addresses in `vips` that a port already had, each with the port.
     pub(crate) fn contested(&self) -> impl Iterator<Item = (IpAddr, Arc<str>)> + '_ {
         let vips = self.layout.vips.spans().flat_map(|(first, last)| first..=last);
         vips.filter_map(|vip| Some((self.text(vip), self.holders.get(&vip)?.clone())))
     }
 
-    /// The gateway's address, while a port has it that had it first, and that port.
+    /// The gateway address and its port, if a port had it first.
     pub(crate) fn contested_gateway(&self) -> Option<(IpAddr, Arc<str>)> {
         let gateway = self.layout.gateway?;
         Some((self.text(gateway), self.holders.get(&gateway)?.clone()))
@@ -265,7 +258,7 @@ impl Pool {
         self.capacity
     }
 
-    /// Addresses that can still be had (free and released), of all parts.
+    /// Free and released addresses of all parts.
     pub(crate) fn available(&self) -> Cow<'_, IntervalSet> {
         if self.parts.is_empty() && self.common.released.is_empty() {
             return Cow::Borrowed(&self.common.free);
@@ -284,7 +277,7 @@ impl Pool {
         self.parts.get(name).map_or(0, |part| part.all.len() - part.free.len() - part.released.len())
     }
 
-    /// Addresses that can be had and that no pool has.
+    /// Available addresses outside the named pools.
     pub(crate) fn unpooled(&self) -> IntervalSet {
         let mut free = self.common.free.clone();
         free.extend(&self.common.released);
@@ -298,7 +291,7 @@ impl Pool {
         usable.len()
     }
 
-    /// Of a named pool: addresses that can be had, addresses in use.
+    /// The available and the used addresses of a named pool.
     pub(crate) fn of_pool(&self, name: &str) -> Option<(IntervalSet, IntervalSet)> {
         let mut available = self.parts.get(name).map(|part| part.free.clone())?;
         available.extend(&self.parts.get(name)?.released);
@@ -319,13 +312,13 @@ impl Pool {
         using
     }
 
-    /// Who has addresses of a named pool, at most `most` of them.
+    /// Up to `most` ports with addresses in a named pool.
     pub(crate) fn holders_in(&self, name: &str, most: usize) -> Vec<Arc<str>> {
         let using = self.of_pool(name).map(|(_, using)| using).unwrap_or_default();
         self.holders_of(&using, most)
     }
 
-    /// Who has these addresses, at most `most` of them.
+    /// Up to `most` ports with these addresses.
     pub(crate) fn holders_of(&self, using: &IntervalSet, most: usize) -> Vec<Arc<str>> {
         let addresses = using.spans().flat_map(|(first, last)| first..=last);
         addresses.filter_map(|address| self.holders.get(&address).cloned()).take(most).collect()

@@ -1,7 +1,4 @@
-//! Addresses as a list of texts: `ip`, `a..b` or CIDR (contract §1.3).
-//!
-//! Flows in: `spec.ips` of an IPPool. Flows out: the addresses of each family as
-//! intervals, and the fewest CIDRs that cover exactly them.
+//! The `spec.ips` of an IPPool (`ip`, `a..b` or CIDR), as intervals and as minimal CIDRs.
 
 use std::net::IpAddr;
 
@@ -18,11 +15,10 @@ pub struct Ranges {
 }
 
 impl Ranges {
-    /// Reads a list. A CIDR stands for all of its addresses; which of them are
-    /// usable is the subnet's business.
+    /// Parses a list. A CIDR stands for all its addresses; the subnet decides which are usable.
     ///
     /// # Errors
-    /// Names the entry and what to write instead.
+    /// A message that names the invalid entry.
     pub fn parse<'a>(texts: impl IntoIterator<Item = &'a str>) -> Result<Self, String> {
         let mut ranges = Self::default();
         for text in texts.into_iter().map(str::trim).filter(|text| !text.is_empty()) {

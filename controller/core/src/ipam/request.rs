@@ -1,4 +1,4 @@
-//! What is asked of IPAM, and why it may refuse.
+//! IPAM requests and errors.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -45,7 +45,7 @@ impl Family {
     }
 }
 
-/// One entry of a list of addresses: of each family at most one.
+/// One entry of an address list: at most one address per family.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Choice {
     /// IPv4 address.
@@ -55,19 +55,19 @@ pub struct Choice {
 }
 
 impl Choice {
-    pub(crate) fn is_held_by(&self, lease: &Allocation) -> bool {
-        (self.v4.is_none() || self.v4 == lease.v4) && (self.v6.is_none() || self.v6 == lease.v6)
+    pub(crate) fn is_held_by(&self, allocation: &Allocation) -> bool {
+        (self.v4.is_none() || self.v4 == allocation.v4) && (self.v6.is_none() || self.v6 == allocation.v6)
     }
 }
 
 /// A request for the address of one port.
 #[derive(Clone, Debug, Default)]
 pub struct Request {
-    /// Port name; a port that has a lease keeps it.
+    /// Port name; a port that has an allocation keeps it.
     pub port: Arc<str>,
     /// UID of the object that the port serves.
     pub owner: Arc<str>,
-    /// Subnets in order of preference (contract §3.2: the namespace's list).
+    /// Subnets in order of preference.
     pub subnets: Vec<Arc<str>>,
     /// Requested IPv4 address.
     pub v4: Option<Ipv4Addr>,
@@ -80,11 +80,10 @@ pub struct Request {
     /// The first of these that is free (annotation `ip_pool` with a list). Empty
     /// when the request is not of that kind.
     pub choices: Vec<Choice>,
-    /// By subnet the named pools that an address has to be drawn from, in order of
-    /// preference. A subnet without an entry serves from what no pool has.
+    /// The named pools to allocate from, per subnet, in order of preference. A subnet without an entry uses
+    /// the addresses outside its pools.
     pub pools: BTreeMap<Arc<str>, Vec<Arc<str>>>,
-    /// Addresses that are never drawn: the nodes' own (contract §3.3). A request
-    /// by address is not affected.
+    /// Node addresses, which dynamic allocation skips. A static request is not affected.
     pub avoid: Arc<BTreeSet<IpAddr>>,
 }
 
@@ -94,8 +93,7 @@ impl Request {
         Self { port: port.into(), owner: owner.into(), subnets: vec![subnet.into()], ..Self::default() }
     }
 
-    /// Reads the values of the annotations `ip_address`, `mac_address` and
-    /// `ip_family` into the request (contract §2.1, §3.3 b and c).
+    /// Applies the annotations `ip_address`, `mac_address` and `ip_family`.
     pub fn with_annotations(
         mut self,
         ip_address: Option<&str>,
@@ -158,7 +156,7 @@ pub(crate) fn choice(source: &str, text: &str) -> Result<Choice, Error> {
     Ok(choice)
 }
 
-/// What annotation `ip_pool` says (contract §3.3).
+/// The parsed `ip_pool` annotation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PoolRequest {
     /// The name of an IPPool.
@@ -210,9 +208,7 @@ pub fn entry_of(list: &[Choice], ordinal: u64) -> Result<Choice, Error> {
     })
 }
 
-/// Why IPAM refuses. Every message names the subnet, what was asked and the
-/// remedy; nothing has changed in any pool when one of these is returned. The words in
-/// parentheses are Kube-OVN's, which scripts look for in events.
+/// Why an allocation failed. The words in parentheses are Kube-OVN's; scripts look for them in events.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// None of the subnets is known.
@@ -232,7 +228,7 @@ pub enum Error {
     /// The request does not parse or contradicts itself.
     #[error("{0}")]
     InvalidRequest(String),
-    /// The IPPool that is asked for is not there, or can't be used.
+    /// The requested IPPool does not exist or is invalid.
     #[error(
         "IPPool {pool} does not exist{subnet}; create it, correct what is wrong with it, or correct \
          annotation ip_pool", subnet = if subnet.is_empty() { String::new() } else { format!(" in subnet {subnet} or is not valid") }
@@ -240,10 +236,10 @@ pub enum Error {
     NoPool {
         /// The pool.
         pool: Arc<str>,
-        /// Where it was looked for; empty when there is no object at all.
+        /// The subnet that was searched; empty if the IPPool does not exist.
         subnet: String,
     },
-    /// Nothing of the pools is free.
+    /// The pools are exhausted.
     #[error(
         "IPPool {pools} of subnet {subnet} has no free {family} address; delete pods that are not needed, or add \
          addresses to the pool (NoAvailableAddress)"
@@ -267,10 +263,10 @@ pub enum Error {
         /// Who has the first.
         holder: Arc<str>,
     },
-    /// Something that it needs can't be used; the text says what and why.
+    /// An object that the request depends on is unusable.
     #[error("{0}")]
     Blocked(String),
-    /// The request is understood, but not by this version (see [`super::unsupported`]).
+    /// Weir does not implement the request; see [`super::unsupported`].
     #[error("{0}")]
     Unsupported(String),
     /// The subnet does not have the family.
@@ -330,7 +326,7 @@ pub enum Error {
 }
 
 impl Error {
-    /// Reason of the event and condition that tell the user (contract §8.8).
+    /// The reason of the event and condition.
     pub fn reason(&self) -> &'static str {
         match self {
             Self::InvalidRequest(_) => "ValidatePodNetworkFailed",
@@ -338,8 +334,8 @@ impl Error {
         }
     }
 
-    /// Of the errors of several candidate subnets the most telling one is
-    /// reported: a conflict on one subnet says more than "not in range" of another.
+    /// Ranks the errors of several candidate subnets: a conflict in one is more useful than "out of range" in
+    /// another.
     pub(crate) fn weight(&self) -> u8 {
         match self {
             Self::Conflict { .. } | Self::ListExhausted { .. } | Self::Blocked(_) => 5,

@@ -1,8 +1,7 @@
-//! One subnet: up to two families and its MAC addresses.
+//! The addresses and MACs of one subnet.
 //!
-//! Allocation is planned first, against `&self`, and carried out only when
-//! every part of it succeeded. So a refusal cannot leave half of a dual-stack
-//! address behind.
+//! An allocation is planned against `&self` and applied only if every part succeeds, so a failure never
+//! leaves half of a dual-stack address.
 
 mod usage;
 
@@ -20,8 +19,7 @@ use super::ranges::Ranges;
 use super::request::{Error, Family, Request};
 use crate::model::view::Allocation;
 
-/// A MAC that is free is found at the first draw unless 2^46 are in use; the
-/// bound only makes the loop finite.
+/// Only bounds the loop: among 2^46 MACs a collision is very unlikely.
 const MAC_DRAWS: u32 = 64;
 
 /// What an allocation will do.
@@ -37,7 +35,7 @@ pub(crate) struct Plan {
 pub struct PoolSpec {
     /// Its addresses.
     pub ranges: Ranges,
-    /// Most addresses that may be drawn from it, if there is a limit.
+    /// The most addresses that may be allocated from it.
     pub size: Option<u64>,
 }
 
@@ -52,12 +50,12 @@ pub(crate) struct SubnetPool {
     pools: BTreeMap<Arc<str>, PoolSpec>,
     /// Who uses a MAC.
     macs: HashMap<Mac, Arc<str>>,
-    /// Others that use the same: only after a restore of what was so.
+    /// Further ports with the same MAC, which only a restore can produce.
     more_macs: BTreeSet<(Mac, Arc<str>)>,
     /// MAC of the subnet's router port, never given to a port.
     router_mac: Option<Mac>,
-    /// Number of leases, and of those with an excluded (not gateway) address.
-    leases: u128,
+    /// Number of allocations, and of those with an excluded (not gateway) address.
+    allocations: u128,
     excluded: u128,
 }
 
@@ -72,7 +70,7 @@ impl SubnetPool {
             macs: HashMap::new(),
             more_macs: BTreeSet::new(),
             router_mac: None,
-            leases: 0,
+            allocations: 0,
             excluded: 0,
         }
     }
@@ -84,12 +82,11 @@ impl SubnetPool {
             || self.v6.as_ref().map(Pool::layout) != layout.v6.as_ref()
     }
 
-    /// Rebuilds the families whose layout changed. `leases` are this subnet's: a
-    /// family that is new may be older than some of them.
+    /// Rebuilds the families whose layout changed. A newly added family may already have allocations.
     pub(crate) fn reconfigure<'a>(
         &mut self,
         layout: SubnetLayout,
-        leases: impl Iterator<Item = &'a Arc<Allocation>>,
+        allocations: impl Iterator<Item = &'a Arc<Allocation>>,
     ) {
         self.cidr = layout.cidr;
         let rebuild = |old: Option<Pool>, new: Option<Layout>| match (old, new) {
@@ -100,28 +97,30 @@ impl SubnetPool {
         self.v6 = rebuild(self.v6.take(), layout.v6);
         self.carve();
         self.excluded = 0;
-        for lease in leases {
-            for (pool, address) in [(&mut self.v4, number(lease.v4)), (&mut self.v6, number(lease.v6))] {
+        for allocation in allocations {
+            for (pool, address) in
+                [(&mut self.v4, number(allocation.v4)), (&mut self.v6, number(allocation.v6))]
+            {
                 if let Some((pool, address)) = pool.as_mut().zip(address)
                     && pool.holder(address).is_none()
                 {
-                    pool.take(Draw { address, refill: false }, lease.port.clone());
+                    pool.take(Draw { address, refill: false }, allocation.port.clone());
                 }
             }
-            self.excluded += u128::from(self.is_excluded(lease));
+            self.excluded += u128::from(self.is_excluded(allocation));
         }
     }
 
-    /// A port has the address that is to be the gateway's.
+    /// Whether a port holds the configured gateway address.
     pub(crate) fn gateway_contested(&self) -> bool {
         [&self.v4, &self.v6].into_iter().flatten().any(|pool| pool.contested_gateway().is_some())
     }
 
-    /// These serve as gateways meanwhile; says whether others did before.
+    /// Sets the interim gateways, and returns whether they changed.
     pub(crate) fn serve(&mut self, gateways: &DualIps) -> bool {
         let mut changed = false;
         for slot in [&mut self.v4, &mut self.v6] {
-            // Asked after each change of a subnet's addresses, and answered with the same nearly always.
+            // Called after every allocation, and nearly always without a change.
             let serving = |pool: &Pool| {
                 let mut ips = gateways.iter().map(Family::number);
                 ips.find(|(family, _)| *family == pool.layout().family).map(|(_, ip)| ip)
@@ -134,7 +133,7 @@ impl SubnetPool {
         changed
     }
 
-    /// Other named pools, which must be disjoint.
+    /// Replaces the named pools, which must be disjoint.
     pub(crate) fn set_pools(&mut self, pools: BTreeMap<Arc<str>, PoolSpec>) {
         self.pools = pools;
         self.carve();
@@ -168,7 +167,7 @@ impl SubnetPool {
         }
     }
 
-    /// Decides what `request` gets here. `current` is the port's lease if it is on
+    /// Decides what `request` gets here. `current` is the port's allocation if it is on
     /// this subnet.
     pub(crate) fn plan(
         &self,
@@ -197,7 +196,7 @@ impl SubnetPool {
         Err(error)
     }
 
-    /// What `request` gets if what is drawn has to be of one named pool.
+    /// Plans an allocation from one named pool.
     fn plan_in(
         &self,
         pool: Option<&Arc<str>>,
@@ -212,7 +211,7 @@ impl SubnetPool {
         Ok(Plan { v4, v6, mac })
     }
 
-    /// A pool that is limited has as many addresses in use as it may.
+    /// Whether a pool has reached its size limit.
     fn is_full(&self, name: &str) -> bool {
         let Some(size) = self.pools.get(name).and_then(|pool| pool.size) else { return false };
         let used = |pool: &Option<Pool>| pool.as_ref().map_or(0, |pool| pool.used_in(name));
@@ -299,9 +298,9 @@ impl SubnetPool {
             .ok_or_else(|| self.conflict("any MAC".into(), "other ports".into()))
     }
 
-    /// Carries out a plan; the port must hold nothing here any more.
+    /// Applies a plan. The port must have no allocation here.
     pub(crate) fn carry_out(&mut self, plan: &Plan, request: &Request) -> Allocation {
-        let lease = Allocation {
+        let allocation = Allocation {
             port: request.port.clone(),
             subnet: self.name.clone(),
             v4: plan.v4.and_then(|d| match Family::V4.address(d.address) {
@@ -317,21 +316,21 @@ impl SubnetPool {
                 pool.take(draw, request.port.clone());
             }
         }
-        self.count(&lease);
-        lease
+        self.count(&allocation);
+        allocation
     }
 
-    /// Checks that an existing lease can be put back.
-    pub(crate) fn restorable(&self, lease: &Allocation) -> Result<(), Error> {
-        if mac::parse(&lease.mac).is_none() {
+    /// Checks that an existing allocation can be restored.
+    pub(crate) fn restorable(&self, allocation: &Allocation) -> Result<(), Error> {
+        if mac::parse(&allocation.mac).is_none() {
             return Err(Error::InvalidRequest(format!(
                 "port {}: its recorded MAC {:?} is not a MAC address; correct or delete its IP object",
-                lease.port, lease.mac
+                allocation.port, allocation.mac
             )));
         }
-        for (pool, address) in [(&self.v4, number(lease.v4)), (&self.v6, number(lease.v6))] {
+        for (pool, address) in [(&self.v4, number(allocation.v4)), (&self.v6, number(allocation.v6))] {
             if let Some((pool, address)) = pool.as_ref().zip(address)
-                && let Some(holder) = pool.holder(address).filter(|h| **h != lease.port)
+                && let Some(holder) = pool.holder(address).filter(|h| **h != allocation.port)
             {
                 return Err(self.conflict(pool.text(address).to_string(), holder.clone()));
             }
@@ -339,42 +338,43 @@ impl SubnetPool {
         Ok(())
     }
 
-    /// Puts back a lease that [`Self::restorable`] accepted. An address outside
-    /// the block stays with its port and is not counted.
-    pub(crate) fn put_back(&mut self, lease: &Allocation) {
-        for (pool, address) in [(&mut self.v4, number(lease.v4)), (&mut self.v6, number(lease.v6))] {
+    /// Restores an allocation that [`Self::restorable`] accepted. An address outside the CIDR is not counted.
+    pub(crate) fn put_back(&mut self, allocation: &Allocation) {
+        for (pool, address) in [(&mut self.v4, number(allocation.v4)), (&mut self.v6, number(allocation.v6))]
+        {
             if let Some((pool, address)) = pool.as_mut().zip(address) {
-                pool.take(Draw { address, refill: false }, lease.port.clone());
+                pool.take(Draw { address, refill: false }, allocation.port.clone());
             }
         }
-        self.count(lease);
+        self.count(allocation);
     }
 
-    fn count(&mut self, lease: &Allocation) {
-        if let Some(mac) = mac::parse(&lease.mac) {
-            let first = self.macs.entry(mac).or_insert_with(|| lease.port.clone());
-            if *first != lease.port {
-                self.more_macs.insert((mac, lease.port.clone()));
+    fn count(&mut self, allocation: &Allocation) {
+        if let Some(mac) = mac::parse(&allocation.mac) {
+            let first = self.macs.entry(mac).or_insert_with(|| allocation.port.clone());
+            if *first != allocation.port {
+                self.more_macs.insert((mac, allocation.port.clone()));
             }
         }
-        self.leases += 1;
-        self.excluded += u128::from(self.is_excluded(lease));
+        self.allocations += 1;
+        self.excluded += u128::from(self.is_excluded(allocation));
     }
 
-    /// Takes back everything a lease holds here.
-    pub(crate) fn release(&mut self, lease: &Allocation) {
-        self.leases -= 1;
-        self.excluded -= u128::from(self.is_excluded(lease));
-        for (pool, address) in [(&mut self.v4, number(lease.v4)), (&mut self.v6, number(lease.v6))] {
+    /// Releases an allocation's addresses and MAC.
+    pub(crate) fn release(&mut self, allocation: &Allocation) {
+        self.allocations -= 1;
+        self.excluded -= u128::from(self.is_excluded(allocation));
+        for (pool, address) in [(&mut self.v4, number(allocation.v4)), (&mut self.v6, number(allocation.v6))]
+        {
             if let Some((pool, address)) = pool.as_mut().zip(address)
-                && pool.holder(address) == Some(&lease.port)
+                && pool.holder(address) == Some(&allocation.port)
             {
                 pool.give_back(address);
             }
         }
-        let Some(mac) = mac::parse(&lease.mac) else { return };
-        if self.macs.get(&mac) != Some(&lease.port) {
-            self.more_macs.remove(&(mac, lease.port.clone()));
+        let Some(mac) = mac::parse(&allocation.mac) else { return };
+        if self.macs.get(&mac) != Some(&allocation.port) {
+            self.more_macs.remove(&(mac, allocation.port.clone()));
             return;
         }
         let next = self.mac_users(mac).nth(1).cloned();
@@ -395,11 +395,11 @@ impl SubnetPool {
         self.macs.get(&mac).into_iter().chain(more.map(|(_, port)| port))
     }
 
-    fn is_excluded(&self, lease: &Allocation) -> bool {
+    fn is_excluded(&self, allocation: &Allocation) -> bool {
         let in_excludes = |pool: &Option<Pool>, address: Option<u128>| {
             pool.as_ref().zip(address).is_some_and(|(pool, address)| pool.excluded(address))
         };
-        in_excludes(&self.v4, number(lease.v4)) || in_excludes(&self.v6, number(lease.v6))
+        in_excludes(&self.v4, number(allocation.v4)) || in_excludes(&self.v6, number(allocation.v6))
     }
 
     /// The port that has an address here.
@@ -428,7 +428,7 @@ impl SubnetPool {
     }
 }
 
-/// The numeric form of a lease's address.
+/// The numeric form of an allocation's address.
 fn number<A: Into<IpAddr>>(address: Option<A>) -> Option<u128> {
     address.map(|a| Family::number(a.into()).1)
 }

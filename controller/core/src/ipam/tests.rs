@@ -341,12 +341,12 @@ fn large_subnets() {
 #[test]
 fn steps_of_one_address_depend_neither_on_the_block_nor_on_the_leases() {
     use super::interval::steps;
-    let case = |cidr: &str, leases: usize, scattered: bool| {
+    let case = |cidr: &str, allocations: usize, scattered: bool| {
         let mut ipam = ipam(cidr, "", &[]);
-        for n in 0..leases * if scattered { 2 } else { 1 } {
+        for n in 0..allocations * if scattered { 2 } else { 1 } {
             dynamic(&mut ipam, &format!("p-{n}"));
         }
-        (0..if scattered { leases } else { 0 }).for_each(|n| ipam.release(&format!("p-{}", 2 * n)));
+        (0..if scattered { allocations } else { 0 }).for_each(|n| ipam.release(&format!("p-{}", 2 * n)));
         let cycle = |ipam: &mut Ipam| {
             let before = steps::taken();
             dynamic(ipam, "one-more");

@@ -1,17 +1,15 @@
-//! Requests of pods that this version can't fulfil. A pod that makes one gets no
-//! address and a message, rather than an address or a port that is not what was
-//! asked for (a port without its security groups would be an open one).
+//! Pod annotations that Weir does not implement. Such a pod gets an event instead of an address: a port
+//! without its security groups would be open.
 
 use crds::keys;
 
 use super::request::Error;
 use crate::model::objects::StringMap;
 
-/// Annotations of contract §2.1 that change the address or the port.
+/// Unimplemented annotations that change the address or the port.
 const ANNOTATIONS: &[&str] = &[keys::EIP, keys::SNAT, keys::SECURITY_GROUPS];
 
-/// Why a pod that has no address yet gets none: it asks for something that is not
-/// there. `None` when everything it asks for is understood.
+/// The error for a new pod that uses an unimplemented annotation.
 pub fn unsupported(requests: &StringMap) -> Option<Error> {
     let key =
         ANNOTATIONS.iter().find(|key| requests.get(key).is_some_and(|value| !value.trim().is_empty()))?;

@@ -1,8 +1,4 @@
-//! Inputs and outputs of the pipeline core.
-//!
-//! The core is sans-I/O: `core.handle(now, Input) -> Vec<Output>`. The same code
-//! runs under tokio in production (`run/`) and under the deterministic simulator
-//! in tests (`sim/`).
+//! Inputs and outputs of the pipeline. The same core runs under tokio and in the deterministic simulator.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,7 +9,7 @@ use serde::Serialize;
 use crate::model::facts::{EventFact, Kind, ObjectRef};
 use crate::model::objects::Object;
 
-/// What flags and environment decide (contract §8.1), after validation.
+/// Validated settings from flags and environment.
 #[derive(Clone, Debug, Serialize)]
 #[allow(missing_docs)]
 pub struct Config {
@@ -59,7 +55,7 @@ pub struct Config {
     pub underlay: DefaultUnderlay,
     /// `--enable-ecmp`.
     pub enable_ecmp: bool,
-    /// `--keep-vm-ip`: ports of virtual machines have the machine's name, and stay with it.
+    /// `--keep-vm-ip`: a VM's ports are named after the VM and outlive its pods.
     pub keep_vm_ip: bool,
     /// `--enable-live-migration-optimize`.
     pub live_migration: bool,
@@ -75,7 +71,7 @@ pub struct Config {
     pub skip_conntrack_dst_cidrs: Arc<str>,
     /// `NB_Global options:northd-backoff-interval-ms`.
     pub northd_backoff_ms: u32,
-    /// Seed of names and MACs that are drawn (random in production, fixed in tests).
+    /// Seed of generated names and MACs: random in production, fixed in tests.
     pub seed: u64,
     /// This controller's version, for `NB_Global external_ids:kube-ovn-version`.
     pub version: Arc<str>,
@@ -103,7 +99,7 @@ pub struct DefaultUnderlay {
 /// The gateway nodes that do not answer probes.
 pub type UnreachableNodes = Arc<BTreeSet<Arc<str>>>;
 
-/// What happens to the controller.
+/// An input of the pipeline.
 #[derive(Clone, Debug)]
 pub enum Input {
     /// A watch delivered an object (added or changed).
@@ -137,13 +133,13 @@ pub enum Input {
         /// The answer.
         result: Result<Vec<OperationResult>, TransactError>,
     },
-    /// We are the leader; writing is allowed. The epoch token was written to
-    /// `NB_Global.external_ids:weir-epoch` by us (through [`Output::Transact`]).
+    /// This replica is the leader. It fences the database by writing the token to
+    /// `NB_Global.external_ids:weir-epoch`.
     Elected {
-        /// Our token, unique per leadership.
+        /// A token that is unique per term.
         epoch: Arc<str>,
     },
-    /// What was so when [`Output::Refresh`] was given with that number has been delivered.
+    /// The list that [`Output::Refresh`] requested under this number has been delivered.
     Fresh(Kind, u64),
     /// Leadership is lost or given up: nothing may be written any more.
     Deposed,
@@ -154,7 +150,7 @@ pub enum Input {
         /// Outcome.
         result: Result<(), KubeError>,
     },
-    /// The gateway nodes that give no answer now, all of them ([`crate::gateways`]).
+    /// The complete set of gateway nodes that fail probes.
     Silent(UnreachableNodes),
     /// Time passed (the deadline asked for by [`Output::WakeAt`]).
     Tick,
@@ -167,7 +163,7 @@ pub enum KubeError {
     Gone,
     /// It exists already (create).
     Exists,
-    /// Anything that may pass: conflict, throttling, network, timeout.
+    /// A transient failure: conflict, throttling, network or timeout.
     Retry(String),
     /// The API server refuses this content.
     Invalid(String),
@@ -225,9 +221,8 @@ pub enum Output {
     Event(EventFact),
     /// Call again with [`Input::Tick`] at this time (milliseconds since the start).
     WakeAt(u64),
-    /// List a kind anew, and say so by [`Input::Fresh`] behind the list. The number is
-    /// higher each time.
+    /// Relist a kind, then send [`Input::Fresh`] with this increasing number.
     Refresh(Kind, u64),
-    /// The fence refused us: stop writing, look at the Lease, exit.
+    /// Another leader has fenced the database: stop writing and exit.
     Fenced,
 }

@@ -1,5 +1,5 @@
-//! What compile can read, as keys: the nodes of the dependency graph. The world
-//! names the keys whose projection changed, the engine knows who read them.
+//! The keys of the dependency graph. The world reports the keys that changed, and the engine knows which
+//! units read them.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ pub(crate) type Name = (Arc<str>, Arc<str>);
 /// A container port name in one namespace, or in all.
 pub(crate) type PortName = (Option<Arc<str>>, Arc<str>, Protocol);
 
-/// What a unit can read from the stores; see the methods of [`StoreReader`].
+/// What a unit can read from the stores; see the methods of [`crate::stores::StoreReader`].
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[allow(missing_docs)]
 pub enum StoreKey {
@@ -27,77 +27,45 @@ pub enum StoreKey {
     InDatabase(RowKey),
 }
 
-/// One readable projection.
+/// One thing that a unit can read. Each variant stands for a method of [`crate::compile::View`].
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[allow(missing_docs)]
 pub enum ReadKey {
-    /// [`crate::compile::View::pod`].
     Pod(Arc<str>, Arc<str>),
-    /// [`crate::compile::View::node`].
     Node(Arc<str>),
-    /// [`crate::compile::View::subnet`].
     Subnet(Arc<str>),
-    /// [`crate::compile::View::vpc`].
     Vpc(Arc<str>),
-    /// [`crate::compile::View::namespace`].
     Namespace(Arc<str>),
-    /// [`crate::compile::View::lease`].
     Lease(Arc<str>),
-    /// [`crate::compile::View::usage`].
     Usage(Arc<str>),
-    /// [`crate::compile::View::node_names`].
     NodeNames,
-    /// [`crate::compile::View::vpc_subnets`].
     VpcSubnets(Arc<str>),
-    /// [`crate::compile::View::overlays`].
     Overlays,
-    /// [`crate::compile::View::node_gate`].
     NodeGate,
-    /// [`crate::compile::View::selected_nodes`].
     SelectedNodes(Selecting),
-    /// [`crate::compile::View::active_gateway`].
     ActiveGateway(Arc<str>),
-    /// [`crate::compile::View::had_querier`].
     HadQuerier(Arc<str>),
-    /// [`crate::compile::View::row_uuid`].
     RowUuid(RowKey),
-    /// [`crate::compile::View::vip_ports`].
     VipPorts(Arc<str>),
-    /// [`crate::compile::View::namespace_subnets`].
     NamespaceSubnets(Arc<str>),
-    /// [`crate::compile::View::orphan_ip`].
     OrphanIp(Arc<str>),
-    /// [`crate::compile::View::machine`].
     Machine(Arc<str>, Arc<str>),
-    /// [`crate::compile::View::interfaces`].
     Interfaces(Arc<str>, Arc<str>),
-    /// [`crate::compile::View::ippool`].
     IpPool(Arc<str>),
-    /// [`crate::compile::View::pool_usage`].
     PoolUsage(Arc<str>),
-    /// [`crate::compile::View::namespace_pools`].
     NamespacePools(Arc<str>),
-    /// [`crate::compile::View::vip`].
     Vip(Arc<str>),
-    /// [`crate::compile::View::provider_network`].
     ProviderNetwork(Arc<str>),
-    /// [`crate::compile::View::ovn_eip`].
     OvnEip(Arc<str>),
-    /// [`crate::compile::View::peers`].
     Peers(Arc<str>),
-    /// [`crate::compile::View::vlan`].
     Vlan(Arc<str>),
-    /// [`crate::compile::View::standing`].
     Standing(Arc<str>),
-    /// [`crate::compile::View::router_gateways`].
     RouterGateways(Arc<str>),
-    /// [`crate::compile::View::kept`].
     Kept(Arc<str>),
-    /// [`crate::compile::View::other`].
     Other(&'static str, Arc<str>, Arc<str>),
     /// [`crate::compile::View::has_column`]: the schema as a whole, which changes
     /// with the server's version only.
     Schema,
-    /// [`crate::compile::View::stores`].
     Store(StoreKey),
 }
 

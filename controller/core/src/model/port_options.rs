@@ -58,7 +58,7 @@ pub(crate) fn north_gateway(text: &str) -> Result<net::DualIps, String> {
     if ips.is_empty() { Err(format!("{text:?} is no address")) } else { Ok(ips) }
 }
 
-/// What keeps a new pod from starting. A running pod goes on without the option.
+/// A problem that keeps a new pod from starting. A running pod continues without the option.
 pub(crate) fn problem(requests: &StringMap) -> Option<String> {
     let text = |key: &str| requests.get(key).map(|text| text.trim()).filter(|text| !text.is_empty());
     let gateway = text(keys::NORTH_GATEWAY).and_then(|text| {

@@ -1,6 +1,6 @@
 //! The reasons of events.
 
-/// Reasons of Kube-OVN's events (contract §8.8): tools and people look for them.
+/// Kube-OVN's event reasons, which tools match on.
 pub const KUBE_OVN_REASONS: &[&str] = &[
     // pods
     "ValidatePodNetworkFailed",
@@ -40,24 +40,23 @@ pub const KUBE_OVN_REASONS: &[&str] = &[
     "NodeAddressConflictWithSubnet",
 ];
 
-/// Reasons that Kube-OVN has no name for.
+/// Reasons that Weir adds.
 pub const OWN_REASONS: &[&str] = &[
-    // The object asks for something that this version does not do.
+    // The object uses a feature that Weir does not implement.
     "NotYetSupported",
-    // Rows can't be written to the database.
+    // A northbound transaction failed.
     "CommitFailed",
     // A rollout waits for addresses that its own old pods hold.
     "RolloutDeadlock",
-    // A subnet can't change or go because of the addresses named.
+    // Allocated addresses block the change or deletion of a subnet.
     "AddressesInUse",
     // The spec of a Vip or OvnEip asks for other addresses than it has.
     "AddressImmutable",
-    // VPCs have conditions upstream, and no events.
+    // Kube-OVN reports this only as a condition.
     "ValidateVpcFailed",
-    // A VPC can't go because of the subnets named.
+    // Subnets block the deletion of a VPC.
     "SubnetsExist",
-    // What an external network of a VPC lacks; who uses an OvnEip, or has the name of its port;
-    // which Vlan was there first.
+    // Problems of external networks, OvnEips and Vlans.
     "ExternalNetworkNotReady",
     "InUse",
     "NameInUse",
@@ -65,7 +64,7 @@ pub const OWN_REASONS: &[&str] = &[
     // A node's former chassis was deleted; two nodes announce one chassis.
     "DuplicateChassis",
     "ChassisConflict",
-    // A node's port groups have the names of another's.
+    // Two nodes' names map to the same port groups.
     "NodeNameConflict",
     // OVN cannot serve a Service exactly as its spec asks.
     "ServiceDegraded",

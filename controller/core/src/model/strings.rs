@@ -1,9 +1,5 @@
-//! Strings and small maps of strings as they stand in hundreds of thousands of objects:
-//! in memory once, without spare room.
-//!
-//! Flows in: labels, annotations, keys and values of map columns. Flows out: shared
-//! slices. A tree's smallest node takes 376 bytes, which is more than most of these
-//! maps hold.
+//! Compact strings and string maps for labels, annotations and map columns. The smallest node of a `BTreeMap`
+//! takes 376 bytes, more than most of these maps hold.
 
 use std::borrow::Borrow;
 use std::collections::HashSet;
@@ -38,8 +34,7 @@ pub(crate) fn json_ignoring_case(text: &str) -> serde_json::Result<Value> {
 
 type Pair = (Arc<str>, Arc<str>);
 
-/// A map of strings as a sorted slice: cloned by counting, searched by halving, changed
-/// by copying. For maps of a handful of keys that hardly ever change.
+/// A small, rarely changed string map, stored as a shared sorted slice.
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct StringMap(Arc<[Pair]>);
 
@@ -117,7 +112,7 @@ impl FromIterator<Pair> for StringMap {
             return Self::default();
         }
         if !pairs.is_sorted_by(|a, b| a.0 < b.0) {
-            // Stable, and turned around, so that the last of equal ones comes first.
+            // The sort is stable, so reversing first makes the last of equal keys win.
             pairs.reverse();
             pairs.sort_by(|a, b| a.0.cmp(&b.0));
             pairs.dedup_by(|later, first| later.0 == first.0);
@@ -164,9 +159,7 @@ impl<'de> Deserialize<'de> for StringMap {
     }
 }
 
-/// Equal values in memory once. What comes first stays until `most` are known; then the
-/// table starts anew, so that values which never repeat do not pile up in a process
-/// that lives for months.
+/// An intern table. It is cleared when it reaches `most` values, so that unique values do not accumulate.
 #[derive(Debug)]
 pub struct Shared<T: Hash + Eq> {
     known: HashSet<T>,
@@ -174,12 +167,12 @@ pub struct Shared<T: Hash + Eq> {
 }
 
 impl<T: Hash + Eq + Clone> Shared<T> {
-    /// Knows so many values at most.
+    /// A table of at most `most` values.
     pub fn new(most: usize) -> Self {
         Self { known: HashSet::new(), most }
     }
 
-    /// The value that is equal, made if it is new.
+    /// The interned copy of a borrowed value.
     pub fn get<Q>(&mut self, value: &Q) -> T
     where
         T: Borrow<Q> + for<'a> From<&'a Q>,
@@ -191,7 +184,7 @@ impl<T: Hash + Eq + Clone> Shared<T> {
         }
     }
 
-    /// The first of all equal values.
+    /// The interned copy of an owned value.
     pub fn one(&mut self, value: T) -> T {
         match self.known.get(&value) {
             Some(known) => known.clone(),
@@ -219,7 +212,7 @@ mod tests {
     }
 
     proptest! {
-        /// Whatever is put in, in whatever order and however often, it is what a tree would hold.
+        /// Any sequence of inserts gives the same content as a `BTreeMap`.
         #[test]
         fn a_slice_behaves_like_a_tree(
             list in prop::collection::vec(("[a-d]{0,2}", "[a-z]{0,2}"), 0..12),

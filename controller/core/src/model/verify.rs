@@ -1,14 +1,10 @@
-//! What a verification finds: whether everything that is kept step by step equals
-//! what follows from nothing but objects, leases and the replica.
-//!
-//! Flows in: each stage compares its own state with one made anew (`verify.rs` of
-//! each). Flows out: the differences in words. Nothing is changed: a difference is a
-//! bug of ours, to be reported, and a restart heals it.
+//! The result of comparing incremental state with a full recompute, which each stage does in its `verify.rs`.
+//! A difference is a bug in Weir; verification changes nothing, and a restart clears it.
 
 use serde::Serialize;
 
-/// Differences that are told in words; all are counted.
-const TOLD: usize = 100;
+/// How many differences are described. All are counted.
+const DESCRIBED: usize = 100;
 
 /// The differences of one verification.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
@@ -20,15 +16,15 @@ pub struct Differences {
 }
 
 impl Differences {
-    /// Notes one; `text` is only made when there is room for it.
+    /// Records a difference. `text` is only called for the first ones.
     pub fn add(&mut self, text: impl FnOnce() -> String) {
         self.total += 1;
-        if self.first.len() < TOLD {
+        if self.first.len() < DESCRIBED {
             self.first.push(text());
         }
     }
 
-    /// Notes one unless the two are equal.
+    /// Records a difference unless the values are equal.
     pub fn same<T: PartialEq + std::fmt::Debug>(
         &mut self,
         what: impl FnOnce() -> String,
@@ -99,6 +95,6 @@ mod tests {
             ]
         );
         (0..1000).for_each(|n| found.add(|| n.to_string()));
-        assert_eq!((found.total, found.first.len()), (1003, TOLD));
+        assert_eq!((found.total, found.first.len()), (1003, DESCRIBED));
     }
 }

@@ -147,11 +147,11 @@ impl Core {
             "object": object.to_string(),
             "known": self.world.find(object).is_some(),
             "units": explained.collect::<Vec<_>>(),
-            "leases": self.leases_of(object),
+            "leases": self.allocations_of(object),
         })
     }
 
-    fn leases_of(&self, object: &ObjectRef) -> Value {
+    fn allocations_of(&self, object: &ObjectRef) -> Value {
         let port = match object.kind {
             Kind::Pod => {
                 let pod = self.world.pod(&object.namespace, &object.name);

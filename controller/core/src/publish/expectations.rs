@@ -15,7 +15,7 @@ pub(super) enum Expectation {
     Deleted { uid: String },
 }
 
-pub(super) fn believe(old: Option<Expectation>, write: KubeWrite) -> Expectation {
+pub(super) fn expect_write(old: Option<Expectation>, write: KubeWrite) -> Expectation {
     match (old, write) {
         (old, KubeWrite::Create { body, .. }) => {
             let instead_of = match old {
@@ -55,12 +55,12 @@ fn overlay(all: &mut Value, patch: Value) {
 }
 
 /// The watch has neither shown nor contradicted it, and there is time left.
-pub(super) fn still_believed(
-    (believed, until): &(Expectation, u64),
+pub(super) fn still_expected(
+    (expected, until): &(Expectation, u64),
     now_ms: u64,
     watched: Option<&Observed>,
 ) -> bool {
-    let unseen = match (believed, watched) {
+    let unseen = match (expected, watched) {
         (Expectation::Patched { uid, patch }, Some(o)) => {
             o.uid == *uid && !json::holds(Some(&o.content), patch)
         }
@@ -74,8 +74,8 @@ pub(super) fn still_believed(
 }
 
 /// What the watch shows, with what we know to be written on top.
-pub(super) fn effective(believed: Option<&Expectation>, watched: Option<Observed>) -> Option<Observed> {
-    match believed {
+pub(super) fn effective(expected: Option<&Expectation>, watched: Option<Observed>) -> Option<Observed> {
+    match expected {
         None => watched,
         Some(Expectation::Deleted { .. }) => None,
         Some(Expectation::Created { body, .. }) => Some(Observed {

@@ -40,7 +40,7 @@ const LOOKS: usize = 1000;
 /// Class of objects that are looked at only because we became the leader.
 const BACKGROUND: u8 = 2;
 /// How long an acknowledged write is believed without being seen.
-const BELIEVED_MS: u64 = 5_000;
+const EXPECTATION_MS: u64 = 5_000;
 /// First and longest back-off after a failed write; content that the API server
 /// refuses waits the longest.
 const BACK_OFF_MS: (u64, u64) = (250, 60_000);
@@ -69,7 +69,7 @@ struct State {
     in_flight: Option<u64>,
     /// Something changed since the write in flight was planned, or it is one of several.
     again: bool,
-    believed: Option<(Expectation, u64)>,
+    expected: Option<(Expectation, u64)>,
     failures: u32,
     blocked_until: Option<u64>,
     /// Writes to this UID are answered "gone": wait for the watch.

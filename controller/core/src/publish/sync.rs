@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use super::expectations::{effective, still_believed};
+use super::expectations::{effective, still_expected};
 use super::plan::{self, Observed, Plan};
 use super::writes::first_write;
 use super::{COMMIT_FAILED, Publish, Source};
@@ -26,8 +26,8 @@ impl Publish {
             state.again = true;
             return None;
         }
-        if !state.believed.as_ref().is_some_and(|b| still_believed(b, now_ms, watched.as_ref())) {
-            state.believed = None;
+        if !state.expected.as_ref().is_some_and(|b| still_expected(b, now_ms, watched.as_ref())) {
+            state.expected = None;
         }
         if state.gone.is_some() && state.gone.as_ref() != watched.as_ref().map(|o| &o.uid) {
             state.gone = None;
@@ -38,8 +38,8 @@ impl Publish {
         if state.blocked_until.is_some() || state.gone.is_some() {
             return None;
         }
-        let seen = effective(state.believed.as_ref().map(|(b, _)| b), watched);
-        let believing = state.believed.is_some();
+        let seen = effective(state.expected.as_ref().map(|(b, _)| b), watched);
+        let believing = state.expected.is_some();
         let plan = self.plan(object, seen.as_ref(), now, source);
         if plan.drift {
             self.drift.insert(object.clone());
@@ -55,7 +55,7 @@ impl Publish {
         } else if plan.is_empty() {
             self.old_news(object);
             // Also after failures: what failed is not wanted any more, and who comes by that name later starts anew.
-            if self.states.get(object).is_some_and(|state| state.believed.is_none()) {
+            if self.states.get(object).is_some_and(|state| state.expected.is_none()) {
                 self.states.remove(object);
             }
             self.let_go(object, source);
@@ -80,7 +80,7 @@ impl Publish {
         let waiting = |object: &ObjectRef| {
             let state = states.get(object);
             places.contains_key(object)
-                || state.is_some_and(|state| state.in_flight.is_some() || state.believed.is_some())
+                || state.is_some_and(|state| state.in_flight.is_some() || state.expected.is_some())
         };
         for unit in units_of.get(object).into_iter().flatten().filter(|unit| !open.contains(*unit)) {
             if !source.engine.objects(unit).iter().any(waiting) {

@@ -20,7 +20,7 @@ impl Publish {
             self.places.contains_key(object)
                 || self.states.get(object).is_some_and(|state| {
                     state.in_flight.is_some()
-                        || state.believed.is_some()
+                        || state.expected.is_some()
                         || state.blocked_until.is_some()
                         || state.gone.is_some()
                 })

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use serde_json::Value;
 
-use super::expectations::{Expectation, believe};
+use super::expectations::{Expectation, expect_write};
 use super::plan::{Observed, Plan};
-use super::{BACK_OFF_MS, BELIEVED_MS, InFlight, Publish};
+use super::{BACK_OFF_MS, EXPECTATION_MS, InFlight, Publish};
 use crate::model::facts::ObjectRef;
 use crate::model::io::{KubeError, KubeWrite};
 
@@ -20,9 +20,9 @@ impl Publish {
         let Err(error) = result else {
             state.failures = 0;
             state.invalid = None;
-            let until = now_ms + BELIEVED_MS;
-            let old = state.believed.take().map(|(believed, _)| believed);
-            state.believed = Some((believe(old, write), until));
+            let until = now_ms + EXPECTATION_MS;
+            let old = state.expected.take().map(|(expected, _)| expected);
+            state.expected = Some((expect_write(old, write), until));
             self.due.insert((until, object.clone()));
             self.speak(&object);
             // Else nothing is left to do until the watch shows it, or does not.
@@ -36,8 +36,8 @@ impl Publish {
         let mut news = None;
         match (error, &write) {
             (KubeError::Gone, KubeWrite::Delete { uid, .. }) => {
-                let until = now_ms + BELIEVED_MS;
-                state.believed = Some((Expectation::Deleted { uid: uid.to_string() }, until));
+                let until = now_ms + EXPECTATION_MS;
+                state.expected = Some((Expectation::Deleted { uid: uid.to_string() }, until));
                 self.due.insert((until, object));
             }
             (KubeError::Gone, KubeWrite::Patch { uid, .. }) => state.gone = Some(uid.to_string()),

@@ -32,7 +32,7 @@ pub(crate) struct Stores {
     slices: Store<Name, Arc<str>, Arc<Endpoints>>,
     policies: usize,
     any_policy: Store<(), (), ()>,
-    /// Who wants a port group name: policies, and `None` for anything else.
+    /// The users of a port group name: policies, and `None` for anything else.
     port_group_users: Store<Arc<str>, Option<Box<Name>>, ()>,
     /// The address sets and port groups in the northbound database.
     in_database: Store<RowKey, (), ()>,

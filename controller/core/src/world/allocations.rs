@@ -1,17 +1,17 @@
-//! The life of address leases.
+//! The lifecycle of allocations.
 //!
-//! A lease is given before its port is compiled, once every watch and the replica are loaded and
-//! the existing leases are restored ([`World::restore_leases`]). It is freed when nothing alive wants
-//! the port, no row of the port is left in the replica, and the IP object is gone. A new pod of the
-//! same name inherits it only if a retention rule applies and it satisfies the pod's request. Any
-//! other waits until the old lease is freed, so that no address is ever in two rows.
+//! A port gets its address before it is compiled, once the watches and the replica are loaded and existing
+//! allocations are restored ([`World::restore_leases`]). The address is released when nothing wants the port
+//! and its row and IP object are gone. A new pod of the same name inherits it only if a retention rule
+//! applies and it satisfies the pod's request. Otherwise the pod waits for the release, so that no address is
+//! ever in two rows.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use crds::{keys, names};
 
-use super::ip_requests::{Demand, RequestBuilder};
+use super::ip_requests::{Demand, RequestState};
 use super::{ReadKey, World};
 use crate::ipam::{Choice, Error, Family, Ipam, Request, mac};
 use crate::model::objects::Meta;
@@ -26,7 +26,7 @@ pub(super) enum Owner {
     Eip(Arc<str>),
     /// An IptablesEIP that has an address.
     Nat(Arc<str>),
-    /// An interface beside the default one: namespace and name of the pod, provider.
+    /// A secondary interface: the pod's namespace and name, and the provider.
     Attachment(Arc<str>, Arc<str>, Arc<str>),
     /// The multicast querier of that subnet.
     Querier(Arc<str>),
@@ -34,51 +34,49 @@ pub(super) enum Owner {
     U2o(Arc<str>),
 }
 
-/// Whose port it was: namespace and name of the pod, provider.
+/// The former owner of a port: the pod's namespace and name, and the provider.
 pub(super) type Departed = (Arc<str>, Arc<str>, Arc<str>);
 
-/// Why a port has no address, and which subnets might help.
+/// Why a port has no address, and the subnets whose changes call for a retry.
 struct Refusal {
     reason: Arc<str>,
     message: Arc<str>,
     subnets: Vec<Arc<str>>,
 }
 
-/// What is known about ports beside the leases themselves.
+/// The state of ports around their allocations.
 #[derive(Default)]
 pub(super) struct AllocationState {
-    /// Existing leases were put back; leases may change.
+    /// Existing allocations have been restored, so new ones may be made.
     pub(super) started: bool,
-    /// Something that leases are restored from has changed since they were.
+    /// A source of the restore has changed since it ran.
     pub(super) stale: bool,
     /// Ports that something alive wants.
     pub(super) wanted: BTreeMap<Arc<str>, Owner>,
     /// Names of port rows in the replica.
     pub(super) rows: BTreeSet<Arc<str>>,
-    /// Those of them that do not go with a pod, so that its successor can't wait for that.
+    /// The rows among them that outlive a pod, so that a successor must not wait for their removal.
     pub(super) lasting: BTreeSet<Arc<str>>,
-    /// Those of them that had their subnet's gateway when leases were restored, as they were then.
+    /// The rows that held their subnet's gateway address at the time of the restore.
     pub(super) at_gateway: BTreeMap<Arc<str>, Allocation>,
-    /// Ports whose successor asks for something else than the old lease.
+    /// Ports whose new owner requests something other than the old allocation.
     pub(super) moving: BTreeSet<Arc<str>>,
     refused: BTreeMap<Arc<str>, Refusal>,
-    /// Ports that wait for an object that is on its way (their namespace, the
-    /// default subnets, the finalizer of a subnet): no refusal, so no warning.
+    /// Ports that wait, without a warning, for their namespace, a default subnet or a subnet's finalizer.
     waiting: BTreeSet<Arc<str>>,
-    /// Ports that a leader has to serve; we were none.
-    ungiven: BTreeSet<Arc<str>>,
+    /// Ports that a follower could not serve, for when it becomes the leader.
+    deferred: BTreeSet<Arc<str>>,
     pub(super) todo: VecDeque<Arc<str>>,
-    /// Many are queued, some of which may have an address already: those come first.
-    told_first: bool,
-    /// Pods that are gone and whose leases are not free yet, by port.
+    /// The queue must be sorted so that ports with a published address come first.
+    published_first: bool,
+    /// Deleted pods whose addresses are not released yet, by port.
     pub(super) departed: BTreeMap<Arc<str>, Departed>,
     queued: BTreeSet<Arc<str>>,
-    /// What full subnets answered those that ask for nothing in particular, while one
-    /// queue is worked off: nothing has to be looked for again and again.
+    /// Caches the errors of exhausted subnets for dynamic requests while one queue is processed.
     exhausted: BTreeMap<Dynamic, Error>,
 }
 
-/// Subnets and family of a request that any address will do for.
+/// The subnets and family of a dynamic request.
 type Dynamic = (Vec<Arc<str>>, Option<Family>);
 
 impl AllocationState {
@@ -92,7 +90,7 @@ impl AllocationState {
         self.refused.get(port).map(|refusal| &refusal.message)
     }
 
-    /// What leases are restored from has changed for a port.
+    /// Marks a source of the restore as changed, and queues the port.
     pub(super) fn changed(&mut self, port: Arc<str>) {
         self.stale = true;
         self.queue(port);
@@ -104,12 +102,12 @@ impl AllocationState {
         }
     }
 
-    /// Whoever is meant wants the port no more; of somebody else of its name it stays. Says whether that was so.
+    /// Withdraws the port if its owner satisfies `meant`, and returns whether it did.
     pub(super) fn unwant(&mut self, port: &str, meant: impl FnOnce(&Owner) -> bool) -> bool {
         self.wanted.get(port).is_some_and(meant) && self.wanted.remove(port).is_some()
     }
 
-    /// Something that may help refused ports has changed.
+    /// Queues all failed ports again.
     pub(super) fn retry_refused(&mut self) {
         for port in std::mem::take(&mut self.waiting) {
             self.queue(port);
@@ -117,7 +115,7 @@ impl AllocationState {
         for port in self.refused.keys().cloned().collect::<Vec<_>>() {
             self.queue(port);
         }
-        self.told_first = true;
+        self.published_first = true;
     }
 
     pub(super) fn retry_in(&mut self, subnet: &Arc<str>) {
@@ -136,8 +134,8 @@ impl AllocationState {
             return AllocationStatus::Moving;
         }
         match ipam.lease(port) {
-            Some(lease) => AllocationStatus::Held(lease.clone()),
-            None if self.ungiven.contains(port) => AllocationStatus::Pending,
+            Some(allocation) => AllocationStatus::Held(allocation.clone()),
+            None if self.deferred.contains(port) => AllocationStatus::Pending,
             None => AllocationStatus::None,
         }
     }
@@ -145,24 +143,24 @@ impl AllocationState {
 
 impl World {
     pub(super) fn want_pod(&mut self, namespace: &Arc<str>, name: &Arc<str>) {
-        if let Some(machine) = self.machines.of_pod(namespace, name).cloned() {
-            return self.want_machine(&(namespace.clone(), machine));
+        if let Some(machine) = self.vms.of_pod(namespace, name).cloned() {
+            return self.want_vm(&(namespace.clone(), machine));
         }
-        self.requeue_kept_of(namespace, name);
+        self.requeue_retained_of(namespace, name);
         let port: Arc<str> = names::pod_port(name, namespace, keys::DEFAULT_PROVIDER).into();
         let interfaces = self.interfaces(namespace, name);
         let replaced = interfaces.is_some_and(|interfaces| !interfaces.default);
         if !replaced && self.pod(namespace, name).is_some_and(|pod| pod.wants_network) {
             self.note_owner_of(&port, namespace, name);
-            self.leases.wanted.insert(port.clone(), Owner::Pod(namespace.clone(), name.clone()));
-            self.leases.departed.remove(&port);
-        } else if self.leases.unwant(&port, |owner| matches!(owner, Owner::Pod(..)))
+            self.allocations.wanted.insert(port.clone(), Owner::Pod(namespace.clone(), name.clone()));
+            self.allocations.departed.remove(&port);
+        } else if self.allocations.unwant(&port, |owner| matches!(owner, Owner::Pod(..)))
             && self.ipam.lease(&port).is_some()
         {
             let provider = keys::DEFAULT_PROVIDER.into();
-            self.leases.departed.insert(port.clone(), (namespace.clone(), name.clone(), provider));
+            self.allocations.departed.insert(port.clone(), (namespace.clone(), name.clone(), provider));
         }
-        self.leases.changed(port);
+        self.allocations.changed(port);
     }
 
     pub(super) fn want_node(&mut self, name: &Arc<str>) {
@@ -170,25 +168,25 @@ impl World {
         if self.nodes.contains_key(name) {
             self.claim(&port, Owner::Node(name.clone()));
         } else {
-            self.leases.wanted.remove(&port);
+            self.allocations.wanted.remove(&port);
             self.reconsider_name(&port);
         }
-        self.leases.changed(port);
+        self.allocations.changed(port);
     }
 
-    /// Restoring leases again might give another result.
+    /// Whether another restore might give a different result.
     pub fn leases_stale(&self) -> bool {
-        self.leases.stale
+        self.allocations.stale
     }
 
-    /// Leases may be looked at: everything is loaded.
+    /// Whether everything is loaded and allocations are restored.
     pub fn started(&self) -> bool {
-        self.leases.started
+        self.allocations.started
     }
 
-    /// Ports in different states, for diagnostics: held, refused, waiting to move.
+    /// The numbers of allocated, failed and moving ports.
     pub fn lease_counts(&self) -> (usize, usize, usize) {
-        (self.ipam.len(), self.leases.refused.len(), self.leases.moving.len())
+        (self.ipam.len(), self.allocations.refused.len(), self.allocations.moving.len())
     }
 
     pub(super) fn owner_meta(&self, owner: &Owner) -> Option<&Meta> {
@@ -204,91 +202,91 @@ impl World {
         }
     }
 
-    /// Brings every queued port's lease in line. Only a leader (`give`) draws new
-    /// addresses; a follower learns them from the IP objects that the leader makes.
+    /// Processes the queued ports. Only a leader (`give`) allocates; a follower learns from the leader's IP
+    /// objects.
     pub fn settle_leases(&mut self, give: bool) {
-        if !self.leases.started {
+        if !self.allocations.started {
             return;
         }
         if give {
-            for port in self.leases.ungiven.iter().cloned().collect::<Vec<_>>() {
-                self.leases.queue(port);
+            for port in self.allocations.deferred.iter().cloned().collect::<Vec<_>>() {
+                self.allocations.queue(port);
             }
         }
-        if std::mem::take(&mut self.leases.told_first) {
-            let mut todo = std::mem::take(&mut self.leases.todo);
-            todo.make_contiguous().sort_by_cached_key(|port| !self.told(port));
-            self.leases.todo = todo;
+        if std::mem::take(&mut self.allocations.published_first) {
+            let mut todo = std::mem::take(&mut self.allocations.todo);
+            todo.make_contiguous().sort_by_cached_key(|port| !self.published(port));
+            self.allocations.todo = todo;
         }
-        self.leases.exhausted.clear();
-        while let Some(port) = self.leases.todo.pop_front() {
-            self.leases.queued.remove(&port);
+        self.allocations.exhausted.clear();
+        while let Some(port) = self.allocations.todo.pop_front() {
+            self.allocations.queued.remove(&port);
             self.learn(&port, give);
             self.settle_port(&port, give);
-            self.reckon_orphan(&port);
-            self.reckon_kept(&port);
+            self.update_orphan(&port);
+            self.update_protection(&port);
         }
     }
 
-    /// An IP object whose lease is not known: made by the leader that we follow, or
-    /// by a user who reserves an address.
+    /// Learns an allocation from an IP object that the leader or a user created.
     fn learn(&mut self, port: &Arc<str>, give: bool) {
-        // A leader's lease is older than its record.
+        // On the leader, the allocation precedes its IP object.
         if (give && self.ipam.lease(port).is_some()) || self.vip_of_port(port).is_some() {
             return;
         }
-        let Some(lease) = self.ips.get(port).and_then(|ip| self.of_ip(ip)) else { return };
+        let Some(allocation) = self.ips.get(port).and_then(|ip| self.of_ip(ip)) else { return };
         let held = self.ipam.lease(port);
-        let differs =
-            |held: &Allocation| (&held.subnet, held.v4, held.v6) != (&lease.subnet, lease.v4, lease.v6);
-        let better = self.told(port) || self.leases.rows.contains(port);
+        let differs = |held: &Allocation| {
+            (&held.subnet, held.v4, held.v6) != (&allocation.subnet, allocation.v4, allocation.v6)
+        };
+        let better = self.published(port) || self.allocations.rows.contains(port);
         if !give && !better && held.is_some_and(|held| differs(held)) {
             self.ipam.release(port);
             self.changed.insert(ReadKey::Lease(port.clone()));
         }
-        self.restore(lease);
+        self.restore(allocation);
     }
 
     fn settle_port(&mut self, port: &Arc<str>, give: bool) {
-        let before = self.leases.state(&self.ipam, port);
-        self.leases.ungiven.remove(port);
-        let leftovers = self.leases.rows.contains(port) || self.ips.contains_key(port) || self.eip_row(port);
-        let wanted = self.leases.wanted.get(port).cloned();
+        let before = self.allocations.state(&self.ipam, port);
+        self.allocations.deferred.remove(port);
+        let leftovers =
+            self.allocations.rows.contains(port) || self.ips.contains_key(port) || self.eip_row(port);
+        let wanted = self.allocations.wanted.get(port).cloned();
         if give && wanted.is_some() && self.ipam.lease(port).is_none() && self.awaited(port) {
-            // It was reserved for whoever has come meanwhile.
+            // The reservation was made for the port's current owner.
             self.reserve(port, give);
         }
         let held = self.ipam.lease(port).cloned();
         let Some(owner) = wanted.or_else(|| self.pass_on(port)) else {
-            self.leases.waiting.remove(port);
-            self.leases.moving.remove(port);
-            let kept = self.reckon_retained(port, false);
+            self.allocations.waiting.remove(port);
+            self.allocations.moving.remove(port);
+            let kept = self.update_retention(port, false);
             if !kept {
-                self.leases.refused.remove(port);
+                self.allocations.refused.remove(port);
             }
             match held {
-                Some(lease) if !kept && !leftovers => self.free(&lease),
+                Some(allocation) if !kept && !leftovers => self.free(&allocation),
                 None if kept => self.reserve(port, give),
                 _ => {}
             }
             if self.ipam.lease(port).is_none() {
-                self.reckon_retained(port, false);
+                self.update_retention(port, false);
             }
-            return self.note_lease(port, &before);
+            return self.note_allocation(port, &before);
         };
         self.settle_wanted(port, &owner, (held, leftovers), give);
-        self.reckon_retained(port, true);
-        self.note_lease(port, &before);
+        self.update_retention(port, true);
+        self.note_allocation(port, &before);
     }
 
-    /// A port that nobody wants any more may have the name of an object that gave way to who
-    /// had it: a Vip's or an OvnEip's, to a pod.
+    /// Passes an unwanted port name to a Vip or OvnEip that had yielded it to a pod.
     fn pass_on(&mut self, port: &Arc<str>) -> Option<Owner> {
-        let heir = self.eip_heir(port).or_else(|| self.vip_heir(port))?;
+        let heir = self.waiting_eip(port).or_else(|| self.waiting_vip(port))?;
         if self.keeps(port) {
             return None;
         }
-        self.leases.wanted.insert(port.clone(), heir.clone());
+        self.allocations.wanted.insert(port.clone(), heir.clone());
         match &heir {
             Owner::Eip(name) => self.project_eip(name),
             Owner::Vip(name) => self.project_vip(name),
@@ -297,22 +295,22 @@ impl World {
         Some(heir)
     }
 
-    /// A user's reservation is still to be served.
+    /// Whether a user's reservation is still pending.
     fn awaited(&self, port: &Arc<str>) -> bool {
         self.ips.get(port).is_some_and(|ip| ip.meta.deleting_at.is_none() && self.unserved(ip))
     }
 
-    /// A user's reservation whose address is not taken yet.
+    /// Allocates the address of a pending reservation.
     fn reserve(&mut self, port: &Arc<str>, give: bool) {
         if !give {
-            self.leases.ungiven.insert(port.clone());
+            self.allocations.deferred.insert(port.clone());
             return;
         }
-        let asked = self.ask_reservation(port);
+        let asked = self.reservation_request(port);
         if let Some(Ok(request)) = &asked
-            && request.subnets.iter().any(|subnet| self.unguarded(subnet))
+            && request.subnets.iter().any(|subnet| self.awaits_finalizer(subnet))
         {
-            self.leases.waiting.insert(port.clone());
+            self.allocations.waiting.insert(port.clone());
             return;
         }
         let result = match asked {
@@ -322,7 +320,7 @@ impl World {
         };
         match result {
             Ok(_) => {
-                self.leases.refused.remove(port);
+                self.allocations.refused.remove(port);
             }
             Err((error, subnets)) => self.refuse(port, &error, subnets),
         }
@@ -336,53 +334,53 @@ impl World {
         give: bool,
     ) {
         let uid = self.owner_meta(owner).map(|meta| meta.uid.clone()).unwrap_or_default();
-        let serves = held.as_ref().is_some_and(|lease| lease.owner == uid);
-        let moving = self.leases.moving.contains(port);
+        let serves = held.as_ref().is_some_and(|allocation| allocation.owner == uid);
+        let moving = self.allocations.moving.contains(port);
         // This address follows the subnet's spec in place, and stays if the new one is refused.
         let follows_spec = matches!(owner, Owner::U2o(_)) && !moving;
         if serves && !moving && !follows_spec {
-            self.leases.refused.remove(port);
+            self.allocations.refused.remove(port);
             return;
         }
         let ask = self.ask(port, owner, &uid);
-        if let Some(lease) = held.filter(|_| !follows_spec) {
+        if let Some(allocation) = held.filter(|_| !follows_spec) {
             let inherited = match &ask {
-                RequestBuilder::Demand(demand) => {
-                    self.may_inherit(&lease, owner)
-                        && self.fits(&lease, &demand.request)
+                RequestState::Demand(demand) => {
+                    self.may_inherit(&allocation, owner)
+                        && self.fits(&allocation, &demand.request)
                         && self.ipam.allocate(&demand.request).is_ok()
                 }
-                RequestBuilder::Wait => {
-                    self.leases.waiting.insert(port.clone());
+                RequestState::Wait => {
+                    self.allocations.waiting.insert(port.clone());
                     return;
                 }
-                RequestBuilder::Refuse(_) => false,
+                RequestState::Refuse(_) => false,
             };
             if inherited {
-                self.leases.waiting.remove(port);
-                self.leases.moving.remove(port);
-                self.leases.refused.remove(port);
+                self.allocations.waiting.remove(port);
+                self.allocations.moving.remove(port);
+                self.allocations.refused.remove(port);
                 return;
             }
             if leftovers {
-                self.leases.moving.insert(port.clone());
-                if let RequestBuilder::Refuse(error) = ask {
+                self.allocations.moving.insert(port.clone());
+                if let RequestState::Refuse(error) = ask {
                     self.refuse(port, &error, Vec::new());
                 }
                 return;
             }
-            self.leases.moving.remove(port);
-            self.free(&lease);
+            self.allocations.moving.remove(port);
+            self.free(&allocation);
         }
         match ask {
-            RequestBuilder::Wait => {
-                self.leases.waiting.insert(port.clone());
+            RequestState::Wait => {
+                self.allocations.waiting.insert(port.clone());
             }
-            RequestBuilder::Refuse(error) => self.refuse(port, &error, Vec::new()),
-            RequestBuilder::Demand(_) if !give => {
-                self.leases.ungiven.insert(port.clone());
+            RequestState::Refuse(error) => self.refuse(port, &error, Vec::new()),
+            RequestState::Demand(_) if !give => {
+                self.allocations.deferred.insert(port.clone());
             }
-            RequestBuilder::Demand(demand) => self.give(port, owner, &uid, &demand),
+            RequestState::Demand(demand) => self.give(port, owner, &uid, &demand),
         }
     }
 
@@ -394,33 +392,33 @@ impl World {
             && request.choices.is_empty()
             && request.pools.is_empty();
         let handed = demand.from.as_ref().and_then(|from| {
-            let lease = self.ipam.hand_to(from, port, uid)?;
-            Some((from.clone(), lease))
+            let allocation = self.ipam.hand_to(from, port, uid)?;
+            Some((from.clone(), allocation))
         });
         if let Some((from, _)) = handed {
-            self.leases.refused.remove(port);
-            self.leases.waiting.remove(port);
+            self.allocations.refused.remove(port);
+            self.allocations.waiting.remove(port);
             self.vip_taken(&from, port);
             self.forget(&from);
-            self.leases.departed.remove(&from);
+            self.allocations.departed.remove(&from);
             self.changed.insert(ReadKey::Lease(from.clone()));
-            self.leases.changed(from);
+            self.allocations.changed(from);
             return;
         }
         let kind: Option<Dynamic> = dynamic.then(|| (request.subnets.clone(), request.family));
-        let known = kind.as_ref().and_then(|kind| self.leases.exhausted.get(kind).cloned());
+        let known = kind.as_ref().and_then(|kind| self.allocations.exhausted.get(kind).cloned());
         match known.map_or_else(|| self.ipam.allocate(request), Err) {
             Ok(_) => {
-                self.leases.refused.remove(port);
-                self.leases.waiting.remove(port);
+                self.allocations.refused.remove(port);
+                self.allocations.waiting.remove(port);
             }
             Err(error) => {
                 if let Some(kind) = kind.filter(|_| matches!(error, Error::Exhausted { .. })) {
-                    self.leases.exhausted.insert(kind, error.clone());
+                    self.allocations.exhausted.insert(kind, error.clone());
                 }
                 let stuck = self.owner_meta(owner).and_then(|meta| self.dead_lock(meta, &error));
                 self.refuse(port, &error, request.subnets.clone());
-                if let Some((message, refusal)) = stuck.zip(self.leases.refused.get_mut(port)) {
+                if let Some((message, refusal)) = stuck.zip(self.allocations.refused.get_mut(port)) {
                     (refusal.reason, refusal.message) = ("RolloutDeadlock".into(), message);
                 }
             }
@@ -429,27 +427,27 @@ impl World {
 
     fn refuse(&mut self, port: &Arc<str>, error: &Error, subnets: Vec<Arc<str>>) {
         let refusal = Refusal { reason: error.reason().into(), message: error.to_string().into(), subnets };
-        self.leases.refused.insert(port.clone(), refusal);
+        self.allocations.refused.insert(port.clone(), refusal);
     }
 
-    pub(super) fn free(&mut self, lease: &Allocation) {
-        self.tell_of_release(lease);
-        if !self.vip_returns(&lease.port) {
-            self.ipam.release(&lease.port);
+    pub(super) fn free(&mut self, allocation: &Allocation) {
+        self.emit_release(allocation);
+        if !self.vip_returns(&allocation.port) {
+            self.ipam.release(&allocation.port);
         }
-        if !self.leases.wanted.contains_key(&lease.port) {
-            self.forget(&lease.port);
+        if !self.allocations.wanted.contains_key(&allocation.port) {
+            self.forget(&allocation.port);
         }
-        self.leases.exhausted.retain(|(subnets, _), _| !subnets.contains(&lease.subnet));
-        self.leases.retry_in(&lease.subnet);
+        self.allocations.exhausted.retain(|(subnets, _), _| !subnets.contains(&allocation.subnet));
+        self.allocations.retry_in(&allocation.subnet);
     }
 
-    fn note_lease(&mut self, port: &Arc<str>, before: &AllocationStatus) {
-        if self.leases.state(&self.ipam, port) != *before {
+    fn note_allocation(&mut self, port: &Arc<str>, before: &AllocationStatus) {
+        if self.allocations.state(&self.ipam, port) != *before {
             self.changed.insert(ReadKey::Lease(port.clone()));
             if let Some(vip) = self.vip_of_port(port).cloned() {
                 self.project_vip(&vip);
-                self.leases.retry_refused();
+                self.allocations.retry_refused();
             }
             if let Some(eip) = self.eip_of_port(port).cloned() {
                 self.project_eip(&eip);
@@ -457,21 +455,22 @@ impl World {
         }
     }
 
-    pub(super) fn fits(&self, lease: &Allocation, request: &Request) -> bool {
+    pub(super) fn fits(&self, allocation: &Allocation, request: &Request) -> bool {
         let family = match request.family {
-            Some(Family::V4) => lease.v6.is_none(),
-            Some(Family::V6) => lease.v4.is_none(),
+            Some(Family::V4) => allocation.v6.is_none(),
+            Some(Family::V6) => allocation.v4.is_none(),
             None => true,
         };
-        let pooled = request.pools.get(&lease.subnet).is_none_or(|pools| {
-            let mut of = lease.ips().filter_map(|ip| self.ipam.pool_of(&lease.subnet, ip));
+        let pooled = request.pools.get(&allocation.subnet).is_none_or(|pools| {
+            let mut of = allocation.ips().filter_map(|ip| self.ipam.pool_of(&allocation.subnet, ip));
             of.any(|pool| pools.contains(pool))
         });
         family
             && pooled
-            && request.subnets.contains(&lease.subnet)
-            && Choice { v4: request.v4, v6: request.v6 }.is_held_by(lease)
-            && (request.choices.is_empty() || request.choices.iter().any(|choice| choice.is_held_by(lease)))
-            && request.mac.is_none_or(|wish| mac::parse(&lease.mac) == Some(wish))
+            && request.subnets.contains(&allocation.subnet)
+            && Choice { v4: request.v4, v6: request.v6 }.is_held_by(allocation)
+            && (request.choices.is_empty()
+                || request.choices.iter().any(|choice| choice.is_held_by(allocation)))
+            && request.mac.is_none_or(|wish| mac::parse(&allocation.mac) == Some(wish))
     }
 }

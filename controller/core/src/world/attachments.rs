@@ -1,8 +1,5 @@
-//! Networks of a pod beside the default one (contract §2.1, Multus): which
-//! interfaces it has, by its annotations and NetworkAttachmentDefinitions.
-//!
-//! Flows in: pods with the annotations, definitions. Flows out: interfaces with
-//! their provider, port and requests. Pods without the annotations cost nothing here.
+//! The secondary interfaces of pods, from Multus annotations and NetworkAttachmentDefinitions. Pods without
+//! the annotations cost nothing here.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,7 +17,7 @@ use crate::stores::Tracked;
 /// Namespace and name.
 type Name = (Arc<str>, Arc<str>);
 
-/// Definitions, and what pods make of them.
+/// NetworkAttachmentDefinitions and the interfaces that use them.
 #[derive(Default)]
 pub(super) struct Attachments {
     pub(super) nads: BTreeMap<Name, Arc<Nad>>,
@@ -90,8 +87,8 @@ const REQUESTS: [(&str, &str); 13] = [
     ("dhcp-v6-options", keys::DHCP_V6_OPTIONS),
 ];
 
-/// The controller has written the address of that interface.
-pub(super) fn told(meta: &Meta, provider: &str) -> bool {
+/// Whether the controller has published the interface's address.
+pub(super) fn published(meta: &Meta, provider: &str) -> bool {
     let value = if provider == keys::DEFAULT_PROVIDER {
         meta.annotations.get(keys::ALLOCATED)
     } else {
@@ -101,18 +98,18 @@ pub(super) fn told(meta: &Meta, provider: &str) -> bool {
 }
 
 fn requests(meta: &Meta, provider: &str, selection: &Selection, base: &str) -> StringMap {
-    let told = told(meta, provider);
+    let published = published(meta, provider);
     let mut requests = StringMap::new();
     for (name, key) in &REQUESTS {
         let answered = matches!(*name, "ip_address" | "mac_address" | "logical_switch" | "pod_nic_type");
-        if told && answered {
+        if published && answered {
             continue;
         }
         if let Some(value) = meta.annotations.get(&keys::pod_key(provider, name)) {
             requests.insert((*key).into(), value.clone());
         }
     }
-    if told {
+    if published {
         return requests;
     }
     // The element overrides the annotation; the key of the interface overrides both.
@@ -155,8 +152,7 @@ impl World {
         }
     }
 
-    /// Interfaces of a pod that came, changed or went. Returns `true` when they
-    /// differ from before.
+    /// Recomputes a pod's interfaces.
     pub(super) fn project_interfaces(&mut self, namespace: &Arc<str>, name: &Arc<str>) {
         let pod: Name = (namespace.clone(), name.clone());
         let stored = self.stored_pod(namespace, name);
@@ -231,11 +227,11 @@ impl World {
                         keys::NETWORKS
                     );
                     interfaces.problem.get_or_insert_with(|| problem.into());
-                    // What the pod has already stays, whatever became of the definition.
+                    // An existing interface stays, whatever happens to its definition.
                     [NadKind::Ovn, NadKind::Ipam]
                         .into_iter()
                         .filter_map(of)
-                        .find(|(provider, _)| told(meta, provider))
+                        .find(|(provider, _)| published(meta, provider))
                 }
             };
             nads.insert(nad);
@@ -251,8 +247,8 @@ impl World {
                 ovn,
             });
         }
-        // Interfaces that were unplugged: their annotations go with them.
-        for provider in super::project::told_providers(meta) {
+        // Remove the annotations of unplugged interfaces.
+        for provider in super::project::published_providers(meta) {
             if !interfaces.list.iter().any(|interface| *interface.provider == *provider)
                 && interfaces.problem.is_none()
             {
@@ -271,10 +267,10 @@ impl World {
     }
 
     fn want_interfaces(&mut self, namespace: &Arc<str>, name: &Arc<str>, old: Option<&Interfaces>) {
-        if let Some(machine) = self.machines.of_pod(namespace, name).cloned() {
-            return self.want_machine(&(namespace.clone(), machine));
+        if let Some(machine) = self.vms.of_pod(namespace, name).cloned() {
+            return self.want_vm(&(namespace.clone(), machine));
         }
-        self.requeue_kept_of(namespace, name);
+        self.requeue_retained_of(namespace, name);
         let wants = self.pod(namespace, name).is_some_and(|pod| pod.wants_network);
         let pod: Name = (namespace.clone(), name.clone());
         let new = self.attachments.pods.get(&pod).filter(|_| wants).cloned();
@@ -284,23 +280,23 @@ impl World {
         for interface in old.into_iter().flat_map(|old| &old.list) {
             if !wanted.contains_key(&interface.port) {
                 let owner = Owner::Attachment(namespace.clone(), name.clone(), interface.provider.clone());
-                if !self.leases.unwant(&interface.port, |of| *of == owner) {
+                if !self.allocations.unwant(&interface.port, |of| *of == owner) {
                     continue;
                 }
                 if self.ipam.lease(&interface.port).is_some() {
                     let whose = (namespace.clone(), name.clone(), interface.provider.clone());
-                    self.leases.departed.insert(interface.port.clone(), whose);
+                    self.allocations.departed.insert(interface.port.clone(), whose);
                 }
-                self.leases.changed(interface.port.clone());
+                self.allocations.changed(interface.port.clone());
                 self.reconsider_name(&interface.port);
             }
         }
         for (port, provider) in wanted {
             let owner = Owner::Attachment(namespace.clone(), name.clone(), provider);
-            self.leases.departed.remove(&port);
+            self.allocations.departed.remove(&port);
             self.note_owner_of(&port, namespace, name);
             self.claim(&port, owner);
-            self.leases.changed(port);
+            self.allocations.changed(port);
         }
     }
 

@@ -1,20 +1,16 @@
-//! BFD sessions of router ports in external networks (contract §4.6): whether the gateway
-//! that a port is on reaches its peers.
+//! Gateway failover of external router ports, driven by BFD.
 //!
-//! A port whose sessions are all down moves to its next gateway. The first one gets it back
-//! when sessions are up again, but not at once: they are up on the other gateway, and what
-//! broke the first one may still be broken. The pause doubles with every attempt that fails.
-//! When they go down there too, or do not come up in time, it is the next one's turn, and so on;
-//! after the last one the first one gets it back, at once if any of them was well. A try of the
-//! first one that fails ends where the port was well before it.
+//! When all sessions of a port are down, it moves to its next gateway, and on to the following ones if they
+//! do not come up there in time. Sessions that are up on another gateway say nothing about the first, so the
+//! port returns there only after a pause that doubles with each failed attempt. A failed attempt ends on the
+//! gateway that worked before. After the last gateway the first is tried again, at once if any of them had
+//! worked.
 //!
-//! A session that was up on one gateway is told as up on the next one until that one has heard of
-//! its peer, or for good if it hears nothing (seen with OVN 25.03: its ovn-controller begins at
-//! down, and tells only changes). So a gateway on whose own node a peer is gets no port that is well
-//! elsewhere as long as that peer does not answer: its wire is what is broken.
+//! OVN 25.03 reports only state changes, starting from down, so a session that was up stays up in the
+//! database on a new gateway that hears nothing. A healthy port therefore never returns to a gateway while
+//! the peer on that gateway's own node is down: its physical link is what failed.
 //!
-//! What is known is known of one gateway. Where another one becomes the first, nothing is
-//! known of it until the sessions have been judged on it.
+//! The state belongs to one first gateway, and starts afresh when another takes its place.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -24,17 +20,17 @@ use sha2::{Digest, Sha256};
 use super::{ByName, ReadKey, World};
 use crate::model::view::{Allocation, FailoverState};
 
-/// Priorities of a port's first gateway: before anything is known of it, and then.
+/// Priorities of a port's first gateway: initial, and after a BFD result.
 pub(crate) const FIRST: i64 = 100;
 pub(crate) const RAISED: i64 = 101;
 pub(crate) const LOWERED: i64 = 95;
-/// Priority of a gateway behind the second one whose turn it is, before all others.
+/// The priority of a third or later gateway while it is being tried.
 pub(crate) const TURN: i64 = 102;
 
 /// The first pause, and how often it doubles at most.
 const PAUSE_MS: u64 = 30_000;
 const DOUBLINGS: u32 = 5;
-/// How often the pause doubles, at most, in which nobody is reached: up to the longest of the others.
+/// How often the pause doubles at most while no gateway reaches a peer.
 const DOUBLINGS_IN_VAIN: u32 = 8;
 
 /// How long sessions may take to come up on a gateway that gets the port while all are down.
@@ -44,7 +40,7 @@ const GRACE_MS: u64 = 5_000;
 enum Session {
     Up,
     Down,
-    /// Not told yet, or on its way up.
+    /// Unknown or initializing.
     Other,
 }
 
@@ -52,7 +48,7 @@ enum Session {
 struct Port {
     sessions: ByName<Session>,
     standing: FailoverState,
-    /// The chassis that it is the standing of; `None` as long as two look alike.
+    /// The first gateway that the state belongs to; `None` while that is ambiguous.
     of: Option<Arc<str>>,
     /// When the first gateway gets the port back, and whether a session was up when that was decided.
     raise: Option<(u64, bool)>,
@@ -64,11 +60,11 @@ struct Port {
     heard: bool,
     /// When the gateway that has it has had its time, if no session comes up.
     ends_at: Option<u64>,
-    /// A session was up since the first gateway lost the port.
+    /// A session has been up since the first gateway lost the port.
     worked: bool,
-    /// How many others lost it since a session was up, or the first one had it.
+    /// The gateways tried since a session was up or the first gateway had the port.
     tried: usize,
-    /// Where the port was well when the first one got it back.
+    /// The working gateway from which the port returned to the first.
     well: Option<FailoverState>,
     /// Attempts in a row that failed.
     failures: u32,
@@ -79,7 +75,7 @@ impl Port {
         PAUSE_MS << self.failures.min(DOUBLINGS)
     }
 
-    /// As [`Port::pause`] where nobody is reached: there is nothing to lose.
+    /// Like [`Port::pause`], but shorter: while no peer is reachable, an attempt costs nothing.
     fn pause_in_vain(&self) -> u64 {
         (GRACE_MS << self.failures.min(DOUBLINGS_IN_VAIN)).min(PAUSE_MS << DOUBLINGS)
     }
@@ -89,13 +85,13 @@ impl Port {
         (self.standing, self.raise, self.heard, self.moved_at) = (to, None, false, Some(now));
     }
 
-    /// `others`: the gateways behind the first one, in their order. `cut`: the peer on the first one's own node does not
-    /// answer.
-    fn judge(&mut self, now: u64, others: &[Arc<str>], cut: bool) {
+    /// `others` are the remaining gateways in order. `cut` means that the peer on the first gateway's own
+    /// node is down.
+    fn evaluate(&mut self, now: u64, others: &[Arc<str>], cut: bool) {
         let up = self.sessions.values().any(|session| *session == Session::Up);
         let down = self.all_down();
         self.heard |= up;
-        // A gateway that is none any more has no turn.
+        // A removed gateway loses its turn.
         if matches!(self.standing, FailoverState::Turn(_)) && self.place(others).is_none() {
             self.pass_on(FailoverState::Down, now);
         }
@@ -108,7 +104,7 @@ impl Port {
         match self.standing {
             FailoverState::Unknown if up => self.standing = FailoverState::Up,
             FailoverState::Down | FailoverState::Turn(_) if (up && !cut) || (down && !others.is_empty()) => {
-                // Where it was well until now is no better off than the first one.
+                // The gateway that worked until now has failed too.
                 let over = down && self.worked && self.has_had_its_time(now);
                 let pause = match (over, up) {
                     (true, _) => 0,
@@ -135,7 +131,7 @@ impl Port {
         self.ends_at = in_time.filter(|_| ends && down && !self.heard);
     }
 
-    /// The gateway that has the port reaches nobody: another one gets it, if there is one to be tried.
+    /// The active gateway reaches no peer: moves the port to the next one, if any.
     fn give_up(&mut self, now: u64, others: &[Arc<str>]) {
         if self.standing == FailoverState::Up {
             let soon = self.raised_at.is_some_and(|at| now < at + self.pause());
@@ -143,7 +139,7 @@ impl Port {
             let well = self.well.take().filter(|_| soon);
             self.pass_on(well.unwrap_or(FailoverState::Down), now);
             (self.worked, self.tried) = (false, 0);
-            // Where it was well may be no gateway any more.
+            // The gateway that worked may have been removed.
             if self.place(others).is_none() {
                 self.standing = FailoverState::Down;
             }
@@ -151,7 +147,7 @@ impl Port {
             && self.tried + 1 < others.len()
             && let Some(next) = others.iter().cycle().nth(place + 1)
         {
-            // The second one needs no word: it serves while the first one is lowered.
+            // The second gateway needs no priority change: it serves while the first is lowered.
             let to = if place + 1 == others.len() {
                 FailoverState::Down
             } else {
@@ -162,7 +158,7 @@ impl Port {
         }
     }
 
-    /// The place among `others` of the gateway that has the port; `None` if it is none of them.
+    /// The index in `others` of the active gateway.
     fn place(&self, others: &[Arc<str>]) -> Option<usize> {
         match &self.standing {
             FailoverState::Turn(turn) => others.iter().position(|other| other == turn),
@@ -171,7 +167,7 @@ impl Port {
         }
     }
 
-    /// Sessions that are down now were up on this gateway, or could have come up.
+    /// Whether the sessions have had time to come up on this gateway.
     fn has_had_its_time(&self, now: u64) -> bool {
         self.heard || self.moved_at.is_none_or(|at| now >= at + GRACE_MS)
     }
@@ -180,7 +176,7 @@ impl Port {
         self.sessions.values().all(|session| *session == Session::Down)
     }
 
-    /// When time alone changes the judgement.
+    /// The next deadline.
     fn wake_at(&self) -> Option<u64> {
         let raise = self.raise.map(|(at, _)| at);
         [raise, self.ends_at].into_iter().flatten().min()
@@ -212,10 +208,9 @@ impl BfdSessions {
         self.gateways.get(port)?.get(chassis).copied()
     }
 
-    /// The first gateway as the rows show it, and what a controller wrote of it. With six
-    /// gateways the last one has the priority of a first one that was lowered: then it is
-    /// the one that is known to be.
-    fn told(&self, port: &str) -> (Option<Arc<str>>, FailoverState) {
+    /// The first gateway and the failover state according to the rows. With six gateways, the last has the
+    /// same priority as a lowered first one; the known first gateway then decides.
+    fn published(&self, port: &str) -> (Option<Arc<str>>, FailoverState) {
         let Some(gateways) = self.gateways.get(port) else { return (None, FailoverState::Unknown) };
         let with = |wanted: i64| {
             gateways.iter().filter(move |(_, priority)| **priority == wanted).map(|(chassis, _)| chassis)
@@ -236,8 +231,8 @@ impl BfdSessions {
         }
     }
 
-    /// The gateways behind the first one, in their order. The one whose turn it is has lost its place among the
-    /// priorities: it is where one is lacking. As long as two look like the first one, neither is here.
+    /// The other gateways in order. The one being tried belongs in the gap of the priorities. Two that both
+    /// look like the first are left out.
     fn others(&self, port: &str) -> Vec<Arc<str>> {
         let Some(gateways) = self.gateways.get(port) else { return Vec::new() };
         let of = self.ports.get(port).and_then(|port| port.of.as_ref());
@@ -257,7 +252,7 @@ impl BfdSessions {
         placed.into_iter().map(|(_, chassis)| chassis.clone()).collect()
     }
 
-    /// The first of the gateways of each port that is `in_network`, as a digest; `None` without any.
+    /// A digest of the active gateways of the ports that are `in_network`.
     pub(super) fn serving(&self, in_network: impl Fn(&str) -> bool) -> Option<Arc<str>> {
         let mut digest = Sha256::new();
         let mut some = false;
@@ -279,7 +274,7 @@ impl BfdSessions {
 }
 
 impl World {
-    /// A session's row says so, or is gone. `key`: its natural key.
+    /// Records the status or removal of a `BFD` row, by natural key.
     pub fn session_row(&mut self, key: &str, status: Option<&str>) {
         let Some((port, peer)) = key.split_once('|') else { return };
         let sessions = &mut self.sessions.ports.entry(port.into()).or_default().sessions;
@@ -292,8 +287,8 @@ impl World {
         self.sessions.stale.insert(port.into());
     }
 
-    /// A gateway's row has that port, chassis and priority, or is gone: what a controller
-    /// before us made of the sessions, and who is the first. `key`: its natural key.
+    /// Records the port, chassis and priority, or the removal, of a `Gateway_Chassis` row. The rows hold the
+    /// previous leader's decisions.
     pub fn gateway_row(&mut self, key: &str, row: Option<(Arc<str>, Arc<str>, i64)>) {
         let sessions = &mut self.sessions;
         let old = sessions.rows.remove(key);
@@ -313,14 +308,14 @@ impl World {
         let networks =
             ports.iter().flatten().filter_map(|port| Some(self.eips.views.get(port)?.subnet.clone()));
         self.changed.extend(networks.map(ReadKey::RouterGateways));
-        // All rows of one change are looked at before anything is made of them.
+        // Evaluate only after all rows of the update are recorded.
         self.sessions.stale.extend(ports.into_iter().flatten());
     }
 
-    /// Takes over what the rows of a port's gateways say.
+    /// Adopts the state in a port's gateway rows.
     fn follow_rows(&mut self, name: &Arc<str>, now: u64) {
-        let (of, told) = self.sessions.told(name);
-        if of.is_none() && told == FailoverState::Unknown {
+        let (of, published) = self.sessions.published(name);
+        if of.is_none() && published == FailoverState::Unknown {
             return;
         }
         let port = self.sessions.ports.entry(name.clone()).or_default();
@@ -331,9 +326,9 @@ impl World {
             let sessions = std::mem::take(&mut port.sessions);
             *port = Port { sessions, ..Port::default() };
         }
-        // Another controller has moved it, who knows when.
-        port.moved_at = matches!(told, FailoverState::Down | FailoverState::Turn(_)).then_some(now);
-        (port.of, port.standing) = (of, told);
+        // Another controller moved it at an unknown time.
+        port.moved_at = matches!(published, FailoverState::Down | FailoverState::Turn(_)).then_some(now);
+        (port.of, port.standing) = (of, published);
     }
 
     /// The node of a port's first gateway is itself a peer, and none of its sessions is up.
@@ -350,7 +345,7 @@ impl World {
         own.peek().is_some() && own.all(|session| *session != Session::Up)
     }
 
-    /// Judges ports whose sessions changed, or whose pause is over.
+    /// Evaluates the ports whose sessions changed or whose pause has ended.
     pub fn judge_sessions(&mut self, now_ms: u64) {
         let mut ports = std::mem::take(&mut self.sessions.stale);
         let due = |port: &Port| port.wake_at().is_some_and(|at| at <= now_ms);
@@ -362,7 +357,7 @@ impl World {
             let others = self.sessions.others(&name);
             let cut = self.is_cut(&name);
             if let Some(port) = self.sessions.ports.get_mut(&name) {
-                port.judge(now_ms, &others, cut);
+                port.evaluate(now_ms, &others, cut);
                 if port.sessions.is_empty() {
                     self.sessions.ports.remove(&name);
                 }

@@ -20,51 +20,51 @@ impl Port {
 #[test]
 fn the_first_gateway_gets_the_port_back_after_a_pause_that_grows() {
     let mut port = port(&[Session::Other, Session::Down]);
-    port.judge(0, &others(1), false);
+    port.evaluate(0, &others(1), false);
     assert_eq!(port.standing, FailoverState::Unknown, "what never was up is no reason to move");
     let set = |port: &mut Port, session| port.sessions.values_mut().for_each(|s| *s = session);
     let mut now = 0;
     let mut pauses = Vec::new();
     for _ in 0..8 {
         set(&mut port, Session::Up);
-        port.judge(now, &others(1), false);
+        port.evaluate(now, &others(1), false);
         if let Some(at) = port.raise_at() {
             assert_eq!(port.standing, FailoverState::Down);
-            port.judge(at - 1, &others(1), false);
+            port.evaluate(at - 1, &others(1), false);
             assert_eq!(port.standing, FailoverState::Down, "not before its time");
             pauses.push(at - now);
             now = at;
-            port.judge(now, &others(1), false);
+            port.evaluate(now, &others(1), false);
         }
         assert_eq!(port.standing, FailoverState::Up);
         set(&mut port, Session::Down);
-        port.judge(now + 1, &others(1), false);
+        port.evaluate(now + 1, &others(1), false);
         assert_eq!(port.standing, FailoverState::Down, "at once");
     }
     assert_eq!(pauses, [30, 60, 120, 240, 480, 960, 960].map(|s| s * 1000));
     // It holds for long: the next failure is a first one.
     set(&mut port, Session::Up);
-    port.judge(now, &others(1), false);
+    port.evaluate(now, &others(1), false);
     now = port.raise_at().unwrap();
-    port.judge(now, &others(1), false);
+    port.evaluate(now, &others(1), false);
     now += 960_001;
     set(&mut port, Session::Down);
-    port.judge(now, &others(1), false);
+    port.evaluate(now, &others(1), false);
     set(&mut port, Session::Up);
-    port.judge(now, &others(1), false);
+    port.evaluate(now, &others(1), false);
     assert_eq!(port.raise_at(), Some(now + PAUSE_MS));
 }
 
 #[test]
 fn one_peer_that_answers_is_enough() {
     let mut port = port(&[Session::Up, Session::Up]);
-    port.judge(0, &others(1), false);
+    port.evaluate(0, &others(1), false);
     *port.sessions.values_mut().next().unwrap() = Session::Down;
-    port.judge(1, &others(1), false);
+    port.evaluate(1, &others(1), false);
     assert_eq!(port.standing, FailoverState::Up);
     // One on its way up is no failure.
     port.sessions.values_mut().for_each(|session| *session = Session::Other);
-    port.judge(2, &others(1), false);
+    port.evaluate(2, &others(1), false);
     assert_eq!(port.standing, FailoverState::Up);
 }
 
@@ -74,35 +74,35 @@ fn one_peer_that_answers_is_enough() {
 fn a_second_gateway_that_fails_gives_the_port_back() {
     let mut port = port(&[Session::Up, Session::Up]);
     let set = |port: &mut Port, session| port.sessions.values_mut().for_each(|s| *s = session);
-    port.judge(0, &others(1), false);
+    port.evaluate(0, &others(1), false);
     set(&mut port, Session::Down);
-    port.judge(1_000, &others(1), false);
+    port.evaluate(1_000, &others(1), false);
     assert_eq!(port.standing, FailoverState::Down);
-    port.judge(2_000, &others(1), false);
+    port.evaluate(2_000, &others(1), false);
     assert_eq!(port.standing, FailoverState::Down, "they are on their way up on the second one");
     set(&mut port, Session::Up);
-    port.judge(3_000, &others(1), false);
+    port.evaluate(3_000, &others(1), false);
     set(&mut port, Session::Down);
-    port.judge(9_000, &others(1), false);
+    port.evaluate(9_000, &others(1), false);
     assert_eq!(port.standing, FailoverState::Up, "at once");
-    port.judge(9_000 + GRACE_MS - 1, &others(1), false);
+    port.evaluate(9_000 + GRACE_MS - 1, &others(1), false);
     assert_eq!(port.standing, FailoverState::Up, "they may take a while");
     assert_eq!(port.wake_at(), Some(9_000 + GRACE_MS));
     let mut now = 9_000 + GRACE_MS;
     let mut pauses = Vec::new();
     for _ in 0..3 {
-        port.judge(now, &others(1), false);
+        port.evaluate(now, &others(1), false);
         assert_eq!(port.standing, FailoverState::Down, "neither of them");
-        port.judge(now, &others(1), false);
+        port.evaluate(now, &others(1), false);
         let at = port.wake_at().unwrap();
         pauses.push(at - now);
-        port.judge(at, &others(1), false);
+        port.evaluate(at, &others(1), false);
         assert_eq!(port.standing, FailoverState::Up);
         now = at + GRACE_MS;
     }
     assert_eq!(pauses, [10, 20, 40].map(|s| s * 1000));
-    port.judge(now, &[], false);
-    port.judge(now, &[], false);
+    port.evaluate(now, &[], false);
+    port.evaluate(now, &[], false);
     assert_eq!((&port.standing, port.wake_at()), (&FailoverState::Down, None));
 }
 
@@ -120,7 +120,7 @@ fn walk(port: &mut Port, others: &[Arc<str>], whole: &[usize], now: &mut u64, un
         let state = if whole.contains(&holder(port, others)) { Session::Up } else { Session::Down };
         port.sessions.values_mut().for_each(|session| *session = state);
         let woken = port.wake_at();
-        port.judge(*now, others, false);
+        port.evaluate(*now, others, false);
         let has = holder(port, others);
         if path.last() != Some(&has) {
             path.push(has);
@@ -144,7 +144,7 @@ fn the_only_gateway_that_is_whole_gets_the_port() {
         for whole in 0..count {
             let mut port = port(&[Session::Up]);
             let mut now = 0;
-            port.judge(now, &others, false);
+            port.evaluate(now, &others, false);
             let path = walk(&mut port, &others, &[whole], &mut now, 600_000);
             assert_eq!(path, (0..=whole).collect::<Vec<_>>(), "of {count}, each once and in order");
             assert!(now <= 1_000 + (GRACE_MS + 1_000) * whole as u64, "{whole} of {count}: {now}");
@@ -167,19 +167,19 @@ fn the_only_gateway_that_is_whole_gets_the_port() {
 fn a_gateway_that_is_cut_does_not_get_what_is_well_elsewhere() {
     let mut port = port(&[Session::Up, Session::Up]);
     let set = |port: &mut Port, session| port.sessions.values_mut().for_each(|s| *s = session);
-    port.judge(0, &others(1), false);
+    port.evaluate(0, &others(1), false);
     set(&mut port, Session::Down);
-    port.judge(1, &others(1), true);
+    port.evaluate(1, &others(1), true);
     *port.sessions.values_mut().next().unwrap() = Session::Up;
-    port.judge(2, &others(1), true);
+    port.evaluate(2, &others(1), true);
     assert_eq!((&port.standing, port.wake_at()), (&FailoverState::Down, None));
-    port.judge(10_000_000, &others(1), true);
+    port.evaluate(10_000_000, &others(1), true);
     assert_eq!(port.standing, FailoverState::Down);
     set(&mut port, Session::Up);
-    port.judge(10_000_001, &others(1), false);
+    port.evaluate(10_000_001, &others(1), false);
     assert_eq!(port.wake_at(), Some(10_000_001 + PAUSE_MS), "from when it is back");
     set(&mut port, Session::Down);
-    port.judge(10_000_002, &others(1), true);
+    port.evaluate(10_000_002, &others(1), true);
     assert_eq!(port.standing, FailoverState::Up, "nobody else is left");
 }
 
@@ -189,22 +189,22 @@ fn a_try_that_fails_ends_where_the_port_was_well() {
     let others = others(2);
     let mut port = port(&[Session::Up]);
     let mut now = 0;
-    port.judge(now, &others, false);
+    port.evaluate(now, &others, false);
     assert_eq!(walk(&mut port, &others, &[2], &mut now, 600_000), [0, 1, 2]);
     for pause in [30, 60, 120, 240] {
         let before = port.raise_at().unwrap();
-        port.judge(before - 1, &others, false);
+        port.evaluate(before - 1, &others, false);
         assert_eq!(holder(&port, &others), 2, "pause {pause}");
         now = before;
-        port.judge(now, &others, false);
+        port.evaluate(now, &others, false);
         assert_eq!(holder(&port, &others), 0);
         let path = walk(&mut port, &others, &[2], &mut now, before + 60_000);
         assert_eq!(path, [0, 2], "pause {pause}");
-        port.judge(now, &others, false);
+        port.evaluate(now, &others, false);
         assert_eq!(port.raise_at().map(|at| at - now), Some(pause * 2000), "the next one is later");
     }
     // It goes, and with it its turn.
-    port.judge(now, &others[..1], false);
+    port.evaluate(now, &others[..1], false);
     assert_eq!(port.standing, FailoverState::Down);
 }
 
@@ -215,7 +215,7 @@ fn rows_say_whose_turn_it_is() {
         let rows = rows.iter().map(|(chassis, priority)| (Arc::from(*chassis), *priority)).collect();
         let mut sessions =
             BfdSessions { gateways: BTreeMap::from([("p".into(), rows)]), ..BfdSessions::default() };
-        let (of, standing) = sessions.told("p");
+        let (of, standing) = sessions.published("p");
         sessions.ports.insert("p".into(), Port { of: of.clone(), ..Port::default() });
         let others = sessions.others("p");
         (
@@ -248,7 +248,7 @@ fn where_none_is_whole_the_port_comes_to_rest() {
     let others = others(3);
     let mut port = port(&[Session::Up]);
     let mut now = 0;
-    port.judge(now, &others, false);
+    port.evaluate(now, &others, false);
     let path = walk(&mut port, &others, &[], &mut now, 1_000_000);
     let round = [0, 1, 2, 3];
     assert!(path.chunks(4).all(|part| round.starts_with(part)), "{path:?}");
@@ -271,12 +271,12 @@ proptest! {
             let before = port.standing.clone();
             let state = [Session::Up, Session::Down, Session::Other][state];
             *port.sessions.values_mut().nth(peer).unwrap() = state;
-            port.judge(now, &others, false);
+            port.evaluate(now, &others, false);
             let after = (port.standing.clone(), port.raise_at());
             if before == FailoverState::Up && port.standing != FailoverState::Up {
                 prop_assert!(port.sessions.values().all(|session| *session == Session::Down));
             }
-            port.judge(now, &others, false);
+            port.evaluate(now, &others, false);
             prop_assert_eq!(after, (port.standing.clone(), port.raise_at()));
             prop_assert!(port.wake_at().is_none_or(|at| at > now), "it would never sleep");
         }

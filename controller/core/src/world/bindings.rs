@@ -1,4 +1,4 @@
-//! Which subnets the pods of a namespace use (contract §2.2).
+//! Which subnets the pods of a namespace use.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,13 +11,11 @@ use crate::model::labels::Labels;
 use crate::model::objects::StringMap;
 use crate::model::view::{SubnetView, VpcView};
 
-/// Namespaces of the cluster itself stay on the cluster's subnet, whatever VPC
-/// names them.
+/// Always stays on the default subnet, even if a VPC lists it.
 const SYSTEM_NAMESPACE: &str = "kube-system";
 
-/// Subnets of a namespace: the default subnet of the custom VPC that it belongs to,
-/// then those bound to it by name or selector, by name; the cluster's default subnet
-/// when there is none. A subnet on its way out is no new pod's.
+/// The subnets of a namespace: the default subnet of its custom VPC, then those that list or select it, in
+/// name order, or else the cluster's default subnet. Terminating subnets are left out.
 pub(super) fn bound<'a>(
     config: &Config,
     views: &BTreeMap<Arc<str>, Arc<SubnetView>>,
@@ -58,7 +56,7 @@ fn default_of_vpc<'a>(
             && vpc.spec.namespaces.iter().any(|n| n == namespace)
     });
     let (name, vpc) = owners.next()?;
-    // One that is not there, or in another VPC, would send pods nowhere.
+    // Ignore a subnet that is missing or in another VPC.
     let (subnet, view) = views.get_key_value(&*vpc.spec.default_subnet)?;
     (*view.spec.vpc == **name && !view.deleting).then(|| subnet.clone())
 }

@@ -1,8 +1,6 @@
-//! OvnEips (contract §1.11): addresses in external networks, for NAT, for routers' ports
-//! there, and for ports of nodes.
+//! OvnEips: addresses in external networks for NAT, router ports and node ports.
 //!
-//! Each has a lease of its own as long as the object exists: its finalizer goes when
-//! nothing uses the address any more.
+//! Each keeps its allocation while the object exists. Its finalizer is removed once nothing uses the address.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -31,24 +29,24 @@ pub(super) struct Eips {
     users: ByName<BTreeSet<Arc<str>>>,
 }
 
-/// Names of leases that no port of a switch has begin so; no object's name has a blank.
-const LEASE: &str = "OvnEip ";
+/// The prefix of allocation names without a switch port. No object name contains a space.
+const PREFIX: &str = "OvnEip ";
 
 fn has_addresses(eip: &OvnEip) -> bool {
     !eip.status.v4_ip.is_empty() || !eip.status.v6_ip.is_empty()
 }
 
-/// Once it has addresses its type stays, whatever the spec says now.
+/// The type is immutable once addresses are allocated.
 fn kind_of(eip: &OvnEip) -> Option<EipType> {
     let fixed = has_addresses(eip) && !eip.status.r#type.is_empty();
     EipType::parse(if fixed { &eip.status.r#type } else { &eip.spec.r#type })
 }
 
-/// The name of its lease: that of its port where it has one.
-fn lease_name(eip: &OvnEip) -> Arc<str> {
+/// The allocation name, which is the port name if it has a switch port.
+fn allocation_name(eip: &OvnEip) -> Arc<str> {
     match kind_of(eip) {
         Some(EipType::SwitchPort) => eip.meta.name.clone(),
-        _ => format!("{LEASE}{}", eip.meta.name).into(),
+        _ => format!("{PREFIX}{}", eip.meta.name).into(),
     }
 }
 
@@ -60,8 +58,7 @@ pub(super) fn externals(vpc: Option<&VpcView>, switch: &Arc<str>) -> Vec<Arc<str
 }
 
 impl World {
-    /// The external subnet that it has its addresses of: once it has some, the one of its
-    /// label.
+    /// Its subnet, which the label fixes once addresses are allocated.
     fn subnet_of_eip(&self, eip: &OvnEip) -> Arc<str> {
         let label = eip.meta.labels.get(keys::SUBNET_LABEL);
         match label.filter(|name| has_addresses(eip) && !name.is_empty()) {
@@ -90,7 +87,7 @@ impl World {
         self.project_eip(&name);
         let decides = |eip: &OvnEip| (eip.meta.uid.clone(), eip.meta.deleting_at.is_some());
         if old.is_none_or(|old| decides(&old) != decides(&eip) || old.spec != eip.spec) {
-            self.leases.retry_refused();
+            self.allocations.retry_refused();
         }
     }
 
@@ -102,7 +99,7 @@ impl World {
         self.project_eip(name);
     }
 
-    /// Which subnets are external networks depends on who names them.
+    /// Counts the references that make a subnet an external network.
     pub(super) fn note_externals(&mut self, old: Vec<Arc<str>>, new: Vec<Arc<str>>) {
         for name in new {
             let count = self.externals.entry(name).or_default();
@@ -121,39 +118,39 @@ impl World {
     }
 
     fn unwant_eip(&mut self, old: &OvnEip) {
-        let port = lease_name(old);
+        let port = allocation_name(old);
         let name = &old.meta.name;
-        let same = self.eips.objects.get(name).is_some_and(|new| lease_name(new) == port);
-        if !same && self.leases.unwant(&port, |owner| *owner == Owner::Eip(name.clone())) {
-            self.leases.changed(port);
+        let same = self.eips.objects.get(name).is_some_and(|new| allocation_name(new) == port);
+        if !same && self.allocations.unwant(&port, |owner| *owner == Owner::Eip(name.clone())) {
+            self.allocations.changed(port);
         }
     }
 
     fn want_eip(&mut self, name: &Arc<str>) {
         let Some(eip) = self.eips.objects.get(name) else { return };
-        let port = lease_name(eip);
-        self.leases.wanted.entry(port.clone()).or_insert_with(|| Owner::Eip(name.clone()));
-        self.leases.changed(port);
+        let port = allocation_name(eip);
+        self.allocations.wanted.entry(port.clone()).or_insert_with(|| Owner::Eip(name.clone()));
+        self.allocations.changed(port);
     }
 
-    /// Who wants a lease of that name as soon as nobody else does.
-    pub(super) fn eip_heir(&self, port: &str) -> Option<Owner> {
+    /// The OvnEip that takes this allocation name once it is free.
+    pub(super) fn waiting_eip(&self, port: &str) -> Option<Owner> {
         self.eip_of_port(port).map(|name| Owner::Eip(name.clone()))
     }
 
-    /// The OvnEip of that lease.
+    /// The OvnEip of that allocation.
     pub(super) fn eip_of_port(&self, port: &str) -> Option<&Arc<str>> {
-        let name = port.strip_prefix(LEASE).unwrap_or(port);
+        let name = port.strip_prefix(PREFIX).unwrap_or(port);
         let (name, eip) = self.eips.objects.get_key_value(name)?;
-        (*lease_name(eip) == *port).then_some(name)
+        (*allocation_name(eip) == *port).then_some(name)
     }
 
-    /// A router's port with that lease's address is in the database.
+    /// Whether the router port of this allocation is in the database.
     pub(super) fn eip_row(&self, port: &str) -> bool {
-        port.strip_prefix(LEASE).is_some_and(|name| self.eips.rows.contains(name))
+        port.strip_prefix(PREFIX).is_some_and(|name| self.eips.rows.contains(name))
     }
 
-    /// A router port came to the database or went.
+    /// Records the creation or deletion of a router port.
     pub(super) fn note_router_port(&mut self, name: &str, present: bool) {
         let changed = match present {
             true => self.eips.rows.insert(name.into()),
@@ -162,14 +159,14 @@ impl World {
         if !changed {
             return;
         }
-        let port: Arc<str> = format!("{LEASE}{name}").into();
+        let port: Arc<str> = format!("{PREFIX}{name}").into();
         if self.ipam.lease(&port).is_some() {
-            self.leases.changed(port);
+            self.allocations.changed(port);
         }
         self.project_eip(&name.into());
     }
 
-    /// An object that uses an OvnEip came, changed or went.
+    /// Records a change of an object that may use an OvnEip.
     pub(super) fn note_user(&mut self, old: Option<&Other>, new: Option<&Other>) {
         let of =
             |other: Option<&Other>| other.map(|other| other.ovn_eip.clone()).filter(|eip| !eip.is_empty());
@@ -193,16 +190,21 @@ impl World {
         }
     }
 
-    /// What the status says it has.
-    pub(super) fn eip_told(&self, eip: &OvnEip) -> Option<Allocation> {
+    /// The allocation in the status.
+    pub(super) fn eip_in_status(&self, eip: &OvnEip) -> Option<Allocation> {
         let status = &eip.status;
         let subnet = self.subnet_of_eip(eip);
-        let told =
-            restore::lease(lease_name(eip), &subnet, &status.v4_ip, &status.v6_ip, &status.mac_address);
-        told.map(|lease| Allocation { owner: eip.meta.uid.clone(), ..lease })
+        let published = restore::allocation(
+            allocation_name(eip),
+            &subnet,
+            &status.v4_ip,
+            &status.v6_ip,
+            &status.mac_address,
+        );
+        published.map(|allocation| Allocation { owner: eip.meta.uid.clone(), ..allocation })
     }
 
-    /// Projects one OvnEip anew, and the peers of its subnet.
+    /// Recomputes the view of an OvnEip and the peers of its subnet.
     pub(super) fn project_eip(&mut self, name: &Arc<str>) {
         let view = self.eips.objects.get(name).map(|eip| self.view_of_eip(eip));
         let old = self.eips.views.get(name).cloned();
@@ -248,15 +250,17 @@ impl World {
     }
 
     pub(super) fn view_of_eip(&self, eip: &OvnEip) -> EipView {
-        let (name, port) = (&eip.meta.name, lease_name(eip));
+        let (name, port) = (&eip.meta.name, allocation_name(eip));
         let kind = kind_of(eip);
-        let owner = self.leases.wanted.get(&port);
+        let owner = self.allocations.wanted.get(&port);
         let ours = owner == Some(&Owner::Eip(name.clone()));
-        // That of who had the port's name before is on its way out.
-        let held = self.ipam.lease(&port).filter(|lease| ours && lease.owner == eip.meta.uid).cloned();
-        // Its port gives way to a pod's of that name, in whatever order they came.
-        let told = || self.eip_told(eip).filter(|_| ours || owner.is_none()).map(Arc::new);
-        let subnet = held.as_ref().map_or_else(|| self.subnet_of_eip(eip), |lease| lease.subnet.clone());
+        // Ignore the allocation of the port name's previous owner.
+        let held =
+            self.ipam.lease(&port).filter(|allocation| ours && allocation.owner == eip.meta.uid).cloned();
+        // It yields the port name to a pod, whichever came first.
+        let published = || self.eip_in_status(eip).filter(|_| ours || owner.is_none()).map(Arc::new);
+        let subnet =
+            held.as_ref().map_or_else(|| self.subnet_of_eip(eip), |allocation| allocation.subnet.clone());
         let vpc = match kind {
             Some(EipType::RouterPort) => name
                 .strip_suffix(&*subnet)
@@ -272,12 +276,12 @@ impl World {
             uid: eip.meta.uid.clone(),
             deleting: eip.meta.deleting_at.is_some(),
             kind,
-            lease: held.or_else(told),
+            lease: held.or_else(published),
             made: vpc.is_some() && (owned || (eip.status.ready && !configured)),
             vpc: vpc.map(Arc::from),
             row: match kind {
                 Some(EipType::RouterPort) => self.eips.rows.contains(name),
-                Some(EipType::SwitchPort) => self.leases.has_row(name),
+                Some(EipType::SwitchPort) => self.allocations.has_row(name),
                 _ => false,
             },
             users: self.eips.users.get(name).into_iter().flatten().cloned().collect(),
@@ -287,7 +291,7 @@ impl World {
         }
     }
 
-    /// What the spec says otherwise than what it has, which stays (contract §1.11).
+    /// A message if the spec differs from the immutable addresses.
     fn changed_eip(&self, eip: &OvnEip) -> Option<String> {
         if !has_addresses(eip) {
             return None;
@@ -320,13 +324,18 @@ impl World {
     }
 
     /// What an OvnEip asks for.
-    pub(super) fn ask_for_eip(&self, name: &str, request: Request) -> Result<Option<Request>, Error> {
+    pub(super) fn eip_request(&self, name: &str, request: Request) -> Result<Option<Request>, Error> {
         let Some(eip) = self.eips.objects.get(name) else { return Ok(None) };
         let refuse = |text: String| Err(Error::InvalidRequest(format!("OvnEip {name}: {text}")));
-        // What it was told once stays.
-        if let Some(told) = self.eip_told(eip) {
-            let request = Request { subnets: vec![told.subnet.clone()], v4: told.v4, v6: told.v6, ..request };
-            return request.with_mac("status.macAddress", Some(&*told.mac)).map(Some);
+        // A published address stays.
+        if let Some(published) = self.eip_in_status(eip) {
+            let request = Request {
+                subnets: vec![published.subnet.clone()],
+                v4: published.v4,
+                v6: published.v6,
+                ..request
+            };
+            return request.with_mac("status.macAddress", Some(&*published.mac)).map(Some);
         }
         if eip.meta.deleting_at.is_some() {
             return Ok(None);
@@ -357,7 +366,7 @@ impl World {
         request.with_mac(&format!("OvnEip {name}: spec.macAddress"), Some(&*spec.mac_address)).map(Some)
     }
 
-    /// Why a subnet gives no addresses to OvnEips.
+    /// Why a subnet cannot serve OvnEips.
     fn no_external(&self, name: &Arc<str>) -> Option<String> {
         let Some(subnet) = self.subnet_views.get(name) else {
             return Some(format!(

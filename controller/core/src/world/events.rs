@@ -1,5 +1,4 @@
-//! Changes that are worth an event by themselves (contract §8.8), whatever the units
-//! state: they need what was before, which compile does not know. A start tells nothing.
+//! Events about transitions. They need the previous state, which compile does not have. A restart emits none.
 
 use std::sync::Arc;
 
@@ -10,7 +9,7 @@ use crate::model::facts::{EventFact, Gate, Kind, ObjectRef};
 use crate::model::objects::{Pod, Subnet};
 use crate::model::view::{Allocation, UnitKey};
 
-/// Something to tell once the unit's rows are in the database.
+/// An event to emit once the unit's rows are committed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PendingEvent {
     /// The unit.
@@ -19,21 +18,21 @@ pub struct PendingEvent {
     pub event: EventFact,
 }
 
-/// Security of a pod's ports was changed.
+/// The reason of the event for a change of port security.
 pub const SECURITY_UPDATED: &str = "PodSecurityUpdated";
 
-/// A lease as events of pods have it.
-pub(crate) fn details(provider: &str, lease: &Allocation) -> String {
+/// An allocation as text for pod events.
+pub(crate) fn details(provider: &str, allocation: &Allocation) -> String {
     format!(
         "provider={provider} subnet={} ip={} mac={} logicalSwitchPort={}",
-        lease.subnet,
-        lease.joined(","),
-        lease.mac,
-        lease.port
+        allocation.subnet,
+        allocation.joined(","),
+        allocation.mac,
+        allocation.port
     )
 }
 
-/// Annotations by which a pod's ports are secured, of all interfaces.
+/// The port security annotations of all interfaces.
 fn security(pod: &Pod) -> impl Iterator<Item = (&Arc<str>, &Arc<str>)> {
     let names = ["port_security", "port_vips", "security_groups"];
     pod.meta.annotations.iter().filter(move |(key, _)| {
@@ -53,35 +52,36 @@ impl World {
             message: message.into(),
             gate: Gate::Committed,
         };
-        self.news.push(PendingEvent { unit, event });
+        self.events.push(PendingEvent { unit, event });
     }
 
-    /// A subnet's gateway was changed: by its user, who may look for the event, or to
-    /// distributed, which is told when nothing of the central one is left.
-    pub(super) fn tell_of_gateway(&mut self, old: &Subnet, new: &Subnet) {
+    /// Emits events for a gateway change. The one for a change to distributed waits until the centralized
+    /// routes are gone.
+    pub(super) fn emit_gateway_change(&mut self, old: &Subnet, new: &Subnet) {
         if old.meta.uid != new.meta.uid {
             return;
         }
-        let mut told = Vec::new();
+        let mut published = Vec::new();
         let (was, is) = (&old.spec.gateway_type, &new.spec.gateway_type);
-        // An empty one is filled in by us.
+        // Defaulting an empty value is not a change.
         if was != is && !was.is_empty() {
-            told.push((
+            published.push((
                 "SubnetGatewayTypeChanged",
                 format!("subnet gateway type changes from {was:?} to {is:?}"),
             ));
         }
         let (was, is) = (&old.spec.gateway_node, &new.spec.gateway_node);
         if was != is {
-            told.push(("SubnetGatewayNodeChanged", format!("gateway node changes from {was:?} to {is:?}")));
+            published
+                .push(("SubnetGatewayNodeChanged", format!("gateway node changes from {was:?} to {is:?}")));
         }
         let central = |subnet: &Subnet| {
             !subnet.spec.gateway_node.is_empty() || !subnet.status.activate_gateway.is_empty()
         };
         if new.spec.gateway_type == "distributed" && central(old) && !central(new) {
-            told.push(("ChangeToDistributedGw", String::new()));
+            published.push(("ChangeToDistributedGw", String::new()));
         }
-        for (reason, message) in told {
+        for (reason, message) in published {
             self.tell(
                 ObjectRef::cluster(Kind::Subnet, new.meta.name.clone()),
                 &new.meta.uid,
@@ -91,9 +91,8 @@ impl World {
         }
     }
 
-    /// A pod that has its network asks for another security of its ports. To be called
-    /// before the pod replaces the one that is known.
-    pub(super) fn tell_of_security(&mut self, pod: &Pod) {
+    /// Emits an event if a running pod's port security changes. Call it before the pod is stored.
+    pub(super) fn emit_security_change(&mut self, pod: &Pod) {
         let (namespace, name) = (&pod.meta.namespace, &pod.meta.name);
         let Some(old) = self.stored_pod(namespace, name) else { return };
         let same = old.object.meta.uid == pod.meta.uid && security(&old.object).ne(security(pod));
@@ -108,20 +107,22 @@ impl World {
                 .filter(|other| other.ovn)
                 .map(|other| (other.provider.to_string(), other.port.to_string())),
         );
-        let told: Vec<String> = ports
+        let published: Vec<String> = ports
             .iter()
             .filter_map(|(provider, port)| Some(details(provider, self.ipam.lease(port)?)))
             .collect();
-        if !told.is_empty() {
+        if !published.is_empty() {
             let object = ObjectRef::namespaced(Kind::Pod, namespace.clone(), name.clone());
-            self.tell(object, &pod.meta.uid, SECURITY_UPDATED, told.join("; "));
+            self.tell(object, &pod.meta.uid, SECURITY_UPDATED, published.join("; "));
         }
     }
 
-    /// The addresses of a pod that is gone are free.
-    pub(super) fn tell_of_release(&mut self, lease: &Allocation) {
-        let Some((namespace, name, provider)) = self.leases.departed.remove(&lease.port) else { return };
+    /// Emits the event for the release of a deleted pod's addresses.
+    pub(super) fn emit_release(&mut self, allocation: &Allocation) {
+        let Some((namespace, name, provider)) = self.allocations.departed.remove(&allocation.port) else {
+            return;
+        };
         let object = ObjectRef::namespaced(Kind::Pod, namespace, name);
-        self.tell(object, &lease.owner, "PodNetworkReleased", details(&provider, lease));
+        self.tell(object, &allocation.owner, "PodNetworkReleased", details(&provider, allocation));
     }
 }

@@ -1,5 +1,5 @@
-//! Gateways of subnets that are moved onto the address of a port, which was there first. Until that
-//! address is free the router keeps the one that it has, and whoever asks is told that one.
+//! A subnet gateway that moves onto an address in use. The router keeps its current address, which pods get
+//! as their gateway, until the new one is free.
 
 use std::sync::Arc;
 
@@ -9,18 +9,18 @@ use super::World;
 use crate::model::view::SubnetView;
 
 impl World {
-    /// Who has which address, what the subnet says, or what the router has, may have changed.
+    /// Recomputes the interim gateway after a change of allocations, spec or router port.
     pub(super) fn project_gateway(&mut self, subnet: &Arc<str>) {
         let Some(view) = self.subnet_views.get(subnet).cloned() else { return };
-        // What the router has from now on is what we say it has.
+        // Once chosen, the interim gateway overrides what the database has.
         let said = view.serving.clone();
-        self.judge_gateway(subnet, view, said);
+        self.choose_gateway(subnet, view, said);
     }
 
-    /// The same after a start, and for a new leader: what a follower thought may have been half of it.
+    /// Recomputes all from the database, after a start or an election: a follower's state may be partial.
     pub(super) fn restore_gateways(&mut self) {
         for (subnet, view) in (*self.subnet_views).clone() {
-            self.judge_gateway(&subnet, view, None);
+            self.choose_gateway(&subnet, view, None);
         }
     }
 
@@ -29,7 +29,7 @@ impl World {
         Some(ips.to_string().into()).filter(|text: &Arc<str>| !text.is_empty())
     }
 
-    fn judge_gateway(&mut self, subnet: &Arc<str>, view: Arc<SubnetView>, said: Option<Arc<str>>) {
+    fn choose_gateway(&mut self, subnet: &Arc<str>, view: Arc<SubnetView>, said: Option<Arc<str>>) {
         let waits = view.supported
             && view.has_logical_gateway()
             && view.is_ovn()
@@ -39,8 +39,8 @@ impl World {
         self.ipam.serve_gateways(subnet, &ips);
         if view.serving != serving {
             self.subnet_views.set(subnet, Some(Arc::new(SubnetView { serving, ..(*view).clone() })));
-            // What was the gateway's may be had.
-            self.leases.retry_in(subnet);
+            // The former gateway address may be free now.
+            self.allocations.retry_in(subnet);
         }
     }
 }

@@ -1,5 +1,5 @@
-//! What watches deliver: objects, deletions and whole lists. Each goes to its kind; what
-//! depends on all objects of a kind is worked out once per delivery.
+//! Applies watch events and lists. State that depends on all objects of a kind is recomputed once per
+//! delivery.
 
 use super::{ReadKey, World};
 use crate::model::facts::{Kind, ObjectRef};
@@ -35,7 +35,7 @@ impl World {
             Object::OvnEip(eip) => self.set_eip(eip),
             Object::Vlan(vlan) => self.set_vlan(vlan),
             Object::Nad(nad) => self.set_nad(nad),
-            Object::Machine(kind, machine) => self.set_machine(kind, machine),
+            Object::Machine(kind, machine) => self.set_vm(kind, machine),
             Object::Migration(migration) => self.set_migration(migration),
             Object::Workload(kind, workload) => self.set_workload(kind, workload),
             Object::Other(plural, other) => {
@@ -90,7 +90,7 @@ impl World {
                 self.remove_workload(&(kind, object.namespace.clone(), name.clone()));
             }
             kind @ (Kind::VirtualMachine | Kind::VirtualMachineInstance) => {
-                self.remove_machine(kind, &(object.namespace.clone(), name.clone()));
+                self.remove_vm(kind, &(object.namespace.clone(), name.clone()));
             }
             Kind::Migration => self.remove_migration(&(object.namespace.clone(), name.clone())),
             Kind::Other(plural) => {
@@ -123,7 +123,7 @@ impl World {
         self.sums.entry(kind).or_default();
     }
 
-    /// Looks again at pods whose grace period ended.
+    /// Re-evaluates the pods whose grace period has ended.
     pub fn end_graces(&mut self, unix_s: i64) {
         while let Some(first) = self.graces.first().filter(|(at, ..)| unix_s > *at).cloned() {
             self.graces.remove(&first);
@@ -134,7 +134,7 @@ impl World {
     }
 
     pub(super) fn account(&mut self, kind: Kind, meta: &Meta, add: bool) {
-        // The watch's own measure, so that the two can be compared.
+        // The same checksum as the watch's, so that the two can be compared.
         let hash = crate::model::objects::fingerprint(meta);
         let (count, sum) = self.sums.entry(kind).or_default();
         if add {

@@ -1,8 +1,4 @@
-//! What ports ask IPAM for: annotations, subnets and pools as a [`Request`]
-//! (contract §3.2, §3.3).
-//!
-//! Flows in: a port and its owner. Flows out: a demand, the wish to wait for an
-//! object that is on its way, or a refusal that names the remedy.
+//! Builds a port's IPAM [`Request`] from annotations, subnets and pools.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,25 +16,24 @@ use crate::model::view::PodView;
 /// The longest name of a Kubernetes object.
 const MAX_NAME: usize = 253;
 
-/// A request, and the port whose lease is handed over if it has one.
+/// A request, and the port whose allocation is handed over if it has one.
 pub(super) struct Demand {
     pub(super) request: Request,
     pub(super) from: Option<Arc<str>>,
 }
 
-/// A request with the port whose lease is handed over; `None` when it can't be made
-/// yet.
+/// A request and the port whose allocation it takes over; `None` if it must wait.
 pub(super) type Requested = Result<Option<(Request, Option<Arc<str>>)>, Error>;
 
-/// What a port asks for, or why it can't be asked yet.
-pub(super) enum RequestBuilder {
+/// The outcome of building a request.
+pub(super) enum RequestState {
     Demand(Box<Demand>),
-    /// Not scheduled, on its way out, or an object is still to come.
+    /// The pod is unscheduled or terminating, or an object is still missing.
     Wait,
     Refuse(Error),
 }
 
-impl From<Requested> for RequestBuilder {
+impl From<Requested> for RequestState {
     fn from(asked: Requested) -> Self {
         match asked {
             Ok(Some((request, from))) => Self::Demand(Box::new(Demand { request, from })),
@@ -49,91 +44,90 @@ impl From<Requested> for RequestBuilder {
 }
 
 impl World {
-    pub(super) fn ask(&self, port: &Arc<str>, owner: &Owner, uid: &Arc<str>) -> RequestBuilder {
-        let Some(meta) = self.owner_meta(owner) else { return RequestBuilder::Wait };
+    pub(super) fn ask(&self, port: &Arc<str>, owner: &Owner, uid: &Arc<str>) -> RequestState {
+        let Some(meta) = self.owner_meta(owner) else { return RequestState::Wait };
         let request = Request {
             port: port.clone(),
             owner: uid.clone(),
             avoid: self.node_ips.clone(),
             ..Request::default()
         };
-        let ask: RequestBuilder = match owner {
-            Owner::Pod(..) | Owner::Attachment(..) if port.len() > MAX_NAME && !self.told(port) => {
-                RequestBuilder::Refuse(Error::InvalidRequest(format!(
+        let ask: RequestState = match owner {
+            Owner::Pod(..) | Owner::Attachment(..) if port.len() > MAX_NAME && !self.published(port) => {
+                RequestState::Refuse(Error::InvalidRequest(format!(
                     "the name of its IP object would have {} characters, and the limit is {MAX_NAME}; shorten the \
                      pod's name",
                     port.len()
                 )))
             }
             Owner::Node(_) => {
-                // What a node's annotations say is our own answer, never a request.
+                // A node's address annotations are the controller's output, never a request.
                 let request = Request { subnets: vec![self.config.node_switch.clone()], ..request };
-                let told = project::allocated(meta);
-                let request = if told { own_answer(meta, request) } else { Ok(request) };
+                let published = project::allocated(meta);
+                let request = if published { own_answer(meta, request) } else { Ok(request) };
                 request.map(|request| Some((request, None))).into()
             }
             Owner::Vip(name) => {
-                self.ask_for_vip(name, request).map(|request| request.map(|request| (request, None))).into()
+                self.vip_request(name, request).map(|request| request.map(|request| (request, None))).into()
             }
             Owner::Eip(name) => {
-                self.ask_for_eip(name, request).map(|request| request.map(|request| (request, None))).into()
+                self.eip_request(name, request).map(|request| request.map(|request| (request, None))).into()
             }
             Owner::Nat(name) => {
-                self.ask_for_nat(name, request).map(|request| request.map(|request| (request, None))).into()
+                self.nat_request(name, request).map(|request| request.map(|request| (request, None))).into()
             }
             Owner::Querier(subnet) => {
-                self.ask_querier(subnet, request).map(|request| Some((request, None))).into()
+                self.querier_request(subnet, request).map(|request| Some((request, None))).into()
             }
-            Owner::U2o(subnet) => self.ask_u2o(subnet, request).map(|request| Some((request, None))).into(),
-            Owner::Pod(namespace, name) => self.ask_pod(port, namespace, name, meta, request).into(),
+            Owner::U2o(subnet) => {
+                self.u2o_request(subnet, request).map(|request| Some((request, None))).into()
+            }
+            Owner::Pod(namespace, name) => self.pod_request(port, namespace, name, meta, request).into(),
             Owner::Attachment(namespace, name, provider) => {
-                self.ask_attachment((namespace, name, provider), meta, request).into()
+                self.attachment_request((namespace, name, provider), meta, request).into()
             }
         };
-        // Subnets that we make ourselves are on their way.
+        // The controller is about to create these subnets.
         let ours = [&self.config.node_switch, &self.config.default_ls];
         let coming = |s: &Arc<str>| ours.contains(&s) && !self.subnet_views.contains_key(s);
         match ask {
-            RequestBuilder::Demand(demand) if demand.request.subnets.iter().all(coming) => {
-                RequestBuilder::Wait
-            }
-            // Who was told an address has it, whatever became of the subnet.
-            RequestBuilder::Demand(demand) if !self.told(port) => self.of_guarded(demand),
+            RequestState::Demand(demand) if demand.request.subnets.iter().all(coming) => RequestState::Wait,
+            // A published address stays, whatever happens to the subnet.
+            RequestState::Demand(demand) if !self.published(port) => self.in_finalized_subnets(demand),
             ask => ask,
         }
     }
 
-    /// A subnet gives no addresses before our finalizer is on it (contract §3.7): until then
-    /// a deletion takes the object away at once, from under ports that were told an address
-    /// of it a moment ago. Those that wait are looked at again when it is.
-    fn of_guarded(&self, mut demand: Box<Demand>) -> RequestBuilder {
+    /// A subnet allocates only once it has Weir's finalizer. Before that, a deletion would remove it at once
+    /// from under its new ports. Waiting ports are retried when the finalizer appears.
+    fn in_finalized_subnets(&self, mut demand: Box<Demand>) -> RequestState {
         let Demand { request, from } = &mut *demand;
-        let lease = |port: &Arc<str>| self.ipam.lease(port).map(|lease| lease.subnet.clone());
-        let has = [lease(&request.port), from.as_ref().and_then(lease)];
+        let allocation = |port: &Arc<str>| self.ipam.lease(port).map(|allocation| allocation.subnet.clone());
+        let has = [allocation(&request.port), from.as_ref().and_then(allocation)];
         let named = request.subnets.len();
         request
             .subnets
-            .retain(|subnet| has.iter().flatten().any(|has| has == subnet) || !self.unguarded(subnet));
+            .retain(|subnet| has.iter().flatten().any(|has| has == subnet) || !self.awaits_finalizer(subnet));
         let less = request.subnets.len() < named;
-        // What is asked for may be in the one that is left out: no reason to refuse it.
-        let wishes = request.v4.is_some()
+        // The requested address may be in the skipped subnet, so wait instead of failing.
+        let is_static = request.v4.is_some()
             || request.v6.is_some()
             || !request.choices.is_empty()
             || !request.pools.is_empty();
-        if less && (wishes || request.subnets.is_empty()) {
-            RequestBuilder::Wait
+        if less && (is_static || request.subnets.is_empty()) {
+            RequestState::Wait
         } else {
-            RequestBuilder::Demand(demand)
+            RequestState::Demand(demand)
         }
     }
 
-    /// Our finalizer is on its way to the subnet. (One that can't work gets none, nor one
-    /// that is being deleted; both give no addresses, for reasons that are told.)
-    pub(super) fn unguarded(&self, name: &str) -> bool {
+    /// Whether the subnet's finalizer is still pending. Invalid and terminating subnets get none, and fail
+    /// with their own errors.
+    pub(super) fn awaits_finalizer(&self, name: &str) -> bool {
         let due = self.subnet_views.get(name).is_some_and(|view| {
             view.invalid.is_none() && !view.deleting && (view.supported || view.external)
         });
-        due && self.subnets.get(name).is_some_and(|subnet| !networks::guarded(subnet))
+        due && self.subnets.get(name).is_some_and(|subnet| !networks::has_finalizer(subnet))
     }
 
     /// A pod gets a new address once it is scheduled. Whether it inherits one is decided at once.
@@ -141,7 +135,7 @@ impl World {
         pod.terminating || (pod.node.is_empty() && self.ipam.lease(port).is_none())
     }
 
-    fn ask_pod(
+    fn pod_request(
         &self,
         port: &Arc<str>,
         namespace: &Arc<str>,
@@ -150,14 +144,14 @@ impl World {
         mut request: Request,
     ) -> Requested {
         let Some(pod) = self.pod(namespace, name) else { return Ok(None) };
-        let told = project::allocated(meta);
-        if !told && self.is_early(&pod, &request.port) {
+        let published = project::allocated(meta);
+        if !published && self.is_early(&pod, &request.port) {
             return Ok(None);
         }
-        if !told && let Some(error) = ipam::unsupported(&pod.requests) {
+        if !published && let Some(error) = ipam::unsupported(&pod.requests) {
             return Err(error);
         }
-        if let Some(problem) = port_options::problem(&pod.requests).filter(|_| !told) {
+        if let Some(problem) = port_options::problem(&pod.requests).filter(|_| !published) {
             return Err(Error::InvalidRequest(problem));
         }
         let text = |key: &str| meta.annotations.get(key).map_or("", |value| value.trim());
@@ -167,8 +161,8 @@ impl World {
             .filter(|s| !s.is_empty())
             .map(Arc::from)
             .collect();
-        if told {
-            // Its own answer is what it asks for.
+        if published {
+            // It requests the address that was published for it.
             request.subnets = if switch.is_empty() { self.candidates(namespace) } else { switch };
             return own_answer(meta, request).map(|request| Some((request, None)));
         }
@@ -176,7 +170,7 @@ impl World {
         request =
             request.with_annotations(None, Some(text(keys::MAC_ADDRESS)), Some(text(keys::IP_FAMILY)))?;
         if !text(keys::VIP).is_empty() {
-            return self.ask_vip(text(keys::VIP), namespace, port, request);
+            return self.vip_user_request(text(keys::VIP), namespace, port, request);
         }
         let known = self.namespaces.contains_key(namespace);
         if !known && switch.is_empty() {
@@ -189,7 +183,7 @@ impl World {
             let binding = format!("namespace {namespace} is bound to subnets that can't be used");
             self.serving(port, &binding, self.candidates(namespace))?
         };
-        // Where else a static address may be (contract §3.3).
+        // The other subnets that may contain a static address.
         let others = |subnets: &mut Vec<Arc<str>>| {
             for subnet in self.namespace_subnets(namespace).iter() {
                 if !subnets.contains(subnet) {
@@ -216,19 +210,19 @@ impl World {
         Ok(Some((request, from)))
     }
 
-    /// An interface beside the default one. Pools of the namespace do not concern it.
-    fn ask_attachment(
+    /// The request of a secondary interface. The namespace's IPPools do not apply.
+    fn attachment_request(
         &self,
         (namespace, name, provider): (&Arc<str>, &Arc<str>, &Arc<str>),
         meta: &Meta,
         mut request: Request,
     ) -> Requested {
         let Some(pod) = self.pod(namespace, name) else { return Ok(None) };
-        let told = attachments::told(meta, provider);
-        if !told && self.is_early(&pod, &request.port) {
+        let published = attachments::published(meta, provider);
+        if !published && self.is_early(&pod, &request.port) {
             return Ok(None);
         }
-        if told {
+        if published {
             let value = |key: &str| meta.annotations.get(&keys::pod_key(provider, key)).map(|text| &**text);
             let switch = value("logical_switch").unwrap_or_default();
             request.subnets = match switch {
@@ -237,7 +231,7 @@ impl World {
             };
             let ip = value("ip_address").unwrap_or_default();
             if ip.is_empty() && !self.ips.contains_key(&request.port) {
-                // Marked so that it gets none (contract §5.7, `noDefaultEIP`).
+                // The attachment is marked to get no address (`noDefaultEIP`).
                 return Ok(None);
             }
             request = request.with_annotations(Some(ip), value("mac_address"), value("ip_family"))?;
@@ -307,8 +301,8 @@ impl World {
         }
     }
 
-    /// What a user's IP object reserves: exactly its addresses, or any if it names none.
-    pub(super) fn ask_reservation(&self, port: &Arc<str>) -> Option<Result<Request, Error>> {
+    /// The request of a user's IP object: its addresses, or any if it has none.
+    pub(super) fn reservation_request(&self, port: &Arc<str>) -> Option<Result<Request, Error>> {
         let ip = self.ips.get(port)?;
         let spec = &ip.spec;
         let request = Request {
@@ -339,19 +333,18 @@ impl World {
         Some(asked.with_mac(&format!("IP {port}: spec.macAddress"), Some(&*spec.mac_address)))
     }
 
-    /// Of the subnets that something names those that take new ports, and the one that
-    /// the port has its address of already.
+    /// Keeps the subnets that accept new ports, and the one in which the port has its address. Failed ports
+    /// are retried whenever a subnet changes.
     ///
     /// # Errors
-    /// When none does: why the first one doesn't, and what to do. Ports that were
-    /// refused are looked at again whenever a subnet comes, goes or changes.
+    /// Why the first subnet is unusable, if all are.
     pub(super) fn serving(
         &self,
         port: &str,
         source: &str,
         named: Vec<Arc<str>>,
     ) -> Result<Vec<Arc<str>>, Error> {
-        let has = self.ipam.lease(port).map(|lease| lease.subnet.clone());
+        let has = self.ipam.lease(port).map(|allocation| allocation.subnet.clone());
         let mut problem = None;
         let mut serving = Vec::new();
         for name in named {
@@ -371,7 +364,7 @@ impl World {
     /// Why a subnet takes no new ports, `None` when it does.
     fn out_of_service(&self, name: &Arc<str>) -> Option<String> {
         let Some(subnet) = self.subnet_views.get(name) else {
-            // Those that we make ourselves are on their way.
+            // The controller is about to create these subnets.
             let ours = [&self.config.node_switch, &self.config.default_ls];
             let missing = format!("subnet {name} does not exist; create it, or name another one");
             return (!ours.contains(&name)).then_some(missing);
@@ -388,8 +381,7 @@ impl World {
             .then(|| format!("subnet {name} is an external network without spec.vlan and takes no pods"))
     }
 
-    /// The namespace's subnets that can give addresses; all of them when none can,
-    /// so that the refusal names them.
+    /// The namespace's usable subnets; all of them if none is usable, so that the error names them.
     pub(super) fn candidates(&self, namespace: &str) -> Vec<Arc<str>> {
         let bound = self.namespace_subnets(namespace);
         let usable = |name: &&Arc<str>| {
@@ -418,7 +410,7 @@ impl World {
         let holds_by_ordinal = |ordinal: u64| {
             let port = request.port.replacen(name, &format!("{}-{ordinal}", set.2), 1);
             let held = self.ipam.lease(&port).zip(entry_of(&list, ordinal).ok());
-            held.is_some_and(|(lease, entry)| entry.is_held_by(lease))
+            held.is_some_and(|(allocation, entry)| entry.is_held_by(allocation))
         };
         let inherited =
             holds_by_ordinal(ordinal) || (holds_by_ordinal(position) && ordinal < list.len() as u64);
@@ -428,7 +420,7 @@ impl World {
     }
 }
 
-/// What an object that was told its address has.
+/// Requests the addresses in the object's own annotations.
 fn own_answer(meta: &Meta, request: Request) -> Result<Request, Error> {
     let text = |key: &str| meta.annotations.get(key).map(|value| &**value);
     request.with_annotations(text(keys::IP_ADDRESS), text(keys::MAC_ADDRESS), text(keys::IP_FAMILY))

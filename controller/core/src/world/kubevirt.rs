@@ -1,12 +1,8 @@
-//! Virtual machines of KubeVirt (contract §2.1, §3.5, §3.6).
+//! KubeVirt VMs: the active pod, the chassis on which ports may be bound ([`VmView`]), and whether a VM
+//! without pods retains its addresses.
 //!
-//! Flows in: VirtualMachines, VirtualMachineInstances, migrations, and the pods that
-//! run instances. Flows out: which of a machine's pods counts and where its ports may
-//! be bound ([`VmView`]), which ports its pods want, and whether the addresses of
-//! a machine without pods are kept.
-//!
-//! All of it follows from the objects of the moment, so a restart in the middle of a
-//! migration, or a missed event, ends like any other order of events.
+//! Everything follows from the current objects, so a restart during a migration or a missed event does not
+//! change the result.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -25,16 +21,16 @@ use crate::stores::Tracked;
 /// Namespace and name.
 type Name = (Arc<str>, Arc<str>);
 
-/// What is known about machines.
+/// What is known about VMs.
 #[derive(Default)]
 pub(super) struct Vms {
-    machines: BTreeMap<Name, Arc<Vm>>,
+    vms: BTreeMap<Name, Arc<Vm>>,
     instances: BTreeMap<Name, Arc<Vm>>,
     migrations: BTreeMap<Name, Arc<Migration>>,
-    /// Pods by machine, and the other way round.
+    /// Pods by VM, and the other way round.
     pods: BTreeMap<Name, BTreeSet<Arc<str>>>,
     of_pod: BTreeMap<Name, Arc<str>>,
-    /// Ports that pods of a machine want.
+    /// Ports that pods of a VM want.
     ports: BTreeMap<Name, BTreeSet<Arc<str>>>,
     pub(super) views: Tracked<Name, Arc<VmView>>,
 }
@@ -44,7 +40,7 @@ impl Vms {
         self.views.get(&(namespace.into(), name.into())).cloned()
     }
 
-    /// The machine that a pod runs.
+    /// The VM that a pod runs.
     pub(super) fn of_pod(&self, namespace: &str, pod: &str) -> Option<&Arc<str>> {
         if self.of_pod.is_empty() {
             return None;
@@ -58,17 +54,17 @@ fn deleting(machine: &Vm) -> bool {
 }
 
 impl World {
-    pub(super) fn set_machine(&mut self, kind: Kind, machine: Arc<Vm>) {
+    pub(super) fn set_vm(&mut self, kind: Kind, machine: Arc<Vm>) {
         let name: Name = (machine.meta.namespace.clone(), machine.meta.name.clone());
-        let index = &mut self.machines;
-        let known = if kind == Kind::VirtualMachine { &mut index.machines } else { &mut index.instances };
+        let index = &mut self.vms;
+        let known = if kind == Kind::VirtualMachine { &mut index.vms } else { &mut index.instances };
         let old = known.insert(name.clone(), machine.clone());
         let key = workload(&name);
         if kind == Kind::VirtualMachine
             && let Some(old) = old.as_ref().filter(|old| old.meta.uid != machine.meta.uid)
         {
-            // Made anew: what the old one left is not this one's.
-            self.made_anew(&key, &old.meta.uid);
+            // A recreated VM inherits nothing from the old one.
+            self.recreated(&key, &old.meta.uid);
         }
         let decides = |machine: &Vm| {
             let meta = &machine.meta;
@@ -81,69 +77,69 @@ impl World {
             self.queue_idle(&key);
         }
         if old.is_none_or(|old| old.node != machine.node) {
-            self.project_machine(&name);
+            self.project_vm(&name);
         }
     }
 
-    pub(super) fn remove_machine(&mut self, kind: Kind, name: &Name) {
-        let index = &mut self.machines;
-        let known = if kind == Kind::VirtualMachine { &mut index.machines } else { &mut index.instances };
+    pub(super) fn remove_vm(&mut self, kind: Kind, name: &Name) {
+        let index = &mut self.vms;
+        let known = if kind == Kind::VirtualMachine { &mut index.vms } else { &mut index.instances };
         let old = known.remove(name);
         let key = workload(name);
         if let Some(old) = old.filter(|_| kind == Kind::VirtualMachine) {
-            self.made_anew(&key, &old.meta.uid);
+            self.recreated(&key, &old.meta.uid);
         }
         self.queue_idle(&key);
-        self.project_machine(name);
+        self.project_vm(name);
     }
 
     pub(super) fn set_migration(&mut self, migration: Arc<Migration>) {
         let name: Name = (migration.meta.namespace.clone(), migration.meta.name.clone());
         let concerned = (name.0.clone(), migration.instance.clone());
-        let old = self.machines.migrations.insert(name, migration);
+        let old = self.vms.migrations.insert(name, migration);
         if let Some(old) = old.filter(|old| old.instance != concerned.1) {
-            self.project_machine(&(concerned.0.clone(), old.instance.clone()));
+            self.project_vm(&(concerned.0.clone(), old.instance.clone()));
         }
-        self.project_machine(&concerned);
+        self.project_vm(&concerned);
     }
 
     pub(super) fn remove_migration(&mut self, name: &Name) {
-        if let Some(old) = self.machines.migrations.remove(name) {
-            self.project_machine(&(name.0.clone(), old.instance.clone()));
+        if let Some(old) = self.vms.migrations.remove(name) {
+            self.project_vm(&(name.0.clone(), old.instance.clone()));
         }
     }
 
-    /// A pod came, changed, or went: the index of machines' pods.
-    pub(super) fn note_machine(&mut self, namespace: &Arc<str>, pod: &Arc<str>) {
+    /// Updates the index of VM pods.
+    pub(super) fn note_vm(&mut self, namespace: &Arc<str>, pod: &Arc<str>) {
         let config = self.config.clone();
         let view = self.pod(namespace, pod);
         let now = view.as_ref().and_then(|view| view.machine(&config)).cloned();
         let key: Name = (namespace.clone(), pod.clone());
-        let before = self.machines.of_pod(namespace, pod).cloned();
+        let before = self.vms.of_pod(namespace, pod).cloned();
         if let Some(old) = before.filter(|old| Some(old) != now.as_ref()) {
-            self.machines.of_pod.remove(&key);
+            self.vms.of_pod.remove(&key);
             let machine = (namespace.clone(), old);
-            if let Some(pods) = self.machines.pods.get_mut(&machine) {
+            if let Some(pods) = self.vms.pods.get_mut(&machine) {
                 pods.remove(pod);
                 if pods.is_empty() {
-                    self.machines.pods.remove(&machine);
+                    self.vms.pods.remove(&machine);
                 }
             }
-            self.project_machine(&machine);
-            self.want_machine(&machine);
+            self.project_vm(&machine);
+            self.want_vm(&machine);
         }
         if let Some(now) = now {
             let machine = (namespace.clone(), now.clone());
-            if !self.machines.of_pod.contains_key(&key) {
+            if !self.vms.of_pod.contains_key(&key) {
                 self.unwant_own(namespace, pod);
             }
-            self.machines.of_pod.insert(key, now);
-            self.machines.pods.entry(machine.clone()).or_default().insert(pod.clone());
-            self.project_machine(&machine);
+            self.vms.of_pod.insert(key, now);
+            self.vms.pods.entry(machine.clone()).or_default().insert(pod.clone());
+            self.project_vm(&machine);
         }
     }
 
-    /// A pod that was taken for a plain one has no ports of its own.
+    /// A pod that turns out to run a VM has no ports under its own name.
     fn unwant_own(&mut self, namespace: &Arc<str>, pod: &Arc<str>) {
         let interfaces = self.interfaces(namespace, pod);
         let others = interfaces.iter().flat_map(|interfaces| &interfaces.list).map(|i| i.port.clone());
@@ -153,61 +149,61 @@ impl World {
         }
     }
 
-    /// Pods do not want it any more; who else has a port of that name keeps it.
+    /// Withdraws the port if a pod owns it.
     fn unwant_of_pods(&mut self, port: &Arc<str>) {
-        if self.leases.unwant(port, |owner| matches!(owner, Owner::Pod(..) | Owner::Attachment(..))) {
-            self.leases.changed(port.clone());
+        if self.allocations.unwant(port, |owner| matches!(owner, Owner::Pod(..) | Owner::Attachment(..))) {
+            self.allocations.changed(port.clone());
         }
     }
 
-    /// The pods of a machine.
-    pub(super) fn pods_of_machine(&self, machine: &Name) -> Vec<Arc<str>> {
-        self.machines.pods.get(machine).into_iter().flatten().cloned().collect()
+    /// The pods of a VM.
+    pub(super) fn pods_of_vm(&self, machine: &Name) -> Vec<Arc<str>> {
+        self.vms.pods.get(machine).into_iter().flatten().cloned().collect()
     }
 
-    /// What the names of a pod's ports begin with: the machine that it runs, or itself.
+    /// What the names of a pod's ports begin with: the VM that it runs, or itself.
     pub(super) fn base_name(&self, namespace: &str, pod: &str) -> Arc<str> {
-        self.machines.of_pod(namespace, pod).cloned().unwrap_or_else(|| pod.into())
+        self.vms.of_pod(namespace, pod).cloned().unwrap_or_else(|| pod.into())
     }
 
-    fn project_machine(&mut self, machine: &Name) {
-        let view = self.machine_view(machine);
-        if self.machines.views.set(machine, view.map(Arc::new)) {
-            self.want_machine(machine);
+    fn project_vm(&mut self, machine: &Name) {
+        let view = self.vm_view(machine);
+        if self.vms.views.set(machine, view.map(Arc::new)) {
+            self.want_vm(machine);
         }
     }
 
-    /// Living pods of a machine, the one that counts first: where the instance says that
-    /// it runs, then whoever has its address, then the oldest.
+    /// The live pods of a VM, the active one first: the one on the instance's node, else one with a published
+    /// address, else the oldest.
     fn living(&self, machine: &Name) -> Vec<Arc<str>> {
-        let node = self.machines.instances.get(machine).map(|instance| instance.node.clone());
-        let pods = self.machines.pods.get(machine).into_iter().flatten();
+        let node = self.vms.instances.get(machine).map(|instance| instance.node.clone());
+        let pods = self.vms.pods.get(machine).into_iter().flatten();
         let mut living: Vec<_> = pods
             .filter_map(|name| {
                 let stored = self.stored_pod(&machine.0, name).filter(|s| s.view.wants_network)?;
                 let meta = &stored.object.meta;
-                let told = project::allocated(meta) || project::told_providers(meta).next().is_some();
-                let here = told && node.as_ref() == Some(&stored.object.node);
-                Some(((!here, !told, meta.created_at, name.clone()), name.clone()))
+                let published =
+                    project::allocated(meta) || project::published_providers(meta).next().is_some();
+                let here = published && node.as_ref() == Some(&stored.object.node);
+                Some(((!here, !published, meta.created_at, name.clone()), name.clone()))
             })
             .collect();
         living.sort();
         living.into_iter().map(|(_, name)| name).collect()
     }
 
-    fn machine_view(&self, machine: &Name) -> Option<VmView> {
+    fn vm_view(&self, machine: &Name) -> Option<VmView> {
         let living = self.living(machine);
         let active = living.first()?.clone();
         Some(VmView { active, placement: self.placement(machine, &living) })
     }
 
-    /// Where a migration has the ports (contract §3.6). With one pod left they are free:
-    /// its interface is the only one there is.
+    /// The placement of the ports during a migration. With one pod left, they need no restriction.
     fn placement(&self, machine: &Name, living: &[Arc<str>]) -> Placement {
         if !self.config.live_migration {
             return Placement::Free;
         }
-        let pods = self.machines.pods.get(machine).into_iter().flatten();
+        let pods = self.vms.pods.get(machine).into_iter().flatten();
         let pods: Vec<&Arc<Pod>> =
             pods.filter_map(|name| Some(&self.stored_pod(&machine.0, name)?.object)).collect();
         if pods.len() < 2 {
@@ -220,8 +216,8 @@ impl World {
             (a.meta.created_at, &a.meta.name).cmp(&(b.meta.created_at, &b.meta.name))
         });
         let Some((target, job)) = newest else { return Placement::Free };
-        let job = self.machines.migrations.get(&(machine.0.clone(), job));
-        let at = self.machines.instances.get(machine).map(|instance| instance.node.clone());
+        let job = self.vms.migrations.get(&(machine.0.clone(), job));
+        let at = self.vms.instances.get(machine).map(|instance| instance.node.clone());
         let to = target.node.clone();
         let elsewhere = |node: &Arc<str>| !node.is_empty() && *node != to;
         let source = job.map(|job| job.source.clone()).filter(elsewhere);
@@ -236,7 +232,7 @@ impl World {
         match job.map_or("", |job| &*job.phase) {
             "Failed" => fixed(source),
             "Succeeded" => fixed(arrived()),
-            // Its record is gone and the machine is there: it went well.
+            // The migration object is gone and the VM is on the target, so it succeeded.
             _ if job.is_none() && at.as_ref() == Some(&to) => fixed(arrived()),
             _ if !living.contains(&target.meta.name) => fixed(source),
             _ => match (source, arrived()) {
@@ -246,9 +242,8 @@ impl World {
         }
     }
 
-    /// Which ports the pods of a machine want: of those that share one, the active pod's
-    /// word counts.
-    pub(super) fn want_machine(&mut self, machine: &Name) {
+    /// Updates the ports that a VM's pods want. The active pod configures a shared port.
+    pub(super) fn want_vm(&mut self, machine: &Name) {
         let (namespace, name) = machine;
         let mut wanted: BTreeMap<Arc<str>, Owner> = BTreeMap::new();
         for pod in self.living(machine) {
@@ -265,9 +260,9 @@ impl World {
         }
         let now: BTreeSet<Arc<str>> = wanted.keys().cloned().collect();
         let before = if now.is_empty() {
-            self.machines.ports.remove(machine)
+            self.vms.ports.remove(machine)
         } else {
-            self.machines.ports.insert(machine.clone(), now.clone())
+            self.vms.ports.insert(machine.clone(), now.clone())
         };
         for port in before.unwrap_or_default().difference(&now) {
             self.unwant_of_pods(port);
@@ -276,24 +271,24 @@ impl World {
             if let Owner::Pod(namespace, pod) | Owner::Attachment(namespace, pod, _) = &owner {
                 self.note_owner_of(&port, namespace, pod);
             }
-            self.leases.wanted.insert(port.clone(), owner);
-            self.leases.changed(port);
+            self.allocations.wanted.insert(port.clone(), owner);
+            self.allocations.changed(port);
         }
     }
 
-    /// Contract §3.5: whether a machine without pods keeps the address of a port.
-    /// `uid` is the machine that the address was kept for, if that one is gone.
-    pub(super) fn machine_retains(
+    /// Whether a VM without pods retains a port's address. `uid` is that of the VM for which it was retained,
+    /// if that one is gone.
+    pub(super) fn vm_retains(
         &self,
         port: &str,
         key: &WorkloadKey,
         uid: Option<&Arc<str>>,
-        lease: &Allocation,
+        allocation: &Allocation,
     ) -> bool {
         let name: Name = (key.1.clone(), key.2.clone());
-        let machine = self.machines.machines.get(&name);
+        let machine = self.vms.vms.get(&name);
         let machine = machine.filter(|machine| uid.is_none_or(|uid| *uid == machine.meta.uid));
-        let instance = self.machines.instances.get(&name);
+        let instance = self.vms.instances.get(&name);
         let gone = |machine: Option<&Arc<Vm>>| machine.is_none_or(|machine| deleting(machine));
         let owned = instance.is_some_and(|instance| {
             let mut owners = instance.meta.owners.iter();
@@ -306,25 +301,24 @@ impl World {
         let Some(next) = machine.or(instance) else { return false };
         let provider = names::provider_in(port, &name.1, &name.0);
         provider.is_none_or(|provider| lists(next, provider))
-            && self.still_served(&name.0, &next.template, lease)
+            && self.still_served(&name.0, &next.template, allocation)
     }
 }
 
-/// The key under which a machine's addresses are kept.
+/// The key under which a VM's addresses are kept.
 pub(super) fn workload((namespace, name): &Name) -> WorkloadKey {
     (Kind::VirtualMachine, namespace.clone(), name.clone())
 }
 
-/// The machine still has that network (contract §3.5: it may be unplugged while it
-/// runs). Of a network that it has twice the interface tells which: KubeVirt names it after
-/// the network in the machine's spec.
+/// Whether the VM still has the network, which may be hot-unplugged. If it has the network twice, the
+/// interface name identifies the entry.
 fn lists(machine: &Vm, provider: &str) -> bool {
     machine.networks.iter().any(|(name, target)| {
         let Some((namespace, nad)) = target.split_once('/') else { return false };
         let Some(rest) = provider.strip_prefix(&format!("{nad}.{namespace}")) else { return false };
         match rest.strip_prefix(".ovn").unwrap_or(rest).strip_prefix('.') {
             Some(interface) if interface.starts_with("pod") => interface == interface_of(name),
-            // By order (`net1`, …) in older versions of KubeVirt: not to be told.
+            // Older KubeVirt numbers interfaces (`net1`, …), which cannot be matched to an entry.
             Some(_) => true,
             None => rest.is_empty() || rest == ".ovn",
         }

@@ -1,4 +1,4 @@
-//! Reads of the world: objects for publish, projections for compile.
+//! Read access to the world: objects for publish, views for compile.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -38,8 +38,6 @@ impl World {
         }
     }
 
-    // What compile reads; the engine records.
-
     /// See [`crate::compile::View::config`].
     pub fn config(&self) -> &Config {
         &self.config
@@ -48,7 +46,7 @@ impl World {
     pub fn pod(&self, namespace: &str, name: &str) -> Option<Arc<PodView>> {
         self.stored_pod(namespace, name).map(|s| s.view.clone())
     }
-    /// Namespace and name of a pod as the world has them in memory already.
+    /// The interned namespace and name of a pod.
     pub(crate) fn pod_name(&self, namespace: &str, name: &str) -> (Arc<str>, Arc<str>) {
         match self.stored_pod(namespace, name) {
             Some(stored) => (stored.object.meta.namespace.clone(), stored.object.meta.name.clone()),
@@ -102,15 +100,15 @@ impl World {
     }
     /// See [`crate::compile::View::vip_ports`].
     pub fn vip_ports(&self, address: &str) -> Arc<BTreeSet<Arc<str>>> {
-        Arc::new(self.virtuals.ports(address))
+        Arc::new(self.port_vips.ports(address))
     }
     /// UID and labels of a namespace, see [`crate::compile::View::namespace`].
     pub fn namespace(&self, name: &str) -> Option<Arc<(Arc<str>, StringMap)>> {
         self.namespaces.get(name).map(|s| s.view.clone())
     }
-    /// See [`crate::compile::View::lease`].
+    /// See [`crate::compile::View::allocation`].
     pub fn lease(&self, port: &str) -> AllocationStatus {
-        self.leases.state(&self.ipam, port)
+        self.allocations.state(&self.ipam, port)
     }
     /// See [`crate::compile::View::usage`].
     pub fn usage(&self, subnet: &str) -> Arc<Usage> {
@@ -130,7 +128,7 @@ impl World {
     }
     /// See [`crate::compile::View::machine`].
     pub fn machine(&self, namespace: &str, name: &str) -> Option<Arc<VmView>> {
-        self.machines.view(namespace, name)
+        self.vms.view(namespace, name)
     }
     /// See [`crate::compile::View::interfaces`].
     pub fn interfaces(&self, namespace: &str, name: &str) -> Option<Arc<Interfaces>> {

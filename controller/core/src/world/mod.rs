@@ -1,10 +1,6 @@
-//! The world: every watched object, the projections that compile reads, the
-//! indexes it needs, and the address leases.
+//! The world: watched objects, the views and indexes that compile reads, and IP allocations.
 //!
-//! Flows in: objects from watches, names of port rows in the northbound replica,
-//! time. Flows out: the keys whose projection changed (nothing when a new object
-//! projects to the same value), and the objects themselves for publish to compare
-//! with. Owned by the core, no locks, no I/O.
+//! It reports the keys of views that changed. An update that leaves a view equal reports nothing.
 
 mod allocations;
 mod attachments;
@@ -111,46 +107,46 @@ pub struct World {
     externals: ByName<usize>,
     retention: retain::Retention,
     attachments: attachments::Attachments,
-    machines: kubevirt::Vms,
+    vms: kubevirt::Vms,
     others: BTreeMap<OtherKey, Arc<Other>>,
     stores: Stores,
 
     node_names: Arc<BTreeSet<Arc<str>>>,
-    /// Nodes whose port groups have the names of another's, by name, and that one.
-    namesakes: ByName<Arc<str>>,
+    /// Nodes whose port group names collide, each with the node that owns the names.
+    name_collisions: ByName<Arc<str>>,
     vpc_subnets: Views<BTreeSet<Arc<str>>>,
     overlays: Arc<Vec<Overlay>>,
     node_gate: Arc<NodeGate>,
     bindings: Views<Vec<Arc<str>>>,
     node_ips: Arc<BTreeSet<IpAddr>>,
-    /// The same with the nodes; of two nodes with one address the first by name.
+    /// The node of each address; on a duplicate, the first by name.
     nodes_by_ip: BTreeMap<IpAddr, Arc<str>>,
     /// Nodes or their addresses have changed since they were indexed.
     nodes_stale: bool,
-    /// What subnets are judged by has changed since they were.
+    /// Subnets need validating again.
     subnets_stale: bool,
-    /// What binds namespaces to subnets has changed since they were bound.
+    /// Namespaces need binding again.
     bindings_stale: bool,
-    /// Nodes that selectors choose, and whether nodes or labels have changed since.
+    /// The nodes that each selector matches.
     selections: Tracked<Selecting, Arc<Vec<Arc<str>>>>,
     labels_stale: bool,
-    /// Nodes that give no answer as gateways.
+    /// Nodes that fail gateway probes.
     silent: crate::model::io::UnreachableNodes,
     /// Switches of the database.
     switches: BTreeSet<Arc<str>>,
     /// UUIDs of rows that statuses name.
     row_uuids: Tracked<RowKey, Arc<str>>,
-    virtuals: port_vips::PortVips,
+    port_vips: port_vips::PortVips,
     /// Pods whose grace period ends at that second.
     graces: BTreeSet<(i64, Arc<str>, Arc<str>)>,
 
     ipam: Ipam,
-    leases: allocations::AllocationState,
+    allocations: allocations::AllocationState,
     /// MAC addresses of router ports in the database, by port.
     router_macs: ByName<mac::Mac>,
     /// Their addresses there.
     router_ips: ByName<DualIps>,
-    /// Which subnet a router port is of.
+    /// The subnet of each router port.
     router_ports: ByName<Arc<str>>,
     orphans: Views<str>,
     foreign_ports: BTreeSet<Arc<str>>,
@@ -158,16 +154,16 @@ pub struct World {
     usage: Views<Usage>,
     usage_stale: BTreeSet<Arc<str>>,
     usage_at_ms: Option<u64>,
-    /// Subnets whose addresses were laid out anew since usage was looked at.
-    laid_out: BTreeSet<Arc<str>>,
+    /// Subnets that were reconfigured since usage was last updated.
+    reconfigured: BTreeSet<Arc<str>>,
     /// Subnets on their way out.
-    leaving: BTreeSet<Arc<str>>,
+    terminating_subnets: BTreeSet<Arc<str>>,
 
     listed: BTreeSet<Kind>,
     sums: BTreeMap<Kind, (usize, u64)>,
     changed: BTreeSet<ReadKey>,
     touched: BTreeSet<ObjectRef>,
-    news: Vec<PendingEvent>,
+    events: Vec<PendingEvent>,
 }
 
 impl World {
@@ -192,11 +188,11 @@ impl World {
             externals: BTreeMap::new(),
             retention: retain::Retention::default(),
             attachments: attachments::Attachments::default(),
-            machines: kubevirt::Vms::default(),
+            vms: kubevirt::Vms::default(),
             others: BTreeMap::new(),
             stores: Stores::new(),
             node_names: Arc::default(),
-            namesakes: BTreeMap::new(),
+            name_collisions: BTreeMap::new(),
             vpc_subnets: Tracked::default(),
             overlays: Arc::default(),
             node_gate: Arc::default(),
@@ -211,9 +207,9 @@ impl World {
             silent: Arc::default(),
             switches: BTreeSet::new(),
             row_uuids: Tracked::default(),
-            virtuals: port_vips::PortVips::default(),
+            port_vips: port_vips::PortVips::default(),
             graces: BTreeSet::new(),
-            leases: allocations::AllocationState::default(),
+            allocations: allocations::AllocationState::default(),
             router_macs: BTreeMap::new(),
             router_ips: BTreeMap::new(),
             router_ports: BTreeMap::new(),
@@ -223,24 +219,24 @@ impl World {
             usage: Tracked::default(),
             usage_stale: BTreeSet::new(),
             usage_at_ms: None,
-            laid_out: BTreeSet::new(),
-            leaving: BTreeSet::new(),
+            reconfigured: BTreeSet::new(),
+            terminating_subnets: BTreeSet::new(),
             listed: BTreeSet::new(),
             sums: BTreeMap::new(),
             changed: BTreeSet::new(),
             touched: BTreeSet::new(),
-            news: Vec::new(),
+            events: Vec::new(),
         }
     }
 
     /// For [`crate::pipeline::Core::take_apart`].
     pub(crate) fn take_apart(self) -> Vec<(&'static str, Box<dyn std::any::Any>)> {
-        let Self { pods, ips, leases, ipam, stores, .. } = self;
+        let Self { pods, ips, allocations, ipam, stores, .. } = self;
         vec![
             ("Services, policies and labels", Box::new(stores)),
             ("pods", Box::new(pods)),
             ("IP objects", Box::new(ips)),
-            ("book of leases", Box::new(leases)),
+            ("book of leases", Box::new(allocations)),
             ("leases", Box::new(ipam)),
         ]
     }
@@ -276,7 +272,7 @@ impl World {
         keys.extend(self.vlans.views.take_changed().map(ReadKey::Vlan));
         keys.extend(self.retention.kept.take_changed().map(ReadKey::Kept));
         keys.extend(self.attachments.pods.take_changed().map(|(ns, name)| ReadKey::Interfaces(ns, name)));
-        keys.extend(self.machines.views.take_changed().map(|(ns, name)| ReadKey::Machine(ns, name)));
+        keys.extend(self.vms.views.take_changed().map(|(ns, name)| ReadKey::Machine(ns, name)));
         keys
     }
 
@@ -290,14 +286,14 @@ impl World {
         self.stores.reserve_port_group(name, reserved);
     }
 
-    /// An address set or port group came to the database or left it.
+    /// Records the creation or deletion of an address set or port group.
     pub(crate) fn set_in_database(&mut self, row: &RowKey, present: bool) {
         self.stores.set_in_database(row, present);
     }
 
-    /// What there is to tell about changes since the last call.
+    /// The events since the last call.
     pub fn take_news(&mut self) -> Vec<PendingEvent> {
-        std::mem::take(&mut self.news)
+        std::mem::take(&mut self.events)
     }
 
     /// Objects that changed in any way since the last call.
@@ -305,8 +301,7 @@ impl World {
         std::mem::take(&mut self.touched)
     }
 
-    /// Ports that belong to features this version lacks, by the IP objects of their
-    /// name: came (`true`) or went since the last call. Their rows must stay.
+    /// Ports that started (`true`) or stopped being protected from garbage collection since the last call.
     pub fn take_foreign_ports(&mut self) -> Vec<(Arc<str>, bool)> {
         std::mem::take(&mut self.foreign_changes)
     }

@@ -1,9 +1,9 @@
-//! Names of ports that a pod would share with somebody else. Ports of a switch have one
-//! name in the whole database, and names of Kubernetes objects may have dots: the port of
-//! pod `node-a` in Namespace `b` is called like that of node `a.b`, and pod `localnet` in
-//! Namespace `wan` like the way of Subnet `wan` to the wire. Whoever may create pods must
-//! not take from others what they live by: the pod gives way whoever came first, is told
-//! so, and has its port as soon as the other one is gone.
+//! Collisions of port names.
+//!
+//! Logical switch port names are global and object names may contain dots, so pod `node-a` in namespace `b`
+//! has the port name of node `a.b`, and pod `localnet` in namespace `wan` that of Subnet `wan`'s localnet
+//! port. A tenant must not be able to take such a port, so the pod always yields, gets an event, and gets its
+//! port once the name is free.
 
 use std::sync::Arc;
 
@@ -14,29 +14,31 @@ use super::{ReadKey, World, project};
 use crate::model::objects::Subnet;
 
 impl World {
-    /// Why a pod's default interface can't have a port of its name. `base`: its name, or that of the machine that it runs.
+    /// Why a pod's default interface cannot have its port name. `base` is the name of the pod or its VM.
     pub(super) fn port_taken(&self, namespace: &str, base: &str) -> Option<String> {
         let port = names::pod_port(base, namespace, keys::DEFAULT_PROVIDER);
-        let whose = if let Some(node) = self.nodes_namesake(&port) {
+        let whose = if let Some(node) = self.node_collision(&port) {
             format!("node {node}; give the pod another name")
-        } else if let Some(subnet) = self.subnets_namesake(&port, namespace, base) {
+        } else if let Some(subnet) = self.subnet_collision(&port, namespace, base) {
             format!("Subnet {subnet}; give the pod another name")
-        } else if let Some(Owner::U2o(subnet)) = self.leases.wanted.get(&*port) {
+        } else if let Some(Owner::U2o(subnet)) = self.allocations.wanted.get(&*port) {
             format!("the router of Subnet {subnet}; give the pod another name")
         } else {
-            let Owner::Attachment(of, pod, provider) = self.leases.wanted.get(&*port)? else { return None };
+            let Owner::Attachment(of, pod, provider) = self.allocations.wanted.get(&*port)? else {
+                return None;
+            };
             format!("interface {provider} of pod {of}/{pod}; give one of the pods another name")
         };
         Some(format!("its port would be called {port}, as is that of {whose}"))
     }
 
-    fn nodes_namesake(&self, port: &str) -> Option<&Arc<str>> {
+    fn node_collision(&self, port: &str) -> Option<&Arc<str>> {
         let (node, _) = self.nodes.get_key_value(port.strip_prefix("node-")?)?;
         Some(node)
     }
 
-    /// A subnet's ports: to the wire, of the querier, and to the router.
-    fn subnets_namesake(&self, port: &str, namespace: &str, name: &str) -> Option<&Arc<str>> {
+    /// Checks a subnet's localnet, querier and router ports.
+    fn subnet_collision(&self, port: &str, namespace: &str, name: &str) -> Option<&Arc<str>> {
         let named = self.subnets.get_key_value(namespace);
         let taken = named.filter(|(_, subnet)| match name {
             "localnet" => !subnet.spec.vlan.is_empty(),
@@ -57,7 +59,7 @@ impl World {
         if subnet.spec.vpc.is_empty() { &self.config.cluster_router } else { &subnet.spec.vpc }
     }
 
-    /// A subnet came, went, or has other ports.
+    /// Re-evaluates pods after a subnet's port names change.
     pub(super) fn subnet_names(&mut self, old: Option<&Subnet>, new: Option<&Subnet>) {
         let of = |world: &Self, subnet: &Subnet| {
             let (name, spec) = (&subnet.meta.name, &subnet.spec);
@@ -76,13 +78,13 @@ impl World {
         }
     }
 
-    /// An owner whose name counts more than a pod's wants a port.
+    /// Gives a port name to an owner that outranks pods.
     pub(super) fn claim(&mut self, port: &Arc<str>, owner: Owner) {
-        match self.leases.wanted.insert(port.clone(), owner) {
+        match self.allocations.wanted.insert(port.clone(), owner) {
             Some(Owner::Pod(..)) => {
-                // Whatever its address is, it is not the new owner's.
+                // The new owner does not inherit the address.
                 if self.ipam.lease(port).is_some() {
-                    self.leases.moving.insert(port.clone());
+                    self.allocations.moving.insert(port.clone());
                 }
                 self.reconsider_name(port);
             }
@@ -91,18 +93,18 @@ impl World {
         }
     }
 
-    /// Somebody whose name counts more than a pod's has a port of that name, or has it no more.
+    /// Re-evaluates the pod with this port name after another owner takes or frees it.
     pub(super) fn reconsider_name(&mut self, port: &str) {
         let Some((name, namespace)) = port.rsplit_once('.') else { return };
         let (namespace, name): (Arc<str>, Arc<str>) = (namespace.into(), name.into());
-        let mut pods = self.pods_of_machine(&(namespace.clone(), name.clone()));
+        let mut pods = self.pods_of_vm(&(namespace.clone(), name.clone()));
         pods.push(name);
-        let free = !self.leases.wanted.contains_key(port);
+        let free = !self.allocations.wanted.contains_key(port);
         for pod in pods {
             self.reconsider_pod(&namespace, &pod);
         }
-        if free && self.leases.wanted.contains_key(port) && self.ipam.lease(port).is_some() {
-            self.leases.moving.insert(port.into());
+        if free && self.allocations.wanted.contains_key(port) && self.ipam.lease(port).is_some() {
+            self.allocations.moving.insert(port.into());
         }
     }
 

@@ -1,9 +1,8 @@
-//! IptablesEIPs (contract §1.10, §5.7): external addresses of NAT gateways.
+//! The addresses of IptablesEIPs.
 //!
-//! Gateways are not acted on, so none gets an address here. What one has (a gateway of
-//! Kube-OVN goes on answering for it) or asks for is nobody else's as long as the object
-//! exists: it is leased (§8.3), which also counts it in the subnet's status and lets a
-//! deletion of the subnet wait and name it (§3.7).
+//! Weir does not implement NAT gateways and allocates nothing new for them, but a gateway that Kube-OVN
+//! created keeps answering for its address. That address is therefore reserved while the object exists,
+//! counts in the subnet's status, and blocks the subnet's deletion.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -16,10 +15,10 @@ use crate::ipam::{Error, Family, Request};
 use crate::model::objects::{IPTABLES_EIPS, NatAddress, Other};
 use crate::model::view::nat_port;
 
-/// The external subnet of gateways whose spec names none (contract §1.9).
+/// The external subnet of gateways whose spec names none.
 const DEFAULT_SUBNET: &str = "ovn-vpc-external-network";
 
-/// Where its address is from: once it has one, where the label says.
+/// Its subnet, which the label fixes once it has an address.
 fn subnet_of(eip: &Other, address: &NatAddress) -> Arc<str> {
     let label = eip.meta.labels.get(keys::SUBNET_LABEL);
     match label.filter(|name| !address.given.is_empty() && !name.is_empty()) {
@@ -34,7 +33,7 @@ impl World {
         self.others.get(&(IPTABLES_EIPS, Arc::default(), name.clone()))
     }
 
-    /// An IptablesEIP came, changed or went.
+    /// Records a change of an IptablesEIP.
     pub(super) fn note_nat_address(&mut self, old: Option<&Other>, new: Option<&Other>) {
         let what = |eip: &Other| {
             let address = eip.nat_address.clone()?;
@@ -46,23 +45,23 @@ impl World {
         };
         let port: Arc<str> = nat_port(&name).into();
         match now {
-            Some(_) => self.leases.wanted.insert(port.clone(), Owner::Nat(name.clone())),
-            None => self.leases.wanted.remove(&port),
+            Some(_) => self.allocations.wanted.insert(port.clone(), Owner::Nat(name.clone())),
+            None => self.allocations.wanted.remove(&port),
         };
-        // No port of a switch has it, so what it has no more is free at once.
-        let asked = self.ask_for_nat(&name, Request::default());
-        if let Some(lease) = self.ipam.lease(&port).cloned()
-            && !matches!(&asked, Ok(Some(request)) if self.fits(&lease, request))
+        // It has no switch port, so an old address is released at once.
+        let asked = self.nat_request(&name, Request::default());
+        if let Some(allocation) = self.ipam.lease(&port).cloned()
+            && !matches!(&asked, Ok(Some(request)) if self.fits(&allocation, request))
         {
-            self.free(&lease);
+            self.free(&allocation);
             self.changed.insert(super::ReadKey::Lease(port.clone()));
         }
-        self.leases.changed(port);
+        self.allocations.changed(port);
     }
 
-    /// What an IptablesEIP has, else what it asks for; `None` when there is nothing, or no
-    /// address of its subnet is given to anybody.
-    pub(super) fn ask_for_nat(&self, name: &Arc<str>, request: Request) -> Result<Option<Request>, Error> {
+    /// Requests an IptablesEIP's current address, or else the one in its spec. `None` if it has neither, or
+    /// Weir does not manage its subnet.
+    pub(super) fn nat_request(&self, name: &Arc<str>, request: Request) -> Result<Option<Request>, Error> {
         let Some((eip, address)) = self.nat_eip(name).and_then(|eip| Some((eip, eip.nat_address.as_ref()?)))
         else {
             return Ok(None);
@@ -93,8 +92,8 @@ impl World {
                 }
             }
         }
-        // Its gateway uses one family: none is drawn for it. Nor is its MAC asked for, since
-        // the gateway's interface, which has a lease of its own, answers for the address.
+        // Request only the family in use, and no MAC: the gateway's interface, which has its own allocation,
+        // answers for the address.
         let family = match (ips.v4, ips.v6) {
             (Some(_), None) => Some(Family::V4),
             (None, Some(_)) => Some(Family::V6),
@@ -103,8 +102,7 @@ impl World {
         Ok(Some(Request { subnets: vec![subnet], v4: ips.v4, v6: ips.v6, family, ..request }))
     }
 
-    /// Leases what IptablesEIPs say that they have. Whoever was told the same address, or
-    /// has a row or a record of it, was there first.
+    /// Restores the addresses of IptablesEIPs. Annotations, rows and IP objects take precedence.
     pub(super) fn restore_nat(&mut self) {
         let named: Vec<Arc<Other>> = self
             .others
@@ -115,11 +113,11 @@ impl World {
         for eip in named {
             let port = nat_port(&eip.meta.name).into();
             let request = Request { port, owner: eip.meta.uid.clone(), ..Request::default() };
-            // A refusal is told when the port is settled.
-            if let Ok(Some(request)) = self.ask_for_nat(&eip.meta.name, request)
-                && let Ok(lease) = self.ipam.allocate(&request)
+            // A failure is reported when the port is processed.
+            if let Ok(Some(request)) = self.nat_request(&eip.meta.name, request)
+                && let Ok(allocation) = self.ipam.allocate(&request)
             {
-                self.changed.insert(super::ReadKey::Lease(lease.port.clone()));
+                self.changed.insert(super::ReadKey::Lease(allocation.port.clone()));
             }
         }
     }

@@ -1,5 +1,4 @@
-//! Subnets and VPCs of the world: when they are judged anew, and what depends on
-//! the verdict (pools, bindings of namespaces, lists that units read).
+//! Subnet and VPC updates, and the pools, namespace bindings and indexes that depend on them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -15,19 +14,18 @@ use crate::model::facts::RowKey;
 use crate::model::objects::{StringMap, Subnet, Vpc};
 use crate::model::view::{NodeGate, Overlay, Selecting, SubnetView, VpcView};
 
-/// Our finalizer is on it: it stays until we let it go.
-pub(super) fn guarded(subnet: &Subnet) -> bool {
+/// Whether the subnet has Weir's finalizer.
+pub(super) fn has_finalizer(subnet: &Subnet) -> bool {
     subnet.meta.finalizers.iter().any(|f| [keys::FINALIZER, keys::DEPRECATED_FINALIZER].contains(&&**f))
 }
 
 impl World {
-    /// A status patch judges nothing anew, except for the condition that says who
-    /// was served first.
+    /// A status update triggers validation only if it changes whether the subnet was accepted.
     pub(super) fn set_subnet(&mut self, subnet: Arc<Subnet>) {
         let name = subnet.meta.name.clone();
         let old = self.subnets.insert(name.clone(), subnet.clone());
         if let Some(old) = &old {
-            self.tell_of_gateway(old, &subnet);
+            self.emit_gateway_change(old, &subnet);
         }
         self.subnet_names(old.as_deref(), Some(&subnet));
         if old.as_ref().is_none_or(|old| old.status.activate_gateway != subnet.status.activate_gateway) {
@@ -36,9 +34,9 @@ impl World {
         if old.as_ref().is_none_or(|old| querier::has(old) != querier::has(&subnet)) {
             self.changed.insert(ReadKey::HadQuerier(name));
         }
-        if guarded(&subnet) && !old.as_deref().is_some_and(guarded) {
+        if has_finalizer(&subnet) && !old.as_deref().is_some_and(has_finalizer) {
             // Ports wait for that.
-            self.leases.retry_refused();
+            self.allocations.retry_refused();
         }
         let decides = |subnet: &Subnet| {
             let meta = &subnet.meta;
@@ -49,7 +47,7 @@ impl World {
         self.subnets_stale |= !same;
     }
 
-    /// The gateway nodes that give no answer are these.
+    /// Sets the gateway nodes that fail probes.
     pub fn set_silent(&mut self, silent: crate::model::io::UnreachableNodes) {
         let before = std::mem::replace(&mut self.silent, silent);
         let changed: Vec<Arc<str>> = before.symmetric_difference(&self.silent).cloned().collect();
@@ -99,8 +97,7 @@ impl World {
         self.changed.insert(ReadKey::Vpc(name.clone()));
     }
 
-    /// Judges all subnets if what they are judged by has changed: one's validity
-    /// depends on the others.
+    /// Validates all subnets if an input has changed; their validity depends on each other.
     pub fn judge_subnets(&mut self) {
         if std::mem::take(&mut self.labels_stale) {
             self.providers.stale = true;
@@ -110,8 +107,8 @@ impl World {
         }
         self.project_providers();
         if std::mem::take(&mut self.subnets_stale) {
-            // What was decided before everything was listed may rest on half of the cluster.
-            self.judge_all(self.leases.started);
+            // Decisions made before everything was listed may rest on partial data.
+            self.validate_all(self.allocations.started);
         }
         self.project_vlans();
         if std::mem::take(&mut self.bindings_stale) {
@@ -121,10 +118,10 @@ impl World {
         }
     }
 
-    pub(super) fn judge_all(&mut self, remember: bool) {
+    pub(super) fn validate_all(&mut self, remember: bool) {
         let vpc = |name: &str| self.vpc(name);
-        let stays_in = |subnet: &Subnet, asked: &str| self.stays_in(subnet, asked);
-        let stays_ours = |subnet: &Subnet| self.stays_ours(subnet);
+        let pinned_vpc = |subnet: &Subnet, asked: &str| self.pinned_vpc(subnet, asked);
+        let pinned_provider = |subnet: &Subnet| self.pinned_provider(subnet);
         let around = Context {
             config: &self.config,
             subnets: &self.subnets,
@@ -133,8 +130,8 @@ impl World {
             node_names: &self.node_names,
             before: remember.then_some(&*self.subnet_views),
             externals: &self.externals,
-            stays_in: &stays_in,
-            stays_ours: &stays_ours,
+            pinned_vpc: &pinned_vpc,
+            pinned_provider: &pinned_provider,
         };
         let views = subnet_acceptance::project(&around);
         let gone: Vec<_> = self.subnet_views.keys().filter(|n| !views.contains_key(*n)).cloned().collect();
@@ -145,7 +142,7 @@ impl World {
         let mut moved = false;
         for (name, mut view) in views {
             let old = self.subnet_views.get(&name).cloned();
-            // That is not judged by objects.
+            // The interim gateway follows from allocations, not from objects.
             view.serving = old.as_ref().filter(|old| old.uid == view.uid).and_then(|old| old.serving.clone());
             if old.as_ref().is_some_and(|old| **old == view) {
                 continue;
@@ -175,13 +172,13 @@ impl World {
         self.select_nodes(&Selecting::Gateways(name.clone()));
         for port in self.ipam.remove_subnet(&name) {
             self.changed.insert(ReadKey::Lease(port.clone()));
-            self.leases.queue(port);
+            self.allocations.queue(port);
         }
         self.usage.set(&name, None);
-        self.leaving.remove(&name);
-        // Who was refused because of it is told what is in the way now.
-        self.leases.retry_refused();
-        self.requeue_kept(|_, lease| lease.subnet == name);
+        self.terminating_subnets.remove(&name);
+        // Ports that it blocked now succeed or get a different error.
+        self.allocations.retry_refused();
+        self.requeue_retained(|_, allocation| allocation.subnet == name);
         self.project_pools(&name);
     }
 
@@ -189,44 +186,44 @@ impl World {
         let pool = |view: &SubnetView| (view.supported || view.external) && view.invalid.is_none();
         let (usable, pooled) = (pool(&view), old.is_some_and(pool));
         if usable && old.is_none_or(|old| !pooled || old.spec != view.spec) {
-            self.laid_out.insert(name.clone());
+            self.reconfigured.insert(name.clone());
             if let Err(error) = self.ipam.set_subnet(&name, &view.spec) {
                 view.invalid = Some((error.reason().into(), error.to_string().into()));
             }
             let port = names::router_port(&view.spec.vpc, &name);
             let mac = self.router_macs.get(&*port).copied();
             self.ipam.set_router_mac(&name, mac);
-            self.leases.retry_refused();
+            self.allocations.retry_refused();
         } else if old.is_none_or(|old| {
             (old.deleting, &old.invalid, old.external) != (view.deleting, &view.invalid, view.external)
         }) {
-            self.leases.retry_refused();
+            self.allocations.retry_refused();
         }
         if view.deleting || old.is_some_and(|old| old.deleting) {
-            // Who holds its addresses becomes part of the usage.
+            // The usage of a terminating subnet names the remaining ports.
             self.usage_stale.insert(name.clone());
         }
         if view.deleting {
-            self.leaving.insert(name.clone());
+            self.terminating_subnets.insert(name.clone());
         } else {
-            self.leaving.remove(&name);
+            self.terminating_subnets.remove(&name);
         }
         self.subnet_views.set(&name, Some(Arc::new(view)));
         self.project_gateway(&name);
         self.want_u2o(&name, old);
         self.want_querier(&name);
         self.select_nodes(&Selecting::Gateways(name.clone()));
-        self.requeue_kept(|_, lease| lease.subnet == name);
+        self.requeue_retained(|_, allocation| allocation.subnet == name);
         self.project_pools(&name);
     }
 
-    /// A record of an address came or went: it may hold a subnet on its way out.
+    /// Records a change of an IP object, which may block a terminating subnet.
     pub(super) fn note_holder(&mut self, subnet: &str) {
         let Some((name, view)) = self.subnet_views.get_key_value(subnet) else { return };
         if view.deleting {
             self.usage_stale.insert(name.clone());
         }
-        // It may go where its user wants it to be.
+        // A pinned subnet may now be free to move.
         self.subnets_stale |= view.stays;
     }
 
@@ -236,12 +233,12 @@ impl World {
         self.router_macs.get(&*names::router_port(&view.spec.vpc, subnet)).copied()
     }
 
-    /// Chooses nodes anew for one that has selectors.
+    /// Re-evaluates a node selector.
     fn select_nodes(&mut self, who: &Selecting) {
         self.selections.set(who, self.nodes_for(who).map(Arc::new));
     }
 
-    /// `None` for one that does not choose nodes by selectors.
+    /// `None` if the object has no node selector.
     pub(super) fn nodes_for(&self, who: &Selecting) -> Option<Vec<Arc<str>>> {
         let matching = |selectors: &[LabelSelector]| -> Vec<Arc<str>> {
             let nodes = self.nodes.iter().filter(|(_, node)| {
@@ -277,7 +274,7 @@ impl World {
         }
     }
 
-    /// A row that statuses name came (with its UUID) or went.
+    /// Records the UUID, or the deletion, of a row that a status names.
     pub fn note_row(&mut self, row: &RowKey, uuid: Option<ovsdb::Uuid>) {
         self.row_uuids.set(row, uuid.map(|uuid| uuid.to_string().into()));
     }
@@ -286,7 +283,7 @@ impl World {
     pub(super) fn index_networks(&mut self) {
         let mut index: BTreeMap<Arc<str>, BTreeSet<Arc<str>>> = BTreeMap::new();
         self.router_ports.clear();
-        // What another CNI's says of a VPC means nothing: it is on no router.
+        // A subnet of another CNI is on no router, whatever its `vpc` says.
         for (name, view) in self.subnet_views.iter().filter(|(_, view)| view.is_ovn()) {
             index.entry(view.spec.vpc.as_str().into()).or_default().insert(name.clone());
             self.router_ports.insert(names::router_port(&view.spec.vpc, name).into(), name.clone());
@@ -313,11 +310,11 @@ impl World {
             self.overlays = Arc::new(list);
             self.changed.insert(ReadKey::Overlays);
         }
-        self.open_gate();
+        self.update_admitted_nodes();
     }
 
-    /// Which addresses of nodes private subnets let in.
-    fn open_gate(&mut self) {
+    /// Recomputes the node addresses that private subnets admit.
+    fn update_admitted_nodes(&mut self) {
         let private = self.subnet_views.values().filter(|view| {
             view.spec.private
                 && view.supported
@@ -350,8 +347,8 @@ impl World {
         let vpcs = self.vpcs.iter().map(|(name, stored)| (name, &*stored.view));
         let bound = bindings::bound(&self.config, &self.subnet_views, vpcs, namespace, &labels.1);
         if self.bindings.set(namespace, Some(Arc::new(bound))) {
-            self.requeue_kept(|kept, _| kept.namespace == *namespace);
-            self.leases.retry_refused();
+            self.requeue_retained(|kept, _| kept.namespace == *namespace);
+            self.allocations.retry_refused();
         }
     }
 }

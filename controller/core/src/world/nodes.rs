@@ -1,5 +1,4 @@
-//! Nodes: their projections, and the indexes of names and addresses that subnets are
-//! judged by.
+//! Node views, and the indexes of node names and addresses that subnet validation uses.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -11,7 +10,8 @@ use crate::model::objects::Node;
 impl World {
     pub(super) fn set_node(&mut self, node: Arc<Node>) {
         let name = node.meta.name.clone();
-        let view = project::node(&node, self.silent.contains(&name), self.namesakes.get(&name).cloned());
+        let view =
+            project::node(&node, self.silent.contains(&name), self.name_collisions.get(&name).cloned());
         let old = self.nodes.get(&name).map(|s| s.view.clone());
         let same = old.as_ref().is_some_and(|old| **old == view);
         let view = match old {
@@ -38,7 +38,7 @@ impl World {
         self.want_node(name);
     }
 
-    /// Once for a whole list: each time it takes as long as there are nodes.
+    /// Linear in the number of nodes, so it runs once per delivery.
     pub(super) fn index_nodes(&mut self) {
         if !std::mem::take(&mut self.nodes_stale) {
             return;
@@ -48,9 +48,9 @@ impl World {
         {
             self.node_names = Arc::new(self.nodes.keys().cloned().collect());
             self.changed.insert(ReadKey::NodeNames);
-            // Names of port groups are made of both.
+            // Port group names combine subnet and node names.
             self.subnets_stale = true;
-            self.find_namesakes();
+            self.find_name_collisions();
         }
         let mut by_ip = BTreeMap::new();
         for (name, stored) in self.nodes.iter().rev() {
@@ -64,8 +64,8 @@ impl World {
         }
     }
 
-    /// Of two nodes with one name for port groups (contract, notation) the first by name has them.
-    fn find_namesakes(&mut self) {
+    /// Finds nodes whose port group names collide. The first by name owns them.
+    fn find_name_collisions(&mut self) {
         let mut first: BTreeMap<String, Arc<str>> = BTreeMap::new();
         let mut found = BTreeMap::new();
         for name in self.nodes.keys() {
@@ -74,10 +74,10 @@ impl World {
                 found.insert(name.clone(), other.clone());
             }
         }
-        let before = std::mem::replace(&mut self.namesakes, found);
-        let names: BTreeSet<Arc<str>> = before.keys().chain(self.namesakes.keys()).cloned().collect();
+        let before = std::mem::replace(&mut self.name_collisions, found);
+        let names: BTreeSet<Arc<str>> = before.keys().chain(self.name_collisions.keys()).cloned().collect();
         for name in names {
-            if before.get(&name) == self.namesakes.get(&name) {
+            if before.get(&name) == self.name_collisions.get(&name) {
                 continue;
             }
             if let Some(node) = self.nodes.get(&name).map(|stored| stored.object.clone()) {

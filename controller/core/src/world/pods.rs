@@ -1,4 +1,4 @@
-//! Pods and namespaces: their projections, and whom a change of them concerns.
+//! Pod and namespace updates.
 
 use std::sync::Arc;
 
@@ -23,7 +23,7 @@ impl World {
         if let Some(at) = pod.meta.deleting_at.filter(|_| view.wants_network) {
             self.graces.insert((at, namespace.clone(), name.clone()));
         }
-        self.tell_of_security(&pod);
+        self.emit_security_change(&pod);
         let same = old.as_ref().is_some_and(|(old, _)| **old == view);
         let view = match old {
             Some((old, _)) if same => old,
@@ -31,9 +31,9 @@ impl World {
         };
         self.note_agent(&namespace, &name, Some(&pod));
         self.pods.entry(namespace.clone()).or_default().insert(name.clone(), Stored { object: pod, view });
-        self.note_machine(&namespace, &name);
+        self.note_vm(&namespace, &name);
         self.project_interfaces(&namespace, &name);
-        self.note_virtuals(&namespace, &name);
+        self.note_port_vips(&namespace, &name);
         if !same {
             self.changed.insert(ReadKey::Pod(namespace.clone(), name.clone()));
             self.want_pod(&namespace, &name);
@@ -55,9 +55,9 @@ impl World {
         self.note_agent(namespace, name, None);
         self.changed.insert(ReadKey::Pod(namespace.clone(), name.clone()));
         self.project_interfaces(namespace, name);
-        self.note_virtuals(namespace, name);
+        self.note_port_vips(namespace, name);
         self.want_pod(namespace, name);
-        self.note_machine(namespace, name);
+        self.note_vm(namespace, name);
         if let Some(answering) = stored.object.meta.annotations.get(keys::AAPS) {
             self.note_answering(namespace, name, Some(&**answering), None);
         }

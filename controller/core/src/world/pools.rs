@@ -1,8 +1,6 @@
-//! IPPools: checked against their subnet and each other (contract §1.3), carved
-//! out of the subnet's addresses, and bound to namespaces.
+//! IPPools: validation, their ranges in IPAM, and their namespaces.
 //!
-//! A pool that can't be used keeps its namespaces waiting rather than sending their
-//! pods to addresses that nobody wanted for them.
+//! Pods of an invalid pool's namespaces wait instead of getting addresses outside the pool.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,11 +14,11 @@ use crate::model::objects::IpPool;
 use crate::model::validate::accepted;
 use crate::model::view::{IpPoolView, PoolUsage};
 
-/// Reason of conditions about a pool that can't be used (contract §8.8).
+/// Reason of conditions about a pool that can't be used.
 const FAILED: &str = "UpdateIPAMFailed";
-/// Ports named by a pool that waits for them at most.
+/// The most ports that a terminating pool names.
 const NAMED_HOLDERS: usize = 5;
-/// Addresses that are chosen for one pool at most: they are written one by one.
+/// The most addresses to preallocate for one pool; each is written to its spec.
 const MOST_CHOSEN: u64 = 4096;
 
 /// All pools.
@@ -30,22 +28,22 @@ pub(super) struct Pools {
     pub(super) views: Views<IpPoolView>,
     pub(super) usage: Views<PoolUsage>,
     pub(super) by_namespace: Views<Vec<Arc<str>>>,
-    /// What IPAM has of the pools of each subnet.
-    carved: ByName<BTreeMap<Arc<str>, PoolSpec>>,
-    /// Pools of each subnet that IPAM has nothing of: something is wrong with them.
+    /// The valid pools of each subnet, as IPAM has them.
+    in_ipam: ByName<BTreeMap<Arc<str>, PoolSpec>>,
+    /// The invalid pools of each subnet.
     broken: ByName<BTreeSet<Arc<str>>>,
-    /// Subnets with a pool on its way out.
-    pub(super) leaving: BTreeSet<Arc<str>>,
-    /// Subnets with a pool that has less addresses in its object than it should choose.
+    /// Subnets with a terminating pool.
+    pub(super) terminating_subnets: BTreeSet<Arc<str>>,
+    /// Subnets with a pool whose preallocation is incomplete.
     pub(super) lacking: BTreeSet<Arc<str>>,
 }
 
 /// `spec.ips` as it has to be.
 type Texts = Vec<Arc<str>>;
-/// What is wrong, in words that name the remedy.
+/// An error message.
 type Problem = String;
 
-/// Its condition says that it works.
+/// Whether its `Ready` condition is true.
 fn is_ready(pool: &IpPool) -> bool {
     pool.status.conditions.iter().any(|c| c.r#type == "Ready" && c.status == "True")
 }
@@ -67,14 +65,14 @@ impl World {
         let moved = old.map(|old| Arc::<str>::from(&*old.spec.subnet)).filter(|old| *old != subnet);
         for subnet in moved.into_iter().chain([subnet]) {
             self.project_pools(&subnet);
-            // Of one that can't be used it follows from what the object lists.
+            // The usage of an invalid pool follows from its spec.
             self.usage_stale.insert(subnet);
         }
-        self.project_namesakes(&name);
+        self.project_colliding_pools(&name);
     }
 
     /// Pools of other subnets whose address set would have the same name.
-    fn project_namesakes(&mut self, name: &str) {
+    fn project_colliding_pools(&mut self, name: &str) {
         let set = names::dot_form(name);
         let others = self.pools.objects.values().filter(|pool| *pool.meta.name != *name);
         let others = others.filter(|pool| names::dot_form(&pool.meta.name) == set);
@@ -84,8 +82,8 @@ impl World {
         }
     }
 
-    /// The pool that has the address set of that name already: dashes become dots (contract
-    /// §4.4). Of two the one that works already has it, then the first by name.
+    /// The pool that owns this address set name, in which dashes become dots: a ready one first, then the
+    /// first by name.
     fn namesake(&self, pool: &IpPool) -> Option<Arc<str>> {
         let set = names::dot_form(&pool.meta.name);
         let rank = |pool: &IpPool| (!is_ready(pool), pool.meta.name.clone());
@@ -102,17 +100,16 @@ impl World {
         self.pools.views.set(name, None);
         self.pools.usage.set(name, None);
         self.project_pools(&Arc::from(&*pool.spec.subnet));
-        self.project_namesakes(name);
+        self.project_colliding_pools(name);
     }
 
-    /// Projects all pools of a subnet anew: one's validity depends on the others and
-    /// on the subnet.
+    /// Recomputes all pools of a subnet; their validity depends on each other and on the subnet.
     pub(super) fn project_pools(&mut self, subnet: &Arc<str>) {
         let mut order: Vec<Arc<IpPool>> =
             self.pools.objects.values().filter(|pool| *pool.spec.subnet == **subnet).cloned().collect();
-        let before = self.pools.carved.remove(subnet).unwrap_or_default();
+        let before = self.pools.in_ipam.remove(subnet).unwrap_or_default();
         let broken_before = self.pools.broken.remove(subnet).unwrap_or_default();
-        self.pools.leaving.remove(subnet);
+        self.pools.terminating_subnets.remove(subnet);
         self.pools.lacking.remove(subnet);
         if order.is_empty() && before.is_empty() && broken_before.is_empty() {
             return;
@@ -129,14 +126,14 @@ impl World {
                 pool.meta.name.clone(),
             )
         });
-        let mut carved: BTreeMap<Arc<str>, PoolSpec> = BTreeMap::new();
+        let mut in_ipam: BTreeMap<Arc<str>, PoolSpec> = BTreeMap::new();
         for pool in order {
             let name = pool.meta.name.clone();
-            let mut checked = self.check_pool(subnet, &pool, &carved);
+            let mut checked = self.check_pool(subnet, &pool, &in_ipam);
             let (mut pool, mut rejected) = (pool, None);
             if let (Err(problem), Some(spec)) = (&checked, accepted_spec(&pool)) {
                 let last = IpPool { spec: IpPoolSpec { pre_allocate: false, ..spec }, ..(*pool).clone() };
-                if let Ok(usable) = self.check_pool(subnet, &last, &carved) {
+                if let Ok(usable) = self.check_pool(subnet, &last, &in_ipam) {
                     rejected =
                         Some(format!("IPPool {name}: {problem}. {}", accepted::STAYS_IN_EFFECT).into());
                     (pool, checked) = (Arc::new(last), Ok(usable));
@@ -147,7 +144,7 @@ impl World {
                 Err(problem) => (None, None, Some(problem)),
             };
             if pool.meta.deleting_at.is_some() {
-                self.pools.leaving.insert(subnet.clone());
+                self.pools.terminating_subnets.insert(subnet.clone());
             }
             if fill.is_some() || (spec.is_none() && pool.spec.pre_allocate) {
                 self.pools.lacking.insert(subnet.clone());
@@ -168,14 +165,14 @@ impl World {
                 address_set: set.map(|spec| spec.ranges.cidrs().into_iter().map(Into::into).collect()),
                 invalid: problem.map(|problem| (FAILED.into(), format!("IPPool {name}: {problem}").into())),
             };
-            carved.extend(spec.map(|spec| (name.clone(), spec)));
+            in_ipam.extend(spec.map(|spec| (name.clone(), spec)));
             changed |= self.pools.views.set(&name, Some(Arc::new(view)));
         }
         // Also when nothing has changed: the subnet itself may be new to IPAM.
-        self.ipam.set_pools(subnet, carved.clone());
-        changed |= carved != before || broken != broken_before;
-        if !carved.is_empty() {
-            self.pools.carved.insert(subnet.clone(), carved);
+        self.ipam.set_pools(subnet, in_ipam.clone());
+        changed |= in_ipam != before || broken != broken_before;
+        if !in_ipam.is_empty() {
+            self.pools.in_ipam.insert(subnet.clone(), in_ipam);
         }
         if !broken.is_empty() {
             self.pools.broken.insert(subnet.clone(), broken);
@@ -185,7 +182,7 @@ impl World {
         }
         self.usage_stale.insert(subnet.clone());
         self.bind_pools();
-        self.leases.retry_refused();
+        self.allocations.retry_refused();
     }
 
     fn blocks(&self, subnet: &str) -> Vec<IpNet> {
@@ -194,7 +191,7 @@ impl World {
         nets.unwrap_or_default().iter().collect()
     }
 
-    /// What IPAM gets of a pool, and `spec.ips` if addresses had to be chosen.
+    /// Validates a pool. Returns its IPAM spec, and the new `spec.ips` if addresses were preallocated.
     fn check_pool(
         &self,
         subnet: &Arc<str>,
@@ -252,9 +249,7 @@ impl World {
         Ok((PoolSpec { ranges, size }, fill))
     }
 
-    /// Adds free addresses of the subnet until the pool has as many as it should, and
-    /// says what `spec.ips` must be then. Only a leader chooses: the choice is in the
-    /// object as soon as it is made.
+    /// Preallocates free addresses up to the pool's size, and returns the new `spec.ips`.
     fn fill(
         &self,
         subnet: &Arc<str>,
@@ -265,7 +260,7 @@ impl World {
     ) -> Result<Option<Texts>, Problem> {
         let taken: Vec<&Ranges> = others.values().map(|other| &other.ranges).collect();
         let before = self.pools.objects.get(name).map(|pool| pool.spec.ips.clone()).unwrap_or_default();
-        // What was chosen and is not in the object yet is not chosen anew.
+        // Keep an earlier choice that is not in the object yet.
         if let Some(fill) = self.pools.views.get(name).and_then(|view| view.fill.clone())
             && fill.len() > before.len()
             && fill.iter().zip(&before).all(|(a, b)| **a == **b)
@@ -277,8 +272,8 @@ impl World {
         if chosen.as_ref().is_some_and(Vec::is_empty) {
             return Ok(None);
         }
-        if !self.leases.started {
-            // Who has which address is put back after everything is listed.
+        if !self.allocations.started {
+            // Allocations are restored only after everything is listed.
             return Err(format!(
                 "preAllocate: it is not known yet which addresses of subnet {subnet} are free"
             ));
@@ -295,7 +290,7 @@ impl World {
         Ok(Some(texts))
     }
 
-    /// Who has which address was put back: what was chosen before may be somebody's.
+    /// Repeats the preallocation after a restore, which may have taken the chosen addresses.
     pub(super) fn choose_again(&mut self) {
         for subnet in self.pools.lacking.clone() {
             let chosen =
@@ -318,8 +313,8 @@ impl World {
         self.pools.by_namespace.replace(bound);
     }
 
-    /// Projects the usage of a subnet's pools. Of one that can't be used that is who has addresses
-    /// which it lists and no other pool has.
+    /// Updates the usage of a subnet's pools. For an invalid pool, that covers its addresses outside other
+    /// pools.
     pub(super) fn project_pool_usage(&mut self, subnet: &Arc<str>) {
         for name in self.pools.broken.get(subnet).into_iter().flatten() {
             let ips = self.pools.objects.get(name).map(|pool| pool.spec.ips.iter().map(String::as_str));
@@ -328,7 +323,7 @@ impl World {
             let usage = PoolUsage { usage, holders };
             self.pools.usage.set(name, Some(Arc::new(usage)));
         }
-        for name in self.pools.carved.get(subnet).into_iter().flat_map(BTreeMap::keys) {
+        for name in self.pools.in_ipam.get(subnet).into_iter().flat_map(BTreeMap::keys) {
             let usage = self.ipam.pool_usage(subnet, name);
             let holders = self.ipam.pool_holders(subnet, name, NAMED_HOLDERS);
             let usage = PoolUsage { usage, holders };

@@ -1,7 +1,4 @@
-//! Virtual addresses that pods list for their ports (annotation `port_vips`, contract §2.1): which
-//! ports may answer for an address of a subnet's `vips`.
-//!
-//! Each interface of a pod lists its own; what counts are the ports that OVN has.
+//! The `port_vips` annotation: which OVN ports may answer for each of a subnet's `vips`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,7 +19,7 @@ type Listed = (Arc<str>, Arc<str>);
 pub(super) struct PortVips {
     /// Addresses and ports of a pod; pods that list none are not here.
     of_pod: BTreeMap<Name, BTreeSet<Listed>>,
-    /// Ports by address, and how many pods say so: those of one machine share its ports.
+    /// Ports by address, counted per pod, since the pods of a VM share its ports.
     ports: ByName<ByName<usize>>,
 }
 
@@ -44,7 +41,7 @@ impl PortVips {
         &self.ports
     }
 
-    /// Replaces what a pod lists; the addresses whose ports are others now.
+    /// Replaces a pod's entries, and returns the addresses whose ports changed.
     fn set(&mut self, pod: Name, new: BTreeSet<Listed>) -> Vec<Arc<str>> {
         let old = self.of_pod.remove(&pod).unwrap_or_default();
         let mut changed = Vec::new();
@@ -76,7 +73,7 @@ impl PortVips {
 
 impl World {
     /// A pod or its interfaces have changed, or it is gone.
-    pub(super) fn note_virtuals(&mut self, namespace: &Arc<str>, name: &Arc<str>) {
+    pub(super) fn note_port_vips(&mut self, namespace: &Arc<str>, name: &Arc<str>) {
         let mut new = BTreeSet::new();
         if let Some(pod) = self.pod(namespace, name).filter(|pod| pod.wants_network) {
             let interfaces = self.interfaces(namespace, name);
@@ -92,7 +89,7 @@ impl World {
                 new.extend(listed(&other.requests).map(|address| (address, other.port.clone())));
             }
         }
-        for address in self.virtuals.set((namespace.clone(), name.clone()), new) {
+        for address in self.port_vips.set((namespace.clone(), name.clone()), new) {
             self.changed.insert(ReadKey::VipPorts(address));
         }
     }

@@ -1,6 +1,4 @@
-//! Projections of Kubernetes objects: pure functions from an object (and the
-//! wall clock, for grace periods) to what compile may see. Equal projections
-//! mean that nothing has to be compiled.
+//! Pure functions from an object (and the time, for grace periods) to its view.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -10,8 +8,7 @@ use crds::keys;
 use crate::model::objects::{Meta, Node, Pod, StringMap};
 use crate::model::view::{INSTANCE, NodeView, PodView};
 
-/// Annotations by which users ask for something that the controller acts on
-/// (contract §2.1, marked U), always visible to compile.
+/// Annotations that only users write.
 const REQUESTS: &[&str] = &[
     keys::IP_FAMILY,
     keys::IP_POOL,
@@ -29,8 +26,7 @@ const REQUESTS: &[&str] = &[
     keys::NORTH_GATEWAY,
 ];
 
-/// Annotations that are a request before the controller writes `allocated`, and
-/// its own answer afterwards (contract §2.1, marked C/U).
+/// Annotations that are a request until the controller writes `allocated`, and its output afterwards.
 const REQUESTS_UNTIL_ALLOCATED: &[&str] =
     &[keys::IP_ADDRESS, keys::MAC_ADDRESS, keys::LOGICAL_SWITCH, keys::POD_NIC_TYPE];
 
@@ -40,21 +36,20 @@ pub(crate) fn allocated(meta: &Meta) -> bool {
 }
 
 /// Providers beside the default one whose address the controller has written.
-pub(crate) fn told_providers(meta: &Meta) -> impl Iterator<Item = &str> {
+pub(crate) fn published_providers(meta: &Meta) -> impl Iterator<Item = &str> {
     let written = meta.annotations.iter().filter(|(_, value)| &***value == "true");
     let providers = written.filter_map(|(key, _)| key.strip_suffix(".kubernetes.io/allocated"));
     providers.filter(|provider| *provider != keys::DEFAULT_PROVIDER)
 }
 
-/// The pod names networks beside the default one, or has been on some.
+/// Whether the pod has, or had, secondary interfaces.
 pub(crate) fn names_networks(meta: &Meta) -> bool {
     let named = |key: &str| meta.annotations.get(key).is_some_and(|value| !value.trim().is_empty());
-    named(keys::NETWORKS) || named(keys::DEFAULT_NETWORK) || told_providers(meta).next().is_some()
+    named(keys::NETWORKS) || named(keys::DEFAULT_NETWORK) || published_providers(meta).next().is_some()
 }
 
-/// Contract §3.1. A pod on its way out is alive until its grace period is over, so
-/// that its last packets go out; afterwards it isn't, so that the address comes
-/// back even if the node is lost.
+/// A terminating pod counts as alive until its grace period ends, so that its last packets go out. Afterwards
+/// its address is released even if the node is lost.
 pub(crate) fn alive(pod: &Pod, unix_s: i64) -> bool {
     let expired = pod.meta.deleting_at.is_some_and(|at| unix_s > at);
     let finished = match &*pod.phase {
@@ -65,7 +60,7 @@ pub(crate) fn alive(pod: &Pod, unix_s: i64) -> bool {
     !expired && !finished
 }
 
-/// Projection of a pod.
+/// The view of a pod.
 pub(crate) fn pod(pod: &Pod, unix_s: i64, keep_vm_ip: bool) -> PodView {
     let annotations = &pod.meta.annotations;
     let mut requests = StringMap::new();
@@ -87,8 +82,7 @@ pub(crate) fn pod(pod: &Pod, unix_s: i64, keep_vm_ip: bool) -> PodView {
     }
 }
 
-/// Owner handling of contract §2.1: a StatefulSet whose name starts the pod's, or
-/// a virtual machine instance.
+/// The pod's owner, if it is a VM instance, or a StatefulSet whose name is a prefix of the pod's.
 pub(crate) fn owner(meta: &Meta) -> Option<(Arc<str>, Arc<str>)> {
     meta.owners.iter().find_map(|owner| {
         let group = owner.api_version.split_once('/').map_or("", |(group, _)| group);
@@ -101,7 +95,7 @@ pub(crate) fn owner(meta: &Meta) -> Option<(Arc<str>, Arc<str>)> {
     })
 }
 
-/// Projection of a node, which may be silent as a gateway, and have a namesake.
+/// The view of a node.
 pub(crate) fn node(node: &Node, silent: bool, namesake: Option<Arc<str>>) -> NodeView {
     let (mut ipv4, mut ipv6) = (None, None);
     for ip in node.internal_ips.iter().filter_map(|text| text.parse::<IpAddr>().ok()) {
@@ -146,7 +140,7 @@ mod tests {
     #[case("Failed", "Evicted", true, false, None, false)]
     #[case("Running", "", true, false, Some(100), true)]
     #[case("Running", "", true, false, Some(99), false)]
-    fn liveness_follows_the_contract(
+    fn liveness_follows_phase_and_grace_period(
         #[case] phase: &str,
         #[case] reason: &str,
         #[case] always: bool,

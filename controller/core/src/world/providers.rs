@@ -1,7 +1,5 @@
-//! ProviderNetworks (contract §1.5): how they stand on each node, as the nodes' agents say.
-//!
-//! Flows in: ProviderNetworks, Vlans, labels of nodes and what their annotations ask for, the errors in the annotations
-//! of agents' pods. Flows out: one view a network. All of that changes seldom; a heartbeat looks at nothing.
+//! The state of ProviderNetworks on each node, from node labels and annotations and from the error
+//! annotations of kube-ovn-cni pods. A node heartbeat recomputes nothing.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,10 +10,10 @@ use super::{ByName, Views, World, bindings, vlans};
 use crate::model::objects::{Meta, Pod, ProviderNetwork};
 use crate::model::view::{ProviderFold, ProviderNode, ProviderView};
 
-/// Label `app` of the agents' pods.
+/// The `app` label of the node daemon's pods.
 const AGENTS: &str = "kube-ovn-cni";
 const ERROR: &str = ".provider-network.kubernetes.io/err_mesg";
-/// In keys of annotations of nodes that are about a network.
+/// The common part of a node's ProviderNetwork annotations.
 const ABOUT: &str = ".provider-network.kubernetes.io/";
 
 /// All provider networks.
@@ -23,18 +21,18 @@ const ABOUT: &str = ".provider-network.kubernetes.io/";
 pub(super) struct Providers {
     pub(super) objects: ByName<Arc<ProviderNetwork>>,
     pub(super) views: Views<ProviderView>,
-    /// Errors of agents' pods, by namespace and name, with the node.
+    /// The errors of each daemon pod, with its node.
     errors: BTreeMap<(Arc<str>, Arc<str>), NodeErrors>,
     pub(super) stale: bool,
 }
 
-/// What went wrong, by network.
+/// Error messages by network.
 type Errors = BTreeMap<Arc<str>, Arc<str>>;
 
-/// The same with the node that says it.
+/// A node and its errors.
 type NodeErrors = (Arc<str>, Errors);
 
-/// What an agent's pod says went wrong.
+/// The errors in a daemon pod's annotations.
 fn errors(pod: &Pod) -> Errors {
     if pod.meta.labels.get("app").is_none_or(|app| &**app != AGENTS) {
         return Errors::new();
@@ -43,7 +41,7 @@ fn errors(pod: &Pod) -> Errors {
     all.filter_map(|(key, message)| Some((key.strip_suffix(ERROR)?.into(), message.clone()))).collect()
 }
 
-/// What a node's annotations say about networks.
+/// A node's ProviderNetwork annotations.
 pub(super) fn asks(meta: &Meta) -> Vec<(Arc<str>, Arc<str>)> {
     let all = meta.annotations.iter().filter(|(key, _)| key.contains(ABOUT));
     all.map(|(key, value)| (key.clone(), value.clone())).collect()
@@ -60,7 +58,7 @@ impl World {
         self.providers.stale = true;
     }
 
-    /// A pod came, changed or (`None`) went.
+    /// Records a pod update or, with `None`, its deletion.
     pub(super) fn note_agent(&mut self, namespace: &Arc<str>, name: &Arc<str>, pod: Option<&Pod>) {
         let said = pod.map(errors).filter(|said| !said.is_empty());
         if said.is_none() && self.providers.errors.is_empty() {
@@ -81,7 +79,7 @@ impl World {
         self.providers.stale |= before;
     }
 
-    /// Makes the views anew if something that they show may have changed.
+    /// Recomputes the views if an input has changed.
     pub(super) fn project_providers(&mut self) {
         if !std::mem::take(&mut self.providers.stale) {
             return;
@@ -116,7 +114,7 @@ impl World {
         ProviderView { uid: network.meta.uid.clone(), deleting, nodes: nodes.collect(), users, fold }
     }
 
-    /// What annotations of nodes make of the spec. With a selector nobody is excluded by name.
+    /// The spec changes that node annotations request. With a node selector, exclusions do not apply.
     fn fold(&self, network: &ProviderNetwork) -> ProviderFold {
         let spec = &network.spec;
         let [exclude, interface] =
@@ -149,7 +147,7 @@ impl World {
     }
 }
 
-/// Gives a node a NIC of its own; the NIC that it had goes, and an entry without nodes with it.
+/// Moves a node to the entry of this NIC, and drops entries that become empty.
 fn give(custom: &mut Vec<CustomInterface>, node: &str, nic: &str) {
     for entry in custom.iter_mut() {
         entry.nodes.retain(|other| other != node);

@@ -1,6 +1,4 @@
-//! Multicast queriers of subnets (contract §1.1, §4.2): each has an address of its
-//! subnet, which is recorded in the subnet's status and in an IP object that the subnet
-//! owns.
+//! The address of a subnet's multicast querier, recorded in the subnet's status and in an IP object.
 
 use std::sync::Arc;
 
@@ -18,41 +16,42 @@ pub(super) fn has(subnet: &Subnet) -> bool {
 }
 
 impl World {
-    /// Whether the subnet wants one has changed, or may have.
+    /// Requests or releases the address after a change of the subnet.
     pub(super) fn want_querier(&mut self, subnet: &Arc<str>) {
         let wanted = self.subnet_views.get(subnet).is_some_and(|view| {
             view.spec.enable_multicast_snoop && view.supported && view.is_ovn() && !view.deleting
         });
         let port: Arc<str> = names::mcast_querier(subnet).into();
         let owner = Owner::Querier(subnet.clone());
-        let is = self.leases.wanted.get(&port);
+        let is = self.allocations.wanted.get(&port);
         if wanted == (is == Some(&owner)) {
             return;
         }
         if wanted {
             self.claim(&port, owner);
         } else {
-            self.leases.wanted.remove(&port);
+            self.allocations.wanted.remove(&port);
         }
-        self.leases.changed(port);
+        self.allocations.changed(port);
     }
 
-    /// What the status says it has.
-    pub(super) fn querier_told(&self, subnet: &str) -> Option<Allocation> {
+    /// The allocation in the subnet's status.
+    pub(super) fn querier_in_status(&self, subnet: &str) -> Option<Allocation> {
         let object = self.subnets.get(subnet)?;
         let (ips, mac) = (&object.status.mcast_querier_ip, &object.status.mcast_querier_mac);
-        let lease = restore::lease(names::mcast_querier(subnet).into(), subnet, ips, "", mac)?;
-        Some(Allocation { owner: object.meta.uid.clone(), ..lease })
+        let allocation = restore::allocation(names::mcast_querier(subnet).into(), subnet, ips, "", mac)?;
+        Some(Allocation { owner: object.meta.uid.clone(), ..allocation })
     }
 
-    /// What it asks for: once told, always the same.
-    pub(super) fn ask_querier(&self, subnet: &Arc<str>, request: Request) -> Result<Request, Error> {
+    /// Requests the published address, if there is one.
+    pub(super) fn querier_request(&self, subnet: &Arc<str>, request: Request) -> Result<Request, Error> {
         let request = Request { subnets: vec![subnet.clone()], ..request };
-        let Some(told) = self.querier_told(subnet) else {
+        let Some(published) = self.querier_in_status(subnet) else {
             self.serving(&request.port, "enableMulticastSnoop", request.subnets.clone())?;
             return Ok(request);
         };
-        let mac = told.mac.clone();
-        Request { v4: told.v4, v6: told.v6, ..request }.with_mac("status.mcastQuerierMAC", Some(&*mac))
+        let mac = published.mac.clone();
+        Request { v4: published.v4, v6: published.v6, ..request }
+            .with_mac("status.mcastQuerierMAC", Some(&*mac))
     }
 }

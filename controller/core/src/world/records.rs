@@ -1,5 +1,4 @@
-//! What is known of ports beside their leases: IP objects, rows of the database, and what
-//! owners were told. Of it follows which rows stay and which IP objects nobody needs.
+//! IP objects and port rows: which rows are protected, and which IP objects are orphans.
 
 use std::sync::Arc;
 
@@ -18,19 +17,18 @@ impl World {
         self.note_record(&ip);
         self.note_holder(&ip.spec.subnet);
         self.ips.insert(name.clone(), ip);
-        self.leases.changed(name);
+        self.allocations.changed(name);
     }
 
-    /// A port's row stays although no unit states it: its IP object belongs to a
-    /// feature of its own, or its pod runs with an address that can't be leased now
-    /// (its subnet is broken, or not one that this version serves).
-    pub(super) fn reckon_kept(&mut self, port: &Arc<str>) {
+    /// Protects a port's row if its IP object belongs to an unimplemented feature, or if its pod runs with an
+    /// address that cannot be allocated now, for example in an invalid subnet.
+    pub(super) fn update_protection(&mut self, port: &Arc<str>) {
         let elsewhere = self.ips.get(port).is_some_and(|ip| belongs_elsewhere(ip));
-        let told = self.told(port);
-        let held = matches!(self.leases.state(&self.ipam, port), AllocationStatus::Held(_));
-        // It is of who had the name before, and has to go first.
-        let before = self.leases.moving.contains(port);
-        let kept = elsewhere || (told && !held && !before);
+        let published = self.published(port);
+        let held = matches!(self.allocations.state(&self.ipam, port), AllocationStatus::Held(_));
+        // The row belongs to the name's previous owner and must be removed first.
+        let before = self.allocations.moving.contains(port);
+        let kept = elsewhere || (published && !held && !before);
         let changed =
             if kept { self.foreign_ports.insert(port.clone()) } else { self.foreign_ports.remove(port) };
         if changed {
@@ -42,34 +40,37 @@ impl World {
         if let Some(ip) = self.ips.remove(name) {
             self.note_holder(&ip.spec.subnet);
         }
-        if !self.leases.wanted.contains_key(name) {
-            // Freed by hand, or by us: there is nothing to keep any more.
+        if !self.allocations.wanted.contains_key(name) {
+            // The IP object is deleted, so nothing is retained any more.
             self.forget(name);
         }
-        self.leases.changed(name.clone());
+        self.allocations.changed(name.clone());
     }
 
     /// A port row appeared in the replica, or the last of that name is gone.
     pub fn port_row(&mut self, name: Arc<str>, present: bool) {
-        let changed =
-            if present { self.leases.rows.insert(name.clone()) } else { self.leases.rows.remove(&name) };
+        let changed = if present {
+            self.allocations.rows.insert(name.clone())
+        } else {
+            self.allocations.rows.remove(&name)
+        };
         if changed {
             self.project_eip(&name);
-            self.leases.changed(name);
+            self.allocations.changed(name);
         }
     }
 
-    /// Whether a port has a row that does not go with a pod.
+    /// Records whether a port's row outlives pods.
     pub(crate) fn lasting_port(&mut self, name: &Arc<str>, lasting: bool) {
         if lasting {
-            self.leases.lasting.insert(name.clone());
+            self.allocations.lasting.insert(name.clone());
         } else {
-            self.leases.lasting.remove(name);
+            self.allocations.lasting.remove(name);
         }
     }
 
-    /// A router port of the replica has this MAC address and these addresses, or is gone: no port
-    /// of its switch may ask for the same MAC (contract §3.3).
+    /// Records the MAC and addresses of a router port, or its deletion. No port on its switch may have that
+    /// MAC.
     pub fn router_port_row(&mut self, name: &str, row: Option<(&str, DualIps)>) {
         self.note_router_port(name, row.is_some());
         match &row {
@@ -92,48 +93,48 @@ impl World {
         }
     }
 
-    /// The owner of a port was told its address.
-    pub(super) fn told(&self, port: &str) -> bool {
-        let Some(owner) = self.leases.wanted.get(port) else { return false };
+    /// Whether the port's address has been published to its owner.
+    pub(super) fn published(&self, port: &str) -> bool {
+        let Some(owner) = self.allocations.wanted.get(port) else { return false };
         let Some(meta) = self.owner_meta(owner) else { return false };
         match owner {
-            Owner::Attachment(_, _, provider) => attachments::told(meta, provider),
+            Owner::Attachment(_, _, provider) => attachments::published(meta, provider),
             Owner::Querier(subnet) => {
                 self.subnets.get(subnet).is_some_and(|subnet| super::querier::has(subnet))
             }
             Owner::U2o(subnet) => self.u2o_in_status(port, subnet).is_some(),
-            Owner::Eip(name) => self.eips.objects.get(name).is_some_and(|eip| self.eip_told(eip).is_some()),
-            // It says so itself; no address is chosen for one that does not.
+            Owner::Eip(name) => {
+                self.eips.objects.get(name).is_some_and(|eip| self.eip_in_status(eip).is_some())
+            }
+            // An IptablesEIP is only tracked if it names an address.
             Owner::Nat(_) => true,
             _ => project::allocated(meta),
         }
     }
 
-    /// An IP object is an orphan when nothing needs it and no row of its port is
-    /// left. One that is being deleted is let go even if its port lives on: it is a
-    /// record, and is written anew.
-    pub(super) fn reckon_orphan(&mut self, name: &Arc<str>) {
-        let owner = self.leases.wanted.get(name);
-        // These have no record of their own: it is of who had the port's name before.
+    /// An IP object is an orphan when nothing needs it and its port row is gone. A terminating one is
+    /// released even while its port lives, and is then recreated.
+    pub(super) fn update_orphan(&mut self, name: &Arc<str>) {
+        let owner = self.allocations.wanted.get(name);
+        // Vips and OvnEips have no IP object, so this one belongs to the name's previous owner.
         let other = matches!(owner, Some(Owner::Vip(_) | Owner::Eip(_)));
-        let wanted = owner.is_some() && !other && !self.leases.moving.contains(name);
+        let wanted = owner.is_some() && !other && !self.allocations.moving.contains(name);
         let needed = wanted || self.retention.kept.contains_key(name);
-        let row = self.leases.rows.contains(name);
+        let row = self.allocations.rows.contains(name);
         let orphan = self.ips.get(name).filter(|ip| {
             let deleting = ip.meta.deleting_at.is_some();
-            if needed { deleting } else { (other || !row) && (deleting || is_ours(ip)) }
+            if needed { deleting } else { (other || !row) && (deleting || is_generated(ip)) }
         });
         self.orphans.set(name, orphan.map(|ip| ip.meta.uid.clone()));
     }
 }
 
 /// Made for a pod's default interface or a node, and not kept by a user.
-fn is_ours(ip: &Ip) -> bool {
+fn is_generated(ip: &Ip) -> bool {
     !retain::reserved(ip) && !belongs_elsewhere(ip)
 }
 
-/// Objects whose name is not their pod's (or machine's) belong to a feature of its own:
-/// they and their rows stay.
+/// An IP object that is not named after its pod or VM belongs to another feature; it and its row stay.
 fn belongs_elsewhere(ip: &Ip) -> bool {
     let spec = &ip.spec;
     let named = if spec.namespace.is_empty() {

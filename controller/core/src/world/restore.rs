@@ -1,5 +1,4 @@
-//! Leases that exist already: read from annotations, port rows and IP objects, and
-//! put back into IPAM.
+//! Restores existing allocations from annotations, port rows and IP objects.
 
 use std::collections::{BTreeMap, HashMap};
 use std::net::{Ipv4Addr, Ipv6Addr};
@@ -13,7 +12,7 @@ use crate::ipam::{Family, Request, mac};
 use crate::model::objects::{Ip, Meta};
 use crate::model::view::Allocation;
 
-/// A row of `Logical_Switch_Port` as far as leases are concerned.
+/// The fields of a `Logical_Switch_Port` row that a restore needs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PortRow {
     /// Port name.
@@ -25,33 +24,33 @@ pub struct PortRow {
 }
 
 impl World {
-    /// Puts back the leases that exist already; called when everything is loaded,
-    /// and again when we become the leader: what a follower learned on the way may
-    /// be half of what the leader before did.
+    /// Restores existing allocations when everything is loaded, and again after an election, since a
+    /// follower's state may be partial.
     ///
-    /// Pod authors can write annotations, so those count only as far as the port's row or IP object
-    /// confirms them. Rows come before IP objects, which a deposed leader may have created, and ports
-    /// that are wanted before leftovers. Unconfirmed annotations come last, and are checked like any
-    /// request for an address.
+    /// Pod authors can write annotations, so those count only as far as the port's row or IP object confirms
+    /// them. Rows come before IP objects, which a deposed leader may have created, and wanted ports before
+    /// leftovers. Unconfirmed annotations come last, and are checked like any static request.
     pub fn restore_leases(&mut self, rows: &[PortRow]) {
-        (self.leases.started, self.leases.stale) = (true, false);
+        (self.allocations.started, self.allocations.stale) = (true, false);
         let at_gateway = rows.iter().filter_map(|row| self.of_row(row));
-        let at_gateway = at_gateway.filter(|lease| !self.ipam.gateways_of(lease).is_empty());
-        self.leases.at_gateway = at_gateway.map(|lease| (lease.port.clone(), lease)).collect();
+        let at_gateway = at_gateway.filter(|allocation| !self.ipam.gateways_of(allocation).is_empty());
+        self.allocations.at_gateway =
+            at_gateway.map(|allocation| (allocation.port.clone(), allocation)).collect();
         self.restore_vips();
-        let wanted = |port: &Arc<str>| self.leases.wanted.contains_key(port);
+        let wanted = |port: &Arc<str>| self.allocations.wanted.contains_key(port);
         let mut order: Vec<Allocation> = Vec::new();
         let mut annotated = Vec::new();
-        for (port, owner) in &self.leases.wanted {
+        for (port, owner) in &self.allocations.wanted {
             let Some(meta) = self.owner_meta(owner) else { continue };
             let mut of_pod = |provider| {
-                annotated
-                    .extend(self.of_annotations(port, meta, provider).map(|lease| (meta.created_at, lease)))
+                annotated.extend(
+                    self.of_annotations(port, meta, provider).map(|allocation| (meta.created_at, allocation)),
+                )
             };
             match owner {
                 Owner::Pod(..) => of_pod(keys::DEFAULT_PROVIDER),
                 Owner::Attachment(_, _, provider) => of_pod(provider),
-                Owner::Querier(subnet) => order.extend(self.querier_told(subnet)),
+                Owner::Querier(subnet) => order.extend(self.querier_in_status(subnet)),
                 Owner::U2o(subnet) => order.extend(self.u2o_in_status(port, subnet)),
                 _ => order.extend(self.of_annotations(port, meta, keys::DEFAULT_PROVIDER)),
             }
@@ -59,96 +58,97 @@ impl World {
         annotated.sort_by_key(|(created_at, _)| *created_at);
         let by_name: HashMap<&str, &PortRow> = rows.iter().map(|row| (&*row.name, row)).collect();
         let (mut recorded, mut unconfirmed) = (Vec::new(), Vec::new());
-        for (_, lease) in annotated {
+        for (_, allocation) in annotated {
             let same = |other: Allocation| {
-                (&other.subnet, other.v4, other.v6) == (&lease.subnet, lease.v4, lease.v6)
-                    && (mac::parse(&other.mac) == mac::parse(&lease.mac) || !self.of_ovn(&lease.subnet))
+                (&other.subnet, other.v4, other.v6) == (&allocation.subnet, allocation.v4, allocation.v6)
+                    && (mac::parse(&other.mac) == mac::parse(&allocation.mac)
+                        || !self.of_ovn(&allocation.subnet))
             };
-            if by_name.get(&*lease.port).and_then(|row| self.of_row(row)).is_some_and(same) {
-                order.push(lease);
-            } else if self.ips.get(&lease.port).and_then(|ip| self.of_ip(ip)).is_some_and(same) {
-                recorded.push(lease);
+            if by_name.get(&*allocation.port).and_then(|row| self.of_row(row)).is_some_and(same) {
+                order.push(allocation);
+            } else if self.ips.get(&allocation.port).and_then(|ip| self.of_ip(ip)).is_some_and(same) {
+                recorded.push(allocation);
             } else {
-                unconfirmed.push(lease);
+                unconfirmed.push(allocation);
             }
         }
         order.extend(recorded);
         for vip in self.vips.objects.values().filter(|vip| !self.vips.used_by.contains_key(&vip.meta.name)) {
-            order.extend(self.vip_told(vip));
+            order.extend(self.vip_in_status(vip));
         }
-        order.extend(self.eips.objects.values().filter_map(|eip| self.eip_told(eip)));
+        order.extend(self.eips.objects.values().filter_map(|eip| self.eip_in_status(eip)));
         for alive in [true, false] {
             let rows = rows.iter().filter(|row| wanted(&row.name) == alive);
             order.extend(rows.filter_map(|row| self.of_row(row)));
             let ips = self.ips.values().filter(|ip| wanted(&ip.meta.name) == alive);
             order.extend(ips.filter_map(|ip| self.of_ip(ip)));
         }
-        order.retain(|lease| {
-            let vip = self.vip_of_port(&lease.port);
+        order.retain(|allocation| {
+            let vip = self.vip_of_port(&allocation.port);
             vip.is_none_or(|vip| !self.vips.used_by.contains_key(vip))
         });
         let before: BTreeMap<Arc<str>, Arc<Allocation>> =
-            self.ipam.leases().map(|lease| (lease.port.clone(), lease.clone())).collect();
+            self.ipam.leases().map(|allocation| (allocation.port.clone(), allocation.clone())).collect();
         for port in before.keys() {
             self.ipam.release(port);
         }
-        for lease in order {
-            self.restore(lease);
+        for allocation in order {
+            self.restore(allocation);
         }
         self.restore_nat();
-        unconfirmed.iter().for_each(|lease| self.request_again(lease));
+        unconfirmed.iter().for_each(|allocation| self.request_again(allocation));
         self.restore_gateways();
         for (port, old) in before {
             if self.ipam.lease(&port) != Some(&old) {
                 self.changed.insert(ReadKey::Lease(port));
             }
         }
-        for port in self.leases.wanted.keys().cloned().collect::<Vec<_>>() {
-            self.leases.queue(port);
+        for port in self.allocations.wanted.keys().cloned().collect::<Vec<_>>() {
+            self.allocations.queue(port);
         }
         for name in self.eips.objects.keys().cloned().collect::<Vec<_>>() {
             self.project_eip(&name);
         }
         for port in self.ips.keys().cloned().collect::<Vec<_>>() {
-            self.leases.queue(port);
+            self.allocations.queue(port);
         }
-        let leftovers: Vec<_> = self.ipam.leases().map(|lease| lease.port.clone()).collect();
+        let leftovers: Vec<_> = self.ipam.leases().map(|allocation| allocation.port.clone()).collect();
         for port in leftovers {
-            self.leases.queue(port);
+            self.allocations.queue(port);
         }
-        // Queued in the order in which objects came, which differs between runs. An address that a
-        // user reserves is drawn by nobody before.
-        let mut todo = std::mem::take(&mut self.leases.todo);
+        // Sort, since the arrival order differs between runs. Reservations go first, so that no dynamic
+        // request takes their addresses.
+        let mut todo = std::mem::take(&mut self.allocations.todo);
         todo.make_contiguous().sort_by_cached_key(|port| {
             let reserved = self.ips.get(port).is_some_and(|ip| self.unserved(ip));
             (!reserved, port.clone())
         });
-        self.leases.todo = todo;
+        self.allocations.todo = todo;
         self.choose_again();
     }
 
-    /// A failure is no loss: a living port asks for its own address again and is
-    /// then told what is in its way.
-    pub(super) fn restore(&mut self, lease: Allocation) {
-        if self.ipam.lease(&lease.port).is_none() && self.ipam.restore(&lease).is_ok() {
-            self.changed.insert(ReadKey::Lease(lease.port));
+    /// A failure loses nothing: a live port requests its address again and then gets the error.
+    pub(super) fn restore(&mut self, allocation: Allocation) {
+        if self.ipam.lease(&allocation.port).is_none() && self.ipam.restore(&allocation).is_ok() {
+            self.changed.insert(ReadKey::Lease(allocation.port));
         }
     }
 
     /// Gives a pod what its annotations say, if a new pod could ask for the same.
-    fn request_again(&mut self, lease: &Allocation) {
-        let family = match (lease.v4, lease.v6) {
+    fn request_again(&mut self, allocation: &Allocation) {
+        let family = match (allocation.v4, allocation.v6) {
             (Some(_), None) => Some(Family::V4),
             (None, Some(_)) => Some(Family::V6),
             _ => None,
         };
-        let request = Request::new(lease.port.clone(), lease.owner.clone(), lease.subnet.clone());
         let request =
-            Request { v4: lease.v4, v6: lease.v6, family, ..request }.with_mac("", Some(&lease.mac));
-        if self.ipam.lease(&lease.port).is_none()
+            Request::new(allocation.port.clone(), allocation.owner.clone(), allocation.subnet.clone());
+        let request = Request { v4: allocation.v4, v6: allocation.v6, family, ..request }
+            .with_mac("", Some(&allocation.mac));
+        if self.ipam.lease(&allocation.port).is_none()
             && request.and_then(|request| self.ipam.allocate(&request)).is_ok()
         {
-            self.changed.insert(ReadKey::Lease(lease.port.clone()));
+            self.changed.insert(ReadKey::Lease(allocation.port.clone()));
         }
     }
 
@@ -160,21 +160,20 @@ impl World {
         }
         let owner = self.served(&port);
         let mac = self.mac_or_drawn(&spec.mac_address, &spec.subnet, &port, &owner);
-        lease(port.clone(), &spec.subnet, &spec.v4_ip_address, &spec.v6_ip_address, &mac)
+        allocation(port.clone(), &spec.subnet, &spec.v4_ip_address, &spec.v6_ip_address, &mac)
             .or_else(|| self.recorded(&port, &spec.subnet, &spec.ip_address, &mac))
-            .map(|lease| Allocation { owner, ..lease })
-            .filter(|lease| self.no_claim_to_gateway(lease))
+            .map(|allocation| Allocation { owner, ..allocation })
+            .filter(|allocation| self.no_claim_to_gateway(allocation))
     }
 
-    /// A user's wish for an address, which nobody has looked at yet: it may be anybody's, or the
-    /// gateway's.
+    /// Whether this is a user's reservation that has not been validated yet.
     pub(super) fn unserved(&self, ip: &Ip) -> bool {
         let port = &ip.meta.name;
-        retain::made_by_user(ip) && !self.told(port) && !self.leases.has_row(port)
+        retain::made_by_user(ip) && !self.published(port) && !self.allocations.has_row(port)
     }
 
-    /// Where we are only the IPAM, Kube-OVN records no MAC unless one was asked for (contract §3.3).
-    /// Then the one that is drawn: a lease has one. (Of a port of OVN the row says it.)
+    /// For another CNI's interface, Kube-OVN records a MAC only if one was requested. An allocation needs
+    /// one, so it is generated here.
     fn mac_or_drawn(&self, text: &str, subnet: &str, port: &str, owner: &str) -> Arc<str> {
         if text.trim().is_empty() && !self.of_ovn(subnet) {
             mac::format(mac::draw(self.config.seed, &[subnet, port, owner], 0)).into()
@@ -183,27 +182,27 @@ impl World {
         }
     }
 
-    /// A port may have the address that is its subnet's gateway by now, since it had it first; of
-    /// that its row is the evidence, if it has the address, while anybody can write an annotation or a
-    /// record. (Of another CNI's interface there is no row.)
-    fn no_claim_to_gateway(&self, lease: &Allocation) -> bool {
-        let claimed = self.ipam.gateways_of(lease);
+    /// Whether the allocation has its subnet's gateway address without evidence. Only the port's row proves
+    /// that it had the address first, since anybody can write an annotation. Another CNI's interface has no
+    /// row.
+    fn no_claim_to_gateway(&self, allocation: &Allocation) -> bool {
+        let claimed = self.ipam.gateways_of(allocation);
         let has = |row: &Allocation| {
-            row.subnet == lease.subnet && claimed.iter().all(|ip| row.ips().any(|own| own == *ip))
+            row.subnet == allocation.subnet && claimed.iter().all(|ip| row.ips().any(|own| own == *ip))
         };
         claimed.is_empty()
-            || !self.of_ovn(&lease.subnet)
-            || self.leases.at_gateway.get(&lease.port).is_some_and(has)
+            || !self.of_ovn(&allocation.subnet)
+            || self.allocations.at_gateway.get(&allocation.port).is_some_and(has)
     }
 
-    /// Ports of that subnet are ports of OVN; so they are of one that is not known.
+    /// Whether the subnet's ports are OVN ports. An unknown subnet counts as OVN's.
     pub(super) fn of_ovn(&self, subnet: &str) -> bool {
         self.subnet_views.get(subnet).is_none_or(|view| view.is_ovn())
     }
 
     /// A recorded allocation, which on a subnet without a CIDR is only a MAC.
     fn recorded(&self, port: &Arc<str>, subnet: &str, ips: &str, mac: &str) -> Option<Allocation> {
-        lease(port.clone(), subnet, ips, "", mac).or_else(|| {
+        allocation(port.clone(), subnet, ips, "", mac).or_else(|| {
             let mac_only = self.subnet_views.get(subnet)?.is_mac_only();
             mac_only.then(|| Allocation {
                 port: port.clone(),
@@ -220,12 +219,12 @@ impl World {
         let mut words = row.addresses.first()?.split_ascii_whitespace();
         let mac = words.next().filter(|word| mac::parse(word).is_some())?;
         let ips = words.collect::<Vec<_>>().join(",");
-        let lease = self.recorded(&row.name, &row.switch, &ips, mac)?;
-        Some(Allocation { owner: self.served(&row.name), ..lease })
+        let allocation = self.recorded(&row.name, &row.switch, &ips, mac)?;
+        Some(Allocation { owner: self.served(&row.name), ..allocation })
     }
 
     fn of_annotations(&self, port: &Arc<str>, meta: &Meta, provider: &str) -> Option<Allocation> {
-        if !attachments::told(meta, provider) {
+        if !attachments::published(meta, provider) {
             return None;
         }
         let value = |key: &str| {
@@ -239,13 +238,14 @@ impl World {
         };
         let (ips, mac) = (value(keys::IP_ADDRESS), value(keys::MAC_ADDRESS));
         let switch = match value(keys::LOGICAL_SWITCH) {
-            // Of an interface of another CNI no switch is told (contract §2.1).
+            // Another CNI's interface has no `logical_switch` annotation.
             "" if provider != keys::DEFAULT_PROVIDER => self.subnet_with(provider, ips)?,
             switch => switch.into(),
         };
         let mac = self.mac_or_drawn(mac, &switch, port, &meta.uid);
-        let lease = self.recorded(port, &switch, ips, &mac)?;
-        Some(Allocation { owner: meta.uid.clone(), ..lease }).filter(|lease| self.no_claim_to_gateway(lease))
+        let allocation = self.recorded(port, &switch, ips, &mac)?;
+        Some(Allocation { owner: meta.uid.clone(), ..allocation })
+            .filter(|allocation| self.no_claim_to_gateway(allocation))
     }
 
     /// The subnet of a provider that has these addresses.
@@ -258,16 +258,21 @@ impl World {
         named.cloned()
     }
 
-    /// UID of the owner that a lease which exists already serves: an owner that
-    /// was told its address. One that was not may be a successor with wishes of
-    /// its own; it inherits in [`World::settle_port`].
+    /// The UID of the port's owner, if its address was published to it. Any other owner may be a successor
+    /// with a different request, which [`World::settle_port`] decides.
     fn served(&self, port: &Arc<str>) -> Arc<str> {
-        let meta = self.leases.wanted.get(port).and_then(|owner| self.owner_meta(owner));
-        meta.filter(|_| self.told(port)).map(|meta| meta.uid.clone()).unwrap_or_default()
+        let meta = self.allocations.wanted.get(port).and_then(|owner| self.owner_meta(owner));
+        meta.filter(|_| self.published(port)).map(|meta| meta.uid.clone()).unwrap_or_default()
     }
 }
 
-pub(super) fn lease(port: Arc<str>, subnet: &str, ips: &str, more: &str, mac: &str) -> Option<Allocation> {
+pub(super) fn allocation(
+    port: Arc<str>,
+    subnet: &str,
+    ips: &str,
+    more: &str,
+    mac: &str,
+) -> Option<Allocation> {
     let (a, b) = (net::parse_dual_ips(ips).ok()?, net::parse_dual_ips(more).ok()?);
     let (v4, v6): (Option<Ipv4Addr>, Option<Ipv6Addr>) = (a.v4.or(b.v4), a.v6.or(b.v6));
     let complete = (v4.is_some() || v6.is_some()) && mac::parse(mac).is_some() && !subnet.is_empty();

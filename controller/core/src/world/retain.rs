@@ -1,13 +1,8 @@
-//! Retention: whose address stays when its pod is gone (contract §3.5, and beyond it
-//! `docs/addresses.md`).
+//! Addresses that outlive their pod; see `docs/addresses.md`.
 //!
-//! Flows in: StatefulSets and Deployments, pods, IP objects. Flows out: ports without
-//! a pod whose lease is kept ([`RetainedView`]), and for a new pod of a Deployment the
-//! kept port whose address it takes over.
-//!
-//! The record of an address is its IP object, which says for whom it is kept; a pod
-//! that was just here is remembered until its lease is freed. What can't be told (the
-//! UID of a set after a restart) speaks for keeping.
+//! The IP object records the workload for which an address is retained. A new pod of a Deployment takes over
+//! one of its retained ports. Where evidence is missing, such as a StatefulSet's UID after a restart, the
+//! address is retained.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,29 +23,28 @@ pub(super) type WorkloadKey = (Kind, Arc<str>, Arc<str>);
 /// How long an address stays.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Policy {
-    /// While the workload may have that pod: upstream's way for StatefulSets, and
-    /// `immutable`.
+    /// While the workload may have that pod: the default for StatefulSets, and `immutable`.
     Workload,
     /// Until its IP object is deleted by hand: `never`.
     Never,
 }
 
-/// For whom a port's address is kept.
+/// The workload for which a port's address is retained.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Record {
     workload: WorkloadKey,
-    /// UID of the workload, if a pod told it.
+    /// The workload's UID, if a pod named it.
     uid: Option<Arc<str>>,
     policy: Policy,
-    /// What the annotation says, empty without one.
+    /// The value of the annotation, or empty.
     asked: Arc<str>,
     pod: Arc<str>,
     node: Arc<str>,
-    /// Of the port: [`World::record`] reads it from the port's name.
+    /// The port's provider, which [`World::record`] derives from its name.
     provider: Arc<str>,
 }
 
-/// What is known about retention.
+/// The retention state.
 #[derive(Default)]
 pub(super) struct Retention {
     pub(super) workloads: BTreeMap<WorkloadKey, Arc<Workload>>,
@@ -58,11 +52,11 @@ pub(super) struct Retention {
     /// By port.
     records: ByName<Record>,
     /// Ports with a record.
-    crowds: WorkloadPortIndex,
+    workload_ports: WorkloadPortIndex,
 }
 
-/// The workload that a pod is of: its key and, where the pod says it, its UID. A
-/// Deployment's name is its ReplicaSet's without the hash that the pod carries.
+/// The key of a pod's workload, and its UID if the pod names it. A Deployment's name is its ReplicaSet's
+/// without the pod template hash.
 pub(super) fn workload_of(meta: &Meta) -> Option<(WorkloadKey, Option<Arc<str>>)> {
     meta.owners.iter().find_map(|owner| {
         let group = owner.api_version.split_once('/').map_or("", |(group, _)| group);
@@ -81,7 +75,7 @@ pub(super) fn workload_of(meta: &Meta) -> Option<(WorkloadKey, Option<Arc<str>>)
     })
 }
 
-/// The trailing number of a pod's name (contract §3.3).
+/// The trailing number of a pod's name.
 pub(super) fn ordinal(pod: &str) -> Option<u64> {
     pod.rsplit_once('-')?.1.parse().ok()
 }
@@ -180,8 +174,8 @@ fn record_of_ip(ip: &Ip, keep_vm_ip: bool) -> Option<Record> {
 }
 
 impl Record {
-    /// Annotations of the IP object by which it is known after a restart. A
-    /// StatefulSet's or machine's needs none: the object's type and name say it, as upstream.
+    /// The IP object's annotations that identify the workload after a restart. As in Kube-OVN, type and name
+    /// suffice for StatefulSets and VMs.
     fn annotations(&self) -> StringMap {
         if self.asked.is_empty() {
             return StringMap::new();
@@ -204,14 +198,13 @@ pub(super) fn annotations(meta: &Meta, keep_vm_ip: bool) -> StringMap {
     record_of_pod(meta, &"".into(), keep_vm_ip).map(|record| record.annotations()).unwrap_or_default()
 }
 
-/// Nobody but a user makes an IP object with neither our finalizer nor our label (one
-/// that we are about to delete has lost the finalizer only).
+/// Only users create IP objects without both Weir's finalizer and its label.
 pub(super) fn made_by_user(ip: &Ip) -> bool {
     let ours = |f: &Arc<str>| matches!(&**f, keys::FINALIZER | keys::DEPRECATED_FINALIZER);
     !ip.meta.finalizers.iter().any(ours) && !ip.meta.labels.contains_key(keys::IP_RESERVED_LABEL)
 }
 
-/// A user keeps the address by hand.
+/// Whether a user has reserved the address.
 pub(super) fn reserved(ip: &Ip) -> bool {
     ip.meta.labels.get(keys::IP_RESERVED_LABEL).is_some_and(|value| &**value == "true")
 }
@@ -234,7 +227,7 @@ impl World {
         });
         if !same {
             if workload.start != 0 {
-                self.leases.retry_refused();
+                self.allocations.retry_refused();
             }
             self.queue_idle(&key);
         }
@@ -245,22 +238,19 @@ impl World {
         self.queue_idle(key);
     }
 
-    /// What decides whether addresses are kept changed: a subnet, or the subnets of a
-    /// namespace.
-    pub(super) fn requeue_kept(&mut self, concerned: impl Fn(&RetainedView, &Allocation) -> bool) {
-        let kept = self
-            .retention
-            .kept
-            .iter()
-            .filter(|(port, view)| self.ipam.lease(port).is_some_and(|lease| concerned(view, lease)));
+    /// Re-evaluates retained ports after a change of a subnet or of a namespace's subnets.
+    pub(super) fn requeue_retained(&mut self, concerned: impl Fn(&RetainedView, &Allocation) -> bool) {
+        let kept = self.retention.kept.iter().filter(|(port, view)| {
+            self.ipam.lease(port).is_some_and(|allocation| concerned(view, allocation))
+        });
         for port in kept.map(|(port, _)| port.clone()).collect::<Vec<_>>() {
-            self.leases.queue(port);
+            self.allocations.queue(port);
         }
     }
 
-    /// The workload of that UID is gone: one of its name inherits nothing.
-    pub(super) fn made_anew(&mut self, key: &WorkloadKey, old: &Arc<str>) {
-        for port in self.retention.crowds.idle(key) {
+    /// A workload was recreated under the same name, and inherits nothing.
+    pub(super) fn recreated(&mut self, key: &WorkloadKey, old: &Arc<str>) {
+        for port in self.retention.workload_ports.idle(key) {
             if let Some(record) = self.retention.records.get_mut(port) {
                 record.uid = Some(old.clone());
             }
@@ -268,12 +258,12 @@ impl World {
     }
 
     pub(super) fn queue_idle(&mut self, key: &WorkloadKey) {
-        for port in self.retention.crowds.idle(key).cloned().collect::<Vec<_>>() {
-            self.leases.queue(port);
+        for port in self.retention.workload_ports.idle(key).cloned().collect::<Vec<_>>() {
+            self.allocations.queue(port);
         }
     }
 
-    /// A pod is here: for whom its address will be kept.
+    /// Records the workload for which a pod's address will be retained.
     pub(super) fn note_owner_of(&mut self, port: &Arc<str>, namespace: &str, name: &str) {
         let Some(stored) = self.stored_pod(namespace, name) else { return };
         let record = record_of_pod(&stored.object.meta, &stored.object.node, self.config.keep_vm_ip);
@@ -286,18 +276,18 @@ impl World {
     fn record(&mut self, port: &Arc<str>, record: Record) {
         let provider = names::provider_in(port, &record.pod, &record.workload.1);
         let record = Record { provider: provider.unwrap_or(keys::DEFAULT_PROVIDER).into(), ..record };
-        let crowd = |record: &Record| (record.workload.clone(), record.provider.clone());
-        let moved = self.retention.records.get(port).is_some_and(|old| crowd(old) != crowd(&record));
+        let ports_of = |record: &Record| (record.workload.clone(), record.provider.clone());
+        let moved = self.retention.records.get(port).is_some_and(|old| ports_of(old) != ports_of(&record));
         if moved {
             self.forget(port);
         }
         self.retention.records.insert(port.clone(), record);
     }
 
-    /// An IP object is here. What a pod told counts more, also that it asks for nothing.
+    /// Records the workload that an IP object names, unless a pod has already done so.
     pub(super) fn note_record(&mut self, ip: &Ip) {
         if !self.retention.records.contains_key(&ip.meta.name)
-            && !self.leases.wanted.contains_key(&ip.meta.name)
+            && !self.allocations.wanted.contains_key(&ip.meta.name)
             && let Some(record) = record_of_ip(ip, self.config.keep_vm_ip)
         {
             self.record(&ip.meta.name.clone(), record);
@@ -307,51 +297,50 @@ impl World {
     pub(super) fn forget(&mut self, port: &Arc<str>) {
         let Some(record) = self.retention.records.remove(port) else { return };
         let gone = PortState { leased: false, idle: false, busy: false };
-        self.retention.crowds.put((&record.workload, &record.provider), port, gone);
+        self.retention.workload_ports.put((&record.workload, &record.provider), port, gone);
     }
 
-    /// Decides anew whether a port that no pod wants is kept (`wanted` tells).
-    pub(super) fn reckon_retained(&mut self, port: &Arc<str>, wanted: bool) -> bool {
+    /// Decides whether a port is retained, and returns the result.
+    pub(super) fn update_retention(&mut self, port: &Arc<str>, wanted: bool) -> bool {
         let kept = if wanted { None } else { self.keep(port) };
         let is_kept = kept.is_some();
         let leased = self.ipam.lease(port).is_some();
         if let Some(record) = self.retention.records.get(port) {
             let standing = PortState { leased, idle: leased && is_kept, busy: leased && wanted };
-            let crowd = (&record.workload, &record.provider);
-            // One more may be one too many: the last of those that nobody uses goes. (Also one that is kept
-            // again after all, as when a pod ends while another's address is let go.)
-            let more = self.retention.crowds.put(crowd, port, standing);
-            let crowd = self.retention.crowds.of(crowd.0, crowd.1).filter(|_| more);
-            let last = crowd.and_then(|crowd| crowd.idle().next_back()).filter(|last| *last != port);
+            let ports_of = (&record.workload, &record.provider);
+            // The workload may now exceed its limit, so re-evaluate its last idle port.
+            let more = self.retention.workload_ports.put(ports_of, port, standing);
+            let ports_of = self.retention.workload_ports.of(ports_of.0, ports_of.1).filter(|_| more);
+            let last = ports_of.and_then(|ports_of| ports_of.idle().next_back()).filter(|last| *last != port);
             if let Some(last) = last.cloned() {
-                self.leases.queue(last);
+                self.allocations.queue(last);
             }
         }
         self.retention.kept.set(port, kept.map(Arc::new));
         is_kept
     }
 
-    /// Whether an owner may take over a lease that is not known to be its own.
-    pub(super) fn may_inherit(&self, lease: &Allocation, owner: &Owner) -> bool {
+    /// Whether an owner may take over an allocation that is not known to be its own.
+    pub(super) fn may_inherit(&self, allocation: &Allocation, owner: &Owner) -> bool {
         let (Owner::Pod(..) | Owner::Attachment(..), Some(pod)) = (owner, self.owner_meta(owner)) else {
             return true;
         };
-        let ip = self.ips.get(&lease.port);
+        let ip = self.ips.get(&allocation.port);
         let kept = |ip: &Arc<Ip>| {
             let forever = ip.meta.annotations.get(keys::IP_RETAIN).is_some_and(|policy| &**policy == "never");
             forever || reserved(ip) || made_by_user(ip)
         };
         // A leader may have stopped between writing the IP object and annotating the pod.
-        let own = lease.owner.is_empty()
-            && !self.leases.moving.contains(&lease.port)
+        let own = allocation.owner.is_empty()
+            && !self.allocations.moving.contains(&allocation.port)
             && ip.is_none_or(|ip| ip.meta.created_at >= pod.created_at);
-        own || lease.owner == pod.uid
-            || self.leases.lasting.contains(&lease.port)
-            || self.retention.records.contains_key(&lease.port)
+        own || allocation.owner == pod.uid
+            || self.allocations.lasting.contains(&allocation.port)
+            || self.retention.records.contains_key(&allocation.port)
             || ip.is_some_and(kept)
     }
 
-    /// The address of a port that nobody wants is kept for somebody.
+    /// Whether an unwanted port's address is retained.
     pub(super) fn keeps(&self, port: &Arc<str>) -> bool {
         self.keep(port).is_some()
     }
@@ -362,7 +351,9 @@ impl World {
             return None;
         }
         let uid = ip.map(|ip| ip.meta.uid.clone());
-        if let Some(ip) = ip.filter(|ip| reserved(ip) || (made_by_user(ip) && !self.leases.has_row(port))) {
+        if let Some(ip) =
+            ip.filter(|ip| reserved(ip) || (made_by_user(ip) && !self.allocations.has_row(port)))
+        {
             return Some(RetainedView {
                 pod: ip.spec.pod_name.clone(),
                 namespace: ip.spec.namespace.clone(),
@@ -374,9 +365,9 @@ impl World {
                 uid,
             });
         }
-        let lease = self.ipam.lease(port)?;
+        let allocation = self.ipam.lease(port)?;
         let record = self.retention.records.get(port)?;
-        if !self.retains(port, record, lease) {
+        if !self.retains(port, record, allocation) {
             return None;
         }
         let pod_type = match record.workload.0 {
@@ -390,25 +381,25 @@ impl World {
             pod_type: pod_type.into(),
             node: record.node.clone(),
             reserved: false,
-            // Another CNI's interface has none.
-            row: record.workload.0 != Kind::Deployment && self.of_ovn(&lease.subnet),
+            // Another CNI's interface has no row.
+            row: record.workload.0 != Kind::Deployment && self.of_ovn(&allocation.subnet),
             annotations: record.annotations(),
             uid,
         })
     }
 
-    fn retains(&self, port: &Arc<str>, record: &Record, lease: &Allocation) -> bool {
+    fn retains(&self, port: &Arc<str>, record: &Record, allocation: &Allocation) -> bool {
         if record.policy == Policy::Never {
             return true;
         }
         if record.workload.0 == Kind::VirtualMachine {
-            return self.machine_retains(port, &record.workload, record.uid.as_ref(), lease);
+            return self.vm_retains(port, &record.workload, record.uid.as_ref(), allocation);
         }
         let Some(workload) = self.retention.workloads.get(&record.workload) else { return false };
         let same = record.uid.as_ref().is_none_or(|uid| *uid == workload.meta.uid);
         if !same
             || workload.meta.deleting_at.is_some()
-            || !self.still_served(&record.workload.1, &workload.template, lease)
+            || !self.still_served(&record.workload.1, &workload.template, allocation)
         {
             return false;
         }
@@ -419,14 +410,14 @@ impl World {
             let range = workload.start..workload.start.saturating_add(workload.replicas);
             return ordinal(&record.pod).is_some_and(|ordinal| range.contains(&ordinal));
         }
-        // As many as there may be pods, for each network that they are on.
+        // One address per possible pod on each network.
         let may = usize::try_from(workload.replicas.saturating_add(workload.surge)).unwrap_or(usize::MAX);
-        let crowd = self.retention.crowds.of(&record.workload, &record.provider);
-        crowd.map_or(may > 0, |crowd| crowd.has_room(port, may))
+        let ports_of = self.retention.workload_ports.of(&record.workload, &record.provider);
+        ports_of.map_or(may > 0, |ports_of| ports_of.has_room(port, may))
     }
 
-    /// The pod of that port lives and has it, or there is none to say otherwise: another interface
-    /// may have been taken out of the template. (One whose definition is missing is on its way.)
+    /// Whether the port's pod, if any, still has this interface. One whose definition is missing counts as
+    /// present.
     fn still_has(&self, port: &Arc<str>, record: &Record) -> bool {
         let (namespace, name) = (&record.workload.1, &record.pod);
         if !self.pod(namespace, name).is_some_and(|pod| pod.wants_network) {
@@ -440,22 +431,27 @@ impl World {
             || interfaces.list.iter().any(|other| other.port == *port)
     }
 
-    /// A pod came or changed: ports of its name that are kept may be none of its any more.
-    pub(super) fn requeue_kept_of(&mut self, namespace: &str, name: &str) {
+    /// Re-evaluates the retained ports of this pod name, which may have lost an interface.
+    pub(super) fn requeue_retained_of(&mut self, namespace: &str, name: &str) {
         let base: Arc<str> = names::pod_port(name, namespace, keys::DEFAULT_PROVIDER).into();
         let kept = self.retention.kept.range(base.clone()..).map(|(port, _)| port);
         let kept: Vec<_> = kept.take_while(|port| port.starts_with(&*base)).cloned().collect();
         for port in kept {
-            self.leases.queue(port);
+            self.allocations.queue(port);
         }
     }
 
     /// The next pod would be on this subnet again, and could have the address.
-    pub(super) fn still_served(&self, namespace: &str, template: &StringMap, lease: &Allocation) -> bool {
-        let Some(subnet) = self.subnet_views.get(&lease.subnet) else { return false };
+    pub(super) fn still_served(
+        &self,
+        namespace: &str,
+        template: &StringMap,
+        allocation: &Allocation,
+    ) -> bool {
+        let Some(subnet) = self.subnet_views.get(&allocation.subnet) else { return false };
         let nets = net::parse_dual_cidrs(&subnet.spec.cidr_block).unwrap_or_default();
         let inside = |ip: std::net::IpAddr| subnet.invalid.is_some() || nets.contains(&ip);
-        if ![lease.v4.map(Into::into), lease.v6.map(Into::into)].into_iter().flatten().all(inside) {
+        if ![allocation.v4.map(Into::into), allocation.v6.map(Into::into)].into_iter().flatten().all(inside) {
             return false;
         }
         if subnet.spec.provider != keys::DEFAULT_PROVIDER {
@@ -465,29 +461,30 @@ impl World {
         let asks = |key: &str| template.get(key).map_or("", |text| text.trim());
         let switch = asks(keys::LOGICAL_SWITCH);
         if !switch.is_empty() {
-            return switch.split(',').any(|name| name.trim() == &*lease.subnet);
+            return switch.split(',').any(|name| name.trim() == &*allocation.subnet);
         }
         if let Ok(PoolRequest::Named(pool)) = pool_request(asks(keys::IP_POOL))
             && let Some(subnet) = self.subnet_of_pool(&pool)
         {
-            return subnet == lease.subnet;
+            return subnet == allocation.subnet;
         }
-        self.namespace_subnets(namespace).contains(&lease.subnet)
+        self.namespace_subnets(namespace).contains(&allocation.subnet)
     }
 
     /// The kept port whose address a new pod of a Deployment takes over.
     pub(super) fn spare_of(&self, meta: &Meta, provider: &str, request: &Request) -> Option<Arc<str>> {
         asked(meta).ok()??;
         let (workload, _) = workload_of(meta).filter(|(key, _)| key.0 == Kind::Deployment)?;
-        let crowd = self.retention.crowds.of(&workload, provider)?;
+        let ports_of = self.retention.workload_ports.of(&workload, provider)?;
         let fits = |port: &&Arc<str>| {
-            let lease = self.ipam.lease(port);
-            !self.leases.has_row(port) && lease.is_some_and(|lease| self.fits(lease, request))
+            let allocation = self.ipam.lease(port);
+            !self.allocations.has_row(port)
+                && allocation.is_some_and(|allocation| self.fits(allocation, request))
         };
-        crowd.idle().find(fits).cloned()
+        ports_of.idle().find(fits).cloned()
     }
 
-    /// What to add to a refusal: the pod's rollout can't go on by itself.
+    /// A hint for the error if the pod's rollout is deadlocked.
     pub(super) fn dead_lock(&self, meta: &Meta, error: &Error) -> Option<Arc<str>> {
         if !matches!(error, Error::PoolExhausted { .. } | Error::ListExhausted { .. }) {
             return None;

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use crds::SubnetSpec;
 
-use super::networks::guarded;
+use super::networks::has_finalizer;
 use super::subnet_conflicts::{Taken, collision, overlay_of_default};
 use super::subnets::{self, Invalid};
 use crate::model::io::Config;
@@ -22,7 +22,7 @@ use crate::model::view::{SubnetView, VpcView};
 
 type ByName<T> = BTreeMap<Arc<str>, T>;
 
-/// What subnets are judged by.
+/// The inputs of subnet validation.
 pub(super) struct Context<'a> {
     pub config: &'a Config,
     pub subnets: &'a ByName<Arc<Subnet>>,
@@ -34,12 +34,12 @@ pub(super) struct Context<'a> {
     pub node_names: &'a BTreeSet<Arc<str>>,
     /// What was decided last.
     pub before: Option<&'a ByName<Arc<SubnetView>>>,
-    /// The VPC in which a subnet is that names another one, if that is so: a VPC whose status lists it,
-    /// while it has addresses in use (contract §1.1: the VPC of a subnet is immutable).
-    pub stays_in: &'a dyn Fn(&Subnet, &str) -> Option<Arc<str>>,
-    /// The provider that a subnet of OVN keeps which names one that is not OVN's, if that is so: while
-    /// it has addresses in use there.
-    pub stays_ours: &'a dyn Fn(&Subnet) -> Option<Arc<str>>,
+    /// The VPC to which a subnet is pinned although it names another: the one whose status lists it, while it
+    /// has addresses in use.
+    pub pinned_vpc: &'a dyn Fn(&Subnet, &str) -> Option<Arc<str>>,
+    /// The OVN provider to which a subnet is pinned although it names another CNI's, while it has addresses
+    /// in use.
+    pub pinned_provider: &'a dyn Fn(&Subnet) -> Option<Arc<str>>,
     /// Subnets that are named as external networks.
     pub externals: &'a ByName<usize>,
 }
@@ -113,7 +113,7 @@ impl<'a> Candidate<'a> {
             None => {
                 // An earlier release, or Kube-OVN, served it.
                 let inherited =
-                    was_accepted(subnet) || (guarded(subnet) && !subnet.status.conditions.is_empty());
+                    was_accepted(subnet) || (has_finalizer(subnet) && !subnet.status.conditions.is_empty());
                 let fixed = is_fixed(around.config, name)
                     && collision(around, &Taken::default(), name, &requested.spec, false).is_none();
                 (unreadable.is_none() && (inherited || fixed)).then(|| requested.clone())
@@ -199,7 +199,7 @@ impl<'a> Candidate<'a> {
 /// The object's spec, normalised. While it has addresses in use it keeps its VPC and stays in OVN;
 /// the last value then says so.
 fn requested(around: &Context<'_>, subnet: &Subnet) -> (SubnetSpec, Option<Invalid>, Option<String>) {
-    let provider = (around.stays_ours)(subnet);
+    let provider = (around.pinned_provider)(subnet);
     let given = provider
         .as_ref()
         .map(|provider| SubnetSpec { provider: provider.to_string(), ..subnet.spec.clone() });
@@ -212,7 +212,7 @@ fn requested(around: &Context<'_>, subnet: &Subnet) -> (SubnetSpec, Option<Inval
              what uses them first"
         )
     });
-    let vpc = ovn(&spec).then(|| (around.stays_in)(subnet, &spec.vpc)).flatten().map(|home| {
+    let vpc = ovn(&spec).then(|| (around.pinned_vpc)(subnet, &spec.vpc)).flatten().map(|home| {
         let asked = std::mem::replace(&mut spec.vpc, home.to_string());
         format!(
             "vpc is {asked}, but it has addresses in use in Vpc {home} and stays there; write that, or delete \

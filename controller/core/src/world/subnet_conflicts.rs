@@ -12,7 +12,7 @@ use ipnet::IpNet;
 use super::subnet_acceptance::Context;
 use crate::model::io::Config;
 
-/// Where addresses of two subnets can meet: a VPC and a vlan (contract §8.9).
+/// The scope in which CIDRs must not overlap: a VPC and a VLAN.
 type Place = (String, String);
 
 /// What winners hold already.
@@ -21,8 +21,7 @@ pub(super) struct Taken {
     nets: BTreeMap<Place, Vec<(DualNets, Arc<str>)>>,
     /// Port groups of nodes begin with the subnet's name, dashes as dots.
     groups: BTreeMap<String, Arc<str>>,
-    /// Ports of routers and of switches to routers, by name: those of `a-b` in VPC `c` and
-    /// of `a` in `b-c` have one.
+    /// The names of router ports and their switch ports. Subnet `a-b` in VPC `c` collides with `a` in `b-c`.
     ports: BTreeMap<String, Arc<str>>,
     tables: BTreeMap<(Place, u32), Arc<str>>,
 }
@@ -41,8 +40,8 @@ pub(super) fn overlay_of_default(config: &Config, spec: &crds::SubnetSpec) -> bo
     *spec.vpc == *config.cluster_router && (spec.vlan.is_empty() || spec.logical_gateway)
 }
 
-/// With what the subnet collides, and the remedy. What came later than a served
-/// subnet is at fault itself, so `served` ones are not judged by services and nodes.
+/// The subnet's first conflict. A `served` subnet is not checked against Services and nodes, since those came
+/// later.
 pub(super) fn collision(
     around: &Context<'_>,
     taken: &Taken,
@@ -93,7 +92,7 @@ pub(super) fn collision(
         if let Some(other) = taken.groups.get(&group) {
             return Some(format!("its port groups would be those of subnet {other} ({group}.…); rename it"));
         }
-        // A node that came later leads nobody's pods astray unnoticed: see below.
+        // A node that causes the collision later is reported below.
         if let Some(text) = taken.shared_group(name, around.node_names).filter(|_| !served) {
             return Some(text);
         }
@@ -132,8 +131,8 @@ fn ports(name: &str, spec: &crds::SubnetSpec) -> [String; 2] {
 }
 
 impl Taken {
-    /// A port group of the subnet that something else has too: for subnets `a` and `a-b`, or `node-a`,
-    /// names of nodes can make up the difference.
+    /// A port group name of the subnet that something else has too. Node names can make those of subnets `a`
+    /// and `a-b`, or `node-a`, equal.
     pub(super) fn shared_group(&self, name: &Arc<str>, nodes: &BTreeSet<Arc<str>>) -> Option<String> {
         let group = names::dot_form(name);
         let begins =

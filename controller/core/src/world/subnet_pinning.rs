@@ -1,5 +1,5 @@
-//! Subnets whose object wants to be elsewhere while they are in use: in another VPC, or another
-//! CNI's. They stay where their ports are, until nobody has an address there.
+//! A subnet in use stays in its VPC and in OVN, even if its spec names another VPC or CNI, until its
+//! addresses are released.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use super::World;
 use crate::model::objects::{Ip, Subnet, Vpc};
 use crate::model::view::is_ovn_provider;
 
-/// The provider of the network that an address was recorded for: its object has the port's name.
+/// The provider of an IP object, derived from its name.
 fn provider_of(ip: &Ip) -> &str {
     let provider = names::provider_in(&ip.meta.name, &ip.spec.pod_name, &ip.spec.namespace);
     provider.unwrap_or(keys::DEFAULT_PROVIDER)
@@ -22,9 +22,9 @@ fn names_another_cni(subnet: &Subnet) -> bool {
 }
 
 impl World {
-    /// See [`super::subnet_acceptance::Context::stays_in`]. A subnet without conditions was never served:
-    /// one of its name may have been.
-    pub(super) fn stays_in(&self, subnet: &Subnet, asked: &str) -> Option<Arc<str>> {
+    /// See [`super::subnet_acceptance::Context::pinned_vpc`]. A subnet without conditions is new, even if a
+    /// VPC lists its name.
+    pub(super) fn pinned_vpc(&self, subnet: &Subnet, asked: &str) -> Option<Arc<str>> {
         if asked.is_empty() || subnet.status.conditions.is_empty() {
             return None;
         }
@@ -38,29 +38,29 @@ impl World {
         used.then(|| home.clone())
     }
 
-    /// See [`super::subnet_acceptance::Context::stays_ours`]. That it was OVN's its switch says after a
-    /// restart, and of which provider the names of its ports. (No status does: another CNI's subnet may name
-    /// a VPC, and leaders before us listed it there.)
-    pub(super) fn stays_ours(&self, subnet: &Subnet) -> Option<Arc<str>> {
+    /// See [`super::subnet_acceptance::Context::pinned_provider`]. After a restart, the switch shows that it
+    /// was in OVN, and the port names give the provider. Statuses cannot: earlier controllers also listed
+    /// other CNIs' subnets in the VPC.
+    pub(super) fn pinned_provider(&self, subnet: &Subnet) -> Option<Arc<str>> {
         let name = &subnet.meta.name;
         if !names_another_cni(subnet) || subnet.status.conditions.is_empty() {
             return None;
         }
         let before = self.subnet_views.get(name).filter(|view| view.uid == subnet.meta.uid);
         let ours = before.filter(|view| view.is_ovn());
-        // What was judged before the database was there knows nothing of switches.
-        let seen = before.is_some() && self.leases.started;
+        // Views from before the database was loaded know nothing of switches.
+        let seen = before.is_some() && self.allocations.started;
         if ours.is_none() && (seen || !self.switches.contains(name)) {
             return None;
         }
         let used = self.ips.values().filter(|ip| *ip.spec.subnet == **name).map(|ip| provider_of(ip));
-        // An attachment may be on a subnet of pods' own network, which is on none of an attachment's.
+        // An attachment may use a subnet of the default provider but not the reverse, so prefer the default.
         let own = |provider: &&str| *provider != keys::DEFAULT_PROVIDER;
         let provider = used.filter(|provider| is_ovn_provider(provider)).min_by_key(own)?;
         Some(ours.map_or(provider, |view| &view.spec.provider).into())
     }
 
-    /// A switch of that name came to the database or went.
+    /// Records the creation or deletion of a logical switch.
     pub fn switch_row(&mut self, name: &Arc<str>, present: bool) {
         let changed = if present { self.switches.insert(name.clone()) } else { self.switches.remove(name) };
         self.subnets_stale |=

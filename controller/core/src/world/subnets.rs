@@ -1,5 +1,4 @@
-//! A subnet by itself, as compile sees it: defaulted, normalised (contract §1.1)
-//! and checked.
+//! Defaulting and normalisation of a Subnet spec.
 
 use std::cmp::Reverse;
 use std::net::IpAddr;
@@ -60,8 +59,8 @@ pub(super) fn invalid(name: &str, reason: &str, detail: impl std::fmt::Display) 
     (reason.into(), format!("subnet {name}: {detail}").into())
 }
 
-/// It can be an external network: the router on the wire is its gateway (contract §5.4,
-/// §5.6). That of the flag needs no Vlan, since flags name its physical network.
+/// Whether it can be an external network, with a physical router as its gateway. The one named by the flag
+/// needs no Vlan, since flags give its physical network.
 pub(crate) fn external(config: &Config, name: &str, spec: &SubnetSpec) -> bool {
     is_ovn_provider(&spec.provider)
         && (!spec.vlan.is_empty() || *name == *config.external_gateway_switch)
@@ -94,8 +93,7 @@ fn addresses(spec: &mut SubnetSpec) -> Result<(), String> {
     Ok(())
 }
 
-/// `excludeIps` without repetition and overlap, with the gateways, in the string
-/// order in which the original writes them.
+/// `excludeIps` without duplicates and overlaps, with the gateways, in Kube-OVN's string order.
 fn excludes(given: &[String], gateways: &[IpAddr]) -> Result<Vec<String>, String> {
     let mut ranges = Vec::new();
     for text in given.iter().filter(|text| !text.trim().is_empty()) {

@@ -1,4 +1,4 @@
-//! The world by itself: defaults and validity of subnets, bindings, leases.
+//! The world by itself: defaults and validity of subnets, bindings, allocations.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -140,7 +140,7 @@ fn held(world: &World, port: &str) -> Option<Arc<Allocation>> {
     }
 }
 
-fn told(address: &'static str) -> Vec<(&'static str, &'static str)> {
+fn published(address: &'static str) -> Vec<(&'static str, &'static str)> {
     vec![
         (keys::ALLOCATED, "true"),
         (keys::LOGICAL_SWITCH, "ovn-default"),
@@ -151,7 +151,7 @@ fn told(address: &'static str) -> Vec<(&'static str, &'static str)> {
 
 #[test]
 fn an_annotation_alone_waits_for_a_leftover_to_go() {
-    let mut world = world(vec![ip("a-gone.web", "a-gone", "10.16.0.7"), pod("b", &told("10.16.0.7"))]);
+    let mut world = world(vec![ip("a-gone.web", "a-gone", "10.16.0.7"), pod("b", &published("10.16.0.7"))]);
     world.restore_leases(&[]);
     world.settle_leases(true);
     assert_eq!(held(&world, "b.web"), None);
@@ -170,8 +170,8 @@ fn rows_beat_ip_objects_and_both_beat_annotations() {
     };
     let record = ip("a.web", "a", "10.16.0.12");
     for (pod, rows, expected) in [
-        (pod("a", &told("10.16.0.10")), vec![row.clone()], "10.16.0.11"),
-        (pod("a", &told("10.16.0.10")), vec![], "10.16.0.12"),
+        (pod("a", &published("10.16.0.10")), vec![row.clone()], "10.16.0.11"),
+        (pod("a", &published("10.16.0.10")), vec![], "10.16.0.12"),
         (pod("a", &[]), vec![row], "10.16.0.11"),
         (pod("a", &[]), vec![], "10.16.0.12"),
     ] {
@@ -307,7 +307,7 @@ fn a_status_makes_nobody_look_at_refused_ports_again() {
     ] {
         let kind = object.kind();
         world.apply(0, object);
-        assert_eq!(world.leases.todo.contains(&port), looks, "{kind:?}");
+        assert_eq!(world.allocations.todo.contains(&port), looks, "{kind:?}");
         world.settle_leases(true);
     }
 }

@@ -18,13 +18,13 @@ impl World {
         };
         let new = self.subnet_views.get(subnet).and_then(|view| port(view));
         if let Some(old) = old.and_then(port).filter(|old| Some(old) != new.as_ref()) {
-            self.leases.wanted.remove(&old);
+            self.allocations.wanted.remove(&old);
             self.reconsider_name(&old);
-            self.leases.changed(old);
+            self.allocations.changed(old);
         }
         if let Some(new) = new {
             self.claim(&new, Owner::U2o(subnet.clone()));
-            self.leases.changed(new);
+            self.allocations.changed(new);
         }
     }
 
@@ -32,7 +32,7 @@ impl World {
     pub(super) fn u2o_in_status(&self, port: &str, subnet: &str) -> Option<Allocation> {
         let object = self.subnets.get(subnet)?;
         let status = &object.status;
-        let lease = restore::lease(
+        let allocation = restore::allocation(
             port.into(),
             subnet,
             &status.u2o_interconnection_ip,
@@ -40,11 +40,11 @@ impl World {
             &status.u2o_interconnection_mac,
         )?;
         (port == names::u2o_interconnection(&status.u2o_interconnection_vpc, subnet))
-            .then(|| Allocation { owner: object.meta.uid.clone(), ..lease })
+            .then(|| Allocation { owner: object.meta.uid.clone(), ..allocation })
     }
 
     /// Per family the address in the spec, else the current one, else any.
-    pub(super) fn ask_u2o(&self, subnet: &Arc<str>, request: Request) -> Result<Request, Error> {
+    pub(super) fn u2o_request(&self, subnet: &Arc<str>, request: Request) -> Result<Request, Error> {
         let subnets = self.serving(&request.port, "u2oInterconnection", vec![subnet.clone()])?;
         let spec = self.subnet(subnet).map(|view| view.spec.clone()).unwrap_or_default();
         let asked = net::parse_dual_ips(&spec.u2o_interconnection_ip)

@@ -1,6 +1,5 @@
-//! The projections and indexes kept step by step against a world that lists the
-//! same objects once. Leases are no function of objects: what exists already is the
-//! truth about them, so they are not made anew.
+//! Compares the incremental views and indexes with those of a world that lists the same objects once.
+//! Allocations depend on history and are not rebuilt.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -32,7 +31,7 @@ impl World {
         units
     }
 
-    /// Ports whose rows stay although no unit states them.
+    /// Ports whose rows are protected from garbage collection.
     pub fn foreign_ports(&self) -> impl Iterator<Item = &Arc<str>> {
         self.foreign_ports.iter()
     }
@@ -46,21 +45,21 @@ impl World {
         Object::Vpc(Arc::new(vpc))
     }
 
-    /// Compares with a world made anew from the same objects.
+    /// Compares with a world rebuilt from the same objects.
     pub fn verify(&self, unix_s: i64, found: &mut Differences) {
         let mut fresh = World::new(self.config.clone());
-        // No object says who is silent.
+        // Probe results are in no object.
         fresh.silent = self.silent.clone();
         for kind in &self.listed {
             let objects = self.names(*kind).iter().filter_map(|object| self.find(object)).collect::<Vec<_>>();
             fresh.list(unix_s, *kind, objects.into_iter().map(|object| self.with_history(object)).collect());
         }
-        // Which of two subnets was there first is history until their status says so.
+        // Which of two subnets came first is history until their status records it.
         fresh.subnet_views = self.subnet_views.clone();
-        fresh.judge_all(true);
+        fresh.validate_all(true);
         fresh.judge_subnets();
         fresh.index_networks();
-        // So is which addresses pools have chosen, until their objects say so.
+        // So are preallocated addresses, until the IPPool records them.
         for subnet in &self.pools.lacking {
             let chosen = self.pools.views.iter().filter(|(_, v)| v.subnet == *subnet && v.fill.is_some());
             let chosen = chosen.filter(|(name, _)| self.pools.objects.contains_key(*name));
@@ -71,11 +70,11 @@ impl World {
         }
         found.same(|| "namespaces with pods".into(), &self.pods.len(), &fresh.pods.len());
         for (namespace, pods) in &self.pods {
-            let anew = fresh.pods.get(namespace);
+            let rebuilt = fresh.pods.get(namespace);
             found.maps(
                 &format!("pod of {namespace}"),
                 pods.iter().map(|(name, stored)| (name, &stored.view)),
-                anew.into_iter().flatten().map(|(name, stored)| (name, &stored.view)),
+                rebuilt.into_iter().flatten().map(|(name, stored)| (name, &stored.view)),
             );
         }
         self.stores.verify(&fresh.stores, found);
@@ -84,9 +83,10 @@ impl World {
         found.maps("namespace", views(&self.namespaces), views(&fresh.namespaces));
         found.maps("VPC", views(&self.vpcs), views(&fresh.vpcs));
         found.maps("subnet", &*self.subnet_views, &*fresh.subnet_views);
-        let leaving = self.subnet_views.iter().filter(|(_, view)| view.deleting);
-        let leaving: BTreeSet<Arc<str>> = leaving.map(|(name, _)| name.clone()).collect();
-        found.same(|| "subnets on their way out".into(), &self.leaving, &leaving);
+        let terminating_subnets = self.subnet_views.iter().filter(|(_, view)| view.deleting);
+        let terminating_subnets: BTreeSet<Arc<str>> =
+            terminating_subnets.map(|(name, _)| name.clone()).collect();
+        found.same(|| "subnets on their way out".into(), &self.terminating_subnets, &terminating_subnets);
         found.maps("subnets of namespace", &*self.bindings, &*fresh.bindings);
         found.same(|| "names of nodes".into(), &self.node_names, &fresh.node_names);
         found.maps("subnets of VPC", &*self.vpc_subnets, &*fresh.vpc_subnets);
@@ -95,15 +95,15 @@ impl World {
         found.maps("subnet of router port", &self.router_ports, &fresh.router_ports);
         found.same(|| "addresses of nodes".into(), &self.node_ips, &fresh.node_ips);
         found.same(|| "checksums".into(), &self.sums, &fresh.sums);
-        // Who carries a Vip is known from leases, so a Vip may not want its port here.
+        // Whether a Vip wants its port depends on allocations.
         let wanted = |world: &World| -> BTreeMap<Arc<str>, Owner> {
-            let all = world.leases.wanted.iter().filter(|(_, owner)| !matches!(owner, Owner::Vip(_)));
+            let all = world.allocations.wanted.iter().filter(|(_, owner)| !matches!(owner, Owner::Vip(_)));
             all.map(|(port, owner)| (port.clone(), owner.clone())).collect()
         };
         found.same(|| "ports wanted".into(), &wanted(self), &wanted(&fresh));
-        found.maps("ports of virtual address", self.virtuals.all(), fresh.virtuals.all());
+        found.maps("ports of virtual address", self.port_vips.all(), fresh.port_vips.all());
         found.maps("provider network", &*self.providers.views, &*fresh.providers.views);
-        // Whether a pool can choose, and what is said when it can't, depends on leases.
+        // So does whether a preallocation succeeds.
         let lacks = |name: &Arc<str>| {
             let chooses = self.pools.objects.get(name).is_some_and(|pool| pool.spec.pre_allocate);
             chooses && self.pools.views.get(name).is_some_and(|view| view.invalid.is_some())
@@ -113,18 +113,18 @@ impl World {
             views.map(|(name, view)| (name.clone(), view.clone())).collect()
         };
         found.maps("IPPool", &settled(self), &settled(&fresh));
-        let machines = |world: &World| -> BTreeMap<String, Arc<crate::model::view::VmView>> {
-            let views = world.machines.views.iter();
+        let vms = |world: &World| -> BTreeMap<String, Arc<crate::model::view::VmView>> {
+            let views = world.vms.views.iter();
             views.map(|((namespace, name), view)| (format!("{namespace}/{name}"), view.clone())).collect()
         };
-        found.maps("machine", &machines(self), &machines(&fresh));
+        found.maps("machine", &vms(self), &vms(&fresh));
         found.maps("IPPools of namespace", &*self.pools.by_namespace, &*fresh.pools.by_namespace);
         found.maps("nodes selected by", &*self.selections, &*fresh.selections);
         found.maps("pod interfaces", &*self.attachments.pods, &*fresh.attachments.pods);
         self.verify_allocated(found);
         if self.usage_settled() {
             for (subnet, kept) in &*self.usage {
-                // Who holds addresses is only asked for while the subnet is being deleted.
+                // Holders are only listed for a terminating subnet.
                 let kept = crate::model::view::Usage { holders: Vec::new(), ..(**kept).clone() };
                 found.same(|| format!("usage of {subnet}"), &kept, &self.ipam.usage(subnet));
             }

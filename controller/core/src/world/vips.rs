@@ -1,8 +1,7 @@
-//! Vips (contract §1.7): addresses that no pod has for itself.
+//! Vips: addresses that belong to no pod.
 //!
-//! A Vip holds a lease under a port of its own until a pod takes it by annotation
-//! `vip`; the lease then moves to the pod's port, and back when the pod is gone. A
-//! pod that lists a Vip in annotation `aaps` may answer for it.
+//! A Vip's allocation moves to the port of a pod with the `vip` annotation, and back when the pod is gone. A
+//! pod that lists a Vip in `aaps` may answer for it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -37,8 +36,7 @@ pub(super) fn is_router_like(vip: &Vip) -> bool {
     vip.spec.r#type == "switch_lb_vip"
 }
 
-/// The subnet that it has its addresses of: once it has some, the one of its label,
-/// whatever the spec says now.
+/// Its subnet, which the label fixes once addresses are allocated.
 pub(super) fn subnet_of(vip: &Vip) -> &str {
     let label = vip.meta.labels.get(keys::SUBNET_LABEL).filter(|name| has_addresses(vip) && !name.is_empty());
     label.map_or(&vip.spec.subnet, |name| name)
@@ -48,7 +46,7 @@ fn has_addresses(vip: &Vip) -> bool {
     !vip.status.v4_ip.is_empty() || !vip.status.v6_ip.is_empty()
 }
 
-/// What the spec says otherwise than what the Vip has, which stays (contract §1.7).
+/// A message if the spec differs from the immutable addresses.
 fn changed(vip: &Vip) -> Option<String> {
     if !has_addresses(vip) {
         return None;
@@ -64,7 +62,7 @@ fn changed(vip: &Vip) -> Option<String> {
             "macAddress",
             &spec.mac_address,
             &status.mac,
-            // That of a router is nobody's to choose.
+            // The router's MAC cannot be chosen.
             is_router_like(vip) || same_mac(&spec.mac_address, &status.mac),
         ),
     ];
@@ -88,7 +86,7 @@ impl World {
         self.project_vip(&name);
         let decides = |vip: &Vip| (vip.meta.uid.clone(), vip.meta.deleting_at.is_some());
         if old.is_none_or(|old| decides(&old) != decides(&vip) || old.spec != vip.spec) {
-            self.leases.retry_refused();
+            self.allocations.retry_refused();
         }
     }
 
@@ -109,7 +107,7 @@ impl World {
         }
     }
 
-    /// The port by which a Vip's address is leased: of the subnet's provider.
+    /// The port name of a Vip's allocation, which includes the subnet's provider.
     fn vip_port(&self, vip: &Vip) -> Arc<str> {
         let provider = self.subnet_views.get(subnet_of(vip)).map(|subnet| subnet.spec.provider.clone());
         let provider = provider.unwrap_or_default();
@@ -123,22 +121,22 @@ impl World {
             && self.vips.ports.get(&old) == Some(name)
         {
             self.vips.ports.remove(&old);
-            self.leases.unwant(&old, |owner| *owner == Owner::Vip(name.clone()));
-            self.leases.changed(old);
+            self.allocations.unwant(&old, |owner| *owner == Owner::Vip(name.clone()));
+            self.allocations.changed(old);
         }
         let Some(port) = port else { return };
         self.vips.ports.insert(port.clone(), name.clone());
         let deleting = self.vips.objects.get(name).is_some_and(|vip| vip.meta.deleting_at.is_some());
         if deleting || self.vips.used_by.contains_key(name) {
-            self.leases.unwant(&port, |owner| *owner == Owner::Vip(name.clone()));
+            self.allocations.unwant(&port, |owner| *owner == Owner::Vip(name.clone()));
         } else {
-            self.leases.wanted.entry(port.clone()).or_insert_with(|| Owner::Vip(name.clone()));
+            self.allocations.wanted.entry(port.clone()).or_insert_with(|| Owner::Vip(name.clone()));
         }
-        self.leases.changed(port);
+        self.allocations.changed(port);
     }
 
-    /// Who wants that port as soon as nobody else does.
-    pub(super) fn vip_heir(&self, port: &str) -> Option<Owner> {
+    /// The Vip that takes this port name once it is free.
+    pub(super) fn waiting_vip(&self, port: &str) -> Option<Owner> {
         let name = self.vip_of_port(port)?;
         let vip = self.vips.objects.get(name)?;
         let free = vip.meta.deleting_at.is_none() && !self.vips.used_by.contains_key(name);
@@ -150,29 +148,29 @@ impl World {
         self.vips.ports.get(port)
     }
 
-    /// What a Vip's status says it has.
-    pub(super) fn vip_told(&self, vip: &Vip) -> Option<Allocation> {
+    /// The allocation in a Vip's status.
+    pub(super) fn vip_in_status(&self, vip: &Vip) -> Option<Allocation> {
         let status = &vip.status;
         let mac = if mac::parse(&status.mac).is_some() { status.mac.as_str() } else { return None };
-        super::restore::lease(self.vip_port(vip), subnet_of(vip), &status.v4_ip, &status.v6_ip, mac)
-            .map(|lease| Allocation { owner: vip.meta.uid.clone(), ..lease })
+        super::restore::allocation(self.vip_port(vip), subnet_of(vip), &status.v4_ip, &status.v6_ip, mac)
+            .map(|allocation| Allocation { owner: vip.meta.uid.clone(), ..allocation })
     }
 
-    /// Which pods carry Vips already, as the Vips' labels and the pods themselves say.
+    /// Restores which pods use Vips, from Vip labels and pod annotations.
     pub(super) fn restore_vips(&mut self) {
         let mut used: ByName<Arc<str>> = BTreeMap::new();
-        for (port, owner) in &self.leases.wanted {
+        for (port, owner) in &self.allocations.wanted {
             let Owner::Pod(..) = owner else { continue };
             let Some(meta) = self.owner_meta(owner) else { continue };
             let Some(name) = meta.annotations.get(keys::VIP).map(|text| text.trim()) else { continue };
             let Some(vip) = self.vips.objects.get(name) else { continue };
             let labelled = vip.meta.labels.get(keys::IP_RESERVED_LABEL).is_some_and(|user| user == port);
-            let told = super::project::allocated(meta) && {
+            let published = super::project::allocated(meta) && {
                 let asked = meta.annotations.get(keys::IP_ADDRESS).map_or("", |text| text);
                 let has = |ip: &str| ip.is_empty() || asked.split(',').any(|part| part.trim() == ip);
                 has(&vip.status.v4_ip) && has(&vip.status.v6_ip)
             };
-            if told || labelled && !used.contains_key(name) {
+            if published || labelled && !used.contains_key(name) {
                 used.insert(name.into(), port.clone());
             }
         }
@@ -185,7 +183,7 @@ impl World {
     }
 
     /// What a pod that carries a Vip asks for, and the port that has it now.
-    pub(super) fn ask_vip(
+    pub(super) fn vip_user_request(
         &self,
         name: &str,
         namespace: &str,
@@ -211,19 +209,19 @@ impl World {
             return Err(Error::Conflict { subnet, address: format!("Vip {name}"), holder: user.clone() });
         }
         let vip_port = self.vip_port(vip);
-        let lease = self.ipam.lease(&vip_port).or_else(|| self.ipam.lease(port)).cloned();
-        let Some(lease) = lease else {
-            // It is about to get its address; a refusal of its own is in its condition.
-            return match self.leases.refusal(&vip_port) {
+        let allocation = self.ipam.lease(&vip_port).or_else(|| self.ipam.lease(port)).cloned();
+        let Some(allocation) = allocation else {
+            // The Vip's own allocation is pending or has failed.
+            return match self.allocations.refusal(&vip_port) {
                 Some(message) => refuse(format!("Vip {name} has no address: {message}")),
                 None => Ok(None),
             };
         };
-        let request = Request { subnets: vec![subnet], v4: lease.v4, v6: lease.v6, ..request };
+        let request = Request { subnets: vec![subnet], v4: allocation.v4, v6: allocation.v6, ..request };
         Ok(Some((request, Some(vip_port))))
     }
 
-    /// A pod took over a Vip's lease.
+    /// A pod took over a Vip's allocation.
     pub(super) fn vip_taken(&mut self, vip_port: &Arc<str>, by: &Arc<str>) {
         let Some(name) = self.vips.ports.get(vip_port).cloned() else { return };
         self.set_carrier(&name, Some(by));
@@ -231,7 +229,7 @@ impl World {
         self.project_vip(&name);
     }
 
-    /// The lease of a pod that carried a Vip goes back to the Vip. `false` when it
+    /// The allocation of a pod that carried a Vip goes back to the Vip. `false` when it
     /// carried none, or the Vip is gone.
     pub(super) fn vip_returns(&mut self, port: &Arc<str>) -> bool {
         let Some(name) = self.vips.carried.get(port).cloned() else { return false };
@@ -243,7 +241,7 @@ impl World {
         });
         self.want_vip(&name);
         self.project_vip(&name);
-        self.leases.retry_refused();
+        self.allocations.retry_refused();
         handed
     }
 
@@ -295,7 +293,7 @@ impl World {
             .collect()
     }
 
-    /// Ports that OVN has of a pod: of the cluster's own network, and of others that are ours.
+    /// The pod's OVN ports on all networks.
     fn ports_in_ovn(&self, namespace: &Arc<str>, name: &Arc<str>) -> Vec<Arc<str>> {
         let interfaces = self.interfaces(namespace, name);
         let own = interfaces.as_ref().is_none_or(|interfaces| interfaces.default).then(|| {
@@ -308,7 +306,7 @@ impl World {
 
     /// The ports of a pod may be others than before.
     pub(super) fn ports_changed(&mut self, namespace: &Arc<str>, name: &Arc<str>) {
-        self.note_virtuals(namespace, name);
+        self.note_port_vips(namespace, name);
         let listed = self
             .stored_pod(namespace, name)
             .and_then(|stored| stored.object.meta.annotations.get(keys::AAPS).cloned());
@@ -317,7 +315,7 @@ impl World {
         }
     }
 
-    /// Projects one Vip anew.
+    /// Recomputes the view of a Vip.
     pub(super) fn project_vip(&mut self, name: &Arc<str>) {
         let view = self.vips.objects.get(name).map(|vip| Arc::new(self.view_of_vip(vip)));
         self.vips.views.set(name, view);
@@ -326,15 +324,15 @@ impl World {
     pub(super) fn view_of_vip(&self, vip: &Vip) -> VipView {
         let (name, port) = (&vip.meta.name, self.vip_port(vip));
         let used_by = self.vips.used_by.get(name).cloned();
-        // Its port gives way to a pod's of that name, in whatever order they came.
-        let owner = self.leases.wanted.get(&port);
+        // It yields the port name to a pod, whichever came first.
+        let owner = self.allocations.wanted.get(&port);
         let taken = used_by.is_none() && owner.is_some_and(|owner| *owner != Owner::Vip(name.clone()));
-        // That of who had the port's name before is on its way out.
+        // Ignore the allocation of the port name's previous owner.
         let held = || match &used_by {
             Some(user) => self.ipam.lease(user).cloned(),
-            None => self.ipam.lease(&port).filter(|lease| lease.owner == vip.meta.uid).cloned(),
+            None => self.ipam.lease(&port).filter(|allocation| allocation.owner == vip.meta.uid).cloned(),
         };
-        let lease = if taken { None } else { held().or_else(|| self.vip_told(vip).map(Arc::new)) };
+        let allocation = if taken { None } else { held().or_else(|| self.vip_in_status(vip).map(Arc::new)) };
         let router_mac = self.router_mac(subnet_of(vip)).map(|mac| mac::format(mac).into());
         VipView {
             uid: vip.meta.uid.clone(),
@@ -342,7 +340,7 @@ impl World {
             spec: Arc::new(vip.spec.clone()),
             port,
             used_by,
-            lease,
+            lease: allocation,
             parents: Arc::new(self.parents(vip)),
             router_mac: router_mac.filter(|_| is_router_like(vip)),
             changed: changed(vip).map(Into::into),
@@ -350,7 +348,7 @@ impl World {
     }
 
     /// What a Vip itself asks for.
-    pub(super) fn ask_for_vip(&self, name: &str, request: Request) -> Result<Option<Request>, Error> {
+    pub(super) fn vip_request(&self, name: &str, request: Request) -> Result<Option<Request>, Error> {
         let Some(vip) = self.vips.objects.get(name) else { return Ok(None) };
         let refuse = |text: String| Err(Error::InvalidRequest(format!("Vip {name}: {text}")));
         let spec = &vip.spec;
@@ -363,14 +361,14 @@ impl World {
                 spec.r#type
             ));
         }
-        // What it was told once stays (contract §1.7).
-        let told = self.vip_told(vip);
-        if told.is_none() {
+        // A published address stays.
+        let published = self.vip_in_status(vip);
+        if published.is_none() {
             let source = format!("Vip {name}: spec.subnet");
             self.serving(&request.port, &source, vec![spec.subnet.as_str().into()])?;
         }
-        let (v4, v6) = match &told {
-            Some(lease) => (lease.v4, lease.v6),
+        let (v4, v6) = match &published {
+            Some(allocation) => (allocation.v4, allocation.v6),
             None => {
                 let ip = |field: &str, text: &str, family: Family| match text {
                     "" => Ok(None),
@@ -393,7 +391,7 @@ impl World {
                 (v4, v6)
             }
         };
-        let mac = Some(spec.mac_address.as_str()).filter(|text| !text.is_empty() && told.is_none());
+        let mac = Some(spec.mac_address.as_str()).filter(|text| !text.is_empty() && published.is_none());
         let request = Request { subnets: vec![subnet_of(vip).into()], v4, v6, ..request };
         let source = format!("Vip {name}: spec.macAddress");
         request.with_mac(&source, mac).map(Some)

@@ -1,5 +1,4 @@
-//! Vlans (contract §1.6): which of two with one id of one physical network counts, and who
-//! uses them.
+//! Vlans: conflicts between their ids, and the subnets that use them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,7 +16,7 @@ pub(super) struct Vlans {
     pub(super) stale: bool,
 }
 
-/// Id and physical network, also where they stand under their old names.
+/// The id and provider, also from the deprecated fields.
 pub(super) fn place(vlan: &Vlan) -> (i32, Arc<str>) {
     let spec = &vlan.spec;
     let id = if spec.id == 0 { spec.vlan_id } else { spec.id };
@@ -29,9 +28,9 @@ impl World {
     pub(super) fn set_vlan(&mut self, vlan: Arc<Vlan>) {
         let old = self.vlans.objects.insert(vlan.meta.name.clone(), vlan.clone());
         let decides = |vlan: &Vlan| (place(vlan), vlan.meta.uid.clone(), vlan.meta.deleting_at.is_some());
-        let news = old.is_none_or(|old| decides(&old) != decides(&vlan));
-        self.vlans.stale |= news;
-        self.providers.stale |= news;
+        let events = old.is_none_or(|old| decides(&old) != decides(&vlan));
+        self.vlans.stale |= events;
+        self.providers.stale |= events;
     }
 
     pub(super) fn remove_vlan(&mut self, name: &Arc<str>) {
@@ -40,8 +39,7 @@ impl World {
         self.providers.stale = true;
     }
 
-    /// Projects all if something has changed: one's standing depends on the others. Of two
-    /// that want the same the older one has it.
+    /// Recomputes all views if an input has changed. Of two with the same id and provider, the older wins.
     pub(super) fn project_vlans(&mut self) {
         if !std::mem::take(&mut self.vlans.stale) {
             return;

@@ -1,6 +1,5 @@
-//! Ports of workloads, of each network by themselves: which of them pods have, and which are kept
-//! for pods to come. Every decision about one of thousands asks for counts, so nothing is walked
-//! through that can be counted.
+//! The ports of each workload per network: in use, or retained for future pods. A workload may have
+//! thousands, so decisions use counts instead of scans.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,15 +9,15 @@ use super::retain::WorkloadKey;
 /// Ports of one workload on the network of one provider.
 #[derive(Default)]
 pub(super) struct WorkloadPorts {
-    /// Those that have a lease.
+    /// Ports with an allocation.
     members: BTreeSet<Arc<str>>,
-    /// Those of them that no pod has.
+    /// Members without a pod.
     idle: BTreeSet<Arc<str>>,
-    /// Those of them that a pod has. (What is about to be freed is neither.)
+    /// Members with a pod. A port that is being released is neither idle nor busy.
     busy: BTreeSet<Arc<str>>,
 }
 
-/// What a port is to its workload.
+/// A port's state within its workload.
 #[derive(Clone, Copy)]
 pub(super) struct PortState {
     pub(super) leased: bool,
@@ -32,12 +31,11 @@ impl WorkloadPorts {
         self.idle.iter()
     }
 
-    /// There may be so many addresses; pods have some, and of what is left the first ports that
-    /// nobody has: this is one of those.
+    /// Whether this port is among the first idle ones that fit in a limit of `may` addresses.
     pub(super) fn has_room(&self, port: &Arc<str>, may: usize) -> bool {
         let left = may.saturating_sub(self.busy.len() - usize::from(self.busy.contains(port)));
         let others = self.idle.len() - usize::from(self.idle.contains(port));
-        // Mostly there is room for all of them.
+        // Usually all of them fit.
         others < left || self.idle.range::<Arc<str>, _>(..port).take(left).count() < left
     }
 
@@ -72,7 +70,7 @@ impl WorkloadPortIndex {
         self.0.get(workload).into_iter().flat_map(BTreeMap::values).flat_map(WorkloadPorts::idle)
     }
 
-    /// Says whether there is one more that has a lease, or that nobody has.
+    /// Updates a port, and returns whether the members or the idle ports grew.
     pub(super) fn put(
         &mut self,
         (workload, provider): (&WorkloadKey, &Arc<str>),
@@ -80,9 +78,9 @@ impl WorkloadPortIndex {
         standing: PortState,
     ) -> bool {
         let networks = self.0.entry(workload.clone()).or_default();
-        let crowd = networks.entry(provider.clone()).or_default();
-        let more = crowd.put(port, standing);
-        if crowd.members.is_empty() && crowd.idle.is_empty() && crowd.busy.is_empty() {
+        let ports_of = networks.entry(provider.clone()).or_default();
+        let more = ports_of.put(port, standing);
+        if ports_of.members.is_empty() && ports_of.idle.is_empty() && ports_of.busy.is_empty() {
             networks.remove(provider);
             if networks.is_empty() {
                 self.0.remove(workload);
@@ -102,19 +100,19 @@ mod tests {
     }
 
     fn put(
-        crowds: &mut WorkloadPortIndex,
+        workload_ports: &mut WorkloadPortIndex,
         provider: &str,
         port: &str,
         [leased, idle, busy]: [bool; 3],
     ) -> bool {
-        crowds.put((&key(), &provider.into()), &port.into(), PortState { leased, idle, busy })
+        workload_ports.put((&key(), &provider.into()), &port.into(), PortState { leased, idle, busy })
     }
 
     const IDLE: [bool; 3] = [true, true, false];
     const BUSY: [bool; 3] = [true, false, true];
     const GONE: [bool; 3] = [false; 3];
 
-    /// Which of the ports have room, by counting one by one.
+    /// The reference result, by counting.
     fn counted(busy: &[&str], idle: &[&str], port: &str, may: usize) -> bool {
         let others = busy.iter().filter(|other| **other != port).count();
         let before = idle.iter().filter(|other| **other < port).count();
@@ -123,40 +121,40 @@ mod tests {
 
     #[test]
     fn counts_are_those_of_the_ports_of_one_network() {
-        let mut crowds = WorkloadPortIndex::default();
+        let mut workload_ports = WorkloadPortIndex::default();
         let (busy, idle) = (["a", "d", "g"], ["b", "c", "e", "f"]);
         for port in busy {
-            assert!(put(&mut crowds, "ovn", port, BUSY));
+            assert!(put(&mut workload_ports, "ovn", port, BUSY));
         }
         for port in idle {
-            assert!(put(&mut crowds, "ovn", port, IDLE));
-            assert!(!put(&mut crowds, "ovn", port, IDLE), "no second time");
+            assert!(put(&mut workload_ports, "ovn", port, IDLE));
+            assert!(!put(&mut workload_ports, "ovn", port, IDLE), "no second time");
         }
-        // As many of another network count for nothing.
+        // Ports on another network do not count.
         for port in ["a.net", "b.net", "c.net", "d.net"] {
-            put(&mut crowds, "net.web.ovn", port, BUSY);
+            put(&mut workload_ports, "net.web.ovn", port, BUSY);
         }
-        let crowd = crowds.of(&key(), "ovn").unwrap();
+        let ports_of = workload_ports.of(&key(), "ovn").unwrap();
         for may in 0..10 {
             for port in ["a", "b", "c", "d", "e", "f", "g", "h"] {
-                let room = crowd.has_room(&port.into(), may);
+                let room = ports_of.has_room(&port.into(), may);
                 assert_eq!(room, counted(&busy, &idle, port, may), "{port} of {may}");
             }
         }
-        assert_eq!(crowds.idle(&key()).map(|port| &**port).collect::<Vec<_>>(), idle);
+        assert_eq!(workload_ports.idle(&key()).map(|port| &**port).collect::<Vec<_>>(), idle);
     }
 
     #[test]
     fn nothing_is_left_of_those_that_went() {
-        let mut crowds = WorkloadPortIndex::default();
+        let mut workload_ports = WorkloadPortIndex::default();
         for provider in ["ovn", "net.web.ovn"] {
-            put(&mut crowds, provider, "a", BUSY);
-            assert!(put(&mut crowds, provider, "a", IDLE), "nobody has it any more");
+            put(&mut workload_ports, provider, "a", BUSY);
+            assert!(put(&mut workload_ports, provider, "a", IDLE), "nobody has it any more");
         }
-        assert_eq!(crowds.idle(&key()).count(), 2);
+        assert_eq!(workload_ports.idle(&key()).count(), 2);
         for provider in ["ovn", "net.web.ovn"] {
-            assert!(!put(&mut crowds, provider, "a", GONE));
+            assert!(!put(&mut workload_ports, provider, "a", GONE));
         }
-        assert!(crowds.0.is_empty());
+        assert!(workload_ports.0.is_empty());
     }
 }

@@ -1,5 +1,4 @@
-//! What a subnet tells of itself: counts and ranges for statuses, some of those that
-//! hold its addresses, free addresses that a pool could take.
+//! Subnet usage for statuses, and free addresses for IPPools.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -17,12 +16,11 @@ use crate::model::view::Usage;
 const MAX_RANGES: usize = 4096;
 
 impl SubnetPool {
-    /// Counts and ranges for the status (contract §3.7): `using` is the number of
-    /// ports, the same for both families of a dual-stack subnet; those with an
-    /// excluded address are not counted.
+    /// Counts and ranges for the status. `using` counts ports, so it is equal for both families; ports with
+    /// an excluded address do not count.
     pub(crate) fn usage(&self) -> Usage {
         let mut usage = Usage::default();
-        let using = self.leases - self.excluded;
+        let using = self.allocations - self.excluded;
         if let Some(pool) = &self.v4 {
             usage.v4_using = using;
             usage.v4_available = pool.capacity().saturating_sub(using);
@@ -41,8 +39,7 @@ impl SubnetPool {
         usage
     }
 
-    /// Counts and ranges of a named pool: addresses of it that can be had, and that
-    /// are in use.
+    /// Available and used addresses of a named pool.
     pub(crate) fn pool_usage(&self, name: &str) -> Usage {
         let of = |pool: &Option<Pool>| -> (u128, u128, String, String) {
             let parts = pool.as_ref().and_then(|pool| Some((pool, pool.of_pool(name)?)));

@@ -1,5 +1,4 @@
-//! Virtual machines of KubeVirt: the few fields that tell whose addresses stay, and
-//! where a machine moves.
+//! Decoding of KubeVirt's VMs, instances and migrations.
 
 use std::sync::Arc;
 
@@ -139,7 +138,7 @@ mod tests {
         let Object::Migration(migration) = decode(Kind::Migration, body) else { panic!() };
         let told = (&*migration.instance, &*migration.phase, &*migration.source);
         assert_eq!(told, ("vm-1", "Running", "n-1"));
-        // One that has just been made says nothing yet.
+        // A new migration has no status.
         let Object::Migration(fresh) = decode(Kind::Migration, json!({ "spec": {} })) else { panic!() };
         assert_eq!(&*fresh.phase, "");
     }

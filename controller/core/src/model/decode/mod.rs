@@ -1,10 +1,7 @@
-//! From an object's JSON to its projection: only the fields that Weir uses are
-//! read, everything else is skipped without being stored.
+//! Decoding of watched objects. Fields that Weir does not use are skipped without being stored.
 //!
-//! Flows in: one object's JSON text. Flows out: an [`Object`], or a [`BadObject`]
-//! that says which object and which field. Field by field the types are lenient
-//! (absent and `null` are defaults): what the API server stores is valid by its
-//! schema already, and one odd object must not hide the others.
+//! Absent and `null` fields get defaults. An object that fails to decode becomes a [`BadObject`] and does not
+//! affect the others.
 
 mod builtin;
 mod kubevirt;
@@ -30,7 +27,7 @@ use crate::model::strings::Shared;
 use crate::model::validate::fields;
 use wire::{Wire, WireConditions, WireMeta, WireNatStatus, WireUser};
 
-/// An object that can't be projected. It is logged, counted and skipped.
+/// An object that failed to decode. It is logged, counted and skipped.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 #[error("{object}: {problem}")]
 pub struct BadObject {
@@ -40,9 +37,8 @@ pub struct BadObject {
     pub problem: String,
 }
 
-/// Decodes the objects of one kind and shares what is equal between them: label keys,
-/// namespaces, node names and annotation keys are the same in thousands of pods, and
-/// pods of one ReplicaSet have the same labels and owner.
+/// Decodes one kind and interns repeated values: thousands of pods share label keys, namespaces and node
+/// names, and those of one ReplicaSet share labels and owner.
 #[derive(Debug)]
 pub struct Decoder {
     kind: Kind,
@@ -53,7 +49,7 @@ pub struct Decoder {
     ports: Shared<Arc<[NamedPort]>>,
 }
 
-/// Strings, and label maps and lists, that are shared at most.
+/// The most strings, and the most maps and lists, to intern.
 const SHARED: (usize, usize) = (32_768, 4_096);
 
 /// Annotations that Weir reads: those of any provider (`<provider>.kubernetes.io/…`)
@@ -121,7 +117,7 @@ impl Decoder {
         for (key, value) in map.unwrap_or_default() {
             if labels || wanted_annotation(&key) {
                 let value = value.unwrap_or_default();
-                // Addresses are each their own; what else annotations say many pods have in common.
+                // Addresses are unique, so interning them saves nothing.
                 let own = !labels && (key.ends_with("/ip_address") || key.ends_with("/mac_address"));
                 let value = if own { value.into() } else { self.share(&value) };
                 kept.push((self.share(&key), value));
@@ -145,16 +141,15 @@ impl Decoder {
         let deleting_at = match &wire.deletion_timestamp {
             None => None,
             Some(text) => match text.parse::<jiff::Timestamp>() {
-                // Contract §3.1. The grace period is in the time already: a node that hears of it late
-                // gives it in full from then on.
+                // deletionTimestamp already includes the grace period, but a kubelet that learns of the
+                // deletion late grants it again in full.
                 Ok(time) => {
                     Some(time.as_second().saturating_add(wire.deletion_grace_period_seconds.unwrap_or(0)))
                 }
                 Err(_) => return Err(bad(full(), "metadata.deletionTimestamp is no time")),
             },
         };
-        // Only the order of objects depends on it: one that can't be read is no reason
-        // to lose the object.
+        // Only ordering depends on the creation time, so an invalid one is ignored.
         let created =
             wire.creation_timestamp.as_deref().and_then(|text| text.parse::<jiff::Timestamp>().ok());
         let owners = wire.owner_references.unwrap_or_default().into_iter();

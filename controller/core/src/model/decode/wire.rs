@@ -1,5 +1,4 @@
-//! Objects as they stand in JSON: the fields that are read, and what a definition or
-//! a rollout's limits say.
+//! The JSON shapes that the decoder reads.
 
 use std::collections::BTreeMap;
 
@@ -121,7 +120,7 @@ pub(super) struct WireNad {
     pub(super) config: Option<String>,
 }
 
-/// What a CNI configuration (one plug-in, or a list of them) has to do with us.
+/// Classifies a CNI configuration or configuration list.
 pub(super) fn nad_kind(config: &str) -> NadKind {
     let config = crate::model::strings::json_ignoring_case(config).unwrap_or_default();
     let listed = config.get("plugins").and_then(|plugins| plugins.as_array());
@@ -176,7 +175,7 @@ pub(super) struct WireUser {
     pub(super) ovn_eip: Option<String>,
 }
 
-/// What an IptablesEIP's gateway has.
+/// The status of an IptablesEIP.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub(super) struct WireNatStatus {

@@ -1,5 +1,5 @@
-//! The columns of a row: a handful, so a sorted list, which takes a quarter of what a
-//! tree's node would. There are hundreds of thousands of them.
+//! The columns of a row as a sorted list, a quarter of the size of a tree node. There are hundreds of
+//! thousands of rows.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ impl Columns {
         self.0.binary_search_by(|(other, _)| (*other).cmp(name))
     }
 
-    /// Sets a column; the one of that name before, if any.
+    /// Sets a column and returns its previous value.
     pub fn insert(&mut self, name: &'static str, column: Column) -> Option<Column> {
         match self.place(name) {
             Ok(at) => self.0.get_mut(at).map(|(_, slot)| std::mem::replace(slot, column)),
@@ -96,8 +96,7 @@ pub(super) fn shared<K: AsRef<str>, V: AsRef<str>>(pairs: impl IntoIterator<Item
     pairs.into_iter().map(|(k, v)| (interned(k.as_ref()), interned(v.as_ref()))).collect()
 }
 
-/// Names that every row has are in memory once: the keys of marks, the vendor, the
-/// names of switches. What comes first is kept, up to a bound.
+/// Interns short strings that most rows repeat, such as external_ids keys and switch names.
 fn interned(text: &str) -> Arc<str> {
     /// Longest text and most texts that are kept.
     const BOUNDS: (usize, usize) = (24, 8192);

@@ -1,11 +1,8 @@
-//! Facts: what compile produces, what desired unites and commit and publish
-//! carry out.
+//! Facts: the output of compile, which commit and publish apply.
 //!
-//! A fact is a row of the northbound database (or part of one), a membership
-//! (one reference in a set column that many units share), an entry (the same for a string
-//! or a map key), or fields of a Kubernetes object.
-//! Facts are plain data: references between rows are
-//! symbolic (table and natural key) and become UUIDs only at commit.
+//! A fact is a northbound row or part of one, a membership (one reference in a shared set column), an entry
+//! (one string or map key in a shared column), or fields of a Kubernetes object. References use table and
+//! natural key, and become UUIDs only at commit.
 
 mod columns;
 mod tables;
@@ -67,19 +64,19 @@ impl fmt::Display for RowKey {
     }
 }
 
-/// What a fact says about one column.
+/// The desired state of one column.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub enum Column {
-    /// The whole value is ours; any difference is repaired.
+    /// Weir manages the whole value.
     Whole(#[serde(serialize_with = "as_debug")] Value),
-    /// These keys of a map are ours, other keys are left alone.
+    /// Weir manages these map keys and leaves the others alone.
     Keys(StringMap),
     /// Only used when the row is inserted; an existing row keeps its own value
     /// (for instance the random MAC of a router port).
     Initial(#[serde(serialize_with = "as_debug")] Value),
     /// References to exactly these rows, and to no others.
     Refs(BTreeSet<RowKey>),
-    /// A map of which more than some keys is ours. (Rare, and big: on its own.)
+    /// A map with initial or forbidden keys. Boxed, since it is rare and large.
     Map(Box<MapColumn>),
 }
 
@@ -88,7 +85,7 @@ pub enum Column {
 pub struct MapColumn {
     /// These keys have these values.
     pub keys: StringMap,
-    /// These keys are there; what they say stays as it is (random values).
+    /// Keys that are set if absent and otherwise left alone, such as random values.
     pub initial: StringMap,
     /// What must not be there.
     pub gone: Gone,
@@ -97,19 +94,19 @@ pub struct MapColumn {
 /// Keys that a map must not have.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub enum Gone {
-    /// These, unless they are named.
+    /// These keys, unless they are set.
     Keys(&'static [&'static str]),
     /// All that are not named.
     Others,
 }
 
 impl Column {
-    /// These keys of a map are ours.
+    /// Manages these keys of a map.
     pub fn keys<K: AsRef<str>, V: AsRef<str>>(pairs: impl IntoIterator<Item = (K, V)>) -> Self {
         Self::Keys(shared(pairs))
     }
 
-    /// All of a map, or all but what is not named.
+    /// A map with managed, initial and forbidden keys.
     pub fn map<K: AsRef<str>, V: AsRef<str>, I: AsRef<str>, J: AsRef<str>>(
         keys: impl IntoIterator<Item = (K, V)>,
         initial: impl IntoIterator<Item = (I, J)>,
@@ -118,7 +115,7 @@ impl Column {
         Self::Map(Box::new(MapColumn { keys: shared(keys), initial: shared(initial), gone }))
     }
 
-    /// These keys of a map are ours, and those must not be there.
+    /// Manages these keys of a map, and removes the keys in `gone`.
     pub fn map_without<K: AsRef<str>, V: AsRef<str>>(
         pairs: impl IntoIterator<Item = (K, V)>,
         gone: &'static [&'static str],
@@ -140,7 +137,7 @@ pub struct RowFact {
     /// The row and column that hold the strong reference to it (`None` for
     /// root tables: routers, switches, port groups, `NB_Global`).
     pub parent: Option<(RowKey, &'static str)>,
-    /// Columns by name. What is not named is not ours.
+    /// The managed columns by name.
     pub columns: Columns,
 }
 
@@ -204,12 +201,10 @@ impl fmt::Display for ObjectRef {
     }
 }
 
-/// Which stage of a unit's life a Kubernetes fact belongs to. Publish sends it
-/// only once the rows it stands for are acknowledged and seen in the replica.
+/// When a Kubernetes fact may be written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 pub enum Gate {
-    /// May be written at once (conditions that report an error, generated
-    /// objects that record a lease, finalizers).
+    /// At once: error conditions, IP objects and finalizers.
     Now,
     /// Only after every row and membership of the same unit is in the replica.
     Committed,
@@ -228,14 +223,12 @@ pub struct NodeCondition {
     pub message: Arc<str>,
 }
 
-/// Fields of a Kubernetes object that must hold. Only these fields are ever
-/// written, by merge patch, guarded by the object's UID.
+/// Desired fields of a Kubernetes object. Only these are written, by a merge patch guarded by the UID.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct KubeFact {
     /// The object.
     pub object: ObjectRef,
-    /// The UID the fact was compiled for: a successor of the same name gets none
-    /// of it. `None` for objects that this fact creates.
+    /// The UID that the fact applies to; `None` for an object that it creates.
     pub uid: Option<Arc<str>>,
     /// When it may be written.
     pub gate: Gate,
@@ -248,9 +241,8 @@ pub struct KubeFact {
 pub enum Fields {
     /// Annotations: `Some` sets, `None` removes.
     Annotations(BTreeMap<Arc<str>, Option<Arc<str>>>),
-    /// Annotations that are written once: the fact holds as soon as the object
-    /// carries `marker` = `true`; drift of the others is then reported, not
-    /// written (DESIGN: pod annotations are written once, until `routed`).
+    /// Annotations that are written until the object has `marker` set to `true`, as a pod's are until
+    /// `routed`. Later changes are reported, not overwritten.
     AnnotationsOnce {
         /// The key whose value `true` ends the writing.
         marker: Arc<str>,
@@ -278,16 +270,13 @@ pub enum Fields {
         /// Human-readable message that names the remedy.
         message: Arc<str>,
     },
-    /// The conditions `Ready` of nodes in `status.conditions`: these and no others. Times are as those of
-    /// [`Fields::Condition`].
+    /// The complete list of per-node `Ready` conditions. Times are as for [`Fields::Condition`].
     NodeConditions(Vec<NodeCondition>),
-    /// The object exists and has at least this content (metadata and spec);
-    /// created when missing, fields that differ are patched, deleted when no
-    /// unit states it any more and it carries our finalizer.
+    /// A generated object with at least this metadata and spec. It is created, patched, and deleted once no
+    /// unit wants it, provided it has Weir's finalizer.
     Object(serde_json::Value),
-    /// The object exists; created with this content when missing. What exists is
-    /// never changed or deleted by this fact: users own it from then on (default
-    /// subnets and VPC, contract §5.1).
+    /// An object that is created if missing and then belongs to the user, such as the default subnets and
+    /// VPC.
     Created(serde_json::Value),
     /// The object must be deleted (finalizer removed first).
     Absent,
@@ -295,8 +284,7 @@ pub enum Fields {
     AcceptedSpec(serde_json::Value),
 }
 
-/// An event to record on a Kubernetes object (never part of the desired state:
-/// units state them, publish sends each distinct text once per cause).
+/// An event on a Kubernetes object. Publish sends each distinct message once per cause.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 pub struct EventFact {
     /// The object it is about.
@@ -305,7 +293,7 @@ pub struct EventFact {
     pub uid: Option<Arc<str>>,
     /// Warning (`true`) or Normal.
     pub warning: bool,
-    /// Reason, contract §8.8.
+    /// One of [`crate::model::reasons`].
     pub reason: Arc<str>,
     /// Message.
     pub message: Arc<str>,
@@ -313,11 +301,8 @@ pub struct EventFact {
     pub gate: Gate,
 }
 
-/// A row of a claimed class that must stay as it is although no unit states it:
-/// its object exists but can't be compiled now (an address refused, a spec that
-/// became invalid, a feature that this version lacks). A typing error in a subnet
-/// must not tear down the cluster's network. The row's references and its
-/// memberships in groups stay too.
+/// Protects rows from garbage collection while their object exists but cannot be compiled, for example after
+/// an invalid edit. Their references and memberships stay too.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 pub enum Keep {
     /// One row.
@@ -328,7 +313,7 @@ pub enum Keep {
     Entry(Table, Arc<str>),
 }
 
-/// Everything that one unit states.
+/// The output of one unit.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct Facts {
     /// Rows.
@@ -339,7 +324,7 @@ pub struct Facts {
     pub kube: Vec<KubeFact>,
     /// Events.
     pub events: Vec<EventFact>,
-    /// Rows that stay although no unit states them.
+    /// Rows to protect from garbage collection.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub keeps: Vec<Keep>,
     /// Entries.

@@ -1,7 +1,4 @@
-//! Projected Kubernetes objects: the fields Weir uses, and nothing else.
-//!
-//! Watches decode into these (a typed Pod costs 35 KiB of memory, a projected
-//! one a fraction), the world stores them, compile reads projections of them.
+//! Kubernetes objects reduced to the fields that Weir uses. A fully typed Pod takes 35 KiB.
 
 mod payload;
 mod policy;
@@ -30,11 +27,11 @@ pub struct Meta {
     pub name: Arc<str>,
     /// UID.
     pub uid: Arc<str>,
-    /// Resource version, opaque; only publish looks at it.
+    /// The opaque resource version, which only publish uses.
     pub resource_version: Arc<str>,
     /// Generation of the spec.
     pub generation: i64,
-    /// When it was created, unix seconds; 0 if the server did not say.
+    /// Creation time in Unix seconds; 0 if unknown.
     pub created_at: i64,
     /// Labels.
     pub labels: StringMap,
@@ -43,8 +40,8 @@ pub struct Meta {
     pub annotations: StringMap,
     /// Finalizers.
     pub finalizers: Arc<[Arc<str>]>,
-    /// `Some` when the object is being deleted: unix seconds at which nothing is left of
-    /// it (deletionTimestamp and once more the grace period, contract §3.1).
+    /// For a terminating object, the Unix time by which it has stopped: deletionTimestamp plus the grace
+    /// period.
     pub deleting_at: Option<i64>,
     /// Owners: (kind, apiVersion, name, uid).
     pub owners: Arc<[Owner]>,
@@ -146,8 +143,7 @@ pub type Vpc = Custom<crds::VpcSpec, crds::VpcStatus>;
 /// IP (it has no status).
 pub type Ip = Custom<IpSpec, ()>;
 
-/// Spec of an IP. There is one for each pod, so its strings are shared with others,
-/// which `crds::IpSpec` can't.
+/// The spec of an IP. There is one per pod, so unlike `crds::IpSpec` it shares its strings.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(into = "crds::IpSpec", from = "crds::IpSpec")]
 #[allow(missing_docs)]
@@ -165,7 +161,7 @@ pub struct IpSpec {
     pub rest: Option<Arc<IpRest>>,
 }
 
-/// Fields of an IP that few have.
+/// Rarely used fields of an IP.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[allow(missing_docs)]
 pub struct IpRest {
@@ -176,7 +172,7 @@ pub struct IpRest {
 }
 
 impl IpSpec {
-    /// Takes a spec over; `share` makes strings that many have, each in memory once.
+    /// Converts a spec; `share` interns repeated strings.
     pub fn new(spec: crds::IpSpec, mut share: impl FnMut(&str) -> Arc<str>) -> Self {
         let rest = IpRest {
             attach_subnets: spec.attach_subnets,
@@ -184,7 +180,7 @@ impl IpSpec {
             attach_macs: spec.attach_macs,
             container_id: spec.container_id,
         };
-        // Of one family the two are the same text.
+        // With one family, the two addresses are the same string.
         let ip_address: Arc<str> = spec.ip_address.into();
         let mut address = |text: String| match text.as_str() {
             "" => share(""),
@@ -245,8 +241,7 @@ pub type OvnEip = Custom<crds::OvnEipSpec, crds::OvnEipStatus>;
 /// Vlan.
 pub type Vlan = Custom<crds::VlanSpec, crds::VlanStatus>;
 
-/// A StatefulSet or Deployment: how many pods it may have, and what its template
-/// asks for.
+/// The replica counts and template annotations of a StatefulSet or Deployment.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Workload {
     /// Metadata.
@@ -263,12 +258,12 @@ pub struct Workload {
     pub template: StringMap,
 }
 
-/// What a NetworkAttachmentDefinition makes of an interface.
+/// Weir's role in a NetworkAttachmentDefinition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum NadKind {
-    /// A port of OVN, plugged by our CNI.
+    /// An OVN port that Weir's CNI plugs.
     Ovn,
-    /// Another CNI's interface with an address of ours.
+    /// Another CNI's interface with an address from Weir's IPAM.
     Ipam,
     /// None of our business.
     #[default]
@@ -280,7 +275,7 @@ pub enum NadKind {
 pub struct Nad {
     /// Metadata.
     pub meta: Meta,
-    /// What its configuration says.
+    /// Derived from its CNI configuration.
     pub kind: NadKind,
 }
 
@@ -289,12 +284,11 @@ pub struct Nad {
 pub struct Vm {
     /// Metadata.
     pub meta: Meta,
-    /// `status.nodeName` of an instance: where the machine runs.
+    /// `status.nodeName` of an instance: where the VM runs.
     pub node: Arc<str>,
     /// Annotations that its next pod will have.
     pub template: StringMap,
-    /// Networks of Multus that it has: name of the network in the spec, and what it
-    /// refers to as `<namespace>/<name>`.
+    /// Its Multus networks: the name in the spec, and the attachment as `<namespace>/<name>`.
     pub networks: Vec<(Arc<str>, Arc<str>)>,
 }
 
@@ -311,7 +305,7 @@ pub struct Migration {
     pub source: Arc<str>,
 }
 
-/// An object of a kind that this version does not act on.
+/// An object of a kind that Weir does not implement.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Other {
     /// Plural name of the kind.
@@ -322,19 +316,19 @@ pub struct Other {
     pub conditions: Vec<crds::Condition>,
     /// `spec.ovnEip` of kinds that use an OvnEip, else empty.
     pub ovn_eip: Arc<str>,
-    /// What an IptablesEIP says of its address; `None` of other kinds, and of one without.
+    /// The address of an IptablesEIP, if it has one.
     pub nat_address: Option<Arc<NatAddress>>,
 }
 
 /// Plural name of IptablesEIPs.
 pub const IPTABLES_EIPS: &str = <crds::IptablesEip as crds::Kind>::INFO.plural;
 
-/// The address of an IptablesEIP (contract §1.10, §5.7), as it is written there.
+/// The unparsed address fields of an IptablesEIP.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NatAddress {
     /// `spec.externalSubnet`, empty for the default one.
     pub subnet: Arc<str>,
-    /// `status.ip`: what its gateway has.
+    /// `status.ip`, which its gateway uses.
     pub given: Arc<str>,
     /// `spec.v4ip`.
     pub v4: Arc<str>,
@@ -348,8 +342,8 @@ impl Object {
         self.payload().meta()
     }
 
-    /// Takes over from the version before what has not changed, so that it is in memory
-    /// once: keys of indexes are the first version's. Only kinds of which there are many.
+    /// Shares unchanged strings with the previous version, which the indexes still hold. Only for pods and
+    /// IPs, which are numerous.
     pub fn share_with(&mut self, old: &Self) {
         let old = old.meta();
         let new = match self {
@@ -397,7 +391,7 @@ mod tests {
         let (mut same, mut other) = (pod("1", "2"), pod("2", "2"));
         for new in [&mut same, &mut other] {
             let before = new.clone();
-            // Somebody else has it: then it stays as it is.
+            // An object with other references is left unchanged.
             new.share_with(&old);
             assert!(!Arc::ptr_eq(&new.meta().name, &old.meta().name));
             drop(before);

@@ -56,11 +56,10 @@ impl<S: PartialEq + Serialize, T: Serialize> Payload for Custom<S, T> {
         &self.meta
     }
 
-    /// Status and finalizers are Weir's output, so a change to them recompiles nothing.
+    /// Status, labels, annotations and finalizers do not count: a change to them recompiles nothing.
     fn same_input(&self, other: &Self) -> bool {
         let (a, b) = (&self.meta, &other.meta);
-        (&a.uid, a.deleting_at, &a.labels, &a.annotations)
-            == (&b.uid, b.deleting_at, &b.labels, &b.annotations)
+        (&a.uid, a.deleting_at) == (&b.uid, b.deleting_at)
             && (&self.spec, &self.unknown_fields) == (&other.spec, &other.unknown_fields)
     }
 

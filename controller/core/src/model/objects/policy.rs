@@ -1,4 +1,4 @@
-//! The projection of a NetworkPolicy.
+//! The view of a NetworkPolicy.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Projections of Services and EndpointSlices.
+//! Views of Services and EndpointSlices.
 
 use std::net::IpAddr;
 use std::sync::Arc;

@@ -1,17 +1,17 @@
-//! Projections of addresses: leases, pools, Vips, OvnEips, and how much is used.
+//! Views of allocations, pools, Vips, OvnEips and usage.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 
 use serde::Serialize;
 
-/// The name of the lease of an IptablesEIP. No port has it, since no object's name has a
-/// blank; it is what users read where its address is in the way.
+/// The allocation name of an IptablesEIP, which appears in conflict messages. The space keeps it distinct
+/// from any port.
 pub(crate) fn nat_port(name: &str) -> String {
     format!("IptablesEIP {name}")
 }
 
-/// Projection of an IPPool.
+/// The view of an IPPool.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct IpPoolView {
     /// UID.
@@ -22,7 +22,7 @@ pub struct IpPoolView {
     pub subnet: Arc<str>,
     /// Namespaces whose pods must use it.
     pub namespaces: Vec<Arc<str>>,
-    /// `spec.ips` as they have to be, if the controller has to change them.
+    /// The new `spec.ips`, if the controller must change it.
     pub fill: Option<Vec<Arc<str>>>,
     /// `status.acceptedSpec`, if the object's spec is valid.
     pub record: Option<serde_json::Value>,
@@ -32,7 +32,7 @@ pub struct IpPoolView {
     pub outside: Option<IpAddr>,
     /// Its addresses as the fewest CIDRs, while it has an address set.
     pub address_set: Option<Vec<Arc<str>>>,
-    /// Why it can't be used, if it can't: reason and message.
+    /// Reason and message if the pool is unusable.
     pub invalid: Option<(Arc<str>, Arc<str>)>,
 }
 
@@ -45,7 +45,7 @@ pub struct PoolUsage {
     pub holders: Vec<Arc<str>>,
 }
 
-/// Projection of a Vip.
+/// The view of a Vip.
 #[derive(Clone, Debug, PartialEq)]
 pub struct VipView {
     /// UID.
@@ -54,21 +54,21 @@ pub struct VipView {
     pub deleting: bool,
     /// Spec.
     pub spec: Arc<crds::VipSpec>,
-    /// The port by which its address is leased.
+    /// The port name of its allocation.
     pub port: Arc<str>,
     /// Port of the pod that carries its addresses now (annotation `vip`).
     pub used_by: Option<Arc<str>>,
-    /// The addresses it has, or had while nobody carried them.
+    /// Its addresses, whether or not a pod uses them.
     pub lease: Option<Arc<Allocation>>,
     /// Ports of the pods that may answer for it (annotation `aaps`), by name, in whatever subnet.
     pub parents: Arc<Vec<Arc<str>>>,
     /// MAC of the router port of its subnet.
     pub router_mac: Option<Arc<str>>,
-    /// What the spec asks for otherwise than what it has, and the remedy.
+    /// A message if the spec differs from its immutable addresses.
     pub changed: Option<Arc<str>>,
 }
 
-/// What an OvnEip is the address of (contract §1.11).
+/// The type of an OvnEip.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum EipType {
     /// NAT rules.
@@ -76,12 +76,12 @@ pub enum EipType {
     Nat,
     /// A router's port in the external network.
     RouterPort,
-    /// A port of the external switch, of the node that has its name.
+    /// A port on the external switch for the node of the same name.
     SwitchPort,
 }
 
 impl EipType {
-    /// As in `spec.type`; `None` for what is no type.
+    /// Parses `spec.type`.
     pub fn parse(text: &str) -> Option<Self> {
         match text {
             "" | "nat" => Some(Self::Nat),
@@ -101,7 +101,7 @@ impl EipType {
     }
 }
 
-/// Projection of an OvnEip.
+/// The view of an OvnEip.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct EipView {
     /// UID.
@@ -112,23 +112,23 @@ pub struct EipView {
     pub kind: Option<EipType>,
     /// Its external subnet.
     pub subnet: Arc<str>,
-    /// The port by which its address is leased.
+    /// The port name of its allocation.
     pub port: Arc<str>,
     /// The addresses it has.
     pub lease: Option<Arc<Allocation>>,
-    /// Of a router's port the Vpc, by its name.
+    /// The Vpc of a router port, derived from its name.
     pub vpc: Option<Arc<str>>,
-    /// It was made for that Vpc, or has served it.
+    /// It was created for that Vpc, or has been used by it.
     pub made: bool,
-    /// Its row of OVN is in the database.
+    /// Its router port is in the database.
     pub row: bool,
     /// NAT rules that use it, as `<plural>/<name>`.
     pub users: Vec<Arc<str>>,
-    /// What the spec asks for otherwise than what it has, and the remedy.
+    /// A message if the spec differs from its immutable addresses.
     pub changed: Option<Arc<str>>,
 }
 
-/// What BFD sessions say of a router port in an external network (contract §4.6).
+/// The BFD failover state of a router port in an external network.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum FailoverState {
     /// Nothing yet.
@@ -136,13 +136,13 @@ pub enum FailoverState {
     Unknown,
     /// Its first gateway reaches a peer.
     Up,
-    /// It reached none: the second one serves.
+    /// The first gateway reaches no peer, so the second serves.
     Down,
-    /// Nor did those before this chassis, whose turn it is.
+    /// The earlier gateways reach no peer either, so this chassis is tried.
     Turn(Arc<str>),
 }
 
-/// An address lease of a port, given by IPAM before the port is compiled.
+/// The addresses that IPAM allocated to a port.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Allocation {
     /// Port name, also the IP object's name.
@@ -155,8 +155,7 @@ pub struct Allocation {
     pub v6: Option<Ipv6Addr>,
     /// MAC address, lower case, colon separated.
     pub mac: Arc<str>,
-    /// UID of the owner that the lease serves now (changes when a successor of
-    /// the same name inherits it).
+    /// The UID of the current owner. It changes when a successor of the same name inherits the allocation.
     pub owner: Arc<str>,
 }
 
@@ -172,16 +171,16 @@ impl Allocation {
     }
 }
 
-/// Result of asking IPAM for a lease.
+/// The state of a port's allocation request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AllocationStatus {
     /// Given.
     Held(Arc<Allocation>),
-    /// Refused: event reason and message (names the object and the remedy).
+    /// Failed, with event reason and message.
     Refused(Arc<str>, Arc<str>),
-    /// The port has the lease of who had its name before, which has to go first, and its row with it.
+    /// A previous owner of the port name still has an allocation, which must be removed first, with its row.
     Moving,
-    /// Asked for, and not looked at by a leader yet: whether there is one will turn out.
+    /// Not yet processed by a leader.
     Pending,
     /// Nothing asked for yet.
     None,

@@ -1,11 +1,8 @@
-//! What compile may look at, and the units that it compiles.
+//! Units, and the views that they read.
 //!
-//! A unit is the smallest thing that is compiled: one pod's port, one subnet,
-//! one node. `compile(view, key)` is a pure function: no clock, no I/O, no
-//! iteration over everything. Each read (absence too) is recorded by the engine,
-//! and the unit is compiled again when what it read changes. Reads are of
-//! *projections*: a field that is in no projection (status, heartbeats, our own
-//! annotations) recompiles nothing.
+//! A unit is the smallest thing that is compiled: a pod's ports, a subnet, a node. The engine records each
+//! read, also of something absent, and recompiles the unit when the result changes. A field that is in no
+//! view, such as a heartbeat, recompiles nothing.
 
 mod addresses;
 mod networks;
@@ -61,10 +58,9 @@ pub enum UnitKey {
     OvnEip(Arc<str>),
     /// A Vlan by name: its status.
     Vlan(Arc<str>),
-    /// A port that no pod has now and whose address is kept, by name: its row and
-    /// IP object.
+    /// A retained port without a pod: its row and IP object.
     Kept(Arc<str>),
-    /// An object of a kind that is not acted on yet: (plural, namespace, name).
+    /// An object of an unimplemented kind: plural, namespace and name.
     Other(&'static str, Arc<str>, Arc<str>),
     /// An object of any other kind, which the unit reads from the object store.
     Object(ObjectRef),
@@ -73,7 +69,7 @@ pub enum UnitKey {
 }
 
 impl UnitKey {
-    /// The unit that is about an object; `None` for kinds that have none of their own.
+    /// The unit of an object; `None` for kinds without units.
     pub fn of(object: &ObjectRef) -> Option<Self> {
         let name = object.name.clone();
         Some(match object.kind {
@@ -128,13 +124,13 @@ impl UnitKey {
     }
 }
 
-/// Who chooses nodes by their labels.
+/// The owner of a node selector.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Selecting {
-    /// A centralized subnet, its gateways.
+    /// The gateway nodes of a centralized subnet.
     Gateways(Arc<str>),
-    /// A Vpc, the hosts of its BFD port.
+    /// The hosts of a Vpc's BFD port.
     Bfd(Arc<str>),
-    /// Whoever has external networks: gateway nodes, by their label.
+    /// The nodes labelled as external gateways.
     External,
 }

@@ -1,4 +1,4 @@
-//! Projections of networks: subnets, Vpcs, provider networks and VLANs.
+//! Views of networks: subnets, Vpcs, provider networks and VLANs.
 
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, Ipv6Addr};
@@ -8,11 +8,11 @@ use crds::net::DualNets;
 
 use crate::model::validate::Problem;
 
-/// What a subnet has to be like to be an external network, in the words of conditions.
+/// The requirements of an external network, for messages.
 pub(crate) const EXTERNAL_TAKES: &str =
     "that takes a vlan, a cidrBlock, and neither logicalGateway nor u2oInterconnection";
 
-/// Projection of a subnet: what others need to know of it.
+/// The view of a subnet.
 #[derive(Clone, Debug, PartialEq)]
 pub struct SubnetView {
     /// UID.
@@ -23,12 +23,11 @@ pub struct SubnetView {
     pub deleting: bool,
     /// Pods can use it: every subnet but an external network without a Vlan.
     pub supported: bool,
-    /// It is an external network (contract §5.4): its switch reaches the wire, and its
-    /// addresses are those of OvnEips. What that takes: [`EXTERNAL_TAKES`].
+    /// An external network: its switch reaches the physical network, and OvnEips use its addresses.
     pub external: bool,
-    /// Why it can't work, if it can't (`Validated`=False with this reason).
+    /// Reason and message if it is unusable.
     pub invalid: Option<(Arc<str>, Arc<str>)>,
-    /// What is wrong beside, in view of other objects: it says so and serves on.
+    /// A conflict with other objects that is reported while the subnet keeps working.
     pub problem: Option<Arc<str>>,
     /// Why the object's spec is not the one in effect: reason and message.
     pub rejected: Option<(Arc<str>, Arc<str>)>,
@@ -36,10 +35,9 @@ pub struct SubnetView {
     pub tolerated: Arc<[Problem]>,
     /// No spec of this object has ever been in effect.
     pub never_accepted: bool,
-    /// The object names another VPC than the one of `spec`, where it stays while it is used.
+    /// The object names another VPC, but stays pinned to this one while it is in use.
     pub stays: bool,
-    /// The gateway that serves, while a port has the address that `spec` says: the port was there
-    /// first.
+    /// The interim gateway while a port holds the configured gateway address.
     pub serving: Option<Arc<str>>,
 }
 
@@ -64,8 +62,7 @@ impl SubnetView {
         !self.spec.vlan.is_empty() && self.spec.cidr_block.is_empty()
     }
 
-    /// Handled by OVN; of other providers only addresses are managed (contract,
-    /// notation).
+    /// Whether OVN implements it. For other providers Weir only allocates addresses.
     pub fn is_ovn(&self) -> bool {
         is_ovn_provider(&self.spec.provider)
     }
@@ -78,7 +75,7 @@ pub fn is_ovn_provider(provider: &str) -> bool {
         || (parts.clone().count() == 3 && parts.next_back() == Some(crds::keys::DEFAULT_PROVIDER))
 }
 
-/// Projection of a ProviderNetwork.
+/// The view of a ProviderNetwork.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ProviderView {
     /// UID.
@@ -89,18 +86,18 @@ pub struct ProviderView {
     pub nodes: Vec<ProviderNode>,
     /// Vlans that name it.
     pub users: Vec<Arc<str>>,
-    /// What its spec has to become, since nodes' annotations ask for it.
+    /// Spec changes that node annotations request.
     pub fold: ProviderFold,
 }
 
-/// What nodes' annotations make of a ProviderNetwork's spec (contract §1.5).
+/// The changes that node annotations make to a ProviderNetwork's spec.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ProviderFold {
     /// `excludeNodes`, if it has to change.
     pub exclude_nodes: Option<Vec<String>>,
     /// `customInterfaces`, if it has to change.
     pub custom_interfaces: Option<Vec<crds::CustomInterface>>,
-    /// Node, its UID and the annotation that the spec says already.
+    /// Annotations that the spec already reflects: node, UID and key.
     pub done: Vec<(Arc<str>, Arc<str>, Arc<str>)>,
 }
 
@@ -109,13 +106,13 @@ pub struct ProviderFold {
 pub struct ProviderNode {
     /// Name.
     pub name: Arc<str>,
-    /// Its label says that the network works there.
+    /// Its label reports the network ready.
     pub ready: bool,
-    /// What its agent says is wrong; empty if nothing was said.
+    /// The error that kube-ovn-cni reports, if any.
     pub error: Arc<str>,
 }
 
-/// Projection of a Vlan.
+/// The view of a Vlan.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct VlanView {
     /// UID.
@@ -126,21 +123,20 @@ pub struct VlanView {
     pub id: i32,
     /// ProviderNetwork.
     pub provider: Arc<str>,
-    /// The Vlan that had its provider and id before.
+    /// An older Vlan with the same provider and id.
     pub conflict: Option<Arc<str>>,
     /// Subnets that name it.
     pub subnets: Vec<Arc<str>>,
 }
 
-/// Projection of a Vpc: what its router depends on.
+/// The view of a Vpc: what its router depends on.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct VpcView {
     /// UID.
     pub uid: Arc<str>,
     /// Being deleted.
     pub deleting: bool,
-    /// Mirrored from a router that is not ours (label `vpc_external`): nobody acts
-    /// on it (contract §1.4).
+    /// It mirrors a router that Weir does not manage (label `vpc_external`), and is ignored.
     pub mirrored: bool,
     /// The last accepted spec.
     pub spec: Arc<crds::VpcSpec>,
@@ -151,7 +147,7 @@ pub struct VpcView {
 }
 
 impl VpcView {
-    /// The projection of an object.
+    /// The view of an object.
     pub fn of(vpc: &crate::model::objects::Vpc) -> Self {
         let mirrored = vpc.meta.labels.get(crds::keys::VPC_EXTERNAL_LABEL);
         Self {
@@ -164,8 +160,8 @@ impl VpcView {
     }
 }
 
-/// The nodes' InternalIPs, of each family that some private subnet that nodes route for
-/// has. `None` where no subnet has a use for them, so that a node costs nothing then.
+/// The node InternalIPs that private subnets admit. A family is `None` if no such subnet has it, so that node
+/// changes then recompile nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[allow(missing_docs)]
 pub struct NodeGate {
@@ -180,6 +176,6 @@ pub struct Overlay {
     pub name: Arc<str>,
     /// Its blocks.
     pub nets: DualNets,
-    /// Its pods leave through the node that they are on.
+    /// Its egress uses each pod's own node.
     pub distributed: bool,
 }

@@ -1,19 +1,18 @@
-//! Projections of what runs: pods, machines, nodes, and ports that are kept.
+//! Views of pods, VMs, nodes and retained ports.
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 
 use crate::model::objects::StringMap;
 
-/// Projection of a pod: what its port depends on.
+/// The view of a pod: what its port depends on.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PodView {
     /// UID.
     pub uid: Arc<str>,
     /// Node, empty until scheduled.
     pub node: Arc<str>,
-    /// The pod is alive (contract §3.1) and not on the host network: it has, or
-    /// wants, an address.
+    /// The pod is alive and not on the host network.
     pub wants_network: bool,
     /// It is being deleted or finished: keep what is there, create nothing new.
     pub terminating: bool,
@@ -22,15 +21,14 @@ pub struct PodView {
     pub requests: StringMap,
     /// Owner kind/name when StatefulSet or VirtualMachineInstance.
     pub owner: Option<(Arc<str>, Arc<str>)>,
-    /// Annotations of its IP object by which its address is kept after it.
+    /// The annotations that make its IP object outlive it.
     pub kept: StringMap,
-    /// It names networks beside the default one, or has been on some.
+    /// It has, or had, secondary interfaces.
     pub networks: bool,
 }
 
 impl PodView {
-    /// The virtual machine that the pod runs and whose name its ports have (flag
-    /// `--keep-vm-ip`).
+    /// The VM that the pod runs, after which its ports are named with `--keep-vm-ip`.
     pub fn machine(&self, config: &crate::model::io::Config) -> Option<&Arc<str>> {
         let (kind, name) = self.owner.as_ref()?;
         (config.keep_vm_ip && &**kind == INSTANCE).then_some(name)
@@ -42,7 +40,7 @@ pub const INSTANCE: &str = "VirtualMachineInstance";
 /// `spec.podType` of a virtual machine's IP objects.
 pub const MACHINE: &str = "VirtualMachine";
 
-/// Where a port may be bound (contract §3.6).
+/// The chassis on which a port may be bound.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Placement {
     /// Wherever its interface is.
@@ -50,20 +48,20 @@ pub enum Placement {
     Free,
     /// On this node only.
     Fixed(Arc<str>),
-    /// On both, the second of which takes over with the first packet that its guest sends.
+    /// On both; the second takes over with the guest's first packet there.
     Moving(Arc<str>, Arc<str>),
 }
 
-/// Projection of a virtual machine: which of its pods counts, and where it moves.
+/// The view of a VM: its active pod and its migration.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct VmView {
-    /// The pod in which the guest runs; its ports are as that pod asks.
+    /// The pod in which the guest runs. Its annotations configure the ports.
     pub active: Arc<str>,
     /// Where its ports may be bound.
     pub placement: Placement,
 }
 
-/// Projection of a node.
+/// The view of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeView {
     /// UID.
@@ -76,22 +74,22 @@ pub struct NodeView {
     pub chassis: Option<Arc<str>>,
     /// Condition Ready.
     pub ready: bool,
-    /// As a gateway it gives no answer ([`crate::gateways`]).
+    /// It fails gateway probes.
     pub silent: bool,
-    /// The node that has port groups of the same names: dashes and dots of names are one there.
+    /// Another node with the same port group names, in which dashes become dots.
     pub namesake: Option<Arc<str>>,
 }
 
-/// One interface of a pod beside the default one.
+/// A secondary interface of a pod.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Interface {
-    /// Its provider, which scopes annotations and names (contract §2.1).
+    /// Its provider, which scopes annotations and names.
     pub provider: Arc<str>,
     /// Its port, also the name of its IP object.
     pub port: Arc<str>,
-    /// It is a port of OVN; otherwise another CNI plugs it and only the address is ours.
+    /// An OVN port. Otherwise another CNI plugs it and Weir only allocates the address.
     pub ovn: bool,
-    /// What users ask for, under the keys of the default interface.
+    /// Its request annotations, under the keys of the default interface.
     pub requests: StringMap,
 }
 
@@ -102,16 +100,16 @@ pub struct Interfaces {
     pub default: bool,
     /// The others.
     pub list: Vec<Interface>,
-    /// Why one of them can't be made.
+    /// Why an interface cannot be created.
     pub problem: Option<Arc<str>>,
-    /// Annotations of interfaces that it has no more.
+    /// Annotations of removed interfaces.
     pub stale: Vec<Arc<str>>,
 }
 
-/// A port that no pod has now and whose address is kept.
+/// A port without a pod whose address is retained.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RetainedView {
-    /// For whom: pod, its namespace, and `spec.podType` of the IP object.
+    /// The pod that it is retained for.
     pub pod: Arc<str>,
     /// Namespace of the pod.
     pub namespace: Arc<str>,
@@ -119,11 +117,11 @@ pub struct RetainedView {
     pub pod_type: Arc<str>,
     /// Node that it was on last.
     pub node: Arc<str>,
-    /// A user's reservation: an IP object that somebody else made.
+    /// A reservation: an IP object that a user created.
     pub reserved: bool,
-    /// The next pod of the same name finds its port as it was.
+    /// The logical switch port is retained too.
     pub row: bool,
-    /// Annotations of the IP object that say for whom it is kept.
+    /// The IP object's annotations that name the workload.
     pub annotations: StringMap,
     /// The IP object, if it exists.
     pub uid: Option<Arc<str>>,

@@ -111,7 +111,7 @@ fn a_statefulset_keeps_its_ports_and_nothing_is_written_meanwhile() {
 #[case::moved_up(&|bench: &mut Bench| {
     bench.api.edit(&workload(Kind::StatefulSet, "db"), json!({ "spec": { "ordinals": { "start": 1 } } }));
 }, false)]
-#[case::made_anew(&|bench: &mut Bench| {
+#[case::recreated(&|bench: &mut Bench| {
     bench.api.delete(&workload(Kind::StatefulSet, "db"), 0);
     add(bench, Kind::StatefulSet, "db", json!({ "replicas": 1 }));
 }, false)]
