@@ -37,6 +37,20 @@ fn settle(proxy: &Proxy<'_>) -> Result<()> {
     })
 }
 
+/// Whether a transaction only updates the VIP of the controller's metrics Service. Its endpoint really does
+/// change during a restart.
+fn follows_own_readiness(parameters: &serde_json::Value) -> bool {
+    let own = |vip: &serde_json::Value| vip.as_str().is_some_and(|vip| vip.ends_with(":10660"));
+    Proxy::changes(parameters).into_iter().all(|operation| {
+        operation["table"] == "Load_Balancer"
+            && operation["mutations"].as_array().into_iter().flatten().all(|mutation| {
+                // A deletion names the key; an insertion is a map.
+                let pairs = mutation[2][1].as_array();
+                pairs.map_or(own(&mutation[2]), |pairs| pairs.iter().all(|pair| own(&pair[0])))
+            })
+    })
+}
+
 #[test]
 fn restart_with_100_pods_writes_the_epoch_token_and_nothing_else() -> Result<()> {
     let cluster = Cluster::open()?;
@@ -50,7 +64,8 @@ fn restart_with_100_pods_writes_the_epoch_token_and_nothing_else() -> Result<()>
 
     let (mark, before) = (audit::mark(&cluster.lab)?, proxy.transactions()?.len());
     restart_and_settle(&cluster, &proxy)?;
-    let transactions = proxy.transactions()?.split_off(before);
+    let mut transactions = proxy.transactions()?.split_off(before);
+    transactions.retain(|(_, parameters)| !follows_own_readiness(parameters));
     let writes = audit::weir_writes_since(&cluster.lab, &mark)?;
     println!("restart with 100 pods: {} transactions, {} API writes", transactions.len(), writes.len());
     ensure!(transactions.len() == 1, "expected only the epoch token: {transactions:#?}");
