@@ -18,7 +18,7 @@ KERNEL_FILES ?= kernel cleanup drift_ovs external_port limits limits_drift limit
   underlay_lb underlay_obstacles underlay_pods underlay_process
 export CARGO_TERM_COLOR ?= never
 
-.PHONY: help lab lab-down check test lint unit e2e test-kernel conformance bench bench-ovsdb soak soak-e2e fuzz tools shim shim-arm64 generate clean bootstrap shim shim-arm64
+.PHONY: help lab lab-down check test lint unit e2e test-kernel conformance bench bench-ovsdb soak soak-e2e fuzz tools shim shim-arm64 generate clean bootstrap
 
 help: ## List the tasks
 	@grep -hE '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 20
@@ -52,7 +52,7 @@ lint: bootstrap ## Format, clippy, dependency policy, generated files
 	@echo "== clippy"
 	@$(CARGO) clippy -q --workspace --all-targets -- -D warnings
 	@echo "== shellcheck"
-	@shellcheck scripts/flags-doc.sh scripts/e2e.sh scripts/bootstrap.sh
+	@shellcheck scripts/flags-doc.sh scripts/e2e.sh scripts/bootstrap.sh scripts/check-deps.sh
 	@echo "== documentation of the OVSDB client"
 	@RUSTDOCFLAGS=-Dwarnings $(CARGO) doc -q -p ovsdb --no-deps
 	@echo "== dependency policy"
@@ -62,6 +62,8 @@ unit: $(LAB) tools ## Unit, property, golden and integration tests (real daemons
 	@echo "== unit and integration tests"
 	@WEIR_OVS_ROOT="$$($(LAB) ovs-root)" WEIR_CNI_TOOLS="$$($(LAB) cni-tools)" $(CARGO) test --workspace --exclude e2e --no-fail-fast
 
+# Debug builds, which the earlier stages have mostly compiled already.
+e2e: export WEIR_LAB_PROFILE ?= dev
 e2e: $(LAB) tools ## End-to-end tests on a separate lab
 	@echo "== end-to-end tests"
 	@scripts/e2e.sh $(LAB) $(E2E_LAB) dual $(E2E_FILES)

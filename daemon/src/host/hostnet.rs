@@ -50,7 +50,7 @@ impl HostNet {
     /// if `userspace`) before it is added to OVS.
     ///
     /// Every later change to a port makes ovs-vswitchd query all ports and reread all routes, which costs 10 ms on a
-    /// node with 100 ports (docs/performance.md).
+    /// node with 100 ports.
     ///
     /// # Errors
     /// `EEXIST` when either name is taken.

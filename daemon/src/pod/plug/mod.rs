@@ -2,6 +2,9 @@
 //!
 //! Calls are serialized per container and otherwise run in parallel. ADD is idempotent and rolls back on failure;
 //! DEL needs only the container ID. No subprocess is started.
+//!
+//! With 110 pods, nearly all of an ADD is work in ovs-vswitchd's main thread: a new link and its row make it
+//! reconfigure all bridges three times and reread all routes twice. Changing `external_ids` costs it nothing.
 
 mod add;
 mod allocation;

@@ -6,6 +6,9 @@
 //!
 //! An unclaimed port is removed when its pod is deleted or after a timeout. If the daemon exits, the staging
 //! namespace and the pair vanish with it, and orphan cleanup removes the port.
+//!
+//! A `passthru` macvlan on the prepared port would avoid the move (about 10 ms per ADD in all), but the pod would
+//! have no veth, which chained plugins expect, and would depend on the daemon's namespace for life.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::{Arc, Mutex, PoisonError};
