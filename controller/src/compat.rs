@@ -3,7 +3,7 @@
 
 pub use controller_core::commit::claims;
 pub use controller_core::model::{facts, io, strings, verify};
-pub use controller_core::{commit, compile, desired, engine, ipam, pipeline as core, publish, stores};
+pub use controller_core::{commit, compile, desired, engine, ipam, pipeline as core, publish};
 
 pub use crate::api::{diagnostics, health};
 pub use crate::ovn::northbound as nb_io;
@@ -39,6 +39,11 @@ pub mod objects {
 
 pub mod lease {
     pub use crate::kube::leader_election::{LeaderGuard as Authority, *};
+}
+
+pub mod stores {
+    pub use controller_core::model::keys::StoreKey;
+    pub use controller_core::stores::*;
 }
 
 pub mod view {

@@ -84,3 +84,21 @@ pub fn encode(encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
     }
     Ok(())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn verbosity_covers_the_workspace_crates_only() {
+        let subscriber =
+            tracing_subscriber::fmt().with_env_filter(verbosity_filter("controller", 4)).finish();
+        tracing::subscriber::with_default(subscriber, || {
+            assert!(tracing::enabled!(target: "controller::kube::watch", Level::DEBUG));
+            assert!(tracing::enabled!(target: "controller_core::commit", Level::DEBUG));
+            assert!(tracing::enabled!(target: "runtime::rpc", Level::DEBUG));
+            assert!(!tracing::enabled!(target: "runtime::rpc", Level::TRACE));
+            assert!(!tracing::enabled!(target: "hyper", Level::DEBUG));
+        });
+    }
+}

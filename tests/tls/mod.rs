@@ -104,8 +104,8 @@ pub async fn hold(open: impl Fn() -> TcpStream, word: &str) {
     for (path, token, code, words) in [
         ("/metrics", Some("good"), 200, word),
         ("/metrics", Some("good"), 200, word),
-        ("/metrics", None, 401, "a bearer token"),
-        ("/metrics", Some("forged"), 401, "a bearer token"),
+        ("/metrics", None, 401, "a valid bearer token"),
+        ("/metrics", Some("forged"), 401, "a valid bearer token"),
         ("/metrics", Some("poor"), 403, "somebody may not get /metrics"),
         ("/livez", None, 200, "ok"),
         ("/readyz", None, 200, "ok"),
