@@ -127,7 +127,7 @@ async fn an_add_without_address_points_at_the_controller() {
     let mut allocated = all.clone();
     allocated.remove(crds::keys::ROUTED);
     for (annotations, stage, words) in [
-        (Default::default(), Stage::WaitAddress, "has given no address yet (waited"),
+        (Default::default(), Stage::WaitAddress, "has not allocated an IP yet (waited"),
         (allocated, Stage::WaitRoute, "has not routed the pod yet (waited"),
     ] {
         pod.annotations = annotations;

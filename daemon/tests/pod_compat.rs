@@ -91,7 +91,7 @@ async fn a_pod_whose_gateways_do_not_fit_its_addresses_is_refused() {
     let call = request(&pod, &namespace, 1);
     let error = node.plugger.add(&call).await.unwrap_err();
     assert_eq!((error.stage, error.code), (Stage::ConfigureNic, 7));
-    assert!(error.message.starts_with("pod web/pod-4 interface eth0: of IPv6 "), "{error}");
+    assert!(error.message.starts_with("pod web/pod-4 interface eth0: the pod has IPv6 "), "{error}");
     assert!(error.message.contains("fd00::14") && error.message.contains(SUBNET), "{error}");
     assert!(error.remedy.contains("spec.gateway of subnet ovn-default"), "{}", error.remedy);
     assert!(node.pod_ports().is_empty() && node.pod_links().await.is_empty());

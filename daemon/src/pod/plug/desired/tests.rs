@@ -105,9 +105,9 @@ fn runtime_config_must_match_the_allocation() {
     ready(asked(&["10.16.0.5"], "02:00:00:00:00:09", "macvlan"));
     for (ips, mac, words) in [
         (&["10.16.0.6/16"][..], "", "requests 10.16.0.6/16, but the controller allocated 10.16.0.5, fd00::5"),
-        (&["10.16.0.5", "junk"], "", "asks for junk"),
-        (&[], "02:00:00:00:00:09", "runtimeConfig.mac asks for 02:00:00:00:00:09"),
-        (&[], "junk", "runtimeConfig.mac asks for junk"),
+        (&["10.16.0.5", "junk"], "", "requests junk"),
+        (&[], "02:00:00:00:00:09", "runtimeConfig.mac requests 02:00:00:00:00:09"),
+        (&[], "junk", "runtimeConfig.mac requests junk"),
     ] {
         match asked(ips, mac, "kube-ovn") {
             Readiness::Failed(error) => {
