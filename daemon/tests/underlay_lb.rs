@@ -131,7 +131,7 @@ impl Fixture {
     fn arrives(&self, ip: &str, port: u16) -> bool {
         let ip: IpAddr = ip.parse().unwrap();
         let any = if ip.is_ipv4() { "0.0.0.0" } else { "::" };
-        let behind = self.node.gateway.run(move || UdpSocket::bind((ip, port)).unwrap()).unwrap();
+        let behind = self.node.gateway.run(move || rebind(ip, port)).unwrap();
         behind.set_read_timeout(Some(Duration::from_millis(300))).unwrap();
         let ahead = self.wire.namespace.run(move || UdpSocket::bind((any, 0)).unwrap()).unwrap();
         // The first packets of a port may meet a switch that still sets up.
@@ -159,6 +159,19 @@ impl Fixture {
             serving.join().unwrap();
         }
         served
+    }
+}
+
+/// Binds a port that was just closed. A child that another test forks holds the old socket until its exec.
+fn rebind(ip: IpAddr, port: u16) -> UdpSocket {
+    let begin = Instant::now();
+    loop {
+        match UdpSocket::bind((ip, port)) {
+            Err(error) if error.kind() == std::io::ErrorKind::AddrInUse && begin.elapsed().as_secs() < 10 => {
+                std::thread::sleep(Duration::from_millis(10));
+            }
+            result => return result.unwrap(),
+        }
     }
 }
 
@@ -239,7 +252,7 @@ impl Fixture {
         let inside = Netlink::in_namespace(&self.wire.namespace).await.unwrap();
         let wire = inside.require_link("wire").await.unwrap().index;
         let open = |namespace: &Namespace| {
-            let socket = namespace.run(|| UdpSocket::bind((V4, 53)).unwrap()).unwrap();
+            let socket = namespace.run(|| rebind(V4.parse().unwrap(), 53)).unwrap();
             socket.set_nonblocking(true).unwrap();
             socket
         };
