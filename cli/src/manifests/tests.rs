@@ -148,14 +148,14 @@ fn options_arrive() {
         "--daemon-arg=--host-tunnel-src",
         "--replicas=2",
         "--image=example/weir:dev",
-        "--log-level=info,controller::watch=debug",
+        "--log-level=info,controller::kube::watch=debug",
     ]);
     let controller = container(&documents, "Deployment", "kube-ovn-controller");
     assert_eq!(controller["image"], "example/weir:dev");
     assert_eq!(env(controller, "KUBERNETES_SERVICE_HOST"), Some("2001:db8::1"));
     assert_eq!(env(controller, "KUBERNETES_SERVICE_PORT"), Some("6443"));
     assert_eq!(env(controller, "OVN_NB_ADDR"), Some("tcp:192.0.2.1:6641"));
-    assert_eq!(env(controller, "WEIR_LOG"), Some("info,controller::watch=debug"));
+    assert_eq!(env(controller, "WEIR_LOG"), Some("info,controller::kube::watch=debug"));
     let arguments = args(controller);
     assert!(arguments.contains(&"--default-cidr=10.16.0.0/16,fd00:10:16::/112"));
     assert!(arguments.ends_with(&["--enable-lb=false", "-v=5"]));
