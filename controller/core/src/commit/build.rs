@@ -1,5 +1,4 @@
-//! One transaction under construction: changes by row, merged, so that a hundred
-//! ports of one switch cost one `mutate` of that switch.
+//! Builds one transaction. Changes are merged by row, so a hundred ports of one switch cost one `mutate`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,7 +22,7 @@ pub(super) struct Builder {
     updates: BTreeMap<(Table, Uuid), BTreeMap<&'static str, Value>>,
     mutations: BTreeMap<(Table, Uuid), BTreeMap<&'static str, Mutation>>,
     deletes: BTreeSet<(Table, Uuid)>,
-    /// Router ports that go, whose BFD sessions have to go along.
+    /// Deleted router ports, whose BFD sessions must be deleted too.
     ports: BTreeSet<String>,
 }
 
@@ -43,14 +42,14 @@ impl Builder {
         self.inserts.insert((table, uuid), columns);
     }
 
-    /// A root row goes, with everything that only it holds.
+    /// Deletes a root row, and with it every row that only it references.
     pub(super) fn delete(&mut self, table: Table, uuid: Uuid) {
         self.deletes.insert((table, uuid));
     }
 
-    /// A router port goes. BFD sessions name their port and are held by nothing; northd
-    /// (25.03) ends with a segmentation fault on one whose port is not there, and again at
-    /// each start. So they go in the same transaction, whoever made them.
+    /// Deletes all BFD sessions of a deleted router port in the same transaction, whoever created them.
+    /// Sessions refer to their port only by name, and northd 25.03 segfaults on one whose port is missing, at
+    /// every start.
     pub(super) fn end_sessions(&mut self, port: &str) {
         self.ports.insert(port.to_owned());
     }
@@ -76,7 +75,7 @@ impl Builder {
         }
     }
 
-    /// A reference is added to a set column, of a row that may be new itself.
+    /// Adds a reference to a set column. The row may be new in this transaction.
     pub(super) fn refer(&mut self, table: Table, uuid: Uuid, column: &'static str, element: Uuid) {
         if let Some(row) = self.inserts.get_mut(&(table, uuid)) {
             let value = row.entry(column).or_insert_with(Value::empty_set);
@@ -88,7 +87,7 @@ impl Builder {
         self.mutation(table, uuid, column).add.insert(element.into());
     }
 
-    /// A reference is removed from a set column.
+    /// Removes a reference from a set column.
     pub(super) fn drop_reference(&mut self, table: Table, uuid: Uuid, column: &'static str, element: Uuid) {
         self.mutation(table, uuid, column).remove.insert(element.into());
     }
@@ -97,7 +96,7 @@ impl Builder {
         self.mutations.entry((table, uuid)).or_default().entry(column).or_default()
     }
 
-    /// The operations: new rows, changes, deletions.
+    /// Returns the operations: inserts, updates, then deletes.
     pub(super) fn finish(self) -> Vec<Operation> {
         let mut operations = Vec::with_capacity(self.operations_len());
         for ((table, uuid), columns) in self.inserts {
@@ -106,20 +105,20 @@ impl Builder {
         for ((table, uuid), columns) in self.updates {
             operations.push(Operation::update(table.name()).by_uuid(uuid).columns(columns).build());
         }
-        // Rows that go are not mutated: a meter without its last band would be refused.
+        // Do not mutate deleted rows: the server rejects a meter without its last band.
         for ((table, uuid), columns) in
             self.mutations.into_iter().filter(|(row, _)| !self.deletes.contains(row))
         {
             let mut mutate = Operation::mutate(table.name()).by_uuid(uuid);
             for (column, change) in columns {
-                // Elements first come, then go: a set with a minimum stays above it.
+                // Add before removing, so that a set never falls below its minimum size.
                 if !change.add.is_empty() {
                     mutate = mutate.insert_set(column, change.add);
                 }
                 if !change.remove.is_empty() {
                     mutate = mutate.delete_set(column, change.remove);
                 }
-                // `insert` leaves keys that exist alone, so they go first.
+                // `insert` does not overwrite existing keys, so delete them first.
                 let mut gone = change.remove_keys;
                 gone.extend(change.set_keys.keys().cloned());
                 if !gone.is_empty() {

@@ -1,8 +1,8 @@
-//! Judgement: what of the desired state differs from the replica.
+//! Compares the desired state with the replica.
 //!
-//! Flows in: one natural key or membership. Flows out: items opened or closed, and
-//! the units to be told. The judgement itself is a pure function of the desired
-//! state and the replica, so that it can be checked as a whole ([`Commit::verify`]).
+//! Each comparison takes one natural key or membership, opens or closes a pending item, and records the units
+//! to notify. It is a pure function of the desired state and the replica, so [`Commit::verify`] can repeat it
+//! in full.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -23,7 +23,7 @@ impl Commit {
             (Some(false), Some(owner)) => self.pending.open(item, Group::Unit(owner.clone()), false),
             _ => self.close(&item),
         }
-        // At the start every unit is looked at anyway.
+        // At startup every unit is checked anyway.
         if !self.starting {
             self.notify.extend(desired.owners(key).cloned());
         }
@@ -46,8 +46,8 @@ impl Commit {
         }
     }
 
-    /// An old ACL goes in the transaction that writes its successors or deletes its parent,
-    /// so no packet meets a mix of old and new rules. A meter must keep a band to the end.
+    /// An old ACL is deleted in the transaction that writes its replacements or deletes its parent, so no
+    /// packet meets a mix of old and new rules. A meter must keep a band until it is deleted.
     fn stray_group(&self, desired: &Desired, table: Table, uuid: Uuid) -> Group {
         let parent = self.index.parent(&uuid).filter(|_| matches!(table, Table::Acl | Table::MeterBand));
         let Some((table, uuid)) = parent else { return Group::Stray(table, uuid) };
@@ -55,14 +55,14 @@ impl Commit {
         owner.map_or(Group::Stray(table, uuid), |unit| Group::Unit(unit.clone()))
     }
 
-    /// Whether a row is as it is wanted (`None` when no unit states it), and the rows
-    /// of that key that have to go.
+    /// Whether a row matches the desired state (`None` if no unit wants it), and the rows with that key to
+    /// delete.
     pub(super) fn compared_row(&self, desired: &Desired, key: &RowKey) -> (Option<bool>, BTreeSet<Uuid>) {
         let fact = desired.row(key);
         let chosen = fact.as_deref().and_then(|fact| self.choose(fact));
         let clean =
             fact.as_deref().map(|fact| chosen.is_some_and(|uuid| self.row_holds(desired, fact, &uuid)));
-        // Of several rows with the key one is enough; a claimed row nobody wants goes.
+        // Delete duplicates of a desired row, and claimed rows that are not desired.
         let strays = self
             .index
             .find(key)
@@ -73,10 +73,10 @@ impl Commit {
         (clean, strays)
     }
 
-    /// A row without marks of what a unit states.
+    /// Whether a row without external_ids belongs to a desired row.
     fn governed(&self, desired: &Desired, key: &RowKey, uuid: &Uuid) -> bool {
         match self.index.governor(key.table, uuid) {
-            // Stated, or kept as long as nobody knows what it leads to.
+            // Desired, or kept while its physical network is unknown.
             Some(Governor::External(switch)) => {
                 let wire = RowKey::new(Table::LogicalSwitchPort, crds::names::localnet_port(&switch));
                 let kept = || desired.kept(&wire, std::iter::empty());
@@ -88,7 +88,7 @@ impl Commit {
         }
     }
 
-    /// Whether rows without marks are ours may change with this one.
+    /// Compares the rows without external_ids whose claim depends on this row.
     pub(super) fn touch_governed(&mut self, desired: &Desired, key: &RowKey) {
         match key.table {
             Table::LogicalSwitchPort => {
@@ -101,19 +101,19 @@ impl Commit {
         }
     }
 
-    /// The gateways and sessions without marks of the router port that a stated one is of.
+    /// Compares the untagged gateway chassis and BFD sessions of the same router port.
     fn touch_gateways(&mut self, desired: &Desired, key: &RowKey) {
         let Some(RowFact { parent: Some((port, _)), .. }) = desired.row(key).map(Cow::into_owned) else {
             return;
         };
-        let sessions = self.index.beginning(Table::Bfd, &format!("{}|", port.key));
-        let gateways = self.index.beginning(Table::GatewayChassis, &format!("{}-", port.key));
+        let sessions = self.index.with_prefix(Table::Bfd, &format!("{}|", port.key));
+        let gateways = self.index.with_prefix(Table::GatewayChassis, &format!("{}-", port.key));
         for key in sessions.into_iter().chain(gateways) {
             self.touch_row(desired, &key);
         }
     }
 
-    /// The ports without marks of a switch that has become an external network's, or is none any more.
+    /// Compares the untagged ports of a switch that became, or stopped being, an external network.
     fn touch_external(&mut self, desired: &Desired, switch: &RowKey) {
         let rows = self.index.find(switch).filter_map(|uuid| self.index.row(switch.table, &uuid));
         let ports = rows.filter_map(|row| row.set("ports")).flatten().filter_map(|port| port.as_uuid());
@@ -133,20 +133,20 @@ impl Commit {
         }
         let retires = desired.member_owners(&member).is_empty();
         match self.compared_member(desired, &member) {
-            Some((clean, group)) => self.judge(Item::Member(member), clean, group, retires),
+            Some((clean, group)) => self.record_comparison(Item::Member(member), clean, group, retires),
             None => self.close(&Item::Member(member)),
         }
     }
 
-    /// Whether a membership is as it is wanted, and the group that would change it;
-    /// `None` when it is nobody's.
+    /// Whether a membership matches the desired state, and the group that would change it. `None` if it is
+    /// not managed.
     pub(super) fn compared_member(&self, desired: &Desired, member: &MemberFact) -> Option<(bool, Group)> {
         let owners = desired.member_owners(member);
         let present = self.member_present(desired, member);
         let group = match owners.first() {
             Some(owner) => Group::Unit(owner.clone()),
-            // Only rows of ours are taken out, and only of sets that are ours to fill.
-            None if present && self.is_ours(desired, member) => match desired.owner(&member.element) {
+            // Remove only managed rows, and only from managed sets.
+            None if present && self.is_managed(desired, member) => match desired.owner(&member.element) {
                 Some(owner) => Group::Unit(owner.clone()),
                 None => Group::Leftover(member.element.clone()),
             },
@@ -155,13 +155,13 @@ impl Commit {
         Some((present != owners.is_empty(), group))
     }
 
-    fn is_ours(&self, desired: &Desired, member: &MemberFact) -> bool {
+    fn is_managed(&self, desired: &Desired, member: &MemberFact) -> bool {
         let key = &member.element;
         let ours = |uuid: &Uuid| self.index.claimed(uuid) && !self.kept(desired, key, uuid);
         desired.owner(&member.row).is_some() && self.index.find(key).any(|uuid| ours(&uuid))
     }
 
-    fn judge(&mut self, item: Item, clean: bool, group: Group, retires: bool) {
+    fn record_comparison(&mut self, item: Item, clean: bool, group: Group, retires: bool) {
         if clean {
             self.close(&item);
         } else {
@@ -175,7 +175,7 @@ impl Commit {
         }
     }
 
-    /// Looks at everything of a group once more.
+    /// Compares all items of a group again.
     pub(super) fn compare_again(&mut self, desired: &Desired, group: &Group) {
         for item in self.pending.items(group) {
             match item {
@@ -190,7 +190,7 @@ impl Commit {
         }
     }
 
-    /// Nothing is left to do for a group.
+    /// Records that a group has no work left.
     pub(super) fn settled(&mut self, group: &Group) {
         if let Some(back_off) = self.back_offs.remove(group) {
             self.due.remove(&(back_off.until_ms, group.clone()));
@@ -199,8 +199,8 @@ impl Commit {
         self.notify.extend(group.unit().cloned());
     }
 
-    /// Of several rows with the same natural key, the one to keep: ours before
-    /// others', held by the right parent, with the fewest differences.
+    /// Chooses which duplicate to keep. Prefers a claimed row, then the right parent, then the fewest
+    /// differences.
     pub(super) fn choose(&self, fact: &RowFact) -> Option<Uuid> {
         let mut rows = self.index.find(&fact.row);
         let first = rows.next()?;
@@ -234,9 +234,9 @@ impl Commit {
         self.index.find(key).next()
     }
 
-    /// The row that others mean by that natural key; of several the one that stays, by the planner's rule: judged by
-    /// another, what refers to it would never be as the plan makes it.
-    pub(super) fn meant(&self, desired: &Desired, key: &RowKey) -> Option<Uuid> {
+    /// Resolves a reference by natural key. Among duplicates it must choose the same row as the planner, or
+    /// the referring row would never converge.
+    pub(super) fn resolve_key(&self, desired: &Desired, key: &RowKey) -> Option<Uuid> {
         let mut rows = self.index.find(key);
         let first = rows.next()?;
         let Some(_) = rows.next() else { return Some(first) };
@@ -250,12 +250,12 @@ impl Commit {
         let row = self.index.row(fact.row.table, uuid);
         let (Some(schema), Some(row)) = (&self.schema, row) else { return false };
         self.held_by(fact, uuid)
-            && diff::columns(schema, fact, row, &mut |key| self.meant(desired, key)).is_empty()
+            && diff::columns(schema, fact, row, &mut |key| self.resolve_key(desired, key)).is_empty()
     }
 
     pub(super) fn member_present(&self, desired: &Desired, member: &MemberFact) -> bool {
-        let element = self.meant(desired, &member.element);
-        let holder = self.meant(desired, &member.row);
+        let element = self.resolve_key(desired, &member.element);
+        let holder = self.resolve_key(desired, &member.row);
         let (Some(element), Some(holder)) = (element, holder) else { return false };
         self.index.has((member.row.table, &holder), member.column, element)
     }

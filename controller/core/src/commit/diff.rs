@@ -1,4 +1,4 @@
-//! The difference between a wanted row and a row of the replica, column by column.
+//! The column-by-column diff of a desired row and a replica row.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +22,7 @@ pub(super) enum Change {
     },
     /// Set and remove keys.
     Keys {
-        /// To be set, new or with another value.
+        /// Keys that are new or have a new value.
         set: AtomMap,
         /// To be removed.
         remove: AtomSet,
@@ -32,8 +32,8 @@ pub(super) enum Change {
 /// UUID of a row by its natural key, if there is one.
 pub(super) type Find<'a> = &'a mut dyn FnMut(&RowKey) -> Option<Uuid>;
 
-/// What has to change in `row`. Columns that the server or the monitor lacks, and
-/// values that don't fit their column's type, can't be judged and are left alone.
+/// The changes that `row` needs. Skips columns that the server or the monitor lacks, and values that do not
+/// fit their column's type.
 pub(super) fn columns(
     schema: &Schema,
     fact: &RowFact,
@@ -61,7 +61,7 @@ fn one(column: &Column, ty: &ColumnType, current: &Value, find: Find<'_>) -> Opt
         }
         Column::Refs(rows) => {
             let found: Vec<Uuid> = rows.iter().filter_map(&mut *find).collect();
-            // With a row missing the column can't be right yet.
+            // While a referenced row is missing, the column differs.
             let missing = found.len() < rows.len();
             let change = one(&Column::Whole(Value::uuids(found)), ty, current, find);
             change.or_else(|| missing.then(|| Change::Set(current.clone())))
@@ -98,7 +98,7 @@ fn one(column: &Column, ty: &ColumnType, current: &Value, find: Find<'_>) -> Opt
                         .collect(),
                     remove: current.keys().filter(|k| !wanted.contains_key(k)).cloned().collect(),
                 },
-                // Of a bounded set the server checks the size after each mutation.
+                // The server checks the size of a bounded set after each mutation.
                 (Value::Set(wanted), Value::Set(current)) if ty.max == UNLIMITED => Change::Elements {
                     add: wanted.difference(current).cloned().collect(),
                     remove: current.difference(wanted).cloned().collect(),

@@ -52,7 +52,7 @@ impl Commit {
         keys
     }
 
-    /// What has to change about an entry. Only rows that a unit states are changed.
+    /// The change that an entry needs. Only desired rows are changed.
     pub(super) fn entry_change(&self, desired: &Desired, row: &RowKey, key: &Arc<str>) -> Option<Change> {
         desired.owner(row)?;
         let atom = Atom::from(key);
@@ -77,11 +77,11 @@ impl Commit {
 
     fn entries(&self, desired: &Desired, row: &RowKey) -> Option<&Value> {
         let column = row.entry_column()?;
-        self.index.row(row.table, &self.meant(desired, row)?)?.get(column)
+        self.index.row(row.table, &self.resolve_key(desired, row)?)?.get(column)
     }
 }
 
-/// The keys of a column that a change of the replica concerns.
+/// The keys of a column that a replica update affects.
 pub(super) fn changed_in(change: &RowChange, column: &str) -> BTreeSet<Arc<str>> {
     let [old, new] = [&change.old, &change.new].map(|row| row.as_ref().and_then(|row| row.get(column)));
     changed_keys(old, new)

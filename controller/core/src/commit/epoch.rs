@@ -1,9 +1,8 @@
-//! The fence: who may write (DESIGN: two controllers).
+//! The epoch fence, which keeps a former leader from writing.
 //!
-//! A new leader writes its token to `NB_Global.external_ids:weir-epoch`, comparing
-//! with the token it has seen before, and every transaction starts by waiting, for
-//! no time at all, that the token is still its own. A leader that was paused and
-//! wakes up after a hand-over is refused by the database itself.
+//! A new leader writes its token to `NB_Global.external_ids:weir-epoch` by compare-and-swap. Every
+//! transaction starts with a zero-timeout `wait` for that token, so the database itself rejects a leader that
+//! was paused and resumes after a handover.
 
 use std::sync::Arc;
 
@@ -16,30 +15,30 @@ pub const EPOCH_KEY: &str = "weir-epoch";
 
 const COLUMN: &str = "external_ids";
 
-/// Where we stand.
+/// This controller's write permission.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) enum Epoch {
     /// Not the leader.
     #[default]
     Follower,
-    /// The leader, token not yet in the database.
+    /// Elected, but the token is not in the database yet.
     Elected(Arc<str>),
     /// The token is being written: tag of the transaction, token, and the token
     /// that it replaces.
     Writing(u64, Arc<str>, Option<Arc<str>>),
-    /// The token is in the database: we write.
+    /// The token is in the database, so writes are allowed.
     Held(Arc<str>),
-    /// Another token replaced ours. Final until elected again.
+    /// Another leader's token replaced this one. Final until the next election.
     Fenced,
 }
 
-/// The token that the replica shows.
+/// The token in the replica.
 pub(super) fn token(row: Option<&Arc<Row>>) -> Option<&str> {
     row?.map_get(COLUMN, EPOCH_KEY)
 }
 
-/// First operation of every transaction: fails unless the token is ours. The wait
-/// is for a non-empty selection, so that other keys of the column don't matter.
+/// The first operation of every transaction, which fails unless the database has this token. It waits for a
+/// non-empty selection, so other keys of the column do not matter.
 pub(super) fn fence(token: &str) -> Operation {
     holds(vec![includes(token)])
 }
@@ -59,8 +58,7 @@ fn holds(where_: Vec<Condition>) -> Operation {
     }
 }
 
-/// The transaction that makes the token ours, provided that the database still
-/// shows what the replica shows.
+/// The transaction that writes the token, provided that the database still matches the replica.
 pub(super) fn take_over(row: Option<&Arc<Row>>, token_: &str, fresh: Uuid) -> Vec<Operation> {
     let table = Table::NbGlobal.name();
     let ours = Value::string_map([(EPOCH_KEY, token_)]);
@@ -69,7 +67,7 @@ pub(super) fn take_over(row: Option<&Arc<Row>>, token_: &str, fresh: Uuid) -> Ve
     };
     let unchanged = match token(Some(row)) {
         Some(old) => holds(vec![Condition::uuid(row.uuid), includes(old)]),
-        // A key's absence can't be asked for; the whole column can.
+        // A condition cannot test that a key is absent, so compare the whole column.
         None => {
             let column = row.get(COLUMN).cloned().unwrap_or_else(Value::empty_map);
             Operation::wait(table).by_uuid(row.uuid).column_equals(COLUMN, column).timeout(0).build()

@@ -1,4 +1,4 @@
-//! What happens to transactions in flight: answers, failures, lost connections.
+//! Transactions in flight: replies, failures and lost connections.
 
 use ovsdb::{OperationResult, TransactError, TransactErrorKind};
 
@@ -8,8 +8,7 @@ use super::{BackOff, Commit, InFlight, UNCONVERGED};
 use crate::model::view::UnitKey;
 
 impl Commit {
-    /// The connection is lost: what was in flight may or may not have happened. The
-    /// next load tells.
+    /// The connection was lost, so the outcome of transactions in flight is unknown until the next load.
     pub fn lost(&mut self) {
         self.connected = false;
         if let Epoch::Writing(_, token, _) = &self.epoch {
@@ -17,14 +16,14 @@ impl Commit {
         }
         for (_, flight) in std::mem::take(&mut self.flights) {
             self.counters.lost += 1;
-            self.land(&flight.groups);
+            self.finish_groups(&flight.groups);
         }
         self.failed.clear();
         self.isolate.clear();
     }
 
-    /// Groups whose transaction is over: done, or ready again.
-    pub(super) fn land(&mut self, groups: &[Group]) {
+    /// Marks the groups of a finished transaction as done or ready again.
+    pub(super) fn finish_groups(&mut self, groups: &[Group]) {
         for group in groups {
             if self.pending.items(group).is_empty() {
                 self.pending.forget(group);
@@ -35,7 +34,7 @@ impl Commit {
         }
     }
 
-    /// A transaction was answered; its updates are in the replica already.
+    /// Handles the reply to a transaction. Its updates are already in the replica.
     pub fn reply(&mut self, now_ms: u64, tag: u64, result: Result<Vec<OperationResult>, TransactError>) {
         if let Epoch::Writing(ours, ..) = &self.epoch
             && *ours == tag
@@ -44,10 +43,10 @@ impl Commit {
         }
         let Some(flight) = self.flights.remove(&tag) else { return };
         match result {
-            // Without the row it referred to, it was carried out to no effect.
+            // It succeeded but had no effect, because a referenced row is missing.
             Ok(_) if flight.after.iter().any(|tag| self.failed.contains(tag)) => {
                 self.failed.insert(tag);
-                self.land(&flight.groups);
+                self.finish_groups(&flight.groups);
             }
             Ok(_) => {
                 for group in &flight.groups {
@@ -58,12 +57,12 @@ impl Commit {
                     let times = self.unconverged.entry(group.clone()).or_default();
                     *times += 1;
                     if *times >= UNCONVERGED {
-                        let error = "acknowledged, but the database does not show it; another writer \
-                                     may be changing the same rows";
+                        let error = "transaction succeeded but the rows still differ; another writer may be \
+                             changing them";
                         self.back_off(now_ms, group, error.to_owned());
                     }
                 }
-                self.land(&flight.groups);
+                self.finish_groups(&flight.groups);
             }
             Err(error) => self.refused(now_ms, tag, &flight, &error),
         }
@@ -77,25 +76,25 @@ impl Commit {
         match error.kind {
             // The only waits are fences.
             TransactErrorKind::WaitTimedOut => {
-                self.land(&flight.groups);
+                self.finish_groups(&flight.groups);
                 self.fence_off();
             }
             TransactErrorKind::Disconnected => {
                 self.counters.lost += 1;
                 self.connected = false;
-                self.land(&flight.groups);
+                self.finish_groups(&flight.groups);
             }
             _ if error.retryable() => {
                 self.counters.failures += 1;
                 for group in &flight.groups {
                     self.back_off(now_ms, group, error.to_string());
                 }
-                self.land(&flight.groups);
+                self.finish_groups(&flight.groups);
             }
-            // It referred to rows of a transaction that failed: no fault of its own.
+            // It referred to rows of a failed transaction, so the failure is not its own.
             _ if flight.after.iter().any(|tag| self.failed.contains(tag)) => {
                 self.counters.failures += 1;
-                self.land(&flight.groups);
+                self.finish_groups(&flight.groups);
             }
             _ => {
                 self.counters.failures += 1;
@@ -107,7 +106,7 @@ impl Commit {
                         self.isolate.push_back(b.to_vec());
                     }
                 }
-                self.land(&flight.groups);
+                self.finish_groups(&flight.groups);
             }
         }
     }
@@ -124,7 +123,7 @@ impl Commit {
         self.notify.extend(group.unit().cloned());
     }
 
-    /// Why a unit's rows can't be written, if they can't.
+    /// The error that keeps a unit's rows from being written.
     pub fn error(&self, unit: &UnitKey) -> Option<&str> {
         self.back_offs.get(&Group::Unit(unit.clone())).map(|b| b.error.as_str())
     }

@@ -1,9 +1,7 @@
-//! The replica by natural key: which row is which, who holds it, whose it is.
+//! An index of the replica by natural key, with each row's parents and claim.
 //!
-//! Flows in: changes of the replica. Flows out: the natural keys and memberships
-//! that a change concerns. Rows of tables without an index of their own (policies,
-//! static routes) are known by their parent, so the parents' reference columns are
-//! kept in reverse.
+//! It maps replica updates to the affected natural keys and memberships. Policies and static routes have no
+//! database index and are identified through their parent, so reference columns are also indexed in reverse.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -39,14 +37,14 @@ impl Known {
     }
 }
 
-/// What a change of the replica concerns.
+/// What a replica update affects.
 #[derive(Debug, Default)]
 pub(super) struct Effects {
-    /// Natural keys of rows that came, went, changed (in more than what they hold) or moved.
+    /// Natural keys of rows that were added, deleted, moved, or changed in more than their children.
     pub rows: BTreeSet<RowKey>,
-    /// Elements that came to or went from a member column: holder, column, element.
+    /// Elements added to or removed from a member column: holder, column, element.
     pub members: BTreeSet<(RowKey, &'static str, RowKey)>,
-    /// Entries that came, went or changed: row and key.
+    /// Entries that were added, removed or changed: row and key.
     pub entries: BTreeSet<(RowKey, Arc<str>)>,
     /// The columns of `NB_Global` changed.
     pub globals: bool,
@@ -65,7 +63,7 @@ pub(super) struct Index {
 }
 
 impl Index {
-    /// Takes over a new state of the replica.
+    /// Applies a new state of the replica.
     pub(super) fn apply(&mut self, config: &Config, replica: Replica, changes: &[RowChange]) -> Effects {
         let mut effects = Effects::default();
         self.replica = Some(replica);
@@ -85,16 +83,16 @@ impl Index {
             effects.globals |= table == Table::NbGlobal;
             let renamed = name_of(change.old.as_ref()) != name_of(change.new.as_ref());
             for (_, column, child) in PARENT_COLUMNS.iter().filter(|(parent, ..)| *parent == table) {
-                let (gone, come) = difference(change, column);
-                relate(&mut self.parents, (table, change.uuid), &gone, &come);
-                affected.extend(gone.into_iter().chain(come).map(|uuid| (*child, uuid)));
+                let (removed, added) = difference(change, column);
+                relate(&mut self.parents, (table, change.uuid), &removed, &added);
+                affected.extend(removed.into_iter().chain(added).map(|uuid| (*child, uuid)));
                 if renamed {
                     let children = change.new.iter().filter_map(|row| row.set(column)).flat_map(references);
                     affected.extend(children.map(|uuid| (*child, uuid)));
                 }
             }
         }
-        // Keys of rows that vanish in this batch, for groups that lose them in it.
+        // Keys of the rows deleted in this batch, for the groups that lose them.
         let mut vanished: HashMap<Uuid, RowKey> = HashMap::new();
         for (table, uuid) in affected {
             let before = self.known.get(&uuid).cloned();
@@ -135,11 +133,11 @@ impl Index {
         for change in changes {
             let Some(table) = table_of(&change.table) else { continue };
             for (_, column, _) in MEMBER_COLUMNS.iter().filter(|(holder, ..)| *holder == table) {
-                let (gone, come) = difference(change, column);
-                relate(&mut self.holders, (table, change.uuid), &gone, &come);
+                let (removed, added) = difference(change, column);
+                relate(&mut self.holders, (table, change.uuid), &removed, &added);
                 let holder = self.key(&change.uuid).or_else(|| vanished.get(&change.uuid).cloned());
                 let Some(holder) = holder else { continue };
-                for uuid in gone.into_iter().chain(come) {
+                for uuid in removed.into_iter().chain(added) {
                     let element = self.key(&uuid).or_else(|| vanished.get(&uuid).cloned());
                     effects.members.extend(element.map(|element| (holder.clone(), *column, element)));
                 }
@@ -212,19 +210,19 @@ impl Index {
         self.known.get(uuid)?.row_key()
     }
 
-    /// The row is of a class that an enabled kind of unit owns.
+    /// Whether the row belongs to a class that Weir manages.
     pub(super) fn claimed(&self, uuid: &Uuid) -> bool {
         self.known.get(uuid).is_some_and(|known| known.claimed)
     }
 
-    /// On what it depends whether a row without marks is ours.
+    /// The condition under which Weir manages a row without external_ids.
     pub(super) fn governor(&self, table: Table, uuid: &Uuid) -> Option<claims::Governor> {
         let row = self.row(table, uuid)?;
         claims::governor(table, row, self.holder(uuid))
     }
 
-    /// Natural keys of a table that begin like that.
-    pub(super) fn beginning(&self, table: Table, start: &str) -> Vec<RowKey> {
+    /// The natural keys of a table that have this prefix.
+    pub(super) fn with_prefix(&self, table: Table, start: &str) -> Vec<RowKey> {
         let keys = self.by_key.range(RowKey::new(table, start)..).map(|(key, _)| key);
         keys.take_while(|key| key.table == table && key.key.starts_with(start)).cloned().collect()
     }
@@ -275,7 +273,7 @@ impl Index {
             .is_some_and(|set| set.contains(&element.into()))
     }
 
-    /// Port rows with their addresses, by name (for leases).
+    /// Port rows with their addresses, by name, for restoring allocations.
     pub(super) fn ports(&self) -> Vec<PortRow> {
         let first = RowKey::new(Table::LogicalSwitchPort, "");
         let ports = self.by_key.range(first..).take_while(|(key, _)| key.table == Table::LogicalSwitchPort);
@@ -292,20 +290,24 @@ impl Index {
         rows.collect()
     }
 
-    /// Compares with an index of the same replica, made at once.
+    /// Compares with an index rebuilt from the same replica.
     pub(super) fn verify(&self, fresh: &Index, found: &mut Differences) {
         fn sorted<V>(map: &HashMap<Uuid, V>) -> BTreeMap<&Uuid, &V> {
             map.iter().collect()
         }
-        let (kept, anew) = (sorted(&self.known), sorted(&fresh.known));
-        found.maps("identity of row", kept.iter().map(|(k, v)| (*k, *v)), anew.iter().map(|(k, v)| (*k, *v)));
+        let (kept, rebuilt) = (sorted(&self.known), sorted(&fresh.known));
+        found.maps(
+            "identity of row",
+            kept.iter().map(|(k, v)| (*k, *v)),
+            rebuilt.iter().map(|(k, v)| (*k, *v)),
+        );
         found.maps("rows of key", &self.by_key, &fresh.by_key);
-        for (what, kept, anew) in [
+        for (what, kept, rebuilt) in [
             ("parents of", &self.parents, &fresh.parents),
             ("groups that hold", &self.holders, &fresh.holders),
         ] {
-            let (kept, anew) = (sorted(kept), sorted(anew));
-            found.maps(what, kept.iter().map(|(k, v)| (*k, *v)), anew.iter().map(|(k, v)| (*k, *v)));
+            let (kept, rebuilt) = (sorted(kept), sorted(rebuilt));
+            found.maps(what, kept.iter().map(|(k, v)| (*k, *v)), rebuilt.iter().map(|(k, v)| (*k, *v)));
         }
         let counts = |index: &Index| -> BTreeMap<Table, usize> {
             index
@@ -315,10 +317,10 @@ impl Index {
                 .map(|(table, count)| (*table, *count))
                 .collect()
         };
-        found.same(|| "rows of no class".into(), &counts(self), &counts(fresh));
+        found.same(|| "unclaimed rows".into(), &counts(self), &counts(fresh));
     }
 
-    /// Rows of known tables that are not ours, by table.
+    /// The number of unclaimed rows in each known table.
     pub(super) fn unclaimed(&self) -> &BTreeMap<Table, usize> {
         &self.unclaimed
     }
@@ -328,10 +330,10 @@ impl Index {
 fn relate(
     index: &mut HashMap<Uuid, Vec<(Table, Uuid)>>,
     holder: (Table, Uuid),
-    gone: &[Uuid],
-    come: &[Uuid],
+    removed: &[Uuid],
+    added: &[Uuid],
 ) {
-    for uuid in gone {
+    for uuid in removed {
         if let Some(holders) = index.get_mut(uuid) {
             holders.retain(|other| *other != holder);
             if holders.is_empty() {
@@ -339,7 +341,7 @@ fn relate(
             }
         }
     }
-    for uuid in come {
+    for uuid in added {
         let holders = index.entry(*uuid).or_default();
         if let Err(place) = holders.binary_search(&holder) {
             holders.reserve_exact(1);
@@ -348,8 +350,8 @@ fn relate(
     }
 }
 
-/// Nothing of the row changed but what it holds: children or elements, which are judged by
-/// themselves. So is each pod's switch with each of its pods.
+/// Whether only the row's children or elements changed, which are compared separately. This is the case for a
+/// switch whenever a pod is added.
 fn only_links(table: Table, change: &RowChange, entries: Option<&str>) -> bool {
     let (Some(old), Some(new)) = (&change.old, &change.new) else { return false };
     let link = |name: &str| {
@@ -378,7 +380,7 @@ fn difference(change: &RowChange, column: &str) -> (Vec<Uuid>, Vec<Uuid>) {
     let empty = AtomSet::new();
     let of = |row: &Option<Arc<Row>>| row.as_ref().and_then(|row| row.set(column)).cloned();
     let (old, new) = (of(&change.old), of(&change.new));
-    let (gone, come) = old.as_ref().unwrap_or(&empty).delta(new.as_ref().unwrap_or(&empty));
+    let (removed, added) = old.as_ref().unwrap_or(&empty).delta(new.as_ref().unwrap_or(&empty));
     let uuids = |atoms: Vec<ovsdb::Atom>| atoms.iter().filter_map(ovsdb::Atom::as_uuid).collect();
-    (uuids(gone), uuids(come))
+    (uuids(removed), uuids(added))
 }

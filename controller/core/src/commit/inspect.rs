@@ -1,4 +1,4 @@
-//! Read-only views of commit, for diagnostics, metrics and leases.
+//! Read-only access to the commit stage, for diagnostics, metrics and allocations.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -26,12 +26,12 @@ impl Commit {
         (groups, items, self.flights.len(), self.back_offs.len())
     }
 
-    /// Rows of known tables that are not ours.
+    /// The number of unclaimed rows in each known table.
     pub fn unclaimed(&self) -> &BTreeMap<Table, usize> {
         self.index.unclaimed()
     }
 
-    /// Port rows, for leases.
+    /// Port rows, for restoring allocations.
     pub fn ports(&self) -> Vec<PortRow> {
         self.index.ports()
     }
@@ -60,8 +60,7 @@ impl Commit {
         Some((port.into(), row.str("chassis_name")?.into(), row.i64("priority")?))
     }
 
-    /// What OVN says of a BFD session: `up`, `down`, `init`, `admin_down`; `None` for one that
-    /// is not there.
+    /// The status of a BFD session: `up`, `down`, `init` or `admin_down`. `None` if it does not exist.
     pub fn session(&self, key: &RowKey) -> Option<&str> {
         let uuid = self.index.find(key).next()?;
         Some(self.index.row(key.table, &uuid)?.str("status").unwrap_or_default())
@@ -82,7 +81,7 @@ impl Commit {
         self.index.find(key).next().is_some()
     }
 
-    /// A port of that name is in the database that will stay when a pod of that name is gone.
+    /// Whether the database has a port of this name that stays after a pod of the same name is deleted.
     pub(crate) fn outlives_pod(&self, key: &RowKey) -> bool {
         self.index.find(key).any(|uuid| !self.index.claimed(&uuid))
             || self.row(key).is_some_and(|row| row.str("type").is_some_and(|kind| !kind.is_empty()))
@@ -98,7 +97,7 @@ impl Commit {
         self.connected
     }
 
-    /// State of one wanted row in a word.
+    /// The state of a desired row, as text.
     pub fn state_of(&self, key: &RowKey) -> &'static str {
         let group = self.pending.group_of(&Item::Row(key.clone()));
         match group.and_then(|group| self.pending.phase(group)) {
@@ -106,12 +105,12 @@ impl Commit {
             None => "absent",
             Some(Phase::Ready(..)) => "to be written",
             Some(Phase::InFlight) => "being written",
-            Some(Phase::Blocked) => "waits for a row it refers to",
-            Some(Phase::BackOff) => "failed, will be tried again",
+            Some(Phase::Blocked) => "waiting for a referenced row",
+            Some(Phase::BackOff) => "failed, will be retried",
         }
     }
 
-    /// What would change, in words, without writing anything (`weir plan`).
+    /// Describes the pending changes without writing them (`weir plan`).
     pub fn plan(&self, desired: &Desired) -> Vec<String> {
         let mut lines = Vec::new();
         for (group, _) in self.pending.groups() {
@@ -120,13 +119,13 @@ impl Commit {
                     Item::Row(key) if self.present(&key) => format!("change {key}"),
                     Item::Row(key) => format!("add {key}"),
                     Item::Member(m) if self.member_present(desired, &m) => {
-                        format!("take {} out of {} {}", m.element, m.row, m.column)
+                        format!("remove {} from {} {}", m.element, m.row, m.column)
                     }
-                    Item::Member(m) => format!("put {} into {} {}", m.element, m.row, m.column),
+                    Item::Member(m) => format!("add {} to {} {}", m.element, m.row, m.column),
                     Item::Entry(row, key) if desired.entries().get(&row, &key).is_empty() => {
-                        format!("take {key} out of {row}")
+                        format!("remove {key} from {row}")
                     }
-                    Item::Entry(row, key) => format!("put {key} into {row}"),
+                    Item::Entry(row, key) => format!("add {key} to {row}"),
                     Item::Stray(table, uuid) => match self.index.key(&uuid) {
                         Some(key) => format!("delete {key}"),
                         None => format!("delete {} {uuid}", table.name()),

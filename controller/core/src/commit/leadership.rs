@@ -1,5 +1,4 @@
-//! Commit's part in leadership: taking over by the epoch token, and stopping when
-//! another token replaces ours.
+//! Leadership in the commit stage: writing the epoch token, and stopping when another token replaces it.
 
 use std::sync::Arc;
 
@@ -10,7 +9,7 @@ use super::{BackOff, Commit};
 use crate::model::facts::Table;
 
 impl Commit {
-    /// We are the leader.
+    /// This controller was elected.
     pub fn elected(&mut self, token: Arc<str>) {
         self.fenced = false;
         self.token_refused = None;
@@ -18,16 +17,16 @@ impl Commit {
         self.resolve_epoch();
     }
 
-    /// We are not the leader any more. What is in flight is behind the fence.
+    /// Leadership was lost. Transactions in flight are fenced.
     pub fn deposed(&mut self) {
         self.epoch = Epoch::Follower;
         for (_, flight) in std::mem::take(&mut self.flights) {
-            self.land(&flight.groups);
+            self.finish_groups(&flight.groups);
         }
         self.isolate.clear();
     }
 
-    /// Our token is in the database.
+    /// Whether this controller's token is in the database.
     pub fn writing(&self) -> bool {
         matches!(self.epoch, Epoch::Held(_))
     }
@@ -36,7 +35,7 @@ impl Commit {
         self.index.replica()?.table(Table::NbGlobal.name())?.rows().next()
     }
 
-    /// After a reload: did the token make it before the connection was lost?
+    /// After a reload, checks whether the token was written before the connection was lost.
     pub(super) fn resolve_epoch(&mut self) {
         if let Epoch::Elected(token) = &self.epoch
             && self.connected
@@ -60,7 +59,7 @@ impl Commit {
         self.epoch = Epoch::Fenced;
     }
 
-    /// The token's transaction was answered. A database that refuses it is asked again, but not at once.
+    /// Handles the reply to the token transaction. A rejected write is retried after a back-off.
     pub(super) fn epoch_reply(&mut self, now_ms: u64, error: Option<TransactError>) {
         let Epoch::Writing(_, token, replaced) = std::mem::take(&mut self.epoch) else { return };
         let now = epoch::token(self.global());
@@ -69,7 +68,7 @@ impl Commit {
                 self.epoch = Epoch::Held(token);
                 self.token_refused = None;
             }
-            // Somebody else took over after us; the Lease knows who is right.
+            // Another controller took over in the meantime. The Lease decides who leads.
             Some(e) if e.kind == TransactErrorKind::WaitTimedOut && now != replaced.as_deref() => {
                 self.fence_off();
             }

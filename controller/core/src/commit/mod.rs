@@ -1,12 +1,9 @@
-//! Commit: makes the northbound database equal to the desired state, row by row,
-//! for the rows that were touched.
+//! The commit stage: reconciles the northbound database with the desired state, for the rows that changed.
 //!
-//! Flows in: touched rows and memberships, changes of the replica, replies, time.
-//! Flows out: transactions (each behind the epoch fence), and the units whose rows
-//! became, or ceased to be, what they should be. Level-triggered: a row is compared
-//! with the live replica, so a restart, a lost reply and a change by hand are the
-//! same case. At most one wave of transactions is in flight; meanwhile changes
-//! gather, so batches grow with load by themselves.
+//! It takes changed rows and memberships, replica updates, replies and time. It produces fenced transactions
+//! and reports the units whose rows started or stopped matching. It is level-triggered: rows are compared
+//! with the live replica, so a restart, a lost reply and a manual edit are the same case. At most one wave of
+//! transactions is in flight. Changes accumulate meanwhile, so batches grow with load.
 
 mod build;
 pub mod claims;
@@ -42,8 +39,8 @@ use pending::{Group, Item, Pending, Phase};
 
 /// First and longest back-off after a failure, milliseconds.
 const BACK_OFF_MS: (u64, u64) = (500, 60_000);
-/// An acknowledged group whose rows still differ is sent again this often before
-/// it counts as failing (the desired state may simply have moved on meanwhile).
+/// How often an acknowledged group whose rows still differ is resent before it counts as failing. The desired
+/// state may simply have changed meanwhile.
 const UNCONVERGED: u32 = 3;
 
 /// A group after a failure.
@@ -54,7 +51,7 @@ struct BackOff {
 }
 
 impl BackOff {
-    /// After that many failures one after the other.
+    /// The back-off after this many consecutive failures.
     fn after(failures: u32, now_ms: u64, error: String) -> Self {
         let delay = BACK_OFF_MS.0.saturating_mul(1 << failures.min(8).saturating_sub(1)).min(BACK_OFF_MS.1);
         Self { until_ms: now_ms + delay, failures, error }
@@ -65,14 +62,14 @@ impl BackOff {
 #[derive(Default)]
 struct Blocked {
     groups: BTreeSet<Group>,
-    /// More than these are checked for being still there.
+    /// Stale groups are pruned when there are more than this.
     checked: usize,
 }
 
 /// A transaction in flight.
 struct InFlight {
     groups: Vec<Group>,
-    /// Transactions of the same wave that make rows this one refers to.
+    /// Transactions of the same wave that insert rows to which this one refers.
     after: BTreeSet<u64>,
 }
 
@@ -83,7 +80,7 @@ pub struct Counters {
     pub transactions: u64,
     /// Operations in them, fences not counted.
     pub operations: u64,
-    /// Transactions that the server refused.
+    /// Transactions that the server rejected.
     pub failures: u64,
     /// Transactions whose outcome was lost with the connection.
     pub lost: u64,
@@ -110,11 +107,11 @@ pub struct Commit {
     unconverged: BTreeMap<Group, u32>,
     flights: BTreeMap<u64, InFlight>,
     failed: BTreeSet<u64>,
-    /// Groups of failed transactions, to be sent on their own.
+    /// Groups of failed transactions, to be retried separately.
     isolate: VecDeque<Vec<Group>>,
     tag: u64,
     incarnations: u64,
-    /// The database refused our epoch token: when it is tried again, and why it must be.
+    /// The retry time and error after the database rejected the epoch token.
     token_refused: Option<BackOff>,
     notify: BTreeSet<UnitKey>,
     counters: Counters,
@@ -132,11 +129,11 @@ impl Commit {
         changes: &[RowChange],
         schema: Arc<Schema>,
     ) -> BTreeSet<RowKey> {
-        // Another version of the server may know columns that could not be judged.
+        // A different server version may have columns that could not be compared before.
         let other = self.schema.as_ref().is_some_and(|old| *old != schema);
         self.schema = Some(schema);
         self.connected = true;
-        // Another connection, perhaps another server: it has refused nothing yet.
+        // The new connection may lead to another server, so retry at once.
         self.token_refused = None;
         let keys = self.changed(config, desired, replica, changes);
         if other && self.live {
@@ -148,7 +145,7 @@ impl Commit {
         keys
     }
 
-    /// The database changed. Returns the natural keys concerned.
+    /// Applies a database update and returns the affected natural keys.
     pub fn changed(
         &mut self,
         config: &Config,
@@ -166,8 +163,7 @@ impl Commit {
         effects.rows
     }
 
-    /// The desired state is complete for the first time: everything is compared
-    /// once. Before, every row would look unwanted.
+    /// Compares everything once the desired state is complete. Before that, every row would appear unwanted.
     pub fn start(&mut self, desired: &Desired) {
         (self.live, self.starting) = (true, true);
         for key in desired.keys() {
@@ -219,8 +215,7 @@ impl Commit {
             self.touch_row(desired, key);
             self.touch_governed(desired, key);
             self.touch_entries(desired, key);
-            // Whose row it is decides who may be taken out of its sets, and where a row may
-            // be taken out of.
+            // A row's owner decides which of its members and memberships may be removed.
             self.touch_memberships(desired, key);
             for member in self.index.members_of(key) {
                 self.touch_member(desired, member);
@@ -235,7 +230,7 @@ impl Commit {
         for keep in &touched.keeps {
             self.touch_kept(desired, keep);
         }
-        // New facts deserve a new attempt at once.
+        // New facts are tried without waiting for the back-off.
         let group = Group::Unit(unit.clone());
         if (!touched.rows.is_empty() || !touched.members.is_empty() || !touched.entries.is_empty())
             && self.pending.phase(&group) == Some(Phase::BackOff)
@@ -245,7 +240,7 @@ impl Commit {
         self.unconverged.remove(&group);
     }
 
-    /// Something has to be kept although no unit states it, or not any more.
+    /// Compares the rows covered by a keep that was added or removed.
     pub fn touch_kept(&mut self, desired: &Desired, keep: &Keep) {
         if !self.live {
             return;
@@ -254,7 +249,7 @@ impl Commit {
             Keep::Row(key) => vec![key.clone()],
             Keep::Marked(table, name, value) => self.index.marked(*table, name, value),
             Keep::Entry(table, key) => {
-                for row in self.index.beginning(*table, "") {
+                for row in self.index.with_prefix(*table, "") {
                     self.touch_entry(desired, &row, key, None);
                 }
                 return;
@@ -266,7 +261,7 @@ impl Commit {
         }
     }
 
-    /// The sets that a row is in, or is wanted in.
+    /// Compares the actual and desired memberships of a row.
     fn touch_memberships(&mut self, desired: &Desired, key: &RowKey) {
         let wanted = desired.groups_of(key).cloned();
         let groups: BTreeSet<_> = wanted.chain(self.index.memberships(key)).collect();
@@ -280,8 +275,7 @@ impl Commit {
         desired.kept(key, ids.into_iter().flat_map(ovsdb::Value::map_strings))
     }
 
-    /// Everything that a unit states is in the replica, and nothing of it is on its
-    /// way to be changed.
+    /// Whether all of a unit's rows are in the replica, with no change pending.
     pub fn committed(&self, unit: &UnitKey, facts: &Facts) -> bool {
         if self.pending.is_empty() {
             return true;
@@ -298,8 +292,8 @@ impl Commit {
         std::mem::take(&mut self.notify)
     }
 
-    /// Transactions to send now, and whether the fence refused us since the last
-    /// call. Nothing but the epoch token is written before [`Commit::start`].
+    /// Returns the transactions to send, and whether the fence rejected a write since the last call. Only the
+    /// epoch token is written before [`Commit::start`].
     pub fn outputs(&mut self, now_ms: u64, desired: &Desired) -> Vec<Output> {
         let mut outputs = Vec::new();
         if std::mem::take(&mut self.fenced) {
@@ -333,19 +327,18 @@ impl Commit {
         outputs
     }
 
-    /// When [`Commit::outputs`] has something to do next.
+    /// When [`Commit::outputs`] should be called next.
     pub fn wake_at(&self) -> Option<u64> {
         let token = match self.epoch {
-            // Without a connection nothing is sent, however late it is.
+            // Nothing can be sent without a connection, so do not wake up.
             Epoch::Elected(_) if self.connected => self.token_refused.as_ref().map(|b| b.until_ms),
             _ => None,
         };
         self.due.first().map(|(until, _)| *until).into_iter().chain(token).min()
     }
 
-    /// A UUID that no row has ever had: v5 of the row's identity, our leadership and
-    /// a counter, so that a row that was deleted never comes back under its old UUID
-    /// (northd loses such load balancers).
+    /// A UUID that was never used: v5 of the row's identity, the epoch and a counter. A deleted row must not
+    /// return under its old UUID, because northd loses such load balancers.
     fn fresh_uuid(&mut self, key: &RowKey) -> Uuid {
         self.incarnations += 1;
         let epoch = match &self.epoch {

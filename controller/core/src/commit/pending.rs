@@ -1,10 +1,8 @@
-//! What is not yet as it should be, in atomic groups.
+//! Pending differences, in atomic groups.
 //!
-//! An item is one row, membership or entry, or one row too many. Items of one unit make a
-//! group that is never split over transactions. A group waits in one of a few
-//! phases; ready ones are taken by class, then in the order in which they came: the
-//! port path, then everything else that adds or changes, then what only takes away.
-//! So a new way is there before the old one goes.
+//! An item is one row, membership, entry or stray row. The items of a unit form a group, which is never split
+//! across transactions. Ready groups are sent by class and then in arrival order: ports first, then other
+//! additions and changes, then pure removals. A new path therefore exists before the old one is removed.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,23 +21,23 @@ pub(super) enum Item {
     Member(MemberFact),
     /// An entry by row and key, wanted or not.
     Entry(RowKey, Arc<str>),
-    /// A claimed row that nothing wants.
+    /// A claimed row that no unit wants.
     Stray(Table, Uuid),
 }
 
 /// An atomic group.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Group {
-    /// Everything that one unit states.
+    /// All items of one unit.
     Unit(UnitKey),
-    /// A row too many.
+    /// One stray row.
     Stray(Table, Uuid),
-    /// Memberships to be removed of a row that no unit states, or stale entries of a row.
+    /// Stale memberships of a row that no unit wants, or stale entries of a row.
     Leftover(RowKey),
 }
 
 impl Group {
-    /// The unit, if it is one's.
+    /// The group's unit, if it has one.
     pub(super) fn unit(&self) -> Option<&UnitKey> {
         match self {
             Self::Unit(unit) => Some(unit),
@@ -57,17 +55,17 @@ pub(super) enum Phase {
     InFlight,
     /// A row it refers to.
     Blocked,
-    /// Time to pass after a failure.
+    /// Waiting to retry after a failure.
     BackOff,
 }
 
 struct State {
-    /// Each with whether it only takes something away.
+    /// Each item, and whether it is a pure removal.
     items: BTreeMap<Item, bool>,
     phase: Phase,
 }
 
-/// The port path, everything else, and what goes last.
+/// The classes, in order: ports, other changes, removals.
 const PORTS: u8 = 0;
 const OTHERS: u8 = 1;
 const LAST: u8 = 2;
@@ -90,8 +88,7 @@ pub(super) struct Pending {
 }
 
 impl Pending {
-    /// The item differs; it belongs to this group now. `retires`: it is there and must
-    /// not be.
+    /// Adds an item that differs to a group. `retires` means that it must be removed.
     pub(super) fn open(&mut self, item: Item, group: Group, retires: bool) {
         match self.items.get(&item) {
             Some(old) if *old == group => {}
@@ -118,15 +115,14 @@ impl Pending {
         }
     }
 
-    /// The item is as it should be. Returns the group that has no item left by
-    /// that.
+    /// Closes an item that matches. Returns its group if that is now empty.
     pub(super) fn close(&mut self, item: &Item) -> Option<Group> {
         let group = self.items.remove(item)?;
         let state = self.groups.get_mut(&group)?;
         state.items.remove(item);
         if !state.items.is_empty() || state.phase == Phase::InFlight {
-            // It may have been this item that needed the row which the group waits for, and
-            // that row may never come: the others are looked at again without it.
+            // This item may be the one that needed the missing row, which may never appear. Retry the rest
+            // of the group without it.
             if state.phase == Phase::Blocked {
                 self.set_ready(&group);
             }

@@ -1,4 +1,4 @@
-//! From open groups to a wave of transactions.
+//! Turns pending groups into a wave of transactions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,14 +15,14 @@ use crate::desired::Desired;
 use crate::model::facts::{Column, MemberFact, RowFact, RowKey, Table};
 use crate::model::io::Output;
 
-/// Rows per transaction: enough to spread northd's and the server's fixed costs,
-/// small enough that nobody waits long.
+/// Rows per transaction: enough to amortize the fixed costs of northd and the server, and few enough to keep
+/// latency low.
 const ROWS_PER_TRANSACTION: usize = 100;
-/// Operations (or rows, where one operation changes many) per wave, and of these
-/// the share that bulk repair may take: a new pod waits at most for one wave.
+/// Operations per wave (rows, where one operation changes many), and the share that bulk repair may use. A
+/// new pod waits for at most one wave.
 const WAVE: usize = 2000;
 const BULK_OF_WAVE: usize = 600;
-/// More groups than this that wait for one row are checked for being still there.
+/// Stale groups are pruned when more than this many wait for one row.
 const FORGET_BLOCKED: usize = 1024;
 /// Transactions of isolated groups per wave.
 const ISOLATED_PER_WAVE: usize = 20;
@@ -50,8 +50,8 @@ struct Planner<'a> {
     current: Draft,
     /// Rows that this wave inserts, and by which draft.
     placed: BTreeMap<RowKey, (Uuid, usize)>,
-    /// Rows that the transaction under construction will insert: groups that need each
-    /// other's rows go together, so each may be referred to before its turn.
+    /// Rows that the current transaction will insert. Groups that need each other's rows are sent together,
+    /// so a row may be referenced before its insert is built.
     reserved: BTreeMap<RowKey, Uuid>,
     done: BTreeSet<Group>,
     members: BTreeSet<MemberFact>,
@@ -61,7 +61,7 @@ struct Planner<'a> {
 }
 
 impl Commit {
-    /// Takes ready groups and makes transactions of them.
+    /// Builds transactions from the ready groups.
     pub(super) fn plan_wave(&mut self, desired: &Desired, token: &str) -> Vec<Output> {
         let Some(schema) = self.schema.clone() else { return Vec::new() };
         let isolated: Vec<Vec<Group>> = {
@@ -90,7 +90,8 @@ impl Commit {
         planner.queue();
         planner.cut();
         let Planner { drafts, idle, .. } = planner;
-        // What they were opened for is over, which no change of a row of theirs told: or they would stay for ever.
+        // Their difference vanished without a change to their own rows. Compare them again, or they would
+        // stay pending forever.
         for group in &idle {
             self.compare_again(desired, group);
         }
@@ -144,8 +145,8 @@ impl Planner<'_> {
         }
     }
 
-    /// Adds a group and those that should take effect at the same instant. After a failure
-    /// groups are retried without companions, so that the culprit ends up alone.
+    /// Adds a group and those that should take effect atomically with it. After a failure, groups are retried
+    /// without companions to isolate the one that fails.
     fn with_companions(&mut self, group: Group) {
         let mut next = self.current.groups.len();
         self.group(&group);
@@ -157,8 +158,8 @@ impl Planner<'_> {
         }
     }
 
-    /// A unit goes with the shared units that it needs. A policy's ACLs go with the ports that
-    /// join or leave its port group: no pod gets the old rules under the new selector.
+    /// A unit is sent with the shared units that it needs. A policy's ACLs are sent with the ports that join
+    /// or leave its port group, so no pod gets the old rules under the new selector.
     fn companions(&self, group: &Group) -> BTreeSet<Group> {
         let Commit { pending, index, .. } = &*self.commit;
         let policy_of = |row: &RowKey| self.desired.owner(row).filter(|unit| unit.is_network_policy());
@@ -195,9 +196,8 @@ impl Planner<'_> {
         }
     }
 
-    /// Adds a group, after the groups that make rows it refers to, all to the same
-    /// transaction. Groups that need each other's rows are no problem by that. Those
-    /// that can't be sent now wait for what they lack.
+    /// Adds a group and the groups that insert rows it refers to, all in one transaction, which allows
+    /// circular references. A group that cannot be sent yet is blocked on the missing row.
     fn group(&mut self, group: &Group) {
         if self.done.contains(group) || !self.sendable(group) {
             return;
@@ -242,8 +242,8 @@ impl Planner<'_> {
         matches!(self.commit.pending.phase(group), Some(Phase::Ready(..) | Phase::Blocked))
     }
 
-    /// The groups that have to go along, those that others refer to first. `Err` when
-    /// a row is lacking: the groups on the way to it, each with the row it lacks.
+    /// The groups that must be sent together, dependencies first. If a row is missing, `Err` lists the groups
+    /// on the path to it, each with the row that it needs.
     fn closure(
         &mut self,
         group: &Group,
@@ -260,7 +260,7 @@ impl Planner<'_> {
             let Some(maker) = maker.filter(|maker| seen.contains(maker) || self.sendable(maker)) else {
                 return Err(vec![(group.clone(), key)]);
             };
-            // A group of an earlier transaction of this wave has its rows placed.
+            // An earlier transaction of this wave already inserts this group's rows.
             if self.done.contains(&maker) {
                 return Err(vec![(group.clone(), key)]);
             }
@@ -282,7 +282,7 @@ impl Planner<'_> {
         blocked.groups.insert(group.clone());
         if blocked.groups.len() > blocked.checked.max(FORGET_BLOCKED) {
             blocked.groups.retain(|group| pending.phase(group) == Some(Phase::Blocked));
-            // Not again before there are twice as many.
+            // Prune again only when the number has doubled.
             blocked.checked = 2 * blocked.groups.len();
         }
     }
@@ -368,7 +368,7 @@ impl Planner<'_> {
         let uuid = self.reserved.get(key).copied().unwrap_or_else(|| self.commit.fresh_uuid(key));
         let schema = self.schema.clone();
         let mut columns = diff::initial(&schema, fact, &mut |key| self.lookup(key));
-        // A set that many units fill comes with what exists, not with a mutation each.
+        // Insert a shared set with its existing members instead of one mutation per member.
         for (_, column, _) in MEMBER_COLUMNS.iter().filter(|(holder, ..)| *holder == key.table) {
             let mut elements = Vec::new();
             for element in self.desired.elements(key, column) {
@@ -392,7 +392,7 @@ impl Planner<'_> {
         {
             self.current.builder.refer(parent.table, holder, column, uuid);
         }
-        // Every weak reference to it goes along, whichever unit states it.
+        // Add every weak reference to the row, whichever unit wants it.
         for (row, column) in self.desired.groups_of(key) {
             let member = MemberFact { row: row.clone(), column, element: key.clone() };
             if self.lookup(row).is_some() {
@@ -443,7 +443,7 @@ impl Planner<'_> {
         }
     }
 
-    /// BFD sessions of the router ports that go with a row.
+    /// Deletes the BFD sessions of the router ports that are deleted with a row.
     fn end_sessions(&mut self, table: Table, uuid: Uuid) {
         let index = &self.commit.index;
         let ports: Vec<Uuid> = match table {

@@ -1,4 +1,4 @@
-//! Commit by itself: a desired state, an in-memory database, nothing else.
+//! Tests of the commit stage alone, with a desired state and an in-memory database.
 
 use std::collections::BTreeMap;
 
@@ -105,7 +105,7 @@ impl Bench {
         self.commit.changed(&config(), &self.desired, self.db.replica(), &changes);
     }
 
-    /// One wave: what is sent now, carried out and answered.
+    /// Sends, executes and answers one wave.
     fn wave(&mut self) -> usize {
         let outputs = self.commit.outputs(self.now_ms, &self.desired);
         for output in &outputs {
@@ -187,7 +187,7 @@ fn bulk_deletion_is_bounded_as_well() {
     bench.wave();
     assert!(bench.sent.len() <= 7, "{} transactions", bench.sent.len());
     bench.run();
-    // A hundred ports go with one mutation.
+    // A hundred ports are deleted with one mutation.
     assert_eq!(bench.sent.len(), 30);
     assert!(bench.sent.iter().all(|operations| operations.len() == 2));
     assert_eq!(bench.db.replica().table("Logical_Switch_Port").unwrap().len(), 0);
@@ -220,12 +220,12 @@ fn ports_go_before_bulk_repair() {
 }
 
 #[test]
-fn a_culprit_is_found_told_and_tried_again_with_patience() {
+fn a_failing_unit_is_isolated_reported_and_retried_with_back_off() {
     let mut bench = Bench::new();
     bench.set(UnitKey::Vpc("ovn-cluster".into()), vec![router()], vec![]);
     bench.run();
     for i in 0..40 {
-        // Priorities above 32767 are refused by the schema.
+        // The schema rejects priorities above 32767.
         let priority = if i == 17 { 99_999 } else { 30_000 };
         let unit = UnitKey::Subnet(format!("s-{i:02}").into());
         bench.set(unit, vec![policy(priority, &format!("ip4.dst == 10.0.{i}.0/24"))], vec![]);
@@ -247,7 +247,7 @@ fn a_culprit_is_found_told_and_tried_again_with_patience() {
     }
     assert_eq!(bench.commit.counters().failures, failures + 4);
     assert!(waits.windows(2).all(|w| w[1] == 2 * w[0]), "{waits:?}");
-    // New facts are tried at once, and end the error.
+    // New facts are tried at once and clear the error.
     bench.set(culprit.clone(), vec![policy(30_000, "ip4.dst == 10.0.17.0/24")], vec![]);
     bench.run();
     assert_eq!((policies(&bench), bench.commit.error(&culprit)), (40, None));
@@ -255,7 +255,7 @@ fn a_culprit_is_found_told_and_tried_again_with_patience() {
 }
 
 #[test]
-fn a_token_that_the_database_refuses_is_tried_again_with_patience() {
+fn a_rejected_token_is_retried_with_back_off() {
     let mut bench = Bench::new();
     bench.commit.elected("u".into());
     let refusal = || {
@@ -273,7 +273,7 @@ fn a_token_that_the_database_refuses_is_tried_again_with_patience() {
         bench.now_ms = at;
     }
     assert!(waits.windows(2).all(|wait| wait[1] == 2 * wait[0]), "{waits:?}");
-    // While the database is away there is nothing to wake for, however the connection was lost.
+    // No wake-up is scheduled while disconnected, however the connection was lost.
     let outputs = bench.commit.outputs(bench.now_ms, &bench.desired);
     let [Output::Transact { tag, .. }] = &*outputs else { panic!("{outputs:?}") };
     bench.commit.reply(bench.now_ms, *tag, refusal());
@@ -281,7 +281,7 @@ fn a_token_that_the_database_refuses_is_tried_again_with_patience() {
     bench.commit.lost();
     bench.now_ms += 100_000;
     assert_eq!((bench.commit.wake_at(), bench.commit.outputs(bench.now_ms, &bench.desired).len()), (None, 0));
-    // The next connection is asked at once.
+    // The token is retried at once on the next connection.
     bench.now_ms = 0;
     bench.load();
     assert_eq!(bench.commit.wake_at(), None);
@@ -290,9 +290,9 @@ fn a_token_that_the_database_refuses_is_tried_again_with_patience() {
     assert_eq!(bench.commit.wake_at(), None);
 }
 
-/// Which of two rows of one key is meant is one question: else what refers to them is never as it is wanted.
+/// Diff and planner must choose the same duplicate, or rows that refer to it never converge.
 #[test]
-fn of_doubled_rows_the_same_is_judged_and_planned() {
+fn diff_and_planner_choose_the_same_duplicate() {
     let mut bench = Bench::new();
     let (wrong, right, a) = (Uuid::from_u128(1), Uuid::from_u128(2), Uuid::from_u128(3));
     let marks = [("vendor", "kube-ovn"), ("ls", "ovn-default"), ("protocol", "IPv4")];
@@ -345,7 +345,7 @@ fn of_doubled_rows_the_same_is_judged_and_planned() {
 }
 
 #[test]
-fn of_doubled_rows_one_stays_and_others_keys_are_left_alone() {
+fn duplicates_are_deleted_and_foreign_keys_stay() {
     let mut bench = Bench::new();
     let (router_uuid, a, b) = (Uuid::from_u128(1), Uuid::from_u128(2), Uuid::from_u128(3));
     let row = |uuid: Uuid, options: &[(&str, &str)]| {
@@ -391,9 +391,9 @@ fn of_doubled_rows_one_stays_and_others_keys_are_left_alone() {
 }
 
 #[test]
-fn a_failed_transaction_takes_no_innocent_along() {
+fn a_failed_transaction_does_not_fail_other_units() {
     let mut bench = Bench::new();
-    // The switch can't be made; its ports wait without being blamed.
+    // The switch cannot be created. Its ports wait and report no error.
     let mut broken = switch("ovn-default");
     broken.columns.insert("other_config", Column::Whole(Value::string_map([("a", "b")])));
     let mut bad = policy(99_999, "x");
@@ -418,7 +418,7 @@ fn a_failed_transaction_takes_no_innocent_along() {
 fn units_that_need_each_others_rows_go_together() {
     let mut bench = Bench::new();
     let (a, b) = (UnitKey::Subnet("a".into()), UnitKey::Subnet("b".into()));
-    // Each makes a switch, and a port on the other's; one lacks a third party's row.
+    // Each unit creates a switch and a port on the other's. One also needs a missing row of a third unit.
     bench.set(a.clone(), vec![switch("join"), port("p-1.web", "ovn-default")], vec![]);
     let mut needy = vec![switch("ovn-default"), port("p-2.web", "join")];
     needy.push(policy(100, "ip4"));
@@ -436,9 +436,9 @@ fn units_that_need_each_others_rows_go_together() {
     assert_eq!(bench.commit.backlog(), (0, 0, 0, 0));
 }
 
-/// What a group waits for may be needed no more before it comes: the group must not wait on.
+/// A group must stop waiting for a row that it no longer needs.
 #[test]
-fn who_needs_a_lacking_row_no_more_goes_on_without_it() {
+fn a_group_stops_waiting_for_a_row_it_no_longer_needs() {
     let mut bench = Bench::new();
     bench.set(UnitKey::Subnet("s".into()), vec![switch("s")], vec![]);
     bench.run();

@@ -1,4 +1,4 @@
-//! What is pending and indexed against the replica as a whole.
+//! Verifies the index and the pending items against the whole replica.
 
 use std::collections::BTreeSet;
 
@@ -12,8 +12,8 @@ use crate::model::io::Config;
 use crate::model::verify::Differences;
 
 impl Commit {
-    /// Compares the index with one made anew from the replica, and what is pending
-    /// with the difference between the desired state and the replica.
+    /// Compares the index with a rebuilt one, and the pending items with a full diff of the desired state and
+    /// the replica.
     pub fn verify(&self, config: &Config, desired: &Desired, found: &mut Differences) {
         let Some(replica) = self.index.replica().filter(|_| self.live) else { return };
         let rows = replica.tables().flat_map(|table| table.rows());
@@ -34,20 +34,20 @@ impl Commit {
         for key in keys {
             let (clean, strays) = self.compared_row(desired, key);
             let open = self.pending.has(&Item::Row(key.clone()));
-            found.same(|| format!("{key} is to be written"), &open, &(clean == Some(false)));
+            found.same(|| format!("pending write of {key}"), &open, &(clean == Some(false)));
             let known: BTreeSet<Uuid> = self.strays.get(key).cloned().unwrap_or_default();
-            found.same(|| format!("{key}: rows too many"), &known, &strays);
+            found.same(|| format!("stray rows of {key}"), &known, &strays);
             for entry in self.entry_keys(desired, key) {
                 let open = self.pending.has(&Item::Entry(key.clone(), entry.clone()));
                 let expected = self.entry_change(desired, key, &entry).is_some();
-                found.same(|| format!("entry {entry} of {key} is to be changed"), &open, &expected);
+                found.same(|| format!("pending change of entry {entry} of {key}"), &open, &expected);
             }
         }
         let members: BTreeSet<MemberFact> = desired.members().chain(self.index.members()).collect();
         for member in members {
             let open = self.pending.has(&Item::Member(member.clone()));
             let expected = self.compared_member(desired, &member).is_some_and(|(clean, _)| !clean);
-            found.same(|| format!("membership {member:?} is to be changed"), &open, &expected);
+            found.same(|| format!("pending change of membership {member:?}"), &open, &expected);
         }
     }
 }

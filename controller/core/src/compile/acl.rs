@@ -28,7 +28,7 @@ pub(super) fn address_set(name: &str, family: Family) -> RowKey {
     RowKey::new(Table::AddressSet, format!("{name}.{}", ip(family)))
 }
 
-/// States a pair of address sets that other units fill.
+/// Adds a pair of address sets that other units fill.
 pub(super) fn address_sets(name: &str, facts: &mut Facts) {
     for family in FAMILIES {
         rows::root(Table::AddressSet, &address_set(name, family).key).ids(&[]).add(facts);

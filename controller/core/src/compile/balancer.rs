@@ -15,10 +15,10 @@ use crate::model::strings::digest;
 use crate::model::view::Balancer;
 
 /// External id of the rows for Services that Kube-OVN does not have.
-pub(crate) const OF_SERVICES: (&str, &str) = ("weir-owner", "services");
+pub(crate) const SERVICES_OWNER: (&str, &str) = ("weir-owner", "services");
 /// Name prefix of Weir's template variables.
 pub(crate) const VARIABLE: &str = "weir_";
-/// Tier and priority of the ACLs about ClusterIPs: ahead of all policies.
+/// Tier and priority of the ClusterIP ACLs, ahead of all policies.
 const RANK: (i64, i64) = (0, 1000);
 
 impl Balancer {
@@ -88,7 +88,7 @@ impl Balancer {
             .whole("protocol", Value::optional(Some(self.protocol.name())))
             .whole("selection_fields", Value::strings(hashed))
             .keys("options", options)
-            .ids(if self.is_standard() { &[] } else { &[OF_SERVICES] })
+            .ids(if self.is_standard() { &[] } else { &[SERVICES_OWNER] })
             .add(facts);
     }
 
@@ -97,7 +97,7 @@ impl Balancer {
     }
 }
 
-/// OVN serves Services to the subnet's pods.
+/// Whether OVN serves Services to the subnet's pods.
 pub(super) fn enabled(config: &Config, name: &str, spec: &SubnetSpec) -> bool {
     config.enable_lb && spec.enable_lb == Some(true) && *name != *config.node_switch
 }
@@ -159,6 +159,6 @@ pub(super) fn cluster_ips(view: &dyn View, vpc: &str, facts: &mut Facts) {
 pub(super) fn chassis_variables(chassis: &str, facts: &mut Facts) {
     rows::top(RowKey::new(Table::ChassisTemplateVar, chassis))
         .whole("chassis", Value::string(chassis))
-        .initial("external_ids", Value::string_map([("vendor", keys::VENDOR), OF_SERVICES]))
+        .initial("external_ids", Value::string_map([("vendor", keys::VENDOR), SERVICES_OWNER]))
         .add(facts);
 }

@@ -1,5 +1,5 @@
-//! What OVN answers hosts by DHCP and router advertisements (contract §4.7): one
-//! `DHCP_Options` row per subnet and family, one per port that asks for its own.
+//! DHCP and router advertisements: one `DHCP_Options` row per subnet and family, and one for each port that
+//! has its own options.
 
 use std::collections::BTreeMap;
 
@@ -14,22 +14,22 @@ use crate::model::facts::{Column, Facts, Gone, RowKey, Table};
 use crate::model::io::Config;
 use crate::model::view::{Allocation, AllocationStatus, PodView, SubnetView};
 
-/// Names of the server in answers: an address that no host has.
+/// The server identifier in replies: an address that no host has.
 const SERVER: &str = "169.254.0.254";
-/// Router advertisements without a configuration of their own.
+/// The default router advertisement configuration.
 const RA_DEFAULTS: &str = "address_mode=dhcpv6_stateful,max_interval=30,min_interval=5,send_periodic=true";
 /// Family as rows name it.
 fn protocol(v4: bool) -> &'static str {
     if v4 { "IPv4" } else { "IPv6" }
 }
 
-/// The options of a text, or of as much of it as is valid, as OVN needs them.
+/// Parses the valid options of a string into OVN's format.
 fn options(v4: bool, text: &str) -> BTreeMap<String, String> {
     let (options, _) = DhcpOptions::parse(if v4 { Family::V4 } else { Family::V6 }, text);
     options.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect()
 }
 
-/// MTU of the subnet's hosts, bytes: what the tunnel leaves of 1,500.
+/// The MTU of the subnet's hosts: by default 1,500 bytes minus the tunnel overhead.
 fn mtu(config: &Config, spec: &SubnetSpec) -> u32 {
     let tunnel = match &*config.network_type {
         _ if !spec.vlan.is_empty() && !spec.logical_gateway && !spec.u2o_interconnection => 0,
@@ -45,7 +45,7 @@ pub(super) fn subnet_row(subnet: &str, v4: bool) -> RowKey {
     RowKey::new(Table::DhcpOptions, rows::dhcp_key(subnet, protocol(v4), ""))
 }
 
-/// States the rows of a subnet.
+/// Adds the DHCP rows of a subnet.
 pub(super) fn rows(view: &dyn View, name: &str, subnet: &SubnetView, facts: &mut Facts) {
     let spec = &subnet.spec;
     if !spec.enable_dhcp {
@@ -58,7 +58,7 @@ pub(super) fn rows(view: &dyn View, name: &str, subnet: &SubnetView, facts: &mut
     }
 }
 
-/// Says whether it could be stated: not without a block of that family that can be read.
+/// Adds one row. Returns `false` if the subnet has no valid CIDR of that family.
 fn row(
     view: &dyn View,
     (subnet, seen): (&str, &SubnetView),
@@ -70,7 +70,7 @@ fn row(
     let nets = net::parse_dual_cidrs(&spec.cidr_block).unwrap_or_default();
     let Some(net) = nets.iter().find(|net| net.addr().is_ipv4() == v4) else { return false };
     let mac = mac::format(mac::draw(config.seed, &["dhcp server", subnet, protocol(v4)], 0));
-    // A server's identity stays what it is once hosts have leases from it.
+    // The server identity must not change once hosts have DHCP leases.
     let mut initial: BTreeMap<&str, String> = BTreeMap::new();
     if v4 {
         let gateway = match u2o::allocation(view, subnet, seen) {
@@ -96,7 +96,7 @@ fn row(
     let key = rows::dhcp_key(subnet, protocol(v4), port);
     let mut ids = vec![("ls", subnet), ("protocol", protocol(v4))];
     if !port.is_empty() {
-        ids.extend([("port", port), rows::OF_POD]);
+        ids.extend([("port", port), rows::POD_OWNER]);
     }
     rows::top(RowKey::new(Table::DhcpOptions, key))
         .whole("cidr", Value::string(net.to_string()))
@@ -106,22 +106,21 @@ fn row(
     true
 }
 
-/// The references of a pod's port, and the rows of its own that it asks for, also on a
-/// subnet without DHCP. Without both nothing is said: a row that goes takes the
-/// references along. Nor is a row referred to that nobody states, as those of a subnet
-/// that can't work: the port would wait for it, and with the port all that changes about
-/// it meanwhile. What it refers to already stays.
+/// Adds the DHCP references of a pod's port and its own option rows, which also work on a subnet without
+/// DHCP. If neither exists the columns are not managed, since deleting a row clears its references. Rows that
+/// no unit wants, such as those of a broken subnet, are not referenced, because that would block every change
+/// to the port. Existing references stay.
 pub(super) fn port(
     view: &dyn View,
     pod: &PodView,
     subnet: &SubnetView,
-    lease: &Allocation,
+    allocation: &Allocation,
     facts: &mut Facts,
 ) -> Vec<(&'static str, Column)> {
     let mut columns = Vec::new();
     let families = [
-        (true, lease.v4.is_some(), keys::DHCP_V4_OPTIONS, "dhcpv4_options"),
-        (false, lease.v6.is_some(), keys::DHCP_V6_OPTIONS, "dhcpv6_options"),
+        (true, allocation.v4.is_some(), keys::DHCP_V4_OPTIONS, "dhcpv4_options"),
+        (false, allocation.v6.is_some(), keys::DHCP_V6_OPTIONS, "dhcpv6_options"),
     ];
     for (v4, present, annotation, column) in families {
         if !present || !subnet.is_ovn() {
@@ -130,10 +129,13 @@ pub(super) fn port(
         let own = pod.requests.get(annotation).map(|text| options(v4, text)).filter(|own| !own.is_empty());
         let (stated, target) = match own {
             Some(own) => (
-                row(view, (&lease.subnet, subnet), (v4, &lease.port), own, facts),
-                RowKey::new(Table::DhcpOptions, rows::dhcp_key(&lease.subnet, protocol(v4), &lease.port)),
+                row(view, (&allocation.subnet, subnet), (v4, &allocation.port), own, facts),
+                RowKey::new(
+                    Table::DhcpOptions,
+                    rows::dhcp_key(&allocation.subnet, protocol(v4), &allocation.port),
+                ),
             ),
-            None => (subnet.spec.enable_dhcp && subnet.invalid.is_none(), subnet_row(&lease.subnet, v4)),
+            None => (subnet.spec.enable_dhcp && subnet.invalid.is_none(), subnet_row(&allocation.subnet, v4)),
         };
         if !stated {
             continue;
@@ -143,7 +145,7 @@ pub(super) fn port(
     columns
 }
 
-/// Columns of a router port that advertises itself.
+/// The router advertisement columns of a router port.
 pub(super) fn advertisements(spec: &SubnetSpec) -> [(&'static str, Column); 2] {
     let nets = net::parse_dual_cidrs(&spec.cidr_block).unwrap_or_default();
     let on = spec.enable_ipv6_ra && nets.v6.is_some();

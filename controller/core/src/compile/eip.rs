@@ -1,7 +1,7 @@
-//! An OvnEip (contract §1.11): the port of one of type `lsp`, labels, status, finalizer.
+//! An OvnEip: its labels, status and finalizer, and the switch port for type `lsp`.
 //!
-//! The router's port that has the address of one of type `lrp` is the Vpc's; NAT rules are
-//! units of their own. The address is free when nothing uses it any more.
+//! For type `lrp` the Vpc owns the router port. NAT rules are separate units. The address is released when
+//! nothing uses it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,15 +16,15 @@ use crate::compile::View;
 use crate::model::facts::{Facts, Fields, Gate, Keep, Kind, KubeFact, ObjectRef, RowKey, Table};
 use crate::model::view::{Allocation, AllocationStatus, EipType, EipView};
 
-/// Reason of an OvnEip that has its addresses.
+/// Condition reason: the addresses are allocated.
 const ALLOCATED: &str = "AddressAllocated";
-/// Reason of one whose spec asks for other addresses than it has.
+/// Condition reason: the spec requests addresses other than the allocated ones.
 const IMMUTABLE: &str = "AddressImmutable";
-/// Reason of one that waits for who uses it.
+/// Condition reason: deletion is waiting for its users.
 const IN_USE: &str = "InUse";
-/// Reason of one whose port's name another object has.
-const TAKEN: &str = "NameInUse";
-/// Reason of one that nothing asks for.
+/// Condition reason: another object has its port name.
+const NAME_IN_USE: &str = "NameInUse";
+/// Condition reason: no Vpc uses it.
 const UNUSED: &str = "NotUsed";
 
 pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
@@ -33,7 +33,8 @@ pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
     let object = ObjectRef::cluster(Kind::OvnEip, name.clone());
     let wanted = wanted(view, &eip);
     if eip.made && wanted == Some(false) && eip.users.is_empty() {
-        // It goes with what it was made for; its address is free when the port is gone.
+        // Delete it with the router port that it was created for. The address is released when the port is
+        // gone.
         facts.kube.push(KubeFact {
             object,
             uid: Some(eip.uid.clone()),
@@ -47,7 +48,7 @@ pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
     rows::kube(&mut facts, &object, &eip.uid, Gate::Now, Fields::Finalizer(held));
     if eip.deleting {
         if held {
-            let message = format!("being deleted, waits for {}", using.join(", "));
+            let message = format!("OvnEip deletion is waiting for {}", using.join(", "));
             rows::condition(&mut facts, &object, &eip.uid, Gate::Now, ("Ready", false), (IN_USE, &message));
             rows::warning(&mut facts, &object, &eip.uid, IN_USE, &message);
         }
@@ -59,23 +60,29 @@ pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
         }
         rows::warning(&mut facts, &object, &eip.uid, &reason, &message);
     }
-    let Some(lease) = &eip.lease else {
+    let Some(allocation) = &eip.lease else {
         if matches!(view.lease(&eip.port), AllocationStatus::Held(_)) {
-            let message =
-                format!("port {name} is that of another object already; give the OvnEip another name");
-            rows::condition(&mut facts, &object, &eip.uid, Gate::Now, ("Ready", false), (TAKEN, &message));
-            rows::warning(&mut facts, &object, &eip.uid, TAKEN, &message);
+            let message = format!("logical switch port {name} is already in use; rename the OvnEip");
+            rows::condition(
+                &mut facts,
+                &object,
+                &eip.uid,
+                Gate::Now,
+                ("Ready", false),
+                (NAME_IN_USE, &message),
+            );
+            rows::warning(&mut facts, &object, &eip.uid, NAME_IN_USE, &message);
         }
         return facts;
     };
     if eip.kind == Some(EipType::SwitchPort) {
-        port(view, name, lease, &mut facts);
+        port(view, name, allocation, &mut facts);
     }
-    fields(&object, &eip, lease, wanted, &mut facts);
+    fields(&object, &eip, allocation, wanted, &mut facts);
     facts
 }
 
-/// Whether the Vpc of a router's port asks for it; `None` for other types.
+/// For type `lrp`, whether the Vpc uses it. `None` for other types.
 fn wanted(view: &dyn View, eip: &EipView) -> Option<bool> {
     let vpc = eip.vpc.as_ref().filter(|_| eip.kind == Some(EipType::RouterPort))?;
     let asks =
@@ -83,18 +90,18 @@ fn wanted(view: &dyn View, eip: &EipView) -> Option<bool> {
     Some(asks)
 }
 
-/// What has to go before its address is free.
+/// What must be deleted before the address can be released.
 fn users(view: &dyn View, eip: &EipView, wanted: Option<bool>) -> Vec<String> {
     let mut using: Vec<String> = eip.users.iter().map(|user| format!("{user}; delete it")).collect();
     match (&eip.vpc, eip.kind) {
         (Some(vpc), Some(EipType::RouterPort)) if wanted == Some(true) || eip.row => using.push(format!(
-            "the port of Vpc {vpc} in Subnet {}; take the subnet out of the Vpc's enableExternal or \
-             extraExternalSubnets",
+            "the router port of Vpc {vpc} in Subnet {}; remove the subnet from the Vpc's enableExternal \
+             or extraExternalSubnets",
             eip.subnet
         )),
-        // One of a broken subnet goes with the switch.
+        // The port on a broken subnet is deleted with the switch.
         (_, Some(EipType::SwitchPort)) if eip.row && usable(view, &eip.subnet) => {
-            using.push("its port to go from the database".into());
+            using.push("its logical switch port to be removed".into());
         }
         _ => {}
     }
@@ -105,27 +112,40 @@ fn usable(view: &dyn View, subnet: &str) -> bool {
     view.subnet(subnet).is_some_and(|subnet| subnet.external && subnet.invalid.is_none())
 }
 
-fn port(view: &dyn View, name: &Arc<str>, lease: &Allocation, facts: &mut Facts) {
+fn port(view: &dyn View, name: &Arc<str>, allocation: &Allocation, facts: &mut Facts) {
     let row = RowKey::new(Table::LogicalSwitchPort, name.clone());
-    if !usable(view, &lease.subnet) {
+    if !usable(view, &allocation.subnet) {
         facts.keeps.extend(
-            [row, RowKey::new(Table::LogicalSwitchPort, names::localnet_port(&lease.subnet))].map(Keep::Row),
+            [row, RowKey::new(Table::LogicalSwitchPort, names::localnet_port(&allocation.subnet))]
+                .map(Keep::Row),
         );
         return;
     }
-    rows::named(Table::LogicalSwitchPort, name, RowKey::new(Table::LogicalSwitch, &*lease.subnet), "ports")
-        .whole("type", Value::string(""))
-        .whole("addresses", Value::strings([rows::port_address(lease)]))
-        .ids(&[("ls", &*lease.subnet)])
-        .add(facts);
+    rows::named(
+        Table::LogicalSwitchPort,
+        name,
+        RowKey::new(Table::LogicalSwitch, &*allocation.subnet),
+        "ports",
+    )
+    .whole("type", Value::string(""))
+    .whole("addresses", Value::strings([rows::port_address(allocation)]))
+    .ids(&[("ls", &*allocation.subnet)])
+    .add(facts);
 }
 
-fn fields(object: &ObjectRef, eip: &EipView, lease: &Allocation, wanted: Option<bool>, facts: &mut Facts) {
+fn fields(
+    object: &ObjectRef,
+    eip: &EipView,
+    allocation: &Allocation,
+    wanted: Option<bool>,
+    facts: &mut Facts,
+) {
     let kind = eip.kind.unwrap_or_default();
     let text = |ip: Option<String>| ip.unwrap_or_default();
-    let (v4, v6) = (text(lease.v4.map(|ip| ip.to_string())), text(lease.v6.map(|ip| ip.to_string())));
+    let (v4, v6) =
+        (text(allocation.v4.map(|ip| ip.to_string())), text(allocation.v6.map(|ip| ip.to_string())));
     let labels: BTreeMap<Arc<str>, Arc<str>> = BTreeMap::from([
-        (keys::SUBNET_LABEL.into(), lease.subnet.clone()),
+        (keys::SUBNET_LABEL.into(), allocation.subnet.clone()),
         (keys::OVN_EIP_TYPE_LABEL.into(), kind.name().into()),
         (keys::EIP_V4_IP_LABEL.into(), v4.as_str().into()),
         (keys::EIP_V6_IP_LABEL.into(), keys::label_of_address(&v6).into()),
@@ -135,7 +155,7 @@ fn fields(object: &ObjectRef, eip: &EipView, lease: &Allocation, wanted: Option<
         ("type".into(), json!(kind.name())),
         ("v4Ip".into(), json!(v4)),
         ("v6Ip".into(), json!(v6)),
-        ("macAddress".into(), json!(&*lease.mac)),
+        ("macAddress".into(), json!(&*allocation.mac)),
     ]);
     rows::kube(facts, object, &eip.uid, Gate::Now, Fields::Status(status));
     match &eip.changed {
@@ -145,7 +165,7 @@ fn fields(object: &ObjectRef, eip: &EipView, lease: &Allocation, wanted: Option<
         }
         None => rows::condition(facts, object, &eip.uid, Gate::Now, ("Error", false), (ALLOCATED, "")),
     }
-    // Whether a node is ready for its port, that node says (contract, node §4.8).
+    // For type `lsp`, the node reports readiness.
     let ready = |facts: &mut Facts, ready: bool| {
         let status = BTreeMap::from([("ready".into(), json!(ready))]);
         rows::kube(facts, object, &eip.uid, Gate::Committed, Fields::Status(status));
@@ -154,15 +174,15 @@ fn fields(object: &ObjectRef, eip: &EipView, lease: &Allocation, wanted: Option<
         (EipType::RouterPort, wanted) if wanted != Some(true) || !eip.row => {
             let message = match (&eip.vpc, wanted) {
                 (Some(vpc), Some(true)) => {
-                    format!("its port of Vpc {vpc} is not there yet; see the Vpc's conditions")
+                    format!("the router port of Vpc {vpc} does not exist yet; see the Vpc's conditions")
                 }
                 (Some(vpc), _) => format!(
-                    "no Vpc {vpc} asks for it: name Subnet {} in the Vpc's extraExternalSubnets, or set its \
+                    "not used by Vpc {vpc}: add Subnet {} to the Vpc's extraExternalSubnets, or set \
                      enableExternal",
                     eip.subnet
                 ),
                 (None, _) => {
-                    format!("an OvnEip of type lrp is called <Vpc>-{}; give it such a name", eip.subnet)
+                    format!("an OvnEip of type lrp must be named <Vpc>-{}; rename it", eip.subnet)
                 }
             };
             rows::condition(facts, object, &eip.uid, Gate::Now, ("Ready", false), (UNUSED, &message));

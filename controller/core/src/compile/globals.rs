@@ -1,6 +1,5 @@
-//! What stands once for the whole cluster: options of `NB_Global` (contract §4.9), the
-//! nodes' addresses for private subnets, and the objects that exist from the start
-//! (§5.1). The objects are made once; from then on they are their users'.
+//! Cluster-wide state: `NB_Global` options, the node address sets for private subnets, and the default
+//! objects. Those objects are only created, and users may change them afterwards.
 
 use crds::{API_VERSION, keys, net};
 use serde_json::{Value, json};
@@ -41,8 +40,8 @@ pub(super) fn compile(view: &dyn View) -> Facts {
     facts
 }
 
-/// The nodes' addresses, for the ACLs of private subnets: one row a family, whatever
-/// the number of nodes, private subnets and pods.
+/// The node addresses for private subnet ACLs: one address set per family, regardless of the number of nodes,
+/// subnets and pods.
 fn node_gate(view: &dyn View, facts: &mut Facts) {
     let gate = view.node_gate();
     let v4 = gate.v4.as_ref().map(|ips| ips.iter().map(ToString::to_string).collect::<Vec<_>>());
@@ -57,10 +56,9 @@ fn node_gate(view: &dyn View, facts: &mut Facts) {
     }
 }
 
-/// Options that only Kube-OVN's patched OVN honours, with the value that changes
-/// nothing (contract §4.10). Whether a server has the patches can't be asked: the
-/// option is written as the flag says, stock OVN ignores it, and whoever asked for
-/// more than the default is told by `weir_patched_ovn_options` and a warning at start.
+/// Options that only Kube-OVN's patched OVN honours, with their neutral values. The patches cannot be
+/// detected, so the options follow the flags and stock OVN ignores them. A non-default value is reported by
+/// `weir_patched_ovn_options` and a warning at startup.
 pub(crate) const PATCHED: [(&str, &str); 4] = [
     ("ls_dnat_mod_dl_dst", "true"),
     ("ls_ct_skip_dst_lport_ips", "true"),
@@ -68,7 +66,7 @@ pub(crate) const PATCHED: [(&str, &str); 4] = [
     ("skip_conntrack_dst_cidrs", ""),
 ];
 
-/// The value of each option of [`PATCHED`] that the flags ask for.
+/// The value that the flags give each option of [`PATCHED`].
 pub(crate) fn patched(config: &Config) -> [(&'static str, &str); 4] {
     let flag = |on: bool| if on { "true" } else { "false" };
     let [dnat, skip, dns, cidrs] = PATCHED.map(|(name, _)| name);
@@ -80,13 +78,13 @@ pub(crate) fn patched(config: &Config) -> [(&'static str, &str); 4] {
     ]
 }
 
-/// Options whose value the flags ask for and that stock OVN does not honour.
+/// The options that the flags set and stock OVN ignores.
 pub fn unhonoured(config: &Config) -> Vec<&'static str> {
     let asked = patched(config).into_iter().zip(PATCHED);
     asked.filter(|((_, value), (_, usual))| value != usual).map(|((name, _), _)| name).collect()
 }
 
-/// Options by the flags; one whose flag was emptied again goes.
+/// The options from the flags. An empty flag removes its option.
 fn options(config: &Config) -> RowBuilder {
     let backoff = config.northd_backoff_ms.to_string();
     let mut set = vec![("use_ct_inv_match", "false"), ("northd-backoff-interval-ms", &*backoff)];
@@ -110,9 +108,8 @@ fn vpc(config: &Config) -> Value {
     object("Vpc", &config.cluster_router, json!({}))
 }
 
-/// The given gateway, completed by the first usable address of a family that it
-/// lacks. Flags were validated at start; what does not parse stays as it is and
-/// shows in the subnet's condition.
+/// The given gateway, plus the first usable address of each missing family. Flags were validated at startup,
+/// and anything unparsable is passed on and reported in the subnet's condition.
 fn gateway(cidr: &str, given: &str) -> String {
     match (net::parse_dual_cidrs(cidr), net::parse_dual_ips(given)) {
         (Ok(nets), Ok(ips)) => {
@@ -200,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn an_option_whose_flag_is_emptied_goes_and_others_stay() {
+    fn an_empty_flag_removes_only_its_option() {
         let before = [("node_local_dns_ip", "169.254.20.10"), ("mac_prefix", "0a:00:00")];
         let bench = started(config(), &before);
         assert_eq!(option(&bench, "node_local_dns_ip"), None);

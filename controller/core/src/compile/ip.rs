@@ -1,5 +1,5 @@
-//! An IP object whose port is gone: its finalizer, then the object itself
-//! (contract §3.5). While a port lives the port's own unit states the object.
+//! An IP object whose port is gone: removes its finalizer, then deletes it. While the port exists, the port's
+//! unit owns the object.
 
 use std::sync::Arc;
 

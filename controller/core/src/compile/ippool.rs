@@ -1,4 +1,4 @@
-//! An IPPool: its address set, status and finalizer (contract §1.3, §4.4).
+//! An IPPool: its address set, status and finalizer.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,7 +25,7 @@ pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
             .add(&mut facts);
     }
     if pool.invalid.is_some() {
-        // What policies refer to stays while the pool is being put right.
+        // Policies may refer to the address set, so keep it while the pool is invalid.
         facts.keeps.push(Keep::Row(RowKey::new(Table::AddressSet, set)));
     }
     if let Some(record) = &pool.record {
@@ -63,7 +63,7 @@ fn status(object: &ObjectRef, pool: &IpPoolView, usage: &PoolUsage, facts: &mut 
     }
     if pool.deleting && used {
         let message = format!(
-            "the pool goes when its addresses are free; still in use by {}{}",
+            "IPPool deletion is waiting for its IPs to be released; still in use by {}{}",
             usage.holders.join(", "),
             if usage.usage.v4_using.max(usage.usage.v6_using) > 5 { " and others" } else { "" },
         );

@@ -1,29 +1,28 @@
-//! Compile: from projections of Kubernetes objects to facts, one pure function
-//! per kind of unit.
+//! The compile stage: one pure function per kind of unit, from views of Kubernetes objects to facts.
 //!
-//! Flows in: a [`View`] whose every read the engine records. Flows out: [`Facts`].
-//! No clock, no I/O, no order dependence, no panic, no iteration over pods. Names,
-//! priorities and external_ids are the contract's (§2, §4, §5); one file per kind:
+//! A function reads a [`View`], whose reads the engine records, and returns [`Facts`]. It must not use a
+//! clock or I/O, depend on order, panic, or iterate over pods. Names, priorities and external_ids match
+//! Kube-OVN's.
 //!
-//! | unit | states |
+//! | Unit | Output |
 //! |---|---|
-//! | globals | `NB_Global` options, the default Vpc and Subnets as objects |
-//! | vpc | router, static and policy routes, its half of peerings, BFD port, status |
-//! | subnet | switch, router ports, ACLs, DHCP, policies of its CIDR and of its central gateway, virtual ports, defaults, status |
-//! | node | join port, policies to and by the node, its port groups, annotations |
+//! | globals | `NB_Global` options, the default Vpc and Subnet objects |
+//! | vpc | router, static and policy routes, its side of peerings, BFD port, status |
+//! | subnet | switch, router ports, ACLs, DHCP, router policies, virtual ports, defaults, status |
+//! | node | join port, router policies, port groups, annotations |
 //! | namespace | annotations |
 //! | pod | port, memberships, IP object, annotations |
-//! | ip | end of an IP object that outlived its port |
-//! | ippool | address set, status, finalizer of an IPPool |
-//! | vip | port, status, finalizer of a Vip |
+//! | ip | deletion of an IP object that outlived its port |
+//! | ippool | address set, status and finalizer of an IPPool |
+//! | vip | port, status and finalizer of a Vip |
 //! | provider | status of a ProviderNetwork |
-//! | eip | port of an OvnEip, labels, status, finalizer |
+//! | eip | port, labels, status and finalizer of an OvnEip |
 //! | vlan | status of a Vlan |
 //! | service | VIPs |
 //! | policy | port group, ACLs and meters of a NetworkPolicy |
 //! | shared | address sets, load balancers and routing that other units need |
-//! | kept | row and IP object of a port whose pod is gone and whose address stays |
-//! | other | a word on kinds that this version does not act on |
+//! | retained | port and IP object of a retained address |
+//! | other | a condition or event on objects of unsupported kinds |
 
 mod acl;
 pub(crate) mod balancer;
@@ -58,7 +57,7 @@ pub(crate) use vpc::{bfd, routes};
 use crate::model::facts::{Facts, Kind, ObjectRef};
 use crate::model::view::{SharedUnit, UnitKey};
 
-/// Compiles one unit. A unit whose object is gone states nothing.
+/// Compiles one unit. A unit whose object is gone has no facts.
 pub fn compile(view: &dyn View, key: &UnitKey) -> Facts {
     let mut facts = unit(view, key);
     // IP objects are written by Weir and not kept in the object store.

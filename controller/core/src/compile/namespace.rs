@@ -1,4 +1,4 @@
-//! A Namespace: annotations that say which subnets its pods use (contract §2.2).
+//! A Namespace: the annotations that list the subnets of its pods.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,8 +14,8 @@ pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
     let Some(namespace) = view.namespace(name) else { return facts };
     let bound = view.namespace_subnets(name);
     let subnets: Vec<_> = bound.iter().filter_map(|s| view.subnet(s).map(|seen| (s, seen))).collect();
-    // A subnet that is still to be created, or one whose spec can't be read, has
-    // nothing to say yet; half a list would send pods to the wrong subnet.
+    // Write nothing while a subnet is missing or invalid: a partial list would send pods to the wrong
+    // subnet.
     if subnets.is_empty() || subnets.len() < bound.len() || subnets.iter().any(|(_, s)| s.invalid.is_some()) {
         return facts;
     }

@@ -1,7 +1,6 @@
-//! A Node: its port on the join switch, the policies that lead to it and the one
-//! by which its pods leave, its port groups, annotations and IP object (contract
-//! §2.3, §4.3, §4.4, §5.2). Groups are made when the node comes: making one later,
-//! for the first pod, would cost OVN a full recompute on the pod's path.
+//! A Node: its join port, the router policies for traffic to it and for its pods' egress, its port groups,
+//! annotations and IP object. Port groups are created with the node, because creating one for the first pod
+//! would put a full OVN recompute on that pod's startup path.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -34,8 +33,8 @@ pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
     conflicts(&overlays, &object, &node, &mut facts);
     if let Some(other) = &node.namesake {
         let message = format!(
-            "node {name} has the port groups of node {other} ({}), since OVN does not tell their names apart, so its pods \
-             leave by that node; give it another name",
+            "the port group names of node {name} collide with those of node {other} ({}), so its pods' \
+             egress uses that node; rename the node",
             names::node_group(name)
         );
         rows::warning(&mut facts, &object, &node.uid, "NodeNameConflict", &message);
@@ -45,9 +44,9 @@ pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
     let join = view.subnet(&config.node_switch).filter(|join| join.supported && join.invalid.is_none());
     let state = view.lease(&port);
     let moving = state == AllocationStatus::Moving;
-    let lease = match (state, join) {
-        (AllocationStatus::Held(lease), Some(join)) if lease.subnet == config.node_switch => {
-            Some((lease, join))
+    let allocation = match (state, join) {
+        (AllocationStatus::Held(allocation), Some(join)) if allocation.subnet == config.node_switch => {
+            Some((allocation, join))
         }
         (AllocationStatus::Refused(reason, message), _) => {
             rows::warning(&mut facts, &object, &node.uid, &reason, &message);
@@ -55,7 +54,7 @@ pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
         }
         _ => None,
     };
-    let Some((lease, join)) = lease else {
+    let Some((allocation, join)) = allocation else {
         if !moving {
             facts.keeps.push(Keep::Row(RowKey::new(Table::LogicalSwitchPort, port)));
         }
@@ -63,20 +62,20 @@ pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
         facts.keeps.push(Keep::Marked(Table::Acl, "parent", names::node_group(name).into()));
         return facts;
     };
-    join_port(&config.node_switch, &lease, &mut facts);
-    to_node(&config.cluster_router, name, &node, &lease, &mut facts);
-    to_local_dns(config, name, &lease, &mut facts);
-    let sources = DualIps { v4: node.ipv4.or(lease.v4), v6: node.ipv6.or(lease.v6) };
+    join_port(&config.node_switch, &allocation, &mut facts);
+    to_node(&config.cluster_router, name, &node, &allocation, &mut facts);
+    to_local_dns(config, name, &allocation, &mut facts);
+    let sources = DualIps { v4: node.ipv4.or(allocation.v4), v6: node.ipv6.or(allocation.v6) };
     policy::allow_node(view, name, sources.iter(), &mut facts);
     for subnet in overlays.iter().filter(|subnet| subnet.distributed) {
-        from_pods(&config.cluster_router, subnet, name, &lease, &mut facts);
+        pod_egress(&config.cluster_router, subnet, name, &allocation, &mut facts);
     }
-    object_fields(&object, &node, &join, &lease, &mut facts);
+    object_fields(&object, &node, &join, &allocation, &mut facts);
     facts
 }
 
-/// Pods of the subnet on the node. Groups of a subnet that is broken, or on its way
-/// back, are kept by the subnet's own unit.
+/// The port group of the subnet's pods on the node. While a subnet is invalid or being recreated, its own
+/// unit keeps its groups.
 fn subnet_group(subnet: &str, node: &str, facts: &mut Facts) {
     rows::root(Table::PortGroup, &names::subnet_node_group(subnet, node))
         .ids(&[("subnet", subnet), ("node", node), ("np", &format!("{subnet}/{node}"))])
@@ -89,8 +88,8 @@ fn conflicts(overlays: &[Overlay], object: &ObjectRef, node: &NodeView, facts: &
     for subnet in overlays {
         for ip in addresses().filter(|ip| subnet.nets.contains(ip)) {
             let message = format!(
-                "address {ip} of node {} is inside cidrBlock {} of subnet {}, so pods can't reach the node; \
-                 give the subnet a block without node addresses, or the node another address",
+                "address {ip} of node {} is inside cidrBlock {} of subnet {}, so pods cannot reach the \
+                 node; change the cidrBlock or the node's address",
                 object.name, subnet.nets, subnet.name
             );
             rows::warning(facts, object, &node.uid, "NodeAddressConflictWithSubnet", &message);
@@ -98,21 +97,21 @@ fn conflicts(overlays: &[Overlay], object: &ObjectRef, node: &NodeView, facts: &
     }
 }
 
-fn join_port(switch: &str, lease: &Allocation, facts: &mut Facts) {
+fn join_port(switch: &str, allocation: &Allocation, facts: &mut Facts) {
     let parent = RowKey::new(Table::LogicalSwitch, switch);
-    rows::named(Table::LogicalSwitchPort, &lease.port, parent, "ports")
+    rows::named(Table::LogicalSwitchPort, &allocation.port, parent, "ports")
         .whole("type", Value::string(""))
-        .whole("addresses", Value::strings([rows::port_address(lease)]))
+        .whole("addresses", Value::strings([rows::port_address(allocation)]))
         .whole("port_security", Value::empty_set())
         .ids(&[("ls", switch)])
         .add(facts);
 }
 
-/// Traffic to the node's own address enters it by its join port.
-fn to_node(router: &str, name: &str, node: &NodeView, lease: &Allocation, facts: &mut Facts) {
+/// Routes traffic for the node's address through its join port.
+fn to_node(router: &str, name: &str, node: &NodeView, allocation: &Allocation, facts: &mut Facts) {
     let families = [
-        (node.ipv4.map(IpAddr::V4), lease.v4.map(IpAddr::V4), "4"),
-        (node.ipv6.map(IpAddr::V6), lease.v6.map(IpAddr::V6), "6"),
+        (node.ipv4.map(IpAddr::V4), allocation.v4.map(IpAddr::V4), "4"),
+        (node.ipv6.map(IpAddr::V6), allocation.v6.map(IpAddr::V6), "6"),
     ];
     for (address, join, family) in families {
         if let Some((address, join)) = address.zip(join) {
@@ -123,11 +122,11 @@ fn to_node(router: &str, name: &str, node: &NodeView, lease: &Allocation, facts:
     }
 }
 
-/// Pods reach the DNS cache of the node that they are on.
-fn to_local_dns(config: &Config, name: &str, lease: &Allocation, facts: &mut Facts) {
+/// Routes pods to the DNS cache on their own node.
+fn to_local_dns(config: &Config, name: &str, allocation: &Allocation, facts: &mut Facts) {
     let caches = config.node_local_dns_ip.split(',').filter_map(|text| text.trim().parse::<IpAddr>().ok());
     for cache in caches {
-        let join = lease.ips().find(|join| join.is_ipv4() == cache.is_ipv4());
+        let join = allocation.ips().find(|join| join.is_ipv4() == cache.is_ipv4());
         let Some(join) = join else { continue };
         let matching = rows::local_dns_match(&names::node_group(name), &cache);
         let family = if cache.is_ipv4() { "4" } else { "6" };
@@ -136,10 +135,10 @@ fn to_local_dns(config: &Config, name: &str, lease: &Allocation, facts: &mut Fac
     }
 }
 
-/// Traffic of a subnet's pods on the node leaves by its join port.
-fn from_pods(router: &str, subnet: &Overlay, node: &str, lease: &Allocation, facts: &mut Facts) {
+/// Routes the egress of a subnet's pods on the node through its join port.
+fn pod_egress(router: &str, subnet: &Overlay, node: &str, allocation: &Allocation, facts: &mut Facts) {
     let group = names::subnet_node_group(&subnet.name, node);
-    for nexthop in lease.ips() {
+    for nexthop in allocation.ips() {
         let served = if nexthop.is_ipv4() { subnet.nets.v4.is_some() } else { subnet.nets.v6.is_some() };
         if served {
             let field = rows::ip_field(&nexthop);
@@ -154,17 +153,17 @@ fn object_fields(
     object: &ObjectRef,
     node: &NodeView,
     join: &SubnetView,
-    lease: &Allocation,
+    allocation: &Allocation,
     facts: &mut Facts,
 ) {
     let annotations = [
         (keys::ALLOCATED, "true"),
-        (keys::IP_ADDRESS, &lease.joined(",")),
-        (keys::MAC_ADDRESS, &lease.mac),
+        (keys::IP_ADDRESS, &allocation.joined(",")),
+        (keys::MAC_ADDRESS, &allocation.mac),
         (keys::CIDR, &join.spec.cidr_block),
         (keys::GATEWAY, join.gateway()),
-        (keys::LOGICAL_SWITCH, &lease.subnet),
-        (keys::PORT_NAME, &lease.port),
+        (keys::LOGICAL_SWITCH, &allocation.subnet),
+        (keys::PORT_NAME, &allocation.port),
     ];
     let annotations: BTreeMap<_, _> =
         annotations.into_iter().map(|(key, value)| (key.into(), Some(value.into()))).collect();
@@ -178,9 +177,9 @@ fn object_fields(
         annotations: &StringMap::new(),
     };
     facts.kube.push(KubeFact {
-        object: ObjectRef::cluster(Kind::Ip, lease.port.clone()),
+        object: ObjectRef::cluster(Kind::Ip, allocation.port.clone()),
         uid: None,
         gate: Gate::Now,
-        fields: Fields::Object(rows::ip_object(lease, &whose, Some(owner))),
+        fields: Fields::Object(rows::ip_object(allocation, &whose, Some(owner))),
     });
 }

@@ -1,6 +1,5 @@
-//! Objects of kinds that this version does not act on: they say so, in their
-//! conditions where the schema has any, else by an event. Of an IptablesEIP the address is
-//! held; why it can't be is told too.
+//! Objects of unsupported kinds get a condition, or an event if their schema has no conditions. The address
+//! of an IptablesEIP is still reserved, and a failure to do so is reported.
 
 use std::sync::Arc;
 
@@ -10,9 +9,9 @@ use crate::model::facts::{Facts, Gate, Kind, ObjectRef};
 use crate::model::objects::IPTABLES_EIPS;
 use crate::model::view::{AllocationStatus, nat_port};
 
-/// Reason of an IptablesEIP whose address is nobody else's.
+/// Condition reason: the IptablesEIP's address is reserved.
 const RESERVED: &str = "AddressReserved";
-/// Reason of one that has none, or none that anybody could be given.
+/// Condition reason: it has no address that needs reserving.
 const NONE: &str = "NoAddress";
 
 pub(super) fn compile(view: &dyn View, plural: &'static str, namespace: &Arc<str>, name: &Arc<str>) -> Facts {
@@ -21,8 +20,8 @@ pub(super) fn compile(view: &dyn View, plural: &'static str, namespace: &Arc<str
     let object = ObjectRef { kind: Kind::Other(plural), namespace: namespace.clone(), name: name.clone() };
     let info = crds::kind_by_plural(plural);
     let message = format!(
-        "this version of Weir does not act on {} yet; what exists in OVN for it is left as it is. Use a version that \
-         supports it, or delete it",
+        "this version of Weir does not support {} yet; existing OVN rows are left unchanged. Use a \
+         version that supports it, or delete the object",
         info.map_or(plural, |info| info.kind)
     );
     if info.is_some_and(|info| info.has_conditions) {
@@ -34,7 +33,7 @@ pub(super) fn compile(view: &dyn View, plural: &'static str, namespace: &Arc<str
         let (status, reason, message) = match view.lease(&nat_port(name)) {
             AllocationStatus::Refused(reason, message) => (true, reason, message),
             AllocationStatus::Held(_) => (false, RESERVED.into(), "".into()),
-            // What a condition said before stands until it is known.
+            // Keep the previous condition until the outcome is known.
             AllocationStatus::Moving | AllocationStatus::Pending => return facts,
             AllocationStatus::None => (false, NONE.into(), "".into()),
         };

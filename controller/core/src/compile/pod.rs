@@ -1,11 +1,9 @@
-//! A pod's interfaces, the default one and others: port, its memberships, its IP object, its
-//! annotations (contract §2.1, §3.2, §4.2).
+//! A pod's interfaces: their ports, memberships, IP objects and annotations.
 //!
-//! Nothing here is a trigger of a full recompute in OVN, and the cost does not
-//! depend on the number of pods. Kubernetes sees two writes: the IP object, which
-//! records the lease, and one patch with all annotations after the port and its
-//! memberships are in the database. A pod that has an address but no node yet is
-//! told the address; `routed` follows when it has one.
+//! Nothing here triggers a full OVN recompute, and the cost is independent of the number of pods. There are
+//! two Kubernetes writes: the IP object, which records the allocation, and one patch with all annotations
+//! once the port and its memberships are committed. An unscheduled pod gets its address annotations first,
+//! and `routed` when it has a node.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -27,34 +25,33 @@ use crate::model::view::{
 };
 use crate::world::details;
 
-/// One interface as the functions below see it.
+/// One interface of a pod.
 struct Nic<'a> {
     namespace: &'a Arc<str>,
-    /// Whose name the port has: the pod's, or that of the machine that it runs.
+    /// The pod or VM after which the port is named.
     name: &'a Arc<str>,
     pod: &'a PodView,
-    /// The pod as which the port is: of a machine the one in which the guest runs.
+    /// The pod that the port represents. For a VM, the one that runs the guest.
     serving: &'a PodView,
-    machine: Option<&'a Machine>,
+    machine: Option<&'a SharedVm>,
     /// `ovn` for the default one.
     provider: &'a str,
     /// A port of OVN.
     ovn: bool,
 }
 
-/// A virtual machine whose ports several pods share, while it moves between nodes. Each
-/// of its pods states the same about them, so that none is told its address before the
-/// port is as it has to be.
-struct Machine {
+/// A VM, whose ports are shared by several pods during a migration. Each pod produces the same rows, so no
+/// pod's address is published before the port is ready for it.
+struct SharedVm {
     name: Arc<str>,
     /// The pod in which the guest runs.
     pod: Arc<PodView>,
-    /// Its interfaces, if that is another pod.
+    /// The interfaces of that pod, unless it is the one being compiled.
     interfaces: Option<Arc<Interfaces>>,
     placement: Placement,
 }
 
-impl Machine {
+impl SharedVm {
     fn of(view: &dyn View, namespace: &str, name: &str, pod: &Arc<PodView>) -> Option<Self> {
         let machine = pod.machine(view.config())?.clone();
         let seen = view.machine(namespace, &machine).unwrap_or_default();
@@ -69,7 +66,7 @@ impl Machine {
         })
     }
 
-    /// The pod as which one of its ports is, given the pod that asks.
+    /// The pod that a port represents, given the pod being compiled.
     fn serving(&self, provider: &str, own: &PodView) -> PodView {
         let interfaces = self.interfaces.iter().flat_map(|interfaces| &interfaces.list);
         let found = interfaces.into_iter().find(|interface| &*interface.provider == provider);
@@ -80,7 +77,7 @@ impl Machine {
     }
 }
 
-/// Where a machine's port may be bound (contract §3.6).
+/// The options that say where a VM's port may be bound.
 pub(super) fn placed(placement: &Placement) -> Column {
     let [chassis, activation] = rows::ACTIVATION;
     match placement {
@@ -100,7 +97,7 @@ pub(super) fn compile(view: &dyn View, namespace: &Arc<str>, name: &Arc<str>) ->
     let mut told = Vec::new();
     // It has one interface less.
     let updated = interfaces.as_ref().is_some_and(|interfaces| !interfaces.stale.is_empty());
-    let machine = Machine::of(view, namespace, name, &pod);
+    let machine = SharedVm::of(view, namespace, name, &pod);
     let machine = machine.as_ref();
     let name = machine.map_or(name, |machine| &machine.name);
     if interfaces.as_ref().is_none_or(|interfaces| interfaces.default) {
@@ -115,7 +112,7 @@ pub(super) fn compile(view: &dyn View, namespace: &Arc<str>, name: &Arc<str>) ->
             rows::warning(&mut facts, &object, &pod.uid, "ValidatePodNetworkFailed", problem);
         }
         for Interface { provider, port, ovn, requests } in &interfaces.list {
-            // Requests of an interface stand under the keys of the default one.
+            // An interface's requests use the annotation keys of the default interface.
             let pod = PodView { requests: requests.clone(), ..(*pod).clone() };
             let shared = machine.map(|machine| machine.serving(provider, &pod));
             let serving = shared.as_ref().unwrap_or(&pod);
@@ -128,8 +125,7 @@ pub(super) fn compile(view: &dyn View, namespace: &Arc<str>, name: &Arc<str>) ->
         }
     }
     if !told.is_empty() {
-        // Contract §8.8. Publish says it only to pods that it writes to, so a restart
-        // repeats none.
+        // The publish stage emits this only for pods that it patches, so a restart does not repeat it.
         facts.events.push(EventFact {
             object,
             uid: Some(pod.uid.clone()),
@@ -151,7 +147,7 @@ pub(super) fn allocation_of(
 ) -> Option<Arc<Allocation>> {
     let pod = view.pod(namespace, name)?;
     let holds = |port: &str| match view.lease(port) {
-        AllocationStatus::Held(lease) if lease.ips().any(|own| own == ip) => Some(lease),
+        AllocationStatus::Held(allocation) if allocation.ips().any(|own| own == ip) => Some(allocation),
         _ => None,
     };
     let base = pod.machine(view.config()).map_or(name, |machine| machine);
@@ -166,7 +162,7 @@ fn refusal(view: &dyn View, object: &ObjectRef, pod: &PodView, port: &str, facts
     }
 }
 
-/// States one interface; says what the pod's event has about it once it is complete.
+/// Adds the facts of one interface. Once it is complete, returns its part of the pod's event.
 fn interface(
     view: &dyn View,
     object: &ObjectRef,
@@ -176,27 +172,27 @@ fn interface(
 ) -> Option<String> {
     let pod = nic.pod;
     refusal(view, object, pod, port, facts);
-    let AllocationStatus::Held(lease) = view.lease(port) else { return None };
-    let subnet = view.subnet(&lease.subnet).filter(|subnet| subnet.supported || !nic.ovn);
+    let AllocationStatus::Held(allocation) = view.lease(port) else { return None };
+    let subnet = view.subnet(&allocation.subnet).filter(|subnet| subnet.supported || !nic.ovn);
     let Some(subnet) = subnet else {
-        // The subnet is on its way back, or became one that this version lacks.
-        facts.keeps.push(Keep::Row(RowKey::new(Table::LogicalSwitchPort, &*lease.port)));
+        // The subnet is being recreated, or is no longer supported.
+        facts.keeps.push(Keep::Row(RowKey::new(Table::LogicalSwitchPort, &*allocation.port)));
         return None;
     };
     let known = |pod: &PodView| !pod.node.is_empty() && view.node(&pod.node).is_some();
     let (placed, serving) = (known(pod), nic.serving);
     if nic.ovn {
-        logical_port(view, nic, &subnet, &lease, facts);
-        policy::join(view, object, nic.provider, &lease, facts);
+        logical_port(view, nic, &subnet, &allocation, facts);
+        policy::join(view, object, nic.provider, &allocation, facts);
         for problem in
             port_options::problem(&pod.requests).into_iter().chain(port_options::warnings(&pod.requests))
         {
-            // One that has its address already: it goes on without.
+            // The pod already has its address, so it runs on without the feature.
             rows::warning(facts, object, &pod.uid, "ValidatePodNetworkFailed", &problem);
         }
         if known(serving) {
-            let own = north_gateway(view.config(), nic, &subnet, &lease, facts);
-            memberships(view.config(), serving, &subnet, &lease, own, facts);
+            let own = north_gateway(view.config(), nic, &subnet, &allocation, facts);
+            memberships(view.config(), serving, &subnet, &allocation, own, facts);
         }
     }
     let pod_type = serving.owner.as_ref().map_or("", |(kind, _)| kind);
@@ -208,13 +204,13 @@ fn interface(
         annotations: &serving.kept,
     };
     facts.kube.push(KubeFact {
-        object: ObjectRef::cluster(Kind::Ip, lease.port.clone()),
+        object: ObjectRef::cluster(Kind::Ip, allocation.port.clone()),
         uid: None,
         gate: Gate::Now,
-        fields: Fields::Object(rows::ip_object(&lease, &owner, None)),
+        fields: Fields::Object(rows::ip_object(&allocation, &owner, None)),
     });
     // The allocation may still be a predecessor's, not yet compared with this pod's request.
-    let own = [pod, serving].iter().any(|pod| pod.uid == lease.owner);
+    let own = [pod, serving].iter().any(|pod| pod.uid == allocation.owner);
     if pod.terminating || subnet.invalid.is_some() || !own {
         return None;
     }
@@ -229,19 +225,25 @@ fn interface(
                 object,
                 &pod.uid,
                 "GetVlanInfoFailed",
-                &format!("subnet {}: {problem}", lease.subnet),
+                &format!("subnet {}: {problem}", allocation.subnet),
             );
             return None;
         }
     };
-    let fields = annotations(view, nic, &subnet, segment, &lease, placed);
+    let fields = annotations(view, nic, &subnet, segment, &allocation, placed);
     rows::kube(facts, object, &pod.uid, Gate::Committed, fields);
-    placed.then(|| details(nic.provider, &lease))
+    placed.then(|| details(nic.provider, &allocation))
 }
 
-fn logical_port(view: &dyn View, nic: &Nic<'_>, subnet: &SubnetView, lease: &Allocation, facts: &mut Facts) {
+fn logical_port(
+    view: &dyn View,
+    nic: &Nic<'_>,
+    subnet: &SubnetView,
+    allocation: &Allocation,
+    facts: &mut Facts,
+) {
     let pod = nic.serving;
-    let address = rows::port_address(lease);
+    let address = rows::port_address(allocation);
     let vips: Vec<String> = port_options::vips(&pod.requests).flatten().map(|vip| vip.to_string()).collect();
     let secure = port_options::flag(&pod.requests, keys::PORT_SECURITY);
     let secure = secure.map_or(view.config().port_security, |flag| flag.unwrap_or(true));
@@ -252,17 +254,17 @@ fn logical_port(view: &dyn View, nic: &Nic<'_>, subnet: &SubnetView, lease: &All
     }
     let id = format!("{}/{}", nic.namespace, nic.name);
     let vips = vips.join(",");
-    let mut ids = vec![("ls", &*lease.subnet), ("pod", &*id)];
+    let mut ids = vec![("ls", &*allocation.subnet), ("pod", &*id)];
     if nic.provider != keys::DEFAULT_PROVIDER {
         ids.push(("provider", nic.provider));
     }
     if !vips.is_empty() {
         ids.extend(rows::VIP_MARKS.into_iter().zip([&*vips, "true"]));
     }
-    let ids = marks(view.config(), subnet, &ids);
-    let dhcp = dhcp::port(view, pod, subnet, lease, facts);
-    let switch = RowKey::new(Table::LogicalSwitch, &*lease.subnet);
-    let mut row = rows::named(Table::LogicalSwitchPort, &lease.port, switch, "ports")
+    let ids = external_ids(view.config(), subnet, &ids);
+    let dhcp = dhcp::port(view, pod, subnet, allocation, facts);
+    let switch = RowKey::new(Table::LogicalSwitch, &*allocation.subnet);
+    let mut row = rows::named(Table::LogicalSwitchPort, &allocation.port, switch, "ports")
         .whole("type", Value::string(""))
         .whole("addresses", Value::strings(addresses))
         .whole("port_security", Value::strings(security))
@@ -282,33 +284,33 @@ fn logical_port(view: &dyn View, nic: &Nic<'_>, subnet: &SubnetView, lease: &All
     row.add(facts);
 }
 
-/// `external_ids` of a port. One of a custom VPC says that it is in the group for ports without a
-/// group, but not yet (contract §4.2, §6.4); who makes the group changes that.
-fn marks(config: &Config, subnet: &SubnetView, ids: &[(&str, &str)]) -> Column {
+/// The `external_ids` of a port. In a custom VPC they start with "not yet in the default security group", and
+/// the owner of that group changes the value.
+fn external_ids(config: &Config, subnet: &SubnetView, ids: &[(&str, &str)]) -> Column {
     let grouped = [("associated_sg_default-securitygroup", "false")];
     let initial = if *subnet.spec.vpc == *config.cluster_router { &[][..] } else { &grouped };
     let all = [("vendor", keys::VENDOR)].into_iter().chain(ids.iter().copied());
     Column::map(all, initial.iter().copied(), Gone::Keys(&rows::VIP_MARKS))
 }
 
-/// The default interface of a pod of the default VPC may have a next hop of its own
-/// (contract §4.3), of each family one. Says whether all of its traffic has one.
+/// Adds the north gateway policies of a pod's default interface in the default VPC, one next hop per family.
+/// Returns whether every family has one.
 fn north_gateway(
     config: &Config,
     nic: &Nic<'_>,
     subnet: &SubnetView,
-    lease: &Allocation,
+    allocation: &Allocation,
     facts: &mut Facts,
 ) -> bool {
     let text = nic.serving.requests.get(keys::NORTH_GATEWAY).map_or("", |text| text.trim());
     let default = nic.provider == keys::DEFAULT_PROVIDER && *subnet.spec.vpc == *config.cluster_router;
     let Some(hops) = port_options::north_gateway(text).ok().filter(|_| default) else { return false };
     let mut all = true;
-    for ip in lease.ips() {
+    for ip in allocation.ips() {
         match hops.iter().find(|hop| hop.is_ipv4() == ip.is_ipv4()) {
             Some(hop) => {
                 let matching = format!("{}.src == {ip}", rows::ip_field(&ip));
-                let ids = [("subnet", &*lease.subnet), rows::OF_POD];
+                let ids = [("subnet", &*allocation.subnet), rows::POD_OWNER];
                 rows::policy(facts, &config.cluster_router, rows::NORTH_GATEWAY, &matching, Some(hop), &ids);
             }
             None => all = false,
@@ -317,14 +319,14 @@ fn north_gateway(
     all
 }
 
-/// The groups of the pod's node; unit node makes them. Nodes route for the default
-/// VPC only, and not for pods whose traffic leaves by a next hop of their `own`. They reach
-/// underlay pods of any VPC through the physical network.
+/// Adds the port to its node's port groups, which the node unit creates. Nodes route only for the default
+/// VPC, and not for pods with their `own` next hop. They reach underlay pods of any VPC through the physical
+/// network.
 fn memberships(
     config: &Config,
     pod: &PodView,
     subnet: &SubnetView,
-    lease: &Allocation,
+    allocation: &Allocation,
     own: bool,
     facts: &mut Facts,
 ) {
@@ -332,27 +334,28 @@ fn memberships(
     if (!default_vpc && subnet.spec.vlan.is_empty()) || !subnet.is_ovn() {
         return;
     }
-    // The join subnet has no groups of its own: what is on it leaves through no gateway.
-    // Nor are those of one that can't work stated: what is in them stays, and nobody waits for them.
+    // The join subnet uses no gateway and has no port groups. An invalid subnet's groups are not desired
+    // either: their members stay and no port waits for them.
     let distributed =
         default_vpc && subnet.has_logical_gateway() && subnet.spec.gateway_type != "centralized";
     let grouped =
-        subnet.invalid.is_none() && (distributed || u2o::uses_kube_proxy(config, &lease.subnet, subnet));
-    if lease.subnet != config.node_switch && grouped && !own {
-        facts.members.push(rows::member(&names::subnet_node_group(&lease.subnet, &pod.node), &lease.port));
+        subnet.invalid.is_none() && (distributed || u2o::uses_kube_proxy(config, &allocation.subnet, subnet));
+    if allocation.subnet != config.node_switch && grouped && !own {
+        facts
+            .members
+            .push(rows::member(&names::subnet_node_group(&allocation.subnet, &pod.node), &allocation.port));
     }
-    facts.members.push(rows::member(&names::node_group(&pod.node), &lease.port));
+    facts.members.push(rows::member(&names::node_group(&pod.node), &allocation.port));
 }
 
-/// Written once. Without a node the marker is `allocated`; with one it is
-/// `routed`, which the daemon waits for, so that a pod told its address earlier
-/// gets exactly the missing key.
+/// The annotations are written once. The marker is `allocated` without a node and `routed`, which the daemon
+/// waits for, with one. A pod whose address was published earlier thus gets only the missing key.
 fn annotations(
     view: &dyn View,
     nic: &Nic<'_>,
     subnet: &SubnetView,
     segment: Option<Segment>,
-    lease: &Allocation,
+    allocation: &Allocation,
     placed: bool,
 ) -> Fields {
     let kind = nic.pod.requests.get(keys::POD_NIC_TYPE).filter(|kind| !kind.is_empty());
@@ -364,14 +367,14 @@ fn annotations(
     };
     let mut values: BTreeMap<Arc<str>, Arc<str>> = BTreeMap::from([
         (key(keys::ALLOCATED), "true".into()),
-        (key(keys::IP_ADDRESS), lease.joined(",").into()),
-        (key(keys::MAC_ADDRESS), lease.mac.clone()),
+        (key(keys::IP_ADDRESS), allocation.joined(",").into()),
+        (key(keys::MAC_ADDRESS), allocation.mac.clone()),
         (key(keys::CIDR), subnet.spec.cidr_block.as_str().into()),
         (key(keys::GATEWAY), subnet.gateway().into()),
     ]);
     if nic.ovn {
         let kind = kind.cloned().unwrap_or_else(|| view.config().pod_nic_type.clone());
-        values.insert(key(keys::LOGICAL_SWITCH), lease.subnet.clone());
+        values.insert(key(keys::LOGICAL_SWITCH), allocation.subnet.clone());
         if subnet.has_logical_gateway() || subnet.is_u2o() {
             values.insert(key(keys::LOGICAL_ROUTER), subnet.spec.vpc.as_str().into());
         }
@@ -384,7 +387,7 @@ fn annotations(
     if let Some(machine) = nic.machine {
         values.insert(key(keys::VIRTUAL_MACHINE), machine.name.clone());
     }
-    // Another CNI's interface has no route stage (contract §2.1).
+    // An interface of another CNI has no `routed` stage.
     let marker = if placed && nic.ovn { keys::ROUTED } else { keys::ALLOCATED };
     if marker == keys::ROUTED {
         values.insert(key(keys::ROUTED), "true".into());

@@ -60,7 +60,7 @@ pub(super) fn compile(view: &dyn View, namespace: &Arc<str>, name: &Arc<str>) ->
     facts
 }
 
-/// Kube-OVN's name, unless something else has it too: that name does not tell `-` from `.`.
+/// Kube-OVN's name, unless it collides: that name does not distinguish `-` from `.`.
 fn port_group(view: &dyn View, namespace: &str, name: &str) -> String {
     let usual = names::policy_group(namespace, name);
     if view.stores().port_group_users(&usual) > 1 {
@@ -178,7 +178,7 @@ impl Policy<'_> {
         rules
     }
 
-    /// States the meter that limits a direction's log, and returns its name.
+    /// Adds the meter that limits a direction's log, and returns its name.
     fn meter(&mut self, direction: &str) -> String {
         let name = format!("{}_{direction}_meter", self.group.key);
         rows::root(Table::Meter, &name).whole("unit", Value::string("pktps")).ids(&[]).add(&mut self.facts);
@@ -192,7 +192,13 @@ impl Policy<'_> {
 }
 
 /// Puts an interface of a pod into the port groups and address sets that select it.
-pub(super) fn join(view: &dyn View, pod: &ObjectRef, provider: &str, lease: &Allocation, facts: &mut Facts) {
+pub(super) fn join(
+    view: &dyn View,
+    pod: &ObjectRef,
+    provider: &str,
+    allocation: &Allocation,
+    facts: &mut Facts,
+) {
     if !view.config().enable_np {
         return;
     }
@@ -200,11 +206,11 @@ pub(super) fn join(view: &dyn View, pod: &ObjectRef, provider: &str, lease: &All
         match &target.policy {
             _ if !target.selector.covers(provider) => {}
             Some((namespace, name)) => {
-                facts.members.push(rows::member(&port_group(view, namespace, name), &lease.port))
+                facts.members.push(rows::member(&port_group(view, namespace, name), &allocation.port))
             }
             None => {
                 let sets = target.selector.set_name(port);
-                facts.entries.extend(lease.ips().map(|ip| rows::address(&sets, ip)));
+                facts.entries.extend(allocation.ips().map(|ip| rows::address(&sets, ip)));
             }
         }
     }

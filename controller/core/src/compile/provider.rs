@@ -1,5 +1,5 @@
-//! A ProviderNetwork (contract §1.5): its status, what annotations of nodes make of its spec, and that it outlives its
-//! Vlans. What it does is the nodes' business, and they say how it stands there.
+//! A ProviderNetwork: its status, the spec changes requested by node annotations, and a finalizer that waits
+//! for its Vlans. The daemons configure the network and report their state.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,10 +11,10 @@ use crate::compile::View;
 use crate::model::facts::{Facts, Fields, Gate, Kind, NodeCondition, ObjectRef};
 use crate::model::view::{ProviderNode, ProviderView};
 
-/// Reasons of the condition of a node.
+/// Reasons of the per-node conditions.
 const SUCCEEDED: &str = "InitOVSBridgeSucceeded";
 const FAILED: &str = "InitOVSBridgeFailed";
-/// Reason of one that is being deleted and waits for its Vlans.
+/// Condition reason: deletion is waiting for its Vlans.
 const IN_USE: &str = "InUse";
 
 pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
@@ -26,7 +26,7 @@ pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
         nodes.map(|node| node.name.clone()).collect()
     };
     let (ready, not) = (names(true), names(false));
-    // Of two Vlans with one id the second is not in use.
+    // The newer of two Vlans with the same id is not in use.
     let counts = |vlan: &&Arc<str>| view.vlan(vlan).is_some_and(|vlan| vlan.conflict.is_none());
     let vlans: Vec<&Arc<str>> = network.users.iter().filter(counts).collect();
     let status = BTreeMap::from([
@@ -39,7 +39,7 @@ pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
     rows::kube(&mut facts, &object, &network.uid, Gate::Now, Fields::Finalizer(!network.users.is_empty()));
     if network.deleting && !network.users.is_empty() {
         let message = format!(
-            "being deleted, waits for Vlan {}; delete what uses it, or give it another provider",
+            "ProviderNetwork deletion is waiting for Vlan {}; delete the Vlan or change its provider",
             network.users.join(", ")
         );
         rows::condition(&mut facts, &object, &network.uid, Gate::Now, ("Ready", false), (IN_USE, &message));
@@ -52,7 +52,7 @@ pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
     facts
 }
 
-/// The spec first; an annotation goes when the spec says the same.
+/// Merges node annotations into the spec, and removes each annotation once the spec matches it.
 fn fold(network: &ProviderView, object: &ObjectRef, facts: &mut Facts) {
     let mut spec = BTreeMap::new();
     if let Some(nodes) = &network.fold.exclude_nodes {
@@ -71,7 +71,8 @@ fn fold(network: &ProviderView, object: &ObjectRef, facts: &mut Facts) {
 }
 
 fn condition(node: &ProviderNode) -> NodeCondition {
-    let waiting = "the node's agent has not said that the network works there; look at its log".into();
+    let waiting =
+        "kube-ovn-cni has not reported this ProviderNetwork ready; check its log on the node".into();
     let (reason, message) = match (node.ready, node.error.is_empty()) {
         (true, _) => (SUCCEEDED, Arc::default()),
         (false, true) => (FAILED, waiting),

@@ -1,8 +1,8 @@
-//! A port that no pod has now and whose address is kept: for the next pod of a
-//! StatefulSet or Deployment, or because a user reserved it (contract §3.5).
+//! A retained address without a pod, held for the next pod of a StatefulSet or Deployment or reserved by a
+//! user.
 //!
-//! The row of a port that has its workload's name stays, without memberships; the
-//! IP object is the record by which the address is known after a restart.
+//! A port named after its workload stays, without memberships. The IP object records the address across
+//! restarts.
 
 use std::sync::Arc;
 
@@ -18,8 +18,8 @@ pub(super) fn compile(view: &dyn View, port: &Arc<str>) -> Facts {
     let mut facts = Facts::default();
     let Some(kept) = view.kept(port) else { return facts };
     let object = ObjectRef::cluster(Kind::Ip, port.clone());
-    let lease = match view.lease(port) {
-        AllocationStatus::Held(lease) => lease,
+    let allocation = match view.lease(port) {
+        AllocationStatus::Held(allocation) => allocation,
         AllocationStatus::Refused(reason, message) => {
             if let Some(uid) = &kept.uid {
                 rows::warning(&mut facts, &object, uid, &reason, &message);
@@ -29,9 +29,9 @@ pub(super) fn compile(view: &dyn View, port: &Arc<str>) -> Facts {
         AllocationStatus::Moving | AllocationStatus::Pending | AllocationStatus::None => return facts,
     };
     if kept.row {
-        let usable = view.subnet(&lease.subnet).is_some_and(|subnet| subnet.supported);
+        let usable = view.subnet(&allocation.subnet).is_some_and(|subnet| subnet.supported);
         if usable {
-            row(&kept, &lease, &mut facts);
+            row(&kept, &allocation, &mut facts);
         } else {
             facts.keeps.push(Keep::Row(RowKey::new(Table::LogicalSwitchPort, port.clone())));
         }
@@ -43,7 +43,7 @@ pub(super) fn compile(view: &dyn View, port: &Arc<str>) -> Facts {
         node: &kept.node,
         annotations: &kept.annotations,
     };
-    let mut body = rows::ip_object(&lease, &owner, None);
+    let mut body = rows::ip_object(&allocation, &owner, None);
     if kept.reserved {
         body["metadata"]["labels"][crds::keys::IP_RESERVED_LABEL] = "true".into();
     }
@@ -51,21 +51,21 @@ pub(super) fn compile(view: &dyn View, port: &Arc<str>) -> Facts {
     facts
 }
 
-/// What the address and a lost row need; what the last pod had beside stays. (A row with
-/// another address would be believed at the next start.)
-fn row(kept: &RetainedView, lease: &Allocation, facts: &mut Facts) {
-    let switch = RowKey::new(Table::LogicalSwitch, &*lease.subnet);
+/// Sets only the address and what is needed to recreate a lost row. Other columns stay as the last pod left
+/// them. The address must be right, since the restore trusts rows.
+fn row(kept: &RetainedView, allocation: &Allocation, facts: &mut Facts) {
+    let switch = RowKey::new(Table::LogicalSwitch, &*allocation.subnet);
     let id = format!("{}/{}", kept.namespace, kept.pod);
-    let mut ids = vec![("ls", &*lease.subnet), ("pod", &*id)];
-    let provider = names::provider_in(&lease.port, &kept.pod, &kept.namespace);
+    let mut ids = vec![("ls", &*allocation.subnet), ("pod", &*id)];
+    let provider = names::provider_in(&allocation.port, &kept.pod, &kept.namespace);
     ids.extend(provider.map(|provider| ("provider", provider)));
-    // Virtual addresses are listed by pods alone.
+    // Only pods list virtual IPs.
     let marks = [("vendor", keys::VENDOR)].into_iter().chain(ids);
-    rows::named(Table::LogicalSwitchPort, &lease.port, switch, "ports")
+    rows::named(Table::LogicalSwitchPort, &allocation.port, switch, "ports")
         .whole("type", Value::string(""))
-        .whole("addresses", Value::strings([rows::port_address(lease)]))
-        // The next pod's port is armed anew, and a machine starts on any node, wherever a
-        // migration has left it.
+        .whole("addresses", Value::strings([rows::port_address(allocation)]))
+        // The next pod needs a fresh activation, and a VM may start on any node, wherever a migration left
+        // it.
         .column("options", Column::map_without([] as [(&str, &str); 0], &rows::ACTIVATION))
         .column("external_ids", Column::map_without(marks, &rows::VIP_MARKS))
         .add(facts);

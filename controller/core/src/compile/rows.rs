@@ -18,18 +18,18 @@ use crate::model::objects::StringMap;
 use crate::model::validate::subnet::MAX_LABEL;
 use crate::model::view::{Allocation, SharedUnit};
 
-/// Traffic to a subnet of ours is routed, whatever lower policies say.
+/// Traffic to a managed subnet is routed normally, overriding lower policies.
 pub(crate) const TO_SUBNET: i64 = 31000;
 /// Traffic to what other clusters announce (interconnection).
 pub(crate) const INTERCONNECTION: i64 = 29500;
 /// Traffic to a node goes through that node's join port.
 pub(crate) const TO_NODE: i64 = 30000;
-/// Traffic of a pod that has a next hop of its own.
+/// Traffic of a pod with its own next hop.
 pub(crate) const NORTH_GATEWAY: i64 = 29250;
-/// Traffic of pods that leaves goes through a gateway node.
+/// Pod egress goes through a gateway node.
 pub(crate) const GATEWAY: i64 = 29000;
 
-/// Reason of conditions and events about what this version does not do.
+/// The reason of conditions and events about unsupported features.
 pub(crate) const NOT_YET: &str = "NotYetSupported";
 
 /// Natural key of a policy.
@@ -37,9 +37,9 @@ pub(crate) fn policy_key(router: &str, priority: i64, matching: &str) -> String 
     format!("{router}|{priority}|{matching}")
 }
 
-/// Tier of ACLs of NetworkPolicies, security groups and subnets (contract §6.1).
+/// The ACL tier of NetworkPolicies, security groups and subnets.
 pub(crate) const DEFAULT_TIER: i64 = 2;
-/// Longest name of an ACL (contract §4.8).
+/// The maximum length of an ACL name.
 const ACL_NAME: usize = 63;
 
 /// Natural key of an ACL.
@@ -51,7 +51,7 @@ pub(crate) fn acl_key(
     priority: i64,
     matching: &str,
 ) -> String {
-    // Versions of Kube-OVN before tiers left the default, 0.
+    // Kube-OVN versions without tiers left the default, 0.
     let tier = if tier == 0 { DEFAULT_TIER } else { tier };
     format!("{}:{holder}|{direction}|{tier}|{priority}|{matching}", table.name())
 }
@@ -74,7 +74,7 @@ pub(crate) fn ha_chassis_key(group: &str, chassis: &str) -> String {
     format!("{group}|{chassis}")
 }
 
-/// Natural key, and name, of a gateway of a router port (contract §4.3).
+/// The natural key and name of a router port's gateway chassis.
 pub(crate) fn gateway_chassis_key(port: &str, chassis: &str) -> String {
     format!("{port}-{chassis}")
 }
@@ -89,34 +89,34 @@ pub(crate) fn route_key(router: &str, table: &str, policy: &str, prefix: &str, n
     format!("{router}|{table}|{policy}|{prefix}|{nexthop}")
 }
 
-/// Address set of the nodes' own addresses. No name of a Kubernetes object has an
-/// underscore, and no port group makes a set that ends like this.
+/// The address set of node addresses. It cannot collide: Kubernetes names have no underscore, and no port
+/// group generates a set with this suffix.
 pub(crate) fn nodes_set(v4: bool) -> &'static str {
     if v4 { "weir_nodes_v4" } else { "weir_nodes_v6" }
 }
 
-/// Mark of rows for single pods: only those that we wrote are ours to delete, since
-/// whose they are can't be told from the row.
-pub(crate) const OF_POD: (&str, &str) = ("weir-owner", "pod");
+/// The external id of per-pod rows. Their owner cannot be derived from the row, so Weir deletes only those
+/// with this id.
+pub(crate) const POD_OWNER: (&str, &str) = ("weir-owner", "pod");
 
-/// Mark of rows of the external gateway's own switch, and of the default VPC's port
-/// there, which we made: those that follow from Kube-OVN's ConfigMap look the same.
-pub(crate) const OF_EXTERNAL: (&str, &str) = ("weir-owner", "external");
+/// The external id of Weir's rows on the external gateway switch, including the default VPC's port. Rows from
+/// Kube-OVN's ConfigMap otherwise look the same.
+pub(crate) const EXTERNAL_OWNER: (&str, &str) = ("weir-owner", "external");
 
-/// Marks of a pod's port that lists virtual addresses: which, and that there are some.
+/// The external_ids of a pod's port that has virtual IPs: the list, and a flag.
 pub(crate) const VIP_MARKS: [&str; 2] = ["vips", "attach-vips"];
 
-/// Option of a port to the wire, which OVN passes on and does not use: which gateways serve the routers' ports there. A
-/// port whose gateway has another priority keeps, of its ports to the wire, the flows of before, as long as
-/// nothing else of those changes (ovn-controller 25.03, at random: issue 129 of OVN). The new gateway then sends all that
-/// the router sends with its own MAC, and switches learn nowhere that the router's has moved.
-pub(crate) const SERVING: &str = "weir-gateways";
+/// A localnet port option, unused by OVN, that changes whenever a router gateway in the network moves. When a
+/// gateway's priority changes, ovn-controller 25.03 sometimes keeps the old localnet flows unless the
+/// localnet port changes too. The new gateway then sends the router's traffic with its own
+/// MAC, so physical switches do not learn that the router's MAC moved. Without this option IPv6 traffic was
+/// down for 26 s instead of 5 s after a gateway move, since no GARP announces the router's MAC.
+pub(crate) const GATEWAYS_OPTION: &str = "weir-gateways";
 
-/// Options of a port that is active only once its host has announced itself (contract
-/// §2.1, `activation_strategy`): where it is, and by what.
+/// The options of a port that becomes active only after its host announces itself (`activation_strategy`).
 pub(crate) const ACTIVATION: [&str; 2] = ["requested-chassis", "activation-strategy"];
 
-/// Mark of policies that lead to the DNS cache of a node.
+/// The external id of policies that lead to a node's DNS cache.
 pub(crate) const LOCAL_DNS: &str = "isLocalDnsCache";
 
 /// From a node's pods to an address of its DNS cache.
@@ -155,19 +155,19 @@ pub(crate) fn child(table: Table, key: &str, parent: RowKey, column: &'static st
 pub(crate) struct RowBuilder(RowFact);
 
 impl RowBuilder {
-    /// The whole column is ours.
+    /// Weir manages the whole column.
     pub(crate) fn whole(mut self, column: &'static str, value: Value) -> Self {
         self.0.columns.insert(column, Column::Whole(value));
         self
     }
 
-    /// The column is set when the row is made.
+    /// The column is set only when the row is created.
     pub(crate) fn initial(mut self, column: &'static str, value: Value) -> Self {
         self.0.columns.insert(column, Column::Initial(value));
         self
     }
 
-    /// These keys of the map are ours.
+    /// Weir manages these keys of the map.
     pub(crate) fn keys<K: AsRef<str>, V: AsRef<str>>(
         mut self,
         column: &'static str,
@@ -183,7 +183,7 @@ impl RowBuilder {
         self
     }
 
-    /// `external_ids` with the vendor mark and these (contract §4.1).
+    /// Sets `external_ids` to the vendor id and these pairs.
     pub(crate) fn ids(self, pairs: &[(&str, &str)]) -> Self {
         self.keys("external_ids", [("vendor", VENDOR)].iter().chain(pairs).copied())
     }
@@ -212,7 +212,7 @@ pub(crate) fn missing_set(view: &dyn View, matching: &Match) -> Option<String> {
     Some(format!("{} does not exist, so the rule matches nothing", missing?))
 }
 
-/// A policy of a router that lets through (`nexthop` `None`) or reroutes.
+/// A router policy that reroutes to `nexthop`, or allows if that is `None`.
 pub(crate) fn policy(
     facts: &mut Facts,
     router: &str,
@@ -278,8 +278,8 @@ pub(crate) fn condition(
     kube(facts, object, uid, gate, fields);
 }
 
-/// Condition `Error`, which is there beside `Validated` and `Ready` (contract §1): true with
-/// what is wrong, else false with the reason of the good state.
+/// The `Error` condition, which accompanies `Validated` and `Ready`: true with the problem, otherwise false
+/// with the success reason.
 pub(crate) fn error(
     facts: &mut Facts,
     object: &ObjectRef,
@@ -303,8 +303,7 @@ pub(crate) fn warning(facts: &mut Facts, object: &ObjectRef, uid: &Arc<str>, rea
     });
 }
 
-/// Something that went well. Publish tells it only of objects that it writes to, so that
-/// a restart repeats nothing.
+/// A Normal event. It is emitted only for objects that are written to, so a restart does not repeat it.
 pub(crate) fn success(facts: &mut Facts, object: &ObjectRef, uid: &Arc<str>, gate: Gate, reason: &str) {
     normal(facts, object, uid, gate, reason, "");
 }
@@ -328,28 +327,28 @@ pub(crate) fn normal(
     });
 }
 
-/// `<mac> <v4> <v6>` as in column `addresses` (contract §4.2).
-pub(crate) fn port_address(lease: &Allocation) -> String {
-    format!("{} {}", lease.mac, lease.joined(" ")).trim_end().to_owned()
+/// `<mac> <v4> <v6>`, as in the `addresses` column.
+pub(crate) fn port_address(allocation: &Allocation) -> String {
+    format!("{} {}", allocation.mac, allocation.joined(" ")).trim_end().to_owned()
 }
 
-/// Whose addresses an IP object records.
+/// The owner of the addresses in an IP object.
 pub(crate) struct IpOwner<'a> {
     /// Namespace of the pod, empty for a node.
     pub(crate) namespace: &'a str,
-    /// Pod, virtual machine or node.
+    /// The name of the pod, VM or node.
     pub(crate) pod: &'a str,
     /// `StatefulSet`, `VirtualMachine` or empty.
     pub(crate) pod_type: &'a str,
     /// The node, empty until it is known.
     pub(crate) node: &'a str,
-    /// For whom the address is kept.
+    /// The annotations that say for whom the address is retained.
     pub(crate) annotations: &'a StringMap,
 }
 
-/// The IP object of a port (contract §1.2). `reference` is the owner reference, if any.
+/// The IP object of a port. `reference` is the owner reference, if any.
 pub(crate) fn ip_object(
-    lease: &Allocation,
+    allocation: &Allocation,
     owner: &IpOwner<'_>,
     reference: Option<serde_json::Value>,
 ) -> serde_json::Value {
@@ -358,30 +357,30 @@ pub(crate) fn ip_object(
     let spec = crds::IpSpec {
         pod_name: pod.into(),
         namespace: namespace.into(),
-        subnet: lease.subnet.to_string(),
+        subnet: allocation.subnet.to_string(),
         node_name: node.into(),
-        ip_address: lease.joined(","),
-        v4_ip_address: text(lease.v4.map(|ip| ip.to_string())),
-        v6_ip_address: text(lease.v6.map(|ip| ip.to_string())),
-        mac_address: lease.mac.to_string(),
+        ip_address: allocation.joined(","),
+        v4_ip_address: text(allocation.v4.map(|ip| ip.to_string())),
+        v6_ip_address: text(allocation.v6.map(|ip| ip.to_string())),
+        mac_address: allocation.mac.to_string(),
         pod_type: pod_type.into(),
         ..Default::default()
     };
     let mut labels = BTreeMap::from([
-        (crds::keys::SUBNET_LABEL, &*lease.subnet),
+        (crds::keys::SUBNET_LABEL, &*allocation.subnet),
         (crds::keys::IP_RESERVED_LABEL, "false"),
-        (&*lease.subnet, ""),
+        (&*allocation.subnet, ""),
     ]);
     if !node.is_empty() {
         labels.insert(crds::keys::NODE_NAME_LABEL, node);
     }
-    // The API server would refuse the whole object.
+    // The API server would reject the whole object.
     labels.retain(|key, value| key.len() <= MAX_LABEL && value.len() <= MAX_LABEL);
     let mut object = serde_json::json!({
         "apiVersion": crds::API_VERSION,
         "kind": "IP",
         "metadata": {
-            "name": &*lease.port,
+            "name": &*allocation.port,
             "labels": labels,
             "finalizers": [crds::keys::FINALIZER],
         },

@@ -151,7 +151,7 @@ impl<'a> Service<'a> {
             .collect()
     }
 
-    /// States the VIPs of one address.
+    /// Adds the VIPs of one address.
     fn vips(&mut self, vpc: &Arc<str>, ip: IpAddr, reach: Reach, backends: &[Backend<'_>]) {
         let backends: Vec<_> =
             backends.iter().filter(|(endpoint, _)| endpoint.ip.is_ipv4() == ip.is_ipv4()).copied().collect();
@@ -193,10 +193,9 @@ impl<'a> Service<'a> {
         rows::need(&mut self.facts, SharedUnit::LoadBalancer(balancer));
     }
 
-    /// States each node's backends as template variables, and returns the VIP and backends that
-    /// refer to them. The VIP is a variable too, since a template cannot hold an IPv6 literal.
-    /// A node without backends gets an empty list: ovn-controller 25.03 can miss the removal of
-    /// a variable and keep its flows.
+    /// Adds each node's backends as template variables, and returns the VIP and backends that refer to them.
+    /// The VIP is a variable too, since a template cannot hold an IPv6 literal. A node without backends gets
+    /// an empty list: ovn-controller 25.03 can miss the removal of a variable and keep its flows.
     fn per_node(
         &mut self,
         vpc: &str,

@@ -11,7 +11,7 @@ use crate::model::view::{
 };
 use crate::stores::StoreReader;
 
-/// Reads of compile. Implemented by the engine; every call is recorded.
+/// The inputs of compile functions. The engine implements it and records every call.
 pub trait View {
     /// The controller's configuration. Constant for the process, not recorded.
     fn config(&self) -> &crate::model::io::Config;
@@ -27,36 +27,35 @@ pub trait View {
     fn vpc_subnets(&self, vpc: &str) -> Arc<BTreeSet<Arc<str>>>;
     /// The served overlay subnets of the default VPC, by name.
     fn overlays(&self) -> Arc<Vec<Overlay>>;
-    /// Addresses of nodes that private subnets let in.
+    /// The node addresses that private subnets allow.
     fn node_gate(&self) -> Arc<NodeGate>;
     /// The nodes that a selector chooses, by name; all nodes where a Vpc's BFD port has
     /// no selector.
     fn selected_nodes(&self, who: &Selecting) -> Arc<Vec<Arc<str>>>;
     /// The gateway node that a subnet's status names.
     fn active_gateway(&self, subnet: &str) -> Option<Arc<str>>;
-    /// A subnet's status says that it has a multicast querier.
+    /// Whether a subnet's status shows a multicast querier.
     fn had_querier(&self, subnet: &str) -> bool;
     /// UUID of a row in the database, for statuses that name it (`DHCP_Options` of
     /// subnets only).
     fn row_uuid(&self, row: &RowKey) -> Option<Arc<str>>;
-    /// Ports of pods that list the address among their virtual ones.
+    /// The pod ports that list this virtual IP.
     fn vip_ports(&self, address: &str) -> Arc<BTreeSet<Arc<str>>>;
-    /// UID of a namespace. Its labels decide by [`View::namespace_subnets`] and its like,
-    /// so that an unrelated label compiles nothing.
+    /// The UID of a namespace. Labels are visible only through derived values such as
+    /// [`View::namespace_subnets`], so an unrelated label causes no recompile.
     fn namespace(&self, name: &str) -> Option<Arc<str>>;
-    /// The lease of a port.
+    /// The allocation of a port.
     fn lease(&self, port: &str) -> AllocationStatus;
     /// Usage of a subnet.
     fn usage(&self, subnet: &str) -> Arc<Usage>;
-    /// Names of all nodes (an index, changes only when a node comes or goes).
+    /// The names of all nodes. Changes only when a node is added or deleted.
     fn node_names(&self) -> Arc<BTreeSet<Arc<str>>>;
-    /// Names of the subnets bound to a namespace by `spec.namespaces` or selectors,
-    /// or the default subnet when there is none (contract §2.2).
+    /// The subnets bound to a namespace by `spec.namespaces` or selectors, or else the default subnet.
     fn namespace_subnets(&self, namespace: &str) -> Arc<Vec<Arc<str>>>;
     /// UID of the IP object of that name that exists while no port needs it, or
     /// while it is being deleted.
     fn orphan_ip(&self, name: &str) -> Option<Arc<str>>;
-    /// A virtual machine that has pods.
+    /// A VM that has pods.
     fn machine(&self, namespace: &str, name: &str) -> Option<Arc<VmView>>;
     /// Interfaces of a pod that names networks.
     fn interfaces(&self, namespace: &str, name: &str) -> Option<Arc<Interfaces>>;
@@ -76,14 +75,13 @@ pub trait View {
     fn peers(&self, subnet: &str) -> Arc<Vec<Arc<Allocation>>>;
     /// A Vlan.
     fn vlan(&self, name: &str) -> Option<Arc<VlanView>>;
-    /// What BFD sessions say of a router port whose first gateway is that chassis.
+    /// The BFD failover state of a router port whose primary gateway is that chassis.
     fn standing(&self, port: &str, chassis: &str) -> FailoverState;
-    /// Which gateways serve the routers' ports in an external network, in short: it changes whenever one of them moves.
+    /// A digest of the active router gateways in an external network. It changes whenever one of them moves.
     fn router_gateways(&self, subnet: &str) -> Option<Arc<str>>;
-    /// What a port without a pod is kept for.
+    /// The retained allocation of a port without a pod.
     fn kept(&self, port: &str) -> Option<Arc<RetainedView>>;
-    /// An object of a kind that is not acted on: its UID and whether its schema
-    /// has conditions.
+    /// An object of an unsupported kind: its UID and whether its schema has conditions.
     fn other(&self, plural: &'static str, namespace: &str, name: &str) -> Option<Arc<str>>;
     /// The object store and its indexes.
     fn stores(&self) -> StoreReader<'_> {

@@ -1,5 +1,5 @@
-//! A Vlan: who uses it, for whom it waits, and whether another one is in its place (contract §1.6). Its
-//! effect is the port to the wire of external networks (unit subnet) and, on nodes, the agent's.
+//! A Vlan: its subnets, its finalizer and conflicts of its id. The subnet unit creates the localnet port, and
+//! the daemons configure the nodes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use super::rows;
 use crate::compile::View;
 use crate::model::facts::{Facts, Fields, Gate, Kind, ObjectRef};
 
-/// Reason of one that is being deleted and waits for its Subnets.
+/// Condition reason: deletion is waiting for its Subnets.
 const IN_USE: &str = "InUse";
 
 pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
@@ -29,7 +29,7 @@ pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
     rows::kube(&mut facts, &object, &vlan.uid, Gate::Now, Fields::Finalizer(!vlan.subnets.is_empty()));
     if vlan.deleting && !vlan.subnets.is_empty() {
         let users: Vec<&str> = vlan.subnets.iter().map(|subnet| &**subnet).collect();
-        let message = format!("being deleted, waits for Subnet {}; delete it first", users.join(", "));
+        let message = format!("Vlan deletion is waiting for Subnet {}; delete it first", users.join(", "));
         rows::condition(&mut facts, &object, &vlan.uid, Gate::Now, ("Ready", false), (IN_USE, &message));
         rows::warning(&mut facts, &object, &vlan.uid, IN_USE, &message);
         return facts;
@@ -37,7 +37,7 @@ pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
     match &vlan.conflict {
         Some(other) => {
             let message = format!(
-                "Vlan {other}, which was first, has id {} of ProviderNetwork {} too; give this one another id",
+                "the older Vlan {other} already uses id {} on ProviderNetwork {}; choose another id",
                 vlan.id, vlan.provider
             );
             rows::condition(

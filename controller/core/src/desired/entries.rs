@@ -1,4 +1,4 @@
-//! Map entries and string elements, each with the units that state it.
+//! Map entries and string elements, each with the units that want it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -42,7 +42,7 @@ impl Entries {
         old.symmetric_difference(&new).map(|entry| (entry.row.clone(), entry.key.clone())).collect()
     }
 
-    /// The units that state an entry, the winner first.
+    /// The units that want an entry, the winner first.
     pub(crate) fn get(&self, row: &RowKey, key: &str) -> &[Stated] {
         self.0.get(row).and_then(|row| row.get(key)).map_or(&[], Vec::as_slice)
     }

@@ -1,8 +1,7 @@
 //! The desired state: the union of all units' facts, by row and by membership.
 //!
-//! Flows in: units with their facts before and after. Flows out: the rows and
-//! memberships that changed, and on demand a row as all units together want it.
-//! Facts stay where they are (one `Arc` per unit), contributions point into them.
+//! It takes each unit's old and new facts and reports the rows and memberships that changed. Rows are merged
+//! on demand. Facts are not copied: contributions point into each unit's `Arc`.
 
 mod entries;
 #[cfg(test)]
@@ -21,7 +20,7 @@ use entries::Entries;
 /// A set column of references that units fill together.
 pub type Group = (RowKey, &'static str);
 
-/// Two units want different things of one column. The smaller unit key wins.
+/// Two units want different values in one column. The smaller unit key wins.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize)]
 pub struct Conflict {
     /// The row.
@@ -35,13 +34,13 @@ pub struct Conflict {
 /// What an update touched.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Touched {
-    /// Rows that are stated differently now, or not any more.
+    /// Rows that were added, changed or removed.
     pub rows: BTreeSet<RowKey>,
-    /// Memberships that came or went.
+    /// Memberships that were added or removed.
     pub members: BTreeSet<MemberFact>,
-    /// What is kept, or not any more.
+    /// Keeps that were added or removed.
     pub keeps: BTreeSet<Keep>,
-    /// Entries that came, went or changed: row and key.
+    /// Entries that were added, removed or changed: row and key.
     pub entries: BTreeSet<(RowKey, Arc<str>)>,
 }
 
@@ -66,7 +65,7 @@ pub struct Desired {
     /// By element, sorted.
     groups_of: BTreeMap<RowKey, Vec<Group>>,
     conflicts: BTreeMap<UnitKey, BTreeSet<Conflict>>,
-    /// What stays although no unit states it, and for how many units' sake.
+    /// What is protected from garbage collection, with the number of units that ask for it.
     keeps: BTreeMap<Keep, usize>,
     entries: Entries,
     /// The facts of the units that need shared units.
@@ -74,7 +73,7 @@ pub struct Desired {
 }
 
 impl Desired {
-    /// Takes over a unit's new facts.
+    /// Applies a unit's new facts.
     pub fn update(&mut self, change: &Recompiled) -> Touched {
         let Recompiled { unit, old, new, .. } = change;
         let mut touched = Touched::default();
@@ -130,12 +129,12 @@ impl Desired {
         self.needs.get(unit).into_iter().flat_map(|facts| &facts.needs).cloned().map(UnitKey::Shared)
     }
 
-    /// An entry that no unit states has to stay.
+    /// Whether an entry is protected from garbage collection.
     pub(crate) fn entry_kept(&self, table: Table, key: &Arc<str>) -> bool {
         self.keeps.contains_key(&Keep::Entry(table, key.clone()))
     }
 
-    /// Asks for something to be kept, or stops asking.
+    /// Adds or removes one request to protect rows from garbage collection.
     pub fn keep(&mut self, keep: &Keep, wanted: bool) {
         let count = self.keeps.entry(keep.clone()).or_default();
         *count = if wanted { *count + 1 } else { count.saturating_sub(1) };
@@ -144,7 +143,7 @@ impl Desired {
         }
     }
 
-    /// A row that no unit states has to stay. `marks` are its external_ids.
+    /// Whether a row is protected from garbage collection. `marks` are its external_ids.
     pub fn kept<'a>(&self, key: &RowKey, mut marks: impl Iterator<Item = (&'a str, &'a str)>) -> bool {
         if self.keeps.is_empty() {
             return false;
@@ -152,7 +151,7 @@ impl Desired {
         if self.keeps.contains_key(&Keep::Row(key.clone())) {
             return true;
         }
-        // Only those of its table: there may be one for each port of a broken subnet.
+        // Scan only this table's keeps: there may be one for each port of a broken subnet.
         let of_table = self.keeps.range(Keep::Marked(key.table, "", Arc::default())..);
         let marked: BTreeSet<(&str, &str)> = of_table
             .map_while(|(keep, _)| match keep {
@@ -186,7 +185,7 @@ impl Desired {
         }
     }
 
-    /// Conflicts of a row are rare: looked for only where several units state it.
+    /// Conflicts are rare, so they are checked only for rows that several units want.
     fn find_conflicts(&mut self, key: &RowKey) {
         if !self.conflicts.is_empty() {
             for conflicts in self.conflicts.values_mut() {
@@ -257,8 +256,7 @@ impl Desired {
         true
     }
 
-    /// The row as all units together want it: each column as the smallest unit key
-    /// states it, keys of maps united.
+    /// The merged row. The smallest unit key wins each column, and map keys are united.
     pub fn row(&self, key: &RowKey) -> Option<Cow<'_, RowFact>> {
         let list = self.rows.get(key)?;
         let mut facts = list.iter().filter_map(Contribution::fact);
@@ -283,17 +281,17 @@ impl Desired {
         Some(Cow::Owned(merged))
     }
 
-    /// The unit that a row belongs to: the smallest of those that state it.
+    /// The unit that owns a row: the smallest of those that want it.
     pub fn owner(&self, key: &RowKey) -> Option<&UnitKey> {
         self.rows.get(key)?.first().map(|c| &c.unit)
     }
 
-    /// Some unit states the row.
+    /// Whether any unit wants the row.
     pub fn states(&self, key: &RowKey) -> bool {
         self.rows.contains_key(key)
     }
 
-    /// Some unit states gateways of that router port.
+    /// Whether any unit wants gateway chassis for this router port.
     pub fn has_gateways(&self, port: &str) -> bool {
         let start = RowKey::new(Table::GatewayChassis, format!("{port}-"));
         let mut rows = self
@@ -311,7 +309,7 @@ impl Desired {
         self.rows.get(key).into_iter().flatten().map(|c| &c.unit)
     }
 
-    /// Units that state a membership.
+    /// The units that want a membership.
     pub fn member_owners(&self, member: &MemberFact) -> &[UnitKey] {
         let elements = self.members.get(&(member.row.clone(), member.column));
         elements.and_then(|e| e.get(&member.element)).map_or(&[], |units| units)
@@ -339,7 +337,7 @@ impl Desired {
         self.rows.keys()
     }
 
-    /// Units that lost a conflict, and which.
+    /// The conflicts that each unit lost.
     pub fn conflicts(&self) -> &BTreeMap<UnitKey, BTreeSet<Conflict>> {
         &self.conflicts
     }
@@ -350,7 +348,7 @@ impl Desired {
     }
 }
 
-/// Positions of a unit's rows; of a row stated twice the first counts.
+/// The positions of a unit's rows. The first of two with the same key counts.
 fn by_key(facts: &Facts) -> BTreeMap<&RowKey, usize> {
     let mut map = BTreeMap::new();
     for (index, fact) in facts.rows.iter().enumerate() {

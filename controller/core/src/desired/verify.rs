@@ -1,4 +1,4 @@
-//! The union kept step by step against one made anew.
+//! Verifies the incremental desired state against a full recompute.
 
 use super::Desired;
 use crate::engine::{Engine, SchemaFacts};
@@ -6,7 +6,7 @@ use crate::model::verify::Differences;
 use crate::world::World;
 
 impl Desired {
-    /// Compares with a union of the same facts, made in another order.
+    /// Compares with a union of the same facts that was built in another order.
     pub fn verify(&self, fresh: &Desired, found: &mut Differences) {
         let stated = |desired: &Desired| -> Vec<_> {
             let rows = desired.rows.iter();

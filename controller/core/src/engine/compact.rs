@@ -1,8 +1,8 @@
-//! What is kept of a unit takes no more memory than it has to: no spare room, and
-//! equal strings once. Compile functions need not think of it.
+//! Minimizes the memory of stored facts by trimming spare capacity and sharing equal strings, so that compile
+//! functions need not.
 //!
-//! A port's name alone stands in its row, in the row's name, in memberships, in the
-//! lease and in the IP object; the names of switches and groups in thousands of units.
+//! A port's name alone appears in its row key, its name column, memberships, the allocation and the IP
+//! object. Names of switches and groups appear in thousands of units.
 
 use std::sync::Arc;
 
@@ -11,9 +11,9 @@ use ovsdb::{Atom, Value};
 use crate::model::facts::{Column, Facts, ObjectRef, RowKey};
 use crate::model::strings::Shared;
 
-/// Strings shared between units at most.
+/// The maximum number of strings shared between units.
 const SHARED: usize = 32_768;
-/// Longest text of a column that is looked for among them.
+/// The maximum length of a column value that is shared.
 const WORD: usize = 16;
 
 pub(super) struct Compactor {
@@ -28,7 +28,7 @@ impl Default for Compactor {
 }
 
 impl Compactor {
-    /// Makes a unit's facts compact. `objects` are those that it speaks about.
+    /// Compacts a unit's facts. `objects` are the objects that it writes to.
     pub(super) fn compact(&mut self, objects: &[ObjectRef], facts: &mut Facts) {
         for fact in &mut facts.rows {
             one_of(objects, &mut fact.row.key);
@@ -42,7 +42,7 @@ impl Compactor {
                     {
                         *text = fact.row.key.clone();
                     }
-                    // Actions and types are a few words; names are not.
+                    // Actions and types have few distinct values, unlike names.
                     Column::Whole(Value::Atom(Atom::String(text)))
                         if name != "name" && text.len() <= WORD =>
                     {
@@ -71,7 +71,7 @@ impl Compactor {
     }
 }
 
-/// Takes the name of an object that is the same: a port's IP object has its name.
+/// Shares the string with an object of the same name, such as a port's IP object.
 fn one_of(objects: &[ObjectRef], text: &mut Arc<str>) {
     if let Some(object) = objects.iter().find(|object| object.name == *text) {
         *text = object.name.clone();
@@ -85,7 +85,7 @@ mod tests {
     use crate::model::facts::{Kind, Table};
 
     #[test]
-    fn names_are_in_memory_once_and_facts_stay_what_they_are() {
+    fn compaction_shares_names_and_preserves_facts() {
         let objects = [ObjectRef::cluster(Kind::Ip, "a-0.web")];
         let (mut compactor, mut made) = (Compactor::default(), Vec::new());
         for _ in 0..2 {

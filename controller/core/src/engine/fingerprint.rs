@@ -1,12 +1,10 @@
-//! What is kept of a unit's facts about Kubernetes objects: enough to notice that
-//! they changed.
+//! Fingerprints of a unit's Kubernetes facts, which are enough to detect a change.
 
 use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use crate::model::facts::{EventFact, Facts, ObjectRef};
 
-/// What is kept of the facts about Kubernetes objects.
 pub(super) struct Fingerprints {
     pub(super) objects: Box<[ObjectRef]>,
     pub(super) kube: u64,
@@ -25,7 +23,7 @@ impl Fingerprints {
     }
 }
 
-/// Identity of an event's text.
+/// The fingerprint of an event's text.
 pub fn event_fingerprint(event: &EventFact) -> u64 {
     let mut hasher = DefaultHasher::new();
     event.hash(&mut hasher);
@@ -34,12 +32,12 @@ pub fn event_fingerprint(event: &EventFact) -> u64 {
 
 fn fingerprint(value: &impl serde::Serialize) -> u64 {
     thread_local! {
-        // JSON comes in many small pieces, which a hasher takes at a high price each.
+        // Serialize into a buffer first, because many small writes to a hasher are slow.
         static TEXT: std::cell::RefCell<Vec<u8>> = const { std::cell::RefCell::new(Vec::new()) };
     }
     TEXT.with_borrow_mut(|text| {
         text.clear();
-        // Facts serialise without fail, and memory takes everything.
+        // Serializing facts to memory cannot fail.
         let _ = serde_json::to_writer(&mut *text, value);
         let mut hasher = DefaultHasher::new();
         hasher.write(text);

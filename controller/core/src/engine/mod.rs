@@ -1,15 +1,13 @@
-//! The engine: compiles units, remembers what each read, and compiles a unit again
-//! when one of its reads changed.
+//! The engine: compiles units, records what each one read, and recompiles a unit when one of its reads
+//! changes.
 //!
-//! Flows in: keys of changed projections from the world. Flows out: units whose
-//! facts changed, with the facts before and after. Dependencies are never
-//! declared: each call of [`View`] is recorded, absence too. Compile functions are
-//! pure and total (no indexing, no unwrap: lints), so nothing here guards against
+//! It takes the keys of changed views and returns the units whose facts changed, with the old and new facts.
+//! Dependencies are not declared: every call of `View` is recorded, including reads of missing objects.
+//! Compile functions are pure and lints forbid indexing and `unwrap` in them, so there is no guard against
 //! panics.
 //!
-//! Rows and memberships are kept. What a unit states about Kubernetes objects is
-//! ten times as big and looked at a few times in a pod's life, so only its
-//! fingerprint is kept; whoever needs it has it compiled again ([`Engine::full`]).
+//! Rows and memberships are stored. A unit's Kubernetes facts are ten times as large and needed only a few
+//! times in a pod's life, so only their fingerprint is stored and [`Engine::full`] recompiles them on demand.
 
 mod compact;
 mod fingerprint;
@@ -35,28 +33,28 @@ use recorder::Recorder;
 pub use recorder::SchemaFacts;
 use slots::Slots;
 
-/// Units compiled in one portion.
-const PORTION: usize = 256;
+/// Units compiled per batch.
+const BATCH: usize = 256;
 
 /// A unit whose facts changed.
 pub struct Recompiled {
     /// The unit.
     pub unit: UnitKey,
-    /// Its rows, memberships and keeps before, empty for a new unit.
+    /// The previous rows, memberships and keeps. Empty for a new unit.
     pub old: Arc<Facts>,
-    /// The same now, empty for a unit whose object is gone.
+    /// The current ones. Empty if the unit's object is gone.
     pub new: Arc<Facts>,
-    /// What it states about Kubernetes objects, if that changed.
+    /// Its Kubernetes facts, if they changed.
     pub statement: Option<Statement>,
 }
 
-/// A changed statement about Kubernetes objects.
+/// A change of a unit's Kubernetes facts.
 pub struct Statement {
-    /// Objects that the unit spoke about before.
+    /// The objects that the unit wrote to before.
     pub objects_before: Box<[ObjectRef]>,
-    /// Fingerprints of the events it stated before.
+    /// Fingerprints of its previous events.
     pub events_before: Box<[u64]>,
-    /// What it states about Kubernetes objects now, and its events.
+    /// Its current Kubernetes facts and events.
     pub facts: Arc<Facts>,
 }
 
@@ -64,14 +62,14 @@ struct Unit {
     reads: Box<[u32]>,
     /// Rows, memberships, keeps.
     facts: Arc<Facts>,
-    /// Objects that it speaks about.
+    /// The objects that it writes to.
     objects: Box<[ObjectRef]>,
     /// Fingerprints of its Kubernetes facts and events.
     kube: u64,
     events: Box<[u64]>,
 }
 
-/// Units that read a projection: mostly one, and then no tree is worth its memory.
+/// The units that read a view. Usually there is one, which needs no tree.
 enum Readers {
     One(u32),
     Many(BTreeSet<u32>),
@@ -96,7 +94,7 @@ impl Readers {
         }
     }
 
-    /// Removes a unit; `true` when nobody is left.
+    /// Removes a unit and returns whether no reader is left.
     fn remove(&mut self, unit: u32) -> bool {
         match self {
             Self::One(other) => *other == unit,
@@ -138,8 +136,7 @@ impl Engine {
         }
     }
 
-    /// A projection changed: its readers are to be compiled, and the unit of the
-    /// object itself.
+    /// Marks the readers of a changed view, and the object's own unit, for compilation.
     pub fn changed(&mut self, world: &World, key: &ReadKey) {
         if let Some(readers) = self.reads.by_key(key) {
             self.dirty.extend(readers.iter().filter_map(|id| Some(self.units.get(id)?.0.clone())));
@@ -151,20 +148,19 @@ impl Engine {
         }
     }
 
-    /// Compiles a unit whatever it read.
+    /// Marks a unit for compilation regardless of its reads.
     pub fn mark(&mut self, unit: UnitKey) {
         self.dirty.insert(unit);
     }
 
-    /// Compiles what is marked, in key order and in portions: a restart would else
-    /// hold all facts of the cluster at once. `None` when nothing is marked;
-    /// otherwise the units whose facts changed.
+    /// Compiles one batch of marked units in key order. Without batches a restart would hold all facts of the
+    /// cluster at once. Returns the units whose facts changed, or `None` if nothing is marked.
     pub fn run(&mut self, world: &World, schema: &SchemaFacts) -> Option<Vec<Recompiled>> {
         if self.dirty.is_empty() {
             return None;
         }
         let mut out = Vec::new();
-        for _ in 0..PORTION {
+        for _ in 0..BATCH {
             let Some(unit) = self.dirty.pop_first() else { break };
             let recorder = Recorder::new(world, schema);
             let unneeded = matches!(&unit, UnitKey::Shared(shared) if !self.needed.contains_key(shared));
@@ -260,7 +256,7 @@ impl Engine {
         }
     }
 
-    /// The unit read the same at its last run: nothing to link anew.
+    /// Whether the reads are those of the last run, so that the graph needs no update.
     fn same_reads(&self, unit: u32, reads: &[ReadKey]) -> bool {
         let Some((_, kept)) = self.units.get(unit) else { return false };
         kept.reads.len() == reads.len()
@@ -271,17 +267,17 @@ impl Engine {
                 .all(|(id, read)| self.reads.get(*id).is_some_and(|(k, _)| k == read))
     }
 
-    /// All facts of a unit, compiled again. The same as at the last run, since
-    /// compile is a pure function of what the world then showed and still shows.
+    /// Recompiles a unit to get all its facts. They equal those of the last run, since compile is pure and
+    /// its inputs have not changed.
     pub fn full(&self, world: &World, schema: &SchemaFacts, unit: &UnitKey) -> Facts {
         if self.units.find(unit).is_some() {
-            (self.compile)(&Recorder::silent(world, schema), unit)
+            (self.compile)(&Recorder::unrecorded(world, schema), unit)
         } else {
             Facts::default()
         }
     }
 
-    /// Objects that a unit speaks about.
+    /// The objects that a unit writes to.
     pub fn objects(&self, unit: &UnitKey) -> &[ObjectRef] {
         self.units.by_key(unit).map_or(&[], |unit| &unit.objects)
     }
@@ -338,21 +334,20 @@ impl Engine {
         (self.compiled, self.unchanged)
     }
 
-    /// Memory of the dependency graph in bytes, by its sizes: reads with their keys, and
-    /// edges (a number in the unit's list, and one in the reader's set with its share of a
-    /// tree node).
+    /// The estimated memory of the dependency graph in bytes. It counts reads with their keys, and for each
+    /// edge an id in the unit's list and one in the reader set with its share of a tree node.
     pub fn graph_bytes(&self) -> usize {
         const TREE_SHARE: usize = 2;
         let id = size_of::<u32>();
         self.reads.bytes() + self.edges * (id + id * TREE_SHARE)
     }
 
-    /// Units, read projections, edges between them.
+    /// The number of units, reads and edges.
     pub fn size(&self) -> (usize, usize, usize) {
         (self.units.len(), self.reads.len(), self.edges)
     }
 
-    /// The object that the unit is about exists (units that flags demand always do).
+    /// Whether the unit's object exists. Units that flags require always do.
     fn exists(&self, world: &World, unit: &UnitKey) -> bool {
         match unit {
             UnitKey::Globals => true,

@@ -1,5 +1,4 @@
-//! The [`View`] that compile gets: answers from the world, and a record of every
-//! question.
+//! The [`View`] passed to compile functions. It reads from the world and records every read.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -19,14 +18,14 @@ use crate::model::view::{
 use crate::stores::StoreReader;
 use crate::world::World;
 
-/// What compile may know about the database server: its schema.
+/// The database schema, as visible to compile functions.
 #[derive(Clone, Default)]
 pub struct SchemaFacts(pub Option<Arc<Schema>>);
 
 pub(super) struct Recorder<'a> {
     world: &'a World,
     schema: &'a SchemaFacts,
-    /// `None` when nobody wants to know.
+    /// `None` if reads are not recorded.
     reads: Option<RefCell<Vec<ReadKey>>>,
 }
 
@@ -35,8 +34,8 @@ impl<'a> Recorder<'a> {
         Self { world, schema, reads: Some(RefCell::default()) }
     }
 
-    /// For a unit whose reads are known: it is compiled again only to be looked at.
-    pub(super) fn silent(world: &'a World, schema: &'a SchemaFacts) -> Self {
+    /// A view that records nothing, for recompiling a unit whose reads are known.
+    pub(super) fn unrecorded(world: &'a World, schema: &'a SchemaFacts) -> Self {
         Self { world, schema, reads: None }
     }
 

@@ -1,8 +1,7 @@
-//! Keys by number: what units and reads are in the dependency graph.
+//! Maps keys to dense ids, for the units and reads of the dependency graph.
 //!
-//! Each key is in memory once, beside what belongs to it; the table by which it is found
-//! holds numbers only. There are a million of them in a big cluster, so slots are kept
-//! in blocks that never move: a growing list would have room for as many again.
+//! Each key is stored once, next to its value, and the hash table holds only ids. A large cluster has a
+//! million keys, so slots live in fixed blocks: a growing vector could waste as much again.
 
 use std::hash::{BuildHasher, Hash, RandomState};
 
@@ -11,7 +10,7 @@ use hashbrown::HashTable;
 /// Slots of a block.
 const BLOCK: usize = 256;
 
-/// Keys of type `K`, each with a number and a `V`.
+/// Keys of type `K`, each with an id and a `V`.
 pub(super) struct Slots<K, V> {
     blocks: Vec<Vec<Option<(K, V)>>>,
     free: Vec<u32>,
@@ -42,12 +41,12 @@ impl<K: Eq + Hash, V> Slots<K, V> {
         self.table.find(hash, |id| slot(&self.blocks, *id).is_some_and(|(k, _)| k == key)).copied()
     }
 
-    /// The key of a number and what belongs to it.
+    /// The key and value of an id.
     pub(super) fn get(&self, id: u32) -> Option<&(K, V)> {
         slot(&self.blocks, id)
     }
 
-    /// What belongs to a number, to be changed.
+    /// The mutable value of an id.
     pub(super) fn get_mut(&mut self, id: u32) -> Option<&mut V> {
         let id = id as usize;
         self.blocks.get_mut(id / BLOCK)?.get_mut(id % BLOCK)?.as_mut().map(|(_, value)| value)
@@ -58,7 +57,7 @@ impl<K: Eq + Hash, V> Slots<K, V> {
         self.get(self.find(key)?).map(|(_, value)| value)
     }
 
-    /// Gives a number to a key that has none yet.
+    /// Assigns an id to a new key.
     pub(super) fn insert(&mut self, key: K, value: V) -> u32 {
         let Self { blocks, free, table, hasher } = self;
         let hash = hasher.hash_one(&key);
@@ -94,15 +93,15 @@ impl<K: Eq + Hash, V> Slots<K, V> {
         Some(taken)
     }
 
-    /// All keys and what belongs to them, in the order of their numbers.
+    /// All keys and values, in id order.
     pub(super) fn iter(&self) -> impl Iterator<Item = &(K, V)> {
         self.blocks.iter().flatten().flatten()
     }
 
-    /// Memory in bytes, without what keys and values refer to.
+    /// Memory in bytes, excluding what keys and values point to.
     pub(super) fn bytes(&self) -> usize {
         let slots = self.blocks.len() * BLOCK * size_of::<Option<(K, V)>>();
-        // A number and a byte of the hash in each place of the table, of which 7/8 may be used.
+        // Each bucket has an id and a control byte, and the load factor is 7/8.
         slots
             + self.table.capacity() * 8 / 7 * (size_of::<u32>() + 1)
             + self.free.capacity() * size_of::<u32>()
@@ -118,13 +117,13 @@ mod tests {
     use super::*;
 
     proptest! {
-        /// Whatever comes and goes, the same as in a map; numbers stay while their key does.
+        /// Behaves like a map, and a key's id is stable until the key is removed.
         #[test]
         fn behave_like_a_map(steps in prop::collection::vec((0u16..700, any::<u8>(), any::<bool>()), 0..2000)) {
             let mut slots: Slots<u16, u8> = Slots::default();
             let mut model: BTreeMap<u16, (u32, u8)> = BTreeMap::new();
-            for (key, value, come) in steps {
-                match (model.get_mut(&key), come) {
+            for (key, value, insert) in steps {
+                match (model.get_mut(&key), insert) {
                     (None, true) => {
                         prop_assert_eq!(slots.find(&key), None);
                         let id = slots.insert(key, value);

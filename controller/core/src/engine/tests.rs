@@ -1,4 +1,4 @@
-//! The engine with compile functions that say what they were asked.
+//! Tests of the engine with stub compile functions.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use crate::model::facts::{Kind, ObjectRef, RowFact, RowKey, Table};
 use crate::model::objects::{Meta, Namespace, Node, Object};
 use crate::tests::sim::config;
 
-/// A node states one row per namespace that its name lists (`a+b`) and exists.
+/// A node has one row for each existing namespace that its name lists (`a+b`).
 fn compile(view: &dyn View, unit: &UnitKey) -> Facts {
     let mut facts = Facts::default();
     if let UnitKey::Node(name) = unit
@@ -66,7 +66,7 @@ fn unit(name: &str) -> UnitKey {
 }
 
 #[test]
-fn what_was_absent_is_noticed_when_it_comes() {
+fn reads_of_missing_objects_are_tracked() {
     let mut bench = Bench::new();
     bench.node("a+b", "1");
     bench.node("b+c", "1");

@@ -1,4 +1,4 @@
-//! What is kept of each unit against the unit compiled again.
+//! Verifies each unit's stored facts against a recompile.
 
 use std::sync::Arc;
 
@@ -15,8 +15,8 @@ impl Engine {
         self.dirty.is_empty()
     }
 
-    /// Compiles every unit that the world demands or that is kept, and compares.
-    /// `each` gets the facts of each unit.
+    /// Recompiles and compares every unit that is stored or that the world requires. `each` gets each unit's
+    /// facts.
     pub(crate) fn verify_units(
         &self,
         world: &World,
@@ -36,7 +36,9 @@ impl Engine {
             let now = Fingerprints::of(&full);
             let mut facts = Arc::new(Facts { kube: Vec::new(), events: Vec::new(), ..full });
             match self.units.by_key(&unit) {
-                None => found.add(|| format!("unit {unit:?} is not kept; it states {facts:?}")),
+                None => {
+                    found.add(|| format!("unit {unit:?} is missing from the engine; its facts are {facts:?}"))
+                }
                 Some(kept) => {
                     found.same(|| format!("rows of unit {unit:?}"), &kept.facts, &facts);
                     found.same(
@@ -52,7 +54,7 @@ impl Engine {
                     let read: Vec<&ReadKey> =
                         kept.reads.iter().filter_map(|id| Some(&self.reads.get(*id)?.0)).collect();
                     found.same(|| format!("reads of unit {unit:?}"), &read, &reads.iter().collect());
-                    // The same facts twice in memory serve nobody.
+                    // Do not hold equal facts in memory twice.
                     if kept.facts == facts {
                         facts = kept.facts.clone();
                     }

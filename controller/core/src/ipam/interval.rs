@@ -199,7 +199,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn parts_and_meetings(
+        fn subranges_and_intersections(
             members in prop::collection::vec(any::<bool>(), 80),
             others in prop::collection::vec(any::<bool>(), 80),
             first in 0u128..80, length in 0u128..80,
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn the_ends_of_the_space() {
+    fn address_space_boundaries() {
         let mut set = IntervalSet::of(0, u128::MAX);
         assert_eq!(set.len(), u128::MAX);
         set.remove(u128::MAX, u128::MAX);

@@ -42,12 +42,12 @@ impl SubnetLayout {
             let new = Layout { family, cidr: net, gateway: None, serving: None, excludes, vips };
             if slot.replace(new).is_some() {
                 return Err(invalid(format!(
-                    "cidrBlock: {cidr:?} has two blocks of one family; give one per family"
+                    "cidrBlock: {cidr:?} has two CIDRs of the same IP family; use one per family"
                 )));
             }
         }
         if layout.v4.is_none() && layout.v6.is_none() {
-            return Err(invalid("cidrBlock is empty; give a CIDR such as 10.16.0.0/16".into()));
+            return Err(invalid("cidrBlock is empty; set a CIDR such as 10.16.0.0/16".into()));
         }
         for text in split(gateway) {
             let ip: IpAddr =

@@ -65,7 +65,7 @@ mod tests {
     }
 
     #[test]
-    fn drawn_ones_are_local_unicast_and_stable() {
+    fn generated_macs_are_local_unicast_and_stable() {
         for n in 0..200u32 {
             let mac = draw(7, &["ovn-default", &n.to_string()], 0);
             assert_eq!(mac[0] & 3, 2);

@@ -1,5 +1,5 @@
-//! The contract's algorithm (§3.4) written down as plainly as possible, on sets
-//! of single addresses, to check [`super::Ipam`] against.
+//! A naive reference model of the allocation algorithm, on sets of single addresses, to check [`super::Ipam`]
+//! against.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -9,7 +9,7 @@ use proptest::prelude::*;
 
 use super::{Error, Family, Ipam, PoolSpec, Ranges, Request};
 
-/// Names of pools; 0 stands for what no pool has.
+/// Pool ids. 0 stands for addresses outside all pools.
 const POOLS: [&str; 3] = ["", "a", "b"];
 
 #[derive(Clone, Debug, Default)]
@@ -45,7 +45,7 @@ fn base(family: usize) -> u128 {
 }
 
 impl Model {
-    /// Excluded addresses or pools changed: everything starts anew but the allocations.
+    /// Resets everything but the allocations after the excluded addresses or pools changed.
     fn rebuild(&mut self) {
         for (f, family) in self.families.iter_mut().enumerate() {
             family.usable = (1..15).map(|x| base(f) + x).collect();
@@ -250,10 +250,9 @@ fn pool_specs(pools: &[BTreeSet<u8>; 3]) -> BTreeMap<Arc<str>, PoolSpec> {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 400, ..ProptestConfig::default() })]
 
-    /// U07: every result and every pool equals the model's; a refusal changes nothing;
-    /// MACs are unique.
+    /// Every result and pool equals the model's, a failed request changes nothing, and MACs are unique.
     #[test]
-    fn u_07_equals_the_model(ops in prop::collection::vec(op(), 1..120)) {
+    fn allocations_equal_the_model(ops in prop::collection::vec(op(), 1..120)) {
         let mut ipam = Ipam::new(1);
         let mut model = Model::default();
         ipam.set_subnet("s", &spec(&[], &[])).unwrap();
@@ -330,7 +329,7 @@ proptest! {
             }
             check(&ipam, &model)?;
         }
-        // A restart: the same allocations put back in any order give the same users.
+        // A restart: restoring the allocations in any order gives the same users.
         let mut again = Ipam::new(2);
         again.set_subnet("s", &spec(&fields_now.0, &fields_now.1)).unwrap();
         again.set_pools("s", pools_now);
@@ -348,7 +347,7 @@ fn check(ipam: &Ipam, model: &Model) -> Result<(), TestCaseError> {
     let mut macs = BTreeSet::new();
     prop_assert_eq!(ipam.leases().count(), model.allocations.len());
     for (port, wanted) in &model.allocations {
-        let lease = ipam.lease(&format!("p{port}")).expect("the model has a lease");
+        let lease = ipam.lease(&format!("p{port}")).expect("the model has an allocation");
         let v4 = lease.v4.map(|a| Family::number(a.into()).1);
         let v6 = lease.v6.map(|a| Family::number(a.into()).1);
         prop_assert_eq!([v4, v6], wanted.addresses, "p{}", port);

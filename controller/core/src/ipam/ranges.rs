@@ -94,7 +94,7 @@ impl Ranges {
 fn ends(text: &str) -> Result<(IpAddr, IpAddr), String> {
     let wrong = || {
         format!(
-            "{text:?} is no address, range or CIDR; write one like 10.16.0.5, 10.16.0.5..10.16.0.9 or \
+            "{text:?} is not an IP address, range or CIDR such as 10.16.0.5, 10.16.0.5..10.16.0.9 or \
              10.16.0.16/28"
         )
     };
@@ -109,10 +109,10 @@ fn ends(text: &str) -> Result<(IpAddr, IpAddr), String> {
     };
     let (first, last) = (address(first)?, address(last)?);
     if first.is_ipv4() != last.is_ipv4() {
-        return Err(format!("range {text:?} has ends of two families; write one range for each"));
+        return Err(format!("range {text:?} mixes IP families; use one range per family"));
     }
     if first > last {
-        return Err(format!("range {text:?} ends before it begins; write the lower address first"));
+        return Err(format!("range {text:?} is reversed; put the lower address first"));
     }
     Ok((first, last))
 }
@@ -137,16 +137,16 @@ mod tests {
 
     #[rstest]
     #[case("10.0.0.9..10.0.0.1", "lower address first")]
-    #[case("10.0.0.9..fd00::1", "two families")]
+    #[case("10.0.0.9..fd00::1", "mixes IP families")]
     #[case("10.0.0.9~10.0.0.12", "10.16.0.5..10.16.0.9")]
     #[case("10.0.0.0/33", "CIDR")]
-    fn what_is_wrong_is_said(#[case] text: &str, #[case] needle: &str) {
+    fn problems_are_reported(#[case] text: &str, #[case] needle: &str) {
         let error = Ranges::parse([text]).unwrap_err();
         assert!(error.contains(needle) && error.contains(text), "{error}");
     }
 
     #[test]
-    fn outside_and_meeting() {
+    fn outside_and_overlapping() {
         let ranges = Ranges::parse(["10.0.0.250..10.0.1.3", "fd00::5"]).unwrap();
         let nets = |texts: &[&str]| texts.iter().map(|t| t.parse().unwrap()).collect::<Vec<IpNet>>();
         assert_eq!(ranges.outside(&nets(&["10.0.0.0/24", "fd00::/64"])), Some("10.0.1.0".parse().unwrap()));

@@ -109,7 +109,7 @@ impl Request {
             Some("ipv6") => Some(Family::V6),
             Some(other) => {
                 return Err(Error::InvalidRequest(format!(
-                    "annotation ip_family: {other:?} is unknown; write ipv4 or ipv6, or remove it"
+                    "annotation ip_family: {other:?} is unknown; use ipv4 or ipv6, or remove it"
                 )));
             }
         };
@@ -124,7 +124,7 @@ impl Request {
             let mac = mac::parse(text).filter(|m| mac::is_usable(*m));
             self.mac = Some(mac.ok_or_else(|| {
                 Error::InvalidRequest(format!(
-                    "{source}: {text:?} is not a unicast MAC address; write it like 02:00:00:12:34:56"
+                    "{source}: {text:?} is not a unicast MAC address such as 02:00:00:12:34:56"
                 ))
             })?);
         }
@@ -141,15 +141,15 @@ pub(crate) fn choice(source: &str, text: &str) -> Result<Choice, Error> {
             Ok(IpAddr::V6(a)) => choice.v6.replace(a).is_some(),
             Err(_) => {
                 return Err(Error::InvalidRequest(format!(
-                    "annotation {source}: {text:?} is not an IP address; write one address per family, \
-                     separated by a comma and without prefix length"
+                    "annotation {source}: {text:?} is not an IP address; use one address per family, \
+                     comma-separated and without a prefix length"
                 )));
             }
         };
         if taken {
             return Err(Error::InvalidRequest(format!(
-                "annotation {source}: {text} is the second address of its family; write at most one \
-                 IPv4 and one IPv6 address"
+                "annotation {source}: {text} is a second address of the same family; use at most one IPv4 \
+                 and one IPv6 address"
             )));
         }
     }
@@ -201,7 +201,7 @@ pub fn entry_of(list: &[Choice], ordinal: u64) -> Result<Choice, Error> {
     let entry = usize::try_from(ordinal).ok().and_then(|at| list.get(at)).copied();
     entry.ok_or_else(|| {
         Error::InvalidRequest(format!(
-            "annotation {}: it has {} entries, none for ordinal {ordinal}; add one for each replica",
+            "annotation {}: the list has {} entries, none for ordinal {ordinal}; add one for each replica",
             keys::IP_POOL,
             list.len()
         ))
@@ -213,8 +213,8 @@ pub fn entry_of(list: &[Choice], ordinal: u64) -> Result<Choice, Error> {
 pub enum Error {
     /// None of the subnets is known.
     #[error(
-        "no subnet to take an address from: {0} does not exist or is not one that this version serves; \
-         create it, or correct annotation logical_switch or the namespace's binding"
+        "no subnet to allocate from: {0} does not exist or is not supported by this version; create it, \
+         or correct annotation logical_switch or the namespace's binding"
     )]
     NoSubnet(String),
     /// A subnet's address fields do not parse.
@@ -230,8 +230,7 @@ pub enum Error {
     InvalidRequest(String),
     /// The requested IPPool does not exist or is invalid.
     #[error(
-        "IPPool {pool} does not exist{subnet}; create it, correct what is wrong with it, or correct \
-         annotation ip_pool", subnet = if subnet.is_empty() { String::new() } else { format!(" in subnet {subnet} or is not valid") }
+        "IPPool {pool} does not exist{subnet}; create or fix it, or correct annotation ip_pool", subnet = if subnet.is_empty() { String::new() } else { format!(" in subnet {subnet} or is not valid") }
     )]
     NoPool {
         /// The pool.
@@ -241,7 +240,7 @@ pub enum Error {
     },
     /// The pools are exhausted.
     #[error(
-        "IPPool {pools} of subnet {subnet} has no free {family} address; delete pods that are not needed, or add \
+        "IPPool {pools} of subnet {subnet} has no free {family} address; delete unused pods or add \
          addresses to the pool (NoAvailableAddress)"
     )]
     PoolExhausted {
@@ -254,8 +253,8 @@ pub enum Error {
     },
     /// Every entry of a list of addresses is taken.
     #[error(
-        "all {entries} addresses of annotation ip_pool are in use, the first by {holder}; add addresses to the \
-         list, or delete pods that are not needed (NoAvailableAddress)"
+        "all {entries} addresses of annotation ip_pool are in use, the first by {holder}; add addresses \
+         to the list or delete unused pods (NoAvailableAddress)"
     )]
     ListExhausted {
         /// Entries of the list.
@@ -271,8 +270,8 @@ pub enum Error {
     Unsupported(String),
     /// The subnet does not have the family.
     #[error(
-        "subnet {subnet} ({cidr}) has no {family} addresses as asked for by {by}; remove the request, or \
-         choose a subnet of that family"
+        "subnet {subnet} ({cidr}) has no {family} addresses, which {by} requests; remove the request or \
+         use a subnet of that family"
     )]
     InvalidFamily {
         /// The subnet.
@@ -286,8 +285,8 @@ pub enum Error {
     },
     /// A requested address is not a usable one of the subnet.
     #[error(
-        "requested address {address} is not a host address of subnet {subnet} ({cidr}); request one inside \
-         the block that is neither its first nor its last (AddressOutOfRange)"
+        "requested address {address} is not a host address of subnet {subnet} ({cidr}); request an \
+         address inside the CIDR other than its first and last (AddressOutOfRange)"
     )]
     OutOfRange {
         /// The subnet.
@@ -299,8 +298,8 @@ pub enum Error {
     },
     /// A requested address or MAC is taken.
     #[error(
-        "requested address {address} of subnet {subnet} is in use by {holder}; request another one or \
-         release that one (AddressConflict)"
+        "requested address {address} of subnet {subnet} is in use by {holder}; release it or request \
+         another address (AddressConflict)"
     )]
     Conflict {
         /// The subnet.
@@ -312,8 +311,8 @@ pub enum Error {
     },
     /// Nothing is free.
     #[error(
-        "subnet {subnet} ({cidr}) has no free {family} address; delete pods that are not needed, shorten \
-         excludeIps, or use a larger subnet (NoAvailableAddress)"
+        "subnet {subnet} ({cidr}) has no free {family} address; delete unused pods, reduce excludeIps or \
+         use a larger subnet (NoAvailableAddress)"
     )]
     Exhausted {
         /// The subnet.

@@ -229,8 +229,8 @@ impl SubnetPool {
         if request.family.is_some_and(|only| only != family) {
             return match asked {
                 Some(address) => Err(Error::InvalidRequest(format!(
-                    "port {}: address {} was requested, but annotation ip_family asks for the other family only; \
-                     remove one of the two",
+                    "port {}: address {} was requested, but annotation ip_family selects only the other \
+                     family; remove one of the two",
                     request.port,
                     family.address(address)
                 ))),

@@ -1,4 +1,4 @@
-//! Cases of contract §3.3 and §3.4, one by one.
+//! Tests of address requests and allocation order.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -45,14 +45,14 @@ fn lowest_first_and_reuse_as_late_as_possible() {
 }
 
 #[test]
-fn reconfiguration_resets_the_rotation_and_keeps_leases() {
+fn reconfiguration_resets_the_rotation_and_keeps_allocations() {
     let mut ipam = ipam("10.16.0.0/28", "10.16.0.1", &[]);
     assert_eq!(dynamic(&mut ipam, "a"), "10.16.0.2");
     assert_eq!(dynamic(&mut ipam, "b"), "10.16.0.3");
     ipam.release("a");
     ipam.set_subnet("s", &spec("10.16.0.0/28", "10.16.0.1", &["10.16.0.9"])).unwrap();
     assert_eq!(dynamic(&mut ipam, "c"), "10.16.0.2");
-    // A block that no longer has b's address: b keeps it, and it counts nowhere.
+    // The new CIDR excludes b's address: b keeps it, and it is not counted.
     ipam.set_subnet("s", &spec("10.17.0.0/28", "10.17.0.1", &[])).unwrap();
     assert_eq!(text(ipam.lease("b").unwrap()), "10.16.0.3");
     assert_eq!(ipam.usage("s").v4_using_range, "");
@@ -92,8 +92,8 @@ fn requests_by_address() {
     for (address, needle) in [
         ("10.16.0.105", "in use by a"),
         ("10.16.0.1", "in use by its gateway"),
-        ("10.16.0.0", "neither its first nor its last"),
-        ("10.16.0.255", "neither its first nor its last"),
+        ("10.16.0.0", "other than its first and last"),
+        ("10.16.0.255", "other than its first and last"),
         ("10.17.0.5", "not a host address of subnet s (10.16.0.0/24)"),
         ("fd00::5", "no IPv6 addresses"),
     ] {
@@ -108,10 +108,10 @@ fn requests_by_address() {
 }
 
 #[test]
-fn unreadable_requests_name_the_remedy() {
+fn invalid_requests_name_the_fix() {
     let base = || Request::new("a", "u", "s");
     for (ip, mac, family, needle) in [
-        (Some("10.16.0.5/16"), None, None, "without prefix length"),
+        (Some("10.16.0.5/16"), None, None, "without a prefix length"),
         (Some("10.16.0.5,10.16.0.6"), None, None, "at most one IPv4"),
         (None, Some("01:00:00:00:00:01"), None, "unicast"),
         (None, Some("zz"), None, "02:00:00"),
@@ -142,7 +142,7 @@ fn macs() {
 }
 
 #[test]
-fn a_mac_that_several_had_is_free_when_the_last_is_gone() {
+fn a_shared_mac_is_released_with_its_last_user() {
     let lease = |port: &str, v4: &str| Allocation {
         port: port.into(),
         subnet: "s".into(),
@@ -180,7 +180,7 @@ fn some_holders_are_those_with_the_lowest_addresses() {
     }
     assert_eq!(ipam.holders("s", 2), ["b".into(), "c".into()] as [Arc<str>; 2]);
     assert_eq!(ipam.holders("s", 9).len(), 3);
-    // Of a block that is another now they hold addresses all the same.
+    // They keep their addresses after the CIDR changes.
     ipam.set_subnet("s", &spec("10.17.0.0/24", "10.17.0.1", &[])).unwrap();
     dynamic(&mut ipam, "d");
     assert_eq!(ipam.holders("s", 1), ["d".into()] as [Arc<str>; 1]);
@@ -227,7 +227,7 @@ fn candidates_in_order() {
 }
 
 #[test]
-fn node_addresses_are_drawn_again_but_may_be_asked_for() {
+fn node_addresses_are_skipped_but_may_be_requested() {
     let mut ipam = ipam("10.16.0.0/24", "10.16.0.1", &[]);
     let avoid: Arc<BTreeSet<IpAddr>> = Arc::new(["10.16.0.2".parse().unwrap()].into());
     let request = Request { avoid: avoid.clone(), ..Request::new("a", "u", "s") };
@@ -290,7 +290,7 @@ fn restore() {
 }
 
 #[test]
-fn removed_subnets_take_their_leases_along() {
+fn removing_a_subnet_releases_its_allocations() {
     let mut ipam = ipam("10.16.0.0/24", "10.16.0.1", &[]);
     dynamic(&mut ipam, "b");
     dynamic(&mut ipam, "a");
@@ -302,7 +302,7 @@ fn removed_subnets_take_their_leases_along() {
 }
 
 #[test]
-fn unreadable_subnets_change_nothing() {
+fn invalid_subnets_change_nothing() {
     let mut ipam = ipam("10.16.0.0/24", "10.16.0.1", &[]);
     let before = ipam.clone();
     for (cidr, gateway, exclude) in [
@@ -320,8 +320,8 @@ fn unreadable_subnets_change_nothing() {
     assert_eq!(before, ipam);
 }
 
-/// The counts of a /64 and of 10.0.0.0/8; 50,000 ports are a matter of a second
-/// even without optimisation, and releasing every second one keeps it so.
+/// Counts a /64 and 10.0.0.0/8. Allocating 50,000 ports takes about a second unoptimized, even after
+/// releasing every second one.
 #[test]
 fn large_subnets() {
     let mut ipam = ipam("10.0.0.0/8,fd00::/64", "10.0.0.1,fd00::1", &[]);
@@ -339,7 +339,7 @@ fn large_subnets() {
 }
 
 #[test]
-fn steps_of_one_address_depend_neither_on_the_block_nor_on_the_leases() {
+fn allocation_cost_is_independent_of_cidr_size_and_usage() {
     use super::interval::steps;
     let case = |cidr: &str, allocations: usize, scattered: bool| {
         let mut ipam = ipam(cidr, "", &[]);
@@ -359,7 +359,7 @@ fn steps_of_one_address_depend_neither_on_the_block_nor_on_the_leases() {
     assert_eq!(case("fd00::/64", 100, false), small);
     assert_eq!(case("10.0.0.0/8", 20_000, false), small);
     assert_eq!(case("fd00::/64", 20_000, false), small);
-    // As many intervals as there can be: every second address came back.
+    // Maximum fragmentation: every second address was released.
     assert!(case("10.0.0.0/8", 5_000, true) <= small + 1);
     assert!(case("fd00::/64", 5_000, true) <= small + 1);
 }

@@ -14,8 +14,8 @@ pub fn unsupported(requests: &StringMap) -> Option<Error> {
     let key =
         ANNOTATIONS.iter().find(|key| requests.get(key).is_some_and(|value| !value.trim().is_empty()))?;
     Some(Error::Unsupported(format!(
-        "annotation {key} is not supported by this version of Weir yet, so the pod gets no address; remove it \
-         and create the pod again"
+        "annotation {key} is not supported by this version of Weir yet, so the pod gets no address; \
+         remove it and recreate the pod"
     )))
 }
 
@@ -24,7 +24,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_what_was_asked_for() {
+    fn names_the_unsupported_annotation() {
         let requests = |key: &str, value: &str| StringMap::from([(key.into(), value.into())]);
         assert_eq!(unsupported(&requests(keys::IP_ADDRESS, "10.16.0.5")), None);
         assert_eq!(unsupported(&requests(keys::EIP, " ")), None);

@@ -55,7 +55,7 @@ pub(crate) fn vips(requests: &StringMap) -> impl Iterator<Item = Result<PortVip,
 /// What is wrong, in words.
 pub(crate) fn north_gateway(text: &str) -> Result<net::DualIps, String> {
     let ips = net::parse_dual_ips(text).map_err(|error| error.to_string())?;
-    if ips.is_empty() { Err(format!("{text:?} is no address")) } else { Ok(ips) }
+    if ips.is_empty() { Err(format!("{text:?} is not an IP address")) } else { Ok(ips) }
 }
 
 /// A problem that keeps a new pod from starting. A running pod continues without the option.
@@ -63,10 +63,7 @@ pub(crate) fn problem(requests: &StringMap) -> Option<String> {
     let text = |key: &str| requests.get(key).map(|text| text.trim()).filter(|text| !text.is_empty());
     let gateway = text(keys::NORTH_GATEWAY).and_then(|text| {
         let error = north_gateway(text).err()?;
-        Some((
-            keys::NORTH_GATEWAY,
-            format!("{error}; write one address, or one of each family separated by a comma"),
-        ))
+        Some((keys::NORTH_GATEWAY, format!("{error}; use one address per family, comma-separated")))
     });
     let dhcp = |key, family| Some((key, summary(&DhcpOptions::parse(family, text(key)?).1)?));
     let first = gateway
@@ -103,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unreadable_option_is_named() {
+    fn an_invalid_option_is_named() {
         for (key, good, wrong) in [
             (keys::NORTH_GATEWAY, "192.0.2.1,2001:db8::1", "192.0.2.1,192.0.2.2"),
             (keys::NORTH_GATEWAY, "2001:db8::1", "here"),
@@ -135,8 +132,7 @@ mod tests {
         ];
         let mut rng = Rng::new(1);
         for _ in 0..5000 {
-            let text: String =
-                (0..rng.below(6)).map(|_| pieces[rng.below(pieces.len() as _) as usize]).collect();
+            let text: String = (0..rng.below(6)).map(|_| pieces[rng.below(pieces.len())]).collect();
             let requests = annotation(keys::PORT_VIPS, &text);
             assert_eq!(warnings(&requests).is_some(), vips(&requests).any(|vip| vip.is_err()), "{text:?}");
             for vip in vips(&requests).flatten() {

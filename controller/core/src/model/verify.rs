@@ -32,7 +32,7 @@ impl Differences {
         fresh: &T,
     ) {
         if kept != fresh {
-            self.add(|| format!("{}: kept {kept:?}, made anew {fresh:?}", what()));
+            self.add(|| format!("{}: incremental {kept:?}, recomputed {fresh:?}", what()));
         }
     }
 
@@ -57,12 +57,18 @@ impl Differences {
             match order {
                 std::cmp::Ordering::Less => {
                     if let Some((key, value)) = kept.next() {
-                        self.add(|| format!("{what} {key:?}: kept {value:?}, not made anew"));
+                        self.add(|| {
+                            format!("{what} {key:?}: incremental {value:?}, missing from the recompute")
+                        });
                     }
                 }
                 std::cmp::Ordering::Greater => {
                     if let Some((key, value)) = fresh.next() {
-                        self.add(|| format!("{what} {key:?}: made anew {value:?}, not kept"));
+                        self.add(|| {
+                            format!(
+                                "{what} {key:?}: recomputed {value:?}, missing from the incremental state"
+                            )
+                        });
                     }
                 }
                 std::cmp::Ordering::Equal => {
@@ -89,9 +95,9 @@ mod tests {
         assert_eq!(
             found.first,
             [
-                "number 1: kept \"a\", not made anew",
-                "number 2: kept \"b\", made anew \"x\"",
-                "number 3: made anew \"c\", not kept"
+                "number 1: incremental \"a\", missing from the recompute",
+                "number 2: incremental \"b\", recomputed \"x\"",
+                "number 3: recomputed \"c\", missing from the incremental state"
             ]
         );
         (0..1000).for_each(|n| found.add(|| n.to_string()));

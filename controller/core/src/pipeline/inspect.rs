@@ -1,5 +1,5 @@
-//! Looking at the core: numbers, explanations, the plan, and whether everything
-//! that is kept step by step equals what follows from nothing.
+//! Diagnostics of the pipeline: counters, explanations, the plan, and the comparison of incremental state
+//! with a full recompute.
 
 use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,13 +18,13 @@ impl Core {
         self.started && self.commit.connected()
     }
 
-    /// Our epoch token is in the database: we write.
+    /// Whether this controller's epoch token is in the database.
     pub fn leading(&self) -> bool {
         self.commit.writing()
     }
 
-    /// Nothing is left to do: no difference to the database, nothing in flight, and
-    /// if we lead, no object left to look at; no count of addresses that is due later.
+    /// Whether no work is left: no database difference, nothing in flight, no delayed usage update and, on
+    /// the leader, no queued object.
     pub fn quiet(&self) -> bool {
         let (groups, _, flights, _) = self.commit.backlog();
         let (dirty, writes, _) = self.publish.backlog();
@@ -32,8 +32,8 @@ impl Core {
         self.started && idle && self.world.usage_settled()
     }
 
-    /// Takes the core apart: what each stage holds, by name, so that a bench can drop one
-    /// after the other and count what that sets free.
+    /// Splits the core into the named state of each stage, so that a benchmark can drop them one by one and
+    /// measure the memory.
     pub fn take_apart(self) -> Vec<(&'static str, Box<dyn Any>)> {
         let Self { world, engine, desired, commit, publish, .. } = self;
         let mut parts: Vec<(&'static str, Box<dyn Any>)> = vec![
@@ -46,7 +46,7 @@ impl Core {
         parts
     }
 
-    /// The database's content as we know it, once loaded.
+    /// The replica of the database, once loaded.
     pub fn replica(&self) -> Option<&ovsdb::Replica> {
         self.commit.replica()
     }
@@ -115,7 +115,7 @@ impl Core {
         })
     }
 
-    /// The facts about an object, the unit that made each, and how far it got.
+    /// The facts about an object, with the unit and commit state of each.
     pub fn explain(&self, object: &ObjectRef) -> Value {
         let mut units: BTreeSet<UnitKey> = self.publish.units_of(object).cloned().collect();
         units.extend(UnitKey::of(object));
@@ -172,10 +172,9 @@ impl Core {
         }
     }
 
-    /// Compares what is kept step by step (projections, facts, the desired state, what
-    /// is pending, what is to be published) with the same made anew from objects,
-    /// leases and the replica. Takes as long as a start without the lists; nothing is
-    /// found before the start is over, and a difference is a bug of ours.
+    /// Compares the incremental state (views, facts, desired state, pending items and Kubernetes writes) with
+    /// a full recompute from objects, allocations and the replica. Takes as long as a startup without the
+    /// lists. It reports nothing until startup is complete, and any difference is a bug in Weir.
     pub fn verify(&self) -> Differences {
         let mut found = Differences::default();
         if !self.started {

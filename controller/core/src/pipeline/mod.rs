@@ -1,11 +1,9 @@
-//! The pipeline as one deterministic value: inputs in, outputs out, time as an
-//! argument (DESIGN: sans-I/O). `run/` drives it under tokio, `sim/` under a
-//! simulator.
+//! The pipeline as a deterministic state machine without I/O: it takes inputs and the time, and returns
+//! outputs. The controller drives it under tokio, and the tests under a simulator.
 //!
-//! One input is taken through all stages before the next: world (and leases) →
-//! engine → desired → commit → publish. Nothing is compiled before every needed
-//! watch has listed and the database is loaded; nothing is written before our
-//! epoch token is in the database.
+//! Each input passes through all stages before the next: world (with allocations) → engine → desired → commit
+//! → publish. Nothing is compiled until every required watch has listed and the database is loaded. Nothing
+//! is written until the epoch token is in the database.
 
 mod inspect;
 
@@ -23,8 +21,7 @@ use crate::model::view::UnitKey;
 use crate::publish::{self, Publish, Source};
 use crate::world::World;
 
-/// Numbers for metrics and diagnostics; those of events count since the start of
-/// the process.
+/// Numbers for metrics and diagnostics. Cumulative ones count from process start.
 #[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize)]
 pub struct Counters {
     /// Units compiled.
@@ -33,7 +30,7 @@ pub struct Counters {
     pub compiled_unchanged: u64,
     /// Units now.
     pub units: usize,
-    /// Projections that units read, and edges between units and them.
+    /// Distinct views that units read.
     pub reads: usize,
     /// Edges of the dependency graph.
     pub edges: usize,
@@ -45,9 +42,9 @@ pub struct Counters {
     pub members: usize,
     /// Columns on which two units disagree.
     pub conflicts: usize,
-    /// Leases held.
+    /// Allocations held.
     pub leases: usize,
-    /// Ports whose request for an address was refused.
+    /// Ports whose allocation failed.
     pub refused: usize,
     /// Groups of rows that differ from the database.
     pub commit_groups: usize,
@@ -59,7 +56,7 @@ pub struct Counters {
     pub unclaimed_rows: usize,
     /// Of commit.
     pub commit: commit::Counters,
-    /// Objects that publish has to look at.
+    /// Objects queued for the publish stage.
     pub publish_backlog: usize,
     /// Kubernetes writes in flight.
     pub publish_in_flight: usize,
@@ -81,22 +78,20 @@ pub struct Core {
     started: bool,
     /// We write since an election.
     leading: bool,
-    /// Number of the list of subnets that our election asked for, whether it was asked for,
-    /// and whether it has come.
+    /// The id of the subnet relist requested at election, and whether the request was sent.
     ///
-    /// The leader before us may have sent off the end of a subnet (its last finalizer) that
-    /// our watch does not know of yet: it was deleted before we were elected, and whoever is no
-    /// leader sends nothing. So no address is given before everything of that time is known
-    /// of subnets: one that is being deleted gives none.
+    /// The previous leader may have removed a deleted subnet's last finalizer before this watch saw the
+    /// deletion. That deletion precedes the election, since only leaders write. Allocation therefore waits
+    /// for the relist, so that no address comes from a subnet that is being deleted.
     refresh: (u64, bool),
+    /// Whether that relist has arrived.
     fresh: bool,
     /// Wall clock of the last input.
     unix_s: i64,
 }
 
 impl Core {
-    /// A core that knows nothing yet. `compile` is [`crate::compile::compile`] in
-    /// production.
+    /// An empty core. `compile` is [`crate::compile::compile`] in production.
     pub fn new(config: Config, compile: Compile) -> Self {
         Self {
             world: World::new(Arc::new(config)),
@@ -113,9 +108,8 @@ impl Core {
         }
     }
 
-    /// Takes one input and says what to do. `now_ms` is a monotonic clock in
-    /// milliseconds, `unix_s` the wall clock in seconds (grace periods, condition
-    /// times).
+    /// Handles one input and returns the actions to take. `now_ms` is a monotonic clock in milliseconds, and
+    /// `unix_s` is the wall clock in seconds, for grace periods and condition times.
     pub fn handle(&mut self, now_ms: u64, unix_s: i64, input: Input) -> Vec<Output> {
         self.unix_s = unix_s;
         self.take(now_ms, unix_s, input);
@@ -172,7 +166,7 @@ impl Core {
         }
     }
 
-    /// Leases depend on which ports are in the database.
+    /// Allocations depend on which ports are in the database.
     fn note_ports(&mut self, keys: &BTreeSet<RowKey>) {
         for key in keys {
             if matches!(key.table, Table::AddressSet | Table::PortGroup) {
@@ -190,7 +184,7 @@ impl Core {
                 Table::LogicalSwitch => self.world.switch_row(&key.key, self.commit.present(key)),
                 Table::GatewayChassis => self.world.gateway_row(&key.key, self.commit.gateway(key)),
                 Table::Bfd => self.world.session_row(&key.key, self.commit.session(key)),
-                // Of the subnets; those of single ports are in no status.
+                // Only the options of subnets appear in a status, not those of ports.
                 Table::DhcpOptions if key.key.ends_with('|') => {
                     self.world.note_row(key, self.commit.uuid_of(key));
                 }
@@ -200,7 +194,7 @@ impl Core {
         self.world.judge_subnets();
     }
 
-    /// Takes what changed through the stages.
+    /// Passes the changes through the stages.
     fn settle(&mut self, now_ms: u64, unix_s: i64) {
         let first = !self.started;
         if first {
@@ -220,7 +214,7 @@ impl Core {
         }
         let writing = self.commit.writing();
         if writing && !self.leading && self.world.leases_stale() {
-            // The leader before us may have given leases that we only see as rows.
+            // The previous leader may have made allocations that are visible only as rows.
             self.world.restore_leases(&self.commit.ports());
         }
         self.leading = writing;
@@ -237,15 +231,15 @@ impl Core {
         if first {
             self.commit.start(&self.desired);
         }
-        // Before it is known which units are open: what can't be written is called after it.
-        for news in self.world.take_news() {
-            self.publish.tell(news);
+        // Queue the events before commit failures are reported, since they determine a failure's reason.
+        for event in self.world.take_news() {
+            self.publish.tell(event);
         }
         units.extend(self.commit.take_notified());
         for unit in units {
             let facts = self.engine.facts(&unit);
             let conflict = self.conflict(&unit);
-            // Who lost a column has rows in the database, but not as it wants them.
+            // A unit that lost a column conflict is not committed, although its rows exist.
             let committed =
                 conflict.is_none() && facts.is_none_or(|facts| self.commit.committed(&unit, facts));
             self.publish.set_committed(&unit, committed, &self.engine);
@@ -284,11 +278,11 @@ impl Core {
         self.world.reserve_port_group(&key.key, stated || foreign);
     }
 
-    /// A unit that lost a column to another one.
+    /// The error of a unit that lost a column conflict.
     fn conflict(&self, unit: &UnitKey) -> Option<String> {
         let conflict = self.desired.conflicts().get(unit)?.first()?;
         Some(format!(
-            "column {} of {} is set to another value by {:?}; change one of them",
+            "column {} of {} is set to a different value by {:?}; change one of them",
             conflict.column, conflict.row, conflict.winner
         ))
     }

@@ -1,5 +1,5 @@
-//! Events: each distinct text once per cause. Normal ones are news only when we
-//! wrote something (a restart repeats nothing); warnings are always said.
+//! Kubernetes events, each emitted once per cause. Normal events are emitted only after a write, so a restart
+//! does not repeat them. Warnings are always emitted.
 
 use std::collections::VecDeque;
 
@@ -15,81 +15,83 @@ impl Publish {
     pub(super) fn unit_events(&mut self, unit: &UnitKey, statement: &Statement) {
         let Statement { objects_before, events_before, facts } = statement;
         for object in objects_before {
-            if let Some(unsaid) = self.unsaid.get_mut(object) {
-                unsaid.retain(|(by, event)| by != unit || facts.events.contains(event));
-                if unsaid.is_empty() {
-                    self.unsaid.remove(object);
+            if let Some(unsent_events) = self.unsent_events.get_mut(object) {
+                unsent_events.retain(|(by, event)| by != unit || facts.events.contains(event));
+                if unsent_events.is_empty() {
+                    self.unsent_events.remove(object);
                 }
             }
         }
         for event in facts.events.iter().filter(|e| !events_before.contains(&event_fingerprint(e))) {
-            self.unsaid.entry(event.object.clone()).or_default().push((unit.clone(), event.clone()));
+            self.unsent_events.entry(event.object.clone()).or_default().push((unit.clone(), event.clone()));
             if event.gate == Gate::Now {
                 self.mark(event.object.clone());
             }
         }
     }
 
-    /// A write of ours was acknowledged: what units have to say about it is news.
-    pub(super) fn speak(&mut self, object: &ObjectRef) {
-        self.say(object, |_| true);
+    /// Emits an object's events after a write to it was acknowledged.
+    pub(super) fn emit_events(&mut self, object: &ObjectRef) {
+        self.emit_matching(object, |_| true);
     }
 
-    /// Nothing had to be written: normal events about it were said by an earlier
-    /// leader, or are about nothing. Warnings are always said.
-    pub(super) fn old_news(&mut self, object: &ObjectRef) {
-        self.say(object, |event| event.warning);
-        let Some(unsaid) = self.unsaid.get_mut(object) else { return };
-        unsaid.retain(|(unit, _)| self.open.contains(unit));
-        if unsaid.is_empty() {
-            self.unsaid.remove(object);
+    /// Nothing had to be written, so drops the object's Normal events: an earlier leader emitted them, or
+    /// nothing happened. Warnings are still emitted.
+    pub(super) fn drop_normal_events(&mut self, object: &ObjectRef) {
+        self.emit_matching(object, |event| event.warning);
+        let Some(unsent_events) = self.unsent_events.get_mut(object) else { return };
+        unsent_events.retain(|(unit, _)| self.open.contains(unit));
+        if unsent_events.is_empty() {
+            self.unsent_events.remove(object);
         }
     }
 
-    fn say(&mut self, object: &ObjectRef, which: impl Fn(&EventFact) -> bool) {
-        let Some(unsaid) = self.unsaid.get_mut(object) else { return };
-        unsaid.retain(|(unit, event)| {
+    fn emit_matching(&mut self, object: &ObjectRef, which: impl Fn(&EventFact) -> bool) {
+        let Some(unsent_events) = self.unsent_events.get_mut(object) else { return };
+        unsent_events.retain(|(unit, event)| {
             let due = which(event) && (event.gate == Gate::Now || !self.open.contains(unit));
             if due {
                 self.outbox.push(event.clone());
             }
             !due
         });
-        if unsaid.is_empty() {
-            self.unsaid.remove(object);
+        if unsent_events.is_empty() {
+            self.unsent_events.remove(object);
         }
     }
 }
 
-/// News that wait for a unit at most; of more the oldest is forgotten.
-const NEWS: usize = 4096;
+/// The maximum number of events that wait for their unit. The oldest is dropped beyond that.
+const MAX_PENDING_EVENTS: usize = 4096;
 
 impl Publish {
-    /// Takes news of the world. Only a leader's are told.
-    pub fn tell(&mut self, news: PendingEvent) {
+    /// Queues an event from the world. Only the leader emits them.
+    pub fn tell(&mut self, event: PendingEvent) {
         if self.active {
-            self.news.push_back(news);
-            if self.news.len() > NEWS {
-                self.news.pop_front();
+            self.pending_events.push_back(event);
+            if self.pending_events.len() > MAX_PENDING_EVENTS {
+                self.pending_events.pop_front();
             }
         }
     }
 
-    /// Tells what is in the database.
-    pub(super) fn release_news(&mut self) {
+    /// Emits the queued events whose rows are committed.
+    pub(super) fn emit_committed(&mut self) {
         let (due, later) =
-            std::mem::take(&mut self.news).into_iter().partition(|n| !self.open.contains(&n.unit));
-        self.news = later;
+            std::mem::take(&mut self.pending_events).into_iter().partition(|n| !self.open.contains(&n.unit));
+        self.pending_events = later;
         let due: VecDeque<PendingEvent> = due;
-        self.outbox.extend(due.into_iter().map(|news| news.event));
+        self.outbox.extend(due.into_iter().map(|pending| pending.event));
     }
 
-    /// The security of a pod's ports is being changed.
-    pub(super) fn secures(&self, unit: &UnitKey) -> bool {
-        self.news.iter().any(|news| news.unit == *unit && &*news.event.reason == SECURITY_UPDATED)
+    /// Whether a change of the pod's port security is pending.
+    pub(super) fn changes_port_security(&self, unit: &UnitKey) -> bool {
+        self.pending_events
+            .iter()
+            .any(|pending| pending.unit == *unit && &*pending.event.reason == SECURITY_UPDATED)
     }
 
-    /// The API server refused what an object should say.
+    /// Emits a warning that the API server rejected a write.
     pub(super) fn refused_event(&mut self, write: &KubeWrite, message: &str) {
         let (object, uid) = match write {
             KubeWrite::Patch { object, uid, .. } if object.kind == Kind::Pod => {
@@ -104,7 +106,7 @@ impl Publish {
             }
             _ => return,
         };
-        let message = format!("the API server refuses what {object} should say about its network: {message}");
+        let message = format!("API server rejected the update of {object}: {message}");
         self.outbox.push(EventFact {
             object,
             uid,
@@ -116,8 +118,8 @@ impl Publish {
     }
 }
 
-/// Who is told that rows of a unit can't be written, and how contract §8.8 calls it.
-/// `secured`: a pod's ports are about to be secured otherwise.
+/// The event for a unit whose rows cannot be written, with Kube-OVN's reason. `secured`: a change of the
+/// pod's port security is pending.
 pub(super) fn failure_event(unit: &UnitKey, error: &str, secured: bool, world: &World) -> Option<EventFact> {
     let object = unit.object()?;
     let found = world.find(&object);
@@ -140,7 +142,7 @@ pub(super) fn failure_event(unit: &UnitKey, error: &str, secured: bool, world: &
         (UnitKey::Object(_), _) => "CommitFailed",
         _ => return None,
     };
-    let message = format!("rows of {object} can't be written: {error}");
+    let message = format!("failed to write the OVN rows of {object}: {error}");
     Some(EventFact {
         uid: found.map(|object| object.meta().uid.clone()),
         object,
@@ -151,7 +153,7 @@ pub(super) fn failure_event(unit: &UnitKey, error: &str, secured: bool, world: &
     })
 }
 
-/// The pod was told its address.
+/// Whether the pod's address is published.
 fn allocated(pod: &Object) -> bool {
     pod.meta().annotations.get(crds::keys::ALLOCATED).is_some_and(|value| &**value == "true")
 }
@@ -181,21 +183,21 @@ mod tests {
     }
 
     #[test]
-    fn failures_of_pods_are_called_by_what_was_tried() {
+    fn pod_failure_reasons_follow_the_operation() {
         let unit = UnitKey::Pod("web".into(), "a".into());
         for (allocated, secured, reason) in [
             ("", false, "CreateOVNPortFailed"),
             ("true", false, "PodNetworkUpdateFailed"),
             ("true", true, "PodSecurityUpdateFailed"),
         ] {
-            let event = failure_event(&unit, "no", secured, &world(allocated)).expect("told");
+            let event = failure_event(&unit, "no", secured, &world(allocated)).expect("an event");
             assert_eq!((&*event.reason, event.uid.as_deref()), (reason, Some("u")));
         }
         assert_eq!(failure_event(&UnitKey::Globals, "no", false, &world("")), None);
     }
 
     #[test]
-    fn what_the_api_server_refuses_is_told_to_the_pod() {
+    fn a_rejected_write_is_reported_on_the_pod() {
         let mut publish = Publish::default();
         let pod = ObjectRef::namespaced(Kind::Pod, "web", "a");
         let patch =
@@ -207,7 +209,7 @@ mod tests {
         for kind in ["", "VirtualMachine"] {
             publish.refused_event(&KubeWrite::Create { object: ip.clone(), body: body(kind) }, "too long");
         }
-        assert_eq!(publish.outbox.len(), 2, "a machine is no pod");
+        assert_eq!(publish.outbox.len(), 2, "a VM is not a pod");
         for event in &publish.outbox {
             assert_eq!((&event.object, &*event.reason), (&pod, "PodNetworkAllocationFailed"));
         }

@@ -1,6 +1,5 @@
-//! What we know about an object beyond what its watch has shown: our own writes,
-//! from the acknowledgement until the watch catches up. Nothing is sent twice by
-//! that, and no successor is mistaken for its predecessor.
+//! Expectations: acknowledged writes that the watch has not delivered yet. They prevent duplicate writes, and
+//! keep a recreated object from being mistaken for its predecessor.
 
 use serde_json::Value;
 
@@ -54,7 +53,7 @@ fn overlay(all: &mut Value, patch: Value) {
     }
 }
 
-/// The watch has neither shown nor contradicted it, and there is time left.
+/// Whether the expectation is unexpired and the watch has neither confirmed nor contradicted it.
 pub(super) fn still_expected(
     (expected, until): &(Expectation, u64),
     now_ms: u64,
@@ -73,7 +72,7 @@ pub(super) fn still_expected(
     *until > now_ms && unseen
 }
 
-/// What the watch shows, with what we know to be written on top.
+/// The watched object with the expected writes applied.
 pub(super) fn effective(expected: Option<&Expectation>, watched: Option<Observed>) -> Option<Observed> {
     match expected {
         None => watched,

@@ -29,8 +29,8 @@ pub(super) fn replacing(old: Option<&Value>, new: &Value) -> Value {
     removed.chain(new.iter().map(|(key, value)| (key.clone(), replacing(old.get(key), value)))).collect()
 }
 
-/// Applying the patch would change nothing. Objects are stored without fields
-/// that hold their default, so an absent field equals its default.
+/// Whether applying the patch would change nothing. Stored objects omit default values, so an absent field
+/// equals its default.
 pub(super) fn holds(target: Option<&Value>, patch: &Value) -> bool {
     match (target, patch) {
         (None, Value::Object(patch)) => patch.values().all(|value| holds(None, value)),

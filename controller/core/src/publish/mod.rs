@@ -1,12 +1,10 @@
-//! Publish: makes Kubernetes objects say what the facts say, each only after the
-//! rows that it stands for are in the database.
+//! The publish stage: writes facts to Kubernetes objects, each only after its rows are committed.
 //!
-//! Flows in: units' facts, which units are committed, which objects changed,
-//! replies, time. Flows out: merge patches with only our fields, creations,
-//! deletions, events. Level-triggered: an object is compared with the facts when
-//! either changed. One write per object is in flight, a bounded number in all;
-//! what is newest when its turn comes is sent. A write that was acknowledged is
-//! remembered until the watch shows it, so that nothing is sent twice.
+//! It takes units' facts and commit states, changed objects, replies and time. It produces creates, deletes,
+//! events, and merge patches of only the fields that Weir manages. It is level-triggered: an object is
+//! compared with its facts when either changes. At most one write per object is in flight, the total is
+//! bounded, and each write uses the latest facts. An acknowledged write is remembered until the watch
+//! delivers it, so nothing is sent twice.
 
 mod events;
 mod expectations;
@@ -34,17 +32,16 @@ use writes::rfc3339;
 
 /// Writes in flight at most.
 const IN_FLIGHT: usize = 64;
-/// Objects compared in one call at most; the rest waits for the next, so that a
-/// new leader with a big cluster serves new pods meanwhile.
-const LOOKS: usize = 1000;
-/// Class of objects that are looked at only because we became the leader.
+/// The maximum number of objects compared per call, so that a new leader of a large cluster can serve new
+/// pods in between.
+const SYNCS_PER_CALL: usize = 1000;
+/// The queue class of objects that are checked only because of an election.
 const BACKGROUND: u8 = 2;
-/// How long an acknowledged write is believed without being seen.
+/// How long to wait for the watch to deliver an acknowledged write.
 const EXPECTATION_MS: u64 = 5_000;
-/// First and longest back-off after a failed write; content that the API server
-/// refuses waits the longest.
+/// The initial and maximum back-off after a failed write. A write rejected as invalid waits the maximum.
 const BACK_OFF_MS: (u64, u64) = (250, 60_000);
-/// Reason of the condition that tells of rows which can't be written.
+/// Condition reason: the object's rows cannot be written.
 const COMMIT_FAILED: &str = "CommitFailed";
 
 /// Numbers since the start.
@@ -58,7 +55,7 @@ pub struct Counters {
     pub deletes: u64,
     /// Writes that failed and are tried again.
     pub retries: u64,
-    /// Writes whose content the API server refused.
+    /// Writes that the API server rejected as invalid.
     pub invalid: u64,
     /// Events.
     pub events: u64,
@@ -72,7 +69,7 @@ struct State {
     expected: Option<(Expectation, u64)>,
     failures: u32,
     blocked_until: Option<u64>,
-    /// Writes to this UID are answered "gone": wait for the watch.
+    /// A write to this UID found the object gone, so wait for the watch.
     gone: Option<String>,
     invalid: Option<String>,
 }
@@ -88,7 +85,7 @@ pub struct Source<'a> {
     pub world: &'a World,
     /// Facts.
     pub engine: &'a Engine,
-    /// What compile may know about the database.
+    /// The database schema, for recompiling.
     pub schema: &'a SchemaFacts,
 }
 
@@ -102,18 +99,16 @@ impl Source<'_> {
 #[derive(Default)]
 pub struct Publish {
     active: bool,
-    /// Sorted; mostly one, which no tree is worth.
+    /// Sorted. Usually there is one unit, which needs no tree.
     units_of: BTreeMap<ObjectRef, Vec<UnitKey>>,
     /// Units with rows that are not in the database yet.
     open: BTreeSet<UnitKey>,
-    /// Units that state something new which waits for their rows, before it is known
-    /// whether those are there.
+    /// Units with new Kubernetes facts that depend on rows whose commit state is not known yet.
     waiting: BTreeSet<UnitKey>,
     failing: BTreeMap<UnitKey, String>,
-    /// Facts of units whose objects are being brought in line; those of all others
-    /// are compiled again when needed.
+    /// Cached facts of units whose objects are being written. Others are recompiled on demand.
     recent: Recent,
-    /// Facts compiled last; worth nothing once units change.
+    /// The facts compiled last. Invalid once any unit changes.
     last: RefCell<Option<(UnitKey, Arc<Facts>)>>,
     states: BTreeMap<ObjectRef, State>,
     dirty: BTreeMap<(u8, u64), ObjectRef>,
@@ -122,30 +117,30 @@ pub struct Publish {
     flights: BTreeMap<u64, InFlight>,
     id: u64,
     due: BTreeSet<(u64, ObjectRef)>,
-    /// Events that were stated and neither sent nor found to be old news.
-    unsaid: BTreeMap<ObjectRef, Vec<(UnitKey, EventFact)>>,
+    /// Events that were neither emitted nor dropped yet.
+    unsent_events: BTreeMap<ObjectRef, Vec<(UnitKey, EventFact)>>,
     outbox: Vec<EventFact>,
-    /// Told once their unit's rows are in the database.
-    news: VecDeque<PendingEvent>,
+    /// Events to emit once their unit's rows are committed.
+    pending_events: VecDeque<PendingEvent>,
     drift: BTreeSet<ObjectRef>,
     counters: Counters,
 }
 
 impl Publish {
-    /// Writing is allowed, or not any more.
+    /// Enables or disables writing.
     pub fn set_active(&mut self, active: bool) {
         if self.active == active {
             return;
         }
         self.active = active;
         if !active {
-            // Another leader may write now: what we believe is worth nothing.
+            // Another leader may write now, so the expectations are invalid.
             self.flights.clear();
-            self.news.clear();
+            self.pending_events.clear();
             self.states.clear();
             self.due.clear();
         }
-        // Objects of one unit one after the other: its facts are compiled once for all.
+        // Sort by unit, so that each unit is compiled once for all its objects.
         let mut objects: Vec<_> =
             self.units_of.iter().map(|(object, units)| (units.first(), object)).collect();
         objects.sort();
@@ -155,7 +150,7 @@ impl Publish {
         }
     }
 
-    /// A unit changed what it states about objects.
+    /// Handles a change of a unit's Kubernetes facts.
     pub fn unit(&mut self, unit: &UnitKey, statement: &Statement) {
         let facts = &statement.facts;
         let before: BTreeSet<&ObjectRef> = statement.objects_before.iter().collect();
@@ -175,7 +170,7 @@ impl Publish {
                 units.insert(at, unit.clone());
             }
         }
-        // What waits for rows is worth no look before they are there.
+        // Do not queue objects whose facts wait for rows.
         let now: BTreeSet<&ObjectRef> =
             facts.kube.iter().filter(|fact| fact.gate == Gate::Now).map(|fact| &fact.object).collect();
         for object in before.difference(&after).chain(&now) {
@@ -183,7 +178,7 @@ impl Publish {
         }
         self.waiting.insert(unit.clone());
         self.unit_events(unit, statement);
-        // Before we lead nobody looks at them.
+        // A follower does not need them.
         if after.is_empty() || !self.active {
             self.recent.remove(unit);
         } else {
@@ -194,14 +189,14 @@ impl Publish {
     /// Whether all rows of a unit are in the database.
     pub fn set_committed(&mut self, unit: &UnitKey, committed: bool, engine: &Engine) {
         let changed = if committed { self.open.remove(unit) } else { self.open.insert(unit.clone()) };
-        // One that waits for its rows is looked at when they come.
+        // A unit that waits for its rows is queued when they are committed.
         let stated = self.waiting.remove(unit);
         if committed && (changed || stated) {
             self.mark_unit(unit, engine);
         }
     }
 
-    /// Why a unit's rows can't be written, or `None`.
+    /// Sets or clears the error that keeps a unit's rows from being written.
     pub fn set_failing(&mut self, unit: &UnitKey, error: Option<&str>, engine: &Engine, world: &World) {
         if self.failing.get(unit).map(String::as_str) == error {
             return;
@@ -209,7 +204,7 @@ impl Publish {
         match error {
             Some(error) => {
                 self.failing.insert(unit.clone(), error.to_owned());
-                let secured = self.secures(unit);
+                let secured = self.changes_port_security(unit);
                 self.outbox.extend(failure_event(unit, error, secured, world));
             }
             None => {
@@ -228,7 +223,7 @@ impl Publish {
         }
     }
 
-    /// Watches delivered something about these objects.
+    /// Handles watch events for these objects.
     pub fn touched(&mut self, objects: BTreeSet<ObjectRef>) {
         for object in objects {
             if self.units_of.contains_key(&object) || self.states.contains_key(&object) {
@@ -237,14 +232,14 @@ impl Publish {
         }
     }
 
-    /// An object has to be looked at: the port path first.
+    /// Queues an object. Those on a pod's startup path come first.
     fn mark(&mut self, object: ObjectRef) {
         let class = u8::from(!matches!(object.kind, Kind::Pod | Kind::Ip));
         self.mark_as(object, class);
     }
 
     fn mark_as(&mut self, object: ObjectRef, class: u8) {
-        // Nobody looks before we lead, and then at everything.
+        // A follower checks nothing, and checks everything once elected.
         let class = if self.active { class } else { BACKGROUND };
         match self.places.get(&object) {
             Some(place) if place.0 <= class => return,
@@ -274,13 +269,13 @@ impl Publish {
         }
         let mut now = None;
         let mut looks = 0;
-        while self.flights.len() < IN_FLIGHT && looks < LOOKS {
+        while self.flights.len() < IN_FLIGHT && looks < SYNCS_PER_CALL {
             looks += 1;
             let Some((place, object)) = self.dirty.pop_first() else { break };
             debug_assert_eq!(self.places.get(&object), Some(&place));
             self.places.remove(&object);
             let now = now.get_or_insert_with(|| rfc3339(unix_s));
-            if let Some(write) = self.look(now_ms, now, &object, source) {
+            if let Some(write) = self.sync_object(now_ms, now, &object, source) {
                 match &write {
                     KubeWrite::Create { .. } => self.counters.creates += 1,
                     KubeWrite::Patch { .. } => self.counters.patches += 1,
@@ -292,7 +287,7 @@ impl Publish {
                 outputs.push(Output::Kube { id: self.id, write });
             }
         }
-        self.release_news();
+        self.emit_committed();
         for event in std::mem::take(&mut self.outbox) {
             self.counters.events += 1;
             outputs.push(Output::Event(event));
@@ -300,7 +295,7 @@ impl Publish {
         outputs
     }
 
-    /// When [`Publish::outputs`] has something to do next; 0 is at once.
+    /// When [`Publish::outputs`] should be called next. 0 means now.
     pub fn wake_at(&self) -> Option<u64> {
         let more = !self.dirty.is_empty() && self.flights.len() < IN_FLIGHT;
         let next = if more { Some(0) } else { self.due.first().map(|(until, _)| *until) };
@@ -312,13 +307,12 @@ impl Publish {
         &self.counters
     }
 
-    /// Objects to be looked at, writes in flight, objects whose written-once
-    /// annotations differ.
+    /// The number of queued objects, writes in flight, and objects whose write-once annotations differ.
     pub fn backlog(&self) -> (usize, usize, usize) {
         (self.dirty.len(), self.flights.len(), self.drift.len())
     }
 
-    /// Units that state facts about an object.
+    /// The units that have facts about an object.
     pub fn units_of(&self, object: &ObjectRef) -> impl Iterator<Item = &UnitKey> {
         self.units_of.get(object).into_iter().flatten()
     }
@@ -328,7 +322,7 @@ impl Publish {
         &self.failing
     }
 
-    /// Objects whose content the API server refuses, and why.
+    /// Objects whose write the API server rejected, with the error.
     pub fn refused(&self) -> impl Iterator<Item = (&ObjectRef, &String)> {
         self.states.iter().filter_map(|(object, state)| Some((object, state.invalid.as_ref()?)))
     }

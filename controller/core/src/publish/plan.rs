@@ -1,5 +1,4 @@
-//! What has to be written to one object, given what it is and what must hold:
-//! a pure function.
+//! A pure function from an object and its facts to the writes that it needs.
 
 use crds::keys::{DEPRECATED_FINALIZER, FINALIZER, IP_RESERVED_LABEL, IP_RETAIN, IP_RETAIN_FOR};
 use serde_json::{Value, json};
@@ -76,8 +75,8 @@ impl Plan {
     }
 }
 
-/// The difference between an object and the facts about it, which come in the
-/// order of their units: of two that disagree the first counts. `now` is RFC 3339.
+/// The diff between an object and its facts. Facts come in unit order, and the first of two that disagree
+/// wins. `now` is RFC 3339.
 pub(super) fn plan<'a>(
     kind: Kind,
     observed: Option<&Observed>,
@@ -166,7 +165,7 @@ impl Draft<'_> {
                 }
             }
             Fields::Finalizer(present) => {
-                // A finalizer can't be added to an object on its way out.
+                // A finalizer cannot be added to an object that is being deleted.
                 if !(*present && self.observed.deleting) {
                     self.finalizer = self.finalizer.or(Some(*present));
                 }
@@ -177,8 +176,8 @@ impl Draft<'_> {
                 }
             }
             Fields::Status(values) => {
-                // All or none: zeros belong to the picture, but decoders can't tell
-                // them from fields that were never written.
+                // Write all fields or none: zeros are meaningful, but after decoding they look like unset
+                // fields.
                 let differs =
                     values.iter().any(|(key, value)| !json::holds(self.at(&["status", key]), value));
                 for (key, value) in values.iter().filter(|_| differs) {
@@ -213,8 +212,8 @@ impl Draft<'_> {
             };
             for (key, value) in values {
                 let path: Vec<&str> = part.iter().copied().chain([key.as_str()]).collect();
-                // Whether an address is kept by hand is the user's to say, by the label or by
-                // having made the object: ours have label and finalizer from the start.
+                // Only the user reserves an address, by the label or by creating the object. Objects that
+                // Weir creates have the label and the finalizer from the start.
                 if key == IP_RESERVED_LABEL {
                     let label = self.at(&path).cloned();
                     if label.is_none() && self.without_finalizer() {
@@ -227,7 +226,7 @@ impl Draft<'_> {
                 self.wants(&path, value.clone());
             }
         }
-        // For whom an address is kept is said by these alone: what is not stated any more goes.
+        // These annotations are the only record of retention, so remove stale ones.
         for key in [IP_RETAIN, IP_RETAIN_FOR] {
             let path = ["metadata", "annotations", key];
             if self.at(&path).is_some() && path.iter().try_fold(body, |value, key| value.get(key)).is_none() {
@@ -306,7 +305,7 @@ impl Draft<'_> {
         let current: Vec<Value> =
             self.at(&["metadata", "finalizers"]).and_then(Value::as_array).cloned().unwrap_or_default();
         let present = current.iter().any(|f| f == FINALIZER);
-        // Of before 1.13: whoever deletes the object waits for it too (contract §1).
+        // The finalizer of Kube-OVN before 1.13 also blocks deletion.
         let outdated = current.iter().any(|f| f == DEPRECATED_FINALIZER);
         if let Some(wanted) = self.finalizer.filter(|wanted| outdated || *wanted != present) {
             let mut list: Vec<Value> =
@@ -316,7 +315,8 @@ impl Draft<'_> {
             }
             json::set(&mut self.patch, &["metadata", "finalizers"], Value::Array(list));
         }
-        // A list is replaced as a whole: what somebody adds to it at this moment must not get lost, nor others' finalizers.
+        // A merge patch replaces a whole list, so guard against losing concurrent additions or other
+        // finalizers.
         let spec = self.patch.get("spec").and_then(Value::as_object);
         let lists = spec.is_some_and(|spec| spec.values().any(Value::is_array));
         if lists || self.patch.pointer("/metadata/finalizers").is_some() {
@@ -371,7 +371,7 @@ mod tests {
     }
 
     #[test]
-    fn objects_are_created_completed_and_let_go() {
+    fn objects_are_created_completed_and_deleted() {
         let body = json!({"metadata": {"labels": {"a": "b"}, "finalizers": [FINALIZER]},
             "spec": {"subnet": "s", "containerID": ""}});
         let facts = [Fields::Object(body.clone())];
@@ -397,7 +397,7 @@ mod tests {
     }
 
     #[test]
-    fn the_finalizer_of_before_is_replaced_and_goes_with_ours() {
+    fn the_deprecated_finalizer_is_replaced_and_removed() {
         let list = |plan: &Plan| plan.main.as_ref().map(|patch| patch["metadata"]["finalizers"].clone());
         for (has, wanted, becomes) in [
             (json!([DEPRECATED_FINALIZER]), true, Some(json!([FINALIZER]))),
@@ -411,7 +411,7 @@ mod tests {
             let plan = run(Kind::Subnet, Some(&object), &[Fields::Finalizer(wanted)]);
             assert_eq!(list(&plan), becomes, "{has} {wanted}");
         }
-        // An IP object that goes.
+        // An IP object that is being deleted.
         let object = observed(json!({ "metadata": { "finalizers": [DEPRECATED_FINALIZER] } }));
         let plan = run(Kind::Ip, Some(&object), &[Fields::Absent]);
         assert_eq!((list(&plan), plan.delete), (Some(json!([])), true));

@@ -1,5 +1,4 @@
-//! A look at one object: what it is, what we believe it to be, and what of the facts
-//! about it does not hold yet.
+//! Syncs one object: applies expectations to the watched state and writes what differs from its facts.
 
 use std::sync::Arc;
 
@@ -13,7 +12,7 @@ use crate::model::view::UnitKey;
 
 impl Publish {
     /// Compares one object with the facts about it.
-    pub(super) fn look(
+    pub(super) fn sync_object(
         &mut self,
         now_ms: u64,
         now: &str,
@@ -39,31 +38,32 @@ impl Publish {
             return None;
         }
         let seen = effective(state.expected.as_ref().map(|(b, _)| b), watched);
-        let believing = state.expected.is_some();
+        let expecting = state.expected.is_some();
         let plan = self.plan(object, seen.as_ref(), now, source);
         if plan.drift {
             self.drift.insert(object.clone());
         } else {
             self.drift.remove(object);
         }
-        let write = first_write(object, seen.as_ref(), &plan, believing);
+        let write = first_write(object, seen.as_ref(), &plan, expecting);
         if write.is_some() {
             if let Some(state) = self.states.get_mut(object) {
                 state.again = plan.parts() > 1;
             }
             self.keep_last(object);
         } else if plan.is_empty() {
-            self.old_news(object);
-            // Also after failures: what failed is not wanted any more, and who comes by that name later starts anew.
+            self.drop_normal_events(object);
+            // Also clear the back-off: the failed write is obsolete, and a later object of this name starts
+            // fresh.
             if self.states.get(object).is_some_and(|state| state.expected.is_none()) {
                 self.states.remove(object);
             }
-            self.let_go(object, source);
+            self.drop_cached_facts(object, source);
         }
         write
     }
 
-    /// The facts that a write comes from are needed again soon.
+    /// Caches the facts behind a write, which are needed again soon.
     fn keep_last(&mut self, object: &ObjectRef) {
         let last = self.last.borrow();
         if let Some((unit, facts)) = &*last
@@ -73,9 +73,8 @@ impl Publish {
         }
     }
 
-    /// Nothing is left to write to an object. Facts of its units are needed no more if the
-    /// same holds for the other objects that they speak about.
-    fn let_go(&mut self, object: &ObjectRef, source: &Source<'_>) {
+    /// The object is in sync. Drops the cached facts of its units if their other objects are too.
+    fn drop_cached_facts(&mut self, object: &ObjectRef, source: &Source<'_>) {
         let Self { units_of, open, places, states, recent, .. } = self;
         let waiting = |object: &ObjectRef| {
             let state = states.get(object);
@@ -129,8 +128,8 @@ impl Publish {
             fields.extend(here.map(|fact| &fact.fields));
         }
         let failure = self.failure_condition(object, seen);
-        // One condition of a type: that rows can't be written comes first, that they can
-        // last. Both at once would be written in turns for ever.
+        // Keep one `Error` condition, or the two would overwrite each other forever. A commit failure takes
+        // precedence, and commit success is the fallback.
         let is_error =
             |fields: &&Fields| matches!(fields, Fields::Condition { r#type, .. } if &**r#type == "Error");
         match &failure {

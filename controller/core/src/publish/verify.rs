@@ -1,5 +1,5 @@
-//! Objects that differ from their facts must be known to do so, and those of which nobody states
-//! anything must be forgotten.
+//! Verifies that objects that differ from their facts are queued, and that objects without facts are
+//! forgotten.
 
 use super::plan::Observed;
 use super::writes::{first_write, rfc3339};
@@ -8,8 +8,8 @@ use crate::model::facts::ObjectRef;
 use crate::model::verify::Differences;
 
 impl Publish {
-    /// Looks at every object that is neither to be looked at nor waited for: nothing
-    /// may be left to write to it, nor be remembered of one without facts.
+    /// Checks every object that is neither queued nor waiting: it must need no write, and have no state
+    /// unless it has facts.
     pub fn verify(&self, unix_s: i64, source: &Source<'_>, found: &mut Differences) {
         if !self.active {
             return;
@@ -27,7 +27,7 @@ impl Publish {
         };
         for object in self.states.keys() {
             if !self.units_of.contains_key(object) && !waiting(object) {
-                found.add(|| format!("{object} is remembered, and nobody states anything of it"));
+                found.add(|| format!("{object} is still tracked but has no facts"));
             }
         }
         for object in self.units_of.keys() {
@@ -37,7 +37,7 @@ impl Publish {
             let seen = source.world.find(object).map(|o| Observed::of(&o));
             let plan = self.plan(object, seen.as_ref(), &now, source);
             if let Some(write) = first_write(object, seen.as_ref(), &plan, false) {
-                found.add(|| format!("{object} differs and nobody looks: {write:?}"));
+                found.add(|| format!("{object} differs from its facts but is not queued: {write:?}"));
             }
         }
     }

@@ -1,4 +1,4 @@
-//! Writes: which comes first, and what their answers mean.
+//! The order of writes and the handling of their replies.
 
 use std::sync::Arc;
 
@@ -24,8 +24,8 @@ impl Publish {
             let old = state.expected.take().map(|(expected, _)| expected);
             state.expected = Some((expect_write(old, write), until));
             self.due.insert((until, object.clone()));
-            self.speak(&object);
-            // Else nothing is left to do until the watch shows it, or does not.
+            self.emit_events(&object);
+            // Otherwise wait for the watch event or for the expectation to expire.
             if again {
                 self.mark(object);
             }
@@ -33,7 +33,7 @@ impl Publish {
         };
         self.mark(object.clone());
         let state = self.states.entry(object.clone()).or_default();
-        let mut news = None;
+        let mut rejection = None;
         match (error, &write) {
             (KubeError::Gone, KubeWrite::Delete { uid, .. }) => {
                 let until = now_ms + EXPECTATION_MS;
@@ -45,7 +45,7 @@ impl Publish {
                 self.counters.invalid += 1;
                 let old = state.invalid.replace(message.clone());
                 if old.as_ref() != Some(&message) {
-                    news = Some(message);
+                    rejection = Some(message);
                 }
                 state.blocked_until = Some(now_ms + BACK_OFF_MS.1);
                 self.due.insert((now_ms + BACK_OFF_MS.1, object));
@@ -59,7 +59,7 @@ impl Publish {
                 self.due.insert((until, object));
             }
         }
-        if let Some(message) = news {
+        if let Some(message) = rejection {
             self.refused_event(&write, &message);
         }
     }
@@ -70,19 +70,19 @@ pub(super) fn first_write(
     object: &ObjectRef,
     seen: Option<&Observed>,
     plan: &Plan,
-    believing: bool,
+    expecting: bool,
 ) -> Option<KubeWrite> {
     let object = object.clone();
     if let Some(body) = &plan.create {
         return Some(KubeWrite::Create { object, body: body.clone() });
     }
-    // Without a UID, the watch has to show what we created first.
+    // The UID of a created object is unknown until the watch delivers it.
     let seen = seen.filter(|o| !o.uid.is_empty())?;
     let uid: Arc<str> = seen.uid.as_str().into();
     let patch = |status, patch: &Value| {
-        // An optimistic patch needs the version that our last write made.
+        // An optimistic patch needs the resource version from the previous write.
         let optimistic = patch.get("metadata").is_some_and(|m| m.get("resourceVersion").is_some());
-        (!(optimistic && believing)).then(|| KubeWrite::Patch {
+        (!(optimistic && expecting)).then(|| KubeWrite::Patch {
             object: object.clone(),
             uid: uid.clone(),
             status,

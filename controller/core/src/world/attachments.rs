@@ -62,7 +62,7 @@ fn selections(text: &str) -> Result<Vec<Selection>, String> {
         };
         if name.is_empty() || name.contains('/') {
             return Err(format!(
-                "{part:?} is no network; write name, namespace/name or namespace/name@interface"
+                "{part:?} is not a valid network; use name, namespace/name or namespace/name@interface"
             ));
         }
         Ok(Selection { name: name.trim().to_owned(), namespace, interface, ..Selection::default() })
@@ -342,7 +342,7 @@ mod tests {
     #[case(r#"[{"namespace":"x"}]"#)]
     #[case("a/b/c")]
     #[case("ns/")]
-    fn what_is_no_network_is_refused(#[case] text: &str) {
+    fn invalid_networks_are_rejected(#[case] text: &str) {
         assert!(selections(text).is_err());
     }
 }

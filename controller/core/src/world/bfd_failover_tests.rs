@@ -18,7 +18,7 @@ impl Port {
 }
 
 #[test]
-fn the_first_gateway_gets_the_port_back_after_a_pause_that_grows() {
+fn the_primary_is_retried_with_a_growing_back_off() {
     let mut port = port(&[Session::Other, Session::Down]);
     port.evaluate(0, &others(1), false);
     assert_eq!(port.standing, FailoverState::Unknown, "what never was up is no reason to move");
@@ -42,7 +42,7 @@ fn the_first_gateway_gets_the_port_back_after_a_pause_that_grows() {
         assert_eq!(port.standing, FailoverState::Down, "at once");
     }
     assert_eq!(pauses, [30, 60, 120, 240, 480, 960, 960].map(|s| s * 1000));
-    // It holds for long: the next failure is a first one.
+    // After a long healthy period, the back-off is reset.
     set(&mut port, Session::Up);
     port.evaluate(now, &others(1), false);
     now = port.raise_at().unwrap();
@@ -62,14 +62,14 @@ fn one_peer_that_answers_is_enough() {
     *port.sessions.values_mut().next().unwrap() = Session::Down;
     port.evaluate(1, &others(1), false);
     assert_eq!(port.standing, FailoverState::Up);
-    // One on its way up is no failure.
+    // A session that is coming up is not a failure.
     port.sessions.values_mut().for_each(|session| *session = Session::Other);
     port.evaluate(2, &others(1), false);
     assert_eq!(port.standing, FailoverState::Up);
 }
 
-/// The first gateway failed, the second one serves, and fails too: the first one is tried at once, and if that is no
-/// better, later and later, though sooner than while something would be lost. One without another has nothing to try.
+/// When the second gateway fails too, the primary is retried at once and then with a growing back-off, which
+/// is shorter than while traffic still flows. A single gateway has nothing to try.
 #[test]
 fn a_second_gateway_that_fails_gives_the_port_back() {
     let mut port = port(&[Session::Up, Session::Up]);
@@ -106,13 +106,13 @@ fn a_second_gateway_that_fails_gives_the_port_back() {
     assert_eq!((&port.standing, port.wake_at()), (&FailoverState::Down, None));
 }
 
-/// The gateway that has the port, as its rows say: the first one is 0.
+/// The index of the active gateway according to the rows. The primary is 0.
 fn holder(port: &Port, others: &[Arc<str>]) -> usize {
     port.place(others).map_or(0, |place| place + 1)
 }
 
-/// Time passes on a network in which the gateways `whole` reach a peer, sessions following the port after a second;
-/// what the port went through, until nothing changes for long or one that is whole has it.
+/// Simulates a network in which only the gateways in `whole` reach a peer and sessions follow the port after
+/// a second. Returns the port's moves until it is stable or on a healthy gateway.
 fn walk(port: &mut Port, others: &[Arc<str>], whole: &[usize], now: &mut u64, until: u64) -> Vec<usize> {
     let mut path = vec![holder(port, others)];
     while *now < until {
@@ -136,9 +136,9 @@ fn walk(port: &mut Port, others: &[Arc<str>], whole: &[usize], now: &mut u64, un
     path
 }
 
-/// Wires are cut while all gateways live: each of them gets its turn, and the one that is whole keeps the port.
+/// With all gateways alive but uplinks down, each is tried and the healthy one keeps the port.
 #[test]
-fn the_only_gateway_that_is_whole_gets_the_port() {
+fn the_only_healthy_gateway_gets_the_port() {
     for count in 2..5 {
         let others = others(count - 1);
         for whole in 0..count {
@@ -148,7 +148,7 @@ fn the_only_gateway_that_is_whole_gets_the_port() {
             let path = walk(&mut port, &others, &[whole], &mut now, 600_000);
             assert_eq!(path, (0..=whole).collect::<Vec<_>>(), "of {count}, each once and in order");
             assert!(now <= 1_000 + (GRACE_MS + 1_000) * whole as u64, "{whole} of {count}: {now}");
-            // That one is cut too, and another one is whole again: nobody waits for the pause.
+            // That uplink fails and another recovers: the move does not wait for the back-off.
             for other in (0..count).filter(|other| *other != whole) {
                 let mut again = Port { sessions: port.sessions.clone(), ..Port::default() };
                 (again.standing, again.heard, again.worked) = (port.standing.clone(), true, whole > 0);
@@ -161,10 +161,10 @@ fn the_only_gateway_that_is_whole_gets_the_port() {
     }
 }
 
-/// What is well elsewhere stays there while the first gateway's own node says that it is cut; where nothing is well,
-/// the first one is tried all the same.
+/// A healthy port stays put while the primary's node reports its uplink down. If no gateway is healthy, the
+/// primary is tried anyway.
 #[test]
-fn a_gateway_that_is_cut_does_not_get_what_is_well_elsewhere() {
+fn a_disconnected_gateway_does_not_take_a_healthy_port() {
     let mut port = port(&[Session::Up, Session::Up]);
     let set = |port: &mut Port, session| port.sessions.values_mut().for_each(|s| *s = session);
     port.evaluate(0, &others(1), false);
@@ -183,9 +183,9 @@ fn a_gateway_that_is_cut_does_not_get_what_is_well_elsewhere() {
     assert_eq!(port.standing, FailoverState::Up, "nobody else is left");
 }
 
-/// The first gateway is tried while another one is well: a try that fails ends there, and not at one that is cut.
+/// A failed retry of the primary returns to the healthy gateway, not to a broken one.
 #[test]
-fn a_try_that_fails_ends_where_the_port_was_well() {
+fn a_failed_retry_returns_to_the_healthy_gateway() {
     let others = others(2);
     let mut port = port(&[Session::Up]);
     let mut now = 0;
@@ -203,14 +203,14 @@ fn a_try_that_fails_ends_where_the_port_was_well() {
         port.evaluate(now, &others, false);
         assert_eq!(port.raise_at().map(|at| at - now), Some(pause * 2000), "the next one is later");
     }
-    // It goes, and with it its turn.
+    // A removed gateway is no longer tried.
     port.evaluate(now, &others[..1], false);
     assert_eq!(port.standing, FailoverState::Down);
 }
 
-/// What a controller wrote is what the next one knows: who is the first, who has its turn, and who comes after it.
+/// A new controller recovers the primary, the active gateway and the next candidate from the rows.
 #[test]
-fn rows_say_whose_turn_it_is() {
+fn failover_state_is_recovered_from_rows() {
     let known = |rows: &[(&str, i64)]| {
         let rows = rows.iter().map(|(chassis, priority)| (Arc::from(*chassis), *priority)).collect();
         let mut sessions =
@@ -242,9 +242,9 @@ fn rows_say_whose_turn_it_is() {
     assert_eq!(others, ["b", "c", "d", "e"]);
 }
 
-/// None is whole: everybody has a turn, and then there are pauses that grow.
+/// With no healthy gateway, each is tried once and then the back-off grows.
 #[test]
-fn where_none_is_whole_the_port_comes_to_rest() {
+fn retries_back_off_when_no_gateway_is_healthy() {
     let others = others(3);
     let mut port = port(&[Session::Up]);
     let mut now = 0;
@@ -256,10 +256,9 @@ fn where_none_is_whole_the_port_comes_to_rest() {
 }
 
 proptest! {
-    /// Whatever happens, a port is never lowered while a peer answers on its first
-    /// gateway, and judging twice at one time changes nothing.
+    /// A primary with a live peer is never demoted, and evaluating twice at the same time changes nothing.
     #[test]
-    fn judgement_is_stable(
+    fn evaluation_is_idempotent(
         count in 0_usize..4,
         steps in proptest::collection::vec((0u64..50_000, 0usize..3, 0usize..3), 1..60),
     ) {

@@ -318,8 +318,8 @@ impl World {
         let (field, asked, has, _) = fields.into_iter().find(|(.., same)| !same)?;
         let has = if has.is_empty() { "none" } else { has };
         Some(format!(
-            "spec.{field} is {asked:?}, but the OvnEip has {has} and keeps it; write that, or delete the OvnEip and \
-             create it again"
+            "spec.{field} is {asked:?}, but the OvnEip already has {has}, which cannot change; restore \
+             that value or recreate the OvnEip"
         ))
     }
 
@@ -342,7 +342,7 @@ impl World {
         }
         let spec = &eip.spec;
         if EipType::parse(&spec.r#type).is_none() {
-            return refuse(format!("spec.type {:?} is unknown; write nat, lrp or lsp", spec.r#type));
+            return refuse(format!("spec.type {:?} is unknown; use nat, lrp or lsp", spec.r#type));
         }
         let subnet = self.asked_subnet(eip);
         if let Some(problem) = self.no_external(&subnet) {
@@ -357,7 +357,8 @@ impl World {
                 _ => {
                     let family = if is_v4 { "IPv4" } else { "IPv6" };
                     return refuse(format!(
-                        "spec.{field} {text:?} is no {family} address; write one of subnet {subnet}"
+                        "spec.{field} {text:?} is not an {family} address; use an address of subnet \
+                         {subnet}"
                     ));
                 }
             }
@@ -369,18 +370,17 @@ impl World {
     /// Why a subnet cannot serve OvnEips.
     fn no_external(&self, name: &Arc<str>) -> Option<String> {
         let Some(subnet) = self.subnet_views.get(name) else {
-            return Some(format!(
-                "there is no Subnet {name}; create it, or name another one in externalSubnet"
-            ));
+            return Some(format!("Subnet {name} does not exist; create it or change externalSubnet"));
         };
         if !subnet.external {
             return Some(format!(
-                "Subnet {name} is no external network: {EXTERNAL_TAKES}; name another one in externalSubnet"
+                "Subnet {name} cannot be used as an external network: {EXTERNAL_TAKES}; change \
+                 externalSubnet"
             ));
         }
         if let Some((_, message)) = &subnet.invalid {
-            return Some(format!("Subnet {name} can't be used: {message}"));
+            return Some(format!("Subnet {name} cannot be used: {message}"));
         }
-        subnet.deleting.then(|| format!("Subnet {name} is being deleted; name another one in externalSubnet"))
+        subnet.deleting.then(|| format!("Subnet {name} is being deleted; change externalSubnet"))
     }
 }

@@ -14,7 +14,7 @@ use crate::model::view::{Allocation, UnitKey};
 pub struct PendingEvent {
     /// The unit.
     pub unit: UnitKey,
-    /// What to tell.
+    /// The event to emit.
     pub event: EventFact,
 }
 

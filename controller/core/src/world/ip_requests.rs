@@ -180,7 +180,7 @@ impl World {
         request.subnets = if chosen {
             self.serving(port, &format!("annotation {}", keys::LOGICAL_SWITCH), switch)?
         } else {
-            let binding = format!("namespace {namespace} is bound to subnets that can't be used");
+            let binding = format!("namespace {namespace} is bound to subnets that cannot be used");
             self.serving(port, &binding, self.candidates(namespace))?
         };
         // The other subnets that may contain a static address.
@@ -252,7 +252,7 @@ impl World {
         };
         if request.subnets.is_empty() {
             return Err(Error::InvalidRequest(format!(
-                "no subnet has provider {provider}; create one, or name a subnet in annotation \
+                "no subnet has provider {provider}; create one or set annotation \
                  {provider}.kubernetes.io/logical_switch"
             )));
         }
@@ -315,9 +315,7 @@ impl World {
             Error::InvalidRequest(format!("IP {port}: {text}; correct the object, or delete it"))
         };
         if spec.subnet.is_empty() {
-            return Some(Err(problem(
-                "spec.subnet is empty, so it is not known where to reserve an address",
-            )));
+            return Some(Err(problem("spec.subnet is empty, so no address can be reserved")));
         }
         let both = [&spec.ip_address, &spec.v4_ip_address, &spec.v6_ip_address];
         let mut asked = request;
@@ -366,19 +364,20 @@ impl World {
         let Some(subnet) = self.subnet_views.get(name) else {
             // The controller is about to create these subnets.
             let ours = [&self.config.node_switch, &self.config.default_ls];
-            let missing = format!("subnet {name} does not exist; create it, or name another one");
+            let missing = format!("subnet {name} does not exist; create it or use another");
             return (!ours.contains(&name)).then_some(missing);
         };
         if let Some((_, message)) = &subnet.invalid {
-            return Some(format!("subnet {name} can't be used: {message}"));
+            return Some(format!("subnet {name} cannot be used: {message}"));
         }
         if subnet.deleting {
             return Some(format!(
-                "subnet {name} is being deleted and takes no new ports; name another one, or create it again"
+                "subnet {name} is being deleted and accepts no new ports; use another subnet or recreate \
+                 it"
             ));
         }
         (!subnet.supported)
-            .then(|| format!("subnet {name} is an external network without spec.vlan and takes no pods"))
+            .then(|| format!("subnet {name} is an external network without spec.vlan and cannot host pods"))
     }
 
     /// The namespace's usable subnets; all of them if none is usable, so that the error names them.

@@ -345,7 +345,7 @@ mod tests {
     #[case("net.webs.ovn", false)]
     #[case("net.web.ovn.net1", true)]
     #[case("net.web.ovn.pod00000000000", false)]
-    fn networks_of_a_machine(#[case] provider: &str, #[case] listed: bool) {
+    fn networks_of_a_vm(#[case] provider: &str, #[case] listed: bool) {
         let networks = vec![("blue".into(), "web/net".into())];
         let machine = Vm { networks, ..Vm::default() };
         assert_eq!(lists(&machine, provider), listed);

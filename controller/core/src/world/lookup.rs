@@ -106,7 +106,7 @@ impl World {
     pub fn namespace(&self, name: &str) -> Option<Arc<(Arc<str>, StringMap)>> {
         self.namespaces.get(name).map(|s| s.view.clone())
     }
-    /// See [`crate::compile::View::allocation`].
+    /// See [`crate::compile::View::lease`].
     pub fn lease(&self, port: &str) -> AllocationStatus {
         self.allocations.state(&self.ipam, port)
     }

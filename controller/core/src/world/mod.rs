@@ -236,7 +236,7 @@ impl World {
             ("Services, policies and labels", Box::new(stores)),
             ("pods", Box::new(pods)),
             ("IP objects", Box::new(ips)),
-            ("book of leases", Box::new(allocations)),
+            ("allocation state", Box::new(allocations)),
             ("leases", Box::new(ipam)),
         ]
     }

@@ -18,18 +18,18 @@ impl World {
     pub(super) fn port_taken(&self, namespace: &str, base: &str) -> Option<String> {
         let port = names::pod_port(base, namespace, keys::DEFAULT_PROVIDER);
         let whose = if let Some(node) = self.node_collision(&port) {
-            format!("node {node}; give the pod another name")
+            format!("node {node}; rename the pod")
         } else if let Some(subnet) = self.subnet_collision(&port, namespace, base) {
-            format!("Subnet {subnet}; give the pod another name")
+            format!("Subnet {subnet}; rename the pod")
         } else if let Some(Owner::U2o(subnet)) = self.allocations.wanted.get(&*port) {
-            format!("the router of Subnet {subnet}; give the pod another name")
+            format!("the router of Subnet {subnet}; rename the pod")
         } else {
             let Owner::Attachment(of, pod, provider) = self.allocations.wanted.get(&*port)? else {
                 return None;
             };
-            format!("interface {provider} of pod {of}/{pod}; give one of the pods another name")
+            format!("interface {provider} of pod {of}/{pod}; rename one of the pods")
         };
-        Some(format!("its port would be called {port}, as is that of {whose}"))
+        Some(format!("logical switch port {port} is already in use by {whose}"))
     }
 
     fn node_collision(&self, port: &str) -> Option<&Arc<str>> {

@@ -87,7 +87,8 @@ impl World {
                 _ => {
                     let family = family.name();
                     return refuse(format!(
-                        "spec.{field} {text:?} is no {family} address; write one of subnet {subnet}"
+                        "spec.{field} {text:?} is not an {family} address; use an address of subnet \
+                         {subnet}"
                     ));
                 }
             }

@@ -200,14 +200,15 @@ impl World {
     ) -> Result<(PoolSpec, Option<Texts>), Problem> {
         let spec = &pool.spec;
         let Some(view) = self.subnet_views.get(subnet) else {
-            return Err(format!("subnet {subnet} does not exist; create it, or name another one"));
+            return Err(format!("subnet {subnet} does not exist; create it or use another"));
         };
         if let Some((_, message)) = &view.invalid {
-            return Err(format!("its subnet can't be used: {message}"));
+            return Err(format!("its subnet cannot be used: {message}"));
         }
         if let Some(other) = self.namesake(pool).filter(|_| spec.enable_address_set) {
             return Err(format!(
-                "enableAddressSet: its address set would be that of IPPool {other} ({}); rename the pool, or do without",
+                "enableAddressSet: the address set name collides with that of IPPool {other} ({}); rename \
+                 the pool or disable enableAddressSet",
                 names::dot_form(&pool.meta.name)
             ));
         }
@@ -219,14 +220,14 @@ impl World {
         )?;
         if let Some(ip) = ranges.outside(&blocks).filter(|_| ranges.meets(&inside).is_none()) {
             return Err(format!(
-                "ips: {ip} is outside cidrBlock {} of subnet {subnet}; write addresses inside",
+                "ips: {ip} is outside cidrBlock {} of subnet {subnet}; use addresses inside it",
                 view.spec.cidr_block
             ));
         }
         for (name, other) in others {
             if let Some(ip) = ranges.meets(&other.ranges) {
                 return Err(format!(
-                    "ips: {ip} is in IPPool {name} too; an address can be in one pool only, remove it from one of \
+                    "ips: {ip} is also in IPPool {name}; pools cannot overlap, so remove it from one of \
                      them"
                 ));
             }
@@ -234,16 +235,14 @@ impl World {
         let size = u64::from(spec.size);
         let fill = if spec.pre_allocate {
             if size == 0 || size > MOST_CHOSEN {
-                return Err(format!(
-                    "preAllocate needs size, the number of addresses to choose, from 1 to {MOST_CHOSEN}"
-                ));
+                return Err(format!("preAllocate requires a size from 1 to {MOST_CHOSEN}"));
             }
             self.fill(subnet, &pool.meta.name, &mut ranges, size, others)?
         } else {
             None
         };
         if ranges.is_empty() {
-            return Err("ips is empty; write addresses, ranges or CIDRs, or set size and preAllocate".into());
+            return Err("ips is empty; list addresses, ranges or CIDRs, or set size and preAllocate".into());
         }
         let size = (size > 0).then_some(size);
         Ok((PoolSpec { ranges, size }, fill))
@@ -275,13 +274,13 @@ impl World {
         if !self.allocations.started {
             // Allocations are restored only after everything is listed.
             return Err(format!(
-                "preAllocate: it is not known yet which addresses of subnet {subnet} are free"
+                "preAllocate: waiting for the allocations of subnet {subnet} to be restored"
             ));
         }
         let Some(chosen) = chosen else {
             return Err(format!(
-                "preAllocate: subnet {subnet} has not enough free addresses for size {size}; lower it, or free \
-                 addresses"
+                "preAllocate: subnet {subnet} does not have enough free addresses for size {size}; lower \
+                 it or release addresses"
             ));
         };
         let mut texts: Vec<Arc<str>> = before.iter().map(|text| text.as_str().into()).collect();

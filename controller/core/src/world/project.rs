@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_controller_wrote_is_no_request() {
+    fn published_annotations_are_not_requests() {
         let mut object = sample();
         object.meta.annotations.insert(keys::IP_ADDRESS.into(), "10.16.0.9".into());
         assert_eq!(pod(&object, 0, true).requests.len(), 1);
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn our_patch_status_and_labels_change_no_projection() {
+    fn own_patches_status_and_labels_change_no_view() {
         let before = pod(&sample(), 0, true);
         let mut object = sample();
         for key in [keys::ALLOCATED, keys::ROUTED, keys::IP_ADDRESS, keys::MAC_ADDRESS, keys::CIDR] {

@@ -93,12 +93,12 @@ pub(super) fn asked(meta: &Meta) -> Result<Option<Policy>, Error> {
             Ok(Some(Policy::Workload))
         }
         "immutable" => Err(Error::InvalidRequest(format!(
-            "annotation {}: immutable keeps the addresses of a Deployment or StatefulSet, and this pod is of none; \
-             write never to keep the address for a pod of this name, or remove the annotation",
+            "annotation {}: immutable requires a pod of a Deployment or StatefulSet; use never to retain \
+             the address by pod name, or remove the annotation",
             keys::IP_RETAIN
         ))),
         other => Err(Error::InvalidRequest(format!(
-            "annotation {}: {other:?} is unknown; write immutable or never, or remove it",
+            "annotation {}: {other:?} is unknown; use immutable or never, or remove it",
             keys::IP_RETAIN
         ))),
     }
@@ -493,9 +493,9 @@ impl World {
         let workload = self.retention.workloads.get(&key)?;
         (workload.unavailable == 0 && workload.surge > 0).then(|| {
             format!(
-                "{error}. Deployment {} starts new pods before it ends old ones (maxUnavailable 0, maxSurge {}), and \
-                 there is no address for those: its rollout can't go on. Add {} addresses, or set maxSurge 0 and \
-                 maxUnavailable 1",
+                "{error}. The rollout of Deployment {} is blocked: it starts new pods before it stops old \
+                 ones (maxUnavailable 0, maxSurge {}), and no address is free for them. Add {} addresses, \
+                 or set maxSurge 0 and maxUnavailable 1",
                 key.2, workload.surge, workload.surge
             )
             .into()

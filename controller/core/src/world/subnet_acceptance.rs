@@ -208,15 +208,15 @@ fn requested(around: &Context<'_>, subnet: &Subnet) -> (SubnetSpec, Option<Inval
     let provider = provider.map(|provider| {
         let asked = &subnet.spec.provider;
         format!(
-            "provider is {asked}, but it has addresses in use in OVN and stays there; write {provider}, or delete \
-             what uses them first"
+            "provider cannot change to {asked} while the subnet has addresses in use in OVN; restore \
+             {provider} or release them first"
         )
     });
     let vpc = ovn(&spec).then(|| (around.pinned_vpc)(subnet, &spec.vpc)).flatten().map(|home| {
         let asked = std::mem::replace(&mut spec.vpc, home.to_string());
         format!(
-            "vpc is {asked}, but it has addresses in use in Vpc {home} and stays there; write that, or delete \
-             what uses them first"
+            "vpc cannot change to {asked} while the subnet has addresses in use in Vpc {home}; restore \
+             that value or release them first"
         )
     });
     (spec, unreadable, vpc.or(provider))

@@ -52,15 +52,16 @@ pub(super) fn collision(
     let Context { config, nodes, .. } = around;
     if *spec.vpc != *config.cluster_router {
         match (around.vpc)(&spec.vpc) {
-            None => return Some(format!("there is no Vpc {}; create it, or name another one", spec.vpc)),
+            None => return Some(format!("Vpc {} does not exist; create it or use another", spec.vpc)),
             Some(vpc) if vpc.mirrored => {
                 return Some(format!(
-                    "Vpc {} mirrors a router that is not ours; name another Vpc, or take the label off",
+                    "Vpc {} mirrors a router that is not managed by Weir; use another Vpc or remove the \
+                     label",
                     spec.vpc
                 ));
             }
             Some(vpc) if vpc.never_accepted => {
-                return Some(format!("Vpc {} is rejected; its conditions say why", spec.vpc));
+                return Some(format!("Vpc {} was rejected; see its conditions", spec.vpc));
             }
             Some(_) => {}
         }
@@ -68,7 +69,7 @@ pub(super) fn collision(
     for port in ports(name, spec) {
         if let Some(other) = taken.ports.get(&port) {
             return Some(format!(
-                "its port to the router would have the name of that of subnet {other} ({port}); rename it"
+                "the router port name collides with that of subnet {other} ({port}); rename the subnet"
             ));
         }
     }
@@ -78,8 +79,8 @@ pub(super) fn collision(
     {
         let port = names::router_port(&spec.vpc, name);
         return Some(format!(
-            "its port to the router would have the name of the one to Vpc {name}, of which Vpc {} is a peer ({port}); \
-             rename it",
+            "the router port name collides with that of the peering to Vpc {name} from Vpc {} ({port}); \
+             rename the subnet",
             spec.vpc
         ));
     }
@@ -87,10 +88,12 @@ pub(super) fn collision(
     if overlay_of_default(config, spec) {
         let group = names::dot_form(name);
         if group == "node" {
-            return Some("port groups of nodes begin with `node`; give the subnet another name".into());
+            return Some("the port group prefix `node` is reserved for nodes; rename the subnet".into());
         }
         if let Some(other) = taken.groups.get(&group) {
-            return Some(format!("its port groups would be those of subnet {other} ({group}.…); rename it"));
+            return Some(format!(
+                "the port group names collide with those of subnet {other} ({group}.…); rename the subnet"
+            ));
         }
         // A node that causes the collision later is reported below.
         if let Some(text) = taken.shared_group(name, around.node_names).filter(|_| !served) {
@@ -100,7 +103,7 @@ pub(super) fn collision(
             let services = net::parse_dual_cidrs(&config.service_cluster_ip_range).unwrap_or_default();
             if services.overlaps(&nets) {
                 return Some(format!(
-                    "cidrBlock {} overlaps the cluster's service range {services}; choose another block",
+                    "cidrBlock {} overlaps the cluster's service range {services}; choose another CIDR",
                     spec.cidr_block
                 ));
             }
@@ -108,8 +111,8 @@ pub(super) fn collision(
                 nets.iter().filter(|_| spec.vlan.is_empty()).find_map(|net| inside(nodes, &net))
             {
                 return Some(format!(
-                    "address {ip} of node {node} is inside cidrBlock {}, so pods could not reach the node; choose \
-                     another block",
+                    "address {ip} of node {node} is inside cidrBlock {}, so pods could not reach the \
+                     node; choose another CIDR",
                     spec.cidr_block
                 ));
             }
@@ -117,7 +120,7 @@ pub(super) fn collision(
     }
     let others = segments(spec).filter_map(|place| taken.nets.get(&place)).flatten();
     let (_, other) = others.into_iter().find(|(other, _)| other.overlaps(&nets))?;
-    Some(format!("cidrBlock {} overlaps that of subnet {other}; choose another block", spec.cidr_block))
+    Some(format!("cidrBlock {} overlaps that of subnet {other}; choose another CIDR", spec.cidr_block))
 }
 
 /// The first node address inside a network.
@@ -152,8 +155,8 @@ impl Taken {
                         None => format!("of all pods on node {node}"),
                     };
                     return Some(format!(
-                        "its port group for node {own} is that {whose} too ({shared}), so pods of one leave by the node \
-                         of the other; give the subnet or the node another name"
+                        "the port group name for node {own} collides with that {whose} ({shared}), so \
+                         egress would use the wrong node; rename the subnet or the node"
                     ));
                 }
             }
@@ -189,7 +192,7 @@ impl Taken {
     pub(super) fn table(&self, name: &Arc<str>, spec: &crds::SubnetSpec) -> Option<String> {
         let other = self.tables.get(&egress_table(spec)?).filter(|other| *other != name)?;
         let table = spec.policy_routing_table_id;
-        Some(format!("policyRoutingTableID {table} is that of subnet {other} too; choose another table"))
+        Some(format!("policyRoutingTableID {table} is already used by subnet {other}; choose another table"))
     }
 }
 

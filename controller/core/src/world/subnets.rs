@@ -72,7 +72,7 @@ pub(crate) fn external(config: &Config, name: &str, spec: &SubnetSpec) -> bool {
 fn addresses(spec: &mut SubnetSpec) -> Result<(), String> {
     if spec.cidr_block.is_empty() {
         if spec.vlan.is_empty() {
-            return Err("cidrBlock is empty; write one CIDR, or one of each family".into());
+            return Err("cidrBlock is empty; set one CIDR per IP family".into());
         }
         spec.protocol = "Mac".into();
         return Ok(());
@@ -85,7 +85,10 @@ fn addresses(spec: &mut SubnetSpec) -> Result<(), String> {
     gateway.v4 = gateway.v4.or(first.v4);
     gateway.v6 = gateway.v6.or(first.v6);
     if let Some(ip) = gateway.iter().find(|ip| !nets.contains(ip)) {
-        return Err(format!("gateway {ip} is outside cidrBlock {}; choose one inside", spec.cidr_block));
+        return Err(format!(
+            "gateway {ip} is outside cidrBlock {}; choose an address inside it",
+            spec.cidr_block
+        ));
     }
     spec.gateway = gateway.to_string();
     let gateways: Vec<IpAddr> = gateway.iter().collect();
@@ -98,7 +101,7 @@ fn excludes(given: &[String], gateways: &[IpAddr]) -> Result<Vec<String>, String
     let mut ranges = Vec::new();
     for text in given.iter().filter(|text| !text.trim().is_empty()) {
         ranges.push(IpRange::parse(text).map_err(|e| {
-            format!("excludeIps: {e}; write addresses, or ranges such as 10.16.0.2..10.16.0.9")
+            format!("excludeIps: {e}; use addresses, or ranges such as 10.16.0.2..10.16.0.9")
         })?);
     }
     ranges.sort_by_key(|range| (range.first, Reverse(range.last)));

@@ -1,4 +1,4 @@
-//! The world by itself: defaults and validity of subnets, bindings, allocations.
+//! Tests of the world alone: subnet defaults and validation, bindings and allocations.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,14 +30,14 @@ fn subnet(name: &str, spec: SubnetSpec) -> Object {
 }
 
 #[test]
-fn a_subnet_is_completed_as_the_contract_says() {
+fn a_subnet_gets_its_defaults() {
     let (full, problem) = subnets::normalise(&config(), "ovn-default", &spec("10.16.3.4/16"));
     assert_eq!(problem, None);
     assert_eq!((&*full.cidr_block, &*full.protocol, &*full.gateway), ("10.16.0.0/16", "IPv4", "10.16.0.1"));
     assert_eq!(full.exclude_ips, ["10.16.0.1"]);
     assert_eq!((&*full.vpc, &*full.provider, &*full.gateway_type), ("ovn-cluster", "ovn", "distributed"));
     assert_eq!(full.enable_lb, Some(true));
-    // Completing what is complete changes nothing: nothing is patched forever.
+    // Defaulting is idempotent, so nothing is patched forever.
     assert_eq!(subnets::normalise(&config(), "ovn-default", &full), (full.clone(), None));
     let (join, _) = subnets::normalise(&config(), "join", &spec("100.64.0.0/16"));
     assert_eq!(join.enable_lb, None);
@@ -58,14 +58,14 @@ fn excluded_ranges_are_united(#[case] given: &[&str], #[case] united: &[&str]) {
 #[case("10.16.0.0/33", "", "cidrBlock")]
 #[case("10.16.0.0/16", "10.17.0.1", "outside")]
 #[case("10.16.0.0/16", "x", "gateway")]
-fn what_is_wrong_is_said(#[case] cidr: &str, #[case] gateway: &str, #[case] message: &str) {
+fn problems_are_reported(#[case] cidr: &str, #[case] gateway: &str, #[case] message: &str) {
     let wanted = SubnetSpec { gateway: gateway.into(), ..spec(cidr) };
     let (_, problem) = subnets::normalise(&config(), "s", &wanted);
     assert!(problem.unwrap().1.contains(message));
 }
 
 #[test]
-fn a_single_gateway_of_a_dual_block_is_completed() {
+fn a_single_gateway_of_a_dual_stack_cidr_is_completed() {
     let wanted = SubnetSpec { gateway: "fd00::9".into(), ..spec("10.16.0.0/16,fd00::/64") };
     assert_eq!(subnets::normalise(&config(), "s", &wanted).0.gateway, "10.16.0.1,fd00::9");
 }
@@ -184,7 +184,7 @@ fn rows_beat_ip_objects_and_both_beat_annotations() {
 }
 
 #[test]
-fn a_follower_gives_nothing() {
+fn a_follower_allocates_nothing() {
     let mut world = world(vec![pod("a", &[])]);
     world.restore_leases(&[]);
     world.settle_leases(false);
@@ -195,7 +195,7 @@ fn a_follower_gives_nothing() {
 }
 
 #[test]
-fn an_address_is_free_only_when_row_and_record_are_gone() {
+fn an_address_is_released_only_when_row_and_ip_object_are_gone() {
     let mut world = world(vec![pod("a", &[])]);
     world.restore_leases(&[]);
     world.settle_leases(true);
@@ -214,7 +214,7 @@ fn an_address_is_free_only_when_row_and_record_are_gone() {
 }
 
 #[test]
-fn a_pod_waits_for_its_node_and_namespace_without_complaint() {
+fn a_pod_waits_for_its_node_and_namespace_without_a_warning() {
     let mut world = world(vec![]);
     world.restore_leases(&[]);
     let Object::Pod(scheduled) = pod("a", &[]) else { unreachable!() };
@@ -238,14 +238,14 @@ fn a_pod_waits_for_its_node_and_namespace_without_complaint() {
 }
 
 #[test]
-fn a_full_subnet_serves_those_who_wait_in_turn() {
+fn a_full_subnet_serves_waiting_pods_in_order() {
     let pods = ["a", "b", "c", "d"].map(|name| pod(name, &[]));
     let mut world = world(pods.into());
     world.apply(0, subnet("ovn-default", spec("10.16.0.0/29")));
     world.apply(0, pod("e", &[]));
     world.restore_leases(&[]);
     world.settle_leases(true);
-    // Six addresses, the gateway's excepted.
+    // Six addresses, excluding the gateway.
     assert!(held(&world, "e.web").is_some());
     world.apply(0, pod("f", &[]));
     world.settle_leases(true);
@@ -256,7 +256,7 @@ fn a_full_subnet_serves_those_who_wait_in_turn() {
 }
 
 #[test]
-fn a_subnet_gives_addresses_once_our_finalizer_is_on_it() {
+fn a_subnet_allocates_once_it_has_the_finalizer() {
     let bare = |finalizers: &[&str]| {
         let finalizers = finalizers.iter().map(|f| (*f).into()).collect();
         let meta = Meta { finalizers, ..meta("ovn-default") };
@@ -278,9 +278,9 @@ fn a_subnet_gives_addresses_once_our_finalizer_is_on_it() {
     assert!(held(&world, "a-0.web").is_some());
 }
 
-/// Statuses change whenever pods come and go; those that wait can't be served for that.
+/// Statuses change with every pod, which must not trigger retries of waiting ports.
 #[test]
-fn a_status_makes_nobody_look_at_refused_ports_again() {
+fn a_status_change_does_not_retry_failed_ports() {
     let pool = |using: &str, ips: &str| {
         let spec = serde_json::json!({ "subnet": "ovn-default", "ips": [ips] });
         let status = serde_json::json!({ "v4UsingIPRange": using });
@@ -312,7 +312,7 @@ fn a_status_makes_nobody_look_at_refused_ports_again() {
     }
 }
 
-/// A pool that has to choose its addresses is not compared before it has; the others of its subnet are.
+/// A pool that has yet to choose its addresses is skipped, but the subnet's other pools are verified.
 #[test]
 fn pools_beside_one_that_lacks_addresses_are_verified() {
     let pool = |name: &str, spec: serde_json::Value| {

@@ -86,12 +86,16 @@ impl World {
         let terminating_subnets = self.subnet_views.iter().filter(|(_, view)| view.deleting);
         let terminating_subnets: BTreeSet<Arc<str>> =
             terminating_subnets.map(|(name, _)| name.clone()).collect();
-        found.same(|| "subnets on their way out".into(), &self.terminating_subnets, &terminating_subnets);
+        found.same(|| "terminating subnets".into(), &self.terminating_subnets, &terminating_subnets);
         found.maps("subnets of namespace", &*self.bindings, &*fresh.bindings);
         found.same(|| "names of nodes".into(), &self.node_names, &fresh.node_names);
         found.maps("subnets of VPC", &*self.vpc_subnets, &*fresh.vpc_subnets);
         found.same(|| "overlays".into(), &self.overlays, &fresh.overlays);
-        found.same(|| "addresses that private subnets let in".into(), &self.node_gate, &fresh.node_gate);
+        found.same(
+            || "node addresses allowed into private subnets".into(),
+            &self.node_gate,
+            &fresh.node_gate,
+        );
         found.maps("subnet of router port", &self.router_ports, &fresh.router_ports);
         found.same(|| "addresses of nodes".into(), &self.node_ips, &fresh.node_ips);
         found.same(|| "checksums".into(), &self.sums, &fresh.sums);
@@ -100,8 +104,8 @@ impl World {
             let all = world.allocations.wanted.iter().filter(|(_, owner)| !matches!(owner, Owner::Vip(_)));
             all.map(|(port, owner)| (port.clone(), owner.clone())).collect()
         };
-        found.same(|| "ports wanted".into(), &wanted(self), &wanted(&fresh));
-        found.maps("ports of virtual address", self.port_vips.all(), fresh.port_vips.all());
+        found.same(|| "desired ports".into(), &wanted(self), &wanted(&fresh));
+        found.maps("ports of virtual IP", self.port_vips.all(), fresh.port_vips.all());
         found.maps("provider network", &*self.providers.views, &*fresh.providers.views);
         // So does whether a preallocation succeeds.
         let lacks = |name: &Arc<str>| {

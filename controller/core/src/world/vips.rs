@@ -69,8 +69,8 @@ fn changed(vip: &Vip) -> Option<String> {
     let (field, asked, has, _) = fields.into_iter().find(|(_, asked, _, same)| !asked.is_empty() && !same)?;
     let has = if has.is_empty() { "none" } else { has };
     Some(format!(
-        "spec.{field} is {asked}, but the Vip has {has} and keeps it; write that, or delete the Vip and create it \
-         again"
+        "spec.{field} is {asked}, but the Vip already has {has}, which cannot change; restore that value \
+         or recreate the Vip"
     ))
 }
 
@@ -199,7 +199,7 @@ impl World {
         };
         if !vip.spec.namespace.is_empty() && vip.spec.namespace != namespace {
             return refuse(format!(
-                "annotation {}: Vip {name} is of namespace {}; use one of namespace {namespace}",
+                "annotation {}: Vip {name} belongs to namespace {}; use a Vip of namespace {namespace}",
                 keys::VIP,
                 vip.spec.namespace
             ));
@@ -353,11 +353,11 @@ impl World {
         let refuse = |text: String| Err(Error::InvalidRequest(format!("Vip {name}: {text}")));
         let spec = &vip.spec;
         if spec.subnet.is_empty() {
-            return refuse("spec.subnet is empty; name the subnet whose address it should have".into());
+            return refuse("spec.subnet is empty; set it to the subnet to allocate from".into());
         }
         if !matches!(&*spec.r#type, "" | "switch_lb_vip" | "kube_host_vm_vip") {
             return refuse(format!(
-                "spec.type {:?} is unknown; leave it empty or write switch_lb_vip or kube_host_vm_vip",
+                "spec.type {:?} is unknown; use switch_lb_vip or kube_host_vm_vip, or leave it empty",
                 spec.r#type
             ));
         }
@@ -373,12 +373,13 @@ impl World {
                 let ip = |field: &str, text: &str, family: Family| match text {
                     "" => Ok(None),
                     text if text.bytes().any(|b| b.is_ascii_uppercase()) => Err(Error::InvalidRequest(
-                        format!("Vip {name}: write spec.{field} {text:?} in lower case"),
+                        format!("Vip {name}: spec.{field} {text:?} must be lowercase"),
                     )),
                     text => match text.parse::<IpAddr>() {
                         Ok(ip) if Family::number(ip).0 == family => Ok(Some(ip)),
                         _ => Err(Error::InvalidRequest(format!(
-                            "Vip {name}: spec.{field} {text:?} is no {} address; write one of subnet {}",
+                            "Vip {name}: spec.{field} {text:?} is not an {} address; use an address of \
+                             subnet {}",
                             family.name(),
                             spec.subnet
                         ))),

@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_left_of_those_that_went() {
+    fn deleted_ports_leave_no_state() {
         let mut workload_ports = WorkloadPortIndex::default();
         for provider in ["ovn", "net.web.ovn"] {
             put(&mut workload_ports, provider, "a", BUSY);

@@ -1,10 +1,8 @@
-//! The northbound database as a full-featured Kube-OVN leaves it: the worked
-//! example of contract §10 plus one row of every class of §4 and §5, and rows
-//! that somebody added by hand to our routers and switches.
+//! A northbound database as a full-featured Kube-OVN leaves it: the worked example, one row of every class
+//! that Kube-OVN writes, and rows added by hand to managed routers and switches.
 //!
-//! For tests of claims and of adoption: after the controller has taken over, all
-//! [`Class::Foreign`] rows must be byte-identical, [`Class::Ours`] rows must not
-//! have been touched, and [`Class::Leftover`] rows must be gone.
+//! Used by the claim and adoption tests. After adoption, [`Class::Foreign`] rows must be byte-identical,
+//! [`Class::Ours`] rows untouched, and [`Class::Leftover`] rows deleted.
 
 mod features;
 
@@ -14,18 +12,18 @@ use ovsdb::{Operation, Replica, Uuid, Value};
 /// What becomes of a row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Class {
-    /// Of a class of this version, and wanted by the worked example.
+    /// Claimed, and desired by the worked example.
     Ours,
-    /// Of a class of this version, and wanted by nothing.
+    /// Claimed, but not desired.
     Leftover,
-    /// Claimed by its row, kept because of an object that this version does not serve:
-    /// an IP object of a virtual machine, an underlay subnet whose Vlan is missing.
+    /// Claimed, but protected by an object that is not served: the IP object of a VM, or an underlay subnet
+    /// whose Vlan is missing.
     Machine,
     /// Everything else.
     Foreign,
 }
 
-/// A row and where it hangs.
+/// A row and its parent.
 #[derive(Clone, Debug)]
 pub(crate) struct LegacyRow {
     pub(crate) class: Class,
@@ -35,7 +33,7 @@ pub(crate) struct LegacyRow {
     pub(crate) what: String,
 }
 
-/// The database and what each of its rows is.
+/// The database and the class of each row.
 pub(crate) struct Legacy {
     pub(crate) database: Database,
     pub(crate) rows: Vec<LegacyRow>,
@@ -67,7 +65,7 @@ fn map(pairs: Ids<'_>) -> Value {
     Value::string_map(pairs.iter().copied())
 }
 
-/// `external_ids` with the vendor mark.
+/// `external_ids` with the vendor id.
 fn ids(pairs: Ids<'_>) -> (&'static str, Value) {
     let all = pairs.iter().copied().chain([("vendor", "kube-ovn")]);
     ("external_ids", Value::string_map(all))
@@ -238,7 +236,7 @@ impl Legacy {
         self.port(Machine, "ovn-default", "vm-1.web", "", machine, &[("pod", "web/vm-1")]);
         self.port(Ours, "sub1", "b-0.web", "", &["02:00:00:00:00:08 10.17.0.8"], &[("pod", "web/b-0")]);
         self.port(Leftover, "sub2", "c-0.web", "", &["02:00:00:00:00:09 10.18.0.9"], &[("pod", "web/c-0")]);
-        // Attachments, on our switch and on another.
+        // Attachments, on a managed switch and on another one.
         for (switch, name, pod) in [
             ("ovn-default", "a-0.web.net.web.ovn", "web/a-0"),
             ("ovn-default", "a-0.web.net.web.ovn.net1", "web/a-0"),

@@ -1,15 +1,12 @@
-//! Claims: which rows of the northbound database are ours to delete.
+//! Claims: which northbound rows Weir may delete.
 //!
-//! Flows in: a row of a replica and the natural key of the row that holds it.
-//! Flows out: its natural key (any row, so that rows of an older Kube-OVN are
-//! adopted instead of doubled), and whether it belongs to a class of an enabled
-//! unit. Only a claimed row that no unit states is deleted. A row of no class
-//! stays, whoever marked it: a feature that this version lacks never loses its
-//! rows, and a row added by hand to one of our routers or switches is nobody's
-//! business (DESIGN: deletion needs a claim).
+//! Every row gets a natural key, so that Kube-OVN's rows are adopted instead of duplicated. A row is claimed
+//! if it belongs to a class of rows that Weir manages, and only a claimed row that no unit wants is deleted.
+//! Other rows stay, whatever their external_ids, so rows of unsupported features and rows added by hand to
+//! Weir's routers and switches are safe.
 //!
-//! Classes are as narrow as names and marks allow: vendor mark, names that agree
-//! with the marks, parents of ours, and matches of the exact form that we write.
+//! Classes are as narrow as possible: they check the vendor id, that names agree with external_ids, the
+//! parent row, and the exact form of matches.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -18,7 +15,7 @@ use crds::{keys, names};
 use ipnet::IpNet;
 use ovsdb::{Atom, Row, Value};
 
-use crate::compile::routes::{OF_SPEC, ambiguous};
+use crate::compile::routes::{SPEC_ROUTE, ambiguous};
 use crate::compile::rows::{self, policy_key, route_key};
 use crate::compile::{bfd, querier, u2o, vip};
 use crate::model::facts::Table;
@@ -34,7 +31,7 @@ mod tests;
 pub(crate) use policies::is_policy_group;
 pub(crate) use services::entry;
 
-/// The row that holds another one.
+/// The parent of a row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Holder<'a> {
     /// Its table.
@@ -43,8 +40,8 @@ pub struct Holder<'a> {
     pub name: &'a str,
 }
 
-/// Identity of a row across databases, see [`Table`]. `None` when it has none:
-/// a static route or policy that no router holds, options of no switch.
+/// The identity of a row across databases, see [`Table`]. `None` for a static route or policy without a
+/// router, or DHCP options without a switch.
 pub fn natural_key(table: Table, row: &Row, holder: Option<Holder<'_>>) -> Option<Arc<str>> {
     let parent = holder.map(|holder| holder.name);
     let text = |column: &str| row.str(column).unwrap_or_default();
@@ -70,17 +67,16 @@ pub fn natural_key(table: Table, row: &Row, holder: Option<Holder<'_>>) -> Optio
         Table::ChassisTemplateVar => row.str("chassis")?.into(),
         Table::MeterBand => parent?.into(),
         _ => match row.get("name")? {
-            // The replica's own string: there is one for each port.
+            // Share the replica's string, since there is one per port.
             Value::Atom(Atom::String(name)) if !name.is_empty() => name.clone(),
             _ => return None,
         },
     })
 }
 
-/// The row is of a class that units of this version state: when none states it,
-/// it is a leftover and goes.
+/// Whether the row belongs to a managed class, and is therefore deleted when no unit wants it.
 pub fn claim(config: &Config, table: Table, row: &Row, holder: Option<Holder<'_>>) -> bool {
-    let row = Marked(row);
+    let row = TaggedRow(row);
     let parent = holder.map(|holder| holder.name);
     match table {
         Table::NbGlobal => false,
@@ -110,7 +106,7 @@ pub fn claim(config: &Config, table: Table, row: &Row, holder: Option<Holder<'_>
                 && row.is("lrp", row.name())
                 && row.only(&["vendor", "lrp"])
         }
-        // Kube-OVN leaves no marks on them: see `governor`.
+        // Kube-OVN sets no external_ids on these: see `governor`.
         Table::GatewayChassis | Table::Bfd => false,
         Table::HaChassis => parent.is_some_and(|group| {
             row.vendor()
@@ -121,19 +117,19 @@ pub fn claim(config: &Config, table: Table, row: &Row, holder: Option<Holder<'_>
     }
 }
 
-/// Rows that Kube-OVN leaves unmarked are ours where what they belong to is stated by a
-/// unit: gateways and BFD sessions of a router port in an external network (the port must have a
-/// gateway that a unit states: other ports' sessions are other features'), and plain ports of an external
-/// network's switch, which are those of OvnEips. The row on which it depends.
+/// For a row that Kube-OVN leaves without external_ids, the row that decides whether Weir manages it. This
+/// covers the gateway chassis and BFD sessions of a router port with a desired gateway (sessions of other
+/// ports belong to other features), and the plain ports of an external network's switch, which belong to
+/// OvnEips.
 pub fn governor(table: Table, row: &Row, holder: Option<Holder<'_>>) -> Option<Governor> {
-    let row = Marked(row);
+    let row = TaggedRow(row);
     match table {
         Table::GatewayChassis => {
             let port = holder?.name;
             let ours = row.name() == rows::gateway_chassis_key(port, row.text("chassis_name"));
             (ours && row.only(&[])).then(|| Governor::Gateways(port.into()))
         }
-        // Kube-OVN notes there which gateway it has demoted.
+        // Kube-OVN records the demoted gateway there.
         Table::Bfd => row
             .only(&["vendor", "gateway_chassis"])
             .then(|| Governor::Gateways(row.text("logical_port").into())),
@@ -146,19 +142,19 @@ pub fn governor(table: Table, row: &Row, holder: Option<Holder<'_>>) -> Option<G
     }
 }
 
-/// On what it depends whether a row without marks is ours.
+/// The condition under which Weir manages a row without external_ids.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Governor {
-    /// Gateways of that router port are stated.
+    /// This router port has desired gateway chassis.
     Gateways(Arc<str>),
-    /// That switch is an external network's.
+    /// This switch is an external network.
     External(Arc<str>),
 }
 
-/// A row with accessors for names and marks.
-struct Marked<'a>(&'a Row);
+/// A row with accessors for its name and external_ids.
+struct TaggedRow<'a>(&'a Row);
 
-impl Marked<'_> {
+impl TaggedRow<'_> {
     fn text(&self, column: &str) -> &str {
         self.0.str(column).unwrap_or_default()
     }
@@ -174,9 +170,9 @@ impl Marked<'_> {
     fn vendor(&self) -> bool {
         self.is("vendor", keys::VENDOR)
     }
-    /// Made by us where Kube-OVN's would look the same.
+    /// Tagged by Weir because Kube-OVN's row would look the same.
     fn external(&self) -> bool {
-        let (mark, value) = rows::OF_EXTERNAL;
+        let (mark, value) = rows::EXTERNAL_OWNER;
         self.is(mark, value)
     }
     /// Part of the routing of a subnet with `u2oInterconnection`.
@@ -187,21 +183,20 @@ impl Marked<'_> {
                 || of("vpc", u2o::OVERLAY_CIDRS)
                 || (of("ls", "u2o") && of("lr", "u2o")))
     }
-    /// Beside vendor and subnet, every mark is a gateway node with its address.
+    /// Besides vendor and subnet, every external id is a gateway node and its address.
     fn gateways(&self) -> bool {
         let marks = self.0.get("external_ids").into_iter().flat_map(ovsdb::Value::map_strings);
         let mut others = marks.filter(|(key, _)| !matches!(*key, "vendor" | "subnet")).peekable();
         others.peek().is_some() && others.all(|(_, value)| value.parse::<IpAddr>().is_ok())
     }
-    /// Every mark is one of these: a mark that we do not write is somebody else's.
+    /// Whether all external_ids are among `known`. Any other id means that the row has another owner.
     fn only(&self, known: &[&str]) -> bool {
         let marks = self.0.get("external_ids");
         marks.is_none_or(|marks| marks.map_strings().all(|(key, _)| known.contains(&key)))
     }
 }
 
-/// Switches that no Subnet stands for: of the external gateway, and of
-/// interconnection (contract §8.5).
+/// Excludes the switches that have no Subnet: those of the external gateway and of interconnection.
 fn is_switch(config: &Config, name: &str) -> bool {
     name != &*config.external_gateway_switch && takes_pods(name)
 }
@@ -211,9 +206,8 @@ fn takes_pods(switch: &str) -> bool {
     !matches!(switch, "ts" | "ovn-external")
 }
 
-/// ACLs of a switch: of a private subnet, and of a subnet's spec. Older versions of
-/// Kube-OVN did not leave the vendor's mark.
-fn acl(row: &Marked<'_>, holder: Holder<'_>) -> bool {
+/// ACLs of a switch: private subnet ACLs and `spec.acls`. Older Kube-OVN versions did not set the vendor id.
+fn acl(row: &TaggedRow<'_>, holder: Holder<'_>) -> bool {
     holder.table == Table::LogicalSwitch
         && takes_pods(holder.name)
         && row.is("parent", holder.name)
@@ -221,9 +215,9 @@ fn acl(row: &Marked<'_>, holder: Holder<'_>) -> bool {
         && row.only(&["vendor", "parent", "subnet"])
 }
 
-/// Options of a subnet; of a single port only those that we wrote.
-fn dhcp_options(row: &Marked<'_>) -> bool {
-    let (mark, value) = rows::OF_POD;
+/// The options of a subnet, and per-port options only if Weir wrote them.
+fn dhcp_options(row: &TaggedRow<'_>) -> bool {
+    let (mark, value) = rows::POD_OWNER;
     row.vendor()
         && row.id("ls").is_some_and(takes_pods)
         && matches!(row.id("protocol"), Some("IPv4" | "IPv6"))
@@ -231,10 +225,10 @@ fn dhcp_options(row: &Marked<'_>) -> bool {
         && (row.id("port").is_none() || row.is(mark, value))
 }
 
-/// Ports to switches and to peers, the port for BFD, and ports in external networks, which
-/// have chassis. That of the default VPC in the external gateway's own network may be the
-/// ConfigMap's, which is a feature of its own: only one with our mark is ours.
-fn router_port(config: &Config, row: &Marked<'_>, parent: Option<&str>) -> bool {
+/// Ports to switches and peers, the BFD port, and ports in external networks, which have gateway chassis. The
+/// default VPC's port on the external gateway switch may come from Kube-OVN's ConfigMap, so it is claimed
+/// only with Weir's external id.
+fn router_port(config: &Config, row: &TaggedRow<'_>, parent: Option<&str>) -> bool {
     let Some(router) = parent else { return false };
     let empty = |column: &str| row.0.get(column).is_none_or(|value| value.set_uuids().next().is_none());
     if row.vendor() && row.is("lr", router) && row.name() == bfd::name(router) {
@@ -244,14 +238,14 @@ fn router_port(config: &Config, row: &Marked<'_>, parent: Option<&str>) -> bool 
     let named = row.vendor() && row.is("lr", router) && empty("ha_chassis_group");
     let Some(other) = other.filter(|other| named && !other.is_empty()) else { return false };
     if row.external() {
-        return row.only(&["vendor", "lr", rows::OF_EXTERNAL.0]);
+        return row.only(&["vendor", "lr", rows::EXTERNAL_OWNER.0]);
     }
     let configured = router == &*config.cluster_router && other == &*config.external_gateway_switch;
     row.only(&["vendor", "lr"]) && (empty("gateway_chassis") || !configured)
 }
 
-fn switch_port(config: &Config, row: &Marked<'_>, parent: Option<&str>) -> bool {
-    // Ports of Vips carry a mark of their own, on whatever switch.
+fn switch_port(config: &Config, row: &TaggedRow<'_>, parent: Option<&str>) -> bool {
+    // Vip ports have their own external id, on any switch.
     if let Some(vip) = row.id(vip::MARK) {
         let name = row.name();
         return row.vendor() && (name == vip || name == format!("{vip}.v6") || row.id("pod").is_some());
@@ -259,9 +253,9 @@ fn switch_port(config: &Config, row: &Marked<'_>, parent: Option<&str>) -> bool 
     let Some(switch) = parent.filter(|switch| row.vendor() && row.is("ls", switch)) else { return false };
     let of_pods = takes_pods(switch) && matches!(row.text("type"), "" | "virtual") && !row.external();
     if !is_switch(config, switch) && !of_pods {
-        // Of the external gateway's own switch: ports of custom VPCs, and what carries our mark.
+        // On the external gateway switch, claim only ports of custom VPCs and ports tagged by Weir.
         let known = row.external()
-            && row.only(&["vendor", "ls", "ipv4_network", "ipv6_network", rows::OF_EXTERNAL.0]);
+            && row.only(&["vendor", "ls", "ipv4_network", "ipv6_network", rows::EXTERNAL_OWNER.0]);
         let port = to_router(row, switch).is_some_and(|router| router != &*config.cluster_router);
         return known || (port && switch == &*config.external_gateway_switch && row.only(&["vendor", "ls"]));
     }
@@ -269,8 +263,8 @@ fn switch_port(config: &Config, row: &Marked<'_>, parent: Option<&str>) -> bool 
         "router" => to_router(row, switch).is_some(),
         "localnet" => row.name() == names::localnet_port(switch),
         "" => match row.id("pod") {
-            // An attachment is ours if it says so: one that Kube-OVN left and no pod lists
-            // any more looks like one whose network we can't see.
+            // An attachment is claimed only if it is tagged: one that Kube-OVN left behind looks like one
+            // whose network Weir cannot see.
             Some(pod) if querier::is_port(switch, row.name(), pod) => row.only(&["vendor", "ls", "pod"]),
             Some(pod) => pod.split_once('/').is_some_and(|(namespace, pod)| {
                 let provider = row.id("provider").unwrap_or(keys::DEFAULT_PROVIDER);
@@ -289,15 +283,15 @@ fn switch_port(config: &Config, row: &Marked<'_>, parent: Option<&str>) -> bool 
     }
 }
 
-/// The router that a port of a switch leads to, if it is named as such ports are.
-fn to_router<'a>(row: &Marked<'a>, switch: &str) -> Option<&'a str> {
+/// The router that a switch port leads to, if the port has the conventional name.
+fn to_router<'a>(row: &TaggedRow<'a>, switch: &str) -> Option<&'a str> {
     let name = row.0.str("name").filter(|_| row.text("type") == "router")?;
     let router = name.strip_prefix(switch)?.strip_prefix('-')?;
     (row.0.map_get("options", "router-port") == Some(&*names::router_port(router, switch))).then_some(router)
 }
 
 /// Groups of a subnet's pods on a node, and of all pods on a node.
-fn port_group(row: &Marked<'_>) -> bool {
+fn port_group(row: &TaggedRow<'_>) -> bool {
     let (Some(node), Some(np)) = (row.id("node"), row.id("np")) else { return false };
     match row.id("subnet") {
         Some(subnet) => {
@@ -314,32 +308,31 @@ fn port_group(row: &Marked<'_>) -> bool {
     }
 }
 
-/// Addresses of an IPPool (contract §4.4).
-fn pool_set(row: &Marked<'_>) -> bool {
+/// The address set of an IPPool.
+fn pool_set(row: &TaggedRow<'_>) -> bool {
     row.id("ippool").is_some_and(|pool| names::dot_form(pool) == row.name())
         && row.only(&["vendor", "ippool"])
 }
 
-/// Addresses of nodes, for private subnets.
-fn nodes_set(row: &Marked<'_>) -> bool {
+/// The address set of node addresses, for private subnets.
+fn nodes_set(row: &TaggedRow<'_>) -> bool {
     row.vendor() && row.only(&["vendor"]) && [true, false].iter().any(|v4| row.name() == rows::nodes_set(*v4))
 }
 
-/// Routes of specs, and default routes into the join subnet. Those of
-/// interconnection have marks of their own, those of source NAT look like routes of
-/// the spec to a host; the latter carry one more mark when we made them.
-fn static_route(config: &Config, row: &Marked<'_>, parent: Option<&str>) -> bool {
+/// Routes from specs, and default routes into the join subnet. Interconnection routes have their own
+/// external_ids. SNAT routes look like host routes from a spec, so Weir tags the latter with an extra id.
+fn static_route(config: &Config, row: &TaggedRow<'_>, parent: Option<&str>) -> bool {
     let Some(router) = parent.filter(|_| row.vendor()) else { return false };
     let policy = Some(row.text("policy")).filter(|policy| !policy.is_empty()).unwrap_or("dst-ip");
-    let (mark, value) = OF_SPEC;
+    let (mark, value) = SPEC_ROUTE;
     if ambiguous(&config.cluster_router, router, policy, row.text("ip_prefix")) {
         return row.is(mark, value) && row.only(&["vendor", mark]);
     }
     row.only(&["vendor", mark])
 }
 
-/// The kinds of policies that units of this version make (contract §4.3).
-fn policy(config: &Config, row: &Marked<'_>, parent: Option<&str>) -> bool {
+/// The kinds of router policies that Weir creates.
+fn policy(config: &Config, row: &TaggedRow<'_>, parent: Option<&str>) -> bool {
     if parent.is_none() || !row.vendor() {
         return false;
     }
@@ -347,8 +340,8 @@ fn policy(config: &Config, row: &Marked<'_>, parent: Option<&str>) -> bool {
     let (field, operand) = matching.split_once(' ').unwrap_or((matching, ""));
     let action = row.text("action");
     let priority = row.0.i64("priority");
-    // Entries of a Vpc's spec have the vendor mark and no other. Interconnection's
-    // have an origin, which may be missing (contract §4.3).
+    // Policies from a Vpc's spec have only the vendor id. Interconnection policies have an origin, which may
+    // be missing.
     if row.only(&["vendor"]) {
         return !(priority == Some(rows::INTERCONNECTION) && action == "allow" && to_net(field, operand));
     }
@@ -376,8 +369,8 @@ fn policy(config: &Config, row: &Marked<'_>, parent: Option<&str>) -> bool {
                 && to_address(field, operand)
         }
         Some(rows::NORTH_GATEWAY) => {
-            // Those for floating addresses look the same, and are nobody's yet.
-            let (mark, value) = rows::OF_POD;
+            // Policies for floating IPs look the same and are not managed yet.
+            let (mark, value) = rows::POD_OWNER;
             let ip = operand.strip_prefix("== ").and_then(|text| text.parse::<IpAddr>().ok());
             parent == Some(&*config.cluster_router)
                 && row.is(mark, value)

@@ -3,28 +3,28 @@
 use crds::names;
 use ovsdb::Row;
 
-use super::{Holder, Marked};
+use super::{Holder, TaggedRow};
 use crate::compile::policy::{ALLOW, DROP, NODE};
 use crate::compile::rows::DEFAULT_TIER;
 use crate::model::facts::{SELECTOR_SET, Table};
 
 /// What follows the name of the policy's port group in the name of a row with the external id
 /// `np=<namespace>/<policy>[/<direction>]`.
-fn suffix<'a>(row: &'a Marked<'_>) -> Option<&'a str> {
+fn suffix<'a>(row: &'a TaggedRow<'_>) -> Option<&'a str> {
     let mut parts = row.id("np").filter(|_| row.only(&["vendor", "np"]))?.split('/');
     row.name().strip_prefix(&names::policy_group(parts.next()?, parts.next()?))
 }
 
 pub(crate) fn is_policy_group(row: &Row) -> bool {
-    suffix(&Marked(row)).is_some_and(|suffix| suffix.is_empty() || suffix.starts_with('_'))
+    suffix(&TaggedRow(row)).is_some_and(|suffix| suffix.is_empty() || suffix.starts_with('_'))
 }
 
-pub(super) fn address_set(row: &Marked<'_>) -> bool {
+pub(super) fn address_set(row: &TaggedRow<'_>) -> bool {
     suffix(row).is_some() || (row.vendor() && row.name().starts_with(SELECTOR_SET))
 }
 
 /// Security groups use other priorities, and admin policies other tiers.
-pub(super) fn acl(row: &Marked<'_>, holder: Holder<'_>) -> bool {
+pub(super) fn acl(row: &TaggedRow<'_>, holder: Holder<'_>) -> bool {
     let priority = match row.0.i64("priority") {
         Some(ALLOW | DROP) => true,
         Some(NODE) => holder.name.starts_with("node."),

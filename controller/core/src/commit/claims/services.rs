@@ -1,17 +1,17 @@
 //! The rows and entries of Services.
 
-use super::Marked;
-use crate::compile::balancer::{OF_SERVICES, VARIABLE};
+use super::TaggedRow;
+use crate::compile::balancer::{SERVICES_OWNER, VARIABLE};
 use crate::model::facts::{CLUSTER_IP_SET, Table};
 use crate::model::io::Config;
 use crate::model::objects::Protocol;
 
-pub(super) fn marked(row: &Marked<'_>) -> bool {
-    row.is(OF_SERVICES.0, OF_SERVICES.1)
+pub(super) fn marked(row: &TaggedRow<'_>) -> bool {
+    row.is(SERVICES_OWNER.0, SERVICES_OWNER.1)
 }
 
 /// The load balancers of VPCs, not those of OvnDnatRules.
-pub(super) fn load_balancer(config: &Config, row: &Marked<'_>) -> bool {
+pub(super) fn load_balancer(config: &Config, row: &TaggedRow<'_>) -> bool {
     let default = config.cluster_load_balancers.as_flattened().iter().any(|name| **name == *row.name());
     let custom = row.name().strip_prefix("vpc-").and_then(|name| name.strip_suffix("-load"));
     let protocol = custom.and_then(|name| name.trim_end_matches("-sess").rsplit_once('-'));
@@ -20,12 +20,12 @@ pub(super) fn load_balancer(config: &Config, row: &Marked<'_>) -> bool {
     row.vendor() && (marked(row) || default || custom)
 }
 
-pub(super) fn address_set(row: &Marked<'_>) -> bool {
+pub(super) fn address_set(row: &TaggedRow<'_>) -> bool {
     row.vendor() && row.name().starts_with(CLUSTER_IP_SET)
 }
 
-/// An entry of a stated row is removed when no unit states or keeps it. Only the template
-/// variables of a chassis are shared with other writers.
+/// An entry of a desired row is removed when no unit wants or keeps it. Only the template variables of a
+/// chassis are shared with other writers.
 pub(crate) fn entry(table: Table, key: &str) -> bool {
     table != Table::ChassisTemplateVar || key.starts_with(VARIABLE)
 }

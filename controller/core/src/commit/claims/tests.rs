@@ -1,4 +1,4 @@
-//! Every row class of the contract, one by one.
+//! Tests of every row class that Kube-OVN writes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,7 +30,7 @@ fn table(name: &str) -> Option<Table> {
 }
 
 #[test]
-fn only_rows_of_our_classes_are_claimed() {
+fn only_managed_classes_are_claimed() {
     let legacy = Legacy::new();
     let replica = legacy.replica();
     let config = config(Families::V4);
@@ -40,7 +40,7 @@ fn only_rows_of_our_classes_are_claimed() {
             assert!(row.class == Class::Foreign, "{row:?}");
             continue;
         };
-        // Unmarked: ours where what they belong to is stated. Sessions go with their port.
+        // Untagged rows are managed if their governing row is desired. Sessions are deleted with their port.
         if matches!(table, Table::Bfd | Table::GatewayChassis) {
             assert!(!claim(&config, table, stored, holder(&parent(&replica, row.uuid))), "{row:?}");
             continue;
@@ -56,10 +56,9 @@ fn only_rows_of_our_classes_are_claimed() {
     }
 }
 
-/// What units state about the worked example is what Kube-OVN left, row by row
-/// and column by column: taking over writes nothing.
+/// The desired rows of the worked example equal Kube-OVN's column by column, so adoption writes nothing.
 #[test]
-fn what_units_state_is_what_kube_ovn_left() {
+fn desired_rows_match_kube_ovn() {
     let legacy = Legacy::new();
     let replica = legacy.replica();
     let mut cluster = Cluster::worked_example(Families::V4);
@@ -70,7 +69,7 @@ fn what_units_state_is_what_kube_ovn_left() {
         stated.extend(facts.rows.into_iter().map(|row| (row.row.clone(), row)));
     }
     for row in legacy.rows.iter().filter(|row| row.class == Class::Ours) {
-        let table = table(row.table).expect("one of ours");
+        let table = table(row.table).expect("a known table");
         let stored = replica.row(row.table, &row.uuid).expect("in the database");
         let held_by = parent(&replica, row.uuid);
         let key = natural_key(table, stored, holder(&held_by)).expect("has a key");
@@ -93,8 +92,8 @@ fn what_units_state_is_what_kube_ovn_left() {
             assert!(holds, "{row:?} column {name}: {value:?}, stated {column:?}");
         }
     }
-    // What a private subnet has beside (D56).
-    // The fixture has no load balancers of VPCs; `golden::kube_ovn` does.
+    // Skip Weir's extra rows for private subnets. The fixture has no VPC load balancers; `golden::kube_ovn`
+    // does.
     let more: Vec<String> =
         stated.keys().filter(|key| key.table != Table::LoadBalancer).map(ToString::to_string).collect();
     assert_eq!(
@@ -104,17 +103,16 @@ fn what_units_state_is_what_kube_ovn_left() {
     );
 }
 
-/// A claim needs every part of the pattern: without any one of its marks a row of
-/// ours is nobody's.
+/// A claim needs the whole pattern: a row that lacks any of its external_ids is unclaimed.
 #[test]
-fn rows_that_lost_a_mark_are_not_claimed() {
+fn rows_missing_an_external_id_are_not_claimed() {
     let legacy = Legacy::new();
     let replica = legacy.replica();
     let config = config(Families::V4);
     let mut checked = 0;
     for row in legacy.rows.iter().filter(|row| row.class != Class::Foreign) {
         let Some(table) = table(row.table).filter(|table| *table != Table::NbGlobal) else { continue };
-        // A policy without its other marks could be an entry of a Vpc's spec.
+        // A policy without its other external_ids could be an entry of a Vpc's spec.
         let entry = |marks: &[String]| table == Table::Policy && marks.len() == 1;
         let stored = replica.row(row.table, &row.uuid).expect("in the database");
         let held_by = parent(&replica, row.uuid);
@@ -128,8 +126,8 @@ fn rows_that_lost_a_mark_are_not_claimed() {
             database.must(&[remove.build()]);
             let after = database.replica();
             let changed = after.row(row.table, &row.uuid).expect("still there");
-            // Groups of nodes, policies and ACLs had no vendor mark in older versions; ACLs of a private
-            // subnet have no mark of the subnet.
+            // Node port groups, policies and ACLs had no vendor id in older versions. Private subnet ACLs
+            // have no subnet id.
             let node = changed.str("name").is_some_and(|name| name.starts_with("node."));
             let optional = (mark == "vendor" && (node || table == Table::Acl || marks == ["np", "vendor"]))
                 || (mark == "subnet" && table == Table::Acl);
@@ -147,7 +145,7 @@ fn rows_that_lost_a_mark_are_not_claimed() {
 }
 
 #[test]
-fn of_address_sets_those_of_nodes_are_ours_while_no_other_mark_is_on_them() {
+fn node_address_sets_are_claimed_only_without_other_external_ids() {
     let mut database = ovsdb::testing::Database::new(ovsdb::testing::northbound());
     let mut claimed = |name: &str, marks: &[(&'static str, &'static str)]| {
         let uuid = ovsdb::Uuid::new_v5(&ovsdb::Uuid::NAMESPACE_OID, format!("{name} {marks:?}").as_bytes());

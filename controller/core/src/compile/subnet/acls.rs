@@ -16,14 +16,14 @@ use crate::compile::View;
 use crate::model::facts::{Facts, Keep, RowKey, Table};
 use crate::model::validate;
 
-/// Nodes enter a private subnet.
+/// Traffic from nodes into a private subnet.
 const FROM_NODES: i64 = 3000;
 /// Traffic within a subnet whose spec has ACLs.
 const WITHIN: i64 = 1900;
-/// What may enter a private subnet.
-const GATE: i64 = 1001;
+/// Traffic that is allowed into a private subnet.
+const PRIVATE_ALLOW: i64 = 1001;
 /// Nothing else may.
-const WALL: i64 = 1000;
+const PRIVATE_DROP: i64 = 1000;
 
 /// Where `pass` ends.
 const LAST_TIER: i64 = 3;
@@ -38,7 +38,7 @@ struct Acl<'a> {
     of_spec: bool,
 }
 
-/// States the ACLs, and returns the entries that refer to a set that does not exist.
+/// Adds the ACLs, and returns the entries that refer to a set that does not exist.
 pub(super) fn rows(view: &dyn View, name: &str, spec: &SubnetSpec, facts: &mut Facts) -> Vec<String> {
     if spec.private {
         private(view, name, spec, facts);
@@ -104,7 +104,7 @@ fn private(view: &dyn View, name: &str, spec: &SubnetSpec, facts: &mut Facts) {
         action: "allow-related",
         of_spec: false,
     };
-    add(name, facts, Acl { action: "drop", ..gate(WALL, "ip".to_owned()) });
+    add(name, facts, Acl { action: "drop", ..gate(PRIVATE_DROP, "ip".to_owned()) });
     let config = view.config();
     let join = view.subnet(&config.node_switch).filter(|join| join.invalid.is_none());
     let join = join.map_or_else(|| config.node_switch_cidr.to_string(), |join| join.spec.cidr_block.clone());
@@ -126,11 +126,11 @@ fn private(view: &dyn View, name: &str, spec: &SubnetSpec, facts: &mut Facts) {
             let nodes = rows::nodes_set(net.addr().is_ipv4());
             once(gate(FROM_NODES, format!("{}.src == ${nodes}", rows::ip_field(&net.addr()))), facts);
         }
-        once(gate(GATE, between(net, net)), facts);
+        once(gate(PRIVATE_ALLOW, between(net, net)), facts);
         let allowed = spec.allow_subnets.iter().filter_map(|text| text.parse::<IpNet>().ok());
         for allowed in allowed.map(|net| net.trunc()).filter(|allowed| same_family(allowed, net)) {
             let matching = format!("({}) || ({})", between(net, &allowed), between(&allowed, net));
-            once(gate(GATE, matching), facts);
+            once(gate(PRIVATE_ALLOW, matching), facts);
         }
     }
 }

@@ -1,4 +1,4 @@
-//! What is wrong with an accepted Subnet because of the state of the cluster. It keeps serving its pods.
+//! Problems of an accepted Subnet that arise from cluster state. The subnet keeps serving its pods.
 
 use crds::SubnetSpec;
 
@@ -11,30 +11,30 @@ pub(super) fn warnings(spec: &SubnetSpec) -> Option<String> {
     let provider = &spec.provider;
     if provider != "ovn" && (!provider.contains('.') || provider.contains(char::is_uppercase)) {
         warnings.push(format!(
-            "provider {provider:?} matches no network; write ovn, or NAME.NAMESPACE[.ovn] of a \
+            "provider {provider:?} matches no network; use ovn, or NAME.NAMESPACE[.ovn] of a \
              NetworkAttachmentDefinition"
         ));
     }
     validate::summary(&warnings)
 }
 
-/// A virtual address that a port has for itself: the port was there first.
-pub(super) fn contested(usage: &Usage) -> Option<String> {
+/// Reports a virtual IP that is already allocated to a port.
+pub(super) fn vip_conflict(usage: &Usage) -> Option<String> {
     let (ip, holder) = usage.contested_vips.first()?;
     Some(format!(
-        "vips: {ip} is in use by {holder}, so it is no virtual address yet; delete what uses it, or choose another \
-         address"
+        "vips: {ip} is in use by {holder}, so the virtual IP is not active yet; release the address or \
+         choose another"
     ))
 }
 
-/// The gateway is an address that a port has: the port was there first, and the router's port stays
-/// what it is until the address is free.
-pub(super) fn contested_gateway(subnet: &SubnetView, usage: &Usage) -> Option<String> {
+/// Reports a gateway that is already allocated to a port. The router port is unchanged until the address is
+/// released.
+pub(super) fn gateway_conflict(subnet: &SubnetView, usage: &Usage) -> Option<String> {
     let (ip, holder) = usage.contested_gateways.first()?;
-    let still = subnet.serving.as_ref().map(|gateway| format!(", and new pods are told {gateway}"));
+    let still = subnet.serving.as_ref().map(|gateway| format!(", and new pods get gateway {gateway}"));
     Some(format!(
-        "gateway: {ip} is in use by {holder}, so it is not the gateway yet{}; delete what uses it, or choose another \
-         address",
+        "gateway: {ip} is in use by {holder}, so it is not the gateway yet{}; release the address or \
+         choose another",
         still.unwrap_or_default()
     ))
 }

@@ -1,6 +1,5 @@
-//! The gateway of a centralized subnet (contract §5.3): one policy per family that
-//! reroutes what leaves to the join addresses of gateway nodes. A distributed
-//! subnet's policies are stated by the nodes.
+//! The gateway of a centralized subnet: one policy per family that reroutes egress to the join addresses of
+//! the gateway nodes. The node units create the policies of distributed subnets.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -14,19 +13,19 @@ use crate::model::facts::{Column, Facts, Gone, Keep, RowKey, Table};
 use crate::model::validate;
 use crate::model::view::{AllocationStatus, Selecting, SubnetView};
 
-/// Reason of a subnet that names no node that there is (contract §8.8).
-const NONE_NAMED: &str = "NoReadyGateway";
-/// Reason of a subnet of whose gateway nodes none is ready.
+/// Condition reason: the subnet selects no existing node.
+const NO_GATEWAY_NODE: &str = "NoReadyGateway";
+/// Condition reason: none of the gateway nodes is ready.
 const NONE_READY: &str = "NoActiveGatewayFound";
-/// Reason of a subnet that has a gateway, but also a wrong entry in `gatewayNode`.
-const WRONG_NODE: &str = "InvalidGatewayNode";
+/// Condition reason: the subnet has a gateway, but `gatewayNode` has an invalid entry.
+const INVALID_NODE: &str = "InvalidGatewayNode";
 
 /// What became of the gateway.
 #[derive(Default)]
 pub(super) struct Gateway {
     /// The node that is used, if only one is.
     pub active: Option<Arc<str>>,
-    /// What is wrong: reason and message.
+    /// The reason and message of a problem.
     pub problem: Option<(&'static str, String)>,
 }
 
@@ -38,19 +37,19 @@ struct Ready {
     silent: bool,
 }
 
-/// The subnet leaves by nodes that it names.
+/// Whether the subnet's egress uses designated gateway nodes.
 pub(super) fn centralized(view: &dyn View, subnet: &SubnetView) -> bool {
     subnet.has_logical_gateway()
         && subnet.spec.gateway_type == "centralized"
         && *subnet.spec.vpc == *view.config().cluster_router
 }
 
-/// States the policies. Without a usable node those that exist stay: a gateway that
-/// may be dead is not worse than none.
+/// Adds the policies. Without a usable node the existing ones stay, since a gateway that may be down is no
+/// worse than none.
 pub(super) fn rows(view: &dyn View, name: &Arc<str>, subnet: &SubnetView, facts: &mut Facts) -> Gateway {
     let named = named(view, name, subnet);
     let mut ready: Vec<Ready> = named.iter().filter_map(|node| ready(view, node)).collect();
-    // Those that answer, if any does.
+    // Prefer reachable nodes, if there are any.
     if ready.iter().any(|gateway| !gateway.silent) {
         ready.retain(|gateway| !gateway.silent);
     }
@@ -76,33 +75,32 @@ pub(super) fn rows(view: &dyn View, name: &Arc<str>, subnet: &SubnetView, facts:
             policy(&config.cluster_router, name, &matching, &hops, facts);
         }
     }
-    let problem = validate::summary(&mistakes(view, &subnet.spec.gateway_node));
+    let problem = validate::summary(&invalid_entries(view, &subnet.spec.gateway_node));
     Gateway {
         active: used.first().filter(|_| !shared).map(|gateway| gateway.node.clone()),
-        problem: problem.map(|problem| (WRONG_NODE, format!("subnet {name}: {problem}"))),
+        problem: problem.map(|problem| (INVALID_NODE, format!("subnet {name}: {problem}"))),
     }
 }
 
 /// Entries of `gatewayNode` with an unknown node or a malformed egress address.
-fn mistakes(view: &dyn View, text: &str) -> Vec<String> {
-    let mut mistakes = Vec::new();
+fn invalid_entries(view: &dyn View, text: &str) -> Vec<String> {
+    let mut invalid_entries = Vec::new();
     for entry in text.split(',').map(str::trim).filter(|entry| !entry.is_empty()) {
         let (node, address) =
             entry.split_once(':').map_or((entry, None), |(node, ip)| (node.trim(), Some(ip.trim())));
         if view.node(node).is_none() {
-            mistakes.push(format!("gatewayNode: node {node} not found"));
+            invalid_entries.push(format!("gatewayNode: node {node} not found"));
         }
         if let Some(address) = address.filter(|address| address.parse::<IpAddr>().is_err()) {
-            mistakes.push(format!(
+            invalid_entries.push(format!(
                 "gatewayNode: the egress address {address:?} of node {node} is not an IP address"
             ));
         }
     }
-    mistakes
+    invalid_entries
 }
 
-/// Next hops of one policy are exchanged in one change: the new one is there before
-/// the old one is gone.
+/// The next hops of a policy are replaced atomically, so there is always one.
 fn policy(router: &str, subnet: &str, matching: &str, hops: &[(Arc<str>, String)], facts: &mut Facts) {
     let key = rows::policy_key(router, rows::GATEWAY, matching);
     let marks = [("vendor", crds::keys::VENDOR), ("subnet", subnet)];
@@ -117,7 +115,7 @@ fn policy(router: &str, subnet: &str, matching: &str, hops: &[(Arc<str>, String)
         .add(facts);
 }
 
-/// Gateway nodes in the order of the spec; by name where a selector chooses them.
+/// The gateway nodes in spec order, or by name if a selector chooses them.
 fn named(view: &dyn View, name: &Arc<str>, subnet: &SubnetView) -> Vec<Arc<str>> {
     let listed = listed(&subnet.spec.gateway_node);
     if listed.is_empty() && !subnet.spec.gateway_node_selectors.is_empty() {
@@ -126,7 +124,7 @@ fn named(view: &dyn View, name: &Arc<str>, subnet: &SubnetView) -> Vec<Arc<str>>
     listed
 }
 
-/// `n1,n2`, or `n1:ip,n2:ip`; the address is the nodes' business.
+/// Parses `n1,n2` or `n1:ip,n2:ip`. Only the daemons use the addresses.
 pub fn listed(text: &str) -> Vec<Arc<str>> {
     let mut nodes: Vec<Arc<str>> = Vec::new();
     for part in text.split(',') {
@@ -140,23 +138,23 @@ pub fn listed(text: &str) -> Vec<Arc<str>> {
 
 fn ready(view: &dyn View, name: &Arc<str>) -> Option<Ready> {
     let node = view.node(name).filter(|node| node.ready)?;
-    let AllocationStatus::Held(lease) = view.lease(&names::node_port(name)) else { return None };
-    let addresses = lease.ips().collect();
+    let AllocationStatus::Held(allocation) = view.lease(&names::node_port(name)) else { return None };
+    let addresses = allocation.ips().collect();
     Some(Ready { node: name.clone(), addresses, silent: node.silent })
 }
 
 fn problem(subnet: &str, named: &[Arc<str>]) -> (&'static str, String) {
     if named.is_empty() {
         let message = format!(
-            "subnet {subnet}: gatewayType centralized needs gateway nodes, and there are none; name nodes in \
-             gatewayNode, or choose them by gatewayNodeSelectors"
+            "subnet {subnet}: gatewayType centralized requires a gateway node; set gatewayNode or \
+             gatewayNodeSelectors"
         );
-        return (NONE_NAMED, message);
+        return (NO_GATEWAY_NODE, message);
     }
     let list = named.iter().map(|node| &**node).collect::<Vec<_>>().join(", ");
     let message = format!(
-        "subnet {subnet}: none of the gateway nodes {list} is ready; what is in place stays. Repair one of them, or \
-         name others"
+        "subnet {subnet}: none of the gateway nodes {list} is ready; existing routes are kept. Repair a \
+         node or select others"
     );
     (NONE_READY, message)
 }

@@ -11,8 +11,8 @@ use crate::compile::View;
 use crate::model::facts::{Facts, Keep, RowKey, Table};
 use crate::model::io::Config;
 
-/// Reason of a subnet whose Vlan can't be used.
-pub(super) const WRONG_VLAN: &str = "ValidateSubnetVlanFailed";
+/// Condition reason: the subnet's Vlan cannot be used.
+pub(super) const INVALID_VLAN: &str = "ValidateSubnetVlanFailed";
 
 /// A subnet's place on the physical network.
 pub(crate) struct Segment {
@@ -22,7 +22,7 @@ pub(crate) struct Segment {
     pub(crate) tag: Option<i64>,
 }
 
-/// Resolves the subnet's Vlan. An external network without one is where the flags say.
+/// Resolves the subnet's Vlan. An external network without one uses the flags.
 pub(crate) fn segment(view: &dyn View, spec: &SubnetSpec) -> Result<Segment, String> {
     if spec.vlan.is_empty() {
         let config = view.config();
@@ -31,19 +31,20 @@ pub(crate) fn segment(view: &dyn View, spec: &SubnetSpec) -> Result<Segment, Str
     }
     let name = &spec.vlan;
     let Some(vlan) = view.vlan(name) else {
-        return Err(format!("there is no Vlan {name}; create it, or name another one"));
+        return Err(format!("Vlan {name} does not exist; create it or use another"));
     };
     if let Some(other) = &vlan.conflict {
         return Err(format!(
-            "Vlan {name} has id {} of ProviderNetwork {} as Vlan {other} does, which was first; give it another id",
+            "Vlan {name} uses the same id {} on ProviderNetwork {} as the older Vlan {other}; choose \
+             another id",
             vlan.id, vlan.provider
         ));
     }
     if vlan.provider.is_empty() {
-        return Err(format!("Vlan {name} names no provider; write the name of a ProviderNetwork"));
+        return Err(format!("Vlan {name} has no provider; set it to the name of a ProviderNetwork"));
     }
     if !(0..=4095).contains(&vlan.id) {
-        return Err(format!("Vlan {name}: id {} is no VLAN id; write 0 (untagged) to 4095", vlan.id));
+        return Err(format!("Vlan {name}: id {} is not a valid VLAN ID; use 0 (untagged) to 4095", vlan.id));
     }
     Ok(Segment { network: vlan.provider.clone(), tag: Some(i64::from(vlan.id)).filter(|id| *id != 0) })
 }
@@ -51,20 +52,19 @@ pub(crate) fn segment(view: &dyn View, spec: &SubnetSpec) -> Result<Segment, Str
 /// Why the subnet cannot reach its physical network.
 pub(crate) fn network_problem(view: &dyn View, spec: &SubnetSpec) -> Option<String> {
     segment(view, spec).map_or_else(Some, |Segment { network, .. }| {
-        (!spec.vlan.is_empty() && view.provider_network(&network).is_none()).then(|| {
-            format!("there is no ProviderNetwork {network}, which Vlan {} names; create it", spec.vlan)
-        })
+        (!spec.vlan.is_empty() && view.provider_network(&network).is_none())
+            .then(|| format!("ProviderNetwork {network} of Vlan {} does not exist; create it", spec.vlan))
     })
 }
 
-/// Marks of a subnet's rows: the switch of the flag may also follow from Kube-OVN's
-/// ConfigMap, whose rows look the same.
-pub(super) fn marks(config: &Config, name: &str) -> &'static [(&'static str, &'static str)] {
-    if *name == *config.external_gateway_switch { &[rows::OF_EXTERNAL] } else { &[] }
+/// Extra external_ids for a subnet's rows. Kube-OVN's ConfigMap can create identical rows for the external
+/// gateway switch.
+pub(super) fn external_ids(config: &Config, name: &str) -> &'static [(&'static str, &'static str)] {
+    if *name == *config.external_gateway_switch { &[rows::EXTERNAL_OWNER] } else { &[] }
 }
 
 pub(super) fn rows(view: &dyn View, name: &Arc<str>, spec: &SubnetSpec, facts: &mut Facts) {
-    let marks = marks(view.config(), name);
+    let external_ids = external_ids(view.config(), name);
     let switch = RowKey::new(Table::LogicalSwitch, name.clone());
     let port = names::localnet_port(name);
     let Ok(segment) = segment(view, spec) else {
@@ -76,9 +76,9 @@ pub(super) fn rows(view: &dyn View, name: &Arc<str>, spec: &SubnetSpec, facts: &
     let blocks = [("ipv4_network", &v4), ("ipv6_network", &v6)];
     let blocks = blocks.iter().filter_map(|(key, net)| Some((*key, net.as_deref()?)));
     let ids: Vec<(&str, &str)> =
-        [("ls", &**name)].into_iter().chain(blocks).chain(marks.iter().copied()).collect();
+        [("ls", &**name)].into_iter().chain(blocks).chain(external_ids.iter().copied()).collect();
     let serving = view.router_gateways(name);
-    let serving = serving.as_deref().map(|serving| (rows::SERVING, serving));
+    let serving = serving.as_deref().map(|serving| (rows::GATEWAYS_OPTION, serving));
     rows::named(Table::LogicalSwitchPort, &port, switch, "ports")
         .whole("type", Value::string("localnet"))
         .whole("addresses", Value::strings(["unknown"]))

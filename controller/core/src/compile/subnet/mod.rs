@@ -1,6 +1,5 @@
-//! A Subnet: switch, router ports, policies (contract §4.2, §4.3), defaulted spec,
-//! finalizer, conditions, status. Normalisation and what it collides with are the
-//! world's business.
+//! A Subnet: its switch, router ports, policies, spec defaults, finalizer, conditions and status. `world`
+//! normalizes the spec and detects conflicts.
 
 mod acls;
 mod checks;
@@ -25,7 +24,7 @@ use crate::model::validate::subnet::{INVALID, INVALID_ACL};
 use crate::model::validate::{self, accepted};
 use crate::model::view::{SubnetView, Usage};
 
-/// What became of the rows that can fail by the spec.
+/// Problems found while compiling the rows.
 #[derive(Default)]
 struct Outcome {
     /// Entries of `acls` that match nothing.
@@ -37,13 +36,13 @@ struct Outcome {
 }
 
 /// The reason and message of a condition.
-type Why = (&'static str, String);
+type Problem = (&'static str, String);
 
 pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
     let mut facts = Facts::default();
     let config = view.config();
     let Some(subnet) = view.subnet(name) else {
-        // One that flags name is on its way back (unit globals).
+        // The globals unit recreates the subnets that flags name.
         if *name == config.node_switch || *name == config.default_ls {
             topology::keep(config, &config.cluster_router, name, &[], &mut facts);
         }
@@ -94,7 +93,7 @@ pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
     facts
 }
 
-/// Says that the subnet has no spec in effect.
+/// Reports that the subnet has no spec in effect.
 fn reject(object: &ObjectRef, subnet: &SubnetView, (reason, message): (&str, &str), facts: &mut Facts) {
     for kind in ["Validated", "Ready"] {
         rows::condition(facts, object, &subnet.uid, Gate::Now, (kind, false), (reason, message));
@@ -103,9 +102,9 @@ fn reject(object: &ObjectRef, subnet: &SubnetView, (reason, message): (&str, &st
     rows::warning(facts, object, &subnet.uid, reason, message);
 }
 
-/// Contract §3.7: a subnet on its way out waits until no address of it is used.
+/// The finalizer holds a deleted subnet until none of its addresses is in use.
 fn finalizer(object: &ObjectRef, subnet: &SubnetView, usage: &Usage, facts: &mut Facts) {
-    // The router port of an underlay subnet serves the last pod and goes with the subnet.
+    // The router port of an underlay subnet serves the last pod and is deleted with the subnet.
     let router = names::u2o_interconnection(&subnet.spec.vpc, &object.name);
     let own = usage.holders.iter().filter(|holder| ***holder == *router).count();
     let used = usage.v4_using.max(usage.v6_using) > own as u128 || usage.holders.len() > own;
@@ -147,9 +146,9 @@ fn conditions(
         let reason = if **reason == *INVALID_ACL { INVALID_ACL } else { INVALID };
         (reason, format!("{message}. {}", accepted::STAYS_IN_EFFECT))
     });
-    let invalid: Option<Why> = rejected.or_else(|| {
-        let waiting = checks::contested_gateway(subnet, usage)
-            .or_else(|| checks::contested(usage))
+    let invalid: Option<Problem> = rejected.or_else(|| {
+        let waiting = checks::gateway_conflict(subnet, usage)
+            .or_else(|| checks::vip_conflict(usage))
             .or(outcome.u2o)
             .or(outcome.querier.problem);
         Some((INVALID, subnet.problem.as_deref().map(str::to_owned).or(waiting.map(named))?))
@@ -159,16 +158,16 @@ fn conditions(
     let vlan = subnet.is_ovn().then(|| network_problem(view, &subnet.spec)).flatten();
     let unready = [
         tolerated,
-        vlan.map(|problem| (localnet::WRONG_VLAN, problem)),
+        vlan.map(|problem| (localnet::INVALID_VLAN, problem)),
         validate::summary(&outcome.acls).map(|problem| (INVALID_ACL, problem)),
     ];
     let unready = unready.into_iter().flatten().map(|(reason, problem)| (reason, named(problem)));
-    let mut problems: Vec<Why> =
+    let mut problems: Vec<Problem> =
         invalid.iter().cloned().chain(unready).chain(outcome.gateway.problem).collect();
     for (reason, message) in &problems {
         rows::warning(facts, object, uid, reason, message);
     }
-    // Daemons that do not know `acceptedSpec` read from the reason where a subnet stays.
+    // Daemons that predate `acceptedSpec` read from the reason that a subnet is pinned.
     if let Some((reason, _)) = problems.first_mut().filter(|_| subnet.stays) {
         let default = *subnet.spec.vpc == *view.config().cluster_router;
         *reason = if default { keys::KEPT_IN_DEFAULT_VPC } else { keys::KEPT_IN_OTHER_VPC };
@@ -195,7 +194,7 @@ fn conditions(
 const PRIVATE: &str = "pods of this private subnet reach DNS and the API server only if allowSubnets covers the \
                        endpoints of those Services";
 
-/// The reason of a subnet that is ready (contract §8.8).
+/// The reason of a ready subnet's conditions.
 fn success(subnet: &SubnetView) -> &'static str {
     match &*subnet.spec {
         _ if !subnet.is_ovn() => "SetNonOvnSubnetSuccess",

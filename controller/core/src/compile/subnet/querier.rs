@@ -1,8 +1,7 @@
-//! Multicast of a subnet (contract §1.1, §4.2): its switch learns who listens, and asks
-//! for it with an address of its own, which a port of the switch keeps.
+//! Multicast on a subnet: IGMP and MLD snooping, and a querier whose address is held by a switch port.
 //!
-//! Kube-OVN writes both addresses of a dual-stack subnet into `mcast_ip4_src`; here it
-//! is the IPv4 one, and queries in IPv6 come from the link-local address of the MAC.
+//! Kube-OVN writes both addresses of a dual-stack subnet into `mcast_ip4_src`. Weir writes only the IPv4
+//! address, and sends IPv6 queries from the link-local address of the MAC.
 
 use std::net::Ipv6Addr;
 use std::sync::Arc;
@@ -18,13 +17,13 @@ use crate::model::facts::{Column, Facts, Fields, Gate, Keep, Kind, KubeFact, Obj
 use crate::model::objects::StringMap;
 use crate::model::view::{Allocation, AllocationStatus, SubnetView};
 
-/// Keys of the switch's `other_config` that are written while it snoops.
+/// The `other_config` keys that are set while snooping is enabled.
 const KEYS: [&str; 5] = ["mcast_snoop", "mcast_querier", "mcast_eth_src", "mcast_ip4_src", "mcast_ip6_src"];
 
 /// What became of it.
 #[derive(Default)]
 pub(super) struct Querier {
-    /// `other_config` of the switch; `None` where it is nobody's business.
+    /// The switch's `other_config`, or `None` if it is not managed.
     pub config: Option<Column>,
     /// Address and MAC for the status; `None` while it waits for an address.
     pub status: Option<(String, String)>,
@@ -32,7 +31,7 @@ pub(super) struct Querier {
     pub problem: Option<String>,
 }
 
-/// States the querier's port and IP object.
+/// Adds the querier's port and IP object.
 pub(super) fn rows(view: &dyn View, name: &Arc<str>, subnet: &SubnetView, facts: &mut Facts) -> Querier {
     if !subnet.spec.enable_multicast_snoop || subnet.deleting {
         let had = view.had_querier(name);
@@ -43,8 +42,8 @@ pub(super) fn rows(view: &dyn View, name: &Arc<str>, subnet: &SubnetView, facts:
         };
     }
     let port: Arc<str> = names::mcast_querier(name).into();
-    let lease = match view.lease(&port) {
-        AllocationStatus::Held(lease) if lease.subnet == *name => lease,
+    let allocation = match view.lease(&port) {
+        AllocationStatus::Held(allocation) if allocation.subnet == *name => allocation,
         AllocationStatus::Moving => return Querier::default(),
         other => {
             facts.keeps.push(Keep::Row(RowKey::new(Table::LogicalSwitchPort, port)));
@@ -57,29 +56,29 @@ pub(super) fn rows(view: &dyn View, name: &Arc<str>, subnet: &SubnetView, facts:
     };
     rows::named(Table::LogicalSwitchPort, &port, RowKey::new(Table::LogicalSwitch, name.clone()), "ports")
         .whole("type", Value::string(""))
-        .whole("addresses", Value::strings([rows::port_address(&lease)]))
+        .whole("addresses", Value::strings([rows::port_address(&allocation)]))
         .whole("port_security", Value::empty_set())
         .ids(&[("ls", name), ("pod", &format!("{NAMESPACE}/{port}"))])
         .add(facts);
-    ip_object(name, subnet, &lease, facts);
-    let status = Some((lease.joined(","), lease.mac.to_string()));
-    Querier { config: Some(config(&lease)), status, problem: None }
+    ip_object(name, subnet, &allocation, facts);
+    let status = Some((allocation.joined(","), allocation.mac.to_string()));
+    Querier { config: Some(config(&allocation)), status, problem: None }
 }
 
-/// Namespace that its port and IP object name; there is no such pod.
+/// The namespace in its port and IP object. No such pod exists.
 const NAMESPACE: &str = "default";
 
-/// The querier's port, as marks of its row say.
+/// Whether a port's name and external_ids identify it as the querier's.
 pub(crate) fn is_port(switch: &str, port: &str, pod: &str) -> bool {
     port == names::mcast_querier(switch)
         && pod.strip_prefix(NAMESPACE).and_then(|pod| pod.strip_prefix('/')) == Some(port)
 }
 
-fn config(lease: &Allocation) -> Column {
-    let v4 = lease.v4.map(|ip| ip.to_string());
-    let v6 = lease.v6.and_then(|_| link_local(&lease.mac)).map(|ip| ip.to_string());
+fn config(allocation: &Allocation) -> Column {
+    let v4 = allocation.v4.map(|ip| ip.to_string());
+    let v6 = allocation.v6.and_then(|_| link_local(&allocation.mac)).map(|ip| ip.to_string());
     let [snoop, querier, eth, ip4, ip6] = KEYS;
-    let mut set = vec![(snoop, "true"), (querier, "true"), (eth, &*lease.mac)];
+    let mut set = vec![(snoop, "true"), (querier, "true"), (eth, &*allocation.mac)];
     set.extend([(ip4, &v4), (ip6, &v6)].into_iter().filter_map(|(key, ip)| Some((key, ip.as_deref()?))));
     Column::map_without(set, &KEYS)
 }
@@ -91,18 +90,23 @@ fn link_local(text: &str) -> Option<Ipv6Addr> {
 }
 
 /// The IP object of an address that the subnet holds itself.
-pub(super) fn ip_object(name: &Arc<str>, subnet: &SubnetView, lease: &Allocation, facts: &mut Facts) {
+pub(super) fn ip_object(name: &Arc<str>, subnet: &SubnetView, allocation: &Allocation, facts: &mut Facts) {
     let owner = json!({
         "apiVersion": crds::API_VERSION, "kind": "Subnet", "name": &**name, "uid": &*subnet.uid,
     });
     let none = StringMap::new();
-    let whose =
-        rows::IpOwner { namespace: NAMESPACE, pod: &lease.port, pod_type: "", node: "", annotations: &none };
+    let whose = rows::IpOwner {
+        namespace: NAMESPACE,
+        pod: &allocation.port,
+        pod_type: "",
+        node: "",
+        annotations: &none,
+    };
     facts.kube.push(KubeFact {
-        object: ObjectRef::cluster(Kind::Ip, lease.port.clone()),
+        object: ObjectRef::cluster(Kind::Ip, allocation.port.clone()),
         uid: None,
         gate: Gate::Now,
-        fields: Fields::Object(rows::ip_object(lease, &whose, Some(owner))),
+        fields: Fields::Object(rows::ip_object(allocation, &whose, Some(owner))),
     });
 }
 

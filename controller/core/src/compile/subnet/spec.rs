@@ -1,5 +1,4 @@
-//! Fields of a subnet's spec that the controller fills in or corrects (contract
-//! §1.1, §5.1).
+//! Fields of a subnet's spec that the controller defaults or corrects.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,7 +9,7 @@ use serde_json::json;
 use crate::model::io::Config;
 use crate::model::view::{SubnetView, is_ovn_provider};
 
-/// The fields as they should be.
+/// The desired values of the fields.
 pub(super) fn defaults(
     config: &Config,
     name: &str,
@@ -27,7 +26,7 @@ pub(super) fn defaults(
         ("default".into(), json!(spec.default)),
         ("gatewayNode".into(), json!(spec.gateway_node)),
     ]);
-    // What its user wrote there stays until it counts.
+    // Leave the user's value alone while the subnet is pinned.
     if !subnet.stays {
         fields.insert("provider".into(), json!(spec.provider));
     }
@@ -43,8 +42,8 @@ pub(super) fn defaults(
     fields
 }
 
-/// Contract §5.1: when the flags became dual-stack, the subnets made from them
-/// follow. The block that the object has stays, the other family's is added.
+/// When the flags become dual-stack, the subnets created from them keep their CIDR and gain one of the other
+/// family.
 fn dual_upgrade(config: &Config, name: &str, spec: &SubnetSpec) -> (String, String) {
     let unchanged = || (spec.cidr_block.clone(), spec.gateway.clone());
     let (cidr, gateway) = if *name == *config.node_switch {

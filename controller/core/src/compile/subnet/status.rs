@@ -1,5 +1,4 @@
-//! A subnet's status: counts and ranges, rows and nodes that serve it (contract §1.1,
-//! §3.7).
+//! A subnet's status: address counts and ranges, and the rows and nodes that serve it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,23 +27,23 @@ pub(super) fn counters(usage: &Usage) -> BTreeMap<Arc<str>, serde_json::Value> {
     ])
 }
 
-/// Reason of the condition of a subnet that waits for its addresses to be free.
+/// Condition reason: deletion is waiting for addresses to be released.
 pub(super) const IN_USE: &str = "AddressesInUse";
 
-/// Who holds addresses of a subnet, in words; `None` when nobody does.
+/// Describes who uses the subnet's addresses. `None` if none are in use.
 pub(super) fn held(usage: &Usage) -> Option<String> {
     let count = usage.v4_using.max(usage.v6_using).max(usage.holders.len() as u128);
     let first = usage.holders.iter().map(|holder| &**holder).collect::<Vec<_>>().join(", ");
     (count > 0).then(|| {
         format!(
-            "being deleted, waits for {count} addresses in use, held by {first}{}; delete what uses them",
+            "Subnet deletion is waiting for {count} addresses in use by {first}{}; delete the objects \
+             that use them",
             if count > usage.holders.len() as u128 { " and others" } else { "" }
         )
     })
 }
 
-/// What serves the subnet: its DHCP rows, active gateway, multicast querier, and the ids under which
-/// nodes know its NAT rules.
+/// The status fields for DHCP rows, the active gateway, the multicast querier and the ids of NAT rules.
 pub(super) fn network(
     view: &dyn View,
     name: &Arc<str>,
@@ -71,10 +70,10 @@ pub(super) fn network(
     status
 }
 
-/// A rule with its id: the first 12 hex digits of SHA-256 over the subnet's name, the
-/// rule's place and its JSON (contract §1.1).
+/// A rule with its id: the first 12 hex digits of the SHA-256 of the subnet's name, the rule's index and its
+/// JSON.
 fn nat_rule(subnet: &str, index: usize, rule: &NatOutgoingPolicyRule) -> Value {
-    // The type serialises without fail.
+    // Serializing this type cannot fail.
     let text = serde_json::to_string(rule).unwrap_or_default();
     let digest = Sha256::digest(format!("{subnet}{index}{text}"));
     let id: String = digest.iter().take(6).map(|byte| format!("{byte:02x}")).collect();
@@ -86,7 +85,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ids_of_nat_rules_follow_name_place_and_content() {
+    fn nat_rule_ids_depend_on_name_index_and_content() {
         let rule: NatOutgoingPolicyRule =
             serde_json::from_value(json!({ "match": { "srcIPs": "10.16.0.0/24" }, "action": "forward" }))
                 .unwrap();

@@ -1,6 +1,5 @@
-//! A subnet's place in the network: its switch, the pair of ports that joins it to
-//! its VPC's router, and the policy that keeps traffic to it inside (contract §4.2,
-//! §4.3).
+//! A subnet's switch, the port pair that connects it to its VPC's router, and the policy that keeps traffic
+//! to it inside the VPC.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -20,14 +19,14 @@ use crate::model::view::{AllocationStatus, Balancer, SubnetView, Usage};
 
 /// The logical switch, with its `other_config` where Weir manages that.
 pub(super) fn switch(config: &Config, name: &str, other_config: Option<Column>, facts: &mut Facts) {
-    let mut row = rows::root(Table::LogicalSwitch, name).ids(localnet::marks(config, name));
+    let mut row = rows::root(Table::LogicalSwitch, name).ids(localnet::external_ids(config, name));
     if let Some(other) = other_config {
         row = row.column("other_config", other);
     }
     row.add(facts);
 }
 
-/// States the switch's port to the router and returns the router's, still without addresses.
+/// Adds the switch's port to the router and returns the router port, still without addresses.
 pub(super) fn router_port(
     config: &Config,
     name: &str,
@@ -41,7 +40,7 @@ pub(super) fn router_port(
         .whole("type", Value::string("router"))
         .whole("addresses", Value::strings(["router"]))
         .keys("options", [("router-port", &router_port)])
-        .ids(&[&[("ls", name)][..], localnet::marks(config, name)].concat())
+        .ids(&[&[("ls", name)][..], localnet::external_ids(config, name)].concat())
         .add(facts);
     let mut port = rows::named(
         Table::LogicalRouterPort,
@@ -57,8 +56,8 @@ pub(super) fn router_port(
     port
 }
 
-/// Makes the VPC's router the subnet's gateway. While a port has the gateway's address, the
-/// router keeps the one that it has.
+/// Makes the VPC's router the subnet's gateway. While another port has the gateway address, the router keeps
+/// its current one.
 pub(super) fn logical_gateway(
     config: &Config,
     name: &str,
@@ -69,12 +68,13 @@ pub(super) fn logical_gateway(
     let spec = &subnet.spec;
     let nets = net::parse_dual_cidrs(&spec.cidr_block).unwrap_or_default();
     let gateways = net::parse_dual_ips(subnet.gateway()).unwrap_or_default();
-    // The MAC stays what it is: hosts have it in their neighbour tables.
+    // The MAC must not change, since hosts have it in their neighbour tables.
     let mac = mac::format(mac::draw(config.seed, &["router port", &names::router_port(&spec.vpc, name)], 0));
     let port = router_port(config, name, subnet, &spec.route_table, facts).initial("mac", Value::string(mac));
     let networks = Value::strings(gateways.with_prefix(&nets));
-    let contested = !usage.contested_gateways.is_empty() || subnet.serving.is_some();
-    if contested { port.initial("networks", networks) } else { port.whole("networks", networks) }.add(facts);
+    let vip_conflict = !usage.contested_gateways.is_empty() || subnet.serving.is_some();
+    if vip_conflict { port.initial("networks", networks) } else { port.whole("networks", networks) }
+        .add(facts);
     for net in nets.iter() {
         let matching = format!("{}.dst == {net}", rows::ip_field(&net.addr()));
         rows::policy(facts, &spec.vpc, rows::TO_SUBNET, &matching, None, &[("subnet", name)]);
@@ -89,9 +89,8 @@ fn route_table(name: &str) -> Column {
     }
 }
 
-/// One port per virtual address; the pods that list the address take turns in
-/// answering for it (contract §4.2). One that some port has for itself waits for that
-/// port's end: two ports may not answer for one address. Nor does one answer for the gateway.
+/// One virtual port per virtual IP, shared by the pods that list it. Two ports must not answer for one
+/// address, so the gateway is skipped, as is an address that is still allocated to a port.
 pub(super) fn vips(view: &dyn View, name: &Arc<str>, subnet: &SubnetView, usage: &Usage, facts: &mut Facts) {
     let spec = &subnet.spec;
     let gateways = net::parse_dual_ips(subnet.gateway()).unwrap_or_default();
@@ -101,13 +100,13 @@ pub(super) fn vips(view: &dyn View, name: &Arc<str>, subnet: &SubnetView, usage:
     let vips: BTreeSet<IpAddr> = vips.filter(virtual_here).collect();
     for ip in vips {
         let address = ip.to_string();
-        if usage.contested_vips.iter().any(|(contested, _)| *contested == ip) {
+        if usage.contested_vips.iter().any(|(vip_conflict, _)| *vip_conflict == ip) {
             let port = format!("{name}-vip-{address}");
             facts.keeps.push(Keep::Row(RowKey::new(Table::LogicalSwitchPort, port)));
             continue;
         }
         let ports = view.vip_ports(&address);
-        let here = |port: &&Arc<str>| matches!(view.lease(port), AllocationStatus::Held(lease) if lease.subnet == *name);
+        let here = |port: &&Arc<str>| matches!(view.lease(port), AllocationStatus::Held(held) if held.subnet == *name);
         let parents = ports.iter().filter(here).map(|port| &**port).collect::<Vec<_>>().join(",");
         let options = if parents.is_empty() {
             Column::map_without([("virtual-ip", &*address)], &["virtual-parents"])
@@ -123,8 +122,8 @@ pub(super) fn vips(view: &dyn View, name: &Arc<str>, subnet: &SubnetView, usage:
     }
 }
 
-/// Everything that units state for a subnet, whatever it says now: one that can't be
-/// read must not tear down the network of running pods.
+/// Keeps all rows of a subnet regardless of its spec, so that an invalid spec does not disconnect running
+/// pods.
 pub(super) fn keep(config: &Config, router: &str, name: &Arc<str>, vips: &[String], facts: &mut Facts) {
     if config.enable_lb {
         facts.keeps.extend(Balancer::standard(router).map(|balancer| Keep::Row(balancer.row(config))));
@@ -139,7 +138,7 @@ pub(super) fn keep(config: &Config, router: &str, name: &Arc<str>, vips: &[Strin
         Keep::Row(RowKey::new(Table::LogicalSwitchPort, names::mcast_querier(name))),
         Keep::Row(RowKey::new(Table::LogicalSwitchPort, names::localnet_port(name))),
         Keep::Row(RowKey::new(Table::LogicalRouterPort, names::router_port(router, name))),
-        // Its router too, should the VPC be gone.
+        // Keep the router too, in case the Vpc is deleted.
         Keep::Row(RowKey::new(Table::LogicalRouter, router)),
         Keep::Marked(Table::Policy, "subnet", name.clone()),
         Keep::Marked(Table::PortGroup, "subnet", name.clone()),

@@ -45,7 +45,7 @@ pub(crate) fn uses_kube_proxy(config: &Config, name: &str, subnet: &SubnetView) 
         && !balancer::enabled(config, name, &subnet.spec)
 }
 
-/// States the router port, its IP object and the status. Returns why there is no address.
+/// Adds the router port, its IP object and the status. Returns the error if there is no address.
 pub(super) fn rows(
     view: &dyn View,
     object: &ObjectRef,
@@ -63,8 +63,8 @@ pub(super) fn rows(
         return None;
     }
     rows::need(facts, SharedUnit::U2o(name.clone()));
-    let lease = match allocation(view, name, subnet) {
-        AllocationStatus::Held(lease) => lease,
+    let allocation = match allocation(view, name, subnet) {
+        AllocationStatus::Held(allocation) => allocation,
         other => {
             facts.keeps.extend([
                 Keep::Row(RowKey::new(Table::LogicalSwitchPort, names::switch_port(name, &spec.vpc))),
@@ -77,11 +77,14 @@ pub(super) fn rows(
     let nets = net::parse_dual_cidrs(&spec.cidr_block).unwrap_or_default();
     let table = own_table(view.config(), name, subnet);
     topology::router_port(view.config(), name, subnet, table.as_ref().unwrap_or(&spec.route_table), facts)
-        .whole("mac", Value::string(lease.mac.clone()))
-        .whole("networks", Value::strings(DualIps { v4: lease.v4, v6: lease.v6 }.with_prefix(&nets)))
+        .whole("mac", Value::string(allocation.mac.clone()))
+        .whole(
+            "networks",
+            Value::strings(DualIps { v4: allocation.v4, v6: allocation.v6 }.with_prefix(&nets)),
+        )
         .add(facts);
-    querier::ip_object(name, subnet, &lease, facts);
-    status([&lease.joined(","), &lease.mac, &spec.vpc], facts);
+    querier::ip_object(name, subnet, &allocation, facts);
+    status([&allocation.joined(","), &allocation.mac, &spec.vpc], facts);
     None
 }
 

@@ -1,4 +1,4 @@
-//! A view without an engine: what a small cluster projects to.
+//! A [`View`] of a small cluster, without an engine.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -38,7 +38,7 @@ impl Families {
     }
 }
 
-/// Flags as upstream's defaults (contract §8.1).
+/// The flags with Kube-OVN's defaults.
 pub(crate) fn config(families: Families) -> Config {
     Config {
         cluster_router: "ovn-cluster".into(),
@@ -81,7 +81,7 @@ pub(crate) fn config(families: Families) -> Config {
     }
 }
 
-/// What a Kube-OVN database of `claims::legacy` was made for.
+/// The flags that match the database of `claims::legacy`.
 pub(crate) fn default_vpc_spec() -> serde_json::Value {
     serde_json::json!({
         "staticRoutes": [{ "cidr": "10.0.0.0/8", "nextHopIP": "100.64.0.1" }],
@@ -91,7 +91,7 @@ pub(crate) fn default_vpc_spec() -> serde_json::Value {
     })
 }
 
-/// The projections of a cluster.
+/// The views of a cluster.
 pub(crate) struct Cluster {
     pub(crate) config: Config,
     pub(crate) pods: BTreeMap<(Arc<str>, Arc<str>), Arc<PodView>>,
@@ -118,7 +118,7 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    /// Contract §10: node `n-1`, pod `a-0` in namespace `web`.
+    /// The worked example: node `n-1`, and pod `a-0` in namespace `web`.
     pub(crate) fn worked_example(families: Families) -> Self {
         let mut cluster = Self {
             config: config(families),

@@ -1,5 +1,4 @@
-//! Golden tests of units: the worked example of the contract (§10) without its
-//! Service and policy, in each family, and what happens around it.
+//! Golden tests of units: the worked example (one node and one pod) in each IP family, and variations of it.
 
 pub(crate) mod fake;
 mod networks;
@@ -36,7 +35,7 @@ fn worked_example(#[case] families: Families, #[case] name: &str) {
 }
 
 #[test]
-fn a_unit_whose_object_is_gone_states_nothing() {
+fn a_unit_without_an_object_has_no_facts() {
     let mut cluster = Cluster::worked_example(Families::V4);
     cluster.pods.clear();
     cluster.nodes.clear();
@@ -55,7 +54,7 @@ fn a_unit_whose_object_is_gone_states_nothing() {
 }
 
 #[test]
-fn a_pod_without_a_node_is_told_its_address_first() {
+fn an_unscheduled_pod_gets_its_address_annotations() {
     let mut cluster = Cluster::worked_example(Families::V4);
     cluster.pod_mut("web", "a-0").node = "".into();
     let facts = compile(&cluster, &pod());
@@ -78,7 +77,7 @@ fn annotations(facts: &Facts) -> Option<(Arc<str>, Vec<Arc<str>>)> {
 }
 
 #[test]
-fn a_pod_on_its_way_out_keeps_its_port_and_is_told_nothing() {
+fn a_terminating_pod_keeps_its_port_and_is_not_patched() {
     let mut cluster = Cluster::worked_example(Families::V4);
     let before = compile(&cluster, &pod());
     cluster.pod_mut("web", "a-0").terminating = true;
@@ -90,7 +89,7 @@ fn a_pod_on_its_way_out_keeps_its_port_and_is_told_nothing() {
 }
 
 #[test]
-fn a_refused_pod_says_why() {
+fn a_failed_allocation_is_reported() {
     let mut cluster = Cluster::worked_example(Families::V4);
     let refused = AllocationStatus::Refused("AcquireAddressFailed".into(), "subnet is full; do this".into());
     cluster.leases.insert("a-0.web".into(), refused);
@@ -110,7 +109,7 @@ fn a_port_whose_subnet_is_gone_for_a_moment_stays() {
 }
 
 #[test]
-fn a_machines_port_has_its_name_and_is_the_same_for_each_of_its_pods() {
+fn a_vm_port_is_the_same_for_each_of_its_pods() {
     let mut cluster = Cluster::worked_example(Families::V4);
     cluster.pod_mut("web", "a-0").owner = Some(("VirtualMachineInstance".into(), "vm-1".into()));
     cluster.hold("vm-1.web", "ovn-default", Families::V4.v4("10.16.0.7"), None, 7);
@@ -173,7 +172,7 @@ fn a_broken_subnet_tears_nothing_down() {
 }
 
 #[test]
-fn objects_that_are_not_acted_on_say_so() {
+fn unsupported_kinds_are_reported() {
     let mut cluster = Cluster::worked_example(Families::V4);
     cluster.add_more();
     for unit in
@@ -184,7 +183,7 @@ fn objects_that_are_not_acted_on_say_so() {
         assert!(facts.kube.iter().all(|fact| matches!(fact.fields, Fields::Condition { .. })), "{unit:?}");
         assert!(render(&facts).contains("NotYetSupported"), "{unit:?}");
     }
-    // A Vpc that mirrors somebody else's router is nobody's business.
+    // A Vpc that mirrors a foreign router is ignored.
     Arc::make_mut(cluster.vpcs.get_mut("vpc-1").expect("vpc")).mirrored = true;
     assert_eq!(compile(&cluster, &UnitKey::Vpc("vpc-1".into())), Facts::default());
 }
@@ -208,7 +207,7 @@ fn more_subnets_and_vpcs() {
 }
 
 #[test]
-fn fields_that_are_missing_show() {
+fn missing_fields_are_visible() {
     let mut cluster = Cluster::worked_example(Families::V4);
     cluster.spec_of(
         "ovn-cluster",
@@ -217,7 +216,11 @@ fn fields_that_are_missing_show() {
     ] }),
     );
     let text = render(&compile(&cluster, &UnitKey::Vpc("ovn-cluster".into())));
-    assert!(text.contains("no Subnet external") && text.contains("ExternalNetworkNotReady"), "{text}");
+    assert!(
+        text.contains("Subnet external (flag --external-gateway-switch) does not exist")
+            && text.contains("ExternalNetworkNotReady"),
+        "{text}"
+    );
     // With external networks neighbours are learnt from requests.
     assert!(text.contains("without Keys({\"always_learn_from_arp_request\"})"), "{text}");
     assert!(text.contains("ovn-cluster|blue|dst-ip|0.0.0.0/0|100.64.0.1"), "{text}");
@@ -252,7 +255,7 @@ fn a_pod_on_the_join_subnet_is_in_its_nodes_group_only() {
 }
 
 #[test]
-fn a_node_inside_a_pod_network_is_told() {
+fn a_node_inside_a_pod_cidr_is_reported() {
     let mut cluster = Cluster::worked_example(Families::V4);
     cluster.node_mut("n-1").ipv4 = Some("10.16.9.9".parse().unwrap());
     let facts = compile(&cluster, &UnitKey::Node("n-1".into()));
@@ -262,7 +265,7 @@ fn a_node_inside_a_pod_network_is_told() {
 }
 
 #[test]
-fn a_node_without_a_lease_keeps_what_it_has() {
+fn a_node_without_an_allocation_keeps_its_rows() {
     let mut cluster = Cluster::worked_example(Families::V4);
     cluster.leases.remove("node-n-1");
     let facts = compile(&cluster, &UnitKey::Node("n-1".into()));
@@ -280,7 +283,7 @@ fn deletion_of_objects() {
         facts.kube.iter().map(|f| f.fields.clone()).collect::<Vec<_>>(),
         [Fields::Finalizer(false), Fields::Absent]
     );
-    // A subnet in use is held, an empty one is let go; its rows stay, since it comes back.
+    // A subnet in use keeps its finalizer and an empty one loses it. The rows stay, since it is recreated.
     cluster.subnet_mut("ovn-default").deleting = true;
     let held = compile(&cluster, &UnitKey::Subnet("ovn-default".into()));
     assert!(held.kube.iter().any(|f| f.fields == Fields::Finalizer(true)));

@@ -1,4 +1,4 @@
-//! Golden tests of what subnets and VPCs may ask for.
+//! Golden tests of Subnet and Vpc features.
 
 use std::sync::Arc;
 
@@ -38,7 +38,7 @@ fn rows_of(facts: &Facts, tables: &[Table]) -> String {
     render(&some)
 }
 
-/// What the conditions of an object say.
+/// The conditions of an object, as text.
 fn said(facts: &Facts) -> String {
     let text = render(facts);
     text.lines().filter(|line| line.contains(": condition ")).collect::<Vec<_>>().join("\n")
@@ -75,7 +75,7 @@ fn private_subnets_and_acls_of_the_spec() {
 #[case(json!({ "match": "inport == \"a" }), "quote")]
 #[case(json!({ "match": "ip4 and ip6" }), "&&")]
 #[case(json!({ "priority": 7, "match": "ip6" }), "same direction, priority and match")]
-fn an_acl_that_is_wrong_is_named_and_the_others_stand(#[case] wrong: Value, #[case] named: &str) {
+fn an_invalid_acl_is_reported_and_the_others_stay(#[case] wrong: Value, #[case] named: &str) {
     let mut cluster = Cluster::worked_example(Families::V4);
     let good = json!({ "direction": "to-lport", "priority": 7, "match": "ip6", "action": "drop" });
     let mut acl = json!({ "direction": "to-lport", "priority": 9, "match": "ip4", "action": "drop" });
@@ -131,7 +131,7 @@ fn centralized_gateways(#[case] families: Families, #[case] name: &str) {
     });
     assert!(render(&facts).contains(r#"activateGateway="n-2""#));
     assert!(said(&facts).contains("Ready=true ReconcileCentralizedGatewaySuccess"));
-    // Nodes have no groups and no policies for it (contract §5.3).
+    // Nodes have no port groups or policies for it.
     let node = render(&compile(&cluster, &UnitKey::Node("n-1".into())));
     assert!(!node.contains("29000") && !node.contains("ovn.default.n.1"), "{node}");
     let pod = compile(&cluster, &UnitKey::Pod("web".into(), "a-0".into()));
@@ -148,14 +148,14 @@ fn a_gateway_fails_over_and_stays_where_it_is() {
     cluster.node_mut("n-2").ready = true;
     cluster.active = Some("n-1".into());
     assert_eq!(hops(&subnet(&cluster, "ovn-default")), ["100.64.0.2"]);
-    // One that gives no answer is as good as one that is not ready, unless none does.
+    // An unreachable node counts as not ready, unless all are unreachable.
     cluster.node_mut("n-1").silent = true;
     assert_eq!(hops(&subnet(&cluster, "ovn-default")), ["100.64.0.3"]);
     cluster.node_mut("n-2").silent = true;
     assert_eq!(hops(&subnet(&cluster, "ovn-default")), ["100.64.0.2"]);
     cluster.node_mut("n-1").silent = false;
     cluster.node_mut("n-2").silent = false;
-    // One that is no longer named is left.
+    // A node that is no longer listed is not used.
     edit(&mut cluster, "ovn-default", json!({ "gatewayNode": "n-3" }));
     assert_eq!(hops(&subnet(&cluster, "ovn-default")), ["100.64.0.4"]);
     // A node without an address on the join switch can't be used.
@@ -267,7 +267,7 @@ fn routes_policies_peerings_and_bfd_of_a_vpc() {
     cluster.spec_of("ovn-cluster", own);
     let text = render(&vpc(&cluster, "ovn-cluster"));
     assert!(text.contains("|0.0.0.0/0|10.16.0.9") && !text.contains("|0.0.0.0/0|100.64.0.1"), "{text}");
-    // A source route to a host could be one of NAT: it is marked.
+    // A source route to a host looks like an SNAT route, so it is tagged.
     let host =
         json!({ "cidr": "10.16.0.5", "nextHopIP": "10.16.0.9", "policy": "policySrc", "routeTable": "t" });
     cluster.spec_of("ovn-cluster", json!({ "staticRoutes": [host] }));
@@ -276,24 +276,24 @@ fn routes_policies_peerings_and_bfd_of_a_vpc() {
 
 #[rstest]
 #[case(json!({ "staticRoutes": [{ "cidr": "10.0.0.0/40", "nextHopIP": "10.18.0.1" }] }), "staticRoutes[0]", "CIDR")]
-#[case(json!({ "staticRoutes": [{ "cidr": "10.0.0.0/8", "nextHopIP": "x" }] }), "staticRoutes[0]", "no address")]
+#[case(json!({ "staticRoutes": [{ "cidr": "10.0.0.0/8", "nextHopIP": "x" }] }), "staticRoutes[0]", "not an IP address")]
 #[case(json!({ "staticRoutes": [{ "cidr": "10.0.0.0/8", "nextHopIP": "fd00::1" }] }), "staticRoutes[0]", "families")]
 #[case(json!({ "staticRoutes": [{ "cidr": "10.0.0.0/8", "nextHopIP": "10.18.0.1", "policy": "src" }] }), "staticRoutes[0]", "policySrc")]
 #[case(json!({ "staticRoutes": [{ "cidr": "10.0.0.0/8", "nextHopIP": "10.18.0.1", "ecmpMode": "hash" }] }), "staticRoutes[0]", "ecmpMode")]
-#[case(json!({ "staticRoutes": [{ "cidr": "10.0.0.0/8", "nextHopIP": "10.18.0.1" }, { "cidr": "10.0.0.0/8", "nextHopIP": "10.18.0.2" }] }), "staticRoutes[1]", "another next hop")]
+#[case(json!({ "staticRoutes": [{ "cidr": "10.0.0.0/8", "nextHopIP": "10.18.0.1" }, { "cidr": "10.0.0.0/8", "nextHopIP": "10.18.0.2" }] }), "staticRoutes[1]", "different next hop")]
 #[case(json!({ "policyRoutes": [{ "priority": 40000, "match": "ip4", "action": "allow" }] }), "policyRoutes[0]", "32767")]
 #[case(json!({ "policyRoutes": [{ "priority": 1, "match": "", "action": "allow" }] }), "policyRoutes[0]", "match is empty")]
 #[case(json!({ "policyRoutes": [{ "priority": 1, "match": "ip4", "action": "nat" }] }), "policyRoutes[0]", "reroute")]
 #[case(json!({ "policyRoutes": [{ "priority": 1, "match": "ip4", "action": "reroute" }] }), "policyRoutes[0]", "needs a nextHopIP")]
-#[case(json!({ "policyRoutes": [{ "priority": 1, "match": "ip4", "action": "reroute", "nextHopIP": "10.0.0.1,fd00::1" }] }), "policyRoutes[0]", "both families")]
+#[case(json!({ "policyRoutes": [{ "priority": 1, "match": "ip4", "action": "reroute", "nextHopIP": "10.0.0.1,fd00::1" }] }), "policyRoutes[0]", "mix IP families")]
 #[case(json!({ "policyRoutes": [{ "priority": 1, "match": "ip4", "action": "drop" }, { "priority": 1, "match": "ip4", "action": "allow" }] }), "policyRoutes[1]", "same priority and match")]
-#[case(json!({ "vpcPeerings": [{ "remoteVpc": "vpc-1", "localConnectIP": "169.254.0.1/30" }] }), "vpcPeerings[0]", "own peer")]
-#[case(json!({ "vpcPeerings": [{ "remoteVpc": "x", "localConnectIP": "169.254.0.1" }] }), "vpcPeerings[0]", "no CIDR")]
+#[case(json!({ "vpcPeerings": [{ "remoteVpc": "vpc-1", "localConnectIP": "169.254.0.1/30" }] }), "vpcPeerings[0]", "peer with itself")]
+#[case(json!({ "vpcPeerings": [{ "remoteVpc": "x", "localConnectIP": "169.254.0.1" }] }), "vpcPeerings[0]", "not a CIDR")]
 #[case(json!({ "vpcPeerings": [{ "remoteVpc": "", "localConnectIP": "169.254.0.1/30" }] }), "vpcPeerings[0]", "empty")]
 #[case(json!({ "defaultSubnet": "sub1" }), "defaultSubnet", "ovn-cluster")]
-#[case(json!({ "defaultSubnet": "none" }), "defaultSubnet", "there is no Subnet none")]
+#[case(json!({ "defaultSubnet": "none" }), "defaultSubnet", "Subnet none does not exist")]
 #[case(json!({ "bfdPort": { "enabled": true, "ip": "10.0.0.300" } }), "bfdPort", "one address")]
-fn entries_that_are_wrong_are_named(#[case] spec: Value, #[case] entry: &str, #[case] named: &str) {
+fn invalid_entries_are_reported(#[case] spec: Value, #[case] entry: &str, #[case] named: &str) {
     let mut cluster = nodes(Families::V4);
     cluster.add_more();
     cluster.spec_of("vpc-1", spec);

@@ -1,11 +1,11 @@
-//! Facts as text that people can read in a golden file.
+//! Renders facts as text for golden files.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
 use crate::model::facts::{Column, Facts, Fields, Gone, Keep};
 
-/// One line per row, column, membership and field, in the order stated.
+/// One line per row, column, membership and field, in the order of the facts.
 pub(crate) fn render(facts: &Facts) -> String {
     let mut out = String::new();
     for row in &facts.rows {

@@ -1,5 +1,4 @@
-//! The BFD port of a VPC (contract §4.3, §4.6): a router port that only speaks BFD,
-//! hosted by the first of a group of nodes that lives.
+//! The BFD port of a VPC: a BFD-only router port, hosted by the first live node of an HA chassis group.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -15,9 +14,9 @@ use crate::model::facts::{Column, Facts, Keep, RowKey, Table};
 use crate::model::validate;
 use crate::model::view::Selecting;
 
-/// Without a selector at most so many nodes host the port.
+/// The maximum number of hosting nodes when there is no selector.
 const HOSTS: usize = 3;
-/// Priority of the first node; the next ones have less.
+/// The priority of the first node. Later ones get lower priorities.
 const FIRST: i64 = 100;
 
 /// Name of the port and of its group.
@@ -25,7 +24,7 @@ pub(crate) fn name(router: &str) -> String {
     format!("bfd@{router}")
 }
 
-/// States the port; what became of it for the status.
+/// Adds the port and returns its status.
 pub(super) fn rows(
     view: &dyn View,
     router: &Arc<str>,
@@ -42,11 +41,11 @@ pub(super) fn rows(
     let limit = if port.node_selector.is_some() { usize::MAX } else { HOSTS };
     let mut known = BTreeSet::new();
     let hosts = chosen.iter().filter_map(|node| Some((node.clone(), view.node(node)?.chassis.clone()?)));
-    // Two nodes that name one chassis are one host.
+    // Nodes with the same chassis count once.
     let hosts = hosts.filter(|(_, chassis)| known.insert(chassis.clone()));
     let hosts: Vec<(Arc<str>, Arc<str>)> = hosts.take(limit).collect();
     if hosts.is_empty() {
-        problems.push("bfdPort: no node that it selects has a chassis yet; choose other nodes".to_owned());
+        problems.push("bfdPort: no selected node has a chassis yet; select other nodes".to_owned());
         return keep(&name, facts);
     }
     let group = RowKey::new(Table::HaChassisGroup, &*name);
@@ -79,7 +78,7 @@ pub(super) fn rows(
     }
 }
 
-/// A typing error must not tear down the sessions of running gateways.
+/// Keeps the rows, so that a typo does not tear down the sessions of running gateways.
 fn keep(name: &str, facts: &mut Facts) -> BfdPortStatus {
     facts.keeps.extend([
         Keep::Row(RowKey::new(Table::LogicalRouterPort, name)),

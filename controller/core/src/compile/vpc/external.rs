@@ -1,6 +1,6 @@
-//! External networks of a VPC (contract §4.3, §4.6, §5.5): a port of its router in each,
-//! hosted by the gateway nodes, with the addresses of an OvnEip; BFD sessions to the ports that
-//! nodes have there, and routes through those that answer.
+//! The external networks of a VPC. Each has a router port with the addresses of an OvnEip, hosted by the
+//! gateway nodes. With BFD, there are sessions to the nodes' ports in the network and routes through the
+//! nodes that are up.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,25 +19,24 @@ use crate::model::view::{
 };
 use crate::world::{FIRST, LOWERED, RAISED, TURN};
 
-/// What became of the external networks.
+/// The result of compiling the external networks.
 #[derive(Default)]
 pub(super) struct Outcome {
     /// Those in which the router has a port.
     pub(super) connected: BTreeSet<Arc<str>>,
-    /// Sessions and their routes are stated.
+    /// Whether BFD sessions and their routes were added.
     pub(super) bfd: bool,
-    /// What is wanted and lacking, with the remedy.
-    pub(super) lacks: Vec<String>,
+    /// Messages about missing prerequisites.
+    pub(super) missing: Vec<String>,
     /// What to know beside.
     pub(super) notes: Vec<String>,
-    /// Routes through nodes that answer.
+    /// Routes through the BFD peers.
     pub(super) routes: Vec<Route>,
-    /// Gateways of the networks to which default routes give way.
+    /// External gateways whose default routes are replaced by those routes.
     pub(super) gateways: BTreeSet<std::net::IpAddr>,
 }
 
-/// The external networks that a VPC has to be in. One on its way out keeps them until its
-/// subnets are gone.
+/// The external networks that a VPC needs. A deleted VPC keeps them until its subnets are gone.
 pub(crate) fn wants(view: &dyn View, name: &str, vpc: &VpcView) -> BTreeSet<Arc<str>> {
     if vpc.deleting && view.vpc_subnets(name).is_empty() {
         return BTreeSet::new();
@@ -47,20 +46,20 @@ pub(crate) fn wants(view: &dyn View, name: &str, vpc: &VpcView) -> BTreeSet<Arc<
     first.into_iter().chain(more).collect()
 }
 
-/// States the ports; what there is to say of them.
+/// Adds the router ports of all external networks.
 pub(super) fn rows(view: &dyn View, router: &Arc<str>, vpc: &VpcView, facts: &mut Facts) -> Outcome {
     let mut outcome = Outcome::default();
     let wanted = wants(view, router, vpc);
     if wanted.is_empty() {
         if vpc.spec.enable_bfd && !vpc.deleting {
-            outcome.lacks.push("enableBfd: there is no external network; set enableExternal".into());
+            outcome.missing.push("enableBfd requires an external network; set enableExternal".into());
         }
         return outcome;
     }
     let hosts = match gateways(view, router) {
         Ok(hosts) => hosts,
         Err(problem) => {
-            outcome.lacks.push(problem);
+            outcome.missing.push(problem);
             Vec::new()
         }
     };
@@ -70,7 +69,7 @@ pub(super) fn rows(view: &dyn View, router: &Arc<str>, vpc: &VpcView, facts: &mu
         match connect(view, router, vpc, name, &hosts, facts) {
             Ok(problem) => {
                 outcome.connected.insert(name.clone());
-                outcome.lacks.extend(problem);
+                outcome.missing.extend(problem);
                 if vpc.spec.enable_bfd && !default {
                     sessions(view, router, name, facts, &mut outcome);
                 }
@@ -78,7 +77,7 @@ pub(super) fn rows(view: &dyn View, router: &Arc<str>, vpc: &VpcView, facts: &mu
             Err(problem) => {
                 kept = true;
                 keep(router, name, facts);
-                outcome.lacks.extend(problem);
+                outcome.missing.extend(problem);
             }
         }
     }
@@ -88,13 +87,13 @@ pub(super) fn rows(view: &dyn View, router: &Arc<str>, vpc: &VpcView, facts: &mu
     if vpc.spec.enable_bfd && default {
         outcome
             .notes
-            .push("enableBfd has no effect in the default VPC, whose pods leave by their nodes".into());
+            .push("enableBfd has no effect in the default VPC, where egress uses the node gateway".into());
     }
     outcome
 }
 
-/// The router's port in one network. `Ok` with what is wrong beside; `Err` where it can't be
-/// made (`None`: its OvnEip is on its way).
+/// Adds the router port in one network. `Ok` carries a non-fatal problem. `Err` means that the port cannot be
+/// created, with `None` while its OvnEip is pending.
 fn connect(
     view: &dyn View,
     router: &Arc<str>,
@@ -106,20 +105,20 @@ fn connect(
     let external = network(view, name).map_err(Some)?;
     let port = names::router_port(router, name);
     create(router, vpc, name, &port, facts);
-    let lease = address(view, name, &port)?;
+    let allocation = address(view, name, &port)?;
     let nets = net::parse_dual_cidrs(&external.spec.cidr_block).unwrap_or_default();
     let Some(first) = hosts.first() else { return Err(None) };
-    // Kube-OVN's ConfigMap makes such rows of the default VPC too.
+    // Kube-OVN's ConfigMap also creates these rows for the default VPC.
     let own = *router == view.config().cluster_router && *name == view.config().external_gateway_switch;
-    let mark = own.then_some(rows::OF_EXTERNAL);
+    let mark = own.then_some(rows::EXTERNAL_OWNER);
     let ids = |first: (&'static str, &str)| {
         [Some(first), mark].into_iter().flatten().map(|(k, v)| (k, v.to_owned())).collect::<Vec<_>>()
     };
     let (of_router, of_switch) = (ids(("lr", router)), ids(("ls", name)));
-    let ips = net::DualIps { v4: lease.v4, v6: lease.v6 };
+    let ips = net::DualIps { v4: allocation.v4, v6: allocation.v6 };
     rows::named(Table::LogicalRouterPort, &port, RowKey::new(Table::LogicalRouter, router.clone()), "ports")
         .whole("networks", Value::strings(ips.with_prefix(&nets)))
-        .whole("mac", Value::string(lease.mac.clone()))
+        .whole("mac", Value::string(allocation.mac.clone()))
         .ids(&of_router.iter().map(|(k, v)| (*k, &**v)).collect::<Vec<_>>())
         .add(facts);
     let switch = RowKey::new(Table::LogicalSwitch, name.clone());
@@ -153,23 +152,23 @@ fn connect(
     Ok(problem.map(|problem| format!("Subnet {name}: {problem}")))
 }
 
-/// The Subnet of an external network, or why it is none.
+/// The Subnet of an external network, or why it cannot be used.
 fn network(view: &dyn View, name: &Arc<str>) -> Result<Arc<SubnetView>, String> {
     let whence =
         if *name == view.config().external_gateway_switch { " (flag --external-gateway-switch)" } else { "" };
     let Some(subnet) = view.subnet(name) else {
-        return Err(format!("there is no Subnet {name}{whence}; create it, or name another one"));
+        return Err(format!("Subnet {name}{whence} does not exist; create it or use another"));
     };
     if !subnet.external {
-        return Err(format!("Subnet {name}{whence} is no external network: {EXTERNAL_TAKES}"));
+        return Err(format!("Subnet {name}{whence} cannot be used as an external network: {EXTERNAL_TAKES}"));
     }
     match &subnet.invalid {
-        Some((_, message)) => Err(format!("Subnet {name} can't be used: {message}")),
+        Some((_, message)) => Err(format!("Subnet {name} cannot be used: {message}")),
         None => Ok(subnet),
     }
 }
 
-/// The OvnEip is there; what it says is its owner's from then on.
+/// Creates the OvnEip if it is missing. It is never updated.
 fn create(router: &Arc<str>, vpc: &VpcView, name: &Arc<str>, eip: &str, facts: &mut Facts) {
     let owner =
         json!([{ "apiVersion": crds::API_VERSION, "kind": "Vpc", "name": &**router, "uid": &*vpc.uid }]);
@@ -188,8 +187,8 @@ fn address(view: &dyn View, name: &Arc<str>, eip: &str) -> Result<Arc<Allocation
     let Some(found) = view.ovn_eip(eip) else { return Err(None) };
     let is = |what: &str| {
         Some(format!(
-            "OvnEip {eip}, whose address is that of the port in Subnet {name}, is {what}; delete it, or give it \
-            type lrp and externalSubnet {name}"
+            "OvnEip {eip}, which provides the router port address in Subnet {name}, is {what}; delete it, \
+             or set type lrp and externalSubnet {name}"
         ))
     };
     if found.kind != Some(EipType::RouterPort) {
@@ -199,7 +198,7 @@ fn address(view: &dyn View, name: &Arc<str>, eip: &str) -> Result<Arc<Allocation
         return Err(is(&format!("of Subnet {}", found.subnet)));
     }
     match (&found.lease, view.lease(&found.port)) {
-        (Some(lease), _) => Ok(lease.clone()),
+        (Some(allocation), _) => Ok(allocation.clone()),
         (None, AllocationStatus::Refused(_, message)) => {
             Err(Some(format!("OvnEip {eip} has no address: {message}")))
         }
@@ -207,8 +206,8 @@ fn address(view: &dyn View, name: &Arc<str>, eip: &str) -> Result<Arc<Allocation
     }
 }
 
-/// The chassis that host the router's ports, the first of which serves. Each VPC has an
-/// order of its own, so that not all are on one node.
+/// The chassis that host the router's ports, the active one first. Each VPC has its own order, to spread the
+/// load.
 fn gateways(view: &dyn View, router: &Arc<str>) -> Result<Vec<Arc<str>>, String> {
     let chosen = view.selected_nodes(&Selecting::External);
     if chosen.is_empty() {
@@ -216,11 +215,11 @@ fn gateways(view: &dyn View, router: &Arc<str>) -> Result<Vec<Arc<str>>, String>
     }
     let mut known = BTreeSet::new();
     let chassis = chosen.iter().filter_map(|node| view.node(node)?.chassis.clone());
-    // Two nodes that name one chassis are one host.
+    // Nodes with the same chassis count once.
     let mut hosts: Vec<Arc<str>> = chassis.filter(|chassis| known.insert(chassis.clone())).collect();
     if hosts.is_empty() {
         return Err(format!(
-            "gateway nodes {} have no chassis yet; see that kube-ovn-cni runs there",
+            "gateway nodes {} have no chassis yet; check that kube-ovn-cni is running on them",
             chosen.join(", ")
         ));
     }
@@ -230,22 +229,22 @@ fn gateways(view: &dyn View, router: &Arc<str>) -> Result<Vec<Arc<str>>, String>
     Ok(hosts)
 }
 
-/// Sessions to the ports of nodes, and routes through those that answer.
+/// Adds BFD sessions to the nodes' ports, and routes through them.
 fn sessions(view: &dyn View, router: &Arc<str>, name: &Arc<str>, facts: &mut Facts, outcome: &mut Outcome) {
     let port = names::router_port(router, name);
     let config = view.config();
     let peers = view.peers(name);
     match peers.len() {
         0 => {
-            outcome.lacks.push(format!(
-                "enableBfd: no OvnEip of type lsp in Subnet {name} is ready; create one for each gateway node, with the \
-                 node's name"
+            outcome.missing.push(format!(
+                "enableBfd: no OvnEip of type lsp in Subnet {name} is ready; create one for each gateway \
+                 node, named after the node"
             ));
             return;
         }
         1 => outcome.notes.push(format!(
-            "enableBfd: {} is the only ready OvnEip of type lsp in Subnet {name}, so nothing takes over from it; create \
-             one for another node",
+            "enableBfd: {} is the only ready OvnEip of type lsp in Subnet {name}, so there is no \
+             failover; create one for another node",
             peers.first().map_or("", |peer| &peer.port)
         )),
         _ => {}
@@ -289,7 +288,7 @@ fn sessions(view: &dyn View, router: &Arc<str>, name: &Arc<str>, facts: &mut Fac
     }
 }
 
-/// What can't be made now stays as it is.
+/// Keeps the existing rows of a network that cannot be compiled now.
 fn keep(router: &str, name: &str, facts: &mut Facts) {
     facts.keeps.extend([
         Keep::Row(RowKey::new(Table::LogicalRouterPort, names::router_port(router, name))),

@@ -22,21 +22,21 @@ use crate::model::validate::{self, accepted};
 use crate::model::view::{Balancer, VpcView};
 use topology::Topology;
 
-/// Reason of conditions and events about entries that are wrong.
+/// The reason of conditions and events about invalid entries.
 const INVALID: &str = "ValidateVpcFailed";
-/// Reason of the condition of a Vpc that waits for its subnets to be gone.
+/// Condition reason: deletion is waiting for its subnets.
 const IN_USE: &str = "SubnetsExist";
-/// Reason of one whose external network lacks something.
+/// Condition reason: an external network is not ready.
 const NO_EXTERNAL: &str = "ExternalNetworkNotReady";
-/// Reason of one with a route or policy that OVN ignores.
+/// Condition reason: OVN ignores a route or policy.
 const INERT: &str = "RouteNotEffective";
 
-/// What there is to say about the spec in effect.
+/// Problems with the spec in effect.
 #[derive(Default)]
 struct Findings {
     invalid: Vec<String>,
-    /// What external networks lack.
-    lacks: Vec<String>,
+    /// Missing prerequisites of external networks.
+    missing: Vec<String>,
     inert: Vec<String>,
     notes: Vec<String>,
 }
@@ -46,8 +46,8 @@ pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
     let default = *name == view.config().cluster_router;
     let (vpc, object) = (view.vpc(name), ObjectRef::cluster(Kind::Vpc, name.clone()));
     match &vpc {
-        // The default router outlives its object: without it no pod reaches another,
-        // and the object comes back at once (unit globals).
+        // The default router outlives its Vpc: all pods depend on it, and the globals unit recreates the
+        // object at once.
         None if !default => return facts,
         Some(vpc) if vpc.mirrored => return facts,
         Some(vpc) if vpc.never_accepted => {
@@ -63,7 +63,7 @@ pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
         Balancer::standard(name).for_each(|balancer| balancer.add(view, &mut facts));
     }
     let outcome = vpc.as_ref().map(|vpc| external::rows(view, name, vpc, &mut facts)).unwrap_or_default();
-    let mut found = Findings { lacks: outcome.lacks.clone(), ..Findings::default() };
+    let mut found = Findings { missing: outcome.missing.clone(), ..Findings::default() };
     found.invalid.extend(validate::summary(&validate::vpc::problems(name, &spec)));
     let topology = Topology::of(view, name, &spec);
     let routes = routes::collect(view, (name, &spec), (&topology, &outcome), &mut found.inert);
@@ -153,7 +153,7 @@ fn conditions(view: &dyn View, object: &ObjectRef, vpc: &VpcView, found: Finding
     let invalid: Vec<String> = vpc.rejected.iter().map(ToString::to_string).chain(found.invalid).collect();
     let problems = [
         (INVALID, invalid.join("; ")),
-        (NO_EXTERNAL, found.lacks.join(". ")),
+        (NO_EXTERNAL, found.missing.join(". ")),
         (INERT, validate::summary(&found.inert).unwrap_or_default()),
     ];
     let wrong = problems
@@ -166,7 +166,7 @@ fn conditions(view: &dyn View, object: &ObjectRef, vpc: &VpcView, found: Finding
     let subnets = view.vpc_subnets(&object.name);
     let in_use = (vpc.deleting && !subnets.is_empty()).then(|| {
         let names = subnets.iter().map(|name| &**name).collect::<Vec<_>>().join(", ");
-        format!("being deleted, waits for its subnets {names}; delete them")
+        format!("Vpc deletion is waiting for its subnets {names}; delete them")
     });
     let notes = found.notes.join("; ");
     match in_use.as_deref().map(|message| (IN_USE, message)).or(wrong) {
@@ -183,16 +183,16 @@ fn conditions(view: &dyn View, object: &ObjectRef, vpc: &VpcView, found: Finding
     }
 }
 
-/// The subnet that the VPC's namespaces get first must be there, and the VPC's.
+/// Checks that `defaultSubnet` exists and belongs to the VPC.
 fn default_subnet(view: &dyn View, object: &ObjectRef, vpc: &VpcView) -> Option<String> {
     let name = &*vpc.spec.default_subnet;
     if name.is_empty() {
         return None;
     }
     match view.subnet(name) {
-        None => Some(format!("defaultSubnet: there is no Subnet {name}; create it, or name another one")),
+        None => Some(format!("defaultSubnet: Subnet {name} does not exist; create it or use another")),
         Some(subnet) if *subnet.spec.vpc != *object.name => Some(format!(
-            "defaultSubnet: Subnet {name} is in Vpc {}; name one of this Vpc's",
+            "defaultSubnet: Subnet {name} is in Vpc {}; use a subnet of this Vpc",
             subnet.spec.vpc
         )),
         Some(_) => None,

@@ -1,5 +1,4 @@
-//! Peerings: each VPC makes its own half, a router port that names the other half as
-//! its peer (contract §4.3).
+//! VPC peerings. Each VPC creates its own router port, which names the other as its peer.
 
 use std::collections::BTreeSet;
 
@@ -15,8 +14,8 @@ use crate::ipam::mac;
 use crate::model::facts::{Facts, RowKey, Table};
 use crate::model::validate;
 
-/// States our halves; adds wrong entries to `problems`, and says which peerings
-/// still lack their other half.
+/// Adds this VPC's ports. Reports invalid entries in `problems`, and returns the peerings that lack their
+/// other side.
 pub(super) fn rows(
     view: &dyn View,
     router: &str,
@@ -34,8 +33,8 @@ pub(super) fn rows(
         let port = names::router_port(router, remote);
         if let Some(subnet) = subnet_of(view, &port) {
             problems.push(format!(
-                "{place}: its router port would have the name of that of subnet {subnet} ({port}); rename the subnet, or \
-                 one of the Vpcs"
+                "{place}: the router port name collides with that of subnet {subnet} ({port}); rename the \
+                 subnet or one of the Vpcs"
             ));
             continue;
         }
@@ -57,7 +56,7 @@ pub(super) fn rows(
     waiting
 }
 
-/// The subnet whose router port has that name: names of VPCs and subnets are joined by a dash.
+/// The subnet whose router port has this name, which is `<vpc>-<subnet>`.
 fn subnet_of<'a>(view: &dyn View, port: &'a str) -> Option<&'a str> {
     let parts = port.match_indices('-').filter_map(|(at, _)| Some((port.get(..at)?, port.get(at + 1..)?)));
     let of_both = |(vpc, subnet): &(&str, &str)| {

@@ -11,7 +11,7 @@ use crate::model::facts::{Facts, Keep, RowKey, Table};
 use crate::model::validate;
 use crate::model::validate::vpc::Policy;
 
-/// States the policies, after the routes. Entries that OVN ignores are added to `inert`.
+/// Adds the policies, after the routes. Entries that OVN ignores are added to `inert`.
 pub(super) fn rows(
     view: &dyn View,
     (router, spec): (&str, &VpcSpec),

@@ -17,9 +17,9 @@ use crate::model::facts::{Column, Facts, Keep, RowKey, Table};
 use crate::model::validate;
 use crate::model::validate::vpc::ECMP;
 
-/// Mark of a route that, without it, could be one of source NAT (both carry the vendor mark only),
-/// so that it can be told apart when it goes.
-pub(crate) const OF_SPEC: (&str, &str) = ("weir-route", "spec");
+/// The external id of a spec route that would otherwise look like an SNAT route, so that it can be claimed
+/// for deletion.
+pub(crate) const SPEC_ROUTE: (&str, &str) = ("weir-route", "spec");
 
 #[derive(Clone)]
 pub(super) struct Route {
@@ -33,7 +33,7 @@ pub(super) struct Route {
     pub(super) symmetric: bool,
     /// The reference to its BFD session.
     pub(super) bfd: Option<Column>,
-    /// It needs [`OF_SPEC`].
+    /// It needs [`SPEC_ROUTE`].
     pub(super) marked: bool,
 }
 
@@ -56,7 +56,7 @@ impl Route {
             Column::map_without([] as [(&str, &str); 0], &[ECMP])
         };
         let mut row = base(router, &self.table, policy, &self.text, &self.nexthop.to_string())
-            .ids(if self.marked && self.source { &[OF_SPEC] } else { &[] })
+            .ids(if self.marked && self.source { &[SPEC_ROUTE] } else { &[] })
             .column("options", options);
         if let Some(bfd) = &self.bfd {
             row = row.column("bfd", bfd.clone());
@@ -75,7 +75,7 @@ pub(super) fn collect(
     let mut routes = external.routes.clone();
     for valid in validate::vpc::routes(spec).flatten() {
         let validate::vpc::Route { index, entry, source, prefix, nexthop } = valid;
-        // With BFD, traffic must leave by a node that answers, not by the external gateway directly.
+        // With BFD, egress must go through a live node, not directly to the external gateway.
         if external.bfd && !source && prefix.prefix_len() == 0 && external.gateways.contains(&nexthop) {
             continue;
         }
@@ -97,7 +97,7 @@ pub(super) fn collect(
     routes
 }
 
-/// States the routes, table by table.
+/// Adds the routes, table by table.
 pub(super) fn rows(
     view: &dyn View,
     (router, spec): (&str, &VpcSpec),
@@ -150,7 +150,7 @@ fn keep_inherited(table: &RouteTable<'_>, facts: &mut Facts) -> bool {
     all
 }
 
-/// Routes of source NAT look like this too.
+/// Whether the route looks like an SNAT route.
 pub(crate) fn ambiguous(default_router: &str, router: &str, policy: &str, prefix: &str) -> bool {
     let host = match prefix.parse::<IpNet>() {
         Ok(net) => net.prefix_len() == net.max_prefix_len(),
@@ -159,8 +159,8 @@ pub(crate) fn ambiguous(default_router: &str, router: &str, policy: &str, prefix
     policy == "src-ip" && host && router == default_router
 }
 
-/// Default routes to the gateway of the join subnet, in the main table and in every table that the
-/// spec names: what leaves the cluster goes to the nodes. A default route of the spec replaces them.
+/// Default routes to the join subnet's gateway, which send egress to the nodes. They go into the main table
+/// and every table in the spec, unless the spec has its own default route there.
 fn default_routes(view: &dyn View, routes: &[Route], facts: &mut Facts) -> Vec<Route> {
     let join =
         view.subnet(&view.config().node_switch).filter(|join| join.invalid.is_none() && join.supported);

@@ -44,7 +44,7 @@ impl RouteTable<'_> {
         used && self.destinations().any(|net| net.prefix_len() < source.prefix_len() && !own(net))
     }
 
-    /// States the routes. `rerouted`: other policies reroute traffic that may have no route.
+    /// Adds the routes. `rerouted`: other policies reroute traffic that may have no route.
     pub(super) fn rows(&self, rerouted: bool, facts: &mut Facts) {
         let mut sources: BTreeMap<IpNet, Vec<&Route>> = BTreeMap::new();
         for route in &self.routes {

@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn a_machine_tells_its_networks_and_its_next_pods_annotations() {
+    fn a_vm_keeps_its_networks_and_template_annotations() {
         let networks = json!([{ "name": "default", "pod": {} },
             { "name": "a", "multus": { "networkName": "net" } },
             { "name": "b", "multus": { "networkName": "infra/net" } }]);
@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn an_instance_tells_its_node_and_a_migration_its_phase() {
+    fn an_instance_keeps_its_node_and_a_migration_its_phase() {
         let body = json!({ "spec": {}, "status": { "nodeName": "n-1" } });
         let Object::Machine(_, instance) = decode(Kind::VirtualMachineInstance, body) else { panic!() };
         assert_eq!(&*instance.node, "n-1");

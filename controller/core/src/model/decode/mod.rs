@@ -131,7 +131,7 @@ impl Decoder {
     fn meta(&mut self, wire: WireMeta) -> Result<Meta, BadObject> {
         let bad = |object: String, problem: &str| BadObject { object, problem: problem.to_owned() };
         let Some(name) = wire.name.filter(|name| !name.is_empty()) else {
-            return Err(bad("an object without name".to_owned(), "metadata.name is missing"));
+            return Err(bad("an object without a name".to_owned(), "metadata.name is missing"));
         };
         let namespace = self.optional(wire.namespace);
         let full = || if namespace.is_empty() { name.clone() } else { format!("{namespace}/{name}") };
@@ -146,7 +146,7 @@ impl Decoder {
                 Ok(time) => {
                     Some(time.as_second().saturating_add(wire.deletion_grace_period_seconds.unwrap_or(0)))
                 }
-                Err(_) => return Err(bad(full(), "metadata.deletionTimestamp is no time")),
+                Err(_) => return Err(bad(full(), "metadata.deletionTimestamp is not a valid time")),
             },
         };
         // Only ordering depends on the creation time, so an invalid one is ignored.
@@ -266,6 +266,6 @@ fn guess_name(json: &str) -> String {
     match (field("namespace"), field("name")) {
         (Some(namespace), Some(name)) => format!("{namespace}/{name}"),
         (None, Some(name)) => name,
-        _ => "an object without name".to_owned(),
+        _ => "an object without a name".to_owned(),
     }
 }

@@ -1,4 +1,4 @@
-//! What objects keep of their JSON, and what becomes of bad ones.
+//! Tests of decoding valid and invalid objects.
 
 use super::*;
 use crate::model::objects::{IPTABLES_EIPS, NadKind};
@@ -104,7 +104,7 @@ fn an_iptables_eip_shows_its_address() {
     let parts = [&address.subnet, &address.given, &address.v4, &address.v6].map(|text| text.to_string());
     assert_eq!(parts, ["wan", "172.20.0.2", "172.20.0.2", "fd20::2"]);
     assert_eq!(eip(json!({"externalSubnet": "wan"}), json!(null)).unwrap(), None);
-    // Its last good version stays; nobody takes its address for free.
+    // Its last valid version stays, so its address is not considered free.
     assert!(eip(json!({"v4ip": 7}), json!({})).unwrap_err().problem.contains("spec"));
     assert!(eip(json!({}), json!({"ip": []})).unwrap_err().problem.contains("status"));
     let other = json!({"metadata": {"name": "f", "uid": "u"}, "spec": {"v4ip": "172.20.0.2"}});
@@ -118,7 +118,7 @@ fn an_iptables_eip_shows_its_address() {
 #[case(r#"{"type":"macvlan","ipam":{"type":"kube-ovn"}}"#, NadKind::Ipam)]
 #[case(r#"{"type":"macvlan","ipam":{"type":"dhcp"}}"#, NadKind::Other)]
 #[case("not JSON", NadKind::Other)]
-fn definitions_are_ours_or_not(#[case] config: &str, #[case] kind: NadKind) {
+fn definitions_are_classified(#[case] config: &str, #[case] kind: NadKind) {
     let object = json!({"metadata": {"name": "a", "namespace": "b", "uid": "u"}, "spec": {"config": config}});
     let Object::Nad(nad) = decode(Kind::Nad, object).unwrap() else { panic!() };
     assert_eq!(nad.kind, kind);
@@ -152,8 +152,8 @@ fn workloads_keep_what_retention_needs(
 #[case(Kind::Pod, json!({"metadata": {"name": "a", "namespace": "b", "uid": "u", "deletionTimestamp": "soon"}}), "b/a")]
 #[case(Kind::Pod, json!({"metadata": {"name": "a", "namespace": "b", "uid": "u", "labels": 3}}), "b/a")]
 #[case(Kind::Subnet, json!({"metadata": {"name": "s", "uid": "u"}, "spec": {"cidrBlock": {}}}), "s")]
-#[case(Kind::Node, json!({"metadata": {}}), "without name")]
-#[case(Kind::Node, json!([1, 2]), "without name")]
+#[case(Kind::Node, json!({"metadata": {}}), "without a name")]
+#[case(Kind::Node, json!([1, 2]), "without a name")]
 fn bad_objects_are_named(#[case] kind: Kind, #[case] json: serde_json::Value, #[case] name: &str) {
     let bad = decode(kind, json).unwrap_err();
     assert!(bad.object.contains(name), "{bad}");
@@ -161,7 +161,7 @@ fn bad_objects_are_named(#[case] kind: Kind, #[case] json: serde_json::Value, #[
 }
 
 #[test]
-fn what_pods_have_in_common_is_in_memory_once() {
+fn pods_share_common_values() {
     let mut decoder = Decoder::new(Kind::Pod);
     let mut one = || match decoder.object(&pod_json().to_string()).unwrap() {
         Object::Pod(pod) => pod,

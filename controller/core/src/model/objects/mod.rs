@@ -376,7 +376,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_version_shares_what_has_not_changed_with_the_one_before() {
+    fn a_new_version_shares_unchanged_parts() {
         let pod = |value: &str, version: &str| {
             let meta = Meta {
                 name: "a".to_owned().into(),
@@ -407,7 +407,7 @@ mod tests {
     }
 
     #[test]
-    fn the_spec_of_an_ip_is_what_it_was_made_of() {
+    fn an_ip_spec_round_trips() {
         let plain = crds::IpSpec {
             pod_name: "a".into(),
             namespace: "web".into(),

@@ -42,13 +42,13 @@ fn simple(name: &str, spec: &SubnetSpec) -> impl Iterator<Item = String> {
     let routed = is_ovn_provider(&spec.provider) && (spec.vlan.is_empty() || spec.logical_gateway);
     [
         (name.len() > MAX_LABEL)
-            .then(|| format!("the name is too long: it may have {MAX_LABEL} characters; rename the subnet")),
+            .then(|| format!("the name is longer than {MAX_LABEL} characters; rename the subnet")),
         (spec.vpc == name)
-            .then(|| format!("vpc is {name} too; a VPC and a subnet may not have one name, rename the subnet")),
+            .then(|| format!("the subnet has the same name as its Vpc {name}; rename the subnet")),
         (!matches!(&*spec.gateway_type, "" | "distributed" | "centralized"))
-            .then(|| format!("gatewayType {:?} is unknown; write distributed or centralized", spec.gateway_type)),
+            .then(|| format!("gatewayType {:?} is unknown; use distributed or centralized", spec.gateway_type)),
         (spec.mtu != 0 && spec.mtu < 1280 && nets.v6.is_some())
-            .then(|| format!("mtu {} is below 1280, which IPv6 needs; raise it or remove it", spec.mtu)),
+            .then(|| format!("mtu {} is below 1280, the minimum for IPv6; raise or remove it", spec.mtu)),
         nets.v4.filter(|net| routed && net.prefix_len() > 30).map(|net| {
             format!("cidrBlock {net} is too small: OVN drops packets from the broadcast address; use a /30 or larger")
         }),
@@ -121,7 +121,7 @@ pub(crate) fn acls(spec: &SubnetSpec) -> impl Iterator<Item = Result<Match, Prob
             if seen.insert((&acl.direction, acl.priority, matching.to_string())) {
                 Ok(matching)
             } else {
-                Err("an entry before it has the same direction, priority and match".into())
+                Err("an earlier entry has the same direction, priority and match".into())
             }
         });
         checked.map_err(|error| {
@@ -137,11 +137,11 @@ pub(crate) fn acls(spec: &SubnetSpec) -> impl Iterator<Item = Result<Match, Prob
 
 fn check_acl(acl: &crds::Acl) -> Result<Match, String> {
     if !matches!(&*acl.direction, "from-lport" | "to-lport") {
-        return Err(format!("direction {:?} is unknown; write from-lport or to-lport", acl.direction));
+        return Err(format!("direction {:?} is unknown; use from-lport or to-lport", acl.direction));
     }
     if !matches!(&*acl.action, "allow" | "allow-related" | "allow-stateless" | "drop" | "reject" | "pass") {
         return Err(format!(
-            "action {:?} is unknown; write allow, allow-related, allow-stateless, drop, reject or pass",
+            "action {:?} is unknown; use allow, allow-related, allow-stateless, drop, reject or pass",
             acl.action
         ));
     }
@@ -154,14 +154,17 @@ fn egress_gateway(spec: &SubnetSpec) -> Option<String> {
         return None;
     }
     if spec.nat_outgoing {
-        return Some("externalEgressGateway and natOutgoing exclude each other; remove one of them".into());
+        return Some(
+            "externalEgressGateway and natOutgoing are mutually exclusive; remove one of them".into(),
+        );
     }
     let nets = net::parse_dual_cidrs(&spec.cidr_block).unwrap_or_default();
     match net::parse_dual_ips(&spec.external_egress_gateway) {
-        Err(error) => Some(format!("externalEgressGateway: {error}; write one address per family")),
+        Err(error) => Some(format!("externalEgressGateway: {error}; use one address per family")),
         Ok(ips) if (ips.v4.is_some(), ips.v6.is_some()) != (nets.v4.is_some(), nets.v6.is_some()) => {
             Some(format!(
-                "externalEgressGateway {ips} does not have the families of cidrBlock {}; write one address for each",
+                "externalEgressGateway {ips} does not match the IP families of cidrBlock {}; use one \
+                 address per family",
                 spec.cidr_block
             ))
         }
@@ -174,7 +177,9 @@ fn interconnection(spec: &SubnetSpec) -> Option<String> {
         return Some("logicalGateway, u2oInterconnection and enableDHCP require a cidrBlock".into());
     }
     if spec.logical_gateway && spec.u2o_interconnection {
-        return Some("logicalGateway and u2oInterconnection exclude each other; remove one of them".into());
+        return Some(
+            "logicalGateway and u2oInterconnection are mutually exclusive; remove one of them".into(),
+        );
     }
     if spec.u2o_features.overlay_only_routing && (!spec.u2o_interconnection || spec.vlan.is_empty()) {
         return Some(
@@ -236,10 +241,10 @@ mod tests {
     #[case(json!({ "allowSubnets": ["10.0.0.0"] }), "allowSubnets")]
     #[case(json!({ "vips": ["10.17.0.9"] }), "vips")]
     #[case(json!({ "vips": ["fd00::1"] }), "gateway")]
-    #[case(json!({ "externalEgressGateway": "192.0.2.1,2001:db8::1", "natOutgoing": true }), "exclude each other")]
+    #[case(json!({ "externalEgressGateway": "192.0.2.1,2001:db8::1", "natOutgoing": true }), "mutually exclusive")]
     #[case(json!({ "externalEgressGateway": "192.0.2.1" }), "families")]
     #[case(json!({ "externalEgressGateway": "192.0.2.1,192.0.2.2" }), "one address per family")]
-    #[case(json!({ "logicalGateway": true, "u2oInterconnection": true, "vlan": "v" }), "exclude each other")]
+    #[case(json!({ "logicalGateway": true, "u2oInterconnection": true, "vlan": "v" }), "mutually exclusive")]
     #[case(json!({ "u2oFeatures": { "overlayOnlyRouting": true } }), "needs")]
     #[case(json!({ "u2oInterconnectionIP": "10.16.0.1" }), "not the gateway")]
     #[case(json!({ "natOutgoingPolicyRules": [{ "match": { "srcIPs": "10.0.0.1", "dstIPs": "fd00::1" }, "action": "nat" }] }), "one family")]

@@ -60,8 +60,8 @@ pub(crate) fn routes(spec: &VpcSpec) -> impl Iterator<Item = Result<Route<'_>, P
         let (all_shared, hops) = seen.entry(destination).or_insert((shared, BTreeSet::new()));
         if !(hops.is_empty() || hops.contains(&route.nexthop) || (*all_shared && shared)) {
             return wrong(format!(
-                "an entry before it has the same destination and another next hop; remove one, or give both \
-                 ecmpMode {ECMP}"
+                "an earlier entry has the same destination and a different next hop; remove one, or set \
+                 ecmpMode {ECMP} on both"
             ));
         }
         hops.insert(route.nexthop).then_some(Ok(route))
@@ -72,16 +72,16 @@ fn route(index: usize, entry: &StaticRoute) -> Result<Route<'_>, String> {
     let source = match entry.policy.trim() {
         "" | "policyDst" => false,
         "policySrc" => true,
-        other => return Err(format!("policy {other:?} is unknown; write policyDst or policySrc")),
+        other => return Err(format!("policy {other:?} is unknown; use policyDst or policySrc")),
     };
     if !matches!(&*entry.ecmp_mode, "" | ECMP) {
-        return Err(format!("ecmpMode {:?} is unknown; write {ECMP} or nothing", entry.ecmp_mode));
+        return Err(format!("ecmpMode {:?} is unknown; use {ECMP} or leave it empty", entry.ecmp_mode));
     }
     let Some(prefix) = super::subnet::prefix(entry.cidr.trim()) else {
         return Err(format!("{:?} is neither a CIDR nor an address", entry.cidr.trim()));
     };
     let Ok(nexthop) = entry.next_hop_ip.trim().parse::<IpAddr>() else {
-        return Err(format!("nextHopIP {:?} is no address", entry.next_hop_ip));
+        return Err(format!("nextHopIP {:?} is not an IP address", entry.next_hop_ip));
     };
     if prefix.addr().is_ipv4() != nexthop.is_ipv4() {
         return Err("cidr and nextHopIP are of different families".to_owned());
@@ -105,7 +105,7 @@ pub(crate) fn policies(spec: &VpcSpec) -> impl Iterator<Item = Result<Policy<'_>
             if seen.insert((policy.priority, policy.matching.to_string())) {
                 Ok(policy)
             } else {
-                Err("an entry before it has the same priority and match; remove one".into())
+                Err("an earlier entry has the same priority and match; remove one".into())
             }
         });
         checked.map_err(|error| {
@@ -123,15 +123,16 @@ fn policy(entry: &PolicyRoute) -> Result<Policy<'_>, String> {
         "allow" | "drop" => {}
         "reroute" => {
             for part in list(&entry.next_hop_ip) {
-                nexthops
-                    .insert(part.parse::<IpAddr>().map_err(|_| format!("nextHopIP {part:?} is no address"))?);
+                nexthops.insert(
+                    part.parse::<IpAddr>().map_err(|_| format!("nextHopIP {part:?} is not an IP address"))?,
+                );
             }
             let first = nexthops.first().ok_or("action reroute needs a nextHopIP")?;
             if nexthops.iter().any(|hop| hop.is_ipv4() != first.is_ipv4()) {
-                return Err("next hops of both families; write an entry for each".to_owned());
+                return Err("the next hops mix IP families; use one entry per family".to_owned());
             }
         }
-        other => return Err(format!("action {other:?} is unknown; write allow, drop or reroute")),
+        other => return Err(format!("action {other:?} is unknown; use allow, drop or reroute")),
     }
     Ok(Policy { priority, matching, action, nexthops })
 }
@@ -144,7 +145,7 @@ pub(crate) fn peerings(name: &str, spec: &VpcSpec) -> impl Iterator<Item = Resul
             if seen.insert(&entry.remote_vpc) {
                 Ok(nets)
             } else {
-                Err("an entry before it has the same remoteVpc; remove one".into())
+                Err("an earlier entry has the same remoteVpc; remove one".into())
             }
         });
         checked.map_err(|error| Problem::entry("vpcPeerings", index, &entry.remote_vpc, error))
@@ -153,17 +154,17 @@ pub(crate) fn peerings(name: &str, spec: &VpcSpec) -> impl Iterator<Item = Resul
 
 fn peering(name: &str, entry: &VpcPeering) -> Result<Vec<IpNet>, String> {
     if entry.remote_vpc.is_empty() {
-        return Err("remoteVpc is empty; name a Vpc".to_owned());
+        return Err("remoteVpc is empty; set it to the name of a Vpc".to_owned());
     }
     if entry.remote_vpc == name {
-        return Err("a Vpc can't be its own peer; name another one".to_owned());
+        return Err("a Vpc cannot peer with itself; use another remoteVpc".to_owned());
     }
     let parse = |part: &str| {
-        part.parse().map_err(|_| format!("localConnectIP {part:?} is no CIDR such as 169.254.0.1/30"))
+        part.parse().map_err(|_| format!("localConnectIP {part:?} is not a CIDR such as 169.254.0.1/30"))
     };
     let nets: Vec<IpNet> = list(&entry.local_connect_ip).map(parse).collect::<Result<_, _>>()?;
     if nets.is_empty() {
-        return Err("localConnectIP is empty; write one CIDR, or one of each family".to_owned());
+        return Err("localConnectIP is empty; set one CIDR per IP family".to_owned());
     }
     Ok(nets)
 }
@@ -171,8 +172,8 @@ fn peering(name: &str, entry: &VpcPeering) -> Result<Vec<IpNet>, String> {
 pub(crate) fn bfd_addresses(port: &BfdPort) -> Result<DualIps, Problem> {
     match net::parse_dual_ips(&port.ip) {
         Ok(ips) if !ips.is_empty() => Ok(ips),
-        Ok(_) => Err("bfdPort: ip is empty; write one address, or one of each family".to_owned().into()),
-        Err(error) => Err(format!("bfdPort: ip: {error}; write one address, or one of each family").into()),
+        Ok(_) => Err("bfdPort: ip is empty; set one address per IP family".to_owned().into()),
+        Err(error) => Err(format!("bfdPort: ip: {error}; use one address per IP family").into()),
     }
 }
 

@@ -10,7 +10,7 @@ use crate::model::validate::Problem;
 
 /// The requirements of an external network, for messages.
 pub(crate) const EXTERNAL_TAKES: &str =
-    "that takes a vlan, a cidrBlock, and neither logicalGateway nor u2oInterconnection";
+    "it requires spec.vlan and spec.cidrBlock, and neither logicalGateway nor u2oInterconnection";
 
 /// The view of a subnet.
 #[derive(Clone, Debug, PartialEq)]

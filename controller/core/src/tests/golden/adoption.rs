@@ -1,5 +1,5 @@
-//! Taking over from a full-featured Kube-OVN: what it left of our classes is ours
-//! without a write, everything else stays byte for byte.
+//! Adoption of a full-featured Kube-OVN cluster: managed rows are adopted without a write, and all others
+//! stay byte for byte.
 
 use std::collections::BTreeSet;
 
@@ -155,7 +155,7 @@ fn without(row: &Row, gone: &BTreeSet<ovsdb::Uuid>) -> Vec<(String, Column)> {
     row.columns().map(|(name, value)| (name.to_string(), strip(value))).collect()
 }
 
-/// What a private subnet has beside what Kube-OVN made (D56), as table and name or match.
+/// The rows that Weir adds for a private subnet, as table and name or match.
 const BESIDE: [(&str, &str); 2] = [("ACL", "ip4.src == $weir_nodes_v4"), ("Address_Set", "weir_nodes_v4")];
 
 /// The rows that Kube-OVN did not make.
@@ -171,7 +171,7 @@ fn check(bench: &Bench, legacy: &Legacy) {
     let (before, after) = (legacy.replica(), bench.db.replica());
     let mut made = made(legacy, &after);
     let leftovers = legacy.rows.iter().filter(|row| row.class == Class::Leftover).map(|row| row.uuid);
-    // Nothing refers to rows that are gone, and what refers to new ones is expected.
+    // Ignore references to deleted rows and expect references to new ones.
     let gone: BTreeSet<_> = leftovers.chain(made.iter().map(|row| row.uuid)).collect();
     for row in &legacy.rows {
         let old = before.row(row.table, &row.uuid).expect("was there");
@@ -195,7 +195,7 @@ fn check(bench: &Bench, legacy: &Legacy) {
 }
 
 #[test]
-fn everything_outside_our_classes_stays_and_ours_is_not_touched() {
+fn foreign_and_matching_rows_are_untouched() {
     let legacy = Legacy::new();
     let mut bench = Bench::new(5);
     bench.db = legacy.database.clone();
@@ -204,8 +204,8 @@ fn everything_outside_our_classes_stays_and_ours_is_not_touched() {
     let process = lead(&mut bench, Families::V4);
     assert!(bench.core().quiet(), "{}", bench.core().status());
     check(&bench, &legacy);
-    // Kubernetes: the orphaned IP object goes; subnets and VPCs get their words;
-    // pods, nodes, namespaces and the IP objects of the living get nothing.
+    // The orphaned IP object is deleted, and subnets and VPCs get a status. Pods, nodes, namespaces and live
+    // IP objects are not written.
     let about = |words: &[&str]| {
         let writes = bench.api.writes.iter();
         // Verb and object, not the messages in the patch.
@@ -226,7 +226,7 @@ fn everything_outside_our_classes_stays_and_ours_is_not_touched() {
     let (status, reason, _) =
         super::condition(&bench, &cluster(Kind::Subnet, "underlay1"), "Ready").expect("underlay1");
     assert_eq!((&*status, &*reason), ("False", "ValidateSubnetVlanFailed"));
-    // A transaction for the token, those that delete leftovers, and what is expected beside.
+    // One transaction for the token, those that delete leftovers, and the expected additions.
     let operations: Vec<_> = bench.processes[process].transactions.iter().flatten().collect();
     let foreign = |operation: &&&ovsdb::Operation| matches!(operation, ovsdb::Operation::Insert { table, .. } if &**table != "Load_Balancer" && !BESIDE.iter().any(|(t, _)| *t == &**table));
     assert_eq!(operations.iter().find(foreign), None);
@@ -281,10 +281,10 @@ fn differences(before: &Row, after: &Row, found: &mut BTreeSet<String>) {
     }
 }
 
-/// The take-over of everything that this version acts on: pools, Vips, peerings, routes,
-/// BFD ports, shared gateways, external networks, sets, machines, attachments.
+/// Adoption of every supported feature: pools, Vips, peerings, routes, BFD ports, shared gateways, external
+/// networks, StatefulSets, VMs and attachments.
 #[test]
-fn what_kube_ovn_left_is_taken_over_as_it_is() {
+fn kube_ovn_state_is_adopted_unchanged() {
     let mut bench = Bench::new(7);
     for (kind, namespace, name, body) in kube_ovn::objects() {
         let object = ObjectRef::namespaced(kind_of(kind), namespace, name);
@@ -305,7 +305,7 @@ fn what_kube_ovn_left_is_taken_over_as_it_is() {
             }
         }
     }
-    // Deviation D40, and nothing else.
+    // Only Kube-OVN's source route of a custom VPC's subnet is removed.
     let prefixes: Vec<_> = gone.iter().map(|row| (&**row.table(), row.str("ip_prefix"))).collect();
     assert_eq!(prefixes, [("Logical_Router_Static_Route", Some("10.50.0.0/24"))]);
     found.retain(|difference| {
@@ -336,7 +336,7 @@ fn what_kube_ovn_left_is_taken_over_as_it_is() {
             .into(),
         "made without need"
     );
-    // Pods, nodes, namespaces, records: nobody writes to them.
+    // Pods, nodes, namespaces and IP objects are not written.
     let quiet = ["patch Pod ", "patch Node ", "patch Namespace ", "patch IP ", "create ", "delete "];
     let writes = bench.api.writes.iter().filter(|write| quiet.iter().any(|word| write.starts_with(word)));
     assert_eq!(writes.collect::<Vec<_>>(), Vec::<&String>::new());
@@ -350,7 +350,7 @@ fn what_kube_ovn_left_is_taken_over_as_it_is() {
     bench.pass(60_000);
     assert_eq!(bench.processes[second].transactions.len(), 1);
     assert_eq!(bench.api.writes, Vec::<String>::new());
-    // The next pod in the network of a NAT gateway does not get that one's address.
+    // The next pod in a NAT gateway's network does not get the gateway's address.
     let (wan, eip, ip) = kube_ovn::NAT_EIP;
     let using =
         |bench: &Bench| bench.api.get(&cluster(Kind::Subnet, wan)).unwrap()["status"]["v4usingIPs"].clone();
@@ -364,7 +364,7 @@ fn what_kube_ovn_left_is_taken_over_as_it_is() {
 /// OVN needs a route before it applies policies. Kube-OVN's source routes stay where there is no other,
 /// and a default route replaces one that would hide a larger subnet. An underlay subnet has its own.
 #[test]
-fn a_route_that_alone_leads_out_of_a_custom_vpc_stays() {
+fn the_only_egress_route_of_a_custom_vpc_stays() {
     use super::networks::{add, subnet, two_nodes, vpc};
     let mut bench = two_nodes();
     let way = json!([{ "policy": "policyDst", "cidr": "0.0.0.0/0", "nextHopIP": "10.60.0.254" }]);

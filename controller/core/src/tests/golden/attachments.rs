@@ -1,4 +1,4 @@
-//! Networks beside the default one (contract §2.1), through the whole pipeline.
+//! Secondary networks, through the whole pipeline.
 
 use serde_json::{Value, json};
 
@@ -14,8 +14,7 @@ fn add_nad(bench: &mut Bench, name: &str, config: &Value) {
     bench.api.create(&object, json!({ "spec": { "config": config.to_string() } })).unwrap();
 }
 
-/// Definitions `ovs` (ours), `vlan` (only the address is ours) and `else`; a subnet
-/// whose addresses are for `vlan`.
+/// Creates the definitions `ovs` (OVN), `vlan` (IPAM only) and `else` (unmanaged), and a subnet for `vlan`.
 fn ready() -> Bench {
     let mut bench = super::bench(Families::V4);
     lead(&mut bench, Families::V4);
@@ -80,7 +79,7 @@ fn several_interfaces_of_both_kinds() {
         "{}",
         said.message
     );
-    // A restart finds everything as it is.
+    // A restart changes nothing.
     bench.api.writes.clear();
     let second = restart(&mut bench, Families::V4);
     bench.pass(60_000);
@@ -100,7 +99,7 @@ fn several_interfaces_of_both_kinds() {
     assert!(bench.core().quiet(), "{}", bench.core().status());
 }
 
-/// A pod that may answer for a Vip does so by the port that it has in the Vip's subnet, whichever of its interfaces that is.
+/// A Vip's parent is the pod's port in the Vip's subnet, whichever interface that is.
 #[test]
 fn a_vip_names_the_ports_in_its_own_subnet() {
     let mut bench = ready();
@@ -147,10 +146,9 @@ fn a_vip_names_the_ports_in_its_own_subnet() {
     assert!(bench.core().quiet(), "{}", bench.core().status());
 }
 
-/// So it is with the addresses of a subnet's `vips`: each interface lists its own, and its port is
-/// the one that answers.
+/// The same holds for a subnet's `vips`: the parent is the port of the interface that lists the address.
 #[test]
-fn a_subnets_virtual_address_names_the_ports_that_list_it() {
+fn a_subnet_virtual_ip_names_the_ports_that_list_it() {
     let mut bench = ready();
     let spec = json!({ "cidrBlock": "172.21.0.0/24", "gateway": "172.21.0.1", "provider": "ovs.web.ovn",
         "vips": ["172.21.0.200"] });
@@ -191,7 +189,7 @@ fn a_subnets_virtual_address_names_the_ports_that_list_it() {
 }
 
 #[test]
-fn u_04_addresses_of_other_cnis_interfaces_come_back() {
+fn addresses_of_other_cnis_interfaces_are_released() {
     let mut bench = ready();
     for round in 0..300 {
         let name = format!("p-{}", round % 3);
@@ -205,7 +203,7 @@ fn u_04_addresses_of_other_cnis_interfaces_come_back() {
 }
 
 #[test]
-fn u_06_static_addresses_per_interface_come_back() {
+fn static_addresses_per_interface_are_released() {
     let mut bench = ready();
     let on = json!({
         NETWORKS: r#"[{"name":"ovs","interface":"net1"},{"name":"ovs","interface":"net2","ips":["10.16.6.3"]}]"#,
@@ -228,7 +226,7 @@ fn u_06_static_addresses_per_interface_come_back() {
 }
 
 #[test]
-fn a_network_that_is_missing_is_named_and_harms_nobody() {
+fn a_missing_network_is_reported_and_affects_no_other_pod() {
     let mut bench = ready();
     bench.add_pod_with("a-0", "n-1", json!({ NETWORKS: "later" }));
     bench.add_pod_with("a-1", "n-1", json!({ NETWORKS: "vlan" }));
@@ -246,7 +244,7 @@ fn a_network_that_is_missing_is_named_and_harms_nobody() {
     restart(&mut bench, Families::V4);
     bench.pass(5_000);
     assert_eq!(records(&bench, "a-1"), ["a-1.web", "a-1.web.vlan.web"]);
-    // And the other one heals.
+    // And the other one recovers.
     add_nad(&mut bench, "later", &json!({ "type": "ipvlan", "ipam": { "type": "kube-ovn" } }));
     bench.api.edit(&cluster(Kind::Subnet, "plain"), json!({ "spec": { "provider": "later.web" } }));
     bench.settle();
@@ -270,7 +268,7 @@ fn another_network_may_replace_the_default_one() {
     assert_eq!(records(&bench, "a-0"), Vec::<String>::new());
 }
 
-/// What another CNI's interface of a pod was told.
+/// The published address of an interface of another CNI.
 fn told() -> serde_json::Value {
     json!({
         NETWORKS: "vlan",
@@ -281,16 +279,15 @@ fn told() -> serde_json::Value {
     })
 }
 
-/// An interface of another CNI is told its address and no switch, and its record comes after it:
-/// a leader that dies in between leaves the annotation alone. Nobody else gets the address, and
-/// the record is made.
+/// An interface of another CNI is annotated before its IP object is created, so a leader that dies in between
+/// leaves only the annotation. The address must stay allocated and the IP object must be created.
 #[test]
-fn what_another_cnis_interface_was_told_is_known_without_its_record() {
+fn another_cnis_address_is_restored_without_its_ip_object() {
     let mut bench = ready();
     let mut told = told();
     told["vlan.web.kubernetes.io/mac_address"] = "02:00:00:00:00:77".into();
     bench.processes.last_mut().unwrap().paused = true;
-    // Looked at before the other one, by its name.
+    // Its name sorts first, so it is processed first.
     bench.add_pod_with("a-0", "n-1", json!({ NETWORKS: "vlan" }));
     bench.add_pod_with("b-0", "n-1", told);
     lead(&mut bench, Families::V4);
@@ -302,9 +299,9 @@ fn what_another_cnis_interface_was_told_is_known_without_its_record() {
     bench.verify();
 }
 
-/// Kube-OVN writes no MAC for such an interface unless one was asked for (contract §3.3).
+/// Kube-OVN writes no MAC for such an interface unless one was requested.
 #[test]
-fn what_kube_ovn_told_another_cnis_interface_is_known_without_a_mac() {
+fn another_cnis_address_is_restored_without_a_mac() {
     let mut bench = ready();
     let told = told();
     bench.processes.last_mut().unwrap().paused = true;
@@ -329,9 +326,9 @@ fn what_kube_ovn_told_another_cnis_interface_is_known_without_a_mac() {
     assert!(bench.core().quiet(), "{}", bench.core().status());
 }
 
-/// Contract §5.7: the external interface of a gateway without an address of its own is marked so.
+/// Kube-OVN annotates the external interface of a gateway without its own address like this.
 #[test]
-fn an_interface_that_is_marked_without_an_address_gets_none() {
+fn an_interface_allocated_without_an_address_gets_none() {
     let mut bench = ready();
     let marked = json!({ NETWORKS: "vlan", "vlan.web.kubernetes.io/allocated": "true" });
     bench.add_pod_with("a-0", "n-1", marked);
@@ -344,8 +341,8 @@ fn an_interface_that_is_marked_without_an_address_gets_none() {
     assert!(bench.core().quiet(), "{}", bench.core().status());
 }
 
-/// What another CNI's subnet says of a VPC makes it none of OVN's, also where a leader before listed
-/// it in that VPC's status.
+/// Naming a VPC does not make another CNI's subnet an OVN subnet, even if an earlier leader listed it in the
+/// VPC's status.
 #[test]
 fn another_cnis_subnet_that_names_a_vpc_stays_another_cnis() {
     let mut bench = ready();

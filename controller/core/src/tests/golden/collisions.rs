@@ -1,6 +1,6 @@
-//! Names that Kubernetes tells apart and OVN does not (contract, notation and §9): dashes
-//! become dots in port groups and address sets, and names of VPCs, subnets and nodes are joined
-//! by the characters that they may have themselves. Whoever comes second is refused by name, and heals.
+//! Names that differ in Kubernetes but collide in OVN: dashes become dots in port groups and address sets,
+//! and names are joined with characters that they may contain. The second object is rejected with a message
+//! that names the first, and recovers when that is gone.
 
 use serde_json::json;
 
@@ -28,7 +28,7 @@ fn subnets_whose_router_ports_would_share_a_name_collide() {
         assert!(status(&bench, &subnet(first), "Ready").starts_with("True"));
         bench.api.delete(&subnet(first), 0);
         bench.settle();
-        assert!(status(&bench, &subnet(second), "Ready").starts_with("True"), "heals");
+        assert!(status(&bench, &subnet(second), "Ready").starts_with("True"), "recovers");
     }
 }
 
@@ -54,7 +54,7 @@ fn a_subnet_and_a_peer_of_its_vpc_do_not_share_a_router_port() {
     assert_eq!(port(&all_rows(&bench)), port(&before));
     bench.api.delete(&subnet("b"), 0);
     bench.settle();
-    assert!(status(&bench, &vpc("a"), "Validated").starts_with("True"), "heals");
+    assert!(status(&bench, &vpc("a"), "Validated").starts_with("True"), "recovers");
     assert!(port(&all_rows(&bench)).iter().any(|line| line.contains("169.254.0.1/30")));
     // Now the peering is.
     add(&mut bench, &subnet("b"), json!({ "vpc": "a", "cidrBlock": "10.50.0.0/24" }));
@@ -63,7 +63,7 @@ fn a_subnet_and_a_peer_of_its_vpc_do_not_share_a_router_port() {
     assert!(port(&all_rows(&bench)).iter().any(|line| line.contains("169.254.0.1/30")));
     bench.api.edit(&vpc("a"), json!({ "spec": { "vpcPeerings": null } }));
     bench.settle();
-    assert!(status(&bench, &subnet("b"), "Ready").starts_with("True"), "heals");
+    assert!(status(&bench, &subnet("b"), "Ready").starts_with("True"), "recovers");
 }
 
 #[test]
@@ -85,7 +85,7 @@ fn pools_whose_address_sets_would_share_a_name_collide() {
         set.map(|row| row.get("addresses").unwrap().set_strings().map(str::to_owned).collect::<Vec<_>>())
     };
     assert_eq!(addresses(&bench), Some(vec!["10.16.5.5".to_owned()]));
-    // Without a set of its own it has nothing to share.
+    // Without an address set there is no collision.
     bench.api.edit(&pool("p-1"), json!({ "spec": { "enableAddressSet": false } }));
     bench.settle();
     assert!(status(&bench, &pool("p-1"), "Ready").starts_with("True"));
@@ -93,7 +93,7 @@ fn pools_whose_address_sets_would_share_a_name_collide() {
     bench.settle();
     bench.api.delete(&pool("p.1"), 0);
     bench.settle();
-    assert!(status(&bench, &pool("p-1"), "Ready").starts_with("True"), "heals");
+    assert!(status(&bench, &pool("p-1"), "Ready").starts_with("True"), "recovers");
     assert_eq!(addresses(&bench), Some(vec!["10.51.0.9".to_owned()]));
 }
 
@@ -106,19 +106,19 @@ fn a_subnet_and_a_node_do_not_make_anothers_port_group() {
     add(&mut bench, &subnet("web"), json!({ "cidrBlock": "10.50.0.0/24" }));
     add(&mut bench, &subnet("web-n"), json!({ "cidrBlock": "10.51.0.0/24" }));
     let said = status(&bench, &subnet("web-n"), "Ready");
-    assert!(said.starts_with("False") && said.contains("of subnet web for node n-1 too (web.n.1)"), "{said}");
+    assert!(said.starts_with("False") && said.contains("of subnet web for node n-1 (web.n.1)"), "{said}");
     assert!(!names(&bench, "Logical_Switch").contains(&"web-n".to_owned()));
     // Groups of all pods on a node are `node.<node>`: those of subnet node-n on node 1 too.
     add(&mut bench, &subnet("node-n"), json!({ "cidrBlock": "10.52.0.0/24" }));
     let said = status(&bench, &subnet("node-n"), "Ready");
-    assert!(said.starts_with("False") && said.contains("of all pods on node n-1 too (node.n.1)"), "{said}");
-    // Without the node there is nothing to share.
+    assert!(said.starts_with("False") && said.contains("of all pods on node n-1 (node.n.1)"), "{said}");
+    // Without the node there is no collision.
     bench.api.remove(&cluster(Kind::Node, "1"));
     bench.settle();
     for name in ["web-n", "node-n"] {
-        assert!(status(&bench, &subnet(name), "Ready").starts_with("True"), "{name} heals");
+        assert!(status(&bench, &subnet(name), "Ready").starts_with("True"), "{name} recovers");
     }
-    // A node that comes later switches off nothing that is served, and is no secret.
+    // A node that is added later disables no served subnet, and the collision is reported.
     bench.add_pod_with("a-0", "n-1", json!({ "ovn.kubernetes.io/logical_switch": "web-n" }));
     bench.settle();
     super::add_node(&mut bench, Families::V4, "1", 12);
@@ -137,7 +137,7 @@ fn a_subnet_and_a_node_do_not_make_anothers_port_group() {
 
 /// `n-1` and `n.1` have one port group, `node.n.1`.
 #[test]
-fn nodes_whose_port_groups_would_share_a_name_are_told() {
+fn node_port_group_collisions_are_reported() {
     let mut bench = two_nodes();
     super::add_node(&mut bench, Families::V4, "n.1", 13);
     bench.settle();
@@ -149,7 +149,7 @@ fn nodes_whose_port_groups_would_share_a_name_are_told() {
     let said = told(&bench);
     assert_eq!(said.len(), 1, "{said:?}");
     assert!(said[0].0 == "n.1" && said[0].1.contains("node n-1 (node.n.1)"), "{said:?}");
-    // What is there for the first one stays as it is, in every order.
+    // The first node's rows are unchanged, in every order.
     let groups = |bench: &crate::tests::sim::Bench| {
         let text = all_rows(bench);
         let lines = text.lines().skip_while(|line| *line != "Port_Group node.n.1").take(4);

@@ -1,5 +1,4 @@
-//! The northbound database as text: rows by name, references by name, columns
-//! that hold their default left out.
+//! Renders the northbound database as text, with rows and references by name and default values omitted.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;

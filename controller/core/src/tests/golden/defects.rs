@@ -1,5 +1,4 @@
-//! What the contract's last chapter, and `pain.md`, name as defects of others: the right
-//! behaviour, through the whole pipeline.
+//! Known defects of other network plugins, tested for the correct behaviour through the whole pipeline.
 
 use rstest::rstest;
 use serde_json::{Value, json};
@@ -24,10 +23,9 @@ fn port(bench: &Bench, name: &str) -> std::sync::Arc<ovsdb::Row> {
     ports.find_one("name", &ovsdb::Value::string(name)).unwrap_or_else(|| panic!("no port {name}")).clone()
 }
 
-/// U26: the database is lost with everything in it. What the API server knows is there
-/// again without a human step, and not a row is another one than before.
+/// After a total loss of the database, the same rows are rebuilt from the API server without manual steps.
 #[test]
-fn u_26_an_empty_database_is_filled_from_the_api_server() {
+fn an_empty_database_is_rebuilt_from_the_api_server() {
     let mut bench = Bench::new(26);
     for (kind, namespace, name, body) in kube_ovn::objects() {
         let object = ObjectRef::namespaced(super::adoption::kind_of(kind), namespace, name);
@@ -60,9 +58,9 @@ fn u_26_an_empty_database_is_filled_from_the_api_server() {
     assert_eq!(pods.collect::<Vec<_>>(), Vec::<&String>::new(), "addresses are what they were");
 }
 
-/// Marks and columns that a pod asked for go when it asks no more.
+/// External_ids and columns are removed when the pod stops requesting them.
 #[test]
-fn what_a_port_no_longer_asks_for_goes_from_its_row() {
+fn options_no_longer_requested_are_removed() {
     let mut bench = two_nodes();
     bench.add_pod_with("a-0", "n-1", json!({}));
     bench.settle();
@@ -103,10 +101,10 @@ fn what_a_port_no_longer_asks_for_goes_from_its_row() {
     }
 }
 
-/// In a custom VPC a port says that it is not in the group of ports without a group (contract
-/// §4.2); whoever has that group says otherwise, and is not contradicted.
+/// A port in a custom VPC starts as not in the default security group. Weir does not revert a change by that
+/// group's owner.
 #[test]
-fn a_port_of_a_custom_vpc_is_not_in_the_default_group_until_somebody_says_so() {
+fn default_security_group_flag_is_only_initialized() {
     const GROUP: &str = "associated_sg_default-securitygroup";
     let mut bench = two_nodes();
     add(&mut bench, &vpc("blue"), json!({}));
@@ -133,9 +131,9 @@ fn a_port_of_a_custom_vpc_is_not_in_the_default_group_until_somebody_says_so() {
     );
 }
 
-/// "Startup waits for every node to be allocated before any pod": nobody waits for others.
+/// Pods do not wait until every node has an address.
 #[test]
-fn a_node_without_a_join_address_holds_up_nobody() {
+fn a_node_without_a_join_address_blocks_nothing() {
     let mut bench = super::bench(Families::V4);
     for (name, number) in [("n-2", 12), ("n-3", 13), ("n-4", 14)] {
         super::add_node(&mut bench, Families::V4, name, number);
@@ -162,9 +160,9 @@ fn a_node_without_a_join_address_holds_up_nobody() {
     );
 }
 
-/// An IP object records what a port has; what somebody writes there changes no address.
+/// An IP object only records a port's address, so editing it changes no address.
 #[test]
-fn a_record_changed_by_hand_is_put_back() {
+fn an_edited_ip_object_is_repaired() {
     let mut bench = two_nodes();
     bench.add_pod_with("a-0", "n-1", json!({}));
     bench.settle();
@@ -188,9 +186,9 @@ fn a_record_changed_by_hand_is_put_back() {
     assert!(routed(&bench, "b-0"), "nothing was taken by it");
 }
 
-/// A subnet stays in its VPC (contract §1.1: immutable but from empty to the default one).
+/// A subnet's VPC is immutable while in use, except from empty to the default VPC.
 #[test]
-fn a_subnet_stays_in_its_vpc_while_it_is_used_and_says_so() {
+fn a_subnet_in_use_is_pinned_to_its_vpc() {
     let mut bench = two_nodes();
     for name in ["blue", "green"] {
         add(&mut bench, &vpc(name), json!({}));
@@ -217,21 +215,21 @@ fn a_subnet_stays_in_its_vpc_while_it_is_used_and_says_so() {
     }
     bench.api.edit(&subnet("s"), json!({ "spec": { "vpc": "blue" } }));
     bench.settle();
-    assert!(status(&bench, &subnet("s"), "Validated").starts_with("True"), "heals");
+    assert!(status(&bench, &subnet("s"), "Validated").starts_with("True"), "recovers");
     assert_eq!(all_rows(&bench), before);
 }
 
-/// Nodes go by the reason: they serve what stays in the default VPC, whatever its spec names.
+/// Daemons read the reason: they serve a subnet pinned to the default VPC, whatever its spec says.
 #[rstest]
 #[case(json!({ "vpc": "green" }))]
 #[case(json!({ "provider": "vlan.web" }))]
-fn a_subnet_that_stays_in_the_default_vpc_says_so_in_a_word(#[case] asked: Value) {
+fn a_subnet_pinned_to_the_default_vpc_has_its_own_reason(#[case] asked: Value) {
     let mut bench = two_nodes();
     add(&mut bench, &vpc("green"), json!({}));
     add(&mut bench, &subnet("s"), json!({ "cidrBlock": "10.50.0.0/24" }));
     bench.add_pod_with("a-0", "n-1", json!({ SWITCH: "s" }));
     bench.settle();
-    // Something else that is wrong does not hide it.
+    // Another problem does not hide that reason.
     bench.api.edit(&subnet("s"), json!({ "spec": { "gatewayType": "sideways" } }));
     bench.settle();
     assert!(status(&bench, &subnet("s"), "Validated").starts_with("False ValidateLogicalSwitchFailed"));
@@ -242,7 +240,8 @@ fn a_subnet_that_stays_in_the_default_vpc_says_so_in_a_word(#[case] asked: Value
     }
 }
 
-/// The first subnet of the namespace with a free address; a static one wherever it lies.
+/// A dynamic address comes from the namespace's first subnet with a free one, and a static address from the
+/// subnet that contains it.
 #[rstest]
 #[case(json!({}), Some(("second", "10.51.0.2")))]
 #[case(json!({ IP: "10.51.0.9" }), Some(("second", "10.51.0.9")))]
@@ -251,7 +250,7 @@ fn a_subnet_that_stays_in_the_default_vpc_says_so_in_a_word(#[case] asked: Value
 #[case(json!({ IP: "10.52.0.5" }), None)]
 #[case(json!({ SWITCH: "second" }), Some(("second", "10.51.0.2")))]
 #[case(json!({ SWITCH: "first" }), None)]
-fn the_first_subnet_that_can_serves(#[case] asks: Value, #[case] gets: Option<(&str, &str)>) {
+fn the_first_suitable_subnet_is_used(#[case] asks: Value, #[case] gets: Option<(&str, &str)>) {
     let mut bench = two_nodes();
     let spec = json!({ "cidrBlock": "10.50.0.0/30", "namespaces": ["web"], "excludeIps": ["10.50.0.2"] });
     add(&mut bench, &subnet("first"), spec);
@@ -266,10 +265,10 @@ fn the_first_subnet_that_can_serves(#[case] asks: Value, #[case] gets: Option<(&
     assert_eq!(got, gets, "{asks}");
 }
 
-/// Provider `b.web.ovn` begins like `b.web.ovn.net1`: taking one network away leaves what is
-/// written about the other.
+/// Provider `b.web.ovn` is a prefix of `b.web.ovn.net1`. Removing one network must leave the other's
+/// annotations.
 #[test]
-fn a_network_whose_name_begins_like_anothers_keeps_its_annotations() {
+fn a_provider_that_is_a_prefix_of_another_keeps_its_annotations() {
     const NETWORKS: &str = "k8s.v1.cni.cncf.io/networks";
     let mut bench = two_nodes();
     let object = ObjectRef::namespaced(Kind::Nad, "web", "b");
@@ -289,7 +288,7 @@ fn a_network_whose_name_begins_like_anothers_keeps_its_annotations() {
     };
     let kept = value(&bench, "net11", "ip_address").expect("has one");
     assert!(value(&bench, "net1", "ip_address").is_some());
-    // Named once it has no interface in its provider any more: both of before go, one comes.
+    // The provider no longer includes the interface name: both old ports are replaced by one.
     let other =
         json!([{ "name": "b", "interface": "net11" }, { "name": "b", "interface": "net12" }]).to_string();
     bench.api.edit(&pod("a-0"), json!({ "metadata": { "annotations": { NETWORKS: other } } }));
@@ -302,10 +301,9 @@ fn a_network_whose_name_begins_like_anothers_keeps_its_annotations() {
     assert_eq!(left, Vec::<&String>::new());
 }
 
-/// One writer of a status, and of it only what is ours: fields of features that are not
-/// acted on stay.
+/// Weir writes only its own status fields. Those of unsupported features stay.
 #[test]
-fn fields_of_a_status_that_are_not_ours_stay() {
+fn foreign_status_fields_stay() {
     let mut bench = two_nodes();
     add(&mut bench, &vpc("blue"), json!({}));
     for (object, theirs) in [
@@ -325,10 +323,10 @@ fn fields_of_a_status_that_are_not_ours_stay() {
     }
 }
 
-/// A VPC with a subnet whose underlay reaches its overlay learns from ARP requests: the
-/// option must not come by a take-over, or hosts on the wire find no way back (contract §4.3).
+/// The router of a VPC with a u2o subnet must learn from ARP requests. Adoption must not disable that, or
+/// hosts on the physical network get no replies.
 #[test]
-fn a_router_learns_where_the_contract_says_so() {
+fn a_u2o_router_learns_from_arp_requests() {
     let learns = |bench: &Bench| {
         let replica = bench.db.replica();
         let routers = replica.table("Logical_Router").unwrap();
@@ -353,9 +351,9 @@ fn a_router_learns_where_the_contract_says_so() {
     assert!(learns(&bench));
 }
 
-/// The cluster's own pods stay where the cluster is, whatever Vpc names their namespace (contract §2.2).
+/// The controller's own namespace stays on the default subnet, even if a Vpc lists it.
 #[test]
-fn the_clusters_own_namespace_stays_on_the_clusters_subnet() {
+fn the_controller_namespace_stays_on_the_default_subnet() {
     let mut bench = two_nodes();
     bench.add_namespace("kube-system");
     let namespaces = json!(["web", "kube-system"]);
@@ -368,9 +366,9 @@ fn the_clusters_own_namespace_stays_on_the_clusters_subnet() {
     assert_eq!(of(&bench, "kube-system").as_deref(), Some("ovn-default"));
 }
 
-/// Standard conditions (contract §1): all three are there, and say one thing.
+/// All three standard conditions exist and agree.
 #[test]
-fn each_condition_is_there_and_agrees_with_the_others() {
+fn standard_conditions_exist_and_agree() {
     const WRONG: &str = "ValidateLogicalSwitchFailed";
     const ACL: &str = "SetLogicalSwitchAclsFailed";
     let mut bench = two_nodes();
@@ -379,12 +377,12 @@ fn each_condition_is_there_and_agrees_with_the_others() {
         &vpc("blue"),
         json!({ "staticRoutes": [{ "cidr": "nonsense", "nextHopIP": "10.50.0.254" }] }),
     );
-    let wall = json!([{ "direction": "to-lport", "priority": 1, "match": "(", "action": "drop" }]);
+    let drop_acls = json!([{ "direction": "to-lport", "priority": 1, "match": "(", "action": "drop" }]);
     for (name, spec) in [
         ("good", json!({ "cidrBlock": "10.51.0.0/24" })),
         ("bad", json!({ "cidrBlock": "10.52.0.0/99" })),
         ("odd", json!({ "cidrBlock": "10.53.0.0/24", "gatewayType": "sideways" })),
-        ("acl", json!({ "cidrBlock": "10.54.0.0/24", "acls": wall })),
+        ("acl", json!({ "cidrBlock": "10.54.0.0/24", "acls": drop_acls })),
         ("lost", json!({ "cidrBlock": "10.55.0.0/24", "gatewayType": "centralized" })),
     ] {
         add(&mut bench, &subnet(name), spec);
@@ -410,7 +408,7 @@ fn each_condition_is_there_and_agrees_with_the_others() {
     }
     let wrong = ["False ValidateVpcFailed", "False ValidateVpcFailed", "True ValidateVpcFailed"];
     assert_eq!(said(&bench, &vpc("blue")), wrong);
-    // They heal together.
+    // They recover together.
     bench.api.edit(&vpc("blue"), json!({ "spec": { "staticRoutes": null } }));
     for (name, block) in [("bad", 52), ("odd", 53), ("acl", 54), ("lost", 55)] {
         let spec = json!({ "cidrBlock": format!("10.{block}.0.0/24"), "gatewayType": "distributed", "acls": null,

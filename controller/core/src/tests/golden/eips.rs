@@ -12,10 +12,9 @@ use crate::compile::tests::fake::Families;
 use crate::model::facts::{Kind, ObjectRef};
 use crate::tests::sim::Bench;
 
-/// An address that somebody has; a name that is taken; a type that does not exist. Each says
-/// who or what, and heals.
+/// An address in use, a name in use and an unknown type are each reported with the cause, and recover.
 #[test]
-fn ovneips_name_their_opponent() {
+fn ovneip_conflicts_are_reported_and_recover() {
     let mut bench = made();
     let said = |bench: &Bench, name: &str| status(bench, &eip(name), "Ready");
     add(&mut bench, &eip("second"), json!({ "externalSubnet": "wan", "v4Ip": "172.18.0.10" }));
@@ -54,7 +53,7 @@ fn ovneips_name_their_opponent() {
         bench.settle();
         assert!(bench.api.get(&eip(name)).is_none(), "{name}");
     }
-    // The name of a router's port that another OvnEip has.
+    // Another OvnEip has the name of the router port.
     add(&mut bench, &eip("red-wan"), json!({ "externalSubnet": "wan" }));
     add(&mut bench, &vpc("red"), json!({ "extraExternalSubnets": ["wan"] }));
     let text = status(&bench, &vpc("red"), "Ready");
@@ -64,9 +63,9 @@ fn ovneips_name_their_opponent() {
     assert!(status(&bench, &vpc("red"), "Ready").starts_with("True"));
 }
 
-/// A Vip that goes leaves the pod of its name what that wants.
+/// Deleting a Vip does not affect the pod with the same port name.
 #[test]
-fn a_vip_that_goes_takes_nothing_from_the_pod_of_its_name() {
+fn deleting_a_vip_spares_the_pod_with_its_port_name() {
     let mut bench = made();
     let vip = cluster(Kind::Vip, "a-1");
     bench.add_pod("a-1", "n-1");
@@ -78,8 +77,8 @@ fn a_vip_that_goes_takes_nothing_from_the_pod_of_its_name() {
     bench.verify();
 }
 
-/// The port of a pod comes before one of that name that an OvnEip or a Vip would have, whichever
-/// was there first; who gave way says so, and gets its own when the pod is gone.
+/// A pod's port takes precedence over an OvnEip or Vip of the same name, in either creation order. The loser
+/// reports it and gets the port when the pod is gone.
 #[test]
 fn a_name_that_a_pod_has_is_free_when_the_pod_goes() {
     for (pod_first, again) in [(true, false), (true, true), (false, false), (false, true)] {
@@ -131,7 +130,7 @@ fn a_name_that_a_pod_has_is_free_when_the_pod_goes() {
     }
 }
 
-/// An OvnEip goes when nothing uses it any more: a router's port, NAT rules.
+/// An OvnEip is deleted only when no router port or NAT rule uses it.
 #[test]
 fn an_ovneip_in_use_waits() {
     let mut bench = made();
@@ -153,7 +152,7 @@ fn an_ovneip_in_use_waits() {
     bench.api.remove(&rule);
     bench.settle();
     assert!(bench.api.get(&eip("fip")).is_none());
-    // One that nobody asks for yet is nobody's to delete.
+    // An OvnEip that no Vpc uses yet is not deleted.
     add(
         &mut bench,
         &eip("red-wan"),
@@ -169,8 +168,8 @@ fn an_ovneip_in_use_waits() {
     assert!(format!("{:?}", port.unwrap().get("networks")).contains("172.18.0.99/24"), "its address counts");
 }
 
-/// The network of the flags needs no Vlan. A Subnet of that name is an overlay as long as
-/// nobody names it as external network.
+/// The external network from the flags needs no Vlan. A Subnet of that name is an overlay until it is used as
+/// an external network.
 #[test]
 fn the_network_of_the_flags() {
     let mut bench = two_nodes();
@@ -186,7 +185,7 @@ fn the_network_of_the_flags() {
     let here: Vec<_> = ports.iter().filter(|name| name.contains("external")).collect();
     assert_eq!(here, ["external-blue", "localnet.external"], "its gateway is a router outside");
     assert!(all_rows(&bench).contains("network_name"));
-    // Off again: an overlay as before, then nothing.
+    // Disabled again, it is an overlay, and then it is deleted.
     bench.api.delete(&vpc("blue"), 0);
     bench.settle();
     let blind =
@@ -198,8 +197,8 @@ fn the_network_of_the_flags() {
     assert_eq!(all_rows(&bench), before);
 }
 
-/// What follows from Kube-OVN's ConfigMap in the default VPC is another feature's, and stays
-/// beside what Vpcs ask for, until the default VPC itself asks.
+/// Rows that Kube-OVN's ConfigMap created in the default VPC stay until the default Vpc itself enables the
+/// external network.
 #[test]
 fn rows_of_the_configmap_stay() {
     let mut bench = two_nodes();
@@ -260,7 +259,7 @@ fn rows_of_the_configmap_stay() {
     bench.settle();
     assert!(!names(&bench, "Logical_Switch_Port").contains(&"external-blue".to_owned()));
     stays(&bench);
-    // The default VPC asks: then the port is the Vpc's, and goes with its wish.
+    // Once the default Vpc enables it, the port is managed and is removed when it is disabled.
     bench.api.edit(&vpc("ovn-cluster"), json!({ "spec": { "enableExternal": true } }));
     bench.settle();
     assert_eq!(priorities(&bench), BTreeMap::from([("chassis-n-1".to_owned(), 100)]));

@@ -1,5 +1,4 @@
-//! Events of contract §8.8 through the whole pipeline: which are told, when, and that a
-//! restart repeats none.
+//! Kubernetes events through the whole pipeline: which are emitted, when, and that a restart repeats none.
 
 use serde_json::{Value, json};
 
@@ -9,7 +8,7 @@ use crate::compile::tests::fake::Families;
 use crate::model::facts::{Kind, ObjectRef};
 use crate::tests::sim::Bench;
 
-/// Reasons and messages about an object, in order; of all processes.
+/// The reasons and messages of an object's events, from all processes.
 fn told(bench: &Bench, object: &ObjectRef) -> Vec<(String, String)> {
     let events = bench.processes.iter().flat_map(|process| &process.events);
     let about = events.filter(|event| event.object == *object);
@@ -20,7 +19,7 @@ fn reasons(bench: &Bench, object: &ObjectRef) -> Vec<String> {
     told(bench, object).into_iter().map(|(reason, _)| reason).collect()
 }
 
-/// What is told about an object from now on.
+/// The events of an object from now on.
 fn during(bench: &mut Bench, object: &ObjectRef, change: impl FnOnce(&mut Bench)) -> Vec<(String, String)> {
     let before = told(bench, object).len();
     change(bench);
@@ -39,7 +38,7 @@ fn names(events: &[(String, String)]) -> Vec<&str> {
 }
 
 #[test]
-fn a_subnet_tells_what_became_of_it() {
+fn subnet_lifecycle_events() {
     let mut bench = two_nodes();
     let s = subnet("s");
     add(&mut bench, &s, json!({ "cidrBlock": "10.60.0.0/24" }));
@@ -81,7 +80,7 @@ fn a_subnet_tells_what_became_of_it() {
 }
 
 #[test]
-fn a_pod_tells_when_its_network_comes_changes_and_goes() {
+fn pod_lifecycle_events() {
     let mut bench = two_nodes();
     let p = pod("a-0");
     let ask = json!({ "ovn.kubernetes.io/ip_address": "10.16.9.9", "ovn.kubernetes.io/mac_address": "02:00:00:00:00:99" });
@@ -102,7 +101,7 @@ fn a_pod_tells_when_its_network_comes_changes_and_goes() {
     };
     let secured = during(&mut bench, &p, annotate("ovn.kubernetes.io/port_security", json!("true")));
     assert_eq!(secured, one("PodSecurityUpdated"));
-    assert!(!port(&bench).unwrap().is_empty(), "it is so when it is told");
+    assert!(!port(&bench).unwrap().is_empty(), "the event follows the commit");
     assert_eq!(during(&mut bench, &p, annotate("example.com/color", json!("blue"))), []);
     let again = during(&mut bench, &p, |bench| {
         restart(bench, Families::V4);
@@ -110,7 +109,7 @@ fn a_pod_tells_when_its_network_comes_changes_and_goes() {
     assert_eq!(again, []);
     let gone = during(&mut bench, &p, |bench| bench.api.delete(&pod("a-0"), 0));
     assert_eq!(gone, one("PodNetworkReleased"));
-    // Deleted while nobody watches: there is no pod to tell it of.
+    // Deleted while the controller is down, so there is no pod for the event.
     bench.add_pod("a-1", "n-1");
     bench.settle();
     bench.processes.last_mut().unwrap().paused = true;
@@ -121,9 +120,9 @@ fn a_pod_tells_when_its_network_comes_changes_and_goes() {
     assert_eq!(unseen, []);
 }
 
-/// An address that stays is not released.
+/// A retained address has no release event.
 #[test]
-fn a_pod_whose_address_is_kept_releases_nothing() {
+fn a_retained_address_has_no_release_event() {
     let mut bench = two_nodes();
     let set = ObjectRef::namespaced(Kind::StatefulSet, "web", "db");
     bench.api.create(&set, json!({ "spec": { "replicas": 1 } })).unwrap();
@@ -138,9 +137,9 @@ fn a_pod_whose_address_is_kept_releases_nothing() {
     assert_eq!(names(&freed), ["PodNetworkReleased"]);
 }
 
-/// Rows that can't be written: each kind calls it as Kube-OVN does.
+/// Each kind reports a commit failure with Kube-OVN's reason.
 #[test]
-fn what_cannot_be_written_is_told_by_its_name() {
+fn commit_failures_use_the_reason_of_their_kind() {
     let mut bench = two_nodes();
     super::external::label(&mut bench, &["n-1", "n-2"]);
     add(&mut bench, &cluster(super::external::NETWORK, "net1"), json!({ "defaultInterface": "eth1" }));

@@ -1,5 +1,5 @@
-//! External networks of VPCs through the whole pipeline: OvnEips, routers' ports and their
-//! gateways, BFD sessions and the routes that hang on them.
+//! External networks of VPCs through the whole pipeline: OvnEips, router ports, gateway chassis, BFD sessions
+//! and their routes.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::networks::{add, all_rows, names, status, subnet, two_nodes, vpc};
 use super::{cluster, restart};
-use crate::compile::rows::SERVING;
+use crate::compile::rows::GATEWAYS_OPTION;
 use crate::compile::tests::fake::Families;
 use crate::model::facts::{Kind, ObjectRef};
 use crate::tests::sim::Bench;
@@ -19,8 +19,7 @@ pub(super) fn eip(name: &str) -> ObjectRef {
 
 pub(super) const NETWORK: Kind = Kind::ProviderNetwork;
 
-/// What has to be there for a VPC with an external network, in an order in which everything
-/// is there when it is needed.
+/// The objects of a VPC with an external network, in dependency order.
 fn things() -> Vec<(ObjectRef, Value)> {
     let lsp = |ip: &str, end: u8| {
         json!({ "spec": { "externalSubnet": "wan", "type": "lsp", "v4Ip": ip,
@@ -32,7 +31,7 @@ fn things() -> Vec<(ObjectRef, Value)> {
         (subnet("wan"), json!({ "spec": { "cidrBlock": "172.18.0.0/24", "vlan": "v-7" } })),
         (eip("n-1"), lsp("172.18.0.11", 0xc1)),
         (eip("n-2"), lsp("172.18.0.12", 0xc2)),
-        // Its address is not left to chance.
+        // Its address is static.
         (
             eip("blue-wan"),
             json!({ "spec": { "externalSubnet": "wan", "type": "lrp", "v4Ip": "172.18.0.10",
@@ -104,7 +103,7 @@ fn rows_and_objects() {
             for key in ["lastUpdateTime", "lastTransitionTime", "observedGeneration"] {
                 condition.as_object_mut().unwrap().remove(key);
             }
-            // Absent or empty, by which write came first.
+            // Absent or empty, depending on which write came first.
             if condition["message"] == "" {
                 condition.as_object_mut().unwrap().remove("message");
             }
@@ -120,7 +119,7 @@ fn rows_and_objects() {
     ));
 }
 
-/// In whatever order things come, the end is the same: the port's address is given, so exactly.
+/// Every creation order gives exactly the same result, since the port's address is static.
 #[test]
 fn every_order_ends_the_same() {
     let expected = all_rows(&made());
@@ -137,7 +136,7 @@ fn every_order_ends_the_same() {
             }
             let (object, body) = things()[*index].clone();
             match bench.api.get(&object) {
-                // Made by the controller before: then it has an address that chance gave it.
+                // If the controller created it first, it has a dynamic address.
                 Some(_) => {
                     bench.api.edit(&vpc("blue"), json!({ "spec": { "extraExternalSubnets": [] } }));
                     bench.settle();
@@ -155,7 +154,7 @@ fn every_order_ends_the_same() {
         }
         bench.settle();
         let strip = |text: &str| -> String {
-            // MAC addresses of other ports are drawn.
+            // MAC addresses of other ports are random.
             text.lines().filter(|line| !line.contains("mac = ")).collect::<Vec<_>>().join("\n")
         };
         assert_eq!(strip(&all_rows(&bench)), strip(&expected), "seed {seed}, order {order:?}");
@@ -163,7 +162,7 @@ fn every_order_ends_the_same() {
     }
 }
 
-/// Switched off in any order, nothing is left, neither rows nor objects nor addresses.
+/// Removal in any order leaves no rows, objects or addresses.
 #[test]
 fn nothing_is_left_whatever_goes_first() {
     let before = all_rows(&two_nodes());
@@ -201,7 +200,7 @@ fn nothing_is_left_whatever_goes_first() {
     }
 }
 
-/// A session never outlives its port (northd can't do with that): not in any transaction.
+/// No transaction leaves a session without its port, which would crash northd.
 #[test]
 fn sessions_go_in_the_transaction_of_their_port() {
     for whole in [true, false] {
@@ -226,10 +225,10 @@ fn sessions_go_in_the_transaction_of_their_port() {
     }
 }
 
-/// The first gateway has 100, 101 once it reaches a peer, 95 while it reaches none; it gets
-/// the port back after a pause, also from another controller.
+/// The primary gateway has priority 100, 101 once it reaches a peer, and 95 while it reaches none. It gets
+/// the port back after a back-off, even across a controller restart.
 #[test]
-fn priorities_follow_the_sessions() {
+fn priorities_follow_the_bfd_sessions() {
     let mut bench = made();
     let first = "chassis-n-1";
     let is = |bench: &Bench, priority: i64| {
@@ -248,34 +247,34 @@ fn priorities_follow_the_sessions() {
     is(&bench, 95);
     restart(&mut bench, Families::V4);
     is(&bench, 95);
-    // They are up on the other gateway: the first one is not tried at once.
+    // The sessions are up on the other gateway, so the primary is not retried at once.
     tell(&mut bench, &[("172.18.0.11", "up")]);
     is(&bench, 95);
-    // It was tried in vain meanwhile, so the pause has grown to its longest.
+    // The retries failed meanwhile, so the back-off is at its maximum.
     bench.pass(961_000);
     is(&bench, 101);
     restart(&mut bench, Families::V4);
     is(&bench, 101);
-    // Without sessions nobody knows.
+    // Without sessions the state is unknown.
     bench.api.edit(&vpc("blue"), json!({ "spec": { "enableBfd": false } }));
     bench.settle();
     is(&bench, 100);
 }
 
-/// A row of the switch tells which gateway serves: with each move the port to the wire changes, so that
-/// ovn-controller makes its flows anew (issue 129 of OVN). With the priorities of before it is as before.
+/// The localnet port changes with each gateway move, so that ovn-controller rebuilds its flows.
+/// The original priorities restore the original value.
 #[test]
-fn a_port_to_the_wire_changes_with_every_move_of_a_gateway() {
+fn the_localnet_port_changes_with_every_gateway_move() {
     let mut bench = made();
     let mark = |bench: &Bench| {
         let replica = bench.db.replica();
         let rows = replica.table("Logical_Switch_Port").unwrap().rows();
         let mut ports = rows.into_iter().filter(|row| row.str("name") == Some("localnet.wan"));
-        ports.next().unwrap().map_get("options", SERVING).map(ToOwned::to_owned)
+        ports.next().unwrap().map_get("options", GATEWAYS_OPTION).map(ToOwned::to_owned)
     };
     let at_first = mark(&bench);
     assert!(at_first.is_some());
-    // That it is well there moves nothing.
+    // Sessions that come up there cause no move.
     tell(&mut bench, &[("172.18.0.11", "up")]);
     assert_eq!((priorities(&bench)["chassis-n-1"], mark(&bench)), (101, at_first.clone()));
     tell(&mut bench, &[("172.18.0.11", "down"), ("172.18.0.12", "down")]);
@@ -284,16 +283,16 @@ fn a_port_to_the_wire_changes_with_every_move_of_a_gateway() {
     assert_ne!(moved, at_first);
     restart(&mut bench, Families::V4);
     assert_eq!(mark(&bench), moved);
-    // Whoever moves it: also a gateway node that goes.
+    // Any move counts, including the deletion of a gateway node.
     bench.api.remove(&cluster(Kind::Node, "n-2"));
     bench.settle();
     assert_eq!(mark(&bench), at_first);
 }
 
-/// What the sessions said was said of the gateway that was the first: another one that becomes
-/// the first begins anew, also where it takes over in the middle of a fail-over.
+/// A new primary gateway does not inherit the session history of the old one, even in the middle of a
+/// failover.
 #[test]
-fn another_first_gateway_inherits_nothing() {
+fn a_new_primary_gateway_inherits_nothing() {
     let is = |bench: &Bench, all: &[(&str, i64)]| {
         let all: BTreeMap<String, i64> =
             all.iter().map(|(name, p)| (format!("chassis-{name}"), *p)).collect();
@@ -317,17 +316,17 @@ fn another_first_gateway_inherits_nothing() {
             restart(&mut bench, Families::V4);
             is(&bench, &[("n-2", 100)]);
         }
-        // It reaches a peer, and then none: that is its own.
+        // It reaches a peer and then loses it, which counts against it.
         tell(&mut bench, &both("up"));
         is(&bench, &[("n-2", 101)]);
         tell(&mut bench, &both("down"));
         is(&bench, &[("n-2", 95)]);
-        // The other one is back, and first: it is neither lowered nor does it wait.
+        // The other gateway is primary again, without demotion or back-off.
         gateway(&mut bench, "n-1", "true");
         is(&bench, &[("n-1", 100), ("n-2", 99)]);
         tell(&mut bench, &both("up"));
         is(&bench, &[("n-1", 101), ("n-2", 99)]);
-        // While it is up, the raised one does not hand its 101 on.
+        // A healthy primary does not pass its priority 101 on.
         tell(&mut bench, &[("172.18.0.11", "init"), ("172.18.0.12", "init")]);
         gateway(&mut bench, "n-1", "false");
         is(&bench, &[("n-2", 100)]);
@@ -335,10 +334,10 @@ fn another_first_gateway_inherits_nothing() {
     }
 }
 
-/// The sixth of many gateways has the priority of a first one that was lowered; nobody takes it
-/// for that, whoever starts.
+/// The sixth gateway has the same priority as a demoted primary, and must not be mistaken for one after a
+/// restart.
 #[test]
-fn six_gateways_are_told_apart() {
+fn the_sixth_gateway_is_not_a_demoted_primary() {
     let mut bench = made();
     let nodes: Vec<String> = (3..9).map(|n| format!("n-{n}")).collect();
     for (n, name) in nodes.iter().enumerate() {
@@ -347,7 +346,7 @@ fn six_gateways_are_told_apart() {
     label(&mut bench, &nodes.iter().map(String::as_str).collect::<Vec<_>>());
     let first = |bench: &Bench, priority: i64| {
         let mut all = priorities(bench);
-        // One that has its turn left its place for it.
+        // A gateway that is being tried has left its usual priority.
         let lacks = (93..100).find(|place| all.values().all(|has| has != place));
         for (_, turn) in all.iter_mut().filter(|(_, priority)| **priority == 102) {
             *turn = lacks.unwrap();
@@ -378,10 +377,10 @@ fn six_gateways_are_told_apart() {
     assert_eq!(raised.last().map(|(_, name)| name), before.last().map(|(_, name)| name));
 }
 
-/// While the peer on the first gateway's own node does not answer, that gateway is not tried: sessions that are up on
-/// another one would go on being told as up (see `world/sessions.rs`). Its pause counts from when the peer is back.
+/// The primary is not retried while the peer on its own node is down, since sessions that are up elsewhere
+/// would still be reported as up (see `world/bfd_failover.rs`). Its back-off starts when the peer returns.
 #[test]
-fn a_gateway_that_is_cut_is_not_tried_while_another_one_serves() {
+fn a_disconnected_gateway_is_not_tried_while_another_serves() {
     let mut bench = made();
     let is = |bench: &Bench, priority: i64| {
         let all = [("chassis-n-1".to_owned(), priority), ("chassis-n-2".to_owned(), 99)];
@@ -403,10 +402,10 @@ fn a_gateway_that_is_cut_is_not_tried_while_another_one_serves() {
     bench.verify();
 }
 
-/// Of three gateways only wires are cut, so that all of them live: the third one has its turn too. Each move is a change of
-/// two rows at most.
+/// When all three gateways are alive but lose their uplinks, the third is tried too. Each move changes at
+/// most two rows.
 #[test]
-fn the_third_gateway_is_tried_while_only_wires_are_cut() {
+fn the_third_gateway_is_tried_when_only_uplinks_fail() {
     let mut bench = made();
     super::add_node(&mut bench, Families::V4, "n-3", 20);
     label(&mut bench, &["n-3"]);
@@ -436,18 +435,18 @@ fn the_third_gateway_is_tried_while_only_wires_are_cut() {
     assert!(operations <= 2, "{operations}");
     tell(&mut bench, &both("up"));
     is(&bench, [95, 99, 102]);
-    // The first one is tried in its time, and the port comes back.
+    // The primary is retried on schedule, and the port comes back.
     bench.later(30_000);
     is(&bench, [101, 99, 98]);
     tell(&mut bench, &both("down"));
     is(&bench, [95, 99, 102]);
-    // It fails as well, and the second one is whole by now.
+    // It fails as well, and the second gateway is healthy by now.
     tell(&mut bench, &both("up"));
     tell(&mut bench, &both("down"));
     is(&bench, [95, 99, 98]);
     tell(&mut bench, &both("up"));
     is(&bench, [95, 99, 98]);
-    // One that is no gateway any more has no turn.
+    // A node that is no longer a gateway is not tried.
     tell(&mut bench, &both("down"));
     is(&bench, [95, 99, 102]);
     let node = order[2].trim_start_matches("chassis-").to_owned();
@@ -459,9 +458,9 @@ fn the_third_gateway_is_tried_while_only_wires_are_cut() {
     bench.verify();
 }
 
-/// What is missing, and who is in the way, is said by name, and heals.
+/// Each missing or conflicting object is named, and the VPC recovers once it is fixed.
 #[test]
-fn everything_that_lacks_is_named() {
+fn missing_prerequisites_are_reported() {
     let mut bench = two_nodes();
     let said = |bench: &Bench, words: &[&str]| {
         let said = status(bench, &vpc("blue"), "Ready");
@@ -476,9 +475,8 @@ fn everything_that_lacks_is_named() {
     said(
         &bench,
         &[
-            "no Subnet external",
-            "--external-gateway-switch",
-            "no Subnet wan",
+            "Subnet external (flag --external-gateway-switch) does not exist",
+            "Subnet wan does not exist",
             "ovn.kubernetes.io/external-gw=true",
         ],
     );
@@ -487,10 +485,10 @@ fn everything_that_lacks_is_named() {
     said(&bench, &["Subnet wan", "vlan"]);
     bench.api.edit(&subnet("wan"), json!({ "spec": { "vlan": "v-7" } }));
     label(&mut bench, &["n-1"]);
-    said(&bench, &["no Vlan v-7"]);
+    said(&bench, &["Vlan v-7 does not exist"]);
     let wan = |bench: &Bench| status(bench, &subnet("wan"), "Ready");
     assert!(wan(&bench).starts_with("False ValidateSubnetVlanFailed"), "{}", wan(&bench));
-    // Another one has the id: it was first.
+    // An older Vlan has the id.
     add(&mut bench, &cluster(Kind::Vlan, "first"), json!({ "id": 7, "provider": "net1" }));
     bench.pass(2_000);
     add(&mut bench, &cluster(Kind::Vlan, "v-7"), json!({ "id": 7, "provider": "net1" }));
@@ -498,7 +496,10 @@ fn everything_that_lacks_is_named() {
     assert_eq!(bench.api.get(&cluster(Kind::Vlan, "v-7")).unwrap()["status"]["conflict"], json!(true));
     bench.api.remove(&cluster(Kind::Vlan, "first"));
     bench.settle();
-    said(&bench, &["no ProviderNetwork net1", "no OvnEip of type lsp in Subnet wan is ready"]);
+    said(
+        &bench,
+        &["ProviderNetwork net1 of Vlan v-7 does not exist", "no OvnEip of type lsp in Subnet wan is ready"],
+    );
     assert!(names(&bench, "Logical_Switch_Port").contains(&"localnet.wan".to_owned()));
     bench.api.create(&cluster(NETWORK, "net1"), json!({ "spec": {} })).unwrap();
     bench.api.edit(&vpc("blue"), json!({ "spec": { "enableBfd": false } }));
@@ -512,9 +513,9 @@ fn everything_that_lacks_is_named() {
     );
 }
 
-/// Where the network is, and its VLAN, also of a port that was there before (contract §9).
+/// The network name and VLAN tag are repaired, including on an existing port.
 #[test]
-fn a_localnet_port_altered_by_hand_is_put_right() {
+fn an_edited_localnet_port_is_repaired() {
     let mut bench = made();
     let before = all_rows(&bench);
     assert!(before.contains("network_name"), "{before}");
@@ -529,7 +530,7 @@ fn a_localnet_port_altered_by_hand_is_put_right() {
         bench.transact(&[change(tag, network)]);
         bench.settle();
         assert_eq!(all_rows(&bench), before);
-        // And one that is found like that.
+        // The same for a port that is already wrong at startup.
         bench.processes.last_mut().unwrap().paused = true;
         bench.transact(&[change(tag, network)]);
         restart(&mut bench, Families::V4);

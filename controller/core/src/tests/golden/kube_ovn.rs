@@ -1,11 +1,11 @@
-//! A cluster as Kube-OVN 1.12–1.16 leaves it, written down from the contract: its
-//! northbound rows (§4) and its API objects (§1, §2), one of each thing that this
-//! version takes over. `claims::legacy` has the rows of everything else.
+//! The northbound rows and API objects of a cluster as Kube-OVN 1.12–1.16 leaves it, with one instance of
+//! everything that Weir adopts. The fixture is written from a description of Kube-OVN's behaviour, not
+//! captured from a cluster. `claims::legacy` has the rows of all other features.
 //!
-//! Two nodes; subnets of both gateway types, one for attachments, one of a custom VPC
-//! with a peering and a BFD port; pods, a StatefulSet of which one pod is away, a running
-//! machine and a stopped one, attachments, an IPPool with its address set, Vips of all
-//! types, a VPC with an external network whose nodes it watches by BFD. Depends on nothing of the crate, so that tests of the binary can use it too.
+//! It has two nodes; subnets of both gateway types, one for attachments and one in a custom VPC with a
+//! peering and a BFD port; pods, a StatefulSet with one pod missing, a running and a stopped VM, attachments,
+//! an IPPool with its address set, Vips of all types, and a VPC with an external network and BFD. It imports
+//! nothing from the crate, so the binary's tests can use it too.
 #![allow(dead_code)]
 
 use std::collections::BTreeMap;
@@ -19,7 +19,7 @@ pub(crate) type Thing = (&'static str, &'static str, &'static str, Json);
 /// A port with an address: name, pod id, switch, MAC, address.
 type Port = (&'static str, &'static str, &'static str, u8, &'static str);
 
-/// Ports of pods and of what is kept for them: name, id, switch, end of the MAC, address.
+/// Ports of pods and of retained addresses: name, id, switch, end of the MAC, address.
 const PORTS: [Port; 9] = [
     ("a-0.web", "web/a-0", "ovn-default", 0x10, "10.16.0.10"),
     ("a-0.web.net.web.ovn", "web/a-0", "attached", 0x11, "10.40.0.10"),
@@ -32,7 +32,7 @@ const PORTS: [Port; 9] = [
     ("vm-2.web", "web/vm-2", "ovn-default", 0x32, "10.16.0.31"),
 ];
 
-/// Subnets: name, block, gateway, VPC, provider.
+/// Subnets: name, CIDR, gateway, VPC, provider.
 const SUBNETS: [(&str, &str, &str, &str, &str); 6] = [
     ("join", "100.64.0.0/16", "100.64.0.1", "ovn-cluster", "ovn"),
     ("ovn-default", "10.16.0.0/16", "10.16.0.1", "ovn-cluster", "ovn"),
@@ -140,8 +140,8 @@ fn map(pairs: &[(&str, &str)]) -> Value {
     Value::string_map(pairs.iter().copied())
 }
 
-/// The whole database, for an empty one. `sources` adds the route of a custom VPC's subnet
-/// to its own gateway, which Weir takes away (deviation D40).
+/// The operations that fill an empty database. `sources` adds the source route from a custom VPC's subnet to
+/// its own gateway, which Weir removes.
 pub(crate) fn rows(sources: bool) -> Vec<Operation> {
     let mut rows = Rows::default();
     let options =
@@ -322,14 +322,14 @@ fn ports(rows: &mut Rows) {
 fn external(rows: &mut Rows) {
     rows.root("Logical_Switch", "wan", vec![ids(&[])]);
     let parent = ("Logical_Switch", "wan", "ports");
-    let wire = vec![
+    let in_flight = vec![
         ("type", Value::string("localnet")),
         ("addresses", Value::strings(["unknown"])),
         ("options", map(&[("network_name", "net1")])),
         ("tag", Value::optional(Some(7i64))),
         ids(&[("ls", "wan"), ("ipv4_network", "172.18.0.0/24")]),
     ];
-    rows.child("Logical_Switch_Port", "localnet.wan", parent, wire);
+    rows.child("Logical_Switch_Port", "localnet.wan", parent, in_flight);
     let pair = vec![
         ("type", Value::string("router")),
         ("addresses", Value::strings(["router"])),
@@ -550,7 +550,7 @@ fn clusterwide(all: &mut Vec<Thing>) {
         "vpcPeerings": [{ "remoteVpc": "ovn-cluster", "localConnectIP": "169.254.0.2/30" }],
         "bfdPort": { "enabled": true, "ip": "10.255.255.254" },
     });
-    // As Kube-OVN itself has put them there.
+    // As Kube-OVN writes them.
     let watched = EIPS.iter().filter(|eip| eip.1 == "lsp").map(|(.., ip)| {
         json!({ "policy": "policySrc", "cidr": "10.70.0.0/24", "nextHopIP": ip,
             "ecmpMode": "ecmp_symmetric_reply", "bfdId": "11111111-2222-3333-4444-555555555555" })
@@ -627,7 +627,7 @@ fn externals(all: &mut Vec<Thing>) {
         });
         all.push(("OvnEip", "", name, body));
     }
-    // A NAT gateway's network and address; its gateway is not acted on.
+    // A NAT gateway's network and address. The gateway itself is not supported.
     let spec = json!({ "provider": "macvlan.web", "protocol": "IPv4", "cidrBlock": "172.20.0.0/24",
         "gateway": "172.20.0.1", "excludeIps": ["172.20.0.1"] });
     let body = json!({ "metadata": { "finalizers": finalizers() }, "spec": spec, "status": { "conditions": ready() } });

@@ -1,5 +1,4 @@
-//! Virtual machines of KubeVirt through the whole pipeline (contract §2.1, §3.5, §3.6):
-//! whose name their ports have, how long addresses stay, and what a migration does.
+//! KubeVirt VMs through the whole pipeline: port names, address retention and live migration.
 
 use rstest::rstest;
 use serde_json::{Value, json};
@@ -39,7 +38,7 @@ fn ready() -> Bench {
     bench
 }
 
-fn add_machine(bench: &mut Bench, networks: &[&str]) {
+fn add_vm(bench: &mut Bench, networks: &[&str]) {
     let networks: Vec<Value> =
         networks.iter().map(|name| json!({ "name": name, "multus": { "networkName": name } })).collect();
     let spec = json!({ "template": { "spec": { "networks": networks } } });
@@ -57,7 +56,7 @@ fn add_instance(bench: &mut Bench, owned: bool, node: &str) {
     bench.api.create(&vmi(), body).unwrap();
 }
 
-/// A pod that runs the machine.
+/// A pod that runs the VM.
 fn add_launcher(bench: &mut Bench, name: &str, node: &str, annotations: Value) {
     let uid = bench.api.get(&vmi()).map_or("gone".into(), |vmi| vmi["metadata"]["uid"].clone());
     let owner = json!([{ "apiVersion": "kubevirt.io/v1", "kind": "VirtualMachineInstance", "name": "vm-1",
@@ -72,7 +71,7 @@ fn add_launcher(bench: &mut Bench, name: &str, node: &str, annotations: Value) {
 
 fn running(networks: &[&str]) -> Bench {
     let mut bench = ready();
-    add_machine(&mut bench, networks);
+    add_vm(&mut bench, networks);
     add_instance(&mut bench, true, "n-1");
     let on: serde_json::Map<String, Value> = networks
         .iter()
@@ -130,7 +129,7 @@ fn groups(bench: &Bench, port: &str) -> Vec<String> {
 }
 
 #[test]
-fn a_machines_port_has_its_name_and_stays_while_it_is_stopped() {
+fn a_vm_port_is_named_after_it_and_stays_while_it_is_stopped() {
     let mut bench = running(&[]);
     let first = address(&bench, "launcher-1");
     assert_eq!((ports(&bench), records(&bench)), (vec![PORT.to_owned()], vec![PORT.to_owned()]));
@@ -140,7 +139,7 @@ fn a_machines_port_has_its_name_and_stays_while_it_is_stopped() {
         (&json!("vm-1"), &json!("VirtualMachine"), &json!("web"))
     );
     assert_eq!(annotation(&bench, "launcher-1", "ovn.kubernetes.io/virtualmachine"), "vm-1");
-    // Stopped: the instance and its pod go.
+    // Stopped: the instance and its pod are deleted.
     bench.api.writes.clear();
     bench.api.remove(&pod("launcher-1"));
     bench.api.remove(&vmi());
@@ -165,7 +164,7 @@ fn a_machines_port_has_its_name_and_stays_while_it_is_stopped() {
     assert!(bench.core().quiet(), "{}", bench.core().status());
 }
 
-/// Whether the machine and its instance are there after a change, and so its address.
+/// Whether the address is retained depends on whether the VM and its instance exist.
 #[rstest]
 #[case::stopped(&|bench: &mut Bench| bench.api.remove(&vmi()), true)]
 #[case::stopping(&|bench: &mut Bench| terminate(bench, &vmi()), true)]
@@ -190,15 +189,15 @@ fn a_machines_port_has_its_name_and_stays_while_it_is_stopped() {
     let template = json!({ "metadata": { "annotations": { "ovn.kubernetes.io/logical_switch": "join" } } });
     bench.api.edit(&vm(), json!({ "spec": { "template": template } }));
 }, false)]
-#[case::outside_the_block(&|bench: &mut Bench| {
+#[case::outside_the_cidr(&|bench: &mut Bench| {
     let spec = json!({ "cidrBlock": "10.16.4.0/24", "gateway": "10.16.4.1", "excludeIps": ["10.16.4.1"] });
     bench.api.edit(&cluster(Kind::Subnet, "ovn-default"), json!({ "spec": spec }));
 }, false)]
-fn a_machine_keeps_or_lets_go(#[case] change: &dyn Fn(&mut Bench), #[case] kept: bool) {
+fn a_vm_retains_or_releases_its_address(#[case] change: &dyn Fn(&mut Bench), #[case] kept: bool) {
     for early in [true, false] {
         let mut bench = running(&[]);
         if early {
-            // While a pod runs it, its port stays whatever becomes of the machine.
+            // While a pod runs the VM, its port stays even if the VM is deleted.
             change(&mut bench);
             bench.settle();
             assert_eq!(records(&bench), [PORT]);
@@ -212,7 +211,7 @@ fn a_machine_keeps_or_lets_go(#[case] change: &dyn Fn(&mut Bench), #[case] kept:
         bench.pass(5_000);
         assert_eq!(!ports(&bench).is_empty(), kept, "early {early}");
         assert_eq!(!records(&bench).is_empty(), kept, "early {early}");
-        // And so it is for one that takes over.
+        // The same holds for a new leader.
         restart(&mut bench, Families::V4);
         bench.pass(5_000);
         assert_eq!(!records(&bench).is_empty(), kept, "early {early}, taken over");
@@ -226,14 +225,14 @@ fn terminate(bench: &mut Bench, object: &ObjectRef) {
 }
 
 #[test]
-fn a_machine_made_anew_starts_afresh_and_a_record_deleted_by_hand_frees() {
+fn recreating_a_vm_or_deleting_its_ip_object_releases_the_address() {
     let mut bench = running(&[]);
     let first = address(&bench, "launcher-1").0;
     bench.api.remove(&vmi());
     bench.api.remove(&pod("launcher-1"));
     bench.settle();
     bench.api.remove(&vm());
-    add_machine(&mut bench, &[]);
+    add_vm(&mut bench, &[]);
     bench.pass(5_000);
     assert!(ports(&bench).is_empty() && records(&bench).is_empty());
     add_instance(&mut bench, true, "n-1");
@@ -248,7 +247,7 @@ fn a_machine_made_anew_starts_afresh_and_a_record_deleted_by_hand_frees() {
 }
 
 #[test]
-fn networks_of_a_machine_are_unplugged_while_it_runs_and_while_it_is_stopped() {
+fn vm_networks_are_unplugged_while_running_and_stopped() {
     let (a, b) = ("vm-1.web.a.web.ovn".to_owned(), "vm-1.web.b.web.ovn".to_owned());
     let all = vec![PORT.to_owned(), a.clone(), b.clone()];
     let networks = |names: &[&str]| {
@@ -256,7 +255,7 @@ fn networks_of_a_machine_are_unplugged_while_it_runs_and_while_it_is_stopped() {
             names.iter().map(|name| json!({ "name": name, "multus": { "networkName": name } })).collect();
         json!({ "spec": { "template": { "spec": { "networks": list } } } })
     };
-    // Stopped: what the machine still has stays.
+    // Stopped: the VM's remaining networks stay.
     let mut bench = running(&["a", "b"]);
     assert_eq!((ports(&bench), records(&bench)), (all.clone(), all.clone()));
     bench.api.remove(&pod("launcher-1"));
@@ -270,7 +269,7 @@ fn networks_of_a_machine_are_unplugged_while_it_runs_and_while_it_is_stopped() {
     restart(&mut bench, Families::V4);
     bench.pass(5_000);
     assert_eq!((ports(&bench), records(&bench)), (left.clone(), left));
-    // Running: the pod's list loses it, and so does the machine; in this order or the other.
+    // Running: the network is removed from the pod and the VM, in either order.
     for spec_first in [true, false] {
         let mut bench = running(&["a", "b"]);
         let unplug = json!({ "metadata": { "annotations": { NETWORKS: "b" } } });
@@ -282,7 +281,7 @@ fn networks_of_a_machine_are_unplugged_while_it_runs_and_while_it_is_stopped() {
         } else {
             bench.api.edit(&pod("launcher-1"), unplug);
             bench.settle();
-            assert_eq!(ports(&bench), all, "the machine still has it");
+            assert_eq!(ports(&bench), all, "the VM still has it");
             bench.api.edit(&vm(), networks(&["b"]));
         }
         bench.pass(5_000);
@@ -394,7 +393,7 @@ fn a_migration_keeps_the_address_and_moves_the_port(
     assert_eq!(address(&bench, last), first);
     let record = bench.api.get(&cluster(Kind::Ip, PORT)).unwrap()["spec"].clone();
     assert_eq!(record["v4IpAddress"], first.0.as_str());
-    // Both pods were told the same.
+    // Both pods have the same annotations.
     let told = |key: &str| bench.api.annotation(&pod(last), key).map(str::to_owned);
     assert!(told("a.web.ovn.kubernetes.io/ip_address").is_some());
     // The next start may be anywhere.
@@ -404,10 +403,10 @@ fn a_migration_keeps_the_address_and_moves_the_port(
     assert_eq!(placement(&bench, PORT), (String::new(), String::new()));
 }
 
-/// The port is bound on both nodes before the target's CNI may look for it: otherwise two
-/// chassis would quarrel about it.
+/// The port must be requested on both nodes before the target's CNI ADD proceeds, or two chassis would
+/// compete for it.
 #[test]
-fn the_target_is_told_only_when_its_port_waits_for_it() {
+fn the_migration_target_is_annotated_after_its_port_is_ready() {
     for seed in 0..20 {
         let mut bench = running(&[]);
         bench.rng = crate::tests::sim::Rng::new(seed);
@@ -420,7 +419,7 @@ fn the_target_is_told_only_when_its_port_waits_for_it() {
                 bench.pass(20);
             }
             rounds += 1;
-            assert!(rounds < 10_000, "told at last");
+            assert!(rounds < 10_000, "annotated eventually");
         }
         assert_eq!(placement(&bench, PORT), ("n-1,n-2".into(), "rarp".into()), "seed {seed}");
         assert_eq!(address(&bench, "launcher-1"), address(&bench, "launcher-2"));
@@ -428,14 +427,14 @@ fn the_target_is_told_only_when_its_port_waits_for_it() {
 }
 
 #[test]
-fn k_without_the_flags_machines_are_pods() {
+fn without_the_flags_vms_are_pods() {
     let mut bench = super::bench(Families::V4);
     super::add_node(&mut bench, Families::V4, "n-2", 12);
     let mut config = crate::compile::tests::fake::config(Families::V4);
     config.keep_vm_ip = false;
     let process = bench.start_with(crate::pipeline::Core::new(config, super::compile));
     bench.elect(process);
-    add_machine(&mut bench, &[]);
+    add_vm(&mut bench, &[]);
     add_instance(&mut bench, true, "n-1");
     add_launcher(&mut bench, "launcher-1", "n-1", json!({}));
     add_launcher(&mut bench, "launcher-2", "n-2", json!({ JOB: "move" }));
@@ -459,7 +458,7 @@ fn without_live_migration_the_ports_are_not_pinned() {
     config.live_migration = false;
     let process = bench.start_with(crate::pipeline::Core::new(config, super::compile));
     bench.elect(process);
-    add_machine(&mut bench, &[]);
+    add_vm(&mut bench, &[]);
     add_instance(&mut bench, true, "n-1");
     add_launcher(&mut bench, "launcher-1", "n-1", json!({}));
     bench.settle();

@@ -1,12 +1,7 @@
-//! Golden tests of the whole pipeline, from Kubernetes objects to rows and back,
-//! on the simulator's bench.
+//! Golden tests of the whole pipeline on the simulator, from Kubernetes objects to rows and back.
 //!
-//! `worked` is the worked example of the contract (§10) without its Service and
-//! policy; `adoption` takes over a database that a full-featured Kube-OVN left;
-//! `networks` are subnets and VPCs, `external` their ways out, `nat` the addresses of gateways that are not acted on, `walls` who enters them, `multicast` who listens;
-//! `defects` are others' faults, `collisions` are names that OVN does not tell apart, `mishaps` are users' mistakes, and what must
-//! survive them; `events` is what all are told; `requests` are what pods may ask for, `ports` beside an address, `pools` where from, `retention`
-//! for how long, `vips` for whom; `machines` are virtual machines.
+//! `worked` is the worked example: one node and one pod with the default flags. `database`, `kube_ovn` and
+//! `schema` are helpers and fixtures. Each other module covers one topic.
 
 mod adoption;
 mod attachments;
@@ -73,7 +68,7 @@ fn lead(bench: &mut Bench, families: Families) -> usize {
     process
 }
 
-/// The running controller dies, another one takes over.
+/// Kills the running controller and starts a new leader.
 fn restart(bench: &mut Bench, families: Families) -> usize {
     if let Some(process) = bench.processes.last_mut() {
         process.paused = true;

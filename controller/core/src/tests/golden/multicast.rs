@@ -1,4 +1,4 @@
-//! Multicast queriers of subnets (contract §1.1, §4.2) through the whole pipeline.
+//! Multicast queriers of subnets through the whole pipeline.
 
 use ovsdb::Operation;
 use rstest::rstest;
@@ -26,13 +26,13 @@ fn switch_config(bench: &Bench) -> Vec<(String, String)> {
     pairs
 }
 
-/// The querier has an address of the subnet, as status, IP object and rows say; it stays
-/// over restarts, and everything goes when it is switched off.
+/// The querier's address appears in the status, an IP object and the rows. It survives restarts, and
+/// disabling the querier removes everything.
 #[rstest]
 #[case(Families::V4)]
 #[case(Families::V6)]
 #[case(Families::Dual)]
-fn a_multicast_querier_comes_stays_and_goes(#[case] families: Families) {
+fn multicast_querier_lifecycle(#[case] families: Families) {
     let mut bench = super::bench(families);
     lead(&mut bench, families);
     let cidr = families.pick("10.60.0.0/29", "fd00:60::/125");
@@ -74,7 +74,7 @@ fn a_multicast_querier_comes_stays_and_goes(#[case] families: Families) {
     bench.pass(5_000);
     assert_eq!((all_rows(&bench), told(&bench)), (rows, (ip.clone(), mac.clone())));
     assert_eq!(bench.api.writes, Vec::<String>::new());
-    // A port or setting that somebody takes away comes back.
+    // A deleted port or setting is restored.
     let replica = bench.db.replica();
     let row =
         replica.table("Logical_Switch").unwrap().find_one("name", &ovsdb::Value::string("s")).unwrap().uuid;
@@ -87,14 +87,14 @@ fn a_multicast_querier_comes_stays_and_goes(#[case] families: Families) {
     assert_eq!((switch_config(&bench), port(&bench), told(&bench)), (vec![], false, Default::default()));
     assert!(bench.api.get(&cluster(Kind::Ip, QUERIER)).is_none());
     assert_eq!(all_rows(&bench), before);
-    // What somebody sets by hand while it is off is theirs.
+    // Manual settings are left alone while it is disabled.
     let config = ovsdb::Value::string_map([("mcast_snoop", "true")]);
     bench
         .transact(&[Operation::update("Logical_Switch").by_uuid(row).column("other_config", config).build()]);
     bench.settle();
     restart(&mut bench, families);
     assert_eq!(switch_config(&bench).len(), 1);
-    // Switched off while nobody watches, and a subnet that goes takes it along.
+    // It is removed when disabled during an outage, and when its subnet is deleted.
     switch(&mut bench, true);
     bench.processes.last_mut().unwrap().paused = true;
     bench.api.edit(&subnet("s"), json!({ "spec": { "enableMulticastSnoop": false } }));
@@ -111,7 +111,7 @@ fn a_multicast_querier_comes_stays_and_goes(#[case] families: Families) {
 }
 
 #[test]
-fn a_multicast_querier_without_a_free_address_is_named_and_heals() {
+fn a_querier_without_a_free_address_is_reported_and_recovers() {
     let mut bench = two_nodes();
     add(&mut bench, &subnet("s"), json!({ "cidrBlock": "10.60.0.0/30", "namespaces": ["web"] }));
     bench.add_pod("a", "n-1");
@@ -131,10 +131,9 @@ fn a_multicast_querier_without_a_free_address_is_named_and_heals() {
     assert_eq!(bench.api.get(&subnet("s")).unwrap()["status"]["mcastQuerierIP"], "10.60.0.2");
 }
 
-/// A querier that Kube-OVN made is taken over; of a dual-stack subnet its source address
-/// is put right.
+/// Kube-OVN's querier is adopted, and its source address is corrected on a dual-stack subnet.
 #[test]
-fn a_multicast_querier_of_kube_ovn_is_taken_over() {
+fn a_kube_ovn_querier_is_adopted() {
     let mut bench = two_nodes();
     add(&mut bench, &subnet("s"), json!({ "cidrBlock": "10.60.0.0/24,fd00:60::/64" }));
     bench.processes.last_mut().unwrap().paused = true;

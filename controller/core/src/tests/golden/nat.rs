@@ -1,5 +1,4 @@
-//! IptablesEIPs: gateways are not acted on, and yet nobody else gets their addresses
-//! (contract §3.7, §5.7, §8.3).
+//! IptablesEIPs: NAT gateways are not supported, but their addresses are reserved.
 
 use serde_json::{Value, json};
 
@@ -24,7 +23,7 @@ fn given(ip: &str, subnet: &str) -> Value {
     })
 }
 
-/// A network of macvlan interfaces with our addresses, as gateways have it.
+/// A macvlan network with Weir's IPAM, as NAT gateways use.
 fn network(bench: &mut Bench, name: &str, block: &str) {
     let config = json!({ "type": "macvlan", "ipam": { "type": "kube-ovn" } }).to_string();
     let nad = ObjectRef::namespaced(Kind::Nad, "web", name);
@@ -49,9 +48,9 @@ fn address(bench: &Bench, name: &str, network: &str) -> String {
     given.unwrap_or_default().to_owned()
 }
 
-/// Whether the controller is there before or comes after, and once more after a restart.
+/// With the controller started before or after, and again after a restart.
 #[test]
-fn an_address_of_an_iptables_eip_is_nobody_elses() {
+fn an_iptables_eip_address_is_reserved() {
     for first in [true, false] {
         let mut bench = bench(Families::V4);
         if first {
@@ -59,10 +58,10 @@ fn an_address_of_an_iptables_eip_is_nobody_elses() {
         }
         network(&mut bench, "wan", "172.20.0.0/24");
         bench.api.create(&eip("e-1"), given("172.20.0.2", "wan")).unwrap();
-        // Only asked for, in a subnet that its label does not name yet.
+        // Only requested in the spec, in a subnet that its label does not name yet.
         let asked = json!({ "spec": { "v4ip": "172.20.0.3", "externalSubnet": "wan" } });
         bench.api.create(&eip("e-2"), asked).unwrap();
-        // One that Kube-OVN has not come to: none is chosen for it.
+        // Kube-OVN has not allocated an address for it, and Weir does not either.
         bench.api.create(&eip("e-3"), json!({ "spec": { "externalSubnet": "wan" } })).unwrap();
         if !first {
             lead(&mut bench, Families::V4);
@@ -86,7 +85,7 @@ fn an_address_of_an_iptables_eip_is_nobody_elses() {
             bench.verify();
             restart(&mut bench, Families::V4);
         }
-        // It goes, and whoever asked for its address has it.
+        // After its deletion, the pod that requested its address gets it.
         bench.api.remove(&eip("e-1"));
         bench.settle();
         assert_eq!(address(&bench, "f-0", "wan") + &address(&bench, "f-1", "wan"), "172.20.0.2");
@@ -94,7 +93,7 @@ fn an_address_of_an_iptables_eip_is_nobody_elses() {
     }
 }
 
-/// Whoever was there first keeps it; the other is told who that is, and heals.
+/// The first owner keeps the address. The other reports the conflict and recovers later.
 #[test]
 fn of_a_pod_and_an_iptables_eip_the_first_keeps_the_address() {
     for gone in [true, false] {
@@ -127,7 +126,7 @@ fn of_a_pod_and_an_iptables_eip_the_first_keeps_the_address() {
         let ip = if gone { "172.20.0.9" } else { "172.20.0.8" };
         add_pod(&mut bench, "b-0", "wan", Some(ip));
         assert!(bench.warned(&pod("b-0"), &[ip, "IptablesEIP e-1"]));
-        // What it has no more is free at once.
+        // An address that it no longer has is released at once.
         bench
             .api
             .edit(&eip("e-1"), json!({ "spec": { "v4ip": "172.20.0.7" }, "status": { "ip": "172.20.0.7" } }));
@@ -137,13 +136,12 @@ fn of_a_pod_and_an_iptables_eip_the_first_keeps_the_address() {
     }
 }
 
-/// A deletion of the subnet waits for it, says so, and goes on when it is gone; in every order of
-/// the three.
+/// Subnet deletion waits for the IptablesEIP and reports that, in every order.
 #[test]
 fn a_subnet_waits_for_its_iptables_eips() {
     let mut bench = bench(Families::V4);
     lead(&mut bench, Families::V4);
-    // The label counts once there is an address; the default subnet where none is named.
+    // The label counts once there is an address. Without a subnet name, the default is used.
     bench.api.create(&eip("e-1"), given("172.20.0.2", "ovn-vpc-external-network")).unwrap();
     bench.api.edit(&eip("e-1"), json!({ "spec": { "externalSubnet": "" } }));
     bench.settle();
@@ -164,9 +162,9 @@ fn a_subnet_waits_for_its_iptables_eips() {
     bench.verify();
 }
 
-/// Addresses that can't be: each says what is wrong with it, and nothing else suffers.
+/// Each invalid address is reported and affects nothing else.
 #[test]
-fn what_an_iptables_eip_says_is_checked() {
+fn iptables_eip_addresses_are_validated() {
     let mut bench = bench(Families::Dual);
     lead(&mut bench, Families::Dual);
     network(&mut bench, "wan", "172.20.0.0/24,fd20::/64");
@@ -184,7 +182,7 @@ fn what_an_iptables_eip_says_is_checked() {
         assert!(text.starts_with("True") && text.contains(word), "{name}: {text}");
         bench.api.remove(&eip(name));
     }
-    // Of a dual-stack subnet it has what it says, in one family or both.
+    // In a dual-stack subnet it reserves only the addresses that it lists.
     bench.api.create(&eip("one"), given("172.20.0.2", "wan")).unwrap();
     add(&mut bench, &eip("six"), json!({ "externalSubnet": "wan", "v6ip": "fd20::2" }));
     add_pod(&mut bench, "a-0", "wan", None);

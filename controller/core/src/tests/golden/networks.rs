@@ -1,5 +1,5 @@
-//! Subnets and VPCs through the whole pipeline: collisions, deletions in every order,
-//! gateways that fail over, walls that never open.
+//! Subnets and VPCs through the whole pipeline: conflicts, deletion in every order, gateway failover and
+//! private subnet ACLs.
 
 use ovsdb::Operation;
 use rstest::rstest;
@@ -98,7 +98,7 @@ fn a_vpc_and_its_subnets_come_and_go_in_every_order() {
 }
 
 #[test]
-fn a_vpc_waits_for_its_subnets_and_a_subnet_for_its_pods_and_both_say_so() {
+fn deletion_of_vpcs_and_subnets_waits_and_reports_why() {
     let mut bench = two_nodes();
     add(&mut bench, &vpc("blue"), json!({}));
     add(&mut bench, &subnet("b-1"), json!({ "vpc": "blue", "cidrBlock": "10.50.0.0/24" }));
@@ -136,14 +136,14 @@ fn a_router_outlives_its_vpc_while_subnets_need_it() {
     bench.api.remove(&vpc("blue"));
     bench.settle();
     assert_eq!(all_rows(&bench), before);
-    assert!(status(&bench, &subnet("b-1"), "Validated").contains("there is no Vpc blue"));
+    assert!(status(&bench, &subnet("b-1"), "Validated").contains("Vpc blue does not exist"));
     add(&mut bench, &vpc("blue"), json!({}));
     assert_eq!(all_rows(&bench), before);
     assert!(status(&bench, &subnet("b-1"), "Ready").starts_with("True"));
 }
 
 #[test]
-fn of_two_that_overlap_the_served_one_stays_and_the_other_heals() {
+fn an_overlapping_subnet_is_rejected_and_recovers() {
     let mut bench = two_nodes();
     add(&mut bench, &subnet("m"), json!({ "cidrBlock": "10.60.0.0/16" }));
     for name in ["a", "z"] {
@@ -151,7 +151,7 @@ fn of_two_that_overlap_the_served_one_stays_and_the_other_heals() {
         let said = status(&bench, &subnet(name), "Validated");
         assert!(said.starts_with("False ValidateLogicalSwitchFailed") && said.contains("subnet m"), "{said}");
     }
-    // Another VPC is another world.
+    // Subnets of different VPCs may overlap.
     add(&mut bench, &vpc("blue"), json!({}));
     add(&mut bench, &subnet("b-1"), json!({ "vpc": "blue", "cidrBlock": "10.60.0.0/16" }));
     assert!(status(&bench, &subnet("b-1"), "Ready").starts_with("True"));
@@ -170,7 +170,7 @@ fn of_two_that_overlap_the_served_one_stays_and_the_other_heals() {
     );
     bench.settle();
     assert!(status(&bench, &subnet("z"), "Ready").starts_with("True"));
-    // A served one that is edited into another's block loses, though it is older.
+    // A served subnet that is edited to overlap another loses, even if it is older.
     bench.api.edit(
         &subnet("a"),
         json!({ "spec": { "cidrBlock": "10.60.7.0/25", "gateway": "", "excludeIps": [] } }),
@@ -188,7 +188,7 @@ fn of_two_that_overlap_the_served_one_stays_and_the_other_heals() {
 #[case(json!({ "cidrBlock": "10.70.0.0/24", "gateway": "10.71.0.1" }), "outside")]
 #[case(json!({ "cidrBlock": "10.70.0.0/24", "vpc": "none" }), "Vpc none")]
 #[case(json!({ "cidrBlock": "10.70.0.0" }), "CIDR")]
-fn u11_a_subnet_that_cannot_work_writes_nothing_and_names_why(#[case] spec: Value, #[case] named: &str) {
+fn an_invalid_subnet_writes_no_rows_and_reports_why(#[case] spec: Value, #[case] named: &str) {
     let mut bench = two_nodes();
     let before = all_rows(&bench);
     add(&mut bench, &subnet("wrong"), spec);
@@ -217,11 +217,11 @@ fn names_that_would_share_port_groups_collide() {
     let said = status(&bench, &subnet("a.b"), "Validated");
     assert!(said.contains("subnet a-b") && said.contains("rename"), "{said}");
     add(&mut bench, &subnet("node"), json!({ "cidrBlock": "10.62.0.0/24" }));
-    assert!(status(&bench, &subnet("node"), "Validated").contains("another name"));
+    assert!(status(&bench, &subnet("node"), "Validated").contains("reserved for nodes"));
 }
 
 #[test]
-fn a_node_that_comes_into_a_served_subnet_is_told_and_breaks_nothing() {
+fn a_node_added_inside_a_served_subnet_is_only_reported() {
     let mut bench = two_nodes();
     add(&mut bench, &subnet("s"), json!({ "cidrBlock": "192.0.3.0/24" }));
     let body = json!({ "status": { "addresses": [{ "type": "InternalIP", "address": "192.0.3.9" }],
@@ -258,7 +258,7 @@ fn distributed_subnets_have_a_group_and_a_policy_on_every_node() {
         assert!(text.contains(line), "{line}\n{text}");
     }
     let before = text;
-    // Everything of it comes back when somebody takes it away (U28).
+    // All of its rows are restored after a manual deletion.
     let replica = bench.db.replica();
     let switch =
         replica.table("Logical_Switch").unwrap().rows().find(|row| row.str("name") == Some("s")).unwrap();
@@ -321,7 +321,7 @@ fn a_centralized_gateway_fails_over_in_one_change() {
     set_ready(&mut bench, "n-1", true);
     restart(&mut bench, Families::V4);
     assert_eq!(gateway_hops(&bench, matching), [&*second]);
-    // With no node ready what is there stays, and the subnet says so.
+    // With no ready node the rows stay, and the subnet reports it.
     set_ready(&mut bench, "n-1", false);
     set_ready(&mut bench, "n-2", false);
     assert_eq!(gateway_hops(&bench, matching), [&*second]);
@@ -336,7 +336,7 @@ fn a_centralized_gateway_fails_over_in_one_change() {
     let mut both = [first.clone(), second.clone()];
     both.sort();
     assert_eq!(gateway_hops(&bench, matching), both);
-    // One that is ready and gives no answer is left out, and back when it does.
+    // A ready but unreachable node is left out until it answers again.
     let process = bench.processes.len() - 1;
     let silent = |nodes: &[&str]| {
         Input::Silent(std::sync::Arc::new(nodes.iter().map(|node| (*node).into()).collect()))
@@ -373,7 +373,7 @@ fn gateways_by_selector_follow_labels() {
     assert_eq!(bench.core().counters().compiled, compiled, "a label that nobody selects by compiles nothing");
 }
 
-/// Places of the first transactions that contain these texts.
+/// The indexes of the first transactions that contain these strings.
 fn places(bench: &Bench, from: usize, texts: &[&str]) -> Vec<Option<usize>> {
     let sent: Vec<String> =
         bench.processes[0].transactions[from..].iter().map(|operations| format!("{operations:?}")).collect();
@@ -381,7 +381,7 @@ fn places(bench: &Bench, from: usize, texts: &[&str]) -> Vec<Option<usize>> {
 }
 
 #[test]
-fn a_change_of_the_gateway_type_makes_the_new_way_before_it_breaks_the_old_one() {
+fn a_gateway_type_change_is_make_before_break() {
     let mut bench = two_nodes();
     add(&mut bench, &subnet("s"), json!({ "cidrBlock": "10.60.0.0/16", "namespaces": ["web"] }));
     for at in 0..150 {
@@ -405,7 +405,7 @@ fn a_change_of_the_gateway_type_makes_the_new_way_before_it_breaks_the_old_one()
     };
     assert!(made <= emptied && emptied <= broken, "{made} {emptied} {broken}");
     assert!(!names(&bench, "Port_Group").contains(&"s.n.1".to_owned()));
-    // And back: every pod is in its group before the central way goes.
+    // And back: every pod is in its port group before the centralized policy is removed.
     let central = uuid(&bench, "Logical_Router_Policy", "match", new).unwrap();
     let from = bench.processes[0].transactions.len();
     bench.api.edit(&subnet("s"), json!({ "spec": { "gatewayType": "distributed" } }));
@@ -424,7 +424,7 @@ fn a_change_of_the_gateway_type_makes_the_new_way_before_it_breaks_the_old_one()
 }
 
 #[test]
-fn k9_a_wall_is_never_down_for_a_moment() {
+fn private_subnet_acls_change_atomically() {
     let mut bench = two_nodes();
     let acl = json!({ "direction": "to-lport", "priority": 1500, "match": "tcp.dst == 80", "action": "allow-related" });
     let spec = json!({ "cidrBlock": "10.60.0.0/16", "private": true, "acls": [acl] });
@@ -439,7 +439,7 @@ fn k9_a_wall_is_never_down_for_a_moment() {
     let sent: Vec<String> =
         bench.processes[0].transactions[from..].iter().map(|operations| format!("{operations:?}")).collect();
     assert!(!sent.iter().any(|text| text.contains("Delete") && text.contains("acls")), "{sent:#?}");
-    // An ACL that somebody added by hand to our switch stays; one of ours comes back.
+    // An ACL added by hand to a managed switch stays, and a deleted managed ACL is restored.
     let replica = bench.db.replica();
     let switch = replica
         .table("Logical_Switch")
@@ -514,7 +514,7 @@ fn dhcp_rows_are_in_the_status_and_their_ports_refer_to_them() {
     bench.api.edit(&subnet("s"), json!({ "spec": { "dhcpV4Options": "lease_time=60" } }));
     bench.settle();
     assert_eq!((mac(&bench), reference(&bench)), (before, Some(rows[0])), "the server stays who it is");
-    // Its row is deleted by somebody: it comes back, and so do the references.
+    // A deleted row is restored with its references.
     bench.transact(&[Operation::delete("DHCP_Options").by_uuid(rows[0]).build()]);
     bench.settle();
     let again = dhcp(&bench);
@@ -526,7 +526,7 @@ fn dhcp_rows_are_in_the_status_and_their_ports_refer_to_them() {
 }
 
 #[test]
-fn peers_and_policies_go_with_the_spec_also_while_nobody_watches() {
+fn peers_and_policies_follow_the_spec_across_an_outage() {
     let mut bench = two_nodes();
     add(
         &mut bench,
@@ -622,7 +622,7 @@ fn tables_of_egress_gateways_must_differ() {
 }
 
 #[test]
-fn a_subnet_that_cannot_be_read_is_not_let_go_while_pods_run_on_it_not_even_after_a_restart() {
+fn an_invalid_subnet_in_use_keeps_its_finalizer_across_restarts() {
     let mut bench = two_nodes();
     add(&mut bench, &subnet("s"), json!({ "cidrBlock": "10.60.0.0/16", "namespaces": ["web"] }));
     bench.add_pod("a-0", "n-1");
@@ -642,8 +642,8 @@ fn a_subnet_that_cannot_be_read_is_not_let_go_while_pods_run_on_it_not_even_afte
     assert!(!names(&bench, "Logical_Switch").contains(&"s".to_owned()));
 }
 
-/// A BFD session without its port ends northd: whoever made it, it goes with the port, in
-/// one transaction; others stay.
+/// A BFD session without its port crashes northd, so it is deleted in the same transaction, whoever created
+/// it. Other sessions stay.
 #[test]
 fn sessions_go_with_their_router_port() {
     for whole in [true, false] {

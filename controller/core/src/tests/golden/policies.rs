@@ -217,7 +217,7 @@ fn a_policy_can_be_limited_to_networks() {
 }
 
 #[test]
-fn an_unreadable_ip_block_allows_nothing() {
+fn an_invalid_ip_block_allows_nothing() {
     let mut bench = with_pods();
     let block = json!({ "ipBlock": { "cidr": "10.0.0.0/8", "except": ["10.1.0.0/16} || ip"] } });
     add(&mut bench, &policy("p"), json!({ "podSelector": {}, "ingress": [{ "from": [block] }] }));

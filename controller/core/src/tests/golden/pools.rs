@@ -1,4 +1,4 @@
-//! IPPools and lists of addresses, through the whole pipeline (contract §1.3, §3.3).
+//! IPPools and address lists through the whole pipeline.
 
 use rstest::rstest;
 use serde_json::{Value, json};
@@ -98,7 +98,7 @@ fn an_address_set_has_the_fewest_cidrs_and_goes_with_its_pool() {
 }
 
 #[test]
-fn a_pool_in_use_waits_with_its_deletion_and_says_on_whom() {
+fn deletion_of_a_pool_in_use_waits_and_names_its_users() {
     let mut bench = ready(Families::V4);
     add_pool(&mut bench, "p", json!({ "ips": ["10.16.7.4"] }));
     bench.add_pod_with("a-0", "n-1", json!({ POOL: "p" }));
@@ -117,11 +117,11 @@ fn a_pool_in_use_waits_with_its_deletion_and_says_on_whom() {
 #[rstest]
 #[case(json!({ "ips": ["10.99.0.1"] }), "outside cidrBlock 10.16.0.0/16")]
 #[case(json!({ "ips": ["10.16.0.9..10.16.0.3"] }), "lower address first")]
-#[case(json!({ "ips": ["10.16.7.0/30"] }), "IPPool first too")]
+#[case(json!({ "ips": ["10.16.7.0/30"] }), "also in IPPool first")]
 #[case(json!({ "ips": ["10.16.9.1"], "subnet": "nowhere" }), "subnet nowhere does not exist")]
 #[case(json!({ "ips": [] }), "ips is empty")]
-#[case(json!({ "ips": [], "preAllocate": true }), "needs size")]
-fn a_pool_that_cannot_be_used_says_why_and_heals(#[case] spec: Value, #[case] needle: &str) {
+#[case(json!({ "ips": [], "preAllocate": true }), "requires a size")]
+fn an_unusable_pool_is_reported_and_recovers(#[case] spec: Value, #[case] needle: &str) {
     let mut bench = ready(Families::V4);
     add_pool(&mut bench, "first", json!({ "ips": ["10.16.7.2"] }));
     bench.settle();
@@ -139,7 +139,7 @@ fn a_pool_that_cannot_be_used_says_why_and_heals(#[case] spec: Value, #[case] ne
     bench.api.edit(&pool("second"), json!({ "spec": good }));
     bench.settle();
     assert_eq!(super::condition(&bench, &pool("second"), "Ready").unwrap().0, "True");
-    assert_eq!(ip(&bench, "a-0").as_deref(), Some("10.16.8.8"), "heals");
+    assert_eq!(ip(&bench, "a-0").as_deref(), Some("10.16.8.8"), "recovers");
 }
 
 #[test]
@@ -160,7 +160,7 @@ fn pools_of_a_namespace_are_mandatory() {
     assert!(warned(&bench, "p-2").iter().any(|text| text.starts_with("AcquireAddressFailed: IPPool")));
     bench.api.delete(&pod("p-0"), 0);
     bench.settle();
-    assert_eq!(ip(&bench, "p-2").as_deref(), Some("10.16.8.9"), "heals when an address is free");
+    assert_eq!(ip(&bench, "p-2").as_deref(), Some("10.16.8.9"), "recovers when an address is free");
     bench.api.edit(&pool("a"), json!({ "spec": { "namespaces": [] } }));
     bench.api.edit(&pool("b"), json!({ "spec": { "namespaces": [] } }));
     bench.add_pod("p-3", "n-1");
@@ -201,7 +201,7 @@ fn dual_entries(#[case] list: &str, #[case] name: &str, #[case] given: &str) {
 }
 
 #[test]
-fn u_02_a_deployment_with_a_fixed_pool_scales_to_zero_and_back() {
+fn a_deployment_with_a_fixed_pool_scales_to_zero_and_back() {
     let mut bench = ready(Families::V4);
     add_pool(&mut bench, "p", json!({ "ips": ["10.16.7.1..10.16.7.3"] }));
     bench.settle();
@@ -221,7 +221,7 @@ fn u_02_a_deployment_with_a_fixed_pool_scales_to_zero_and_back() {
 }
 
 #[test]
-fn u_08_excluded_addresses_are_never_drawn_and_pools_serve_their_own_subnet() {
+fn excluded_addresses_are_never_allocated_and_pools_serve_their_own_subnet() {
     let mut bench = ready(Families::V4);
     let subnet = cluster(Kind::Subnet, "ovn-default");
     bench.api.edit(&subnet, json!({ "spec": { "excludeIps": ["10.16.0.1", "10.16.0.3", "10.16.7.2"] } }));
@@ -285,9 +285,9 @@ fn a_pool_chooses_its_addresses_once() {
     }
 }
 
-/// What is free is known when what pods have was put back.
+/// Free addresses are known only after the allocations are restored.
 #[test]
-fn a_pool_that_a_new_leader_finds_chooses_nobodys_addresses() {
+fn preallocation_after_a_handover_skips_addresses_in_use() {
     let mut bench = ready(Families::V4);
     for name in ["x0", "x1", "x2"] {
         bench.add_pod(name, "n-1");
@@ -330,14 +330,14 @@ fn a_pool_that_found_too_few_addresses_chooses_when_there_are_enough() {
 }
 
 #[test]
-fn a_pool_that_became_invalid_in_use_tells_the_truth_and_goes() {
+fn an_invalid_pool_reports_its_usage_and_can_be_deleted() {
     let mut bench = ready(Families::V4);
     add_pool(&mut bench, "p", json!({ "ips": ["10.16.7.4", "10.16.7.5"] }));
     bench.add_pod_with("a-0", "n-1", json!({ POOL: "p" }));
     bench.settle();
     bench.pass(2_000);
     assert_eq!(status(&bench, "p")["v4UsingIPs"], 1);
-    // One that it lists is in use, though the spec is wrong and no accepted one is on record.
+    // One of its addresses is in use, although the spec is invalid and none was accepted.
     let spec = json!({ "ips": ["10.16.7.4"], "preAllocate": true });
     bench.api.edit(&pool("p"), json!({ "spec": spec, "status": { "acceptedSpec": null } }));
     bench.settle();
@@ -361,7 +361,7 @@ fn a_pool_whose_use_has_just_begun_waits_with_its_deletion_too() {
     bench.add_pod("other", "n-1");
     bench.settle();
     bench.pass(2_000);
-    // Usage is told a second later.
+    // Usage is published a second later.
     bench.add_pod("one-more", "n-1");
     while bench.step() {}
     bench.add_pod_with("a-0", "n-1", json!({ POOL: "p" }));

@@ -1,5 +1,4 @@
-//! What pods ask of their port beside an address (contract §2.1), through the whole
-//! pipeline: it comes, changes and goes with the annotation.
+//! Port options through the whole pipeline: they are added, changed and removed with the pod's annotations.
 
 use rstest::rstest;
 use serde_json::json;
@@ -43,7 +42,7 @@ fn annotate(bench: &mut Bench, key: &str, value: serde_json::Value) {
 const NORTH: &str = "ovn.kubernetes.io/north_gateway";
 
 #[test]
-fn a_next_hop_of_the_pods_own_comes_changes_and_goes() {
+fn a_north_gateway_is_added_changed_and_removed() {
     let mut bench = super::bench(Families::V4);
     lead(&mut bench, Families::V4);
     bench.add_pod_with("a-0", "n-1", json!({ IP: "10.16.9.9", NORTH: "10.16.0.77" }));
@@ -53,7 +52,7 @@ fn a_next_hop_of_the_pods_own_comes_changes_and_goes() {
     assert_eq!((members(&bench, "ovn.default.n.1"), members(&bench, "node.n.1")), (0, 1));
     annotate(&mut bench, NORTH, json!("10.16.0.78"));
     assert_eq!(own_ways(&bench), way("10.16.0.78"));
-    // One that can't be read: the pod leaves by its node, and is told.
+    // With an invalid value, egress uses the node and the pod gets a warning.
     annotate(&mut bench, NORTH, json!("there"));
     assert_eq!((own_ways(&bench), members(&bench, "ovn.default.n.1")), (vec![], 1));
     assert!(warnings(&bench, "a-0").iter().any(|(_, message)| message.contains("north_gateway")));
@@ -68,8 +67,8 @@ fn a_next_hop_of_the_pods_own_comes_changes_and_goes() {
     assert_eq!(own_ways(&bench), vec![]);
 }
 
-/// Only the family that has a next hop of its own leaves by it; the other one leaves by
-/// the node. Ways that Kube-OVN made for floating addresses stay.
+/// Only the family with a next hop uses it, and the other uses the node. Kube-OVN's policies for floating IPs
+/// stay.
 #[test]
 fn a_next_hop_of_one_family_of_a_dual_stack_pod() {
     let mut bench = super::bench(Families::Dual);
@@ -104,11 +103,11 @@ fn a_next_hop_of_one_family_of_a_dual_stack_pod() {
     assert_eq!(own_ways(&bench), [their_way]);
 }
 
-/// Options of its own replace the subnet's, also where the subnet has none.
+/// Per-port options replace the subnet's, and also work if the subnet has none.
 #[rstest]
 #[case(false)]
 #[case(true)]
-fn dhcp_options_of_a_single_port_come_change_and_go(#[case] subnet_too: bool) {
+fn per_port_dhcp_options_lifecycle(#[case] subnet_too: bool) {
     const OWN: &str = "ovn.kubernetes.io/dhcp-v4-options";
     let mut bench = super::bench(Families::Dual);
     lead(&mut bench, Families::Dual);
@@ -165,10 +164,10 @@ fn an_activation_strategy_holds_the_port_to_its_node() {
     assert_eq!(option("a-1.web", "requested-chassis"), None);
 }
 
-/// A subnet that a pod names has to be there, whole and staying; why it isn't is said
-/// anew whenever that changes, and the pod is served as soon as it is.
+/// The subnet that a pod names must exist, be valid and not be terminating. Each change of the cause is
+/// reported, and the pod is served once it is fixed.
 #[test]
-fn a_subnet_that_is_named_and_cannot_serve_is_refused_by_name_and_heals() {
+fn an_unusable_subnet_is_reported_and_the_pod_recovers() {
     let mut bench = super::bench(Families::V4);
     lead(&mut bench, Families::V4);
     let subnet = |name: &str| super::cluster(crate::model::facts::Kind::Subnet, name);
@@ -194,7 +193,7 @@ fn a_subnet_that_is_named_and_cannot_serve_is_refused_by_name_and_heals() {
     bench.api.edit(&subnet("s"), json!({ "spec": spec }));
     bench.settle();
     assert!(served(&bench, "a-0"));
-    // One that is invalid, with no accepted spec on record, takes no new pods; those that it has stay.
+    // An invalid subnet without an accepted spec takes no new pods, but keeps its existing ones.
     bench.processes[0].paused = true;
     bench.api.edit(
         &subnet("s"),

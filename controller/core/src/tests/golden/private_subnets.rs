@@ -1,5 +1,4 @@
-//! Who enters private subnets, and what a subnet keeps for itself, through the whole
-//! pipeline.
+//! Private subnets and reserved virtual IPs through the whole pipeline.
 
 use rstest::rstest;
 use serde_json::json;
@@ -10,8 +9,8 @@ use crate::compile::tests::fake::Families;
 use crate::model::facts::Kind;
 use crate::tests::sim::Bench;
 
-/// Nodes enter private subnets by their own addresses: one set for all of them, which
-/// follows the nodes, and is there only while a private subnet needs it.
+/// One address set allows all nodes into private subnets. It follows the nodes and exists only while a
+/// private subnet needs it.
 #[rstest]
 #[case(Families::V4, &["weir_nodes_v4"])]
 #[case(Families::V6, &["weir_nodes_v6"])]
@@ -38,11 +37,11 @@ fn nodes_enter_private_subnets_by_one_set_of_their_addresses(
         all.join(",")
     };
     assert_eq!(content(&bench), families.pick("192.0.2.11", "2001:db8::11"));
-    // The drop, and for each family itself, join and nodes.
+    // The drop ACL and, per family, ACLs for the subnet itself, the join subnet and the nodes.
     let acls = |bench: &Bench| bench.db.replica().table("ACL").unwrap().len();
     let one = acls(&bench);
     assert_eq!(one, 1 + 3 * sets.len());
-    // A node costs an element of the set, no row and no other unit of subnets.
+    // A new node adds one set element, and no row or subnet recompile.
     let rows = bench.db.replica().table("ACL").unwrap().len();
     super::add_node(&mut bench, families, "n-2", 12);
     bench.settle();
@@ -70,10 +69,10 @@ fn nodes_enter_private_subnets_by_one_set_of_their_addresses(
     assert!(names(&bench, "Address_Set").is_empty());
 }
 
-/// Virtual addresses are nobody's own: none is drawn, none can be asked for, and one
-/// that a pod has already becomes virtual when that pod is gone.
+/// Virtual IPs are neither allocated nor requestable. One that a pod already has becomes virtual when the pod
+/// is deleted.
 #[test]
-fn virtual_addresses_of_a_subnet_are_reserved() {
+fn virtual_ips_of_a_subnet_are_reserved() {
     let mut bench = two_nodes();
     let spec =
         json!({ "cidrBlock": "10.60.0.0/29", "namespaces": ["web"], "vips": ["10.60.0.2", "10.60.0.4"] });
@@ -96,7 +95,7 @@ fn virtual_addresses_of_a_subnet_are_reserved() {
     };
     assert_eq!(ports(&bench), ["s-vip-10.60.0.2", "s-vip-10.60.0.4"]);
     assert!(status(&bench, &subnet("s"), "Ready").starts_with("True"));
-    // The waiting pod gets it once it is no virtual one any more; a's address becomes one.
+    // The waiting pod gets the address once it is no longer virtual, and a's address becomes virtual.
     bench.api.edit(&subnet("s"), json!({ "spec": { "vips": ["10.60.0.2", "10.60.0.3"] } }));
     bench.settle();
     bench.pass(5_000);

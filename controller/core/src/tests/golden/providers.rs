@@ -1,4 +1,4 @@
-//! ProviderNetworks through the whole pipeline (contract §1.5): what the nodes say is in the status.
+//! ProviderNetworks through the whole pipeline: the status reflects what the nodes report.
 
 use serde_json::{Value, json};
 
@@ -29,7 +29,7 @@ fn conditions(bench: &Bench) -> Vec<(String, String, String, String)> {
 }
 
 #[test]
-fn a_provider_networks_status_is_what_its_nodes_say() {
+fn provider_network_status_follows_the_nodes() {
     let mut bench = super::bench(Families::V4);
     super::add_node(&mut bench, Families::V4, "n-2", 12);
     lead(&mut bench, Families::V4);
@@ -40,7 +40,7 @@ fn a_provider_networks_status_is_what_its_nodes_say() {
 
     let ready = json!({ "wires.provider-network.kubernetes.io/ready": "true" });
     label(&mut bench, "n-1", ready.clone());
-    // The agent of the other one says why; nobody else's pod can.
+    // The other node's daemon reports the error. Annotations on other pods are ignored.
     for (name, app, said) in [("agent", "kube-ovn-cni", "no eth2"), ("pod", "web", "a lie")] {
         let body = json!({
             "metadata": {
@@ -75,7 +75,7 @@ fn a_provider_networks_status_is_what_its_nodes_say() {
     assert_eq!(bench.core().counters().compiled, compiled);
     assert_eq!(bench.api.writes, Vec::<String>::new());
 
-    // Who is excluded, or gone, is in no list.
+    // Excluded and deleted nodes are in no list.
     bench.api.edit(&network(), json!({ "spec": { "excludeNodes": ["n-2"] } }));
     bench.settle();
     assert_eq!(conditions(&bench), [good]);
@@ -94,9 +94,9 @@ fn a_provider_networks_status_is_what_its_nodes_say() {
     assert!(bench.core().quiet(), "{}", bench.core().status());
 }
 
-/// Annotations of nodes become part of the spec, and go when it says the same (contract §1.5).
+/// Node annotations are merged into the spec and then removed.
 #[test]
-fn what_nodes_ask_for_is_folded_into_the_spec() {
+fn node_annotations_are_merged_into_the_spec() {
     let mut bench = super::bench(Families::V4);
     super::add_node(&mut bench, Families::V4, "n-2", 12);
     lead(&mut bench, Families::V4);
@@ -137,7 +137,7 @@ fn what_nodes_ask_for_is_folded_into_the_spec() {
     bench.settle();
     assert_eq!(spec(&bench).1, json!([{ "interface": "eth7", "nodes": ["n-9", "n-2"] }]));
     assert_eq!((spec(&bench).0, asked(&bench, "n-1")), (json!(["n-9", "n-1"]), 0));
-    // What says nothing, and what a selector overrules, is left alone.
+    // Empty annotations, and those that a selector overrides, are left alone.
     ask(&mut bench, "n-2", "exclude", "false");
     bench.settle();
     let selector = json!({ "matchLabels": { "rack": "a" } });
@@ -150,9 +150,10 @@ fn what_nodes_ask_for_is_folded_into_the_spec() {
     assert_eq!(bench.api.writes, Vec::<String>::new());
 }
 
-/// A ProviderNetwork outlives its Vlans, a Vlan its Subnets; each says for what it waits.
+/// Deletion of a ProviderNetwork waits for its Vlans, and that of a Vlan for its Subnets. Each reports what
+/// it waits for.
 #[test]
-fn networks_go_in_their_order() {
+fn networks_are_deleted_in_dependency_order() {
     let mut bench = super::bench(Families::V4);
     lead(&mut bench, Families::V4);
     let vlan = |name: &str| cluster(Kind::Vlan, name);

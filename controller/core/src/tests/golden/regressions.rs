@@ -1,4 +1,4 @@
-//! What users of other networks suffered from with addresses (`pain.md` §1.1, §1.8).
+//! Address management bugs that users of other network plugins reported.
 
 use rstest::rstest;
 use serde_json::json;
@@ -22,7 +22,7 @@ fn allocated(bench: &Bench, name: &str) -> bool {
 }
 
 #[test]
-fn u_01_a_pod_deleted_while_nobody_watched_frees_its_static_address() {
+fn a_pod_deleted_during_an_outage_releases_its_static_address() {
     let mut bench = super::bench(Families::V4);
     lead(&mut bench, Families::V4);
     bench.add_pod_with("a", "n-1", json!({ IP: "10.16.0.10" }));
@@ -38,7 +38,7 @@ fn u_01_a_pod_deleted_while_nobody_watched_frees_its_static_address() {
 }
 
 #[test]
-fn u_10_a_full_subnet_is_waited_for_in_silence() {
+fn waiting_for_a_full_subnet_causes_no_work() {
     let mut bench = super::bench(Families::V4);
     lead(&mut bench, Families::V4);
     let spec = json!({ "cidrBlock": "10.16.0.0/28", "gateway": "10.16.0.1", "excludeIps": ["10.16.0.1"] });
@@ -54,7 +54,7 @@ fn u_10_a_full_subnet_is_waited_for_in_silence() {
     assert_eq!(served(&bench), 13);
     let warnings = bench.processes[0].events.iter().filter(|event| event.warning).count();
     assert!(warnings <= 100, "one for each that waits, not one a try: {warnings}");
-    // Minutes pass: nothing is compiled, written or said.
+    // Minutes pass with no compilation, write or event.
     let (before, compiled) = (bench.api.writes.len(), bench.core().counters().compiled);
     bench.pass(300_000);
     assert_eq!((bench.api.writes.len(), bench.core().counters().compiled), (before, compiled));
@@ -67,9 +67,9 @@ fn u_10_a_full_subnet_is_waited_for_in_silence() {
     assert_eq!(served(&bench), 13);
 }
 
-/// Those that were refused before their subnet was full wait for it like those that came after.
+/// Pods that failed for another reason before the subnet filled up wait for an address too.
 #[test]
-fn u_10_who_was_refused_for_another_reason_before_waits_for_an_address_too() {
+fn a_pod_that_failed_for_another_reason_waits_for_an_address_too() {
     let mut bench = super::bench(Families::V4);
     lead(&mut bench, Families::V4);
     let names: Vec<String> = (0..20).map(|n| format!("p-{n:02}")).collect();
@@ -101,7 +101,7 @@ fn u_10_who_was_refused_for_another_reason_before_waits_for_an_address_too() {
 #[case(Families::V4, "10.16.0.1")]
 #[case(Families::V6, "fd00:10:16::1")]
 #[case(Families::Dual, "10.16.5.5,fd00:10:16::1")]
-fn u_11_nobody_gets_the_gateway(#[case] families: Families, #[case] asked: &str) {
+fn the_gateway_cannot_be_requested(#[case] families: Families, #[case] asked: &str) {
     let mut bench = super::bench(families);
     lead(&mut bench, families);
     bench.add_pod_with("a", "n-1", json!({ IP: asked }));
@@ -112,9 +112,9 @@ fn u_11_nobody_gets_the_gateway(#[case] families: Families, #[case] asked: &str)
     assert_eq!(ports_with(&bench, "5.5"), 0, "no half of it");
 }
 
-/// Not by a record of one's own either, nor by saying that one was told it.
+/// Nor can a pod claim it with its own IP object or with `allocated` annotations.
 #[test]
-fn u_11_nobody_claims_the_gateway() {
+fn no_pod_can_claim_the_gateway() {
     let mut bench = super::bench(Families::V4);
     lead(&mut bench, Families::V4);
     let record = cluster(Kind::Ip, "b.web");
@@ -141,7 +141,7 @@ fn u_11_nobody_claims_the_gateway() {
     assert_eq!(bench.api.annotation(&pod("b"), IP), Some("10.16.0.2"));
     assert_eq!(ports_with(&bench, " 10.16.0.1"), 0);
     assert!(bench.core().quiet(), "{}", bench.core().status());
-    // Nor does one that has another address: neither by its annotation nor by its record.
+    // Nor can a pod that has another address, by annotation or by IP object.
     for edited in [pod("b"), record] {
         bench.processes.last_mut().unwrap().paused = true;
         let told = json!({ "metadata": { "annotations": { IP: "10.16.0.1" } } });
@@ -155,12 +155,12 @@ fn u_11_nobody_claims_the_gateway() {
     }
 }
 
-/// The families never touch each other's addresses, whatever order nodes have theirs in.
+/// The families never mix, whatever the order of a node's addresses.
 #[rstest]
 #[case(Families::V4)]
 #[case(Families::V6)]
 #[case(Families::Dual)]
-fn u_48_addresses_of_each_family_stand_alone(#[case] families: Families) {
+fn address_families_are_independent(#[case] families: Families) {
     let mut bench = super::bench(families);
     lead(&mut bench, families);
     add_node(&mut bench, families, "n-2", 12);
@@ -198,8 +198,7 @@ fn u_48_addresses_of_each_family_stand_alone(#[case] families: Families) {
     }
 }
 
-/// What rows say in which a family shows: policies, routes, ACLs, networks of router ports,
-/// DHCP, addresses of sets.
+/// The family-specific parts of rows: policies, routes, ACLs, router port networks, DHCP and address sets.
 fn families_rows(families: Families) -> std::collections::BTreeSet<String> {
     let mut bench = super::bench(families);
     add_node(&mut bench, families, "n-2", 12);
@@ -224,7 +223,7 @@ fn families_rows(families: Families) -> std::collections::BTreeSet<String> {
         for row in replica.table(table).unwrap().rows() {
             let fixed: Vec<String> = columns.iter().map(|c| format!("{:?}", row.get(c).unwrap())).collect();
             let values: Vec<&str> = sets.iter().flat_map(|c| row.get(c).unwrap().set_strings()).collect();
-            // Of a column with both families each is one.
+            // A column with both families is split.
             let each = if sets.is_empty() { vec![""] } else { values };
             found.extend(each.into_iter().map(|value| format!("{table} {} {value}", fixed.join(" "))));
         }
@@ -238,10 +237,9 @@ fn families_rows(families: Families) -> std::collections::BTreeSet<String> {
     found
 }
 
-/// A dual-stack cluster's rows are those of an IPv4 one and those of an IPv6 one, not one more
-/// or less: neither family decides about the other's.
+/// A dual-stack cluster's rows are exactly the union of an IPv4 and an IPv6 cluster's.
 #[test]
-fn u_48_the_rows_of_both_families_are_those_of_each() {
+fn dual_stack_rows_are_the_union_of_both_families() {
     let (v4, v6) = (families_rows(Families::V4), families_rows(Families::V6));
     let both: std::collections::BTreeSet<_> = v4.union(&v6).cloned().collect();
     let dual = families_rows(Families::Dual);
@@ -252,9 +250,9 @@ fn u_48_the_rows_of_both_families_are_those_of_each() {
     assert!(v4.len() > 20 && v4.intersection(&v6).count() < v4.len() / 2, "{v4:#?}");
 }
 
-/// One pod is one transaction; of many that come at once none takes more.
+/// One pod takes one transaction, and pods in a burst take no more.
 #[test]
-fn u_30_a_pod_is_one_transaction_and_many_take_no_more() {
+fn a_pod_takes_at_most_one_transaction() {
     let mut bench = super::bench(Families::Dual);
     lead(&mut bench, Families::Dual);
     let count = |bench: &Bench| bench.processes[0].transactions.len();
@@ -272,9 +270,9 @@ fn u_30_a_pod_is_one_transaction_and_many_take_no_more() {
     assert!(of_many <= 200, "{of_many} transactions for 200 pods");
 }
 
-/// Pods that come and go leave nothing that grows.
+/// Pod churn leaks no state.
 #[test]
-fn u_25_churn_leaves_nothing_in_memory() {
+fn churn_leaves_nothing_in_memory() {
     let mut bench = super::bench(Families::Dual);
     lead(&mut bench, Families::Dual);
     bench.verify_every = u64::MAX;
@@ -304,10 +302,9 @@ fn u_25_churn_leaves_nothing_in_memory() {
     bench.verify();
 }
 
-/// Galaxy's shared pool: Deployments that take turns in its addresses (blue and green), never
-/// more than it has.
+/// Blue and green Deployments share a pool, as in the Galaxy CNI, and never exceed it.
 #[test]
-fn gi_23_deployments_that_share_a_pool_hand_its_addresses_on() {
+fn deployments_that_share_a_pool_reuse_its_addresses() {
     let mut bench = super::bench(Families::V4);
     lead(&mut bench, Families::V4);
     let spec = json!({ "subnet": "ovn-default", "ips": ["10.16.7.1..10.16.7.3"] });

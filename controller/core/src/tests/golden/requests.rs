@@ -1,4 +1,4 @@
-//! What pods ask for by annotation (contract §3.3), through the whole pipeline.
+//! Address requests by pod annotation, through the whole pipeline.
 
 use rstest::rstest;
 use serde_json::json;
@@ -35,7 +35,7 @@ fn an_address(#[case] families: Families, #[case] asked: &str, #[case] given: &s
 }
 
 #[test]
-fn of_two_that_want_the_same_one_wins_and_the_other_heals() {
+fn one_of_two_conflicting_requests_wins_and_the_other_recovers() {
     let mut bench = super::bench(Families::V4);
     lead(&mut bench, Families::V4);
     for name in ["a-0", "a-1"] {
@@ -56,7 +56,7 @@ fn of_two_that_want_the_same_one_wins_and_the_other_heals() {
     );
     bench.api.delete(&pod(winner), 0);
     bench.settle();
-    assert!(routed(&bench, loser), "heals when the address is free");
+    assert!(routed(&bench, loser), "recovers when the address is free");
 }
 
 #[rstest]
@@ -72,7 +72,11 @@ fn of_two_that_want_the_same_one_wins_and_the_other_heals() {
 #[case(json!({ "ovn.kubernetes.io/north_gateway": "here" }), "ValidatePodNetworkFailed", "north_gateway")]
 #[case(json!({ "ovn.kubernetes.io/dhcp-v6-options": "a" }), "ValidatePodNetworkFailed", "dhcp-v6-options")]
 #[case(json!({ "ovn.kubernetes.io/logical_switch": "sub9" }), "AcquireAddressFailed", "sub9")]
-fn what_cannot_be_is_said(#[case] annotations: serde_json::Value, #[case] reason: &str, #[case] named: &str) {
+fn invalid_specs_are_reported(
+    #[case] annotations: serde_json::Value,
+    #[case] reason: &str,
+    #[case] named: &str,
+) {
     let mut bench = super::bench(Families::V4);
     lead(&mut bench, Families::V4);
     bench.add_pod_with("a-0", "n-1", annotations);

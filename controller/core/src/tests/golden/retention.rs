@@ -1,5 +1,5 @@
-//! Whose address stays when its pod is gone (contract §3.5, Galaxy's GI-20 to GI-27),
-//! through the whole pipeline.
+//! Address retention after a pod is deleted, including the Galaxy CNI's release policies, through the whole
+//! pipeline.
 
 use rstest::rstest;
 use serde_json::{Value, json};
@@ -83,7 +83,7 @@ fn a_statefulset_keeps_its_ports_and_nothing_is_written_meanwhile() {
     assert!(has_port(&bench, "db-0.web") && has_record(&bench, "db-0.web"));
     assert_eq!(members(&bench), before - 2, "memberships go");
     assert_eq!(bench.api.writes, Vec::<String>::new());
-    // A leader that finds it so leaves it so.
+    // A new leader changes nothing.
     let second = restart(&mut bench, Families::V4);
     bench.pass(60_000);
     assert_eq!(bench.api.writes, Vec::<String>::new());
@@ -119,20 +119,20 @@ fn a_statefulset_keeps_its_ports_and_nothing_is_written_meanwhile() {
     let template = json!({ "metadata": { "annotations": { "ovn.kubernetes.io/logical_switch": "join" } } });
     bench.api.edit(&workload(Kind::StatefulSet, "db"), json!({ "spec": { "template": template } }));
 }, false)]
-#[case::outside_the_block(&|bench: &mut Bench| {
+#[case::outside_the_cidr(&|bench: &mut Bench| {
     let spec = json!({ "cidrBlock": "10.16.4.0/24", "gateway": "10.16.4.1", "excludeIps": ["10.16.4.1"] });
     bench.api.edit(&cluster(Kind::Subnet, "ovn-default"), json!({ "spec": spec }));
     bench.api.edit(&workload(Kind::StatefulSet, "db"), json!({ "spec": { "replicas": 2 } }));
 }, false)]
 #[case::by_hand(&|bench: &mut Bench| bench.api.delete(&cluster(Kind::Ip, "db-0.web"), 0), true)]
-fn a_statefulset_lets_go(#[case] change: &dyn Fn(&mut Bench), #[case] by_hand: bool) {
+fn a_statefulset_releases_addresses(#[case] change: &dyn Fn(&mut Bench), #[case] by_hand: bool) {
     for early in [true, false] {
         let mut bench = ready();
         add(&mut bench, Kind::StatefulSet, "db", json!({ "replicas": 1 }));
         add_pod(&mut bench, Kind::StatefulSet, "db", "db-0", "n-1", json!({}));
         bench.settle();
         if early {
-            // While the pod lives, what is asked for does no harm.
+            // A release request has no effect while the pod exists.
             change(&mut bench);
             bench.settle();
             assert!(has_port(&bench, "db-0.web") && has_record(&bench, "db-0.web"));
@@ -144,8 +144,7 @@ fn a_statefulset_lets_go(#[case] change: &dyn Fn(&mut Bench), #[case] by_hand: b
             change(&mut bench);
         }
         bench.pass(5_000);
-        // Deleting the record of a running pod frees nothing: it is written again, and
-        // kept after the pod like any other.
+        // Deleting a running pod's IP object releases nothing: it is recreated and later retained as usual.
         let kept = early && by_hand;
         assert_eq!(has_port(&bench, "db-0.web"), kept, "early {early}");
         assert_eq!(has_record(&bench, "db-0.web"), kept, "early {early}");
@@ -154,7 +153,7 @@ fn a_statefulset_lets_go(#[case] change: &dyn Fn(&mut Bench), #[case] by_hand: b
 }
 
 #[test]
-fn a_record_cannot_be_released_by_hand_while_its_pod_exists() {
+fn an_address_cannot_be_released_by_hand_while_its_pod_exists() {
     let mut bench = ready();
     bench.add_pod("a-0", "n-1");
     bench.settle();
@@ -169,7 +168,7 @@ fn a_record_cannot_be_released_by_hand_while_its_pod_exists() {
 }
 
 #[test]
-fn a_users_record_reserves_an_address() {
+fn a_user_created_ip_object_reserves_an_address() {
     let mut bench = ready();
     let record = cluster(Kind::Ip, "kept-for-later");
     let spec = json!({ "subnet": "ovn-default", "ipAddress": "10.16.0.2", "podName": "", "namespace": "" });
@@ -224,7 +223,7 @@ fn a_reservation_for_a_pod_serves_it_and_stays() {
 }
 
 #[test]
-fn gi_21_a_deployment_keeps_the_addresses_of_its_replicas() {
+fn a_deployment_retains_the_addresses_of_its_replicas() {
     let mut bench = ready();
     let rolling = json!({ "rollingUpdate": { "maxSurge": 1, "maxUnavailable": 0 } });
     add(&mut bench, Kind::Deployment, "api", json!({ "replicas": 2, "strategy": rolling }));
@@ -235,7 +234,7 @@ fn gi_21_a_deployment_keeps_the_addresses_of_its_replicas() {
     bench.settle();
     let mut first = [address(&bench, "api-abc-1"), address(&bench, "api-abc-2")];
     first.sort();
-    // Node lost: both pods gone, the address stays meanwhile, also over a restart.
+    // The node is lost with both pods, and the address is retained, also across a restart.
     for name in ["api-abc-1", "api-abc-2"] {
         bench.api.remove(&pod(name));
     }
@@ -251,7 +250,7 @@ fn gi_21_a_deployment_keeps_the_addresses_of_its_replicas() {
     second.sort();
     assert_eq!(first, second);
     assert!(!has_record(&bench, "api-abc-1.web"), "the record is the new pod's now");
-    // Scaled to one: at most one and the surge are kept.
+    // Scaled to one replica: at most one address plus the surge is retained.
     bench.api.edit(&workload(Kind::Deployment, "api"), json!({ "spec": { "replicas": 0 } }));
     bench.api.remove(&pod("api-abc-3"));
     bench.api.remove(&pod("api-abc-4"));
@@ -265,7 +264,7 @@ fn gi_21_a_deployment_keeps_the_addresses_of_its_replicas() {
 }
 
 #[test]
-fn gi_22_never_is_until_freed_by_hand() {
+fn policy_never_retains_until_released_by_hand() {
     let mut bench = ready();
     add(&mut bench, Kind::Deployment, "api", json!({ "replicas": 1 }));
     add_pod(&mut bench, Kind::Deployment, "api", "api-abc-1", "n-1", json!({ RETAIN: "never" }));
@@ -295,7 +294,7 @@ fn gi_22_never_is_until_freed_by_hand() {
 }
 
 #[test]
-fn gi_20_a_finished_pod_gives_its_address_back() {
+fn a_finished_pod_releases_its_address() {
     let mut bench = ready();
     for (name, policy, status) in [
         ("done", "Never", json!({ "phase": "Succeeded" })),
@@ -318,7 +317,7 @@ fn gi_20_a_finished_pod_gives_its_address_back() {
 }
 
 #[test]
-fn gi_06_a_late_deletion_of_the_old_pod_takes_nothing_from_the_new_one() {
+fn a_late_deletion_of_the_old_pod_spares_the_new_one() {
     for seed in 0..20 {
         let mut bench = Bench::cluster(7_000 + seed);
         add(&mut bench, Kind::StatefulSet, "db", json!({ "replicas": 1 }));
@@ -339,11 +338,10 @@ fn gi_06_a_late_deletion_of_the_old_pod_takes_nothing_from_the_new_one() {
     }
 }
 
-/// Galaxy allocates in the filter stage under a lock, since binds run beside the next
-/// filter; here there is one writer. A pool is never overdrawn, however pods come, and no
-/// address is in two ports on the way.
+/// A pool is never overdrawn in any order of pods, and no address is ever in two ports. Galaxy needs a lock
+/// for this, while Weir has a single writer.
 #[test]
-fn gi_03_a_sized_pool_is_never_overdrawn_however_pods_come() {
+fn a_sized_pool_is_never_overdrawn() {
     for seed in 0..12 {
         let mut bench = Bench::cluster(7_200 + seed);
         let spec = json!({ "subnet": "ovn-default", "ips": ["10.16.8.0..10.16.8.9"], "size": 3 });
@@ -379,7 +377,7 @@ fn gi_03_a_sized_pool_is_never_overdrawn_however_pods_come() {
         }
         bench.settle();
         assert_eq!(used(&bench).len(), 3, "seed {seed}");
-        // What one gives back the next one gets.
+        // A released address goes to the next pod.
         let served = |bench: &Bench| -> Vec<usize> {
             (0..7).filter(|n| !address(bench, &format!("p-{n}")).0.is_empty()).collect()
         };
@@ -393,7 +391,7 @@ fn gi_03_a_sized_pool_is_never_overdrawn_however_pods_come() {
 }
 
 #[test]
-fn gi_05_a_pod_that_vanishes_during_allocation_gives_its_address_back() {
+fn a_pod_deleted_during_allocation_releases_its_address() {
     for seed in 0..20 {
         let mut bench = Bench::cluster(7_100 + seed);
         bench.add_pod("a-0", "n-1");
@@ -408,7 +406,7 @@ fn gi_05_a_pod_that_vanishes_during_allocation_gives_its_address_back() {
 }
 
 #[test]
-fn gi_27_a_running_pods_address_is_adopted_even_if_nothing_records_it() {
+fn a_running_pods_address_is_adopted_without_an_ip_object() {
     let mut bench = super::bench(Families::V4);
     let told = json!({
         "ovn.kubernetes.io/allocated": "true", "ovn.kubernetes.io/routed": "true",
@@ -429,7 +427,7 @@ fn gi_27_a_running_pods_address_is_adopted_even_if_nothing_records_it() {
 }
 
 #[test]
-fn a_rollout_that_cannot_go_on_says_so() {
+fn a_blocked_rollout_is_reported() {
     let mut bench = ready();
     let rolling = json!({ "rollingUpdate": { "maxSurge": 1, "maxUnavailable": 0 } });
     add(&mut bench, Kind::Deployment, "api", json!({ "replicas": 1, "strategy": rolling }));
@@ -447,7 +445,7 @@ fn a_rollout_that_cannot_go_on_says_so() {
 #[rstest]
 #[case("sometimes", "immutable or never")]
 #[case("immutable", "Deployment or StatefulSet")]
-fn what_retention_cannot_mean_is_said(#[case] word: &str, #[case] needle: &str) {
+fn invalid_retention_is_reported(#[case] word: &str, #[case] needle: &str) {
     let mut bench = ready();
     bench.add_pod_with("a-0", "n-1", json!({ RETAIN: word }));
     bench.settle();
@@ -479,7 +477,7 @@ fn a_statefulsets_list_is_by_ordinal(#[case] spec: Value, #[case] list: &str) {
 
 const NETWORKS: &str = "k8s.v1.cni.cncf.io/networks";
 
-/// A network beside the default one, of which another CNI makes interfaces.
+/// A secondary network whose interfaces another CNI creates.
 fn add_network(bench: &mut Bench) {
     let nad = ObjectRef::namespaced(Kind::Nad, "web", "vlan");
     let config = json!({ "type": "ipvlan", "ipam": { "type": "kube-ovn" } });
@@ -490,7 +488,7 @@ fn add_network(bench: &mut Bench) {
 }
 
 #[test]
-fn an_interface_that_a_statefulsets_pod_has_no_more_is_not_kept_for_it() {
+fn an_interface_removed_from_a_statefulset_is_not_retained() {
     for restarted in [false, true] {
         let mut bench = ready();
         add_network(&mut bench);
@@ -526,7 +524,7 @@ fn an_interface_that_a_statefulsets_pod_has_no_more_is_not_kept_for_it() {
 }
 
 #[test]
-fn gi_21_a_deployment_keeps_the_addresses_of_all_its_interfaces() {
+fn a_deployment_retains_the_addresses_of_all_its_interfaces() {
     let mut bench = ready();
     add_network(&mut bench);
     let none = json!({ "rollingUpdate": { "maxSurge": 0, "maxUnavailable": 1 } });
@@ -579,7 +577,7 @@ fn gi_21_a_deployment_keeps_the_addresses_of_all_its_interfaces() {
 }
 
 #[test]
-fn gi_22_never_ends_when_the_pod_asks_no_more() {
+fn policy_never_ends_with_its_annotation() {
     for restarted in [false, true] {
         let mut bench = ready();
         bench.add_pod_with("single", "n-1", json!({ RETAIN: "never" }));

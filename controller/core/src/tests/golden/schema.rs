@@ -1,12 +1,11 @@
-//! Objects held against the definitions that the API server checks them with: a
-//! field that the schema does not know would be dropped on the way and patched
-//! again for ever.
+//! Validates objects against the CRD schemas. The API server would drop an unknown field, and Weir would
+//! patch it forever.
 
 use serde_json::Value;
 
 /// What is wrong with an object's spec and status, by path.
 pub(super) fn problems(kind: &str, object: &Value) -> Vec<String> {
-    let definition = crds::schema::all().into_iter().find(|d| d.info.kind == kind).expect("a kind of ours");
+    let definition = crds::schema::all().into_iter().find(|d| d.info.kind == kind).expect("a known kind");
     let mut found = Vec::new();
     let parts = [("spec", Some(definition.spec)), ("status", definition.status)];
     for (part, schema) in parts {

@@ -72,7 +72,7 @@ fn the_tag_follows_the_vlan_and_pods_wait_for_a_missing_one() {
     edit(&mut bench, &subnet("lan"), json!({ "spec": { "vlan": "w" } }));
     bench.add_pod_with("b", "n-1", json!({ "ovn.kubernetes.io/logical_switch": "lan" }));
     bench.settle();
-    assert!(bench.warned(&pod("b"), &["no Vlan w"]));
+    assert!(bench.warned(&pod("b"), &["Vlan w does not exist"]));
     assert_eq!((tag(&bench), annotation(&bench, "b", "routed")), (Some(9), ""));
     add(&mut bench, &cluster(Kind::Vlan, "w"), json!({ "id": 11 }));
     assert_eq!((tag(&bench), annotation(&bench, "b", "routed")), (Some(11), "true"));

@@ -1,4 +1,4 @@
-//! Mistakes, and what must survive them: the network of running pods.
+//! User errors must not disconnect running pods.
 
 use serde_json::json;
 
@@ -24,7 +24,7 @@ fn rows(bench: &Bench) -> String {
 }
 
 #[test]
-fn a_typing_error_in_a_subnet_tears_nothing_down_not_even_after_a_restart() {
+fn a_typo_in_a_subnet_tears_nothing_down_even_after_a_restart() {
     for (subnet, good) in [("ovn-default", "10.16.0.0/16"), ("join", "100.64.0.0/16")] {
         let mut bench = with_pods();
         let before = rows(&bench);
@@ -50,7 +50,7 @@ fn a_typing_error_in_a_subnet_tears_nothing_down_not_even_after_a_restart() {
 }
 
 #[test]
-fn an_overlapping_newcomer_is_refused_and_switches_nothing_off() {
+fn a_new_overlapping_subnet_is_rejected_and_disables_nothing() {
     let mut bench = with_pods();
     let before = rows(&bench);
     let newcomer = cluster(Kind::Subnet, "a-newcomer");
@@ -66,12 +66,12 @@ fn an_overlapping_newcomer_is_refused_and_switches_nothing_off() {
 }
 
 #[test]
-fn the_default_objects_come_back() {
+fn the_default_objects_are_recreated() {
     let mut bench = with_pods();
     let before = rows(&bench);
     for (kind, name) in [(Kind::Vpc, "ovn-cluster"), (Kind::Subnet, "ovn-default"), (Kind::Subnet, "join")] {
         let object = cluster(kind, name);
-        // A deletion that finalizers refuse while the subnet is used …
+        // Finalizers block the deletion while the subnet is in use.
         bench.api.delete(&object, 0);
         bench.settle();
         assert!(bench.api.get(&object).is_some(), "{name} is in use");
@@ -103,7 +103,7 @@ fn users_changes_to_default_objects_stay() {
 }
 
 #[test]
-fn a_smaller_block_keeps_the_addresses_of_running_pods() {
+fn a_smaller_cidr_keeps_the_addresses_of_running_pods() {
     let mut bench = with_pods();
     let address = |bench: &Bench, name: &str| {
         bench.api.annotation(&pod(name), "ovn.kubernetes.io/ip_address").unwrap().to_owned()
@@ -126,10 +126,9 @@ fn a_smaller_block_keeps_the_addresses_of_running_pods() {
     assert_eq!(status["v4usingIPrange"], "10.16.4.2");
 }
 
-/// A subnet that can't work states no rows, and its pods' ports wait for none of them: what
-/// is wrong with a port is put right meanwhile.
+/// An invalid subnet has no desired rows. Its pods' ports do not wait for them and are still repaired.
 #[test]
-fn ports_wait_for_no_rows_of_a_subnet_that_can_not_work() {
+fn ports_do_not_wait_for_rows_of_an_invalid_subnet() {
     let mut bench = super::bench(Families::V4);
     lead(&mut bench, Families::V4);
     let object = cluster(Kind::Subnet, "s");
@@ -139,7 +138,7 @@ fn ports_wait_for_no_rows_of_a_subnet_that_can_not_work() {
     bench.settle();
     bench.add_pod("a-0", "n-1");
     bench.settle();
-    // Options and port groups would be new, but the block is another subnet's.
+    // The edit would add options and port groups, but the CIDR overlaps another subnet.
     let wrong = json!({ "cidrBlock": "10.16.7.0/24", "gateway": "", "excludeIps": [], "enableDHCP": true,
         "gatewayType": "distributed" });
     bench.api.edit(&object, json!({ "spec": wrong }));
@@ -168,7 +167,7 @@ fn ports_wait_for_no_rows_of_a_subnet_that_can_not_work() {
     assert!(text.contains("Port_Group s.n.1"), "{text}");
 }
 
-/// The pod was there first: its neighbours must not find the router at its address.
+/// The pod had the address first, so the router must not answer for it.
 #[test]
 fn a_gateway_that_is_moved_onto_a_pods_address_waits_for_it() {
     let mut bench = with_pods();
@@ -190,7 +189,7 @@ fn a_gateway_that_is_moved_onto_a_pods_address_waits_for_it() {
     let ip = bench.api.annotation(&pod("a-0"), "ovn.kubernetes.io/ip_address").unwrap().to_owned();
     bench.api.edit(&object, json!({ "spec": { "enableDHCP": true } }));
     bench.settle();
-    // The one that serves is not among what is excluded any more, and is nobody's all the same.
+    // The active gateway is no longer excluded, but is still not allocated.
     bench.api.edit(&object, json!({ "spec": { "gateway": ip, "excludeIps": [], "vips": ["10.16.0.1"] } }));
     while bench.step() {
         assert_eq!(router(&bench), ["10.16.0.1/16"]);
@@ -206,7 +205,7 @@ fn a_gateway_that_is_moved_onto_a_pods_address_waits_for_it() {
         assert_eq!(state, "False", "restarted {restarted}");
         assert!(message.contains(&ip) && message.contains("a-0.web"), "{message}");
         assert_eq!(bench.api.annotation(&pod("a-0"), "ovn.kubernetes.io/ip_address"), Some(&*ip));
-        // Who comes now is told the gateway that answers.
+        // New pods get the active gateway.
         let (plain, own, thief) =
             (format!("p-{restarted}"), format!("o-{restarted}"), format!("t-{restarted}"));
         bench.add_pod(&plain, "n-1");
@@ -215,8 +214,8 @@ fn a_gateway_that_is_moved_onto_a_pods_address_waits_for_it() {
         bench.settle();
         assert_eq!((&*gateway(&bench, &plain), &*gateway(&bench, &own)), ("10.16.0.1", "10.16.0.1"));
         assert_eq!(told(&bench), vec!["10.16.0.1"; if restarted { 3 } else { 2 }]);
-        assert_eq!(gateway(&bench, &thief), "", "it is nobody else's");
-        assert!(message.contains("new pods are told 10.16.0.1"), "{message}");
+        assert_eq!(gateway(&bench, &thief), "", "no other pod gets it");
+        assert!(message.contains("new pods get gateway 10.16.0.1"), "{message}");
         assert!(!rows(&bench).contains("ovn-default-vip-"), "nor does a virtual address take it");
         bench.verify();
     }
@@ -235,9 +234,9 @@ fn a_gateway_that_is_moved_onto_a_pods_address_waits_for_it() {
     bench.verify();
 }
 
-/// So it is with the join subnet, whose gateway the default route and all nodes have.
+/// The same holds for the join subnet, whose gateway the default route and all nodes use.
 #[test]
-fn the_gateway_of_nodes_that_is_moved_onto_a_nodes_address_waits_for_it() {
+fn a_join_gateway_moved_onto_a_nodes_address_waits_for_it() {
     let mut bench = with_pods();
     super::add_node(&mut bench, Families::V4, "n-2", 12);
     bench.settle();
@@ -281,10 +280,13 @@ fn an_overlay_subnet_in_use_does_not_become_another_cnis() {
         assert_eq!(rows(&bench), before, "restarted {restarted}");
         let (state, _, message) = condition(&bench, &object, "Validated").unwrap();
         assert_eq!(state, "False");
-        assert!(message.contains("provider is vlan.web") && message.contains("write ovn"), "{message}");
+        assert!(
+            message.contains("provider cannot change to vlan.web") && message.contains("restore ovn"),
+            "{message}"
+        );
         assert_eq!(bench.api.get(&object).unwrap()["spec"]["provider"], "vlan.web");
     }
-    // It is another CNI's as soon as nobody has an address.
+    // The provider changes once no address is in use.
     bench.api.remove(&pod("x"));
     bench.settle();
     bench.pass(2_000);
@@ -295,8 +297,7 @@ fn an_overlay_subnet_in_use_does_not_become_another_cnis() {
     assert!(bench.core().quiet(), "{}", bench.core().status());
 }
 
-/// So it is with the subnet of an attachment: it stays that provider's, which nobody writes down but
-/// the ports.
+/// The same holds for an attachment's subnet, whose previous provider is recorded only in its ports.
 #[test]
 fn an_attachments_subnet_in_use_does_not_become_another_cnis() {
     let mut bench = with_pods();
@@ -329,7 +330,7 @@ fn an_attachments_subnet_in_use_does_not_become_another_cnis() {
     of_set(&mut bench);
     bench.pass(2_000);
     let kept = told(&bench, "db-0").unwrap();
-    // Kept for the set's next pod; nobody else has an address there.
+    // The only address in the subnet is retained for the StatefulSet's next pod.
     bench.api.remove(&pod("db-0"));
     bench.pass(2_000);
     let before = rows(&bench);
@@ -344,7 +345,7 @@ fn an_attachments_subnet_in_use_does_not_become_another_cnis() {
         assert_eq!(rows(&bench), before, "restarted {restarted}");
         let (state, _, message) = condition(&bench, &object, "Validated").unwrap();
         assert_eq!(state, "False");
-        assert!(message.contains("write net.web.ovn"), "{message}");
+        assert!(message.contains("restore net.web.ovn"), "{message}");
     }
     of_set(&mut bench);
     assert_eq!(told(&bench, "db-0"), Some(kept));

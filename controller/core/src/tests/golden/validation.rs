@@ -93,8 +93,8 @@ fn a_rejected_edit_has_no_effect(
 #[case("s", json!({ "cidrBlock": "10.78.1.0/31" }), "/30")]
 #[case("s", json!({ "acls": [acl("ip4"), acl("ip4.source == 10.0.0.1")] }), "acls[1]")]
 #[case("s", json!({ "excludeIps": vec!["10.78.1.9x"] }), "10.16.0.2..10.16.0.9")]
-#[case("blue", json!({ "vpc": "blue" }), "one name")]
-#[case(&"s".repeat(64), json!({}), "too long")]
+#[case("blue", json!({ "vpc": "blue" }), "same name")]
+#[case(&"s".repeat(64), json!({}), "longer than 63")]
 fn a_subnet_that_was_never_accepted_serves_nothing(
     #[case] name: &str,
     #[case] mut spec: Value,
@@ -121,7 +121,7 @@ fn what_an_earlier_release_served_is_reported_and_stays() {
     bench.settle();
     restart(&mut bench, Families::V4);
     assert!(status(&bench, &object, "Validated").starts_with("True"));
-    assert_false(&bench, &object, "Ready", "too long");
+    assert_false(&bench, &object, "Ready", "longer than 63");
     assert_false(&bench, &object, "Ready", "acls[0]");
     assert!(new_pod(&mut bench, "a", &name).is_some());
     let labels = bench.api.get(&cluster(Kind::Ip, "a.web")).unwrap()["metadata"]["labels"].to_string();
@@ -164,7 +164,7 @@ fn a_bad_policy_route_leaves_the_previous_ones_in_force() {
     add(&mut bench, &vpc("blue"), json!({ "policyRoutes": [policy("ip4.src = 10.78.1.5")] }));
     add(&mut bench, &subnet("s"), json!({ "vpc": "blue", "cidrBlock": "10.78.1.0/24" }));
     assert_false(&bench, &vpc("blue"), "Ready", "policyRoutes[0]");
-    assert_false(&bench, &subnet("s"), "Ready", "Vpc blue is rejected");
+    assert_false(&bench, &subnet("s"), "Ready", "Vpc blue was rejected");
     assert_eq!(names(&bench, "Logical_Router"), ["ovn-cluster"]);
 
     bench.api.edit(&vpc("blue"), json!({ "spec": { "policyRoutes": [policy("ip4.src == 10.78.1.5\n")] } }));
@@ -287,8 +287,8 @@ fn conditions_follow_the_generation_where_a_status_write_leaves_it_alone() {
 }
 
 #[rstest]
-#[case("10.16.7.4..x", "no address")]
-#[case("10.16.8.1", "IPPool q too")]
+#[case("10.16.7.4..x", "not an IP address")]
+#[case("10.16.8.1", "also in IPPool q")]
 fn a_rejected_edit_leaves_a_pool_its_addresses(#[case] ips: &str, #[case] named: &str) {
     let mut bench = two_nodes();
     let [p, q, r] = ["p", "q", "r"].map(|name| cluster(Kind::IpPool, name));
@@ -298,7 +298,7 @@ fn a_rejected_edit_leaves_a_pool_its_addresses(#[case] ips: &str, #[case] named:
     add(&mut bench, &r, json!({ "subnet": "ovn-default", "ips": ["10.16.0.2"] }));
     restart(&mut bench, Families::V4);
     assert_false(&bench, &p, "Ready", named);
-    assert_false(&bench, &r, "Ready", "IPPool p too");
+    assert_false(&bench, &r, "Ready", "also in IPPool p");
     assert_eq!(new_pod(&mut bench, "a", "ovn-default").unwrap(), "10.16.0.3");
     bench.add_pod_with("b", "n-1", json!({ "ovn.kubernetes.io/ip_pool": "p" }));
     bench.settle();

@@ -1,4 +1,4 @@
-//! Vips (contract §1.7) through the whole pipeline.
+//! Vips through the whole pipeline.
 
 use rstest::rstest;
 use serde_json::{Value, json};
@@ -139,7 +139,7 @@ fn a_pod_carries_a_vip_and_gives_it_back() {
         assert_eq!(bench.api.annotation(&pod(&name), IP), told["v4ip"].as_str());
         assert_eq!(bench.api.annotation(&pod(&name), "ovn.kubernetes.io/mac_address"), told["mac"].as_str());
         assert_eq!(label(&bench), format!("{name}.web"));
-        // A second one has to wait, and says for whom.
+        // A second pod must wait, and reports the holder.
         bench.add_pod_with("second", "n-1", json!({ "ovn.kubernetes.io/vip": "v" }));
         restart(&mut bench, Families::V4);
         bench.pass(2_000);
@@ -153,7 +153,7 @@ fn a_pod_carries_a_vip_and_gives_it_back() {
         assert_eq!(label(&bench), "", "round {round}");
         assert_eq!(status(&bench, "v"), told);
     }
-    // Nobody draws it meanwhile.
+    // It is not allocated meanwhile.
     bench.add_pod_with("thief", "n-1", json!({ IP: told["v4ip"] }));
     bench.settle();
     assert_eq!(bench.api.annotation(&pod("thief"), "ovn.kubernetes.io/allocated"), None);
@@ -162,11 +162,11 @@ fn a_pod_carries_a_vip_and_gives_it_back() {
 
 #[rstest]
 #[case(json!({ "v4ip": "10.99.0.1" }), "10.99.0.1")]
-#[case(json!({ "v4ip": "fd00::1" }), "no IPv4 address")]
+#[case(json!({ "v4ip": "fd00::1" }), "not an IPv4 address")]
 #[case(json!({ "macAddress": "x" }), "spec.macAddress")]
 #[case(json!({ "type": "odd" }), "switch_lb_vip")]
-#[case(json!({ "v6ip": "FD00::1" }), "lower case")]
-fn what_cannot_be_is_said(#[case] spec: Value, #[case] needle: &str) {
+#[case(json!({ "v6ip": "FD00::1" }), "lowercase")]
+fn invalid_specs_are_reported(#[case] spec: Value, #[case] needle: &str) {
     let mut bench = super::bench(Families::V4);
     lead(&mut bench, Families::V4);
     add(&mut bench, "v", spec);
@@ -185,17 +185,17 @@ fn what_cannot_be_is_said(#[case] spec: Value, #[case] needle: &str) {
     bench.api.edit(&vip("v"), json!({ "spec": good }));
     bench.settle();
     assert_eq!(super::condition(&bench, &vip("v"), "Ready").unwrap().0, "True");
-    assert_eq!(bench.api.annotation(&pod("a-0"), "ovn.kubernetes.io/routed"), Some("true"), "heals");
+    assert_eq!(bench.api.annotation(&pod("a-0"), "ovn.kubernetes.io/routed"), Some("true"), "recovers");
 }
 
-/// What a Vip has once it keeps: a spec that asks for something else is answered, and
-/// changes nothing, not even after a restart.
+/// A Vip's addresses are immutable. A spec that requests others is reported and changes nothing, even after a
+/// restart.
 #[rstest]
 #[case(json!({ "v4ip": "10.16.7.7" }), "spec.v4ip is 10.16.7.7")]
 #[case(json!({ "v6ip": "fd00::7" }), "spec.v6ip is fd00::7")]
 #[case(json!({ "macAddress": "02:00:00:00:00:99" }), "spec.macAddress")]
 #[case(json!({ "subnet": "other" }), "spec.subnet is other")]
-fn addresses_stay_as_they_were_given(#[case] change: Value, #[case] said: &str) {
+fn addresses_are_immutable(#[case] change: Value, #[case] said: &str) {
     let mut bench = super::bench(Families::V4);
     lead(&mut bench, Families::V4);
     let other = json!({ "spec": { "cidrBlock": "10.60.0.0/24" } });
@@ -209,7 +209,7 @@ fn addresses_stay_as_they_were_given(#[case] change: Value, #[case] said: &str) 
     for _ in 0..2 {
         let (state, reason, message) = super::condition(&bench, &vip("v"), "Error").unwrap();
         assert_eq!((&*state, &*reason), ("True", "AddressImmutable"));
-        assert!(message.contains(said) && message.contains("delete the Vip"), "{message}");
+        assert!(message.contains(said) && message.contains("recreate the Vip"), "{message}");
         assert_eq!(super::condition(&bench, &vip("v"), "Ready").unwrap().0, "True", "it works");
         let events = bench.processes.iter().flat_map(|p| &p.events);
         assert!(events.into_iter().any(|e| e.object == vip("v") && &*e.reason == "AddressImmutable"));
@@ -225,13 +225,13 @@ fn addresses_stay_as_they_were_given(#[case] change: Value, #[case] said: &str) 
 }
 
 #[test]
-fn subnets_to_attach_are_named_and_the_vip_is_served() {
+fn attach_subnets_is_reported_and_the_vip_is_served() {
     let mut bench = super::bench(Families::V4);
     lead(&mut bench, Families::V4);
     add(&mut bench, "lb", json!({ "type": "switch_lb_vip", "attachSubnets": ["ovn-default"] }));
     add(&mut bench, "plain", json!({ "attachSubnets": ["ovn-default"] }));
     bench.settle();
-    for (name, word) in [("lb", "load balancers"), ("plain", "switch_lb_vip only")] {
+    for (name, word) in [("lb", "load balancer attachments"), ("plain", "only to type switch_lb_vip")] {
         let (state, _, message) = super::condition(&bench, &vip(name), "Ready").unwrap();
         assert!(state == "True" && message.contains("attachSubnets") && message.contains(word), "{message}");
     }

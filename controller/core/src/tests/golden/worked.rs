@@ -1,4 +1,4 @@
-//! Contract §10.
+//! The worked example: one node and one pod with the default flags.
 
 use rstest::rstest;
 use serde_json::{Value, json};

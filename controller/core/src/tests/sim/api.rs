@@ -1,4 +1,4 @@
-//! The API server, as far as a controller can tell.
+//! A simulated API server.
 
 use std::collections::BTreeMap;
 
@@ -28,7 +28,7 @@ pub(crate) struct Api {
     version: u64,
     uids: u64,
     pub(crate) now_s: i64,
-    /// Writes of controllers, as text.
+    /// The controllers' writes, as text.
     pub(crate) writes: Vec<String>,
 }
 

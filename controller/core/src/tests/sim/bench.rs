@@ -1,5 +1,5 @@
-//! Controllers, database and API server on one bench, and the scheduler that lets
-//! them make steps in an order drawn from a seed.
+//! The test bench: controllers, database and API server, with a seeded scheduler that interleaves their
+//! steps.
 
 mod cluster;
 
@@ -20,7 +20,7 @@ pub(crate) use cluster::{config, pod};
 /// One controller process.
 pub(crate) struct Process {
     pub(crate) core: Core,
-    /// Suspended (SIGSTOP): nothing is delivered to it, nothing it asked for is done.
+    /// Suspended (SIGSTOP): it receives nothing and its requests are not executed.
     pub(crate) paused: bool,
     cursors: BTreeMap<Kind, usize>,
     connected: bool,
@@ -40,7 +40,7 @@ pub(crate) struct Process {
     pub(crate) events: Vec<EventFact>,
 }
 
-/// How much goes wrong, in percent of steps.
+/// Fault rates, in percent of steps.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Faults {
     /// A request is lost with its connection, before or after it was carried out.
@@ -59,8 +59,7 @@ pub(crate) struct Bench {
     pub(crate) rng: Rng,
     pub(crate) now_ms: u64,
     pub(crate) faults: Faults,
-    /// After so many inputs everything that is kept step by step is compared with
-    /// the same made anew.
+    /// The number of inputs between comparisons of incremental state with a full recompute.
     pub(crate) verify_every: u64,
     inputs: u64,
     epochs: u64,
@@ -122,7 +121,7 @@ impl Bench {
 
     /// The process is the leader from now on.
     pub(crate) fn elect(&mut self, process: usize) {
-        // Who leads again has noticed that it did not.
+        // A re-elected process has seen its loss of leadership first.
         self.input(process, Input::Deposed);
         self.epochs += 1;
         let epoch: Arc<str> = format!("epoch-{}", self.epochs).into();
@@ -141,7 +140,7 @@ impl Bench {
         let (now_ms, unix_s) = (self.now_ms, self.unix_s());
         self.api.now_s = unix_s;
         if matches!(input, Input::Deposed) {
-            // The writer drops what it has; some of it was on the wire already.
+            // The writer drops its queue, but some requests were already sent.
             for (_, write) in std::mem::take(&mut self.processes[process].writes) {
                 if self.rng.chance(50) {
                     let _ = self.api.write(&write);
@@ -159,7 +158,7 @@ impl Bench {
                 Output::Transact { tag, operations } => process.requests.push_back((tag, operations)),
                 Output::Kube { id, write } => process.writes.push((id, write)),
                 Output::Event(event) => {
-                    // A table test over everything that any simulation ever says.
+                    // Checks every event of every simulation against the table of reasons.
                     let listed =
                         [crate::model::reasons::KUBE_OVN_REASONS, crate::model::reasons::OWN_REASONS]
                             .concat();
@@ -181,7 +180,7 @@ impl Bench {
         assert!(process.writes.len() + process.answers.len() <= 64);
     }
 
-    /// Everybody else's transaction.
+    /// A transaction by another client.
     pub(crate) fn transact(&mut self, operations: &[Operation]) {
         let changes = self.db.must(operations);
         self.broadcast(&changes);
@@ -284,7 +283,7 @@ impl Bench {
         self.input(index, input);
     }
 
-    /// All that a process asks to write goes on the wire, and arrives when its caller says.
+    /// Sends all of a process's writes. The caller decides when they arrive.
     pub(crate) fn take_writes(&mut self, index: usize) -> Vec<KubeWrite> {
         std::mem::take(&mut self.processes[index].writes).into_iter().map(|(_, write)| write).collect()
     }
@@ -316,7 +315,7 @@ impl Bench {
         self.processes[index].session.push_back(Input::NbReply { tag, result });
     }
 
-    /// One step, drawn from the seed. `false` when there is nothing to do but wait.
+    /// Runs one random step. Returns `false` if only timers are left.
     pub(crate) fn step(&mut self) -> bool {
         let steps = self.steps();
         if steps.is_empty() {
@@ -330,14 +329,14 @@ impl Bench {
         true
     }
 
-    /// Lets everything happen until nothing is left, time included.
+    /// Runs until nothing is left to do, advancing time as needed.
     pub(crate) fn settle(&mut self) {
         for _ in 0..2_000_000 {
             if self.step() {
                 continue;
             }
             let wake = self.processes.iter().filter(|p| !p.paused).filter_map(|p| p.wake).min();
-            // What is tried again every quarter of an hour is tried for ever.
+            // A retry every 15 minutes never ends, so ignore it.
             let soon = wake.filter(|at| *at < self.now_ms + 15 * 60_000);
             let Some(at) = soon else { return self.verify() };
             self.now_ms = self.now_ms.max(at);
@@ -351,7 +350,7 @@ impl Bench {
         panic!("does not settle: {}", self.core().status());
     }
 
-    /// What is kept step by step equals what follows from nothing.
+    /// Checks that incremental state equals a full recompute.
     pub(crate) fn verify(&self) {
         for process in self.processes.iter().filter(|process| !process.paused) {
             assert_eq!(process.core.verify().first, Vec::<String>::new());
@@ -371,7 +370,7 @@ impl Bench {
         self.settle();
     }
 
-    /// Lets that much time pass, and no more than what is due by then happen.
+    /// Advances time by exactly this much, running only what is due.
     pub(crate) fn later(&mut self, ms: u64) {
         self.now_ms += ms;
         for index in 0..self.processes.len() {
@@ -382,7 +381,7 @@ impl Bench {
         while self.step() {}
     }
 
-    /// Transactions of a process that are more than the epoch token.
+    /// A process's transactions, except for the epoch token.
     pub(crate) fn writes_of(&self, index: usize) -> usize {
         let fences = |ops: &Vec<Operation>| matches!(ops.first(), Some(Operation::Wait { .. }));
         let epoch = |ops: &Vec<Operation>| format!("{ops:?}").matches("weir-epoch").count() >= 2;

@@ -1,6 +1,5 @@
-//! What a cluster looks like to its users, without what differs between equal ones:
-//! UUIDs, UIDs, versions, times; on demand with addresses and MACs named after their
-//! owners, so that clusters are equal "given the leases".
+//! A canonical form of a cluster, without UUIDs, UIDs, versions and times. Optionally, addresses and MACs are
+//! replaced by their owners' names, so that clusters compare equal up to their allocations.
 
 use std::collections::BTreeMap;
 
@@ -64,7 +63,7 @@ fn renamed(text: &str, owners: &BTreeMap<String, String>) -> String {
         out.push_str(&rest[..start]);
         rest = &rest[start..];
         let end = rest.find(|c| !part(c)).unwrap_or(rest.len());
-        // A sentence's end is no part of an address.
+        // A final period is not part of an address.
         let word = rest[..end].trim_end_matches(['.', ':']);
         out.push_str(owners.get(word).map_or(word, String::as_str));
         out.push_str(&rest[word.len()..end]);

@@ -1,4 +1,4 @@
-//! Pods that come and go: names used again at once, nothing left behind.
+//! Pod churn: names are reused at once and nothing leaks.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -36,7 +36,7 @@ pub(super) fn inventory(bench: &Bench) -> Vec<String> {
         lines.push(format!("{subnet} {} {ranges}", status["v4usingIPs"].as_i64().unwrap_or_default()));
     }
     let counters = bench.core().counters();
-    lines.push(format!("leases {} units {} rows {}", counters.leases, counters.units, counters.rows));
+    lines.push(format!("allocations {} units {} rows {}", counters.leases, counters.units, counters.rows));
     lines.sort();
     lines
 }
@@ -60,7 +60,7 @@ fn ports(bench: &Bench) -> BTreeMap<String, String> {
     .collect()
 }
 
-/// Pod, port, IP object and lease say the same, and no address is used twice.
+/// Pod, port, IP object and allocation agree, and no address is used twice.
 pub(super) fn check_pods(bench: &Bench, context: &str) {
     let ports = ports(bench);
     let mut seen = BTreeSet::new();
@@ -148,12 +148,12 @@ fn a_successor_that_asks_for_another_address_gets_it() {
 }
 
 #[test]
-fn a_conflicting_request_is_refused_by_name_and_heals() {
+fn a_conflicting_request_is_reported_and_recovers() {
     let mut bench = Bench::cluster(300);
-    let wish = json!({ "ovn.kubernetes.io/ip_address": "10.16.0.77" });
-    bench.add_pod_with("a-0", "n-1", wish.clone());
+    let requested = json!({ "ovn.kubernetes.io/ip_address": "10.16.0.77" });
+    bench.add_pod_with("a-0", "n-1", requested.clone());
     bench.settle();
-    bench.add_pod_with("b-0", "n-1", wish);
+    bench.add_pod_with("b-0", "n-1", requested);
     bench.settle();
     assert_eq!(bench.api.annotation(&pod("web", "b-0"), "ovn.kubernetes.io/routed"), None);
     let warnings: Vec<_> = bench.processes[0].events.iter().filter(|e| e.warning).collect();
@@ -165,7 +165,7 @@ fn a_conflicting_request_is_refused_by_name_and_heals() {
 }
 
 #[test]
-fn ended_pods_give_back_what_they_had() {
+fn finished_pods_release_everything() {
     let mut bench = Bench::cluster(400);
     let empty = inventory(&bench);
     for name in ["deleted", "evicted", "completed", "lost"] {
@@ -183,7 +183,7 @@ fn ended_pods_give_back_what_they_had() {
     assert!(ports(&bench).contains_key("lost.web"));
     bench.pass(40_000);
     assert_eq!(ports(&bench), BTreeMap::new());
-    let names = |line: &String| !line.starts_with("leases");
+    let names = |line: &String| !line.starts_with("allocations");
     let now: Vec<_> = inventory(&bench).into_iter().filter(names).collect();
     assert_eq!(now, empty.iter().filter(|l| names(l)).cloned().collect::<Vec<_>>());
     for name in ["evicted", "completed", "lost"] {
@@ -255,7 +255,7 @@ fn nodes_come_and_go() {
 }
 
 #[test]
-fn a_deleted_ip_object_of_a_living_pod_is_written_anew() {
+fn a_deleted_ip_object_of_a_running_pod_is_recreated() {
     let mut bench = Bench::cluster(800);
     bench.add_pod("a-0", "n-1");
     bench.settle();
@@ -266,10 +266,10 @@ fn a_deleted_ip_object_of_a_living_pod_is_written_anew() {
     assert!(record["metadata"]["deletionTimestamp"].is_null());
 }
 
-/// A subnet that is deleted before its finalizer is on it is gone at once: nobody may have
-/// been told an address of it.
+/// A subnet that is deleted before it has the finalizer is gone at once, so none of its addresses may have
+/// been published.
 #[test]
-fn a_subnet_deleted_as_soon_as_it_is_made_takes_no_pod_along() {
+fn a_subnet_deleted_right_after_creation_strands_no_pod() {
     let extra = ObjectRef::cluster(Kind::Subnet, "extra");
     let mut outcomes = BTreeSet::new();
     for seed in 0..60 {
@@ -277,7 +277,8 @@ fn a_subnet_deleted_as_soon_as_it_is_made_takes_no_pod_along() {
         let spec = json!({ "cidrBlock": "10.20.0.0/24", "namespaces": ["web"] });
         bench.api.create(&extra, json!({ "spec": spec })).unwrap();
         bench.add_pod("a-0", "n-1");
-        // The finalizer may be late. At any moment, or as soon as the pod was told its address.
+        // The finalizer may be late. Delete at a random moment, or as soon as the pod's address is
+        // published.
         bench.faults = Faults { write: 40, ..Faults::default() };
         let told =
             |bench: &Bench| bench.api.annotation(&pod("web", "a-0"), "ovn.kubernetes.io/routed").is_some();

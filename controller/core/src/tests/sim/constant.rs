@@ -1,5 +1,5 @@
-//! Constant work: what nothing depends on compiles nothing, and what one pod costs
-//! does not depend on how many there are.
+//! Constant work: irrelevant changes compile nothing, and the cost of a pod is independent of the number of
+//! pods.
 
 use crds::keys;
 use ovsdb::testing::{Database, northbound};
@@ -72,7 +72,7 @@ fn status_heartbeats_and_unrelated_labels_compile_nothing() {
     for (object, patch) in changes {
         let cost = spent(&mut bench, |bench| bench.api.edit(&object, patch.clone()));
         assert_eq!((cost.compiled, cost.operations), (0, 0), "{object}: {patch}");
-        // The last one took the list of conditions away, which is put back.
+        // The last patch removed the conditions, which are restored.
         assert!(
             cost.writes == 0 || patch["status"]["conditions"][0]["type"] == "Somebodys",
             "{object}: {patch}"
@@ -104,7 +104,7 @@ fn a_relabelled_namespace_is_one_unit_whatever_lives_in_it() {
         let namespace = ObjectRef::cluster(Kind::Namespace, "web");
         let cost = spent(&mut bench, |bench| bench.api.edit(&namespace, relabel.clone()));
         assert_eq!(bench.api.annotation(&namespace, "ovn.kubernetes.io/logical_switch"), Some("extra"));
-        // Pods keep what they were told: one write, the namespace's own.
+        // Pods keep their annotations, so only the namespace is written.
         (cost.compiled, cost.operations, cost.writes)
     });
     assert_eq!(costs[0], costs[1]);
@@ -148,10 +148,9 @@ fn crowd() -> Core {
     core
 }
 
-/// Issue 5, constant work: labels of a namespace with 10,000 pods touch the rows and objects
-/// that really change, which are none of the pods'.
+/// Relabelling a namespace with 10,000 pods touches none of the pods' rows or objects.
 #[test]
-fn ten_thousand_pods_are_not_looked_at_when_their_namespace_is_relabelled() {
+fn relabelling_a_namespace_compiles_none_of_its_ten_thousand_pods() {
     let mut core = crowd();
     let before = core.counters();
     assert!(before.leases >= 10_000 && before.rows >= 10_000, "{before:?}");
@@ -162,7 +161,7 @@ fn ten_thousand_pods_are_not_looked_at_when_their_namespace_is_relabelled() {
     assert_eq!(after.compiled - before.compiled, 1, "the namespace");
     assert_eq!((after.rows, after.members, after.leases), (before.rows, before.members, before.leases));
     assert!(!outputs.iter().any(|output| matches!(output, Output::Transact { .. } | Output::Kube { .. })));
-    assert!(core.plan() == plan, "no row of a pod is to be written anew");
+    assert!(core.plan() == plan, "no row of a pod is to be rewritten");
     let bound = core.explain(&ObjectRef::cluster(Kind::Namespace, "web")).to_string();
     assert!(bound.contains("extra"), "{bound}");
     assert_eq!(core.verify().first, Vec::<String>::new());

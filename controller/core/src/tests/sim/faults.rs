@@ -1,4 +1,4 @@
-//! Lost transactions, hand-overs, culprits, other people's rows.
+//! Lost transactions, handovers, failing units and foreign rows.
 
 use ovsdb::{Operation, Value};
 use serde_json::json;
@@ -9,7 +9,7 @@ use crate::model::facts::{Kind, ObjectRef};
 use crate::model::io::Input;
 
 #[test]
-fn lost_transactions_are_found_out_and_nothing_is_doubled() {
+fn lost_transactions_are_detected_and_nothing_is_duplicated() {
     let mut lost = 0;
     for seed in 0..20 {
         let mut bench = Bench::cluster(2000 + seed);
@@ -35,7 +35,7 @@ fn a_leader_that_wakes_up_after_a_hand_over_writes_nothing() {
         for i in 0..4 {
             bench.add_pod(&format!("p-{i}"), "n-1");
         }
-        // Suspended in the middle of things, requests and all.
+        // Suspend it with requests in flight.
         for _ in 0..bench.rng.below(40) {
             bench.step();
         }
@@ -102,14 +102,14 @@ fn a_follower_writes_nothing_at_all() {
 }
 
 #[test]
-fn one_culprit_does_not_hold_up_the_others() {
+fn a_failing_unit_does_not_block_the_others() {
     let mut bench = Bench::cluster(2400);
     let switch = {
         let replica = bench.db.replica();
         replica.table("Logical_Switch").unwrap().find_one("name", &Value::string("join")).unwrap().uuid
     };
-    // A port of that name hangs elsewhere, marked as somebody else's, and what is
-    // ours there can't be had: the name is unique.
+    // A foreign port on another switch has the name, which must be unique, so the pod's port cannot be
+    // created.
     let foreign = ovsdb::Uuid::from_u128(0xf1);
     bench.processes[0].paused = true;
     for i in 0..30 {
@@ -133,7 +133,7 @@ fn one_culprit_does_not_hold_up_the_others() {
 }
 
 #[test]
-fn other_peoples_rows_stay_byte_by_byte() {
+fn foreign_rows_stay_byte_for_byte() {
     let mut bench = Bench::new(2500);
     let mut legacy = ovsdb::testing::Database::new(ovsdb::testing::northbound());
     let (router, switch) = (ovsdb::Uuid::from_u128(1), ovsdb::Uuid::from_u128(2));
@@ -228,7 +228,7 @@ fn other_peoples_rows_stay_byte_by_byte() {
             assert_eq!(after.row(table.name(), &row.uuid), Some(row));
         }
     }
-    // Adopted, not doubled, and still holding what others put there.
+    // Adopted without a duplicate, and with its foreign children intact.
     let adopted = after.row("Logical_Router", &router).unwrap();
     assert!(adopted.set("nat").unwrap().contains(&foreign[0].into()));
     assert!(adopted.set("policies").unwrap().contains(&foreign[1].into()));
@@ -237,7 +237,7 @@ fn other_peoples_rows_stay_byte_by_byte() {
 }
 
 #[test]
-fn a_subnet_that_overlaps_says_so_and_heals() {
+fn an_overlapping_subnet_is_reported_and_recovers() {
     let mut bench = Bench::cluster(2600);
     let extra = ObjectRef::cluster(Kind::Subnet, "aaa");
     bench.api.create(&extra, json!({ "spec": { "cidrBlock": "10.16.8.0/24" } })).unwrap();

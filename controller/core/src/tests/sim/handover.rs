@@ -1,4 +1,4 @@
-//! What one leader has on the wire when the next one begins.
+//! Writes of the old leader that are in flight during a handover.
 
 use serde_json::json;
 
@@ -6,13 +6,13 @@ use super::Bench;
 use super::bench::pod;
 use crate::model::facts::{Kind, ObjectRef};
 
-/// A subnet is deleted and unused, and the leader has sent off its last finalizer when another
-/// one takes over, whose watch of subnets has not come so far. A pod asks for an address there:
-/// it gets none, whether the write arrives before or after, and is told why.
+/// The leader has sent the removal of a deleted subnet's last finalizer when a new leader with a lagging
+/// watch takes over. A pod that requests an address there gets none and reports why, whenever the write
+/// arrives.
 #[test]
-fn a_subnet_that_ends_during_a_handover_gives_no_address() {
+fn a_subnet_deleted_during_a_handover_allocates_nothing() {
     let kinds = [json!({ "vpc": "ovn-cluster" }), json!({ "provider": "wan.web" })];
-    // When the list of the new leader comes is drawn too.
+    // The arrival of the new leader's list is random too.
     for seed in 0..64 {
         let (overlay, arrives_late) = (seed & 1 == 0, seed & 2 == 0);
         let mut bench = Bench::cluster(seed);
@@ -27,29 +27,29 @@ fn a_subnet_that_ends_during_a_handover_gives_no_address() {
         let new = bench.start();
         bench.settle();
         assert!(bench.api.get(&extra).unwrap()["metadata"]["finalizers"][0].is_string());
-        // The old leader alone learns of the deletion, and answers.
+        // Only the old leader sees the deletion and reacts.
         bench.processes[new].lagging.insert(Kind::Subnet);
         bench.api.delete(&extra, 0);
         bench.watch(old, Kind::Subnet);
-        let wire = bench.take_writes(old);
-        assert!(wire.iter().any(|write| format!("{write:?}").contains("finalizers")), "{wire:?}");
+        let in_flight = bench.take_writes(old);
+        assert!(in_flight.iter().any(|write| format!("{write:?}").contains("finalizers")), "{in_flight:?}");
         bench.processes[old].paused = true;
         bench.elect(new);
         let arrive = |bench: &mut Bench| {
-            for write in &wire {
+            for write in &in_flight {
                 let _ = bench.api.write(write);
             }
         };
         if !arrives_late {
             arrive(&mut bench);
         }
-        let wish = if overlay {
+        let requested = if overlay {
             json!({ "ovn.kubernetes.io/logical_switch": "extra" })
         } else {
             json!({ "k8s.v1.cni.cncf.io/networks": "wan" })
         };
-        bench.add_pod_with("late", "n-1", wish);
-        // Not for longer: what a watch that lags for ever does not show is tried for ever.
+        bench.add_pod_with("late", "n-1", requested);
+        // Bound the time: with a permanently lagging watch, retries never end.
         while bench.step() {}
         if arrives_late {
             arrive(&mut bench);
@@ -72,7 +72,7 @@ fn a_subnet_that_ends_during_a_handover_gives_no_address() {
     }
 }
 
-/// A list that was asked for by an election before says nothing about this one.
+/// A list requested by an earlier election does not count for this one.
 #[test]
 fn each_election_asks_for_a_list_of_its_own() {
     use crate::model::io::{Input, Output};

@@ -1,7 +1,6 @@
-//! Order independence: for a set of objects, every order of creation, every
-//! interleaving and every restart on the way ends in the same rows, objects and
-//! conditions. Exactly where all addresses are static, otherwise given the leases; of
-//! two that want the same thing one has it, the other says who, and heals.
+//! Order independence: every creation order, interleaving and restart gives the same rows, objects and
+//! conditions. The result is exact with static addresses, and otherwise equal up to the allocations. In a
+//! conflict one object wins, and the other reports it and recovers later.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +18,7 @@ pub(super) type Set = Vec<(ObjectRef, Value)>;
 pub(super) fn node(name: &str, number: usize, fixed: bool) -> (ObjectRef, Value) {
     let mut annotations = json!({ "ovn.kubernetes.io/chassis": format!("chassis-{name}") });
     if fixed {
-        // Its lease exists already, as after a restart.
+        // It is already allocated, as after a restart.
         for (key, value) in [
             ("allocated", "true".to_owned()),
             ("logical_switch", "join".to_owned()),
@@ -67,8 +66,7 @@ fn nat_eip(name: &str, subnet: &str, ip: &str) -> (ObjectRef, Value) {
     (ObjectRef::cluster(Kind::Other(IPTABLES_EIPS), name), body)
 }
 
-/// A cluster of about thirty objects drawn from a seed. All requests can be met: what
-/// collides has tests of its own.
+/// A random cluster of about thirty objects, without conflicts, which have their own tests.
 fn generated(rng: &mut Rng, fixed: bool) -> Set {
     let mut set = Set::new();
     for number in 1..=3 {
@@ -83,11 +81,11 @@ fn generated(rng: &mut Rng, fixed: bool) -> Set {
     let selector = json!({ "namespaceSelectors": [{ "matchLabels": { "tier": "front" } }],
         "private": rng.chance(50), "allowSubnets": ["10.20.0.0/24"] });
     set.push(subnet("selected", "10.21.0.0/24", selector));
-    // The same block as a subnet of the default VPC.
-    // (With dynamic addresses another one: which lease is whose is told by the address.)
+    // The same CIDR as a subnet of the default VPC. With dynamic addresses it differs, since allocations are
+    // identified by address.
     let apart = if fixed { "10.20.0.0/24" } else { "10.25.0.0/24" };
     set.push(subnet("apart", apart, json!({ "vpc": "vpc-1", "namespaces": ["isolated"] })));
-    // Of several gateways the one that served first stays: history, by contract.
+    // The active gateway depends on history by design: the first one stays.
     let central = json!({ "gatewayType": "centralized", "gatewayNode": "n-1", "namespaces": ["far"] });
     set.push(subnet("central", "10.22.0.0/24", central));
     set.push(namespace("far", json!({})));
@@ -114,8 +112,8 @@ fn generated(rng: &mut Rng, fixed: bool) -> Set {
             "ovn.kubernetes.io/ip_address": format!("{block}.{}", 100 + index),
             "ovn.kubernetes.io/mac_address": format!("02:00:00:00:01:{index:02x}"),
         });
-        // A pod without wishes is served by the subnets that its namespace has at that
-        // moment; one that names its subnet waits for it.
+        // A pod without requests uses its namespace's current subnets, while one that names a subnet waits
+        // for it.
         let named = json!({ "ovn.kubernetes.io/logical_switch": switch });
         let annotations = if fixed || rng.chance(30) { wants } else { named };
         set.push(pod_of(namespace, &format!("p-{index}"), &host, annotations));
@@ -136,7 +134,7 @@ fn generated(rng: &mut Rng, fixed: bool) -> Set {
     set
 }
 
-/// A virtual machine on its way from one node to another, in any phase.
+/// A migrating VM, in any phase.
 fn machine(rng: &mut Rng, fixed: bool, set: &mut Set) {
     let of = |kind: Kind, name: &str| ObjectRef::namespaced(kind, "web", name);
     let phase = ["Pending", "Scheduling", "Running", "Succeeded", "Failed"][rng.below(5)];
@@ -165,7 +163,7 @@ fn machine(rng: &mut Rng, fixed: bool, set: &mut Set) {
     }
 }
 
-/// Creates a set in an order, with steps between drawn from the seed, and restarts.
+/// Creates the objects in an order, with random steps and restarts in between.
 pub(super) fn build(seed: u64, set: &Set, order: &[usize], restarts: usize) -> Bench {
     let mut bench = Bench::new(seed);
     bench.verify_every = 101;
@@ -208,7 +206,7 @@ fn with_static_addresses_every_interleaving_ends_exactly_the_same() {
 }
 
 #[test]
-fn with_dynamic_addresses_every_interleaving_ends_the_same_given_the_leases() {
+fn with_dynamic_addresses_every_interleaving_ends_the_same_up_to_allocations() {
     same(false, seeds(16).map(|seed| 10_000 + seed));
 }
 
@@ -220,15 +218,14 @@ fn condition(bench: &Bench, name: &str, kind: &str) -> (String, String) {
     (text("status"), text("message"))
 }
 
-/// All orders of a small set in which two subnets want one block and two pods one
-/// address.
+/// All orders of a small set in which two subnets want one CIDR and two pods one address.
 #[test]
-fn of_conflicting_requests_one_wins_in_every_order_and_the_other_heals() {
-    let wish = json!({ "ovn.kubernetes.io/ip_address": "10.16.0.77", "ovn.kubernetes.io/mac_address": "02:00:00:00:01:77" });
+fn one_conflicting_request_wins_in_every_order_and_the_other_recovers() {
+    let requested = json!({ "ovn.kubernetes.io/ip_address": "10.16.0.77", "ovn.kubernetes.io/mac_address": "02:00:00:00:01:77" });
     let set: Set = vec![
         namespace("web", json!({})),
-        pod_of("web", "a", "n-1", wish.clone()),
-        pod_of("web", "b", "n-1", wish),
+        pod_of("web", "a", "n-1", requested.clone()),
+        pod_of("web", "b", "n-1", requested),
         subnet("s-a", "10.30.0.0/24", json!({})),
         subnet("s-b", "10.30.0.0/24", json!({})),
     ];
@@ -244,14 +241,14 @@ fn of_conflicting_requests_one_wins_in_every_order_and_the_other_heals() {
         let (winner, loser) = if routed(&bench, "a") { ("a", "b") } else { ("b", "a") };
         assert!(routed(&bench, winner) && !routed(&bench, loser), "order {order:?}");
         let told = bench.warned(&pod("web", loser), &[&format!("{winner}.web"), "10.16.0.77"]);
-        assert!(told, "order {order:?}: {loser} is told of {winner}");
+        assert!(told, "order {order:?}: {loser} reports {winner}");
         let (valid, invalid) =
             if condition(&bench, "s-a", "Validated").0 == "True" { ("s-a", "s-b") } else { ("s-b", "s-a") };
         assert_eq!(condition(&bench, valid, "Validated").0, "True", "order {order:?}");
         let (status, message) = condition(&bench, invalid, "Validated");
         assert_eq!(status, "False", "order {order:?}");
         assert!(message.contains(valid), "order {order:?}: {message}");
-        // The winners go: the others have it, and then all orders are the same again.
+        // Once the winners are deleted, the others succeed and all orders agree again.
         bench.api.delete(&ObjectRef::cluster(Kind::Subnet, valid), 0);
         bench.api.remove(&pod("web", winner));
         bench.pass(90_000);
@@ -272,19 +269,19 @@ fn of_conflicting_requests_one_wins_in_every_order_and_the_other_heals() {
     }
 }
 
-/// All orders of a macvlan network's objects in which a pod asks for the address that a NAT
-/// gateway has, with restarts: one has it, the other is told who that is, and heals.
+/// All orders, with restarts, of a macvlan network in which a pod requests a NAT gateway's address. One wins,
+/// and the other reports the conflict and recovers later.
 #[test]
-fn an_iptables_eip_and_a_pod_quarrel_alike_in_every_order() {
+fn an_iptables_eip_conflict_resolves_in_every_order() {
     let config = json!({ "type": "macvlan", "ipam": { "type": "kube-ovn" } }).to_string();
     let nad = (ObjectRef::namespaced(Kind::Nad, "web", "wan"), json!({ "spec": { "config": config } }));
-    let wish =
+    let requested =
         json!({ "k8s.v1.cni.cncf.io/networks": "wan", "wan.web.kubernetes.io/ip_address": "172.20.0.2" });
     let set: Set = vec![
         namespace("web", json!({})),
         nad,
         subnet("wan", "172.20.0.0/24", json!({ "provider": "wan.web" })),
-        pod_of("web", "a", "n-1", wish),
+        pod_of("web", "a", "n-1", requested),
         nat_eip("e-1", "wan", "172.20.0.2"),
     ];
     let eip = ObjectRef::cluster(Kind::Other(IPTABLES_EIPS), "e-1");
@@ -306,8 +303,8 @@ fn an_iptables_eip_and_a_pod_quarrel_alike_in_every_order() {
         let (loser, winner) =
             if given(&bench) { (eip.clone(), "a.web.wan.web") } else { (pod("web", "a"), "IptablesEIP e-1") };
         winners[usize::from(given(&bench))] += 1;
-        assert!(bench.warned(&loser, &[winner]), "order {order:?}: {loser} is told of {winner}");
-        // A new leader, which does not know yet who is refused, takes nothing back meanwhile.
+        assert!(bench.warned(&loser, &[winner]), "order {order:?}: {loser} reports {winner}");
+        // A new leader does not clear the error before it has retried the allocation.
         bench.succeed();
         assert_eq!(bench.api.writes, Vec::<String>::new(), "order {order:?}: a restart");
         if given(&bench) {
@@ -316,7 +313,7 @@ fn an_iptables_eip_and_a_pod_quarrel_alike_in_every_order() {
             bench.api.remove(&eip);
         }
         bench.pass(90_000);
-        assert!(if loser == eip { !error(&bench) } else { given(&bench) }, "order {order:?}: it heals");
+        assert!(if loser == eip { !error(&bench) } else { given(&bench) }, "order {order:?}: it recovers");
         bench.verify();
     }
     assert!(winners.iter().all(|count| *count > 0), "{winners:?}");

@@ -1,6 +1,5 @@
-//! A pod whose port would have the name of somebody else's (`world/namesakes.rs`): in every
-//! order the other one has it, the pod is told whose it is, and each has its own as soon as
-//! the other is gone.
+//! Port name collisions (`world/name_collisions.rs`). In every order the other object wins and the pod's
+//! warning names it. Each gets the port once the other is gone.
 
 use serde_json::{Value, json};
 
@@ -22,9 +21,9 @@ fn switch_of(bench: &Bench, port: &str) -> Option<String> {
     switch.str("name").map(str::to_owned)
 }
 
-/// `set` without the last two, which are in every order: the pod, and whose name it would
-/// share. `switch` is where the port belongs.
-fn quarrel(set: Set, switch: &str, words: &str) {
+/// The last two objects of `set` are the pod and the object that it collides with, and are created in every
+/// order. `switch` is where the port belongs.
+fn conflict(set: Set, switch: &str, words: &str) {
     let two = &set[set.len() - 2..];
     let [(wanting, _), (other, body)] = two else { unreachable!() };
     let port = format!("{}.{}", wanting.name, wanting.namespace);
@@ -37,14 +36,14 @@ fn quarrel(set: Set, switch: &str, words: &str) {
         let theirs = |bench: &Bench| switch_of(bench, &port).as_deref() == Some(switch);
         let context = format!("{port}, order {order:?}");
         assert!(theirs(&bench), "{context}: {:?}", switch_of(&bench, &port));
-        assert!(bench.warned(wanting, &[words, &port]), "{context}: the pod is told");
-        // Without the other one the pod has its port, and gives it back.
+        assert!(bench.warned(wanting, &[words, &port]), "{context}: the pod gets a warning");
+        // Without the other object the pod gets the port, and later gives it back.
         let users = || set.iter().filter(|(object, _)| object.kind == Kind::OvnEip);
         users().for_each(|(user, _)| bench.api.delete(user, 0));
         bench.settle();
         bench.api.delete(other, 0);
         bench.pass(90_000);
-        assert!(routed(&bench), "{context}: it heals");
+        assert!(routed(&bench), "{context}: it recovers");
         assert!(switch_of(&bench, &port).is_some() && !theirs(&bench), "{context}");
         bench.verify();
         bench.api.create(other, body.clone()).unwrap();
@@ -53,7 +52,7 @@ fn quarrel(set: Set, switch: &str, words: &str) {
         }
         bench.pass(90_000);
         assert!(theirs(&bench), "{context}: who came back, {:?}", switch_of(&bench, &port));
-        // What the pod does is nothing to the other one.
+        // Changes to the pod do not affect the other object.
         bench.api.remove(wanting);
         bench.pass(90_000);
         assert!(theirs(&bench), "{context}: without the pod");
@@ -67,20 +66,20 @@ fn set_of(more: impl IntoIterator<Item = (ObjectRef, Value)>) -> Set {
 }
 
 #[test]
-fn a_nodes_port_is_the_nodes() {
+fn a_node_port_wins_over_a_pod() {
     let set = [namespace("b", json!({})), pod_of("b", "node-a", "n-1", json!({})), node("a.b", 4, true)];
-    quarrel(set_of(set), "join", "node a.b");
+    conflict(set_of(set), "join", "node a.b");
 }
 
 #[test]
-fn a_queriers_port_is_the_subnets() {
+fn a_querier_port_wins_over_a_pod() {
     let snooping = subnet("wan", "10.40.0.0/24", json!({ "enableMulticastSnoop": true }));
     let set = [namespace("wan", json!({})), pod_of("wan", "mcast-querier", "n-1", json!({})), snooping];
-    quarrel(set_of(set), "wan", "Subnet wan");
+    conflict(set_of(set), "wan", "Subnet wan");
 }
 
 #[test]
-fn the_way_to_the_wire_is_the_subnets() {
+fn a_localnet_port_wins_over_a_pod() {
     let network = (ObjectRef::cluster(Kind::ProviderNetwork, "net1"), json!({ "spec": {} }));
     let vlan = (ObjectRef::cluster(Kind::Vlan, "v-7"), json!({ "spec": { "id": 7, "provider": "net1" } }));
     let wired = subnet("wan", "10.40.0.0/24", json!({ "vlan": "v-7", "gateway": "10.40.0.1" }));
@@ -88,22 +87,22 @@ fn the_way_to_the_wire_is_the_subnets() {
     let eip = (ObjectRef::cluster(Kind::OvnEip, "n-1"), json!({ "spec": spec }));
     let wanting = pod_of("wan", "localnet", "n-1", json!({}));
     let set = [network, vlan, eip, namespace("wan", json!({})), wanting, wired];
-    quarrel(set_of(set), "wan", "Subnet wan");
+    conflict(set_of(set), "wan", "Subnet wan");
 }
 
 #[test]
-fn the_way_to_the_router_is_the_subnets() {
+fn a_router_port_wins_over_a_pod() {
     let dotted = subnet("x.y", "10.40.0.0/24", json!({}));
     let set = [namespace("y-ovn-cluster", json!({})), pod_of("y-ovn-cluster", "x", "n-1", json!({})), dotted];
-    quarrel(set_of(set), "x.y", "Subnet x.y");
+    conflict(set_of(set), "x.y", "Subnet x.y");
 }
 
 #[test]
-fn another_pods_interface_is_that_pods() {
+fn another_pods_interface_wins_over_a_pod() {
     let config = json!({ "type": "kube-ovn", "provider": "net.web.ovn" }).to_string();
     let nad = (ObjectRef::namespaced(Kind::Nad, "web", "net"), json!({ "spec": { "config": config } }));
     let attached = pod_of("web", "a", "n-1", json!({ "k8s.v1.cni.cncf.io/networks": "net" }));
     let second = subnet("second", "10.40.0.0/24", json!({ "provider": "net.web.ovn" }));
     let dotted = pod_of("ovn", "a.web.net.web", "n-1", json!({}));
-    quarrel(set_of([nad, second, namespace("ovn", json!({})), dotted, attached]), "second", "pod web/a");
+    conflict(set_of([nad, second, namespace("ovn", json!({})), dotted, attached]), "second", "pod web/a");
 }

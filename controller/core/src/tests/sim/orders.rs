@@ -80,8 +80,7 @@ fn build(seed: u64, order: &[usize]) -> Bench {
             }
             Thing::Namespace(name) => bench.add_namespace(name),
             Thing::Node(name, ip) => {
-                // Its lease exists already, as after a restart: orders then end
-                // exactly the same.
+                // It is already allocated, as after a restart, so all orders give exactly the same result.
                 let number = &name[2..];
                 bench.add_node_with(
                     name,
@@ -156,7 +155,7 @@ fn same_from(orders: &[Vec<usize>]) {
     }
 }
 
-/// MAC addresses of router ports are drawn when the row is made.
+/// Router port MACs are generated when the row is created.
 fn strip_macs(content: &mut BTreeMap<String, BTreeMap<String, String>>) {
     for (name, columns) in content.iter_mut() {
         if name.starts_with("Logical_Router_Port") {
@@ -166,7 +165,7 @@ fn strip_macs(content: &mut BTreeMap<String, BTreeMap<String, String>>) {
 }
 
 #[test]
-fn step_by_step_equals_all_at_once() {
+fn incremental_state_equals_a_full_recompute() {
     for seed in seeds(40) {
         let mut bench = Bench::cluster(1000 + seed);
         bench.faults = Faults { lost: 2, relist: 3, write: 3 };
@@ -174,7 +173,7 @@ fn step_by_step_equals_all_at_once() {
             if bench.rng.chance(20) {
                 random_external_change(&mut bench);
             } else if bench.rng.chance(25) {
-                random_machine_change(&mut bench);
+                random_vm_change(&mut bench);
             } else if bench.rng.chance(30) {
                 random_network_change(&mut bench);
             } else {
@@ -184,8 +183,8 @@ fn step_by_step_equals_all_at_once() {
                 bench.step();
             }
         }
-        // Pods that were given an address of a subnet, but not told before it fell out
-        // with another one, are asked anew after a restart.
+        // A pod whose address was not published before its subnet came into conflict is allocated again
+        // after a restart.
         let extra = ObjectRef::cluster(Kind::Subnet, "extra");
         if bench.api.get(&extra).is_some() {
             let healed = json!({ "cidrBlock": "10.20.0.0/24", "gateway": "10.20.0.1", "excludeIps": [] });
@@ -194,7 +193,7 @@ fn step_by_step_equals_all_at_once() {
         bench.faults = Faults::default();
         bench.settle();
         assert!(bench.core().quiet(), "seed {seed}: {}\n{:#?}", bench.core().status(), bench.core().plan());
-        // A fresh controller, compiling everything from nothing, finds nothing to do.
+        // A fresh controller that compiles from scratch finds nothing to do.
         let second = bench.succeed();
         assert_eq!(
             bench.processes[second].transactions.len(),
@@ -206,8 +205,8 @@ fn step_by_step_equals_all_at_once() {
     }
 }
 
-/// More seeds on demand, `WEIR_SIM_SEEDS=1000 cargo test sim`, and others: `WEIR_SIM_FIRST` is the
-/// first. A failure names its seed.
+/// Set the number of seeds with `WEIR_SIM_SEEDS=1000 cargo test sim`, and the first with `WEIR_SIM_FIRST`. A
+/// failure prints its seed.
 pub(super) fn seeds(usual: u64) -> std::ops::Range<u64> {
     let number = |name: &str| std::env::var(name).ok().and_then(|n| n.parse().ok());
     let first = number("WEIR_SIM_FIRST").unwrap_or(0);
@@ -260,9 +259,8 @@ pub(super) fn random_change(bench: &mut Bench) {
     }
 }
 
-/// A virtual machine that starts, stops, moves, fails, comes and goes, its parts in
-/// whatever order.
-fn random_machine_change(bench: &mut Bench) {
+/// Random changes to a VM and its parts: creation, start, stop, migration, failure and deletion.
+fn random_vm_change(bench: &mut Bench) {
     let of = |kind: Kind, name: &str| ObjectRef::namespaced(kind, "web", name);
     let vm = of(Kind::VirtualMachine, "vm");
     let vmi = of(Kind::VirtualMachineInstance, "vm");
@@ -300,8 +298,8 @@ fn random_machine_change(bench: &mut Bench) {
             }
             let annotations =
                 if coin { json!({}) } else { json!({ "kubevirt.io/migrationJobName": "move" }) };
-            // With its owner from the start, as KubeVirt makes it: a pod that is taken for a plain one
-            // is told another port's address.
+            // Create it with its owner, as KubeVirt does. Otherwise it would get a plain pod's port and
+            // address.
             let owners = owner("VirtualMachineInstance");
             bench.add_pod_of(name, node, annotations, owners);
         }
@@ -323,7 +321,7 @@ fn random_external_change(bench: &mut Bench) {
         (ObjectRef::cluster(Kind::OvnEip, "n-1"), eip("lsp")),
         (ObjectRef::cluster(Kind::OvnEip, "n-3"), eip("lsp")),
         (ObjectRef::cluster(Kind::OvnEip, "fip"), eip("nat")),
-        // Addresses of NAT gateways that pods are given too.
+        // NAT gateway addresses that overlap with those of pods.
         (ObjectRef::cluster(Kind::Other(IPTABLES_EIPS), "given"), nat("10.16.0.3", "10.16.0.3")),
         (ObjectRef::cluster(Kind::Other(IPTABLES_EIPS), "asked"), nat("10.16.0.5", "")),
     ];
@@ -353,7 +351,7 @@ fn random_external_change(bench: &mut Bench) {
     }
 }
 
-/// Subnets, VPCs and gateway nodes that change, with any quarrel.
+/// Random changes to subnets, VPCs and gateway nodes, including conflicts.
 fn random_network_change(bench: &mut Bench) {
     let extra = ObjectRef::cluster(Kind::Subnet, "extra");
     let vpc = ObjectRef::cluster(Kind::Vpc, "blue");

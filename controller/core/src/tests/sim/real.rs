@@ -108,7 +108,7 @@ impl Driver {
         }
     }
 
-    /// Runs until `done`, which a lost case would never be.
+    /// Runs until `done`, and fails on a timeout.
     async fn until(&mut self, what: &str, done: impl Fn(&Self) -> bool) {
         loop {
             self.watches();
@@ -150,8 +150,7 @@ async fn the_fence_holds_on_a_real_server() {
     first.until("the pod", |d| d.routed("a-0") && d.core.quiet()).await;
     assert_eq!(first.core.counters().commit.failures, 0);
 
-    // Another process takes over; the first does not look at what the database says
-    // and goes on with what it has in mind.
+    // Another process takes over, while the first ignores database updates and keeps writing.
     let mut second = Driver::new(&server);
     second.input(Input::Elected { epoch: "epoch-2".into() });
     second.until("leadership", |d| d.core.leading() && d.core.quiet()).await;

@@ -19,7 +19,7 @@ fn uuid(replica: &Replica, table: &str, name: &str) -> ovsdb::Uuid {
     replica.table(table).unwrap().find_one("name", &Value::string(name)).unwrap().uuid
 }
 
-/// A process that dies: nothing it asked for is done any more.
+/// Kills a process and discards its pending requests.
 fn kill(bench: &mut Bench) {
     bench.processes.last_mut().unwrap().paused = true;
 }
@@ -82,7 +82,7 @@ fn a_restart_at_any_point_ends_the_same() {
         for i in 0..3 {
             bench.add_pod(&format!("p-{i}"), "n-1");
         }
-        // Every thirty steps of the way, and always once in the middle of things.
+        // Restart every thirty steps, and at least once with work in progress.
         for _ in 0..(seed * 7 % 120) {
             bench.step();
         }

@@ -1,6 +1,6 @@
-//! Everything at once: pods, nodes and hands on the database, two controllers that
-//! are suspended, fenced, killed and elected, lost transactions and failed writes.
-//! At the end all is as if nothing had happened.
+//! All faults at once: pod and node churn, manual database edits, lost transactions, failed writes, and two
+//! controllers that are suspended, fenced, killed and elected. The final state must equal that of a run
+//! without faults.
 
 use super::Bench;
 use super::bench::Faults;
@@ -22,15 +22,14 @@ impl Election {
             0 => bench.input(self.leader, Input::Deposed),
             // Suspended; it wakes up some time after the hand-over, or never.
             1 | 2 => bench.processes[self.leader].paused = true,
-            // The lease is lost, which the old leader learns from the fence only.
+            // The Lease is lost, which the old leader learns only from the fence.
             _ => {}
         }
         std::mem::swap(&mut self.leader, &mut self.standby);
         bench.elect(self.leader);
     }
 
-    /// A process that is fenced exits and is started anew; one that was suspended
-    /// may wake up.
+    /// A fenced process exits and is restarted. A suspended one may resume.
     fn tend(&mut self, bench: &mut Bench) {
         if bench.processes[self.standby].paused && bench.rng.chance(5) {
             bench.processes[self.standby].paused = false;
@@ -46,7 +45,7 @@ impl Election {
 }
 
 #[test]
-fn after_any_trouble_all_is_as_if_nothing_had_happened() {
+fn the_cluster_converges_after_any_faults() {
     for seed in seeds(25) {
         let mut bench = Bench::cluster(5000 + seed);
         let empty = inventory(&bench);
@@ -73,8 +72,7 @@ fn after_any_trouble_all_is_as_if_nothing_had_happened() {
         bench.pass(60_000);
         let context = format!("seed {seed}");
         assert!(bench.core().quiet(), "{context}: {}", bench.core().status());
-        // Pods on a node that is gone, or bound to a subnet that this version does not
-        // serve, have no network; everybody else does.
+        // Every pod has a network, except on a deleted node or in an unsupported subnet.
         bench.api.delete(&ObjectRef::cluster(Kind::Subnet, "extra"), 0);
         for object in bench.api.names(Kind::Pod) {
             let value = bench.api.get(&object).unwrap();

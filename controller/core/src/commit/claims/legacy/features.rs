@@ -1,4 +1,4 @@
-//! Routes, policies and what features leave in the database.
+//! Routes, policies and the rows of other features.
 
 use super::*;
 
@@ -32,7 +32,7 @@ impl Legacy {
             ("policy", Value::optional(src)),
             ids(&[]),
         ];
-        // The spec has no route: only by this one what leaves comes to the policies.
+        // The spec has no route, so egress reaches the policies only through this one.
         self.child(Machine, ROUTE, "source", (LR, "vpc-1", "static_routes"), source);
     }
 
@@ -104,7 +104,8 @@ impl Legacy {
                 &[("subnet", "ovn-default"), ("n-1", "100.64.0.2")],
             ),
             (Leftover, 29000, "ip4.src == 10.19.0.0/16", "10.19.0.1", &u2o),
-            // spec.policyRoutes of the default VPC, also with numbers and matches like ours.
+            // spec.policyRoutes of the default VPC, including priorities and matches that look like Weir's
+            // own.
             (Ours, 100, "ip4.src == 10.16.0.0/24", "172.16.0.1", &[]),
             (Leftover, 31000, "ip4.dst == 10.20.0.0/16", "", &[]),
             (Leftover, 30000, "ip4.dst == 192.0.2.50", join, &[]),
@@ -191,7 +192,7 @@ impl Legacy {
             self.root(class, "DHCP_Options", &format!("{subnet} {more:?}"), columns)
         };
         dhcp(Leftover, "ovn-default", "10.16.0.0/16", &[("lease_time", "3600")], &[]);
-        // Of a port that asks for its own: whose port it is can't be told.
+        // Per-port options, whose owner cannot be determined.
         dhcp(Foreign, "ovn-default", "10.16.0.0/16", &[("lease_time", "60")], &[("port", "vm-1.web")]);
         let options = [
             ("lease_time", "3600"),
@@ -247,7 +248,7 @@ impl Legacy {
             );
         }
         let bfd = vec![("logical_port", text("bfd@ovn-cluster")), ("dst_ip", text("10.16.0.78"))];
-        // Goes with its port: northd can't do with one whose port is gone.
+        // Deleted with its port: northd crashes on a session without one.
         self.root(Leftover, "BFD", "bfd", bfd);
         let bfd = vec![("logical_port", text("ovn-cluster-external")), ("dst_ip", text("172.16.0.1"))];
         self.root(Foreign, "BFD", "external bfd", bfd);

@@ -1,4 +1,4 @@
-//! What simulated clusters are made of: flags, namespaces, nodes, pods.
+//! Building blocks of simulated clusters: flags, namespaces, nodes and pods.
 
 use std::sync::Arc;
 
@@ -60,7 +60,7 @@ impl Bench {
         self.create_pod(name, node, json!({ "annotations": annotations }));
     }
 
-    /// A pod that is somebody's from the start.
+    /// A pod that is created with an owner.
     pub(crate) fn add_pod_of(
         &mut self,
         name: &str,
@@ -90,7 +90,7 @@ impl Bench {
         ports
     }
 
-    /// An object was warned in an event that has all these words.
+    /// Whether an object has a warning event with all these words.
     pub(crate) fn warned(&self, object: &ObjectRef, words: &[&str]) -> bool {
         let mut events = self.processes.iter().flat_map(|process| &process.events);
         events.any(|event| {
@@ -98,7 +98,7 @@ impl Bench {
         })
     }
 
-    /// The leader dies, and a fresh one takes over, of whose writes alone is known then.
+    /// Replaces the leader with a new process, and forgets the earlier writes.
     pub(crate) fn succeed(&mut self) -> usize {
         self.processes.last_mut().unwrap().paused = true;
         self.api.writes.clear();
