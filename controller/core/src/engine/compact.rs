@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use ovsdb::{Atom, Value};
 
-use crate::model::facts::{Column, Facts, ObjectRef, RowKey};
-use crate::model::strings::Shared;
+use crate::model::facts::{Column, Facts, ObjectRef, RowKey, Table};
+use crate::model::strings::{Shared, StringMap};
 
 /// The maximum number of strings shared between units.
 const SHARED: usize = 32_768;
@@ -19,11 +19,13 @@ const WORD: usize = 16;
 pub(super) struct Compactor {
     /// Names of rows that others refer to.
     common: Shared<Arc<str>>,
+    /// The `external_ids` and `options` of ACLs and address sets, which repeat.
+    maps: Shared<StringMap>,
 }
 
 impl Default for Compactor {
     fn default() -> Self {
-        Self { common: Shared::new(SHARED) }
+        Self { common: Shared::new(SHARED), maps: Shared::new(SHARED / 32) }
     }
 }
 
@@ -47,6 +49,9 @@ impl Compactor {
                         if name != "name" && text.len() <= WORD =>
                     {
                         *text = self.common.get(&**text);
+                    }
+                    Column::Keys(map) if matches!(fact.row.table, Table::Acl | Table::AddressSet) => {
+                        *map = self.maps.one(map.clone());
                     }
                     _ => {}
                 }
@@ -82,7 +87,7 @@ fn one_of(objects: &[ObjectRef], text: &mut Arc<str>) {
 mod tests {
     use super::*;
     use crate::compile::rows;
-    use crate::model::facts::{Kind, Table};
+    use crate::model::facts::Kind;
 
     #[test]
     fn compaction_shares_names_and_preserves_facts() {

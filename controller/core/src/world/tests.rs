@@ -349,3 +349,12 @@ fn pools_beside_one_that_lacks_addresses_are_verified() {
         world.pools.views.set(&"b".into(), Some(right));
     }
 }
+
+/// Otherwise the controller would wait for its list forever.
+#[test]
+fn every_needed_kind_is_watched() {
+    let watched = crate::model::resource::Resource::watched();
+    for kind in super::NEEDED {
+        assert!(watched.iter().any(|resource| resource.kind == kind), "{kind:?}");
+    }
+}
