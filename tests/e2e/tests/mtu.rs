@@ -257,9 +257,7 @@ fn new_pods_follow_a_changed_nic_mtu() -> Result<()> {
             let events = events(&cluster, "PodMtuChanged")?;
             let all = nodes.iter().all(|node| {
                 let messages = events.get(&node.name).map(Vec::as_slice).unwrap_or_default();
-                messages
-                    .iter()
-                    .any(|m| m.contains(&format!("of {mtu} from")) && m.contains(&format!("had {had}")))
+                messages.iter().any(|m| m.contains(&format!("from {had} to {mtu} ")))
             });
             Ok(if all { Look::Ready(()) } else { Look::NotYet(format!("{events:?}")) })
         })
