@@ -3,3 +3,26 @@
 pub mod chassis;
 pub mod gateway_probe;
 pub mod northbound;
+
+use ovsdb::{Endpoint, Options};
+
+use crate::flags::settings::Settings;
+
+/// The options that both database sessions share. `flag` names the source of `endpoints` in errors.
+fn session_options(
+    settings: &Settings,
+    flag: &str,
+    endpoints: &str,
+    database: &str,
+) -> Result<Options, String> {
+    let endpoints = Endpoint::parse_list(endpoints).map_err(|error| {
+        format!("{flag}: {error}; specify tcp:HOST:PORT, ssl:HOST:PORT or unix:PATH, separated by commas")
+    })?;
+    let mut options = Options::new(endpoints, database);
+    options.leader_only = true;
+    options.connect_timeout = settings.nb_connect_timeout;
+    options.request_timeout = settings.nb_request_timeout;
+    options.probe_interval = settings.nb_probe_interval;
+    options.client_name = format!("weir-controller {}", settings.pod_name);
+    Ok(options)
+}

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use ovsdb::{Endpoint, Event, Options, Schema};
+use ovsdb::{Event, Options, Schema};
 use tracing::{info, warn};
 
 use crate::flags::settings::Settings;
@@ -20,23 +20,13 @@ pub const DATABASE: &str = "OVN_Northbound";
 /// # Errors
 /// If the endpoints are invalid.
 pub fn options(settings: &Settings) -> Result<Options, String> {
-    let endpoints = Endpoint::parse_list(&settings.nb_endpoints).map_err(|error| {
-        format!(
-            "--ovn-nb-addr: {error}; specify tcp:HOST:PORT, ssl:HOST:PORT or unix:PATH, separated by commas"
-        )
-    })?;
-    let mut options = Options::new(endpoints, DATABASE);
+    let mut options = super::session_options(settings, "--ovn-nb-addr", &settings.nb_endpoints, DATABASE)?;
     for table in Table::ALL {
         options = options.table(table.name(), table.columns().iter().copied());
     }
     // The commit stage indexes rows by natural keys, which the schema's indexes only partly cover.
     options.schema_indexes = false;
-    options.leader_only = true;
-    options.connect_timeout = settings.nb_connect_timeout;
-    options.request_timeout = settings.nb_request_timeout;
-    options.probe_interval = settings.nb_probe_interval;
     options.tls = settings.nb_tls.clone();
-    options.client_name = format!("weir-controller {}", settings.pod_name);
     Ok(options)
 }
 

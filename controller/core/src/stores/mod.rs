@@ -30,7 +30,6 @@ pub(crate) struct Stores {
     objects: BTreeMap<ObjectRef, Object>,
     /// By Service, then by the slice's name.
     slices: Store<Name, Arc<str>, Arc<Endpoints>>,
-    policies: usize,
     any_policy: Store<(), (), ()>,
     /// The users of a port group name: policies, and `None` for anything else.
     port_group_users: Store<Arc<str>, Option<Box<Name>>, ()>,
@@ -47,7 +46,6 @@ impl Stores {
         Self {
             objects: BTreeMap::new(),
             slices: Store::new(StoreKey::Endpoints),
-            policies: 0,
             any_policy: Store::new(|()| StoreKey::AnyPolicy),
             port_group_users: Store::new(StoreKey::PortGroupUsers),
             in_database: Store::new(StoreKey::InDatabase),
@@ -89,6 +87,10 @@ impl Stores {
             Some(new) => self.objects.insert(reference, new.clone()),
             None => self.objects.remove(&reference),
         };
+        if object.kind() == Kind::NetworkPolicy {
+            let any = self.of_kind(Kind::NetworkPolicy).next().is_some();
+            self.any_policy.set((), (), any.then_some(()));
+        }
     }
 
     fn set_pod(&mut self, name: &Name, old: Option<Selectable>, new: Option<Selectable>) {
@@ -122,8 +124,6 @@ impl Stores {
         }
         let group = names::policy_group(&name.0, &name.1).into();
         self.port_group_users.set(group, Some(name.clone().into()), new.is_some().then_some(()));
-        self.policies = self.policies + usize::from(new.is_some()) - usize::from(old.is_some());
-        self.any_policy.set((), (), (self.policies > 0).then_some(()));
     }
 
     /// Records whether something other than a NetworkPolicy has a port group of this name.

@@ -471,6 +471,6 @@ impl World {
             && Choice { v4: request.v4, v6: request.v6 }.is_held_by(allocation)
             && (request.choices.is_empty()
                 || request.choices.iter().any(|choice| choice.is_held_by(allocation)))
-            && request.mac.is_none_or(|wish| mac::parse(&allocation.mac) == Some(wish))
+            && request.mac.is_none_or(|wanted| mac::parse(&allocation.mac) == Some(wanted))
     }
 }

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ovsdb::{Endpoint, Event, Options, Replica, Session};
+use ovsdb::{Event, Options, Replica, Session};
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -32,20 +32,10 @@ const LEADER_CHECK: Duration = Duration::from_secs(1);
 /// If the endpoints are invalid.
 pub fn options(settings: &Settings) -> Result<Option<Options>, String> {
     let Some(endpoints) = &settings.sb_endpoints else { return Ok(None) };
-    let endpoints = Endpoint::parse_list(endpoints).map_err(|error| {
-        format!(
-            "--ovn-sb-addr: {error}; specify tcp:HOST:PORT, ssl:HOST:PORT or unix:PATH, separated by commas"
-        )
-    })?;
-    let mut options = Options::new(endpoints, DATABASE)
+    let mut options = crate::ovn::session_options(settings, "--ovn-sb-addr", endpoints, DATABASE)?
         .table(TABLE, ["name", "hostname", "external_ids", "other_config"])
         .table(PRIVATE, ["name"]);
-    options.leader_only = true;
-    options.connect_timeout = settings.nb_connect_timeout;
-    options.request_timeout = settings.nb_request_timeout;
-    options.probe_interval = settings.nb_probe_interval;
     options.tls = settings.sb_tls.clone();
-    options.client_name = format!("weir-controller {}", settings.pod_name);
     Ok(Some(options))
 }
 

@@ -191,7 +191,7 @@ mod tests {
         delete(&mut database, "b_h");
         assert_eq!(scan(&mut memory, &database), ["b_h"]);
         assert!(!own.has_removed("a_h"), "a removal is forgotten once it was seen");
-        assert!(scan(&mut memory, &database).is_empty(), "it is told once");
+        assert!(scan(&mut memory, &database).is_empty(), "reported only once");
         // A new port is removed before the first scan.
         let request = CniRequest { container_id: "d".into(), ..CniRequest::default() };
         let ids = std::collections::BTreeMap::from([("iface-id".to_owned(), "d.web".to_owned())]);
@@ -206,7 +206,7 @@ mod tests {
         made(&database);
         database.must(&[Operation::insert("Interface").column("name", "d_h").build()]);
         assert_eq!(scan(&mut memory, &database), ["d_h"]);
-        assert!(scan(&mut memory, &database).is_empty(), "it is told once");
+        assert!(scan(&mut memory, &database).is_empty(), "reported only once");
         insert(&mut database, "c_h", &[]);
         scan(&mut memory, &database);
         delete(&mut database, "c_h");
