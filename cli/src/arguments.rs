@@ -37,6 +37,12 @@ pub(crate) struct Arguments {
 pub(crate) enum Command {
     /// Print the manifests that install Weir, ready for kubectl apply
     Manifests(Box<Options>),
+    /// Switch a running Kube-OVN to Weir; only reports unless --apply is given
+    Migrate(crate::migrate::Options),
+    /// Finish an upgrade: wait for the databases, then restart Open vSwitch node by node
+    Upgrade(crate::upgrade::Options),
+    /// Remove Weir and restore the nodes' networking
+    Uninstall(crate::uninstall::Options),
     /// Run ovn-nbctl against the northbound database
     #[command(disable_help_flag = true)]
     Nbctl(Pass),

@@ -4,7 +4,7 @@
 //! those of the program in the pod.
 
 use std::ffi::OsString;
-use std::io::IsTerminal;
+use std::io::{IsTerminal, Seek, Write};
 use std::os::unix::process::CommandExt;
 use std::process::{Command, ExitCode};
 
@@ -42,7 +42,13 @@ impl Cluster {
         Self { kubectl, namespace }
     }
 
-    fn command(&self) -> Command {
+    /// The namespace that Weir runs in.
+    pub(crate) fn namespace(&self) -> &str {
+        &self.namespace
+    }
+
+    /// A kubectl command for that namespace.
+    pub(crate) fn command(&self) -> Command {
         let mut command = Command::new(&self.kubectl);
         command.args(["--namespace", &self.namespace]);
         command
@@ -60,6 +66,33 @@ impl Cluster {
             bail!("{} {} failed: {}", self.kubectl, arguments.join(" "), output.status);
         }
         Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
+    }
+
+    /// Runs kubectl with `input` on its standard input. A failure's message includes its standard error.
+    pub(crate) fn pipe(&self, arguments: &[&str], input: &[u8]) -> Result<Vec<u8>> {
+        // A file, because a pipe would block once kubectl waits for its output to be read.
+        let mut stdin = tempfile::tempfile()?;
+        stdin.write_all(input)?;
+        stdin.rewind()?;
+        let output = self.command().args(arguments).stdin(stdin).output();
+        let output =
+            output.with_context(|| format!("failed to run {}; set its path with --kubectl", self.kubectl))?;
+        if !output.status.success() {
+            let verb = arguments.first().unwrap_or(&"");
+            bail!("kubectl {verb} failed: {}", String::from_utf8_lossy(&output.stderr).trim());
+        }
+        Ok(output.stdout)
+    }
+
+    /// Runs a program in a container and returns its standard output.
+    pub(crate) fn run_in(&self, container: &Container, program: &[&str], input: &[u8]) -> Result<Vec<u8>> {
+        let mut arguments = vec!["exec", &container.pod, "--container", container.container];
+        if !input.is_empty() {
+            arguments.push("--stdin");
+        }
+        arguments.push("--");
+        arguments.extend(program);
+        self.pipe(&arguments, input)
     }
 
     /// The first running pod that has these labels (and is on that node).

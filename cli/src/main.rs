@@ -10,9 +10,12 @@ mod arguments;
 mod diagnostics;
 mod kubectl;
 mod manifests;
+mod migrate;
 mod rpc;
 mod target;
 mod text;
+mod uninstall;
+mod upgrade;
 
 use std::io::Write;
 use std::process::ExitCode;
@@ -41,6 +44,9 @@ fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
             print(&manifests::render(&options)?)?;
             Ok(ExitCode::SUCCESS)
         }
+        Command::Migrate(options) => migrate::run(&cluster, &options),
+        Command::Upgrade(options) => upgrade::run(&cluster, &options),
+        Command::Uninstall(options) => uninstall::run(&cluster, &options),
         Command::Nbctl(pass) => kubectl::database(&cluster, kubectl::Database::Northbound, &pass.arguments),
         Command::Sbctl(pass) => kubectl::database(&cluster, kubectl::Database::Southbound, &pass.arguments),
         Command::Vsctl(pass) => kubectl::switch(&cluster, "ovs-vsctl", &pass),

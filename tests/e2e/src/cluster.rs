@@ -29,8 +29,13 @@ impl Cluster {
     pub fn open() -> Result<Self> {
         let name = std::env::var("WEIR_E2E_LAB")
             .context("WEIR_E2E_LAB is not set; `make e2e` creates the cluster that these tests need")?;
+        Self::of(Lab::existing(&name)?)
+    }
+
+    /// The cluster of a running lab.
+    pub fn of(lab: Lab) -> Result<Self> {
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
-        Ok(Self { lab: Lab::existing(&name)?, runtime })
+        Ok(Self { lab, runtime })
     }
 
     /// The nodes, starting with the one that runs the databases.

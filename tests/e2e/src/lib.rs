@@ -10,6 +10,7 @@ pub mod drops;
 pub mod flow;
 pub mod frames;
 pub mod inventory;
+pub mod lifecycle;
 pub mod loss;
 pub mod machines;
 pub mod network;

@@ -1,0 +1,3 @@
+//! Runs OVN's databases.
+
+fn main() {}
