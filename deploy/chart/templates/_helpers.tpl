@@ -1,0 +1,82 @@
+{{/*
+`weir manifests` renders this chart too, except for crds.yaml, tls-secret.yaml and the hooks. It knows only
+the functions in cli/src/manifests/functions.rs, and only .Values and .Release.Namespace.
+*/}}
+
+{{- define "weir.image" -}}
+{{ .Values.image.repository }}{{ with .Values.image.tag }}:{{ . }}{{ end }}
+{{- end }}
+
+{{- define "weir.pullSecrets" -}}
+{{- with .Values.image.pullSecrets -}}
+imagePullSecrets:
+{{- range . }}
+  - name: {{ quote . }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{- define "weir.apiServerEnv" -}}
+{{- if .Values.apiServer.host -}}
+- {name: KUBERNETES_SERVICE_HOST, value: {{ quote .Values.apiServer.host }}}
+- {name: KUBERNETES_SERVICE_PORT, value: {{ quote .Values.apiServer.port }}}
+{{- end }}
+{{- end }}
+
+{{- define "weir.tlsMount" -}}
+{{- if .Values.tls.enabled -}}
+- {name: tls, mountPath: /var/run/tls, readOnly: true}
+{{- end }}
+{{- end }}
+
+{{- define "weir.tlsVolume" -}}
+{{- if .Values.tls.enabled -}}
+- name: tls
+  secret:
+    secretName: {{ quote .Values.tls.secretName }}
+    items:
+      - {key: {{ quote .Values.tls.keys.ca }}, path: cacert}
+      - {key: {{ quote .Values.tls.keys.cert }}, path: cert}
+      - {key: {{ quote .Values.tls.keys.key }}, path: key}
+{{- end }}
+{{- end }}
+
+{{/* The family of comma-separated addresses or CIDRs: ipv4, ipv6 or dual. */}}
+{{- define "weir.family" -}}
+{{ if not (contains ":" .) }}ipv4{{ else if contains "." . }}dual{{ else }}ipv6{{ end }}
+{{- end }}
+
+{{/* Two addresses are one dual-stack node. */}}
+{{- define "weir.memberCount" -}}
+{{ if eq (len .Values.ovn.members) 2 }}1{{ else }}{{ len .Values.ovn.members }}{{ end }}
+{{- end }}
+
+{{/* Takes a list of the family, the IPv4 default and the IPv6 default. */}}
+{{- define "weir.defaultCIDR" -}}
+{{- $family := index . 0 -}}
+{{ if ne $family "ipv6" }}{{ index . 1 }}{{ end }}{{ if eq $family "dual" }},{{ end }}{{ if ne $family "ipv4" }}{{ index . 2 }}{{ end }}
+{{- end }}
+
+{{- define "weir.podCIDR" -}}
+{{ or .Values.networking.podCIDR (include "weir.defaultCIDR" (list .Values.networking.family "10.16.0.0/16" "fd00:10:16::/112")) }}
+{{- end }}
+
+{{- define "weir.joinCIDR" -}}
+{{ or .Values.networking.joinCIDR (include "weir.defaultCIDR" (list .Values.networking.family "100.64.0.0/16" "fd00:100:64::/112")) }}
+{{- end }}
+
+{{- define "weir.serviceCIDR" -}}
+{{ or .Values.networking.serviceCIDR (include "weir.defaultCIDR" (list .Values.networking.family "10.96.0.0/12" "fd00:10:96::/112")) }}
+{{- end }}
+
+{{/* The flags on which the controller and the agent must agree. */}}
+{{- define "weir.networkArgs" -}}
+- {{ print "--service-cluster-ip-range=" (include "weir.serviceCIDR" .) | quote }}
+{{- if eq .Values.networking.mode "underlay" }}
+- "--network-type=vlan"
+- {{ print "--default-provider-name=" .Values.networking.underlay.providerName | quote }}
+- {{ print "--default-interface-name=" .Values.networking.underlay.interface | quote }}
+{{- else }}
+- "--network-type={{ .Values.networking.tunnelType }}"
+{{- end }}
+{{- end }}

@@ -1,0 +1,35 @@
+{{- /* Rejects the mistakes that values.schema.json cannot describe clearly. Renders nothing. */ -}}
+
+{{- $members := .Values.ovn.members }}
+{{- $count := len $members }}
+{{- $mixed := eq (include "weir.family" (join "," $members)) "dual" }}
+{{- if not $members }}
+  {{- fail "ovn.members is empty: list the IP addresses of the nodes labelled kube-ovn/role=master" }}
+{{- else if and $mixed (ne $count 2) }}
+  {{- fail "ovn.members mixes IPv4 and IPv6: list one address per node, all of one family" }}
+{{- else if not (or $mixed (eq $count 1 3 5)) }}
+  {{- fail (printf "ovn.members has %d addresses: the databases need 1, 3 or 5 members" $count) }}
+{{- end }}
+
+{{- $net := .Values.networking }}
+{{- $pods := include "weir.family" (include "weir.podCIDR" .) }}
+{{- $join := include "weir.family" (include "weir.joinCIDR" .) }}
+{{- if and (ne $net.family "ipv4") (ne $net.family $pods) }}
+  {{- fail (printf "networking.family is %s, but networking.podCIDR is %s" $net.family $pods) }}
+{{- else if ne $pods $join }}
+  {{- fail (printf "networking.podCIDR is %s and networking.joinCIDR is %s: give both the same families" $pods $join) }}
+{{- end }}
+{{- /* Helm reads numbers as floats from files and as integers from --set. */}}
+{{- if and $net.mtu (lt (int $net.mtu) 576) }}
+  {{- fail "networking.mtu is too small: the MTU must be at least 576, or 0 to derive it" }}
+{{- end }}
+
+{{- if eq $net.mode "underlay" }}
+  {{- if not $net.underlay.interface }}
+    {{- fail "networking.underlay.interface is empty: underlay mode needs the nodes' NIC on the physical network" }}
+  {{- else if not $net.podCIDR }}
+    {{- fail "networking.podCIDR is empty: underlay mode needs the CIDR of the physical network" }}
+  {{- end }}
+{{- else if or $net.underlay.interface $net.underlay.vlanID }}
+  {{- fail "networking.underlay is set, but networking.mode is overlay: set it to underlay" }}
+{{- end }}

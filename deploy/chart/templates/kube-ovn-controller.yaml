@@ -1,0 +1,236 @@
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: ovn
+  namespace: {{ quote .Release.Namespace }}
+---
+# Unused by Weir; Kube-OVN's monitoring add-ons refer to it.
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: kube-ovn-app
+  namespace: {{ quote .Release.Namespace }}
+automountServiceAccountToken: false
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: system:ovn
+rules:
+  - apiGroups: [""]
+    resources: [pods, nodes, namespaces, services]
+    verbs: [get, list, watch, patch]
+  - apiGroups: [discovery.k8s.io]
+    resources: [endpointslices]
+    verbs: [get, list, watch]
+  - apiGroups: [networking.k8s.io]
+    resources: [networkpolicies, servicecidrs]
+    verbs: [get, list, watch]
+  # Workloads whose addresses are retained.
+  - apiGroups: [apps]
+    resources: [statefulsets, deployments]
+    verbs: [get, list, watch]
+  - apiGroups: [kubevirt.io]
+    resources: [virtualmachines, virtualmachineinstances, virtualmachineinstancemigrations]
+    verbs: [get, list, watch]
+  - apiGroups: [k8s.cni.cncf.io]
+    resources: [network-attachment-definitions]
+    verbs: [get, list, watch]
+  - apiGroups: [kubeovn.io]
+    resources: ["*"]
+    verbs: [get, list, watch]
+  - apiGroups: [kubeovn.io]
+    resources: [subnets, vpcs, ips, ovn-eips]
+    verbs: [create, patch, update, delete]
+  - apiGroups: [kubeovn.io]
+    resources: [ippools, vips, provider-networks, vlans]
+    verbs: [patch, update]
+  # The defaults of --network-type=vlan.
+  - apiGroups: [kubeovn.io]
+    resources: [provider-networks, vlans]
+    verbs: [create]
+  # Conditions, also on kinds that are unsupported. Vips have no status
+  # subresource: theirs is written with the object.
+  - apiGroups: [kubeovn.io]
+    resources: ["*/status", vips]
+    verbs: [patch, update]
+  # Owner references that block deletion.
+  - apiGroups: [kubeovn.io]
+    resources: ["*/finalizers"]
+    verbs: [update]
+  - apiGroups: ["", events.k8s.io]
+    resources: [events]
+    verbs: [create, patch, update]
+  # Authorizes metrics requests with --secure-serving.
+  - apiGroups: [authentication.k8s.io]
+    resources: [tokenreviews]
+    verbs: [create]
+  - apiGroups: [authorization.k8s.io]
+    resources: [subjectaccessreviews]
+    verbs: [create]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: ovn
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: ClusterRole
+  name: system:ovn
+subjects:
+  - kind: ServiceAccount
+    name: ovn
+    namespace: {{ quote .Release.Namespace }}
+---
+# Leader election.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: ovn
+  namespace: {{ quote .Release.Namespace }}
+rules:
+  - apiGroups: [coordination.k8s.io]
+    resources: [leases]
+    verbs: [create, get, list, watch, update, patch]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: ovn
+  namespace: {{ quote .Release.Namespace }}
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: Role
+  name: ovn
+subjects:
+  - kind: ServiceAccount
+    name: ovn
+    namespace: {{ quote .Release.Namespace }}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: kube-ovn-controller
+  namespace: {{ quote .Release.Namespace }}
+  labels:
+    app: kube-ovn-controller
+spec:
+  selector:
+    app: kube-ovn-controller
+  ports:
+    - name: metrics
+      port: 10660
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: kube-ovn-controller
+  namespace: {{ quote .Release.Namespace }}
+  annotations:
+    kubernetes.io/description: Weir's cluster controller
+spec:
+  replicas: {{ if kindIs "invalid" .Values.controller.replicas }}{{ include "weir.memberCount" . }}{{ else }}{{ .Values.controller.replicas }}{{ end }}
+  selector:
+    matchLabels:
+      app: kube-ovn-controller
+  strategy:
+    rollingUpdate:
+      maxSurge: 0
+      maxUnavailable: 100%
+    type: RollingUpdate
+  template:
+    metadata:
+      labels:
+        app: kube-ovn-controller
+        component: network
+        type: infra
+    spec:
+      hostNetwork: true
+      priorityClassName: system-cluster-critical
+      serviceAccountName: ovn
+      # Ample time to finish writes and release the Lease.
+      terminationGracePeriodSeconds: 20
+      nodeSelector:
+        kubernetes.io/os: linux
+      tolerations: {{ toJson .Values.controller.tolerations }}
+      {{- include "weir.pullSecrets" . | nindent 6 }}
+      affinity:
+        nodeAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              preference:
+                matchExpressions:
+                  - {key: kube-ovn/role, operator: In, values: [master]}
+        # Host network ports allow only one replica per node.
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - labelSelector:
+                matchLabels:
+                  app: kube-ovn-controller
+              topologyKey: kubernetes.io/hostname
+      containers:
+        - name: kube-ovn-controller
+          image: {{ include "weir.image" . | quote }}
+          imagePullPolicy: {{ .Values.image.pullPolicy }}
+          command: ["/kube-ovn/kube-ovn-controller"]
+          args:
+            - "--default-ls=ovn-default"
+            - {{ print "--default-cidr=" (include "weir.podCIDR" .) | quote }}
+            {{- with .Values.networking.podGateway }}
+            - {{ print "--default-gateway=" . | quote }}
+            {{- end }}
+            {{- with .Values.networking.excludeIPs }}
+            - {{ print "--default-exclude-ips=" (join "," .) | quote }}
+            {{- end }}
+            - {{ print "--node-switch-cidr=" (include "weir.joinCIDR" .) | quote }}
+            {{- include "weir.networkArgs" . | nindent 12 }}
+            {{- if eq .Values.networking.mode "underlay" }}
+            - {{ print "--default-vlan-name=" .Values.networking.underlay.vlanName | quote }}
+            - "--default-vlan-id={{ .Values.networking.underlay.vlanID }}"
+            {{- end }}
+            {{- range .Values.controller.extraArgs }}
+            - {{ toJson . }}
+            {{- end }}
+          env:
+            {{- include "weir.apiServerEnv" . | nindent 12 }}
+            - {name: OVN_DB_IPS, value: {{ join "," .Values.ovn.members | quote }}}
+            - {name: ENABLE_SSL, value: {{ quote .Values.tls.enabled }}}
+            - {name: ENABLE_BIND_LOCAL_IP, value: "true"}
+            - {name: WEIR_LOG, value: {{ quote .Values.logLevel }}}
+            - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+            - {name: POD_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
+            - {name: POD_UID, valueFrom: {fieldRef: {fieldPath: metadata.uid}}}
+            - {name: NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
+            - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
+            - {name: POD_IPS, valueFrom: {fieldRef: {fieldPath: status.podIPs}}}
+            {{- range .Values.controller.extraEnv }}
+            - {{ toJson . }}
+            {{- end }}
+          ports:
+            - {name: metrics, containerPort: 10660, protocol: TCP}
+          securityContext:
+            runAsUser: 65534
+            runAsNonRoot: true
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities:
+              drop: ["ALL"]
+          resources: {{ toJson .Values.controller.resources }}
+          readinessProbe:
+            httpGet: {port: 10660, path: /readyz}
+            periodSeconds: 3
+            timeoutSeconds: 3
+          livenessProbe:
+            httpGet: {port: 10660, path: /livez}
+            initialDelaySeconds: 10
+            periodSeconds: 10
+            failureThreshold: 5
+            timeoutSeconds: 5
+          volumeMounts:
+            # The socket of `weir status`.
+            - {name: run, mountPath: /run/kube-ovn}
+            {{- include "weir.tlsMount" . | nindent 12 }}
+      volumes:
+        - name: run
+          emptyDir: {}
+        {{- include "weir.tlsVolume" . | nindent 8 }}

@@ -1,0 +1,93 @@
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: ovn-ovs
+  namespace: {{ quote .Release.Namespace }}
+# No role: the pod does not talk to the API server.
+automountServiceAccountToken: false
+---
+apiVersion: apps/v1
+kind: DaemonSet
+metadata:
+  name: ovs-ovn
+  namespace: {{ quote .Release.Namespace }}
+  annotations:
+    kubernetes.io/description: Open vSwitch and ovn-controller
+spec:
+  selector:
+    matchLabels:
+      app: ovs
+  updateStrategy:
+    # Restarting OVS can interrupt traffic, so the operator chooses when.
+    type: OnDelete
+  template:
+    metadata:
+      labels:
+        app: ovs
+        component: network
+        type: infra
+    spec:
+      hostNetwork: true
+      priorityClassName: system-node-critical
+      serviceAccountName: ovn-ovs
+      automountServiceAccountToken: false
+      terminationGracePeriodSeconds: 30
+      nodeSelector:
+        kubernetes.io/os: linux
+      tolerations: {{ toJson .Values.ovs.tolerations }}
+      {{- include "weir.pullSecrets" . | nindent 6 }}
+      containers:
+        - name: openvswitch
+          image: {{ include "weir.image" . | quote }}
+          imagePullPolicy: {{ .Values.image.pullPolicy }}
+          command: ["/kube-ovn/start-ovs-ovn.sh"]
+          env:
+            - {name: NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
+            - {name: ENABLE_SSL, value: {{ quote .Values.tls.enabled }}}
+            - {name: OVS_DATAPATH_TYPE, value: {{ .Values.networking.datapath }}}
+            - {name: TUNNEL_TYPE, value: {{ .Values.networking.tunnelType }}}
+            {{- range .Values.ovs.extraEnv }}
+            - {{ toJson . }}
+            {{- end }}
+          securityContext:
+            # Loads kernel modules, and with the userspace datapath opens /dev/net/tun.
+            privileged: true
+            runAsUser: 0
+          resources: {{ toJson .Values.ovs.resources }}
+          startupProbe:
+            exec: {command: ["/kube-ovn/healthcheck.sh", "ovs"]}
+            periodSeconds: 2
+            failureThreshold: 60
+            timeoutSeconds: 15
+          readinessProbe:
+            exec: {command: ["/kube-ovn/healthcheck.sh", "ovs"]}
+            periodSeconds: 15
+            timeoutSeconds: 15
+          livenessProbe:
+            exec: {command: ["/kube-ovn/healthcheck.sh", "ovs", "live"]}
+            periodSeconds: 15
+            failureThreshold: 5
+            timeoutSeconds: 15
+          volumeMounts:
+            - {name: ovs-run, mountPath: /run/openvswitch}
+            - {name: ovn-run, mountPath: /run/ovn}
+            - {name: ovs-etc, mountPath: /etc/openvswitch}
+            {{- if .Values.hostPaths.modules }}
+            - {name: modules, mountPath: /lib/modules, readOnly: true}
+            {{- end }}
+            - {name: members, mountPath: /etc/weir, readOnly: true}
+            {{- include "weir.tlsMount" . | nindent 12 }}
+      volumes:
+        - name: ovs-run
+          hostPath: {path: {{ quote .Values.hostPaths.ovsRun }}, type: DirectoryOrCreate}
+        - name: ovn-run
+          hostPath: {path: {{ quote .Values.hostPaths.ovnRun }}, type: DirectoryOrCreate}
+        - name: ovs-etc
+          hostPath: {path: {{ quote .Values.hostPaths.ovsData }}, type: DirectoryOrCreate}
+        {{- if .Values.hostPaths.modules }}
+        - name: modules
+          hostPath: {path: {{ quote .Values.hostPaths.modules }}, type: DirectoryOrCreate}
+        {{- end }}
+        - name: members
+          configMap: {name: ovn-databases}
+        {{- include "weir.tlsVolume" . | nindent 8 }}

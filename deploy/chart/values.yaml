@@ -1,0 +1,136 @@
+# Only ovn.members is required. Everything is installed in the release's namespace.
+
+image:
+  repository: docker.io/weir/weir
+  # Leave it empty if the repository already ends in a tag or digest.
+  tag: v0.1.0
+  pullPolicy: IfNotPresent
+  # Names of Secrets in the release's namespace.
+  pullSecrets: []
+
+# The API server's address for Weir's pods, so that they do not depend on kube-proxy. Its certificate
+# must name the host. An empty host selects the `kubernetes` Service.
+apiServer:
+  host: ""
+  port: 6443
+
+# Log filter of the controller, the node agent and weir-central, such as `info,controller::kube=debug`.
+logLevel: info
+
+ovn:
+  # IP addresses of the nodes that run the databases, which must be labelled kube-ovn/role=master:
+  # 1, 3 or 5 of one family. An IPv4 and an IPv6 address together stand for one node.
+  members: []
+  # Raft election timer in milliseconds.
+  electionTimer: 3000
+  northdThreads: 1
+
+# Mutual TLS on the database and Raft ports.
+tls:
+  enabled: true
+  # Create the Secret if it does not exist. An existing one is never changed.
+  generate: true
+  secretName: kube-ovn-tls
+  # The Secret's keys. With cert-manager they are ca.crt, tls.crt and tls.key.
+  keys:
+    ca: cacert
+    cert: cert
+    key: key
+
+networking:
+  # ipv4, ipv6 or dual. Selects the default of each CIDR that is left empty.
+  family: ipv4
+  # Dual-stack values are written `V4,V6`.
+  # The default subnet: 10.16.0.0/16, fd00:10:16::/112.
+  podCIDR: ""
+  # Defaults to the first address of podCIDR.
+  podGateway: ""
+  # Addresses and ranges (`A..B`) of podCIDR that pods do not get.
+  excludeIPs: []
+  # The subnet that connects nodes to pods: 100.64.0.0/16, fd00:100:64::/112.
+  joinCIDR: ""
+  # As configured on the API server: 10.96.0.0/12, fd00:10:96::/112.
+  serviceCIDR: ""
+  # overlay: pods of the default subnet are reached through tunnels.
+  # underlay: they are on a VLAN of the physical network, which podCIDR and podGateway must describe.
+  mode: overlay
+  underlay:
+    # The nodes' NIC on the physical network. Required in underlay mode.
+    interface: ""
+    # 0 is untagged.
+    vlanID: 0
+    # Names of the ProviderNetwork and Vlan objects.
+    providerName: provider
+    vlanName: ovn-vlan
+  # geneve, vxlan or stt.
+  tunnelType: geneve
+  # The interface that carries tunnels: a name, or comma-separated regular expressions.
+  # Defaults to the one with the node's address.
+  tunnelInterface: ""
+  # Pod MTU; 0 derives it from the tunnel interface.
+  mtu: 0
+  # system is the kernel's openvswitch module, netdev the userspace datapath.
+  datapath: system
+  # With netdev, the agent moves the tunnel interface into this bridge.
+  tunnelBridge: br-phy
+
+# Paths on the nodes. Talos needs ovnData=/var/lib/ovn and ovsData=/var/lib/openvswitch.
+hostPaths:
+  # The OVN databases and the node's OVS database. Both must survive a reboot.
+  ovnData: /etc/origin/ovn
+  ovsData: /etc/origin/openvswitch
+  # Sockets and runtime state. A reboot must empty them.
+  ovnRun: /run/ovn
+  ovsRun: /run/openvswitch
+  agentRun: /run/kube-ovn
+  # These must match the container runtime and the kubelet.
+  cniBin: /opt/cni/bin
+  cniConf: /etc/cni/net.d
+  netns: /run/netns
+  kubelet: /var/lib/kubelet
+  xtablesLock: /run/xtables.lock
+  # Kernel modules, and the D-Bus socket of NetworkManager. An empty path is not mounted.
+  modules: /lib/modules
+  dbus: /run/dbus
+
+# Below, extraEnv holds Kubernetes EnvVar objects, and extraArgs command-line flags.
+
+# Deployment ovn-central: the databases and ovn-northd, one replica per member.
+central:
+  resources:
+    requests: {cpu: 100m, memory: 100Mi}
+  tolerations:
+    - {effect: NoSchedule, operator: Exists}
+    - {effect: NoExecute, operator: Exists}
+    - {key: CriticalAddonsOnly, operator: Exists}
+  extraEnv: []
+
+# DaemonSet ovs-ovn: Open vSwitch and ovn-controller.
+ovs:
+  resources:
+    requests: {cpu: 200m, memory: 200Mi}
+  tolerations:
+    - {operator: Exists}
+  extraEnv: []
+
+# Deployment kube-ovn-controller.
+controller:
+  # One leads and the others stand by. Defaults to the number of database members.
+  replicas: null
+  resources:
+    requests: {cpu: 100m, memory: 100Mi}
+  tolerations:
+    - {effect: NoSchedule, operator: Exists}
+    - {effect: NoExecute, operator: Exists}
+    - {key: CriticalAddonsOnly, operator: Exists}
+  extraArgs: []
+  extraEnv: []
+
+# DaemonSet kube-ovn-cni: the node agent.
+agent:
+  resources:
+    requests: {cpu: 100m, memory: 100Mi}
+  tolerations:
+    - {operator: Exists}
+  extraArgs: []
+  extraEnv: []
