@@ -41,7 +41,7 @@ fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     let cluster = kubectl::Cluster::new(arguments.kubectl, arguments.namespace);
     match arguments.command {
         Command::Manifests(options) => {
-            print(&manifests::render(&options)?)?;
+            print(&manifests::render(&options, cluster.namespace())?)?;
             Ok(ExitCode::SUCCESS)
         }
         Command::Migrate(options) => migrate::run(&cluster, &options),

@@ -4,11 +4,12 @@ use std::collections::BTreeSet;
 
 use clap::Parser;
 use rstest::rstest;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::*;
 
 #[derive(Parser)]
+#[command(args_override_self = true)]
 struct Line {
     #[command(flatten)]
     options: Options,
@@ -21,16 +22,11 @@ fn options(arguments: &[&str]) -> Options {
 }
 
 fn documents(arguments: &[&str]) -> Vec<Value> {
-    documents_of(&options(arguments))
+    parse(&render(&options(arguments), "kube-system").unwrap()).unwrap()
 }
 
-fn documents_of(options: &Options) -> Vec<Value> {
-    use serde_yaml_ng::Deserializer;
-    let text = render(options).unwrap();
-    Deserializer::from_str(&text)
-        .map(|document| serde::Deserialize::deserialize(document).unwrap())
-        .filter(|document: &Value| !document.is_null())
-        .collect()
+fn members(documents: &[Value]) -> &Value {
+    &find(documents, "ConfigMap", "ovn-databases")["data"]["members"]
 }
 
 fn find<'a>(documents: &'a [Value], kind: &str, name: &str) -> &'a Value {
@@ -88,8 +84,8 @@ fn everything_is_there_once() {
 
 #[test]
 fn nothing_is_left_to_fill_in() {
-    let text = render(&options(&[])).unwrap();
-    assert!(!text.contains("${"));
+    let text = render(&options(&[]), "kube-system").unwrap();
+    assert!(!text.contains("{{") && !text.contains("<no value>"));
 }
 
 #[test]
@@ -124,12 +120,13 @@ fn workloads_hold_together() {
         assert!(pod["containers"][0]["livenessProbe"].is_object());
         assert!(pod["containers"][0]["readinessProbe"].is_object());
     }
-    // Services of the databases select the one member.
+    // The Services of the databases select the leaders, which label themselves.
     let labels = &find(&documents, "Deployment", "ovn-central")["spec"]["template"]["metadata"]["labels"];
     for service in ["ovn-nb", "ovn-sb", "ovn-northd"] {
-        for (label, value) in find(&documents, "Service", service)["spec"]["selector"].as_object().unwrap() {
-            assert_eq!(&labels[label], value, "{service}");
-        }
+        let leader = format!("{service}-leader");
+        let selector = &find(&documents, "Service", service)["spec"]["selector"];
+        assert_eq!(selector, &json!({"app": labels["app"], &leader: "true"}));
+        assert!(labels[&leader].is_null());
     }
 }
 
@@ -154,7 +151,7 @@ fn options_arrive() {
     assert_eq!(controller["image"], "example/weir:dev");
     assert_eq!(env(controller, "KUBERNETES_SERVICE_HOST"), Some("2001:db8::1"));
     assert_eq!(env(controller, "KUBERNETES_SERVICE_PORT"), Some("6443"));
-    assert_eq!(env(controller, "OVN_NB_ADDR"), Some("tcp:192.0.2.1:6641"));
+    assert_eq!(env(controller, "OVN_DB_IPS"), Some("192.0.2.1"));
     assert_eq!(env(controller, "WEIR_LOG"), Some("info,controller::kube::watch=debug"));
     let arguments = args(controller);
     assert!(arguments.contains(&"--default-cidr=10.16.0.0/16,fd00:10:16::/112"));
@@ -167,7 +164,7 @@ fn options_arrive() {
     }
     let switch = container(&documents, "DaemonSet", "ovs-ovn");
     assert_eq!(env(switch, "OVS_DATAPATH_TYPE"), Some("netdev"));
-    assert_eq!(env(switch, "OVN_SB_ADDR"), Some("tcp:192.0.2.1:6642"));
+    assert_eq!(members(&documents), "192.0.2.1");
     assert_eq!(find(&documents, "Deployment", "kube-ovn-controller")["spec"]["replicas"], 2);
 }
 
@@ -182,20 +179,68 @@ fn without_options_the_api_server_is_in_cluster() {
     }
 }
 
+#[rstest]
+#[case("2001:db8::1", 1)]
+#[case("192.0.2.1,2001:db8::1", 1)]
+#[case("192.0.2.1,192.0.2.2,192.0.2.3", 3)]
+fn members_set_the_replicas_and_restart_no_ovn_pod(#[case] ips: &str, #[case] replicas: u32) {
+    let (before, after) = (documents(&[]), documents(&["--ovn-db-ips", ips]));
+    assert_eq!(members(&after), ips);
+    for name in ["ovn-central", "kube-ovn-controller"] {
+        assert_eq!(find(&after, "Deployment", name)["spec"]["replicas"], replicas);
+    }
+    for (kind, name) in
+        [("Deployment", "ovn-central"), ("DaemonSet", "ovs-ovn"), ("DaemonSet", "kube-ovn-cni")]
+    {
+        assert_eq!(
+            find(&before, kind, name)["spec"]["template"],
+            find(&after, kind, name)["spec"]["template"]
+        );
+    }
+}
+
+#[rstest]
+#[case(&[], false)]
+#[case(&["--tls"], true)]
+fn tls_is_off_unless_asked_for(#[case] arguments: &[&str], #[case] enabled: bool) {
+    let documents = documents(arguments);
+    assert!(documents.iter().all(|d| d["kind"] != "Secret"));
+    for (kind, name) in
+        [("Deployment", "ovn-central"), ("DaemonSet", "ovs-ovn"), ("Deployment", "kube-ovn-controller")]
+    {
+        let container = container(&documents, kind, name);
+        assert_eq!(env(container, "ENABLE_SSL"), Some(enabled.to_string().as_str()));
+        let mounts = container["volumeMounts"].as_array().unwrap();
+        assert_eq!(mounts.iter().any(|mount| mount["mountPath"] == "/var/run/tls"), enabled);
+    }
+}
+
 #[test]
-fn ipv6_members_are_bracketed() {
-    let mut options = options(&[]);
-    options.ovn_db_ips = "2001:db8::1".into();
-    let documents = documents_of(&options);
-    let switch = container(&documents, "DaemonSet", "ovs-ovn");
-    assert_eq!(env(switch, "OVN_SB_ADDR"), Some("tcp:[2001:db8::1]:6642"));
+fn flags_override_values_files() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let values = "{logLevel: debug, networking: {family: ipv6, mtu: 1300}, agent: {extraArgs: [--v=1]}}";
+    std::fs::write(&file, values).unwrap();
+    let documents =
+        documents(&["--values", file.path().to_str().unwrap(), "--mtu=1400", "--daemon-arg=--v=2"]);
+    let agent = container(&documents, "DaemonSet", "kube-ovn-cni");
+    assert_eq!(env(agent, "WEIR_LOG"), Some("debug"));
+    let arguments = args(agent);
+    assert!(arguments.contains(&"--mtu=1400") && arguments.ends_with(&["--v=1", "--v=2"]), "{arguments:?}");
+    assert!(arguments.contains(&"--service-cluster-ip-range=fd00:10:96::/112"));
+}
+
+#[test]
+fn everything_follows_the_namespace() {
+    let text = render(&options(&[]), "net").unwrap();
+    assert!(text.contains(r#"namespace: "net""#) && !text.contains("kube-system"));
 }
 
 #[test]
 fn parts_can_be_had_alone() {
-    let mut options = options(&["--part=crds"]);
-    options.ovn_db_ips.clear();
-    assert!(documents_of(&options).iter().all(|d| d["kind"] == "CustomResourceDefinition"));
+    let options = Line::try_parse_from(["manifests", "--part=crds"]).unwrap().options;
+    let definitions = parse(&render(&options, "kube-system").unwrap()).unwrap();
+    assert_eq!(definitions.len(), 25);
+    assert!(definitions.iter().all(|d| d["kind"] == "CustomResourceDefinition"));
     let documents = documents(&["--part=ovn"]);
     assert!(documents.iter().any(|d| d["metadata"]["name"] == "ovs-ovn"));
     assert!(!documents.iter().any(|d| d["metadata"]["name"] == "kube-ovn-cni"));
@@ -203,24 +248,18 @@ fn parts_can_be_had_alone() {
 
 #[rstest]
 #[case(&["--ovn-db-ips="], "--ovn-db-ips")]
-#[case(&["--ovn-db-ips=192.0.2.1,192.0.2.2"], "several members")]
+#[case(&["--ovn-db-ips=192.0.2.1,192.0.2.2"], "1, 3 or 5 members")]
 #[case(&["--pod-cidr=10.96.0.0/16"], "overlap")]
 #[case(&["--pod-cidr=10.16.0.0"], "--pod-cidr")]
 #[case(&["--pod-gateway=10.17.0.1"], "is not in")]
 #[case(&["--pod-cidr=fd00::/112"], "same families")]
 #[case(&["--api-server=2001:db8::1:6443"], "HOST:PORT")]
 #[case(&["--api-server=localhost"], "HOST:PORT")]
+#[case(&["--values=/nonexistent"], "failed to read --values /nonexistent")]
 #[case(&["--mtu=100"], "MTU")]
 #[case(&["--cni-bin-dir=opt"], "absolute")]
 fn mistakes_are_named(#[case] arguments: &[&str], #[case] says: &str) {
-    let line = ["manifests", "--ovn-db-ips=192.0.2.1"];
-    // The last of two wins, as if the user had written only that one.
-    let mut options = Line::try_parse_from(line).map_err(|e| e.to_string()).unwrap().options;
-    match arguments[0].split_once('=').unwrap() {
-        ("--ovn-db-ips", ips) => options.ovn_db_ips = ips.into(),
-        _ => options = self::options(arguments),
-    }
-    let error = format!("{:#}", render(&options).unwrap_err());
+    let error = format!("{:#}", render(&options(arguments), "kube-system").unwrap_err());
     assert!(error.contains(says), "{error}");
 }
 
@@ -247,6 +286,8 @@ const NEEDS: &[(&str, &str, &str, &[&str])] = &[
     ("ovn", "kubeovn.io", "vlans", &["list", "watch", "patch"]),
     ("ovn", "", "events", &["create", "patch"]),
     ("ovn", "coordination.k8s.io", "leases", &["get", "create", "update", "patch"]),
+    ("ovn-central", "", "pods", &["get", "list", "patch"]),
+    ("ovn-central", "", "configmaps", &["get", "patch"]),
     ("kube-ovn-cni", "", "pods", &["get", "list", "watch", "patch"]),
     ("kube-ovn-cni", "", "nodes", &["get", "list", "watch", "patch"]),
     ("kube-ovn-cni", "", "nodes/status", &["patch"]),
@@ -289,7 +330,7 @@ fn rules_of(documents: &[Value], account: &str) -> Vec<Value> {
 
 #[test]
 fn roles_cover_what_is_used() {
-    let documents = documents(&["--part=kube-ovn"]);
+    let documents = documents(&[]);
     let mut needs: Vec<(&str, &str, String, &str)> = Vec::new();
     for (account, group, resource, verbs) in NEEDS {
         needs.extend(verbs.iter().map(|verb| (*account, *group, (*resource).to_owned(), *verb)));
@@ -315,8 +356,8 @@ fn roles_cover_what_is_used() {
 /// No role grants all verbs, access to secrets, or binding pods.
 #[test]
 fn roles_are_narrow() {
-    let documents = documents(&["--part=kube-ovn"]);
-    for account in ["ovn", "kube-ovn-cni"] {
+    let documents = documents(&[]);
+    for account in ["ovn", "ovn-central", "kube-ovn-cni"] {
         for rule in rules_of(&documents, account) {
             let all = |key: &str| rule[key].as_array().unwrap().iter().any(|value| value == "*");
             assert!(!all("verbs") && !all("apiGroups"), "{rule}");
