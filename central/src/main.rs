@@ -1,3 +1,91 @@
-//! Runs OVN's databases.
+//! `weir-central`: the main process of an `ovn-central` pod. See `docs/high-availability.md`.
+//!
+//! One [`member`] loop per database runs its `ovsdb-server` and does what [`plan`] decides. Members learn about
+//! each other through the Kubernetes API ([`api`]), but one with an intact file also starts without it.
 
-fn main() {}
+mod api;
+mod backup;
+mod member;
+mod northd;
+mod plan;
+mod probe;
+mod process;
+mod settings;
+mod state;
+mod storage;
+
+use std::process::ExitCode;
+
+use anyhow::Result;
+use clap::{Parser, Subcommand};
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::watch;
+use tracing_subscriber::EnvFilter;
+
+use settings::{Database, Paths, Settings};
+
+/// Runs OVN's databases and ovn-northd, alone or as a Raft cluster.
+#[derive(Parser)]
+#[command(version)]
+struct Arguments {
+    #[command(flatten)]
+    paths: Paths,
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Subcommand)]
+enum Command {
+    /// Run the databases and ovn-northd until SIGTERM
+    Run(Settings),
+    /// Fail, with the reason, unless this member is ready
+    Probe {
+        /// Fail only if a process hangs
+        #[arg(long)]
+        live: bool,
+    },
+    /// Write a snapshot of a database to standard output
+    Backup { database: Database },
+    /// Replace the contents of a running database with the snapshot on standard input
+    Restore { database: Database },
+}
+
+#[tokio::main(flavor = "current_thread")]
+async fn main() -> ExitCode {
+    let Arguments { paths, command } = Arguments::parse();
+    let result = match command {
+        Command::Run(settings) => run(&paths, &settings).await,
+        Command::Probe { live } => probe::check(&paths, live).await,
+        Command::Backup { database } => backup::backup(&paths, database, std::io::stdout()).await,
+        Command::Restore { database } => backup::restore(&paths, database, std::io::stdin()).await,
+    };
+    result.map_or_else(
+        |error| {
+            eprintln!("weir-central: {error:#}");
+            ExitCode::FAILURE
+        },
+        |()| ExitCode::SUCCESS,
+    )
+}
+
+async fn run(paths: &Paths, settings: &Settings) -> Result<()> {
+    let filter = EnvFilter::try_new(&settings.log)?;
+    tracing_subscriber::fmt().with_env_filter(filter).with_ansi(false).with_writer(std::io::stderr).init();
+    let mut terminate = signal(SignalKind::terminate())?;
+    std::fs::create_dir_all(&paths.run)?;
+    std::fs::create_dir_all(&paths.data)?;
+    probe::reset(paths);
+
+    let local = watch::Sender::new(state::Local::default());
+    let api = api::Api::connect(settings).await?;
+    let [mut nb, mut sb] =
+        Database::ALL.map(|database| member::Member::new(database, paths, settings, &api, &local));
+    let mut northd = northd::Northd::new(paths, settings, &api, &local);
+    tokio::select! {
+        _ = async { tokio::join!(api.run(&local), nb.run(), sb.run(), northd.run()) } => {}
+        _ = terminate.recv() => {}
+        _ = tokio::signal::ctrl_c() => {}
+    }
+    tokio::join!(northd.stop(), nb.stop(), sb.stop());
+    Ok(())
+}

@@ -22,7 +22,7 @@ fn all_parse() {
             seen += 1;
         }
     }
-    assert_eq!(seen, 6);
+    assert_eq!(seen, 7);
 }
 
 /// Two "daemons" that print their pid and wait; `stop` ends them by their pid files.

@@ -31,13 +31,8 @@ of() {
 }
 
 case ${1:-},$probe in
-central, | central,live)
-    expect 'status: ok' "$ovn_rundir/ovnnb_db.ctl" ovsdb-server/get-db-storage-status OVN_Northbound
-    expect 'status: ok' "$ovn_rundir/ovnsb_db.ctl" ovsdb-server/get-db-storage-status OVN_Southbound
-    # It stands by while the southbound database restarts.
-    if [ "$probe" = live ]; then state=Status; else state=active; fi
-    expect "$state" "$(of "$ovn_rundir" ovn-northd)" status
-    ;;
+central,) exec /kube-ovn/weir-central probe ;;
+central,live) exec /kube-ovn/weir-central probe --live ;;
 ovs, | ovs,live)
     expect . "$(of "$ovs_rundir" ovsdb-server)" version
     expect . "$(of "$ovs_rundir" ovs-vswitchd)" version

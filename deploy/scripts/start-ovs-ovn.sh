@@ -3,7 +3,8 @@
 # Where tunnels end (ovn-encap-ip) is set by kube-ovn-daemon.
 #
 #   NODE_NAME           name of the chassis' host
-#   OVN_SB_ADDR         southbound database, tcp:a:6642,tcp:b:6642
+#   OVN_SB_ADDR         southbound database, tcp:a:6642,tcp:b:6642; by default the members in /etc/weir/members
+#   ENABLE_SSL          true: mutual TLS with the files in /var/run/tls
 #   OVS_DATAPATH_TYPE   system (the kernel's) or netdev (userspace)
 #   TUNNEL_TYPE         geneve, vxlan or stt (removed in OVN 25.09)
 #   HW_OFFLOAD          true or false: sets other_config:hw-offload; unset leaves it alone
@@ -13,9 +14,9 @@ cd "$(dirname "$0")"
 . ./supervise.sh
 . ./bridges.sh
 . ./flows.sh
+. ./southbound.sh
 
 : "${NODE_NAME:?must hold the name of the node}"
-: "${OVN_SB_ADDR:?must hold the southbound database}"
 datapath=${OVS_DATAPATH_TYPE:-system}
 ovs_rundir=${OVS_RUNDIR:-/var/run/openvswitch}
 ovn_rundir=${OVN_RUNDIR:-/var/run/ovn}
@@ -35,13 +36,12 @@ set_up() {
         external_ids:system-id="$(cat "$etc/system-id.conf")" \
         external_ids:rundir="$ovs_rundir" \
         external_ids:hostname="$NODE_NAME" \
-        external_ids:ovn-remote="$OVN_SB_ADDR" \
-        external_ids:ovn-remote-probe-interval="${OVN_REMOTE_PROBE_INTERVAL:-10000}" \
         external_ids:ovn-openflow-probe-interval="${OVN_REMOTE_OPENFLOW_INTERVAL:-180}" \
         external_ids:ovn-match-northd-version=true \
         external_ids:ovn-encap-type="${TUNNEL_TYPE:-geneve}" \
         external_ids:ovn-bridge=br-int \
         external_ids:ovn-bridge-datapath-type="$datapath"
+    set_remote
     case ${HW_OFFLOAD:-} in
     '') ;;
     true | false) $vsctl set Open_vSwitch . other_config:hw-offload="$HW_OFFLOAD" ;;
@@ -69,6 +69,11 @@ before_restart() {
         set_wait_before_clear
         ;;
     esac
+}
+
+periodically() {
+    set_remote
+    accept_new_cluster
 }
 
 stop() {
@@ -100,7 +105,11 @@ run ovs-vswitchd ovs-vswitchd "unix:$ovs_rundir/db.sock" \
     --pidfile="$ovs_rundir/ovs-vswitchd.pid" \
     -vconsole:info -vsyslog:off -vfile:off
 restore_flows
-run ovn-controller ovn-controller "unix:$ovs_rundir/db.sock" \
+set --
+if [ "${ENABLE_SSL:-}" = true ]; then
+    set -- --private-key=/var/run/tls/key --certificate=/var/run/tls/cert --ca-cert=/var/run/tls/cacert
+fi
+run ovn-controller ovn-controller "unix:$ovs_rundir/db.sock" "$@" \
     --pidfile="$ovn_rundir/ovn-controller.pid" \
     -vconsole:info -vsyslog:off -vfile:off
 

@@ -1,12 +1,13 @@
 # shellcheck shell=sh
-# Shared by the start scripts: several daemons in one container, none of them detached.
+# Several daemons in one container, none of them detached.
 # A daemon that dies is restarted alone; the others keep running. Source it, then:
 #
 #   run NAME COMMAND…      start a daemon in the background and keep it running
 #   supervise STOP         wait for SIGTERM or SIGINT, then call the function STOP,
 #                          which asks the daemons to end, and wait for them
 #
-# A script may redefine `before_restart NAME` before it calls `run`.
+# A script may redefine `before_restart NAME` before it calls `run`, and `periodically`,
+# which runs every 5 s.
 
 stopping=''
 runners=''
@@ -18,6 +19,10 @@ say() {
 }
 
 before_restart() {
+    :
+}
+
+periodically() {
     :
 }
 
@@ -74,10 +79,11 @@ tell_runners() {
 supervise() {
     # A signal that comes just before `wait` is noticed with the next tick.
     while [ -z "$stopping" ]; do
-        sleep 10 &
+        sleep 5 &
         tick=$!
         wait "$tick" || true
         kill "$tick" 2> /dev/null || true
+        [ -n "$stopping" ] || periodically || true
     done
     tell_runners TERM
     "$1" || true
@@ -114,11 +120,6 @@ prepare_database() {
         say "creating $file"
         ovsdb-tool create "$file" "$schema"
         return
-    fi
-    if ovsdb-tool db-is-clustered "$file" 2>/dev/null; then
-        say "$file is of a database cluster, which this release does not run."
-        say "Stop all its members, then on this node: mv $file $file.cluster && ovsdb-tool cluster-to-standalone $file $file.cluster"
-        exit 1
     fi
     if [ "$(ovsdb-tool needs-conversion "$file" "$schema")" = yes ]; then
         say "converting $file to the schema of this release, the old one is in $file.before"

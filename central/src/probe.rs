@@ -1,0 +1,76 @@
+//! The readiness and liveness probes. Each loop keeps a file with the reason why it is not ready.
+
+use std::fs;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use anyhow::{Result, bail, ensure};
+use ovsdb::unixctl::{Daemon, Error};
+use tracing::{info, warn};
+
+use crate::northd;
+use crate::settings::{Database, Paths};
+
+const READY: &str = "ready";
+
+fn files(paths: &Paths) -> [(&'static str, PathBuf); 3] {
+    [Database::Nb.name(), Database::Sb.name(), northd::NAME].map(|part| (part, file(paths, part)))
+}
+
+fn file(paths: &Paths, part: &str) -> PathBuf {
+    paths.run.join(format!("weir-central.{part}"))
+}
+
+/// Removes the previous container's files.
+pub(crate) fn reset(paths: &Paths) {
+    for (_, file) in files(paths) {
+        let _ = fs::remove_file(file);
+    }
+}
+
+/// Records and logs changes of one part's readiness.
+pub(crate) struct Readiness {
+    part: &'static str,
+    file: PathBuf,
+    last: String,
+}
+
+impl Readiness {
+    pub(crate) fn new(paths: &Paths, part: &'static str) -> Self {
+        Self { part, file: file(paths, part), last: String::new() }
+    }
+
+    pub(crate) fn set(&mut self, result: &Result<()>) {
+        let state = result.as_ref().map_or_else(|error| format!("{error:#}"), |()| READY.to_owned());
+        if state != self.last {
+            info!("{}: {state}", self.part);
+            match fs::write(&self.file, &state) {
+                Ok(()) => self.last = state,
+                Err(error) => warn!("failed to write {}: {error}", self.file.display()),
+            }
+        }
+    }
+}
+
+/// With `live`, only a daemon that hangs fails. One that is not running is restarted by `run`, and restarting
+/// the container would stop the others too.
+pub(crate) async fn check(paths: &Paths, live: bool) -> Result<()> {
+    if live {
+        let servers =
+            Database::ALL.map(|database| (database.name(), Daemon::at(paths.runtime(database, "ctl"))));
+        let northd = Daemon::in_rundir(&paths.run, northd::NAME).map(|daemon| (northd::NAME, daemon));
+        for (name, daemon) in servers.into_iter().chain(northd) {
+            if let Err(error @ Error::Timeout(..)) = daemon.timeout(Duration::from_secs(4)).version().await {
+                bail!("{name}: {error}");
+            }
+        }
+        return Ok(());
+    }
+    let problems = files(paths).into_iter().filter_map(|(part, file)| {
+        let state = fs::read_to_string(file).unwrap_or_else(|_| "starting".to_owned());
+        (state != READY).then(|| format!("{part}: {state}"))
+    });
+    let problems: Vec<_> = problems.collect();
+    ensure!(problems.is_empty(), problems.join("; "));
+    Ok(())
+}

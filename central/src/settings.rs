@@ -1,0 +1,177 @@
+//! The two databases, their files, and the pod's settings.
+
+use std::net::{IpAddr, SocketAddr};
+use std::path::PathBuf;
+
+use anyhow::{Context, Result, ensure};
+use clap::{ArgAction, Args, ValueEnum};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Database {
+    Nb,
+    Sb,
+}
+
+impl Database {
+    pub(crate) const ALL: [Self; 2] = [Self::Nb, Self::Sb];
+
+    pub(crate) fn short(self) -> &'static str {
+        ["nb", "sb"][self as usize]
+    }
+
+    pub(crate) fn name(self) -> &'static str {
+        ["OVN_Northbound", "OVN_Southbound"][self as usize]
+    }
+
+    /// The table that has exactly one row.
+    pub(crate) fn global_table(self) -> &'static str {
+        ["NB_Global", "SB_Global"][self as usize]
+    }
+
+    pub(crate) fn port(self) -> u16 {
+        [6641, 6642][self as usize]
+    }
+
+    pub(crate) fn raft_port(self) -> u16 {
+        [6643, 6644][self as usize]
+    }
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Paths {
+    /// Directory of sockets and PID files
+    #[arg(long = "run-dir", env = "OVN_RUNDIR", default_value = "/var/run/ovn")]
+    pub(crate) run: PathBuf,
+    /// Directory of the database files
+    #[arg(long = "db-dir", env = "OVN_DBDIR", default_value = "/etc/ovn")]
+    pub(crate) data: PathBuf,
+    /// Directory of the schemas
+    #[arg(long = "schema-dir", env = "OVN_PKGDATADIR", default_value = "/usr/share/ovn")]
+    pub(crate) schemas: PathBuf,
+}
+
+impl Paths {
+    /// A runtime file of a database's server: `sock`, `ctl`, `pid` and so on.
+    pub(crate) fn runtime(&self, database: Database, extension: &str) -> PathBuf {
+        self.run.join(format!("ovn{}_db.{extension}", database.short()))
+    }
+
+    pub(crate) fn socket(&self, database: Database) -> String {
+        format!("unix:{}", self.runtime(database, "sock").display())
+    }
+
+    pub(crate) fn file(&self, database: Database) -> String {
+        format!("{}/ovn{}_db.db", self.data.display(), database.short())
+    }
+
+    pub(crate) fn schema(&self, database: Database) -> String {
+        format!("{}/ovn-{}.ovsschema", self.schemas.display(), database.short())
+    }
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Settings {
+    /// This node's addresses, which the databases listen on
+    #[arg(long, env = "POD_IPS", value_delimiter = ',', required = true)]
+    pub(crate) addresses: Vec<IpAddr>,
+    /// This pod's name; without it, the Kubernetes API is not used
+    #[arg(long, env = "POD_NAME")]
+    pub(crate) pod: Option<String>,
+    /// This pod's namespace
+    #[arg(long, env = "POD_NAMESPACE", default_value = "kube-system")]
+    pub(crate) namespace: String,
+    /// The members' addresses, used until the API answers; without this file, this node is the only member
+    #[arg(long, env = "OVN_MEMBERS_FILE", default_value = "/etc/weir/members")]
+    members_file: PathBuf,
+    /// Require mutual TLS on the database and Raft ports
+    #[arg(long, env = "ENABLE_SSL", default_value_t = false, action = ArgAction::Set)]
+    tls: bool,
+    /// Directory with the files cacert, cert and key
+    #[arg(long, env = "WEIR_TLS_DIRECTORY", default_value = "/var/run/tls")]
+    tls_directory: PathBuf,
+    /// Milliseconds without a heartbeat before a Raft election starts
+    #[arg(long, env = "OVN_ELECTION_TIMER", default_value_t = 3000)]
+    #[arg(value_parser = clap::value_parser!(u64).range(100..=600_000))]
+    pub(crate) election_timer: u64,
+    /// Milliseconds before an idle client is probed
+    #[arg(long, env = "PROBE_INTERVAL", default_value_t = 180_000)]
+    pub(crate) probe_interval: u64,
+    /// Threads of ovn-northd
+    #[arg(long, env = "OVN_NORTHD_N_THREADS", default_value_t = 1)]
+    pub(crate) northd_threads: u16,
+    /// Log filter
+    #[arg(long, env = "WEIR_LOG", default_value = "info")]
+    pub(crate) log: String,
+}
+
+impl Settings {
+    /// An active connection method, such as `ssl:192.0.2.1:6641`.
+    pub(crate) fn remote(&self, address: IpAddr, port: u16) -> String {
+        format!("{}:{}", self.scheme(), SocketAddr::new(address, port))
+    }
+
+    pub(crate) fn scheme(&self) -> &'static str {
+        if self.tls { "ssl" } else { "tcp" }
+    }
+
+    /// Options that OVS and OVN daemons share. They reload the certificate files when those change.
+    pub(crate) fn daemon_arguments(&self) -> Vec<String> {
+        let mut arguments = ["-vconsole:info", "-vsyslog:off", "-vfile:off"].map(String::from).to_vec();
+        if self.tls {
+            for (option, file) in [("private-key", "key"), ("certificate", "cert"), ("ca-cert", "cacert")] {
+                arguments.push(format!("--{option}={}", self.tls_directory.join(file).display()));
+            }
+        }
+        arguments
+    }
+
+    /// The members according to the mounted ConfigMap.
+    pub(crate) fn mounted_members(&self) -> Result<Vec<IpAddr>> {
+        match std::fs::read_to_string(&self.members_file) {
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(self.addresses[..1].to_vec()),
+            text => parse_members(&text?),
+        }
+    }
+}
+
+/// The scheme and host of a Raft address. Kube-OVN writes IPv4 addresses in brackets too.
+pub(crate) fn parse_remote(remote: &str) -> Option<(&str, IpAddr)> {
+    let (scheme, rest) = remote.split_once(':')?;
+    Some((scheme, rest.rsplit_once(':')?.0.trim_matches(['[', ']']).parse().ok()?))
+}
+
+/// Parses a member list. One IPv4 and one IPv6 address are a single dual-stack node.
+pub(crate) fn parse_members(text: &str) -> Result<Vec<IpAddr>> {
+    let parse = |word: &str| word.trim().parse().with_context(|| format!("{word:?} is not an IP address"));
+    let mut members: Vec<IpAddr> = text.split(',').map(parse).collect::<Result<_>>()?;
+    if matches!(members[..], [a, b] if a.is_ipv4() != b.is_ipv4()) {
+        members.pop();
+    }
+    let distinct = members.iter().collect::<std::collections::BTreeSet<_>>().len() == members.len();
+    ensure!(distinct && [1, 3, 5].contains(&members.len()), "{text:?} is not a list of 1, 3 or 5 members");
+    Ok(members)
+}
+
+#[cfg(test)]
+mod tests {
+    use rstest::rstest;
+
+    use super::*;
+
+    #[test]
+    fn brackets_do_not_make_another_address() {
+        assert_eq!(parse_remote("ssl:[192.0.2.1]:6643"), parse_remote("ssl:192.0.2.1:6643"));
+        assert_eq!(parse_remote("tcp:[2001:db8::1]:6643"), Some(("tcp", "2001:db8::1".parse().unwrap())));
+    }
+
+    #[rstest]
+    #[case("192.0.2.1\n", Some(1))]
+    #[case("192.0.2.1,2001:db8::1", Some(1))]
+    #[case("192.0.2.1, 192.0.2.2, 192.0.2.3", Some(3))]
+    #[case("192.0.2.1,192.0.2.2", None)]
+    #[case("192.0.2.1,192.0.2.1,192.0.2.3", None)]
+    #[case("", None)]
+    fn member_lists(#[case] text: &str, #[case] count: Option<usize>) {
+        assert_eq!(parse_members(text).ok().map(|members| members.len()), count);
+    }
+}

@@ -1,0 +1,37 @@
+# shellcheck shell=sh disable=SC2154
+# Keeps ovn-controller connected while the database members change. Source it after supervise.sh, and define
+# `vsctl` (ovs-vsctl with its options) and `ovn_rundir`.
+
+remote=''
+disconnected=0
+
+# Points ovn-controller at the current members.
+set_remote() {
+    scheme=tcp
+    [ "${ENABLE_SSL:-}" != true ] || scheme=ssl
+    wanted=${OVN_SB_ADDR:-$(tr -d ' \n' < "${OVN_MEMBERS_FILE:-/etc/weir/members}" |
+        sed -E "s/[^,]*:[^,]*/[&]/g; s/[^,]+/$scheme:&:6642/g")}
+    [ -n "$wanted" ] || return
+    [ "$wanted" != "$remote" ] || return 0
+    # A dead server is noticed after two intervals. That is urgent only if there are others to try.
+    case $wanted in
+    *,*,*) interval=5000 ;;
+    *) interval=10000 ;;
+    esac
+    $vsctl set Open_vSwitch . external_ids:ovn-remote="\"$wanted\"" \
+        external_ids:ovn-remote-probe-interval="${OVN_REMOTE_PROBE_INTERVAL:-$interval}" || return
+    remote=$wanted
+    say "the southbound database is $remote"
+}
+
+# ovn-controller rejects a cluster whose log is shorter than one it has seen, which is the case after a
+# rebuild. Make it forget that once no member has been acceptable for three checks.
+accept_new_cluster() {
+    control=$ovn_rundir/ovn-controller.$(cat "$ovn_rundir/ovn-controller.pid" 2> /dev/null).ctl
+    if [ "$(ovs-appctl --timeout=2 -t "$control" connection-status 2> /dev/null)" != "not connected" ]; then
+        disconnected=0
+    elif disconnected=$((disconnected + 1)) && [ "$disconnected" -ge 3 ]; then
+        disconnected=0
+        ovs-appctl --timeout=2 -t "$control" sb-cluster-state-reset
+    fi
+}
