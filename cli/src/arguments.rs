@@ -43,6 +43,15 @@ pub(crate) enum Command {
     Upgrade(crate::upgrade::Options),
     /// Remove Weir and restore the nodes' networking
     Uninstall(crate::uninstall::Options),
+    /// Inspect, back up or restore the northbound database
+    #[command(subcommand)]
+    Nb(crate::database::Action),
+    /// Inspect, back up or restore the southbound database
+    #[command(subcommand)]
+    Sb(crate::database::Action),
+    /// Create or rotate the certificates of the database connections
+    #[command(subcommand)]
+    Tls(crate::tls::Action),
     /// Run ovn-nbctl against the northbound database
     #[command(disable_help_flag = true)]
     Nbctl(Pass),

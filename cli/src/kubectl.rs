@@ -9,6 +9,7 @@ use std::os::unix::process::CommandExt;
 use std::process::{Command, ExitCode};
 
 use anyhow::{Context, Result, bail};
+use serde_json::Value;
 
 use crate::arguments::PassNode;
 
@@ -17,15 +18,6 @@ use crate::arguments::PassNode;
 pub(crate) struct Cluster {
     kubectl: String,
     namespace: String,
-}
-
-/// One of OVN's databases.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Database {
-    /// The northbound database.
-    Northbound,
-    /// The southbound database.
-    Southbound,
 }
 
 /// A container to run something in.
@@ -95,6 +87,12 @@ impl Cluster {
         self.pipe(&arguments, input)
     }
 
+    /// The pods with these labels.
+    pub(crate) fn pods(&self, labels: &str) -> Result<Vec<Value>> {
+        let list = self.pipe(&["get", "pods", "--selector", labels, "--output=json"], b"")?;
+        Ok(serde_json::from_value(serde_json::from_slice::<Value>(&list)?["items"].take())?)
+    }
+
     /// The first running pod that has these labels (and is on that node).
     pub(crate) fn pod(&self, labels: &str, node: Option<&str>) -> Result<String> {
         let mut fields = "status.phase=Running".to_owned();
@@ -131,6 +129,11 @@ impl Cluster {
     }
 }
 
+/// A string field of an object, or "".
+pub(crate) fn field<'a>(object: &'a Value, pointer: &str) -> &'a str {
+    object.pointer(pointer).and_then(Value::as_str).unwrap_or_default()
+}
+
 /// Allocates a terminal in the pod only for interactive use.
 fn flags() -> &'static [&'static str] {
     match (std::io::stdin().is_terminal(), std::io::stdout().is_terminal()) {
@@ -141,18 +144,8 @@ fn flags() -> &'static [&'static str] {
     }
 }
 
-fn program(name: &str, arguments: &[OsString]) -> Vec<OsString> {
+pub(crate) fn program(name: &str, arguments: &[OsString]) -> Vec<OsString> {
     std::iter::once(OsString::from(name)).chain(arguments.iter().cloned()).collect()
-}
-
-/// Runs `ovn-nbctl` or `ovn-sbctl` where the database's leader is.
-pub(crate) fn database(cluster: &Cluster, database: Database, arguments: &[OsString]) -> Result<ExitCode> {
-    let (label, name) = match database {
-        Database::Northbound => ("app=ovn-central,ovn-nb-leader=true", "ovn-nbctl"),
-        Database::Southbound => ("app=ovn-central,ovn-sb-leader=true", "ovn-sbctl"),
-    };
-    let container = Container { pod: cluster.pod(label, None)?, container: "ovn-central" };
-    cluster.exec(&container, &program(name, arguments))
 }
 
 /// Runs a program of Open vSwitch on a node.

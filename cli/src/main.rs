@@ -7,6 +7,7 @@
 //!   otherwise by running `weir` in the pod.
 
 mod arguments;
+mod database;
 mod diagnostics;
 mod kubectl;
 mod manifests;
@@ -14,6 +15,7 @@ mod migrate;
 mod rpc;
 mod target;
 mod text;
+mod tls;
 mod uninstall;
 mod upgrade;
 
@@ -47,8 +49,11 @@ fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
         Command::Migrate(options) => migrate::run(&cluster, &options),
         Command::Upgrade(options) => upgrade::run(&cluster, &options),
         Command::Uninstall(options) => uninstall::run(&cluster, &options),
-        Command::Nbctl(pass) => kubectl::database(&cluster, kubectl::Database::Northbound, &pass.arguments),
-        Command::Sbctl(pass) => kubectl::database(&cluster, kubectl::Database::Southbound, &pass.arguments),
+        Command::Nb(action) => database::NORTHBOUND.run(&cluster, &action),
+        Command::Sb(action) => database::SOUTHBOUND.run(&cluster, &action),
+        Command::Tls(action) => tls::run(&cluster, &action),
+        Command::Nbctl(pass) => database::NORTHBOUND.ctl(&cluster, &pass.arguments),
+        Command::Sbctl(pass) => database::SOUTHBOUND.ctl(&cluster, &pass.arguments),
         Command::Vsctl(pass) => kubectl::switch(&cluster, "ovs-vsctl", &pass),
         Command::Ofctl(pass) => kubectl::switch(&cluster, "ovs-ofctl", &pass),
         Command::Dpctl(pass) => kubectl::switch(&cluster, "ovs-dpctl", &pass),

@@ -11,6 +11,7 @@ pub mod flow;
 pub mod frames;
 pub mod inventory;
 pub mod lifecycle;
+pub mod load;
 pub mod loss;
 pub mod machines;
 pub mod network;

@@ -1,20 +1,18 @@
 //! The counting proxy between the controller and the northbound database.
 
 use std::fs;
-use std::net::IpAddr;
 use std::path::PathBuf;
 use std::process::{Child, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
 use lab::progress::{Look, wait_for};
-use lab::{netns, plan};
+use lab::{netns, node, plan};
 use serde_json::Value;
 
 use crate::cluster::{Cluster, SYSTEM};
 
 const PORT: u16 = 16641;
-const UPSTREAM: u16 = 6641;
 
 /// A running proxy; the controller goes through it until it is dropped.
 pub struct Proxy<'a> {
@@ -40,7 +38,8 @@ impl<'a> Proxy<'a> {
             [format!("--net={}", netns::path(&cluster.lab.plan.netns(&master.name)).display())],
         )
         .arg(program)
-        .args([plan::socket(address, PORT), plan::socket(address, UPSTREAM)])
+        .arg(plan::socket(address, PORT))
+        .arg(node::path_in(&cluster.lab, &master, "/run/ovn/ovnnb_db.sock")?)
         .arg(&log)
         .stdout(Stdio::null())
         .spawn()?;
@@ -48,7 +47,10 @@ impl<'a> Proxy<'a> {
         wait_for("the proxy", Duration::from_secs(10), || {
             Ok(if proxy.log.is_file() { Look::Ready(()) } else { Look::NotYet("not listening".into()) })
         })?;
-        send_controller_to(cluster, address, PORT)?;
+        // The proxy has to read the traffic, so this connection is not encrypted.
+        let through = format!("OVN_NB_ADDR=tcp:{}", plan::socket(address, PORT));
+        let southbound = format!("OVN_SB_ADDR=ssl:{}", plan::socket(address, 6642));
+        set_environment(cluster, &[&through, &southbound, "ENABLE_SSL=false"])?;
         Ok(proxy)
     }
 
@@ -81,18 +83,18 @@ impl<'a> Proxy<'a> {
     }
 }
 
-/// Sets the controller's northbound address, which restarts it.
-fn send_controller_to(cluster: &Cluster, address: IpAddr, port: u16) -> Result<()> {
-    let variable = format!("OVN_NB_ADDR=tcp:{}", plan::socket(address, port));
-    cluster.kubectl(&["-n", SYSTEM, "set", "env", "deployment/kube-ovn-controller", &variable]).map(drop)
+/// Changes the controller's environment, which restarts it.
+fn set_environment(cluster: &Cluster, changes: &[&str]) -> Result<()> {
+    cluster
+        .kubectl(&[&["-n", SYSTEM, "set", "env", "deployment/kube-ovn-controller"], changes].concat())
+        .map(drop)
 }
 
 impl Drop for Proxy<'_> {
     fn drop(&mut self) {
         // Connect the controller directly again.
-        let restore = self.cluster.master().and_then(|master| {
-            let address = self.cluster.lab.plan.primary(plan::Net::Management, master.host());
-            send_controller_to(self.cluster, address, UPSTREAM)?;
+        let direct = set_environment(self.cluster, &["OVN_NB_ADDR-", "OVN_SB_ADDR-", "ENABLE_SSL=true"]);
+        let restore = direct.and_then(|()| {
             // Otherwise the old pod would count as ready.
             lab::install::wait_rollout(&self.cluster.lab, "deployment", "kube-ovn-controller")?;
             self.cluster.wait_system("kube-ovn-controller", 1)

@@ -4,17 +4,18 @@
 //! sends none. Bytes are forwarded unchanged. Each `transact` is appended to a file as one line: the arrival
 //! time, then its parameters as JSON.
 //!
-//! Usage: `nb-proxy LISTEN UPSTREAM LOGFILE`.
+//! Usage: `nb-proxy LISTEN SOCKET LOGFILE`.
 
 use std::fs::OpenOptions;
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
+use std::os::unix::net::UnixStream;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 /// Forwards each chunk upstream before returning it to the reader.
 struct Tee {
     from: TcpStream,
-    to: TcpStream,
+    to: UnixStream,
 }
 
 impl Read for Tee {
@@ -26,9 +27,8 @@ impl Read for Tee {
 }
 
 fn serve(client: TcpStream, upstream: &str, log: &str) -> io::Result<()> {
-    let server = TcpStream::connect(upstream)?;
+    let server = UnixStream::connect(upstream)?;
     client.set_nodelay(true)?;
-    server.set_nodelay(true)?;
     let (mut down_from, mut down_to) = (server.try_clone()?, client.try_clone()?);
     std::thread::spawn(move || {
         let _ = io::copy(&mut down_from, &mut down_to);
@@ -52,7 +52,7 @@ fn serve(client: TcpStream, upstream: &str, log: &str) -> io::Result<()> {
 fn main() -> anyhow::Result<()> {
     let arguments: Vec<String> = std::env::args().collect();
     let [_, listen, upstream, log] = arguments.as_slice() else {
-        anyhow::bail!("usage: nb-proxy LISTEN UPSTREAM LOGFILE");
+        anyhow::bail!("usage: nb-proxy LISTEN SOCKET LOGFILE");
     };
     OpenOptions::new().create(true).append(true).open(log)?;
     let listener = TcpListener::bind(listen)?;
