@@ -19,6 +19,7 @@ mod mtu;
 mod netlink;
 mod node_compat;
 mod ovn;
+mod ovn_version;
 mod ovs_start;
 mod plug;
 mod plug_announce;

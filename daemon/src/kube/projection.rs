@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use serde_json::Value;
 
+use super::northd::NorthdView;
 use super::underlay::{
     ExternalGatewayView, OvnEipView, OwnNodeView, ProviderNetworkView, ServiceView, VlanView,
 };
@@ -48,6 +49,7 @@ cluster_fact!(
     VlanView,
     OwnNodeView,
     ExternalGatewayView,
+    NorthdView,
     OvnEipView
 );
 

@@ -76,6 +76,13 @@ pub fn ovn_folder() -> PathBuf {
     std::env::var_os("OVN_RUNDIR").map_or_else(|| PathBuf::from("/run/ovn"), PathBuf::from)
 }
 
+/// The version of the running ovn-controller, if it answers.
+pub(crate) async fn ovn_controller_version() -> Option<String> {
+    let socket = ovsdb::unixctl::socket_of(&ovn_folder(), "ovn-controller").ok()?;
+    let text = ovsdb::unixctl::call(&socket, "version", &[], ANSWER).await.ok()?;
+    text.lines().next().and_then(|line| line.split_whitespace().nth(1)).map(str::to_owned)
+}
+
 /// Monitors both processes until cancelled.
 pub async fn follow(ovs: PathBuf, ovn: PathBuf, reported: watch::Sender<Daemons>, cancel: CancellationToken) {
     let vswitchd = follow_one(&ovs, "ovs-vswitchd", |alive| {

@@ -9,6 +9,7 @@ pub mod mtu;
 pub mod reconcile;
 pub mod underlay;
 pub mod underlay_lb;
+pub(crate) mod version;
 
 #[doc(hidden)]
 pub use crate::compat::in_node::*;

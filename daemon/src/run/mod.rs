@@ -42,6 +42,7 @@ use crate::node::init::{Initialiser, Inputs};
 use crate::node::mtu;
 use crate::node::underlay::{Underlay, managers::Managers};
 use crate::node::underlay_lb::UnderlayLb;
+use crate::node::version;
 use crate::ovs::Ovs;
 use crate::pod::plug;
 use crate::pod::plug::{Locks, Plugger, Timeouts};
@@ -236,6 +237,10 @@ pub async fn run(flags: Flags) -> anyhow::Result<()> {
     });
     let (told, recorder) = (readiness.node.clone(), plugger.recorder.clone());
     tasks.once("MTU monitor", mtu::tell(told, mtu_before, recorder, plugger.node.clone()));
+    let namespace = flags.env.pod_namespace.clone().unwrap_or_else(|| "kube-system".to_owned());
+    let versions =
+        version::report(plugger.clone(), kube.clone(), namespace, readiness.daemons.clone(), cancel.clone());
+    tasks.keep("OVN version monitor", versions);
     let host_loop = HostLoop {
         flags: flags.clone(),
         plugger: plugger.clone(),

@@ -16,7 +16,7 @@ pub struct Ovn {
     switch: Uuid,
     // Ended in this order.
     pub controller: Option<Process>,
-    _northd: Process,
+    northd: Option<Process>,
     databases: [Server; 2],
 }
 
@@ -137,7 +137,13 @@ impl Ovn {
                 .build(),
         );
         northbound.transact(operations).await.unwrap();
-        Self { northbound, switch: pod_switch, controller: None, _northd: northd, databases: [north, south] }
+        Self {
+            northbound,
+            switch: pod_switch,
+            controller: None,
+            northd: Some(northd),
+            databases: [north, south],
+        }
     }
 
     /// Any other rows.
@@ -152,6 +158,19 @@ impl Ovn {
         let arguments: Vec<&str> =
             [database.as_str(), "--timeout=30"].iter().copied().chain(arguments.iter().copied()).collect();
         Root::from_env().unwrap().run("usr/bin/ovn-nbctl", north.directory(), &arguments).unwrap()
+    }
+
+    /// What `ovn-sbctl` says.
+    pub fn sbctl(&self, arguments: &[&str]) -> String {
+        let [_, south] = &self.databases;
+        let database = format!("--db={}", self.southbound());
+        let arguments = [&[database.as_str(), "--timeout=30"], arguments].concat();
+        Root::from_env().unwrap().run("usr/bin/ovn-sbctl", south.directory(), &arguments).unwrap()
+    }
+
+    /// Ends ovn-northd.
+    pub fn stop_northd(&mut self) {
+        self.northd = None;
     }
 
     /// The logical port of a pod, with port security as the controller sets it.

@@ -154,6 +154,8 @@ pub struct Plugger {
     pub limits: crate::pod::qos::QosStatus,
     /// Ports that the daemon itself created or removed.
     pub(crate) own: port_cache::OwnChanges,
+    /// How ovn-controller's version differs from ovn-northd's, while it does.
+    pub(crate) version_mismatch: watch::Sender<Option<String>>,
     /// Calls running now.
     pub(crate) running: Arc<AtomicUsize>,
     /// When the last call ended.
@@ -201,6 +203,7 @@ impl Plugger {
             locks,
             limits: crate::pod::qos::QosStatus::default(),
             own: port_cache::OwnChanges::default(),
+            version_mismatch: watch::Sender::default(),
             running: Arc::default(),
             last_call: Mutex::new(Instant::now()),
         }

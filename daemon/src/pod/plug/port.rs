@@ -125,8 +125,11 @@ impl Plugger {
             Installed::Waiting => Progress::NotYet("ovn-controller has not installed it".into()),
             Installed::Broken(error) => Progress::NotYet(format!("ovs-vswitchd cannot use it: {error}")),
         });
-        waited.await.map_err(|error| {
-            error.remedy("check the ovn-controller log on this node and the logical switch port")
+        waited.await.map_err(|error| match &*self.version_mismatch.borrow() {
+            Some(mismatch) => {
+                failed(format!("{}: {mismatch}", error.message)).remedy(crate::node::version::REMEDY)
+            }
+            None => error.remedy("check the ovn-controller log on this node and the logical switch port"),
         })
     }
 

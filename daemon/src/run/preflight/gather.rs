@@ -58,7 +58,7 @@ pub async fn gather(
     Facts {
         configurations: read_configurations(configurations),
         switch: (connected && view.is_connected()).then(|| describe(&view)),
-        ovn_controller: ovn_version().await,
+        ovn_controller: crate::node::daemons::ovn_controller_version().await,
         modules: modules(Path::new("/")),
         ipv6: Path::new("/proc/net/if_inet6").exists(),
         sysctls,
@@ -97,12 +97,6 @@ fn describe(view: &View) -> Switch {
         userspace: view.is_userspace(),
         encap_types: view.root_external_id("ovn-encap-type").map(str::to_owned),
     }
-}
-
-async fn ovn_version() -> Option<String> {
-    let socket = ovsdb::unixctl::socket_of(&crate::node::daemons::ovn_folder(), "ovn-controller").ok()?;
-    let text = ovsdb::unixctl::call(&socket, "version", &[], TIMEOUT).await.ok()?;
-    text.lines().next().and_then(|line| line.split_whitespace().nth(1)).map(str::to_owned)
 }
 
 fn read_sysctls() -> BTreeMap<String, String> {

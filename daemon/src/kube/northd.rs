@@ -1,0 +1,36 @@
+//! The version of ovn-northd, which weir-central publishes so that nodes need not query the southbound database.
+
+use kube::runtime::watcher;
+use kube::{Api, Client};
+use serde_json::Value;
+use tokio_util::sync::CancellationToken;
+
+use super::cluster::resource;
+use super::reflect::Reflector;
+use super::views::{named, text};
+
+/// The ConfigMap `ovn-databases`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct NorthdView {
+    /// `SB_Global options:northd_internal_version`; empty until it is published.
+    pub version: String,
+}
+
+impl NorthdView {
+    /// Decodes the JSON object.
+    pub(super) fn project(value: &Value) -> Result<Self, String> {
+        named(value)?;
+        Ok(Self {
+            version: text(value, "/metadata/annotations/ovn.kubernetes.io~1northd-version").to_owned(),
+        })
+    }
+}
+
+impl Reflector<NorthdView> {
+    /// Watches the ConfigMap in Weir's namespace until cancelled.
+    pub async fn watch(&self, client: Client, namespace: &str, cancel: CancellationToken) {
+        let api = Api::all_with(client, &resource("", "v1", "ConfigMap", "configmaps"));
+        let fields = format!("metadata.name=ovn-databases,metadata.namespace={namespace}");
+        self.follow(api, watcher::Config::default().fields(&fields), cancel).await;
+    }
+}
