@@ -134,3 +134,9 @@ agent:
     - {operator: Exists}
   extraArgs: []
   extraEnv: []
+
+hooks:
+  # Run `weir upgrade` with every upgrade and rollback, which restarts Open vSwitch node by node if ovs-ovn changed.
+  upgrade: true
+  # Run `weir uninstall` when the release is uninstalled, which restores the nodes.
+  uninstall: true

@@ -1,0 +1,125 @@
+//! Releases the custom resources, and deletes the remaining objects of the manifests.
+
+use anyhow::{Context, Result};
+use crds::keys::{DEPRECATED_FINALIZER, FINALIZER};
+use k8s_openapi::api::core::v1::Secret;
+use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
+use kube::api::{
+    Api, ApiResource, DeleteParams, DynamicObject, GroupVersionKind, ListParams, Patch, PatchParams,
+};
+use kube::{Client, ResourceExt};
+use serde_json::json;
+use tokio::task::JoinSet;
+
+use super::unless_gone;
+use crate::upgrade::wait::{self, Progress, say};
+
+/// Objects per page; their patches run concurrently.
+const PAGE: u32 = 50;
+
+/// The objects of an installation, split into CRDs and the rest. Their names depend on no value.
+fn manifests(namespace: &str) -> Result<(Vec<CustomResourceDefinition>, Vec<DynamicObject>)> {
+    let (mut definitions, mut others) = (Vec::new(), Vec::new());
+    for object in crate::manifests::objects(&json!({"ovn": {"members": ["192.0.2.1"]}}), namespace)? {
+        match object["kind"] == "CustomResourceDefinition" {
+            true => definitions.push(serde_json::from_value(object)?),
+            false => others.push(serde_json::from_value(object)?),
+        }
+    }
+    Ok((definitions, others))
+}
+
+/// Removes the controller's finalizers, which nothing would remove later.
+pub(super) async fn remove_finalizers(client: &Client) -> Result<()> {
+    let mut count = 0;
+    for definition in manifests("default")?.0 {
+        let names = definition.spec.names;
+        let kind = GroupVersionKind::gvk(crds::GROUP, "v1", &names.kind);
+        let resource = ApiResource::from_gvk_with_plural(&kind, &names.plural);
+        let released = release_all(client, &resource).await;
+        count += released.with_context(|| format!("failed to remove the finalizers of {}", names.plural))?;
+    }
+    say(format!("removed finalizers from {count} objects"));
+    Ok(())
+}
+
+async fn release_all(client: &Client, resource: &ApiResource) -> Result<usize> {
+    let api = Api::<DynamicObject>::all_with(client.clone(), resource);
+    let (mut params, mut count) = (ListParams::default().limit(PAGE), 0);
+    loop {
+        let page = match api.list_metadata(&params).await {
+            Err(kube::Error::Api(status)) if status.code == 404 => return Ok(count),
+            // The continue token expired; released objects are skipped on the next pass.
+            Err(kube::Error::Api(status)) if status.code == 410 => {
+                params.continue_token = None;
+                continue;
+            }
+            page => page?,
+        };
+        let mut patches = JoinSet::new();
+        for object in page.items {
+            let is_ours = |name: &&String| [FINALIZER, DEPRECATED_FINALIZER].contains(&name.as_str());
+            let (ours, others): (Vec<_>, Vec<_>) = object.finalizers().iter().partition(is_ours);
+            if ours.is_empty() {
+                continue;
+            }
+            let patch =
+                json!({"metadata": {"finalizers": others, "resourceVersion": object.resource_version()}});
+            let api: Api<DynamicObject> = match object.namespace() {
+                Some(namespace) => Api::namespaced_with(client.clone(), &namespace, resource),
+                None => api.clone(),
+            };
+            let name = object.name_any();
+            patches.spawn(async move {
+                unless_gone(api.patch_metadata(&name, &PatchParams::default(), &Patch::Merge(patch)).await)
+            });
+        }
+        count += patches.len();
+        patches.join_all().await.into_iter().collect::<kube::Result<()>>()?;
+        params.continue_token = page.metadata.continue_.filter(|token| !token.is_empty());
+        if params.continue_token.is_none() {
+            return Ok(count);
+        }
+    }
+}
+
+/// Deletes the service accounts, RBAC objects, Services and ConfigMaps.
+pub(super) async fn delete_manifests(client: &Client, namespace: &str) -> Result<()> {
+    for object in manifests(namespace)?.1 {
+        let kind = GroupVersionKind::try_from(object.types.as_ref().context("a manifest has no kind")?)?;
+        let (resource, name) = (ApiResource::from_gvk(&kind), object.name_any());
+        let api: Api<DynamicObject> = match object.namespace() {
+            Some(namespace) => Api::namespaced_with(client.clone(), &namespace, &resource),
+            None => Api::all_with(client.clone(), &resource),
+        };
+        let deleted = unless_gone(api.delete(&name, &DeleteParams::background()).await);
+        deleted.with_context(|| format!("failed to delete {} {name}", kind.kind))?;
+    }
+    say("deleted Weir's service accounts, roles, Services and ConfigMap");
+    Ok(())
+}
+
+/// Deletes the TLS Secret and the CRDs, and waits until a reinstall can create them again.
+pub(super) async fn purge(client: &Client, namespace: &str, timeout: u32) -> Result<()> {
+    let params = DeleteParams::default();
+    let secret = Api::<Secret>::namespaced(client.clone(), namespace).delete("kube-ovn-tls", &params).await;
+    unless_gone(secret).context("failed to delete Secret kube-ovn-tls")?;
+    let api = Api::<CustomResourceDefinition>::all(client.clone());
+    let names: Vec<_> = manifests(namespace)?.0.iter().map(ResourceExt::name_any).collect();
+    for name in &names {
+        unless_gone(api.delete(name, &params).await)
+            .with_context(|| format!("failed to delete CRD {name}"))?;
+    }
+    let look = async || {
+        let all = api.list_metadata(&ListParams::default()).await?;
+        let left: Vec<_> =
+            all.iter().map(ResourceExt::name_any).filter(|name| names.contains(name)).collect();
+        let Some(first) = left.first() else { return Ok(Progress::Done(())) };
+        Ok(Progress::Pending { finished: names.len() - left.len(), reason: format!("deleting {first}") })
+    };
+    wait::until("CRDs", timeout, look)
+        .await
+        .context("a CRD remains; check its objects for other finalizers")?;
+    say("deleted the CRDs");
+    Ok(())
+}

@@ -1,0 +1,193 @@
+//! `weir upgrade`: finishes an upgrade in OVN's fail-safe order.
+//!
+//! ovn-controller keeps its flows while ovn-northd has another version, so the databases go first and the nodes follow.
+//! All state is in the API server: the command can be repeated, and two runs can overlap.
+
+mod plan;
+pub(crate) mod state;
+pub(crate) mod wait;
+
+use std::process::ExitCode;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result};
+use k8s_openapi::api::core::v1::Pod;
+use kube::Client;
+use kube::api::{Api, DeleteParams, Preconditions};
+
+use self::plan::Step;
+use self::state::{CENTRAL, CONTROLLER, DAEMON, Name, OVS, PodState, Workload};
+use self::wait::{Progress, say};
+use crate::kubectl::Cluster;
+
+/// Options of `upgrade`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Apply the new manifests first. The chart runs this command after `helm upgrade`.")]
+pub(crate) struct Options {
+    /// Print what would be restarted, and change nothing
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    pace: Pace,
+}
+
+/// How a rollout proceeds.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Pace {
+    /// How long to wait for a node or a rollout that makes no progress
+    #[arg(long, value_name = "SECONDS", default_value_t = Pace::default().timeout)]
+    pub(crate) timeout: u32,
+    /// How long a restarted node must stay healthy before the next one is restarted
+    #[arg(long, value_name = "SECONDS", default_value_t = Pace::default().pause)]
+    pub(crate) pause: u32,
+    /// Neither restart nor wait for this node's pods; may be repeated
+    #[arg(long, value_name = "NODE")]
+    pub(crate) skip_node: Vec<String>,
+}
+
+impl Default for Pace {
+    fn default() -> Self {
+        // The pause covers three failed readiness probes of the daemon.
+        Self { timeout: 240, pause: 10, skip_node: Vec::new() }
+    }
+}
+
+pub(crate) fn run(cluster: &Cluster, options: &Options) -> Result<ExitCode> {
+    wait::with_client(async |client| {
+        let (namespace, pace) = (cluster.namespace(), &options.pace);
+        let nodes = state::nodes(&client).await?;
+        if let Some(unknown) = pace.skip_node.iter().find(|node| !nodes.contains_key(*node)) {
+            anyhow::bail!("--skip-node: there is no node {unknown}");
+        }
+        match options.dry_run {
+            true => Rollout { client: &client, namespace, pace }.preview().await,
+            false => finish(&client, namespace, pace).await,
+        }
+    })?;
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Waits for ovn-central, restarts Open vSwitch, then waits for the controller and the daemons.
+pub(crate) async fn finish(client: &Client, namespace: &str, pace: &Pace) -> Result<()> {
+    let rollout = Rollout { client, namespace, pace };
+    rollout.wait_rolled_out(CENTRAL).await?;
+    restart_ovs(client, namespace, pace).await?;
+    rollout.wait_rolled_out(CONTROLLER).await?;
+    // A pod on a node that is down uses up maxUnavailable, which stalls the DaemonSet's own rollout.
+    if rollout.read(DAEMON).await?.pods.iter().any(PodState::is_left_out) {
+        rollout.restart(DAEMON).await?;
+    }
+    rollout.wait_rolled_out(DAEMON).await?;
+    say("the upgrade is complete");
+    Ok(())
+}
+
+/// Replaces outdated `ovs-ovn` pods one at a time, and stops at the first node that does not recover.
+pub(crate) async fn restart_ovs(client: &Client, namespace: &str, pace: &Pace) -> Result<()> {
+    let rollout = Rollout { client, namespace, pace };
+    rollout.restart(OVS).await?;
+    rollout.wait_rolled_out(OVS).await
+}
+
+struct Rollout<'a> {
+    client: &'a Client,
+    namespace: &'a str,
+    pace: &'a Pace,
+}
+
+impl Rollout<'_> {
+    async fn read(&self, name: Name) -> Result<Workload> {
+        state::workload(self.client, self.namespace, name, &self.pace.skip_node).await
+    }
+
+    async fn preview(&self) -> Result<()> {
+        for name in [CENTRAL, OVS, CONTROLLER, DAEMON] {
+            let workload = self.read(name).await?;
+            if name == OVS {
+                for pod in plan::outdated(&workload) {
+                    say(format!("{name}: would restart {pod}"));
+                }
+                for pod in plan::outdated_and_down(&workload) {
+                    say(format!("{name}: would delete {pod}, which is unreachable"));
+                }
+            }
+            match plan::rolled_out(&workload) {
+                Progress::Done(()) => say(format!("{name}: up to date")),
+                Progress::Pending { reason, .. } => say(format!("{name}: would wait: {reason}")),
+            }
+        }
+        Ok(())
+    }
+
+    async fn wait_rolled_out(&self, name: Name) -> Result<()> {
+        let look = async || {
+            let workload = self.read(name).await?;
+            Ok(plan::rolled_out(&workload).map(|()| workload))
+        };
+        let workload = wait::until(name.name, self.pace.timeout, look)
+            .await
+            .with_context(|| format!("{name} is not rolled out; fix the cause and run `weir upgrade`"))?;
+        for pod in workload.pods.iter().filter(|pod| pod.is_left_out()) {
+            let reason = if pod.skipped { "skipped" } else { "unreachable" };
+            say(format!("{name}: not waiting for {pod}, which is {reason}"));
+        }
+        say(format!("{name}: up to date"));
+        Ok(())
+    }
+
+    async fn restart(&self, name: Name) -> Result<()> {
+        loop {
+            let look = async || Ok(plan::next(&self.read(name).await?));
+            let step = wait::until(name.name, self.pace.timeout, look).await;
+            match step.with_context(|| format!("failed to restart {name}"))? {
+                Step::Restart { pod, left } => {
+                    say(format!("{name}: restarting {pod} ({left} left)"));
+                    self.delete(&pod).await?;
+                    self.wait_recovered(name, &pod.node).await?;
+                }
+                Step::Await(node) => self.wait_recovered(name, &node).await?,
+                // Last, so that a failed rollout does not reach them.
+                Step::Finish(unreachable) => {
+                    for pod in unreachable {
+                        say(format!("{name}: deleting {pod}, which is updated when it is reachable again"));
+                        self.delete(&pod).await?;
+                    }
+                    return Ok(());
+                }
+            }
+        }
+    }
+
+    async fn delete(&self, pod: &PodState) -> Result<()> {
+        let api = Api::<Pod>::namespaced(self.client.clone(), self.namespace);
+        let uid = Preconditions { uid: Some(pod.uid.clone()), resource_version: None };
+        match api.delete(&pod.name, &DeleteParams::default().preconditions(uid)).await {
+            // Another run was faster.
+            Err(kube::Error::Api(status)) if matches!(status.code, 404 | 409) => Ok(()),
+            deleted => deleted.map(drop).with_context(|| format!("failed to delete {pod}")),
+        }
+    }
+
+    async fn wait_recovered(&self, name: Name, node: &str) -> Result<()> {
+        let pause = Duration::from_secs(self.pace.pause.into());
+        let mut healthy_since = None;
+        let look = async || {
+            if let Some(problem) = plan::node_problem(&self.read(name).await?, node) {
+                healthy_since = None;
+                return Ok(Progress::pending(problem));
+            }
+            Ok(match healthy_since.get_or_insert_with(Instant::now).elapsed() >= pause {
+                true => Progress::Done(()),
+                false => Progress::pending(format!("node {node} is healthy; watching it for {pause:?}")),
+            })
+        };
+        wait::until(name.name, self.pace.timeout.saturating_add(self.pace.pause), look).await.with_context(
+            || {
+                format!(
+                    "node {node} has not recovered, so no further {name} pod was restarted; fix it and run \
+                 `weir upgrade`, or continue without it with `weir upgrade --skip-node {node}`"
+                )
+            },
+        )
+    }
+}

@@ -1,0 +1,23 @@
+{{- /* Runs `weir uninstall` before Helm deletes the release's objects. */ -}}
+{{- define "weir.uninstallRules" -}}
+cluster:
+  - {apiGroups: [""], resources: [nodes], verbs: [list, patch]}
+  - {apiGroups: [""], resources: [nodes/status], verbs: [patch]}
+  - {apiGroups: [apps], resources: [daemonsets], resourceNames: [kube-ovn-cni], verbs: [list]}
+  # Removes finalizers.
+  - {apiGroups: [kubeovn.io], resources: ["*"], verbs: [list, patch]}
+namespace:
+  # Runs a cleanup pod on every node.
+  - {apiGroups: [""], resources: [pods], verbs: [list, create, delete, deletecollection]}
+  - apiGroups: [apps]
+    resources: [daemonsets, deployments]
+    resourceNames: [ovn-central, ovs-ovn, kube-ovn-controller, kube-ovn-cni]
+    verbs: [get, patch, delete]
+  - {apiGroups: [coordination.k8s.io], resources: [leases], resourceNames: [kube-ovn-controller], verbs: [delete]}
+{{- end }}
+
+{{- if .Values.hooks.uninstall }}
+{{- $args := list "uninstall" "--yes" "--helm-hook" }}
+{{- $rules := include "weir.uninstallRules" . | fromYaml }}
+{{ include "weir.job" (dict "root" . "name" "weir-uninstall" "hook" "pre-delete" "args" $args "rules" $rules) }}
+{{- end }}
