@@ -16,12 +16,17 @@ SUITE ?= network netpol
 KERNEL_FILES ?= kernel cleanup drift_ovs external_port limits limits_drift limits_node mtu ovn plug \
   plug_bypass plug_crash plug_kinds plug_prepared plug_repair process_traffic underlay underlay_gateway \
   underlay_lb underlay_obstacles underlay_pods underlay_process
+# Settings of `make image`. Those left empty have their defaults in deploy/Dockerfile.
+IMAGE ?= docker.io/weir/weir:v0.1.0
+CONTAINER_TOOL ?= $(if $(shell command -v buildah),buildah,docker)
+IMAGE_ARGS := BASE_IMAGE RUST_IMAGE GO_IMAGE CARGO_PROFILE
+LIFECYCLE := test-ha test-upgrade test-migrate test-package
 export CARGO_TERM_COLOR ?= never
 
-.PHONY: help lab lab-down check test lint unit e2e test-kernel conformance bench bench-ovsdb soak soak-e2e fuzz tools shim shim-arm64 generate clean bootstrap
+.PHONY: $(LIFECYCLE) image help lab lab-down check test lint unit e2e test-kernel conformance bench bench-ovsdb soak soak-e2e fuzz tools shim shim-arm64 generate clean bootstrap
 
 help: ## List the tasks
-	@grep -hE '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 20
+	@grep -hE '^([a-z0-9-]+|[$$].LIFECYCLE.):.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/; s/^[$$].LIFECYCLE./test-NAME/' | expand -t 20
 
 bootstrap:
 	@scripts/bootstrap.sh
@@ -29,6 +34,11 @@ bootstrap:
 $(LAB): bootstrap
 	@echo "== building the lab program"
 	@$(CARGO) build -q -p lab
+
+image: ## Build the image with buildah or docker (IMAGE, PLATFORM); see docs/install.md
+	BUILDAH_LAYERS=true DOCKER_BUILDKIT=1 $(CONTAINER_TOOL) build --file deploy/Dockerfile --tag $(IMAGE) \
+	  $(if $(PLATFORM),--platform $(PLATFORM)) --build-arg UPDATED=$$(date -u +%F) \
+	  $(foreach name,$(IMAGE_ARGS),$(if $($(name)),--build-arg $(name)=$($(name)))) $(IMAGE_FLAGS) .
 
 lab: $(LAB) ## Start a two-node cluster with Weir and check it
 	@$(LAB) demo --nodes 2
@@ -60,13 +70,19 @@ lint: bootstrap ## Format, clippy, dependency policy, generated files
 
 unit: $(LAB) tools ## Unit, property, golden and integration tests (real daemons, real namespaces)
 	@echo "== unit and integration tests"
-	@WEIR_OVS_ROOT="$$($(LAB) ovs-root)" WEIR_CNI_TOOLS="$$($(LAB) cni-tools)" $(CARGO) test --workspace --exclude e2e --no-fail-fast
+	@WEIR_OVS_ROOT="$$($(LAB) ovs-root)" WEIR_CNI_TOOLS="$$($(LAB) cni-tools)" WEIR_HELM="$$($(LAB) helm-path)" \
+	  $(CARGO) test --workspace --exclude e2e --no-fail-fast
 
 # Debug builds, which the earlier stages have mostly compiled already.
 e2e: export WEIR_LAB_PROFILE ?= dev
 e2e: $(LAB) tools ## End-to-end tests on a separate lab
 	@echo "== end-to-end tests"
 	@scripts/e2e.sh $(LAB) $(E2E_LAB) dual $(E2E_FILES)
+
+$(LIFECYCLE): export WEIR_LAB_PROFILE ?= dev
+$(LIFECYCLE): test-%: $(LAB) tools ## Tests that create their own labs: test-ha, test-upgrade, test-migrate, test-package
+	@$(CARGO) build -q -p e2e --bins
+	@$(CARGO) test -p e2e --test lifecycle -- --test-threads=1 --nocapture $*::
 
 test-kernel: $(LAB) ## Daemon tests on Debian's kernel in QEMU: kernel datapath, VLANs, bonds, netem, NetworkManager
 	@WEIR_OVS_ROOT="$$($(LAB) ovs-root)" WEIR_NM_ROOT="$$($(LAB) nm-root)" WEIR_DATAPATH=system \

@@ -1,29 +1,73 @@
-# One image for all of Weir's pods. Context: bin/ and scripts/, see README.md.
-FROM debian:trixie-slim
+# One image for all of Weir's pods. `make image` builds it with the repository's root as the context.
+# Every stage runs on the target platform.
 
+ARG BASE_IMAGE=docker.io/library/debian:trixie-slim
+# Its glibc must not be newer than the base image's.
+ARG RUST_IMAGE=docker.io/library/rust:1.95-slim-trixie
+ARG GO_IMAGE=docker.io/library/golang:1.26-trixie
+# The stage that provides the programs: `compiled`, or `prebuilt` to take them from bin/ in the context.
+ARG PROGRAMS=compiled
+
+FROM ${GO_IMAGE} AS plugins
+ARG CNI_PLUGINS_VERSION=v1.7.1
+RUN set -eu; \
+    for plugin in meta/portmap main/loopback main/macvlan; do \
+        CGO_ENABLED=0 GOBIN=/out go install -trimpath -ldflags '-s -w' \
+            "github.com/containernetworking/plugins/plugins/$plugin@$CNI_PLUGINS_VERSION"; \
+    done
+
+FROM ${RUST_IMAGE} AS compiled
+ARG CARGO_PROFILE=dist
+WORKDIR /src
+COPY . .
+# Cargo compares modification times, so `touch` keeps it from reusing what another checkout left in the cache.
+# The CNI executable is static because it runs on the node, with whatever libc that has.
+RUN --mount=type=cache,id=weir-cargo,target=/cache,sharing=locked set -eu; \
+    export CARGO_HOME=/cache/home CARGO_TARGET_DIR="/cache/$(uname -m)" CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=false; \
+    find . -type f -exec touch {} +; \
+    cargo build --locked --profile "$CARGO_PROFILE" --bins -p controller -p daemon -p cli -p central; \
+    cargo rustc --locked --profile "$CARGO_PROFILE" -p cni --bin kube-ovn -- \
+        -C target-feature=+crt-static -C relocation-model=static; \
+    if [ "$CARGO_PROFILE" = dev ]; then cd "$CARGO_TARGET_DIR/debug"; else cd "$CARGO_TARGET_DIR/$CARGO_PROFILE"; fi; \
+    mkdir /out; \
+    cp kube-ovn-controller kube-ovn-daemon kube-ovn weir weir-central /out
+COPY --from=plugins /out/ /out/
+
+FROM scratch AS prebuilt
+COPY bin/ /out/
+
+FROM ${PROGRAMS} AS programs
+
+FROM ${BASE_IMAGE}
+
+# A new value invalidates the cached layer below, and so fetches Debian's latest security updates.
+ARG UPDATED=
 # Packages must not start daemons while they are installed: there may be no init,
 # and the build may share the machine's network.
 RUN set -eu; \
+    export DEBIAN_FRONTEND=noninteractive; \
     printf '#!/bin/sh\nexit 101\n' > /usr/sbin/policy-rc.d; \
     chmod 0755 /usr/sbin/policy-rc.d; \
-    apt-get update; \
-    DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends \
+    apt-get update --error-on=any; \
+    apt-get upgrade -y; \
+    apt-get install -y --no-install-recommends \
         openvswitch-switch ovn-central ovn-host \
-        iptables ipset iproute2 kmod procps; \
+        iptables ipset iproute2 kmod procps \
+        curl iputils-arping iputils-ping netcat-openbsd tcpdump; \
     rm -rf /var/lib/apt/lists/* /var/cache/apt/archives/*.deb /etc/openvswitch/* /var/lib/openvswitch/* /var/lib/ovn/*; \
     mkdir -p /kube-ovn /etc/ovn /run/ovn /run/openvswitch /run/kube-ovn
 
-COPY scripts/ /kube-ovn/
+COPY deploy/scripts/ /kube-ovn/
 
 RUN set -eu; \
     chmod 0755 /kube-ovn/*.sh; \
-    ln -s /kube-ovn/weir /usr/local/bin/weir; \
+    for program in weir weir-central kube-ovn-controller kube-ovn-daemon; do \
+        ln -s "/kube-ovn/$program" /usr/local/bin/; \
+    done; \
     ln -s /kube-ovn/weir /usr/local/bin/kubectl-ko; \
-    ln -s /kube-ovn/kube-ovn-controller /usr/local/bin/kube-ovn-controller; \
-    ln -s /kube-ovn/kube-ovn-daemon /usr/local/bin/kube-ovn-daemon; \
     ln -s weir /kube-ovn/kubectl-ko
 
 WORKDIR /kube-ovn
 
-# Last, so that new binaries rebuild nothing else.
-COPY bin/ /kube-ovn/
+# Last, so that new programs rebuild nothing else.
+COPY --from=programs /out/ /kube-ovn/

@@ -44,6 +44,7 @@ pub fn kubectl_command(lab: &Lab) -> Command {
     kubectl.env("KUBECONFIG", lab.kubeconfig());
     // Cache discovery per lab, so that a new cluster at the same address does not see stale kinds.
     kubectl.env("KUBECACHEDIR", lab.path("run/kubectl-cache"));
+    kubectl.env("KUBE_OVN_NS", crate::install::namespace(lab));
     // Plugins (`kubectl ko`, see install) and the kubectl that they call.
     let mut folders = vec![lab.path("bin"), lab.kube.clone()];
     folders.extend(std::env::var_os("PATH").iter().flat_map(std::env::split_paths));

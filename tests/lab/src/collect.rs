@@ -19,6 +19,8 @@ const KINDS: &[&str] = &[
     "events",
     "deployments",
     "daemonsets",
+    "jobs",
+    "configmaps",
     "leases",
     "subnets",
     "vpcs",
@@ -72,10 +74,11 @@ pub fn collect(lab: &Lab, target: &Path) -> Result<()> {
             write(&file, node::exec(lab, &machine, ["sh", "-c", &format!("({script}) 2>&1")]));
         }
     }
+    let namespace = crate::install::namespace(lab);
     for (app, name, script) in IN_PODS {
-        for pod in crate::checks::probe::pods(lab, "kube-system", app).unwrap_or_default() {
+        for pod in crate::checks::probe::pods(lab, &namespace, app).unwrap_or_default() {
             let script = format!("({script}) 2>&1");
-            let text = api::exec(lab, "kube-system", &pod.name, &["bash", "-c", &script]);
+            let text = api::exec(lab, &namespace, &pod.name, &["bash", "-c", &script]);
             write(&format!("{}/{name}.txt", pod.node), text);
         }
     }

@@ -20,6 +20,7 @@ pub fn tools(cache: &Cache) -> Result<Programs> {
     at_once::<()>(vec![
         Box::new(|| {
             built = Some(programs::ensure(cache)?);
+            programs::helm(cache)?;
             programs::cni_tools(cache).map(drop)
         }),
         Box::new(|| {
@@ -33,6 +34,13 @@ pub fn tools(cache: &Cache) -> Result<Programs> {
 /// Brings a lab up (or takes the one that is up), makes and imports the images
 /// and installs Weir.
 pub fn prepare(name: &str, nodes: u8, family: Family, binaries: Binaries, options: &Options) -> Result<Lab> {
+    let lab = prepare_bare(name, nodes, family, binaries)?;
+    install::install(&lab, options)?;
+    Ok(lab)
+}
+
+/// Like [`prepare`], but installs neither Weir nor CoreDNS.
+pub fn prepare_bare(name: &str, nodes: u8, family: Family, binaries: Binaries) -> Result<Lab> {
     let cache = Cache::open()?;
     let programs = tools(&cache)?;
     if binaries == Binaries::Build {
@@ -59,11 +67,7 @@ pub fn prepare(name: &str, nodes: u8, family: Family, binaries: Binaries, option
     wanted.context("no images")?.save(&lab)?;
     life::up(name, nodes, family, &programs, &cache)?;
     // Import images first: a kubelet that misses one tries to pull it and then backs off for ten seconds.
-    at_once::<()>(vec![
-        Box::new(|| images::import(&lab)),
-        Box::new(|| install::apply_definitions(&lab, options)),
-    ])?;
-    install::apply(&lab, options)?;
-    install::wait_ready(&lab)?;
+    images::import(&lab)?;
+    install::install_plugin(&lab)?;
     Ok(lab)
 }

@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
 use serde::{Deserialize, Serialize};
 
+use crate::buildah::{BUILD_FLAGS, Buildah};
 use crate::cache::{Cache, Key};
 use crate::oci::{Image, write_archive};
 use crate::programs::{COREDNS_VERSION, Programs};
@@ -22,8 +22,6 @@ use crate::{debian, node, seed, source_folder, workspace_folder};
 pub const BUSYBOX: &str = "docker.io/library/busybox:lab";
 /// Weir's image, as the manifests name it.
 pub const WEIR: &str = "docker.io/weir/weir:v0.1.0";
-/// The base image that `deploy/Dockerfile` names.
-const DEBIAN: &str = "docker.io/library/debian:trixie-slim";
 
 /// Name of the CoreDNS image.
 pub fn coredns_name() -> String {
@@ -117,15 +115,16 @@ pub enum Binaries {
 }
 
 /// Crates whose programs the image holds, besides the CNI executable.
-const CRATES: &[&str] = &["controller", "daemon", "cli"];
+const CRATES: &[&str] = &["controller", "daemon", "cli", "central"];
 /// The CNI executable is linked statically, because it runs on the node with whatever libc that has.
 const SHIM: &[&str] = &["rustc", "--quiet", "-p", "cni", "--bin", "kube-ovn"];
 const STATIC: &[&str] = &["--", "-C", "target-feature=+crt-static", "-C", "relocation-model=static"];
-/// Those programs, by the names that `deploy/README.md` asks for.
-pub(crate) const BINARIES: &[&str] = &["kube-ovn-controller", "kube-ovn-daemon", "kube-ovn", "weir"];
+/// Those programs, by the names that they have in the image.
+pub(crate) const BINARIES: &[&str] =
+    &["kube-ovn-controller", "kube-ovn-daemon", "kube-ovn", "weir", "weir-central"];
 
 /// The cargo profile for the image: `WEIR_LAB_PROFILE`, or `release`.
-fn profile() -> String {
+pub(crate) fn profile() -> String {
     std::env::var("WEIR_LAB_PROFILE").ok().filter(|name| !name.is_empty()).unwrap_or_else(|| "release".into())
 }
 
@@ -156,7 +155,7 @@ pub fn build_binaries() -> Result<()> {
     })
 }
 
-/// The archive of Weir's image, built from `deploy/Dockerfile`.
+/// The archive of Weir's image, built from `deploy/Dockerfile` with programs compiled outside it.
 pub fn weir_archive(cache: &Cache, programs: &Programs, binaries: Binaries) -> Result<PathBuf> {
     if binaries == Binaries::Build {
         build_binaries()?;
@@ -186,16 +185,16 @@ pub fn weir_archive(cache: &Cache, programs: &Programs, binaries: Binaries) -> R
             for (name, path) in &files {
                 fs::copy(path, bin.join(name)).with_context(|| format!("{} is not built", path.display()))?;
             }
-            run("cp", [Path::new("-r"), &deploy.join("scripts"), context.path()])?;
-            let buildah = Buildah::open(cache)?;
+            let scripts = context.path().join("deploy");
+            fs::create_dir(&scripts)?;
+            run("cp", [Path::new("-r"), &deploy.join("scripts"), &scripts])?;
+            let buildah = Buildah::open(cache, "buildah")?;
             buildah.ensure_base(&base)?;
-            let dockerfile = deploy.join("Dockerfile");
-            let mut bud = buildah.command(["bud", "--layers", "--isolation", "chroot", "--network", "host"]);
-            bud.args(["--pull-never", "--tag", WEIR, "--file"]).arg(&dockerfile).arg(context.path());
+            let mut bud =
+                buildah.command(["bud", "--layers", "--build-arg=PROGRAMS=prebuilt", "--tag", WEIR]);
+            bud.args(BUILD_FLAGS).arg("--file").arg(deploy.join("Dockerfile")).arg(context.path());
             check(&mut bud)?;
-            // Uncompressed, since it never leaves the disk.
-            let target = format!("docker-archive:{}:{WEIR}", draft.display());
-            check(&mut buildah.command(["push", WEIR, &target]))?;
+            buildah.save(WEIR, draft)?;
             // Prune the layers of earlier builds; those in use stay cached.
             let _ = buildah.command(["rmi", "--prune"]).output();
             Ok(())
@@ -204,66 +203,6 @@ pub fn weir_archive(cache: &Cache, programs: &Programs, binaries: Binaries) -> R
     // Keep a few, for other clones; each is about 400 MB.
     cache.prune("image-weir", 3)?;
     Ok(archive)
-}
-
-/// buildah with image and run folders of its own in the cache.
-struct Buildah {
-    global: Vec<String>,
-    policy: PathBuf,
-    /// Concurrent builds would overwrite each other's tags.
-    _lock: crate::cache::CacheLock,
-}
-
-impl Buildah {
-    fn open(cache: &Cache) -> Result<Self> {
-        let folder = cache.root().join("buildah");
-        fs::create_dir_all(&folder)?;
-        // The machine's own policy may be absent (a recommended package) or strict.
-        let policy = folder.join("policy.json");
-        fs::write(&policy, r#"{"default": [{"type": "insecureAcceptAnything"}]}"#)?;
-        let registries = folder.join("registries.conf");
-        fs::write(&registries, "unqualified-search-registries = [\"docker.io\"]\n")?;
-        let shown = |path: &Path| path.display().to_string();
-        let global = vec![
-            "--storage-driver=overlay".to_owned(),
-            format!("--root={}", shown(&folder.join("root"))),
-            format!("--runroot={}", shown(&folder.join("run"))),
-            format!("--registries-conf={}", shown(&registries)),
-        ];
-        Ok(Self { global, policy, _lock: cache.lock("buildah")? })
-    }
-
-    fn command<'a>(&self, args: impl IntoIterator<Item = &'a str>) -> Command {
-        let mut command = command("buildah", &self.global);
-        for (position, word) in args.into_iter().enumerate() {
-            command.arg(word);
-            if position == 0 && ["from", "bud", "commit", "push"].contains(&word) {
-                command.arg(format!("--signature-policy={}", self.policy.display()));
-            }
-        }
-        command
-    }
-
-    /// Makes the Debian base image from its tarball, once per tarball.
-    fn ensure_base(&self, tarball: &Path) -> Result<()> {
-        let made_from = tarball.display().to_string();
-        let label = "weir.lab.tarball";
-        let format = format!("{{{{index .OCIv1.Config.Labels \"{label}\"}}}}");
-        let inspect = self.command(["inspect", "--type", "image", "--format", &format, DEBIAN]).output();
-        if inspect.is_ok_and(|output| String::from_utf8_lossy(&output.stdout).trim() == made_from) {
-            return Ok(());
-        }
-        let container = capture(&mut self.command(["from", "scratch"]))?.trim().to_owned();
-        let build = || -> Result<()> {
-            check(&mut self.command(["add", "--quiet", &container, &made_from, "/"]))?;
-            let label = format!("{label}={made_from}");
-            check(&mut self.command(["config", "--label", &label, "--cmd", "bash", &container]))?;
-            check(&mut self.command(["commit", "--quiet", &container, DEBIAN]))
-        };
-        let built = build();
-        let _ = self.command(["rm", &container]).output();
-        built
-    }
 }
 
 /// The images that every node of a lab needs.

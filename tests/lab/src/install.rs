@@ -1,17 +1,20 @@
-//! Installs Weir on a lab as a user would, with a node label and `weir manifests`, and adds CoreDNS.
+//! Installs Weir on a lab as a user would, with node labels and the Helm chart, and adds CoreDNS.
 
 use std::fs;
 use std::path::PathBuf;
+use std::process::Command;
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 
-use crate::plan::{API_PORT, HOST_CONTROL, JOIN_CIDR, Net, POD_CIDR, SERVICE_CIDR, SERVICE_DNS, socket};
+use crate::cache::Cache;
+use crate::plan::{API_PORT, HOST_CONTROL, JOIN_CIDR, Net, POD_CIDR, SERVICE_CIDR, SERVICE_DNS};
 use crate::progress::{Look, quiet_step, say, wait_for};
 use crate::run::{capture, command};
-use crate::state::{Lab, read_json, write_json};
-use crate::{api, cache, images, life, source_folder};
+use crate::state::{Lab, Node, read_json, write_json};
+use crate::{api, cache, images, life, programs, source_folder, workspace_folder};
 
 /// Weir's workloads by kind and name: OVN and OVS first, then the controller and the daemon.
 pub const WORKLOADS: [(&str, &str); 4] = [
@@ -21,29 +24,127 @@ pub const WORKLOADS: [(&str, &str); 4] = [
     ("daemonset", "kube-ovn-cni"),
 ];
 
-/// Further options of `weir manifests`, for tests that want other settings.
-#[derive(Clone, Debug, Default)]
+/// The name of the Helm release.
+pub const RELEASE: &str = "weir";
+const SYSTEM: &str = "kube-system";
+const MASTER_LABEL: &str = "kube-ovn/role";
+
+/// Settings that differ from the chart's defaults.
+#[derive(Clone, Debug, Default, clap::Args)]
 pub struct Options {
-    /// Appended to its command line as they are.
+    /// Run the databases on this many nodes, starting with the first; 0 means 1
+    #[arg(long, default_value_t = 1)]
+    pub members: u8,
+    /// Run the databases on these nodes instead
+    #[arg(long, value_name = "NODE,...", value_delimiter = ',', conflicts_with = "members")]
+    pub member_nodes: Vec<String>,
+    /// Passed to Helm's --set; may be repeated
+    #[arg(long, value_name = "KEY=VALUE")]
+    pub set: Vec<String>,
+    /// Install into this namespace instead of kube-system
+    #[arg(long)]
+    pub namespace: Option<String>,
+    /// Install with `weir manifests` and these options instead of Helm
+    #[arg(last = true)]
     pub extra: Vec<String>,
+}
+
+impl Options {
+    fn namespace(&self) -> &str {
+        self.namespace.as_deref().unwrap_or(SYSTEM)
+    }
+
+    /// The nodes that run the databases.
+    fn nodes(&self, lab: &Lab) -> Result<Vec<Node>> {
+        if !self.member_nodes.is_empty() {
+            return self.member_nodes.iter().map(|name| lab.node(name)).collect();
+        }
+        let (mut nodes, wanted) = (lab.nodes()?, usize::from(self.members.max(1)));
+        ensure!(
+            nodes.len() >= wanted,
+            "{wanted} database members need as many nodes; the lab has {}",
+            nodes.len()
+        );
+        nodes.truncate(wanted);
+        Ok(nodes)
+    }
+}
+
+/// The namespace that Weir is installed in.
+pub fn namespace(lab: &Lab) -> String {
+    fs::read_to_string(lab.path("run/namespace")).unwrap_or_else(|_| SYSTEM.to_owned())
+}
+
+/// Records where a test installs Weir, for [`wait_ready`], the checks and `kubectl ko`.
+pub fn set_namespace(lab: &Lab, namespace: &str) -> Result<()> {
+    Ok(fs::write(lab.path("run/namespace"), namespace)?)
+}
+
+/// The chart values for this lab, without [`Options::set`].
+pub fn values(lab: &Lab, options: &Options) -> Result<Value> {
+    let plan = &lab.plan;
+    let members: Vec<_> =
+        options.nodes(lab)?.iter().map(|node| plan.primary(Net::Management, node.host())).collect();
+    Ok(json!({
+        "apiServer": {"host": plan.primary(Net::Management, HOST_CONTROL), "port": API_PORT},
+        "ovn": {"members": members},
+        "networking": {
+            // The kernel may lack openvswitch, and the kubelet needs eth0.
+            "datapath": "netdev",
+            "tunnelInterface": "eth1",
+            "podCIDR": plan.family.join(POD_CIDR.0, POD_CIDR.1),
+            "joinCIDR": plan.family.join(JOIN_CIDR.0, JOIN_CIDR.1),
+            "serviceCIDR": plan.family.join(SERVICE_CIDR.0, SERVICE_CIDR.1),
+        },
+    }))
+}
+
+/// Writes [`values`] to a file in the lab's folder.
+pub fn values_file(lab: &Lab, options: &Options) -> Result<PathBuf> {
+    let file = lab.path("run/values.json");
+    write_json(&file, &values(lab, options)?)?;
+    Ok(file)
+}
+
+/// A Helm command with administrator credentials, in Weir's namespace.
+pub fn helm_command(lab: &Lab) -> Result<Command> {
+    let mut helm = Command::new(programs::helm(&Cache::open()?)?);
+    helm.env("KUBECONFIG", lab.kubeconfig()).env("KUBECACHEDIR", lab.path("run/kubectl-cache"));
+    helm.env("HELM_NAMESPACE", namespace(lab));
+    Ok(helm)
+}
+
+/// Runs Helm and returns its output.
+pub fn helm<'a>(lab: &Lab, args: impl IntoIterator<Item = &'a str>) -> Result<String> {
+    capture(helm_command(lab)?.args(args))
 }
 
 /// The manifests as `weir manifests` renders them for this lab.
 pub fn manifests(lab: &Lab, options: &Options) -> Result<String> {
-    let nodes = lab.nodes()?;
-    let master = nodes.first().context("the lab has no node")?;
-    let plan = &lab.plan;
-    let api_server = socket(plan.primary(Net::Management, HOST_CONTROL), API_PORT);
-    let db = plan.primary(Net::Management, master.host()).to_string();
-    let mut weir = command(&images::program_folder().join("weir").to_string_lossy(), ["manifests"]);
-    weir.args(["--image", images::WEIR, "--ovn-db-ips", &db, "--api-server", &api_server]);
-    // The kernel may lack openvswitch, and the kubelet needs eth0.
-    weir.args(["--datapath", "netdev", "--iface", "eth1"]);
-    weir.args(["--pod-cidr", &plan.family.join(POD_CIDR.0, POD_CIDR.1)]);
-    weir.args(["--join-cidr", &plan.family.join(JOIN_CIDR.0, JOIN_CIDR.1)]);
-    weir.args(["--svc-cidr", &plan.family.join(SERVICE_CIDR.0, SERVICE_CIDR.1)]);
-    weir.args(&options.extra);
+    ensure!(options.set.is_empty(), "--set is for Helm; give `weir manifests` a --values file instead");
+    let mut weir =
+        command(&images::program_folder().join("weir").to_string_lossy(), ["-n", options.namespace()]);
+    weir.args(["manifests", "--values"]).arg(values_file(lab, options)?).args(&options.extra);
     capture(&mut weir).context("cannot render the manifests")
+}
+
+/// Labels the nodes that run the databases, and unlabels all others.
+pub fn label_members(lab: &Lab, options: &Options) -> Result<()> {
+    let members = options.nodes(lab)?;
+    for node in api::list(lab, "/api/v1/nodes")? {
+        let name = api::text(&node, "/metadata/name");
+        let wanted = members.iter().any(|member| member.name == name);
+        if wanted != (node["metadata"]["labels"][MASTER_LABEL] == "master") {
+            let label = format!("{MASTER_LABEL}{}", if wanted { "=master" } else { "-" });
+            api::kubectl(lab, ["label", "node", name, &label, "--overwrite"])?;
+        }
+    }
+    Ok(())
+}
+
+/// Applies CoreDNS.
+pub fn apply_dns(lab: &Lab) -> Result<()> {
+    api::apply(lab, &coredns(lab)?)
 }
 
 /// Applies what does not need Weir's image: the CRDs and CoreDNS.
@@ -53,7 +154,7 @@ pub fn apply_definitions(lab: &Lab, options: &Options) -> Result<()> {
     let definitions = manifests(lab, &options)?;
     quiet_step("definitions applied", || {
         api::apply(lab, &definitions)?;
-        api::apply(lab, &coredns(lab)?)
+        apply_dns(lab)
     })
 }
 
@@ -67,15 +168,29 @@ pub fn install(lab: &Lab, options: &Options) -> Result<()> {
 /// Like [`install`], without waiting.
 pub fn apply(lab: &Lab, options: &Options) -> Result<()> {
     install_plugin(lab)?;
-    let weir = manifests(lab, options)?;
-    let nodes = lab.nodes()?;
-    let master = nodes.first().context("the lab has no node")?;
-    quiet_step("manifests applied", || {
-        api::kubectl(lab, ["label", "node", &master.name, "kube-ovn/role=master", "--overwrite"])?;
-        api::apply(lab, &weir)?;
-        api::apply(lab, &coredns(lab)?)?;
+    set_namespace(lab, options.namespace())?;
+    quiet_step("Weir applied", || {
+        label_members(lab, options)?;
+        if options.extra.is_empty() {
+            upgrade_release(lab, options)?;
+        } else {
+            let namespace =
+                json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": options.namespace()}});
+            api::apply(lab, &namespace.to_string())?;
+            api::apply(lab, &manifests(lab, options)?)?;
+        }
+        apply_dns(lab)?;
         refresh(lab)
     })
+}
+
+fn upgrade_release(lab: &Lab, options: &Options) -> Result<()> {
+    let mut helm = helm_command(lab)?;
+    helm.args(["upgrade", "--install", RELEASE]).arg(workspace_folder().join("deploy/chart"));
+    // Tests patch the workloads, and may have applied them without Helm.
+    helm.args(["--create-namespace", "--force-conflicts", "--take-ownership", "--timeout=10m"]);
+    helm.arg("--values").arg(values_file(lab, options)?);
+    capture(helm.args(options.set.iter().map(|value| format!("--set={value}")))).map(drop)
 }
 
 /// Puts `weir` beside the lab's own program, by the name that makes it kubectl's
@@ -121,12 +236,15 @@ fn refresh(lab: &Lab) -> Result<()> {
     if before == now {
         return Ok(());
     }
-    // Restart OVS and OVN only if more than Weir's programs changed.
-    let concerned: &[_] = if before.programs == now.programs { &WORKLOADS } else { &WORKLOADS[2..] };
-    let names: Vec<_> = concerned.iter().map(|(kind, name)| format!("{kind}/{name}")).collect();
-    say(format!("the image is new: restarting {}", names.join(" ")));
-    let restart = ["-n", "kube-system", "rollout", "restart"];
-    api::kubectl(lab, restart.into_iter().chain(names.iter().map(String::as_str))).map(drop)
+    say("the image is new: restarting Weir's pods");
+    let namespace = namespace(lab);
+    let workloads = ["deployment/ovn-central", "deployment/kube-ovn-controller", "daemonset/kube-ovn-cni"];
+    api::kubectl(lab, ["-n", &namespace, "rollout", "restart"].into_iter().chain(workloads))?;
+    // Restart OVS only if something other than Weir's programs changed.
+    if before.programs == now.programs {
+        api::kubectl(lab, ["-n", &namespace, "delete", "pods", "--selector=app=ovs"])?;
+    }
+    Ok(())
 }
 
 /// The DNS manifests with this lab's addresses.
@@ -149,12 +267,13 @@ pub fn wait_ready(lab: &Lab) -> Result<()> {
     quiet_step("CoreDNS Ready", || wait_rollout(lab, "deployment", "coredns"))
 }
 
-/// Waits until a workload of kube-system runs its newest template everywhere.
+/// Waits until CoreDNS or a workload of Weir runs its newest template everywhere.
 pub fn wait_rollout(lab: &Lab, kind: &str, name: &str) -> Result<()> {
-    let path = format!("/apis/apps/v1/namespaces/kube-system/{kind}s/{name}");
+    let namespace = if name == "coredns" { SYSTEM.to_owned() } else { namespace(lab) };
+    let path = format!("/apis/apps/v1/namespaces/{namespace}/{kind}s/{name}");
     wait_for(&format!("{kind} {name}"), Duration::from_secs(180), || {
         let object = api::get(lab, &path)?;
-        let number = |pointer: &str| object.pointer(pointer).and_then(serde_json::Value::as_i64).unwrap_or(0);
+        let number = |pointer: &str| object.pointer(pointer).and_then(Value::as_i64).unwrap_or(0);
         let seen = number("/status/observedGeneration") >= number("/metadata/generation");
         let (wanted, updated, ready) = if kind == "daemonset" {
             let status = ["desiredNumberScheduled", "updatedNumberScheduled", "numberReady"];

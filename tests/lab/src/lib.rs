@@ -8,6 +8,7 @@
 
 mod access_switch;
 pub mod api;
+mod buildah;
 pub mod cache;
 pub mod capture;
 pub mod cgroup;
@@ -33,6 +34,7 @@ pub mod plan;
 pub mod process;
 pub mod programs;
 pub mod progress;
+pub mod release;
 pub mod run;
 pub mod seed;
 pub mod state;

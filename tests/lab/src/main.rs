@@ -40,6 +40,8 @@ enum Action {
     NmRoot,
     /// Print the folder with cnitool and the standard CNI plugins that tests use, building it if it is missing
     CniTools,
+    /// Print the path of Helm, building it if it is missing
+    HelmPath,
     /// Run a command under Debian's kernel in QEMU, with this machine's files and no network
     Guest {
         /// The Debian release whose kernel it is
@@ -90,10 +92,13 @@ enum Action {
         args: Vec<String>,
     },
     /// Install Weir and CoreDNS as a user would, and wait until the cluster is usable
-    Install {
-        /// Further options of `weir manifests`
-        #[arg(last = true)]
-        extra: Vec<String>,
+    Install(install::Options),
+    /// Run Helm as the cluster's administrator, in Weir's namespace
+    #[command(disable_help_flag = true)]
+    Helm {
+        /// Its arguments
+        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+        args: Vec<String>,
     },
     /// Replace Weir's programs in a running lab and restart them, without building an image
     Swap {
@@ -114,6 +119,11 @@ enum Action {
         /// Use the programs already in the target directory
         #[arg(long)]
         no_build: bool,
+        /// Stop after importing the images
+        #[arg(long, conflicts_with_all = ["members", "member_nodes", "set", "namespace", "extra"])]
+        bare: bool,
+        #[command(flatten)]
+        options: install::Options,
     },
     /// Run the Kubernetes e2e suite against a running lab, building it if it is missing
     Conformance {
@@ -229,6 +239,7 @@ fn act(arguments: Arguments) -> Result<ExitCode> {
             println!("{}", lab::debian::network_manager_root(&Cache::open()?)?.display());
         }
         Action::CniTools => println!("{}", programs::cni_tools(&Cache::open()?)?.display()),
+        Action::HelmPath => println!("{}", programs::helm(&Cache::open()?)?.display()),
         Action::Guest { suite, command } => {
             return lab::guest::run(&Cache::open()?, &suite, &command).map(ExitCode::from);
         }
@@ -261,9 +272,13 @@ fn act(arguments: Arguments) -> Result<ExitCode> {
             let error = api::kubectl_command(&Lab::existing(name)?).args(args).exec();
             bail!("cannot run kubectl: {error}");
         }
-        Action::Install { extra } => {
+        Action::Helm { args } => {
+            let error = install::helm_command(&Lab::existing(name)?)?.args(args).exec();
+            bail!("cannot run helm: {error}");
+        }
+        Action::Install(options) => {
             let _lock = lock(name)?;
-            install::install(&Lab::existing(name)?, &install::Options { extra })?;
+            install::install(&Lab::existing(name)?, &options)?;
         }
         Action::Swap { no_build } => {
             if !no_build {
@@ -273,9 +288,12 @@ fn act(arguments: Arguments) -> Result<ExitCode> {
             swap::swap(&Lab::existing(name)?)?;
         }
         Action::Show => return show(&Lab::existing(name)?),
-        Action::Demo { nodes, family, no_build } => {
+        Action::Demo { nodes, family, no_build, bare, options } => {
             let binaries = if no_build { Binaries::AsTheyAre } else { Binaries::Build };
-            return show(&demo::prepare(name, nodes, family, binaries, &install::Options::default())?);
+            if !bare {
+                return show(&demo::prepare(name, nodes, family, binaries, &options)?);
+            }
+            demo::prepare_bare(name, nodes, family, binaries)?;
         }
         Action::Conformance { suite, focus, procs } => {
             conformance::run(&Lab::existing(name)?, suite, focus.as_deref(), procs)?;

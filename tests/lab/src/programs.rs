@@ -1,4 +1,4 @@
-//! Builds Kubernetes, etcd, CoreDNS and the standard CNI plugins from the modules in `tests/lab/go`. The
+//! Builds Kubernetes, etcd, CoreDNS, Helm and the standard CNI plugins from the modules in `tests/lab/go`. The
 //! cache key covers the module's files, the Go version and the build flags.
 
 use std::os::unix::fs::symlink;
@@ -15,6 +15,8 @@ use crate::run::{capture, check, command};
 pub const KUBERNETES_VERSION: &str = "1.34.4";
 /// The CoreDNS version that `go/coredns/go.mod` pins; its image is tagged so.
 pub const COREDNS_VERSION: &str = "1.14.4";
+/// The Helm version that `go/helm/go.mod` pins.
+pub const HELM_VERSION: &str = "4.3.2";
 
 /// Names that the multi-call binary `kube` goes by.
 const KUBE_NAMES: &[&str] = &[
@@ -68,6 +70,12 @@ pub fn cni_tools(cache: &Cache) -> Result<PathBuf> {
         ("host-local", &host_local),
     ];
     module(cache, "cnitools", "-s -w", &outputs)
+}
+
+/// Builds Helm and returns the executable.
+pub fn helm(cache: &Cache) -> Result<PathBuf> {
+    let flags = format!("-s -w -X helm.sh/helm/v4/internal/version.version=v{HELM_VERSION}");
+    Ok(module(cache, "helm", &flags, &[("helm", "helm.sh/helm/v4/cmd/helm")])?.join("helm"))
 }
 
 /// Builds the Kubernetes e2e suite: `e2e.test`, `ginkgo` and `agnhost`.
@@ -163,6 +171,14 @@ mod tests {
         assert!(module("kube").contains(&format!("k8s.io/kubernetes v{KUBERNETES_VERSION}\n")));
         assert!(module("e2e").contains(&format!("k8s.io/kubernetes v{KUBERNETES_VERSION}\n")));
         assert!(module("coredns").contains(&format!("github.com/coredns/coredns v{COREDNS_VERSION}\n")));
+        assert!(module("helm").contains(&format!("helm.sh/helm/v4 v{HELM_VERSION}\n")));
+        let dockerfile =
+            std::fs::read_to_string(crate::workspace_folder().join("deploy/Dockerfile")).unwrap();
+        let plugins =
+            dockerfile.lines().find_map(|line| line.strip_prefix("ARG CNI_PLUGINS_VERSION=")).unwrap();
+        for name in ["cniplugins", "cnitools"] {
+            assert!(module(name).contains(&format!("containernetworking/plugins {plugins}\n")));
+        }
         assert!(kube_flags().contains("gitMinor=34 "));
     }
 }

@@ -42,9 +42,9 @@ pub fn swap(lab: &Lab) -> Result<Vec<&'static str>> {
     }
     say(format!("replaced in the lab: {}", swapped.join(" ")));
     install::install_plugin(lab)?;
-    let concerned: Vec<_> = install::WORKLOADS[2..].iter().filter(|(_, name)| uses(name, &swapped)).collect();
+    let concerned: Vec<_> = install::WORKLOADS.iter().filter(|(_, name)| uses(name, &swapped)).collect();
     for (kind, name) in &concerned {
-        api::kubectl(lab, ["-n", "kube-system", "rollout", "restart", &format!("{kind}/{name}")])?;
+        api::kubectl(lab, ["-n", &install::namespace(lab), "rollout", "restart", &format!("{kind}/{name}")])?;
     }
     for (kind, name) in &concerned {
         quiet_step(&format!("restart {name}"), || install::wait_rollout(lab, kind, name))?;
@@ -57,6 +57,7 @@ pub fn swap(lab: &Lab) -> Result<Vec<&'static str>> {
 /// Whether a workload runs one of the programs. Every pod also has `weir`.
 fn uses(workload: &str, programs: &[&str]) -> bool {
     let own: &[&str] = match workload {
+        "ovn-central" => &["weir-central"],
         "kube-ovn-controller" => &["kube-ovn-controller", "weir"],
         "kube-ovn-cni" => &["kube-ovn-daemon", "kube-ovn", "weir"],
         _ => &[],

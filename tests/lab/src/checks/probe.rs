@@ -207,12 +207,13 @@ pub fn node_address(lab: &Lab, node: &Node, v4: bool) -> IpAddr {
     if v4 { lab.plan.v4(Net::Management, host).into() } else { lab.plan.v6(Net::Management, host).into() }
 }
 
-/// Runs a command in the kube-system pod with that `app` label, on the given node or any.
+/// Runs a command in Weir's pod with that `app` label, on the given node or any.
 pub fn in_workload(lab: &Lab, app: &str, on: Option<&str>, args: &[&str]) -> Result<String> {
-    let pods = pods(lab, "kube-system", app)?;
+    let namespace = crate::install::namespace(lab);
+    let pods = pods(lab, &namespace, app)?;
     let pod = pods.iter().find(|pod| on.is_none_or(|node| pod.node == node));
     let pod = pod.with_context(|| format!("no pod of {app} on {}", on.unwrap_or("any node")))?;
-    api::exec(lab, "kube-system", &pod.name, args)
+    api::exec(lab, &namespace, &pod.name, args)
 }
 
 /// Names of rows of the northbound database: `find TABLE CONDITION`.
