@@ -1,1 +1,192 @@
-//! package
+//! Installs what a release would publish: the image from `make image`, the packaged chart and the CLI from
+//! `cargo install`. They are built from the commit `WEIR_PACKAGE_REV` (default `HEAD`), not the work tree.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use e2e::cluster::Cluster;
+use e2e::lifecycle::with_lab;
+use lab::cache::Cache;
+use lab::images::{self, Wanted};
+use lab::install::{self, Options};
+use lab::plan::Family;
+use lab::progress::step;
+use lab::run::{capture, check, command};
+use lab::state::Lab;
+use lab::{api, checks, life, programs, release, workspace_folder};
+use serde_json::Value;
+
+const IMAGE: &str = "localhost/weir:package";
+const CHART: &str = concat!("weir-", env!("CARGO_PKG_VERSION"), ".tgz");
+const NAMESPACE: &str = "network";
+
+/// Host paths that differ from the defaults: Talos' data directories, and sockets elsewhere.
+const MOVED: [(&str, &str); 5] = [
+    ("ovnData", "/var/lib/ovn"),
+    ("ovsData", "/var/lib/openvswitch"),
+    ("ovnRun", "/run/weir/ovn"),
+    ("ovsRun", "/run/weir/ovs"),
+    ("agentRun", "/run/weir/agent"),
+];
+
+/// A folder outside the checkout with `image.tar`, the chart's archive and `bin/weir`.
+fn artifacts() -> Result<PathBuf> {
+    let cache = Cache::open()?;
+    lab::demo::tools(&cache)?;
+    let revision = std::env::var("WEIR_PACKAGE_REV").unwrap_or_else(|_| "HEAD".into());
+    let commit =
+        capture(command("git", ["rev-parse", "--verify", &revision]).current_dir(workspace_folder()))?;
+    let (commit, url) = (commit.trim(), format!("file://{}", workspace_folder().display()));
+    let folder = cache.get("package", &format!("{commit}-{}", images::profile()), |draft| {
+        std::fs::create_dir_all(draft)?;
+        let clone = tempfile::tempdir()?;
+        check(command("git", ["clone", "--no-checkout", &url]).arg(clone.path()))?;
+        check(command("git", ["checkout", commit]).current_dir(&clone))?;
+        release::make_image(&cache, clone.path(), IMAGE, &draft.join("image.tar"))?;
+        let mut helm = Command::new(programs::helm(&cache)?);
+        check(helm.arg("package").arg(clone.path().join("deploy/chart")).current_dir(draft))?;
+        let mut cargo =
+            command("nice", ["cargo", "install", "--locked", "--debug", "--git", &url, "--rev", commit]);
+        cargo.args(["cli", "--root"]).arg(draft).arg("--target-dir").arg(cache.root().join("package-target"));
+        step("cargo install", || check(cargo.env("CARGO_INCREMENTAL", "0").current_dir(draft)))
+    })?;
+    cache.prune("package", 1)?;
+    Ok(folder)
+}
+
+/// Three nodes that have no other image of Weir, with CoreDNS, labels and an empty namespace.
+fn create(name: &str, artifacts: &Path) -> Result<Lab> {
+    let cache = Cache::open()?;
+    let programs = programs::ensure(&cache)?;
+    let lab = life::up(name, 3, Family::Dual, &programs, &cache)?;
+    let mut archives = images::base_archives(&cache, &programs)?;
+    archives.push(artifacts.join("image.tar"));
+    Wanted { archives, seed: None }.save(&lab)?;
+    images::import(&lab)?;
+    std::fs::copy(artifacts.join("bin/weir"), lab.path("bin/kubectl-ko"))?;
+    install::set_namespace(&lab, NAMESPACE)?;
+    install::label_members(&lab, &three_members())?;
+    install::apply_dns(&lab)?;
+    api::kubectl(&lab, ["create", "namespace", NAMESPACE])?;
+    Ok(lab)
+}
+
+fn three_members() -> Options {
+    Options { members: 3, ..Options::default() }
+}
+
+/// Runs `helm VERB weir CHART` with the lab's values and the packaged image.
+fn helm(lab: &Lab, artifacts: &Path, verb: &str, arguments: &[&str]) -> Result<()> {
+    let mut helm = install::helm_command(lab)?;
+    helm.args([verb, install::RELEASE, CHART, "--values"]).arg(install::values_file(lab, &three_members())?);
+    helm.arg(format!("--set=image.repository={IMAGE},image.tag=")).args(arguments);
+    step(&format!("helm {verb}"), || check(helm.current_dir(artifacts)))
+}
+
+fn wait_ready(lab: &Lab) -> Result<()> {
+    install::WORKLOADS.iter().try_for_each(|(kind, name)| install::wait_rollout(lab, kind, name))?;
+    life::wait_nodes_ready(lab, Duration::from_secs(90))?;
+    install::wait_rollout(lab, "deployment", "coredns")
+}
+
+fn assert_network_works(lab: &Lab) -> Result<()> {
+    wait_ready(lab)?;
+    let outcomes = checks::show::run(lab)?;
+    ensure!(outcomes.iter().all(|outcome| outcome.good), "{}", checks::table(&outcomes));
+    Ok(())
+}
+
+fn certificates(lab: &Lab) -> Result<Value> {
+    Ok(api::get(lab, &format!("/api/v1/namespaces/{NAMESPACE}/secrets/kube-ovn-tls"))?["data"].take())
+}
+
+/// The UIDs of the pods of Weir's workloads.
+fn pods(lab: &Lab) -> Result<BTreeSet<String>> {
+    let path = format!(
+        "/api/v1/namespaces/{NAMESPACE}/pods?labelSelector=app+in+(ovn-central,ovs,kube-ovn-controller,kube-ovn-cni)"
+    );
+    Ok(api::list(lab, &path)?.iter().map(|pod| api::text(pod, "/metadata/uid").to_owned()).collect())
+}
+
+#[test]
+fn artifacts_build_from_a_clean_clone() -> Result<()> {
+    let artifacts = artifacts()?;
+    let version = capture(Command::new(artifacts.join("bin/weir")).arg("--version"))?;
+    assert!(version.contains(env!("CARGO_PKG_VERSION")), "{version}");
+    assert!(artifacts.join(CHART).is_file() && artifacts.join("image.tar").is_file());
+    Ok(())
+}
+
+#[test]
+fn chart_installs_with_moved_host_paths() -> Result<()> {
+    let artifacts = artifacts()?;
+    let test = |cluster: &Cluster| {
+        let lab = &cluster.lab;
+        let moved = MOVED.map(|(key, path)| format!("hostPaths.{key}={path}")).join(",");
+        let settings = ["--set", &moved, "--set=hostPaths.modules=,hostPaths.dbus="];
+        helm(lab, &artifacts, "install", &settings)?;
+        assert_network_works(lab)?;
+        for node in cluster.nodes()? {
+            cluster
+                .sh(&node, "ls /var/lib/ovn/ovnnb_db.db /var/lib/openvswitch/conf.db /opt/cni/bin/macvlan")?;
+            let stray = "ls -d /etc/origin/* /run/ovn/* /run/openvswitch/* /run/kube-ovn/* 2>/dev/null; true";
+            assert_eq!(cluster.sh(&node, stray)?, "");
+        }
+        cluster.in_central(&[
+            "sh",
+            "-ec",
+            "for tool in curl ping arping tcpdump nc; do command -v $tool; done",
+        ])?;
+        cluster.kubectl(&["ko", "status"])?;
+
+        // An upgrade restores a CRD, and leaves the certificates and the pods alone.
+        let before = (certificates(lab)?, pods(lab)?);
+        let definition = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/vlans.kubeovn.io";
+        let patch = r#"[{"op": "remove", "path": "/spec/names/shortNames"}]"#;
+        cluster.kubectl(&["patch", "crd", "vlans.kubeovn.io", "--type=json", "-p", patch])?;
+        helm(lab, &artifacts, "upgrade", &settings)?;
+        assert_eq!(api::get(lab, definition)?["spec"]["names"]["shortNames"][0], "vlan");
+        wait_ready(lab)?;
+        assert!(before == (certificates(lab)?, pods(lab)?), "the upgrade replaced certificates or pods");
+
+        cluster.kubectl(&["delete", "namespace", checks::show::NAMESPACE])?;
+        cluster.kubectl(&["-n", "kube-system", "delete", "deployment", "coredns", "--cascade=foreground"])?;
+        step("helm uninstall", || install::helm(lab, ["uninstall", install::RELEASE]))?;
+        assert_eq!(cluster.kubectl(&["-n", NAMESPACE, "get", "deployments", "-o", "name"])?, "");
+        api::get(lab, "/apis/kubeovn.io/v1/subnets/ovn-default").map(drop)
+    };
+    with_lab("package", |name| create(name, &artifacts), test)
+}
+
+#[test]
+fn cli_installs_and_helm_adopts() -> Result<()> {
+    let artifacts = artifacts()?;
+    let test = |cluster: &Cluster| {
+        let lab = &cluster.lab;
+        cluster.kubectl(&["ko", "tls", "create"])?;
+        let mut weir = Command::new(artifacts.join("bin/weir"));
+        weir.args(["-n", NAMESPACE, "manifests", "--tls", "--image", IMAGE, "--values"]);
+        api::apply(
+            lab,
+            &capture(weir.arg(install::values_file(lab, &three_members())?).current_dir(&artifacts))?,
+        )?;
+        assert_network_works(lab)?;
+
+        let before = (certificates(lab)?, pods(lab)?);
+        helm(lab, &artifacts, "install", &["--take-ownership", "--server-side=false"])?;
+        wait_ready(lab)?;
+        assert!(before == (certificates(lab)?, pods(lab)?), "adopting replaced certificates or pods");
+
+        // Helm can now change and remove fields that kubectl applied.
+        helm(lab, &artifacts, "upgrade", &["--set=controller.replicas=2,controller.resources=null"])?;
+        let path = format!("/apis/apps/v1/namespaces/{NAMESPACE}/deployments/kube-ovn-controller");
+        let spec = &api::get(lab, &path)?["spec"];
+        assert_eq!(spec["replicas"], 2);
+        assert_eq!(spec["template"]["spec"]["containers"][0]["resources"]["requests"], Value::Null);
+        wait_ready(lab)
+    };
+    with_lab("package", |name| create(name, &artifacts), test)
+}

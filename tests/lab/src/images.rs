@@ -124,7 +124,7 @@ pub(crate) const BINARIES: &[&str] =
     &["kube-ovn-controller", "kube-ovn-daemon", "kube-ovn", "weir", "weir-central"];
 
 /// The cargo profile for the image: `WEIR_LAB_PROFILE`, or `release`.
-pub(crate) fn profile() -> String {
+pub fn profile() -> String {
     std::env::var("WEIR_LAB_PROFILE").ok().filter(|name| !name.is_empty()).unwrap_or_else(|| "release".into())
 }
 
