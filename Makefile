@@ -35,9 +35,10 @@ $(LAB): bootstrap
 	@echo "== building the lab program"
 	@$(CARGO) build -q -p lab
 
+# buildah 1.28 skips a stage that only an argument's default selects, so PROGRAMS is passed.
 image: ## Build the image with buildah or docker (IMAGE, PLATFORM); see docs/install.md
 	BUILDAH_LAYERS=true DOCKER_BUILDKIT=1 $(CONTAINER_TOOL) build --file deploy/Dockerfile --tag $(IMAGE) \
-	  $(if $(PLATFORM),--platform $(PLATFORM)) --build-arg UPDATED=$$(date -u +%F) \
+	  $(if $(PLATFORM),--platform $(PLATFORM)) --build-arg PROGRAMS=compiled --build-arg UPDATED=$$(date -u +%F) \
 	  $(foreach name,$(IMAGE_ARGS),$(if $($(name)),--build-arg $(name)=$($(name)))) $(IMAGE_FLAGS) .
 
 lab: $(LAB) ## Start a two-node cluster with Weir and check it
