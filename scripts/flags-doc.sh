@@ -9,7 +9,7 @@ cat <<'END'
 <!-- Generated from --help by `make generate`. Do not edit. -->
 
 Both programs accept all flags of their Kube-OVN counterparts. Setting a flag that has no effect in Weir logs a warning.
-Pass flags with `weir manifests --controller-arg=FLAG` or `--daemon-arg=FLAG`; see [installing](../deploy/README.md).
+Pass flags in the chart values `controller.extraArgs` and `agent.extraArgs`; see [installing](install.md).
 END
 
 for program in kube-ovn-controller kube-ovn-daemon; do
