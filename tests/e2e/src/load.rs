@@ -26,6 +26,26 @@ pub fn under_load<T>(
     nodes: [&str; 2],
     disturb: impl FnOnce(&Namespace<'_>) -> Result<T>,
 ) -> Result<T> {
+    run(cluster, name, nodes, false, disturb)
+}
+
+/// Like [`under_load`], but only prints failed requests: the userspace datapath stops while ovs-vswitchd restarts.
+pub fn under_lossy_load<T>(
+    cluster: &Cluster,
+    name: &str,
+    nodes: [&str; 2],
+    disturb: impl FnOnce(&Namespace<'_>) -> Result<T>,
+) -> Result<T> {
+    run(cluster, name, nodes, true, disturb)
+}
+
+fn run<T>(
+    cluster: &Cluster,
+    name: &str,
+    nodes: [&str; 2],
+    lossy: bool,
+    disturb: impl FnOnce(&Namespace<'_>) -> Result<T>,
+) -> Result<T> {
     let namespace = Namespace::create(cluster, name)?;
     let [client, _] =
         servers::start(&namespace, [("client", nodes[0], json!({})), ("web", nodes[1], json!({}))])?;
@@ -34,7 +54,7 @@ pub fn under_load<T>(
 
     let done = AtomicBool::new(false);
     let result = std::thread::scope(|scope| {
-        let traffic = scope.spawn(|| inside(cluster, &client, || request_until(&done, service[0])));
+        let traffic = scope.spawn(|| inside(cluster, &client, || request_until(&done, service[0], lossy)));
         let churn = scope.spawn(|| create_pods_until(&done, &namespace, nodes));
         let result = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| disturb(&namespace)));
         done.store(true, Ordering::Relaxed);
@@ -61,7 +81,7 @@ pub fn start_pod(cluster: &Cluster, namespace: &Namespace<'_>, name: &str, node:
     })
 }
 
-fn request_until(done: &AtomicBool, service: IpAddr) -> Result<String> {
+fn request_until(done: &AtomicBool, service: IpAddr, lossy: bool) -> Result<String> {
     const LIMIT: Duration = Duration::from_secs(4);
     let request = || {
         let mut stream = TcpStream::connect_timeout(&SocketAddr::new(service, 80), LIMIT)?;
@@ -80,7 +100,10 @@ fn request_until(done: &AtomicBool, service: IpAddr) -> Result<String> {
         (sent, slowest) = (sent + 1, slowest.max(begun.elapsed()));
         std::thread::sleep(Duration::from_millis(50));
     }
-    ensure!(failures.is_empty(), "{} of {sent} requests failed: {failures:?}", failures.len());
+    if !failures.is_empty() {
+        let summary = format!("{} of {sent} requests failed: {failures:?}", failures.len());
+        return if lossy { Ok(summary) } else { Err(anyhow!(summary)) };
+    }
     Ok(format!("{sent} requests, none failed, the slowest took {slowest:.0?}"))
 }
 

@@ -117,8 +117,9 @@ pub enum Binaries {
 /// Crates whose programs the image holds, besides the CNI executable.
 const CRATES: &[&str] = &["controller", "daemon", "cli", "central"];
 /// The CNI executable is linked statically, because it runs on the node with whatever libc that has.
-const SHIM: &[&str] = &["rustc", "--quiet", "-p", "cni", "--bin", "kube-ovn"];
-const STATIC: &[&str] = &["--", "-C", "target-feature=+crt-static", "-C", "relocation-model=static"];
+pub(crate) const SHIM: &[&str] = &["rustc", "--quiet", "-p", "cni", "--bin", "kube-ovn"];
+pub(crate) const STATIC: &[&str] =
+    &["--", "-C", "target-feature=+crt-static", "-C", "relocation-model=static"];
 /// Those programs, by the names that they have in the image.
 pub(crate) const BINARIES: &[&str] =
     &["kube-ovn-controller", "kube-ovn-daemon", "kube-ovn", "weir", "weir-central"];

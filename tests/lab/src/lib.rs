@@ -18,6 +18,7 @@ pub mod conformance;
 pub mod control;
 pub mod debian;
 pub mod demo;
+pub mod earlier;
 pub mod guest;
 pub mod images;
 pub mod install;
