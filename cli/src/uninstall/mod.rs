@@ -53,6 +53,9 @@ async fn uninstall(client: &Client, namespace: &str, options: &Options) -> Resul
     if !options.yes {
         confirm(namespace, options.purge).await?;
     }
+    installation.stop(CONTROLLER, options.force).await?;
+    installation.stop(DAEMON, options.force).await?;
+    // By now, a node that has just gone down is known to be unreachable.
     let (reachable, unreachable) = installation.nodes().await?;
     let failures = restore_nodes(&installation, &templates, &reachable, options).await?;
     nodes::remove_metadata(client).await?;
@@ -101,7 +104,7 @@ async fn confirm(namespace: &str, purge: bool) -> Result<()> {
     Ok(())
 }
 
-/// Stops the workloads and cleans the nodes: first the daemon's part, which needs Open vSwitch, then Open vSwitch's.
+/// Undoes the daemon's work, which needs Open vSwitch, then stops OVS and OVN and removes what they leave.
 async fn restore_nodes(
     installation: &Installation<'_>,
     templates: &Templates,
@@ -109,8 +112,6 @@ async fn restore_nodes(
     options: &Options,
 ) -> Result<Failures> {
     let mut failures = Failures::new();
-    installation.stop(CONTROLLER, options.force).await?;
-    installation.stop(DAEMON, options.force).await?;
     match &templates.daemon {
         // An earlier run got past this step.
         _ if templates.ovs_stopped => {}

@@ -39,9 +39,8 @@ pub(super) fn next(workload: &Workload) -> Progress<Step> {
     let Some(first) = outdated.first() else {
         return Progress::Done(Step::Finish(outdated_and_down(workload)));
     };
-    let scheduled = workload.pods.iter().filter(|pod| !pod.node.is_empty()).count();
-    if scheduled < workload.desired {
-        return Progress::pending(format!("{scheduled} of {} pods are scheduled", workload.desired));
+    if workload.pods.len() < workload.desired {
+        return Progress::pending(format!("only {} of {} pods exist", workload.pods.len(), workload.desired));
     }
     let is_recovering = |pod: &&PodState| match pod.unreachable {
         // The node went down after its update, perhaps because of it.
@@ -68,8 +67,7 @@ pub(super) fn node_problem(workload: &Workload, node: &str) -> Option<String> {
     let mut pods = workload.pods.iter().filter(|pod| pod.node == node).peekable();
     if pods.peek().is_none() {
         // Unless one is missing, the node was deleted or is no longer selected.
-        let scheduled = workload.pods.iter().filter(|pod| !pod.node.is_empty()).count();
-        return (scheduled < workload.desired).then(|| format!("node {node} has no pod yet"));
+        return (workload.pods.len() < workload.desired).then(|| format!("node {node} has no pod yet"));
     }
     pods.find_map(|pod| match pod.unreachable {
         true => Some(format!("node {node} is unreachable")),
@@ -142,7 +140,6 @@ mod tests {
     #[case::dead_since_the_last_upgrade("new down terminating, old, old", "restart n2")]
     #[case::another_run_is_at_work("old terminating, old, old", "await n1")]
     #[case::replacement_missing("old, old", "pending")]
-    #[case::replacement_unscheduled("new pending, old, old", "pending")]
     #[case::repeated_after_a_failure("new unready, old, old", "await n1")]
     #[case::network_broke("new no-network, old, old", "await n1")]
     #[case::node_died_of_it("new down, old, old", "await n1")]

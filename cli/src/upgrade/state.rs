@@ -43,7 +43,7 @@ pub(super) struct Workload {
 pub(super) struct PodState {
     pub(super) name: String,
     pub(super) uid: String,
-    /// Empty until the pod is scheduled.
+    /// Empty for a Deployment's pod that is not scheduled.
     pub(super) node: String,
     /// It has the latest template.
     pub(super) current: bool,
@@ -87,9 +87,16 @@ pub(crate) fn is_reachable(node: &Node) -> bool {
     matches!(condition(node, "Ready"), Some("True" | "False"))
 }
 
-/// The node that a pod is scheduled to, or an empty string.
+/// The node that a pod is scheduled to or that its DaemonSet created it for; otherwise an empty string.
 pub(crate) fn node_of(pod: &Pod) -> &str {
-    pod.spec.as_ref().and_then(|spec| spec.node_name.as_deref()).unwrap_or_default()
+    let Some(spec) = &pod.spec else { return "" };
+    let pinned = || {
+        let affinity = spec.affinity.as_ref()?.node_affinity.as_ref()?;
+        let terms =
+            &affinity.required_during_scheduling_ignored_during_execution.as_ref()?.node_selector_terms;
+        terms.first()?.match_fields.as_ref()?.first()?.values.as_ref()?.first()
+    };
+    spec.node_name.as_ref().or_else(pinned).map_or("", String::as_str)
 }
 
 /// Why a pod is not ready, such as `ImagePullBackOff`.
