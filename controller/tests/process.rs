@@ -228,3 +228,21 @@ async fn secure_metrics_require_tls_and_authorization() {
     assert_eq!((asked("/tokenreviews"), asked("/subjectaccessreviews")), (3, 2));
     assert_eq!(controller.stop().await, Some(0));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_standby_plans_but_leaves_a_free_lease_alone() {
+    let rig = Rig::new().await;
+    rig.node("n1", "192.0.2.1");
+    let leader = rig.start(&[]).await;
+    leader.writing().await;
+    leader.quiet().await;
+    leader.stop().await;
+    rig.api.forget_requests();
+    let controller = rig.start(&["--standby"]).await;
+    rig.node("n2", "192.0.2.2");
+    let plan = async || controller.call("plan", json!([])).await.to_string();
+    eventually("a row is planned", async || plan().await.contains("add Port_Group node.n2")).await;
+    assert_eq!(rig.api.writes(), Vec::<String>::new());
+    assert_eq!(controller.transactions().await, 0);
+    assert_eq!(controller.stop().await, Some(0));
+}

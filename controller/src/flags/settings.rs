@@ -59,6 +59,8 @@ pub struct Settings {
     pub pod_uid: Option<String>,
     /// Leadership timings.
     pub lease: Timing,
+    /// Stay out of the leader election.
+    pub standby: bool,
     /// Addresses of the HTTP server for probes and metrics.
     pub listen: Vec<SocketAddr>,
     /// Serve `/metrics`.
@@ -97,6 +99,7 @@ impl Settings {
             pod_name: pod_name.clone(),
             pod_uid: env("POD_UID"),
             lease: timing(flags)?,
+            standby: flags.bool("standby"),
             listen: listen(flags, &env, truthy("ENABLE_BIND_LOCAL_IP"))?,
             metrics: flags.bool("enable-metrics"),
             secure: tls_config(flags, &pod_name)?,

@@ -205,6 +205,8 @@ pub const FLAGS: &[Flag] = &[
       "How long the leader retries renewing the Lease before it exits (Kube-OVN: 20s)"),
     f(LEAD, "leader-elect-retry-period", SECONDS, "2s", Active,
       "Interval between attempts to acquire or renew the Lease (Kube-OVN: 6s)"),
+    f(LEAD, "standby", Bool, "false", Active,
+      "Never lead, and so never write; `weir plan` shows what a leader would change (Weir only)"),
     f(LOG, "v", Number, "0", Active,
       "Log verbosity: 0-3 info, 4-5 debug, 6 or more trace. Env WEIR_LOG overrides it with a filter such as `info,controller::kube::watch=debug`"),
     f(LOG, "log-format", Text, "text", Active, "Log format: text or json; env WEIR_LOG_FORMAT (Weir only)"),

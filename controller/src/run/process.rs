@@ -140,8 +140,14 @@ pub async fn run(settings: Settings, compile: Compile) -> Result<ExitCode, Strin
     let election = tokio::spawn({
         let (stop, metrics, shared) = (election_stop.clone(), metrics.clone(), shared.clone());
         let (api, namespace, timing) = (api.clone(), settings.namespace.clone(), settings.lease);
-        let (name, uid) = (settings.pod_name.clone(), settings.pod_uid.clone());
+        let (name, uid, standby) = (settings.pod_name.clone(), settings.pod_uid.clone(), settings.standby);
         async move {
+            if standby {
+                info!("not taking part in the leader election because of --standby");
+                authority.set_obstacle(None);
+                // Returning would close the leadership channel, which stops the engine.
+                return stop.cancelled().await;
+            }
             let found = tokio::select! {
                 () = stop.cancelled() => return,
                 found = find_identity(&api, &namespace, &name, uid) => found,

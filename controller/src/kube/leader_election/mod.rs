@@ -76,7 +76,7 @@ impl LeaderGuard {
         self.obstacle.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    fn set_obstacle(&self, obstacle: Option<String>) {
+    pub(crate) fn set_obstacle(&self, obstacle: Option<String>) {
         *self.obstacle.lock().unwrap_or_else(PoisonError::into_inner) = obstacle;
     }
 
