@@ -63,7 +63,8 @@ lint: bootstrap ## Format, clippy, dependency policy, generated files
 	@echo "== clippy"
 	@$(CARGO) clippy -q --workspace --all-targets -- -D warnings
 	@echo "== shellcheck"
-	@shellcheck scripts/flags-doc.sh scripts/e2e.sh scripts/bootstrap.sh scripts/check-deps.sh cli/src/uninstall/switch.sh
+	@shellcheck scripts/flags-doc.sh scripts/e2e.sh scripts/bootstrap.sh scripts/check-deps.sh cli/src/uninstall/switch.sh \
+	  cli/src/migrate/node.sh tests/e2e/lifecycle/migrate/stand-in.sh
 	@echo "== documentation of the OVSDB client"
 	@RUSTDOCFLAGS=-Dwarnings $(CARGO) doc -q -p ovsdb --no-deps
 	@echo "== dependency policy"

@@ -1,0 +1,231 @@
+//! Decides whether an installation can be migrated.
+
+use std::collections::BTreeMap;
+
+use controller_core::model::facts::Kind;
+use controller_core::model::resource::Resource;
+use serde::Serialize;
+use serde_json::Value;
+
+use super::flags::Flags;
+use super::installation::Installation;
+use super::object::{
+    abridged, app, container, describe, env, find, host_path, id, is_ready, is_workload, items, kind, name,
+    node_of, text,
+};
+
+/// Something in use that Weir does not serve. `--allow NAME` accepts it.
+#[derive(Debug, Serialize)]
+pub(super) struct Unsupported {
+    pub(super) name: String,
+    pub(super) consequence: String,
+    pub(super) objects: Vec<String>,
+}
+
+const KIND: &str = "not served: existing OVN rows stay, but no longer follow objects and pods";
+const FEATURE: &str = "not served: the feature is no longer maintained";
+const PATCHED: &str = "needs Kube-OVN's patched OVN; stock OVN ignores it";
+
+const FLAGS: [(&str, &str); 8] = [
+    ("enable-anp", FEATURE),
+    ("enable-dns-name-resolver", FEATURE),
+    ("enable-external-vpc", FEATURE),
+    ("enable-lb-svc", FEATURE),
+    ("enable-tproxy", FEATURE),
+    ("enable-ovn-ipsec", "not served: Weir runs no IPsec daemon, so tunnels fail or lose their encryption"),
+    ("node-local-dns-ip", PATCHED),
+    ("skip-conntrack-dst-cidrs", PATCHED),
+];
+
+/// Optional workloads that provide a feature. They are left running.
+const COMPONENTS: [&str; 4] =
+    ["kube-ovn-speaker", "ovn-ic-controller", "ovn-ic-server", "ovn-controller-vtep"];
+
+/// ConfigMaps that turn a feature on, and their switches.
+const CONFIGURATIONS: [(&str, &str); 2] =
+    [("ovn-external-gw-config", "enable-external-gw"), ("ovn-ic-config", "enable-ic")];
+
+/// Pod annotations, after `.kubernetes.io/`, and the kind that Weir needs to serve for them.
+const ANNOTATIONS: [(&str, &str); 3] =
+    [("security_groups", "SecurityGroup"), ("eip", "OvnFip"), ("snat", "OvnSnatRule")];
+
+/// Fields of served kinds that have no effect.
+const FIELDS: [(&str, &str, &str); 2] =
+    [("Vip", "attachSubnets", "/spec/attachSubnets/0"), ("Vpc", "bfdPort", "/spec/bfdPort/enabled")];
+
+/// Labels and annotations of tools that would reinstall Kube-OVN.
+const MANAGERS: [&str; 5] = [
+    "argocd.argoproj.io/instance",
+    "argocd.argoproj.io/tracking-id",
+    "helm.toolkit.fluxcd.io/name",
+    "kustomize.toolkit.fluxcd.io/name",
+    "objectset.rio.cattle.io/hash",
+];
+
+pub(super) fn components(found: &Installation) -> impl Iterator<Item = &Value> {
+    found.objects.iter().filter(|object| is_workload(object) && COMPONENTS.contains(&name(object)))
+}
+
+pub(super) fn unsupported(found: &Installation) -> Vec<Unsupported> {
+    let mut all: BTreeMap<&str, (&str, Vec<String>)> = BTreeMap::new();
+    let mut add =
+        |name, consequence, object| all.entry(name).or_insert((consequence, Vec::new())).1.push(object);
+
+    let watched = Resource::watched();
+    let served = |kind: &str| watched.iter().any(|r| r.name == kind && !matches!(r.kind, Kind::Other(_)));
+    for object in &found.resources {
+        if !served(kind(object)) {
+            add(kind(object), KIND, qualified(kind(object), &object["metadata"]));
+        }
+        for (_, field, pointer) in FIELDS.iter().filter(|(owner, ..)| *owner == kind(object)) {
+            if object.pointer(pointer).is_some_and(|value| *value != false) {
+                add(field, FEATURE, id(object));
+            }
+        }
+    }
+    for (suffix, kind) in ANNOTATIONS.into_iter().filter(|(_, kind)| !served(kind)) {
+        let suffix = format!(".kubernetes.io/{suffix}");
+        for pod in &found.pod_metadata {
+            let mut annotations = pod["annotations"].as_object().into_iter().flatten();
+            if annotations.any(|(key, value)| key.ends_with(&suffix) && value != "") {
+                add(kind, KIND, qualified("Pod", pod));
+            }
+        }
+    }
+    for workload in [&found.controller, &found.agent] {
+        let flags = Flags::of(container(workload));
+        for (flag, consequence) in FLAGS.into_iter().filter(|(flag, _)| flags.is_on(flag)) {
+            add(flag, consequence, id(workload));
+        }
+    }
+    if env(&found.ovs, "HW_OFFLOAD") == Some("true") {
+        add("hardware-offload", "not served: new pods get no SR-IOV ports", id(&found.ovs));
+    }
+    for component in components(found) {
+        add(name(component), "keeps running, but may lack permissions or depend on Kube-OVN", id(component));
+    }
+    for (map, switch) in CONFIGURATIONS {
+        let object = find(&found.objects, &format!("ConfigMap/{map}"));
+        if let Some(object) = object.filter(|object| object["data"][switch] == "true") {
+            add(map, FEATURE, id(object));
+        }
+    }
+    for node in found.of_kind("Node").filter(|node| node["metadata"]["labels"]["kubernetes.io/os"] == "linux")
+    {
+        if !found.pods(&found.ovs).any(|pod| node_of(pod) == name(node)) {
+            add("excluded-nodes", "Kube-OVN does not run there, but Weir would", id(node));
+        }
+    }
+    let metadata = &found.controller["metadata"];
+    let has = |key: &&str| metadata["labels"][key].is_string() || metadata["annotations"][key].is_string();
+    if MANAGERS.iter().any(has) || !items(&metadata["ownerReferences"]).is_empty() {
+        add(
+            "managed",
+            "an operator or GitOps tool would reinstall Kube-OVN; suspend it",
+            id(&found.controller),
+        );
+    }
+    if !found.version().is_some_and(is_supported_version) {
+        let image = text(container(&found.controller), "/image");
+        add("version", "the image tag is not that of Kube-OVN 1.14 to 1.16", image.to_owned());
+    }
+    let entry = |(name, (consequence, objects)): (&str, (&str, _))| Unsupported {
+        name: name.to_owned(),
+        consequence: consequence.to_owned(),
+        objects,
+    };
+    all.into_iter().map(entry).collect()
+}
+
+fn qualified(kind: &str, metadata: &Value) -> String {
+    match metadata["namespace"].as_str() {
+        Some(namespace) => format!("{kind}/{namespace}/{}", text(metadata, "/name")),
+        None => format!("{kind}/{}", text(metadata, "/name")),
+    }
+}
+
+fn is_supported_version(tag: &str) -> bool {
+    let mut numbers = tag.trim_start_matches('v').split('.');
+    numbers.next() == Some("1") && matches!(numbers.next(), Some("14" | "15" | "16"))
+}
+
+/// What would make the switch fail. There is no override.
+pub(super) fn problems(found: &Installation, derived: &Value, values: &Value) -> Vec<String> {
+    let mut problems = Vec::new();
+    for workload in found.workloads() {
+        let unready: Vec<_> = found.pods(workload).filter(|pod| !is_ready(pod)).map(describe).collect();
+        if app(workload).is_empty() {
+            problems.push(format!("the pods of {} have no `app` label", id(workload)));
+        } else if !unready.is_empty() {
+            problems.push(format!("{} is not healthy: {}", id(workload), abridged(&unready)));
+        }
+    }
+    let (members, nodes) = (found.members(), found.member_nodes());
+    let running = found.pods(&found.central).filter(|pod| nodes.iter().any(|node| node == node_of(pod)));
+    if running.count() != members.len() {
+        problems.push(format!("ovn-central does not run on each of its members, {}", members.join(", ")));
+    }
+    for node in found.of_kind("Node") {
+        let (labelled, node) = (node["metadata"]["labels"]["kube-ovn/role"] == "master", name(node));
+        let (state, label) = match (nodes.iter().any(|member| member == node), labelled) {
+            (true, false) => ("holds the databases but is not", "=master"),
+            (false, true) => ("does not hold the databases but is", "-"),
+            _ => continue,
+        };
+        problems.push(format!(
+            "node {node} {state} labelled for ovn-central; run `kubectl label node {node} kube-ovn/role{label}`"
+        ));
+    }
+    if host_path(&found.central, "/etc/ovn").is_none() {
+        problems
+            .push("ovn-central does not keep its databases in a hostPath volume, as Weir does".to_owned());
+    }
+    for (variable, port) in
+        [("NB_PORT", "6641"), ("SB_PORT", "6642"), ("NB_CLUSTER_PORT", "6643"), ("SB_CLUSTER_PORT", "6644")]
+    {
+        if env(&found.central, variable).is_some_and(|value| value != port) {
+            problems.push(format!("ovn-central sets {variable}, but Weir always uses port {port}"));
+        }
+    }
+    if Flags::of(container(&found.controller)).is_on("non-primary-cni-mode") {
+        problems.push("Kube-OVN is a secondary CNI here, but Weir runs only as the primary one".to_owned());
+    }
+    if find(&found.objects, "DaemonSet/ovs-ovn-dpdk").is_some() {
+        problems.push("DaemonSet/ovs-ovn-dpdk exists, but Weir does not support DPDK".to_owned());
+    }
+    // Both sides of the switch must find the same data and reach the same servers.
+    for pointer in ["/ovn/members", "/tls/enabled", "/hostPaths/ovnData", "/hostPaths/ovsData"] {
+        if derived.pointer(pointer) != values.pointer(pointer) {
+            let key = pointer[1..].replace('/', ".");
+            problems.push(format!("--values changes {key}; change it after the migration"));
+        }
+    }
+    problems
+}
+
+/// Compares a running database's schema with the one in Weir's image. Returns the columns that Weir's OVN
+/// does not know, or an error if it could not use the database.
+pub(super) fn compare_schemas(running: &Value, new: &Value, clustered: bool) -> Result<Vec<String>, String> {
+    let only_in = |a: &Value, b: &Value| {
+        let mut columns = Vec::new();
+        for (table, content) in a["tables"].as_object().into_iter().flatten() {
+            let all = content["columns"].as_object().into_iter().flat_map(|columns| columns.keys());
+            let missing = all.filter(|column| b["tables"][table]["columns"][column].is_null());
+            columns.extend(missing.map(|column| format!("{}/{table}.{column}", text(a, "/name"))));
+        }
+        columns
+    };
+    let version =
+        |schema| text(schema, "/version").split('.').map(|n| n.parse().ok()).collect::<Vec<Option<u32>>>();
+    let missing = only_in(new, running);
+    // A Raft database is converted only to a higher version.
+    if clustered && !missing.is_empty() && version(new) <= version(running) {
+        return Err(format!(
+            "the database lacks {}, and its schema {} cannot be upgraded to the image's {}; use an image with a newer OVN",
+            abridged(&missing),
+            text(running, "/version"),
+            text(new, "/version"),
+        ));
+    }
+    Ok(only_in(running, new))
+}

@@ -1,0 +1,51 @@
+#!/bin/sh
+# Saves and restores a node's files for `weir migrate`. Every action can be repeated.
+#
+#   node.sh ACTION COPY_DIRECTORY CNI_CONFIGURATION
+set -eu
+action=$1
+copy=$2
+configuration=$3
+cd "$(dirname "$copy")"
+
+case $action in
+save-databases)
+    # Whole files keep the Raft log, the schema and the owner.
+    mkdir -p "$copy"
+    cp -p ovnnb_db.db ovnsb_db.db "$copy"
+    sync "$copy" "$copy"/*
+    ;;
+check-databases)
+    ls "$copy/ovnnb_db.db" "$copy/ovnsb_db.db"
+    ;;
+restore-databases)
+    for file in ovnnb_db.db ovnsb_db.db; do
+        [ ! -e "$file" ] || [ -e "$copy/$file.weir" ] || mv "$file" "$copy/$file.weir"
+        # A lock file that root created would keep out a server that runs as another user.
+        rm -f "$file" ".$file.~lock~"
+        cp -p "$copy/$file" "$file"
+        sync "$file"
+    done
+    ;;
+save-node)
+    mkdir -p "$copy"
+    [ ! -e "$configuration" ] || cp -p "$configuration" "$copy/cni-configuration"
+    ;;
+restore-node)
+    # Kube-OVN does not overwrite an existing CNI configuration.
+    [ ! -e "$copy/cni-configuration" ] || cp -p "$copy/cni-configuration" "$configuration"
+    # Kube-OVN does not know Weir's filter chains, which close the database ports to pods.
+    for iptables in iptables-legacy iptables-nft ip6tables-legacy ip6tables-nft; do
+        for chain in INPUT FORWARD OUTPUT; do
+            "$iptables-save" 2> /dev/null | sed -n '/^\*filter/,/^COMMIT/p' | grep -q "^:OVN-$chain " || continue
+            "$iptables" -w -S "$chain" | sed -n "s/^-A \(.* -j OVN-$chain\)\$/-D \1/p" | xargs -r -L 1 "$iptables" -w
+            "$iptables" -w -F "OVN-$chain"
+            "$iptables" -w -X "OVN-$chain"
+        done
+    done
+    ;;
+*)
+    echo "unknown action $action" >&2
+    exit 2
+    ;;
+esac

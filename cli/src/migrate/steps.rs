@@ -1,0 +1,68 @@
+//! The order of a migration and of its rollback.
+
+use serde::{Deserialize, Serialize};
+
+/// The steps of a migration, in order. Each can be repeated after an interruption.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) enum Step {
+    PrepareNodes,
+    RemoveRelease,
+    RemoveLeftovers,
+    StopController,
+    StopDatabases,
+    ApplyDefinitions,
+    StartDatabases,
+    StartController,
+    SwitchNodes,
+    CleanUp,
+}
+
+/// `ovn-central` precedes the nodes: an `ovn-controller` of another version keeps its flows and waits.
+pub(super) const STEPS: [(Step, &str); 10] = [
+    (Step::PrepareNodes, "Pulling Weir's image on every node"),
+    (Step::RemoveRelease, "Removing Helm's records of the old release"),
+    (Step::RemoveLeftovers, "Removing the webhook, pinger and monitor"),
+    (Step::StopController, "Stopping Kube-OVN's controller"),
+    (Step::StopDatabases, "Stopping ovn-central and copying its files"),
+    (Step::ApplyDefinitions, "Replacing CRDs, RBAC and Services"),
+    (Step::StartDatabases, "Starting Weir's ovn-central"),
+    (Step::StartController, "Starting Weir's controller"),
+    (Step::SwitchNodes, "Switching the nodes"),
+    (Step::CleanUp, "Cleaning up"),
+];
+
+/// The steps of a rollback, in order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) enum Undo {
+    CheckCopies,
+    StopController,
+    RestoreDatabases,
+    RestoreDefinitions,
+    StartDatabases,
+    StartController,
+    SwitchNodes,
+    RestoreLeftovers,
+    RestoreRelease,
+    CleanUp,
+}
+
+/// Each is needed once the migration has begun the step beside it.
+const UNDO: [(Undo, Step, &str); 10] = [
+    (Undo::CheckCopies, Step::StartDatabases, "Checking the copies of the database files"),
+    (Undo::StopController, Step::StartController, "Stopping Weir's controller and removing its finalizers"),
+    (Undo::RestoreDatabases, Step::StartDatabases, "Stopping ovn-central and restoring its files"),
+    (Undo::RestoreDefinitions, Step::ApplyDefinitions, "Restoring CRDs, RBAC and Services"),
+    (Undo::StartDatabases, Step::StopDatabases, "Starting Kube-OVN's ovn-central"),
+    (Undo::StartController, Step::StopController, "Starting Kube-OVN's controller"),
+    (Undo::SwitchNodes, Step::SwitchNodes, "Switching the nodes back"),
+    (Undo::RestoreLeftovers, Step::RemoveLeftovers, "Restoring the webhook, pinger and monitor"),
+    (Undo::RestoreRelease, Step::RemoveRelease, "Restoring Helm's records of the old release"),
+    (Undo::CleanUp, Step::PrepareNodes, "Cleaning up"),
+];
+
+/// The rollback of a migration that has begun `reached`.
+pub(super) fn undo(reached: Step) -> Vec<(Undo, &'static str)> {
+    UNDO.into_iter().filter(|(_, after, _)| *after <= reached).map(|(undo, _, title)| (undo, title)).collect()
+}

@@ -1,0 +1,145 @@
+//! Derives Weir's chart values from the running installation.
+
+use std::collections::BTreeSet;
+
+use anyhow::{Context, Result};
+use serde_json::{Value, json};
+
+use super::flags::Flags;
+use super::installation::Installation;
+use super::object::{container, env, find, host_path, items, pod_spec, text, volume};
+
+/// The agent's default `--cni-conf-name`.
+pub(super) const CNI_CONFIGURATION: &str = "01-kube-ovn.conflist";
+
+/// Flags that name Kube-OVN's image or its log directory, which Weir's pods do not mount.
+const DROPPED_FLAGS: [&str; 6] =
+    ["image", "logtostderr", "alsologtostderr", "log_dir", "log_file", "log_file_max_size"];
+
+/// Variables that Weir's `ovs-ovn` reads too.
+const OVS_VARIABLES: [&str; 3] = ["HW_OFFLOAD", "OVN_REMOTE_PROBE_INTERVAL", "OVN_REMOTE_OPENFLOW_INTERVAL"];
+
+/// Flags that have a chart value become that value, and the others `extraArgs`.
+pub(super) fn derive(found: &Installation) -> Result<Value> {
+    let mut controller = Flags::of(container(&found.controller));
+    let mut agent = Flags::of(container(&found.agent));
+    let installer =
+        items(&pod_spec(&found.agent)["initContainers"]).iter().find(|c| c["name"] == "install-cni");
+    let installer = installer.map(Flags::of).unwrap_or_default();
+    for flag in DROPPED_FLAGS {
+        controller.take(flag);
+        agent.take(flag);
+    }
+    // The chart passes this name. Another one follows it, and so wins.
+    if controller.get("default-ls") == Some("ovn-default") {
+        controller.take("default-ls");
+    }
+    let networking = networking(found, &mut controller, &mut agent)?;
+    let kubelet = agent.take("kubelet-dir");
+    let mut agent = agent.into_arguments();
+    if let Some(name) = installer.get("cni-conf-name").filter(|name| *name != CNI_CONFIGURATION) {
+        agent.push(format!("--cni-conf-name={name}"));
+    }
+    let variable = |name| Some(json!({"name": name, "value": env(&found.ovs, name)?}));
+    let secret = volume(&found.central, "/run/tls").map(|volume| &volume["secret"]["secretName"]);
+    let mut values = json!({
+        "image": {"pullSecrets": pull_secrets(found)},
+        "apiServer": {
+            "host": env(&found.controller, "KUBERNETES_SERVICE_HOST"),
+            "port": number("KUBERNETES_SERVICE_PORT", env(&found.controller, "KUBERNETES_SERVICE_PORT"))?,
+        },
+        "ovn": {
+            "members": found.members(),
+            "northdThreads": number("OVN_NORTHD_N_THREADS", env(&found.central, "OVN_NORTHD_N_THREADS"))?,
+        },
+        "tls": {"enabled": found.tls(), "secretName": secret},
+        "networking": networking,
+        "hostPaths": {
+            "ovnData": host_path(&found.central, "/etc/ovn"),
+            "ovsData": host_path(&found.ovs, "/etc/openvswitch"),
+            "ovnRun": host_path(&found.ovs, "/run/ovn"),
+            "ovsRun": host_path(&found.ovs, "/run/openvswitch"),
+            "modules": host_path(&found.ovs, "/lib/modules"),
+            "cniBin": host_path(&found.agent, "/opt/cni/bin"),
+            "cniConf": host_path(&found.agent, installer.get("cni-conf-dir").unwrap_or("/etc/cni/net.d")),
+            // The chart's default is the same directory.
+            "netns": host_path(&found.agent, "/run/netns").filter(|path| *path != "/var/run/netns"),
+            "kubelet": kubelet,
+        },
+        // Only these two run the same programs as before, and so need the same resources.
+        "central": {
+            "resources": container(&found.central)["resources"],
+            "tolerations": pod_spec(&found.central)["tolerations"],
+        },
+        "ovs": {
+            "resources": container(&found.ovs)["resources"],
+            "tolerations": pod_spec(&found.ovs)["tolerations"],
+            "extraEnv": OVS_VARIABLES.into_iter().filter_map(variable).collect::<Vec<_>>(),
+        },
+        "controller": {
+            "tolerations": pod_spec(&found.controller)["tolerations"],
+            "extraArgs": controller.into_arguments(),
+        },
+        "agent": {"tolerations": pod_spec(&found.agent)["tolerations"], "extraArgs": agent},
+    });
+    prune(&mut values);
+    Ok(values)
+}
+
+fn networking(found: &Installation, controller: &mut Flags, agent: &mut Flags) -> Result<Value> {
+    // Without an interface there is no default provider network, which the chart's underlay mode needs.
+    let is_vlan = controller.get("network-type") == Some("vlan");
+    let mut underlay = Value::Null;
+    if is_vlan && controller.get("default-interface-name").is_some() {
+        underlay = json!({
+            "interface": controller.take("default-interface-name"),
+            "providerName": controller.take("default-provider-name"),
+            "vlanName": controller.take("default-vlan-name"),
+            // The flag's default differs from the chart's.
+            "vlanID": number("--default-vlan-id", controller.take("default-vlan-id").as_deref())?.unwrap_or(1),
+        });
+        agent.take("default-interface-name");
+        agent.take("default-provider-name");
+    }
+    if !is_vlan || !underlay.is_null() {
+        controller.take("network-type");
+    }
+    agent.take("network-type");
+    agent.take("service-cluster-ip-range");
+    let excluded = controller.take("default-exclude-ips").unwrap_or_default();
+    Ok(json!({
+        "mode": if underlay.is_null() { "overlay" } else { "underlay" },
+        "underlay": underlay,
+        "podCIDR": controller.take("default-cidr"),
+        "podGateway": controller.take("default-gateway"),
+        "excludeIPs": excluded.split(',').filter(|range| !range.is_empty()).collect::<Vec<_>>(),
+        "joinCIDR": controller.take("node-switch-cidr"),
+        "serviceCIDR": controller.take("service-cluster-ip-range"),
+        "tunnelType": env(&found.ovs, "TUNNEL_TYPE"),
+        "tunnelInterface": agent.take("iface"),
+        "tunnelBridge": agent.take("dpdk-tunnel-iface"),
+        "mtu": number("--mtu", agent.take("mtu").as_deref())?,
+    }))
+}
+
+/// The charts put them on the ServiceAccounts.
+fn pull_secrets(found: &Installation) -> BTreeSet<&str> {
+    let holders = found.workloads().into_iter().map(pod_spec).flat_map(|spec| {
+        let account = find(&found.objects, &format!("ServiceAccount/{}", text(spec, "/serviceAccountName")));
+        [Some(spec), account]
+    });
+    let secrets = holders.flatten().flat_map(|holder| items(&holder["imagePullSecrets"]));
+    secrets.filter_map(|secret| secret["name"].as_str()).collect()
+}
+
+fn number(setting: &str, value: Option<&str>) -> Result<Option<u32>> {
+    let parse = |value: &str| value.parse().with_context(|| format!("{setting} is `{value}`, not a number"));
+    value.map(parse).transpose()
+}
+
+/// Removes empty values, so that the chart's defaults apply.
+fn prune(value: &mut Value) {
+    let Value::Object(map) = value else { return };
+    map.values_mut().for_each(prune);
+    map.retain(|_, value| !value.is_null() && *value != json!([]) && *value != json!({}));
+}
