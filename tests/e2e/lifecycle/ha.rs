@@ -104,21 +104,23 @@ fn handshakes(cluster: &Cluster, from: &Node, options: &str) -> Result<Vec<Strin
 
 fn rotate_certificates(cluster: &Cluster) -> Result<()> {
     let (_, [a, b]) = split(cluster, "nb")?;
+    // Repeated, because curl may see the closed connection before the alert.
     let refused = |options: &str, alert: &str| {
-        let answers = handshakes(cluster, &a, options)?;
-        anyhow::Ok((answers.iter().filter(|answer| answer.contains(alert)).count(), answers))
+        eventually(alert, || {
+            let answers = handshakes(cluster, &a, options)?;
+            ensure!(answers.iter().filter(|answer| answer.contains(alert)).count() == 4, "{answers:?}");
+            Ok(())
+        })
     };
-    let (count, answers) = refused("", "certificate required")?;
-    ensure!(count == 4, "a client without a certificate got {answers:?}");
+    refused("", "certificate required")?;
     cluster.in_switch(&a, &["cp", "-L", "/var/run/tls/cert", "/var/run/tls/key", "/tmp"])?;
     let old = "--cert /tmp/cert --key /tmp/key";
-    let (count, answers) = refused(old, "alert")?;
-    ensure!(count == 0, "a client with the certificate got {answers:?}");
+    let answers = handshakes(cluster, &a, old)?;
+    ensure!(!answers.concat().contains("alert"), "a client with the certificate got {answers:?}");
 
     under_load(cluster, "rotation", [&a.name, &b.name], |namespace| {
         ko(cluster, "tls rotate")?;
-        let (count, answers) = refused(old, "unknown ca")?;
-        ensure!(count == 4, "a client with the old certificate got {answers:?}");
+        refused(old, "unknown ca")?;
         // Every client must have loaded the new files.
         for node in cluster.nodes()? {
             for socket in ["/run/ovn/ovnnb_db.ctl", "/run/ovn/ovnsb_db.ctl"] {
