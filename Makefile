@@ -9,7 +9,7 @@ LAB := target/debug/lab
 E2E_LAB ?= e2e
 # The end-to-end tests that `make test` has time for; `make conformance SUITE=dual` runs all.
 E2E_FILES ?= churn examples faults networks node policies restart routing security services::cluster_ips \
-  traffic underlay::physical validation
+  trace traffic ui underlay::physical validation
 # network and netpol are Kubernetes' e2e suite; dual, ipv4 and ipv6 are Weir's, on a lab of that family.
 SUITE ?= network netpol
 # The daemon tests that depend on the datapath, for `make test-kernel`.
@@ -23,7 +23,7 @@ IMAGE_ARGS := BASE_IMAGE RUST_IMAGE GO_IMAGE CARGO_PROFILE
 LIFECYCLE := test-ha test-upgrade test-migrate test-package
 export CARGO_TERM_COLOR ?= never
 
-.PHONY: $(LIFECYCLE) image help lab lab-down check test lint unit e2e test-kernel conformance bench bench-ovsdb soak soak-e2e fuzz tools shim shim-arm64 generate clean bootstrap
+.PHONY: $(LIFECYCLE) image help lab lab-down check test lint unit e2e test-kernel conformance bench bench-ovsdb soak soak-e2e fuzz tools shim shim-arm64 generate clean bootstrap ui-tools
 
 help: ## List the tasks
 	@grep -hE '^([a-z0-9-]+|[$$].LIFECYCLE.):.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/; s/^[$$].LIFECYCLE./test-NAME/' | expand -t 20
@@ -57,14 +57,20 @@ test: ## All tests: lints, unit, integration, end to end
 	@for stage in lint unit e2e; do \
 	  SECONDS=0; $(MAKE) --no-print-directory $$stage || exit; echo "== $$SECONDS s: $$stage"; done
 
-lint: bootstrap ## Format, clippy, dependency policy, generated files
+ui-tools: bootstrap
+	@cd cli/ui && { [ node_modules/.package-lock.json -nt package-lock.json ] || npm ci --silent --no-audit --no-fund; }
+
+lint: bootstrap ui-tools ## Format, clippy, dependency policy, generated files
 	@echo "== format"
 	@$(CARGO) fmt --all --check
 	@echo "== clippy"
 	@$(CARGO) clippy -q --workspace --all-targets -- -D warnings
 	@echo "== shellcheck"
 	@shellcheck scripts/flags-doc.sh scripts/e2e.sh scripts/bootstrap.sh scripts/check-deps.sh cli/src/uninstall/switch.sh \
+	  deploy/scripts/southbound.sh \
 	  cli/src/migrate/node.sh tests/e2e/lifecycle/migrate/stand-in.sh
+	@echo "== eslint, types, and whether cli/ui/dist is current"
+	@npm --prefix cli/ui run --silent lint
 	@echo "== documentation of the OVSDB client"
 	@RUSTDOCFLAGS=-Dwarnings $(CARGO) doc -q -p ovsdb --no-deps
 	@echo "== dependency policy"
@@ -141,7 +147,8 @@ shim: ## Build the static CNI executable
 shim-arm64: bootstrap ## Cross-build it for aarch64 and run it under QEMU
 	@cni/build-arm64.sh
 
-generate: ## Regenerate deploy/crds and docs/flags.md
+generate: ui-tools ## Regenerate the CRDs, docs/flags.md and cli/ui/dist
+	@npm --prefix cli/ui run --silent build
 	@$(CARGO) run -q -p crds --bin crds-gen
 	@$(CARGO) build -q -p controller -p daemon --bins
 	@scripts/flags-doc.sh target/debug >docs/flags.md

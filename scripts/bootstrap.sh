@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Installs what cargo needs on a fresh Debian 12 machine: a C compiler, git and make. Rust and Go must be
+# Installs what cargo needs on a fresh Debian 12 machine: a C compiler, git and the linters. Rust and Go must be
 # present. The `lab` program installs everything else on demand.
 set -euo pipefail
 
@@ -7,6 +7,7 @@ missing=()
 command -v cc >/dev/null || missing+=(gcc libc6-dev)
 command -v git >/dev/null || missing+=(git)
 command -v shellcheck >/dev/null || missing+=(shellcheck)
+command -v npm >/dev/null || missing+=(nodejs npm)
 command -v python3 >/dev/null || missing+=(python3-minimal)
 [ -e /etc/ssl/certs/ca-certificates.crt ] || missing+=(ca-certificates)
 if [ ${#missing[@]} -gt 0 ]; then

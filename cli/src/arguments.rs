@@ -21,9 +21,10 @@ use crate::manifests::Options;
         As a kubectl plugin (a link named kubectl-ko on the PATH): kubectl ko nbctl show"
 )]
 pub(crate) struct Arguments {
-    /// Namespace that Weir runs in
-    #[arg(short = 'n', long, env = "KUBE_OVN_NS", default_value = "kube-system", global = false)]
-    pub(crate) namespace: String,
+    /// The namespace of the object that a command names; otherwise the one that Weir runs in [default:
+    /// $KUBE_OVN_NS, or kube-system]
+    #[arg(short = 'n', long, global = true)]
+    pub(crate) namespace: Option<String>,
     /// The kubectl executable to use
     #[arg(long, env = "KUBECTL", default_value = "kubectl", global = false)]
     pub(crate) kubectl: String,
@@ -70,6 +71,12 @@ pub(crate) enum Command {
     /// Run ovs-appctl on a node
     #[command(disable_help_flag = true)]
     Appctl(PassNode),
+    /// Follow a packet and say whether it arrives, or what drops it
+    Trace(crate::trace::Options),
+    /// Like trace, but only in the logical network, without checking the nodes
+    OvnTrace(crate::trace::Options),
+    /// Serve a read-only page with the topology, address usage, failing objects and traces
+    Ui(crate::ui::Options),
     /// Show the state of the controller or a node's daemon: watches, database, leadership
     Status(Status),
     /// Show the rows, memberships and fields computed for an object

@@ -86,7 +86,14 @@ impl Database {
         Ok(ExitCode::SUCCESS)
     }
 
-    fn leader(self, cluster: &Cluster) -> Result<Container> {
+    /// Runs `ovn-nbctl` or `ovn-sbctl` on the leader and returns its output.
+    pub(crate) fn query(self, cluster: &Cluster, arguments: &[&str]) -> Result<String> {
+        let program = format!("ovn-{}ctl", self.short);
+        let line = [&[program.as_str(), "--timeout=60"], arguments].concat();
+        Ok(String::from_utf8(cluster.run_in(&self.leader(cluster)?, &line, b"")?)?)
+    }
+
+    pub(crate) fn leader(self, cluster: &Cluster) -> Result<Container> {
         let pod = cluster.pod(&format!("app=ovn-central,ovn-{}-leader=true", self.short), None);
         Ok(central(
             &pod.with_context(|| format!("{} has no leader; see `weir {} dbstatus`", self.name, self.short))?,

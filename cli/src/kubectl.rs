@@ -18,6 +18,8 @@ use crate::arguments::PassNode;
 pub(crate) struct Cluster {
     kubectl: String,
     namespace: String,
+    /// The namespace of objects that are named without one; the context's by default.
+    objects: Option<String>,
 }
 
 /// A container to run something in.
@@ -31,7 +33,44 @@ pub(crate) struct Container {
 
 impl Cluster {
     pub(crate) fn new(kubectl: String, namespace: String) -> Self {
-        Self { kubectl, namespace }
+        Self { kubectl, namespace, objects: None }
+    }
+
+    /// For commands that name a user's object. There, `-n` is the object's namespace, and also Weir's if the
+    /// controller is in it.
+    pub(crate) fn for_objects(self, requested: Option<String>, default: String) -> Self {
+        let elsewhere = requested.as_ref().is_some_and(|requested| {
+            *requested != default
+                && !matches!(self.find("deployment", requested, "kube-ovn-controller"), Ok(Some(_)))
+        });
+        Self { namespace: if elsewhere { default } else { self.namespace }, objects: requested, ..self }
+    }
+
+    /// Splits `[NAMESPACE/]NAME`.
+    pub(crate) fn qualify<'a>(&self, text: &'a str) -> (String, &'a str) {
+        if let Some((namespace, name)) = text.split_once('/') {
+            return (namespace.to_owned(), name);
+        }
+        let of_context = || {
+            let view = ["config", "view", "--minify", "--output=jsonpath={..namespace}"];
+            let output = Command::new(&self.kubectl).args(view).output().ok()?;
+            String::from_utf8(output.stdout).ok().filter(|namespace| !namespace.is_empty())
+        };
+        (self.objects.clone().or_else(of_context).unwrap_or_else(|| "default".to_owned()), text)
+    }
+
+    /// An object, if it exists. The namespace is ignored for cluster-scoped kinds.
+    pub(crate) fn find(&self, kind: &str, namespace: &str, name: &str) -> Result<Option<Value>> {
+        let namespace = format!("--namespace={namespace}");
+        let text =
+            self.pipe(&["get", kind, &namespace, "--ignore-not-found", "--output=json", "--", name], b"")?;
+        Ok(if text.is_empty() { None } else { Some(serde_json::from_slice(&text)?) })
+    }
+
+    /// The objects that `kubectl get` lists with these arguments.
+    pub(crate) fn list(&self, arguments: &[&str]) -> Result<Vec<Value>> {
+        let list = self.pipe(&[&["get", "--output=json"], arguments].concat(), b"")?;
+        Ok(serde_json::from_value(serde_json::from_slice::<Value>(&list)?["items"].take())?)
     }
 
     /// The namespace that Weir runs in.
@@ -89,8 +128,7 @@ impl Cluster {
 
     /// The pods with these labels.
     pub(crate) fn pods(&self, labels: &str) -> Result<Vec<Value>> {
-        let list = self.pipe(&["get", "pods", "--selector", labels, "--output=json"], b"")?;
-        Ok(serde_json::from_value(serde_json::from_slice::<Value>(&list)?["items"].take())?)
+        self.list(&["pods", "--selector", labels])
     }
 
     /// The first running pod that has these labels (and is on that node).
@@ -132,6 +170,11 @@ impl Cluster {
 /// A string field of an object, or "".
 pub(crate) fn field<'a>(object: &'a Value, pointer: &str) -> &'a str {
     object.pointer(pointer).and_then(Value::as_str).unwrap_or_default()
+}
+
+/// The elements of an array, or none.
+pub(crate) fn items(array: &Value) -> impl Iterator<Item = &Value> {
+    array.as_array().into_iter().flatten()
 }
 
 /// Allocates a terminal in the pod only for interactive use.

@@ -9,13 +9,17 @@
 mod arguments;
 mod database;
 mod diagnostics;
+mod health;
 mod kubectl;
 mod manifests;
 mod migrate;
+mod output;
 mod rpc;
 mod target;
 mod text;
 mod tls;
+mod trace;
+mod ui;
 mod uninstall;
 mod upgrade;
 
@@ -40,7 +44,12 @@ fn main() -> ExitCode {
 }
 
 fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
-    let cluster = kubectl::Cluster::new(arguments.kubectl, arguments.namespace);
+    let default = std::env::var("KUBE_OVN_NS").unwrap_or_else(|_| "kube-system".to_owned());
+    let namespace = arguments.namespace.clone().unwrap_or_else(|| default.clone());
+    let mut cluster = kubectl::Cluster::new(arguments.kubectl, namespace);
+    if matches!(arguments.command, Command::Trace(_) | Command::OvnTrace(_)) {
+        cluster = cluster.for_objects(arguments.namespace, default);
+    }
     match arguments.command {
         Command::Manifests(options) => {
             print(&manifests::render(&options, cluster.namespace())?)?;
@@ -58,6 +67,9 @@ fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
         Command::Ofctl(pass) => kubectl::switch(&cluster, "ovs-ofctl", &pass),
         Command::Dpctl(pass) => kubectl::switch(&cluster, "ovs-dpctl", &pass),
         Command::Appctl(pass) => kubectl::switch(&cluster, "ovs-appctl", &pass),
+        Command::Trace(options) => trace::run(&cluster, &options, true),
+        Command::OvnTrace(options) => trace::run(&cluster, &options, false),
+        Command::Ui(options) => ui::run(cluster, &options),
         Command::Status(options) => diagnostics::status(&cluster, &options),
         Command::Explain(options) => diagnostics::explain(&cluster, &options),
         Command::Plan(options) => diagnostics::plan(&cluster, &options),

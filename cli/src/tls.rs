@@ -13,8 +13,9 @@ use rustls::client::verify_server_cert_signed_by_trust_anchor;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
-use serde_json::{Value, json};
+use serde_json::json;
 
+use crate::health::is_ready;
 use crate::kubectl::{Cluster, Container, field};
 use crate::print;
 
@@ -150,10 +151,6 @@ fn rotate(cluster: &Cluster, name: &str, new: Files) -> Result<()> {
 
 fn wait_until_mounted(cluster: &Cluster, files: &Files) -> Result<()> {
     let expected = format!("{}{}", files.cacert, files.cert);
-    let is_ready = |pod: &Value| {
-        let mut conditions = pod["status"]["conditions"].as_array().into_iter().flatten();
-        conditions.any(|condition| condition["type"] == "Ready" && condition["status"] == "True")
-    };
     for (app, container) in USERS {
         // A change to a pod makes the kubelet update its volumes now, instead of within a minute or two.
         let (selector, stamp) = (format!("app={app}"), jiff::Timestamp::now());

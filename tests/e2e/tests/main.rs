@@ -24,6 +24,8 @@ mod routing;
 mod scale;
 mod security;
 mod services;
+mod trace;
 mod traffic;
+mod ui;
 mod underlay;
 mod validation;

@@ -1,0 +1,57 @@
+//! Runs `ovn-trace` and parses its detailed output.
+
+use anyhow::Result;
+
+use super::packet::Packet;
+use crate::database::SOUTHBOUND;
+use crate::kubectl::Cluster;
+
+/// A logical flow that the packet matched.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Step {
+    /// The logical switch or router.
+    pub(super) datapath: String,
+    /// Such as `ls_in_acl_eval`.
+    pub(super) stage: String,
+    pub(super) matching: String,
+    pub(super) priority: u32,
+    /// With ovn-trace's comments, one per line.
+    pub(super) actions: String,
+}
+
+/// Traces a packet whose every conntrack lookup gives that state.
+pub(super) fn run(cluster: &Cluster, packet: &Packet<'_>, state: &str) -> Result<String> {
+    let (state, microflow) = (format!("--ct={state}"), packet.microflow());
+    // Each lookup uses up one option, and a switch does up to three.
+    let line = [&["ovn-trace"], &[state.as_str(); 16][..], &["--", packet.subnet(), &microflow]].concat();
+    Ok(String::from_utf8(cluster.run_in(&SOUTHBOUND.leader(cluster)?, &line, b"")?)?)
+}
+
+pub(super) fn parse(trace: &str) -> Vec<Step> {
+    let (mut steps, mut datapath) = (Vec::<Step>::new(), "");
+    for line in trace.lines().map(str::trim) {
+        let flow = line.split_once(". ").filter(|(table, _)| table.parse::<u8>().is_ok());
+        if let Some(name) = between(line, "gress(dp=\"", "\"") {
+            datapath = name;
+        } else if let Some((_, flow)) = flow {
+            // `STAGE (SOURCE): MATCH, priority N, uuid ID`, or `STAGE: no match (implicit drop)`.
+            let (stage, rest) = flow.split_once(": ").unwrap_or((flow, ""));
+            let (matching, rest) = rest.rsplit_once(", priority ").unwrap_or((rest, ""));
+            steps.push(Step {
+                datapath: datapath.to_owned(),
+                stage: stage.split(' ').next().unwrap_or_default().to_owned(),
+                matching: matching.to_owned(),
+                priority: rest.split(',').next().and_then(|number| number.parse().ok()).unwrap_or_default(),
+                actions: if rest.is_empty() { "drop;\n".to_owned() } else { String::new() },
+            });
+        } else if let Some(step) = steps.last_mut() {
+            step.actions += &format!("{line}\n");
+        }
+    }
+    steps
+}
+
+/// The text after the first `start`, up to the next `end`.
+pub(super) fn between<'a>(text: &'a str, start: &str, end: &str) -> Option<&'a str> {
+    Some(text.split_once(start)?.1.split_once(end)?.0)
+}

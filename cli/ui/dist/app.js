@@ -1,0 +1,105 @@
+/** Keeps the page current and runs traces. Object text only ever becomes `textContent`. */
+import { get } from "./api.js";
+import { Path, Topology } from "./graph.js";
+const REFRESH_MS = 3000;
+/** Longer lists end with a count; the filter finds the rest. */
+const MAX_ITEMS = 200;
+function find(selector) {
+    const element = document.querySelector(selector);
+    if (!element)
+        throw new Error(`the page has no ${selector}`);
+    return element;
+}
+function make(tag, ...children) {
+    const element = document.createElement(tag);
+    element.append(...children);
+    return element;
+}
+function message(error) {
+    return error instanceof Error ? error.message : String(error);
+}
+const topology = new Topology(find("#graph"));
+const filter = find("#filter");
+let path;
+let state = { vertices: [], edges: [], usage: [], failing: [] };
+function list(selector, all, row) {
+    const byCidr = new Set(state.vertices.filter(({ detail }) => detail.includes(filter.value)).map(({ name }) => name));
+    const items = all.filter(({ name }) => name.includes(filter.value) || byCidr.has(name));
+    const rows = items.slice(0, MAX_ITEMS).map((item) => make("li", ...row(item)));
+    if (items.length > MAX_ITEMS)
+        rows.push(make("li", `and ${items.length - MAX_ITEMS} more`));
+    find(selector).replaceChildren(...(rows.length > 0 ? rows : [make("li", "None")]));
+}
+function showLists() {
+    list("#failing", state.failing, ({ kind, name, reason, message }) => [
+        make("strong", `${kind} ${name}`),
+        make("small", `${reason}: ${message}`),
+    ]);
+    const count = (number) => (number < 1e9 ? number.toLocaleString("en") : number.toExponential(1));
+    list("#usage", state.usage, ({ kind, name, family, used, available }) => [
+        make("strong", kind === "Subnet" ? name : `${kind} ${name}`),
+        make("small", `${family}: ${count(used)} used, ${count(available)} free`),
+        Object.assign(make("meter"), { low: 0.75, high: 0.9, optimum: 0, value: available ? used / (used + available) : 1 }),
+    ]);
+}
+async function refresh() {
+    try {
+        if (!document.hidden) {
+            state = await get("state");
+            const count = (kind) => state.vertices.filter((vertex) => vertex.kind === kind).length;
+            find("#summary").textContent = `VPCs: ${count("Vpc")} · Subnets: ${count("Subnet")} · Failing: ${state.failing.length}`;
+            topology.show(state);
+            showLists();
+        }
+    }
+    catch (error) {
+        find("#summary").textContent = `Not current: ${message(error)}`;
+    }
+    setTimeout(refresh, REFRESH_MS);
+}
+async function trace(form) {
+    const [verdict, button] = [find("#verdict"), find("button")];
+    Object.assign(verdict, { className: "", textContent: "Tracing…" });
+    find("#path").hidden = find("details").hidden = button.disabled = true;
+    try {
+        const query = Object.fromEntries([...form.querySelectorAll("input")].map(({ name, value }) => [name, value.trim()]));
+        const result = await get("trace", query);
+        const lines = [result.summary, ...result.warnings.map((warning) => `warning: ${warning}`)];
+        Object.assign(verdict, { className: result.verdict, textContent: lines.join("\n") });
+        const hops = result.hops.map(({ kind, name, detail }) => `${kind} ${name}  ${detail}`);
+        find("#raw").textContent = [...hops, "", result.ovnTrace, result.ofprotoTrace].join("\n");
+        find("#path").hidden = find("details").hidden = false;
+        path ??= new Path(find("#path"));
+        path.show(result);
+        topology.highlight(result.hops);
+    }
+    catch (error) {
+        Object.assign(verdict, { className: "unknown", textContent: message(error) });
+    }
+    button.disabled = false;
+}
+/** Suggests the namespaces, and once one is typed its pods. */
+function suggest(input) {
+    let asked;
+    const update = async () => {
+        const namespace = input.value.includes("/") ? (input.value.split("/")[0] ?? "") : "";
+        if (namespace === asked)
+            return;
+        asked = namespace;
+        const names = await get("names", { namespace }).catch(() => []);
+        find("#names").replaceChildren(...names.map((name) => make("option", name)));
+    };
+    input.addEventListener("input", update);
+    input.addEventListener("blur", () => (asked = undefined));
+}
+filter.addEventListener("input", () => {
+    topology.filter(filter.value);
+    showLists();
+});
+const form = find("form");
+form.addEventListener("submit", (event) => {
+    event.preventDefault();
+    void trace(form);
+});
+form.querySelectorAll("input[list]").forEach(suggest);
+void refresh();
