@@ -5,6 +5,10 @@ set -eu
 if ip link show dev ovs-system >/dev/null 2>&1; then
     ovs-dpctl del-dp system@ovs-system
 fi
+# Tunnel devices outlive the datapath, and would keep their UDP ports from the next network plugin.
+for link in $(ip -br link | grep -oE '^(genev|vxlan)_sys_[0-9]+'); do
+    ip link delete dev "$link"
+done
 # The userspace datapath's tap devices.
 for link in br-int ovs-netdev; do
     if ip -d link show dev "$link" 2>/dev/null | grep -qw tun; then
