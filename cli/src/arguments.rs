@@ -75,6 +75,22 @@ pub(crate) enum Command {
     Trace(crate::trace::Options),
     /// Like trace, but only in the logical network, without checking the nodes
     OvnTrace(crate::trace::Options),
+    /// Capture a pod's packets
+    Tcpdump {
+        /// [NAMESPACE/]POD, then tcpdump's own arguments
+        #[arg(required = true, trailing_var_arg = true, value_name = "POD [ARGUMENTS]")]
+        arguments: Vec<String>,
+    },
+    /// Test connectivity with a temporary pod on every node
+    Diagnose(crate::tools::diagnose::Options),
+    /// Measure latency and bandwidth between two nodes
+    Perf(crate::tools::perf::Options),
+    /// Collect logs and state for a bug report, without secrets
+    Log(crate::tools::bundle::Options),
+    /// Run the preflight checks on every node
+    EnvCheck,
+    /// Restart all of Weir, with Open vSwitch node by node
+    Reload(crate::upgrade::Pace),
     /// Serve a read-only page with the topology, address usage, failing objects and traces
     Ui(crate::ui::Options),
     /// Show the state of the controller or a node's daemon: watches, database, leadership
@@ -212,6 +228,13 @@ mod tests {
     fn switch_arguments_pass(#[case] line: &str, #[case] node: &str, #[case] passed: &[&str]) {
         let Command::Vsctl(pass) = parse(line) else { panic!("not vsctl") };
         assert_eq!((pass.node.as_str(), pass.arguments), (node, passed.iter().map(OsString::from).collect()));
+    }
+
+    #[test]
+    fn after_the_pod_every_argument_is_tcpdumps() {
+        let line = Arguments::try_parse_from("weir tcpdump -n shop web -nn -n icmp".split(' ')).unwrap();
+        let Command::Tcpdump { arguments } = line.command else { panic!("not tcpdump") };
+        assert_eq!((line.namespace.unwrap(), arguments.join(" ")), ("shop".into(), "web -nn -n icmp".into()));
     }
 
     #[test]

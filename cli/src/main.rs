@@ -18,6 +18,7 @@ mod rpc;
 mod target;
 mod text;
 mod tls;
+mod tools;
 mod trace;
 mod ui;
 mod uninstall;
@@ -47,7 +48,7 @@ fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     let default = std::env::var("KUBE_OVN_NS").unwrap_or_else(|_| "kube-system".to_owned());
     let namespace = arguments.namespace.clone().unwrap_or_else(|| default.clone());
     let mut cluster = kubectl::Cluster::new(arguments.kubectl, namespace);
-    if matches!(arguments.command, Command::Trace(_) | Command::OvnTrace(_)) {
+    if matches!(arguments.command, Command::Trace(_) | Command::OvnTrace(_) | Command::Tcpdump { .. }) {
         cluster = cluster.for_objects(arguments.namespace, default);
     }
     match arguments.command {
@@ -65,10 +66,16 @@ fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
         Command::Sbctl(pass) => database::SOUTHBOUND.ctl(&cluster, &pass.arguments),
         Command::Vsctl(pass) => kubectl::switch(&cluster, "ovs-vsctl", &pass),
         Command::Ofctl(pass) => kubectl::switch(&cluster, "ovs-ofctl", &pass),
-        Command::Dpctl(pass) => kubectl::switch(&cluster, "ovs-dpctl", &pass),
+        Command::Dpctl(pass) => tools::dpctl(&cluster, &pass),
         Command::Appctl(pass) => kubectl::switch(&cluster, "ovs-appctl", &pass),
         Command::Trace(options) => trace::run(&cluster, &options, true),
         Command::OvnTrace(options) => trace::run(&cluster, &options, false),
+        Command::Tcpdump { arguments } => tools::tcpdump(&cluster, &arguments),
+        Command::Diagnose(options) => tools::diagnose::run(&cluster, &options),
+        Command::Perf(options) => tools::perf::run(&cluster, &options),
+        Command::Log(options) => tools::bundle::run(&cluster, &options),
+        Command::EnvCheck => tools::env_check(&cluster),
+        Command::Reload(pace) => tools::reload(&cluster, &pace),
         Command::Ui(options) => ui::run(cluster, &options),
         Command::Status(options) => diagnostics::status(&cluster, &options),
         Command::Explain(options) => diagnostics::explain(&cluster, &options),

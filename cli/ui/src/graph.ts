@@ -68,7 +68,7 @@ export class Topology {
 
   /** One block per VPC: the VPC, its subnets in rows, and then their gateways and underlays. */
   private arrange(): void {
-    const columns = Math.max(5, Math.ceil(Math.sqrt(this.graph.nodes().length)));
+    const columns = Math.max(5, Math.ceil(1.2 * Math.sqrt(this.graph.nodes().length)));
     const placed = new Set<string>();
     let [left, top, bottom] = [0, 0, 0];
     // The server lists VPCs first, then subnets and so on, so each block starts at its top.

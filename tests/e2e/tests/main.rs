@@ -24,6 +24,7 @@ mod routing;
 mod scale;
 mod security;
 mod services;
+mod tools;
 mod trace;
 mod traffic;
 mod ui;

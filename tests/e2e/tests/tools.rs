@@ -1,0 +1,119 @@
+//! The operator's tools of `kubectl ko`.
+
+use std::fs;
+
+use anyhow::{Result, ensure};
+use e2e::cluster::{Cluster, SYSTEM};
+use e2e::network::{Made, outside_address, two_pods, views};
+use lab::checks::probe;
+use lab::plan::Net;
+use lab::progress::say;
+use lab::{api, netns};
+use serde_json::{Value, json};
+
+/// Whether the command succeeded, and its output.
+fn ko(cluster: &Cluster, line: &str) -> Result<(bool, String)> {
+    let output = api::kubectl_command(&cluster.lab).arg("ko").args(line.split(' ')).output()?;
+    let text = String::from_utf8(output.stdout)?;
+    say(format!("ko {line}\n{text}{}", String::from_utf8_lossy(&output.stderr)));
+    Ok((output.status.success(), text))
+}
+
+fn succeeds(cluster: &Cluster, line: &str) -> Result<String> {
+    let (success, text) = ko(cluster, line)?;
+    ensure!(success, "`ko {line}` failed");
+    Ok(text)
+}
+
+fn nothing_is_left(cluster: &Cluster) -> Result<()> {
+    let left = cluster.kubectl(&[
+        "-n",
+        SYSTEM,
+        "get",
+        "pods,services",
+        "-l",
+        "ovn.kubernetes.io/probe",
+        "-o",
+        "name",
+    ])?;
+    ensure!(left.trim().is_empty(), "left behind: {left}");
+    Ok(())
+}
+
+#[test]
+fn diagnose_finds_a_cut_tunnel_and_cleans_up() -> Result<()> {
+    let cluster = Cluster::open()?;
+    let family = cluster.lab.plan.family;
+    ensure!(succeeds(&cluster, "diagnose")?.contains(", 0 failed"));
+    let mut made = Made::new(&cluster);
+    made.subnet(
+        "apart",
+        json!({"cidrBlock": family.join("10.25.0.0/24", "fd00:25::/112"), "private": true}),
+    )?;
+    succeeds(&cluster, "diagnose subnet apart")?;
+    succeeds(&cluster, &format!("diagnose IPPorts icmp-{}", outside_address(&cluster, family.v4())?))?;
+
+    let member = cluster.lab.node("n2")?.member();
+    netns::cut(&cluster.lab.plan, &member, &[Net::Underlay])?;
+    let cut = ko(&cluster, "diagnose subnet apart");
+    netns::heal(&cluster.lab.plan, &member, &[Net::Underlay])?;
+    let (success, text) = cut?;
+    ensure!(!success && text.contains("failed: TCP to a pod on n2"));
+    nothing_is_left(&cluster)
+}
+
+#[test]
+fn captures_checks_and_measurements() -> Result<()> {
+    let cluster = Cluster::open()?;
+    let namespace = two_pods(&cluster, "tools")?;
+    let pods = views(&namespace)?;
+    let captured = std::thread::scope(|scope| {
+        let capture = scope.spawn(|| {
+            succeeds(
+                &cluster,
+                &format!("tcpdump -n tools {} -c 1 host {}", pods[0].name, pods[1].addresses[0]),
+            )
+        });
+        for _ in 0..60 {
+            if !capture.is_finished() {
+                probe::ping(&cluster.lab, &pods[1].source(), pods[0].addresses[0])?;
+            }
+        }
+        capture.join().unwrap()
+    })?;
+    ensure!(captured.contains(&pods[1].addresses[0].to_string()));
+    ensure!(succeeds(&cluster, "dpctl n1 -s show")?.contains("RX packets"));
+    ensure!(succeeds(&cluster, "env-check")?.contains("== node n2"));
+    let measured: Value = serde_json::from_str(&succeeds(&cluster, "perf --seconds 1 -o json")?)?;
+    ensure!((0..3).all(|path| measured[path]["tcpMbitPerSecond"].as_f64() > Some(0.0)));
+    nothing_is_left(&cluster)?;
+
+    let folder = tempfile::tempdir()?;
+    succeeds(&cluster, &format!("log all --directory {}", folder.path().display()))?;
+    let read = |name: &str| fs::read_to_string(folder.path().join(name));
+    ensure!(
+        read("n2/ovs.ovs-vsctl_show.txt")?.contains("br-int")
+            && read("resources.json")?.contains("ovn-default")
+    );
+    ensure!(read("n1/ovn-central.log")?.contains("OVN_Northbound"));
+    let key = cluster.in_central(&["sed", "-n", "3p", "/var/run/tls/key"])?;
+    let mut grep = lab::run::command("grep", ["-rqF", "--", key.trim()]);
+    ensure!(grep.arg(folder.path()).status()?.code() == Some(1), "the bundle has the TLS key");
+    namespace.delete_pods(true)
+}
+
+#[test]
+fn reload_replaces_every_pod() -> Result<()> {
+    let cluster = Cluster::open()?;
+    let before = cluster.restarts()?;
+    succeeds(&cluster, "reload --pause 0")?;
+    for app in ["ovn-central", "ovs", "kube-ovn-controller", "kube-ovn-cni"] {
+        for pod in cluster.system_pods(app)? {
+            ensure!(
+                !before.contains_key(api::text(&pod, "/metadata/name"))
+                    && api::condition(&pod, "Ready") == "True"
+            );
+        }
+    }
+    succeeds(&cluster, "diagnose node n1").map(drop)
+}
