@@ -6,6 +6,8 @@ set -eu
 action=$1
 copy=$2
 configuration=$3
+# Not among the databases, whose directory Kube-OVN gives to an unprivileged user. Runtimes ignore this suffix.
+saved_configuration=$configuration.${copy##*/}
 cd "$(dirname "$copy")"
 
 case $action in
@@ -28,12 +30,11 @@ restore-databases)
     done
     ;;
 save-node)
-    mkdir -p "$copy"
-    [ ! -e "$configuration" ] || cp -p "$configuration" "$copy/cni-configuration"
+    [ ! -e "$configuration" ] || cp -p "$configuration" "$saved_configuration"
     ;;
 restore-node)
     # Kube-OVN does not overwrite an existing CNI configuration.
-    [ ! -e "$copy/cni-configuration" ] || cp -p "$copy/cni-configuration" "$configuration"
+    [ ! -e "$saved_configuration" ] || mv "$saved_configuration" "$configuration"
     # Kube-OVN does not know Weir's filter chains, which close the database ports to pods.
     for iptables in iptables-legacy iptables-nft ip6tables-legacy ip6tables-nft; do
         for chain in INPUT FORWARD OUTPUT; do

@@ -109,8 +109,7 @@ impl<'a> Switch<'a> {
                 checked
             }
             Undo::StopController => {
-                // If Helm has taken over, uninstalling that release would delete Kube-OVN.
-                api.delete_and_wait(&["secrets", &format!("--selector=owner=helm,name={}", plan.release)])?;
+                self.remove_own_release()?;
                 self.stop_controller()?;
                 self.remove_finalizers()
             }
@@ -143,7 +142,7 @@ impl<'a> Switch<'a> {
             Undo::CleanUp => {
                 api.delete(&plan.added())?;
                 self.remove_helpers()?;
-                self.warn_of_new_addresses()
+                self.list_new_pods()
             }
         }
     }
@@ -242,6 +241,22 @@ impl<'a> Switch<'a> {
         Ok(())
     }
 
+    /// If Helm has taken over, uninstalling that release later would delete Kube-OVN. Also removes the Jobs
+    /// and permissions that only Helm renders.
+    fn remove_own_release(&self) -> Result<()> {
+        let (api, release) = (self.api, &self.plan.release);
+        api.delete_and_wait(&["secrets", &format!("--selector=owner=helm,name={release}")])?;
+        let kinds = "jobs.batch,serviceaccounts,roles,rolebindings,clusterroles,clusterrolebindings";
+        let mut objects = api.get(&[kinds, "--selector=app.kubernetes.io/managed-by=Helm"])?;
+        objects.retain(|object| {
+            let annotations = &object["metadata"]["annotations"];
+            name(object).starts_with("weir-")
+                && annotations["meta.helm.sh/release-name"] == *release
+                && annotations["meta.helm.sh/release-namespace"] == self.state.namespace
+        });
+        api.delete(&objects)
+    }
+
     /// Kube-OVN sets no finalizer on these kinds, and so would never remove one.
     fn remove_finalizers(&self) -> Result<()> {
         for object in self.api.get(&["provider-networks.kubeovn.io,vlans.kubeovn.io"])? {
@@ -265,7 +280,7 @@ impl<'a> Switch<'a> {
         Ok(())
     }
 
-    fn warn_of_new_addresses(&self) -> Result<()> {
+    fn list_new_pods(&self) -> Result<()> {
         if self.state.step < Step::StartController {
             return Ok(());
         }
@@ -274,14 +289,15 @@ impl<'a> Switch<'a> {
             items(&saved["items"]).iter().map(|old| text(old, "/metadata/uid")).collect();
         let addresses = self.api.get(&["ips.kubeovn.io"]).context("failed to list the IP objects")?;
         let new = addresses.iter().filter(|ip| !saved.contains(text(ip, "/metadata/uid")));
-        let new: Vec<_> = new.map(|ip| name(ip).to_owned()).collect();
+        let pods = new.map(|ip| (text(ip, "/spec/namespace"), text(ip, "/spec/podName")));
+        let pods = pods.filter(|(namespace, _)| !namespace.is_empty());
+        let new: Vec<_> = pods.map(|(namespace, pod)| format!("{namespace}/{pod}")).collect();
         if !new.is_empty() {
             eprintln!(
-                "warning: the restored databases lack the ports that were created since the backup; \
-                 recreate their pods: {}",
+                "warning: recreate these pods, whose ports the restored databases lack: {}",
                 abridged(&new)
             );
-            self.backup.write("new-ports.txt", (new.join("\n") + "\n").as_bytes())?;
+            self.backup.write("new-pods.txt", (new.join("\n") + "\n").as_bytes())?;
         }
         Ok(())
     }

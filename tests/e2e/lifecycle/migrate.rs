@@ -2,7 +2,7 @@
 
 mod stand_in;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -18,6 +18,7 @@ use lab::images::{self, Binaries};
 use lab::plan::Family;
 use lab::progress::{Look, say, wait_for};
 use lab::run::capture;
+use lab::state::Node;
 use lab::{demo, install, workspace_folder};
 use serde_json::{Value, json};
 
@@ -34,10 +35,16 @@ fn install_script() -> Result<()> {
         test.interrupt(&APPLY, "Stopping ovn-central")?;
         test.interrupt(&APPLY, "(2 of 2)")?;
         test.weir(&APPLY)?;
-        test.runs_weir()?;
+        // These pods outlive Weir, and nothing could remove their network afterwards.
+        std::mem::forget(test.runs_weir()?);
         test.interrupt(&["--rollback"], "Restoring CRDs")?;
         assert!(test.failure(&APPLY)?.contains("a rollback is in progress"));
-        test.rolls_back(&before)
+        test.rolls_back(&before)?;
+        assert_eq!(
+            std::fs::read_to_string(test.folder.join("weir-migration/new-pods.txt"))?,
+            "after/a\nafter/b\n"
+        );
+        Ok(())
     })
 }
 
@@ -158,6 +165,10 @@ impl Test<'_> {
         ])
     }
 
+    fn has_chains(&self, node: &Node) -> Result<bool> {
+        Ok(self.cluster.sh(node, "iptables-legacy-save; iptables-nft-save")?.contains("-j OVN-INPUT"))
+    }
+
     fn snapshot(&self) -> Result<Snapshot> {
         let kinds = "deployments,daemonsets,services,serviceaccounts,configmaps,secrets,roles,rolebindings,\
             clusterroles,clusterrolebindings,validatingwebhookconfigurations,customresourcedefinitions";
@@ -171,7 +182,8 @@ impl Test<'_> {
             };
             remove("", &["status"]);
             remove("/metadata", &["uid", "resourceVersion", "generation", "creationTimestamp"]);
-            remove("/metadata/annotations", &["deprecated.daemonset.template.generation"]);
+            // Kube-OVN's controller annotates Services too, unlike its stand-in.
+            remove("/metadata/annotations", &["deprecated.daemonset.template.generation", crds::keys::VPC]);
             if name == "Service/kube-ovn-monitor" {
                 remove("/spec", &["clusterIP", "clusterIPs"]);
             }
@@ -188,10 +200,10 @@ impl Test<'_> {
         snapshot.insert("northbound".into(), json!(rows));
         let nodes = self.cluster.nodes()?;
         for node in &nodes {
-            let script = format!(
-                "cat {CNI_CONFIGURATION}; iptables-save | grep -E 'A (INPUT|FORWARD) .*-j OVN-' || true"
-            );
-            snapshot.insert(format!("network of {}", node.name), self.cluster.sh(node, &script)?.into());
+            let configuration =
+                self.cluster.sh(node, &format!("stat -c %u {CNI_CONFIGURATION}; cat {CNI_CONFIGURATION}"))?;
+            snapshot
+                .insert(format!("network of {}", node.name), json!([configuration, self.has_chains(node)?]));
         }
         for pod in self.cluster.wait_system("ovn-central", self.shape.members)? {
             let script = "cd /etc/ovn; for f in ovn?b_db.db; do ovsdb-tool db-sid $f; stat -c %u $f; done";
@@ -209,10 +221,12 @@ impl Test<'_> {
 
     fn assert_unchanged(&self, before: &Snapshot) -> Result<()> {
         let after = self.snapshot()?;
-        assert_eq!(after.keys().collect::<Vec<_>>(), before.keys().collect::<Vec<_>>());
-        for (name, value) in before {
-            assert_eq!(&after[name], value, "{name}");
-        }
+        let names: BTreeSet<_> = before.keys().chain(after.keys()).collect();
+        let changed = names.into_iter().filter(|name| before.get(*name) != after.get(*name));
+        let show =
+            |name| format!("{name}\n  was {}\n  is  {}", json!(before.get(name)), json!(after.get(name)));
+        let changed: Vec<_> = changed.map(show).collect();
+        assert!(changed.is_empty(), "{}", changed.join("\n"));
         Ok(())
     }
 
@@ -235,7 +249,8 @@ impl Test<'_> {
         self.assert_unchanged(&before)
     }
 
-    fn runs_weir(&self) -> Result<()> {
+    /// Returns the namespace of two new pods.
+    fn runs_weir(&self) -> Result<Namespace<'_>> {
         let (cluster, nodes) = (self.cluster, self.cluster.nodes()?);
         let workloads = self.list(&["deployments,daemonsets,validatingwebhookconfigurations"])?;
         let names: Vec<_> = workloads.iter().map(|object| text(object, "/metadata/name")).collect();
@@ -271,9 +286,10 @@ impl Test<'_> {
             assert!(!new.contains(&address), "{address} was given twice");
         }
         assert!(northbound.contains("outport == @ovn.sg.web"), "the SecurityGroup's ACLs stay");
+        assert!(self.has_chains(&nodes[0])?);
         let finalizers = &self.list(&["vlans"])?[0]["metadata"]["finalizers"];
         assert_eq!(*finalizers, json!([crds::keys::FINALIZER]));
-        Ok(())
+        Ok(namespace)
     }
 
     /// The old release can no longer delete anything, and Weir's chart adopts the objects as they are.
