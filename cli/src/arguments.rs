@@ -6,16 +6,18 @@ use std::path::PathBuf;
 use clap::{Args, Parser, Subcommand};
 
 use crate::manifests::Options;
+use crate::output::Format;
 
 /// Installs Weir and inspects a running cluster.
 #[derive(Debug, Parser)]
 #[command(
     version,
     after_help = "Start here:\n  \
-        weir manifests --ovn-db-ips 192.0.2.1 | kubectl apply --server-side -f -   install\n  \
-        weir status                                    watches, database and leadership\n  \
-        weir explain pod web/a-0                       a pod's rows and annotations\n  \
-        weir plan                                      pending database changes\n  \
+        weir status                                    components, databases and failing objects\n  \
+        weir trace shop/web svc/shop/db                why can't this pod reach that one?\n  \
+        weir explain pod shop/web                      one object's state\n  \
+        weir diagnose                                  test connectivity between all nodes\n  \
+        weir plan -f subnet.yaml                       what a manifest would change\n  \
         weir nbctl show                                the logical network\n  \
         weir vsctl NODE show                           Open vSwitch on a node\n\n\
         As a kubectl plugin (a link named kubectl-ko on the PATH): kubectl ko nbctl show"
@@ -93,16 +95,22 @@ pub(crate) enum Command {
     Reload(crate::upgrade::Pace),
     /// Serve a read-only page with the topology, address usage, failing objects and traces
     Ui(crate::ui::Options),
-    /// Show the state of the controller or a node's daemon: watches, database, leadership
+    /// Show the health of components, databases and objects
     Status(Status),
-    /// Show the rows, memberships and fields computed for an object
+    /// Show an object's state, and why it fails
     Explain(Explain),
-    /// Show the pending changes to the northbound database
+    /// Show the pending changes to the northbound database, or what a manifest would change
     #[command(
         after_help = "Prints one line per row or membership. A standby controller shows what it would change as \
         leader, which previews a takeover."
     )]
-    Plan(Controller),
+    Plan {
+        /// Preview this manifest without applying it; exits with 1 if it would be rejected
+        #[arg(short, long, value_name = "FILE")]
+        filename: Option<PathBuf>,
+        #[command(flatten)]
+        controller: Controller,
+    },
     /// Compare incremental state with a full recompute
     #[command(
         after_help = "Recomputes everything and compares it with the controller's state. The controller pauses \
@@ -112,6 +120,18 @@ pub(crate) enum Command {
     Verify(Controller),
     /// Print changes as they happen, one per line
     Watch(Watch),
+    /// Print a shell completion script
+    Completion {
+        /// The shell
+        shell: clap_complete::Shell,
+    },
+    /// Call a diagnostics method with the parameters on standard input
+    #[command(hide = true)]
+    Rpc {
+        method: String,
+        #[command(flatten)]
+        controller: Controller,
+    },
 }
 
 /// Arguments for a program in a pod.
@@ -141,9 +161,8 @@ pub(crate) struct Recipient {
     /// Query this Unix socket instead of the cluster
     #[arg(long, value_name = "PATH", conflicts_with = "node")]
     pub(crate) socket: Option<PathBuf>,
-    /// Print raw JSON
-    #[arg(long)]
-    pub(crate) json: bool,
+    #[command(flatten)]
+    pub(crate) format: Format,
 }
 
 /// The controller to query.
@@ -152,21 +171,29 @@ pub(crate) struct Controller {
     /// Query this Unix socket instead of the cluster
     #[arg(long, value_name = "PATH")]
     pub(crate) socket: Option<PathBuf>,
-    /// Print raw JSON
-    #[arg(long)]
-    pub(crate) json: bool,
+    #[command(flatten)]
+    pub(crate) format: Format,
 }
 
 impl Controller {
     /// The leading controller, or the one at the socket.
     pub(crate) fn recipient(&self) -> Recipient {
-        Recipient { node: None, socket: self.socket.clone(), json: self.json }
+        Recipient { node: None, socket: self.socket.clone(), format: self.format.clone() }
     }
 }
 
 /// Options of `status`.
 #[derive(Debug, Args)]
 pub(crate) struct Status {
+    /// Show the controller's watches, counters and connections instead of the summary
+    #[arg(short, long)]
+    pub(crate) verbose: bool,
+    /// Wait until the cluster is healthy, and exit with 1 if it does not become so
+    #[arg(long, conflicts_with_all = ["verbose", "node", "socket"])]
+    pub(crate) wait: bool,
+    /// How long to wait
+    #[arg(long, value_name = "SECONDS", default_value_t = 300, requires = "wait")]
+    pub(crate) timeout: u64,
     #[command(flatten)]
     pub(crate) recipient: Recipient,
 }
@@ -177,11 +204,14 @@ pub(crate) struct Status {
     after_help = "Examples:\n  weir explain pod web/a-0\n  weir explain subnet ovn-default\n  weir explain node n1"
 )]
 pub(crate) struct Explain {
-    /// Kind, as kubectl knows it: pod, subnets, Vpc, …
+    /// Kind, as kubectl knows it: pod, svc, subnets, Vpc, …
     pub(crate) kind: String,
     /// Name, or NAMESPACE/NAME for a namespaced kind
     #[arg(value_name = "[NAMESPACE/]NAME")]
     pub(crate) name: String,
+    /// Show every row and field that Weir computes for the object, and what it read
+    #[arg(short, long)]
+    pub(crate) verbose: bool,
     #[command(flatten)]
     pub(crate) recipient: Recipient,
 }

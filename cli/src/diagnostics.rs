@@ -1,4 +1,4 @@
-//! `status`, `explain`, `plan`, `verify` and `watch`.
+//! Queries to the diagnostics socket of the controller or a daemon.
 
 use std::ffi::OsString;
 use std::fmt::Write as _;
@@ -12,6 +12,7 @@ use jsonrpsee::rpc_params;
 use serde_json::Value;
 
 use crate::arguments::{Controller, Explain, Recipient, Status, Watch};
+use crate::explain::Subject;
 use crate::kubectl::Cluster;
 use crate::rpc;
 use crate::target::{self, Target};
@@ -20,23 +21,19 @@ use crate::text;
 /// This program's path in the image.
 const WEIR: &str = "/kube-ovn/weir";
 
-/// `weir status`.
+/// `weir status` of one process, in full.
 pub(crate) fn status(cluster: &Cluster, options: &Status) -> Result<ExitCode> {
     ask(cluster, &options.recipient, &["status"], async |client| {
-        show(&client.request("status", rpc_params![]).await?, options.recipient.json)?;
+        show(&client.request("status", rpc_params![]).await?, options.recipient.format.is_json())?;
         Ok(ExitCode::SUCCESS)
     })
 }
 
-/// `weir explain`.
+/// `weir explain` in full.
 pub(crate) fn explain(cluster: &Cluster, options: &Explain) -> Result<ExitCode> {
-    let (namespace, name) = options.name.split_once('/').unwrap_or(("", &options.name));
-    ask(cluster, &options.recipient, &["explain", &options.kind, &options.name], async |client| {
-        let mut params = ObjectParams::new();
-        params.insert("kind", &options.kind)?;
-        params.insert("namespace", namespace)?;
-        params.insert("name", name)?;
-        show(&client.request("explain", params).await?, options.recipient.json)?;
+    let subject = Subject::new(cluster, options);
+    ask(cluster, &options.recipient, &["explain", &subject.kind, &subject.path()], async |client| {
+        show(&request(client, "explain", subject.parameters()).await?, options.recipient.format.is_json())?;
         Ok(ExitCode::SUCCESS)
     })
 }
@@ -45,12 +42,47 @@ pub(crate) fn explain(cluster: &Cluster, options: &Explain) -> Result<ExitCode> 
 pub(crate) fn plan(cluster: &Cluster, options: &Controller) -> Result<ExitCode> {
     ask(cluster, &options.recipient(), &["plan"], async |client| {
         let answer: Value = client.request("plan", rpc_params![]).await?;
-        if options.json {
-            show(&answer, true)?
-        } else {
-            crate::print(&planned(&answer))?
-        }
+        options.format.print(&answer, || planned(&answer))?;
         Ok(ExitCode::SUCCESS)
+    })
+}
+
+/// `weir rpc`: the far end of [`call`].
+pub(crate) fn relay(cluster: &Cluster, method: &str, options: &Controller) -> Result<ExitCode> {
+    let parameters = serde_json::from_reader(std::io::stdin().lock())?;
+    show(&call(cluster, &options.recipient(), method, parameters)?, true)?;
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Calls a method and returns its answer.
+pub(crate) fn call(
+    cluster: &Cluster,
+    recipient: &Recipient,
+    method: &str,
+    parameters: Value,
+) -> Result<Value> {
+    match target::find(cluster, recipient)? {
+        Target::Local(socket) => connected(&socket, async |client| request(client, method, parameters).await),
+        Target::Pod(container, socket) => {
+            // Pods of earlier releases have `status` but not `rpc`.
+            let (command, input) = match method {
+                "status" => (vec![WEIR, method], String::new()),
+                _ => (vec![WEIR, "rpc", method], parameters.to_string()),
+            };
+            let program = [&command[..], &["--json", "--socket", socket]].concat();
+            Ok(serde_json::from_slice(&cluster.run_in(&container, &program, input.as_bytes())?)?)
+        }
+    }
+}
+
+async fn request(client: &Client, method: &str, parameters: Value) -> Result<Value> {
+    let mut named = ObjectParams::new();
+    for (name, value) in parameters.as_object().into_iter().flatten() {
+        named.insert(name, value)?;
+    }
+    client.request(method, named).await.map_err(|error| match error {
+        jsonrpsee::core::ClientError::Call(error) => anyhow::anyhow!("{}", error.message()),
+        other => other.into(),
     })
 }
 
@@ -67,11 +99,7 @@ fn planned(answer: &Value) -> String {
 pub(crate) fn verify(cluster: &Cluster, options: &Controller) -> Result<ExitCode> {
     ask(cluster, &options.recipient(), &["verify"], async |client| {
         let answer: Value = client.request("verify", rpc_params![]).await?;
-        if options.json {
-            show(&answer, true)?
-        } else {
-            crate::print(&verified(&answer))?
-        }
+        options.format.print(&answer, || verified(&answer))?;
         let fine = answer["verified"] == true && answer["differences"] == 0;
         Ok(if fine { ExitCode::SUCCESS } else { ExitCode::FAILURE })
     })
@@ -106,7 +134,7 @@ pub(crate) fn watch(cluster: &Cluster, options: &Watch) -> Result<ExitCode> {
             client.subscribe("subscribe_changes", rpc_params![], "unsubscribe_changes").await?;
         while let Some(change) = changes.next().await {
             let change = change?;
-            let text = if options.recipient.json { change.to_string() } else { line(&change) };
+            let text = if options.recipient.format.is_json() { change.to_string() } else { line(&change) };
             crate::print(&format!("{text}\n"))?;
         }
         anyhow::bail!("the connection was closed")
@@ -121,26 +149,23 @@ fn ask(
     question: impl AsyncFnOnce(&Client) -> Result<ExitCode>,
 ) -> Result<ExitCode> {
     match target::find(cluster, recipient)? {
-        Target::Local(socket) => {
-            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-            runtime.block_on(async {
-                let client = connect(&socket).await?;
-                question(&client).await
-            })
-        }
+        Target::Local(socket) => connected(&socket, question),
         Target::Pod(container, socket) => {
             let mut program: Vec<OsString> = vec![WEIR.into()];
             program.extend(command.iter().map(OsString::from));
             program.extend(["--socket", socket].map(OsString::from));
-            program.extend(recipient.json.then(|| OsString::from("--json")));
+            program.extend(recipient.format.is_json().then(|| OsString::from("--json")));
             cluster.exec(&container, &program)
         }
     }
 }
 
-async fn connect(socket: &Path) -> Result<Client> {
-    rpc::connect(socket).await.with_context(|| {
-        format!("cannot connect to {}; is the process running on this machine?", socket.display())
+fn connected<T>(socket: &Path, work: impl AsyncFnOnce(&Client) -> Result<T>) -> Result<T> {
+    tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
+        let client = rpc::connect(socket).await.with_context(|| {
+            format!("cannot connect to {}; is the process running on this machine?", socket.display())
+        })?;
+        work(&client).await
     })
 }
 

@@ -1,20 +1,21 @@
 //! `weir`: installs Weir and inspects a running cluster. As `kubectl-ko`, it replaces Kube-OVN's kubectl
 //! plugin.
 //!
-//! - `manifests` prints YAML for `kubectl apply` and needs no cluster.
-//! - `nbctl`, `sbctl`, `vsctl`, `ofctl`, `dpctl` and `appctl` find the right pod and run `kubectl exec`.
-//! - `status`, `explain`, `plan`, `verify` and `watch` use JSON-RPC: directly if the socket is local,
-//!   otherwise by running `weir` in the pod.
+//! It reaches the cluster through `kubectl`, and the controller and the daemons by running itself in their
+//! pods. `upgrade` and `uninstall` also run in Helm hooks, so they use the API directly.
 
 mod arguments;
 mod database;
 mod diagnostics;
+mod explain;
 mod health;
 mod kubectl;
 mod manifests;
 mod migrate;
 mod output;
+mod preview;
 mod rpc;
+mod status;
 mod target;
 mod text;
 mod tls;
@@ -27,7 +28,7 @@ mod upgrade;
 use std::io::Write;
 use std::process::ExitCode;
 
-use clap::Parser;
+use clap::{CommandFactory, Parser};
 
 use arguments::{Arguments, Command};
 
@@ -48,7 +49,12 @@ fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     let default = std::env::var("KUBE_OVN_NS").unwrap_or_else(|_| "kube-system".to_owned());
     let namespace = arguments.namespace.clone().unwrap_or_else(|| default.clone());
     let mut cluster = kubectl::Cluster::new(arguments.kubectl, namespace);
-    if matches!(arguments.command, Command::Trace(_) | Command::OvnTrace(_) | Command::Tcpdump { .. }) {
+    if let Command::Trace(_)
+    | Command::OvnTrace(_)
+    | Command::Tcpdump { .. }
+    | Command::Explain(_)
+    | Command::Plan { filename: Some(_), .. } = arguments.command
+    {
         cluster = cluster.for_objects(arguments.namespace, default);
     }
     match arguments.command {
@@ -77,9 +83,27 @@ fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
         Command::EnvCheck => tools::env_check(&cluster),
         Command::Reload(pace) => tools::reload(&cluster, &pace),
         Command::Ui(options) => ui::run(cluster, &options),
-        Command::Status(options) => diagnostics::status(&cluster, &options),
-        Command::Explain(options) => diagnostics::explain(&cluster, &options),
-        Command::Plan(options) => diagnostics::plan(&cluster, &options),
+        Command::Status(options) => {
+            let one_process = options.recipient.node.is_some() || target::is_local(&options.recipient);
+            let full = !options.wait && (options.verbose || one_process);
+            if full { diagnostics::status(&cluster, &options) } else { status::run(&cluster, &options) }
+        }
+        Command::Explain(options) => {
+            let full =
+                options.verbose || options.recipient.format.is_json() || target::is_local(&options.recipient);
+            if full { diagnostics::explain(&cluster, &options) } else { explain::run(&cluster, &options) }
+        }
+        Command::Plan { filename: Some(file), controller } => {
+            preview::run(&cluster, &controller.recipient(), &file)
+        }
+        Command::Plan { filename: None, controller } => diagnostics::plan(&cluster, &controller),
+        Command::Rpc { method, controller } => diagnostics::relay(&cluster, &method, &controller),
+        Command::Completion { shell } => {
+            let mut script = Vec::new();
+            clap_complete::generate(shell, &mut Arguments::command(), "weir", &mut script);
+            print(&String::from_utf8(script)?)?;
+            Ok(ExitCode::SUCCESS)
+        }
         Command::Verify(options) => diagnostics::verify(&cluster, &options),
         Command::Watch(options) => diagnostics::watch(&cluster, &options),
     }

@@ -28,6 +28,11 @@ pub(crate) fn find(cluster: &Cluster, recipient: &Recipient) -> Result<Target> {
     find_near(cluster, recipient, Path::new(CONTROLLER_SOCKET))
 }
 
+/// Whether the options, or the pod that this runs in, select a single process rather than the cluster.
+pub(crate) fn is_local(recipient: &Recipient) -> bool {
+    recipient.socket.is_some() || UnixStream::connect(CONTROLLER_SOCKET).is_ok()
+}
+
 fn find_near(cluster: &Cluster, recipient: &Recipient, local: &Path) -> Result<Target> {
     if let Some(socket) = &recipient.socket {
         return Ok(Target::Local(socket.clone()));
@@ -89,7 +94,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let socket = folder.path().join("controller.sock");
         let cluster = Cluster::new("echo".into(), "kube-system".into());
-        let recipient = Recipient { socket: None, node: None, json: false };
+        let recipient = Recipient { socket: None, node: None, format: Default::default() };
         let listener = std::os::unix::net::UnixListener::bind(&socket).unwrap();
         assert_eq!(find_near(&cluster, &recipient, &socket).unwrap(), Target::Local(socket.clone()));
         drop(listener);

@@ -41,10 +41,16 @@ fn text(bytes: &[u8]) -> String {
 )]
 #[case("dpctl n1 show", "ovs-ovn-n1", "openvswitch", "[ovs-dpctl] [show]")]
 #[case(
-    "explain pod web/a-0",
+    "explain po a-0 -n web --verbose",
     "kube-ovn-controller-b",
     "kube-ovn-controller",
     "[/kube-ovn/weir] [explain] [pod] [web/a-0] [--socket] [/run/kube-ovn/controller.sock]"
+)]
+#[case(
+    "explain subnet blue -o json",
+    "kube-ovn-controller-b",
+    "kube-ovn-controller",
+    "[/kube-ovn/weir] [explain] [Subnet] [blue] [--socket] [/run/kube-ovn/controller.sock] [--json]"
 )]
 #[case(
     "verify --json",

@@ -9,6 +9,8 @@
 //! - `explain {"kind", "namespace", "name"}`: the facts of an object and the unit that produced each.
 //! - `plan`: the row changes that the pipeline would make now, or would make as leader. Empty when the
 //!   database matches the desired state.
+//! - `preview {"objects": […]}`: `{changes, problems, ignored}`, what applying those objects would do. It
+//!   computes on a copy of the pipeline, one call at a time, which doubles the memory meanwhile.
 //! - `verify`: `{verified, units, seconds, differences, first}`. Compares incremental state with a full
 //!   recompute. Any difference is a bug; `first` describes the first hundred. Blocks the pipeline for about a
 //!   second per 20,000 pods.
@@ -31,7 +33,9 @@ use tokio::sync::broadcast;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
+use controller_core::model::decode::Decoder;
 use controller_core::model::facts::ObjectRef;
+use controller_core::model::objects::Object;
 use controller_core::model::resource::Resource;
 
 const LIMITS: Limits = Limits { line: 1 << 20, buffer: 1_024 };
@@ -50,6 +54,10 @@ pub trait Source: Send + Sync + 'static {
     fn verify(&self) -> BoxFuture<'_, Option<Value>>;
     /// The facts of an object.
     fn explain(&self, object: ObjectRef) -> BoxFuture<'_, Option<Value>>;
+    /// What applying these objects would do; `null` while that cannot be computed.
+    fn preview(&self, _objects: Vec<Object>) -> BoxFuture<'_, Option<Value>> {
+        Box::pin(async { Some(Value::Null) })
+    }
     /// The pipeline's counters.
     fn counters(&self) -> BoxFuture<'_, Option<Value>>;
     /// A subscription to changes.
@@ -62,6 +70,36 @@ struct ExplainParams {
     #[serde(default)]
     namespace: String,
     name: String,
+}
+
+#[derive(Deserialize)]
+struct PreviewParams {
+    objects: Vec<Value>,
+}
+
+async fn preview(source: &dyn Source, request: PreviewParams) -> Result<Value, ErrorObjectOwned> {
+    static ONE_AT_A_TIME: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+    let (mut objects, mut ignored) = (Vec::new(), Vec::new());
+    for object in &request.objects {
+        let kind = object["kind"].as_str().unwrap_or_default();
+        let name = format!("{kind} {}", object["metadata"]["name"].as_str().unwrap_or_default());
+        let Some(resource) = Resource::find(kind).filter(|it| object["apiVersion"] == it.api_version) else {
+            ignored.push(format!("{name}, which Weir does not read"));
+            continue;
+        };
+        if object["spec"]["template"].is_object() {
+            ignored.push(format!("the pods of {name}"));
+        }
+        let decoded = Decoder::new(resource.kind).object(&object.to_string());
+        objects.push(decoded.map_err(|bad| invalid_params(format!("{name}: {}", bad.problem)))?);
+    }
+    let _turn = ONE_AT_A_TIME.lock().await;
+    let mut answer = source.preview(objects).await.ok_or_else(unavailable)?;
+    if answer.is_null() {
+        return Err(ErrorObjectOwned::owned(UNAVAILABLE, "the controller is still loading", None::<()>));
+    }
+    answer["ignored"] = ignored.into();
+    Ok(answer)
 }
 
 fn unavailable() -> ErrorObjectOwned {
@@ -97,6 +135,9 @@ pub fn module(source: Arc<dyn Source>) -> Result<Methods, jsonrpsee::core::Regis
     })?;
     module.register_async_method("plan", |_, source, _| async move {
         source.plan().await.ok_or_else(unavailable)
+    })?;
+    module.register_async_method("preview", |params, source, _| async move {
+        preview(&**source, params.parse()?).await
     })?;
     module.register_async_method("verify", |_, source, _| async move {
         source.verify().await.ok_or_else(unavailable)

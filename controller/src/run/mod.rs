@@ -30,6 +30,7 @@ use crate::telemetry::metrics::{Metrics, Shared, Snapshot};
 use changes::Changes;
 use controller_core::model::facts::ObjectRef;
 use controller_core::model::io::{Input, KubeError, Output};
+use controller_core::model::objects::Object;
 use controller_core::pipeline::Core;
 
 /// Maximum duration of a batch, so that diagnostics and the heartbeat run under any load.
@@ -54,6 +55,8 @@ pub enum Query {
     Verify(oneshot::Sender<Value>),
     /// The facts of an object.
     Explain(ObjectRef, oneshot::Sender<Value>),
+    /// What applying these objects would do.
+    Preview(Vec<Object>, oneshot::Sender<Value>),
 }
 
 /// Why the loop ended.
@@ -336,6 +339,10 @@ impl Engine {
                     "differences": found.total,
                     "first": found.first,
                 }));
+            }
+            Query::Preview(objects, answer) => {
+                let fork = self.core.fork();
+                tokio::task::spawn_blocking(move || answer.send(json!(fork.map(|fork| fork.preview(objects)))));
             }
             Query::Explain(object, answer) => {
                 let _ = answer.send(self.core.explain(&object));

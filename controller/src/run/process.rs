@@ -30,6 +30,7 @@ use crate::ovn::northbound;
 use crate::telemetry::metrics::{Metrics, Shared, Statuses};
 use controller_core::compile::Compile;
 use controller_core::model::facts::ObjectRef;
+use controller_core::model::objects::Object;
 use controller_core::model::resource::Resource;
 use controller_core::pipeline::Core;
 
@@ -337,6 +338,10 @@ impl diagnostics::Source for Diagnostics {
 
     fn explain(&self, object: ObjectRef) -> BoxFuture<'_, Option<Value>> {
         Box::pin(self.query(move |answer| Query::Explain(object, answer)))
+    }
+
+    fn preview(&self, objects: Vec<Object>) -> BoxFuture<'_, Option<Value>> {
+        Box::pin(self.query(move |answer| Query::Preview(objects, answer)))
     }
 
     fn counters(&self) -> BoxFuture<'_, Option<Value>> {

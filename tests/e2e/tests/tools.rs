@@ -4,7 +4,8 @@ use std::fs;
 
 use anyhow::{Result, ensure};
 use e2e::cluster::{Cluster, SYSTEM};
-use e2e::network::{Made, outside_address, two_pods, views};
+use e2e::network::{Made, outside_address, shell_pod, two_pods, views};
+use e2e::servers::eventually;
 use lab::checks::probe;
 use lab::plan::Net;
 use lab::progress::say;
@@ -15,7 +16,7 @@ use serde_json::{Value, json};
 fn ko(cluster: &Cluster, line: &str) -> Result<(bool, String)> {
     let output = api::kubectl_command(&cluster.lab).arg("ko").args(line.split(' ')).output()?;
     let text = String::from_utf8(output.stdout)?;
-    say(format!("ko {line}\n{text}{}", String::from_utf8_lossy(&output.stderr)));
+    say(format!("ko {line}\n{text:.1500}{}", String::from_utf8_lossy(&output.stderr)));
     Ok((output.status.success(), text))
 }
 
@@ -116,4 +117,68 @@ fn reload_replaces_every_pod() -> Result<()> {
         }
     }
     succeeds(&cluster, "diagnose node n1").map(drop)
+}
+
+#[test]
+fn status_explain_and_plan_name_the_problem() -> Result<()> {
+    let cluster = Cluster::open()?;
+    let healthy = succeeds(&cluster, "status --wait --timeout 120")?;
+    ensure!(healthy.starts_with("Weir is healthy") && healthy.lines().count() <= 24);
+
+    let family = cluster.lab.plan.family;
+    let excluded = family.select("10.26.0.1..10.26.0.254", "fd00:26::1..fd00:26::ffff");
+    let spec = json!({"cidrBlock": family.join("10.26.0.0/24", "fd00:26::/112"), "excludeIps": excluded});
+    let file = tempfile::NamedTempFile::new()?;
+    let plan = |name: &str| {
+        let subnet = json!({"apiVersion": "kubeovn.io/v1", "kind": "Subnet", "metadata": {"name": name}, "spec": spec});
+        fs::write(&file, subnet.to_string())?;
+        ko(&cluster, &format!("plan -f {}", file.path().display()))
+    };
+    ensure!(matches!(plan("empty")?, (true, text) if text.contains("add Logical_Switch empty")));
+    ensure!(cluster.kubectl(&["get", "subnet", "empty"]).is_err(), "the preview created the subnet");
+    let mut made = Made::new(&cluster);
+    made.subnet("empty", spec.clone())?;
+    ensure!(
+        matches!(plan("twin")?, (false, text) if text.starts_with("rejected: Subnet twin") && text.contains("empty"))
+    );
+    let example = lab::workspace_folder().join("examples/network-policy.yaml");
+    ensure!(succeeds(&cluster, &format!("plan -f {}", example.display()))?.contains("add Port_Group"));
+
+    let namespace = two_pods(&cluster, "health")?;
+    let running = views(&namespace)?.remove(0);
+    e2e::servers::policy(&namespace, "none", json!({}))?;
+    cluster.kubectl(&["-n", "health", "label", "pod", &running.name, "app=none"])?;
+    namespace.apply(&[shell_pod(
+        &namespace,
+        "starved",
+        "n1",
+        &json!({"ovn.kubernetes.io/logical_switch": "empty"}),
+    )])?;
+    eventually("status to name the pod", || {
+        let (success, text) = ko(&cluster, "status --wait --timeout 0")?;
+        ensure!(!success && text.contains("Pod health/starved") && text.contains("Subnet empty: 0 "));
+        Ok(())
+    })?;
+    ensure!(
+        succeeds(&cluster, "explain po starved -n health")?
+            .lines()
+            .next()
+            .is_some_and(|it| it.contains("NoAvailableAddress"))
+    );
+    let text = succeeds(&cluster, &format!("explain pod health/{}", running.name))?;
+    ensure!(
+        text.contains(&running.addresses[0].to_string())
+            && text.contains("none (Ingress)")
+            && text.lines().count() < 10
+    );
+    ensure!(
+        succeeds(&cluster, &format!("explain pod health/{} --node {}", running.name, running.node))?
+            .contains("OpenFlow port")
+    );
+    ensure!(succeeds(&cluster, "explain subnet ovn-default")?.contains(" free"));
+    let status: Value = serde_json::from_str(&succeeds(&cluster, "status --json")?)?;
+    ensure!(
+        status["leadership"]["writing"] == true && status["failing_objects"][0]["name"] == "health/starved"
+    );
+    namespace.delete_pods(true)
 }

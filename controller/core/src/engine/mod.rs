@@ -136,6 +136,10 @@ impl Engine {
         }
     }
 
+    pub(crate) fn compiler(&self) -> Compile {
+        self.compile
+    }
+
     /// Marks the readers of a changed view, and the object's own unit, for compilation.
     pub fn changed(&mut self, world: &World, key: &ReadKey) {
         if let Some(readers) = self.reads.by_key(key) {

@@ -6,6 +6,7 @@
 //! is written until the epoch token is in the database.
 
 mod inspect;
+mod preview;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -20,6 +21,7 @@ use crate::model::keys::ReadKey;
 use crate::model::view::UnitKey;
 use crate::publish::{self, Publish, Source};
 use crate::world::World;
+pub use preview::{Fork, Preview, Problem};
 
 /// Numbers for metrics and diagnostics. Cumulative ones count from process start.
 #[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize)]

@@ -45,14 +45,21 @@ impl World {
         Object::Vpc(Arc::new(vpc))
     }
 
+    /// The lists that a new world would load.
+    pub(crate) fn lists(&self) -> impl Iterator<Item = (Kind, Vec<Object>)> {
+        self.listed.iter().map(|kind| {
+            let objects = self.names(*kind).into_iter().filter_map(|object| self.find(&object));
+            (*kind, objects.map(|object| self.with_history(object)).collect())
+        })
+    }
+
     /// Compares with a world rebuilt from the same objects.
     pub fn verify(&self, unix_s: i64, found: &mut Differences) {
         let mut fresh = World::new(self.config.clone());
         // Probe results are in no object.
         fresh.silent = self.silent.clone();
-        for kind in &self.listed {
-            let objects = self.names(*kind).iter().filter_map(|object| self.find(object)).collect::<Vec<_>>();
-            fresh.list(unix_s, *kind, objects.into_iter().map(|object| self.with_history(object)).collect());
+        for (kind, objects) in self.lists() {
+            fresh.list(unix_s, kind, objects);
         }
         // Which of two subnets came first is history until their status records it.
         fresh.subnet_views = self.subnet_views.clone();

@@ -19,6 +19,7 @@ mod networks;
 mod policies;
 mod pools;
 mod ports;
+mod preview;
 mod private_subnets;
 mod providers;
 mod regressions;

@@ -5,7 +5,7 @@
 //! finalizers, graceful deletion, merge patches, preconditions, counted writes),
 //! `bench` the controllers and the scheduler, the rest are the properties.
 
-mod api;
+pub(crate) mod api;
 mod bench;
 mod canon;
 mod churn;

@@ -1,0 +1,116 @@
+//! Previews the effect of objects on a copy of the pipeline (`weir plan -f`).
+
+use std::collections::BTreeSet;
+
+use ovsdb::RowChange;
+use serde::Serialize;
+
+use super::Core;
+use crate::compile::Compile;
+use crate::model::facts::Fields;
+use crate::model::io::{Config, Input};
+use crate::model::objects::Object;
+use crate::model::view::UnitKey;
+
+/// A core's inputs. Objects and rows are shared, so this is cheap to take and can be used on another thread.
+pub struct Fork {
+    config: Config,
+    compile: Compile,
+    inputs: Vec<Input>,
+    unix_s: i64,
+}
+
+/// What applying some objects would do.
+#[derive(Debug, Default, PartialEq, Eq, Serialize)]
+pub struct Preview {
+    /// Changes of the northbound database, as in [`Core::plan`].
+    pub changes: Vec<String>,
+    /// Conditions and events that would report a problem, also on other objects.
+    pub problems: BTreeSet<Problem>,
+}
+
+/// A failed condition or a warning event.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+pub struct Problem {
+    /// Such as `Subnet blue`.
+    pub object: String,
+    /// The message of the condition or event.
+    pub message: String,
+    /// The spec would not take effect.
+    pub rejected: bool,
+}
+
+impl Core {
+    /// `None` until everything is loaded.
+    pub fn fork(&self) -> Option<Fork> {
+        let replica = self.commit.replica().filter(|_| self.started)?.clone();
+        let rows = replica.tables().flat_map(|table| table.rows());
+        let changes = rows
+            .map(|row| RowChange {
+                table: row.table().clone(),
+                uuid: row.uuid,
+                old: None,
+                new: Some(row.clone()),
+            })
+            .collect();
+        let mut inputs: Vec<_> =
+            self.world.lists().map(|(kind, objects)| Input::Listed(kind, objects)).collect();
+        inputs.push(Input::NbLoaded { replica, changes, schema: self.schema.0.clone()? });
+        let (config, compile) = (Config::clone(self.world.config()), self.engine.compiler());
+        Some(Fork { config, compile, inputs, unix_s: self.unix_s })
+    }
+
+    /// Allocates and compiles as a leader would, and returns the units that changed.
+    fn settle_as_leader(&mut self) -> BTreeSet<UnitKey> {
+        self.world.settle_leases(true);
+        self.compile()
+    }
+}
+
+impl Fork {
+    /// Takes as long as a startup without the lists.
+    pub fn preview(self, objects: Vec<Object>) -> Preview {
+        let mut core = Core::new(self.config, self.compile);
+        for input in self.inputs {
+            core.handle(0, self.unix_s, input);
+        }
+        core.settle_as_leader();
+        core.world.take_news();
+        let pending: BTreeSet<_> = core.plan().into_iter().collect();
+
+        let mut units: BTreeSet<_> =
+            objects.iter().filter_map(|object| UnitKey::of(&object.reference())).collect();
+        for object in objects {
+            core.world.apply(self.unix_s, object);
+        }
+        units.extend(core.settle_as_leader());
+
+        let mut events: Vec<_> = core.world.take_news().into_iter().map(|pending| pending.event).collect();
+        let mut problems = BTreeSet::new();
+        for unit in &units {
+            let facts = core.engine.full(&core.world, &core.schema, unit);
+            events.extend(facts.events);
+            for fact in facts.kube {
+                if let Fields::Condition { r#type, status: false, message, .. } = fact.fields
+                    && matches!(&*r#type, "Validated" | "Ready")
+                {
+                    let (object, rejected) = (fact.object.to_string(), &*r#type == "Validated");
+                    problems.insert(Problem { object, message: message.to_string(), rejected });
+                }
+            }
+        }
+        problems.extend(events.iter().filter(|event| event.warning).map(|event| Problem {
+            object: event.object.to_string(),
+            message: event.message.to_string(),
+            rejected: false,
+        }));
+        // The conditions and events of a rejection all say the same.
+        let rejected: BTreeSet<_> =
+            problems.iter().filter(|it| it.rejected).map(|it| it.object.clone()).collect();
+        problems.retain(|problem| problem.rejected || !rejected.contains(&problem.object));
+        Preview {
+            changes: core.plan().into_iter().filter(|line| !pending.contains(line)).collect(),
+            problems,
+        }
+    }
+}
