@@ -31,7 +31,8 @@ for p in meta["packages"]:
 if bad:
     sys.exit("check-deps: licences not allowed:\n  " + "\n  ".join(bad))
 may_use = {"ovsdb": set(), "crds": set(), "secure": set(), "ovn-syntax": set(), "runtime": set(), "lab": set(),
-           "central": {"ovsdb"}, "cni": {"crds"}, "cli": {"crds", "ovsdb"}, "e2e": {"lab", "crds", "ovsdb"},
+           "central": {"ovsdb"}, "monitor": {"ovsdb"},
+           "cni": {"crds"}, "cli": {"crds", "ovsdb"}, "e2e": {"lab", "crds", "ovsdb"},
            "daemon": {"cni", "crds", "ovsdb", "runtime", "secure"},
            "controller-core": {"crds", "ovn-syntax", "ovsdb"},
            "controller": {"controller-core", "crds", "ovsdb", "runtime", "secure"}}

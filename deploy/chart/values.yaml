@@ -140,3 +140,16 @@ hooks:
   upgrade: true
   # Run `weir uninstall` when the release is uninstalled, which restores the nodes.
   uninstall: true
+
+monitoring:
+  # Run kube-ovn-pinger on every node, and kube-ovn-monitor beside the databases.
+  enabled: false
+  # Such as --external-address=192.0.2.1, --external-dns=example.org or --max-peers=20.
+  pingerArgs: []
+  resources:
+    requests: {cpu: 10m, memory: 30Mi}
+  # Create a ServiceMonitor and a PrometheusRule with these labels. Needs the Prometheus Operator's CRDs.
+  prometheusOperator: false
+  labels: {}
+  # Create a ConfigMap with the dashboard, for Grafana's sidecar.
+  dashboard: false

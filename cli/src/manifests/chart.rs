@@ -2,7 +2,7 @@
 
 use std::sync::LazyLock;
 
-use anyhow::{Result, anyhow};
+use anyhow::{Result, anyhow, ensure};
 use gotmpl::{Template, TemplateError};
 use serde_json::{Value, json};
 
@@ -20,13 +20,14 @@ macro_rules! templates {
     };
 }
 
-/// Names and sources of all templates except the CRDs and the hooks.
+/// Names and sources of all templates except the CRDs, the hooks and prometheus.yaml.
 const TEMPLATES: &[(&str, &str)] = templates![
     "_agent.tpl",
     "_helpers.tpl",
     "checks.yaml",
     "kube-ovn-cni.yaml",
     "kube-ovn-controller.yaml",
+    "monitoring.yaml",
     "ovn-central.yaml",
     "ovs-ovn.yaml"
 ];
@@ -62,6 +63,10 @@ impl Release {
     /// Checks a complete set of values against the schema and the chart's own rules.
     pub(super) fn new(values: &Value, namespace: &str) -> Result<Self> {
         validate(values)?;
+        ensure!(
+            values["monitoring"]["prometheusOperator"] != true && values["monitoring"]["dashboard"] != true,
+            "monitoring.prometheusOperator and monitoring.dashboard need Helm"
+        );
         let data = gotmpl::to_value(&json!({"Values": values, "Release": {"Namespace": namespace}}))?;
         let release = Self { data };
         release.render("checks.yaml")?;

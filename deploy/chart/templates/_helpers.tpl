@@ -1,6 +1,6 @@
 {{/*
-`weir manifests` renders this chart too, except for crds.yaml, tls-secret.yaml and the hooks. It knows only
-the functions in cli/src/manifests/functions.rs, and only .Values and .Release.Namespace.
+`weir manifests` renders this chart too, except for crds.yaml, prometheus.yaml, tls-secret.yaml and the hooks.
+It knows only the functions in cli/src/manifests/functions.rs, and only .Values and .Release.Namespace.
 */}}
 
 {{- define "weir.image" -}}

@@ -13,6 +13,7 @@ mod faults;
 mod gateways;
 mod limits;
 mod machines;
+mod monitoring;
 mod mtu;
 mod networks;
 mod node;

@@ -115,14 +115,14 @@ pub enum Binaries {
 }
 
 /// Crates whose programs the image holds, besides the CNI executable.
-const CRATES: &[&str] = &["controller", "daemon", "cli", "central"];
+const CRATES: &[&str] = &["controller", "daemon", "cli", "central", "monitor"];
 /// The CNI executable is linked statically, because it runs on the node with whatever libc that has.
 pub(crate) const SHIM: &[&str] = &["rustc", "--quiet", "-p", "cni", "--bin", "kube-ovn"];
 pub(crate) const STATIC: &[&str] =
     &["--", "-C", "target-feature=+crt-static", "-C", "relocation-model=static"];
 /// Those programs, by the names that they have in the image.
 pub(crate) const BINARIES: &[&str] =
-    &["kube-ovn-controller", "kube-ovn-daemon", "kube-ovn", "weir", "weir-central"];
+    &["kube-ovn-controller", "kube-ovn-daemon", "kube-ovn", "weir", "weir-central", "weir-monitor"];
 
 /// The cargo profile for the image: `WEIR_LAB_PROFILE`, or `release`.
 pub fn profile() -> String {

@@ -1,0 +1,75 @@
+groups:
+  - name: weir
+    rules:
+      - alert: WeirNoLeader
+        expr: absent(weir_writing == 1)
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "No controller is writing to OVN, so new pods get no network. Run weir status."
+      - alert: WeirTargetDown
+        expr: up{job=~"kube-ovn-(controller|cni|pinger|monitor)"} == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} at {{ $labels.instance }} cannot be scraped. Run weir status."
+      - alert: WeirChangesStuck
+        expr: weir_commit_failing > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "OVN keeps rejecting a change. Run weir status."
+      - alert: WeirWatchStalled
+        expr: weir_watch_age_seconds > 600
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The controller gets no updates of {{ $labels.kind }}. Run weir status --verbose."
+      - alert: WeirSubnetNearlyFull
+        expr: max by (subnet_name) (subnet_used_ip_count / (subnet_used_ip_count + subnet_available_ip_count)) > 0.9
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Subnet {{ $labels.subnet_name }} has used over 90% of its addresses."
+      - alert: WeirPodsWithoutAddress
+        expr: max(weir_refused) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Some pods cannot get an address. weir status names them."
+      - alert: WeirLimitNotEnforced
+        expr: weir_limited_interfaces{mechanism="missing"} > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "A bandwidth limit at {{ $labels.instance }} is not enforced. Run weir env-check."
+      - alert: WeirDatabaseMemberDown
+        expr: kube_ovn_ovn_status == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.component }} on {{ $labels.hostname }} is down or has no leader. Run weir nb dbstatus."
+      - alert: WeirOVSDown
+        expr: pinger_ovs_up == 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "Open vSwitch on {{ $labels.nodeName }} is not responding."
+      - alert: WeirOVNControllerDown
+        expr: pinger_ovn_controller_up == 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "ovn-controller on {{ $labels.nodeName }} is down or disconnected, so the node applies no changes."
+      - alert: WeirPacketLoss
+        expr: sum by (target_node_name) (rate(pinger_pod_ping_lost_total[5m])) / sum by (target_node_name) (rate(pinger_pod_ping_count_total[5m])) > 0.1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "Over 10% of pings to pods on {{ $labels.target_node_name }} are lost. Run weir diagnose."
+      - alert: WeirDNSFailing
+        expr: pinger_internal_dns_unhealthy == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Pods on {{ $labels.nodeName }} cannot resolve cluster names. Run weir diagnose."
