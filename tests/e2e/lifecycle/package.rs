@@ -16,7 +16,7 @@ use lab::plan::Family;
 use lab::progress::step;
 use lab::run::{capture, check, command};
 use lab::state::Lab;
-use lab::{api, checks, life, programs, release, workspace_folder};
+use lab::{api, checks, life, programs, release, seed, workspace_folder};
 use serde_json::Value;
 
 const IMAGE: &str = "localhost/weir:package";
@@ -61,10 +61,11 @@ fn artifacts() -> Result<PathBuf> {
 fn create(name: &str, artifacts: &Path) -> Result<Lab> {
     let cache = Cache::open()?;
     let programs = programs::ensure(&cache)?;
-    let lab = life::up(name, 3, Family::Dual, &programs, &cache)?;
+    let lab = life::up(name, 0, Family::Dual, &programs, &cache)?;
     let mut archives = images::base_archives(&cache, &programs)?;
     archives.push(artifacts.join("image.tar"));
-    Wanted { archives, seed: None }.save(&lab)?;
+    Wanted { seed: Some(seed::ensure(&cache, &archives)?), archives }.save(&lab)?;
+    life::up(name, 3, Family::Dual, &programs, &cache)?;
     images::import(&lab)?;
     std::fs::copy(artifacts.join("bin/weir"), lab.path("bin/kubectl-ko"))?;
     install::set_namespace(&lab, NAMESPACE)?;

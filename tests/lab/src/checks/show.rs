@@ -80,7 +80,8 @@ fn set_stage(lab: &Lab) -> Result<Stage<'_>> {
 
 /// Sorts pods so that the first two share a node and the third does not.
 fn neighbours_first(mut pods: Vec<PodView>) -> Vec<PodView> {
-    let node = pods.first().map(|pod| pod.node.clone()).unwrap_or_default();
+    let busiest = pods.iter().max_by_key(|pod| pods.iter().filter(|other| other.node == pod.node).count());
+    let node = busiest.map(|pod| pod.node.clone()).unwrap_or_default();
     pods.sort_by_key(|pod| pod.node != node);
     pods
 }
