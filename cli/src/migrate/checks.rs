@@ -2,8 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use controller_core::model::facts::Kind;
-use controller_core::model::resource::Resource;
 use serde::Serialize;
 use serde_json::Value;
 
@@ -21,6 +19,10 @@ pub(super) struct Unsupported {
     pub(super) consequence: String,
     pub(super) objects: Vec<String>,
 }
+
+/// The kinds of kubeovn.io that the controller implements. A test keeps this equal to its table of kinds.
+pub(super) const SERVED_KINDS: &[&str] =
+    &["IP", "IPPool", "OvnEip", "ProviderNetwork", "Subnet", "Vip", "Vlan", "Vpc"];
 
 const KIND: &str = "not served: existing OVN rows stay, but no longer follow objects and pods";
 const FEATURE: &str = "not served: the feature is no longer maintained";
@@ -71,8 +73,7 @@ pub(super) fn unsupported(found: &Installation) -> Vec<Unsupported> {
     let mut add =
         |name, consequence, object| all.entry(name).or_insert((consequence, Vec::new())).1.push(object);
 
-    let watched = Resource::watched();
-    let served = |kind: &str| watched.iter().any(|r| r.name == kind && !matches!(r.kind, Kind::Other(_)));
+    let served = |kind: &str| SERVED_KINDS.contains(&kind);
     for object in &found.resources {
         if !served(kind(object)) {
             add(kind(object), KIND, qualified(kind(object), &object["metadata"]));

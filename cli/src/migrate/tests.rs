@@ -1,5 +1,7 @@
 //! The migration's decisions, on the stand-in installation of the end-to-end test.
 
+use controller_core::model::facts::Kind;
+use controller_core::model::resource::Resource;
 use rstest::rstest;
 use serde_json::{Value, json};
 
@@ -61,6 +63,16 @@ fn problems(found: &Installation) -> String {
 fn a_default_installation_passes() {
     let found = installation(&[]);
     assert_eq!((unsupported(&found), problems(&found)), (vec![], String::new()));
+}
+
+#[test]
+fn the_served_kinds_are_the_controllers() {
+    let implemented =
+        Resource::watched().into_iter().filter(|resource| !matches!(resource.kind, Kind::Other(_)));
+    let mut kinds: Vec<_> =
+        implemented.filter(|r| r.api_version == "kubeovn.io/v1").map(|r| r.name).collect();
+    kinds.sort_unstable();
+    assert_eq!(checks::SERVED_KINDS, kinds);
 }
 
 #[test]
