@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use anyhow::Result;
 use serde_json::Value;
 
-use super::logical::{Step, between};
+use super::logical::{Step, backends, between};
 use super::packet::{Packet, Protocol};
 use super::{Hop, Verdict};
 use crate::database::NORTHBOUND;
@@ -96,10 +96,9 @@ impl<'a> Context<'a> {
             outcome.hops.push(Hop::new("Service", service, "no backend"));
             return dropped(format!("rejected by Service {service}: it has no ready endpoints"));
         }
-        if let Some(backends) = between(&step.actions, "(backends=", ")") {
-            let backends: Vec<_> = backends.split(';').next().unwrap_or_default().split(',').collect();
+        let backends = backends(&step.actions);
+        if !backends.is_empty() {
             let (received, mut detail) = (&mut outcome.received, "backend".to_owned());
-            // ovn-trace picks the first unless it is told otherwise.
             if let (Ok(backend), Protocol::Transport(name, _)) =
                 (backends[0].parse::<SocketAddr>(), received.protocol)
             {

@@ -19,12 +19,27 @@ pub(super) struct Step {
     pub(super) actions: String,
 }
 
-/// Traces a packet whose every conntrack lookup gives that state.
+/// Traces a packet whose every conntrack lookup gives that state. It goes to a Service's first backend.
 pub(super) fn run(cluster: &Cluster, packet: &Packet<'_>, state: &str) -> Result<String> {
-    let (state, microflow) = (format!("--ct={state}"), packet.microflow());
-    // Each lookup uses up one option, and a switch does up to three.
-    let line = [&["ovn-trace"], &[state.as_str(); 16][..], &["--", packet.subnet(), &microflow]].concat();
-    Ok(String::from_utf8(cluster.run_in(&SOUTHBOUND.leader(cluster)?, &line, b"")?)?)
+    let (state, microflow, leader) =
+        (format!("--ct={state}"), packet.microflow(), SOUTHBOUND.leader(cluster)?);
+    let trace = |options: &[&str]| {
+        // Each lookup uses up one option, and a switch does up to three.
+        let line = [&["ovn-trace"], &[state.as_str(); 16][..], options, &["--", packet.subnet(), &microflow]];
+        anyhow::Ok(String::from_utf8(cluster.run_in(&leader, &line.concat(), b"")?)?)
+    };
+    // ovn-trace picks one of several backends at random, and does not say which.
+    let first = trace(&[])?;
+    match backends(&first)[..] {
+        [backend, _, ..] => trace(&[&format!("--lb-dst={backend}")]),
+        _ => Ok(first),
+    }
+}
+
+/// The backends of the first load balancer action in the text.
+pub(super) fn backends(text: &str) -> Vec<&str> {
+    let list = between(text, "(backends=", ")").and_then(|action| action.split(';').next());
+    list.into_iter().flat_map(|list| list.split(',')).collect()
 }
 
 pub(super) fn parse(trace: &str) -> Vec<Step> {

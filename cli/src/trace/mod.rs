@@ -113,6 +113,10 @@ pub(crate) fn trace(cluster: &Cluster, options: &Options, on_nodes: bool) -> Res
     }
 
     let packet = Packet::new(cluster, &source, destination.ip()?, protocol, request.mac)?;
+    if packet.from == packet.to {
+        let summary = format!("delivered to {} {} itself", source.kind, source.name);
+        return Ok(Report { verdict: Verdict::Delivered, summary, hops, ..Report::default() });
+    }
     let ovn_trace = logical::run(cluster, &packet, "new")?;
     let context = explain::Context::load(cluster, &packet, destination.service_name())?;
     let Outcome { verdict, summary, hops: path, target, received } =

@@ -27,7 +27,7 @@ test("the page follows the cluster and draws a trace", async (t) => {
 
   execFileSync(process.env.KUBECTL, ["delete", "subnet", "overlapping"]);
   await page.waitForSelector("#failing :text('Subnet overlapping')", { state: "detached" });
-  await page.fill("[name=source]", "store/<b>nobody</b>");
+  await page.fill("[name=source]", "store/<b>nobody");
   await page.click("button");
-  await page.waitForSelector("#verdict.unknown:has-text('<b>nobody</b>')");
+  await page.waitForSelector("#verdict.unknown:has-text('<b>nobody')");
 });

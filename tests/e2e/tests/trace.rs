@@ -1,6 +1,6 @@
 //! `weir trace` names the cause of each seeded fault, and agrees with real packets.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use anyhow::{Context, Result, ensure};
 use e2e::cluster::Cluster;
@@ -69,6 +69,21 @@ fn policies_services_and_nodes() -> Result<()> {
     agrees(&cluster, &web, &service, 81, Some("Service shop/db: it has no port for TCP 81"))?;
     let empty = servers::service(&cluster, &namespace, "nothing", json!({}))?;
     agrees(&cluster, &web, &empty, 80, Some("Service shop/nothing: it has no ready endpoints"))?;
+    let pair = servers::start(&namespace, [("pair-a", "n1", json!({})), ("pair-b", "n2", json!({}))])?;
+    servers::service(&cluster, &namespace, "pair", json!({}))?;
+    for option in cluster.lab.plan.family.select("", " -6") {
+        eventually("both backends", || {
+            let report =
+                says(&cluster, &format!("shop/web shop/pair{option}"), "delivered", "Pod shop/pair-")?;
+            let summary = report["summary"].to_string();
+            let named = pair.iter().find(|pod| summary.contains(&pod.name)).context("no backend")?;
+            ensure!(report["hops"].to_string().contains("one of 2"), "{}", report["hops"]);
+            assert!(
+                named.addresses.iter().any(|ip| summary.contains(&SocketAddr::new(*ip, PORT).to_string()))
+            );
+            Ok(())
+        })?;
+    }
     says(&cluster, "node//n1 shop/db icmp", "delivered", "Pod shop/db")?;
     says(&cluster, "shop/web node//n2", "delivered", "Node n2")?;
     let v4 = cluster.lab.plan.family.v4();
