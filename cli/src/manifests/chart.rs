@@ -85,10 +85,9 @@ impl Release {
 fn validate(values: &Value) -> Result<()> {
     const URL: &str = "file:///values.schema.json";
     let (mut compiler, mut schemas) = (boon::Compiler::new(), boon::Schemas::new());
-    let schema = compiler
-        .add_resource(URL, serde_json::from_str(chart_file!("values.schema.json"))?)
-        .and_then(|()| compiler.compile(URL, &mut schemas))
-        .map_err(|error| anyhow!("failed to compile the chart's schema: {error:#}"))?;
+    let broken = |error| anyhow!("failed to compile the chart's schema: {error:#}");
+    compiler.add_resource(URL, serde_json::from_str(chart_file!("values.schema.json"))?).map_err(broken)?;
+    let schema = compiler.compile(URL, &mut schemas).map_err(broken)?;
     schemas.validate(values, schema).map_err(|error| {
         let causes: Vec<_> = error.causes.iter().map(ToString::to_string).collect();
         anyhow!("invalid values: {}", causes.join("; "))

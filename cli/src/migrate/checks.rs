@@ -194,8 +194,10 @@ pub(super) fn problems(found: &Installation, derived: &Value, values: &Value) ->
     if find(&found.objects, "DaemonSet/ovs-ovn-dpdk").is_some() {
         problems.push("DaemonSet/ovs-ovn-dpdk exists, but Weir does not support DPDK".to_owned());
     }
-    // Both sides of the switch must find the same data and reach the same servers.
-    for pointer in ["/ovn/members", "/tls/enabled", "/hostPaths/ovnData", "/hostPaths/ovsData"] {
+    // Both sides of the switch must find the same data and reach the same servers. Weir's pinger has the
+    // name of the one that is removed.
+    for pointer in ["/ovn/members", "/tls/enabled", "/hostPaths/ovnData", "/hostPaths/ovsData", "/monitoring"]
+    {
         if derived.pointer(pointer) != values.pointer(pointer) {
             let key = pointer[1..].replace('/', ".");
             problems.push(format!("--values changes {key}; change it after the migration"));

@@ -47,6 +47,7 @@ pub(crate) struct Options {
 }
 
 type Parameters = HashMap<String, String>;
+type Answer = fn(&Cluster, &Parameters) -> Result<Value>;
 
 pub(crate) fn run(cluster: Cluster, options: &Options) -> Result<ExitCode> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
@@ -68,8 +69,7 @@ fn router(cluster: Cluster, root: &str) -> Router {
     for (name, kind, content) in FILES {
         router = router.route(&format!("{root}{name}"), get(([(header::CONTENT_TYPE, kind)], content)));
     }
-    let answers: [(_, fn(&Cluster, &Parameters) -> Result<Value>); 3] =
-        [("state", state), ("names", names), ("trace", trace)];
+    let answers: [(_, Answer); 3] = [("state", state), ("names", names), ("trace", trace)];
     for (name, answer) in answers {
         let handler = async move |State(cluster): State<Arc<Cluster>>, Query(query): Query<Parameters>| {
             let result = tokio::task::spawn_blocking(move || answer(&cluster, &query)).await;

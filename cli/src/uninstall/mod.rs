@@ -16,7 +16,7 @@ use kube::Client;
 
 use self::workloads::{Installation, Templates};
 use crate::kubectl::Cluster;
-use crate::upgrade::state::{self, CENTRAL, CONTROLLER, DAEMON, OVS};
+use crate::upgrade::state::{self, CENTRAL, CONTROLLER, DAEMON, Name, OVS};
 use crate::upgrade::wait::{self, say};
 
 /// Options of `uninstall`.
@@ -53,6 +53,8 @@ async fn uninstall(client: &Client, namespace: &str, options: &Options) -> Resul
     if !options.yes {
         confirm(namespace, options.purge).await?;
     }
+    // Its pods need the CNI plugin to terminate.
+    installation.stop(Name { name: "kube-ovn-pinger", ..DAEMON }, options.force).await?;
     installation.stop(CONTROLLER, options.force).await?;
     installation.stop(DAEMON, options.force).await?;
     // By now, a node that has just gone down is known to be unreachable.

@@ -342,7 +342,9 @@ impl Engine {
             }
             Query::Preview(objects, answer) => {
                 let fork = self.core.fork();
-                tokio::task::spawn_blocking(move || answer.send(json!(fork.map(|fork| fork.preview(objects)))));
+                tokio::task::spawn_blocking(move || {
+                    answer.send(json!(fork.map(|fork| fork.preview(objects))))
+                });
             }
             Query::Explain(object, answer) => {
                 let _ = answer.send(self.core.explain(&object));

@@ -11,7 +11,7 @@ namespace:
   - {apiGroups: [""], resources: [pods], verbs: [list, create, delete, deletecollection]}
   - apiGroups: [apps]
     resources: [daemonsets, deployments]
-    resourceNames: [ovn-central, ovs-ovn, kube-ovn-controller, kube-ovn-cni]
+    resourceNames: [ovn-central, ovs-ovn, kube-ovn-controller, kube-ovn-cni, kube-ovn-pinger]
     verbs: [get, patch, delete]
   - {apiGroups: [coordination.k8s.io], resources: [leases], resourceNames: [kube-ovn-controller], verbs: [delete]}
 {{- end }}

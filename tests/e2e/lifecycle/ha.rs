@@ -5,6 +5,7 @@ use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
 use e2e::cluster::{Cluster, PATIENCE, SYSTEM};
+use e2e::databases::{back_up_and_restore, ko, rotate_certificates};
 use e2e::lifecycle::with_lab;
 use e2e::load::{start_pod, under_load};
 use e2e::network::{shell_pod, views};
@@ -20,10 +21,6 @@ use lab::{api, demo, life, netns, node};
 
 fn three_nodes(name: &str, members: u8) -> Result<Lab> {
     demo::prepare(name, 3, Family::Dual, Binaries::Build, &Options { members, ..Options::default() })
-}
-
-fn ko(cluster: &Cluster, line: &str) -> Result<String> {
-    cluster.kubectl(&format!("ko {line}").split(' ').collect::<Vec<_>>())
 }
 
 /// Waits until both databases have exactly these nodes as servers, and every member is ready.
@@ -92,65 +89,6 @@ fn lose_leader(
     wait_members(cluster, &cluster.nodes()?)
 }
 
-/// What the database and Raft ports answer to a TLS client with these curl options.
-fn handshakes(cluster: &Cluster, from: &Node, options: &str) -> Result<Vec<String>> {
-    let member = probe::node_address(&cluster.lab, &cluster.master()?, true);
-    let script = format!(
-        "for port in 6641 6642 6643 6644; do \
-           curl -sS --noproxy '*' --max-time 3 --insecure {options} https://{member}:$port 2>&1 | head -n 1; done"
-    );
-    Ok(cluster.in_switch(from, &["sh", "-c", &script])?.lines().map(str::to_owned).collect())
-}
-
-fn rotate_certificates(cluster: &Cluster) -> Result<()> {
-    let (_, [a, b]) = split(cluster, "nb")?;
-    // Repeated, because curl may see the closed connection before the alert.
-    let refused = |options: &str, alert: &str| {
-        eventually(alert, || {
-            let answers = handshakes(cluster, &a, options)?;
-            ensure!(answers.iter().filter(|answer| answer.contains(alert)).count() == 4, "{answers:?}");
-            Ok(())
-        })
-    };
-    refused("", "certificate required")?;
-    cluster.in_switch(&a, &["cp", "-L", "/var/run/tls/cert", "/var/run/tls/key", "/tmp"])?;
-    let old = "--cert /tmp/cert --key /tmp/key";
-    let answers = handshakes(cluster, &a, old)?;
-    ensure!(!answers.concat().contains("alert"), "a client with the certificate got {answers:?}");
-
-    under_load(cluster, "rotation", [&a.name, &b.name], |namespace| {
-        ko(cluster, "tls rotate")?;
-        refused(old, "unknown ca")?;
-        // Every client must have loaded the new files.
-        for node in cluster.nodes()? {
-            for socket in ["/run/ovn/ovnnb_db.ctl", "/run/ovn/ovnsb_db.ctl"] {
-                cluster.in_switch(&node, &["ovs-appctl", "-t", socket, "ovsdb-server/reconnect"])?;
-            }
-        }
-        start_pod(cluster, namespace, "after", &a.name)?;
-        ko(cluster, "nbctl --wait=hv --timeout=60 sync").map(drop)
-    })
-}
-
-fn back_up_and_restore(cluster: &Cluster) -> Result<()> {
-    let (_, [a, b]) = split(cluster, "nb")?;
-    let file = cluster.lab.path("run/nb.backup").display().to_string();
-    let switch = || ko(cluster, "nbctl --bare --columns=_uuid,other_config find Logical_Switch name=by-hand");
-    under_load(cluster, "restore", [&a.name, &b.name], |namespace| {
-        ko(cluster, "nbctl ls-add by-hand -- set Logical_Switch by-hand other_config:note=kept")?;
-        let before = switch()?;
-        ko(cluster, &format!("nb backup {file}"))?;
-        ko(cluster, "nbctl ls-del by-hand")?;
-        start_pod(cluster, namespace, "newer", &a.name)?;
-        ko(cluster, &format!("nb restore {file}"))?;
-        ensure!(before.contains("kept") && switch()? == before, "the switch did not come back");
-        eventually("the port of the pod that the backup lacks", || {
-            ko(cluster, "nbctl get Logical_Switch_Port newer.restore name")
-        })?;
-        start_pod(cluster, namespace, "after", &b.name).map(drop)
-    })
-}
-
 #[test]
 fn growth_failover_rotation_and_restore() -> Result<()> {
     with_lab(
@@ -162,8 +100,9 @@ fn growth_failover_rotation_and_restore() -> Result<()> {
                 install::install(&cluster.lab, &Options { members: 3, ..Options::default() })
             })?;
             wait_members(cluster, &cluster.nodes()?)?;
-            rotate_certificates(cluster)?;
-            back_up_and_restore(cluster)?;
+            let (_, followers) = split(cluster, "nb")?;
+            rotate_certificates(cluster, &followers)?;
+            back_up_and_restore(cluster, &followers)?;
             let lab = &cluster.lab;
             lose_leader(
                 cluster,

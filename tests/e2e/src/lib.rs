@@ -5,6 +5,7 @@
 
 pub mod audit;
 pub mod cluster;
+pub mod databases;
 pub mod document;
 pub mod drops;
 pub mod flow;

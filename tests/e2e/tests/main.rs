@@ -5,6 +5,7 @@
 mod adoption;
 mod churn;
 mod course;
+mod databases;
 mod diagnostics;
 mod examples;
 mod external;
