@@ -13,14 +13,10 @@ use tokio_util::sync::CancellationToken;
 
 use super::daemons::{Daemons, ovn_controller_version};
 use crate::kube::{EventType, NorthdView, ObjectRef, Reflector};
-use crate::pod::plug::Plugger;
+use crate::pod::plug::{Plugger, VERSION_REMEDY};
 
 /// The interval between checks without a trigger, which also keeps the event from expiring.
 const RECHECK: Duration = Duration::from_secs(300);
-
-/// What fixes a mismatch.
-pub(crate) const REMEDY: &str = "run `weir upgrade`, or delete this node's ovs-ovn pod; ovs-ovn and ovn-central \
-    must use the same image";
 
 /// The release in a version: `25.03.0` in `25.03.0-20.41.0-78.8`.
 fn release(version: &str) -> &str {
@@ -72,7 +68,7 @@ async fn check(plugger: &Plugger, northd: &str) {
     let before = plugger.version_mismatch.send_replace(now.clone());
     let node = ObjectRef::node(&plugger.node, &plugger.node);
     if let Some(mismatch) = now {
-        let message = format!("{mismatch}; {REMEDY}");
+        let message = format!("{mismatch}; {VERSION_REMEDY}");
         tracing::warn!("{message}");
         plugger.recorder.record(node, EventType::Warning, "OvnVersionMismatch", message);
     } else if before.is_some() {

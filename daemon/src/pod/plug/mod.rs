@@ -50,6 +50,10 @@ use crate::kube::{Cluster, PodLookup, Recorder};
 use crate::ovs::Ovs;
 use crate::telemetry::metrics::Metrics;
 
+/// What fixes a version mismatch between ovn-controller and ovn-northd.
+pub(crate) const VERSION_REMEDY: &str = "run `weir upgrade`, or delete this node's ovs-ovn pod; ovs-ovn and ovn-central \
+    must use the same image";
+
 /// The results of node initialisation that ADD needs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeNetwork {

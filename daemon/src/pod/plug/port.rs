@@ -126,9 +126,7 @@ impl Plugger {
             Installed::Broken(error) => Progress::NotYet(format!("ovs-vswitchd cannot use it: {error}")),
         });
         waited.await.map_err(|error| match &*self.version_mismatch.borrow() {
-            Some(mismatch) => {
-                failed(format!("{}: {mismatch}", error.message)).remedy(crate::node::version::REMEDY)
-            }
+            Some(mismatch) => failed(format!("{}: {mismatch}", error.message)).remedy(super::VERSION_REMEDY),
             None => error.remedy("check the ovn-controller log on this node and the logical switch port"),
         })
     }
