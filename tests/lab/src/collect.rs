@@ -37,8 +37,12 @@ const ON_NODES: &[(&str, &str)] = &[
 
 /// Commands to run in Weir's pods: `app` label, file name, command.
 const IN_PODS: &[(&str, &str, &str)] = &[
-    ("ovn-central", "northbound", "ovn-nbctl show; ovn-nbctl list Logical_Switch_Port"),
-    ("ovn-central", "southbound", "ovn-sbctl show; ovn-sbctl list Chassis"),
+    (
+        "ovn-central",
+        "northbound",
+        "ovn-nbctl --no-leader-only show; ovn-nbctl --no-leader-only list Logical_Switch_Port",
+    ),
+    ("ovn-central", "southbound", "ovn-sbctl --no-leader-only show; ovn-sbctl --no-leader-only list Chassis"),
     (
         "ovs",
         "ovs",

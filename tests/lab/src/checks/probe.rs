@@ -218,7 +218,7 @@ pub fn in_workload(lab: &Lab, app: &str, on: Option<&str>, args: &[&str]) -> Res
 
 /// Names of rows of the northbound database: `find TABLE CONDITION`.
 pub fn northbound(lab: &Lab, table: &str, condition: &str) -> Result<Vec<String>> {
-    let args = ["ovn-nbctl", "--bare", "--columns=name", "find", table, condition];
+    let args = ["ovn-nbctl", "--no-leader-only", "--bare", "--columns=name", "find", table, condition];
     Ok(lines(&in_workload(lab, "ovn-central", None, &args)?))
 }
 

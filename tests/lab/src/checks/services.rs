@@ -20,7 +20,7 @@ pub(super) fn check(lab: &Lab) -> Result<Vec<Outcome>> {
         let address = addresses.iter().find(|address| address.is_ipv4() == v4);
         let vip = socket(*address.with_context(|| format!("no {} ClusterIP", label(v4)))?, 80);
         let check = Check::new(format!("{} pod to ClusterIP in a custom VPC: HTTP", label(v4)), move || {
-            let get = ["ovn-nbctl", "get", "Load_Balancer", LOAD_BALANCER, "vips"];
+            let get = ["ovn-nbctl", "--no-leader-only", "get", "Load_Balancer", LOAD_BALANCER, "vips"];
             let vips = probe::in_workload(lab, "ovn-central", None, &get)?;
             ensure!(vips.contains(&format!("\"{vip}\"=")), "{LOAD_BALANCER} lacks {vip}: {vips}");
             Ok(format!("{}; {vip} in {LOAD_BALANCER}", probe::fetch_blob_at(lab, client, &vip)?))
