@@ -122,9 +122,9 @@ fn connect_vpc(cluster: &Cluster, namespace: &Namespace<'_>) -> Result<()> {
     namespace.apply(&vlan_objects(Vlan::V100))?;
     namespace.apply(&[
         custom("Vpc", "tenant", &json!({"extraExternalSubnets": ["vlan100"]})),
-        custom("Subnet", "tenant", &json!({"vpc": "tenant", "cidrBlock": CIDR})),
+        custom("Subnet", "tenant-pods", &json!({"vpc": "tenant", "cidrBlock": CIDR})),
     ])?;
-    wait_condition(cluster, "subnets", "tenant", "Ready", "True")?;
+    wait_condition(cluster, "subnets", "tenant-pods", "Ready", "True")?;
     eventually("a route to the VPC", || {
         let port = api::get(&cluster.lab, "/apis/kubeovn.io/v1/ovn-eips/tenant-vlan100")?;
         let via: IpAddr = api::text(&port, "/status/v4Ip").parse()?;
@@ -151,7 +151,7 @@ fn start_workloads(namespace: &Namespace<'_>) -> Result<()> {
     namespace.apply(&[
         workload("StatefulSet", "db", json!({})),
         workload("Deployment", "retained", json!({"ovn.kubernetes.io/ip_retain": "never"})),
-        servers::server(namespace, "tenant", "n3", &in_subnet("tenant")),
+        servers::server(namespace, "tenant", "n3", &in_subnet("tenant-pods")),
         servers::server(namespace, "over-1", "n1", &json!({})),
         servers::server(namespace, "over-3", "n3", &json!({})),
     ])?;
@@ -230,7 +230,8 @@ fn from_the_first_release_to_helm_tls_and_uninstall() -> Result<()> {
         let addresses = || anyhow::Ok(views(&kept)?.into_iter().map(|pod| pod.addresses).collect::<Vec<_>>());
         let first_addresses = addresses()?;
         scale_retained(cluster, &kept, 0)?;
-        weir(cluster, &format!("nb backup {}", cluster.lab.path("run/nb.backup").display()))?;
+        let backup = cluster.in_central(&["ovsdb-client", "backup", "unix:/run/ovn/ovnnb_db.sock"])?;
+        ensure!(backup.contains("over-1.kept"), "the documented backup command lacks the pods' ports");
 
         survive(cluster, &kept, "upgrade", || {
             let old = ovs_pods(cluster)?;
