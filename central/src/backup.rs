@@ -44,9 +44,7 @@ pub(crate) async fn restore(paths: &Paths, database: Database, mut from: impl Re
         }
         _ => bail!("the file is not a backup of {}", database.name()),
     }
-    // Other commands treat a damaged record as the end of the file, which would restore an empty database.
-    let log = Command::new("ovsdb-tool").args(["show-log", &wanted]).output().await?;
-    ensure!(log.status.success(), "the backup is damaged: {}", String::from_utf8_lossy(&log.stderr).trim());
+    tool(&["show-log", &wanted]).await.context("the backup is damaged")?;
 
     let text = output("ovsdb-client", &["get-schema", &paths.socket(database), database.name()]).await?;
     std::fs::write(&schema, &text)?;

@@ -136,6 +136,10 @@ impl<'a> Member<'a> {
             "{}; a majority of the members must be running and connected",
             if status.status == "cluster member" { "no leader" } else { &status.status }
         );
+        ensure!(
+            view.members.contains(&me),
+            "{me} is not in ovn.members; delete this pod once the others are ready"
+        );
         ensure!(!own.outdated, "waiting to rejoin the cluster as {address}");
         if own.leader && !self.schema_checked {
             self.update_schema().await?;
@@ -228,7 +232,9 @@ impl<'a> Member<'a> {
         }
         let (paths, database) = (self.paths, self.database);
         if self.report.storage == Storage::Standalone {
-            Files { paths, database, current: &Storage::Standalone }.update_schema().await?;
+            let files = Files { paths, database, current: &Storage::Standalone };
+            files.drop_damaged_end().await?;
+            files.update_schema().await?;
         }
         let mut remotes = Map::from_iter([(format!("p{}", paths.socket(database)), json!({}))]);
         for address in &self.settings.addresses {

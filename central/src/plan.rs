@@ -86,7 +86,7 @@ pub(crate) fn step(it: &Situation<'_>) -> Step {
     }
 }
 
-const UNREADABLE: &str = "the database file is unreadable and no other member has a copy; \
+pub(crate) const UNREADABLE: &str = "the database file is unreadable and no other member has a copy; \
     see \"Recovering\" in docs/high-availability.md";
 
 fn wait(reason: &str) -> Step {
@@ -108,14 +108,18 @@ fn unlisted(it: &Situation<'_>) -> Step {
 }
 
 fn single(it: &Situation<'_>) -> Step {
-    let holder = it.shared.into_iter().flat_map(|s| &s.peers).find(|(_, peer)| !peer.storage.is_empty());
-    match (&it.own.storage, holder) {
+    let own = it.own.storage.clustered().map(|own| Source::Cluster(own.cluster.clone()));
+    let source = it.shared.and_then(|shared| shared.source.as_ref());
+    let elsewhere =
+        source.filter(|source| **source != Source::Member(it.me) && Some(*source) != own.as_ref());
+    match (&it.own.storage, elsewhere) {
         (Storage::Standalone, _) => Step::Serve,
         (Storage::Unreadable, _) => wait(UNREADABLE),
         // The mounted member list may be stale.
         (Storage::Clustered(_), _) if it.shared.is_none() => Step::Serve,
-        (Storage::Missing | Storage::Joining(_), Some((holder, _))) => Step::Wait(format!(
-            "the data is on {holder}; to move it here, grow to three members and then shrink to this one"
+        (_, Some(source)) => Step::Wait(format!(
+            "this node lacks the valid copy ({source}); list a node that has it, or see \"Recovering\" in \
+             docs/high-availability.md"
         )),
         _ => Step::MakeStandalone,
     }
@@ -161,8 +165,8 @@ fn without_source(it: &Situation<'_>, shared: &Shared) -> Step {
     match (&it.own.storage, readable, holders.first()) {
         (Storage::Clustered(_), ..) => Step::Serve,
         (Storage::Standalone, None, _) => Step::Claim,
-        (Storage::Standalone, Some((other, Storage::Standalone)), _) => Step::Wait(format!(
-            "{other} also has a standalone database; choose one with `weir nb restore --from NODE`, and for sb"
+        (Storage::Standalone, Some((other, _)), _) => Step::Wait(format!(
+            "{other} also has data; choose one with `weir nb restore --from NODE`, and for sb"
         )),
         (_, Some((other, _)), _) => Step::Wait(format!("waiting for {other} to start the cluster")),
         (Storage::Unreadable, ..) => wait(UNREADABLE),
@@ -177,7 +181,14 @@ pub(crate) fn duty(it: &Situation<'_>, status: Option<&ClusterStatus>, timer: Du
     let shared = it.shared?;
     let source = status.map_or(Source::Member(it.me), |status| Source::Cluster(status.cluster_id.clone()));
     if it.own.leader && shared.source.as_ref() != Some(&source) {
-        return Some(Duty::Record(source));
+        // Without a record, a member's standalone file may be newer than this cluster.
+        let mut others =
+            it.members.iter().filter(|member| **member != it.me).map(|member| shared.peers.get(member));
+        if shared.source.is_some()
+            || others.all(|peer| peer.is_some_and(|peer| peer.storage != Storage::Standalone))
+        {
+            return Some(Duty::Record(source));
+        }
     }
     let status = status?;
     if may_change_address(it, shared, status) {

@@ -4,8 +4,9 @@ use std::fs::{self, File};
 use std::io::{BufRead, BufReader, ErrorKind};
 use std::time::SystemTime;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
+use serde_json::json;
 use tracing::{info, warn};
 
 use crate::process::output;
@@ -78,6 +79,26 @@ impl Files<'_> {
         self.install(&draft)
     }
 
+    /// `ovsdb-server` would silently cut a standalone file off at its first damaged record, which is normal
+    /// for a write that a power failure interrupted. This keeps the original, and fails if no data would be left.
+    pub(crate) async fn drop_damaged_end(&self) -> Result<()> {
+        let file = self.paths.file(self.database);
+        let log = tokio::process::Command::new("ovsdb-tool").args(["show-log", &file]).output().await?;
+        if log.status.success() {
+            return Ok(());
+        }
+        // A record takes two lines, and the first is the schema.
+        let intact =
+            String::from_utf8_lossy(&log.stdout).lines().filter(|line| line.starts_with("record ")).count();
+        ensure!(intact > 1, crate::plan::UNREADABLE);
+        warn!("dropping the damaged end of {file}: {}", String::from_utf8_lossy(&log.stderr).trim());
+        let (content, draft) = (fs::read(&file)?, self.draft("standalone")?);
+        let length: usize =
+            content.split_inclusive(|byte| *byte == b'\n').take(2 * intact).map(<[u8]>::len).sum();
+        fs::write(&draft, &content[..length])?;
+        self.install(&draft)
+    }
+
     /// Converts a standalone file to this image's schema, if it has another.
     pub(crate) async fn update_schema(&self) -> Result<()> {
         let (file, schema) = (self.paths.file(self.database), self.paths.schema(self.database));
@@ -99,8 +120,7 @@ impl Files<'_> {
             Storage::Missing | Storage::Joining(_) => {
                 warn!("creating an empty {} database", self.database.name());
                 tool(&["create", &draft, &self.paths.schema(self.database)]).await?;
-                let insert =
-                    serde_json::json!({"op": "insert", "table": self.database.global_table(), "row": {}});
+                let insert = json!({"op": "insert", "table": self.database.global_table(), "row": {}});
                 tool(&["transact", &draft, &format!("[\"{}\", {insert}]", self.database.name())]).await?
             }
         };

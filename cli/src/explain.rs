@@ -73,7 +73,12 @@ impl Subject {
 pub(crate) fn run(cluster: &Cluster, options: &Explain) -> Result<ExitCode> {
     let subject = Subject::new(cluster, options);
     let object = cluster.find(&subject.resource, &subject.namespace, &subject.name)?;
-    ensure!(object.is_some(), "{} {} not found", subject.kind, subject.path());
+    ensure!(
+        object.is_some(),
+        "{} {} not found; --verbose shows what the controller still has",
+        subject.kind,
+        subject.path()
+    );
     let object = object.unwrap_or_default();
     let selector =
         format!("--field-selector=type=Warning,involvedObject.uid={}", field(&object, "/metadata/uid"));

@@ -98,7 +98,11 @@ fn three_members(#[case] hosts: &str, #[case] source: &str, #[case] expected: &s
 #[case(1, "s", "A", "Serve")]
 #[case(1, "A A A", "A", "MakeStandalone")]
 #[case(1, "x", "1", "Wait")]
-#[case(1, "- s", "2", "Wait")]
+#[case(1, "-", "2", "Wait")]
+#[case(1, "-", "1", "MakeStandalone")]
+#[case(1, "jA", "A", "Wait")]
+#[case(1, "A", "B", "Wait")]
+#[case(1, "A", "", "MakeStandalone")]
 #[case(2, "s s", "1", "Wait")]
 #[case(2, "A A A", "A", "Serve")]
 #[case(2, "s A A", "1", "Wait")]
@@ -205,4 +209,12 @@ fn the_lock_of_northd(#[case] holder: Option<u8>, #[case] dead: &[u8], #[case] f
     }
     let status = status(&[1, 2, 3][..3 - dead.len()], dead);
     assert_eq!(duty(&case.situation(), Some(&status), TIMER), freed.then_some(Duty::Reconnect));
+}
+
+#[rstest]
+#[case("A* A s")]
+#[case("A* A ?")]
+fn a_cluster_is_not_recorded_while_a_standalone_file_may_be_newer(#[case] hosts: &str) {
+    let case = Case::new(1, &[1, 2, 3], hosts, "");
+    assert_eq!(duty(&case.situation(), Some(&status(&[1, 2], &[3])), TIMER), None);
 }

@@ -147,3 +147,26 @@ fn a_restore_keeps_uuids_and_the_leader_token() {
     assert_eq!(contents(), before);
     assert_eq!(nbctl("get NB_Global . external_ids:weir-epoch"), "\"2\"");
 }
+
+#[test]
+fn a_damaged_standalone_file_is_never_served_empty() {
+    let mut cluster = Cluster::new(&[1]);
+    cluster.healthy(&[1]);
+    let switch = add_switch(&cluster, 1, "kept");
+    cluster.kill(1);
+    let file = cluster.path(1, "ovnnb_db.db");
+    let intact = fs::read_to_string(&file).unwrap();
+
+    let first_record_damaged =
+        intact.replacen("\"NB_Global\":{\"", "\"NB_Glob##\":{\"", 2).replacen("NB_Glob##", "NB_Global", 1);
+    fs::write(&file, &first_record_damaged).unwrap();
+    cluster.start(1);
+    cluster.until(|| {
+        cluster.probe(1).err().filter(|why| why.contains("unreadable")).ok_or("not reported".into())
+    });
+    assert_eq!(fs::read_to_string(&file).unwrap(), first_record_damaged);
+
+    fs::write(&file, format!("{intact}OVSDB JSON 99 torn")).unwrap();
+    cluster.healthy(&[1]);
+    assert_eq!(uuid(&cluster, 1, "kept"), switch);
+}

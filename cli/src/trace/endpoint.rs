@@ -114,6 +114,16 @@ impl Destination {
             let Ok(port) = port else {
                 return Self::service(cluster, text, ipv6).or(port.map(|_| Self::default()));
             };
+            if port.kind == "Node" && !text.starts_with("node//") {
+                // A host-network pod has its node's own address, not that of ovn0.
+                let internal =
+                    items(&port.object["status"]["addresses"]).filter(|it| it["type"] == "InternalIP");
+                let addresses = internal.filter_map(|it| field(it, "/address").parse::<IpAddr>().ok());
+                return Ok(Self {
+                    address: addresses.max_by_key(|ip| ip.is_ipv6() == ipv6),
+                    ..Self::default()
+                });
+            }
             return Ok(Self {
                 address: port.address(keys::IP_ADDRESS, ipv6),
                 port: Some(port),

@@ -113,9 +113,15 @@ pub(crate) fn trace(cluster: &Cluster, options: &Options, on_nodes: bool) -> Res
     }
 
     let packet = Packet::new(cluster, &source, destination.ip()?, protocol, request.mac)?;
-    if packet.from == packet.to {
+    let wanted = destination.port.as_ref().filter(|port| port.kind == "Pod");
+    if packet.from == packet.to && wanted.is_none_or(|port| port.logical == source.logical) {
         let summary = format!("delivered to {} {} itself", source.kind, source.name);
         return Ok(Report { verdict: Verdict::Delivered, summary, hops, ..Report::default() });
+    }
+    if let Some(summary) =
+        nodes::bypasses_ovn(cluster, &packet).filter(|_| destination.service_name().is_none())
+    {
+        return Ok(Report { verdict: Verdict::Unknown, summary, hops, ..Report::default() });
     }
     let ovn_trace = logical::run(cluster, &packet, "new")?;
     let context = explain::Context::load(cluster, &packet, destination.service_name())?;
@@ -128,10 +134,32 @@ pub(crate) fn trace(cluster: &Cluster, options: &Options, on_nodes: bool) -> Res
     if let Some(target) = &target {
         arrive(cluster, &mut report, &received, target)?;
     }
+    let missed = |wanted: &&Port| target.as_ref().is_none_or(|target| target.logical != wanted.logical);
+    if let Some(wanted) = wanted.filter(missed).filter(|_| !matches!(protocol, Protocol::Arp(_))) {
+        miss(&mut report, &source, wanted);
+    }
     if on_nodes {
         nodes::check(cluster, &mut report, &packet, target.as_ref());
     }
     Ok(report)
+}
+
+/// Corrects a report whose packet goes somewhere else than to the pod that was named.
+fn miss(report: &mut Report, source: &Port, wanted: &Port) {
+    if report.verdict != Verdict::Delivered {
+        return;
+    }
+    let [from, to] = [source, wanted].map(|port| port.annotation(crds::keys::LOGICAL_ROUTER));
+    let on_vlan = !wanted.annotation(crds::keys::PROVIDER_NETWORK).is_empty();
+    let (name, instead) = (&wanted.name, &report.summary);
+    (report.verdict, report.summary) = if from != to && !on_vlan {
+        (
+            Verdict::Dropped,
+            format!("Pod {name} is in Vpc {to}, to which this address does not lead: {instead}"),
+        )
+    } else {
+        (Verdict::Unknown, format!("unknown whether it reaches Pod {name}: {instead}"))
+    };
 }
 
 /// Completes a report whose packet reaches a pod or a node, and follows a pod's reply.

@@ -69,6 +69,14 @@ fn last_warning(cluster: &Cluster, port: &Port) -> Option<String> {
     Some(field(crate::health::network_warning(&port.object, events.iter())?, "/message").to_owned())
 }
 
+/// A node sends to the pod network through `ovn0`, and everything else through its own interfaces.
+pub(super) fn bypasses_ovn(cluster: &Cluster, packet: &Packet<'_>) -> Option<String> {
+    let node = Some(&packet.source.node).filter(|_| packet.source.kind == "Node")?;
+    let route = Switch::on(cluster, node).ok()?.run(&["ip", "route", "get", &packet.to.to_string()]).ok()?;
+    let device = super::logical::between(&route, " dev ", " ").filter(|device| *device != "ovn0")?;
+    Some(format!("unknown: node {node} sends this through {device}, so it does not enter OVN there"))
+}
+
 /// Adds the source node's own trace, and corrects a verdict that the nodes do not bear out.
 pub(super) fn check(cluster: &Cluster, report: &mut Report, packet: &Packet<'_>, target: Option<&Port>) {
     let from = &packet.source.node;

@@ -164,6 +164,11 @@ fn subnets_and_vpcs() -> Result<()> {
     agrees(&cluster, &client, &closed.addresses, PORT, Some("Subnet closed: it is private"))?;
     agrees(&cluster, &island, &client.addresses, PORT, Some("Vpc island: it has no route"))?;
 
+    says(&cluster, "nets/client nets/island", "dropped", "Pod nets/island is in Vpc island")?;
+    servers::blocked(&cluster, &client.source(), &island.addresses[..1], PORT)?;
+    let outside = outside_address(&cluster, family.v4())?;
+    says(&cluster, &format!("node//n1 {outside}"), "unknown", "does not enter OVN")?;
+
     namespace.apply(&[servers::server(&namespace, "starved", "n1", &in_subnet("full"))])?;
     let report = says(&cluster, "nets/client nets/starved", "dropped", "Pod nets/starved has no address")?;
     ensure!(report["summary"].to_string().contains("NoAvailableAddress"), "{}", report["summary"]);
