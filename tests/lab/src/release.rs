@@ -37,7 +37,8 @@ pub fn make_image(cache: &Cache, checkout: &Path, name: &str, archive: &Path) ->
         make.arg(format!("IMAGE_FLAGS={} {}", BUILD_FLAGS.join(" "), buildah.policy_flag()));
         check(make.current_dir(checkout))
     })?;
-    // Intermediate stages would otherwise pile up; Cargo's cache mount stays.
+    // Intermediate stages and their containers would otherwise pile up; Cargo's cache mount stays.
+    check(&mut buildah.command(["rm", "--all"]))?;
     check(&mut buildah.command(["rmi", "--prune"]))?;
     buildah.save(name, archive)
 }
