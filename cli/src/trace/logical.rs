@@ -31,9 +31,20 @@ pub(super) fn run(cluster: &Cluster, packet: &Packet<'_>, state: &str) -> Result
     // ovn-trace picks one of several backends at random, and does not say which.
     let first = trace(&[])?;
     match backends(&first)[..] {
-        [backend, _, ..] => trace(&[&format!("--lb-dst={backend}")]),
+        [backend, _, ..] => Ok(splice(&first, &trace(&[&format!("--lb-dst={backend}")])?)),
         _ => Ok(first),
     }
+}
+
+/// With `--lb-dst`, ovn-trace translates the packet before the load balancer's table, which then does not
+/// match. So this takes the plain trace up to that table, and the pinned one after it.
+fn splice(plain: &str, pinned: &str) -> String {
+    let table = |line: &str| line.trim().split_once(". ")?.0.parse::<u8>().ok();
+    let end = plain.lines().position(|line| line.contains("(backends=")).unwrap_or_default();
+    let head: Vec<_> = plain.lines().take(end + 1).collect();
+    let balancer = head.iter().rev().find_map(|line| table(line));
+    let tail = pinned.lines().skip_while(|line| table(line) <= balancer);
+    head.into_iter().chain(tail).flat_map(|line| [line, "\n"]).collect()
 }
 
 /// The backends of the first load balancer action in the text.
@@ -69,4 +80,22 @@ pub(super) fn parse(trace: &str) -> Vec<Step> {
 /// The text after the first `start`, up to the next `end`.
 pub(super) fn between<'a>(text: &'a str, start: &str, end: &str) -> Option<&'a str> {
     Some(text.split_once(start)?.1.split_once(end)?.0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pinned_trace_keeps_the_load_balancer() {
+        let flow = |table, stage, action| {
+            format!("{table:2}. {stage} (northd.c:1): 1, priority 5, uuid a\n    {action}\n")
+        };
+        let start = format!("ingress(dp=\"s\", inport=\"p\")\n{}", flow(6, "pre", "ct_lb_mark;"));
+        let plain = [start.clone(), flow(13, "lb", "ct_lb_mark(backends=a,b);"), flow(28, "to_b", "output;")];
+        let pinned = [start, flow(8, "acl", "next;"), flow(28, "to_a", "output;")];
+        let steps = parse(&splice(&plain.concat(), &pinned.concat()));
+        assert_eq!(steps.iter().map(|step| &*step.stage).collect::<Vec<_>>(), ["pre", "lb", "to_a"]);
+        assert_eq!((backends(&steps[1].actions), &*steps[2].datapath), (vec!["a", "b"], "s"));
+    }
 }
