@@ -304,7 +304,7 @@ async fn a_conversion_reaches_the_clients_of_every_member() {
     std::fs::write(&file, schema.to_string()).unwrap();
     let (remote, file) = (format!("unix:{}", member.socket().display()), file.display().to_string());
     member.root().run("usr/bin/ovsdb-client", member.directory(), &["convert", &remote, &file]).unwrap();
-    for (session, events) in &mut sessions {
+    for (_, events) in &mut sessions {
         let mut told = false;
         loop {
             match next(events).await {
@@ -320,6 +320,9 @@ async fn a_conversion_reaches_the_clients_of_every_member() {
                 _ => {}
             }
         }
+    }
+    // Only now, since a member that reloads late would see another client's write.
+    for (session, _) in &sessions {
         let paint = Operation::update("Logical_Switch").by("name", "before").column("colour", "red").build();
         session.transact(vec![paint]).await.unwrap();
     }
