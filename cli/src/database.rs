@@ -17,8 +17,9 @@ use crate::print;
 /// One of OVN's databases.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Database {
-    short: &'static str,
-    name: &'static str,
+    /// `nb` or `sb`.
+    pub(crate) short: &'static str,
+    pub(crate) name: &'static str,
 }
 
 pub(crate) const NORTHBOUND: Database = Database { short: "nb", name: "OVN_Northbound" };

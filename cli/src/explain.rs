@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::process::ExitCode;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result};
 use crds::keys;
 use serde_json::{Value, json};
 
@@ -73,16 +73,14 @@ impl Subject {
 pub(crate) fn run(cluster: &Cluster, options: &Explain) -> Result<ExitCode> {
     let subject = Subject::new(cluster, options);
     let object = cluster.find(&subject.resource, &subject.namespace, &subject.name)?;
-    ensure!(
-        object.is_some(),
-        "{} {} not found; --verbose shows what the controller still has",
-        subject.kind,
-        subject.path()
-    );
-    let object = object.unwrap_or_default();
-    let selector =
-        format!("--field-selector=type=Warning,involvedObject.uid={}", field(&object, "/metadata/uid"));
-    let mut warnings = cluster.list(&["events", "--all-namespaces", &selector])?;
+    let object = object.with_context(|| {
+        format!(
+            "{} {} not found; --verbose shows what the controller still has",
+            subject.kind,
+            subject.path()
+        )
+    })?;
+    let mut warnings = cluster.warnings(&object, "--all-namespaces")?;
     warnings.sort_by(|a, b| field(a, "/lastTimestamp").cmp(field(b, "/lastTimestamp")));
 
     let mut lines = Vec::new();

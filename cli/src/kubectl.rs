@@ -73,6 +73,12 @@ impl Cluster {
         Ok(serde_json::from_value(serde_json::from_slice::<Value>(&list)?["items"].take())?)
     }
 
+    /// The warning events of an object. `scope` is `--all-namespaces` or a `--namespace` flag.
+    pub(crate) fn warnings(&self, object: &Value, scope: &str) -> Result<Vec<Value>> {
+        let uid = field(object, "/metadata/uid");
+        self.list(&["events", scope, &format!("--field-selector=type=Warning,involvedObject.uid={uid}")])
+    }
+
     /// The namespace that Weir runs in.
     pub(crate) fn namespace(&self) -> &str {
         &self.namespace
@@ -157,6 +163,11 @@ impl Cluster {
         }
     }
 
+    /// The container that runs Open vSwitch on a node.
+    pub(crate) fn ovs(&self, node: &str) -> Result<Container> {
+        Ok(Container { pod: self.pod("app=ovs", Some(node))?, container: "openvswitch" })
+    }
+
     /// Replaces this process with `kubectl exec`. Returns only on failure.
     pub(crate) fn exec(&self, container: &Container, program: &[OsString]) -> Result<ExitCode> {
         let mut command = self.command();
@@ -193,6 +204,5 @@ pub(crate) fn program(name: &str, arguments: &[OsString]) -> Vec<OsString> {
 
 /// Runs a program of Open vSwitch on a node.
 pub(crate) fn switch(cluster: &Cluster, name: &str, pass: &PassNode) -> Result<ExitCode> {
-    let container = Container { pod: cluster.pod("app=ovs", Some(&pass.node))?, container: "openvswitch" };
-    cluster.exec(&container, &program(name, &pass.arguments))
+    cluster.exec(&cluster.ovs(&pass.node)?, &program(name, &pass.arguments))
 }

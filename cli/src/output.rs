@@ -1,5 +1,6 @@
 //! Output formats and colour.
 
+use std::borrow::Borrow;
 use std::io::IsTerminal;
 
 use serde::Serialize;
@@ -35,4 +36,12 @@ pub(crate) fn paint(text: &str, good: Option<bool>) -> String {
     }
     let colour = good.map_or(33, |good| if good { 32 } else { 31 });
     format!("\x1b[{colour}m{text}\x1b[0m")
+}
+
+/// Joins up to `shown` names and counts the rest.
+pub(crate) fn first_few(names: &[impl Borrow<str>], shown: usize) -> String {
+    match names.split_at_checked(shown) {
+        Some((first, rest)) if !rest.is_empty() => format!("{} and {} more", first.join(", "), rest.len()),
+        _ => names.join(", "),
+    }
 }

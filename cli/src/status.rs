@@ -12,7 +12,7 @@ use crate::arguments::Status;
 use crate::diagnostics;
 use crate::health::{Failing, Snapshot, Usage, is_ready};
 use crate::kubectl::{Cluster, field, items};
-use crate::output::paint;
+use crate::output::{first_few, paint};
 
 /// Workloads that every installation has, with their pods' `app` label.
 const COMPONENTS: [(&str, &str); 4] = [
@@ -139,10 +139,7 @@ fn leader(status: &Value) -> Line {
 }
 
 fn some_of(names: &[&str]) -> String {
-    match names.split_at_checked(3) {
-        Some((first, rest)) if !rest.is_empty() => format!("{} and {} more", first.join(", "), rest.len()),
-        _ => names.join(", "),
-    }
+    first_few(names, 3)
 }
 
 fn text(summary: &Summary) -> String {

@@ -231,6 +231,17 @@ impl Replica {
     pub fn tables(&self) -> impl Iterator<Item = &Table> + '_ {
         self.tables.iter().map(|t| &**t)
     }
+    /// The changes that lead from an empty replica to this one.
+    pub fn as_inserts(&self) -> Vec<RowChange> {
+        let rows = self.tables().flat_map(Table::rows);
+        rows.map(|row| RowChange {
+            table: row.table().clone(),
+            uuid: row.uuid,
+            old: None,
+            new: Some(row.clone()),
+        })
+        .collect()
+    }
     /// A row of a table.
     pub fn row(&self, table: &str, uuid: &Uuid) -> Option<&Arc<Row>> {
         self.table(table)?.get(uuid)

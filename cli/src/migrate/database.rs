@@ -4,33 +4,24 @@ use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
 use super::api::Api;
+use crate::database::{Database, NORTHBOUND, SOUTHBOUND};
 
-#[derive(Clone, Copy)]
-pub(super) struct Database {
-    /// `nb` or `sb`.
-    pub(super) short: &'static str,
-    name: &'static str,
+pub(super) const DATABASES: [Database; 2] = [NORTHBOUND, SOUTHBOUND];
+
+fn client(api: &Api, pod: &str, database: Database, command: &str) -> Result<Vec<u8>> {
+    let socket = format!("unix:/var/run/ovn/ovn{}_db.sock", database.short);
+    api.exec(pod, "ovn-central", &["ovsdb-client", "--no-leader-only", command, &socket, database.name])
 }
 
-pub(super) const DATABASES: [Database; 2] =
-    [Database { short: "nb", name: "OVN_Northbound" }, Database { short: "sb", name: "OVN_Southbound" }];
+pub(super) fn schema(api: &Api, pod: &str, database: Database) -> Result<Value> {
+    Ok(serde_json::from_slice(&client(api, pod, database, "get-schema")?)?)
+}
 
-impl Database {
-    fn client(self, api: &Api, pod: &str, command: &str) -> Result<Vec<u8>> {
-        let socket = format!("unix:/var/run/ovn/ovn{}_db.sock", self.short);
-        api.exec(pod, "ovn-central", &["ovsdb-client", "--no-leader-only", command, &socket, self.name])
-    }
-
-    pub(super) fn schema(self, api: &Api, pod: &str) -> Result<Value> {
-        Ok(serde_json::from_slice(&self.client(api, pod, "get-schema")?)?)
-    }
-
-    /// The content as a standalone database file.
-    pub(super) fn backup(self, api: &Api, pod: &str) -> Result<Vec<u8>> {
-        let file = self.client(api, pod, "backup")?;
-        check_backup(&file).with_context(|| format!("the backup of {} is incomplete", self.name))?;
-        Ok(file)
-    }
+/// The content as a standalone database file.
+pub(super) fn backup(api: &Api, pod: &str, database: Database) -> Result<Vec<u8>> {
+    let file = client(api, pod, database, "backup")?;
+    check_backup(&file).with_context(|| format!("the backup of {} is incomplete", database.name))?;
+    Ok(file)
 }
 
 /// A backup is two records, the schema and the data, of a header line and a JSON line each.

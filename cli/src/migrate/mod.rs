@@ -191,7 +191,7 @@ fn back_up(api: &Api, backup: &Backup, found: &Installation, plan: &Plan) -> Res
     eprintln!("Backing up to {}", backup.path.display());
     let pod = found.database_pod()?;
     for database in database::DATABASES {
-        backup.write(&format!("ovn{}_db.db", database.short), &database.backup(api, pod)?)?;
+        backup.write(&format!("ovn{}_db.db", database.short), &database::backup(api, pod, database)?)?;
     }
     backup.save(RESOURCES, &json!({"apiVersion": "v1", "kind": "List", "items": found.resources}))?;
     backup.write(VALUES, serde_yaml_ng::to_string(&plan.values)?.as_bytes())?;

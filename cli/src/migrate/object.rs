@@ -110,9 +110,5 @@ pub(super) fn describe(pod: &Value) -> String {
 
 /// Joins the first few names.
 pub(super) fn abridged(names: &[String]) -> String {
-    const SHOWN: usize = 8;
-    match names.split_at_checked(SHOWN) {
-        Some((first, rest)) if !rest.is_empty() => format!("{} and {} more", first.join(", "), rest.len()),
-        _ => names.join(", "),
-    }
+    crate::output::first_few(names, 8)
 }

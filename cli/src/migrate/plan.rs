@@ -9,8 +9,7 @@ use super::checks;
 use super::installation::{Installation, LEASE};
 use super::object::{find, id, kind};
 
-/// Components that only observe or validate, and have no counterpart in Weir. The webhook's registration
-/// goes before its server.
+/// Kube-OVN's components that only observe or validate. The webhook's registration goes before its server.
 const LEFTOVERS: [&str; 7] = [
     "ValidatingWebhookConfiguration/kube-ovn-webhook",
     "Deployment/kube-ovn-webhook",

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::api::Api;
 use super::checks::compare_schemas;
-use super::database::DATABASES;
+use super::database::{self, DATABASES};
 use super::installation::{AGENT, CONTROLLER, Installation};
 use super::object::{container, describe, items, pod_spec, words};
 use super::plan::Plan;
@@ -87,7 +87,7 @@ fn query(api: &Api, found: &Installation, plan: &Plan) -> Result<Preview> {
     for database in DATABASES {
         let file = format!("/usr/share/ovn/ovn-{}.ovsschema", database.short);
         let new = serde_json::from_slice(&api.exec(POD, CONTAINER, &["cat", &file])?)?;
-        let running = database.schema(api, found.database_pod()?)?;
+        let running = database::schema(api, found.database_pod()?, database)?;
         let unknown = compare_schemas(&running, &new, plan.member_nodes.len() > 1);
         preview.unknown_columns.extend(unknown.map_err(|problem| anyhow!(problem))?);
     }

@@ -39,7 +39,7 @@ pub(crate) fn tcpdump(cluster: &Cluster, arguments: &[String]) -> Result<ExitCod
     ensure!(!node.is_empty(), "pod {namespace}/{name} is not scheduled");
     let mut program = vec!["tcpdump".to_owned(), "-nn".to_owned()];
     if pod["spec"]["hostNetwork"] != true {
-        let switch = Container { pod: cluster.pod("app=ovs", Some(node))?, container: "openvswitch" };
+        let switch = cluster.ovs(node)?;
         let owner = [("pod_namespace", &*namespace), ("pod_name", name)];
         let [namespace, name] =
             owner.map(|(key, value)| format!("external_ids:{key}={}", Value::from(value)));

@@ -89,9 +89,8 @@ impl<'a> Probes<'a> {
     fn probe(&self, pod: &Value) -> Result<Probe, String> {
         let node = field(pod, "/spec/nodeName").to_owned();
         if !is_ready(pod) {
-            let selector =
-                format!("--field-selector=type=Warning,involvedObject.uid={}", field(pod, "/metadata/uid"));
-            let events = self.cluster.list(&["events", &selector]).unwrap_or_default();
+            let scope = format!("--namespace={}", self.cluster.namespace());
+            let events = self.cluster.warnings(pod, &scope).unwrap_or_default();
             let event = crate::health::network_warning(pod, events.iter()).or(events.last());
             return Err(format!(
                 "no pod starts on {node}: {}",

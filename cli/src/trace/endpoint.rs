@@ -40,7 +40,7 @@ impl Port {
             kind: "Node",
             name: name.into(),
             node: name.into(),
-            logical: format!("node-{name}"),
+            logical: crds::names::node_port(name),
             object,
         })
     }
@@ -52,7 +52,8 @@ impl Port {
         }
         let (namespace, name) = (field(&object, "/metadata/namespace"), field(&object, "/metadata/name"));
         let owner = object["metadata"]["annotations"][keys::VIRTUAL_MACHINE].as_str().unwrap_or(name);
-        let (name, logical) = (format!("{namespace}/{name}"), format!("{owner}.{namespace}"));
+        let (name, logical) =
+            (format!("{namespace}/{name}"), crds::names::pod_port(owner, namespace, keys::DEFAULT_PROVIDER));
         Ok(Self { kind: "Pod", name, node, logical, object })
     }
 

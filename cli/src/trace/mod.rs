@@ -118,8 +118,8 @@ pub(crate) fn trace(cluster: &Cluster, options: &Options, on_nodes: bool) -> Res
         let summary = format!("delivered to {} {} itself", source.kind, source.name);
         return Ok(Report { verdict: Verdict::Delivered, summary, hops, ..Report::default() });
     }
-    if let Some(summary) =
-        nodes::bypasses_ovn(cluster, &packet).filter(|_| destination.service_name().is_none())
+    if destination.service_name().is_none()
+        && let Some(summary) = nodes::bypasses_ovn(cluster, &packet)
     {
         return Ok(Report { verdict: Verdict::Unknown, summary, hops, ..Report::default() });
     }

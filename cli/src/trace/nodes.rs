@@ -13,7 +13,7 @@ struct Switch<'a>(&'a Cluster, Container);
 
 impl<'a> Switch<'a> {
     fn on(cluster: &'a Cluster, node: &str) -> Result<Self> {
-        Ok(Self(cluster, Container { pod: cluster.pod("app=ovs", Some(node))?, container: "openvswitch" }))
+        Ok(Self(cluster, cluster.ovs(node)?))
     }
 
     fn run(&self, program: &[&str]) -> Result<String> {
@@ -63,9 +63,7 @@ pub(super) fn without_network(cluster: &Cluster, port: &Port) -> Option<String> 
 }
 
 fn last_warning(cluster: &Cluster, port: &Port) -> Option<String> {
-    let selector =
-        format!("--field-selector=type=Warning,involvedObject.uid={}", field(&port.object, "/metadata/uid"));
-    let events = cluster.list(&["events", "--all-namespaces", &selector]).ok()?;
+    let events = cluster.warnings(&port.object, "--all-namespaces").ok()?;
     Some(field(crate::health::network_warning(&port.object, events.iter())?, "/message").to_owned())
 }
 

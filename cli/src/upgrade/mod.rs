@@ -71,7 +71,8 @@ pub(crate) fn run(cluster: &Cluster, options: &Options) -> Result<ExitCode> {
 pub(crate) async fn finish(client: &Client, namespace: &str, pace: &Pace) -> Result<()> {
     let rollout = Rollout { client, namespace, pace };
     rollout.wait_rolled_out(CENTRAL).await?;
-    restart_ovs(client, namespace, pace).await?;
+    rollout.restart(OVS).await?;
+    rollout.wait_rolled_out(OVS).await?;
     rollout.wait_rolled_out(CONTROLLER).await?;
     // A pod on a node that is down uses up maxUnavailable, which stalls the DaemonSet's own rollout.
     if rollout.read(DAEMON).await?.pods.iter().any(PodState::is_left_out) {
@@ -80,13 +81,6 @@ pub(crate) async fn finish(client: &Client, namespace: &str, pace: &Pace) -> Res
     rollout.wait_rolled_out(DAEMON).await?;
     say("the upgrade is complete");
     Ok(())
-}
-
-/// Replaces outdated `ovs-ovn` pods one at a time, and stops at the first node that does not recover.
-pub(crate) async fn restart_ovs(client: &Client, namespace: &str, pace: &Pace) -> Result<()> {
-    let rollout = Rollout { client, namespace, pace };
-    rollout.restart(OVS).await?;
-    rollout.wait_rolled_out(OVS).await
 }
 
 struct Rollout<'a> {
@@ -135,6 +129,7 @@ impl Rollout<'_> {
         Ok(())
     }
 
+    /// Replaces outdated pods one at a time, and stops at the first node that does not recover.
     async fn restart(&self, name: Name) -> Result<()> {
         loop {
             let look = async || Ok(plan::next(&self.read(name).await?));

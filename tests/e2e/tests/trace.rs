@@ -14,7 +14,7 @@ use lab::progress::say;
 use serde_json::{Value, json};
 
 fn trace(cluster: &Cluster, line: &str) -> Result<String> {
-    cluster.kubectl(&format!("ko trace {line}").split(' ').collect::<Vec<_>>())
+    e2e::databases::ko(cluster, &format!("trace {line}"))
 }
 
 /// Waits until the trace has that verdict and its summary contains `cause`.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use ovsdb::{RowChange, Uuid};
+use ovsdb::Uuid;
 
 use super::index::Index;
 use super::pending::Item;
@@ -16,17 +16,8 @@ impl Commit {
     /// the replica.
     pub fn verify(&self, config: &Config, desired: &Desired, found: &mut Differences) {
         let Some(replica) = self.index.replica().filter(|_| self.live) else { return };
-        let rows = replica.tables().flat_map(|table| table.rows());
-        let changes: Vec<RowChange> = rows
-            .map(|row| RowChange {
-                table: row.table().clone(),
-                uuid: row.uuid,
-                old: None,
-                new: Some(row.clone()),
-            })
-            .collect();
         let mut fresh = Index::default();
-        fresh.apply(config, replica.clone(), &changes);
+        fresh.apply(config, replica.clone(), &replica.as_inserts());
         self.index.verify(&fresh, found);
 
         let keys: BTreeSet<&RowKey> =

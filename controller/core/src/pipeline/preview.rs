@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use ovsdb::RowChange;
 use serde::Serialize;
 
 use super::Core;
@@ -44,15 +43,7 @@ impl Core {
     /// `None` until everything is loaded.
     pub fn fork(&self) -> Option<Fork> {
         let replica = self.commit.replica().filter(|_| self.started)?.clone();
-        let rows = replica.tables().flat_map(|table| table.rows());
-        let changes = rows
-            .map(|row| RowChange {
-                table: row.table().clone(),
-                uuid: row.uuid,
-                old: None,
-                new: Some(row.clone()),
-            })
-            .collect();
+        let changes = replica.as_inserts();
         let mut inputs: Vec<_> =
             self.world.lists().map(|(kind, objects)| Input::Listed(kind, objects)).collect();
         inputs.push(Input::NbLoaded { replica, changes, schema: self.schema.0.clone()? });
