@@ -5,6 +5,7 @@
 
 #[macro_use]
 mod object;
+pub mod gateway;
 pub mod keys;
 pub mod kinds;
 pub mod names;
