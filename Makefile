@@ -23,7 +23,7 @@ IMAGE_ARGS := BASE_IMAGE RUST_IMAGE GO_IMAGE CARGO_PROFILE
 LIFECYCLE := test-ha test-upgrade test-migrate test-package
 export CARGO_TERM_COLOR ?= never
 
-.PHONY: $(LIFECYCLE) image help lab lab-down check test lint unit e2e test-kernel conformance bench bench-ovsdb soak soak-e2e fuzz tools shim shim-arm64 generate clean bootstrap ui-tools
+.PHONY: $(LIFECYCLE) image help lab lab-down check test lint unit e2e test-kernel conformance bench bench-ovsdb bench-gateway soak soak-e2e fuzz tools shim shim-arm64 generate clean bootstrap ui-tools
 
 help: ## List the tasks
 	@grep -hE '^([a-z0-9-]+|[$$].LIFECYCLE.):.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/; s/^[$$].LIFECYCLE./test-NAME/' | expand -t 20
@@ -102,7 +102,7 @@ conformance: $(LAB) tools ## Kubernetes' e2e suite (SUITE=network, netpol) or al
 	@for suite in $(SUITE); do \
 	  echo "== end-to-end tests, $$suite"; scripts/e2e.sh $(LAB) $(E2E_LAB)-$$suite $$suite || exit 1; done
 
-bench: bench-ovsdb bench-cni bench-controller ## All benchmarks; see docs/performance.md and docs/ovsdb.md
+bench: bench-ovsdb bench-cni bench-controller bench-gateway ## All benchmarks; see docs/performance.md and docs/ovsdb.md
 
 bench-ovsdb: $(LAB) tools ## Compare the OVSDB client with ovn-nbctl and Python
 	@scripts/bench-ovsdb.sh
@@ -113,6 +113,9 @@ bench-cni: $(LAB) tools shim ## Time CNI ADD and DEL against real OVS and OVN
 bench-controller: $(LAB) tools ## The controller at scale: 150,000 pods (WEIR_BENCH_PODS, _NODES, _SUBNETS), 10,000 Services and policies; IPAM
 	@$(CARGO) bench -p controller --bench ipam
 	@WEIR_OVS_ROOT="$$($(LAB) ovs-root)" $(CARGO) bench -p controller --bench scale
+
+bench-gateway: $(LAB) tools ## Time and memory of the gateway agent with 100 and 1,000 NAT rules
+	@$(CARGO) bench -q -p gateway --bench apply
 
 soak: soak-ovsdb soak-cni soak-controller soak-e2e shim-arm64 ## All long-running tests, and the arm64 build
 

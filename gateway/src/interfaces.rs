@@ -1,0 +1,129 @@
+//! The pod's two interfaces: their settings, the EIPs, and announcements.
+//!
+//! EIPs are added as /32 and /128, with a route to their subnet. That tells them from the pod's own addresses after a
+//! restart, and removing one never takes others with it, as removing a primary IPv4 address would.
+
+use std::collections::{BTreeSet, HashSet};
+use std::net::IpAddr;
+
+use anyhow::{Context, Result, ensure};
+use crds::gateway::{Config, EXTERNAL_INTERFACE, INTERNAL_INTERFACE};
+use daemon::host::netlink::{Link, Netlink};
+use daemon::host::sys::{
+    PacketSocket, gratuitous_arp, read_sysctl, unsolicited_neighbour_advertisement, write_sysctl,
+};
+use ipnet::IpNet;
+
+pub(crate) struct Interfaces {
+    pub(crate) internal: Link,
+    pub(crate) external: Link,
+    /// The global addresses of the internal interface.
+    pub(crate) internal_addresses: Vec<IpNet>,
+    /// Those of the external interface, without EIPs.
+    pub(crate) external_addresses: Vec<IpNet>,
+    eips: BTreeSet<IpNet>,
+}
+
+impl Interfaces {
+    pub(crate) async fn read(netlink: &Netlink) -> Result<Self> {
+        let link = async |name| {
+            netlink.link(name).await?.with_context(|| format!("the pod has no interface {name}"))
+        };
+        let (internal, external) = (link(INTERNAL_INTERFACE).await?, link(EXTERNAL_INTERFACE).await?);
+        let addresses = netlink.addresses(None).await?;
+        let of = |index| addresses.iter().filter(move |a| a.index == index && !a.link_scope).map(|a| a.net);
+        let is_eip = |net: &IpNet| net.prefix_len() == net.max_prefix_len();
+        Ok(Self {
+            internal_addresses: of(internal.index).collect(),
+            external_addresses: of(external.index).filter(|net| !is_eip(net)).collect(),
+            eips: of(external.index).filter(is_eip).collect(),
+            internal,
+            external,
+        })
+    }
+
+    /// Without an address of its own, the kernel would masquerade to the pod's address in the VPC.
+    pub(crate) fn check(&self, config: &Config) -> Result<()> {
+        for gateway in config.external_gateways.iter().filter(|_| config.egress.is_some()) {
+            ensure!(
+                self.external_addresses.iter().any(|net| net.addr().is_ipv6() == gateway.is_ipv6()),
+                "{EXTERNAL_INTERFACE} has no address of the family of {gateway} to masquerade to"
+            );
+        }
+        Ok(())
+    }
+
+    /// Every address of the pod.
+    pub(crate) fn local(&self) -> HashSet<IpAddr> {
+        let all = self.internal_addresses.iter().chain(&self.external_addresses).chain(&self.eips);
+        all.map(IpNet::addr).collect()
+    }
+
+    /// Enables forwarding and sets the EIPs. Those that it adds are appended to `added`.
+    pub(crate) async fn reconcile(
+        &mut self,
+        netlink: &Netlink,
+        config: &Config,
+        added: &mut Vec<IpAddr>,
+    ) -> Result<()> {
+        write_settings(config)?;
+        for link in [&self.internal, &self.external].into_iter().filter(|link| !link.up) {
+            netlink.set_up(link.index).await?;
+        }
+        let eips = config.eips.iter().map(IpNet::addr);
+        let is_own = |eip: &IpAddr| self.external_addresses.iter().any(|net| net.addr() == *eip);
+        let wanted: BTreeSet<IpNet> = eips.filter(|eip| !is_own(eip)).map(IpNet::from).collect();
+        // Add first: a link that loses its last IPv4 address loses its routes.
+        for eip in wanted.difference(&self.eips) {
+            netlink.add_address(self.external.index, *eip, true).await?;
+            tracing::info!("added the EIP {}", eip.addr());
+            added.push(eip.addr());
+        }
+        for eip in self.eips.difference(&wanted) {
+            netlink.delete_address(self.external.index, *eip).await?;
+            tracing::info!("removed the EIP {}", eip.addr());
+        }
+        self.eips = wanted;
+        Ok(())
+    }
+
+    /// Tells the external network about the selected addresses, by gratuitous ARP or neighbour advertisement.
+    pub(crate) fn announce(&self, socket: &PacketSocket, selected: impl Fn(IpAddr) -> bool) {
+        let Some(mac) = self.external.mac else { return };
+        let all = self.external_addresses.iter().chain(&self.eips).map(IpNet::addr);
+        for address in all.filter(|address| selected(*address)) {
+            let frame = match address {
+                IpAddr::V4(address) => gratuitous_arp(mac.0, address),
+                IpAddr::V6(address) => unsolicited_neighbour_advertisement(mac.0, address),
+            };
+            if let Err(error) = socket.send(self.external.index, &frame) {
+                tracing::warn!("cannot announce {address}: {error}");
+            }
+        }
+    }
+}
+
+fn write_settings(config: &Config) -> Result<()> {
+    let mut settings = vec![("ipv4/ip_forward".to_owned(), "1")];
+    for link in ["all", INTERNAL_INTERFACE, EXTERNAL_INTERFACE] {
+        // The way back to a VPC source is known only to marked packets.
+        settings.push((format!("ipv4/conf/{link}/rp_filter"), "0"));
+    }
+    // Addresses of the VPC must not show in ARP on a network that tenants share.
+    settings.push((format!("ipv4/conf/{EXTERNAL_INTERFACE}/arp_ignore"), "1"));
+    settings.push((format!("ipv4/conf/{EXTERNAL_INTERFACE}/arp_announce"), "2"));
+    let eips = config.eips.iter().map(IpNet::addr);
+    if eips.chain(config.external_gateways.iter().copied()).any(|address| address.is_ipv6()) {
+        settings.push((format!("ipv6/conf/{EXTERNAL_INTERFACE}/disable_ipv6"), "0"));
+        settings.push(("ipv6/conf/all/forwarding".to_owned(), "1"));
+    }
+    for (name, value) in settings {
+        let path = format!("net/{name}");
+        write_sysctl(&path, value).with_context(|| format!("cannot set {path}"))?;
+        ensure!(
+            read_sysctl(&path).as_deref() == Some(value),
+            "cannot set {path} to {value}; the container must be privileged, and the kernel must have the family"
+        );
+    }
+    Ok(())
+}

@@ -1,0 +1,60 @@
+//! `weir-gateway`: makes the network namespace of a NAT or egress gateway pod match its mounted configuration.
+//!
+//! It keeps no state outside the kernel, and leaves everything in place when it exits.
+
+mod agent;
+mod config;
+mod flows;
+mod interfaces;
+mod readiness;
+mod routes;
+mod ruleset;
+mod table;
+
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+use anyhow::Result;
+use clap::{Parser, Subcommand};
+use tokio::signal::unix::{SignalKind, signal};
+
+/// Applies the addresses, routes, NAT rules and limits of a gateway pod, and repairs them when they drift.
+#[derive(Parser)]
+#[command(name = "weir-gateway", version)]
+struct Arguments {
+    /// The directory that holds config.json.
+    #[arg(long, default_value = crds::gateway::CONFIG_DIRECTORY)]
+    config_directory: PathBuf,
+    #[command(subcommand)]
+    command: Option<Command>,
+}
+
+#[derive(Subcommand)]
+enum Command {
+    /// Succeeds if the running agent has applied its configuration, and otherwise prints why not.
+    Ready,
+}
+
+fn main() -> ExitCode {
+    let arguments = Arguments::parse();
+    let result = match arguments.command {
+        Some(Command::Ready) => readiness::ask(),
+        None => run(&arguments.config_directory),
+    };
+    if let Err(error) = result {
+        eprintln!("{error:#}");
+        return ExitCode::FAILURE;
+    }
+    ExitCode::SUCCESS
+}
+
+fn run(directory: &Path) -> Result<()> {
+    tracing_subscriber::fmt().with_ansi(false).with_target(false).with_writer(std::io::stderr).init();
+    tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
+        let mut terminate = signal(SignalKind::terminate())?;
+        tokio::select! {
+            result = agent::run(directory) => result,
+            _ = terminate.recv() => Ok(()),
+        }
+    })
+}

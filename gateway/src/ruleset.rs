@@ -1,0 +1,192 @@
+//! Renders the configuration as one nftables table for both families.
+//!
+//! A new connection costs a few map lookups however many mappings there are. Only limits are matched one by one.
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
+
+use crds::gateway::{
+    Config, Direction, EXTERNAL_INTERFACE as EXTERNAL, INTERNAL_INTERFACE as INTERNAL, Limit, Protocol,
+};
+use ipnet::IpNet;
+
+pub(crate) const TABLE: &str = "inet weir-gateway";
+/// The packet mark that selects the VPC's routing table.
+pub(crate) const TO_VPC: u32 = 1;
+/// The conntrack mark of connections that were opened from the VPC.
+const FROM_VPC: u32 = 1;
+/// The token bucket must hold the largest packet that segmentation offload makes, or that packet never passes.
+const SMALLEST_BUCKET: u64 = 128 << 10;
+/// In bytes per second. Higher rates overflow the kernel's arithmetic.
+const HIGHEST_RATE: u64 = 12_500_000_000;
+
+/// A script that replaces the table in one transaction.
+pub(crate) fn render(config: &Config) -> String {
+    let mut script = format!("table {TABLE}\ndelete table {TABLE}\ntable {TABLE} {{\n");
+    let mut chain = |name: &str, hook: &str, rules: &[String]| {
+        script += &format!("chain {name} {{\n{hook}\n{}\n}}\n", rules.join("\n"));
+    };
+    for (index, dnat) in config.dnats.iter().enumerate() {
+        chain(&format!("dnat-{index}"), "", &balance(dnat.protocol, &dnat.backends));
+    }
+    chain("limit-ingress", "type filter hook prerouting priority -150", &limits(config, Direction::Ingress));
+    chain("destination-nat", "type nat hook prerouting priority -100", &destination_nat(config));
+    let reply = format!("ct mark {FROM_VPC} ct direction reply meta mark set {TO_VPC}");
+    chain(
+        "steer",
+        "type filter hook prerouting priority -90",
+        &[
+            format!("iifname {INTERNAL} ct direction original ct mark set {FROM_VPC}"),
+            format!("iifname {EXTERNAL} meta mark set {TO_VPC}"),
+            format!("ct mark {FROM_VPC} ct status dnat meta mark set {TO_VPC}"),
+        ],
+    );
+    chain(
+        "input",
+        "type filter hook input priority 0",
+        // The pod's address in the VPC is private too.
+        &[format!("iifname {EXTERNAL} fib daddr . iif type != {{ local, broadcast, multicast }} drop")],
+    );
+    chain("forward", "type filter hook forward priority 0; policy drop", &forward(config));
+    chain(
+        "output",
+        "type route hook output priority -150",
+        // A redirect would tell a hairpin client to bypass the NAT.
+        &["icmp type redirect drop".into(), "icmpv6 type nd-redirect drop".into(), reply],
+    );
+    chain("source-nat", "type nat hook postrouting priority 100", &source_nat(config));
+    chain("limit-egress", "type filter hook postrouting priority 150", &limits(config, Direction::Egress));
+    script + "}\n"
+}
+
+fn family(address: IpAddr) -> &'static str {
+    if address.is_ipv6() { "ip6" } else { "ip" }
+}
+
+fn transport(protocol: Protocol) -> &'static str {
+    match protocol {
+        Protocol::Tcp => "tcp",
+        Protocol::Udp => "udp",
+    }
+}
+
+/// One rule with a map for each distinct statement, in the order of first use. The first value of a key wins.
+fn maps(entries: impl Iterator<Item = (String, String, String)>) -> Vec<String> {
+    let mut maps: Vec<(String, BTreeMap<String, String>)> = Vec::new();
+    for (statement, key, value) in entries {
+        match maps.iter_mut().find(|(known, _)| *known == statement) {
+            Some((_, map)) => drop(map.entry(key).or_insert(value)),
+            None => maps.push((statement, BTreeMap::from([(key, value)]))),
+        }
+    }
+    let rule = |(statement, map): (String, BTreeMap<String, String>)| {
+        let elements: Vec<String> = map.iter().map(|(key, value)| format!("{key} : {value}")).collect();
+        let (before, after) = statement.split_once("{}").unwrap_or((&statement, ""));
+        format!("{before}{{\n{}\n}}{after}", elements.join(",\n"))
+    };
+    maps.into_iter().map(rule).collect()
+}
+
+/// Each backend takes its share of the connections that the earlier ones left.
+fn balance(protocol: Protocol, backends: &[SocketAddr]) -> Vec<String> {
+    let rule = |(index, backend): (usize, &SocketAddr)| {
+        let share = match backends.len() - index {
+            1 => String::new(),
+            left => format!("numgen random mod {left} 0 "),
+        };
+        let backend = SocketAddr::new(backend.ip(), backend.port());
+        format!("meta l4proto {} {share}dnat {} to {backend}", transport(protocol), family(backend.ip()))
+    };
+    backends.iter().enumerate().map(rule).collect()
+}
+
+fn destination_nat(config: &Config) -> Vec<String> {
+    let ports = config.dnats.iter().enumerate().map(|(index, dnat)| {
+        let (eip, port) = (dnat.external.ip(), dnat.external.port());
+        let statement = format!("{} daddr . {} dport vmap {{}}", family(eip), transport(dnat.protocol));
+        (statement, format!("{eip} . {port}"), format!("goto dnat-{index}"))
+    });
+    let fips = config.fips.iter().map(|fip| {
+        let ip = family(fip.eip);
+        (format!("dnat {ip} to {ip} daddr map {{}}"), fip.eip.to_string(), fip.internal.to_string())
+    });
+    maps(ports.chain(fips))
+}
+
+/// The sources that keep their address, as a family and a set.
+fn no_snat(config: &Config) -> Vec<(&'static str, String)> {
+    let sources = config.egress.as_ref().map(|egress| IpNet::aggregate(&egress.no_snat)).unwrap_or_default();
+    let set = |ip| {
+        let members: Vec<_> =
+            sources.iter().filter(|net| family(net.addr()) == ip).map(IpNet::to_string).collect();
+        (!members.is_empty()).then(|| (ip, format!("{{ {} }}", members.join(", "))))
+    };
+    ["ip", "ip6"].into_iter().filter_map(set).collect()
+}
+
+fn forward(config: &Config) -> Vec<String> {
+    let outbound = format!("iifname {INTERNAL} oifname {EXTERNAL}");
+    let mut rules = vec![
+        "ct state established,related accept".to_owned(),
+        format!("oifname {INTERNAL} ct status dnat accept"),
+        // `source-nat` drops what it does not translate.
+        format!("{outbound} ct state new accept"),
+    ];
+    // Stateless, because the two directions may pass different replicas.
+    for (ip, sources) in no_snat(config) {
+        rules.push(format!("{outbound} {ip} saddr {sources} accept"));
+        rules.push(format!("iifname {EXTERNAL} oifname {INTERNAL} {ip} daddr {sources} accept"));
+    }
+    rules
+}
+
+fn source_nat(config: &Config) -> Vec<String> {
+    let mut rules = vec![format!("ct mark != {FROM_VPC} accept")];
+    // Hairpin: with the EIP as the source, the backend's replies come back through the gateway.
+    for (ip, version) in [("ip", "ipv4"), ("ip6", "ipv6")] {
+        rules.push(format!(
+            "meta nfproto {version} ct status dnat snat {ip} to ct original {ip} daddr fully-random"
+        ));
+    }
+    rules.extend(maps(config.fips.iter().map(|fip| {
+        let ip = family(fip.eip);
+        (format!("snat {ip} to {ip} saddr map {{}}"), fip.internal.to_string(), fip.eip.to_string())
+    })));
+    // The prefixes of a map may not overlap, so each length has its own.
+    let mut by_length = BTreeMap::<u8, Vec<_>>::new();
+    for snat in &config.snats {
+        let ip = family(snat.eip);
+        let statement = format!("snat {ip} to {ip} saddr map {{}} fully-random");
+        let entry = (statement, snat.cidr.to_string(), snat.eip.to_string());
+        by_length.entry(snat.cidr.prefix_len()).or_default().push(entry);
+    }
+    rules.extend(by_length.into_values().rev().flat_map(|entries| maps(entries.into_iter())));
+    rules.extend(no_snat(config).iter().map(|(ip, sources)| format!("{ip} saddr {sources} accept")));
+    rules.push(if config.egress.is_some() { "masquerade fully-random" } else { "drop" }.to_owned());
+    rules
+}
+
+fn limits(config: &Config, direction: Direction) -> Vec<String> {
+    let mut rules = vec!["icmpv6 type { nd-neighbor-solicit, nd-neighbor-advert } accept".to_owned()];
+    for limit in config.limits.iter().filter(|limit| limit.direction == direction) {
+        let (packets, rate) = (matched(limit), limit.bits_per_second / 8);
+        if rate <= HIGHEST_RATE {
+            // The kernel's bucket holds one second of traffic plus the burst.
+            let burst = limit.burst_bytes.max(SMALLEST_BUCKET).saturating_sub(rate).min(i32::MAX as u64);
+            rules.push(format!("{packets} limit rate over {rate} bytes/second burst {burst} bytes drop"));
+        }
+        rules.push(format!("{packets} accept"));
+    }
+    rules
+}
+
+fn matched(limit: &Limit) -> String {
+    let side = if limit.direction == Direction::Ingress { "iifname" } else { "oifname" };
+    let mut packets = format!("{side} {}", limit.interface);
+    for (field, net) in [("saddr", limit.source), ("daddr", limit.destination)] {
+        if let Some(net) = net {
+            packets += &format!(" {} {field} {}", family(net.addr()), net.trunc());
+        }
+    }
+    packets
+}

@@ -1,0 +1,46 @@
+//! Keeps the kernel's nftables table equal to the rendered one.
+
+use anyhow::{Context, Result};
+use crds::gateway::Config;
+use daemon::host::firewall::Tools;
+use daemon::host::netlink::Netfilter;
+
+use crate::ruleset::{TABLE, render};
+
+pub(crate) struct Table {
+    script: String,
+    /// How `nft` lists the table when it is right.
+    listing: String,
+    /// The generation of the ruleset at which it was last seen to be right.
+    verified: Option<u32>,
+}
+
+impl Table {
+    /// Loads the table into a scratch namespace. That proves that the kernel accepts it, and gives a listing to
+    /// compare with, even for a table that an earlier process wrote.
+    pub(crate) async fn prepare(config: &Config) -> Result<Self> {
+        let script = render(config);
+        let load = format!("nft -f - && nft list table {TABLE}");
+        let listing = Tools::behind(["unshare", "--net"]).run("sh", &["-c", &load], Some(&script)).await;
+        Ok(Self { script, listing: listing.context("cannot load the rules")?, verified: None })
+    }
+
+    /// Returns whether it wrote. Starts no process while the ruleset is untouched.
+    pub(crate) async fn reconcile(&mut self, netfilter: &Netfilter) -> Result<bool> {
+        let generation = netfilter.generation()?;
+        if self.verified == Some(generation) {
+            return Ok(false);
+        }
+        let tools = Tools::system();
+        let found = tools.run("nft", &[&format!("list table {TABLE}")], None).await;
+        if found.is_ok_and(|found| found == self.listing) {
+            self.verified = Some(generation);
+            return Ok(false);
+        }
+        tools.run("nft", &["-f", "-"], Some(&self.script)).await?;
+        // If another transaction came in between, the next pass compares again.
+        self.verified = Some(generation.wrapping_add(1));
+        tracing::info!("wrote the nftables table");
+        Ok(true)
+    }
+}
