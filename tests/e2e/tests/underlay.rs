@@ -194,16 +194,10 @@ fn an_address_of_another_host_is_refused() -> Result<()> {
     Ok(())
 }
 
-/// The lab has no Multus: the test installs its CRD and makes its calls to the plugin.
 #[test]
 fn second_interfaces_with_allocated_and_dhcp_addresses() -> Result<()> {
     let cluster = Cluster::open()?;
-    api::apply(&cluster.lab, include_str!("network-attachment-definitions.yaml"))?;
-    cluster.kubectl(&[
-        "wait",
-        "--for=condition=Established",
-        "crd/network-attachment-definitions.k8s.cni.cncf.io",
-    ])?;
+    let _networks = lab::secondary::enable(&cluster.lab)?;
     let mut made = lan(&cluster, json!({ "provider": "lan.second.ovn" }))?;
     made.object("Vlan", "vlans", "dhcp", json!({ "id": 200, "provider": "trunk" }))?;
     made.subnet("dhcp", json!({ "vlan": "dhcp", "provider": "dhcp.second.ovn" }))?;
@@ -219,20 +213,6 @@ fn second_interfaces_with_allocated_and_dhcp_addresses() -> Result<()> {
         "metadata": { "name": network, "namespace": "second" }, "spec": { "config": config(network).to_string() },
     })))?;
     let [pod] = start(&namespace, [("a", "n1", json!({ "k8s.v1.cni.cncf.io/networks": "lan,dhcp" }))])?;
-    let node = cluster.master()?;
-    let netns = e2e::flow::netns(&cluster, &node, &pod)?;
-    let plugin = |command: &str| -> Result<()> {
-        for (network, interface) in [("lan", "net1"), ("dhcp", "net2")] {
-            let call = format!(
-                "echo '{}' | CNI_COMMAND={command} CNI_CONTAINERID=0123456789abcdef CNI_NETNS={netns} CNI_IFNAME={interface} \
-                 CNI_PATH=/opt/cni/bin CNI_ARGS='K8S_POD_NAMESPACE=second;K8S_POD_NAME=a' /opt/cni/bin/kube-ovn",
-                config(network)
-            );
-            eventually(command, || cluster.sh(&node, &call))?;
-        }
-        Ok(())
-    };
-    plugin("ADD")?;
     let object = namespace.pods()?.remove(0);
     let allocated = api::text(&object, "/metadata/annotations/lan.second.ovn.kubernetes.io~1ip_address");
     let allocated: Vec<IpAddr> = allocated.split(',').map(str::parse).collect::<Result<_, _>>()?;
@@ -250,5 +230,5 @@ fn second_interfaces_with_allocated_and_dhcp_addresses() -> Result<()> {
         shell(&cluster, &pod, &format!("ip address add {offered}/24 dev net2"))?;
         reachable(&cluster, &server, &[offered], PORT)?;
     }
-    plugin("DEL")
+    namespace.delete_pods(true)
 }

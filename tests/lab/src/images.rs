@@ -115,14 +115,22 @@ pub enum Binaries {
 }
 
 /// Crates whose programs the image holds, besides the CNI executable.
-const CRATES: &[&str] = &["controller", "daemon", "cli", "central", "monitor"];
+const CRATES: &[&str] = &["controller", "daemon", "cli", "central", "monitor", "gateway", "speaker"];
 /// The CNI executable is linked statically, because it runs on the node with whatever libc that has.
 pub(crate) const SHIM: &[&str] = &["rustc", "--quiet", "-p", "cni", "--bin", "kube-ovn"];
 pub(crate) const STATIC: &[&str] =
     &["--", "-C", "target-feature=+crt-static", "-C", "relocation-model=static"];
 /// Those programs, by the names that they have in the image.
-pub(crate) const BINARIES: &[&str] =
-    &["kube-ovn-controller", "kube-ovn-daemon", "kube-ovn", "weir", "weir-central", "weir-monitor"];
+pub(crate) const BINARIES: &[&str] = &[
+    "kube-ovn-controller",
+    "kube-ovn-daemon",
+    "kube-ovn-speaker",
+    "kube-ovn",
+    "weir",
+    "weir-central",
+    "weir-monitor",
+    "weir-gateway",
+];
 
 /// The cargo profile for the image: `WEIR_LAB_PROFILE`, or `release`.
 pub fn profile() -> String {
@@ -139,17 +147,30 @@ pub fn program_folder() -> PathBuf {
 
 /// Builds Weir's programs.
 pub fn build_binaries() -> Result<()> {
+    build_programs(BINARIES)
+}
+
+/// Builds some of Weir's programs.
+pub fn build_programs(programs: &[&str]) -> Result<()> {
     let profile = profile();
     step(&format!("build Weir's programs ({profile})"), || {
         let _heartbeat = Heartbeat::start(Duration::from_secs(20), |since| {
             format!("  still building Weir's programs ({:.0} s)", since.as_secs_f64())
         });
         let cargo = std::env::var("CARGO").unwrap_or_else(|_| "cargo".into());
-        let mut build = command(&cargo, ["build", "--quiet", "--bins", "--profile", &profile]);
-        for name in CRATES {
-            build.args(["-p", name]);
+        let mut build = command(&cargo, ["build", "--quiet", "--profile", &profile]);
+        // Selecting all crates keeps the features of dependencies the same, so that none is rebuilt.
+        build.args(CRATES.iter().flat_map(|name| ["-p", name]));
+        let (static_ones, others): (Vec<&str>, Vec<&str>) =
+            programs.iter().partition(|name| SHIM.last() == Some(name));
+        if !others.is_empty() {
+            check(
+                build.args(others.iter().flat_map(|name| ["--bin", name])).current_dir(workspace_folder()),
+            )?;
         }
-        check(build.current_dir(workspace_folder()))?;
+        if static_ones.is_empty() {
+            return Ok(());
+        }
         let mut shim = command(&cargo, SHIM);
         shim.args(["--profile", &profile]).args(STATIC);
         check(shim.current_dir(workspace_folder()))

@@ -14,8 +14,8 @@ use lab::plan::{Family, Net};
 use lab::progress::{begin, quiet_step};
 use lab::state::{DEFAULT_NAME, Lab, lock, names};
 use lab::{
-    api, checks, collect, control, demo, install, life, netns, node, outside, packages, process, programs,
-    swap,
+    api, checks, collect, control, demo, install, kube_proxy, life, netns, node, outside, packages, process,
+    programs, secondary, swap,
 };
 
 #[derive(Parser)]
@@ -105,7 +105,13 @@ enum Action {
         /// Use the programs already in the target directory
         #[arg(long)]
         no_build: bool,
+        /// Build and replace only these programs, such as kube-ovn-daemon
+        programs: Vec<String>,
     },
+    /// Give pods the interfaces that their Multus annotation asks for, or stop doing so
+    SecondaryNetworks { state: Switch },
+    /// Change how the nodes run kube-proxy
+    KubeProxy { mode: kube_proxy::Mode },
     /// Run the smoke test and print the results
     Show,
     /// Run up, images, install and show
@@ -173,6 +179,12 @@ enum ControlAction {
     Stop,
     Start,
     Restart,
+}
+
+#[derive(Clone, Copy, clap::ValueEnum)]
+enum Switch {
+    On,
+    Off,
 }
 
 #[derive(Subcommand)]
@@ -280,12 +292,19 @@ fn act(arguments: Arguments) -> Result<ExitCode> {
             let _lock = lock(name)?;
             install::install(&Lab::existing(name)?, &options)?;
         }
-        Action::Swap { no_build } => {
+        Action::Swap { no_build, programs } => {
+            let programs = swap::select(&programs)?;
             if !no_build {
-                images::build_binaries()?;
+                images::build_programs(&programs)?;
             }
             let _lock = lock(name)?;
-            swap::swap(&Lab::existing(name)?)?;
+            swap::swap_programs(&Lab::existing(name)?, &programs)?;
+        }
+        Action::SecondaryNetworks { state: Switch::On } => secondary::turn_on(&Lab::existing(name)?)?,
+        Action::SecondaryNetworks { state: Switch::Off } => secondary::turn_off(&Lab::existing(name)?)?,
+        Action::KubeProxy { mode } => {
+            let _lock = lock(name)?;
+            kube_proxy::set(&Lab::existing(name)?, mode)?;
         }
         Action::Show => return show(&Lab::existing(name)?),
         Action::Demo { nodes, family, no_build, bare, options } => {

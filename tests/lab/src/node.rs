@@ -12,12 +12,12 @@ use nix::sys::signal::Signal;
 use crate::cgroup::{self, Version};
 use crate::node_init::{BINDS, Config, INSIDE};
 use crate::pki::{Authority, Subject, certify, kubeconfig};
-use crate::plan::{HOST_OUTSIDE, Net, POD_CIDR, SERVICE_DNS};
+use crate::plan::{HOST_OUTSIDE, Net, SERVICE_DNS};
 use crate::process::{Launch, Process};
 use crate::progress::{Look, wait_for};
 use crate::run::command;
 use crate::state::{Lab, Node, check_name, write_json};
-use crate::{api, cache, images, netns, vlan};
+use crate::{api, cache, images, kube_proxy, netns, vlan};
 
 /// The pause image's name in containerd's configuration.
 pub const PAUSE_IMAGE: &str = "registry.k8s.io/pause:3.10.1";
@@ -77,8 +77,7 @@ fn configure(lab: &Lab, node: &Node) -> Result<()> {
     };
     let dns = plan.family.select(SERVICE_DNS.0, SERVICE_DNS.1);
     write_json(&etc.join("kubelet.json"), &kubelet_config(dns.first().copied().unwrap_or_default()))?;
-    let proxy = proxy_config(&node.name, &plan.family.join(POD_CIDR.0, POD_CIDR.1));
-    write_json(&etc.join("kube-proxy.json"), &proxy)?;
+    kube_proxy::configure(lab, node, kube_proxy::mode(lab))?;
     fs::write(etc.join("containerd.toml"), containerd_config())?;
     let config = Config {
         name: node.name.clone(),
@@ -165,22 +164,6 @@ fn kubelet_config(dns: &str) -> serde_json::Value {
         "staticPodPath": "",
         "nodeStatusReportFrequency": "1m",
         "maxPods": 250,
-    })
-}
-
-fn proxy_config(node: &str, pod_cidr: &str) -> serde_json::Value {
-    serde_json::json!({
-        "apiVersion": "kubeproxy.config.k8s.io/v1alpha1",
-        "kind": "KubeProxyConfiguration",
-        "mode": "iptables",
-        "clusterCIDR": pod_cidr,
-        "hostnameOverride": node,
-        "clientConnection": {"kubeconfig": format!("{INSIDE}/etc/kube-proxy.kubeconfig")},
-        "oomScoreAdj": 0,
-        // nf_conntrack_max belongs to the machine and can't be set in a node.
-        "conntrack": {
-            "maxPerCore": 0, "min": 0, "tcpEstablishedTimeout": "0s", "tcpCloseWaitTimeout": "0s",
-        },
     })
 }
 

@@ -240,6 +240,13 @@ struct Service {
     after: Option<&'static str>,
 }
 
+impl Service {
+    /// A service runs only while its configuration file exists.
+    fn is_configured(&self) -> bool {
+        self.args.iter().filter_map(|arg| arg.strip_prefix("--config=")).all(|file| Path::new(file).exists())
+    }
+}
+
 /// The pause before an ended service is started again.
 const RESTART_PAUSE: Duration = Duration::from_secs(1);
 /// How long services may take to end when the node is shut down.
@@ -314,7 +321,7 @@ fn wait_a_moment(events: &SignalFd, limit: Duration) {
 }
 
 fn start_if_due(service: &mut Service) -> Result<()> {
-    if service.due.is_none_or(|due| due > Instant::now()) {
+    if service.due.is_none_or(|due| due > Instant::now()) || !service.is_configured() {
         return Ok(());
     }
     if service.after.is_some_and(|socket| UnixStream::connect(socket).is_err()) {

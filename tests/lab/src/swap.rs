@@ -17,10 +17,24 @@ use crate::{api, install, life};
 /// Where a node's containerd keeps the layers of images, below its folder.
 const SNAPSHOTS: &str = "fs/var/lib/containerd/io.containerd.snapshotter.v1.overlayfs/snapshots";
 
+/// The programs with these names, or all of them if there are no names.
+pub fn select(names: &[String]) -> Result<Vec<&'static str>> {
+    if let Some(unknown) = names.iter().find(|name| !BINARIES.contains(&name.as_str())) {
+        bail!("the image has no program {unknown}; it has {}", BINARIES.join(" "));
+    }
+    let wanted = |program: &&str| names.is_empty() || names.iter().any(|name| name == program);
+    Ok(BINARIES.iter().copied().filter(wanted).collect())
+}
+
 /// Replaces the programs that differ, waits for the restarts, and returns their names.
 pub fn swap(lab: &Lab) -> Result<Vec<&'static str>> {
+    swap_programs(lab, BINARIES)
+}
+
+/// Like [`swap`], for some of the programs.
+pub fn swap_programs(lab: &Lab, programs: &[&'static str]) -> Result<Vec<&'static str>> {
     let mut swapped = Vec::new();
-    for name in BINARIES {
+    for name in programs {
         let new = images::program_folder().join(name);
         let mut differs = false;
         for node in lab.nodes()? {

@@ -1,0 +1,79 @@
+//! The nodes' kube-proxy: its configuration, and changing its mode on a running lab.
+
+use std::time::Duration;
+
+use anyhow::Result;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use crate::node_init::INSIDE;
+use crate::plan::POD_CIDR;
+use crate::process::Process;
+use crate::run::{capture, command};
+use crate::state::{Lab, Node, read_json, write_json};
+use crate::{cache, node};
+
+/// How the nodes run kube-proxy.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
+#[serde(rename_all = "lowercase")]
+pub enum Mode {
+    /// In iptables mode.
+    #[default]
+    Iptables,
+    /// In nftables mode.
+    Nftables,
+    /// Not at all.
+    None,
+}
+
+const RECORD: &str = "run/kube-proxy.json";
+
+/// The lab's current mode.
+pub fn mode(lab: &Lab) -> Mode {
+    read_json(&lab.path(RECORD)).unwrap_or_default()
+}
+
+/// Changes the mode of all present and future nodes, and removes the rules of the old mode.
+pub fn set(lab: &Lab, new: Mode) -> Result<()> {
+    if mode(lab) == new {
+        return Ok(());
+    }
+    for node in lab.nodes()? {
+        configure(lab, &node, Mode::None)?;
+        if let Some(running) = process(lab, &node) {
+            running.end(Duration::from_secs(5));
+        }
+        node::exec(lab, &node, ["kube-proxy", "--cleanup"])?;
+        configure(lab, &node, new)?;
+    }
+    write_json(&lab.path(RECORD), &new)
+}
+
+/// The running kube-proxy of a node.
+pub fn process(lab: &Lab, node: &Node) -> Option<Process> {
+    let init = node::init(lab, node)?.pid.to_string();
+    let pid = capture(&mut command("pgrep", ["--parent", &init, "--exact", "kube-proxy"])).ok()?;
+    Process::of(pid.trim().parse().ok()?).ok()
+}
+
+/// Writes or removes the configuration. The node runs kube-proxy only while it exists.
+pub(crate) fn configure(lab: &Lab, node: &Node, mode: Mode) -> Result<()> {
+    let file = lab.node_dir(node).join("etc/kube-proxy.json");
+    if mode == Mode::None {
+        return cache::remove(&file);
+    }
+    let config = json!({
+        "apiVersion": "kubeproxy.config.k8s.io/v1alpha1",
+        "kind": "KubeProxyConfiguration",
+        "mode": mode,
+        "clusterCIDR": lab.plan.family.join(POD_CIDR.0, POD_CIDR.1),
+        "hostnameOverride": node.name,
+        "clientConnection": {"kubeconfig": format!("{INSIDE}/etc/kube-proxy.kubeconfig")},
+        "oomScoreAdj": 0,
+        // nf_conntrack_max belongs to the machine and can't be set in a node.
+        "conntrack": {
+            "maxPerCore": 0, "min": 0, "tcpEstablishedTimeout": "0s", "tcpCloseWaitTimeout": "0s",
+        },
+    });
+    write_json(&file, &config)
+}
