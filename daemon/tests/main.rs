@@ -30,6 +30,7 @@ mod plug_kinds;
 mod plug_prepared;
 mod plug_repair;
 mod pod_compat;
+mod probes;
 mod process;
 mod process_flags;
 mod process_ops;

@@ -128,12 +128,26 @@ controller:
 
 # DaemonSet kube-ovn-cni: the node agent.
 agent:
+  # Proxy the kubelet's HTTP, TCP and gRPC probes and HTTP hooks to pods in custom VPCs.
+  probeProxy: false
   resources:
     requests: {cpu: 100m, memory: 100Mi}
   tolerations:
     - {operator: Exists}
   extraArgs: []
   extraEnv: []
+
+# DaemonSet kube-ovn-speaker: announces routes by BGP from the nodes labelled ovn.kubernetes.io/bgp=true.
+speaker:
+  enabled: false
+  # Such as --cluster-as=65000, --neighbor-as=65001, --neighbor-address=192.0.2.1 and --graceful-restart.
+  args: []
+  # A Secret whose key `password` holds the sessions' TCP MD5 password.
+  passwordSecret: ""
+  resources:
+    requests: {cpu: 10m, memory: 60Mi}
+  tolerations:
+    - {operator: Exists}
 
 hooks:
   # Run `weir upgrade` with every upgrade and rollback, which restarts Open vSwitch node by node if ovs-ovn changed.

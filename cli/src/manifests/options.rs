@@ -94,6 +94,9 @@ pub(crate) struct Options {
     /// API server address for Weir's pods, to avoid depending on kube-proxy; its certificate must name HOST
     #[arg(long, value_name = "HOST:PORT")]
     api_server: Option<String>,
+    /// Proxy the kubelet's probes and HTTP hooks to pods in custom VPCs
+    #[arg(long)]
+    enable_tproxy: bool,
     /// Extra argument for kube-ovn-controller; may be repeated
     #[arg(long, value_name = "ARG", allow_hyphen_values = true)]
     controller_arg: Vec<String>,
@@ -170,6 +173,7 @@ impl Options {
             },
             "hostPaths": {"kubelet": self.kubelet_dir, "cniConf": self.cni_conf_dir, "cniBin": self.cni_bin_dir},
             "controller": {"replicas": self.replicas},
+            "agent": {"probeProxy": self.enable_tproxy.then_some(true)},
         });
         // Merging into nothing drops the nulls, which would otherwise delete defaults.
         let mut values = Value::Null;

@@ -28,12 +28,11 @@ const KIND: &str = "not served: existing OVN rows stay, but no longer follow obj
 const FEATURE: &str = "not served: the feature is no longer maintained";
 const PATCHED: &str = "needs Kube-OVN's patched OVN; stock OVN ignores it";
 
-const FLAGS: [(&str, &str); 8] = [
+const FLAGS: [(&str, &str); 7] = [
     ("enable-anp", FEATURE),
     ("enable-dns-name-resolver", FEATURE),
     ("enable-external-vpc", FEATURE),
     ("enable-lb-svc", FEATURE),
-    ("enable-tproxy", FEATURE),
     ("enable-ovn-ipsec", "not served: Weir runs no IPsec daemon, so tunnels fail or lose their encryption"),
     ("node-local-dns-ip", PATCHED),
     ("skip-conntrack-dst-cidrs", PATCHED),

@@ -106,7 +106,6 @@ fn versions(#[case] image: &str, #[case] supported: bool) {
 
 #[rstest]
 #[case("--enable-ovn-ipsec=false", "--enable-ovn-ipsec", "enable-ovn-ipsec")]
-#[case("--enable-tproxy=false", "--enable-tproxy=True", "enable-tproxy")]
 #[case("--node-local-dns-ip=", "--node-local-dns-ip=169.254.20.10", "node-local-dns-ip")]
 #[case(r#"HW_OFFLOAD, value: "false""#, r#"HW_OFFLOAD, value: "true""#, "hardware-offload")]
 #[case("{name: kube-ovn-pinger}", "{name: kube-ovn-speaker}", "kube-ovn-speaker")]
@@ -117,6 +116,13 @@ fn versions(#[case] image: &str, #[case] supported: bool) {
 )]
 fn unsupported_settings_are_named(#[case] from: &str, #[case] to: &str, #[case] name: &str) {
     assert_eq!(unsupported(&installation(&[(from, to)])), [name]);
+}
+
+#[test]
+fn the_probe_proxy_stays_on() {
+    let found = installation(&[("--enable-tproxy=false", "--enable-tproxy=True")]);
+    assert!(unsupported(&found).is_empty());
+    assert_eq!(super::values::derive(&found).unwrap()["agent"]["probeProxy"], true);
 }
 
 #[test]

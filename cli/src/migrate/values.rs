@@ -36,6 +36,8 @@ pub(super) fn derive(found: &Installation) -> Result<Value> {
     }
     let networking = networking(found, &mut controller, &mut agent)?;
     let kubelet = agent.take("kubelet-dir");
+    let probe_proxy = agent.is_on("enable-tproxy").then_some(true);
+    agent.take("enable-tproxy");
     let mut agent = agent.into_arguments();
     if let Some(name) = installer.get("cni-conf-name").filter(|name| *name != CNI_CONFIGURATION) {
         agent.push(format!("--cni-conf-name={name}"));
@@ -80,7 +82,11 @@ pub(super) fn derive(found: &Installation) -> Result<Value> {
             "tolerations": pod_spec(&found.controller)["tolerations"],
             "extraArgs": controller.into_arguments(),
         },
-        "agent": {"tolerations": pod_spec(&found.agent)["tolerations"], "extraArgs": agent},
+        "agent": {
+            "probeProxy": probe_proxy,
+            "tolerations": pod_spec(&found.agent)["tolerations"],
+            "extraArgs": agent,
+        },
     });
     prune(&mut values);
     Ok(values)

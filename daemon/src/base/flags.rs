@@ -133,7 +133,7 @@ pub struct Flags {
     /// UDP port of the echo listener.
     #[arg(long, default_value_t = 8101)]
     pub udp_conn_check_port: u16,
-    /// Proxy kubelet probes to pods in custom VPCs (not implemented).
+    /// Proxy kubelet probes and HTTP hooks to pods in custom VPCs.
     #[arg(long, value_parser = go_bool, default_value = "false", num_args = 0..=1, require_equals = true, default_missing_value = "true", action = clap::ArgAction::Set)]
     pub enable_tproxy: bool,
     /// Maximum number of concurrent ovs-vsctl processes (no effect).
@@ -353,11 +353,6 @@ impl Flags {
                 && (self.tcp_conn_check_port != 8100 || self.udp_conn_check_port != 8101),
             "tcp-conn-check-port, udp-conn-check-port",
             "the listeners are disabled; add --enable-verbose-conn-check",
-        );
-        check(
-            self.enable_tproxy,
-            "enable-tproxy",
-            "kubelet probes cannot reach custom VPCs yet; use exec probes there",
         );
         check(
             self.ovs_vsctl_concurrency != 100,

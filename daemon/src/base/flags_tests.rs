@@ -128,7 +128,6 @@ fn flags_without_effect_are_reported() {
         ("default-provider-name", "other"),
         ("enable-pprof", "true"),
         ("kubelet-dir", "/data/kubelet"),
-        ("enable-tproxy", "true"),
         ("ovs-vsctl-concurrency", "5"),
         ("enable-ovn-ipsec", "true"),
         ("cert-manager-ipsec-cert", "true"),

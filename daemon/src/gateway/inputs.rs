@@ -38,6 +38,9 @@ pub struct Inputs {
     pub proxy_sets: BTreeSet<String>,
     /// The physical network of underlay pods.
     pub underlay: UnderlayInput,
+    /// CIDRs in which the kubelet's connections go to the probe proxy.
+    #[serde(default)]
+    pub probed: Vec<IpNet>,
     /// Settings.
     pub config: Config,
     /// Input that was left out, for events.
@@ -180,6 +183,9 @@ pub struct Config {
     pub clamp: Option<Clamp>,
     /// Count gateway traffic per subnet.
     pub counters: bool,
+    /// Proxy the kubelet's probes to pods in custom VPCs.
+    #[serde(default)]
+    pub probe_proxy: bool,
 }
 
 /// Segment sizes are clamped to what fits the pods' MTU.
@@ -202,6 +208,7 @@ impl Default for Config {
             node_local_dns: Vec::new(),
             clamp: None,
             counters: true,
+            probe_proxy: false,
         }
     }
 }

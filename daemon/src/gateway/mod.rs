@@ -16,6 +16,7 @@ mod matches;
 mod objects;
 mod obsolete;
 pub mod policy;
+pub(crate) mod probes;
 mod routes;
 mod rules;
 mod sets;

@@ -10,6 +10,7 @@ use super::inputs::{
     Config, Inputs, JoinInput, NatPolicy, SubnetInput, UnderlayInput, designated, is_named, prefixes, range,
 };
 use super::policy::ExternalEgress;
+use super::probes;
 use crate::host::firewall::Family;
 use crate::kube::{IpView, NodeView, PodView, ServiceCidrView, SubnetView};
 
@@ -89,8 +90,11 @@ impl Inputs {
             .flat_map(|subnet| subnet.cidrs.iter().map(|cidr| Family::of(&cidr.addr())))
             .collect();
         let underlay = underlay(objects.subnets.iter().copied().filter(|subnet| subnet.is_underlay()));
+        let probed =
+            objects.config.probe_proxy.then(|| probes::cidrs(&objects.subnets, objects.cluster_router));
         Self {
             underlay,
+            probed: probed.unwrap_or_default(),
             ipv4: families.contains(&Family::V4),
             ipv6: families.contains(&Family::V6),
             subnets,

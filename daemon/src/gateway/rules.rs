@@ -16,15 +16,15 @@ use super::matches::{
     CLEAR, COUNTER, FORWARD, LOCAL_ONLY, MASQUERADE, NAT, Names, accepts, from, marked, no_end_points,
     not_from, not_to, reject, rule, set_mark, to,
 };
-use super::obsolete;
 use super::sets::{overlay, policy_sets};
+use super::{obsolete, probes};
 use crate::host::firewall::{DesiredTable, Family, Jump, Rule, Table};
 
 /// `-m multiport` takes fifteen ports; a range counts twice.
 const MULTIPORT: usize = 15;
 
 /// Every chain that the daemon creates. Other programs use the `OVN-` prefix too.
-const CHAINS: [&str; 10] = [
+const CHAINS: [&str; 11] = [
     "OVN-PREROUTING",
     "OVN-INPUT",
     "OVN-FORWARD",
@@ -33,6 +33,7 @@ const CHAINS: [&str; 10] = [
     "OVN-MASQUERADE",
     "OVN-NAT-POLICY",
     "OVN-NAT-PSUBNET-*",
+    probes::CHAIN,
     EGRESS_COUNTERS,
     INGRESS_COUNTERS,
 ];
@@ -47,11 +48,13 @@ const COMMENT: usize = 255;
 /// All tables of a family.
 pub(super) fn wanted(inputs: &Inputs, family: Family) -> BTreeMap<Table, DesiredTable> {
     let names = Names::new(family);
-    BTreeMap::from([
+    let mut tables = BTreeMap::from([
         (Table::Nat, nat(inputs, family, &names)),
         (Table::Filter, filter(inputs, family, &names)),
         (Table::Mangle, mangle(inputs, family, &names)),
-    ])
+    ]);
+    probes::add_rules(&mut tables, &inputs.probed, family);
+    tables
 }
 
 /// Tables without any managed rule, for cleanup and for the unused backend.

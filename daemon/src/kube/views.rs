@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use serde_json::Value;
 
+use super::probes::{self, Probe};
 use crate::host::netlink::Mac;
 
 /// Namespace and name of a pod or a Service.
@@ -32,6 +33,8 @@ pub struct PodView {
     pub finished: bool,
     /// Name of the KubeVirt VirtualMachineInstance that owns it.
     pub vmi: Option<String>,
+    /// The probes and hooks for which the kubelet connects to it.
+    pub probes: Vec<Probe>,
 }
 
 /// Kubernetes' standard annotations that limit what a pod receives and sends.
@@ -367,6 +370,7 @@ impl PodView {
                 .filter(|owner| text(owner, "/apiVersion").starts_with("kubevirt.io/"))
                 .find(|owner| text(owner, "/kind") == "VirtualMachineInstance")
                 .map(|owner| text(owner, "/name")),
+            probes: probes::of_pod(value),
         })
     }
 }

@@ -289,6 +289,7 @@ impl HostLoop {
             node_local_dns: self.flags.node_local_dns_ip.0.clone(),
             clamp,
             counters: self.flags.enable_metrics,
+            probe_proxy: self.flags.enable_tproxy,
             ..Config::default()
         }
     }

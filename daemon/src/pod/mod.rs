@@ -1,8 +1,9 @@
-//! Pod interfaces: CNI commands, QoS and traffic mirroring.
+//! Pod interfaces: CNI commands, kubelet probes, QoS and traffic mirroring.
 
 pub mod attachments;
 pub mod mirror;
 pub mod plug;
 pub mod portloop;
+pub mod probes;
 pub mod qos;
 pub mod trim;

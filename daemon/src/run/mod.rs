@@ -47,6 +47,7 @@ use crate::ovs::Ovs;
 use crate::pod::plug;
 use crate::pod::plug::{Locks, Plugger, Timeouts};
 use crate::pod::portloop;
+use crate::pod::probes;
 use crate::pod::trim;
 use crate::telemetry::metrics::Metrics;
 
@@ -255,6 +256,7 @@ pub async fn run(flags: Flags) -> anyhow::Result<()> {
     tasks.keep("host network loop", host_loop.run(cancel.clone()));
     let ports = portloop::keep_ports(plugger.clone(), flags.clone(), changes.subscribe(), cancel.clone());
     tasks.keep("port settings loop", ports);
+    tasks.keep("probe proxy", probes::run(plugger.clone(), flags.clone(), cancel.clone()));
     if flags.prepare_ports {
         tasks.keep("port preparation loop", plug::prepared::run(plugger.clone(), cancel.clone()));
     }

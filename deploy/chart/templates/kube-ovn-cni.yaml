@@ -149,6 +149,9 @@ spec:
             - "--mtu={{ .Values.networking.mtu }}"
             {{- include "weir.networkArgs" . | nindent 12 }}
             {{- include "weir.agentPathArgs" . | nindent 12 }}
+            {{- if .Values.agent.probeProxy }}
+            - --enable-tproxy=true
+            {{- end }}
             {{- range .Values.agent.extraArgs }}
             - {{ toJson . }}
             {{- end }}

@@ -88,6 +88,7 @@ pub fn values(lab: &Lab, options: &Options) -> Result<Value> {
     Ok(json!({
         "apiServer": {"host": plan.primary(Net::Management, HOST_CONTROL), "port": API_PORT},
         "ovn": {"members": members},
+        "agent": {"probeProxy": true},
         "networking": {
             // The kernel may lack openvswitch, and the kubelet needs eth0.
             "datapath": "netdev",

@@ -1,0 +1,64 @@
+//! Kubelet probes and HTTP hooks for pods in custom VPCs, which the node cannot reach (`--enable-tproxy`).
+//!
+//! [`proxy`] repeats the kubelet's connections from inside the pod's network namespace, so they never enter OVN. This
+//! file reports the probes that cannot work.
+
+mod proxy;
+mod request;
+mod targets;
+
+use std::collections::HashSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio_util::sync::CancellationToken;
+
+use self::targets::Targets;
+use crate::base::flags::Flags;
+use crate::kube::{EventType, ObjectRef};
+use crate::pod::plug::Plugger;
+
+/// The minimum interval between checks for warnings, and the pause after a failure of the proxy.
+const PAUSE: Duration = Duration::from_secs(1);
+
+/// Runs the proxy, if it is enabled, and records warnings until cancelled.
+pub async fn run(plugger: Arc<Plugger>, flags: Arc<Flags>, cancel: CancellationToken) {
+    let targets = Arc::new(Targets::new(plugger.clone(), flags.clone()));
+    let serve = async {
+        let mut logged = None;
+        while flags.enable_tproxy {
+            let Err(error) = proxy::serve(&targets).await;
+            let error = Some(format!("{error:#}"));
+            if error != logged {
+                tracing::error!(error, "the probe proxy failed, so probes in custom VPCs fail; retrying");
+            }
+            logged = error;
+            tokio::time::sleep(PAUSE).await;
+        }
+    };
+    cancel.run_until_cancelled(async { tokio::join!(serve, warn(&plugger, &targets)) }).await;
+}
+
+/// Records each warning once for as long as it holds.
+async fn warn(plugger: &Plugger, targets: &Targets) {
+    let (mut pods, mut subnets) = (plugger.cluster.pods.subscribe(), plugger.cluster.subnets.subscribe());
+    let mut ports = plugger.ovs.subscribe();
+    let mut recorded = HashSet::new();
+    loop {
+        let mut current = HashSet::new();
+        for (pod, reason, message) in targets.warnings() {
+            let warning = (pod.uid.clone(), message.clone());
+            if current.insert(warning.clone()) && !recorded.contains(&warning) {
+                let object = ObjectRef::pod(&pod.namespace, &pod.name, &pod.uid);
+                plugger.recorder.record(object, EventType::Warning, reason, message);
+            }
+        }
+        recorded = current;
+        tokio::select! {
+            _ = pods.changed() => {}
+            _ = subnets.changed() => {}
+            _ = ports.changed() => {}
+        }
+        tokio::time::sleep(PAUSE).await;
+    }
+}

@@ -1,0 +1,88 @@
+//! The kubelet's probes and hooks for pods in custom VPCs.
+
+use anyhow::{Result, ensure};
+use e2e::cluster::Cluster;
+use e2e::network::{Made, shell_pod};
+use e2e::servers::{eventually, policy};
+use e2e::workload::Namespace;
+use lab::api;
+use serde_json::{Value, json};
+
+#[test]
+fn probes_reach_the_right_pod_in_vpcs_with_the_same_addresses() -> Result<()> {
+    let cluster = Cluster::open()?;
+    let (lab, family) = (&cluster.lab, cluster.lab.plan.family);
+    let mut made = Made::new(&cluster);
+    let namespace = Namespace::create(&cluster, "probes")?;
+    for (vpc, subnet) in [("probe-vpc-1", "probe-red"), ("probe-vpc-2", "probe-blue")] {
+        made.vpc(vpc, json!({}))?;
+        made.subnet(
+            subnet,
+            json!({"vpc": vpc, "cidrBlock": family.join("10.140.0.0/24", "fd00:10:140::/64")}),
+        )?;
+    }
+    policy(&namespace, "probed", json!({"policyTypes": ["Ingress", "Egress"]}))?;
+
+    // Each pod serves the files `all` and its own name. Its server is a sidecar, so that it is up for the hook.
+    let pod = |name: &str, subnet: &str, host: u8, mut readiness: Value| {
+        let address = family.join(&format!("10.140.0.{host}"), &format!("fd00:10:140::{host}"));
+        let annotations =
+            json!({"ovn.kubernetes.io/logical_switch": subnet, "ovn.kubernetes.io/ip_address": address});
+        let mut pod = shell_pod(&namespace, name, "n2", &annotations);
+        pod["metadata"]["labels"] = json!({"app": "probed"});
+        let (mut server, main) = (pod["spec"]["containers"][0].clone(), &mut pod["spec"]["containers"][0]);
+        main["lifecycle"] = json!({"postStart": {"httpGet": {"port": 8080, "path": format!("/{name}")}}});
+        server["name"] = json!("server");
+        server["restartPolicy"] = json!("Always");
+        server["command"] = json!(["sh", "-c", format!("cd /www; touch all {name}; exec httpd -f -p 8080")]);
+        server["ports"] = json!([{"name": "http", "containerPort": 8080}]);
+        let started = json!({"port": "http", "path": format!("/{name}")});
+        server["startupProbe"] = json!({"httpGet": started, "periodSeconds": 1, "failureThreshold": 60});
+        readiness["periodSeconds"] = json!(1);
+        server["readinessProbe"] = readiness;
+        pod["spec"]["initContainers"] = json!([server]);
+        pod
+    };
+    let get = |path: &str| json!({"httpGet": {"port": "http", "path": path}});
+    namespace.apply(&[
+        pod("red", "probe-red", 10, get("/red")),
+        pod("blue", "probe-blue", 10, get("/blue")),
+        pod("equal-red", "probe-red", 11, get("/all")),
+        pod("equal-blue", "probe-blue", 11, get("/all")),
+        pod("open", "probe-red", 12, json!({"tcpSocket": {"port": "http"}})),
+        pod("closed", "probe-blue", 12, json!({"tcpSocket": {"port": 8081}})),
+    ])?;
+
+    let ready = |expected: &[&str]| {
+        eventually(&format!("exactly {expected:?} to be ready"), || {
+            let pods = namespace.pods()?;
+            let ready = pods.iter().filter(|pod| api::condition(pod, "Ready") == "True");
+            let names: Vec<_> = ready.map(|pod| api::text(pod, "/metadata/name")).collect();
+            ensure!(names == expected, "{names:?} are");
+            Ok(())
+        })
+    };
+    let has_event = |pod: &str, reason: &str, text: &str| -> Result<bool> {
+        let selector = format!("fieldSelector=involvedObject.name={pod},reason={reason}");
+        let events = api::list(lab, &format!("/api/v1/namespaces/probes/events?{selector}"))?;
+        Ok(events.iter().any(|event| api::text(event, "/message").contains(text)))
+    };
+    ready(&["blue", "equal-blue", "equal-red", "open", "red"])?;
+    for (pod, reason, text) in [
+        ("closed", "Unhealthy", "8081: connect: connection refused"),
+        ("equal-red", "ProbeConflict", ":8080"),
+        ("equal-blue", "ProbeConflict", ":8080"),
+    ] {
+        eventually(&format!("{reason} of {pod}"), || {
+            ensure!(has_event(pod, reason, text)?, "no event says {text:?}");
+            Ok(())
+        })?;
+    }
+    ensure!(!has_event("red", "ProbeConflict", "")? && !has_event("blue", "FailedPostStartHook", "")?);
+
+    for (pod, file) in [("blue", "/www/blue"), ("equal-blue", "/www/all")] {
+        cluster.kubectl(&["-n", "probes", "exec", pod, "-c", "server", "--", "rm", file])?;
+    }
+    ready(&["open", "red"])?;
+    namespace.delete_pods(true)
+}
