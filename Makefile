@@ -8,7 +8,7 @@ LAB := target/debug/lab
 # A separate lab, so that tests can run beside `make lab`.
 E2E_LAB ?= e2e
 # The end-to-end tests that `make test` has time for; `make conformance SUITE=dual` runs all.
-E2E_FILES ?= churn databases examples faults monitoring networks node policies probes restart routing security services::cluster_ips \
+E2E_FILES ?= bgp churn databases examples faults monitoring networks node policies probes restart routing security services::cluster_ips \
   tools::captures tools::diagnose tools::status trace traffic ui underlay::physical validation
 # network and netpol are Kubernetes' e2e suite; dual, ipv4 and ipv6 are Weir's, on a lab of that family.
 SUITE ?= network netpol

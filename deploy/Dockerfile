@@ -25,12 +25,13 @@ COPY . .
 RUN --mount=type=cache,id=weir-cargo,target=/cache,sharing=locked set -eu; \
     export CARGO_HOME=/cache/home CARGO_TARGET_DIR="/cache/$(uname -m)" CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=false; \
     find . -type f -exec touch {} +; \
-    cargo build --locked --profile "$CARGO_PROFILE" --bins -p controller -p daemon -p cli -p central -p monitor -p gateway; \
+    cargo build --locked --profile "$CARGO_PROFILE" --bins -p controller -p daemon -p cli -p central -p monitor \
+        -p gateway -p speaker; \
     cargo rustc --locked --profile "$CARGO_PROFILE" -p cni --bin kube-ovn -- \
         -C target-feature=+crt-static -C relocation-model=static; \
     if [ "$CARGO_PROFILE" = dev ]; then cd "$CARGO_TARGET_DIR/debug"; else cd "$CARGO_TARGET_DIR/$CARGO_PROFILE"; fi; \
     mkdir /out; \
-    cp kube-ovn-controller kube-ovn-daemon kube-ovn weir weir-central weir-monitor weir-gateway /out
+    cp kube-ovn-controller kube-ovn-daemon kube-ovn-speaker kube-ovn weir weir-central weir-monitor weir-gateway /out
 COPY --from=plugins /out/ /out/
 
 FROM scratch AS prebuilt
@@ -51,7 +52,7 @@ RUN set -eu; \
     apt-get update --error-on=any; \
     apt-get upgrade -y; \
     apt-get install -y --no-install-recommends \
-        openvswitch-switch ovn-central ovn-host \
+        openvswitch-switch ovn-central ovn-host gobgpd \
         iptables ipset nftables iproute2 kmod procps \
         curl iperf3 iputils-arping iputils-ping netcat-openbsd tcpdump; \
     rm -rf /var/lib/apt/lists/* /var/cache/apt/archives/*.deb /etc/openvswitch/* /var/lib/openvswitch/* /var/lib/ovn/*; \

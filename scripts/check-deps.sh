@@ -34,7 +34,7 @@ may_use = {"ovsdb": set(), "crds": set(), "secure": set(), "ovn-syntax": set(), 
            "central": {"ovsdb"}, "monitor": {"ovsdb"},
            "cni": {"crds"}, "cli": {"crds", "ovsdb"}, "e2e": {"lab", "crds", "ovsdb"},
            "daemon": {"cni", "crds", "ovsdb", "runtime", "secure"},
-           "gateway": {"crds", "daemon"},
+           "gateway": {"crds", "daemon"}, "speaker": {"crds", "runtime"},
            "controller-core": {"crds", "ovn-syntax", "ovsdb"},
            "controller": {"controller-core", "crds", "ovsdb", "runtime", "secure"}}
 for p in meta["packages"]:

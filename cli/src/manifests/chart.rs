@@ -29,7 +29,8 @@ const TEMPLATES: &[(&str, &str)] = templates![
     "kube-ovn-controller.yaml",
     "monitoring.yaml",
     "ovn-central.yaml",
-    "ovs-ovn.yaml"
+    "ovs-ovn.yaml",
+    "speaker.yaml"
 ];
 
 /// A static, since `include` calls back into it.

@@ -63,6 +63,7 @@ fn by_name(objects: Vec<Value>) -> BTreeMap<String, Value> {
     "controller": {"replicas": 0, "extraArgs": ["--a=\"b\": <c> #d\n{{ e }}"]},
     "agent": {"tolerations": [{"key": "on", "tolerationSeconds": 3_000_000}], "extraArgs": ["--v=5"]},
 }))]
+#[case::speaker(json!({"speaker": {"enabled": true, "args": ["--cluster-as=1"], "passwordSecret": "bgp"}}))]
 #[case::monitoring(json!({"monitoring": {"enabled": true, "pingerArgs": ["--interval=9"]}}))]
 fn both_render_the_same_objects(#[case] overrides: Value) {
     let values = with_member(&overrides);

@@ -9,7 +9,7 @@ spec:
   jobLabel: app
   selector:
     matchExpressions:
-      - {key: app, operator: In, values: [kube-ovn-controller, kube-ovn-cni, kube-ovn-pinger, kube-ovn-monitor]}
+      - {key: app, operator: In, values: [kube-ovn-controller, kube-ovn-cni, kube-ovn-pinger, kube-ovn-monitor{{ if (.Values.speaker).enabled }}, kube-ovn-speaker{{ end }}]}
   endpoints:
     - {port: metrics, interval: 15s}
 ---

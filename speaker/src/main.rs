@@ -1,0 +1,67 @@
+//! `kube-ovn-speaker`: announces annotated subnets, pods, Services and EIPs through GoBGP. See `docs/bgp.md`.
+
+mod config;
+mod flags;
+mod gobgp;
+mod metrics;
+mod routes;
+#[cfg(test)]
+mod tests;
+mod watch;
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use anyhow::Result;
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::time::{sleep, timeout};
+
+use flags::Flags;
+use gobgp::Gobgp;
+use metrics::Metrics;
+use watch::Watches;
+
+/// The shortest time between passes, so that changes are handled in batches.
+const PAUSE: Duration = Duration::from_secs(1);
+/// How often the sessions are read while nothing changes.
+const POLL: Duration = Duration::from_secs(4);
+
+#[tokio::main(flavor = "current_thread")]
+async fn main() -> Result<()> {
+    let (flags, warnings) = Flags::read(std::env::args_os()).unwrap_or_else(|error| error.exit());
+    let log = tracing_subscriber::fmt().with_env_filter("warn,kube_ovn_speaker=info");
+    log.with_ansi(false).with_target(false).with_writer(std::io::stderr).init();
+    warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+    let metrics = Metrics::default();
+    let mut terminate = signal(SignalKind::terminate())?;
+    tokio::select! {
+        result = metrics.serve(&flags) => result,
+        result = announce(&flags, &metrics) => result,
+        _ = terminate.recv() => Ok(()),
+    }
+}
+
+async fn announce(flags: &Flags, metrics: &Metrics) -> Result<()> {
+    let mut gobgp = Gobgp::start(&config::render(flags, config::source_towards)?).await?;
+    let watches = Watches::start(flags).await?;
+    let (mut reported, mut open) = (BTreeSet::new(), false);
+    loop {
+        let wanted = routes::wanted(flags, &watches.objects());
+        wanted.problems.difference(&reported).for_each(|problem| tracing::warn!("{problem}"));
+        reported = wanted.problems;
+        let mut complete = gobgp.announce(&wanted.routes).await;
+        // Only now, or a neighbor would drop the routes that it kept through a graceful restart.
+        if !open {
+            gobgp.enable(flags.neighbors()).await?;
+            open = true;
+        }
+        loop {
+            metrics.update(&gobgp.sessions().await?, gobgp.announced());
+            sleep(PAUSE).await;
+            complete &= timeout(POLL, watches.changed()).await.is_err();
+            if !complete {
+                break;
+            }
+        }
+    }
+}

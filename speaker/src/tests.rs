@@ -1,0 +1,221 @@
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use serde_json::{Value, json};
+
+use crate::config::{render, source_towards};
+use crate::flags::Flags;
+use crate::routes::{Objects, wanted};
+
+fn read(more: &str) -> Result<(Flags, Vec<String>), clap::Error> {
+    let line = format!(
+        "speaker --cluster-as 65000 --neighbor-as=65001 --neighbor-address=192.0.2.1 --node-name=n1 {more}"
+    );
+    Flags::read(line.split_whitespace())
+}
+
+fn flags(more: &str) -> Flags {
+    read(more).unwrap().0
+}
+
+fn object<K: serde::de::DeserializeOwned>(name: &str, bgp: &str, mut body: Value) -> Arc<K> {
+    match name.split_once('/') {
+        Some((namespace, name)) => {
+            body["metadata"]["namespace"] = json!(namespace);
+            body["metadata"]["name"] = json!(name);
+        }
+        None => body["metadata"]["name"] = json!(name),
+    }
+    if !bgp.is_empty() {
+        body["metadata"]["annotations"][crds::keys::BGP] = json!(bgp);
+    }
+    Arc::new(serde_json::from_value(body).unwrap())
+}
+
+fn subnet(name: &str, bgp: &str, accepted: Value) -> Arc<crds::Subnet> {
+    object(name, bgp, json!({"spec": {"cidrBlock": "203.0.113.0/24"}, "status": {"acceptedSpec": accepted}}))
+}
+
+fn ip(pod: &str, subnet: &str, node: &str, address: &str) -> Arc<crds::Ip> {
+    let spec =
+        json!({"namespace": "web", "podName": pod, "subnet": subnet, "nodeName": node, "ipAddress": address});
+    object(pod, "", json!({"spec": spec}))
+}
+
+/// The routes, then the problems.
+fn planned(more: &str, objects: &Objects) -> Vec<String> {
+    let wanted = wanted(&flags(more), objects);
+    let line = |(prefix, hop): (_, Option<IpAddr>)| {
+        hop.map_or(format!("{prefix}"), |hop| format!("{prefix} via {hop}"))
+    };
+    wanted.routes.into_iter().map(line).chain(wanted.problems).collect()
+}
+
+#[test]
+fn flags_without_effect_are_reported() {
+    let (flags, warnings) =
+        read("--graceful-restart --passivemode=false --holdtime=1m30s --enable-bfd --grpc-port 1 -v 3")
+            .unwrap();
+    assert!(flags.graceful_restart && !flags.passivemode && flags.enable_metrics && flags.holdtime == 90);
+    let names: Vec<_> =
+        warnings.iter().filter_map(|warning| warning.split_once(" has no effect: ")).collect();
+    assert_eq!(
+        names.iter().map(|(name, _)| *name).collect::<Vec<_>>(),
+        ["--enable-bfd", "--grpc-port", "--v"]
+    );
+    assert!(read("").unwrap().1.is_empty());
+}
+
+#[test]
+fn bad_flags_are_named() {
+    let password = format!("--auth-password={}", "x".repeat(81));
+    for bad in [
+        "--holdtime=2s",
+        "--holdtime=soon",
+        "--graceful-restart-time=2h",
+        "--neighbor-address=fd00::1",
+        "--cluster-as=0",
+        "--nat-gw-mode",
+        &password,
+    ] {
+        let error = read(bad).err().unwrap().to_string();
+        assert!(error.contains(bad.split('=').next().unwrap()) && !error.contains("xxx"), "{error}");
+    }
+}
+
+#[test]
+fn sessions_come_from_an_allowed_address() {
+    let [neighbor, own, other, foreign] =
+        ["127.0.0.9", "127.0.0.1", "127.0.0.2", "192.0.2.77"].map(|it| it.parse::<IpAddr>().unwrap());
+    assert_eq!(source_towards(neighbor, &[other, own]), Some(own));
+    assert_eq!(source_towards(neighbor, &[foreign, other]), Some(other));
+    assert_eq!(source_towards(neighbor, &[foreign]), None);
+    let flags = flags("--allowed-source-addresses=192.0.2.77");
+    let config = render(&flags, |_, allowed| allowed.first().copied()).unwrap();
+    assert_eq!(config["neighbors"][0]["transport"]["config"]["local-address"], "192.0.2.77");
+    assert!(render(&flags, |_, _| None).unwrap_err().to_string().contains("192.0.2.1"));
+}
+
+#[test]
+fn an_ipv6_node_has_a_router_id() {
+    let id = |more| render(&flags(more), |_, _| None).unwrap()["global"]["config"]["router-id"].clone();
+    assert_eq!(id("--node-ips=fd00::1,192.0.2.5"), "192.0.2.5");
+    assert_ne!(id("--node-ips=fd00::1"), id("--node-ips=fd00::2 --node-name=n2"));
+}
+
+#[test]
+fn a_pod_follows_its_own_annotation_or_else_that_of_its_subnet() {
+    let mut objects = Objects {
+        subnets: vec![
+            subnet("all", "cluster", json!({"cidrBlock": "10.1.0.0/24,fd00:1::/64", "vpc": "ovn-cluster"})),
+            subnet("local", "local", json!({"cidrBlock": "10.2.0.0/24"})),
+            subnet("plain", "", json!({"cidrBlock": "10.3.0.0/24"})),
+            subnet("tenant", "true", json!({"cidrBlock": "10.4.0.0/24", "vpc": "red"})),
+            subnet("rejected", "true", json!({})),
+            subnet("pending", "true", Value::Null),
+        ],
+        ips: vec![ip("gone", "all", "n1", "10.1.0.9"), ip("vm", "local", "n1", "10.2.0.9")],
+        pods: vec![object(
+            "web/launcher",
+            "",
+            json!({"metadata": {"annotations": {crds::keys::VIRTUAL_MACHINE: "vm"}}}),
+        )],
+        ..Objects::default()
+    };
+    for (name, bgp, subnet, node, address) in [
+        ("a", "", "all", "n2", "10.1.0.2,fd00:1::2"),
+        ("b", "false", "all", "n1", "10.1.0.3"),
+        ("c", "", "local", "n1", "10.2.0.2"),
+        ("d", "", "local", "n2", "10.2.0.3"),
+        ("e", "true", "plain", "n2", "10.3.0.2"),
+        ("f", "", "plain", "n1", "10.3.0.3"),
+        ("g", "yes", "plain", "n1", "10.3.0.4"),
+        ("h", "true", "tenant", "n1", "10.4.0.2"),
+    ] {
+        let claimed = json!({"metadata": {"annotations": {crds::keys::IP_ADDRESS: "198.51.100.1"}}});
+        objects.pods.push(object(&format!("web/{name}"), bgp, claimed));
+        objects.ips.push(ip(name, subnet, node, address));
+    }
+    assert_eq!(
+        planned("", &objects),
+        [
+            "10.1.0.0/24",
+            "10.1.0.2/32",
+            "10.2.0.2/32",
+            "10.2.0.9/32",
+            "10.3.0.2/32",
+            "fd00:1::/64",
+            "fd00:1::2/128",
+            "Pod web/g is not announced: ovn.kubernetes.io/bgp is \"yes\"; set it to true, cluster, local or false",
+            "Pod web/h is not announced: nodes have no route into the VPC of the Subnet tenant",
+            "Subnet tenant is not announced: nodes have no route into the VPC red",
+        ]
+    );
+}
+
+#[test]
+fn ipv6_cluster_ips_on_an_ipv4_session_use_the_nodes_address() {
+    let service = |name, bgp, ips: &[&str]| object(name, bgp, json!({"spec": {"clusterIPs": ips}}));
+    let services = vec![
+        service("web/a", "true", &["10.96.0.5", "fd00:96::5"]),
+        service("web/headless", "true", &["None"]),
+        service("web/b", "", &["10.96.0.6"]),
+    ];
+    let objects = Objects { services, ..Objects::default() };
+    assert_eq!(planned("", &objects), ["10.96.0.5/32", "fd00:96::5/128"]);
+    let extended = planned("--extended-nexthop --node-ips=192.0.2.5,fd00::5", &objects);
+    assert_eq!(extended, ["10.96.0.5/32", "fd00:96::5/128 via fd00::5"]);
+    assert!(planned("--extended-nexthop", &objects)[1].contains("--node-ips"));
+}
+
+#[test]
+fn an_eip_is_announced_through_its_owner() {
+    let iptables = |name, gateway, address, ready| {
+        let spec = json!({"natGwDp": gateway, "externalSubnet": "external"});
+        object(name, "true", json!({"spec": spec, "status": {"ready": ready, "ip": address}}))
+    };
+    let ovn = |name, bgp, address| {
+        let status = json!({"ready": true, "v4Ip": address});
+        object(name, bgp, json!({"spec": {"externalSubnet": "external"}, "status": status}))
+    };
+    let mut objects = Objects {
+        subnets: vec![
+            subnet("external", "", json!({"cidrBlock": "192.0.2.0/24", "gateway": "192.0.2.1"})),
+            subnet("tenant", "", json!({"cidrBlock": "10.0.0.0/24", "vpc": "red"})),
+        ],
+        pods: vec![object(
+            "web/gw-0",
+            "",
+            json!({"metadata": {"annotations": {crate::routes::NAT_GATEWAY: "gw"}}}),
+        )],
+        ips: vec![ip("gw-0", "tenant", "n2", "10.0.0.2"), ip("gw-0", "external", "n2", "192.0.2.2")],
+        iptables_eips: vec![
+            iptables("a", "gw", "192.0.2.10", true),
+            iptables("b", "no-address", "192.0.2.11", true),
+            iptables("c", "gw", "192.0.2.12", false),
+        ],
+        ovn_eips: vec![
+            ovn("red-external", "", "192.0.2.3"),
+            ovn("d", "true", "192.0.2.13"),
+            ovn("e", "true", "192.0.2.14"),
+        ],
+        eip_vpcs: [("d".into(), "red".into())].into(),
+        ..Objects::default()
+    };
+    assert_eq!(
+        planned("", &objects),
+        [
+            "192.0.2.10/32 via 192.0.2.2",
+            "192.0.2.11/32 via 192.0.2.1",
+            "192.0.2.13/32 via 192.0.2.3",
+            "OvnEip e is not announced: no NAT rule uses it",
+        ]
+    );
+    objects.pods.push(object(
+        "web/gw-1",
+        "",
+        json!({"metadata": {"annotations": {crate::routes::NAT_GATEWAY: "gw"}}}),
+    ));
+    objects.ips.push(ip("gw-1", "external", "n1", "192.0.2.4"));
+    assert_eq!(planned("", &objects)[0], "192.0.2.10/32 via 192.0.2.1");
+}

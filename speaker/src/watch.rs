@@ -1,0 +1,115 @@
+//! Watches of the objects that decide what is announced, reduced to the fields that matter.
+
+use std::fmt::Debug;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use crds::keys::{BGP, VIRTUAL_MACHINE};
+use futures::StreamExt;
+use k8s_openapi::api::core::v1::{Pod, Service};
+use kube::config::Kubeconfig;
+use kube::core::{ObjectMeta, PartialObjectMeta};
+use kube::runtime::reflector::{self, Store};
+use kube::runtime::{WatchStreamExt, watcher};
+use kube::{Api, Client, Config, Resource};
+use runtime::kube::Timeouts;
+use serde::de::DeserializeOwned;
+use tokio::sync::Notify;
+
+use crate::flags::Flags;
+use crate::routes::{NAT_GATEWAY, Objects};
+
+const TIMEOUTS: Timeouts = Timeouts {
+    connect: Duration::from_secs(3),
+    keepalive_idle: Duration::from_secs(10),
+    keepalive_interval: Duration::from_secs(5),
+    keepalive_retries: 2,
+    user_timeout: Duration::from_secs(20),
+    pool_idle: Duration::from_secs(90),
+};
+
+pub(crate) struct Watches {
+    changed: Arc<Notify>,
+    subnets: Store<crds::Subnet>,
+    ips: Store<crds::Ip>,
+    pods: Store<PartialObjectMeta<Pod>>,
+    services: Option<Store<Service>>,
+    iptables_eips: Store<crds::IptablesEip>,
+    ovn_eips: Store<crds::OvnEip>,
+    fips: Store<crds::OvnFip>,
+    snats: Store<crds::OvnSnatRule>,
+    dnats: Store<crds::OvnDnatRule>,
+}
+
+impl Watches {
+    /// Returns once every kind is listed. During a later outage of the API server, the last objects stay.
+    pub(crate) async fn start(flags: &Flags) -> Result<Self> {
+        let config = match &flags.kubeconfig {
+            Some(file) => {
+                Config::from_custom_kubeconfig(Kubeconfig::read_from(file)?, &Default::default()).await?
+            }
+            None => Config::incluster().context("not in a pod; set --kubeconfig")?,
+        };
+        let client = runtime::kube::connect(&config, TIMEOUTS, |http| http)?;
+        let changed = Arc::new(Notify::new());
+        Ok(Self {
+            subnets: watch(&client, &changed).await?,
+            ips: watch(&client, &changed).await?,
+            pods: watch(&client, &changed).await?,
+            services: if flags.announce_cluster_ip { Some(watch(&client, &changed).await?) } else { None },
+            iptables_eips: watch(&client, &changed).await?,
+            ovn_eips: watch(&client, &changed).await?,
+            fips: watch(&client, &changed).await?,
+            snats: watch(&client, &changed).await?,
+            dnats: watch(&client, &changed).await?,
+            changed,
+        })
+    }
+
+    pub(crate) async fn changed(&self) {
+        self.changed.notified().await;
+    }
+
+    pub(crate) fn objects(&self) -> Objects {
+        let mut uses = Vec::new();
+        uses.extend(self.fips.state().iter().map(|it| (it.spec.ovn_eip.clone(), it.status.vpc.clone())));
+        uses.extend(self.snats.state().iter().map(|it| (it.spec.ovn_eip.clone(), it.status.vpc.clone())));
+        uses.extend(self.dnats.state().iter().map(|it| (it.spec.ovn_eip.clone(), it.status.vpc.clone())));
+        uses.sort();
+        Objects {
+            subnets: self.subnets.state(),
+            ips: self.ips.state(),
+            pods: self.pods.state(),
+            services: self.services.as_ref().map(Store::state).unwrap_or_default(),
+            iptables_eips: self.iptables_eips.state(),
+            ovn_eips: self.ovn_eips.state(),
+            eip_vpcs: uses.into_iter().filter(|(_, vpc)| !vpc.is_empty()).collect(),
+        }
+    }
+}
+
+async fn watch<K>(client: &Client, changed: &Arc<Notify>) -> Result<Store<K>>
+where
+    K: Resource<DynamicType = ()> + Clone + Debug + DeserializeOwned + Send + Sync + 'static,
+{
+    let (store, writer) = reflector::store();
+    let events = watcher(Api::<K>::all(client.clone()), watcher::Config::default()).default_backoff();
+    let changed = changed.clone();
+    tokio::spawn(events.modify(|object| trim(object.meta_mut())).reflect(writer).for_each(move |event| {
+        match event {
+            Ok(_) => changed.notify_one(),
+            Err(error) => tracing::warn!("cannot watch {}: {error}", K::plural(&())),
+        }
+        std::future::ready(())
+    }));
+    store.wait_until_ready().await?;
+    Ok(store)
+}
+
+fn trim(metadata: &mut ObjectMeta) {
+    let ObjectMeta { name, namespace, annotations, .. } = std::mem::take(metadata);
+    let kept = annotations.into_iter().flatten();
+    let kept = kept.filter(|(key, _)| [BGP, VIRTUAL_MACHINE, NAT_GATEWAY].contains(&key.as_str()));
+    *metadata = ObjectMeta { name, namespace, annotations: Some(kept.collect()), ..ObjectMeta::default() };
+}
