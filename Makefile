@@ -8,10 +8,10 @@ LAB := target/debug/lab
 # A separate lab, so that tests can run beside `make lab`.
 E2E_LAB ?= e2e
 # The end-to-end tests that `make test` has time for; `make conformance SUITE=dual` runs all.
-E2E_FILES ?= bgp churn databases examples faults monitoring networks node policies probes restart routing security services::cluster_ips \
-  tools::captures tools::diagnose tools::status trace traffic ui underlay::physical validation
-# network and netpol are Kubernetes' e2e suite; dual, ipv4 and ipv6 are Weir's, on a lab of that family.
-SUITE ?= network netpol
+E2E_FILES ?= bgp churn databases examples faults kube_proxy::the_replacement monitoring networks node policies probes restart routing security services::cluster_ips \
+  tools::captures tools::diagnose tools::status tenants trace traffic ui underlay::physical validation
+# network, netpol, services and networking are Kubernetes' e2e suite; dual, ipv4 and ipv6 are Weir's, on a lab of that family.
+SUITE ?= network netpol services networking
 # The daemon tests that depend on the datapath, for `make test-kernel`.
 KERNEL_FILES ?= kernel cleanup drift_ovs external_port limits limits_drift limits_node mtu ovn plug \
   plug_bypass plug_crash plug_kinds plug_prepared plug_repair process_traffic underlay underlay_gateway \
@@ -98,17 +98,21 @@ test-kernel: $(LAB) ## Daemon tests on Debian's kernel in QEMU: kernel datapath,
 	  --workspace --exclude e2e --no-fail-fast --test integration \
 	  -- --include-ignored --skip soak_ --skip measure_ $(addsuffix ::,$(KERNEL_FILES))
 
-conformance: $(LAB) tools ## Kubernetes' e2e suite (SUITE=network, netpol) or all of Weir's (SUITE=dual, ipv4, ipv6)
+conformance: $(LAB) tools ## Kubernetes' e2e suite (SUITE=network, netpol, services, networking) or all of Weir's (SUITE=dual, ipv4, ipv6)
 	@for suite in $(SUITE); do \
 	  echo "== end-to-end tests, $$suite"; scripts/e2e.sh $(LAB) $(E2E_LAB)-$$suite $$suite || exit 1; done
 
-bench: bench-ovsdb bench-cni bench-controller bench-gateway ## All benchmarks; see docs/performance.md and docs/ovsdb.md
+bench: bench-ovsdb bench-cni bench-proxy bench-controller bench-gateway ## All benchmarks; see docs/performance.md and docs/ovsdb.md
 
 bench-ovsdb: $(LAB) tools ## Compare the OVSDB client with ovn-nbctl and Python
 	@scripts/bench-ovsdb.sh
 
 bench-cni: $(LAB) tools shim ## Time CNI ADD and DEL against real OVS and OVN
 	@WEIR_OVS_ROOT="$$($(LAB) ovs-root)" WEIR_BENCH_PLUGIN="$(CURDIR)/target/dist/kube-ovn" $(CARGO) bench -q -p daemon --bench add
+
+bench-proxy: $(LAB) tools ## The kube-proxy replacement beside kube-proxy, at 1,000 and 10,000 Services
+	@WEIR_OVS_ROOT="$$($(LAB) ovs-root)" WEIR_KUBE_PROXY="$$($(LAB) programs)/kube-proxy" \
+	  $(CARGO) test -q --release -p daemon --test integration -- --ignored --nocapture proxy_bench::
 
 bench-controller: $(LAB) tools ## The controller at scale: 150,000 pods (WEIR_BENCH_PODS, _NODES, _SUBNETS), 10,000 Services and policies; IPAM
 	@$(CARGO) bench -p controller --bench ipam

@@ -2,7 +2,8 @@
 # Brings up a lab of its own, runs the end-to-end tests on it, and ends it.
 # usage: e2e.sh LAB-PROGRAM LAB-NAME [SUITE [TEST...]]
 #
-# SUITE is network or netpol for Kubernetes' tests, or the lab's family for Weir's own:
+# SUITE is network or netpol for Kubernetes' tests, services or networking for those
+# that run without kube-proxy, or the lab's family for Weir's own:
 # ipv4, ipv6 or dual (the default). A TEST is a module of tests/e2e/tests, or MODULE::PREFIX
 # for some of its tests; by default all are run.
 #
@@ -30,6 +31,9 @@ trap finish EXIT
 
 if [[ $suite == network || $suite == netpol ]]; then
   "$lab" --name "$name" demo --nodes 2
+  "$lab" --name "$name" conformance --suite "$suite"
+elif [[ $suite == services || $suite == networking ]]; then
+  "$lab" --name "$name" demo --nodes 2 --kube-proxy none
   "$lab" --name "$name" conformance --suite "$suite"
 else
   "$lab" --name "$name" demo --nodes 2 --family "$suite"

@@ -13,6 +13,7 @@
 //! | [`pod`] | CNI commands, QoS and mirroring |
 //! | [`node`] | reconcile loops: initialisation, underlay, external port, host state |
 //! | [`api`] | the CNI socket, health checks and diagnostics |
+//! | [`proxy`] | the kube-proxy replacement |
 //! | [`run`] | startup, `--check` and `--cleanup` |
 //!
 //! Nothing polls for the controller's annotations, `ovn-installed` or links: all waits are on watch channels.
@@ -36,6 +37,8 @@ pub mod pod;
 pub mod node;
 
 pub mod api;
+
+pub mod proxy;
 
 pub mod run;
 

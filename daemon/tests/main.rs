@@ -38,6 +38,8 @@ mod process_protocol;
 mod process_routes;
 mod process_status;
 mod process_traffic;
+mod proxy;
+mod proxy_bench;
 mod readiness;
 mod support;
 mod topology;

@@ -2,26 +2,18 @@
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
-use std::process::Command;
 use std::time::Duration;
 
 use daemon::host::sys::Namespace;
 use serde_json::{Value, json};
 
 use crate::support::process::{TestNode, pod_object, until};
+use crate::support::services::sh;
 use crate::support::{new_namespace, request, routed_pod};
 
 const GRPC: &str = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 const TLS: &str = "\x16\x03\x01";
 const ADDRESSES: [&str; 2] = ["10.77.0.9", "fd77::9"];
-
-fn sh(namespace: &Namespace, script: &str) -> String {
-    let mut command = Command::new("sh");
-    command.args(["-ec", script]);
-    let output = namespace.run(move || command.output()).unwrap().unwrap();
-    assert!(output.status.success(), "{script}: {}", String::from_utf8_lossy(&output.stderr));
-    String::from_utf8(output.stdout).unwrap()
-}
 
 /// Starts a pod in a VPC of its own. Its port 80 answers everything with the pod's name.
 async fn start(

@@ -130,6 +130,8 @@ controller:
 agent:
   # Proxy the kubelet's HTTP, TCP and gRPC probes and HTTP hooks to pods in custom VPCs.
   probeProxy: false
+  # Serve NodePorts, LoadBalancers and the nodes' own clients, so that kube-proxy is not needed. Needs apiServer.host.
+  kubeProxyReplacement: false
   resources:
     requests: {cpu: 100m, memory: 100Mi}
   tolerations:

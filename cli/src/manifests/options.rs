@@ -97,6 +97,9 @@ pub(crate) struct Options {
     /// Proxy the kubelet's probes and HTTP hooks to pods in custom VPCs
     #[arg(long)]
     enable_tproxy: bool,
+    /// Serve Services on the nodes, so that kube-proxy is not needed; requires --api-server
+    #[arg(long)]
+    kube_proxy_replacement: bool,
     /// Extra argument for kube-ovn-controller; may be repeated
     #[arg(long, value_name = "ARG", allow_hyphen_values = true)]
     controller_arg: Vec<String>,
@@ -173,7 +176,10 @@ impl Options {
             },
             "hostPaths": {"kubelet": self.kubelet_dir, "cniConf": self.cni_conf_dir, "cniBin": self.cni_bin_dir},
             "controller": {"replicas": self.replicas},
-            "agent": {"probeProxy": self.enable_tproxy.then_some(true)},
+            "agent": {
+                "probeProxy": self.enable_tproxy.then_some(true),
+                "kubeProxyReplacement": self.kube_proxy_replacement.then_some(true),
+            },
         });
         // Merging into nothing drops the nulls, which would otherwise delete defaults.
         let mut values = Value::Null;

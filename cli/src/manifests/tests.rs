@@ -257,6 +257,7 @@ fn parts_can_be_had_alone() {
 #[case(&["--api-server=localhost"], "HOST:PORT")]
 #[case(&["--values=/nonexistent"], "failed to read --values /nonexistent")]
 #[case(&["--mtu=100"], "MTU")]
+#[case(&["--kube-proxy-replacement"], "apiServer.host is empty")]
 #[case(&["--cni-bin-dir=opt"], "absolute")]
 fn mistakes_are_named(#[case] arguments: &[&str], #[case] says: &str) {
     let error = format!("{:#}", render(&options(arguments), "kube-system").unwrap_err());
@@ -292,6 +293,7 @@ const NEEDS: &[(&str, &str, &str, &[&str])] = &[
     ("kube-ovn-cni", "", "nodes", &["get", "list", "watch", "patch"]),
     ("kube-ovn-cni", "", "nodes/status", &["patch"]),
     ("kube-ovn-cni", "", "services", &["list", "watch"]),
+    ("kube-ovn-cni", "discovery.k8s.io", "endpointslices", &["list", "watch"]),
     ("kube-ovn-cni", "", "configmaps", &["get", "list", "watch"]),
     ("kube-ovn-cni", "", "events", &["create", "patch"]),
     ("kube-ovn-cni", "kubeovn.io", "subnets", &["list", "watch"]),

@@ -173,6 +173,12 @@ pub struct Flags {
     /// Clamp the MSS of TCP connections that leave through the tunnel interface to the pod MTU (Weir only).
     #[arg(long, value_parser = go_bool, default_value = "false", num_args = 0..=1, require_equals = true, default_missing_value = "true", action = clap::ArgAction::Set)]
     pub clamp_mss: bool,
+    /// Serve Services on this node with nftables, so that kube-proxy is not needed (Weir only).
+    #[arg(long, value_parser = go_bool, default_value = "false", num_args = 0..=1, require_equals = true, default_missing_value = "true", action = clap::ArgAction::Set)]
+    pub kube_proxy_replacement: bool,
+    /// Port on which the kube-proxy replacement answers load balancers' health checks; 0 disables it (Weir only).
+    #[arg(long, default_value_t = 10256)]
+    pub proxy_healthz_port: u16,
     /// Check the node, OVS and the flags, print any problems and exit, with status 1 if one is fatal (Weir only).
     #[arg(long, value_parser = go_bool, default_value = "false", num_args = 0..=1, require_equals = true, default_missing_value = "true", action = clap::ArgAction::Set)]
     pub check: bool,
@@ -353,6 +359,11 @@ impl Flags {
                 && (self.tcp_conn_check_port != 8100 || self.udp_conn_check_port != 8101),
             "tcp-conn-check-port, udp-conn-check-port",
             "the listeners are disabled; add --enable-verbose-conn-check",
+        );
+        check(
+            !self.kube_proxy_replacement && self.proxy_healthz_port != 10256,
+            "proxy-healthz-port",
+            "kube-proxy serves the health checks; add --kube-proxy-replacement",
         );
         check(
             self.ovs_vsctl_concurrency != 100,

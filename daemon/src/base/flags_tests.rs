@@ -140,6 +140,7 @@ fn flags_without_effect_are_reported() {
         ("tcp-conn-check-port", "1"),
         ("udp-conn-check-port", "1"),
         ("log-perm", "600"),
+        ("proxy-healthz-port", "1"),
     ] {
         let found = told(&[&format!("--{name}={value}")]);
         assert!(found.len() == 1 && found[0].split(", ").any(|flag| flag == name), "--{name}: {found:?}");

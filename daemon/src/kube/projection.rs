@@ -6,6 +6,7 @@ use std::sync::Arc;
 use serde_json::Value;
 
 use super::northd::NorthdView;
+use super::services::{EndpointSlice, ProxiedService, ProxyNode};
 use super::underlay::{
     ExternalGatewayView, OvnEipView, OwnNodeView, ProviderNetworkView, ServiceView, VlanView,
 };
@@ -50,7 +51,8 @@ cluster_fact!(
     OwnNodeView,
     ExternalGatewayView,
     NorthdView,
-    OvnEipView
+    OvnEipView,
+    ProxyNode
 );
 
 macro_rules! namespaced_fact {
@@ -67,4 +69,4 @@ macro_rules! namespaced_fact {
     )*};
 }
 
-namespaced_fact!(PodView, ServiceView);
+namespaced_fact!(PodView, ServiceView, ProxiedService, EndpointSlice);

@@ -54,6 +54,10 @@ pub async fn run(flags: &Flags, host: HostNet) -> anyhow::Result<Vec<String>> {
     files(flags, &mut done, &mut left);
     note(switch(flags, &host, &mut done, &mut left).await, "OVS", &mut left);
     note(firewall(&host, &mut done).await, "the firewall", &mut left);
+    match crate::proxy::remove().await {
+        Ok(removed) => done.extend(removed.then(|| "removed the nftables rules for Services".to_owned())),
+        Err(error) => left.push(format!("the rules for Services: {error}")),
+    }
     if left.is_empty() {
         return Ok(done);
     }

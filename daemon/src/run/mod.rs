@@ -49,6 +49,7 @@ use crate::pod::plug::{Locks, Plugger, Timeouts};
 use crate::pod::portloop;
 use crate::pod::probes;
 use crate::pod::trim;
+use crate::proxy;
 use crate::telemetry::metrics::Metrics;
 
 /// How many host changes a slow subscriber may lag behind.
@@ -115,6 +116,7 @@ pub async fn run(flags: Flags) -> anyhow::Result<()> {
     tasks.keep("netlink driver", host.netlink.ended());
     tasks.keep("netlink monitor", monitor(host.clone(), changes.clone()));
     tasks.keep("drift listener", drift::listen(host.clone(), changes.clone()));
+    tasks.keep("Service proxy", proxy::run(flags.clone(), kube.clone(), recorder.clone(), cancel.clone()));
 
     let inputs = Inputs {
         flags: flags.clone(),

@@ -9,6 +9,7 @@ pub mod drift;
 pub mod ovn;
 pub mod process;
 pub mod rates;
+pub mod services;
 #[path = "../../../tests/tls/mod.rs"]
 pub mod tls;
 pub mod underlay;

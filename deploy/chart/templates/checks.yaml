@@ -11,6 +11,10 @@
   {{- fail (printf "ovn.members has %d addresses: the databases need 1, 3 or 5 members" $count) }}
 {{- end }}
 
+{{- if and .Values.agent.kubeProxyReplacement (not .Values.apiServer.host) }}
+  {{- fail "apiServer.host is empty: without kube-proxy, Weir's pods need the API server's own address to start" }}
+{{- end }}
+
 {{- $net := .Values.networking }}
 {{- $pods := include "weir.family" (include "weir.podCIDR" .) }}
 {{- $join := include "weir.family" (include "weir.joinCIDR" .) }}

@@ -25,6 +25,10 @@ rules:
   - apiGroups: [networking.k8s.io]
     resources: [servicecidrs]
     verbs: [get, list, watch]
+  # For the kube-proxy replacement.
+  - apiGroups: [discovery.k8s.io]
+    resources: [endpointslices]
+    verbs: [list, watch]
   - apiGroups: ["", events.k8s.io]
     resources: [events]
     verbs: [create, patch, update]
@@ -151,6 +155,9 @@ spec:
             {{- include "weir.agentPathArgs" . | nindent 12 }}
             {{- if .Values.agent.probeProxy }}
             - --enable-tproxy=true
+            {{- end }}
+            {{- if .Values.agent.kubeProxyReplacement }}
+            - --kube-proxy-replacement=true
             {{- end }}
             {{- range .Values.agent.extraArgs }}
             - {{ toJson . }}

@@ -6,6 +6,7 @@ use anyhow::{Context, Result};
 use crate::cache::Cache;
 use crate::images::{self, Binaries, Wanted};
 use crate::install::Options;
+use crate::kube_proxy::{self, Mode};
 use crate::plan::Family;
 use crate::programs::Programs;
 use crate::progress::at_once;
@@ -34,13 +35,17 @@ pub fn tools(cache: &Cache) -> Result<Programs> {
 /// Brings a lab up (or takes the one that is up), makes and imports the images
 /// and installs Weir.
 pub fn prepare(name: &str, nodes: u8, family: Family, binaries: Binaries, options: &Options) -> Result<Lab> {
-    let lab = prepare_bare(name, nodes, family, binaries)?;
+    let lab = boot(name, nodes, family, binaries, options.kube_proxy)?;
     install::install(&lab, options)?;
     Ok(lab)
 }
 
 /// Like [`prepare`], but installs neither Weir nor CoreDNS.
 pub fn prepare_bare(name: &str, nodes: u8, family: Family, binaries: Binaries) -> Result<Lab> {
+    boot(name, nodes, family, binaries, Mode::default())
+}
+
+fn boot(name: &str, nodes: u8, family: Family, binaries: Binaries, proxy: Mode) -> Result<Lab> {
     let cache = Cache::open()?;
     let programs = tools(&cache)?;
     if binaries == Binaries::Build {
@@ -65,6 +70,7 @@ pub fn prepare_bare(name: &str, nodes: u8, family: Family, binaries: Binaries) -
     ])?;
     let lab = Lab::existing(name)?;
     wanted.context("no images")?.save(&lab)?;
+    kube_proxy::set(&lab, proxy)?;
     life::up(name, nodes, family, &programs, &cache)?;
     // Import images first: a kubelet that misses one tries to pull it and then backs off for ten seconds.
     images::import(&lab)?;

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::cache::Cache;
+use crate::kube_proxy::{self, Mode};
 use crate::plan::{API_PORT, HOST_CONTROL, JOIN_CIDR, Net, POD_CIDR, SERVICE_CIDR, SERVICE_DNS};
 use crate::progress::{Look, quiet_step, say, wait_for};
 use crate::run::{capture, command};
@@ -44,6 +45,9 @@ pub struct Options {
     /// Install into this namespace instead of kube-system
     #[arg(long)]
     pub namespace: Option<String>,
+    /// How the nodes run kube-proxy; with none, Weir replaces it
+    #[arg(long, value_enum, default_value_t)]
+    pub kube_proxy: Mode,
     /// Install with `weir manifests` and these options instead of Helm
     #[arg(last = true)]
     pub extra: Vec<String>,
@@ -88,7 +92,7 @@ pub fn values(lab: &Lab, options: &Options) -> Result<Value> {
     Ok(json!({
         "apiServer": {"host": plan.primary(Net::Management, HOST_CONTROL), "port": API_PORT},
         "ovn": {"members": members},
-        "agent": {"probeProxy": true},
+        "agent": {"probeProxy": true, "kubeProxyReplacement": options.kube_proxy == Mode::None},
         "networking": {
             // The kernel may lack openvswitch, and the kubelet needs eth0.
             "datapath": "netdev",
@@ -169,6 +173,7 @@ pub fn install(lab: &Lab, options: &Options) -> Result<()> {
 /// Like [`install`], without waiting.
 pub fn apply(lab: &Lab, options: &Options) -> Result<()> {
     install_plugin(lab)?;
+    kube_proxy::set(lab, options.kube_proxy)?;
     set_namespace(lab, options.namespace())?;
     quiet_step("Weir applied", || {
         label_members(lab, options)?;

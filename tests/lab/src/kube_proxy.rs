@@ -38,6 +38,8 @@ pub fn set(lab: &Lab, new: Mode) -> Result<()> {
     if mode(lab) == new {
         return Ok(());
     }
+    // After a failure, any mode that runs kube-proxy must count as a change.
+    write_json(&lab.path(RECORD), &Mode::None)?;
     for node in lab.nodes()? {
         configure(lab, &node, Mode::None)?;
         if let Some(running) = process(lab, &node) {

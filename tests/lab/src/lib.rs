@@ -33,6 +33,7 @@ pub mod outside;
 pub mod packages;
 pub mod pki;
 pub mod plan;
+pub mod policy_crds;
 pub mod process;
 pub mod programs;
 pub mod progress;

@@ -32,7 +32,7 @@ struct Arguments {
 enum Action {
     /// Install what the machine lacks and build the programs (cached)
     Tools,
-    /// Build the Kubernetes programs from their Go modules (cached)
+    /// Build the Kubernetes programs from their Go modules (cached) and print their folder
     Programs,
     /// Print the folder with Debian trixie's OVS and OVN programs, making it if it is missing
     OvsRoot,
@@ -110,6 +110,8 @@ enum Action {
     },
     /// Give pods the interfaces that their Multus annotation asks for, or stop doing so
     SecondaryNetworks { state: Switch },
+    /// Install the CRDs of AdminNetworkPolicy, BaselineAdminNetworkPolicy and ClusterNetworkPolicy
+    PolicyCrds,
     /// Change how the nodes run kube-proxy
     KubeProxy { mode: kube_proxy::Mode },
     /// Run the smoke test and print the results
@@ -126,7 +128,7 @@ enum Action {
         #[arg(long)]
         no_build: bool,
         /// Stop after importing the images
-        #[arg(long, conflicts_with_all = ["members", "member_nodes", "set", "namespace", "extra"])]
+        #[arg(long, conflicts_with_all = ["members", "member_nodes", "set", "namespace", "kube_proxy", "extra"])]
         bare: bool,
         #[command(flatten)]
         options: install::Options,
@@ -239,9 +241,7 @@ fn act(arguments: Arguments) -> Result<ExitCode> {
     let name = arguments.name.as_str();
     match arguments.action {
         Action::Tools => demo::tools(&Cache::open()?).map(drop)?,
-        Action::Programs => {
-            programs::ensure(&Cache::open()?)?;
-        }
+        Action::Programs => println!("{}", programs::ensure(&Cache::open()?)?.kube.display()),
         Action::OvsRoot => {
             packages::ensure()?;
             println!("{}", lab::debian::ovs_root(&Cache::open()?)?.display());
@@ -302,6 +302,7 @@ fn act(arguments: Arguments) -> Result<ExitCode> {
         }
         Action::SecondaryNetworks { state: Switch::On } => secondary::turn_on(&Lab::existing(name)?)?,
         Action::SecondaryNetworks { state: Switch::Off } => secondary::turn_off(&Lab::existing(name)?)?,
+        Action::PolicyCrds => lab::policy_crds::install(&Lab::existing(name)?)?,
         Action::KubeProxy { mode } => {
             let _lock = lock(name)?;
             kube_proxy::set(&Lab::existing(name)?, mode)?;

@@ -4,6 +4,7 @@
 //! leave this module.
 
 mod addr;
+mod conntrack;
 mod error;
 pub(crate) mod exact;
 mod hints;
@@ -23,6 +24,7 @@ mod types;
 pub(crate) mod wire;
 
 pub use addr::Address;
+pub(crate) use conntrack::delete_udp_flows;
 pub use error::{Error, Result};
 pub use exact::{Carried, ExactAddress, ExactRoute, Placed};
 pub use hints::{ALL_LINKS, Hints};

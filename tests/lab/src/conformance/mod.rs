@@ -22,6 +22,10 @@ const SKIP: &[&str] = &[
     // These need addresses or names outside the lab.
     "Internet connection",
     "DNS configMap",
+    // This measures throughput with iperf 2, which the stand-in images lack.
+    r"\[Feature:Networking-Performance\]",
+    // This reads kube-proxy's own metrics port.
+    "should check kube-proxy urls",
     // These need a cloud or SSH.
     r"\[Provider:",
     r"\[Feature:LoadBalancer\]",
@@ -35,6 +39,10 @@ pub enum Suite {
     Network,
     /// The NetworkPolicy specs, TCP and UDP
     Netpol,
+    /// The Services specs
+    Services,
+    /// The Networking and Conntrack specs, and the Conformance specs
+    Networking,
 }
 
 impl Suite {
@@ -42,6 +50,8 @@ impl Suite {
         match self {
             Self::Network => ("network", r"\[Conformance\]"),
             Self::Netpol => ("netpol", "Netpol"),
+            Self::Services => ("services", r"\[sig-network\] Services "),
+            Self::Networking => ("networking", r"\[sig-network\] (Networking|Conntrack) |\[Conformance\]"),
         }
     }
 }

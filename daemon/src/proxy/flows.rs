@@ -1,0 +1,57 @@
+//! Deletes the conntrack entries of UDP flows whose backend is gone.
+//!
+//! An entry lives for as long as its client keeps sending, so such a flow would never reach a new backend.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use tokio::sync::mpsc;
+
+use super::state::{Before, State};
+use crate::host::netlink::delete_udp_flows;
+use crate::kube::services::Protocol;
+
+/// The minimum interval between passes, since each reads the whole conntrack table.
+const PAUSE: Duration = Duration::from_millis(500);
+
+/// The current backends of UDP frontends.
+pub(super) type Backends = BTreeMap<SocketAddr, BTreeSet<SocketAddr>>;
+
+/// The backends of the UDP frontends that an update changed.
+pub(super) fn changed(before: &Before, state: &State) -> Backends {
+    let mut changed = Backends::new();
+    for (address, old) in before.frontends.iter().filter(|(address, _)| address.protocol == Protocol::Udp) {
+        let new = state.frontend(address);
+        if new != old.as_ref() {
+            let lists = new.into_iter().flat_map(|new| [Some(&new.backends), new.local_backends.as_ref()]);
+            changed.insert(
+                SocketAddr::new(address.ip, address.port),
+                lists.flatten().flatten().copied().collect(),
+            );
+        }
+    }
+    changed
+}
+
+/// Deletes the flows to the received frontends that lead to none of their backends.
+pub(super) async fn delete_stale(mut updates: mpsc::UnboundedReceiver<Backends>) {
+    while let Some(mut backends) = updates.recv().await {
+        while let Ok(later) = updates.try_recv() {
+            backends.extend(later);
+        }
+        if backends.is_empty() {
+            continue;
+        }
+        let is_stale =
+            move |to, backend| backends.get(&to).is_some_and(|current| !current.contains(&backend));
+        match tokio::task::spawn_blocking(|| delete_udp_flows(is_stale))
+            .await
+            .unwrap_or_else(|error| Err(error.into()))
+        {
+            Ok(count) => tracing::debug!(count, "deleted stale UDP conntrack entries"),
+            Err(error) => tracing::warn!(%error, "failed to delete stale UDP conntrack entries"),
+        }
+        tokio::time::sleep(PAUSE).await;
+    }
+}

@@ -1,0 +1,134 @@
+//! Computes what a node does with connections to each address of a Service.
+
+use std::collections::BTreeSet;
+use std::net::{IpAddr, SocketAddr};
+
+use ipnet::IpNet;
+
+use crate::kube::services::{EndpointSlice, Port, Protocol, ProxiedService};
+
+/// The node that the proxy runs on.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Node {
+    pub(super) name: String,
+    /// The addresses that have NodePorts. Only their families are served.
+    pub(super) addresses: Vec<IpAddr>,
+}
+
+/// What clients connect to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) struct Address {
+    pub(super) ip: IpAddr,
+    pub(super) protocol: Protocol,
+    pub(super) port: u16,
+}
+
+/// Where an address comes from. If Services share one, the first kind wins, since users choose only the last freely.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Kind {
+    ClusterIp,
+    NodePort,
+    LoadBalancer,
+    ExternalIp,
+}
+
+/// How one address is served.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Frontend {
+    pub(super) kind: Kind,
+    /// The Service's creation time. Within a kind, the oldest Service wins.
+    pub(super) created: i64,
+    /// The Service has a usable endpoint on some node.
+    pub(super) has_endpoints: bool,
+    /// The backends of masqueraded connections.
+    pub(super) backends: Box<[SocketAddr]>,
+    /// With `externalTrafficPolicy: Local`, the backends of external clients, which keep their address.
+    pub(super) local_backends: Option<Box<[SocketAddr]>>,
+    /// The allowed clients, if they are restricted.
+    pub(super) sources: Option<Box<[IpNet]>>,
+    /// The affinity timeout in seconds.
+    pub(super) affinity: Option<u64>,
+}
+
+/// The addresses of a Service on this node, each with its kind and the Service's port.
+pub(super) fn addresses<'a>(service: &'a ProxiedService, node: &Node) -> Vec<(Address, Kind, &'a Port)> {
+    let has_family = |ips: &[IpAddr], ip: &IpAddr| ips.iter().any(|other| other.is_ipv4() == ip.is_ipv4());
+    let mut found = Vec::new();
+    for port in &service.ports {
+        for (kind, ips, number) in [
+            (Kind::ClusterIp, &*service.cluster_ips, Some(port.number)),
+            (Kind::NodePort, &*node.addresses, port.node_port),
+            (Kind::LoadBalancer, &*service.ingress_ips, Some(port.number)),
+            (Kind::ExternalIp, &*service.external_ips, Some(port.number)),
+        ] {
+            let Some(number) = number else { continue };
+            let served = ips
+                .iter()
+                .filter(|ip| has_family(&service.cluster_ips, ip) && has_family(&node.addresses, ip));
+            found.extend(
+                served.map(|&ip| (Address { ip, protocol: port.protocol, port: number }, kind, port)),
+            );
+        }
+    }
+    found
+}
+
+/// All frontends of a Service.
+pub(super) fn frontends(
+    service: &ProxiedService,
+    slices: &[&EndpointSlice],
+    node: &Node,
+) -> Vec<(Address, Frontend)> {
+    let frontend = |(address, kind, port): (Address, Kind, &Port)| {
+        let (all, internal) = (backends(slices, port, address.ip, None), kind == Kind::ClusterIp);
+        let local = || backends(slices, port, address.ip, Some(&node.name));
+        let ranges = service.source_ranges.as_deref().filter(|_| kind == Kind::LoadBalancer);
+        let frontend = Frontend {
+            kind,
+            created: service.created,
+            has_endpoints: !all.is_empty(),
+            backends: if internal && service.internal_local { local() } else { all },
+            local_backends: (!internal && service.external_local).then(local),
+            sources: ranges.map(|ranges| sources(ranges, address.ip, node)),
+            affinity: service.affinity,
+        };
+        (address, frontend)
+    };
+    addresses(service, node).into_iter().map(frontend).collect()
+}
+
+/// The ready endpoints of a port in the family of `like`, or else the terminating ones, on one node or on all.
+fn backends(slices: &[&EndpointSlice], port: &Port, like: IpAddr, node: Option<&str>) -> Box<[SocketAddr]> {
+    let (mut ready, mut terminating) = (BTreeSet::new(), BTreeSet::new());
+    for slice in slices {
+        let target =
+            slice.ports.iter().find(|other| other.name == port.name && other.protocol == port.protocol);
+        let Some(target) = target else { continue };
+        for endpoint in &slice.endpoints {
+            if endpoint.ip.is_ipv4() == like.is_ipv4() && node.is_none_or(|node| *endpoint.node == *node) {
+                let set = if endpoint.ready { &mut ready } else { &mut terminating };
+                set.insert(SocketAddr::new(endpoint.ip, target.number));
+            }
+        }
+    }
+    if ready.is_empty() { terminating } else { ready }.into_iter().collect()
+}
+
+/// The source ranges of one load balancer address, without overlaps.
+fn sources(ranges: &[IpNet], ip: IpAddr, node: &Node) -> Box<[IpNet]> {
+    let mut ranges: Vec<IpNet> =
+        ranges.iter().copied().filter(|net| net.addr().is_ipv4() == ip.is_ipv4()).collect();
+    // A node that holds the address itself also uses it as the source.
+    if ranges.iter().any(|net| node.addresses.iter().any(|own| net.contains(own))) {
+        ranges.push(ip.into());
+    }
+    IpNet::aggregate(&ranges).into()
+}
+
+/// The number of ready endpoints on this node, counting a dual-stack pod once.
+pub(super) fn local_endpoints(slices: &[&EndpointSlice], node: &Node) -> usize {
+    let endpoints = slices.iter().flat_map(|slice| &slice.endpoints);
+    let local = endpoints.filter(|endpoint| endpoint.ready && *endpoint.node == *node.name);
+    let (v4, v6): (BTreeSet<_>, BTreeSet<_>) = local.map(|endpoint| endpoint.ip).partition(IpAddr::is_ipv4);
+    v4.len().max(v6.len())
+}

@@ -1,0 +1,216 @@
+//! The kube-proxy replacement (`--kube-proxy-replacement`): serves Services in the node's own network stack.
+//!
+//! [`state`] follows Services and EndpointSlices, [`ruleset`] turns its changes into nftables transactions, and this
+//! file applies them. The rules stay in place while the daemon is down.
+
+mod flows;
+mod frontend;
+mod health;
+mod ruleset;
+mod state;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::{mpsc, watch};
+use tokio::time::{Instant, sleep, sleep_until};
+use tokio_util::sync::CancellationToken;
+
+use self::frontend::Node;
+use self::health::Health;
+use self::ruleset::{Ruleset, TABLE};
+use self::state::State;
+use crate::base::flags::Flags;
+use crate::host::firewall::{Result, Tools};
+use crate::host::sys::trim_heap;
+use crate::kube::services::ProxyWatches;
+use crate::kube::{EventType, ObjectRef, Recorder, Subscriptions};
+
+const FAMILIES: [&str; 2] = ["ip", "ip6"];
+/// How often the tables are checked for having been flushed or deleted.
+const CHECK: Duration = Duration::from_secs(10);
+/// How often they are rewritten, which undoes any other manual change.
+const REWRITE: Duration = Duration::from_secs(3600);
+/// The pause after a failed rewrite.
+const RETRY: Duration = Duration::from_secs(2);
+
+/// Serves Services until cancelled. Without the flag, it only removes the tables of an earlier run.
+pub async fn run(flags: Arc<Flags>, client: kube::Client, recorder: Recorder, cancel: CancellationToken) {
+    if !flags.kube_proxy_replacement {
+        if let Err(error) = remove().await {
+            tracing::warn!(%error, "failed to remove the rules of the kube-proxy replacement");
+        }
+        return cancel.cancelled().await;
+    }
+    let (node, watches) = (flags.node_name(), ProxyWatches::new());
+    let ((health, reported), (flows, changed_flows)) =
+        (watch::channel(Health::default()), mpsc::unbounded_channel());
+    let proxy = Proxy { node: &node, watches: &watches, recorder: &recorder, health, flows };
+    tokio::select! {
+        () = watches.follow(&client, &node, &cancel) => {}
+        () = proxy.run() => {}
+        () = health::serve(flags.proxy_healthz_port, reported, &node, &recorder) => {}
+        () = flows::delete_stale(changed_flows) => {}
+    }
+}
+
+/// Deletes the tables, and returns whether there were any.
+///
+/// # Errors
+/// If they exist and cannot be deleted.
+pub async fn remove() -> Result<bool> {
+    // A node on which nft does not work has none.
+    let tables = Tools::system().run("nft", &["list", "tables"], None).await.unwrap_or_default();
+    let exist = tables.lines().any(|line| line.ends_with(TABLE));
+    if exist {
+        apply(&FAMILIES.map(ruleset::delete_table).concat()).await?;
+    }
+    Ok(exist)
+}
+
+/// Runs a script as one transaction.
+async fn apply(script: &str) -> Result<()> {
+    if !script.is_empty() {
+        Tools::system().run("nft", &["-f", "-"], Some(script)).await?;
+    }
+    Ok(())
+}
+
+async fn list(kind: &str, family: &str, name: &str) -> String {
+    Tools::system().run("nft", &["list", kind, family, TABLE, name], None).await.unwrap_or_default()
+}
+
+/// What the kernel's tables hold.
+struct Applied {
+    state: State,
+    ruleset: Ruleset,
+    written: Instant,
+    checked: Instant,
+}
+
+struct Proxy<'a> {
+    node: &'a str,
+    watches: &'a ProxyWatches,
+    recorder: &'a Recorder,
+    health: watch::Sender<Health>,
+    flows: mpsc::UnboundedSender<flows::Backends>,
+}
+
+impl Proxy<'_> {
+    async fn run(&self) {
+        let ProxyWatches { services, slices, node } = self.watches;
+        let mut objects =
+            Subscriptions::default().and(services.subscribe()).and(slices.subscribe()).and(node.subscribe());
+        let (mut applied, mut failing) = (None::<Applied>, false);
+        loop {
+            objects.mark_unchanged();
+            // A partial list would remove Services that an earlier run still serves.
+            if let Some(own) = node.object(&self.node.into()).filter(|_| services.synced() && slices.synced())
+            {
+                let node = Node { name: self.node.to_owned(), addresses: own.addresses.clone() };
+                let result = self.sync(applied.take(), node).await;
+                self.health.send_if_modified(|health| {
+                    let ports =
+                        result.as_ref().map_or(&health.ports, |applied| &applied.state.health_ports).clone();
+                    let new = Health { synced: result.is_ok(), draining: own.draining, ports };
+                    std::mem::replace(health, new) != *health
+                });
+                match result {
+                    Ok(new) => (applied, failing) = (Some(new), false),
+                    Err(error) => {
+                        if !std::mem::replace(&mut failing, true) {
+                            self.report(&error.to_string());
+                        }
+                        sleep(RETRY).await;
+                        continue;
+                    }
+                }
+            }
+            let now = Instant::now();
+            let check = applied.as_ref().map(|applied| applied.checked + CHECK).filter(|check| *check > now);
+            tokio::select! {
+                _ = objects.changed() => {}
+                () = sleep_until(check.unwrap_or(now + CHECK)) => {}
+            }
+        }
+    }
+
+    fn report(&self, error: &str) {
+        // nft repeats the failed line, which can be very long.
+        let message = format!(
+            "Cannot write the nftables rules for Services, so they no longer follow their endpoints on this node. \
+             They need nf_tables of Linux 5.6 or later: {error:.300}"
+        );
+        tracing::error!("{message}");
+        self.recorder.record(
+            ObjectRef::node(self.node, ""),
+            EventType::Warning,
+            "ServiceProxyFailed",
+            message,
+        );
+    }
+
+    /// Updates the tables, or rewrites them if their content is in doubt.
+    async fn sync(&self, applied: Option<Applied>, node: Node) -> Result<Applied> {
+        let (services, slices) = (self.watches.services.get(), self.watches.slices.get());
+        let families: BTreeSet<&str> = node.addresses.iter().copied().map(ruleset::family).collect();
+        // Only the old state knows the frontends that are gone.
+        let mut changed_flows = flows::Backends::new();
+        if let Some(mut applied) = applied {
+            let before = applied.state.update(services.clone(), slices.clone());
+            changed_flows = flows::changed(&before, &applied.state);
+            if applied.state.node == node && applied.written.elapsed() < REWRITE {
+                match apply(&applied.ruleset.changes(&before, &applied.state)).await {
+                    Ok(()) if is_intact(&mut applied, &families).await => {
+                        let _ = self.flows.send(changed_flows);
+                        return Ok(applied);
+                    }
+                    Ok(()) => tracing::warn!("the nftables rules for Services were removed; rewriting them"),
+                    Err(error) => tracing::warn!(
+                        "failed to update Services; rewriting all rules: {:.300}",
+                        error.to_string()
+                    ),
+                }
+            }
+        }
+        let (mut state, mut ruleset) = (State::new(node), Ruleset::default());
+        let before = state.update(services, slices);
+        changed_flows.extend(flows::changed(&before, &state));
+        rewrite(&families, ruleset.changes(&before, &state)).await?;
+        let _ = self.flows.send(changed_flows);
+        tracing::info!(frontends = before.frontends.len(), "wrote the nftables rules for Services");
+        drop(before);
+        tokio::task::spawn_blocking(trim_heap);
+        Ok(Applied { state, ruleset, written: Instant::now(), checked: Instant::now() })
+    }
+}
+
+/// Whether the tables still have their rules. It looks at most once per [`CHECK`].
+async fn is_intact(applied: &mut Applied, families: &BTreeSet<&str>) -> bool {
+    if applied.checked.elapsed() >= CHECK {
+        applied.checked = Instant::now();
+        for family in families {
+            if !list("chain", family, "dispatch").await.contains("@services") {
+                return false;
+            }
+        }
+    }
+    true
+}
+
+/// Replaces the tables atomically, keeping clients' affinity.
+async fn rewrite(families: &BTreeSet<&str>, content: String) -> Result<()> {
+    let (mut script, mut affinity) = (FAMILIES.map(ruleset::delete_table).concat(), String::new());
+    for family in families {
+        script += &ruleset::empty_table(family);
+        affinity += &list("set", family, "affinity").await;
+    }
+    script += &content;
+    drop(content);
+    // Another release may have given the set another type.
+    if affinity.contains("elements") && apply(&format!("{script}{affinity}")).await.is_ok() {
+        return Ok(());
+    }
+    apply(&script).await
+}
