@@ -142,6 +142,15 @@ fn describe(object: &Value, lines: &mut Lines) {
         ("Egress", "/spec/gatewayType"),
         ("VLAN", "/spec/vlan"),
         ("ClusterIP", "/spec/clusterIP"),
+        ("Groups", "/metadata/annotations/ovn.kubernetes.io~1security_groups"),
+        ("VIP", "/spec/vip"),
+        ("Ports", "/status/ports"),
+        ("OvnEip", "/spec/ovnEip"),
+        ("EIP", "/spec/eip"),
+        ("Address", "/status/ip"),
+        ("Gateway", "/spec/natGwDp"),
+        ("Gateway", "/status/natGwDp"),
+        ("Workload", "/status/workload/name"),
     ];
     lines.extend(fields.map(|(label, pointer)| (label, field(object, pointer).to_owned())));
     let annotations = &object["metadata"]["annotations"];
@@ -173,9 +182,9 @@ fn policies(cluster: &Cluster, object: &Value, answer: &Value) -> Result<Lines> 
     let selecting = policies.iter().filter(|policy| {
         let group = crds::names::policy_group(namespace, field(policy, "/metadata/name"));
         // A hash follows if two policies would share the name.
-        groups.iter().any(|it| {
-            it.strip_prefix(&group).is_some_and(|rest| rest.is_empty() || rest.starts_with(['.', '_']))
-        })
+        groups
+            .iter()
+            .any(|it| it.strip_prefix(&group).is_some_and(|rest| rest.is_empty() || rest.starts_with('_')))
     });
     let lines = selecting.map(|policy| {
         let types: Vec<_> = items(&policy["spec"]["policyTypes"]).filter_map(Value::as_str).collect();

@@ -71,7 +71,8 @@ async fn add_pod(rig: &Rig, name: &str, app: &str, subnet: &str) -> End {
     end(&format!("{name}.bench"), &annotations())
 }
 
-/// The Service, both policies and the underlay subnet follow new pods.
+/// The Service, both policies and the underlay subnet follow new pods, and the SecurityGroup and the
+/// SwitchLBRule are served.
 async fn assert_maintained(rig: &Rig, controller: Controller) {
     assert_eq!(backends(rig), "10.16.0.5:8080");
     let web = add_pod(rig, "new-web", "bench", "ovn-default").await;
@@ -96,6 +97,13 @@ async fn assert_maintained(rig: &Rig, controller: Controller) {
         ovn.delivers(&packet, &to.port)
     };
     assert_eq!([reaches(&web, 8080), reaches(&web, 80), reaches(&other, 8080)], [true, false, false]);
+    let replica = northbound(rig);
+    let named = |name: &str| rows(&replica).find(|row| row.str("name") == Some(name)).expect(name);
+    for group in ["ovn.sg.web", "ovn.sg.kubeovn_deny_all"] {
+        assert_eq!(named(group).get("ports"), Some(&ovsdb::Value::uuids([named("grouped.bench").uuid])));
+    }
+    let with_vip = rows(&replica).filter(|row| row.map_get("vips", "10.16.8.8:80").is_some());
+    assert_eq!(with_vip.map(|row| row.str("name")).collect::<Vec<_>>(), [Some("slr-inner_tcp")]);
 
     controller.quiet().await;
     controller.stop().await;
@@ -114,6 +122,8 @@ async fn kube_ovn_is_taken_over_and_maintained() {
             "ACL" => {
                 id("parent").is_some_and(|group| group.ends_with(".bench"))
                     && row.str("action") != Some("drop")
+                    || id("parent").is_some_and(|group| group.starts_with("ovn.sg."))
+                        && row.str("action") != Some("drop")
             }
             "Address_Set" => {
                 id("np").or(id("isU2OOverlayCIDRs")).is_some()

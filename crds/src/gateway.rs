@@ -26,6 +26,8 @@ pub struct Config {
     pub external_gateways: Vec<IpAddr>,
     /// Routes through the internal interface.
     pub routes: Vec<Route>,
+    /// With several replicas, the internal address of the one that takes the EIPs. The others stand by.
+    pub active: Option<IpAddr>,
     /// Addresses to add to the external interface, with the prefix length of their subnet.
     pub eips: Vec<IpNet>,
     /// One-to-one mappings. They take precedence over `snats`.

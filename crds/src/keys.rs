@@ -166,6 +166,26 @@ keys! {
     EIP_V4_IP_LABEL = "eip_v4_ip";
     /// OvnEip: label, its IPv6 address in the form of [`label_of_address`].
     EIP_V6_IP_LABEL = "eip_v6_ip";
+    /// SwitchLBRule, RouterLBRule: `false` turns health checks off.
+    SERVICE_HEALTH_CHECK = "service_health_check";
+    /// Generated object: the hash of what the controller applied.
+    APPLIED_HASH = "applied-hash";
+    /// Generated pod: label, the UID of the object that it runs for.
+    OWNER_UID_LABEL = "owner-uid";
+    /// Gateway pod: the hash of its ConfigMap. A change makes the kubelet refresh the volume at once.
+    GATEWAY_CONFIG = "gateway-config";
+    /// Pod: the VpcNatGateway that it runs.
+    VPC_NAT_GW = "vpc_nat_gw";
+    /// Pod, workload: label, runs a VpcNatGateway.
+    VPC_NAT_GW_LABEL = "vpc-nat-gw";
+    /// IptablesEIP: label, its VpcNatGateway.
+    VPC_NAT_GW_NAME_LABEL = "vpc-nat-gw-name";
+    /// Pod, workload: label, the VpcEgressGateway that it runs.
+    VPC_EGRESS_GATEWAY_LABEL = "vpc-egress-gateway";
+    /// Workload, SwitchLBRule: label, belongs to a VpcDns.
+    VPC_DNS_LABEL = "vpc-dns";
+    /// Vpc: `true` while the ConfigMap `ovn-external-gw-config` sets its `enableExternal`.
+    EXTERNAL_GW_CONFIG = "external-gw-config";
     /// Node: label, has an external gateway of its own.
     NODE_EXT_GW_LABEL = "node-ext-gw";
     /// Node: label, `kernel` or `userspace`.

@@ -59,7 +59,7 @@ impl Interfaces {
         all.map(IpNet::addr).collect()
     }
 
-    /// Enables forwarding and sets the EIPs. Those that it adds are appended to `added`.
+    /// Enables forwarding and sets the EIPs, unless the pod stands by. Those that it adds are appended to `added`.
     pub(crate) async fn reconcile(
         &mut self,
         netlink: &Netlink,
@@ -70,7 +70,9 @@ impl Interfaces {
         for link in [&self.internal, &self.external].into_iter().filter(|link| !link.up) {
             netlink.set_up(link.index).await?;
         }
-        let eips = config.eips.iter().map(IpNet::addr);
+        let active =
+            config.active.is_none_or(|ip| self.internal_addresses.iter().any(|net| net.addr() == ip));
+        let eips = config.eips.iter().map(IpNet::addr).filter(|_| active);
         let is_own = |eip: &IpAddr| self.external_addresses.iter().any(|net| net.addr() == *eip);
         let wanted: BTreeSet<IpNet> = eips.filter(|eip| !is_own(eip)).map(IpNet::from).collect();
         // Add first: a link that loses its last IPv4 address loses its routes.

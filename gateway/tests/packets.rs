@@ -333,3 +333,19 @@ fn a_packet_counts_against_the_first_limit_that_it_matches() {
         }
     }
 }
+
+#[test]
+fn only_the_active_replica_takes_the_eips() {
+    let with_active = |address: &str| {
+        let mut config = config(nat);
+        config["active"] = json!(address);
+        config
+    };
+    let mut network = Network::with(&with_active("10.0.0.3"));
+    let has_eip = |network: &Network| network.gateway.sh("ip address").contains("192.0.2.10/");
+    assert!(!has_eip(&network));
+    network.apply(&with_active("10.0.0.2"));
+    check_nat(&network);
+    network.apply(&with_active("10.0.0.3"));
+    assert!(!has_eip(&network));
+}

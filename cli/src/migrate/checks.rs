@@ -21,8 +21,30 @@ pub(super) struct Unsupported {
 }
 
 /// The kinds of kubeovn.io that the controller implements. A test keeps this equal to its table of kinds.
-pub(super) const SERVED_KINDS: &[&str] =
-    &["IP", "IPPool", "OvnEip", "ProviderNetwork", "Subnet", "Vip", "Vlan", "Vpc"];
+pub(super) const SERVED_KINDS: &[&str] = &[
+    "IP",
+    "IPPool",
+    "IptablesDnatRule",
+    "IptablesEIP",
+    "IptablesFIPRule",
+    "IptablesSnatRule",
+    "OvnDnatRule",
+    "OvnEip",
+    "OvnFip",
+    "OvnSnatRule",
+    "ProviderNetwork",
+    "QoSPolicy",
+    "RouterLBRule",
+    "SecurityGroup",
+    "Subnet",
+    "SwitchLBRule",
+    "Vip",
+    "Vlan",
+    "Vpc",
+    "VpcDns",
+    "VpcEgressGateway",
+    "VpcNatGateway",
+];
 
 const KIND: &str = "not served: existing OVN rows stay, but no longer follow objects and pods";
 const FEATURE: &str = "not served: the feature is no longer maintained";
@@ -42,17 +64,21 @@ const FLAGS: [(&str, &str); 7] = [
 const COMPONENTS: [&str; 4] =
     ["kube-ovn-speaker", "ovn-ic-controller", "ovn-ic-server", "ovn-controller-vtep"];
 
-/// ConfigMaps that turn a feature on, and their switches.
-const CONFIGURATIONS: [(&str, &str); 2] =
-    [("ovn-external-gw-config", "enable-external-gw"), ("ovn-ic-config", "enable-ic")];
-
-/// Pod annotations, after `.kubernetes.io/`, and the kind that Weir needs to serve for them.
-const ANNOTATIONS: [(&str, &str); 3] =
-    [("security_groups", "SecurityGroup"), ("eip", "OvnFip"), ("snat", "OvnSnatRule")];
-
 /// Fields of served kinds that have no effect.
-const FIELDS: [(&str, &str, &str); 2] =
-    [("Vip", "attachSubnets", "/spec/attachSubnets/0"), ("Vpc", "bfdPort", "/spec/bfdPort/enabled")];
+const FIELDS: [(&str, &str, &str); 9] = [
+    ("Vip", "attachSubnets", "/spec/attachSubnets/0"),
+    ("Vpc", "bfdPort", "/spec/bfdPort/enabled"),
+    ("VpcNatGateway", "bfd", "/spec/bfd/enabled"),
+    ("VpcNatGateway", "bgpSpeaker", "/spec/bgpSpeaker/enabled"),
+    ("VpcEgressGateway", "bfd", "/spec/bfd/enabled"),
+    ("VpcEgressGateway", "bgpConf", "/spec/bgpConf"),
+    ("VpcEgressGateway", "observability", "/spec/observability/interfaceMetrics/enabled"),
+    ("VpcEgressGateway", "observability", "/spec/observability/conntrack/metrics/enabled"),
+    ("VpcEgressGateway", "observability", "/spec/observability/conntrack/log/enabled"),
+];
+
+/// Kinds whose pods the controller replaces with its own.
+const RESTARTED: [&str; 3] = ["VpcDns", "VpcEgressGateway", "VpcNatGateway"];
 
 /// Labels and annotations of tools that would reinstall Kube-OVN.
 const MANAGERS: [&str; 5] = [
@@ -72,23 +98,20 @@ pub(super) fn unsupported(found: &Installation) -> Vec<Unsupported> {
     let mut add =
         |name, consequence, object| all.entry(name).or_insert((consequence, Vec::new())).1.push(object);
 
-    let served = |kind: &str| SERVED_KINDS.contains(&kind);
     for object in &found.resources {
-        if !served(kind(object)) {
-            add(kind(object), KIND, qualified(kind(object), &object["metadata"]));
+        let qualified = qualified(kind(object), &object["metadata"]);
+        if !SERVED_KINDS.contains(&kind(object)) {
+            add(kind(object), KIND, qualified);
+        } else if RESTARTED.contains(&kind(object)) {
+            add(
+                "gateway-restart",
+                "their pods are replaced, which interrupts the traffic through them",
+                qualified,
+            );
         }
         for (_, field, pointer) in FIELDS.iter().filter(|(owner, ..)| *owner == kind(object)) {
-            if object.pointer(pointer).is_some_and(|value| *value != false) {
+            if object.pointer(pointer).is_some_and(|value| *value != false && value != "") {
                 add(field, FEATURE, id(object));
-            }
-        }
-    }
-    for (suffix, kind) in ANNOTATIONS.into_iter().filter(|(_, kind)| !served(kind)) {
-        let suffix = format!(".kubernetes.io/{suffix}");
-        for pod in &found.pod_metadata {
-            let mut annotations = pod["annotations"].as_object().into_iter().flatten();
-            if annotations.any(|(key, value)| key.ends_with(&suffix) && value != "") {
-                add(kind, KIND, qualified("Pod", pod));
             }
         }
     }
@@ -104,11 +127,9 @@ pub(super) fn unsupported(found: &Installation) -> Vec<Unsupported> {
     for component in components(found) {
         add(name(component), "keeps running, but may lack permissions or depend on Kube-OVN", id(component));
     }
-    for (map, switch) in CONFIGURATIONS {
-        let object = find(&found.objects, &format!("ConfigMap/{map}"));
-        if let Some(object) = object.filter(|object| object["data"][switch] == "true") {
-            add(map, FEATURE, id(object));
-        }
+    let interconnection = find(&found.objects, "ConfigMap/ovn-ic-config");
+    if let Some(object) = interconnection.filter(|object| object["data"]["enable-ic"] == "true") {
+        add("ovn-ic-config", FEATURE, id(object));
     }
     for node in found.of_kind("Node").filter(|node| node["metadata"]["labels"]["kubernetes.io/os"] == "linux")
     {

@@ -29,8 +29,6 @@ pub(super) struct Installation {
     pub(super) resources: Vec<Value>,
     /// The Secrets or ConfigMaps in which Helm keeps the release.
     pub(super) release_records: Vec<Value>,
-    /// The metadata of all pods in the cluster.
-    pub(super) pod_metadata: Vec<Value>,
 }
 
 /// What the report says about the installation.
@@ -59,9 +57,6 @@ impl Installation {
             let selector = format!("--selector=owner=helm,name={release}");
             found.release_records = api.get(&["secrets,configmaps", "--namespace", namespace, &selector])?;
         }
-        let pods = api.run(&["get", "pods", "--all-namespaces", "--output=jsonpath={.items[*].metadata}"])?;
-        found.pod_metadata =
-            serde_json::Deserializer::from_slice(&pods).into_iter().collect::<Result<_, _>>()?;
         Ok(found)
     }
 
@@ -81,7 +76,6 @@ impl Installation {
             objects,
             resources: Vec::new(),
             release_records: Vec::new(),
-            pod_metadata: Vec::new(),
         })
     }
 

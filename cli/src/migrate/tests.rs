@@ -133,16 +133,15 @@ fn unsupported_objects_are_named() {
         json!({"kind": "Vpc", "metadata": {"name": "b"}, "spec": {"bfdPort": {"enabled": false}}}),
         json!({"kind": "Vip", "metadata": {"name": "c"}, "spec": {"attachSubnets": ["a"]}}),
         json!({"kind": "OfALaterRelease", "metadata": {"name": "d", "namespace": "x"}}),
-    ];
-    found.pod_metadata = vec![
-        json!({"name": "e", "namespace": "x", "annotations": {"net.x.ovn.kubernetes.io/security_groups": "web"}}),
-        json!({"name": "f", "namespace": "x", "annotations": {"ovn.kubernetes.io/snat": ""}}),
+        json!({"kind": "SecurityGroup", "metadata": {"name": "e"}}),
+        json!({"kind": "VpcNatGateway", "metadata": {"name": "f"}, "spec": {"bfd": {"enabled": true}}}),
     ];
     let named: Vec<_> = checks::unsupported(&found).iter().map(|f| json!([f.name, f.objects])).collect();
     let expected = json!([
         ["OfALaterRelease", ["OfALaterRelease/x/d"]],
-        ["SecurityGroup", ["Pod/x/e"]],
         ["attachSubnets", ["Vip/c"]],
+        ["bfd", ["VpcNatGateway/f"]],
+        ["gateway-restart", ["VpcNatGateway/f"]],
     ]);
     assert_eq!(json!(named), expected);
 }
@@ -201,11 +200,18 @@ fn flags_are_carried_over(#[case] edits: &[(&str, &str)]) {
     let plan = plan(&found);
     for (old, workload) in [(&found.controller, CONTROLLER), (&found.agent, AGENT)] {
         let new: Vec<_> = words(container(plan.new_object(workload).unwrap())).collect();
+        let image =
+            format!("--image={}", container(plan.new_object(workload).unwrap())["image"].as_str().unwrap());
         for flag in words(container(old)).filter(|word| word.starts_with("--") && !word.ends_with('=')) {
             let name = flag.split_inclusive('=').next().unwrap();
             let carried: Vec<_> = new.iter().copied().filter(|word| word.starts_with(name)).collect();
-            let dropped = name.starts_with("--log") || name == "--image=";
-            assert_eq!(carried, if dropped { vec![] } else { vec![flag] });
+            let expected = match name {
+                "--image=" => vec![&*image],
+                // The chart passes the proxy's flag only when it is on.
+                _ if name.starts_with("--log") || flag == "--enable-tproxy=false" => vec![],
+                _ => vec![flag],
+            };
+            assert_eq!(carried, expected);
         }
     }
 }

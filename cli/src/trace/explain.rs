@@ -8,20 +8,24 @@ use serde_json::Value;
 
 use super::logical::{Step, backends, between};
 use super::packet::{Packet, Protocol};
-use super::{Hop, Verdict};
+use super::{Hop, Verdict, tenants};
 use crate::database::NORTHBOUND;
 use crate::kubectl::{Cluster, field, items};
 
 /// northd adds this to an ACL's priority.
 const ACL_OFFSET: u32 = 1000;
 
+/// The end of a trace, if a step decides it.
+type End = Option<(Verdict, String)>;
+
 pub(super) struct Context<'a> {
+    cluster: &'a Cluster,
     packet: &'a Packet<'a>,
     /// The Service whose ClusterIP the packet is sent to.
     service: Option<String>,
     subnets: BTreeMap<String, Value>,
-    /// `NAMESPACE/NAME` of the NetworkPolicy behind each port group.
-    policies: BTreeMap<String, String>,
+    /// The kind and name of the NetworkPolicy or SecurityGroup behind each port group.
+    policies: BTreeMap<String, (&'static str, String)>,
 }
 
 pub(super) struct Outcome<'a> {
@@ -35,7 +39,11 @@ pub(super) struct Outcome<'a> {
 }
 
 impl<'a> Context<'a> {
-    pub(super) fn load(cluster: &Cluster, packet: &'a Packet<'a>, service: Option<String>) -> Result<Self> {
+    pub(super) fn load(
+        cluster: &'a Cluster,
+        packet: &'a Packet<'a>,
+        service: Option<String>,
+    ) -> Result<Self> {
         let subnets = cluster.list(&["subnets.kubeovn.io"])?.into_iter();
         let subnets =
             subnets.map(|subnet| (field(&subnet, "/metadata/name").to_owned(), subnet["spec"].clone()));
@@ -44,13 +52,18 @@ impl<'a> Context<'a> {
         // Groups of nodes have the key `np` too.
         let policies = groups.lines().filter(|line| !line.contains("node=")).filter_map(|line| {
             let (group, ids) = line.split_once(',')?;
-            Some((group.to_owned(), ids.split(' ').find_map(|id| id.strip_prefix("np="))?.to_owned()))
+            let owner = ids.split(' ').find_map(|id| match id.split_once('=')? {
+                ("np", name) => Some(("NetworkPolicy", name.to_owned())),
+                ("sg", name) => Some(("SecurityGroup", name.to_owned())),
+                _ => None,
+            });
+            Some((group.to_owned(), owner?))
         });
-        Ok(Self { packet, service, subnets: subnets.collect(), policies: policies.collect() })
+        Ok(Self { cluster, packet, service, subnets: subnets.collect(), policies: policies.collect() })
     }
 
     /// Follows the steps up to the first verdict. Later ones belong to packets that OVN sends in response.
-    pub(super) fn explain(&self, steps: &[Step]) -> Outcome<'a> {
+    pub(super) fn explain(&self, steps: &[Step]) -> Result<Outcome<'a>> {
         let mut outcome = Outcome {
             verdict: Verdict::Unknown,
             summary: "unknown: the trace ends without a verdict".to_owned(),
@@ -71,46 +84,68 @@ impl<'a> Context<'a> {
                 ));
             }
             let end = if step.stage.starts_with("lr_") {
-                router(step, &mut outcome)
+                self.rule_on_router(step, &mut outcome)?.or_else(|| router(step, &mut outcome))
             } else {
-                self.switch(step, &mut outcome)
+                self.switch(step, &mut outcome)?
             };
             if let Some(end) = end.or_else(|| other_drop(step)) {
                 (outcome.verdict, outcome.summary) = end;
                 break;
             }
         }
-        outcome
+        Ok(outcome)
     }
 
-    fn switch(&self, step: &Step, outcome: &mut Outcome<'_>) -> Option<(Verdict, String)> {
+    /// Names the gateway that a router policy drops for, and the rule behind a source NAT.
+    fn rule_on_router(&self, step: &Step, outcome: &mut Outcome<'_>) -> Result<End> {
+        if let Some(eip) = between(&step.actions, "ct_snat(", ")").and_then(|ip| ip.parse().ok())
+            && let Some((kind, name)) = tenants::nat_rule(self.cluster, eip, Some(outcome.received.from))?
+        {
+            outcome.hops.push(Hop::new(kind, &name, format!("translates {}", outcome.received.from)));
+        }
+        if step.stage == "lr_in_policy"
+            && drops(step)
+            && let Some((kind, name)) =
+                tenants::gateway_of_policy(self.cluster, step.priority, &step.matching)?
+        {
+            outcome.hops.push(Hop::new(kind, &name, "no running pod"));
+            return Ok(dropped(format!("dropped by {kind} {name}: it has no running pod")));
+        }
+        Ok(None)
+    }
+
+    fn switch(&self, step: &Step, outcome: &mut Outcome<'_>) -> Result<End> {
         let (stage, subnet) = (step.stage.as_str(), &step.datapath);
         if stage.ends_with("_acl_eval") || stage.ends_with("_acl_after_lb_eval") {
             return self.acl(step, outcome);
         }
         if let Some(port) = between(&step.actions, "/* output to \"", "\"") {
-            return self.output(step, port, outcome);
-        }
-        let service = self.service.as_deref().unwrap_or("(by another address)");
-        if stage == "ls_in_lb" && step.actions.contains("reject") {
-            outcome.hops.push(Hop::new("Service", service, "no backend"));
-            return dropped(format!("rejected by Service {service}: it has no ready endpoints"));
+            return Ok(self.output(step, port, outcome));
         }
         let backends = backends(&step.actions);
-        if !backends.is_empty() {
-            let (received, mut detail) = (&mut outcome.received, "backend".to_owned());
-            if let (Ok(backend), Protocol::Transport(name, _)) =
-                (backends[0].parse::<SocketAddr>(), received.protocol)
-            {
-                (received.to, received.protocol) = (backend.ip(), Protocol::Transport(name, backend.port()));
-                detail = format!("backend {backend}");
+        if !backends.is_empty() || (stage == "ls_in_lb" && step.actions.contains("reject")) {
+            let (kind, name) = match &self.service {
+                Some(service) => ("Service", service.clone()),
+                None => tenants::balancer(self.cluster, subnet, &outcome.received)?
+                    .unwrap_or(("Service", "(by another address)".into())),
+            };
+            let Some(first) = backends.first() else {
+                outcome.hops.push(Hop::new(kind, &name, "no backend"));
+                return Ok(dropped(format!("rejected by {kind} {name}: it has no ready endpoints")));
+            };
+            let received = &mut outcome.received;
+            match (first.parse::<SocketAddr>(), received.protocol) {
+                (Ok(backend), Protocol::Transport(name, _)) => {
+                    (received.to, received.protocol) =
+                        (backend.ip(), Protocol::Transport(name, backend.port()));
+                }
+                _ => received.to = first.parse().unwrap_or(received.to),
             }
-            if backends.len() > 1 {
-                detail += &format!(", one of {}", backends.len());
-            }
-            outcome.hops.push(Hop::new("Service", service, detail));
+            let others =
+                if backends.len() > 1 { format!(", one of {}", backends.len()) } else { String::new() };
+            outcome.hops.push(Hop::new(kind, &name, format!("backend {first}{others}")));
         }
-        match stage {
+        Ok(match stage {
             "ls_in_arp_rsp" if step.actions.contains("arp.op = 2") => {
                 Some((Verdict::Delivered, format!("answered by OVN in Subnet {subnet}")))
             }
@@ -122,15 +157,11 @@ impl<'a> Context<'a> {
                 dropped(format!("dropped by port security in Subnet {subnet}"))
             }
             _ => None,
-        }
+        })
     }
 
-    fn acl(&self, step: &Step, outcome: &mut Outcome<'_>) -> Option<(Verdict, String)> {
-        // The flow's match is `CONDITIONS && (MATCH)`, and its action sets one verdict bit.
-        let matching = step.matching.split_once(" && (")?.1.strip_suffix(')')?;
-        let priority = step.priority.checked_sub(ACL_OFFSET).filter(|priority| *priority <= 32767)?;
-        let action = [("reg8[16] = 1", "allowed"), ("reg8[17] = 1", "dropped"), ("reg8[18] = 1", "rejected")];
-        let (_, action) = action.into_iter().find(|(bit, _)| step.actions.contains(bit))?;
+    fn acl(&self, step: &Step, outcome: &mut Outcome<'_>) -> Result<End> {
+        let Some((matching, priority, action)) = acl_of(step) else { return Ok(None) };
         let (direction, side) =
             if step.stage.starts_with("ls_in") { ("egress", "from-lport") } else { ("ingress", "to-lport") };
         let (subnet, received) = (step.datapath.as_str(), &outcome.received);
@@ -143,11 +174,19 @@ impl<'a> Context<'a> {
         let group = between(matching, "port == @", " ").unwrap_or_default();
         let hop = if let Some((index, _)) = of_spec {
             Hop::new("Subnet", subnet, format!("spec.acls[{index}] matches {matching}"))
-        } else if let Some(policy) = self.policies.get(group) {
-            let rule = if action == "allowed" { "an" } else { "no" };
-            Hop::new("NetworkPolicy", policy, format!("{rule} {direction} rule allows {}", received.protocol))
+        } else if let Some((kind, name)) = self.policies.get(group) {
+            let (name, rule, verb) = match (&**name, action) {
+                ("kubeovn_deny_all", "allowed") => return Ok(None),
+                ("kubeovn_deny_all", _) => {
+                    (tenants::security_groups(self.cluster, &step.port, self.packet.source)?, "no", "allows")
+                }
+                (_, "allowed") => (name.clone(), "an", "allows"),
+                _ if *kind == "NetworkPolicy" => (name.clone(), "no", "allows"),
+                _ => (name.clone(), "an", "denies"),
+            };
+            Hop::new(kind, &name, format!("{rule} {direction} rule {verb} {}", received.protocol))
         } else if action == "allowed" {
-            return None;
+            return Ok(None);
         } else if spec["private"] == true && matching == "ip" {
             let other = if subnet == self.packet.subnet() { received.to } else { received.from };
             Hop::new("Subnet", subnet, format!("it is private, and allowSubnets does not include {other}"))
@@ -155,21 +194,15 @@ impl<'a> Context<'a> {
             self.service.as_ref().filter(|_| action == "rejected" && matching.contains(".dst == $"))
         {
             Hop::new("Service", service, format!("it has no port for {}", received.protocol))
-        } else if let Some(name) = group.strip_prefix("ovn.sg.") {
-            Hop::new(
-                "SecurityGroup",
-                name,
-                format!("its {direction} rules do not allow {}", received.protocol),
-            )
         } else {
             Hop::new("Subnet", subnet, format!("an ACL with priority {priority} matches {matching}"))
         };
         let summary = format!("{action} by {} {}: {}", hop.kind, hop.name, hop.detail);
         outcome.hops.push(hop);
-        dropped(summary).filter(|_| action != "allowed")
+        Ok(dropped(summary).filter(|_| action != "allowed"))
     }
 
-    fn output(&self, step: &Step, port: &str, outcome: &mut Outcome<'_>) -> Option<(Verdict, String)> {
+    fn output(&self, step: &Step, port: &str, outcome: &mut Outcome<'_>) -> End {
         let to = outcome.received.to;
         let summary = match between(&step.actions, "type \"", "\"")? {
             "patch" | "l3gateway" | "chassisredirect" => return None,
@@ -204,7 +237,16 @@ impl<'a> Context<'a> {
     }
 }
 
-fn router(step: &Step, outcome: &mut Outcome<'_>) -> Option<(Verdict, String)> {
+/// The match, priority and verdict of the ACL behind a flow.
+fn acl_of(step: &Step) -> Option<(&str, u32, &'static str)> {
+    // The flow's match is `CONDITIONS && (MATCH)`, and its action sets one verdict bit.
+    let matching = step.matching.split_once(" && (")?.1.strip_suffix(')')?;
+    let priority = step.priority.checked_sub(ACL_OFFSET).filter(|priority| *priority <= 32767)?;
+    let action = [("reg8[16] = 1", "allowed"), ("reg8[17] = 1", "dropped"), ("reg8[18] = 1", "rejected")];
+    Some((matching, priority, action.into_iter().find(|(bit, _)| step.actions.contains(bit))?.1))
+}
+
+fn router(step: &Step, outcome: &mut Outcome<'_>) -> End {
     let (vpc, to) = (&step.datapath, outcome.received.to);
     let next_hop = ["reg0 = ", "xxreg0 = "].iter().find_map(|start| between(&step.actions, start, ";"));
     let next_hop =
@@ -247,7 +289,7 @@ fn router(step: &Step, outcome: &mut Outcome<'_>) -> Option<(Verdict, String)> {
     None
 }
 
-fn other_drop(step: &Step) -> Option<(Verdict, String)> {
+fn other_drop(step: &Step) -> End {
     let Step { datapath, stage, matching, .. } = step;
     dropped(format!("dropped by {datapath} in OVN's stage {stage}: {matching}")).filter(|_| drops(step))
 }
@@ -256,6 +298,6 @@ fn drops(step: &Step) -> bool {
     step.actions.lines().any(|line| line == "drop;")
 }
 
-fn dropped(summary: String) -> Option<(Verdict, String)> {
+fn dropped(summary: String) -> End {
     Some((Verdict::Dropped, summary))
 }

@@ -11,6 +11,8 @@ use crate::kubectl::Cluster;
 pub(super) struct Step {
     /// The logical switch or router.
     pub(super) datapath: String,
+    /// The port whose pipeline it is in.
+    pub(super) port: String,
     /// Such as `ls_in_acl_eval`.
     pub(super) stage: String,
     pub(super) matching: String,
@@ -54,17 +56,22 @@ pub(super) fn backends(text: &str) -> Vec<&str> {
 }
 
 pub(super) fn parse(trace: &str) -> Vec<Step> {
-    let (mut steps, mut datapath) = (Vec::<Step>::new(), "");
+    let (mut steps, mut datapath, mut port) = (Vec::<Step>::new(), "", "");
     for line in trace.lines().map(str::trim) {
         let flow = line.split_once(". ").filter(|(table, _)| table.parse::<u8>().is_ok());
         if let Some(name) = between(line, "gress(dp=\"", "\"") {
             datapath = name;
+            port = ["outport=\"", "inport=\""]
+                .iter()
+                .find_map(|start| between(line, start, "\""))
+                .unwrap_or_default();
         } else if let Some((_, flow)) = flow {
             // `STAGE (SOURCE): MATCH, priority N, uuid ID`, or `STAGE: no match (implicit drop)`.
             let (stage, rest) = flow.split_once(": ").unwrap_or((flow, ""));
             let (matching, rest) = rest.rsplit_once(", priority ").unwrap_or((rest, ""));
             steps.push(Step {
                 datapath: datapath.to_owned(),
+                port: port.to_owned(),
                 stage: stage.split(' ').next().unwrap_or_default().to_owned(),
                 matching: matching.to_owned(),
                 priority: rest.split(',').next().and_then(|number| number.parse().ok()).unwrap_or_default(),

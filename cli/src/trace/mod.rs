@@ -6,6 +6,7 @@ mod explain;
 mod logical;
 mod nodes;
 mod packet;
+mod tenants;
 
 use std::fmt::Write as _;
 use std::process::ExitCode;
@@ -126,7 +127,7 @@ pub(crate) fn trace(cluster: &Cluster, options: &Options, on_nodes: bool) -> Res
     let ovn_trace = logical::run(cluster, &packet, "new")?;
     let context = explain::Context::load(cluster, &packet, destination.service_name())?;
     let Outcome { verdict, summary, hops: path, target, received } =
-        context.explain(&logical::parse(&ovn_trace));
+        context.explain(&logical::parse(&ovn_trace))?;
     hops.extend(path);
     let mut report = Report { verdict, summary, hops, ovn_trace, ..Report::default() };
 
@@ -171,13 +172,19 @@ fn arrive(cluster: &Cluster, report: &mut Report, received: &Packet<'_>, target:
     if target.kind == "Node" {
         return Ok(());
     }
+    if target.address(crds::keys::IP_ADDRESS, received.to.is_ipv6()) != Some(received.to)
+        && let Some(end) = tenants::through_gateway(cluster, target, received, &mut report.hops)?
+    {
+        (report.verdict, report.summary) = end;
+        return Ok(());
+    }
     report.hops.push(Hop::new(target.kind, &target.name, target.place(received.to)));
     report.summary = format!("delivered to Pod {} ({})", target.name, received.destination());
     if let Some(problem) = nodes::without_network(cluster, target) {
         (report.verdict, report.summary) = (Verdict::Dropped, problem);
     } else if let Some(reply) = received.reply(cluster, target)? {
         let steps = logical::parse(&logical::run(cluster, &reply, "est,rpl")?);
-        let back = explain::Context::load(cluster, &reply, None)?.explain(&steps);
+        let back = explain::Context::load(cluster, &reply, None)?.explain(&steps)?;
         if back.verdict == Verdict::Dropped {
             report.verdict = Verdict::Dropped;
             report.summary = format!("reaches Pod {}, but the reply is {}", target.name, back.summary);

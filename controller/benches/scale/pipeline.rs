@@ -68,13 +68,13 @@ impl Api {
 
     fn write(&mut self, write: KubeWrite) -> (Result<(), KubeError>, Option<Input>) {
         let (what, object) = match &write {
-            KubeWrite::Create { object, .. } => ("create", object),
+            KubeWrite::Create { object, .. } | KubeWrite::Apply { object, .. } => ("create", object),
             KubeWrite::Patch { object, .. } => ("patch", object),
             KubeWrite::Delete { object, .. } => ("delete", object),
         };
         *self.writes.entry(format!("{what} {:?}", object.kind)).or_default() += 1;
         match write {
-            KubeWrite::Create { object, body } => {
+            KubeWrite::Create { object, body } | KubeWrite::Apply { object, body, .. } => {
                 if self.objects.contains_key(&object) {
                     return (Err(KubeError::Exists), None);
                 }

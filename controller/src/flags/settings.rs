@@ -82,11 +82,12 @@ impl Settings {
             |name: &str| env(name).is_some_and(|v| matches!(v.as_str(), "true" | "1" | "True" | "TRUE"));
         let pod_name =
             env("POD_NAME").or_else(|| env("HOSTNAME")).unwrap_or_else(|| "kube-ovn-controller".to_owned());
+        let namespace = env("POD_NAMESPACE").unwrap_or_else(|| "kube-system".to_owned());
         let ssl = truthy("ENABLE_SSL");
         let nb_endpoints = database::nb_endpoints(flags.text("ovn-nb-addr"), &env, ssl)?;
         let sb_endpoints = database::sb_endpoints(flags.text("ovn-sb-addr"), &env, ssl)?;
         Ok(Self {
-            core: core_config(flags)?,
+            core: core_config(flags, &namespace)?,
             nb_tls: database::tls(&nb_endpoints, &env),
             nb_endpoints,
             sb_tls: sb_endpoints.as_deref().and_then(|endpoints| database::tls(endpoints, &env)),
@@ -95,7 +96,7 @@ impl Settings {
             nb_request_timeout: positive(flags, "ovn-timeout")?,
             nb_probe_interval: probe_interval(flags)?,
             kubeconfig: Some(flags.text("kubeconfig")).filter(|path| !path.is_empty()).map(PathBuf::from),
-            namespace: env("POD_NAMESPACE").unwrap_or_else(|| "kube-system".to_owned()),
+            namespace,
             pod_name: pod_name.clone(),
             pod_uid: env("POD_UID"),
             lease: timing(flags)?,
@@ -110,7 +111,7 @@ impl Settings {
     }
 }
 
-fn core_config(flags: &Flags) -> Result<Config, SettingError> {
+fn core_config(flags: &Flags, namespace: &str) -> Result<Config, SettingError> {
     let default = DualCidr::parse("--default-cidr", flags.text("default-cidr"))?;
     let join = DualCidr::parse("--node-switch-cidr", flags.text("node-switch-cidr"))?;
     let service = DualCidr::parse("--service-cluster-ip-range", flags.text("service-cluster-ip-range"))?;
@@ -217,6 +218,10 @@ fn core_config(flags: &Flags) -> Result<Config, SettingError> {
         external_gateway_switch: text("external-gateway-switch"),
         external_gateway_net: text("external-gateway-net"),
         external_gateway_vlan: vlan_id(flags, "external-gateway-vlanid")?,
+        external_gateway_config_ns: text("external-gateway-config-ns"),
+        enable_eip_snat: flags.bool("enable-eip-snat"),
+        namespace: namespace.into(),
+        image: text("image"),
         bfd_min_tx: bfd("bfd-min-tx", 60_000)?,
         bfd_min_rx: bfd("bfd-min-rx", 60_000)?,
         bfd_detect_mult: bfd("detect-mult", 255)?,

@@ -69,7 +69,6 @@ const DIAG: &str = "Diagnostics";
 const LEAD: &str = "Leader election";
 const LOG: &str = "Logs";
 
-const NAT: &str = "pod EIP and SNAT, OVN NAT and the external gateway ConfigMap are not supported yet; use spec.enableExternal of a Vpc to connect it to an external network";
 const PERIODIC: &str = "objects are reconciled on every change, not periodically; remove the flag";
 const RETRY: &str = "retries use a built-in bounded backoff; remove the flag";
 const POLICY: &str = "these policies are not enforced yet; do not rely on them";
@@ -140,7 +139,8 @@ pub const FLAGS: &[Flag] = &[
     f(FEAT, "enable-np", Bool, "true", Active, "Enforce NetworkPolicies"),
     f(FEAT, "np-enforcement", Text, "standard", Active,
       "NetworkPolicy enforcement: standard or lax"),
-    f(FEAT, "enable-eip-snat", Bool, "true", Inert(&["false"], NAT), "Enable the EIP and SNAT pod annotations"),
+    f(FEAT, "enable-eip-snat", Bool, "true", Active,
+      "Enable the eip and snat pod annotations and the ConfigMap ovn-external-gw-config"),
     f(FEAT, "enable-external-vpc", Bool, "false", Inert(&[], "externally created logical routers are left unchanged and not imported; remove the flag"),
       "Import externally created logical routers as Vpc objects"),
     f(FEAT, "enable-ecmp", Bool, "false", Active, "Use ECMP across the gateway nodes of centralized subnets"),
@@ -166,7 +166,7 @@ pub const FLAGS: &[Flag] = &[
     f(FEAT, "node-local-dns-ip", Text, "", Active, "Comma-separated IP addresses of the node-local DNS cache"),
     f(FEAT, "skip-conntrack-dst-cidrs", Text, "", Active,
       "Comma-separated destination CIDRs that bypass conntrack"),
-    f(EXT, "external-gateway-config-ns", Text, "kube-system", Inert(&[], NAT),
+    f(EXT, "external-gateway-config-ns", Text, "kube-system", Active,
       "Namespace of the external gateway's ConfigMap"),
     f(EXT, "external-gateway-switch", Text, "external", Active, "External subnet for Vpcs with enableExternal and for OvnEips that do not specify one"),
     f(EXT, "external-gateway-net", Text, "external", Active,
@@ -185,9 +185,8 @@ pub const FLAGS: &[Flag] = &[
     f(TIME, "cust-crd-retry-max-delay", SECONDS, "20", Inert(&[], RETRY), "Maximum retry delay, in seconds"),
     f(TIME, "northd-backoff-interval-ms", Number, "100", Active,
       "How long ovn-northd batches changes, in milliseconds; 0 disables batching (Weir only)"),
-    f(IMG, "image", Text, "", Inert(&[], "the controller does not create pods yet; remove the flag"),
-      "Image of generated pods"),
-    f(IMG, "frr-image", Text, "", Inert(&[], "the controller does not create pods yet; remove the flag"),
+    f(IMG, "image", Text, "", Active, "Weir's image, which NAT and egress gateway pods run"),
+    f(IMG, "frr-image", Text, "", Inert(&[], "egress gateways do not run BGP; remove the flag"),
       "Image of generated FRR pods"),
     f(DIAG, "enable-pprof", Bool, "false", Inert(&[], "there is no pprof endpoint; use `weir status` or perf"),
       "Enable the Go profiler"),

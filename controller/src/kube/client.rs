@@ -209,6 +209,20 @@ impl Api {
         self.call("PATCH", path, Some(("application/merge-patch+json", body)), timeout).await
     }
 
+    /// Applies an object on the server, taking over conflicting fields.
+    ///
+    /// # Errors
+    /// See [`ApiError`].
+    pub async fn apply(
+        &self,
+        path: &str,
+        body: &serde_json::Value,
+        timeout: Duration,
+    ) -> Result<Vec<u8>, ApiError> {
+        let path = format!("{path}?fieldManager=weir&force=true");
+        self.call("PATCH", &path, Some(("application/apply-patch+yaml", body)), timeout).await
+    }
+
     /// Deletes the object at `path` with delete options.
     ///
     /// # Errors

@@ -113,6 +113,11 @@ pub async fn send(api: &Api, write: &KubeWrite) -> Result<(), KubeError> {
             let resource = Resource::of(object.kind).ok_or_else(|| unknown(object))?;
             api.create(&resource.parent(&object.namespace), &complete(&resource, object, body), TIMEOUT).await
         }
+        KubeWrite::Apply { object, uid, body } => {
+            let resource = Resource::of(object.kind).ok_or_else(|| unknown(object))?;
+            let body = uid.as_ref().map_or_else(|| body.clone(), |uid| guarded(body, uid));
+            api.apply(&resource.object(object), &complete(&resource, object, &body), TIMEOUT).await
+        }
         KubeWrite::Delete { object, uid } => {
             let resource = Resource::of(object.kind).ok_or_else(|| unknown(object))?;
             let options = json!({

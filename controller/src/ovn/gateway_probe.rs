@@ -1,7 +1,7 @@
 //! Detects unreachable gateway nodes long before Kubernetes marks them NotReady.
 //!
-//! The leader probes the join addresses of the gateway nodes of centralized subnets that list at least two. A
-//! probe is a TCP connect, which needs no raw socket and counts a reset as a reply.
+//! The leader probes the join addresses of the gateway nodes of centralized subnets that list at least two,
+//! and of the nodes of replicated NAT and egress gateways. A probe is a TCP connect, which needs no raw socket and counts a reset as a reply.
 //!
 //! Two rules prevent false positives. A node is marked unreachable only if it or another remote node has
 //! replied before, since a firewall may drop all probes. A round in which nothing replies, not even the join
@@ -48,8 +48,13 @@ fn addresses(text: &str) -> Vec<IpAddr> {
     text.split(',').filter_map(|ip| ip.trim().parse().ok()).collect()
 }
 
-/// Selects the gateway nodes that have a failover alternative.
-fn targets<'a>(subnets: impl Iterator<Item = &'a Arc<Subnet>>, nodes: &Nodes, join: &str) -> Targets {
+/// Selects the gateway nodes that have a failover alternative, in addition to `probed`.
+fn targets<'a>(
+    subnets: impl Iterator<Item = &'a Arc<Subnet>>,
+    mut probed: Vec<Arc<str>>,
+    nodes: &Nodes,
+    join: &str,
+) -> Targets {
     let mut targets = Targets::default();
     for subnet in subnets {
         if &*subnet.meta.name == join {
@@ -59,14 +64,14 @@ fn targets<'a>(subnets: impl Iterator<Item = &'a Arc<Subnet>>, nodes: &Nodes, jo
             continue;
         }
         let listed = controller_core::compile::gateway_nodes(&subnet.spec.gateway_node);
-        if listed.len() < 2 {
-            continue;
+        if listed.len() > 1 {
+            probed.extend(listed);
         }
-        for name in listed {
-            let known = nodes.get(&name).map(|node| addresses(&node.join)).unwrap_or_default();
-            if !known.is_empty() {
-                targets.nodes.insert(name, known);
-            }
+    }
+    for name in probed {
+        let known = nodes.get(&name).map(|node| addresses(&node.join)).unwrap_or_default();
+        if !known.is_empty() {
+            targets.nodes.insert(name, known);
         }
     }
     targets
@@ -197,7 +202,9 @@ pub async fn run(
         }
         let known = nodes.borrow().clone();
         let targets = match known {
-            Some(nodes) if guard.valid() => shared.with_subnets(|all| targets(all.values(), &nodes, &join)),
+            Some(nodes) if guard.valid() => {
+                shared.with_subnets(|all| targets(all.values(), shared.replica_nodes(), &nodes, &join))
+            }
             _ => Targets::default(),
         };
         let (answers, router) =
@@ -292,7 +299,7 @@ mod tests {
         let nodes: Nodes = [("a", "100.64.0.2,fd00::2"), ("b", "100.64.0.3"), ("c", "100.64.0.4"), ("d", "")]
             .map(|(name, join)| (Arc::from(name), node(join)))
             .into();
-        let targets = targets(all.iter(), &nodes, "join");
+        let targets = targets(all.iter(), Vec::new(), &nodes, "join");
         assert_eq!(targets.router, addresses("100.64.0.1,fd00::1"));
         let probed: Vec<_> = targets.nodes.iter().map(|(name, ips)| (&**name, ips.len())).collect();
         assert_eq!(probed, [("a", 2), ("b", 1)]);

@@ -110,6 +110,7 @@ fn output_json(output: &Output) -> Option<Value> {
                 KubeWrite::Patch { object, status: true, patch, .. } => (object, "patch status", Some(patch)),
                 KubeWrite::Patch { object, patch, .. } => (object, "patch", Some(patch)),
                 KubeWrite::Create { object, body } => (object, "create", Some(body)),
+                KubeWrite::Apply { object, body, .. } => (object, "apply", Some(body)),
                 KubeWrite::Delete { object, .. } => (object, "delete", None),
             };
             json!({ "change": "write", "id": id, "verb": verb, "object": object.to_string(), "content": content })

@@ -366,7 +366,11 @@ impl FakeApi {
                     }
                 }
                 ("POST", true) => state.create(&target, object),
-                ("PATCH", false) => state.patch(&target, &object),
+                // Only server-side apply names a kind; it creates a missing object.
+                ("PATCH", false) => match state.patch(&target, &object) {
+                    (404, _) if object["kind"].is_string() => state.create(&target, object),
+                    patched => patched,
+                },
                 ("DELETE", false) => state.delete(&target, &object),
                 _ => status(405, "MethodNotAllowed", "not in this fake", None),
             })

@@ -1,5 +1,7 @@
 //! SwitchLBRule and RouterLBRule.
 
+use crate::Condition;
+
 object! {
     /// Spec of a SwitchLBRule.
     pub struct SwitchLbRuleSpec {
@@ -45,6 +47,8 @@ object! {
             /// Generated Service, `namespace/name`.
             pub service: String,
         }
+        /// Conditions.
+        pub conditions: Vec<Condition>,
     }
 }
 
@@ -52,7 +56,7 @@ resource! {
     /// A load balancer on the switches of a VPC.
     SwitchLbRule { SwitchLbRuleSpec, LbRuleStatus }
     kind: "SwitchLBRule", singular: "switch-lb-rule", plural: "switch-lb-rules", short: ["slr"],
-    scope: Cluster, conditions: false, status_subresource: true
+    scope: Cluster, conditions: true, status_subresource: true
 }
 
 object! {
@@ -81,5 +85,5 @@ resource! {
     /// A load balancer on the router of a VPC.
     RouterLbRule { RouterLbRuleSpec, LbRuleStatus }
     kind: "RouterLBRule", singular: "router-lb-rule", plural: "router-lb-rules", short: ["rlr"],
-    scope: Cluster, conditions: false, status_subresource: true
+    scope: Cluster, conditions: true, status_subresource: true
 }

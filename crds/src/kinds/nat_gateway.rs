@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use k8s_openapi::api::core::v1::Toleration;
 use serde_json::Value;
 
-use crate::Workload;
+use crate::{Condition, Workload};
 
 object! {
     /// Spec of a VpcNatGateway.
@@ -128,6 +128,8 @@ object! {
         pub internal_cidrs: Vec<String>,
         /// The workload.
         pub workload: Workload,
+        /// Conditions.
+        pub conditions: Vec<Condition>,
     }
 }
 
@@ -135,5 +137,5 @@ resource! {
     /// A NAT gateway in pods.
     VpcNatGateway { VpcNatGatewaySpec, VpcNatGatewayStatus }
     kind: "VpcNatGateway", singular: "vpc-nat-gateway", plural: "vpc-nat-gateways", short: ["vpc-nat-gw"],
-    scope: Cluster, conditions: false, status_subresource: true
+    scope: Cluster, conditions: true, status_subresource: true
 }

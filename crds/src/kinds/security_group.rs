@@ -1,5 +1,7 @@
 //! SecurityGroup.
 
+use crate::Condition;
+
 object! {
     /// Spec of a SecurityGroup.
     pub struct SecurityGroupSpec {
@@ -63,6 +65,8 @@ object! {
             /// Last attempt succeeded.
             pub egress_last_sync_success: bool,
         }
+        /// Conditions.
+        pub conditions: Vec<Condition>,
     }
 }
 
@@ -70,5 +74,5 @@ resource! {
     /// A stateful filter that pods opt into.
     SecurityGroup { SecurityGroupSpec, SecurityGroupStatus }
     kind: "SecurityGroup", singular: "security-group", plural: "security-groups", short: ["sg"],
-    scope: Cluster, conditions: false, status_subresource: true
+    scope: Cluster, conditions: true, status_subresource: true
 }

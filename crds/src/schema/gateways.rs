@@ -64,6 +64,7 @@ pub(super) fn vpc_nat_gateway() -> Definition {
         ("internalSubnets", texts()),
         ("internalCIDRs", texts()),
         ("workload", workload()),
+        ("conditions", conditions()),
     ]);
     Definition::new(crate::VpcNatGateway::INFO, spec).status(status).columns([
         column("Namespace", ".spec.namespace"),

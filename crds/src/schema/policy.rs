@@ -39,6 +39,7 @@ pub(super) fn security_group() -> Definition {
         ("egressMd5", text()),
         ("ingressLastSyncSuccess", flag()),
         ("egressLastSyncSuccess", flag()),
+        ("conditions", conditions()),
     ]);
     Definition::new(crate::SecurityGroup::INFO, spec).status(status)
 }

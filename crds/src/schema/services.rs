@@ -20,7 +20,7 @@ fn rule_spec(more: impl IntoIterator<Item = (&'static str, Schema)>) -> Schema {
 }
 
 fn rule_status() -> Schema {
-    object([("ports", text()), ("service", text())])
+    object([("ports", text()), ("service", text()), ("conditions", conditions())])
 }
 
 pub(super) fn switch_lb_rule() -> Definition {

@@ -79,6 +79,28 @@ spec:
             x-kubernetes-preserve-unknown-fields: true
           status:
             properties:
+              conditions:
+                description: Latest observations of the object's state.
+                items:
+                  properties:
+                    lastTransitionTime:
+                      type: string
+                    lastUpdateTime:
+                      type: string
+                    message:
+                      type: string
+                    observedGeneration:
+                      format: int64
+                      type: integer
+                    reason:
+                      type: string
+                    status:
+                      description: True, False or Unknown.
+                      type: string
+                    type:
+                      type: string
+                  type: object
+                type: array
               ports:
                 type: string
               service:

@@ -18,7 +18,7 @@ metadata:
   name: system:ovn
 rules:
   - apiGroups: [""]
-    resources: [pods, nodes, namespaces, services]
+    resources: [pods, nodes, namespaces]
     verbs: [get, list, watch, patch]
   - apiGroups: [discovery.k8s.io]
     resources: [endpointslices]
@@ -26,10 +26,13 @@ rules:
   - apiGroups: [networking.k8s.io]
     resources: [networkpolicies, servicecidrs]
     verbs: [get, list, watch]
-  # Workloads whose addresses are retained.
+  # Workloads whose addresses are retained, and what gateways, VpcDns and load balancer rules generate.
   - apiGroups: [apps]
     resources: [statefulsets, deployments]
-    verbs: [get, list, watch]
+    verbs: [get, list, watch, create, patch, delete]
+  - apiGroups: [""]
+    resources: [configmaps, services]
+    verbs: [get, list, watch, create, patch, delete]
   - apiGroups: [kubevirt.io]
     resources: [virtualmachines, virtualmachineinstances, virtualmachineinstancemigrations]
     verbs: [get, list, watch]
@@ -38,22 +41,14 @@ rules:
     verbs: [get, list, watch]
   - apiGroups: [kubeovn.io]
     resources: ["*"]
-    verbs: [get, list, watch]
+    verbs: [get, list, watch, patch, update]
   - apiGroups: [kubeovn.io]
-    resources: [subnets, vpcs, ips, ovn-eips]
-    verbs: [create, patch, update, delete]
-  - apiGroups: [kubeovn.io]
-    resources: [ippools, vips, provider-networks, vlans]
-    verbs: [patch, update]
+    resources: [subnets, vpcs, ips, ovn-eips, vips, switch-lb-rules]
+    verbs: [create, delete]
   # The defaults of --network-type=vlan.
   - apiGroups: [kubeovn.io]
     resources: [provider-networks, vlans]
     verbs: [create]
-  # Conditions, also on kinds that are unsupported. Vips have no status
-  # subresource: theirs is written with the object.
-  - apiGroups: [kubeovn.io]
-    resources: ["*/status", vips]
-    verbs: [patch, update]
   # Owner references that block deletion.
   - apiGroups: [kubeovn.io]
     resources: ["*/finalizers"]
@@ -174,6 +169,7 @@ spec:
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           command: ["/kube-ovn/kube-ovn-controller"]
           args:
+            - {{ print "--image=" (include "weir.image" .) | quote }}
             - "--default-ls=ovn-default"
             - {{ print "--default-cidr=" (include "weir.podCIDR" .) | quote }}
             {{- with .Values.networking.podGateway }}

@@ -24,7 +24,7 @@ use serde_json::{Value, json};
 
 use self::stand_in::{Installer, RELEASE, Shape};
 
-const APPLY: [&str; 3] = ["--apply", "--allow=SecurityGroup,SwitchLBRule", "--values=lab.yaml"];
+const APPLY: [&str; 3] = ["--apply", "--allow=BgpConf", "--values=lab.yaml"];
 const CNI_CONFIGURATION: &str = "/etc/cni/net.d/05-kube-ovn.conflist";
 
 #[test]
@@ -230,17 +230,17 @@ impl Test<'_> {
         Ok(())
     }
 
-    /// `--apply` without the override reports, names both unsupported objects and changes nothing.
+    /// `--apply` without the override reports, names the unsupported object and changes nothing.
     fn refuses(&self, method: &str) -> Result<()> {
         self.cluster.in_central(&["ovn-nbctl", "--no-leader-only", "--wait=sb", "--timeout=60", "sync"])?;
         let before = self.snapshot()?;
         let output = self.command(&["--apply", "--json", "--values=lab.yaml"]).output()?;
         let error = String::from_utf8(output.stderr)?;
-        assert!(!output.status.success() && error.contains("--allow SecurityGroup,SwitchLBRule"), "{error}");
+        assert!(!output.status.success() && error.contains("--allow BgpConf"), "{error}");
         let report: Value = serde_json::from_slice(&output.stdout)?;
         assert_eq!(report["installation"]["method"], method);
-        assert_eq!(report["unsupported"][0]["objects"], json!(["SecurityGroup/web", "Pod/bench/grouped"]));
-        assert_eq!(report["unsupported"][1]["objects"], json!(["SwitchLBRule/inner"]));
+        let unsupported = report["unsupported"].as_array().unwrap().iter().map(|found| &found["objects"]);
+        assert_eq!(unsupported.collect::<Vec<_>>(), [&json!(["BgpConf/peer"])]);
         let rows = report["northbound"].to_string();
         assert!(rows.contains("ACL") && !rows.contains("delete Logical_Switch"), "{rows}");
         assert!(report["objects"]["recreate"].as_array().unwrap().contains(&json!("RoleBinding/ovn")));
@@ -285,7 +285,8 @@ impl Test<'_> {
             assert!(northbound.lines().any(|row| row.contains(mac) && row.contains(address)), "{name}");
             assert!(!new.contains(&address), "{address} was given twice");
         }
-        assert!(northbound.contains("outport == @ovn.sg.web"), "the SecurityGroup's ACLs stay");
+        assert!(northbound.contains("outport == @ovn.sg.web"), "the SecurityGroup has ACLs");
+        assert!(northbound.contains("slr-inner_tcp"), "the SwitchLBRule has a load balancer");
         assert!(self.has_chains(&nodes[0])?);
         let finalizers = &self.list(&["vlans"])?[0]["metadata"]["finalizers"];
         assert_eq!(*finalizers, json!([crds::keys::FINALIZER]));

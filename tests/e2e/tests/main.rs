@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod adoption;
+mod bgp;
 mod churn;
 mod course;
 mod databases;
@@ -12,20 +13,24 @@ mod external;
 mod families;
 mod faults;
 mod gateways;
+mod kube_proxy;
 mod limits;
 mod machines;
 mod monitoring;
 mod mtu;
+mod nat;
 mod networks;
 mod node;
 mod outage;
 mod policies;
+mod probes;
 mod provider;
 mod restart;
 mod routing;
 mod scale;
 mod security;
 mod services;
+mod tenants;
 mod tools;
 mod trace;
 mod traffic;

@@ -78,12 +78,11 @@ impl Balancer {
             options.push(("ct_flush", "true"));
         }
         // A hash of the client would pick the same backend again after a Service's own timeout.
-        let mut hashed = Vec::new();
-        if self.affinity == Some(ServiceSpec::DEFAULT_AFFINITY) {
-            hashed.push("ip_src");
-            // OVN 25.03 added both this column and the hash field.
-            hashed.extend(view.has_column("Logical_Router_Policy", "chain").then_some("ipv6_src"));
-        }
+        let hashed = if self.affinity == Some(ServiceSpec::DEFAULT_AFFINITY) {
+            client_fields(view)
+        } else {
+            Vec::new()
+        };
         rows::root(Table::LoadBalancer, &self.row(view.config()).key)
             .whole("protocol", Value::optional(Some(self.protocol.name())))
             .whole("selection_fields", Value::strings(hashed))
@@ -95,6 +94,13 @@ impl Balancer {
     fn attach(&self, config: &Config, switch: RowKey) -> MemberFact {
         MemberFact { row: switch, column: "load_balancer", element: self.row(config) }
     }
+}
+
+/// The `selection_fields` that give each client one backend.
+pub(super) fn client_fields(view: &dyn View) -> Vec<&'static str> {
+    // OVN 25.03 added both this column and the IPv6 field.
+    let ipv6 = view.has_column("Logical_Router_Policy", "chain").then_some("ipv6_src");
+    ["ip_src"].into_iter().chain(ipv6).collect()
 }
 
 /// Whether OVN serves Services to the subnet's pods.
@@ -114,7 +120,7 @@ pub(super) fn attach_standard(config: &Config, name: &str, spec: &SubnetSpec, fa
 }
 
 /// The switches of a VPC that have its load balancers.
-fn switches(view: &dyn View, vpc: &str) -> Vec<RowKey> {
+pub(super) fn switches(view: &dyn View, vpc: &str) -> Vec<RowKey> {
     let served = |name: &&Arc<str>| {
         view.subnet(name).is_some_and(|subnet| {
             subnet.supported && subnet.invalid.is_none() && enabled(view.config(), name, &subnet.spec)

@@ -151,8 +151,11 @@ fn fields(
         (keys::EIP_V6_IP_LABEL.into(), keys::label_of_address(&v6).into()),
     ]);
     rows::kube(facts, object, &eip.uid, Gate::Now, Fields::Labels(labels));
+    let used = |word: &&str| eip.users.iter().any(|user| user.starts_with(&format!("ovn-{word}")));
+    let nat = ["dnat", "fip", "snat"].into_iter().filter(used);
     let status = BTreeMap::from([
         ("type".into(), json!(kind.name())),
+        ("nat".into(), json!(nat.collect::<Vec<_>>().join(","))),
         ("v4Ip".into(), json!(v4)),
         ("v6Ip".into(), json!(v6)),
         ("macAddress".into(), json!(&*allocation.mac)),

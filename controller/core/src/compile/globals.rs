@@ -14,6 +14,7 @@ pub(super) fn compile(view: &dyn View) -> Facts {
     let config = view.config();
     options(config).add(&mut facts);
     node_gate(view, &mut facts);
+    super::nat::external_config::compile(view, &mut facts);
     let mut objects = vec![
         (Kind::Vpc, &config.cluster_router, vpc(config)),
         (Kind::Subnet, &config.node_switch, join_subnet(config)),

@@ -20,6 +20,11 @@
 //! | vlan | status of a Vlan |
 //! | service | VIPs |
 //! | policy | port group, ACLs and meters of a NetworkPolicy |
+//! | security_group | port group, ACLs and address sets |
+//! | lb_rule | load balancers, Service and health check Vips of a SwitchLBRule or RouterLBRule |
+//! | vpc_dns | Deployment and SwitchLBRule |
+//! | nat | NAT rows and load balancers of OvnFip, OvnSnatRule and OvnDnatRule |
+//! | gateway | workload, ConfigMap and policies of a NAT or egress gateway; status of its rules |
 //! | shared | address sets, load balancers and routing that other units need |
 //! | retained | port and IP object of a retained address |
 //! | other | a condition or event on objects of unsupported kinds |
@@ -28,17 +33,24 @@ mod acl;
 pub(crate) mod balancer;
 pub(crate) mod dhcp;
 mod eip;
+pub(crate) mod gateway;
+mod generated;
 pub(crate) mod globals;
 mod ip;
 mod ippool;
+mod lb_rule;
 mod namespace;
+mod nat;
 mod node;
 mod other;
 mod pod;
 pub(crate) mod policy;
 mod provider;
+mod report;
 mod retained;
 pub(crate) mod rows;
+mod security_group;
+mod selected;
 mod service;
 mod subnet;
 #[cfg(test)]
@@ -47,6 +59,7 @@ mod view;
 pub(crate) mod vip;
 mod vlan;
 mod vpc;
+mod vpc_dns;
 
 pub use globals::unhonoured as unhonoured_options;
 pub use subnet::gateway::listed as gateway_nodes;
@@ -55,6 +68,7 @@ pub use view::{Compile, View};
 pub(crate) use vpc::{bfd, routes};
 
 use crate::model::facts::{Facts, Kind, ObjectRef};
+use crate::model::objects::Object;
 use crate::model::view::{SharedUnit, UnitKey};
 
 /// Compiles one unit. A unit whose object is gone has no facts.
@@ -85,14 +99,37 @@ fn unit(view: &dyn View, key: &UnitKey) -> Facts {
         UnitKey::OvnEip(name) => eip::compile(view, name),
         UnitKey::Vlan(name) => vlan::compile(view, name),
         UnitKey::Kept(port) => retained::compile(view, port),
-        UnitKey::Object(ObjectRef { kind, namespace, name }) => match kind {
-            Kind::Service => service::compile(view, namespace, name),
-            Kind::NetworkPolicy => policy::compile(view, namespace, name),
-            _ => Facts::default(),
-        },
+        UnitKey::Object(reference) => object(view, reference),
         UnitKey::Shared(unit) => shared(view, unit),
         UnitKey::Other(plural, namespace, name) => other::compile(view, plural, namespace, name),
     }
+}
+
+fn object(view: &dyn View, reference: &ObjectRef) -> Facts {
+    let mut all = Facts::default();
+    let facts = &mut all;
+    match view.stores().object(reference) {
+        Some(Object::Service(_)) => return service::compile(view, &reference.namespace, &reference.name),
+        Some(Object::NetworkPolicy(_)) => {
+            return policy::compile(view, &reference.namespace, &reference.name);
+        }
+        Some(Object::SecurityGroup(group)) => security_group::compile(view, group, facts),
+        Some(Object::SwitchLbRule(rule)) => lb_rule::switch(view, rule, facts),
+        Some(Object::RouterLbRule(rule)) => lb_rule::router(view, rule, facts),
+        Some(Object::VpcDns(dns)) => vpc_dns::compile(view, dns, facts),
+        Some(Object::OvnFip(rule)) => nat::rules::fip(view, rule, facts),
+        Some(Object::OvnSnatRule(rule)) => nat::rules::snat(view, rule, facts),
+        Some(Object::OvnDnatRule(rule)) => nat::rules::dnat(view, rule, facts),
+        Some(Object::VpcNatGateway(object)) => gateway::nat::compile(view, object, facts),
+        Some(Object::IptablesEip(eip)) => gateway::rules::eip(view, eip, facts),
+        Some(Object::IptablesFipRule(rule)) => gateway::rules::fip(view, rule, facts),
+        Some(Object::IptablesDnatRule(rule)) => gateway::rules::dnat(view, rule, facts),
+        Some(Object::IptablesSnatRule(rule)) => gateway::rules::snat(view, rule, facts),
+        Some(Object::QosPolicy(policy)) => gateway::qos::compile(view, policy, facts),
+        Some(Object::VpcEgressGateway(object)) => gateway::egress::compile(view, object, facts),
+        _ => {}
+    }
+    all
 }
 
 fn shared(view: &dyn View, unit: &SharedUnit) -> Facts {
@@ -103,6 +140,9 @@ fn shared(view: &dyn View, unit: &SharedUnit) -> Facts {
         SharedUnit::ChassisVariables(chassis) => balancer::chassis_variables(chassis, &mut facts),
         SharedUnit::AddressSets(name) => acl::address_sets(name, &mut facts),
         SharedUnit::U2o(subnet) => u2o::routing(view, subnet, &mut facts),
+        SharedUnit::DenyAll => security_group::deny_all(&mut facts),
+        SharedUnit::FloatingIps(vpc) => nat::hairpin(view, vpc, &mut facts),
+        SharedUnit::Announce(vpc, subnet) => nat::announcements(vpc, subnet, &mut facts),
     }
     facts
 }

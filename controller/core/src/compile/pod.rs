@@ -6,14 +6,13 @@
 //! and `routed` when it has a node.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 use std::sync::Arc;
 
 use crds::{keys, names};
 use ovsdb::Value;
 
 use super::subnet::localnet::{self, Segment};
-use super::{dhcp, policy, rows, u2o};
+use super::{dhcp, nat, rows, security_group, selected, u2o};
 use crate::compile::View;
 use crate::model::facts::{
     Column, EventFact, Facts, Fields, Gate, Gone, Keep, Kind, KubeFact, ObjectRef, RowKey, Table,
@@ -138,22 +137,17 @@ pub(super) fn compile(view: &dyn View, namespace: &Arc<str>, name: &Arc<str>) ->
     facts
 }
 
-/// The allocation of the pod's interface that has an address.
-pub(super) fn allocation_of(
-    view: &dyn View,
-    namespace: &str,
-    name: &str,
-    ip: IpAddr,
-) -> Option<Arc<Allocation>> {
-    let pod = view.pod(namespace, name)?;
-    let holds = |port: &str| match view.lease(port) {
-        AllocationStatus::Held(allocation) if allocation.ips().any(|own| own == ip) => Some(allocation),
-        _ => None,
-    };
+/// The allocations of a pod's interfaces, the default one first.
+pub(super) fn allocations(view: &dyn View, namespace: &str, name: &str) -> Vec<Arc<Allocation>> {
+    let Some(pod) = view.pod(namespace, name) else { return Vec::new() };
     let base = pod.machine(view.config()).map_or(name, |machine| machine);
-    holds(&names::pod_port(base, namespace, keys::DEFAULT_PROVIDER)).or_else(|| {
-        view.interfaces(namespace, name)?.list.iter().find_map(|interface| holds(&interface.port))
-    })
+    let default = names::pod_port(base, namespace, keys::DEFAULT_PROVIDER);
+    let interfaces = pod.networks.then(|| view.interfaces(namespace, name)).flatten();
+    let others = interfaces.iter().flat_map(|interfaces| &interfaces.list).map(|interface| &*interface.port);
+    let held = |port| {
+        if let AllocationStatus::Held(allocation) = view.lease(port) { Some(allocation) } else { None }
+    };
+    [&*default].into_iter().chain(others).filter_map(held).collect()
 }
 
 fn refusal(view: &dyn View, object: &ObjectRef, pod: &PodView, port: &str, facts: &mut Facts) {
@@ -183,7 +177,11 @@ fn interface(
     let (placed, serving) = (known(pod), nic.serving);
     if nic.ovn {
         logical_port(view, nic, &subnet, &allocation, facts);
-        policy::join(view, object, nic.provider, &allocation, facts);
+        selected::join(view, object, nic.provider, &allocation, facts);
+        security_group::join(view, object, serving, &allocation, facts);
+        if nic.provider == keys::DEFAULT_PROVIDER {
+            nat::pod::add(view, object, serving, &allocation, facts);
+        }
         for problem in
             port_options::problem(&pod.requests).into_iter().chain(port_options::warnings(&pod.requests))
         {

@@ -1,7 +1,7 @@
 //! A NetworkPolicy: its port group, ACLs and log meters.
 //!
 //! The ACLs depend on no pod's labels or addresses. Pods put themselves into port groups and
-//! address sets ([`join`]), in the transaction that creates their port.
+//! address sets ([`super::selected`]), in the transaction that creates their port.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use crate::model::facts::{Facts, Kind, ObjectRef, RowKey, Table};
 use crate::model::objects::{Parsed, Peer, PolicyRule, PolicySpec, Ports};
 use crate::model::selector::PodSelector;
 use crate::model::strings::digest;
-use crate::model::view::{Allocation, SharedUnit};
+use crate::model::view::SharedUnit;
 
 /// ACL priority of traffic between a node and its pods.
 pub(crate) const NODE: i64 = 3000;
@@ -61,7 +61,7 @@ pub(super) fn compile(view: &dyn View, namespace: &Arc<str>, name: &Arc<str>) ->
 }
 
 /// Kube-OVN's name, unless it collides: that name does not distinguish `-` from `.`.
-fn port_group(view: &dyn View, namespace: &str, name: &str) -> String {
+pub(super) fn port_group(view: &dyn View, namespace: &str, name: &str) -> String {
     let usual = names::policy_group(namespace, name);
     if view.stores().port_group_users(&usual) > 1 {
         format!("{usual}_{}", digest(&(namespace, name)))
@@ -188,31 +188,6 @@ impl Policy<'_> {
             .whole("burst_size", Value::integer(1))
             .add(&mut self.facts);
         name
-    }
-}
-
-/// Puts an interface of a pod into the port groups and address sets that select it.
-pub(super) fn join(
-    view: &dyn View,
-    pod: &ObjectRef,
-    provider: &str,
-    allocation: &Allocation,
-    facts: &mut Facts,
-) {
-    if !view.config().enable_np {
-        return;
-    }
-    for (target, port) in view.stores().memberships(&pod.namespace, &pod.name) {
-        match &target.policy {
-            _ if !target.selector.covers(provider) => {}
-            Some((namespace, name)) => {
-                facts.members.push(rows::member(&port_group(view, namespace, name), &allocation.port))
-            }
-            None => {
-                let sets = target.selector.set_name(port);
-                facts.entries.extend(allocation.ips().map(|ip| rows::address(&sets, ip)));
-            }
-        }
     }
 }
 

@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use crds::keys::VENDOR;
+use ipnet::IpNet;
 use ovn_syntax::Match;
 use ovsdb::Value;
 
@@ -26,6 +27,9 @@ pub(crate) const INTERCONNECTION: i64 = 29500;
 pub(crate) const TO_NODE: i64 = 30000;
 /// Traffic of a pod with its own next hop.
 pub(crate) const NORTH_GATEWAY: i64 = 29250;
+/// Traffic of the default VPC that a NAT rule translates, from one address and from a CIDR.
+pub(crate) const NAT_ADDRESS: i64 = 29240;
+pub(crate) const NAT_CIDR: i64 = 29230;
 /// Pod egress goes through a gateway node.
 pub(crate) const GATEWAY: i64 = 29000;
 
@@ -84,6 +88,22 @@ pub(crate) fn bfd_key(port: &str, peer: &str) -> String {
     format!("{port}|{peer}")
 }
 
+/// Natural key of a NAT row.
+pub(crate) fn nat_key(router: &str, kind: &str, external: &str, logical: &str) -> String {
+    format!("{router}|{kind}|{external}|{logical}")
+}
+
+/// Parses a CIDR, or an address as the CIDR of one host.
+pub(crate) fn parse_net(text: &str) -> Option<IpNet> {
+    let text = text.trim();
+    text.parse().map(|net: IpNet| net.trunc()).or_else(|_| text.parse::<IpAddr>().map(IpNet::from)).ok()
+}
+
+/// A CIDR, or the address of one host.
+pub(crate) fn net_text(net: IpNet) -> String {
+    if net.prefix_len() == net.max_prefix_len() { net.addr().to_string() } else { net.to_string() }
+}
+
 /// Natural key of a static route.
 pub(crate) fn route_key(router: &str, table: &str, policy: &str, prefix: &str, nexthop: &str) -> String {
     format!("{router}|{table}|{policy}|{prefix}|{nexthop}")
@@ -98,6 +118,9 @@ pub(crate) fn nodes_set(v4: bool) -> &'static str {
 /// The external id of per-pod rows. Their owner cannot be derived from the row, so Weir deletes only those
 /// with this id.
 pub(crate) const POD_OWNER: (&str, &str) = ("weir-owner", "pod");
+
+/// The external id of the rows of NAT and load balancer rules.
+pub(crate) const RULE_OWNER: (&str, &str) = ("weir-owner", "rule");
 
 /// The external id of Weir's rows on the external gateway switch, including the default VPC's port. Rows from
 /// Kube-OVN's ConfigMap otherwise look the same.

@@ -133,9 +133,12 @@ impl<'a> Service<'a> {
     /// The VPC of the endpoint's pod, else of the namespace's subnet that contains the address.
     fn vpc_of(&self, endpoint: &Endpoint) -> Option<Arc<str>> {
         let subnet = match &endpoint.pod {
-            Some(name) => self
-                .view
-                .subnet(&pod::allocation_of(self.view, &self.object.namespace, name, endpoint.ip)?.subnet)?,
+            Some(name) => {
+                let all = pod::allocations(self.view, &self.object.namespace, name);
+                self.view.subnet(
+                    &all.iter().find(|allocation| allocation.ips().any(|ip| ip == endpoint.ip))?.subnet,
+                )?
+            }
             None => self.namespace_subnets().into_iter().find(|subnet| {
                 net::parse_dual_cidrs(&subnet.spec.cidr_block).is_ok_and(|nets| nets.contains(&endpoint.ip))
             })?,

@@ -21,7 +21,6 @@ mod request;
 mod subnet;
 #[cfg(test)]
 mod tests;
-mod unsupported;
 
 use crds::net::DualIps;
 use layout::SubnetLayout;
@@ -29,7 +28,12 @@ pub use ranges::Ranges;
 pub use request::{Choice, Error, Family, PoolRequest, Request, entry_of, pool_request};
 pub use subnet::PoolSpec;
 use subnet::SubnetPool;
-pub use unsupported::unsupported;
+
+/// Always `None`: every pod annotation is implemented.
+#[doc(hidden)]
+pub fn unsupported(_: &crate::model::objects::StringMap) -> Option<Error> {
+    None
+}
 
 pub use crate::model::view::{Allocation, Usage};
 

@@ -32,6 +32,14 @@ pub struct Config {
     /// that switch where its Subnet names no Vlan.
     pub external_gateway_net: Arc<str>,
     pub external_gateway_vlan: u16,
+    /// `--external-gateway-config-ns`.
+    pub external_gateway_config_ns: Arc<str>,
+    /// `--enable-eip-snat`.
+    pub enable_eip_snat: bool,
+    /// The controller's namespace, which holds its settings and most generated workloads.
+    pub namespace: Arc<str>,
+    /// `--image`: the image of gateway pods.
+    pub image: Arc<str>,
     /// `--bfd-min-tx`, `--bfd-min-rx`, in milliseconds, and `--detect-mult`.
     pub bfd_min_tx: u32,
     pub bfd_min_rx: u32,
@@ -187,6 +195,15 @@ pub enum KubeWrite {
     Create {
         /// The object.
         object: ObjectRef,
+        /// Its content.
+        body: serde_json::Value,
+    },
+    /// Server-side apply.
+    Apply {
+        /// The object.
+        object: ObjectRef,
+        /// UID that must match; `None` for a new object.
+        uid: Option<Arc<str>>,
         /// Its content.
         body: serde_json::Value,
     },

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use crate::model::facts::{Kind, ObjectRef, RowKey};
+pub use crate::model::links::Link;
 use crate::model::objects::Protocol;
 use crate::model::view::{Selecting, UnitKey};
 
@@ -25,6 +26,8 @@ pub enum StoreKey {
     PortNumbers(PortName),
     Memberships(Name),
     InDatabase(RowKey),
+    Linked(Kind, Link),
+    PodsIn(Arc<str>),
 }
 
 /// One thing that a unit can read. Each variant stands for a method of [`crate::compile::View`].

@@ -6,8 +6,10 @@ use ipnet::IpNet;
 
 use super::decode::{BadObject, Decoder, Raw};
 use super::objects::{
-    Endpoints, Ip, IpPool, Meta, Migration, Nad, Namespace, Node, Other, OvnEip, Parsed, Payload, Pod,
-    PolicySpec, ProviderNetwork, ServiceSpec, Subnet, Vip, Vlan, Vm, Vpc, Workload,
+    ConfigMap, Endpoints, Ip, IpPool, IptablesDnatRule, IptablesEip, IptablesFipRule, IptablesSnatRule, Meta,
+    Migration, Nad, Namespace, Node, Other, OvnDnatRule, OvnEip, OvnFip, OvnSnatRule, Parsed, Payload, Pod,
+    PolicySpec, ProviderNetwork, QosPolicy, RouterLbRule, SecurityGroup, ServiceSpec, Subnet, SwitchLbRule,
+    Vip, Vlan, Vm, Vpc, VpcDns, VpcEgressGateway, VpcNatGateway, Workload,
 };
 use super::resource::{APPS, CORE, DISCOVERY, KUBEVIRT, MULTUS, NETWORKING, Resource, builtin, crd};
 
@@ -82,8 +84,9 @@ macro_rules! kinds {
 
             /// See [`Payload::same_input`].
             pub(crate) fn same_input(&self, other: &Self) -> bool {
-                match (self, other) {
+                self.meta().same_input(other.meta()) && match (self, other) {
                     $((Self::$kind(a), Self::$kind(b)) => a.same_input(b),)*
+                    (Self::Workload(_, a), Self::Workload(_, b)) => a.same_input(b),
                     _ => true,
                 }
             }
@@ -131,6 +134,21 @@ kinds! {
             builtin(NETWORKING, "servicecidrs", "ServiceCIDR").cluster_scoped().optional();
         NetworkPolicy(Parsed<PolicySpec>, network_policy) =
             builtin(NETWORKING, "networkpolicies", "NetworkPolicy").no_status();
+        ConfigMap(ConfigMap, config_map) = builtin(CORE, "configmaps", "ConfigMap").no_status().optional();
+        SecurityGroup(SecurityGroup, custom) = crd::<crds::SecurityGroup>();
+        SwitchLbRule(SwitchLbRule, custom) = crd::<crds::SwitchLbRule>();
+        RouterLbRule(RouterLbRule, custom) = crd::<crds::RouterLbRule>();
+        VpcDns(VpcDns, custom) = crd::<crds::VpcDns>();
+        OvnFip(OvnFip, custom) = crd::<crds::OvnFip>();
+        OvnSnatRule(OvnSnatRule, custom) = crd::<crds::OvnSnatRule>();
+        OvnDnatRule(OvnDnatRule, custom) = crd::<crds::OvnDnatRule>();
+        VpcNatGateway(VpcNatGateway, custom) = crd::<crds::VpcNatGateway>();
+        IptablesEip(IptablesEip, iptables_eip) = crd::<crds::IptablesEip>();
+        IptablesFipRule(IptablesFipRule, custom) = crd::<crds::IptablesFipRule>();
+        IptablesDnatRule(IptablesDnatRule, custom) = crd::<crds::IptablesDnatRule>();
+        IptablesSnatRule(IptablesSnatRule, custom) = crd::<crds::IptablesSnatRule>();
+        QosPolicy(QosPolicy, custom) = crd::<crds::QosPolicy>();
+        VpcEgressGateway(VpcEgressGateway, custom) = crd::<crds::VpcEgressGateway>();
     }
     // Kind(variant of Object that it shares with another kind, method of Decoder) = API resource;
     shared {

@@ -6,6 +6,7 @@ pub mod io;
 pub mod keys;
 pub(crate) mod kinds;
 pub(crate) mod labels;
+pub(crate) mod links;
 pub mod objects;
 pub(crate) mod port_options;
 pub mod reasons;

@@ -78,6 +78,9 @@ pub const OWN_REASONS: &[&str] = &[
     "InvalidGatewayNode",
     // A route of a VPC has a next hop, or a match, that OVN cannot use.
     "RouteNotEffective",
+    // A spec cannot be used, or refers to an object that does not exist.
+    "InvalidSpec",
+    "NotFound",
 ];
 
 #[cfg(test)]

@@ -174,7 +174,7 @@ mod tests {
     #[test]
     fn every_kind_of_the_group_is_watched_once() {
         let watched = Resource::watched();
-        assert_eq!(watched.len(), crds::KINDS.len() + 13);
+        assert_eq!(watched.len(), crds::KINDS.len() + 14);
         for resource in &watched {
             assert_eq!(Resource::of(resource.kind).as_ref(), Some(resource));
             assert_eq!(Resource::find(resource.name).as_ref(), Some(resource));

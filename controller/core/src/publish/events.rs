@@ -94,6 +94,9 @@ impl Publish {
     /// Emits a warning that the API server rejected a write.
     pub(super) fn refused_event(&mut self, write: &KubeWrite, message: &str) {
         let (object, uid) = match write {
+            KubeWrite::Apply { object, body, .. } => {
+                return self.outbox.extend(rejected(object, body, message));
+            }
             KubeWrite::Patch { object, uid, .. } if object.kind == Kind::Pod => {
                 (object.clone(), Some(uid.clone()))
             }
@@ -116,6 +119,21 @@ impl Publish {
             gate: Gate::Now,
         });
     }
+}
+
+/// The event on the owner of a generated object that the API server rejected.
+fn rejected(object: &ObjectRef, body: &serde_json::Value, message: &str) -> Option<EventFact> {
+    let text = |field: &str| body["metadata"]["ownerReferences"][0][field].as_str();
+    let owner = crate::model::resource::Resource::find(text("kind")?)?;
+    let namespace = if owner.namespaced { object.namespace.clone() } else { Default::default() };
+    Some(EventFact {
+        object: ObjectRef::namespaced(owner.kind, namespace, text("name")?),
+        uid: text("uid").map(Into::into),
+        warning: true,
+        reason: "InvalidSpec".into(),
+        message: format!("API server rejected {object}: {message}").into(),
+        gate: Gate::Now,
+    })
 }
 
 /// The event for a unit whose rows cannot be written, with Kube-OVN's reason. `secured`: a change of the

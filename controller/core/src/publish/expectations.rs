@@ -4,7 +4,7 @@
 use serde_json::Value;
 
 use super::json;
-use super::plan::Observed;
+use super::plan::{Observed, applied};
 use crate::model::io::KubeWrite;
 
 /// An acknowledged write that no watch has shown yet.
@@ -16,7 +16,10 @@ pub(super) enum Expectation {
 
 pub(super) fn expect_write(old: Option<Expectation>, write: KubeWrite) -> Expectation {
     match (old, write) {
-        (old, KubeWrite::Create { body, .. }) => {
+        (_, KubeWrite::Apply { uid: Some(uid), body, .. }) => {
+            Expectation::Patched { uid: uid.to_string(), patch: applied(&body) }
+        }
+        (old, KubeWrite::Create { body, .. } | KubeWrite::Apply { body, .. }) => {
             let instead_of = match old {
                 Some(Expectation::Deleted { uid }) => Some(uid),
                 _ => None,

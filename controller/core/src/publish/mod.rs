@@ -277,8 +277,10 @@ impl Publish {
             let now = now.get_or_insert_with(|| rfc3339(unix_s));
             if let Some(write) = self.sync_object(now_ms, now, &object, source) {
                 match &write {
-                    KubeWrite::Create { .. } => self.counters.creates += 1,
-                    KubeWrite::Patch { .. } => self.counters.patches += 1,
+                    KubeWrite::Create { .. } | KubeWrite::Apply { uid: None, .. } => {
+                        self.counters.creates += 1
+                    }
+                    KubeWrite::Patch { .. } | KubeWrite::Apply { .. } => self.counters.patches += 1,
                     KubeWrite::Delete { .. } => self.counters.deletes += 1,
                 }
                 self.id += 1;

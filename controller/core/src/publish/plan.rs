@@ -1,6 +1,8 @@
 //! A pure function from an object and its facts to the writes that it needs.
 
-use crds::keys::{DEPRECATED_FINALIZER, FINALIZER, IP_RESERVED_LABEL, IP_RETAIN, IP_RETAIN_FOR};
+use crds::keys::{
+    APPLIED_HASH, DEPRECATED_FINALIZER, FINALIZER, IP_RESERVED_LABEL, IP_RETAIN, IP_RETAIN_FOR,
+};
 use serde_json::{Value, json};
 
 use super::json;
@@ -37,6 +39,13 @@ impl Observed {
                 json::set(&mut content, &[field], value);
             }
         }
+        match object {
+            Object::ConfigMap(map) => json::set(&mut content, &["data"], json!(map.spec)),
+            Object::Workload(_, workload) => {
+                json::set(&mut content, &["spec", "replicas"], workload.replicas.into())
+            }
+            _ => {}
+        }
         Self {
             uid: meta.uid.to_string(),
             resource_version: meta.resource_version.to_string(),
@@ -52,6 +61,8 @@ impl Observed {
 pub(super) struct Plan {
     /// Create it with this content.
     pub create: Option<Value>,
+    /// Apply this content.
+    pub apply: Option<Value>,
     /// Patch the object.
     pub main: Option<Value>,
     /// Patch the status subresource.
@@ -65,7 +76,7 @@ pub(super) struct Plan {
 impl Plan {
     /// How many writes it is.
     pub(super) fn parts(&self) -> usize {
-        let patches = [&self.create, &self.main, &self.status].into_iter().flatten().count();
+        let patches = [&self.create, &self.apply, &self.main, &self.status].into_iter().flatten().count();
         patches + usize::from(self.delete)
     }
 
@@ -86,6 +97,14 @@ pub(super) fn plan<'a>(
     let facts: Vec<&Fields> = facts.collect();
     let absent = facts.iter().any(|fields| matches!(fields, Fields::Absent));
     let mut plan = Plan::default();
+    plan.apply = facts.iter().find_map(|fields| match fields {
+        Fields::Applied(body) if !absent => {
+            let current =
+                observed.is_some_and(|o| o.deleting || json::holds(Some(&o.content), &applied(body)));
+            (!current).then(|| body.clone())
+        }
+        _ => None,
+    });
     let Some(observed) = observed else {
         if !absent {
             plan.create = facts.iter().find_map(|fields| match fields {
@@ -108,6 +127,17 @@ pub(super) fn plan<'a>(
     }
     draft.finish(kind, &mut plan);
     plan
+}
+
+/// The parts of an applied object that watches keep.
+pub(super) fn applied(body: &Value) -> Value {
+    let mut parts = Value::Null;
+    for path in [&["metadata", "annotations", APPLIED_HASH][..], &["spec", "replicas"], &["data"]] {
+        if let Some(value) = path.iter().try_fold(body, |value, key| value.get(key)) {
+            json::set(&mut parts, path, value.clone());
+        }
+    }
+    parts
 }
 
 struct Draft<'a> {
@@ -195,7 +225,7 @@ impl Draft<'_> {
             }
             Fields::NodeConditions(nodes) => self.node_conditions(nodes, now),
             Fields::Object(body) if !self.observed.deleting && !absent => self.object(body),
-            Fields::Object(_) | Fields::Created(_) | Fields::Absent => {}
+            Fields::Object(_) | Fields::Created(_) | Fields::Applied(_) | Fields::Absent => {}
         }
     }
 

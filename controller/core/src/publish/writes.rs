@@ -76,9 +76,15 @@ pub(super) fn first_write(
     if let Some(body) = &plan.create {
         return Some(KubeWrite::Create { object, body: body.clone() });
     }
+    if let (Some(body), None) = (&plan.apply, seen) {
+        return Some(KubeWrite::Apply { object, uid: None, body: body.clone() });
+    }
     // The UID of a created object is unknown until the watch delivers it.
     let seen = seen.filter(|o| !o.uid.is_empty())?;
     let uid: Arc<str> = seen.uid.as_str().into();
+    if let Some(body) = &plan.apply {
+        return Some(KubeWrite::Apply { object, uid: Some(uid), body: body.clone() });
+    }
     let patch = |status, patch: &Value| {
         // An optimistic patch needs the resource version from the previous write.
         let optimistic = patch.get("metadata").is_some_and(|m| m.get("resourceVersion").is_some());

@@ -5,10 +5,12 @@
 //! the same transaction as its port.
 
 mod index;
+mod targets;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use crate::model::facts::ObjectRef;
 use crate::model::keys::Name;
 use crate::model::labels::Labels;
 use crate::model::labels::{Anchor, anchors};
@@ -16,6 +18,7 @@ use crate::model::objects::NamedPort;
 use crate::model::selector::{PodSelector, Scope};
 use crate::model::strings::StringMap;
 pub(crate) use index::Index;
+pub(crate) use targets::targets;
 
 /// What selectors see of a pod.
 pub(crate) type Selectable = (StringMap, Arc<[NamedPort]>);
@@ -24,8 +27,8 @@ pub(crate) type Selectable = (StringMap, Arc<[NamedPort]>);
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Target {
     pub(crate) selector: PodSelector,
-    /// The policy whose port group it fills; `None` for the selector's address sets.
-    pub(crate) policy: Option<Name>,
+    /// The object whose port group it fills; `None` for the selector's address sets.
+    pub(crate) owner: Option<ObjectRef>,
 }
 
 /// A target that selects a pod, with the number that the pod gives its named port.
@@ -135,7 +138,7 @@ impl Selection {
         candidates.filter(|selector| selector.matches(labels)).cloned().map(Scope::Namespaces).collect()
     }
 
-    fn pods_in(&self, namespace: &Arc<str>, selector: &Labels) -> Vec<Name> {
+    pub(crate) fn pods_in(&self, namespace: &Arc<str>, selector: &Labels) -> Vec<Name> {
         let anchors = selector.anchors().into_iter();
         anchors
             .flat_map(|anchor| self.pods_by_label.get((namespace.clone(), anchor)))

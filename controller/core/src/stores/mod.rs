@@ -15,16 +15,19 @@ use crds::names;
 
 use crate::model::facts::{Kind, ObjectRef, RowKey};
 use crate::model::keys::{Name, PortName, ReadKey, StoreKey};
-use crate::model::kinds::Typed;
-use crate::model::objects::{Endpoints, Meta, Object, Parsed, PolicySpec};
+use crate::model::links::{self, Link};
+use crate::model::objects::{Endpoints, Meta, Object};
 use crate::model::verify::Differences;
-use crate::selection::{Index, Selectable, Selection, Target};
+use crate::selection::{Index, Selectable, Selection, targets};
 pub use reader::StoreReader;
 use store::Store;
 pub(crate) use tracked::Tracked;
 
 /// Label of an EndpointSlice that names its Service.
 const SERVICE_NAME: &str = "kubernetes.io/service-name";
+
+/// See [`Meta::age`].
+type Age = (i64, Arc<str>, Arc<str>);
 
 pub(crate) struct Stores {
     objects: BTreeMap<ObjectRef, Object>,
@@ -35,9 +38,11 @@ pub(crate) struct Stores {
     port_group_users: Store<Arc<str>, Option<Box<Name>>, ()>,
     /// The address sets and port groups in the northbound database.
     in_database: Store<RowKey, (), ()>,
+    /// The objects of a kind that have a link, the oldest first.
+    linked: BTreeMap<(Kind, Link), BTreeMap<Age, Object>>,
     port_numbers: Index<PortName, u16>,
     selection: Selection,
-    /// Changes of `objects`, `port_numbers` and `selection`.
+    /// Changes of `objects`, `linked`, `port_numbers` and `selection`.
     changed: Vec<StoreKey>,
 }
 
@@ -49,6 +54,7 @@ impl Stores {
             any_policy: Store::new(|()| StoreKey::AnyPolicy),
             port_group_users: Store::new(StoreKey::PortGroupUsers),
             in_database: Store::new(StoreKey::InDatabase),
+            linked: BTreeMap::new(),
             port_numbers: Index::default(),
             selection: Selection::default(),
             changed: Vec::new(),
@@ -60,6 +66,8 @@ impl Stores {
         let Some(object) = new.or(old) else { return };
         let (meta, exists) = (object.meta(), new.is_some());
         let name = (meta.namespace.clone(), meta.name.clone());
+        let same = old.zip(new).is_some_and(|(old, new)| old.same_input(new));
+        self.link(old, new, same);
         match object {
             Object::Pod(_) => return self.set_pod(&name, old.and_then(selectable), new.and_then(selectable)),
             Object::Namespace(_) => {
@@ -67,7 +75,10 @@ impl Stores {
                 self.changed.extend(pods.into_iter().map(StoreKey::Memberships));
             }
             Object::Ip(_) => return,
-            Object::NetworkPolicy(_) => self.set_policy(name, policy(old), policy(new)),
+            Object::NetworkPolicy(_) => {
+                let group = names::policy_group(&name.0, &name.1).into();
+                self.port_group_users.set(group, Some(name.into()), exists.then_some(()));
+            }
             Object::EndpointSlice(slice) => {
                 let service = service_of(meta);
                 if let Some(former) =
@@ -80,7 +91,8 @@ impl Stores {
             _ => {}
         }
         let reference = object.reference();
-        if !old.zip(new).is_some_and(|(old, new)| old.same_input(new)) {
+        if !same {
+            self.select(old, new);
             self.changed.extend([StoreKey::List(reference.kind), StoreKey::Object(reference.clone())]);
         }
         match new {
@@ -97,6 +109,9 @@ impl Stores {
         if old == new {
             return;
         }
+        if old.is_some() != new.is_some() {
+            self.changed.push(StoreKey::PodsIn(name.0.clone()));
+        }
         // Additions first, so that what stays never disappears in between.
         for (pod, add) in [(&new, true), (&old, false)] {
             for port in pod.iter().flat_map(|(_, ports)| &**ports) {
@@ -111,19 +126,33 @@ impl Stores {
         self.changed.extend(self.selection.set_pod(name, new).into_iter().map(StoreKey::Memberships));
     }
 
-    fn set_policy(&mut self, name: Name, old: Option<&PolicySpec>, new: Option<&PolicySpec>) {
-        for (policy, add) in [(&new, true), (&old, false)] {
-            let Some(policy) = policy else { continue };
-            let subject = Target { selector: policy.subject.clone(), policy: Some(name.clone()) };
-            let peers =
-                policy.address_selectors().into_iter().map(|selector| Target { selector, policy: None });
-            for target in peers.chain([subject]) {
+    fn select(&mut self, old: Option<&Object>, new: Option<&Object>) {
+        for (object, add) in [(new, true), (old, false)] {
+            for target in object.into_iter().flat_map(targets) {
                 self.changed
                     .extend(self.selection.count_target(target, add).into_iter().map(StoreKey::Memberships));
             }
         }
-        let group = names::policy_group(&name.0, &name.1).into();
-        self.port_group_users.set(group, Some(name.clone().into()), new.is_some().then_some(()));
+    }
+
+    fn link(&mut self, old: Option<&Object>, new: Option<&Object>, same: bool) {
+        let [before, after] = [old, new].map(|object| object.map(links::of).unwrap_or_default());
+        let changed = !same || before != after;
+        for (object, links, add) in [(old, before, false), (new, after, true)] {
+            let Some(object) = object else { continue };
+            for link in links {
+                self.changed.extend(changed.then(|| StoreKey::Linked(object.kind(), link.clone())));
+                let key = (object.kind(), link);
+                let objects = self.linked.entry(key.clone()).or_default();
+                match add {
+                    true => objects.insert(object.meta().age(), object.clone()),
+                    false => objects.remove(&object.meta().age()),
+                };
+                if objects.is_empty() {
+                    self.linked.remove(&key);
+                }
+            }
+        }
     }
 
     /// Records whether something other than a NetworkPolicy has a port group of this name.
@@ -158,6 +187,9 @@ impl Stores {
     pub(crate) fn verify(&self, fresh: &Self, found: &mut Differences) {
         self.slices.verify(&fresh.slices, found);
         found.same(|| "named ports".into(), &self.port_numbers, &fresh.port_numbers);
+        if self.linked != fresh.linked {
+            found.add(|| "the index of references differs from a full rebuild".into());
+        }
         if self.selection != fresh.selection {
             found.add(|| "the selector index differs from a full rebuild".into());
         }
@@ -169,10 +201,6 @@ fn selectable(object: &Object) -> Option<Selectable> {
         Object::Pod(pod) if !pod.host_network => Some((pod.meta.labels.clone(), pod.named_ports.clone())),
         _ => None,
     }
-}
-
-fn policy(object: Option<&Object>) -> Option<&PolicySpec> {
-    object.and_then(Parsed::<PolicySpec>::of).map(|policy| &*policy.spec)
 }
 
 fn service_of(slice: &Meta) -> Name {

@@ -5,9 +5,11 @@ use std::fmt::Debug;
 use std::sync::{Arc, LazyLock};
 
 use super::{Store, StoreKey, Stores};
-use crate::model::facts::{ObjectRef, RowKey, Table};
+use crate::model::facts::{Kind, ObjectRef, RowKey, Table};
 use crate::model::keys::ReadKey;
 use crate::model::kinds::Typed;
+use crate::model::labels::Labels;
+use crate::model::links::Link;
 use crate::model::objects::{Endpoints, Object};
 use crate::model::selector::{PodSelector, Scope};
 use crate::selection::Membership;
@@ -65,6 +67,28 @@ impl<'a> StoreReader<'a> {
     pub(crate) fn list<T: Typed + 'a>(self) -> impl Iterator<Item = &'a Arc<T>> {
         self.record(StoreKey::List(T::KIND));
         self.stores.of_kind(T::KIND).filter_map(|(_, object)| T::of(object))
+    }
+
+    /// A cluster-scoped object by type.
+    pub(crate) fn named<T: Typed>(self, name: &str) -> Option<&'a Arc<T>> {
+        self.get(&Arc::default(), &name.into())
+    }
+
+    /// The objects of a kind that have a link, the oldest first.
+    pub(crate) fn linked_objects(self, kind: Kind, link: Link) -> impl Iterator<Item = &'a Object> {
+        self.record(StoreKey::Linked(kind, link.clone()));
+        self.stores.linked.get(&(kind, link)).into_iter().flat_map(|objects| objects.values())
+    }
+
+    /// The same by type.
+    pub(crate) fn linked<T: Typed + 'a>(self, link: Link) -> impl Iterator<Item = &'a Arc<T>> {
+        self.linked_objects(T::KIND, link).filter_map(T::of)
+    }
+
+    /// The names of a namespace's pods, except those on the host network.
+    pub(crate) fn pods_in(self, namespace: &Arc<str>) -> impl Iterator<Item = Arc<str>> {
+        self.record(StoreKey::PodsIn(namespace.clone()));
+        self.stores.selection.pods_in(namespace, &Labels::default()).into_iter().map(|(_, name)| name)
     }
 
     /// The EndpointSlices of a Service.

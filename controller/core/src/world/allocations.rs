@@ -24,7 +24,7 @@ pub(super) enum Owner {
     Node(Arc<str>),
     Vip(Arc<str>),
     Eip(Arc<str>),
-    /// An IptablesEIP that has an address.
+    /// An IptablesEIP.
     Nat(Arc<str>),
     /// A secondary interface: the pod's namespace and name, and the provider.
     Attachment(Arc<str>, Arc<str>, Arc<str>),

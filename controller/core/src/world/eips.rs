@@ -11,7 +11,8 @@ use crds::keys;
 use super::allocations::Owner;
 use super::{ByName, ReadKey, Views, World, restore};
 use crate::ipam::{Error, Request, mac};
-use crate::model::objects::{Other, OvnEip};
+use crate::model::links::{self, Link, OVN_EIP_USERS};
+use crate::model::objects::{Object, OvnEip};
 use crate::model::view::{Allocation, EXTERNAL_TAKES, EipType, EipView, VpcView};
 
 /// All OvnEips.
@@ -25,8 +26,6 @@ pub(super) struct Eips {
     nodes: ByName<BTreeSet<Arc<str>>>,
     /// Names of router ports in the database.
     rows: BTreeSet<Arc<str>>,
-    /// Objects that name an OvnEip, by its name, as `<plural>/<name>`.
-    users: ByName<BTreeSet<Arc<str>>>,
 }
 
 /// The prefix of allocation names without a switch port. No object name contains a space.
@@ -167,26 +166,12 @@ impl World {
     }
 
     /// Records a change of an object that may use an OvnEip.
-    pub(super) fn note_user(&mut self, old: Option<&Other>, new: Option<&Other>) {
-        let of =
-            |other: Option<&Other>| other.map(|other| other.ovn_eip.clone()).filter(|eip| !eip.is_empty());
-        let (before, now) = (of(old), of(new));
-        if before == now {
-            return;
-        }
-        let Some(object) = old.or(new) else { return };
-        let user: Arc<str> = format!("{}/{}", object.plural, object.meta.name).into();
-        if let Some(eip) = before {
-            let users = self.eips.users.entry(eip.clone()).or_default();
-            users.remove(&user);
-            if users.is_empty() {
-                self.eips.users.remove(&eip);
+    pub(super) fn note_eip_user(&mut self, old: Option<&Object>, new: Option<&Object>) {
+        let users = [old, new].into_iter().flatten().filter(|user| OVN_EIP_USERS.contains(&user.kind()));
+        for link in users.flat_map(links::of) {
+            if let Link::Eip(eip) = link {
+                self.project_eip(&eip);
             }
-            self.project_eip(&eip);
-        }
-        if let Some(eip) = now {
-            self.eips.users.entry(eip.clone()).or_default().insert(user);
-            self.project_eip(&eip);
         }
     }
 
@@ -272,6 +257,9 @@ impl World {
         // Kube-OVN's ConfigMap makes such a port too, and its OvnEip.
         let configured =
             vpc == Some(&*self.config.cluster_router) && subnet == self.config.external_gateway_switch;
+        let users = OVN_EIP_USERS
+            .into_iter()
+            .flat_map(|kind| self.stores().linked_objects(kind, Link::Eip(name.clone())));
         EipView {
             uid: eip.meta.uid.clone(),
             deleting: eip.meta.deleting_at.is_some(),
@@ -284,7 +272,9 @@ impl World {
                 Some(EipType::SwitchPort) => self.allocations.has_row(name),
                 _ => false,
             },
-            users: self.eips.users.get(name).into_iter().flatten().cloned().collect(),
+            users: users
+                .map(|user| format!("{}/{}", user.kind().plural(), user.meta().name).into())
+                .collect(),
             changed: self.changed_eip(eip).map(Into::into),
             subnet,
             port,

@@ -17,6 +17,8 @@ impl World {
         let reference = object.reference();
         let old = self.find(&reference);
         self.stores.update(old.as_ref(), Some(&object));
+        self.note_eip_user(old.as_ref(), Some(&object));
+        self.note_nat_address(old.as_ref(), Some(&object));
         if let Some(old) = old {
             self.account(reference.kind, old.meta(), false);
         }
@@ -41,9 +43,7 @@ impl World {
             Object::Other(plural, other) => {
                 let key = (plural, other.meta.namespace.clone(), other.meta.name.clone());
                 let uid = other.meta.uid.clone();
-                let old = self.others.insert(key.clone(), other.clone());
-                self.note_user(old.as_deref(), Some(&other));
-                self.note_nat_address(old.as_deref(), Some(&other));
+                let old = self.others.insert(key.clone(), other);
                 if old.is_none_or(|old| old.meta.uid != uid) {
                     self.changed.insert(ReadKey::Other(key.0, key.1, key.2));
                 }
@@ -62,6 +62,8 @@ impl World {
     pub(super) fn drop_object(&mut self, object: &ObjectRef) {
         let Some(old) = self.find(object) else { return };
         self.stores.update(Some(&old), None);
+        self.note_eip_user(Some(&old), None);
+        self.note_nat_address(Some(&old), None);
         self.account(object.kind, old.meta(), false);
         self.touched.insert(object.clone());
         let name = &object.name;
@@ -94,9 +96,7 @@ impl World {
             }
             Kind::Migration => self.remove_migration(&(object.namespace.clone(), name.clone())),
             Kind::Other(plural) => {
-                let old = self.others.remove(&(plural, object.namespace.clone(), name.clone()));
-                self.note_user(old.as_deref(), None);
-                self.note_nat_address(old.as_deref(), None);
+                self.others.remove(&(plural, object.namespace.clone(), name.clone()));
                 self.changed.insert(ReadKey::Other(plural, object.namespace.clone(), name.clone()));
             }
             _ => {}

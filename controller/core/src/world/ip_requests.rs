@@ -7,7 +7,7 @@ use crds::{keys, net};
 
 use super::allocations::Owner;
 use super::{World, attachments, networks, project, retain};
-use crate::ipam::{self, Choice, Error, PoolRequest, Request, entry_of, pool_request};
+use crate::ipam::{Choice, Error, PoolRequest, Request, entry_of, pool_request};
 use crate::model::facts::Kind;
 use crate::model::objects::Meta;
 use crate::model::port_options;
@@ -148,9 +148,6 @@ impl World {
         if !published && self.is_early(&pod, &request.port) {
             return Ok(None);
         }
-        if !published && let Some(error) = ipam::unsupported(&pod.requests) {
-            return Err(error);
-        }
         if let Some(problem) = port_options::problem(&pod.requests).filter(|_| !published) {
             return Err(Error::InvalidRequest(problem));
         }
@@ -238,9 +235,6 @@ impl World {
             return Ok(Some((request, None)));
         }
         let Some(interface) = self.interface(namespace, name, provider) else { return Ok(None) };
-        if let Some(error) = ipam::unsupported(&interface.requests) {
-            return Err(error);
-        }
         if let Some(problem) = port_options::problem(&interface.requests) {
             return Err(Error::InvalidRequest(format!("interface {provider}: {problem}")));
         }

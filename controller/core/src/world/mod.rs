@@ -49,7 +49,7 @@ use crds::net::DualIps;
 use crate::ipam::{Ipam, mac};
 use crate::model::facts::{Kind, ObjectRef, RowKey};
 use crate::model::io::Config;
-use crate::model::objects::{IPTABLES_EIPS, Ip, Namespace, Node, Other, Pod, StringMap, Subnet, Vpc};
+use crate::model::objects::{Ip, Namespace, Node, Other, Pod, StringMap, Subnet, Vpc};
 use crate::model::view::{NodeGate, NodeView, Overlay, PodView, Selecting, SubnetView, Usage, VpcView};
 use crate::stores::{StoreReader, Stores, Tracked};
 
@@ -59,19 +59,8 @@ pub(crate) use events::details;
 pub use events::{PendingEvent, SECURITY_UPDATED};
 pub use restore::PortRow;
 
-/// Unimplemented kinds that matter to allocation: they hold an IP or use an OvnEip.
-const HOLDERS: [&str; 5] = [IPTABLES_EIPS, "ovn-fips", "ovn-snat-rules", "ovn-dnat-rules", "router-lb-rules"];
-
 /// Kinds that must be listed before anything is compiled.
-pub const NEEDED: [Kind; Kind::ALL.len() + HOLDERS.len()] = {
-    let mut kinds = [Kind::Pod; Kind::ALL.len() + HOLDERS.len()];
-    let mut n = 0;
-    while n < kinds.len() {
-        kinds[n] = if n < Kind::ALL.len() { Kind::ALL[n] } else { Kind::Other(HOLDERS[n - Kind::ALL.len()]) };
-        n += 1;
-    }
-    kinds
-};
+pub const NEEDED: [Kind; Kind::ALL.len()] = *Kind::ALL.first_chunk().expect("the same length");
 
 /// Derived values by object name.
 type Views<T> = Tracked<Arc<str>, Arc<T>>;

@@ -1,45 +1,47 @@
-//! The addresses of IptablesEIPs.
-//!
-//! Weir does not implement NAT gateways and allocates nothing new for them, but a gateway that Kube-OVN
-//! created keeps answering for its address. That address is therefore reserved while the object exists,
-//! counts in the subnet's status, and blocks the subnet's deletion.
+//! The addresses of IptablesEIPs. Each keeps the one in its status for as long as the object exists.
 
 use std::net::IpAddr;
 use std::sync::Arc;
 
 use crds::{keys, net};
 
-use super::World;
 use super::allocations::Owner;
+use super::{ReadKey, World};
 use crate::ipam::{Error, Family, Request};
-use crate::model::objects::{IPTABLES_EIPS, NatAddress, Other};
+use crate::model::kinds::Typed;
+use crate::model::objects::{DEFAULT_EXTERNAL_SUBNET, IptablesEip, Object};
 use crate::model::view::nat_port;
 
-/// The external subnet of gateways whose spec names none.
-const DEFAULT_SUBNET: &str = "ovn-vpc-external-network";
-
 /// Its subnet, which the label fixes once it has an address.
-fn subnet_of(eip: &Other, address: &NatAddress) -> Arc<str> {
+fn subnet_of(eip: &IptablesEip) -> &str {
     let label = eip.meta.labels.get(keys::SUBNET_LABEL);
-    match label.filter(|name| !address.given.is_empty() && !name.is_empty()) {
-        Some(name) => name.clone(),
-        None if address.subnet.is_empty() => DEFAULT_SUBNET.into(),
-        None => address.subnet.clone(),
+    match label.filter(|name| !eip.status.ip.is_empty() && !name.is_empty()) {
+        Some(name) => name,
+        None if eip.spec.external_subnet.is_empty() => DEFAULT_EXTERNAL_SUBNET,
+        None => &eip.spec.external_subnet,
     }
 }
 
+/// The addresses in its status and its spec.
+fn addresses(eip: &IptablesEip) -> [&str; 3] {
+    [&eip.status.ip, &eip.spec.v4_ip, &eip.spec.v6_ip].map(|text| text.trim())
+}
+
+/// Whether it names its address, which then goes before dynamic requests.
+pub(super) fn is_static(eip: &IptablesEip) -> bool {
+    addresses(eip) != [""; 3]
+}
+
 impl World {
-    pub(super) fn nat_eip(&self, name: &Arc<str>) -> Option<&Arc<Other>> {
-        self.others.get(&(IPTABLES_EIPS, Arc::default(), name.clone()))
+    pub(super) fn nat_eip(&self, name: &str) -> Option<&Arc<IptablesEip>> {
+        self.stores().named(name)
     }
 
-    /// Records a change of an IptablesEIP.
-    pub(super) fn note_nat_address(&mut self, old: Option<&Other>, new: Option<&Other>) {
-        let what = |eip: &Other| {
-            let address = eip.nat_address.clone()?;
-            Some((eip.meta.uid.clone(), subnet_of(eip, &address), address))
-        };
-        let (before, now) = (old.and_then(what), new.and_then(what));
+    /// Records a change of an object, if it is an IptablesEIP.
+    pub(super) fn note_nat_address(&mut self, old: Option<&Object>, new: Option<&Object>) {
+        let [old, new] = [old, new].map(|object| object.and_then(IptablesEip::of));
+        let [before, now] =
+            [old, new].map(|eip| eip.map(|eip| (&eip.meta.uid, subnet_of(eip), addresses(eip))));
         let Some(name) = old.or(new).map(|eip| eip.meta.name.clone()).filter(|_| before != now) else {
             return;
         };
@@ -54,32 +56,30 @@ impl World {
             && !matches!(&asked, Ok(Some(request)) if self.fits(&allocation, request))
         {
             self.free(&allocation);
-            self.changed.insert(super::ReadKey::Lease(port.clone()));
+            self.changed.insert(ReadKey::Lease(port.clone()));
         }
         self.allocations.changed(port);
     }
 
-    /// Requests an IptablesEIP's current address, or else the one in its spec. `None` if it has neither, or
-    /// Weir does not manage its subnet.
+    /// Requests an IptablesEIP's current address, else those in its spec, else any of one family.
     pub(super) fn nat_request(&self, name: &Arc<str>, request: Request) -> Result<Option<Request>, Error> {
-        let Some((eip, address)) = self.nat_eip(name).and_then(|eip| Some((eip, eip.nat_address.as_ref()?)))
-        else {
-            return Ok(None);
+        let Some(eip) = self.nat_eip(name) else { return Ok(None) };
+        let subnet = subnet_of(eip);
+        let Some(view) = self.subnet_views.get(subnet) else {
+            return Err(Error::Blocked(format!(
+                "Subnet {subnet} does not exist; create it or change externalSubnet"
+            )));
         };
-        let subnet = subnet_of(eip, address);
-        let pooled = self
-            .subnet_views
-            .get(&subnet)
-            .is_some_and(|view| (view.supported || view.external) && view.invalid.is_none());
-        if !pooled {
-            return Ok(None);
+        if let Some((_, message)) = &view.invalid {
+            return Err(Error::Blocked(format!("Subnet {subnet} cannot be used: {message}")));
         }
         let refuse = |text: String| Err(Error::InvalidRequest(format!("IptablesEIP {name}: {text}")));
-        let mut ips = match net::parse_dual_ips(&address.given) {
+        let [given, v4, v6] = addresses(eip);
+        let mut ips = match net::parse_dual_ips(given) {
             Ok(ips) => ips,
             Err(error) => return refuse(format!("status.ip: {error}")),
         };
-        let fields = [("v4ip", &address.v4, Family::V4), ("v6ip", &address.v6, Family::V6)];
+        let fields = [("v4ip", v4, Family::V4), ("v6ip", v6, Family::V6)];
         for (field, text, family) in fields.into_iter().filter(|(_, text, _)| !text.is_empty()) {
             match (text.parse::<IpAddr>(), family) {
                 (Ok(IpAddr::V4(ip)), Family::V4) => ips.v4 = ips.v4.or(Some(ip)),
@@ -93,32 +93,31 @@ impl World {
                 }
             }
         }
-        // Request only the family in use, and no MAC: the gateway's interface, which has its own allocation,
-        // answers for the address.
+        // No MAC is requested: the gateway's interface, which has its own allocation, answers for the address.
+        let dual = net::parse_dual_cidrs(&view.spec.cidr_block).is_ok_and(|nets| nets.is_dual());
         let family = match (ips.v4, ips.v6) {
+            (Some(_), Some(_)) => None,
             (Some(_), None) => Some(Family::V4),
             (None, Some(_)) => Some(Family::V6),
-            _ => None,
+            (None, None) => dual.then_some(Family::V4),
         };
-        Ok(Some(Request { subnets: vec![subnet], v4: ips.v4, v6: ips.v6, family, ..request }))
+        Ok(Some(Request { subnets: vec![subnet.into()], v4: ips.v4, v6: ips.v6, family, ..request }))
     }
 
     /// Restores the addresses of IptablesEIPs. Annotations, rows and IP objects take precedence.
     pub(super) fn restore_nat(&mut self) {
-        let named: Vec<Arc<Other>> = self
-            .others
-            .iter()
-            .filter(|((plural, ..), _)| *plural == IPTABLES_EIPS)
-            .map(|(_, eip)| eip.clone())
-            .collect();
-        for eip in named {
+        let mut eips: Vec<Arc<IptablesEip>> =
+            self.stores().list::<IptablesEip>().filter(|eip| is_static(eip)).cloned().collect();
+        // An address in use goes before one that is only requested.
+        eips.sort_by_key(|eip| eip.status.ip.is_empty());
+        for eip in eips {
             let port = nat_port(&eip.meta.name).into();
             let request = Request { port, owner: eip.meta.uid.clone(), ..Request::default() };
             // A failure is reported when the port is processed.
             if let Ok(Some(request)) = self.nat_request(&eip.meta.name, request)
                 && let Ok(allocation) = self.ipam.allocate(&request)
             {
-                self.changed.insert(super::ReadKey::Lease(allocation.port.clone()));
+                self.changed.insert(ReadKey::Lease(allocation.port.clone()));
             }
         }
     }

@@ -106,8 +106,7 @@ impl World {
             Owner::Eip(name) => {
                 self.eips.objects.get(name).is_some_and(|eip| self.eip_in_status(eip).is_some())
             }
-            // An IptablesEIP is only tracked if it names an address.
-            Owner::Nat(_) => true,
+            Owner::Nat(name) => self.nat_eip(name).is_some_and(|eip| super::nat::is_static(eip)),
             _ => project::allocated(meta),
         }
     }

@@ -138,6 +138,7 @@ impl Metrics {
             KubeWrite::Patch { object, status: true, .. } => (object, "patch_status"),
             KubeWrite::Patch { object, .. } => (object, "patch"),
             KubeWrite::Create { object, .. } => (object, "create"),
+            KubeWrite::Apply { object, .. } => (object, "apply"),
             KubeWrite::Delete { object, .. } => (object, "delete"),
         };
         let result = match result {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use controller_core::model::facts::Kind;
+use controller_core::model::facts::{Kind, ObjectRef};
 use controller_core::model::io::Input;
 use controller_core::model::objects::{Ip, Node, Object, Subnet};
 use controller_core::model::validate::subnet_in_effect as in_effect;
@@ -54,6 +54,8 @@ pub struct Shared {
     snapshot: Arc<Mutex<Snapshot>>,
     pub(super) subnets: Arc<Mutex<BTreeMap<Arc<str>, Arc<Subnet>>>>,
     pub(super) ips: Arc<Mutex<BTreeMap<Arc<str>, Arc<Ip>>>>,
+    /// The nodes of each NAT or egress gateway with several replicas.
+    replica_nodes: Arc<Mutex<BTreeMap<ObjectRef, Vec<String>>>>,
     database: Arc<Mutex<Database>>,
     holder: Arc<Mutex<String>>,
     southbound: Arc<Mutex<Southbound>>,
@@ -202,10 +204,38 @@ impl Shared {
         }
     }
 
-    /// Updates the caches of subnets, IPs and nodes.
+    /// The nodes of the gateway pods that have a standby.
+    pub(crate) fn replica_nodes(&self) -> Vec<Arc<str>> {
+        let gateways = self.replica_nodes.lock().unwrap_or_else(PoisonError::into_inner);
+        gateways.values().flatten().map(|node| node.as_str().into()).collect()
+    }
+
+    fn observe_gateways(&self, input: &Input) {
+        let mut gateways = self.replica_nodes.lock().unwrap_or_else(PoisonError::into_inner);
+        let objects = match input {
+            Input::Applied(object) => std::slice::from_ref(object),
+            Input::Deleted(object) => return drop(gateways.remove(object)),
+            Input::Listed(kind, objects) => {
+                gateways.retain(|object, _| object.kind != *kind);
+                objects
+            }
+            _ => return,
+        };
+        for object in objects {
+            let nodes = match object {
+                Object::VpcNatGateway(gateway) => &gateway.status.workload.nodes,
+                Object::VpcEgressGateway(gateway) => &gateway.status.workload.nodes,
+                _ => continue,
+            };
+            gateways.insert(object.reference(), if nodes.len() > 1 { nodes.clone() } else { Vec::new() });
+        }
+    }
+
+    /// Updates the caches of subnets, IPs, nodes and gateways.
     pub fn observe(&self, input: &Input) {
         self.observe_nodes(input);
         self.observe_ips(input);
+        self.observe_gateways(input);
         let mut subnets = self.subnets.lock().unwrap_or_else(PoisonError::into_inner);
         match input {
             Input::Applied(Object::Subnet(subnet)) => {

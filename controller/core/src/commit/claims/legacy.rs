@@ -295,15 +295,15 @@ impl Legacy {
         group(Leftover, "n.1.node", &[("np", "node/n-1")], &[]);
         group(Foreign, "anp.1", &[("anp", "anp-1")], &[]);
         group(Foreign, "cnp.1", &[("cnp", "cnp-1")], &[]);
-        group(Foreign, "ovn.sg.sg1", &[("type", "security_group"), ("sg", "sg1")], &[port]);
+        group(Leftover, "ovn.sg.sg1", &[("type", "security_group"), ("sg", "sg1")], &[port]);
         let deny = "ovn.sg.kubeovn_deny_all";
-        group(Foreign, deny, &[("type", "security_group"), ("sg", "kubeovn_deny_all")], &[port]);
-        group(Foreign, "VEG.0123456789ab", &[("vpc-egress-gateway", "web/veg-1"), ("af", "4")], &[]);
+        group(Leftover, deny, &[("type", "security_group"), ("sg", "kubeovn_deny_all")], &[port]);
+        group(Leftover, "VEG.0123456789ab", &[("vpc-egress-gateway", "web/veg-1"), ("af", "4")], &[]);
         self.root(Foreign, PG, "by_hand", vec![("name", text("by_hand"))]);
         for (class, group, what, priority) in [
             (Leftover, "node.n.1", "node allow", 3000),
             (Leftover, "p.1.web", "policy allow", 2001),
-            (Foreign, "ovn.sg.sg1", "group allow", 3000),
+            (Leftover, "ovn.sg.sg1", "group allow", 3000),
         ] {
             let columns = vec![
                 ("action", text("allow-related")),

@@ -15,7 +15,6 @@ use crds::{keys, names};
 use ipnet::IpNet;
 use ovsdb::{Atom, Row, Value};
 
-use crate::compile::routes::{SPEC_ROUTE, ambiguous};
 use crate::compile::rows::{self, policy_key, route_key};
 use crate::compile::{bfd, querier, u2o, vip};
 use crate::model::facts::Table;
@@ -25,6 +24,7 @@ use crate::model::io::Config;
 pub(crate) mod legacy;
 mod policies;
 mod services;
+mod tenants;
 #[cfg(test)]
 mod tests;
 
@@ -66,6 +66,8 @@ pub fn natural_key(table: Table, row: &Row, holder: Option<Holder<'_>>) -> Optio
         Table::Bfd => rows::bfd_key(row.str("logical_port")?, row.str("dst_ip")?).into(),
         Table::ChassisTemplateVar => row.str("chassis")?.into(),
         Table::MeterBand => parent?.into(),
+        Table::Nat => rows::nat_key(parent?, text("type"), text("external_ip"), text("logical_ip")).into(),
+        Table::HealthCheck => format!("{}|{}", parent?, text("vip")).into(),
         _ => match row.get("name")? {
             // Share the replica's string, since there is one per port.
             Value::Atom(Atom::String(name)) if !name.is_empty() => name.clone(),
@@ -78,8 +80,11 @@ pub fn natural_key(table: Table, row: &Row, holder: Option<Holder<'_>>) -> Optio
 pub fn claim(config: &Config, table: Table, row: &Row, holder: Option<Holder<'_>>) -> bool {
     let row = TaggedRow(row);
     let parent = holder.map(|holder| holder.name);
+    if tenants::claim(table, &row, parent) {
+        return true;
+    }
     match table {
-        Table::NbGlobal => false,
+        Table::NbGlobal | Table::Nat | Table::HealthCheck => false,
         Table::LogicalRouter => row.vendor(),
         Table::LogicalSwitch => row.vendor() && (is_switch(config, row.name()) || row.external()),
         Table::LogicalRouterPort => router_port(config, &row, parent),
@@ -96,7 +101,7 @@ pub fn claim(config: &Config, table: Table, row: &Row, holder: Option<Holder<'_>
         Table::ChassisTemplateVar => services::marked(&row),
         Table::Meter => policies::meter(row.name()),
         Table::MeterBand => parent.is_some_and(policies::meter),
-        Table::StaticRoute => row.u2o() || static_route(config, &row, parent),
+        Table::StaticRoute => row.u2o() || (row.vendor() && row.only(&["vendor", "weir-route"])),
         Table::Policy => row.u2o() || policy(config, &row, parent),
         Table::Acl => holder.is_some_and(|holder| acl(&row, holder) || policies::acl(&row, holder)),
         Table::DhcpOptions => dhcp_options(&row),
@@ -319,18 +324,6 @@ fn nodes_set(row: &TaggedRow<'_>) -> bool {
     row.vendor() && row.only(&["vendor"]) && [true, false].iter().any(|v4| row.name() == rows::nodes_set(*v4))
 }
 
-/// Routes from specs, and default routes into the join subnet. Interconnection routes have their own
-/// external_ids. SNAT routes look like host routes from a spec, so Weir tags the latter with an extra id.
-fn static_route(config: &Config, row: &TaggedRow<'_>, parent: Option<&str>) -> bool {
-    let Some(router) = parent.filter(|_| row.vendor()) else { return false };
-    let policy = Some(row.text("policy")).filter(|policy| !policy.is_empty()).unwrap_or("dst-ip");
-    let (mark, value) = SPEC_ROUTE;
-    if ambiguous(&config.cluster_router, router, policy, row.text("ip_prefix")) {
-        return row.is(mark, value) && row.only(&["vendor", mark]);
-    }
-    row.only(&["vendor", mark])
-}
-
 /// The kinds of router policies that Weir creates.
 fn policy(config: &Config, row: &TaggedRow<'_>, parent: Option<&str>) -> bool {
     if parent.is_none() || !row.vendor() {
@@ -369,7 +362,7 @@ fn policy(config: &Config, row: &TaggedRow<'_>, parent: Option<&str>) -> bool {
                 && to_address(field, operand)
         }
         Some(rows::NORTH_GATEWAY) => {
-            // Policies for floating IPs look the same and are not managed yet.
+            // Kube-OVN's policy gets the mark when a pod wants it.
             let (mark, value) = rows::POD_OWNER;
             let ip = operand.strip_prefix("== ").and_then(|text| text.parse::<IpAddr>().ok());
             parent == Some(&*config.cluster_router)

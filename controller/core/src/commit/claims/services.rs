@@ -10,7 +10,7 @@ pub(super) fn marked(row: &TaggedRow<'_>) -> bool {
     row.is(SERVICES_OWNER.0, SERVICES_OWNER.1)
 }
 
-/// The load balancers of VPCs, not those of OvnDnatRules.
+/// The load balancers of VPCs.
 pub(super) fn load_balancer(config: &Config, row: &TaggedRow<'_>) -> bool {
     let default = config.cluster_load_balancers.as_flattened().iter().any(|name| **name == *row.name());
     let custom = row.name().strip_prefix("vpc-").and_then(|name| name.strip_suffix("-load"));

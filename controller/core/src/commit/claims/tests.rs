@@ -127,10 +127,11 @@ fn rows_missing_an_external_id_are_not_claimed() {
             let after = database.replica();
             let changed = after.row(row.table, &row.uuid).expect("still there");
             // Node port groups, policies and ACLs had no vendor id in older versions. Private subnet ACLs
-            // have no subnet id.
+            // have no subnet id, and the rows of Weir's gateways no address family.
             let node = changed.str("name").is_some_and(|name| name.starts_with("node."));
             let optional = (mark == "vendor" && (node || table == Table::Acl || marks == ["np", "vendor"]))
-                || (mark == "subnet" && table == Table::Acl);
+                || (mark == "subnet" && table == Table::Acl)
+                || mark == "af";
             let rest: Vec<String> = marks.iter().filter(|other| **other != mark).cloned().collect();
             let optional = optional || (mark != "vendor" && entry(&rest));
             assert_eq!(claim(&config, table, changed, holder(&held_by)), optional, "{row:?} without {mark}");

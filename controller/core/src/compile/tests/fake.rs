@@ -41,6 +41,10 @@ impl Families {
 /// The flags with Kube-OVN's defaults.
 pub(crate) fn config(families: Families) -> Config {
     Config {
+        external_gateway_config_ns: "kube-system".into(),
+        enable_eip_snat: true,
+        namespace: "kube-system".into(),
+        image: "weir:test".into(),
         cluster_router: "ovn-cluster".into(),
         node_switch: "join".into(),
         node_switch_cidr: families.pick("100.64.0.0/16", "fd00:100:64::/112").into(),

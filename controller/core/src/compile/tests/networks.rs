@@ -267,11 +267,6 @@ fn routes_policies_peerings_and_bfd_of_a_vpc() {
     cluster.spec_of("ovn-cluster", own);
     let text = render(&vpc(&cluster, "ovn-cluster"));
     assert!(text.contains("|0.0.0.0/0|10.16.0.9") && !text.contains("|0.0.0.0/0|100.64.0.1"), "{text}");
-    // A source route to a host looks like an SNAT route, so it is tagged.
-    let host =
-        json!({ "cidr": "10.16.0.5", "nextHopIP": "10.16.0.9", "policy": "policySrc", "routeTable": "t" });
-    cluster.spec_of("ovn-cluster", json!({ "staticRoutes": [host] }));
-    assert!(render(&vpc(&cluster, "ovn-cluster")).contains("weir-route"));
 }
 
 #[rstest]

@@ -84,7 +84,7 @@ fn fields(fields: &Fields) -> String {
             format!("condition {}={status} {reason} {message:?}", r#type)
         }
         Fields::NodeConditions(nodes) => format!("conditions of nodes {nodes:?}"),
-        Fields::Object(value) => format!("object {}", pretty(value)),
+        Fields::Object(value) | Fields::Applied(value) => format!("object {}", pretty(value)),
         Fields::Created(value) => format!("made once {}", pretty(value)),
         Fields::AcceptedSpec(_) => "accepted spec".into(),
         Fields::Absent => "absent".into(),

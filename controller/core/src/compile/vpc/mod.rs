@@ -66,7 +66,7 @@ pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
     let mut found = Findings { missing: outcome.missing.clone(), ..Findings::default() };
     found.invalid.extend(validate::summary(&validate::vpc::problems(name, &spec)));
     let topology = Topology::of(view, name, &spec);
-    let routes = routes::collect(view, (name, &spec), (&topology, &outcome), &mut found.inert);
+    let routes = routes::collect(&spec, (&topology, &outcome), &mut found.inert);
     routes::rows(view, (name, &spec), &topology, &routes, &mut facts);
     policies::rows(view, (name, &spec), &topology, &mut found.inert, &mut facts);
     found.notes =
@@ -75,6 +75,9 @@ pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
         peerings::bypass_gateways(name, &topology, &routes, &mut facts);
     }
     let bfd = bfd::rows(view, name, &spec, &mut facts, &mut found.invalid);
+    if !bfd.name.is_empty() {
+        found.notes.push("bfdPort has no effect on stock OVN; gateways fail over by pod readiness".into());
+    }
     if let Some(vpc) = vpc {
         status(view, &object, &vpc, &bfd, &outcome, &mut facts);
         found.invalid.extend(default_subnet(view, &object, &vpc));

@@ -13,13 +13,10 @@ use super::external::Outcome;
 use super::tables::RouteTable;
 use super::topology::{Kind, Port, Topology};
 use crate::compile::View;
-use crate::model::facts::{Column, Facts, Keep, RowKey, Table};
+use crate::model::facts::{self, Column, Facts, Keep, RowKey, Table};
+use crate::model::links::Link;
 use crate::model::validate;
 use crate::model::validate::vpc::ECMP;
-
-/// The external id of a spec route that would otherwise look like an SNAT route, so that it can be claimed
-/// for deletion.
-pub(crate) const SPEC_ROUTE: (&str, &str) = ("weir-route", "spec");
 
 #[derive(Clone)]
 pub(super) struct Route {
@@ -33,15 +30,13 @@ pub(super) struct Route {
     pub(super) symmetric: bool,
     /// The reference to its BFD session.
     pub(super) bfd: Option<Column>,
-    /// It needs [`SPEC_ROUTE`].
-    pub(super) marked: bool,
 }
 
 impl Route {
     /// A plain destination route.
     pub(super) fn to(table: &str, prefix: IpNet, nexthop: IpAddr) -> Self {
         let (table, text) = (table.to_owned(), prefix.to_string());
-        Self { table, source: false, prefix, text, nexthop, symmetric: false, bfd: None, marked: false }
+        Self { table, source: false, prefix, text, nexthop, symmetric: false, bfd: None }
     }
 
     pub(super) fn is_ecmp(&self) -> bool {
@@ -56,7 +51,7 @@ impl Route {
             Column::map_without([] as [(&str, &str); 0], &[ECMP])
         };
         let mut row = base(router, &self.table, policy, &self.text, &self.nexthop.to_string())
-            .ids(if self.marked && self.source { &[SPEC_ROUTE] } else { &[] })
+            .ids(&[])
             .column("options", options);
         if let Some(bfd) = &self.bfd {
             row = row.column("bfd", bfd.clone());
@@ -67,8 +62,7 @@ impl Route {
 
 /// The router's routes. Entries whose next hop OVN cannot reach are added to `inert`.
 pub(super) fn collect(
-    view: &dyn View,
-    (router, spec): (&str, &VpcSpec),
+    spec: &VpcSpec,
     (topology, external): (&Topology, &Outcome),
     inert: &mut Vec<String>,
 ) -> Vec<Route> {
@@ -89,7 +83,6 @@ pub(super) fn collect(
                 .parse::<ovsdb::Uuid>()
                 .ok()
                 .map(|bfd| Column::Initial(Value::optional(Some(bfd)))),
-            marked: ambiguous(&view.config().cluster_router, router, "src-ip", &text),
             text,
             ..Route::to(&entry.route_table, prefix, nexthop)
         });
@@ -109,6 +102,11 @@ pub(super) fn rows(
     let defaults = if default_vpc { default_routes(view, routes, facts) } else { Vec::new() };
     let reroutes: Vec<IpAddr> =
         validate::vpc::policies(spec).flatten().flat_map(|policy| policy.nexthops).collect();
+    let gateways = [facts::Kind::VpcEgressGateway, facts::Kind::VpcNatGateway];
+    let steered = !default_vpc
+        && gateways
+            .iter()
+            .any(|kind| view.stores().linked_objects(*kind, Link::Vpc(router.into())).next().is_some());
     let tables =
         routes.iter().map(|route| &*route.table).chain(topology.ports.iter().map(|port| &*port.table));
     for name in tables.chain([""]).collect::<BTreeSet<&str>>() {
@@ -126,7 +124,10 @@ pub(super) fn rows(
                 |port: &Port| port.u2o && port.table == name && port.nets.iter().any(|net| all.contains(net));
             let underlay = !name.is_empty() && topology.ports.iter().any(underlay);
             let rerouted = !default_vpc && (underlay || reroutes.iter().any(|hop| all.contains(hop)));
-            table.rows(replaces || rerouted, facts);
+            table.rows(
+                replaces || rerouted || (steered && topology.nets().any(|net| all.contains(&net))),
+                facts,
+            );
         }
     }
 }
@@ -148,15 +149,6 @@ fn keep_inherited(table: &RouteTable<'_>, facts: &mut Facts) -> bool {
         }
     }
     all
-}
-
-/// Whether the route looks like an SNAT route.
-pub(crate) fn ambiguous(default_router: &str, router: &str, policy: &str, prefix: &str) -> bool {
-    let host = match prefix.parse::<IpNet>() {
-        Ok(net) => net.prefix_len() == net.max_prefix_len(),
-        Err(_) => true,
-    };
-    policy == "src-ip" && host && router == default_router
 }
 
 /// Default routes to the join subnet's gateway, which send egress to the nodes. They go into the main table

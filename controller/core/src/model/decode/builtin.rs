@@ -1,17 +1,24 @@
-//! Decoding of pods, nodes, namespaces, workloads and NetworkAttachmentDefinitions.
+//! Decoding of pods, nodes, namespaces, ConfigMaps, workloads and NetworkAttachmentDefinitions.
+
+use crds::keys;
 
 use super::wire::{
-    WireNad, WireNodeStatus, WirePodSpec, WirePodStatus, WireTyped, WireWorkload, nad_kind, pods,
+    WireConfigMap, WireNad, WireNodeStatus, WirePodSpec, WirePodStatus, WireWorkload, nad_kind, pods,
 };
-use super::{BadObject, Decoder, Raw};
+use super::{BadObject, Decoder, Raw, parsed};
 use crate::model::facts::Kind;
-use crate::model::objects::{Meta, Nad, Namespace, Node, Pod, Workload};
+use crate::model::objects::{
+    ConfigMap, DNS_SETTINGS, EXTERNAL_SETTINGS, Meta, NAT_SETTINGS, NAT_SWITCH, Nad, Namespace, Node, Pod,
+    Workload,
+};
 
 impl Decoder {
     pub(crate) fn pod(&mut self, meta: Meta, raw: &Raw<'_>) -> Result<Pod, BadObject> {
         let (spec, status): (WirePodSpec, WirePodStatus) = (raw.spec()?, raw.status()?);
+        let generated = meta.labels.contains_key(keys::OWNER_UID_LABEL);
         Ok(Pod {
             meta,
+            ready: generated && raw.status::<WireNodeStatus>()?.is_ready(),
             named_ports: self.ports.one(spec.named_ports().cloned().collect()),
             node: self.optional(spec.node_name),
             host_network: spec.host_network.unwrap_or_default(),
@@ -24,14 +31,20 @@ impl Decoder {
 
     pub(crate) fn node(&mut self, meta: Meta, raw: &Raw<'_>) -> Result<Node, BadObject> {
         let status: WireNodeStatus = raw.status()?;
-        let is = |typed: &WireTyped, name: &str| typed.r#type.as_deref() == Some(name);
-        let addresses = status.addresses.into_iter().flatten().filter(|typed| is(typed, "InternalIP"));
-        let mut conditions = status.conditions.iter().flatten();
+        let ready = status.is_ready();
+        let addresses = status.addresses.into_iter().flatten().filter(|typed| typed.is("InternalIP"));
         Ok(Node {
             meta,
             internal_ips: addresses.filter_map(|typed| typed.address).map(Into::into).collect(),
-            ready: conditions.any(|typed| is(typed, "Ready") && typed.status.as_deref() == Some("True")),
+            ready,
         })
+    }
+
+    pub(crate) fn config_map(&mut self, meta: Meta, raw: &Raw<'_>) -> Result<ConfigMap, BadObject> {
+        let read = meta.annotations.contains_key(keys::APPLIED_HASH)
+            || [DNS_SETTINGS, NAT_SWITCH, NAT_SETTINGS, EXTERNAL_SETTINGS].contains(&&*meta.name);
+        let wire: WireConfigMap = raw.parse("data", read.then_some(raw.json))?;
+        Ok(parsed(wire.data.unwrap_or_default(), meta))
     }
 
     pub(crate) fn namespace(&mut self, meta: Meta, _: &Raw<'_>) -> Result<Namespace, BadObject> {
@@ -57,14 +70,16 @@ impl Decoder {
                 unavailable = 1;
             }
         }
-        let template = spec.template.and_then(|template| template.metadata).unwrap_or_default();
+        let template = spec.template.unwrap_or_default();
+        let container = template.spec.and_then(|spec| spec.containers?.into_iter().next());
         Ok(Workload {
             meta,
             replicas,
             start: spec.ordinals.and_then(|ordinals| ordinals.start).unwrap_or(0),
             surge,
             unavailable,
-            template: self.map(template.annotations, false),
+            template: self.map(template.metadata.unwrap_or_default().annotations, false),
+            image: self.optional(container.and_then(|container| container.image)),
         })
     }
 }

@@ -21,7 +21,8 @@ use thiserror::Error;
 
 use crate::model::facts::Kind;
 use crate::model::objects::{
-    Custom, IPTABLES_EIPS, Ip, IpSpec, Meta, NamedPort, NatAddress, Object, Other, Owner, Parsed, StringMap,
+    Custom, IPTABLES_EIPS, Ip, IpSpec, IptablesEip, Meta, NamedPort, NatAddress, Object, Other, Owner,
+    Parsed, StringMap,
 };
 use crate::model::strings::Shared;
 use crate::model::validate::fields;
@@ -217,6 +218,11 @@ impl Decoder {
         let unknown_fields = raw.spec.and_then(|spec| fields::unknown(raw.kind.plural(), spec.get()));
         let status = raw.status().unwrap_or_default();
         Ok(Custom { meta, spec: raw.spec()?, status, unknown_fields: unknown_fields.map(Into::into) })
+    }
+
+    pub(super) fn iptables_eip(&mut self, meta: Meta, raw: &Raw<'_>) -> Result<IptablesEip, BadObject> {
+        // An unreadable status must not make an address that a gateway uses look free.
+        Ok(Custom { status: raw.status()?, ..self.custom(meta, raw)? })
     }
 
     pub(super) fn ip(&mut self, meta: Meta, raw: &Raw<'_>) -> Result<Ip, BadObject> {

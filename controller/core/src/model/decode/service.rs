@@ -69,6 +69,7 @@ impl Decoder {
     ) -> ServiceSpec {
         let annotation = |key| meta.annotations.get(key).filter(|value| !value.is_empty());
         let rules = [keys::SWITCH_LB_VIP, keys::ROUTER_LB_VIP].into_iter().filter_map(annotation);
+        let rules = rules.filter(|_| annotation(keys::APPLIED_HASH).is_none());
         let cluster_ips = spec.cluster_ips.unwrap_or_else(|| spec.cluster_ip.into_iter().collect());
         let ingress = status.load_balancer.and_then(|status| status.ingress).into_iter().flatten();
         let ingress = ingress.filter(|ingress| ingress.ip_mode.as_deref() != Some("Proxy"));

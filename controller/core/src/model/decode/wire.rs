@@ -112,6 +112,22 @@ pub(super) struct WireRolling {
 #[serde(default)]
 pub(super) struct WireTemplate {
     pub(super) metadata: Option<WireMeta>,
+    pub(super) spec: Option<WireTemplateSpec>,
+}
+
+#[derive(Deserialize)]
+pub(super) struct WireTemplateSpec {
+    pub(super) containers: Option<Vec<WireImage>>,
+}
+
+#[derive(Deserialize)]
+pub(super) struct WireImage {
+    pub(super) image: Option<String>,
+}
+
+#[derive(Default, Deserialize)]
+pub(super) struct WireConfigMap {
+    pub(super) data: Option<BTreeMap<String, String>>,
 }
 
 #[derive(Default, Deserialize)]
@@ -166,6 +182,22 @@ pub(super) struct WireTyped {
     pub(super) r#type: Option<String>,
     pub(super) address: Option<String>,
     pub(super) status: Option<String>,
+}
+
+impl WireTyped {
+    pub(super) fn is(&self, name: &str) -> bool {
+        self.r#type.as_deref() == Some(name)
+    }
+}
+
+impl WireNodeStatus {
+    /// Pods have the same condition.
+    pub(super) fn is_ready(&self) -> bool {
+        self.conditions
+            .iter()
+            .flatten()
+            .any(|typed| typed.is("Ready") && typed.status.as_deref() == Some("True"))
+    }
 }
 
 /// What uses an OvnEip.

@@ -44,7 +44,8 @@ impl RowKey {
             Table::LoadBalancer => Some("vips"),
             Table::ChassisTemplateVar => Some("variables"),
             Table::AddressSet
-                if [SELECTOR_SET, CLUSTER_IP_SET].iter().any(|set| self.key.starts_with(set)) =>
+                if [SELECTOR_SET, CLUSTER_IP_SET].iter().any(|set| self.key.starts_with(set))
+                    || (self.key.starts_with(SECURITY_GROUP) && self.key.contains(".associated.v")) =>
             {
                 Some("addresses")
             }
@@ -55,6 +56,8 @@ impl RowKey {
 
 /// Name prefix of the address sets of selected pods.
 pub(crate) const SELECTOR_SET: &str = "ovn.sel.";
+/// Name prefix of the port groups and address sets of SecurityGroups.
+pub(crate) const SECURITY_GROUP: &str = "ovn.sg.";
 /// Name prefix of the address sets of ClusterIPs.
 pub(crate) const CLUSTER_IP_SET: &str = "weir_cluster_ips_";
 
@@ -282,6 +285,9 @@ pub enum Fields {
     Absent,
     /// `status.acceptedSpec` is exactly this.
     AcceptedSpec(serde_json::Value),
+    /// A generated object for server-side apply. It is applied again when its `applied-hash` annotation,
+    /// its replicas or its data differ.
+    Applied(serde_json::Value),
 }
 
 /// An event on a Kubernetes object. Publish sends each distinct message once per cause.

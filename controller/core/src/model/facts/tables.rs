@@ -33,7 +33,7 @@ macro_rules! tables {
 tables! {
     /// Key: `.`.
     NbGlobal = "NB_Global" [name options ipsec];
-    LogicalRouter = "Logical_Router" [name ports static_routes policies enabled options];
+    LogicalRouter = "Logical_Router" [name ports static_routes policies nat load_balancer enabled options];
     LogicalRouterPort = "Logical_Router_Port"
         [name mac networks peer enabled options ipv6_ra_configs ipv6_prefix gateway_chassis ha_chassis_group];
     /// Key: `<router>|<route_table>|<policy>|<ip_prefix>|<nexthop>`.
@@ -55,16 +55,20 @@ tables! {
     GatewayChassis = "Gateway_Chassis" [name chassis_name priority];
     /// Key: `<router port>|<peer>`.
     Bfd = "BFD" [logical_port dst_ip min_tx min_rx detect_mult status];
-    LoadBalancer = "Load_Balancer" [name vips protocol selection_fields options];
+    LoadBalancer = "Load_Balancer" [name vips protocol selection_fields options health_check ip_port_mappings];
     /// Key: the chassis.
     ChassisTemplateVar = "Chassis_Template_Var" [chassis variables];
     Meter = "Meter" [name unit bands];
     /// Key: the name of its meter.
     MeterBand = "Meter_Band" [action rate burst_size];
+    /// Key: `<router>|<type>|<external_ip>|<logical_ip>`.
+    Nat = "NAT" [type external_ip logical_ip logical_port external_mac options];
+    /// Key: `<load balancer>|<vip>`.
+    HealthCheck = "Load_Balancer_Health_Check" [vip options];
 }
 
 /// Columns that hold strong references to rows of other tables: parent, column, child.
-pub const PARENT_COLUMNS: [(Table, &str, Table); 9] = [
+pub const PARENT_COLUMNS: [(Table, &str, Table); 11] = [
     (Table::LogicalRouter, "policies", Table::Policy),
     (Table::LogicalRouter, "ports", Table::LogicalRouterPort),
     (Table::LogicalRouter, "static_routes", Table::StaticRoute),
@@ -74,11 +78,14 @@ pub const PARENT_COLUMNS: [(Table, &str, Table); 9] = [
     (Table::HaChassisGroup, "ha_chassis", Table::HaChassis),
     (Table::LogicalRouterPort, "gateway_chassis", Table::GatewayChassis),
     (Table::Meter, "bands", Table::MeterBand),
+    (Table::LogicalRouter, "nat", Table::Nat),
+    (Table::LoadBalancer, "health_check", Table::HealthCheck),
 ];
 
 /// Set columns of weak references that units fill by memberships: holder, column,
 /// element.
-pub const MEMBER_COLUMNS: [(Table, &str, Table); 2] = [
+pub const MEMBER_COLUMNS: [(Table, &str, Table); 3] = [
     (Table::PortGroup, "ports", Table::LogicalSwitchPort),
     (Table::LogicalSwitch, "load_balancer", Table::LoadBalancer),
+    (Table::LogicalRouter, "load_balancer", Table::LoadBalancer),
 ];

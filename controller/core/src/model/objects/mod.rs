@@ -3,6 +3,7 @@
 mod payload;
 mod policy;
 mod service;
+mod tenants;
 
 use std::sync::Arc;
 
@@ -17,6 +18,7 @@ pub use policy::PolicySpec;
 pub(crate) use policy::{Peer, PolicyRule, Ports};
 pub(crate) use service::Endpoint;
 pub use service::{Endpoints, NamedPort, Protocol, ServiceSpec};
+pub use tenants::*;
 
 /// Metadata common to all kinds.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -45,6 +47,23 @@ pub struct Meta {
     pub deleting_at: Option<i64>,
     /// Owners: (kind, apiVersion, name, uid).
     pub owners: Arc<[Owner]>,
+}
+
+impl Meta {
+    /// Whether two versions look the same to a unit that reads the object from the store.
+    pub(crate) fn same_input(&self, other: &Self) -> bool {
+        use crds::keys::{
+            APPLIED_HASH, EXTERNAL_GW_CONFIG, LOGICAL_ROUTER, LOGICAL_SWITCH, SERVICE_HEALTH_CHECK,
+        };
+        let read = [APPLIED_HASH, EXTERNAL_GW_CONFIG, LOGICAL_ROUTER, LOGICAL_SWITCH, SERVICE_HEALTH_CHECK];
+        (&self.uid, self.deleting_at, &self.owners) == (&other.uid, other.deleting_at, &other.owners)
+            && read.iter().all(|key| self.annotations.get(key) == other.annotations.get(key))
+    }
+
+    /// Orders objects from the oldest, which wins a conflict.
+    pub(crate) fn age(&self) -> (i64, Arc<str>, Arc<str>) {
+        (self.created_at, self.namespace.clone(), self.name.clone())
+    }
 }
 
 /// Contribution of one object to its kind's checksum: the first eight bytes of
@@ -93,6 +112,9 @@ pub struct Pod {
     /// Container ports that have a name.
     #[serde(default)]
     pub named_ports: Arc<[NamedPort]>,
+    /// Condition Ready. It is read only for the pods of generated workloads.
+    #[serde(default)]
+    pub ready: bool,
 }
 
 /// A node.
@@ -256,6 +278,9 @@ pub struct Workload {
     pub unavailable: u64,
     /// Annotations of the pod template that Weir reads.
     pub template: StringMap,
+    /// The image of its first container.
+    #[serde(default)]
+    pub image: Arc<str>,
 }
 
 /// Weir's role in a NetworkAttachmentDefinition.

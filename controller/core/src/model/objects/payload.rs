@@ -30,16 +30,21 @@ pub(crate) trait Payload {
     }
 }
 
+/// Payloads, each with the fields that units read from the store.
 macro_rules! plain_payloads {
-    ($($payload:ty),*) => {
+    ($($payload:ident: $($field:ident)*),*) => {
         $(impl Payload for $payload {
             fn meta(&self) -> &Meta {
                 &self.meta
             }
+
+            fn same_input(&self, _other: &Self) -> bool {
+                true $(&& self.$field == _other.$field)*
+            }
         })*
     };
 }
-plain_payloads!(Pod, Node, Namespace, Workload, Nad, Vm, Migration);
+plain_payloads!(Pod: node phase ready, Node:, Namespace:, Workload: image, Nad: kind, Vm:, Migration:);
 
 impl<S: PartialEq> Payload for Parsed<S> {
     fn meta(&self) -> &Meta {
@@ -56,11 +61,9 @@ impl<S: PartialEq + Serialize, T: Serialize> Payload for Custom<S, T> {
         &self.meta
     }
 
-    /// Status, labels, annotations and finalizers do not count: a change to them recompiles nothing.
+    /// The status does not count: a change to it recompiles nothing.
     fn same_input(&self, other: &Self) -> bool {
-        let (a, b) = (&self.meta, &other.meta);
-        (&a.uid, a.deleting_at) == (&b.uid, b.deleting_at)
-            && (&self.spec, &self.unknown_fields) == (&other.spec, &other.unknown_fields)
+        (&self.spec, &self.unknown_fields) == (&other.spec, &other.unknown_fields)
     }
 
     fn content(&self) -> [Option<Value>; 2] {

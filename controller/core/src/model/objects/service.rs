@@ -19,6 +19,12 @@ pub enum Protocol {
 impl Protocol {
     pub(crate) const ALL: [Self; 3] = [Self::Tcp, Self::Udp, Self::Sctp];
 
+    /// A name in any case; TCP if it is empty.
+    pub(crate) fn parse(text: &str) -> Option<Self> {
+        let name = if text.is_empty() { "tcp" } else { text };
+        Self::ALL.into_iter().find(|protocol| protocol.name().eq_ignore_ascii_case(name))
+    }
+
     /// The name in OVN.
     pub(crate) fn name(self) -> &'static str {
         match self {
@@ -47,7 +53,7 @@ pub struct ServiceSpec {
     pub(crate) cluster_ips: Box<[IpAddr]>,
     /// Addresses in `status.loadBalancer`.
     pub(crate) ingress_ips: Box<[IpAddr]>,
-    /// VIPs of the SwitchLBRule or RouterLBRule that owns the Service.
+    /// VIPs in the annotations of a Service that Kube-OVN generated for a SwitchLBRule or RouterLBRule.
     pub(crate) rule_ips: Box<[IpAddr]>,
     pub(crate) ports: Box<[NamedPort]>,
     /// Session affinity timeout in seconds.

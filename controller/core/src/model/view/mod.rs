@@ -86,6 +86,7 @@ impl UnitKey {
             Kind::Vlan => Self::Vlan(name),
             Kind::EndpointSlice
             | Kind::ServiceCidr
+            | Kind::ConfigMap
             | Kind::StatefulSet
             | Kind::Deployment
             | Kind::Nad

@@ -19,6 +19,12 @@ pub enum SharedUnit {
     AddressSets(Arc<str>),
     /// The routing between an underlay subnet and its VPC.
     U2o(Arc<str>),
+    /// The port group that isolates the members of all SecurityGroups.
+    DenyAll,
+    /// The load balancer by which the pods of a VPC reach its floating IPs.
+    FloatingIps(Arc<str>),
+    /// Gratuitous ARP for the NAT addresses of a VPC in an external subnet.
+    Announce(Arc<str>, Arc<str>),
 }
 
 /// What the VIPs of one `Load_Balancer` row have in common.

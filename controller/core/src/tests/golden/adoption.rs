@@ -99,8 +99,7 @@ fn objects(api: &mut Api) {
                 "ovn.kubernetes.io/logical_switch": subnet,
                 "ovn.kubernetes.io/logical_router": "ovn-cluster",
                 "ovn.kubernetes.io/pod_nic_type": "veth-pair",
-                // Features of the pod that its port group and NAT rows stand for.
-                "ovn.kubernetes.io/security_groups": "sg1",
+                // Without an external network it cannot be served, and its NAT row stays.
                 "ovn.kubernetes.io/eip": "172.16.0.5",
             } },
             "spec": { "nodeName": "n-1", "restartPolicy": "Always" },
@@ -305,9 +304,10 @@ fn kube_ovn_state_is_adopted_unchanged() {
             }
         }
     }
-    // Only Kube-OVN's source route of a custom VPC's subnet is removed.
-    let prefixes: Vec<_> = gone.iter().map(|row| (&**row.table(), row.str("ip_prefix"))).collect();
-    assert_eq!(prefixes, [("Logical_Router_Static_Route", Some("10.50.0.0/24"))]);
+    // An egress gateway's BFD session and two source routes, which do not work on stock OVN, are removed.
+    let prefixes: BTreeSet<_> = gone.iter().map(|row| (&**row.table(), row.str("ip_prefix"))).collect();
+    let route = |prefix| ("Logical_Router_Static_Route", Some(prefix));
+    assert_eq!(prefixes, [("BFD", None), route("10.16.0.10"), route("10.50.0.0/24")].into());
     found.retain(|difference| {
         !["static_routes", "policies"]
             .iter()

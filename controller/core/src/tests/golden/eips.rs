@@ -143,7 +143,7 @@ fn an_ovneip_in_use_waits() {
     bench.settle();
     assert!(bench.api.get(&eip("blue-wan")).is_none());
     add(&mut bench, &eip("fip"), json!({ "externalSubnet": "wan" }));
-    let rule = cluster(Kind::Other("ovn-fips"), "web");
+    let rule = cluster(Kind::OvnFip, "web");
     add(&mut bench, &rule, json!({ "ovnEip": "fip" }));
     bench.api.delete(&eip("fip"), 0);
     bench.settle();

@@ -28,6 +28,7 @@ mod retention;
 mod schema;
 mod services;
 mod successors;
+mod tenants;
 mod underlay;
 mod user_errors;
 mod validation;

@@ -1,4 +1,4 @@
-//! IptablesEIPs: NAT gateways are not supported, but their addresses are reserved.
+//! The addresses of IptablesEIPs.
 
 use serde_json::{Value, json};
 
@@ -6,11 +6,10 @@ use super::networks::{add, status, subnet};
 use super::{bench, cluster, lead, pod, restart};
 use crate::compile::tests::fake::Families;
 use crate::model::facts::{Kind, ObjectRef};
-use crate::model::objects::IPTABLES_EIPS;
 use crate::tests::sim::Bench;
 
 fn eip(name: &str) -> ObjectRef {
-    cluster(Kind::Other(IPTABLES_EIPS), name)
+    cluster(Kind::IptablesEip, name)
 }
 
 /// As Kube-OVN leaves one.
@@ -61,7 +60,7 @@ fn an_iptables_eip_address_is_reserved() {
         // Only requested in the spec, in a subnet that its label does not name yet.
         let asked = json!({ "spec": { "v4ip": "172.20.0.3", "externalSubnet": "wan" } });
         bench.api.create(&eip("e-2"), asked).unwrap();
-        // Kube-OVN has not allocated an address for it, and Weir does not either.
+        // It gets the first free address.
         bench.api.create(&eip("e-3"), json!({ "spec": { "externalSubnet": "wan" } })).unwrap();
         if !first {
             lead(&mut bench, Families::V4);
@@ -70,16 +69,15 @@ fn an_iptables_eip_address_is_reserved() {
         for round in 0..2 {
             let (dynamic, fixed) = (format!("d-{round}"), format!("f-{round}"));
             add_pod(&mut bench, &dynamic, "wan", None);
-            assert_eq!(address(&bench, &dynamic, "wan"), format!("172.20.0.{}", 4 + round), "first: {first}");
+            assert_eq!(address(&bench, &dynamic, "wan"), format!("172.20.0.{}", 5 + round), "first: {first}");
             add_pod(&mut bench, &fixed, "wan", Some("172.20.0.2"));
             assert_eq!(address(&bench, &fixed, "wan"), "");
             assert!(bench.warned(&pod(&fixed), &["172.20.0.2", "IptablesEIP e-1"]), "{round}");
             let used = &bench.api.get(&subnet("wan")).unwrap()["status"]["v4usingIPs"];
-            assert_eq!(*used, json!(3 + round), "the two and the pods");
-            for (name, reason) in
-                [("e-1", "AddressReserved"), ("e-2", "AddressReserved"), ("e-3", "NoAddress")]
-            {
-                assert_eq!(status(&bench, &eip(name), "Error"), format!("False {reason} "), "{name}");
+            assert_eq!(*used, json!(4 + round), "the three and the pods");
+            for (name, ip) in [("e-1", "172.20.0.2"), ("e-2", "172.20.0.3"), ("e-3", "172.20.0.4")] {
+                assert_eq!(status(&bench, &eip(name), "Error"), "False AddressReserved ", "{name}");
+                assert_eq!(bench.api.get(&eip(name)).unwrap()["status"]["ip"], ip);
             }
             assert_eq!(bench.api.get(&eip("e-1")).unwrap()["spec"], given("172.20.0.2", "wan")["spec"]);
             bench.verify();

@@ -67,8 +67,6 @@ fn one_of_two_conflicting_requests_wins_and_the_other_recovers() {
 #[case(json!({ "ovn.kubernetes.io/ip_family": "ipv6" }), "AcquireAddressFailed", "IPv6")]
 #[case(json!({ "ovn.kubernetes.io/ip_pool": "p1" }), "AcquireAddressFailed", "ip_pool")]
 #[case(json!({ "ovn.kubernetes.io/vip": "v1" }), "ValidatePodNetworkFailed", "Vip v1 does not exist")]
-#[case(json!({ "ovn.kubernetes.io/eip": "192.0.2.9" }), "AcquireAddressFailed", "eip")]
-#[case(json!({ "ovn.kubernetes.io/security_groups": "sg1" }), "AcquireAddressFailed", "security_groups")]
 #[case(json!({ "ovn.kubernetes.io/north_gateway": "here" }), "ValidatePodNetworkFailed", "north_gateway")]
 #[case(json!({ "ovn.kubernetes.io/dhcp-v6-options": "a" }), "ValidatePodNetworkFailed", "dhcp-v6-options")]
 #[case(json!({ "ovn.kubernetes.io/logical_switch": "sub9" }), "AcquireAddressFailed", "sub9")]

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use crds::keys::APPLIED_HASH;
 use serde_json::{Value, json};
 
 use crate::model::decode::Decoder;
@@ -128,9 +129,28 @@ impl Api {
 
     /// The object is gone at once (force deletion, end of a grace period).
     pub(crate) fn remove(&mut self, object: &ObjectRef) {
-        if self.objects.remove(object).is_some() {
-            self.version += 1;
-            self.log.entry(object.kind).or_default().push(Change::Deleted(object.clone()));
+        if self.objects.remove(object).is_none() {
+            return;
+        }
+        self.version += 1;
+        self.log.entry(object.kind).or_default().push(Change::Deleted(object.clone()));
+        if object.kind.is_custom() && object.kind != Kind::Ip {
+            self.collect_garbage();
+        }
+    }
+
+    /// Kubernetes' garbage collector, for generated objects.
+    fn collect_garbage(&mut self) {
+        let generated = self
+            .objects
+            .iter()
+            .filter(|(_, value)| value["metadata"]["annotations"][APPLIED_HASH].is_string());
+        let orphans = generated.filter(|(_, value)| {
+            let owner = &value["metadata"]["ownerReferences"][0]["uid"];
+            self.objects.values().all(|other| other["metadata"]["uid"] != *owner)
+        });
+        for object in orphans.map(|(object, _)| object.clone()).collect::<Vec<_>>() {
+            self.delete(&object, 0);
         }
     }
 
@@ -149,6 +169,21 @@ impl Api {
             KubeWrite::Create { object, body } => {
                 self.writes.push(format!("create {object}"));
                 self.create(object, body.clone())
+            }
+            KubeWrite::Apply { object, uid, body } => {
+                self.writes.push(format!("apply {object}"));
+                let Some(value) = self.objects.get(object) else {
+                    return if uid.is_some() {
+                        Err(KubeError::Gone)
+                    } else {
+                        self.create(object, body.clone()).map(|()| self.collect_garbage())
+                    };
+                };
+                if uid.as_ref().is_some_and(|uid| value["metadata"]["uid"] != **uid) {
+                    return Err(KubeError::Gone);
+                }
+                self.edit(object, body.clone());
+                Ok(())
             }
             KubeWrite::Delete { object, uid } => {
                 self.writes.push(format!("delete {object}"));

@@ -392,6 +392,7 @@ impl Bench {
 fn target(write: &KubeWrite) -> &ObjectRef {
     match write {
         KubeWrite::Create { object, .. }
+        | KubeWrite::Apply { object, .. }
         | KubeWrite::Patch { object, .. }
         | KubeWrite::Delete { object, .. } => object,
     }

@@ -10,7 +10,6 @@ use super::bench::pod;
 use super::orders::{permutations, seeds};
 use super::{Bench, Rng, canon};
 use crate::model::facts::{Kind, ObjectRef};
-use crate::model::objects::IPTABLES_EIPS;
 
 /// Objects to be created, in any order.
 pub(super) type Set = Vec<(ObjectRef, Value)>;
@@ -63,7 +62,7 @@ pub(super) fn subnet(name: &str, cidr: &str, more: Value) -> (ObjectRef, Value) 
 fn nat_eip(name: &str, subnet: &str, ip: &str) -> (ObjectRef, Value) {
     let body = json!({ "metadata": { "labels": { "ovn.kubernetes.io/subnet": subnet } },
         "spec": { "externalSubnet": subnet, "v4ip": ip, "natGwDp": "gw" }, "status": { "ip": ip } });
-    (ObjectRef::cluster(Kind::Other(IPTABLES_EIPS), name), body)
+    (ObjectRef::cluster(Kind::IptablesEip, name), body)
 }
 
 /// A random cluster of about thirty objects, without conflicts, which have their own tests.
@@ -284,7 +283,7 @@ fn an_iptables_eip_conflict_resolves_in_every_order() {
         pod_of("web", "a", "n-1", requested),
         nat_eip("e-1", "wan", "172.20.0.2"),
     ];
-    let eip = ObjectRef::cluster(Kind::Other(IPTABLES_EIPS), "e-1");
+    let eip = ObjectRef::cluster(Kind::IptablesEip, "e-1");
     let mut winners = [0, 0];
     for (seed, order) in permutations(set.len()).into_iter().enumerate() {
         let mut full = vec![node("n-1", 1, true)];

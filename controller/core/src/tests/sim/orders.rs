@@ -9,7 +9,6 @@ use serde_json::json;
 use super::bench::{Faults, pod};
 use super::{Bench, Rng};
 use crate::model::facts::{Kind, ObjectRef};
-use crate::model::objects::IPTABLES_EIPS;
 
 /// Content of the database with names in place of UUIDs, epoch left out.
 fn content(replica: &Replica) -> BTreeMap<String, BTreeMap<String, String>> {
@@ -322,8 +321,8 @@ fn random_external_change(bench: &mut Bench) {
         (ObjectRef::cluster(Kind::OvnEip, "n-3"), eip("lsp")),
         (ObjectRef::cluster(Kind::OvnEip, "fip"), eip("nat")),
         // NAT gateway addresses that overlap with those of pods.
-        (ObjectRef::cluster(Kind::Other(IPTABLES_EIPS), "given"), nat("10.16.0.3", "10.16.0.3")),
-        (ObjectRef::cluster(Kind::Other(IPTABLES_EIPS), "asked"), nat("10.16.0.5", "")),
+        (ObjectRef::cluster(Kind::IptablesEip, "given"), nat("10.16.0.3", "10.16.0.3")),
+        (ObjectRef::cluster(Kind::IptablesEip, "asked"), nat("10.16.0.5", "")),
     ];
     let edits = [
         json!({ "extraExternalSubnets": ["wan"] }),

@@ -22,7 +22,8 @@ impl Legacy {
         route(Leftover, "default of a table no longer named", "0.0.0.0/0", "100.64.0.1", dst, true, table);
         route(Leftover, "spec default", "0.0.0.0/0", "172.16.0.1", dst, true, vec![]);
         route(Ours, "spec route", "10.0.0.0/8", "100.64.0.1", dst, true, vec![]);
-        route(Foreign, "nat source", "10.16.0.5", "172.16.0.1", src, true, vec![]);
+        // On stock OVN it would outrank the routes to other subnets.
+        route(Leftover, "nat source", "10.16.0.5", "172.16.0.1", src, true, vec![]);
         route(Foreign, "by hand", "0.0.0.0/0", "100.64.0.7", dst, false, vec![]);
         let learned = vec![("external_ids", map(&[("ic-learned-route", "uuid")]))];
         route(Foreign, "learned", "10.99.0.0/16", "169.254.100.2", None, false, learned);
@@ -84,17 +85,17 @@ impl Legacy {
             ),
             (Foreign, 29400, "ip4.src == $ovn.default.n.1_ip4 && ip4.dst == 10.96.0.0/12", join, &no_lb),
             (Foreign, 29250, "ip4.src == 10.16.0.5", "172.16.0.1", &[("subnet", "ovn-default")]),
-            (Foreign, 29200, "ip4.src == 10.16.0.0/16", "10.16.0.77", &nat),
-            (Foreign, 29190, "ip4.src == 10.16.0.0/16", "", &nat),
+            (Leftover, 29200, "ip4.src == 10.16.0.0/16", "10.16.0.77", &nat),
+            (Leftover, 29190, "ip4.src == 10.16.0.0/16", "", &nat),
             (
-                Foreign,
+                Leftover,
                 29150,
                 "ip4.src == $node.n.1_ip4 && ip4.src == $VEG.0123456789ab.ipv4",
                 "10.16.0.78",
                 &veg,
             ),
-            (Foreign, 29100, "ip4.src == $VEG.0123456789ab_ip4", "10.16.0.78", &veg),
-            (Foreign, 29090, "ip4.src == $VEG.0123456789ab_ip4", "", &veg),
+            (Leftover, 29100, "ip4.src == $VEG.0123456789ab_ip4", "10.16.0.78", &veg),
+            (Leftover, 29090, "ip4.src == $VEG.0123456789ab_ip4", "", &veg),
             (Ours, 29000, "ip4.src == $sub1.n.1_ip4", join, &[("subnet", "sub1"), ("node", "n-1")]),
             (
                 Leftover,

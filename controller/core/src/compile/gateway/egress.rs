@@ -1,0 +1,259 @@
+//! A VpcEgressGateway: its Deployment, and the router policies that spread egress over its ready replicas.
+
+use std::sync::Arc;
+
+use crds::gateway::{Direction, EXTERNAL_INTERFACE, Egress, Limit};
+use crds::net::{self, Family};
+use crds::{VpcEgressGatewaySpec, keys, names};
+use ipnet::IpNet;
+use serde_json::{Value, json};
+use sha2::{Digest, Sha256};
+
+use super::workload::{self, Workload};
+use super::{EGRESS_ID, NO_BFD, Replica, qos};
+use crate::compile::acl;
+use crate::compile::generated::Generated;
+use crate::compile::report::{self, Outcome, conflict, invalid};
+use crate::compile::{View, rows};
+use crate::model::facts::{Facts, Kind, ObjectRef, Table};
+use crate::model::links::Link;
+use crate::model::objects::{Meta, VpcEgressGateway};
+use crate::model::view::Allocation;
+
+/// Policy priorities. Selected pods go before CIDRs, and one more is for a replica on the pod's node.
+const CIDRS: i64 = 29100;
+const SELECTED: i64 = 29150;
+
+fn vpc<'a>(view: &'a dyn View, spec: &'a VpcEgressGatewaySpec) -> &'a str {
+    if spec.vpc.is_empty() { &view.config().cluster_router } else { &spec.vpc }
+}
+
+fn id(meta: &Meta) -> String {
+    format!("{}/{}", meta.namespace, meta.name)
+}
+
+fn port_group(meta: &Meta) -> String {
+    Sha256::digest(id(meta)).iter().take(6).fold("VEG.".into(), |name, byte| format!("{name}{byte:02x}"))
+}
+
+/// Puts a port into the port group of the oldest gateway in its VPC that selects the pod.
+pub(in crate::compile) fn join(
+    view: &dyn View,
+    gateways: &[&ObjectRef],
+    allocation: &Allocation,
+    facts: &mut Facts,
+) {
+    let gateways = gateways
+        .iter()
+        .filter_map(|object| view.stores().get::<VpcEgressGateway>(&object.namespace, &object.name));
+    let here = gateways.filter(|gateway| {
+        view.subnet(&allocation.subnet).is_some_and(|subnet| subnet.spec.vpc == vpc(view, &gateway.spec))
+    });
+    let oldest = here.min_by_key(|gateway| gateway.meta.age());
+    facts.members.extend(oldest.map(|gateway| rows::member(&port_group(&gateway.meta), &allocation.port)));
+}
+
+pub(in crate::compile) fn compile(view: &dyn View, gateway: &VpcEgressGateway, facts: &mut Facts) {
+    let (meta, spec) = (&gateway.meta, &gateway.spec);
+    let object = ObjectRef::namespaced(
+        Kind::Deployment,
+        meta.namespace.clone(),
+        format!("{}{}", spec.prefix, meta.name),
+    );
+    let replicas = super::replicas(view, &meta.namespace, meta);
+    if !spec.selectors.is_empty() {
+        rows::root(Table::PortGroup, &port_group(meta)).ids(&[(EGRESS_ID, &id(meta))]).add(facts);
+    }
+    let steered = steer(view, gateway, &replicas, facts);
+    let configured = generate(view, gateway, &object, facts).and(steered);
+    let outcome = configured.clone().and(super::check_ready(&replicas, &object.to_string()));
+    let addresses = |of: fn(&Replica<'_>) -> Option<Arc<Allocation>>| -> Vec<String> {
+        replicas.iter().filter_map(of).map(|allocation| allocation.joined(",")).collect()
+    };
+    let status = json!({
+        "ready": outcome.is_ok(),
+        "phase": if outcome.is_ok() { "Completed" } else if configured.is_ok() { "Processing" } else { "Pending" },
+        "replicas": replicas.len(),
+        "labelSelector": format!("{}={}", keys::OWNER_UID_LABEL, meta.uid),
+        "internalIPs": addresses(|replica| Some(replica.internal.clone())),
+        "externalIPs": addresses(|replica| replica.external.clone()),
+        "workload": workload::status(&object, &super::nodes(view, &meta.namespace, meta)),
+    });
+    let observed = &spec.observability;
+    let notes = [
+        (spec.bfd.enabled, NO_BFD),
+        (!spec.bgp_conf.is_empty() || !spec.evpn_conf.is_empty(), "bgpConf and evpnConf are not supported"),
+        (
+            observed.interface_metrics.enabled
+                || observed.conntrack.metrics.enabled
+                || observed.conntrack.log.enabled,
+            "observability is not supported",
+        ),
+        (
+            !spec.image.is_empty() && *spec.image != *view.config().image,
+            "image is ignored; the pods run Weir's",
+        ),
+        (
+            spec.traffic_policy == "Local" && !is_local(view, spec),
+            "trafficPolicy Local applies only in the default VPC",
+        ),
+    ];
+    let notes: Vec<&str> = notes.into_iter().filter_map(|(applies, note)| applies.then_some(note)).collect();
+    report::finalizer(facts, gateway, false);
+    report::status(facts, gateway, &outcome, status);
+    report::degraded(facts, gateway, &outcome, &notes);
+}
+
+/// Only the default VPC has port groups by node.
+fn is_local(view: &dyn View, spec: &VpcEgressGatewaySpec) -> bool {
+    spec.traffic_policy == "Local" && *vpc(view, spec) == *view.config().cluster_router
+}
+
+fn sources(view: &dyn View, spec: &VpcEgressGatewaySpec, only_unmasked: bool) -> Vec<Outcome<Vec<IpNet>>> {
+    let policies = spec.policies.iter().filter(|policy| !(only_unmasked && policy.snat));
+    policies
+        .flat_map(|policy| super::sources(view, vpc(view, spec), &policy.subnets, &policy.ip_blocks))
+        .collect()
+}
+
+fn steer(
+    view: &dyn View,
+    gateway: &VpcEgressGateway,
+    replicas: &[Replica<'_>],
+    facts: &mut Facts,
+) -> Outcome {
+    let (spec, vpc) = (&gateway.spec, vpc(view, &gateway.spec));
+    report::vpc(view, vpc)?;
+    let all = sources(view, spec, false);
+    let mut nets: Vec<IpNet> = all.iter().flatten().flatten().copied().collect();
+    let mut outcome = all.into_iter().try_for_each(|source| source.map(drop));
+    let names = [vpc, ""].into_iter().take(if *vpc == *view.config().cluster_router { 2 } else { 1 });
+    let others = names.flat_map(|name| view.stores().linked::<VpcEgressGateway>(Link::Vpc(name.into())));
+    for older in others.filter(|other| other.meta.age() < gateway.meta.age()) {
+        let taken: Vec<IpNet> = sources(view, &older.spec, false).into_iter().flatten().flatten().collect();
+        let left: Vec<IpNet> = nets.iter().flat_map(|net| net::subtract(*net, &taken)).collect();
+        if left != nets {
+            outcome =
+                conflict(format!("{} already serves some of these sources", report::reference(&**older)));
+        }
+        nets = left;
+    }
+    // A family that the external subnet lacks keeps its usual route.
+    let external = super::cidrs(view, &spec.external_subnet);
+    let id = id(&gateway.meta);
+    for family in external.iter().map(|net| Family::of(&net.addr())) {
+        let ip = acl::ip(family);
+        let selected =
+            (!spec.selectors.is_empty()).then(|| format!("{{${}_{ip}}}", port_group(&gateway.meta)));
+        for (priority, set) in [(CIDRS, super::set_of(&nets, family)), (SELECTED, selected)] {
+            let Some(set) = set else { continue };
+            super::steer(
+                facts,
+                vpc,
+                priority,
+                &format!("{ip}.src == {set}"),
+                &super::next_hops(replicas, family),
+                (EGRESS_ID, &id),
+            );
+            for node in replicas.iter().map(|replica| &replica.pod.node).filter(|_| is_local(view, spec)) {
+                let hops =
+                    super::next_hops(replicas.iter().filter(|replica| replica.pod.node == *node), family);
+                let matching = format!("{ip}.src == ${}_{ip} && {ip}.src == {set}", names::node_group(node));
+                super::steer(facts, vpc, priority + 1, &matching, &hops, (EGRESS_ID, &id));
+            }
+        }
+    }
+    outcome
+}
+
+fn generate(view: &dyn View, gateway: &VpcEgressGateway, object: &ObjectRef, facts: &mut Facts) -> Outcome {
+    let (spec, vpc) = (&gateway.spec, vpc(view, &gateway.spec));
+    let of_vpc = report::vpc(view, vpc)?;
+    let internal = match &*spec.internal_subnet {
+        "" if *vpc == *view.config().cluster_router => &view.config().default_ls,
+        "" if of_vpc.spec.default_subnet.is_empty() => {
+            return invalid(format!("Vpc {vpc} has no defaultSubnet; set internalSubnet"));
+        }
+        "" => &*of_vpc.spec.default_subnet,
+        name => name,
+    };
+    let mut workload =
+        Workload::new(view, &gateway.meta, object.clone(), vpc, [internal, &spec.external_subnet])?;
+    let replicas = spec.replicas.unwrap_or(1);
+    for (key, field, ips, pool) in [
+        (keys::IP_POOL.into(), "internalIPs", &spec.internal_ips, &spec.internal_ip_pool),
+        (
+            keys::pod_key(&workload.provider, "ip_pool"),
+            "externalIPs",
+            &spec.external_ips,
+            &spec.external_ip_pool,
+        ),
+    ] {
+        if !ips.is_empty() && i32::try_from(ips.len()).is_ok_and(|count| count < replicas) {
+            return invalid(format!("{field} has fewer entries than the {replicas} replicas"));
+        }
+        if !ips.is_empty() {
+            // The final separator keeps one dual-stack entry from reading as two addresses.
+            workload.annotate(&key, &format!("{};", ips.join(";")));
+        } else if !pool.is_empty() {
+            report::found(view.ippool(pool), "IPPool", pool)?;
+            workload.annotate(&key, pool);
+        }
+    }
+    workload.config.egress =
+        Some(Egress { no_snat: sources(view, spec, true).into_iter().flatten().flatten().collect() });
+    for (direction, rate) in
+        [(Direction::Ingress, &spec.bandwidth.ingress), (Direction::Egress, &spec.bandwidth.egress)]
+    {
+        let bits_per_second = bits_per_second(rate)?;
+        let limit = Limit {
+            interface: EXTERNAL_INTERFACE.into(),
+            direction,
+            source: None,
+            destination: None,
+            bits_per_second,
+            burst_bytes: 0,
+        };
+        workload.config.limits.extend((bits_per_second >= 8).then_some(limit));
+    }
+    let mut affinity = json!({ "podAntiAffinity": match &*spec.pod_anti_affinity {
+        "Preferred" => json!({ "preferredDuringSchedulingIgnoredDuringExecution": [{ "weight": 100, "podAffinityTerm": workload.one_per_node() }] }),
+        _ => json!({ "requiredDuringSchedulingIgnoredDuringExecution": [workload.one_per_node()] }),
+    } });
+    let terms = spec.node_selector.iter().map(|selector| {
+        let labels = selector
+            .match_labels
+            .iter()
+            .map(|(key, value)| json!({ "key": key, "operator": "In", "values": [value] }));
+        let expressions: Vec<Value> =
+            labels.chain(selector.match_expressions.iter().map(|term| json!(term))).collect();
+        json!({ "matchExpressions": expressions, "matchFields": selector.match_fields })
+    });
+    if !spec.node_selector.is_empty() {
+        let terms = json!({ "nodeSelectorTerms": terms.collect::<Vec<_>>() });
+        affinity["nodeAffinity"] = json!({ "requiredDuringSchedulingIgnoredDuringExecution": terms });
+    }
+    let pod = &mut workload.template["spec"];
+    pod["affinity"] = affinity;
+    pod["tolerations"] = json!(spec.tolerations);
+    // It keeps forwarding until OVN has stopped using it.
+    pod["containers"][0]["lifecycle"] = json!({ "preStop": { "exec": { "command": ["sleep", "2"] } } });
+    if spec.resources.is_object() {
+        pod["containers"][0]["resources"] = spec.resources.clone();
+    }
+    let labels = json!({ "app": "vpc-egress-gateway", keys::VPC_EGRESS_GATEWAY_LABEL: gateway.meta.name });
+    workload.apply(Generated::new(view, gateway), &labels, replicas, facts)
+}
+
+/// Parses Mbit/s, or a quantity with M, Mi, G or Gi.
+fn bits_per_second(rate: &Value) -> Outcome<u64> {
+    let text = match rate {
+        Value::Null => return Ok(0),
+        Value::String(text) => text.clone(),
+        number => number.to_string(),
+    };
+    let units =
+        [("Mi", 1024.0 * 1024.0), ("Gi", 1024.0 * 1024.0 * 1024.0), ("M", 1e6), ("G", 1e9), ("", 1e6)];
+    let parsed = units.into_iter().find_map(|(suffix, unit)| qos::scaled(text.strip_suffix(suffix)?, unit));
+    parsed.map_or_else(|| invalid(format!("bandwidth {text:?} is not a rate")), Ok)
+}

@@ -1,0 +1,181 @@
+//! A VpcNatGateway: its workload, the configuration of all its rules, and the policies that lead to it.
+//!
+//! Of several replicas the oldest ready one has the EIPs, since two on one network could not share them.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use crds::gateway::Route;
+use crds::keys;
+use serde_json::json;
+
+use super::workload::{self, Workload};
+use super::{NAT_ID, NO_BFD, Replica, qos, rules};
+use crate::compile::acl::{self, FAMILIES};
+use crate::compile::generated::{self, Generated};
+use crate::compile::report::{self, Outcome, invalid, problem, text};
+use crate::compile::{View, rows};
+use crate::model::facts::{Facts, Kind, ObjectRef};
+use crate::model::objects::{ConfigMap, DEFAULT_EXTERNAL_SUBNET, NAT_SETTINGS, NAT_SWITCH, VpcNatGateway};
+
+/// The priority of the policies for `internalSubnets` and `internalCIDRs`.
+const PRIORITY: i64 = 29200;
+
+fn namespace(view: &dyn View, gateway: &VpcNatGateway) -> Arc<str> {
+    match &*gateway.spec.namespace {
+        "" => view.config().namespace.clone(),
+        namespace => namespace.into(),
+    }
+}
+
+pub(super) fn external_subnet(gateway: &VpcNatGateway) -> &str {
+    gateway.spec.external_subnets.first().map_or(DEFAULT_EXTERNAL_SUBNET, String::as_str)
+}
+
+/// Checks that a pod applies the gateway's rules.
+pub(super) fn check_ready(view: &dyn View, gateway: &VpcNatGateway) -> Outcome {
+    let replicas = super::replicas(view, &namespace(view, gateway), &gateway.meta);
+    super::check_ready(&replicas, &report::reference(gateway).to_string())
+}
+
+fn setting<'a>(view: &'a dyn View, name: &str, key: &str) -> Option<&'a str> {
+    view.stores().get::<ConfigMap>(&view.config().namespace, &name.into())?.get(key)
+}
+
+pub(in crate::compile) fn compile(view: &dyn View, gateway: &VpcNatGateway, facts: &mut Facts) {
+    let (spec, namespace) = (&gateway.spec, namespace(view, gateway));
+    let prefix = setting(view, NAT_SETTINGS, "natGwNamePrefix").unwrap_or("vpc-nat-gw");
+    let kind = if spec.replicas > 1 { Kind::Deployment } else { Kind::StatefulSet };
+    let object = ObjectRef::namespaced(kind, namespace.clone(), format!("{prefix}-{}", gateway.meta.name));
+    let replicas = super::replicas(view, &namespace, &gateway.meta);
+    let active = replicas.first();
+    let mut notes = Vec::new();
+    let steered = steer(view, gateway, active, facts);
+    let outcome = generate(view, gateway, &object, active, &mut notes, facts)
+        .and(steered)
+        .and(qos::of_gateway(view, gateway).map(drop))
+        .and(check_ready(view, gateway));
+    let status = json!({
+        "ready": outcome.is_ok(),
+        "replicas": replicas.len(),
+        "lanIp": text(active.map(|replica| replica.internal.joined(","))),
+        "externalSubnets": [external_subnet(gateway)],
+        "selector": spec.selector,
+        "qosPolicy": spec.qos_policy,
+        "internalSubnets": spec.internal_subnets,
+        "internalCIDRs": spec.internal_cidrs,
+        "workload": workload::status(&object, &super::nodes(view, &namespace, &gateway.meta)),
+    });
+    notes.extend(spec.bfd.enabled.then_some(NO_BFD));
+    notes.extend(
+        spec.bgp_speaker.enabled.then_some("bgpSpeaker is not supported; announce the EIPs from the nodes"),
+    );
+    notes.extend((spec.external_subnets.len() > 1).then_some("only the first of externalSubnets is used"));
+    report::finalizer(facts, gateway, false);
+    report::status(facts, gateway, &outcome, status);
+    report::degraded(facts, gateway, &outcome, &notes);
+}
+
+fn steer(
+    view: &dyn View,
+    gateway: &VpcNatGateway,
+    active: Option<&Replica<'_>>,
+    facts: &mut Facts,
+) -> Outcome {
+    let spec = &gateway.spec;
+    report::vpc(view, &spec.vpc)?;
+    let sources = super::sources(view, &spec.vpc, &spec.internal_subnets, &spec.internal_cidrs);
+    if sources.is_empty() && spec.replicas > 1 {
+        return invalid("a gateway with several replicas needs internalSubnets or internalCIDRs");
+    }
+    let nets: Vec<_> = sources.iter().flatten().flatten().copied().collect();
+    for family in FAMILIES {
+        if let Some(set) = super::set_of(&nets, family) {
+            let (matching, hops) =
+                (format!("{}.src == {set}", acl::ip(family)), super::next_hops(active, family));
+            super::steer(facts, &spec.vpc, PRIORITY, &matching, &hops, (NAT_ID, &gateway.meta.name));
+        }
+    }
+    sources.into_iter().try_for_each(|source| source.map(drop))
+}
+
+fn generate(
+    view: &dyn View,
+    gateway: &VpcNatGateway,
+    object: &ObjectRef,
+    active: Option<&Replica<'_>>,
+    notes: &mut Vec<&str>,
+    facts: &mut Facts,
+) -> Outcome {
+    let (spec, generated) = (&gateway.spec, Generated::new(view, gateway));
+    if setting(view, NAT_SWITCH, "enable-vpc-nat-gw") == Some("false") {
+        generated.prune(facts);
+        return problem(
+            "IneffectiveValue",
+            format!("ConfigMap {NAT_SWITCH} sets enable-vpc-nat-gw to false"),
+        );
+    }
+    let mut workload = Workload::new(
+        view,
+        &gateway.meta,
+        object.clone(),
+        &spec.vpc,
+        [&spec.subnet, external_subnet(gateway)],
+    )?;
+    for (key, value) in &spec.annotations {
+        if workload.template["metadata"]["annotations"].get(key).is_none() {
+            workload.annotate(key, value);
+        }
+    }
+    workload.annotate(keys::VPC_NAT_GW, &gateway.meta.name);
+    if spec.no_default_eip && workload.addressed {
+        notes.push(
+            "noDefaultEIP needs a NetworkAttachmentDefinition without IPAM; the pod has an external address",
+        );
+    }
+    let mut affinity = if spec.affinity.is_object() { spec.affinity.clone() } else { json!({}) };
+    if spec.replicas > 1 {
+        if !affinity["podAntiAffinity"].is_object() {
+            affinity["podAntiAffinity"] =
+                json!({ "requiredDuringSchedulingIgnoredDuringExecution": [workload.one_per_node()] });
+        }
+        // No pod has the unspecified address, so all stand by until one is ready.
+        let nobody = IpAddr::from([0; 4]);
+        workload.config.active =
+            Some(active.and_then(|replica| replica.internal.ips().next()).unwrap_or(nobody));
+    } else {
+        let nets = super::cidrs(view, &spec.subnet);
+        let inside =
+            |text: &str| text.trim().parse().is_ok_and(|ip: IpAddr| nets.iter().any(|net| net.contains(&ip)));
+        if !spec.lan_ip.split(',').all(inside) {
+            return invalid(format!("lanIp {:?} is not an address of Subnet {}", spec.lan_ip, spec.subnet));
+        }
+        workload.annotate(keys::IP_ADDRESS, &spec.lan_ip);
+    }
+    let pod = &mut workload.template["spec"];
+    pod["containers"][0]["name"] = "vpc-nat-gw".into();
+    pod["nodeSelector"] = json!(generated::selector(&spec.selector)?);
+    pod["tolerations"] = json!(spec.tolerations);
+    pod["affinity"] = affinity;
+
+    let config = &mut workload.config;
+    for (index, route) in spec.routes.iter().enumerate() {
+        let parsed = rows::parse_net(&route.cidr).and_then(|cidr| {
+            let hops = match &*route.next_hop_ip {
+                "gateway" => config.internal_gateways.clone(),
+                text => vec![text.trim().parse().ok().filter(super::is_unicast)?],
+            };
+            Some(Route { cidr, via: hops.into_iter().find(|via| via.is_ipv4() == cidr.addr().is_ipv4())? })
+        });
+        let Some(route) = parsed else {
+            return invalid(format!(
+                "routes[{index}] needs a CIDR, and `gateway` or an address of its family as nextHopIP"
+            ));
+        };
+        config.routes.retain(|other| other.cidr != route.cidr);
+        config.routes.push(route);
+    }
+    rules::configure(view, gateway, config);
+    let labels = json!({ "app": object.name, keys::VPC_NAT_GW_LABEL: "true" });
+    workload.apply(generated, &labels, spec.replicas.max(1), facts)
+}

@@ -1,0 +1,172 @@
+//! The workload and the ConfigMap of a gateway.
+
+use std::sync::Arc;
+
+use crds::gateway::{CONFIG_DIRECTORY, CONFIG_KEY, Config, Route};
+use crds::{keys, net};
+use serde_json::{Value, json};
+
+use crate::compile::generated::{self, Generated};
+use crate::compile::report::{self, Outcome, found, invalid};
+use crate::compile::{View, rows};
+use crate::model::facts::{Facts, Fields, Gate, Kind, ObjectRef};
+use crate::model::objects::{ConfigMap, Meta, Nad, NadKind};
+
+const AGENT: &str = "/kube-ovn/weir-gateway";
+/// The API server's limit on the data of a ConfigMap.
+const MAX_CONFIG: usize = 1 << 20;
+
+/// A gateway's pods. The caller adds what is particular to its kind.
+pub(super) struct Workload<'a> {
+    view: &'a dyn View,
+    owner: &'a Meta,
+    pub(super) object: ObjectRef,
+    /// The provider of the external interface.
+    pub(super) provider: String,
+    /// Whether Weir gives that interface an address.
+    pub(super) addressed: bool,
+    pub(super) config: Config,
+    /// The pod template.
+    pub(super) template: Value,
+}
+
+impl<'a> Workload<'a> {
+    pub(super) fn new(
+        view: &'a dyn View,
+        owner: &'a Meta,
+        object: ObjectRef,
+        vpc: &str,
+        [internal, external]: [&str; 2],
+    ) -> Outcome<Self> {
+        // A StatefulSet adds 11 characters to its name in a label.
+        generated::check_name(&object.name, 52)?;
+        report::vpc(view, vpc)?;
+        let (inside, outside) = (report::subnet(view, internal)?, report::subnet(view, external)?);
+        if inside.spec.vpc != vpc || !inside.is_ovn() {
+            return invalid(format!("Subnet {internal} is not an OVN subnet of Vpc {vpc}"));
+        }
+        let (network, provider, kind) = attachment(view, external, &outside.spec.provider)?;
+        let image = &view.config().image;
+        if image.is_empty() {
+            return invalid("kube-ovn-controller runs without --image, so it cannot start gateway pods");
+        }
+        let gateways = |text: &str| net::parse_dual_ips(text).unwrap_or_default().iter().collect::<Vec<_>>();
+        let mut config = Config {
+            internal_gateways: gateways(inside.gateway()),
+            external_gateways: gateways(outside.gateway()),
+            ..Config::default()
+        };
+        for subnet in view.vpc_subnets(vpc).iter().filter(|name| ![internal, external].contains(&&***name)) {
+            let routed =
+                view.subnet(subnet).is_some_and(|subnet| subnet.is_ovn() && subnet.has_logical_gateway());
+            for cidr in super::cidrs(view, subnet).into_iter().filter(|_| routed) {
+                let via = config.internal_gateways.iter().find(|via| via.is_ipv4() == cidr.addr().is_ipv4());
+                config.routes.extend(via.map(|via| Route { cidr, via: *via }));
+            }
+        }
+        let template = json!({
+            "metadata": {
+                "labels": { keys::OWNER_UID_LABEL: owner.uid },
+                "annotations": {
+                    keys::LOGICAL_SWITCH: internal,
+                    keys::NETWORKS: network,
+                    keys::pod_key(&provider, "logical_switch"): external,
+                    // It forwards packets with other sources than its own.
+                    keys::PORT_SECURITY: "false",
+                    keys::pod_key(&provider, "port_security"): "false",
+                },
+            },
+            "spec": {
+                "automountServiceAccountToken": false,
+                "terminationGracePeriodSeconds": 5,
+                "containers": [{
+                    "name": "gateway",
+                    "image": image,
+                    "imagePullPolicy": "IfNotPresent",
+                    "command": [AGENT],
+                    // It sets sysctls.
+                    "securityContext": { "privileged": true },
+                    "readinessProbe": { "exec": { "command": [AGENT, "ready"] }, "periodSeconds": 2, "timeoutSeconds": 5 },
+                    "volumeMounts": [{ "name": "config", "mountPath": CONFIG_DIRECTORY, "readOnly": true }],
+                }],
+                "volumes": [{ "name": "config", "configMap": { "name": config_map(&object).name } }],
+            },
+        });
+        Ok(Self { view, owner, object, provider, addressed: kind != NadKind::Other, config, template })
+    }
+
+    pub(super) fn annotate(&mut self, key: &str, value: &str) {
+        self.template["metadata"]["annotations"][key] = value.into();
+    }
+
+    /// A term that keeps the pods on different nodes.
+    pub(super) fn one_per_node(&self) -> Value {
+        let selector = json!({ "matchLabels": { keys::OWNER_UID_LABEL: self.owner.uid } });
+        json!({ "topologyKey": "kubernetes.io/hostname", "labelSelector": selector })
+    }
+
+    /// States the ConfigMap and the workload, and deletes their predecessors.
+    pub(super) fn apply(
+        mut self,
+        mut generated: Generated<'_>,
+        labels: &Value,
+        replicas: i32,
+        facts: &mut Facts,
+    ) -> Outcome {
+        let data = serde_json::to_string(&self.config).unwrap_or_default();
+        if data.len() > MAX_CONFIG {
+            return invalid("its rules exceed the 1 MiB of a ConfigMap; move some to another gateway");
+        }
+        let map = config_map(&self.object);
+        generated.apply(facts, map.clone(), json!({ "data": { CONFIG_KEY: data } }))?;
+        // The kubelet refreshes a volume only once a minute, unless the pod changes.
+        let stored = self.view.stores().get::<ConfigMap>(&map.namespace, &map.name);
+        if let Some(hash) = stored.and_then(|map| map.meta.annotations.get(keys::APPLIED_HASH)) {
+            for pod in generated::pods(self.view, &map.namespace, self.owner) {
+                let fields = Fields::Annotations([(keys::GATEWAY_CONFIG.into(), Some(hash.clone()))].into());
+                rows::kube(facts, &report::reference(&**pod), &pod.meta.uid, Gate::Now, fields);
+            }
+        }
+        for (key, value) in labels.as_object().into_iter().flatten() {
+            self.template["metadata"]["labels"][key] = value.clone();
+        }
+        let mut spec =
+            json!({ "replicas": replicas, "selector": { "matchLabels": labels }, "template": self.template });
+        match self.object.kind {
+            // Lets an update replace a pod that never became ready.
+            Kind::StatefulSet => spec["podManagementPolicy"] = "Parallel".into(),
+            // There may be no address or node for another pod.
+            _ => spec["strategy"] = json!({ "rollingUpdate": { "maxSurge": 0, "maxUnavailable": 1 } }),
+        }
+        generated.apply(facts, self.object, json!({ "metadata": { "labels": labels }, "spec": spec }))?;
+        generated.prune(facts);
+        Ok(())
+    }
+}
+
+fn config_map(workload: &ObjectRef) -> ObjectRef {
+    ObjectRef::namespaced(Kind::ConfigMap, workload.namespace.clone(), format!("{}-gateway", workload.name))
+}
+
+/// The `status.workload` of a gateway.
+pub(super) fn status(workload: &ObjectRef, nodes: &[Arc<str>]) -> Value {
+    let kind = if workload.kind == Kind::StatefulSet { "StatefulSet" } else { "Deployment" };
+    json!({ "apiVersion": "apps/v1", "kind": kind, "name": workload.name, "nodes": nodes })
+}
+
+/// The NetworkAttachmentDefinition of an external subnet, its provider and its kind. A subnet whose
+/// provider names none uses the one of its own name in the controller's namespace.
+fn attachment(view: &dyn View, subnet: &str, provider: &str) -> Outcome<(String, String, NadKind)> {
+    let (name, namespace) = match provider.split('.').collect::<Vec<_>>()[..] {
+        [name, namespace] | [name, namespace, "ovn"] => (name, namespace),
+        _ => (subnet, &*view.config().namespace),
+    };
+    let network = format!("{namespace}/{name}");
+    let nad = found(
+        view.stores().get::<Nad>(&namespace.into(), &name.into()),
+        "NetworkAttachmentDefinition",
+        &network,
+    )?;
+    let suffix = if nad.kind == NadKind::Ovn { ".ovn" } else { "" };
+    Ok((network, format!("{name}.{namespace}{suffix}"), nad.kind))
+}

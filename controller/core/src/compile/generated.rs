@@ -1,0 +1,108 @@
+//! Kubernetes objects that a unit generates. Each has an owner reference, so Kubernetes deletes it with its
+//! owner, and the hash of its content, so it is applied only when that changes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use crds::keys;
+use serde_json::{Value, json};
+
+use super::report::{self, Outcome, conflict, invalid, pending};
+use super::rows;
+use crate::compile::View;
+use crate::model::facts::{Facts, Fields, Gate, Kind, KubeFact, ObjectRef};
+use crate::model::kinds::Typed;
+use crate::model::links::Link;
+use crate::model::objects::{Meta, Payload, Pod};
+use crate::model::resource::Resource;
+use crate::model::strings::digest;
+
+const KINDS: [Kind; 6] =
+    [Kind::Deployment, Kind::StatefulSet, Kind::ConfigMap, Kind::Service, Kind::Vip, Kind::SwitchLbRule];
+
+/// The objects of one owner.
+pub(super) struct Generated<'a> {
+    view: &'a dyn View,
+    owner: ObjectRef,
+    uid: Arc<str>,
+    wanted: BTreeSet<ObjectRef>,
+}
+
+impl<'a> Generated<'a> {
+    pub(super) fn new<T: Typed + Payload>(view: &'a dyn View, owner: &T) -> Self {
+        Self { view, owner: report::reference(owner), uid: owner.meta().uid.clone(), wanted: BTreeSet::new() }
+    }
+
+    /// States an object, unless someone else's has its name.
+    pub(super) fn apply(&mut self, facts: &mut Facts, object: ObjectRef, mut body: Value) -> Outcome {
+        let namespace = &object.namespace;
+        if !namespace.is_empty() {
+            report::found(self.view.namespace(namespace), "Namespace", namespace)?;
+        }
+        if let Some(existing) = self.view.stores().object(&object).map(|existing| existing.meta()) {
+            let owned = existing.owners.iter().any(|owner| owner.uid == self.uid);
+            let adoptable = existing.owners.is_empty() && is_generated(existing);
+            if !owned && !adoptable {
+                return conflict(format!("{object} already exists and does not belong to this object"));
+            }
+            // Applying would keep the containers and hooks of Kube-OVN's pod template.
+            let workload = matches!(object.kind, Kind::Deployment | Kind::StatefulSet);
+            if workload && !existing.annotations.contains_key(keys::APPLIED_HASH) {
+                rows::kube(facts, &object, &existing.uid, Gate::Now, Fields::Absent);
+                return pending(format!("replacing Kube-OVN's {object}"));
+            }
+        }
+        let kind = Resource::of(self.owner.kind).map(|resource| resource.name);
+        body["metadata"]["ownerReferences"] = json!([{
+            "apiVersion": crds::API_VERSION, "kind": kind, "name": self.owner.name, "uid": self.uid, "controller": true,
+        }]);
+        body["metadata"]["annotations"][keys::APPLIED_HASH] = digest(&body).into();
+        self.wanted.insert(object.clone());
+        facts.kube.push(KubeFact { object, uid: None, gate: Gate::Now, fields: Fields::Applied(body) });
+        Ok(())
+    }
+
+    /// Deletes the owner's other objects. Skipping this after an invalid edit keeps them running.
+    pub(super) fn prune(self, facts: &mut Facts) {
+        for kind in KINDS {
+            for object in self.view.stores().linked_objects(kind, Link::Owner(self.uid.clone())) {
+                if !self.wanted.contains(&object.reference()) {
+                    rows::kube(facts, &object.reference(), &object.meta().uid, Gate::Now, Fields::Absent);
+                }
+            }
+        }
+    }
+}
+
+/// Kube-OVN gives some of its objects no owner, only a label or annotation.
+fn is_generated(meta: &Meta) -> bool {
+    [keys::VPC_NAT_GW_LABEL, keys::VPC_DNS_LABEL].iter().any(|key| meta.labels.contains_key(key))
+        || [keys::APPLIED_HASH, keys::SWITCH_LB_VIP, keys::ROUTER_LB_VIP]
+            .iter()
+            .any(|key| meta.annotations.contains_key(key))
+}
+
+/// The pods that carry the owner's UID and are not terminating, the oldest first.
+pub(super) fn pods<'a>(view: &'a dyn View, namespace: &str, owner: &Meta) -> Vec<&'a Arc<Pod>> {
+    let pods = view.stores().linked::<Pod>(Link::Owner(owner.uid.clone()));
+    pods.filter(|pod| *pod.meta.namespace == *namespace && pod.meta.deleting_at.is_none()).collect()
+}
+
+/// A workload's name must be a DNS label, with room for the suffix of its pods' labels.
+pub(super) fn check_name(name: &str, longest: usize) -> Outcome {
+    if name.len() > longest || name.contains('.') {
+        return invalid(format!(
+            "the generated name {name} must have at most {longest} characters and no dot"
+        ));
+    }
+    Ok(())
+}
+
+/// Parses the `key:value` entries of a selector.
+pub(super) fn selector(entries: &[String]) -> Outcome<BTreeMap<&str, &str>> {
+    let pairs = entries.iter().map(|entry| match entry.split_once(':') {
+        Some((key, value)) => Ok((key.trim(), value.trim())),
+        None => invalid(format!("selector: {entry:?} is not of the form key:value")),
+    });
+    pairs.collect()
+}

@@ -1,0 +1,301 @@
+//! SwitchLBRules and RouterLBRules: a VIP in a VPC, with a load balancer per protocol.
+//!
+//! A rule generates a headless Service, whose EndpointSlices say which of the selected pods are ready, and
+//! a Vip in each backend subnet as the source of health checks.
+
+mod row;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+
+use crds::net::{self, DualIps};
+use crds::{LbRulePort, keys};
+use serde_json::json;
+
+use super::generated::{self, Generated};
+use super::report::{self, Outcome, conflict, found, invalid, problem};
+use super::{nat, pod};
+use crate::compile::View;
+use crate::model::facts::{Facts, Kind, ObjectRef};
+use crate::model::links::Link;
+use crate::model::objects::{Meta, Protocol, RouterLbRule, SwitchLbRule};
+use crate::model::view::Allocation;
+pub(super) use row::{Probes, RuleBalancer};
+
+/// What both kinds have in common.
+struct Rule<'a> {
+    view: &'a dyn View,
+    meta: &'a Meta,
+    on_router: bool,
+    namespace: Arc<str>,
+    selector: &'a [String],
+    endpoints: &'a [String],
+    affinity: &'a str,
+    ports: &'a [LbRulePort],
+}
+
+macro_rules! rule {
+    ($view:expr, $rule:expr, $on_router:literal) => {
+        Rule {
+            view: $view,
+            meta: &$rule.meta,
+            on_router: $on_router,
+            namespace: if $rule.spec.namespace.is_empty() { "default" } else { &$rule.spec.namespace }.into(),
+            selector: &$rule.spec.selector,
+            endpoints: &$rule.spec.endpoints,
+            affinity: &$rule.spec.session_affinity,
+            ports: &$rule.spec.ports,
+        }
+    };
+}
+
+/// A protocol, the VIP's port and the backends' port.
+type Port = (Protocol, u16, u16);
+
+pub(super) fn switch(view: &dyn View, object: &SwitchLbRule, facts: &mut Facts) {
+    let rule = rule!(view, object, false);
+    let serve = |facts: &mut Facts| {
+        let vips = match net::parse_dual_ips(&object.spec.vip) {
+            Ok(vips) if !vips.is_empty() => vips,
+            _ => return invalid(format!("vip {:?} is not one IP address per family", object.spec.vip)),
+        };
+        let (vpc, ports) = (rule.vpc()?, rule.ports()?);
+        let taken = |port: &Port| ports.iter().any(|own| (own.0, own.1) == (port.0, port.1));
+        for vip in vips.iter() {
+            let all = view.stores().linked::<SwitchLbRule>(Link::Address(vip));
+            for older in all.take_while(|other| other.meta.uid != object.meta.uid) {
+                let older = rule!(view, older, false);
+                if older.vpc().is_ok_and(|other| other == vpc)
+                    && older.ports().is_ok_and(|all| all.iter().any(taken))
+                {
+                    return conflict(format!(
+                        "SwitchLBRule {} already uses this VIP and port in Vpc {vpc}",
+                        older.meta.name
+                    ));
+                }
+            }
+        }
+        rule.serve(Generated::new(view, object), &vpc, vips, facts)
+    };
+    let outcome = serve(facts);
+    report::status(facts, object, &outcome, rule.status());
+}
+
+pub(super) fn router(view: &dyn View, object: &RouterLbRule, facts: &mut Facts) {
+    let rule = rule!(view, object, true);
+    let serve = |facts: &mut Facts| {
+        let vpc = router_vpc(view, object)?;
+        let eip = nat::eip(view, &object.spec.ovn_eip, &vpc)?;
+        for (protocol, port, _) in rule.ports()? {
+            nat::check_port(view, &object.meta, &object.spec.ovn_eip, protocol, port)?;
+        }
+        nat::announce(&vpc, &eip, facts);
+        rule.serve(Generated::new(view, object), &vpc, DualIps { v4: eip.v4, v6: eip.v6 }, facts)
+    };
+    let outcome = serve(facts);
+    report::status(facts, object, &outcome, rule.status());
+}
+
+pub(super) fn router_vpc(view: &dyn View, object: &RouterLbRule) -> Outcome<Arc<str>> {
+    match &*object.spec.vpc {
+        "" => rule!(view, object, true).vpc(),
+        vpc => Ok(vpc.into()),
+    }
+}
+
+impl Rule<'_> {
+    fn service(&self) -> ObjectRef {
+        let name = format!("{}-{}", if self.on_router { "rlr" } else { "slr" }, self.meta.name);
+        ObjectRef::namespaced(Kind::Service, self.namespace.clone(), name)
+    }
+
+    fn status(&self) -> serde_json::Value {
+        let ports = self.ports().unwrap_or_default().into_iter();
+        let ports: Vec<_> =
+            ports.map(|(protocol, port, _)| format!("{port}/{}", protocol.name().to_uppercase())).collect();
+        json!({ "ports": ports.join(","), "service": format!("{}/{}", self.namespace, self.service().name) })
+    }
+
+    fn ports(&self) -> Outcome<Vec<Port>> {
+        let mut ports: Vec<Port> = Vec::new();
+        for (index, entry) in self.ports.iter().enumerate() {
+            let port = u16::try_from(entry.port).ok().filter(|port| *port != 0);
+            let (Some(protocol), Some(port)) = (Protocol::parse(&entry.protocol), port) else {
+                return invalid(format!("ports[{index}] needs a port, and TCP, UDP or SCTP as its protocol"));
+            };
+            if ports.iter().any(|other| (other.0, other.1) == (protocol, port)) {
+                return invalid(format!("ports[{index}]: port {port} is listed twice"));
+            }
+            ports.push((
+                protocol,
+                port,
+                u16::try_from(entry.target_port).ok().filter(|to| *to != 0).unwrap_or(port),
+            ));
+        }
+        if ports.is_empty() { invalid("ports is empty") } else { Ok(ports) }
+    }
+
+    /// The VPC that the annotations name, else that of the first backend, else the namespace's.
+    fn vpc(&self) -> Outcome<Arc<str>> {
+        let annotation = |key| self.meta.annotations.get(key).filter(|name| !name.is_empty()).cloned();
+        if let Some(vpc) = annotation(keys::LOGICAL_ROUTER) {
+            return Ok(vpc);
+        }
+        let subnet = annotation(keys::LOGICAL_SWITCH)
+            .or_else(|| Some(self.interfaces(false).first()?.subnet.clone()))
+            .or_else(|| self.view.namespace_subnets(&self.namespace).first().cloned());
+        let subnet = found(subnet, "Namespace", &self.namespace)?;
+        Ok(report::subnet(self.view, &subnet)?.spec.vpc.as_str().into())
+    }
+
+    /// The interfaces of the selected pods, or those in the namespace that have a listed address.
+    fn interfaces(&self, only_ready: bool) -> Vec<Arc<Allocation>> {
+        let of = |name: &str| pod::allocations(self.view, &self.namespace, name);
+        if !self.endpoints.is_empty() {
+            let listed = |ip: IpAddr| self.endpoints.iter().any(|text| text.trim().parse() == Ok(ip));
+            let all = self.view.stores().pods_in(&self.namespace).flat_map(|name| of(&name));
+            return all.filter(|allocation| allocation.ips().any(listed)).collect();
+        }
+        let slices = self.view.stores().endpoints(&self.namespace, &self.service().name);
+        let endpoints =
+            slices.iter().flat_map(|slice| &slice.endpoints).filter(|endpoint| endpoint.ready || !only_ready);
+        let names: BTreeSet<&str> = endpoints.filter_map(|endpoint| endpoint.pod.as_deref()).collect();
+        names.into_iter().flat_map(of).collect()
+    }
+
+    fn serve(
+        &self,
+        mut generated: Generated<'_>,
+        vpc: &Arc<str>,
+        vips: DualIps,
+        facts: &mut Facts,
+    ) -> Outcome {
+        report::vpc(self.view, vpc)?;
+        if !self.view.config().enable_lb {
+            return problem("IneffectiveValue", "kube-ovn-controller runs with --enable-lb=false");
+        }
+        let affinity = match self.affinity {
+            "" | "None" => false,
+            "ClientIP" => true,
+            other => return invalid(format!("sessionAffinity {other:?} is not None or ClientIP")),
+        };
+        let ports = self.ports()?;
+        let mut backends = BTreeSet::new();
+        for text in self.endpoints {
+            backends.insert(
+                text.trim()
+                    .parse()
+                    .or_else(|_| invalid(format!("endpoints: {text:?} is not an IP address")))?,
+            );
+        }
+        self.generate_service(&mut generated, vips, &ports, facts)?;
+        let in_vpc = |allocation: &Arc<Allocation>| {
+            self.view
+                .subnet(&allocation.subnet)
+                .is_some_and(|subnet| subnet.is_ovn() && *subnet.spec.vpc == **vpc)
+        };
+        let interfaces: Vec<_> = self.interfaces(false).into_iter().filter(in_vpc).collect();
+        if self.endpoints.is_empty() {
+            let mut ready = self.interfaces(true);
+            ready.retain(in_vpc);
+            backends.extend(ready.iter().flat_map(|allocation| allocation.ips()));
+        }
+        let (probes, checked) = self.probes(&mut generated, &interfaces, facts);
+        generated.prune(facts);
+        for protocol in ports.iter().map(|port| port.0).collect::<BTreeSet<_>>() {
+            let mut all = Vec::new();
+            for (vip, (_, port, target)) in vips
+                .iter()
+                .flat_map(|vip| ports.iter().map(move |port| (vip, *port)))
+                .filter(|(_, port)| port.0 == protocol)
+            {
+                let backends = backends.iter().filter(|ip: &&IpAddr| ip.is_ipv4() == vip.is_ipv4());
+                all.push((
+                    SocketAddr::new(vip, port),
+                    backends.map(|ip| SocketAddr::new(*ip, target)).collect(),
+                ));
+            }
+            // No Kubernetes name has an underscore, so this is no other load balancer's.
+            let name = format!("{}_{}", self.service().name, protocol.name());
+            RuleBalancer {
+                name,
+                vpc,
+                protocol,
+                affinity,
+                on_router: self.on_router,
+                vips: all,
+                probes: &probes,
+            }
+            .add(self.view, facts);
+        }
+        checked
+    }
+
+    fn generate_service(
+        &self,
+        generated: &mut Generated<'_>,
+        vips: DualIps,
+        ports: &[Port],
+        facts: &mut Facts,
+    ) -> Outcome {
+        let service = self.service();
+        generated::check_name(&service.name, 63)?;
+        let ports = self.ports.iter().zip(ports).map(|(entry, (protocol, port, target))| {
+            let name = if entry.name.is_empty() {
+                format!("{}-{port}", protocol.name())
+            } else {
+                entry.name.clone()
+            };
+            json!({ "name": name, "protocol": protocol, "port": port, "targetPort": target })
+        });
+        let key = if self.on_router { keys::ROUTER_LB_VIP } else { keys::SWITCH_LB_VIP };
+        let mut body = json!({
+            "metadata": { "annotations": { key: vips.to_string() } },
+            "spec": { "clusterIP": "None", "ipFamilyPolicy": "PreferDualStack", "ports": ports.collect::<Vec<_>>() },
+        });
+        match (self.endpoints, self.selector) {
+            ([], []) => return invalid("the rule needs a selector or endpoints"),
+            ([], selector) => body["spec"]["selector"] = json!(generated::selector(selector)?),
+            _ => {}
+        }
+        generated.apply(facts, service, body)
+    }
+
+    /// The backends that can be probed. The rule works without probes while a Vip has no address.
+    fn probes(
+        &self,
+        generated: &mut Generated<'_>,
+        interfaces: &[Arc<Allocation>],
+        facts: &mut Facts,
+    ) -> (Probes, Outcome) {
+        let (mut probes, mut outcome) = (Probes::new(), Ok(()));
+        if self.meta.annotations.get(keys::SERVICE_HEALTH_CHECK).is_some_and(|value| &**value == "false") {
+            return (probes, outcome);
+        }
+        let mut sources = BTreeMap::new();
+        for interface in interfaces {
+            let source = sources.entry(&interface.subnet).or_insert_with(|| {
+                let name = format!("{}.{}", self.service().name, interface.subnet);
+                let body = json!({ "spec": { "subnet": interface.subnet } });
+                generated.apply(facts, ObjectRef::cluster(Kind::Vip, &*name), body)?;
+                match self.view.vip(&name).and_then(|vip| vip.lease.clone()) {
+                    Some(allocation) => Ok(allocation),
+                    None => {
+                        report::pending(format!("health checks are waiting for the address of Vip {name}"))
+                    }
+                }
+            });
+            match source {
+                Ok(source) => probes.extend(interface.ips().filter_map(|ip| {
+                    Some((
+                        ip,
+                        (interface.port.clone(), source.ips().find(|from| from.is_ipv4() == ip.is_ipv4())?),
+                    ))
+                })),
+                Err(problem) => outcome = Err(problem.clone()),
+            }
+        }
+        (probes, outcome)
+    }
+}

@@ -1,0 +1,81 @@
+//! A load balancer that belongs to one rule.
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+
+use ovsdb::Value;
+
+use crate::compile::rows::{self, RULE_OWNER};
+use crate::compile::{View, balancer};
+use crate::model::facts::{Column, EntryFact, Facts, Gone, MemberFact, RowKey, Table};
+use crate::model::objects::Protocol;
+use crate::model::view::SharedUnit;
+
+/// A backend is taken out after three failed checks, and put back after two good ones.
+const CHECK: [(&str, &str); 4] =
+    [("interval", "2"), ("timeout", "2"), ("failure_count", "3"), ("success_count", "2")];
+
+/// The switch port to probe for a backend, and the source address of the probes.
+pub(in crate::compile) type Probes = BTreeMap<IpAddr, (Arc<str>, IpAddr)>;
+
+pub(in crate::compile) struct RuleBalancer<'a> {
+    pub(in crate::compile) name: String,
+    pub(in crate::compile) vpc: &'a Arc<str>,
+    pub(in crate::compile) protocol: Protocol,
+    pub(in crate::compile) affinity: bool,
+    /// It also serves clients outside the VPC.
+    pub(in crate::compile) on_router: bool,
+    pub(in crate::compile) vips: Vec<(SocketAddr, Vec<SocketAddr>)>,
+    pub(in crate::compile) probes: &'a Probes,
+}
+
+impl RuleBalancer<'_> {
+    /// The row is always on the VPC's switches. On the router alone, it would miss the replies of a backend
+    /// in the client's subnet.
+    pub(in crate::compile) fn add(&self, view: &dyn View, facts: &mut Facts) {
+        let row = RowKey::new(Table::LoadBalancer, &*self.name);
+        let mut mappings = BTreeMap::new();
+        for (vip, backends) in &self.vips {
+            let list = backends.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
+            facts.entries.push(EntryFact {
+                row: row.clone(),
+                key: vip.to_string().into(),
+                value: Some(list.into()),
+            });
+            // OVN leaves out the backends of a checked VIP that it cannot probe.
+            let probes = backends.iter().map(|backend| self.probes.get_key_value(&backend.ip()));
+            let Some(probes) = probes.collect::<Option<Vec<_>>>() else { continue };
+            if !probes.is_empty() && self.protocol != Protocol::Sctp {
+                mappings.extend(
+                    probes.iter().map(|(ip, (port, from))| (host(ip), format!("{port}:{}", host(from)))),
+                );
+                rows::child(Table::HealthCheck, &format!("{}|{vip}", self.name), row.clone(), "health_check")
+                    .whole("vip", Value::string(vip.to_string()))
+                    .keys("options", CHECK)
+                    .ids(&[RULE_OWNER])
+                    .add(facts);
+            }
+        }
+        let flush = (self.protocol == Protocol::Udp).then_some(("ct_flush", "true"));
+        let hashed = if self.affinity { balancer::client_fields(view) } else { Vec::new() };
+        let none = [] as [(&str, &str); 0];
+        rows::root(Table::LoadBalancer, &self.name)
+            .whole("protocol", Value::optional(Some(self.protocol.name())))
+            .whole("selection_fields", Value::strings(hashed))
+            .column("options", Column::map([("reject", "true")].into_iter().chain(flush), none, Gone::Others))
+            .column("ip_port_mappings", Column::map(mappings, none, Gone::Others))
+            .ids(&[RULE_OWNER])
+            .add(facts);
+        let router = self.on_router.then(|| RowKey::new(Table::LogicalRouter, self.vpc.clone()));
+        for holder in balancer::switches(view, self.vpc).into_iter().chain(router) {
+            facts.members.push(MemberFact { row: holder, column: "load_balancer", element: row.clone() });
+        }
+        // Lets a backend reach itself through the VIP.
+        rows::need(facts, SharedUnit::ClusterIps(self.vpc.clone()));
+    }
+}
+
+fn host(ip: &IpAddr) -> String {
+    if ip.is_ipv4() { ip.to_string() } else { format!("[{ip}]") }
+}

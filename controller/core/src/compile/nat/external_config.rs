@@ -1,0 +1,98 @@
+//! The ConfigMap `ovn-external-gw-config`, translated into the objects that connect the default VPC to an
+//! external network: `enableExternal`, node labels, a Subnet and the router's OvnEip.
+
+use std::collections::BTreeMap;
+
+use crds::{keys, names};
+use ipnet::IpNet;
+use serde_json::json;
+
+use crate::compile::report::{self, Outcome, invalid, text};
+use crate::compile::{View, gateway_nodes, rows};
+use crate::model::facts::{Facts, Fields, Gate, Kind, KubeFact, ObjectRef};
+use crate::model::objects::{ConfigMap, EXTERNAL_SETTINGS, Vpc};
+use crate::model::view::Selecting;
+
+fn settings(view: &dyn View) -> Option<&ConfigMap> {
+    let config = view.config();
+    let settings =
+        view.stores().get::<ConfigMap>(&config.external_gateway_config_ns, &EXTERNAL_SETTINGS.into())?;
+    (config.enable_eip_snat && settings.get("enable-external-gw") == Some("true")).then_some(settings)
+}
+
+/// Whether floating IPs are translated on their pods' nodes by default.
+pub(super) fn is_distributed(view: &dyn View) -> bool {
+    settings(view).is_some_and(|settings| settings.get("type") == Some("distributed"))
+}
+
+pub(in crate::compile) fn compile(view: &dyn View, facts: &mut Facts) {
+    let Some(vpc) = view.stores().named::<Vpc>(&view.config().cluster_router) else { return };
+    let settings = settings(view);
+    if let Some(settings) = settings
+        && let Err(problem) = objects(view, settings, vpc, facts)
+    {
+        return rows::warning(
+            facts,
+            &report::reference(settings),
+            &settings.meta.uid,
+            &problem.reason,
+            &problem.message,
+        );
+    }
+    let enabled = settings.is_some();
+    if enabled || vpc.meta.annotations.contains_key(keys::EXTERNAL_GW_CONFIG) {
+        let mark =
+            Fields::Annotations([(keys::EXTERNAL_GW_CONFIG.into(), enabled.then(|| "true".into()))].into());
+        for fields in [mark, Fields::Spec([("enableExternal".into(), enabled.into())].into())] {
+            rows::kube(facts, &report::reference(&**vpc), &vpc.meta.uid, Gate::Now, fields);
+        }
+    }
+}
+
+fn objects(view: &dyn View, settings: &ConfigMap, vpc: &Vpc, facts: &mut Facts) -> Outcome {
+    let subnet = &view.config().external_gateway_switch;
+    let mut create = |kind, name: &str, body| {
+        let object = ObjectRef::cluster(kind, name);
+        facts.kube.push(KubeFact { object, uid: None, gate: Gate::Now, fields: Fields::Created(body) });
+    };
+    if let Some(list) = settings.get("nic-ip") {
+        let Ok(nets) = list.split(',').map(|net| net.trim().parse()).collect::<Result<Vec<IpNet>, _>>()
+        else {
+            return invalid(format!("nic-ip {list:?} is not an address with a prefix length"));
+        };
+        let cidrs: Vec<String> = nets.iter().map(|net| net.trunc().to_string()).collect();
+        let spec = json!({ "cidrBlock": cidrs.join(","), "gateway": text(settings.get("external-gw-addr")) });
+        create(Kind::Subnet, subnet, json!({ "spec": spec }));
+        let address = |v4| text(nets.iter().map(IpNet::addr).find(|ip| ip.is_ipv4() == v4));
+        let owner = json!({ "apiVersion": crds::API_VERSION, "kind": "Vpc", "name": vpc.meta.name, "uid": vpc.meta.uid });
+        let eip = json!({
+            "metadata": { "ownerReferences": [owner] },
+            "spec": {
+                "externalSubnet": subnet, "type": "lrp", "v4Ip": address(true), "v6Ip": address(false),
+                "macAddress": text(settings.get("nic-mac")),
+            },
+        });
+        // Before the Vpc asks for the port, its OvnEip would be deleted as unused.
+        if vpc.spec.enable_external {
+            create(Kind::OvnEip, &names::router_port(&vpc.meta.name, subnet), eip);
+        }
+    }
+    let listed = gateway_nodes(settings.get("external-gw-nodes").unwrap_or_default());
+    if listed.is_empty() {
+        return Ok(());
+    }
+    let labelled = view.selected_nodes(&Selecting::External);
+    for name in listed.iter().chain(labelled.iter()) {
+        let Some(node) = view.node(name) else { continue };
+        let label =
+            BTreeMap::from([(keys::EXTERNAL_GW_LABEL.into(), listed.contains(name).to_string().into())]);
+        rows::kube(
+            facts,
+            &ObjectRef::cluster(Kind::Node, name.clone()),
+            &node.uid,
+            Gate::Now,
+            Fields::Labels(label),
+        );
+    }
+    Ok(())
+}

@@ -1,0 +1,145 @@
+//! NAT on a VPC's router: which OvnEips a rule may use, and the rows that all kinds of rules share.
+
+pub(super) mod external_config;
+pub(super) mod pod;
+pub(super) mod rules;
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use crds::{names, net};
+use ipnet::IpNet;
+use ovsdb::Value;
+
+use super::report::{self, Outcome, conflict, found, invalid, pending};
+use super::rows::{self, RULE_OWNER};
+use super::{balancer, lb_rule};
+use crate::compile::View;
+use crate::model::facts::{Column, EntryFact, Facts, Kind, MemberFact, RowKey, Table};
+use crate::model::links::{Link, OVN_EIP_USERS};
+use crate::model::objects::{Meta, Object, Protocol};
+use crate::model::view::{Allocation, EipType, SharedUnit};
+
+/// The addresses of an OvnEip that the VPC's router can use.
+pub(super) fn eip(view: &dyn View, name: &str, vpc: &Arc<str>) -> Outcome<Arc<Allocation>> {
+    let eip = found(view.ovn_eip(name), "OvnEip", name)?;
+    if eip.kind == Some(EipType::SwitchPort) {
+        return invalid(format!("OvnEip {name} is of type lsp, which cannot be used for NAT"));
+    }
+    let Some(allocation) = eip.lease.clone() else { return pending(format!("OvnEip {name} has no address")) };
+    if let Some(owner) = eip.vpc.as_ref().filter(|owner| *owner != vpc) {
+        return conflict(format!("OvnEip {name} is the router address of Vpc {owner}"));
+    }
+    // Only one router can answer for the address: that of its oldest rule.
+    let oldest = OVN_EIP_USERS.into_iter().filter_map(|kind| {
+        view.stores()
+            .linked_objects(kind, Link::Eip(name.into()))
+            .find_map(|user| Some((user, vpc_of(view, user)?)))
+    });
+    let oldest = oldest.min_by_key(|(user, _)| user.meta().age());
+    if let Some((user, other)) = oldest.filter(|(_, other)| other != vpc && eip.vpc.is_none()) {
+        return conflict(format!("{} already uses OvnEip {name} in Vpc {other}", user.reference()));
+    }
+    connected(view, vpc, &eip.subnet)?;
+    Ok(allocation)
+}
+
+fn vpc_of(view: &dyn View, user: &Object) -> Option<Arc<str>> {
+    match user {
+        Object::RouterLbRule(rule) => lb_rule::router_vpc(view, rule).ok(),
+        _ => rules::target(view, user).ok().map(|target| target.vpc),
+    }
+}
+
+/// Checks that the VPC's router has a port in the external subnet.
+fn connected(view: &dyn View, vpc: &str, subnet: &str) -> Outcome {
+    report::vpc(view, vpc)?;
+    if view.ovn_eip(&names::router_port(vpc, subnet)).is_some_and(|port| port.row) {
+        return Ok(());
+    }
+    report::problem(
+        "ExternalNetworkNotReady",
+        format!(
+            "Vpc {vpc} is not connected to Subnet {subnet}; set its enableExternal or extraExternalSubnets"
+        ),
+    )
+}
+
+/// Checks that no older rule forwards this port of the OvnEip.
+pub(super) fn check_port(view: &dyn View, rule: &Meta, eip: &str, protocol: Protocol, port: u16) -> Outcome {
+    let link = Link::EipPort(eip.into(), protocol, port);
+    let firsts = [Kind::OvnDnatRule, Kind::RouterLbRule]
+        .map(|kind| view.stores().linked_objects(kind, link.clone()).next());
+    match firsts.into_iter().flatten().min_by_key(|first| first.meta().age()) {
+        Some(first) if first.meta().uid != rule.uid => conflict(format!(
+            "{} already uses {} port {port} of OvnEip {eip}",
+            first.reference(),
+            protocol.name()
+        )),
+        _ => Ok(()),
+    }
+}
+
+/// Makes OVN announce the VPC's NAT addresses, so that neighbors notice when one moves between VPCs.
+pub(super) fn announce(vpc: &Arc<str>, eip: &Allocation, facts: &mut Facts) {
+    rows::need(facts, SharedUnit::Announce(vpc.clone(), eip.subnet.clone()));
+}
+
+pub(super) fn announcements(vpc: &str, subnet: &str, facts: &mut Facts) {
+    let switch = RowKey::new(Table::LogicalSwitch, subnet);
+    rows::named(Table::LogicalSwitchPort, &names::switch_port(subnet, vpc), switch, "ports")
+        .keys("options", [("nat-addresses", "router")])
+        .add(facts);
+}
+
+/// Translates the sources in `internal`.
+fn snat(vpc: &str, external: IpAddr, internal: IpNet, facts: &mut Facts) {
+    nat_row(vpc, "snat", external, &rows::net_text(internal)).add(facts);
+}
+
+/// Maps two addresses to each other. With a port, its node does that instead of the gateway node.
+fn floating_ip(
+    vpc: &Arc<str>,
+    external: IpAddr,
+    internal: IpAddr,
+    port: Option<&Allocation>,
+    facts: &mut Facts,
+) {
+    nat_row(vpc, "dnat_and_snat", external, &internal.to_string())
+        .whole("logical_port", Value::optional(port.map(|port| &*port.port)))
+        .whole("external_mac", Value::optional(port.map(|port| &*port.mac)))
+        .column("options", Column::map_without([] as [(&str, &str); 0], &["stateless"]))
+        .add(facts);
+    let value = Some(internal.to_string().into());
+    facts.entries.push(EntryFact { row: hairpin_row(vpc), key: external.to_string().into(), value });
+    rows::need(facts, SharedUnit::FloatingIps(vpc.clone()));
+}
+
+fn nat_row(vpc: &str, kind: &str, external: IpAddr, internal: &str) -> rows::RowBuilder {
+    let key = rows::nat_key(vpc, kind, &external.to_string(), internal);
+    rows::child(Table::Nat, &key, RowKey::new(Table::LogicalRouter, vpc), "nat")
+        .whole("type", Value::string(kind))
+        .whole("external_ip", Value::string(external.to_string()))
+        .whole("logical_ip", Value::string(internal))
+        .ids(&[RULE_OWNER])
+}
+
+fn hairpin_row(vpc: &str) -> RowKey {
+    RowKey::new(Table::LoadBalancer, format!("{vpc}_floating_ips"))
+}
+
+/// Translates the floating IPs on the client's switch. The router would miss the replies of a pod in the
+/// same subnet.
+pub(super) fn hairpin(view: &dyn View, vpc: &str, facts: &mut Facts) {
+    let row = hairpin_row(vpc);
+    rows::root(Table::LoadBalancer, &row.key).ids(&[RULE_OWNER]).add(facts);
+    for switch in balancer::switches(view, vpc) {
+        facts.members.push(MemberFact { row: switch, column: "load_balancer", element: row.clone() });
+    }
+}
+
+/// The external subnet's gateway of an address's family.
+fn external_gateway(view: &dyn View, subnet: &str, like: IpAddr) -> Option<IpAddr> {
+    let gateways = net::parse_dual_ips(&view.subnet(subnet)?.spec.gateway).ok()?;
+    gateways.iter().find(|gateway| gateway.is_ipv4() == like.is_ipv4())
+}

@@ -1,0 +1,224 @@
+//! OvnFip, OvnSnatRule and OvnDnatRule.
+
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+
+use crds::net;
+use ipnet::IpNet;
+use serde_json::{Value, json};
+
+use super::external_config;
+use crate::compile::View;
+use crate::compile::lb_rule::{Probes, RuleBalancer};
+use crate::compile::report::{self, Outcome, conflict, found, invalid, pending, text};
+use crate::compile::rows::{self, RULE_OWNER};
+use crate::model::facts::Facts;
+use crate::model::links::{self, Link};
+use crate::model::objects::{Object, OvnDnatRule, OvnFip, OvnSnatRule, Protocol};
+use crate::model::view::{Allocation, AllocationStatus};
+
+/// The inside of a rule.
+pub(super) struct Target {
+    pub(super) vpc: Arc<str>,
+    /// At most one per family.
+    nets: Vec<IpNet>,
+    /// The port of an IP object.
+    port: Option<Arc<Allocation>>,
+}
+
+/// Both sides of a rule.
+struct Mapping {
+    target: Target,
+    eip: Arc<Allocation>,
+    /// External and internal addresses of the same family.
+    pairs: Vec<(IpAddr, IpNet)>,
+}
+
+pub(super) fn target(view: &dyn View, rule: &Object) -> Outcome<Target> {
+    let (vip, ip_name, subnet, vpc, texts, cidrs) = match rule {
+        Object::OvnFip(rule) => {
+            let spec = &rule.spec;
+            (&*spec.ip_type, &spec.ip_name, "", &spec.vpc, [&spec.v4_ip, &spec.v6_ip], false)
+        }
+        Object::OvnDnatRule(rule) => {
+            let spec = &rule.spec;
+            (&*spec.ip_type, &spec.ip_name, "", &spec.vpc, [&spec.v4_ip, &spec.v6_ip], false)
+        }
+        Object::OvnSnatRule(rule) => {
+            let spec = &rule.spec;
+            ("", &spec.ip_name, &*spec.vpc_subnet, &spec.vpc, [&spec.v4_ip_cidr, &spec.v6_ip_cidr], true)
+        }
+        _ => return invalid("not a NAT rule"),
+    };
+    let vpc_of = |subnet: &str| Ok(report::subnet(view, subnet)?.spec.vpc.as_str().into());
+    let hosts = |allocation: &Allocation| allocation.ips().map(IpNet::from).collect();
+    let target = match (vip, &**ip_name) {
+        (_, "") if !subnet.is_empty() => {
+            let nets =
+                net::parse_dual_cidrs(&report::subnet(view, subnet)?.spec.cidr_block).unwrap_or_default();
+            Target { vpc: vpc_of(subnet)?, nets: nets.iter().collect(), port: None }
+        }
+        (_, "") => {
+            let nets =
+                texts.into_iter().filter(|text| !text.is_empty()).map(|text| match rows::parse_net(text) {
+                    Some(net) if cidrs || net.prefix_len() == net.max_prefix_len() => Ok(net),
+                    _ => invalid(format!(
+                        "{text:?} is not an IP address{}",
+                        if cidrs { " or CIDR" } else { "" }
+                    )),
+                });
+            let nets: Vec<IpNet> = nets.collect::<Outcome<_>>()?;
+            if vpc.is_empty() || nets.is_empty() {
+                return invalid("the rule needs ipName, or vpc and an internal address");
+            }
+            Target { vpc: vpc.as_str().into(), nets, port: None }
+        }
+        ("vip", name) => match &found(view.vip(name), "Vip", name)?.lease {
+            Some(allocation) => {
+                Target { vpc: vpc_of(&allocation.subnet)?, nets: hosts(allocation), port: None }
+            }
+            None => return pending(format!("Vip {name} has no address")),
+        },
+        ("" | "ip", name) => {
+            let held = if let AllocationStatus::Held(allocation) = view.lease(name) {
+                Some(allocation)
+            } else {
+                None
+            };
+            let allocation = found(held, "IP", name)?;
+            Target { vpc: vpc_of(&allocation.subnet)?, nets: hosts(&allocation), port: Some(allocation) }
+        }
+        (other, _) => return invalid(format!("ipType {other:?} is not ip or vip")),
+    };
+    if !vpc.is_empty() && **vpc != *target.vpc {
+        return invalid(format!("the internal address is in Vpc {}, not in {vpc}", target.vpc));
+    }
+    Ok(target)
+}
+
+fn mapping(view: &dyn View, rule: Object, name: &str) -> Outcome<Mapping> {
+    let target = target(view, &rule)?;
+    let eip = super::eip(view, name, &target.vpc)?;
+    let pair = |ip: IpAddr| Some((ip, *target.nets.iter().find(|net| net.addr().is_ipv4() == ip.is_ipv4())?));
+    let pairs: Vec<_> = eip.ips().filter_map(pair).collect();
+    if pairs.is_empty() {
+        return invalid(format!("OvnEip {name} has no address of the internal address's family"));
+    }
+    Ok(Mapping { target, eip, pairs })
+}
+
+impl Mapping {
+    /// Announces the EIP, and routes the traffic of the default VPC, which would leave through a node.
+    fn route(&self, view: &dyn View, only: &str, facts: &mut Facts) {
+        let vpc = &self.target.vpc;
+        super::announce(vpc, &self.eip, facts);
+        for (_, net) in self.pairs.iter().filter(|_| *vpc == view.config().cluster_router) {
+            let Some(gateway) = super::external_gateway(view, &self.eip.subnet, net.addr()) else { continue };
+            let matching = format!("{}.src == {{{net}}}{only}", rows::ip_field(&gateway));
+            let priority =
+                if net.prefix_len() == net.max_prefix_len() { rows::NAT_ADDRESS } else { rows::NAT_CIDR };
+            rows::policy(facts, vpc, priority, &matching, Some(gateway), &[RULE_OWNER]);
+        }
+    }
+}
+
+/// The status fields of all three kinds. `internal` names those of the internal addresses.
+fn status(outcome: &Outcome<Mapping>, internal: [&str; 2]) -> Value {
+    let mapping = outcome.as_ref().ok();
+    let pair = |v4: bool| mapping?.pairs.iter().find(|(ip, _)| ip.is_ipv4() == v4);
+    json!({
+        "ready": mapping.is_some(),
+        "vpc": text(mapping.map(|mapping| &mapping.target.vpc)),
+        "v4Eip": text(pair(true).map(|pair| pair.0)),
+        "v6Eip": text(pair(false).map(|pair| pair.0)),
+        internal[0]: text(pair(true).map(|pair| rows::net_text(pair.1))),
+        internal[1]: text(pair(false).map(|pair| rows::net_text(pair.1))),
+    })
+}
+
+pub(in crate::compile) fn fip(view: &dyn View, rule: &Arc<OvnFip>, facts: &mut Facts) {
+    let name = &*rule.spec.ovn_eip;
+    let outcome = mapping(view, Object::OvnFip(rule.clone()), name).and_then(|mapping| {
+        let first = view.stores().linked::<OvnFip>(Link::Eip(name.into())).next();
+        if let Some(first) = first.filter(|first| first.meta.uid != rule.meta.uid) {
+            return conflict(format!("OvnFip {} already uses OvnEip {name}", first.meta.name));
+        }
+        let distributed = match &*rule.spec.r#type {
+            "" => external_config::is_distributed(view),
+            "distributed" => true,
+            "centralized" => false,
+            other => return invalid(format!("type {other:?} is not centralized or distributed")),
+        };
+        let port = mapping.target.port.as_deref().filter(|_| distributed);
+        for (external, internal) in &mapping.pairs {
+            super::floating_ip(&mapping.target.vpc, *external, internal.addr(), port, facts);
+        }
+        mapping.route(view, "", facts);
+        Ok(mapping)
+    });
+    report::finalizer(facts, &**rule, false);
+    report::status(facts, &**rule, &outcome, status(&outcome, ["v4Ip", "v6Ip"]));
+}
+
+pub(in crate::compile) fn snat(view: &dyn View, rule: &Arc<OvnSnatRule>, facts: &mut Facts) {
+    let outcome = mapping(view, Object::OvnSnatRule(rule.clone()), &rule.spec.ovn_eip).inspect(|mapping| {
+        for (external, internal) in &mapping.pairs {
+            super::snat(&mapping.target.vpc, *external, *internal, facts);
+        }
+        mapping.route(view, "", facts);
+    });
+    report::finalizer(facts, &**rule, false);
+    report::status(facts, &**rule, &outcome, status(&outcome, ["v4IpCidr", "v6IpCidr"]));
+}
+
+pub(in crate::compile) fn dnat(view: &dyn View, rule: &Arc<OvnDnatRule>, facts: &mut Facts) {
+    let spec = &rule.spec;
+    let outcome = mapping(view, Object::OvnDnatRule(rule.clone()), &spec.ovn_eip).and_then(|mapping| {
+        let (Some(protocol), Some(from), Some(to)) = (
+            Protocol::parse(&spec.protocol),
+            links::port(&spec.external_port),
+            links::port(&spec.internal_port),
+        ) else {
+            return invalid(
+                "externalPort and internalPort must be 1 to 65535, and protocol tcp, udp or sctp",
+            );
+        };
+        super::check_port(view, &rule.meta, &spec.ovn_eip, protocol, from)?;
+        let vip =
+            |(ip, net): &(IpAddr, IpNet)| (SocketAddr::new(*ip, from), vec![SocketAddr::new(net.addr(), to)]);
+        RuleBalancer {
+            name: balancer_name(view, &rule.meta.name),
+            vpc: &mapping.target.vpc,
+            protocol,
+            affinity: false,
+            on_router: true,
+            vips: mapping.pairs.iter().map(vip).collect(),
+            probes: &Probes::new(),
+        }
+        .add(view, facts);
+        mapping.route(view, &format!(" && {}.src == {to}", protocol.name()), facts);
+        Ok(mapping)
+    });
+    let mut status = status(&outcome, ["v4Ip", "v6Ip"]);
+    for (field, value) in [
+        ("externalPort", &spec.external_port),
+        ("internalPort", &spec.internal_port),
+        ("protocol", &spec.protocol),
+        ("ipName", &spec.ip_name),
+    ] {
+        status[field] = json!(value);
+    }
+    report::finalizer(facts, &**rule, false);
+    report::status(facts, &**rule, &outcome, status);
+}
+
+/// The rule's name, as in Kube-OVN, unless the load balancer of a VPC could have it.
+fn balancer_name(view: &dyn View, rule: &str) -> String {
+    let cluster =
+        view.config().cluster_load_balancers.as_flattened().iter().any(|name| rule.starts_with(&**name));
+    if cluster || (rule.starts_with("vpc-") && rule.contains("-load")) {
+        format!("dnat_{rule}")
+    } else {
+        rule.into()
+    }
+}

@@ -1,0 +1,126 @@
+//! The outcome of an object's unit, as its status, conditions and events.
+
+use std::sync::Arc;
+
+use serde_json::Value;
+
+use super::rows::{self, NOT_YET};
+use crate::compile::View;
+use crate::model::facts::{Facts, Fields, Gate, ObjectRef};
+use crate::model::kinds::Typed;
+use crate::model::objects::Payload;
+use crate::model::validate::{excerpt, summary};
+use crate::model::view::{SubnetView, VpcView};
+
+const PENDING: &str = "Pending";
+
+/// Why an object is not ready.
+#[derive(Clone, Debug)]
+pub(super) struct Problem {
+    pub(super) reason: Arc<str>,
+    pub(super) message: String,
+}
+
+impl Problem {
+    pub(super) fn is_pending(&self) -> bool {
+        *self.reason == *PENDING
+    }
+}
+
+pub(super) type Outcome<T = ()> = Result<T, Problem>;
+
+pub(super) fn problem<T>(reason: &str, message: impl Into<String>) -> Outcome<T> {
+    Err(Problem { reason: reason.into(), message: excerpt(&message.into(), 1000) })
+}
+
+pub(super) fn invalid<T>(message: impl Into<String>) -> Outcome<T> {
+    problem("InvalidSpec", message)
+}
+
+pub(super) fn conflict<T>(message: impl Into<String>) -> Outcome<T> {
+    problem("Conflict", message)
+}
+
+/// Something that normally passes, and so causes no warning.
+pub(super) fn pending<T>(message: impl Into<String>) -> Outcome<T> {
+    problem(PENDING, message)
+}
+
+/// An object that a spec refers to.
+pub(super) fn found<T>(object: Option<T>, kind: &str, name: &str) -> Outcome<T> {
+    match object {
+        Some(object) => Ok(object),
+        None if name.is_empty() => invalid(format!("the spec names no {kind}")),
+        None => problem("NotFound", format!("{kind} {name} does not exist")),
+    }
+}
+
+/// A subnet that can be used.
+pub(super) fn subnet(view: &dyn View, name: &str) -> Outcome<Arc<SubnetView>> {
+    let subnet = found(view.subnet(name), "Subnet", name)?;
+    match &subnet.invalid {
+        Some((_, message)) => invalid(format!("Subnet {name} cannot be used: {message}")),
+        None => Ok(subnet),
+    }
+}
+
+/// A Vpc that has a router.
+pub(super) fn vpc(view: &dyn View, name: &str) -> Outcome<Arc<VpcView>> {
+    let vpc = found(view.vpc(name), "Vpc", name)?;
+    if vpc.mirrored || vpc.never_accepted {
+        return invalid(format!("Vpc {name} has no router that Weir manages"));
+    }
+    Ok(vpc)
+}
+
+pub(super) fn reference<T: Typed + Payload>(object: &T) -> ObjectRef {
+    ObjectRef::namespaced(T::KIND, object.meta().namespace.clone(), object.meta().name.clone())
+}
+
+/// States the `Ready` condition and the fields of `status`. Success waits for the unit's rows.
+pub(super) fn status<T: Typed + Payload, V>(
+    facts: &mut Facts,
+    object: &T,
+    outcome: &Outcome<V>,
+    status: Value,
+) {
+    let (object, uid) = (reference(object), &object.meta().uid);
+    let (gate, why) = match outcome {
+        Ok(_) => (Gate::Committed, ("ReconcileSuccess", "")),
+        Err(problem) => (Gate::Now, (&*problem.reason, &*problem.message)),
+    };
+    if outcome.as_ref().is_err_and(|problem| !problem.is_pending()) {
+        rows::warning(facts, &object, uid, why.0, why.1);
+    }
+    rows::condition(facts, &object, uid, gate, ("Ready", outcome.is_ok()), why);
+    let fields =
+        status.as_object().into_iter().flatten().map(|(key, value)| (key.as_str().into(), value.clone()));
+    rows::kube(facts, &object, uid, gate, Fields::Status(fields.collect()));
+}
+
+/// States the `Degraded` condition: the parts of the spec that have no effect.
+pub(super) fn degraded<T: Typed + Payload, V>(
+    facts: &mut Facts,
+    object: &T,
+    outcome: &Outcome<V>,
+    notes: &[&str],
+) {
+    let (object, uid) = (reference(object), &object.meta().uid);
+    let gate = if outcome.is_ok() { Gate::Committed } else { Gate::Now };
+    let message = summary(notes);
+    let why = message.as_deref().map_or(("AllFieldsApplied", ""), |message| (NOT_YET, message));
+    rows::condition(facts, &object, uid, gate, ("Degraded", message.is_some()), why);
+    if message.is_some() {
+        rows::warning(facts, &object, uid, why.0, why.1);
+    }
+}
+
+/// Whether the object has Weir's finalizer. Rules need none, but Kube-OVN leaves its own on them.
+pub(super) fn finalizer<T: Typed + Payload>(facts: &mut Facts, object: &T, held: bool) {
+    rows::kube(facts, &reference(object), &object.meta().uid, Gate::Now, Fields::Finalizer(held));
+}
+
+/// An optional value as text.
+pub(super) fn text(value: Option<impl ToString>) -> String {
+    value.map(|value| value.to_string()).unwrap_or_default()
+}

@@ -1,0 +1,242 @@
+//! A SecurityGroup: its port group, ACLs and address sets.
+//!
+//! A port that names any group is also in the deny-all group, below the groups' rules. Pods put themselves
+//! into all of these ([`join`]), in the transaction that creates their port.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use crds::net::Family;
+use crds::{SecurityGroupRule, keys, names};
+use ipnet::IpNet;
+use serde_json::json;
+
+use super::acl::{self, Direction, FAMILIES};
+use super::report::{self, Outcome, conflict, found, invalid};
+use super::rows::{self, DEFAULT_TIER};
+use crate::compile::View;
+use crate::model::facts::{EntryFact, Facts, ObjectRef, RowKey, SECURITY_GROUP, Table};
+use crate::model::links::Link;
+use crate::model::objects::SecurityGroup;
+use crate::model::port_options::{self, PortVip};
+use crate::model::validate::summary;
+use crate::model::view::{Allocation, PodView, SharedUnit};
+
+const DENY_ALL: &str = "kubeovn_deny_all";
+/// ACL priorities. A rule's is `RULES` minus its own.
+const RULES: i64 = 18484;
+const BASE: i64 = 2005;
+const SAME_GROUP: i64 = 2004;
+const DENY: i64 = 2003;
+
+fn port_group(name: &str) -> RowKey {
+    RowKey::new(Table::PortGroup, format!("{SECURITY_GROUP}{}", names::dot_form(name)))
+}
+
+fn address_set(name: &str, family: Family) -> RowKey {
+    let version = if family == Family::V4 { 4 } else { 6 };
+    RowKey::new(Table::AddressSet, format!("{}.associated.v{version}", port_group(name).key))
+}
+
+/// Checks that the group exists and owns its name in OVN.
+fn served(view: &dyn View, name: &str) -> Outcome {
+    found(view.stores().named::<SecurityGroup>(name), "SecurityGroup", name)?;
+    match view.stores().linked::<SecurityGroup>(Link::DotForm(names::dot_form(name).into())).next() {
+        Some(first) if *first.meta.name != *name => conflict(format!(
+            "SecurityGroups {name} and {} have the same port group name; rename one",
+            first.meta.name
+        )),
+        _ => Ok(()),
+    }
+}
+
+pub(super) fn compile(view: &dyn View, group: &SecurityGroup, facts: &mut Facts) {
+    let served = served(view, &group.meta.name);
+    let name = served.is_ok().then(|| port_group(&group.meta.name).key);
+    let outcome = served.and_then(|()| rows(view, group, facts));
+    let status = json!({
+        "portGroup": name.unwrap_or_default(),
+        "allowSameGroupTraffic": group.spec.allow_same_group_traffic,
+        "ingressLastSyncSuccess": outcome.is_ok(),
+        "egressLastSyncSuccess": outcome.is_ok(),
+    });
+    report::status(facts, group, &outcome, status);
+}
+
+/// Adds the valid rules and reports the others.
+fn rows(view: &dyn View, group: &SecurityGroup, facts: &mut Facts) -> Outcome {
+    let (name, spec) = (&*group.meta.name, &group.spec);
+    let row = port_group(name);
+    add_group(name, facts);
+    rows::need(facts, SharedUnit::DenyAll);
+    for family in FAMILIES {
+        rows::root(Table::AddressSet, &address_set(name, family).key).ids(&[("sg", name)]).add(facts);
+    }
+    let tier = DEFAULT_TIER + i64::from(spec.tier == 1);
+    let (mut reason, mut problems) = (None, Vec::new());
+    for (direction, field, rules) in [
+        (Direction::Ingress, "ingressRules", &spec.ingress_rules),
+        (Direction::Egress, "egressRules", &spec.egress_rules),
+    ] {
+        let mut acls = Vec::new();
+        for family in FAMILIES.into_iter().filter(|_| spec.allow_same_group_traffic) {
+            let peers =
+                format!("{}.{} == ${}", acl::ip(family), sides(direction).0, address_set(name, family).key);
+            acls.push((SAME_GROUP, peers, "allow-related"));
+        }
+        for (index, rule) in rules.iter().enumerate() {
+            let priority = RULES - i64::from(rule.priority.clamp(1, 16384));
+            match parse(view, direction, rule, spec.tier) {
+                Ok((matching, action)) => acls.push((priority, matching, action)),
+                Err(problem) => {
+                    // A missing group has no members to drop. Any other rule that may have been meant to drop does.
+                    let drops = !["allow", "pass"].contains(&&*rule.policy) && &*problem.reason != "NotFound";
+                    acls.extend(drops.then(|| (priority, "ip".to_owned(), "drop")));
+                    let effect = if drops { "it drops all traffic" } else { "it is ignored" };
+                    problems.push(format!("{field}[{index}]: {}, so {effect}", problem.message));
+                    reason.get_or_insert(problem.reason);
+                }
+            }
+        }
+        // Of two rules with the same priority and match, the first stated counts.
+        acls.sort_by_key(|(.., action)| *action != "drop");
+        for (priority, matching, action) in acls {
+            add_acl(&row, direction, (tier, priority), &matching, action, facts);
+        }
+    }
+    reason.zip(summary(&problems)).map_or(Ok(()), |(reason, message)| report::problem(&reason, message))
+}
+
+/// The match fields of the remote and the local address.
+fn sides(direction: Direction) -> (&'static str, &'static str) {
+    if direction == Direction::Ingress { ("src", "dst") } else { ("dst", "src") }
+}
+
+/// The match and action of a rule.
+fn parse(
+    view: &dyn View,
+    direction: Direction,
+    rule: &SecurityGroupRule,
+    tier: i32,
+) -> Outcome<(String, &'static str)> {
+    let action = match &*rule.policy {
+        "allow" => "allow-related",
+        "drop" => "drop",
+        "pass" if tier == 0 => "pass",
+        other => return invalid(format!("policy {other:?} is not allow, drop or, in tier 0, pass")),
+    };
+    if rule.priority < 1 {
+        return invalid("priority must be between 1 and 16384");
+    }
+    let (family, icmp) = match &*rule.ip_version {
+        "ipv4" => (Family::V4, "icmp4"),
+        "ipv6" => (Family::V6, "icmp6"),
+        other => return invalid(format!("ipVersion {other:?} is not ipv4 or ipv6")),
+    };
+    let address = |field: &str, text: &str| match rows::parse_net(text) {
+        Some(net) if Family::of(&net.addr()) == family => Ok(net.to_string()),
+        _ => invalid(format!("{field} {text:?} is not an {family} address or CIDR")),
+    };
+    let remote = match &*rule.remote_type {
+        "address" => address("remoteAddress", &rule.remote_address)?,
+        "securityGroup" => {
+            served(view, &rule.remote_security_group)?;
+            format!("${}", address_set(&rule.remote_security_group, family).key)
+        }
+        other => return invalid(format!("remoteType {other:?} is not address or securityGroup")),
+    };
+    let (ip, (far, near)) = (acl::ip(family), sides(direction));
+    let mut clauses = vec![format!("{ip}.{far} == {remote}")];
+    if !rule.local_address.is_empty() {
+        clauses.push(format!("{ip}.{near} == {}", address("localAddress", &rule.local_address)?));
+    }
+    match &*rule.protocol {
+        "" | "all" => {}
+        "icmp" => clauses.push(icmp.into()),
+        protocol @ ("tcp" | "udp") => {
+            let ports = |field: &str, side: &str, first: i32, last: i32| match 1 <= first && first <= last {
+                true => Ok(format!("{first} <= {protocol}.{side} <= {last}")),
+                false => invalid(format!("{field}Min and {field}Max must be a range within 1 to 65535")),
+            };
+            clauses.push(ports("portRange", "dst", rule.port_range_min, rule.port_range_max)?);
+            let (first, last) = (rule.source_port_range_min, rule.source_port_range_max);
+            if (first, last) != (0, 0) {
+                clauses.push(ports("sourcePortRange", "src", first, last)?);
+            }
+        }
+        other => return invalid(format!("protocol {other:?} is not all, icmp, tcp or udp")),
+    }
+    Ok((clauses.join(" && "), action))
+}
+
+fn add_group(name: &str, facts: &mut Facts) {
+    rows::root(Table::PortGroup, &port_group(name).key)
+        .ids(&[("type", "security_group"), ("sg", name)])
+        .add(facts);
+}
+
+/// As in Kube-OVN, egress rules apply before load balancing, so they see VIPs.
+fn add_acl(
+    group: &RowKey,
+    direction: Direction,
+    rank: (i64, i64),
+    matching: &str,
+    action: &str,
+    facts: &mut Facts,
+) {
+    let lport = if direction == Direction::Ingress { "to-lport" } else { "from-lport" };
+    acl::row(group, lport, rank, &direction.of_group(group, matching), action).add(facts);
+}
+
+/// Drops what no rule allows, except neighbor discovery, DHCP and VRRP.
+pub(super) fn deny_all(facts: &mut Facts) {
+    let group = port_group(DENY_ALL);
+    add_group(DENY_ALL, facts);
+    for (direction, discovery, dhcp) in [
+        (Direction::Ingress, "130, 134, 135, 136", [("ip4", 67, 68), ("ip6", 547, 546)]),
+        (Direction::Egress, "130, 133, 135, 136", [("ip4", 68, 67), ("ip6", 546, 547)]),
+    ] {
+        let dhcp = dhcp.map(|(ip, from, to)| format!("{ip} && udp.src == {from} && udp.dst == {to}"));
+        let discovery = format!("icmp6.type == {{{discovery}}} && icmp6.code == 0 && ip.ttl == 255");
+        let allowed = [&dhcp[..], &[discovery, "ip.proto == 112".into()]].concat();
+        for tier in [DEFAULT_TIER, DEFAULT_TIER + 1] {
+            add_acl(&group, direction, (tier, DENY), "ip", "drop", facts);
+            for matching in &allowed {
+                add_acl(&group, direction, (tier, BASE), matching, "allow-related", facts);
+            }
+        }
+    }
+}
+
+/// Puts a port into the groups that its annotation names. A missing group allows nothing.
+pub(super) fn join(
+    view: &dyn View,
+    object: &ObjectRef,
+    pod: &PodView,
+    allocation: &Allocation,
+    facts: &mut Facts,
+) {
+    let list = pod.requests.get(keys::SECURITY_GROUPS).map_or("", |list| &**list);
+    for name in list.split(',').map(str::trim).filter(|name| !name.is_empty()) {
+        rows::need(facts, SharedUnit::DenyAll);
+        facts.members.push(rows::member(&port_group(DENY_ALL).key, &allocation.port));
+        if let Err(problem) = served(view, name) {
+            let message =
+                format!("annotation {}: {}, so it allows no traffic", keys::SECURITY_GROUPS, problem.message);
+            rows::warning(facts, object, &pod.uid, "PodSecurityUpdateFailed", &message);
+            continue;
+        }
+        facts.members.push(rows::member(&port_group(name).key, &allocation.port));
+        let vips = port_options::vips(&pod.requests).flatten().map(|vip| match vip {
+            PortVip::Address(ip) => (ip, ip.to_string()),
+            PortVip::Cidr(net) => (net.addr(), IpNet::trunc(&net).to_string()),
+        });
+        for (ip, text) in allocation.ips().map(|ip: IpAddr| (ip, ip.to_string())).chain(vips) {
+            facts.entries.push(EntryFact {
+                row: address_set(name, Family::of(&ip)),
+                key: Arc::from(text),
+                value: None,
+            });
+        }
+    }
+}

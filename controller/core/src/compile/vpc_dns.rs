@@ -1,0 +1,166 @@
+//! A VpcDns: a CoreDNS Deployment in the VPC, and the SwitchLBRule in front of it. The pods reach the API
+//! server through a second interface in the default VPC.
+
+use std::net::IpAddr;
+
+use crds::{keys, net};
+use ipnet::IpNet;
+use serde_json::json;
+
+use super::generated::{self, Generated};
+use super::report::{self, Outcome, conflict, found, invalid, pending, problem};
+use crate::compile::View;
+use crate::model::facts::{Facts, Kind, ObjectRef};
+use crate::model::links::Link;
+use crate::model::objects::{ConfigMap, DNS_SETTINGS, Nad, Object, Parsed, ServiceSpec, VpcDns};
+
+pub(super) fn compile(view: &dyn View, dns: &VpcDns, facts: &mut Facts) {
+    let active = generate(view, dns, facts);
+    let namespace = &view.config().namespace;
+    let outcome = active.clone().and_then(|name| {
+        if generated::pods(view, namespace, &dns.meta).iter().any(|pod| pod.ready) {
+            return Ok(());
+        }
+        pending(format!("Deployment {namespace}/{name} has no ready pod; see its events, and check that the ServiceAccount vpc-dns exists"))
+    });
+    report::status(facts, dns, &outcome, json!({ "active": active.is_ok() }));
+}
+
+/// Returns the name of the Deployment and the rule.
+fn generate(view: &dyn View, dns: &VpcDns, facts: &mut Facts) -> Outcome<String> {
+    let (spec, stores, namespace) = (&dns.spec, view.stores(), &view.config().namespace);
+    let config_map = |name: &str| {
+        found(stores.get::<ConfigMap>(namespace, &name.into()), "ConfigMap", &format!("{namespace}/{name}"))
+    };
+    let mut generated = Generated::new(view, dns);
+    let settings = config_map(DNS_SETTINGS)?;
+    let first = stores.linked::<VpcDns>(Link::Vpc(spec.vpc.as_str().into())).next();
+    if let Some(first) = first.filter(|first| first.meta.uid != dns.meta.uid) {
+        generated.prune(facts);
+        return conflict(format!("VpcDns {} already serves Vpc {}", first.meta.name, spec.vpc));
+    }
+    if settings.get("enable-vpc-dns") == Some("false") {
+        generated.prune(facts);
+        return problem(
+            "IneffectiveValue",
+            format!("ConfigMap {namespace}/{DNS_SETTINGS} sets enable-vpc-dns to false"),
+        );
+    }
+    let setting = |key: &str| match settings.get(key) {
+        Some(value) => Ok(value),
+        None => invalid(format!("ConfigMap {namespace}/{DNS_SETTINGS} has no {key}")),
+    };
+    report::vpc(view, &spec.vpc)?;
+    if report::subnet(view, &spec.subnet)?.spec.vpc != spec.vpc {
+        return invalid(format!("Subnet {} is not in Vpc {}", spec.subnet, spec.vpc));
+    }
+    let corefile = if spec.corefile.is_empty() { "vpc-dns-corefile" } else { &spec.corefile };
+    config_map(corefile)?;
+    let image = match stores.object(&ObjectRef::namespaced(Kind::Deployment, "kube-system", "coredns")) {
+        Some(Object::Workload(_, cluster)) => settings.get("coredns-image").unwrap_or(&cluster.image),
+        _ => setting("coredns-image")?,
+    };
+    let provider = setting("nad-provider")?;
+    let [nad, nad_namespace, "ovn"] = provider.split('.').collect::<Vec<_>>()[..] else {
+        return invalid(format!(
+            "ConfigMap {namespace}/{DNS_SETTINGS}: nad-provider must be NAME.NAMESPACE.ovn"
+        ));
+    };
+    let network = format!("{nad_namespace}/{nad}");
+    found(stores.get::<Nad>(&nad_namespace.into(), &nad.into()), "NetworkAttachmentDefinition", &network)?;
+    let subnets = view.vpc_subnets(&view.config().cluster_router);
+    let Some(subnet) =
+        subnets.iter().find(|name| view.subnet(name).is_some_and(|it| it.spec.provider == provider))
+    else {
+        return problem("NotFound", format!("no Subnet of the default VPC has the provider {provider}"));
+    };
+    let (api, via) = api_route(view, settings, subnet)?;
+
+    let name = format!("vpc-dns-{}", dns.meta.name);
+    generated::check_name(&name, 59)?;
+    let ports = [("dns", 53, "UDP"), ("dns-tcp", 53, "TCP"), ("metrics", 9153, "TCP")];
+    let labels = json!({ keys::VPC_DNS_LABEL: "true" });
+    let rule = json!({
+        "metadata": { "labels": labels, "annotations": { keys::LOGICAL_ROUTER: spec.vpc } },
+        "spec": {
+            "vip": setting("coredns-vip")?,
+            "namespace": namespace,
+            "selector": [format!("k8s-app:{name}")],
+            "ports": ports.map(|(name, port, protocol)| json!({ "name": name, "port": port, "protocol": protocol })),
+        },
+    });
+    let selector = json!({ "matchLabels": { "k8s-app": name } });
+    // The rule's health checks stand in for probes, which would need --enable-tproxy.
+    let template = json!({
+        "metadata": {
+            "labels": { "k8s-app": name, keys::OWNER_UID_LABEL: dns.meta.uid },
+            "annotations": {
+                keys::LOGICAL_SWITCH: spec.subnet,
+                keys::NETWORKS: network,
+                keys::pod_key(provider, "logical_switch"): subnet,
+                keys::pod_key(provider, "routes"): json!([{ "dst": IpNet::from(api), "gw": via }]).to_string(),
+            },
+        },
+        "spec": {
+            "serviceAccountName": "vpc-dns",
+            "dnsPolicy": "Default",
+            "nodeSelector": { "kubernetes.io/os": "linux" },
+            "topologySpreadConstraints": [{
+                "maxSkew": 1, "topologyKey": "kubernetes.io/hostname", "whenUnsatisfiable": "ScheduleAnyway",
+                "labelSelector": selector,
+            }],
+            "containers": [{
+                "name": "coredns",
+                "image": image,
+                "imagePullPolicy": "IfNotPresent",
+                "args": ["-conf", "/etc/coredns/Corefile"],
+                "env": [
+                    { "name": "KUBERNETES_SERVICE_HOST", "value": api },
+                    { "name": "KUBERNETES_SERVICE_PORT", "value": settings.get("k8s-service-port").unwrap_or("443") },
+                ],
+                "ports": ports.map(|(name, port, protocol)| json!({ "name": name, "containerPort": port, "protocol": protocol })),
+                "resources": { "requests": { "cpu": "10m", "memory": "70Mi" } },
+                "securityContext": {
+                    "allowPrivilegeEscalation": false,
+                    "readOnlyRootFilesystem": true,
+                    "capabilities": { "add": ["NET_BIND_SERVICE"], "drop": ["ALL"] },
+                },
+                "volumeMounts": [{ "name": "config", "mountPath": "/etc/coredns", "readOnly": true }],
+            }],
+            "volumes": [{ "name": "config", "configMap": { "name": corefile } }],
+        },
+    });
+    let replicas = if spec.replicas == 0 { 2 } else { spec.replicas };
+    let deployment = json!({
+        "metadata": { "labels": labels },
+        "spec": { "replicas": replicas, "selector": selector, "template": template },
+    });
+    generated.apply(facts, ObjectRef::cluster(Kind::SwitchLbRule, &*name), rule)?;
+    generated.apply(facts, ObjectRef::namespaced(Kind::Deployment, namespace.clone(), &*name), deployment)?;
+    generated.prune(facts);
+    Ok(name)
+}
+
+/// The API server's address, and the subnet's gateway that leads to it.
+fn api_route(view: &dyn View, settings: &ConfigMap, subnet: &str) -> Outcome<(IpAddr, IpAddr)> {
+    let api = match settings.get("k8s-service-host") {
+        Some(text) => {
+            text.parse().or_else(|_| invalid(format!("k8s-service-host {text:?} is not an IP address")))?
+        }
+        None => {
+            let service = view.stores().get::<Parsed<ServiceSpec>>(&"default".into(), &"kubernetes".into());
+            *found(
+                service.and_then(|service| service.spec.cluster_ips.first()),
+                "Service",
+                "default/kubernetes",
+            )?
+        }
+    };
+    let gateways = net::parse_dual_ips(report::subnet(view, subnet)?.gateway()).unwrap_or_default();
+    match gateways.iter().find(|gateway| gateway.is_ipv4() == api.is_ipv4()) {
+        Some(gateway) => Ok((api, gateway)),
+        None => {
+            invalid(format!("Subnet {subnet} has no gateway of the family of the API server's address {api}"))
+        }
+    }
+}

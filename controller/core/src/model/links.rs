@@ -1,0 +1,95 @@
+//! What objects refer to. The stores index objects by their links, so that a unit finds the users of an
+//! object, or its rivals, without reading a whole kind.
+
+use std::net::IpAddr;
+use std::num::NonZeroU16;
+use std::sync::Arc;
+
+use crds::{keys, names, net};
+
+use super::facts::Kind;
+use super::objects::{Object, Protocol};
+
+/// Something that an object refers to or claims.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Link {
+    /// The UID of the object that it was generated for.
+    Owner(Arc<str>),
+    /// An OvnEip or IptablesEIP.
+    Eip(Arc<str>),
+    /// A port of one.
+    EipPort(Arc<str>, Protocol, u16),
+    /// A VpcNatGateway.
+    Gateway(Arc<str>),
+    /// A QoSPolicy.
+    Qos(Arc<str>),
+    /// The VPC whose egress it steers, or whose DNS it serves; empty for the default VPC.
+    Vpc(Arc<str>),
+    /// A VIP, or the EIP of a pod.
+    Address(IpAddr),
+    /// A name in OVN, where dashes and dots are the same.
+    DotForm(Arc<str>),
+}
+
+/// The kinds whose [`Link::Eip`] is an OvnEip.
+pub(crate) const OVN_EIP_USERS: [Kind; 4] =
+    [Kind::OvnFip, Kind::OvnSnatRule, Kind::OvnDnatRule, Kind::RouterLbRule];
+
+/// Parses a port number.
+pub(crate) fn port(text: &str) -> Option<u16> {
+    text.trim().parse().ok().map(NonZeroU16::get)
+}
+
+pub(crate) fn of(object: &Object) -> Vec<Link> {
+    let meta = object.meta();
+    let eip = |name: &str| Link::Eip(name.into());
+    let eip_port = |name: &str, protocol: &str, port: Option<u16>| {
+        Some(Link::EipPort(name.into(), Protocol::parse(protocol)?, port?))
+    };
+    let addresses = |text: &str| net::parse_dual_ips(text).unwrap_or_default().iter().map(Link::Address);
+    let mut links = Vec::new();
+    match object {
+        Object::Pod(_) => {
+            links.extend(meta.labels.get(keys::OWNER_UID_LABEL).cloned().map(Link::Owner));
+            links.extend(meta.annotations.get(keys::EIP).into_iter().flat_map(|text| addresses(text)));
+        }
+        Object::SecurityGroup(_) => links.push(Link::DotForm(names::dot_form(&meta.name).into())),
+        Object::SwitchLbRule(rule) => links.extend(addresses(&rule.spec.vip)),
+        Object::RouterLbRule(rule) => {
+            links.push(eip(&rule.spec.ovn_eip));
+            let ports = rule.spec.ports.iter();
+            links.extend(
+                ports.filter_map(|p| eip_port(&rule.spec.ovn_eip, &p.protocol, p.port.try_into().ok())),
+            );
+        }
+        Object::VpcDns(dns) => links.push(Link::Vpc(dns.spec.vpc.as_str().into())),
+        Object::OvnFip(rule) => links.push(eip(&rule.spec.ovn_eip)),
+        Object::OvnSnatRule(rule) => links.push(eip(&rule.spec.ovn_eip)),
+        Object::OvnDnatRule(rule) => {
+            links.push(eip(&rule.spec.ovn_eip));
+            links.extend(eip_port(&rule.spec.ovn_eip, &rule.spec.protocol, port(&rule.spec.external_port)));
+        }
+        Object::VpcNatGateway(gateway) => {
+            let spec = &gateway.spec;
+            let steers = !spec.internal_subnets.is_empty() || !spec.internal_cidrs.is_empty();
+            links.push(Link::Qos(spec.qos_policy.as_str().into()));
+            links.extend(steers.then(|| Link::Vpc(spec.vpc.as_str().into())));
+        }
+        Object::IptablesEip(eip) => {
+            links.push(Link::Gateway(eip.spec.nat_gw_dp.as_str().into()));
+            links.push(Link::Qos(eip.spec.qos_policy.as_str().into()));
+        }
+        Object::IptablesFipRule(rule) => links.push(eip(&rule.spec.eip)),
+        Object::IptablesSnatRule(rule) => links.push(eip(&rule.spec.eip)),
+        Object::IptablesDnatRule(rule) => {
+            links.push(eip(&rule.spec.eip));
+            links.extend(eip_port(&rule.spec.eip, &rule.spec.protocol, port(&rule.spec.external_port)));
+        }
+        Object::VpcEgressGateway(gateway) => links.push(Link::Vpc(gateway.spec.vpc.as_str().into())),
+        _ => {}
+    }
+    if meta.annotations.contains_key(keys::APPLIED_HASH) {
+        links.extend(meta.owners.iter().map(|owner| Link::Owner(owner.uid.clone())));
+    }
+    links
+}

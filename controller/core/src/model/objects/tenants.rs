@@ -1,0 +1,55 @@
+//! The objects that give a VPC its security groups, load balancers, DNS, NAT and gateways.
+
+use std::collections::BTreeMap;
+
+use super::{Custom, Parsed};
+
+/// See [`crds::SecurityGroup`].
+pub type SecurityGroup = Custom<crds::SecurityGroupSpec, crds::SecurityGroupStatus>;
+/// See [`crds::SwitchLbRule`].
+pub type SwitchLbRule = Custom<crds::SwitchLbRuleSpec, crds::LbRuleStatus>;
+/// See [`crds::RouterLbRule`].
+pub type RouterLbRule = Custom<crds::RouterLbRuleSpec, crds::LbRuleStatus>;
+/// See [`crds::VpcDns`].
+pub type VpcDns = Custom<crds::VpcDnsSpec, crds::VpcDnsStatus>;
+/// See [`crds::OvnFip`].
+pub type OvnFip = Custom<crds::OvnFipSpec, crds::OvnFipStatus>;
+/// See [`crds::OvnSnatRule`].
+pub type OvnSnatRule = Custom<crds::OvnSnatRuleSpec, crds::OvnSnatRuleStatus>;
+/// See [`crds::OvnDnatRule`].
+pub type OvnDnatRule = Custom<crds::OvnDnatRuleSpec, crds::OvnDnatRuleStatus>;
+/// See [`crds::VpcNatGateway`].
+pub type VpcNatGateway = Custom<crds::VpcNatGatewaySpec, crds::VpcNatGatewayStatus>;
+/// See [`crds::IptablesEip`].
+pub type IptablesEip = Custom<crds::IptablesEipSpec, crds::IptablesEipStatus>;
+/// See [`crds::IptablesFipRule`].
+pub type IptablesFipRule = Custom<crds::IptablesFipRuleSpec, crds::IptablesFipRuleStatus>;
+/// See [`crds::IptablesDnatRule`].
+pub type IptablesDnatRule = Custom<crds::IptablesDnatRuleSpec, crds::IptablesDnatRuleStatus>;
+/// See [`crds::IptablesSnatRule`].
+pub type IptablesSnatRule = Custom<crds::IptablesSnatRuleSpec, crds::IptablesSnatRuleStatus>;
+/// See [`crds::QosPolicy`].
+pub type QosPolicy = Custom<crds::QosPolicySpec, crds::QosPolicyStatus>;
+/// See [`crds::VpcEgressGateway`].
+pub type VpcEgressGateway = Custom<crds::VpcEgressGatewaySpec, crds::VpcEgressGatewayStatus>;
+
+/// A ConfigMap. Its data is kept only if it is generated or holds settings.
+pub type ConfigMap = Parsed<BTreeMap<String, String>>;
+
+/// The ConfigMap with the settings of VpcDns objects.
+pub(crate) const DNS_SETTINGS: &str = "vpc-dns-config";
+/// The ConfigMap that can turn NAT gateways off.
+pub(crate) const NAT_SWITCH: &str = "ovn-vpc-nat-gw-config";
+/// The ConfigMap with the settings of NAT gateways.
+pub(crate) const NAT_SETTINGS: &str = "ovn-vpc-nat-config";
+/// The ConfigMap that connects the default VPC to an external network.
+pub(crate) const EXTERNAL_SETTINGS: &str = "ovn-external-gw-config";
+/// The external subnet of gateways and IptablesEIPs that name none.
+pub(crate) const DEFAULT_EXTERNAL_SUBNET: &str = "ovn-vpc-external-network";
+
+impl ConfigMap {
+    /// A value, unless it is blank.
+    pub(crate) fn get(&self, key: &str) -> Option<&str> {
+        self.spec.get(key).map(|value| value.trim()).filter(|value| !value.is_empty())
+    }
+}

@@ -1,0 +1,27 @@
+//! The selectors of each kind of object.
+
+use super::Target;
+use crate::model::labels::Labels;
+use crate::model::objects::Object;
+use crate::model::selector::{PodSelector, Scope};
+
+pub(crate) fn targets(object: &Object) -> Vec<Target> {
+    let own = |selector| Target { selector, owner: Some(object.reference()) };
+    let shared = |selector| Target { selector, owner: None };
+    match object {
+        Object::NetworkPolicy(policy) => {
+            let peers = policy.spec.address_selectors().into_iter().map(shared);
+            peers.chain([own(policy.spec.subject.clone())]).collect()
+        }
+        Object::VpcEgressGateway(gateway) => {
+            let labels = |selector: &Option<_>| selector.as_ref().map(Labels::from).unwrap_or_default();
+            let selectors = gateway.spec.selectors.iter().map(|selector| PodSelector {
+                scope: Scope::Namespaces(labels(&selector.namespace_selector)),
+                labels: labels(&selector.pod_selector),
+                ..PodSelector::all()
+            });
+            selectors.map(own).collect()
+        }
+        _ => Vec::new(),
+    }
+}

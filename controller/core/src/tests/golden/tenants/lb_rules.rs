@@ -1,0 +1,104 @@
+//! SwitchLBRules, RouterLBRules and VpcDns.
+
+use super::*;
+
+fn spec() -> Value {
+    json!({ "vip": "10.60.0.1", "namespace": "web", "selector": ["app: a"], "ports": [{ "port": 80, "targetPort": 8080 }] })
+}
+
+fn service(name: &str) -> ObjectRef {
+    ObjectRef::namespaced(Kind::Service, "web", name)
+}
+
+fn balancers(bench: &Bench) -> Vec<String> {
+    let mut all = columns(bench, "Load_Balancer", &["name", "vips", "ip_port_mappings"]);
+    all.retain(|line| line.contains("lr-"));
+    all
+}
+
+#[test]
+fn ready_pods_are_backends_with_health_checks() {
+    let mut bench = tenant();
+    add_pod(&mut bench, "a", 5, json!({}));
+    add_pod(&mut bench, "b", 6, json!({}));
+    let before = all_rows(&bench);
+    let rule = create(&mut bench, Kind::SwitchLbRule, "r", spec());
+    assert_eq!(bench.api.get(&service("slr-r")).unwrap()["spec"]["selector"], json!({ "app": "a" }));
+    let endpoint = |name, ip, ready| json!({ "addresses": [ip], "conditions": { "ready": ready }, "targetRef": { "kind": "Pod", "name": name } });
+    let slice = json!({
+        "metadata": { "labels": { "kubernetes.io/service-name": "slr-r" } },
+        "endpoints": [endpoint("a", "10.50.0.5", true), endpoint("b", "10.50.0.6", false)],
+    });
+    bench.api.create(&ObjectRef::namespaced(Kind::EndpointSlice, "web", "s"), slice).unwrap();
+    bench.settle();
+    assert_ready(&bench, &rule);
+    assert_eq!(balancers(&bench), ["slr-r_tcp 10.60.0.1:80=10.50.0.5:8080 10.50.0.5=a.web:10.50.0.2"]);
+    assert_eq!(columns(&bench, "Load_Balancer_Health_Check", &["vip"]), ["10.60.0.1:80"]);
+    assert_quiet(&mut bench);
+
+    // OVN would leave out a backend that has no port to probe.
+    change(&mut bench, &rule, json!({ "endpoints": ["10.50.0.6", "10.50.0.77"] }));
+    assert_eq!(balancers(&bench), ["slr-r_tcp 10.60.0.1:80=10.50.0.6:8080,10.50.0.77:8080"]);
+    change(&mut bench, &rule, json!({ "endpoints": ["10.50.0.6"] }));
+    assert_eq!(balancers(&bench), ["slr-r_tcp 10.60.0.1:80=10.50.0.6:8080 10.50.0.6=b.web:10.50.0.2"]);
+    crate::tests::golden::edit(
+        &mut bench,
+        &rule,
+        json!({ "metadata": { "annotations": { "ovn.kubernetes.io/service_health_check": "false" } } }),
+    );
+    assert_eq!((bench.api.names(Kind::Vip), bench.rows("Load_Balancer_Health_Check").len()), (vec![], 0));
+    delete(&mut bench, &rule);
+    assert_eq!(all_rows(&bench), before);
+}
+
+#[test]
+fn a_vip_and_a_service_name_have_one_owner() {
+    let mut bench = tenant();
+    let first = create(&mut bench, Kind::SwitchLbRule, "z", spec());
+    let second = create(&mut bench, Kind::SwitchLbRule, "r", spec());
+    assert_problem(&bench, &second, "Conflict", "SwitchLBRule z");
+    add(&mut bench, &service("slr-r"), json!({ "clusterIP": "None" }));
+    delete(&mut bench, &first);
+    assert_problem(&bench, &second, "Conflict", "Service web/slr-r");
+    assert_eq!(bench.api.get(&service("slr-r")).unwrap()["spec"], json!({ "clusterIP": "None" }));
+    delete(&mut bench, &service("slr-r"));
+    assert_ready(&bench, &second);
+}
+
+#[test]
+fn a_router_rule_and_a_dnat_rule_do_not_share_a_port() {
+    let mut bench = tenant();
+    create(&mut bench, Kind::OvnEip, "e", json!({ "externalSubnet": "wan", "v4Ip": "172.18.0.20" }));
+    let dnat = json!({ "ovnEip": "e", "vpc": "blue", "v4Ip": "10.50.0.5", "externalPort": "80", "internalPort": "80" });
+    let dnat = create(&mut bench, Kind::OvnDnatRule, "d", dnat);
+    let spec = json!({ "ovnEip": "e", "vpc": "blue", "namespace": "web", "endpoints": ["10.50.0.9"], "ports": [{ "port": 80 }] });
+    let rule = create(&mut bench, Kind::RouterLbRule, "r", spec);
+    assert_problem(&bench, &rule, "Conflict", "OvnDnatRule d");
+    delete(&mut bench, &dnat);
+    assert_ready(&bench, &rule);
+    assert_eq!(balancers(&bench), ["rlr-r_tcp 172.18.0.20:80=10.50.0.9:80"]);
+    assert_eq!(bench.row("Logical_Router", "blue").unwrap().set("load_balancer").unwrap().len(), 1);
+}
+
+#[test]
+fn a_vpc_has_one_dns() {
+    let mut bench = tenant();
+    let first = create(&mut bench, Kind::VpcDns, "z", json!({ "vpc": "blue", "subnet": "inside" }));
+    assert_problem(&bench, &first, "NotFound", "ConfigMap kube-system/vpc-dns-config");
+    let settings = json!({
+        "coredns-vip": "10.96.0.10", "coredns-image": "coredns", "nad-provider": "wan.kube-system.ovn", "k8s-service-host": "192.0.2.1",
+    });
+    for (name, data) in [("vpc-dns-config", settings), ("vpc-dns-corefile", json!({}))] {
+        bench.api.create(&system(Kind::ConfigMap, name), json!({ "data": data })).unwrap();
+    }
+    let second = create(&mut bench, Kind::VpcDns, "a", json!({ "vpc": "blue", "subnet": "inside" }));
+    assert_problem(&bench, &second, "Conflict", "VpcDns z");
+    assert_eq!(bench.api.names(Kind::Deployment), [system(Kind::Deployment, "vpc-dns-z")]);
+    assert_quiet(&mut bench);
+    delete(&mut bench, &first);
+    assert_eq!(bench.api.names(Kind::Deployment), [system(Kind::Deployment, "vpc-dns-a")]);
+    assert_eq!(
+        balancers(&bench),
+        ["slr-vpc-dns-a_tcp 10.96.0.10:53=,10.96.0.10:9153=", "slr-vpc-dns-a_udp 10.96.0.10:53="]
+    );
+}

@@ -1,0 +1,137 @@
+//! NAT on the router: rules, pod annotations and the external gateway's ConfigMap.
+
+use ovsdb::{Operation, Value as Column};
+
+use super::*;
+use crate::tests::golden::{edit, pod};
+
+fn nat(bench: &Bench) -> Vec<String> {
+    columns(bench, "NAT", &["type", "external_ip", "logical_ip", "logical_port"])
+}
+
+fn with_eip() -> Bench {
+    let mut bench = tenant();
+    create(&mut bench, Kind::OvnEip, "e", json!({ "externalSubnet": "wan", "v4Ip": "172.18.0.20" }));
+    bench
+}
+
+#[test]
+fn a_floating_ip_moves_between_pods_with_exactly_one_row() {
+    let mut bench = with_eip();
+    let fip = create(
+        &mut bench,
+        Kind::OvnFip,
+        "f",
+        json!({ "ovnEip": "e", "ipName": "a.web", "type": "distributed" }),
+    );
+    assert_problem(&bench, &fip, "NotFound", "IP a.web");
+    add_pod(&mut bench, "a", 5, json!({}));
+    add_pod(&mut bench, "b", 6, json!({}));
+    for (name, host) in [("b", 6), ("a", 5)].into_iter().cycle().take(100) {
+        change(&mut bench, &fip, json!({ "ipName": format!("{name}.web") }));
+        assert_eq!(nat(&bench), [format!("dnat_and_snat 172.18.0.20 10.50.0.{host} {name}.web")]);
+    }
+    assert_ready(&bench, &fip);
+    assert_quiet(&mut bench);
+
+    // The rule's deletion does not depend on its row.
+    bench.processes.iter_mut().for_each(|process| process.paused = true);
+    bench.transact(&[Operation::update("Logical_Router")
+        .by("name", "blue")
+        .column("nat", Column::empty_set())
+        .build()]);
+    bench.api.delete(&fip, 0);
+    restart(&mut bench, Families::V4);
+    assert_eq!((nat(&bench), bench.api.get(&fip)), (vec![], None));
+}
+
+#[test]
+fn an_eip_has_one_floating_ip_and_one_vpc() {
+    let mut bench = with_eip();
+    let spec = |vpc: &str| json!({ "ovnEip": "e", "vpc": vpc, "v4Ip": "10.50.0.5" });
+    let first = create(&mut bench, Kind::OvnFip, "z", spec("blue"));
+    let second = create(&mut bench, Kind::OvnFip, "a", spec("blue"));
+    assert_problem(&bench, &second, "Conflict", "OvnFip z");
+    add(&mut bench, &vpc("red"), json!({}));
+    change(&mut bench, &second, spec("red"));
+    assert_problem(&bench, &second, "Conflict", "OvnFip z already uses OvnEip e in Vpc blue");
+    delete(&mut bench, &first);
+    assert_problem(&bench, &second, "ExternalNetworkNotReady", "Vpc red is not connected to Subnet wan");
+    change(&mut bench, &vpc("red"), json!({ "extraExternalSubnets": ["wan"] }));
+    assert_ready(&bench, &second);
+    assert_eq!(bench.row("Logical_Router", "red").unwrap().set("nat").unwrap().len(), 1);
+}
+
+#[test]
+fn kube_ovns_rows_are_adopted_and_others_stay() {
+    let mut bench = with_eip();
+    for (number, logical) in [(1, "10.50.0.0/24"), (2, "10.70.0.0/24")] {
+        let uuid = ovsdb::Uuid::from_u128(number);
+        let columns = [("type", "snat"), ("external_ip", "172.18.0.20"), ("logical_ip", logical)];
+        bench.transact(&[
+            Operation::insert("NAT")
+                .uuid(uuid)
+                .columns(columns.map(|(name, text)| (name, Column::string(text))))
+                .build(),
+            Operation::mutate("Logical_Router")
+                .by("name", "blue")
+                .insert_set("nat", Column::uuids([uuid]))
+                .build(),
+        ]);
+    }
+    bench.settle();
+    let finalizers = json!({ "finalizers": [crds::keys::FINALIZER] });
+    let rule = cluster(Kind::OvnSnatRule, "s");
+    bench
+        .api
+        .create(&rule, json!({ "metadata": finalizers, "spec": { "ovnEip": "e", "vpcSubnet": "inside" } }))
+        .unwrap();
+    bench.settle();
+    assert_eq!(nat(&bench).len(), 2);
+    delete(&mut bench, &rule);
+    assert_eq!((nat(&bench), bench.api.get(&rule)), (vec!["snat 172.18.0.20 10.70.0.0/24".into()], None));
+}
+
+#[test]
+fn pod_annotations_use_the_network_of_the_config_map() {
+    let mut bench = empty();
+    let add_pod = |bench: &mut Bench, name: &str, key: &str, ip: &str| {
+        bench.pass(1_000);
+        bench.add_pod_with(name, "n-1", json!({ format!("ovn.kubernetes.io/{key}"): ip }));
+        bench.settle();
+    };
+    add_pod(&mut bench, "z", "eip", "172.18.0.50");
+    assert!(bench.warned(&pod("z"), &["Vpc ovn-cluster is not connected to Subnet external"]));
+    let settings = system(Kind::ConfigMap, "ovn-external-gw-config");
+    let data = json!({
+        "enable-external-gw": "true", "external-gw-nodes": "n-2", "external-gw-addr": "172.18.0.1", "nic-ip": "172.18.0.9/24",
+    });
+    bench.api.create(&settings, json!({ "data": data })).unwrap();
+    for (name, key, ip) in [
+        ("a", "eip", "172.18.0.50"),
+        ("b", "snat", "172.18.0.9"),
+        ("c", "eip", "172.18.0.9"),
+        ("d", "eip", "10.0.0.1"),
+    ] {
+        add_pod(&mut bench, name, key, ip);
+    }
+    assert_eq!(columns(&bench, "Gateway_Chassis", &["chassis_name"]), ["chassis-n-2"]);
+    assert_eq!(nat(&bench), ["dnat_and_snat 172.18.0.50 10.16.0.2", "snat 172.18.0.9 10.16.0.4"]);
+    let policies = columns(&bench, "Logical_Router_Policy", &["priority", "match", "nexthops"]);
+    assert!(policies.contains(&"29250 ip4.src == 10.16.0.2 172.18.0.1".into()), "{policies:?}");
+    for (name, words) in
+        [("a", "the EIP of Pod web/z"), ("c", "OvnEip ovn-cluster-external"), ("d", "Subnet external")]
+    {
+        assert!(bench.warned(&pod(name), &[words]), "{name}");
+    }
+    assert_quiet(&mut bench);
+
+    bench.api.remove(&pod("z"));
+    bench.settle();
+    assert_eq!(nat(&bench)[0], "dnat_and_snat 172.18.0.50 10.16.0.3");
+    edit(&mut bench, &settings, json!({ "data": { "enable-external-gw": "false" } }));
+    assert_eq!(
+        (nat(&bench), bench.api.names(Kind::OvnEip), bench.rows("Gateway_Chassis").len()),
+        (vec![], vec![], 0)
+    );
+}
