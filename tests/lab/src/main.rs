@@ -133,12 +133,12 @@ enum Action {
         #[command(flatten)]
         options: install::Options,
     },
-    /// Run the Kubernetes e2e suite against a running lab, building it if it is missing
+    /// Run a conformance suite against a running lab, building it if it is missing
     Conformance {
-        /// The suite to run (default: all, one after the other)
+        /// The suite to run (default: Kubernetes' own, one after the other)
         #[arg(long)]
         suite: Option<Suite>,
-        /// Run the [sig-network] specs that match this regular expression instead
+        /// Run the [sig-network] specs that match this regular expression instead; with cyclonus, anp or cnp, those cases
         #[arg(long)]
         focus: Option<String>,
         /// How many specs run in parallel

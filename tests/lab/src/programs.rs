@@ -48,7 +48,7 @@ impl Programs {
 }
 
 /// Builds one module's programs from `tests/lab/go`.
-fn module(cache: &Cache, name: &str, flags: &str, outputs: &[(&str, &str)]) -> Result<PathBuf> {
+pub(crate) fn module(cache: &Cache, name: &str, flags: &str, outputs: &[(&str, &str)]) -> Result<PathBuf> {
     let version = capture(&mut command("go", ["env", "GOVERSION"]))
         .context("the lab builds Kubernetes itself: Go must be installed")?;
     build(cache, &crate::source_folder().join("go").join(name), name, version.trim(), flags, outputs)

@@ -1,6 +1,7 @@
 //! Runs the unmodified Kubernetes e2e suite against a running lab (`docs/conformance.md`).
 
 mod images;
+mod policy;
 
 use std::fs;
 use std::path::Path;
@@ -43,26 +44,37 @@ pub enum Suite {
     Services,
     /// The Networking and Conntrack specs, and the Conformance specs
     Networking,
+    /// The default cases of cyclonus, for NetworkPolicy
+    Cyclonus,
+    /// network-policy-api's suite for AdminNetworkPolicy and BaselineAdminNetworkPolicy
+    Anp,
+    /// network-policy-api's suite for ClusterNetworkPolicy
+    Cnp,
 }
 
 impl Suite {
-    fn name_and_focus(self) -> (&'static str, &'static str) {
-        match self {
+    /// The selection from Kubernetes' specs, if this is one.
+    fn name_and_focus(self) -> Option<(&'static str, &'static str)> {
+        Some(match self {
             Self::Network => ("network", r"\[Conformance\]"),
             Self::Netpol => ("netpol", "Netpol"),
             Self::Services => ("services", r"\[sig-network\] Services "),
             Self::Networking => ("networking", r"\[sig-network\] (Networking|Conntrack) |\[Conformance\]"),
-        }
+            Self::Cyclonus | Self::Anp | Self::Cnp => return None,
+        })
     }
 }
 
-/// Runs the sig-network specs that match `focus`, or else `suite`, or else all
-/// suites, and prints the counts. A failed spec or an empty selection is an error.
+/// Runs the sig-network specs that match `focus`, or else `suite`, or else all of
+/// Kubernetes' suites, and prints the counts. A failed spec or an empty selection is an error.
 pub fn run(lab: &Lab, suite: Option<Suite>, focus: Option<&str>, procs: u8) -> Result<()> {
     let selections = match (focus, suite) {
+        (_, Some(Suite::Cyclonus)) => return policy::CYCLONUS.run(lab, focus),
+        (_, Some(Suite::Anp)) => return policy::ANP.run(lab, focus),
+        (_, Some(Suite::Cnp)) => return policy::CNP.run(lab, focus),
         (Some(focus), _) => vec![("focus", focus)],
-        (None, Some(suite)) => vec![suite.name_and_focus()],
-        (None, None) => Suite::value_variants().iter().map(|suite| suite.name_and_focus()).collect(),
+        (None, Some(suite)) => Vec::from_iter(suite.name_and_focus()),
+        (None, None) => Suite::value_variants().iter().filter_map(|suite| suite.name_and_focus()).collect(),
     };
     let programs = programs::e2e_suite(&lab.cache)?;
     let archives = images::archives(&lab.cache, &programs)?;
