@@ -33,7 +33,8 @@ if [[ $suite =~ ^(network|netpol|cyclonus|anp|cnp)$ ]]; then
   "$lab" --name "$name" demo --nodes 2
   "$lab" --name "$name" conformance --suite "$suite"
 elif [[ $suite == services || $suite == networking ]]; then
-  "$lab" --name "$name" demo --nodes 2 --kube-proxy none
+  # One spec of Services needs three nodes.
+  "$lab" --name "$name" demo --nodes 3 --kube-proxy none
   "$lab" --name "$name" conformance --suite "$suite"
 else
   "$lab" --name "$name" demo --nodes 2 --family "$suite"

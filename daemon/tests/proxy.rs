@@ -186,11 +186,24 @@ async fn local_policies_keep_the_client_and_report_to_load_balancers() {
         for to in family.external_addresses() {
             wait_backends(&machine, outside, to, &[family.local]).await;
             assert_eq!(ask(outside, to).unwrap().1, family.outside);
-            for from in [node, pods] {
-                wait_backends(&machine, from, to, &[family.local, family.remote]).await;
-            }
+            wait_backends(&machine, node, to, &[family.local, family.remote]).await;
+        }
+        wait_backends(&machine, pods, (family.node, 30080), &[family.local]).await;
+        wait_backends(&machine, pods, (family.external, 80), &[family.local, family.remote]).await;
+    }
+    // The node keeps its address with its own NodePort and with another node's.
+    let peers = ["10.9.0.12", "fd09::12"];
+    let addresses = peers.map(|ip| json!({"type": "InternalIP", "address": ip}));
+    machine.api.put("nodes", json!({"metadata": {"name": "n2"}, "status": {"addresses": addresses}}));
+    for (family, peer) in FAMILIES.iter().zip(peers) {
+        wait_backends(&machine, node, (peer, 30080), &[family.remote]).await;
+        for ip in [family.node, peer] {
+            assert_eq!(ask(node, (ip, 30080)).unwrap().1, family.node);
         }
     }
+    machine.api.delete("nodes", "", "n2");
+    until(&machine, "the node to go", async || ask(node, (peers[0], 30080)).is_err()).await;
+
     edit(&machine, json!({"internalTrafficPolicy": "Local"}));
     for family in &FAMILIES {
         wait_backends(&machine, node, (family.cluster_ip, 80), &[family.local]).await;

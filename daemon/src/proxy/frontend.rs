@@ -1,10 +1,13 @@
 //! Computes what a node does with connections to each address of a Service.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
+
+use std::sync::Arc;
 
 use ipnet::IpNet;
 
+use crate::kube::NodeView;
 use crate::kube::services::{EndpointSlice, Port, Protocol, ProxiedService};
 
 /// The node that the proxy runs on.
@@ -28,6 +31,8 @@ pub(super) struct Address {
 pub(super) enum Kind {
     ClusterIp,
     NodePort,
+    /// See [`peer_frontends`].
+    PeerNodePort,
     LoadBalancer,
     ExternalIp,
 }
@@ -40,7 +45,7 @@ pub(super) struct Frontend {
     pub(super) created: i64,
     /// The Service has a usable endpoint on some node.
     pub(super) has_endpoints: bool,
-    /// The backends of masqueraded connections.
+    /// The backends of connections to which `local_backends` does not apply.
     pub(super) backends: Box<[SocketAddr]>,
     /// With `externalTrafficPolicy: Local`, the backends of external clients, which keep their address.
     pub(super) local_backends: Option<Box<[SocketAddr]>>,
@@ -95,6 +100,48 @@ pub(super) fn frontends(
         (address, frontend)
     };
     addresses(service, node).into_iter().map(frontend).collect()
+}
+
+/// Other nodes, by name.
+pub(super) type Peers = Arc<BTreeMap<Arc<str>, Arc<NodeView>>>;
+
+/// With `externalTrafficPolicy: Local`, the NodePorts of other nodes that have endpoints, for this node's own clients.
+///
+/// OVN routes a pod's reply straight to the client's node. The client therefore keeps its address only if its own node
+/// translates the connection.
+pub(super) fn peer_frontends(
+    service: &ProxiedService,
+    slices: &[&EndpointSlice],
+    node: &Node,
+    peers: &Peers,
+) -> Vec<(Address, Frontend)> {
+    let endpoints = slices.iter().filter(|_| service.external_local).flat_map(|slice| &slice.endpoints);
+    let names: BTreeSet<&str> =
+        endpoints.map(|endpoint| &*endpoint.node).filter(|name| *name != node.name).collect();
+    let mut found = Vec::new();
+    for peer in names.into_iter().filter_map(|name| peers.get(name)) {
+        for (own, _, port) in
+            addresses(service, node).into_iter().filter(|(_, kind, _)| *kind == Kind::NodePort)
+        {
+            let backends = backends(slices, port, own.ip, Some(&peer.name));
+            // An endpoint on the host network replies through its own node.
+            if backends.iter().all(|backend| peer.internal_ips.contains(&backend.ip())) {
+                continue;
+            }
+            let frontend = Frontend {
+                kind: Kind::PeerNodePort,
+                created: service.created,
+                has_endpoints: true,
+                backends,
+                local_backends: None,
+                sources: None,
+                affinity: service.affinity,
+            };
+            let ips = peer.internal_ips.iter().filter(|ip| ip.is_ipv4() == own.ip.is_ipv4());
+            found.extend(ips.map(|&ip| (Address { ip, ..own }, frontend.clone())));
+        }
+    }
+    found
 }
 
 /// The ready endpoints of a port in the family of `like`, or else the terminating ones, on one node or on all.

@@ -25,7 +25,7 @@ use crate::base::flags::Flags;
 use crate::host::firewall::{Result, Tools};
 use crate::host::sys::trim_heap;
 use crate::kube::services::ProxyWatches;
-use crate::kube::{EventType, ObjectRef, Recorder, Subscriptions};
+use crate::kube::{Cluster, EventType, ObjectRef, Recorder, Subscriptions};
 
 const FAMILIES: [&str; 2] = ["ip", "ip6"];
 /// How often the tables are checked for having been flushed or deleted.
@@ -36,7 +36,13 @@ const REWRITE: Duration = Duration::from_secs(3600);
 const RETRY: Duration = Duration::from_secs(2);
 
 /// Serves Services until cancelled. Without the flag, it only removes the tables of an earlier run.
-pub async fn run(flags: Arc<Flags>, client: kube::Client, recorder: Recorder, cancel: CancellationToken) {
+pub async fn run(
+    flags: Arc<Flags>,
+    client: kube::Client,
+    cluster: Arc<Cluster>,
+    recorder: Recorder,
+    cancel: CancellationToken,
+) {
     if !flags.kube_proxy_replacement {
         if let Err(error) = remove().await {
             tracing::warn!(%error, "failed to remove the rules of the kube-proxy replacement");
@@ -46,7 +52,8 @@ pub async fn run(flags: Arc<Flags>, client: kube::Client, recorder: Recorder, ca
     let (node, watches) = (flags.node_name(), ProxyWatches::new());
     let ((health, reported), (flows, changed_flows)) =
         (watch::channel(Health::default()), mpsc::unbounded_channel());
-    let proxy = Proxy { node: &node, watches: &watches, recorder: &recorder, health, flows };
+    let proxy =
+        Proxy { node: &node, watches: &watches, cluster: &cluster, recorder: &recorder, health, flows };
     tokio::select! {
         () = watches.follow(&client, &node, &cancel) => {}
         () = proxy.run() => {}
@@ -92,6 +99,7 @@ struct Applied {
 struct Proxy<'a> {
     node: &'a str,
     watches: &'a ProxyWatches,
+    cluster: &'a Cluster,
     recorder: &'a Recorder,
     health: watch::Sender<Health>,
     flows: mpsc::UnboundedSender<flows::Backends>,
@@ -100,8 +108,11 @@ struct Proxy<'a> {
 impl Proxy<'_> {
     async fn run(&self) {
         let ProxyWatches { services, slices, node } = self.watches;
-        let mut objects =
-            Subscriptions::default().and(services.subscribe()).and(slices.subscribe()).and(node.subscribe());
+        let mut objects = Subscriptions::default()
+            .and(services.subscribe())
+            .and(slices.subscribe())
+            .and(node.subscribe())
+            .and(self.cluster.nodes.subscribe());
         let (mut applied, mut failing) = (None::<Applied>, false);
         loop {
             objects.mark_unchanged();
@@ -154,11 +165,12 @@ impl Proxy<'_> {
     /// Updates the tables, or rewrites them if their content is in doubt.
     async fn sync(&self, applied: Option<Applied>, node: Node) -> Result<Applied> {
         let (services, slices) = (self.watches.services.get(), self.watches.slices.get());
+        let peers = self.cluster.nodes.get().objects;
         let families: BTreeSet<&str> = node.addresses.iter().copied().map(ruleset::family).collect();
         // Only the old state knows the frontends that are gone.
         let mut changed_flows = flows::Backends::new();
         if let Some(mut applied) = applied {
-            let before = applied.state.update(services.clone(), slices.clone());
+            let before = applied.state.update(services.clone(), slices.clone(), peers.clone());
             changed_flows = flows::changed(&before, &applied.state);
             if applied.state.node == node && applied.written.elapsed() < REWRITE {
                 match apply(&applied.ruleset.changes(&before, &applied.state)).await {
@@ -175,9 +187,9 @@ impl Proxy<'_> {
             }
         }
         let (mut state, mut ruleset) = (State::new(node), Ruleset::default());
-        let before = state.update(services, slices);
+        let before = state.update(services, slices, peers);
         changed_flows.extend(flows::changed(&before, &state));
-        rewrite(&families, ruleset.changes(&before, &state)).await?;
+        rewrite(&families, &state.node, ruleset.changes(&before, &state)).await?;
         let _ = self.flows.send(changed_flows);
         tracing::info!(frontends = before.frontends.len(), "wrote the nftables rules for Services");
         drop(before);
@@ -200,10 +212,10 @@ async fn is_intact(applied: &mut Applied, families: &BTreeSet<&str>) -> bool {
 }
 
 /// Replaces the tables atomically, keeping clients' affinity.
-async fn rewrite(families: &BTreeSet<&str>, content: String) -> Result<()> {
+async fn rewrite(families: &BTreeSet<&str>, node: &Node, content: String) -> Result<()> {
     let (mut script, mut affinity) = (FAMILIES.map(ruleset::delete_table).concat(), String::new());
     for family in families {
-        script += &ruleset::empty_table(family);
+        script += &ruleset::empty_table(family, &node.addresses);
         affinity += &list("set", family, "affinity").await;
     }
     script += &content;

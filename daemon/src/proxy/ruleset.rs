@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::net::{IpAddr, SocketAddr};
 
-use super::frontend::{Address, Frontend};
+use super::frontend::{Address, Frontend, Kind};
 use super::state::{Before, State};
 use crate::kube::services::Protocol;
 use crate::ovs::OVN0;
@@ -37,7 +37,9 @@ pub(super) fn delete_table(ip: &str) -> String {
 }
 
 /// A family's table without Services.
-pub(super) fn empty_table(ip: &str) -> String {
+pub(super) fn empty_table(ip: &str, node: &[IpAddr]) -> String {
+    let node: BTreeSet<String> =
+        node.iter().filter(|own| family(**own) == ip).map(IpAddr::to_string).collect();
     let mut script = include_str!("table.nft").to_owned();
     for protocol in [Protocol::Tcp, Protocol::Udp, Protocol::Sctp] {
         script += &include_str!("protocol.nft").replace("$protocol", name(protocol));
@@ -45,6 +47,7 @@ pub(super) fn empty_table(ip: &str) -> String {
     script
         .replace("$key", "$ip daddr . meta l4proto . th dport")
         .replace("$ip", ip)
+        .replace("$node", &Vec::from_iter(node).join(", "))
         .replace("$pods", OVN0)
         .replace("$mark", MARK)
 }
@@ -153,8 +156,12 @@ impl Ruleset {
             objects.insert(member("no-endpoints", key));
             return objects;
         }
-        for (scope, backends) in
-            [("", Some(&frontend.backends)), ("local-", frontend.local_backends.as_ref())]
+        // The map that leads to each list of backends. Connections to those in the scope `local-` are not masqueraded.
+        let own =
+            if frontend.kind == Kind::PeerNodePort { ("peer-services", "local-") } else { ("services", "") };
+        let local = ("local-services", "local-");
+        for ((services, scope), backends) in
+            [(own, Some(&frontend.backends)), (local, frontend.local_backends.as_ref())]
         {
             let Some(backends) = backends else { continue };
             let mut rules =
@@ -183,11 +190,7 @@ impl Ruleset {
                 }
                 format!("goto {name}")
             };
-            objects.insert(Object::Element {
-                set: format!("{scope}services"),
-                key: key.clone(),
-                value: Some(verdict),
-            });
+            objects.insert(Object::Element { set: services.into(), key: key.clone(), value: Some(verdict) });
         }
         objects
     }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use super::frontend::{self, Address, Frontend, Kind, Node};
+use super::frontend::{self, Address, Frontend, Kind, Node, Peers};
 use crate::kube::services::{EndpointSlice, Protocol, ProxiedService};
 use crate::kube::{PodKey as Key, Snapshot};
 
@@ -26,6 +26,9 @@ pub(super) struct State {
     pub(super) health_ports: HealthPorts,
     services: Objects<ProxiedService>,
     slices: Objects<EndpointSlice>,
+    peers: Peers,
+    /// The addresses on other nodes of each Service that has any.
+    peer_addresses: BTreeMap<Key, Vec<Address>>,
     /// The names of each Service's EndpointSlices.
     slices_of: BTreeMap<Key, Vec<Arc<str>>>,
     /// The Services that use each address. The first one gets it.
@@ -39,6 +42,8 @@ impl State {
             health_ports: BTreeMap::new(),
             services: Arc::default(),
             slices: Arc::default(),
+            peers: Arc::default(),
+            peer_addresses: BTreeMap::new(),
             slices_of: BTreeMap::new(),
             users: BTreeMap::new(),
         }
@@ -58,10 +63,19 @@ impl State {
         &mut self,
         services: Snapshot<ProxiedService>,
         slices: Snapshot<EndpointSlice>,
+        peers: Peers,
     ) -> Before {
         let old_services = std::mem::replace(&mut self.services, services.objects);
         let old_slices = std::mem::replace(&mut self.slices, slices.objects);
         let mut dirty = changed(&old_services, &self.services);
+        if !Arc::ptr_eq(&std::mem::replace(&mut self.peers, peers), &self.peers) {
+            dirty.extend(
+                self.services
+                    .iter()
+                    .filter(|(_, service)| service.external_local)
+                    .map(|(key, _)| key.clone()),
+            );
+        }
         for key in changed(&old_slices, &self.slices) {
             let service = |slice: &Arc<EndpointSlice>| (key.0.clone(), Arc::from(&*slice.service));
             if let Some(service) = old_slices.get(&key).map(service) {
@@ -90,7 +104,10 @@ impl State {
     }
 
     fn remove(&mut self, key: &Key, service: &ProxiedService, before: &mut Before) {
-        for (address, kind, _) in frontend::addresses(service, &self.node) {
+        let own =
+            frontend::addresses(service, &self.node).into_iter().map(|(address, kind, _)| (address, kind));
+        let on_peers = self.peer_addresses.remove(key).into_iter().flatten();
+        for (address, kind) in own.chain(on_peers.map(|address| (address, Kind::PeerNodePort))) {
             self.remember(address, kind, before);
             let mut users = self.users.remove(&address).unwrap_or_default();
             users.retain(|(user, _)| user != key);
@@ -111,7 +128,13 @@ impl State {
         if let Some(port) = service.health_port {
             self.health_ports.insert(port, (key.clone(), frontend::local_endpoints(&slices, &self.node)));
         }
-        for (address, frontend) in frontend::frontends(service, &slices, &self.node) {
+        let on_peers = frontend::peer_frontends(service, &slices, &self.node, &self.peers);
+        if !on_peers.is_empty() {
+            self.peer_addresses.insert(key.clone(), on_peers.iter().map(|(address, _)| *address).collect());
+        }
+        for (address, frontend) in
+            frontend::frontends(service, &slices, &self.node).into_iter().chain(on_peers)
+        {
             self.remember(address, frontend.kind, before);
             let users = self.users.entry(address).or_insert_with(|| Vec::with_capacity(1));
             users.push((key.clone(), frontend));

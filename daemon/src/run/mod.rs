@@ -116,7 +116,10 @@ pub async fn run(flags: Flags) -> anyhow::Result<()> {
     tasks.keep("netlink driver", host.netlink.ended());
     tasks.keep("netlink monitor", monitor(host.clone(), changes.clone()));
     tasks.keep("drift listener", drift::listen(host.clone(), changes.clone()));
-    tasks.keep("Service proxy", proxy::run(flags.clone(), kube.clone(), recorder.clone(), cancel.clone()));
+    tasks.keep(
+        "Service proxy",
+        proxy::run(flags.clone(), kube.clone(), cluster.clone(), recorder.clone(), cancel.clone()),
+    );
 
     let inputs = Inputs {
         flags: flags.clone(),

@@ -122,6 +122,7 @@ fn ginkgo(lab: &Lab, programs: &Path, name: &str, focus: &str, procs: u8) -> Res
     ginkgo.args(["--label-filter=sig-network", "--focus", focus, "--skip", &SKIP.join("|")]);
     ginkgo.arg(format!("--procs={procs}")).arg(programs.join("e2e.test"));
     ginkgo.args(["--", "--provider=skeleton", "--disable-log-dump", "--kubeconfig"]).arg(kubeconfig.path());
+    ginkgo.arg(format!("--num-nodes={}", lab.nodes()?.len()));
     ginkgo.arg("--kubectl-path").arg(lab.kube_program("kubectl"));
     ginkgo.env("KUBECACHEDIR", lab.path("run/kubectl-cache")).env("NO_PROXY", "*");
 
