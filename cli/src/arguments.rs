@@ -77,6 +77,8 @@ pub(crate) enum Command {
     Trace(crate::trace::Options),
     /// Like trace, but only in the logical network, without checking the nodes
     OvnTrace(crate::trace::Options),
+    /// Follow the packets that policies deny, with the names of pods, policies and rules
+    Drops(crate::drops::Options),
     /// Capture a pod's packets
     Tcpdump {
         /// [NAMESPACE/]POD, then tcpdump's own arguments

@@ -7,6 +7,7 @@
 mod arguments;
 mod database;
 mod diagnostics;
+mod drops;
 mod explain;
 mod health;
 mod kubectl;
@@ -76,6 +77,7 @@ fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
         Command::Appctl(pass) => kubectl::switch(&cluster, "ovs-appctl", &pass),
         Command::Trace(options) => trace::run(&cluster, &options, true),
         Command::OvnTrace(options) => trace::run(&cluster, &options, false),
+        Command::Drops(options) => drops::run(&cluster, &options),
         Command::Tcpdump { arguments } => tools::tcpdump(&cluster, &arguments),
         Command::Diagnose(options) => tools::diagnose::run(&cluster, &options),
         Command::Perf(options) => tools::perf::run(&cluster, &options),
