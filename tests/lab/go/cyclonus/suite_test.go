@@ -43,6 +43,15 @@ func TestConformance(t *testing.T) {
 	for i, test := range cases.GenerateTestCases() {
 		// A slash would start another level of subtests.
 		t.Run(fmt.Sprintf("%03d %s", i+1, strings.ReplaceAll(test.Description, "/", "-")), func(t *testing.T) {
+			// Resolving a name for every probe overloads a small machine. Cyclonus knows the ClusterIPs of all
+			// pods but those that a case creates or relabels.
+			if !test.Tags.ContainsAny([]string{generator.TagCreatePod, generator.TagCreateNamespace, generator.TagSetPodLabels}) {
+				for _, step := range test.Steps {
+					byAddress := *step.Probe
+					byAddress.Mode = generator.ProbeModeServiceIP
+					step.Probe = &byAddress
+				}
+			}
 			result := interpreter.ExecuteTestCase(test)
 			require.NoError(t, result.Err)
 			printer.PrintTestCaseResult(result)
