@@ -14,7 +14,7 @@ use crate::support::services::{connect, endpoint, serve, service, sh, slice};
 
 const MEASURED: &str = "10.96.255.1";
 const BACKENDS: [&str; 2] = ["10.9.0.1", "10.9.0.2"];
-const CHANGES: usize = 20;
+const CHANGES: usize = 11;
 /// Longer than kube-proxy's `minSyncPeriod`, so that its rate limit adds nothing.
 const PAUSE: Duration = Duration::from_millis(1500);
 

@@ -88,6 +88,12 @@ pub fn e2e_suite(cache: &Cache) -> Result<PathBuf> {
     module(cache, "e2e", &kube_flags(), &outputs)
 }
 
+/// Builds the server of the e2e suite's image `regression-issue-74839`, which sends invalid TCP segments.
+pub fn e2e_invalid_segments(cache: &Cache) -> Result<PathBuf> {
+    let outputs = [("server", "k8s.io/kubernetes/test/images/regression-issue-74839")];
+    Ok(module(cache, "e2e", "-s -w", &outputs)?.join("server"))
+}
+
 /// Builds what the cache lacks: minutes on a cold machine, nothing on a warm one.
 pub fn ensure(cache: &Cache) -> Result<Programs> {
     let module = |name: &str, flags: &str, outputs: &[(&str, &str)]| module(cache, name, flags, outputs);

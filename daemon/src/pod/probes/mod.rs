@@ -25,8 +25,11 @@ const PAUSE: Duration = Duration::from_secs(1);
 pub async fn run(plugger: Arc<Plugger>, flags: Arc<Flags>, cancel: CancellationToken) {
     let targets = Arc::new(Targets::new(plugger.clone(), flags.clone()));
     let serve = async {
+        if !flags.enable_tproxy {
+            return;
+        }
         let mut logged = None;
-        while flags.enable_tproxy {
+        loop {
             let Err(error) = proxy::serve(&targets).await;
             let error = Some(format!("{error:#}"));
             if error != logged {

@@ -13,7 +13,7 @@ use crate::packages;
 use crate::run::{capture, command, find_program};
 
 /// Raise this when the content of the images changes.
-const RECIPE: &str = "1";
+const RECIPE: &str = "2";
 
 /// Programs that specs run in the agnhost image, with their Debian packages.
 const TOOLS: &[(&str, &str)] = &[
@@ -25,6 +25,8 @@ const TOOLS: &[(&str, &str)] = &[
     ("nc.openbsd", "netcat-openbsd"),
     ("nslookup", "bind9-dnsutils"),
     ("ss", "iproute2"),
+    // That of Debian's busybox crashes with -T.
+    ("wget", "wget"),
 ];
 
 /// Without the trap, process 1 ignores SIGTERM and deleting the pod takes 30 seconds.
@@ -50,7 +52,14 @@ pub(super) fn archives(cache: &Cache, programs: &Path) -> Result<Vec<PathBuf>> {
     };
     let agnhost = Image { entrypoint: &["/agnhost"], command: &["pause"], ..Image::default() };
     let web = Image { command: &["sh", "-c", WEB_SERVER], ..Image::default() };
+    let server = crate::programs::e2e_invalid_segments(cache)?;
+    let add_server = |root: &Path| Ok(fs::copy(&server, root.join("server")).map(drop)?);
     Ok(vec![
+        archive(
+            &["regression-issue-74839"],
+            Image { command: &["/server"], ..Image::default() },
+            &add_server,
+        )?,
         archive(&["agnhost", "jessie-dnsutils"], agnhost, &|root| add_agnhost(root, programs))?,
         archive(&["nginx", "httpd"], web, &|_| Ok(()))?,
         archive(&["busybox"], Image { command: &["sh"], ..Image::default() }, &|_| Ok(()))?,
@@ -63,6 +72,7 @@ fn add_agnhost(root: &Path, programs: &Path) -> Result<()> {
         let program = find_program(tool).with_context(|| format!("{tool} is missing"))?;
         copy_program(root, &program, tool.trim_end_matches(".openbsd"))?;
     }
+    fs::write(root.join("etc/wgetrc"), "tries = 1\n")?;
     symlink("../bin", root.join("usr/bin"))?;
     fs::copy(programs.join("agnhost"), root.join("agnhost"))?;
     // `agnhost porter` serves TLS with these files; the specs do not verify the certificate.
