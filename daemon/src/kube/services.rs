@@ -12,8 +12,8 @@ use super::cluster::resource;
 use super::reflect::Reflector;
 use super::views::{list, named, text};
 
-/// Marks Services and EndpointSlices that another proxy serves.
-const OTHER_PROXY: &str = "service.kubernetes.io/service-proxy-name";
+/// Leaves out the Services and EndpointSlices that another proxy serves, or that need none.
+const SELECTOR: &str = "!service.kubernetes.io/service-proxy-name,!service.kubernetes.io/headless";
 /// Kubernetes' default and maximum affinity timeouts, in seconds.
 const AFFINITY: (u64, u64) = (10_800, 86_400);
 
@@ -179,10 +179,10 @@ impl ProxyWatches {
         let slices = resource("discovery.k8s.io", "v1", "EndpointSlice", "endpointslices");
         let slices = Api::all_with(client.clone(), &slices);
         let nodes = Api::all_with(client.clone(), &resource("", "v1", "Node", "nodes"));
-        let without = |label: &str| Config::default().labels(&format!("!{label}"));
+        let proxied = Config::default().labels(SELECTOR);
         tokio::join!(
-            self.services.follow(services, without(OTHER_PROXY), cancel.clone()),
-            self.slices.follow(slices, without("service.kubernetes.io/headless"), cancel.clone()),
+            self.services.follow(services, proxied.clone(), cancel.clone()),
+            self.slices.follow(slices, proxied, cancel.clone()),
             self.node.follow(
                 nodes,
                 Config::default().fields(&format!("metadata.name={node}")),
