@@ -7,7 +7,7 @@ use std::sync::Arc;
 use ovsdb::Value;
 
 use crate::compile::rows::{self, RULE_OWNER};
-use crate::compile::{View, balancer};
+use crate::compile::{View, balancer, nat};
 use crate::model::facts::{Column, EntryFact, Facts, Gone, MemberFact, RowKey, Table};
 use crate::model::objects::Protocol;
 use crate::model::view::SharedUnit;
@@ -68,7 +68,8 @@ impl RuleBalancer<'_> {
             .ids(&[RULE_OWNER])
             .add(facts);
         let router = self.on_router.then(|| RowKey::new(Table::LogicalRouter, self.vpc.clone()));
-        for holder in balancer::switches(view, self.vpc).into_iter().chain(router) {
+        let switches = if self.on_router { nat::inner_switches } else { balancer::switches };
+        for holder in switches(view, self.vpc).into_iter().chain(router) {
             facts.members.push(MemberFact { row: holder, column: "load_balancer", element: row.clone() });
         }
         // Lets a backend reach itself through the VIP.

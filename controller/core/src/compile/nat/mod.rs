@@ -133,7 +133,7 @@ fn hairpin_row(vpc: &str) -> RowKey {
 pub(super) fn hairpin(view: &dyn View, vpc: &str, facts: &mut Facts) {
     let row = hairpin_row(vpc);
     rows::root(Table::LoadBalancer, &row.key).ids(&[RULE_OWNER]).add(facts);
-    for switch in balancer::switches(view, vpc) {
+    for switch in inner_switches(view, vpc) {
         facts.members.push(MemberFact { row: switch, column: "load_balancer", element: row.clone() });
     }
 }
@@ -142,4 +142,12 @@ pub(super) fn hairpin(view: &dyn View, vpc: &str, facts: &mut Facts) {
 fn external_gateway(view: &dyn View, subnet: &str, like: IpAddr) -> Option<IpAddr> {
     let gateways = net::parse_dual_ips(&view.subnet(subnet)?.spec.gateway).ok()?;
     gateways.iter().find(|gateway| gateway.is_ipv4() == like.is_ipv4())
+}
+
+/// The switches that translate a VPC's EIPs for their own pods. An external subnet must not: the router would
+/// take the replies to outside clients for new connections.
+pub(super) fn inner_switches(view: &dyn View, vpc: &str) -> Vec<RowKey> {
+    let mut switches = balancer::switches(view, vpc);
+    switches.retain(|switch| connected(view, vpc, &switch.key).is_err());
+    switches
 }

@@ -135,3 +135,17 @@ fn pod_annotations_use_the_network_of_the_config_map() {
         (vec![], vec![], 0)
     );
 }
+
+#[test]
+fn an_external_subnet_leaves_floating_ips_to_the_router() {
+    let mut bench = tenant();
+    change(&mut bench, &vpc("ovn-cluster"), json!({ "extraExternalSubnets": ["wan"] }));
+    create(&mut bench, Kind::OvnEip, "e", json!({ "externalSubnet": "wan" }));
+    let spec = json!({ "ovnEip": "e", "vpc": "ovn-cluster", "v4Ip": "10.16.0.9" });
+    let rule = create(&mut bench, Kind::OvnFip, "f", spec);
+    assert_ready(&bench, &rule);
+    let count = |switch| {
+        bench.row("Logical_Switch", switch).unwrap().get("load_balancer").unwrap().set_uuids().count()
+    };
+    assert_eq!(count("ovn-default"), count("wan") + 1);
+}
