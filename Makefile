@@ -8,10 +8,10 @@ LAB := target/debug/lab
 # A separate lab, so that tests can run beside `make lab`.
 E2E_LAB ?= e2e
 # The end-to-end tests that `make test` has time for; `make conformance SUITE=dual` runs all.
-E2E_FILES ?= bgp churn databases examples faults kube_proxy::the_replacement monitoring networks node policies probes restart routing security services::cluster_ips \
+E2E_FILES ?= admin_policies bgp churn databases drops examples faults kube_proxy::the_replacement monitoring networks node policies probes restart routing security services::cluster_ips \
   tools::captures tools::diagnose tools::status tenants trace traffic ui underlay::physical validation
 # The default SUITEs are those of docs/conformance.md; dual, ipv4 and ipv6 are Weir's, on a lab of that family.
-SUITE ?= network netpol services networking cyclonus anp cnp
+SUITE ?= network netpol services networking cyclonus1 cyclonus2 anp cnp
 # The daemon tests that depend on the datapath, for `make test-kernel`.
 KERNEL_FILES ?= kernel cleanup drift_ovs external_port limits limits_drift limits_node mtu ovn plug \
   plug_bypass plug_crash plug_kinds plug_prepared plug_repair process_traffic underlay underlay_gateway \
@@ -98,7 +98,7 @@ test-kernel: $(LAB) ## Daemon tests on Debian's kernel in QEMU: kernel datapath,
 	  --workspace --exclude e2e --no-fail-fast --test integration \
 	  -- --include-ignored --skip soak_ --skip measure_ $(addsuffix ::,$(KERNEL_FILES))
 
-conformance: $(LAB) tools ## Outside suites (SUITE=network, netpol, services, networking, cyclonus, anp, cnp) or all of Weir's (SUITE=dual, ipv4, ipv6)
+conformance: $(LAB) tools ## Outside suites (SUITE=network, netpol, services, networking, cyclonus1, cyclonus2, anp, cnp) or all of Weir's (SUITE=dual, ipv4, ipv6)
 	@for suite in $(SUITE); do \
 	  echo "== end-to-end tests, $$suite"; scripts/e2e.sh $(LAB) $(E2E_LAB)-$$suite $$suite || exit 1; done
 

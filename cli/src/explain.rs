@@ -15,12 +15,15 @@ use crate::kubectl::{Cluster, field, items};
 use crate::output::paint;
 
 /// Short name, kind and plural of the built-in kinds that have a short name, and whether they are namespaced.
-const BUILT_IN: [(&str, &str, &str, bool); 7] = [
+const BUILT_IN: [(&str, &str, &str, bool); 10] = [
     ("po", "pod", "pods", true),
     ("no", "node", "nodes", false),
     ("ns", "namespace", "namespaces", false),
     ("svc", "service", "services", true),
     ("netpol", "networkpolicy", "networkpolicies", true),
+    ("anp", "adminnetworkpolicy", "adminnetworkpolicies", false),
+    ("banp", "baselineadminnetworkpolicy", "baselineadminnetworkpolicies", false),
+    ("cnp", "clusternetworkpolicy", "clusternetworkpolicies", false),
     ("sts", "statefulset", "statefulsets", true),
     ("deploy", "deployment", "deployments", true),
 ];
@@ -170,7 +173,7 @@ fn describe(object: &Value, lines: &mut Lines) {
     }
 }
 
-/// The NetworkPolicies whose port groups a pod is in.
+/// The policies whose port groups a pod is in.
 fn policies(cluster: &Cluster, object: &Value, answer: &Value) -> Result<Lines> {
     if object["kind"] != "Pod" {
         return Ok(Lines::new());
@@ -190,7 +193,8 @@ fn policies(cluster: &Cluster, object: &Value, answer: &Value) -> Result<Lines> 
         let types: Vec<_> = items(&policy["spec"]["policyTypes"]).filter_map(Value::as_str).collect();
         ("Policy", format!("{} ({})", field(policy, "/metadata/name"), types.join(", ")))
     });
-    Ok(lines.collect())
+    let cluster_wide = groups.iter().filter_map(|group| crds::names::admin_policy(group));
+    Ok(lines.chain(cluster_wide.map(|(kind, name)| ("Policy", format!("{kind} {name}")))).collect())
 }
 
 /// Counts an object's rows by their state.

@@ -78,6 +78,22 @@ pub fn policy_group(namespace: &str, policy: &str) -> String {
     dot_form(&format!("{prefix}{policy}.{namespace}"))
 }
 
+/// The kinds of cluster-wide policy, each behind its short name.
+pub const ADMIN_POLICIES: [(&str, &str); 3] =
+    [("anp", "AdminNetworkPolicy"), ("banp", "BaselineAdminNetworkPolicy"), ("cnp", "ClusterNetworkPolicy")];
+const ADMIN_GROUP: &str = "ovn.admin.";
+
+/// Port group of a cluster-wide policy, by the short name of its kind.
+pub fn admin_group(kind: &str, policy: &str) -> String {
+    format!("{ADMIN_GROUP}{kind}.{}", policy.replace('-', "_"))
+}
+
+/// The kind and name of the policy that an [`admin_group`] belongs to.
+pub fn admin_policy(group: &str) -> Option<(&'static str, String)> {
+    let (short, name) = group.strip_prefix(ADMIN_GROUP)?.split_once('.')?;
+    Some((ADMIN_POLICIES.iter().find(|kind| kind.0 == short)?.1, name.replace('_', "-")))
+}
+
 /// OVS bridge of a provider network.
 pub fn provider_bridge(provider_network: &str) -> String {
     format!("br-{provider_network}")

@@ -115,6 +115,8 @@ ovs:
 
 # Deployment kube-ovn-controller.
 controller:
+  # Enforce AdminNetworkPolicy, BaselineAdminNetworkPolicy and ClusterNetworkPolicy. Their CRDs are not included.
+  adminPolicies: false
   # One leads and the others stand by. Defaults to the number of database members.
   replicas: null
   resources:

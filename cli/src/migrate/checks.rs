@@ -50,8 +50,7 @@ const KIND: &str = "not served: existing OVN rows stay, but no longer follow obj
 const FEATURE: &str = "not served: the feature is no longer maintained";
 const PATCHED: &str = "needs Kube-OVN's patched OVN; stock OVN ignores it";
 
-const FLAGS: [(&str, &str); 7] = [
-    ("enable-anp", FEATURE),
+const FLAGS: [(&str, &str); 6] = [
     ("enable-dns-name-resolver", FEATURE),
     ("enable-external-vpc", FEATURE),
     ("enable-lb-svc", FEATURE),

@@ -57,7 +57,7 @@ impl<'a> Context<'a> {
                 ("sg", name) => Some(("SecurityGroup", name.to_owned())),
                 _ => None,
             });
-            Some((group.to_owned(), owner?))
+            Some((group.to_owned(), owner.or_else(|| crds::names::admin_policy(group))?))
         });
         Ok(Self { cluster, packet, service, subnets: subnets.collect(), policies: policies.collect() })
     }
@@ -180,6 +180,8 @@ impl<'a> Context<'a> {
                 ("kubeovn_deny_all", _) => {
                     (tenants::security_groups(self.cluster, &step.port, self.packet.source)?, "no", "allows")
                 }
+                // The ACL that ends the last tier is no rule.
+                (_, "allowed") if priority == 0 => return Ok(None),
                 (_, "allowed") => (name.clone(), "an", "allows"),
                 _ if *kind == "NetworkPolicy" => (name.clone(), "no", "allows"),
                 _ => (name.clone(), "an", "denies"),

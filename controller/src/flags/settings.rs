@@ -234,6 +234,7 @@ fn core_config(flags: &Flags, namespace: &str) -> Result<Config, SettingError> {
         }),
         lb_prefer_local: flags.bool("enable-ovn-lb-prefer-local"),
         enable_np: flags.bool("enable-np"),
+        enable_anp: flags.bool("enable-anp"),
         np_lax: enforcement == "lax",
         underlay: default_underlay(flags)?,
         enable_ecmp: flags.bool("enable-ecmp"),

@@ -71,7 +71,7 @@ const LOG: &str = "Logs";
 
 const PERIODIC: &str = "objects are reconciled on every change, not periodically; remove the flag";
 const RETRY: &str = "retries use a built-in bounded backoff; remove the flag";
-const POLICY: &str = "these policies are not enforced yet; do not rely on them";
+const POLICY: &str = "rules with domain names allow nothing";
 const KLOG: &str = "logs go to stderr; use `kubectl logs`";
 
 /// Every flag, grouped as in `--help`.
@@ -137,6 +137,8 @@ pub const FLAGS: &[Flag] = &[
     f(FEAT, "enable-lb", Bool, "true", Active,
       "Serve ClusterIPs with OVN load balancers; false leaves them to kube-proxy"),
     f(FEAT, "enable-np", Bool, "true", Active, "Enforce NetworkPolicies"),
+    f(FEAT, "enable-anp", Bool, "false", Active,
+      "Enforce AdminNetworkPolicy, BaselineAdminNetworkPolicy and ClusterNetworkPolicy"),
     f(FEAT, "np-enforcement", Text, "standard", Active,
       "NetworkPolicy enforcement: standard or lax"),
     f(FEAT, "enable-eip-snat", Bool, "true", Active,
@@ -151,7 +153,6 @@ pub const FLAGS: &[Flag] = &[
     f(FEAT, "enable-ovn-lb-prefer-local", Bool, "false", Active,
       "Serve LoadBalancer IPs in OVN too, preferring local backends with externalTrafficPolicy Local"),
     f(FEAT, "enable-metrics", Bool, "true", Active, "Serve /metrics"),
-    f(FEAT, "enable-anp", Bool, "false", Inert(&[], POLICY), "Enforce AdminNetworkPolicy and related kinds"),
     f(FEAT, "enable-dns-name-resolver", Bool, "false", Inert(&[], POLICY), "Resolve domain names in policies"),
     f(FEAT, "enable-ovn-ipsec", Bool, "false", Inert(&[], "IPsec is not supported yet; encrypt the underlay network if required"),
       "Encrypt tunnels with IPsec"),

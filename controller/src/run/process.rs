@@ -64,7 +64,8 @@ pub async fn run(settings: Settings, compile: Compile) -> Result<ExitCode, Strin
     let changes = Changes::default();
     let (deliver, watches_in) = mpsc::channel(WATCH_QUEUE);
     let watches_stop = stop.child_token();
-    let watches = Watches::start(&api, Resource::watched(), &deliver, &watches_stop);
+    let resources = Resource::watched().into_iter().map(|resource| resource.under(&settings.core)).collect();
+    let watches = Watches::start(&api, resources, &deliver, &watches_stop);
     drop(deliver);
     let metrics = Arc::new(Metrics::new().with_state(shared.clone(), watches.statuses.clone()));
     let _ = latency.set(metrics.clone());

@@ -26,6 +26,12 @@ rules:
   - apiGroups: [networking.k8s.io]
     resources: [networkpolicies, servicecidrs]
     verbs: [get, list, watch]
+  - apiGroups: [policy.networking.k8s.io]
+    resources: [adminnetworkpolicies, baselineadminnetworkpolicies, clusternetworkpolicies]
+    verbs: [get, list, watch]
+  - apiGroups: [policy.networking.k8s.io]
+    resources: [adminnetworkpolicies/status, baselineadminnetworkpolicies/status, clusternetworkpolicies/status]
+    verbs: [patch]
   # Workloads whose addresses are retained, and what gateways, VpcDns and load balancer rules generate.
   - apiGroups: [apps]
     resources: [statefulsets, deployments]
@@ -183,6 +189,9 @@ spec:
             {{- if eq .Values.networking.mode "underlay" }}
             - {{ print "--default-vlan-name=" .Values.networking.underlay.vlanName | quote }}
             - "--default-vlan-id={{ .Values.networking.underlay.vlanID }}"
+            {{- end }}
+            {{- if .Values.controller.adminPolicies }}
+            - "--enable-anp=true"
             {{- end }}
             {{- range .Values.controller.extraArgs }}
             - {{ toJson . }}

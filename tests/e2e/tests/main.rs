@@ -2,12 +2,14 @@
 //! Select a file by its module: `cargo test --test integration NAME::`.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
+mod admin_policies;
 mod adoption;
 mod bgp;
 mod churn;
 mod course;
 mod databases;
 mod diagnostics;
+mod drops;
 mod examples;
 mod external;
 mod families;

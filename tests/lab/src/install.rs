@@ -92,6 +92,7 @@ pub fn values(lab: &Lab, options: &Options) -> Result<Value> {
     Ok(json!({
         "apiServer": {"host": plan.primary(Net::Management, HOST_CONTROL), "port": API_PORT},
         "ovn": {"members": members},
+        "controller": {"adminPolicies": true},
         "agent": {"probeProxy": true, "kubeProxyReplacement": options.kube_proxy == Mode::None},
         "networking": {
             // The kernel may lack openvswitch, and the kubelet needs eth0.

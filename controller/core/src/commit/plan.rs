@@ -162,7 +162,7 @@ impl Planner<'_> {
     /// or leave its port group, so no pod gets the old rules under the new selector.
     fn companions(&self, group: &Group) -> BTreeSet<Group> {
         let Commit { pending, index, .. } = &*self.commit;
-        let policy_of = |row: &RowKey| self.desired.owner(row).filter(|unit| unit.is_network_policy());
+        let policy_of = |row: &RowKey| self.desired.owner(row).filter(|unit| unit.is_policy());
         let needs = group.unit().into_iter().flat_map(|unit| self.desired.needs(unit));
         let mut companions: BTreeSet<Group> = needs.map(Group::Unit).collect();
         let mut parents = BTreeSet::new();

@@ -61,6 +61,15 @@ pub(super) enum Direction {
 }
 
 impl Direction {
+    pub(super) fn name(self) -> &'static str {
+        if self == Self::Ingress { "ingress" } else { "egress" }
+    }
+
+    /// The value of an ACL's `direction` column.
+    pub(super) fn column(self) -> &'static str {
+        if self == Self::Ingress { "to-lport" } else { "from-lport" }
+    }
+
     /// An ACL for this direction. Egress ACLs apply after load balancing, so they see backends, not VIPs.
     pub(super) fn acl(self, parent: &RowKey, rank: (i64, i64), matching: &str, action: &str) -> RowBuilder {
         match self {

@@ -20,6 +20,7 @@
 //! | vlan | status of a Vlan |
 //! | service | VIPs |
 //! | policy | port group, ACLs and meters of a NetworkPolicy |
+//! | admin_policy | port group, ACLs and status of a cluster-wide policy |
 //! | security_group | port group, ACLs and address sets |
 //! | lb_rule | load balancers, Service and health check Vips of a SwitchLBRule or RouterLBRule |
 //! | vpc_dns | Deployment and SwitchLBRule |
@@ -30,6 +31,7 @@
 //! | other | a condition or event on objects of unsupported kinds |
 
 mod acl;
+pub(crate) mod admin_policy;
 pub(crate) mod balancer;
 pub(crate) mod dhcp;
 mod eip;
@@ -113,6 +115,7 @@ fn object(view: &dyn View, reference: &ObjectRef) -> Facts {
         Some(Object::NetworkPolicy(_)) => {
             return policy::compile(view, &reference.namespace, &reference.name);
         }
+        Some(Object::AdminPolicy(_, policy)) => admin_policy::compile(view, reference, policy, facts),
         Some(Object::SecurityGroup(group)) => security_group::compile(view, group, facts),
         Some(Object::SwitchLbRule(rule)) => lb_rule::switch(view, rule, facts),
         Some(Object::RouterLbRule(rule)) => lb_rule::router(view, rule, facts),

@@ -11,6 +11,7 @@ use crds::net::Family;
 use ovsdb::Value;
 
 use super::acl::{self, ALL_PORTS, Addresses, Direction, Rule};
+use super::admin_policy;
 use super::rows::{self, DEFAULT_TIER};
 use crate::compile::View;
 use crate::model::facts::{Facts, Kind, ObjectRef, RowKey, Table};
@@ -25,6 +26,9 @@ pub(crate) const NODE: i64 = 3000;
 pub(crate) const ALLOW: i64 = 2001;
 /// ACL priority of the isolation of selected pods.
 pub(crate) const DROP: i64 = 2000;
+/// The same for egress with `--enable-anp`. Traffic to a pod's node that no rule allows passes at [`DROP`], so
+/// that a baseline policy can deny it.
+pub(crate) const LATE_DROP: i64 = 1999;
 
 pub(super) fn compile(view: &dyn View, namespace: &Arc<str>, name: &Arc<str>) -> Facts {
     let mut facts = Facts::default();
@@ -52,12 +56,14 @@ pub(super) fn compile(view: &dyn View, namespace: &Arc<str>, name: &Arc<str>) ->
         // Matches nothing. OVN lets replies pass only on switches that have a stateful ACL.
         Direction::Ingress.acl(&group, (DEFAULT_TIER, ALLOW), "0", "allow-related").add(&mut facts);
     }
-    for selector in spec.address_selectors() {
-        for (_, sets) in address_sets(view, &selector) {
-            rows::need(&mut facts, SharedUnit::AddressSets(sets.into()));
-        }
-    }
+    need_address_sets(view, &spec.address_selectors(), &mut facts);
     facts
+}
+
+pub(super) fn need_address_sets(view: &dyn View, selectors: &[PodSelector], facts: &mut Facts) {
+    for (_, sets) in selectors.iter().flat_map(|selector| address_sets(view, selector)) {
+        rows::need(facts, SharedUnit::AddressSets(sets.into()));
+    }
 }
 
 /// Kube-OVN's name, unless it collides: that name does not distinguish `-` from `.`.
@@ -92,26 +98,30 @@ struct Policy<'a> {
 impl Policy<'_> {
     fn isolate(&mut self, direction: Direction, rules: &[PolicyRule]) {
         let ObjectRef { namespace, name, .. } = self.object.clone();
-        let (word, lport, dhcp) = match direction {
-            Direction::Ingress => ("ingress", "to-lport", [("ip4", 67, 68), ("ip6", 547, 546)]),
-            Direction::Egress => ("egress", "from-lport", [("ip4", 68, 67), ("ip6", 546, 547)]),
+        let dhcp = match direction {
+            Direction::Ingress => [("ip4", 67, 68), ("ip6", 547, 546)],
+            Direction::Egress => [("ip4", 68, 67), ("ip6", 546, 547)],
         };
         let lax = self.spec.lax.unwrap_or(self.view.config().np_lax);
-        let prefix = format!("np/{name}.{namespace}/{word}");
+        let prefix = format!("np/{name}.{namespace}/{}", direction.name());
         let isolated = if lax { "(tcp || udp || sctp)" } else { "ip" };
-        let mut acls = vec![(DROP, format!("{namespace}/{name}"), isolated.to_owned())];
+        let late = direction == Direction::Egress && self.view.config().enable_anp;
+        let mut acls =
+            vec![(if late { LATE_DROP } else { DROP }, format!("{namespace}/{name}"), isolated.to_owned())];
         if lax {
             acls.extend(dhcp.map(|(ip, from, to)| {
                 (ALLOW, format!("{prefix}/dhcp"), format!("{ip} && udp.src == {from} && udp.dst == {to}"))
             }));
         }
         for (index, rule) in rules.iter().enumerate() {
-            for (family, matching) in self.resolve(direction, rule).iter().flat_map(Rule::matches) {
+            let resolved = resolve(self.view, &self.spec.subject, direction, rule);
+            for (family, matching) in resolved.iter().flat_map(Rule::matches) {
                 let family = family.map_or("IP", |family| if family == Family::V4 { "IPv4" } else { "IPv6" });
                 acls.push((ALLOW, format!("{prefix}/{family}/{index}"), matching));
             }
         }
-        let meter = (self.spec.log_rate > 0).then(|| self.meter(lport));
+        let rate = self.spec.log_rate;
+        let meter = (rate > 0).then(|| meter(&self.group, direction, rate, &mut self.facts));
         for (priority, name, matching) in acls {
             let allows = priority == ALLOW;
             let (action, log) =
@@ -131,67 +141,68 @@ impl Policy<'_> {
                 .add(&mut self.facts);
         }
     }
-
-    /// A rule of the API as one rule for its numbered ports and one per number of each named port.
-    fn resolve(&self, direction: Direction, rule: &PolicyRule) -> Vec<Rule> {
-        let mut peers = Addresses::default();
-        for peer in &rule.peers {
-            match peer {
-                Peer::Pods(selector) => peers.sets.extend([selector.set_name(None)]),
-                Peer::Cidrs(cidrs) => peers.cidrs.extend(cidrs),
-            }
-        }
-        let peers = if rule.peers.is_empty() { Vec::new() } else { vec![peers] };
-        let (any_port, destinations) = match direction {
-            Direction::Ingress => {
-                (Rule { sources: peers, ..Rule::default() }, vec![self.spec.subject.clone()])
-            }
-            Direction::Egress => (Rule { destinations: peers, ..Rule::default() }, rule.destinations()),
-        };
-        let (mut numbered, mut rules) = (any_port.clone(), Vec::new());
-        for (protocol, ports) in &rule.ports {
-            match ports {
-                Ports::All => numbered.ports.entry(*protocol).or_default().push(ALL_PORTS),
-                Ports::Range(first, last) => {
-                    numbered.ports.entry(*protocol).or_default().push(*first..=*last)
-                }
-                Ports::Named(name) => {
-                    let sets = destinations
-                        .iter()
-                        .flat_map(|pods| address_sets(self.view, &pods.with_port(name, *protocol)));
-                    for (port, set) in sets.filter_map(|(port, set)| Some((port?, set))) {
-                        let mut named =
-                            Rule { ports: [(*protocol, vec![port..=port])].into(), ..any_port.clone() };
-                        if rule.only_pods() {
-                            // The set holds only peers.
-                            named.destinations.clear();
-                        }
-                        named.destinations.push(Addresses { sets: [set].into(), ..Addresses::default() });
-                        rules.push(named);
-                    }
-                }
-            }
-        }
-        if rule.ports.is_empty() || !numbered.ports.is_empty() {
-            rules.push(numbered);
-        }
-        rules
-    }
-
-    /// Adds the meter that limits a direction's log, and returns its name.
-    fn meter(&mut self, direction: &str) -> String {
-        let name = format!("{}_{direction}_meter", self.group.key);
-        rows::root(Table::Meter, &name).whole("unit", Value::string("pktps")).ids(&[]).add(&mut self.facts);
-        rows::child(Table::MeterBand, &name, RowKey::new(Table::Meter, &*name), "bands")
-            .whole("action", Value::string("drop"))
-            .whole("rate", Value::integer(self.spec.log_rate.into()))
-            .whole("burst_size", Value::integer(1))
-            .add(&mut self.facts);
-        name
-    }
 }
 
-/// No policy separates a pod from its own node, so kubelet probes pass.
+/// A rule of the API as one rule for its numbered ports and one per number of each named port.
+pub(super) fn resolve(
+    view: &dyn View,
+    subject: &PodSelector,
+    direction: Direction,
+    rule: &PolicyRule,
+) -> Vec<Rule> {
+    let mut peers = Addresses::default();
+    for peer in &rule.peers {
+        match peer {
+            Peer::Pods(selector) => peers.sets.extend([selector.set_name(None)]),
+            Peer::Cidrs(cidrs) => peers.cidrs.extend(cidrs),
+            Peer::Nodes(selector) => peers.sets.extend([selector.node_set_name()]),
+        }
+    }
+    let peers = if rule.peers.is_empty() { Vec::new() } else { vec![peers] };
+    let (any_port, destinations) = match direction {
+        Direction::Ingress => (Rule { sources: peers, ..Rule::default() }, vec![subject.clone()]),
+        Direction::Egress => (Rule { destinations: peers, ..Rule::default() }, rule.destinations()),
+    };
+    let (mut numbered, mut rules) = (any_port.clone(), Vec::new());
+    for (protocol, ports) in &rule.ports {
+        match ports {
+            Ports::All => numbered.ports.entry(*protocol).or_default().push(ALL_PORTS),
+            Ports::Range(first, last) => numbered.ports.entry(*protocol).or_default().push(*first..=*last),
+            Ports::Named(name) => {
+                let sets =
+                    destinations.iter().flat_map(|pods| address_sets(view, &pods.with_port(name, *protocol)));
+                for (port, set) in sets.filter_map(|(port, set)| Some((port?, set))) {
+                    let mut named =
+                        Rule { ports: [(*protocol, vec![port..=port])].into(), ..any_port.clone() };
+                    if rule.only_pods() {
+                        // The set holds only peers.
+                        named.destinations.clear();
+                    }
+                    named.destinations.push(Addresses { sets: [set].into(), ..Addresses::default() });
+                    rules.push(named);
+                }
+            }
+        }
+    }
+    if rule.ports.is_empty() || !numbered.ports.is_empty() {
+        rules.push(numbered);
+    }
+    rules
+}
+
+/// Adds the meter that limits a direction's log, and returns its name.
+pub(super) fn meter(group: &RowKey, direction: Direction, rate: u32, facts: &mut Facts) -> String {
+    let name = format!("{}_{}_meter", group.key, direction.column());
+    rows::root(Table::Meter, &name).whole("unit", Value::string("pktps")).ids(&[]).add(facts);
+    rows::child(Table::MeterBand, &name, RowKey::new(Table::Meter, &*name), "bands")
+        .whole("action", Value::string("drop"))
+        .whole("rate", Value::integer(rate.into()))
+        .whole("burst_size", Value::integer(1))
+        .add(facts);
+    name
+}
+
+/// No NetworkPolicy separates a pod from its own node, so kubelet probes pass.
 pub(super) fn allow_node(
     view: &dyn View,
     node: &str,
@@ -207,7 +218,12 @@ pub(super) fn allow_node(
         for (direction, node, pod) in [(Direction::Ingress, "src", "dst"), (Direction::Egress, "dst", "src")]
         {
             let matching = format!("{ip}.{node} == {address} && {ip}.{pod} == ${}_{ip}", group.key);
-            direction.acl(&group, (DEFAULT_TIER, NODE), &matching, "allow-related").add(facts);
+            if direction == Direction::Egress && view.config().enable_anp {
+                direction.acl(&group, (DEFAULT_TIER, DROP), &matching, "pass").add(facts);
+                direction.acl(&group, admin_policy::LAST, &matching, "allow-related").add(facts);
+            } else {
+                direction.acl(&group, (DEFAULT_TIER, NODE), &matching, "allow-related").add(facts);
+            }
         }
     }
 }

@@ -85,17 +85,23 @@ pub(super) fn status<T: Typed + Payload, V>(
     status: Value,
 ) {
     let (object, uid) = (reference(object), &object.meta().uid);
+    let gate = ready(facts, &object, uid, outcome);
+    let fields =
+        status.as_object().into_iter().flatten().map(|(key, value)| (key.as_str().into(), value.clone()));
+    rows::kube(facts, &object, uid, gate, Fields::Status(fields.collect()));
+}
+
+/// States the `Ready` condition alone, and returns when it is written.
+pub(super) fn ready<V>(facts: &mut Facts, object: &ObjectRef, uid: &Arc<str>, outcome: &Outcome<V>) -> Gate {
     let (gate, why) = match outcome {
         Ok(_) => (Gate::Committed, ("ReconcileSuccess", "")),
         Err(problem) => (Gate::Now, (&*problem.reason, &*problem.message)),
     };
     if outcome.as_ref().is_err_and(|problem| !problem.is_pending()) {
-        rows::warning(facts, &object, uid, why.0, why.1);
+        rows::warning(facts, object, uid, why.0, why.1);
     }
-    rows::condition(facts, &object, uid, gate, ("Ready", outcome.is_ok()), why);
-    let fields =
-        status.as_object().into_iter().flatten().map(|(key, value)| (key.as_str().into(), value.clone()));
-    rows::kube(facts, &object, uid, gate, Fields::Status(fields.collect()));
+    rows::condition(facts, object, uid, gate, ("Ready", outcome.is_ok()), why);
+    gate
 }
 
 /// States the `Degraded` condition: the parts of the spec that have no effect.

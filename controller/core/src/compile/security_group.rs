@@ -184,8 +184,7 @@ fn add_acl(
     action: &str,
     facts: &mut Facts,
 ) {
-    let lport = if direction == Direction::Ingress { "to-lport" } else { "from-lport" };
-    acl::row(group, lport, rank, &direction.of_group(group, matching), action).add(facts);
+    acl::row(group, direction.column(), rank, &direction.of_group(group, matching), action).add(facts);
 }
 
 /// Drops what no rule allows, except neighbor discovery, DHCP and VRRP.

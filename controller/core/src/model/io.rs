@@ -58,6 +58,8 @@ pub struct Config {
     pub lb_prefer_local: bool,
     /// `--enable-np`.
     pub enable_np: bool,
+    /// `--enable-anp`.
+    pub enable_anp: bool,
     /// `--np-enforcement=lax`.
     pub np_lax: bool,
     pub underlay: DefaultUnderlay,

@@ -6,12 +6,15 @@ use ipnet::IpNet;
 
 use super::decode::{BadObject, Decoder, Raw};
 use super::objects::{
-    ConfigMap, Endpoints, Ip, IpPool, IptablesDnatRule, IptablesEip, IptablesFipRule, IptablesSnatRule, Meta,
-    Migration, Nad, Namespace, Node, Other, OvnDnatRule, OvnEip, OvnFip, OvnSnatRule, Parsed, Payload, Pod,
-    PolicySpec, ProviderNetwork, QosPolicy, RouterLbRule, SecurityGroup, ServiceSpec, Subnet, SwitchLbRule,
-    Vip, Vlan, Vm, Vpc, VpcDns, VpcEgressGateway, VpcNatGateway, Workload,
+    AdminPolicy, ConfigMap, Endpoints, Ip, IpPool, IptablesDnatRule, IptablesEip, IptablesFipRule,
+    IptablesSnatRule, Meta, Migration, Nad, Namespace, Node, Other, OvnDnatRule, OvnEip, OvnFip, OvnSnatRule,
+    Parsed, Payload, Pod, PolicySpec, ProviderNetwork, QosPolicy, RouterLbRule, SecurityGroup, ServiceSpec,
+    Subnet, SwitchLbRule, Vip, Vlan, Vm, Vpc, VpcDns, VpcEgressGateway, VpcNatGateway, Workload,
 };
-use super::resource::{APPS, CORE, DISCOVERY, KUBEVIRT, MULTUS, NETWORKING, Resource, builtin, crd};
+use super::resource::{
+    APPS, CORE, DISCOVERY, KUBEVIRT, MULTUS, NETWORKING, POLICY_ALPHA1, POLICY_ALPHA2, Resource,
+    admin_policy, builtin, crd,
+};
 
 /// The payload of exactly one kind.
 pub(crate) trait Typed: Sized {
@@ -60,6 +63,8 @@ macro_rules! kinds {
             Workload(Kind, Arc<Workload>),
             /// [`Kind::VirtualMachine`] or [`Kind::VirtualMachineInstance`].
             Machine(Kind, Arc<Vm>),
+            /// One of [`Kind::ADMIN_POLICIES`].
+            AdminPolicy(Kind, Arc<AdminPolicy>),
             Other(&'static str, Arc<Other>),
         }
 
@@ -68,7 +73,7 @@ macro_rules! kinds {
             pub fn kind(&self) -> Kind {
                 match self {
                     $(Self::$kind(_) => Kind::$kind,)*
-                    Self::Workload(kind, _) | Self::Machine(kind, _) => *kind,
+                    Self::Workload(kind, _) | Self::Machine(kind, _) | Self::AdminPolicy(kind, _) => *kind,
                     Self::Other(plural, _) => Kind::Other(plural),
                 }
             }
@@ -78,6 +83,7 @@ macro_rules! kinds {
                     $(Self::$kind(object) => &**object,)*
                     Self::Workload(_, object) => &**object,
                     Self::Machine(_, object) => &**object,
+                    Self::AdminPolicy(_, object) => &**object,
                     Self::Other(_, object) => &**object,
                 }
             }
@@ -87,6 +93,7 @@ macro_rules! kinds {
                 self.meta().same_input(other.meta()) && match (self, other) {
                     $((Self::$kind(a), Self::$kind(b)) => a.same_input(b),)*
                     (Self::Workload(_, a), Self::Workload(_, b)) => a.same_input(b),
+                    (Self::AdminPolicy(_, a), Self::AdminPolicy(_, b)) => a.same_input(b),
                     _ => true,
                 }
             }
@@ -157,5 +164,17 @@ kinds! {
         VirtualMachine(Machine, vm) = builtin(KUBEVIRT, "virtualmachines", "VirtualMachine").if_served();
         VirtualMachineInstance(Machine, vm) =
             builtin(KUBEVIRT, "virtualmachineinstances", "VirtualMachineInstance").if_served();
+        AdminNetworkPolicy(AdminPolicy, admin_policy) =
+            admin_policy(POLICY_ALPHA1, "adminnetworkpolicies", "AdminNetworkPolicy");
+        BaselineAdminNetworkPolicy(AdminPolicy, admin_policy) =
+            admin_policy(POLICY_ALPHA1, "baselineadminnetworkpolicies", "BaselineAdminNetworkPolicy");
+        ClusterNetworkPolicy(AdminPolicy, admin_policy) =
+            admin_policy(POLICY_ALPHA2, "clusternetworkpolicies", "ClusterNetworkPolicy");
     }
+}
+
+impl Kind {
+    /// The kinds of policy.networking.k8s.io.
+    pub const ADMIN_POLICIES: [Self; 3] =
+        [Self::AdminNetworkPolicy, Self::BaselineAdminNetworkPolicy, Self::ClusterNetworkPolicy];
 }

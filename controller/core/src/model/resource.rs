@@ -1,6 +1,7 @@
 //! API resources: the group, scope and paths of each kind.
 
 use crate::model::facts::{Kind, ObjectRef};
+use crate::model::io::Config;
 
 /// The base path and `apiVersion` of an API group.
 type Group = (&'static str, &'static str);
@@ -11,6 +12,10 @@ pub(super) const DISCOVERY: Group = ("/apis/discovery.k8s.io/v1", "discovery.k8s
 pub(super) const NETWORKING: Group = ("/apis/networking.k8s.io/v1", "networking.k8s.io/v1");
 pub(super) const MULTUS: Group = ("/apis/k8s.cni.cncf.io/v1", "k8s.cni.cncf.io/v1");
 pub(super) const KUBEVIRT: Group = ("/apis/kubevirt.io/v1", "kubevirt.io/v1");
+pub(super) const POLICY_ALPHA1: Group =
+    ("/apis/policy.networking.k8s.io/v1alpha1", "policy.networking.k8s.io/v1alpha1");
+pub(super) const POLICY_ALPHA2: Group =
+    ("/apis/policy.networking.k8s.io/v1alpha2", "policy.networking.k8s.io/v1alpha2");
 const KUBE_OVN: Group = ("/apis/kubeovn.io/v1", crds::API_VERSION);
 
 /// Which refusals of the API server count as an empty list.
@@ -56,6 +61,11 @@ pub(super) fn crd<K: crds::Kind>() -> Resource {
     Resource::custom(&K::INFO)
 }
 
+/// A kind of policy.networking.k8s.io.
+pub(super) fn admin_policy(group: Group, plural: &'static str, name: &'static str) -> Resource {
+    builtin(group, plural, name).cluster_scoped().optional()
+}
+
 impl Resource {
     pub(super) fn custom(info: &crds::KindInfo) -> Self {
         Self {
@@ -83,6 +93,12 @@ impl Resource {
 
     pub(super) fn optional(self) -> Self {
         Self { presence: Presence::Optional, ..self }
+    }
+
+    /// The resource as a controller with these settings watches it. Missing RBAC must not look as if there were
+    /// no policies to enforce.
+    pub fn under(self, config: &Config) -> Self {
+        if config.enable_anp && Kind::ADMIN_POLICIES.contains(&self.kind) { self.if_served() } else { self }
     }
 
     /// Whether this HTTP status of a list request means that the cluster has no such objects.
@@ -174,7 +190,7 @@ mod tests {
     #[test]
     fn every_kind_of_the_group_is_watched_once() {
         let watched = Resource::watched();
-        assert_eq!(watched.len(), crds::KINDS.len() + 14);
+        assert_eq!(watched.len(), crds::KINDS.len() + 17);
         for resource in &watched {
             assert_eq!(Resource::of(resource.kind).as_ref(), Some(resource));
             assert_eq!(Resource::find(resource.name).as_ref(), Some(resource));

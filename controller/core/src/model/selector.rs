@@ -53,3 +53,10 @@ impl PodSelector {
         self.providers.as_ref().is_none_or(|all| all.iter().any(|p| p == provider || Some(&**p) == base))
     }
 }
+
+impl Labels {
+    /// The common name of the address sets of the nodes that it selects.
+    pub(crate) fn node_set_name(&self) -> String {
+        format!("{SELECTOR_SET}nodes.{}", digest(self))
+    }
+}

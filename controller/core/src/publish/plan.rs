@@ -117,7 +117,7 @@ pub(super) fn plan<'a>(
     // Without a status subresource, writing the generation would raise it.
     let generation =
         has_status_subresource(kind).then_some(observed.generation).filter(|number| *number != 0);
-    let mut draft = Draft { observed, generation, patch: Value::Null, finalizer: None };
+    let mut draft = Draft { kind, observed, generation, patch: Value::Null, finalizer: None };
     for fields in &facts {
         draft.take(fields, now, absent, &mut plan);
     }
@@ -143,6 +143,7 @@ pub(super) fn applied(body: &Value) -> Value {
 struct Draft<'a> {
     observed: &'a Observed,
     /// `observedGeneration` of conditions, which `kubectl wait` compares with the object's.
+    kind: Kind,
     generation: Option<i64>,
     patch: Value,
     finalizer: Option<bool>,
@@ -318,9 +319,13 @@ impl Draft<'_> {
             &json!({
                 "type": kind, "status": status, "reason": reason, "message": message,
                 "observedGeneration": self.generation,
-                "lastUpdateTime": now, "lastTransitionTime": since,
+                "lastTransitionTime": since,
             }),
         );
+        // Only the conditions of kubeovn.io have this field.
+        if self.kind.is_custom() {
+            json::set(&mut new, &["lastUpdateTime"], now.into());
+        }
         if let Some(node) = node {
             json::set(&mut new, &["node"], node.into());
         }

@@ -13,6 +13,10 @@ pub(crate) fn targets(object: &Object) -> Vec<Target> {
             let peers = policy.spec.address_selectors().into_iter().map(shared);
             peers.chain([own(policy.spec.subject.clone())]).collect()
         }
+        Object::AdminPolicy(_, policy) => {
+            let peers = policy.spec.address_selectors().into_iter().map(shared);
+            peers.chain([own(policy.spec.subject.clone())]).collect()
+        }
         Object::VpcEgressGateway(gateway) => {
             let labels = |selector: &Option<_>| selector.as_ref().map(Labels::from).unwrap_or_default();
             let selectors = gateway.spec.selectors.iter().map(|selector| PodSelector {

@@ -182,6 +182,7 @@ mod tests {
     #[test]
     fn the_first_address_of_a_family_counts() {
         let object = Node {
+            external_ips: Vec::new(),
             internal_ips: vec!["fd00::1".into(), "192.0.2.1".into(), "192.0.2.2".into(), "x".into()],
             ..Node::default()
         };

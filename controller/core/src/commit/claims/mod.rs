@@ -80,7 +80,7 @@ pub fn natural_key(table: Table, row: &Row, holder: Option<Holder<'_>>) -> Optio
 pub fn claim(config: &Config, table: Table, row: &Row, holder: Option<Holder<'_>>) -> bool {
     let row = TaggedRow(row);
     let parent = holder.map(|holder| holder.name);
-    if tenants::claim(table, &row, parent) {
+    if tenants::claim(table, &row, parent) || policies::admin(config, table, &row, parent) {
         return true;
     }
     match table {

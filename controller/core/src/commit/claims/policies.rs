@@ -1,12 +1,14 @@
-//! The rows of NetworkPolicies, Weir's and Kube-OVN's.
+//! The rows of NetworkPolicies and cluster-wide policies, Weir's and Kube-OVN's.
 
 use crds::names;
 use ovsdb::Row;
 
 use super::{Holder, TaggedRow};
-use crate::compile::policy::{ALLOW, DROP, NODE};
+use crate::compile::admin_policy::LAST;
+use crate::compile::policy::{ALLOW, DROP, LATE_DROP, NODE};
 use crate::compile::rows::DEFAULT_TIER;
 use crate::model::facts::{SELECTOR_SET, Table};
+use crate::model::io::Config;
 
 /// What follows the name of the policy's port group in the name of a row with the external id
 /// `np=<namespace>/<policy>[/<direction>]`.
@@ -26,7 +28,7 @@ pub(super) fn address_set(row: &TaggedRow<'_>) -> bool {
 /// Security groups use other priorities, and admin policies other tiers.
 pub(super) fn acl(row: &TaggedRow<'_>, holder: Holder<'_>) -> bool {
     let priority = match row.0.i64("priority") {
-        Some(ALLOW | DROP) => true,
+        Some(ALLOW | DROP | LATE_DROP) => true,
         Some(NODE) => holder.name.starts_with("node."),
         _ => false,
     };
@@ -35,6 +37,21 @@ pub(super) fn acl(row: &TaggedRow<'_>, holder: Holder<'_>) -> bool {
         && matches!(row.0.i64("tier"), None | Some(0 | DEFAULT_TIER))
         && row.is("parent", holder.name)
         && row.only(&["vendor", "parent"])
+}
+
+/// The rows of cluster-wide policies. Kube-OVN's stay in force until `--enable-anp` replaces them.
+pub(super) fn admin(config: &Config, table: Table, row: &TaggedRow<'_>, parent: Option<&str>) -> bool {
+    let marked =
+        || names::ADMIN_POLICIES.iter().any(|(key, _)| row.id(key).is_some() && row.only(&["vendor", key]));
+    let weirs = |group: &str| names::admin_policy(group).is_some();
+    let last = || row.0.i64("tier").zip(row.0.i64("priority")) == Some(LAST);
+    match table {
+        Table::PortGroup | Table::AddressSet => marked() && (config.enable_anp || weirs(row.name())),
+        Table::Acl => parent.is_some_and(|group| {
+            row.is("parent", group) && (weirs(group) || (group.starts_with("node.") && last()))
+        }),
+        _ => false,
+    }
 }
 
 pub(super) fn meter(name: &str) -> bool {

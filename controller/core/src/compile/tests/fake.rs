@@ -69,6 +69,7 @@ pub(crate) fn config(families: Families) -> Config {
         }),
         lb_prefer_local: false,
         enable_np: true,
+        enable_anp: false,
         np_lax: false,
         underlay: crate::model::io::DefaultUnderlay { provider: "provider".into(), ..Default::default() },
         enable_ecmp: false,

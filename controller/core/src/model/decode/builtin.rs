@@ -32,12 +32,11 @@ impl Decoder {
     pub(crate) fn node(&mut self, meta: Meta, raw: &Raw<'_>) -> Result<Node, BadObject> {
         let status: WireNodeStatus = raw.status()?;
         let ready = status.is_ready();
-        let addresses = status.addresses.into_iter().flatten().filter(|typed| typed.is("InternalIP"));
-        Ok(Node {
-            meta,
-            internal_ips: addresses.filter_map(|typed| typed.address).map(Into::into).collect(),
-            ready,
-        })
+        let addresses = |kind| {
+            let typed = status.addresses.iter().flatten().filter(|typed| typed.is(kind));
+            typed.filter_map(|typed| typed.address.as_deref()).map(Into::into).collect()
+        };
+        Ok(Node { meta, internal_ips: addresses("InternalIP"), external_ips: addresses("ExternalIP"), ready })
     }
 
     pub(crate) fn config_map(&mut self, meta: Meta, raw: &Raw<'_>) -> Result<ConfigMap, BadObject> {

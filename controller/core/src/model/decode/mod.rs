@@ -3,6 +3,7 @@
 //! Absent and `null` fields get defaults. An object that fails to decode becomes a [`BadObject`] and does not
 //! affect the others.
 
+mod admin_policy;
 mod builtin;
 mod kubevirt;
 mod policy;

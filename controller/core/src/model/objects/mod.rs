@@ -1,5 +1,6 @@
 //! Kubernetes objects reduced to the fields that Weir uses. A fully typed Pod takes 35 KiB.
 
+mod admin_policy;
 mod payload;
 mod policy;
 mod service;
@@ -13,6 +14,8 @@ use sha2::{Digest, Sha256};
 use crate::model::facts::ObjectRef;
 pub use crate::model::kinds::Object;
 pub use crate::model::strings::StringMap;
+pub use admin_policy::AdminPolicy;
+pub(crate) use admin_policy::{Action, AdminRule, AdminSpec, RANKS};
 pub(crate) use payload::Payload;
 pub use policy::PolicySpec;
 pub(crate) use policy::{Peer, PolicyRule, Ports};
@@ -124,6 +127,9 @@ pub struct Node {
     pub meta: Meta,
     /// InternalIP addresses, in order.
     pub internal_ips: Vec<Arc<str>>,
+    /// ExternalIP addresses.
+    #[serde(default)]
+    pub external_ips: Vec<Arc<str>>,
     /// Condition Ready is True.
     pub ready: bool,
 }

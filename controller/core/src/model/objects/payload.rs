@@ -32,19 +32,19 @@ pub(crate) trait Payload {
 
 /// Payloads, each with the fields that units read from the store.
 macro_rules! plain_payloads {
-    ($($payload:ident: $($field:ident)*),*) => {
+    ($($payload:ident: $($($field:ident).+)*),*) => {
         $(impl Payload for $payload {
             fn meta(&self) -> &Meta {
                 &self.meta
             }
 
             fn same_input(&self, _other: &Self) -> bool {
-                true $(&& self.$field == _other.$field)*
+                true $(&& self.$($field).+ == _other.$($field).+)*
             }
         })*
     };
 }
-plain_payloads!(Pod: node phase ready, Node:, Namespace:, Workload: image, Nad: kind, Vm:, Migration:);
+plain_payloads!(Pod: node phase ready, Node: meta.labels internal_ips external_ips, Namespace:, Workload: image, Nad: kind, Vm:, Migration:);
 
 impl<S: PartialEq> Payload for Parsed<S> {
     fn meta(&self) -> &Meta {

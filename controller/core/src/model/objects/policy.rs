@@ -5,6 +5,7 @@ use std::sync::Arc;
 use ipnet::IpNet;
 
 use super::Protocol;
+use crate::model::labels::Labels;
 use crate::model::selector::PodSelector;
 
 /// A NetworkPolicy with its annotations parsed.
@@ -26,7 +27,7 @@ pub struct PolicySpec {
 }
 
 /// Traffic with any of the peers on any of the ports. An empty list matches everything.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct PolicyRule {
     pub(crate) peers: Box<[Peer]>,
     pub(crate) ports: Box<[(Protocol, Ports)]>,
@@ -37,6 +38,7 @@ pub(crate) enum Peer {
     Pods(PodSelector),
     /// An `ipBlock` with its exceptions subtracted.
     Cidrs(Vec<IpNet>),
+    Nodes(Labels),
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -49,27 +51,29 @@ pub(crate) enum Ports {
 impl PolicySpec {
     /// The selectors whose address sets the rules refer to.
     pub(crate) fn address_selectors(&self) -> Vec<PodSelector> {
-        let mut selectors = Vec::new();
-        for (rules, ingress) in [(&self.ingress, true), (&self.egress, false)] {
-            for rule in rules.iter().flatten() {
-                selectors.extend(rule.pods().cloned());
-                for (protocol, ports) in &rule.ports {
-                    let Ports::Named(name) = ports else { continue };
-                    let destinations = if ingress { vec![self.subject.clone()] } else { rule.destinations() };
-                    selectors.extend(destinations.iter().map(|pods| pods.with_port(name, *protocol)));
-                }
-            }
-        }
-        selectors
+        let ingress = self.ingress.iter().flatten().map(|rule| rule.address_selectors(Some(&self.subject)));
+        let egress = self.egress.iter().flatten().map(|rule| rule.address_selectors(None));
+        ingress.chain(egress).flatten().collect()
     }
 }
 
 impl PolicyRule {
+    /// The selectors whose address sets the rule refers to. An ingress rule resolves port names on `subject`.
+    pub(crate) fn address_selectors(&self, subject: Option<&PodSelector>) -> Vec<PodSelector> {
+        let mut selectors: Vec<_> = self.pods().cloned().collect();
+        for (protocol, ports) in &self.ports {
+            let Ports::Named(name) = ports else { continue };
+            let destinations = subject.map_or_else(|| self.destinations(), |subject| vec![subject.clone()]);
+            selectors.extend(destinations.iter().map(|pods| pods.with_port(name, *protocol)));
+        }
+        selectors
+    }
+
     /// The peers that are selectors.
     pub(crate) fn pods(&self) -> impl Iterator<Item = &PodSelector> {
         self.peers.iter().filter_map(|peer| match peer {
             Peer::Pods(pods) => Some(pods),
-            Peer::Cidrs(_) => None,
+            Peer::Cidrs(_) | Peer::Nodes(_) => None,
         })
     }
 

@@ -120,6 +120,12 @@ impl UnitKey {
         Some(ObjectRef::cluster(kind, name.clone()))
     }
 
+    /// A NetworkPolicy or a cluster-wide policy.
+    pub(crate) fn is_policy(&self) -> bool {
+        self.is_network_policy()
+            || matches!(self, Self::Object(object) if Kind::ADMIN_POLICIES.contains(&object.kind))
+    }
+
     pub(crate) fn is_network_policy(&self) -> bool {
         matches!(self, Self::Object(object) if object.kind == Kind::NetworkPolicy)
     }

@@ -3,6 +3,7 @@
 //! `worked` is the worked example: one node and one pod with the default flags. `database`, `kube_ovn` and
 //! `schema` are helpers and fixtures. Each other module covers one topic.
 
+mod admin_policies;
 mod adoption;
 mod attachments;
 mod collisions;
