@@ -25,6 +25,9 @@ const SKIP: &[&str] = &[
     "DNS configMap",
     // This measures throughput with iperf 2, which the stand-in images lack.
     r"\[Feature:Networking-Performance\]",
+    // These send fragmented UDP through an OVN load balancer, which the userspace datapath drops before OVN 25.09.
+    "handle large requests: udp",
+    "service endpoints using hostNetwork",
     // This reads kube-proxy's own metrics port.
     "should check kube-proxy urls",
     // These need a cloud or SSH.
@@ -44,8 +47,10 @@ pub enum Suite {
     Services,
     /// The Networking and Conntrack specs, and the Conformance specs
     Networking,
-    /// The default cases of cyclonus, for NetworkPolicy
-    Cyclonus,
+    /// The default cases of cyclonus, for NetworkPolicy: 1 to 59
+    Cyclonus1,
+    /// The rest of them
+    Cyclonus2,
     /// network-policy-api's suite for AdminNetworkPolicy and BaselineAdminNetworkPolicy
     Anp,
     /// network-policy-api's suite for ClusterNetworkPolicy
@@ -60,7 +65,7 @@ impl Suite {
             Self::Netpol => ("netpol", "Netpol"),
             Self::Services => ("services", r"\[sig-network\] Services "),
             Self::Networking => ("networking", r"\[sig-network\] (Networking|Conntrack) |\[Conformance\]"),
-            Self::Cyclonus | Self::Anp | Self::Cnp => return None,
+            Self::Cyclonus1 | Self::Cyclonus2 | Self::Anp | Self::Cnp => return None,
         })
     }
 }
@@ -69,7 +74,8 @@ impl Suite {
 /// Kubernetes' suites, and prints the counts. A failed spec or an empty selection is an error.
 pub fn run(lab: &Lab, suite: Option<Suite>, focus: Option<&str>, procs: u8) -> Result<()> {
     let selections = match (focus, suite) {
-        (_, Some(Suite::Cyclonus)) => return policy::CYCLONUS.run(lab, focus),
+        (_, Some(Suite::Cyclonus1)) => return policy::CYCLONUS.run(lab, focus.or(Some("^0[0-5]"))),
+        (_, Some(Suite::Cyclonus2)) => return policy::CYCLONUS.run(lab, focus.or(Some("^0[6-9]|^[1-9]"))),
         (_, Some(Suite::Anp)) => return policy::ANP.run(lab, focus),
         (_, Some(Suite::Cnp)) => return policy::CNP.run(lab, focus),
         (Some(focus), _) => vec![("focus", focus)],
