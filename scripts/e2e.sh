@@ -3,9 +3,9 @@
 # usage: e2e.sh LAB-PROGRAM LAB-NAME [SUITE [TEST...]]
 #
 # SUITE is network or netpol for Kubernetes' tests, services or networking for those
-# that run without kube-proxy, cyclonus, anp or cnp for the policy suites, or the lab's family for Weir's own:
-# ipv4, ipv6 or dual (the default). A TEST is a module of tests/e2e/tests, or MODULE::PREFIX
-# for some of its tests; by default all are run.
+# that run without kube-proxy, cyclonus1, cyclonus2, anp or cnp for the policy suites,
+# or the lab's family for Weir's own: ipv4, ipv6 or dual (the default).
+# A TEST is a module of tests/e2e/tests, or MODULE::PREFIX for some of its tests; by default all are run.
 #
 # On failure the logs of everything are collected below target/e2e-logs. With
 # KEEP=1 the cluster stays for a look around.
@@ -29,7 +29,7 @@ finish() {
 }
 trap finish EXIT
 
-if [[ $suite =~ ^(network|netpol|cyclonus|anp|cnp)$ ]]; then
+if [[ $suite =~ ^(network|netpol|cyclonus[12]|anp|cnp)$ ]]; then
   "$lab" --name "$name" demo --nodes 2
   "$lab" --name "$name" conformance --suite "$suite"
 elif [[ $suite == services || $suite == networking ]]; then

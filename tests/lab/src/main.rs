@@ -138,7 +138,7 @@ enum Action {
         /// The suite to run (default: Kubernetes' own, one after the other)
         #[arg(long)]
         suite: Option<Suite>,
-        /// Run the [sig-network] specs that match this regular expression instead; with cyclonus, anp or cnp, those cases
+        /// Run the [sig-network] specs that match this regular expression instead; with a policy suite, its cases
         #[arg(long)]
         focus: Option<String>,
         /// How many specs run in parallel

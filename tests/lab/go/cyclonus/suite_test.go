@@ -43,14 +43,14 @@ func TestConformance(t *testing.T) {
 	for i, test := range cases.GenerateTestCases() {
 		// A slash would start another level of subtests.
 		t.Run(fmt.Sprintf("%03d %s", i+1, strings.ReplaceAll(test.Description, "/", "-")), func(t *testing.T) {
-			// Resolving a name for every probe overloads a small machine. Cyclonus knows the ClusterIPs of all
-			// pods but those that a case creates or relabels.
-			if !test.Tags.ContainsAny([]string{generator.TagCreatePod, generator.TagCreateNamespace, generator.TagSetPodLabels}) {
-				for _, step := range test.Steps {
-					byAddress := *step.Probe
-					byAddress.Mode = generator.ProbeModeServiceIP
-					step.Probe = &byAddress
-				}
+			// By default a probe resolves a Service's name within its timeout, which overloads a small machine.
+			var mode generator.ProbeMode = generator.ProbeModeServiceIP
+			if test.Tags.ContainsAny([]string{generator.TagCreatePod, generator.TagCreateNamespace, generator.TagSetPodLabels}) {
+				// Cyclonus does not know the ClusterIP of a pod that it creates or relabels.
+				mode = generator.ProbeModePodIP
+			}
+			for _, step := range test.Steps {
+				step.Probe.Mode = mode
 			}
 			result := interpreter.ExecuteTestCase(test)
 			require.NoError(t, result.Err)
