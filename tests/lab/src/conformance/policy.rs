@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 
@@ -13,6 +13,9 @@ use crate::progress::say;
 use crate::run::{command, find_program};
 use crate::state::Lab;
 use crate::{api, policy_crds, programs, workspace_folder};
+
+/// How long the controller may take to notice a new CRD.
+const CRD_DISCOVERY: Duration = Duration::from_secs(30);
 
 /// A module in `tests/lab/go` whose `TestConformance` has one subtest per case.
 pub(super) struct Suite {
@@ -55,9 +58,10 @@ impl Suite {
     /// selection is an error.
     pub(super) fn run(&self, lab: &Lab, focus: Option<&str>) -> Result<()> {
         let name = self.name;
+        let mut ready = Instant::now();
         if self.needs_crds {
-            // First, so that the controller finds them while the rest starts.
             policy_crds::install(lab)?;
+            ready = Instant::now() + CRD_DISCOVERY;
         }
         let outputs = [&[("suite.test", ".")], self.programs].concat();
         let built = programs::module(&lab.cache, name, "-s -w", &outputs)?;
@@ -76,6 +80,7 @@ impl Suite {
         test.env("KUBECONFIG", lab.kubeconfig()).env("NO_PROXY", "*");
 
         self.delete_namespaces(lab, "--wait=true")?;
+        std::thread::sleep(ready.saturating_duration_since(Instant::now()));
         let started = Instant::now();
         let status = test.status().with_context(|| format!("cannot run {name}"))?;
         let [passed, failed, skipped] = counts(&String::from_utf8_lossy(&fs::read(&log)?));
