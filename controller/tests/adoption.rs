@@ -37,7 +37,7 @@ async fn cluster() -> Rig {
     );
     tokio::spawn(async move { while events.next().await.is_some() {} });
     assert!(session.synced().await);
-    // Omit the route that Weir removes on takeover (see docs/compatibility.md).
+    // Omit the rows that Weir removes on takeover (see docs/compatibility.md).
     session.transact(kube_ovn::rows(false)).await.unwrap();
     rig
 }

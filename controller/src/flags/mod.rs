@@ -316,8 +316,6 @@ mod tests {
         ]);
         assert_eq!(flags.number("v"), 3);
         assert_eq!(flags.tolerated().len(), 5);
-        let warnings = flags.warnings();
-        assert!(warnings.iter().any(|w| w.contains("--image=")), "{warnings:?}");
-        assert_eq!(warnings.len(), 1, "{warnings:?}");
+        assert_eq!(flags.warnings(), [""; 0]);
     }
 }

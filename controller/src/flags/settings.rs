@@ -233,6 +233,7 @@ fn core_config(flags: &Flags, namespace: &str) -> Result<Config, SettingError> {
             ["tcp", "udp", "sctp"].map(|protocol| text(&format!("cluster-{protocol}{session}-loadbalancer")))
         }),
         lb_prefer_local: flags.bool("enable-ovn-lb-prefer-local"),
+        drop_invalid: flags.bool("drop-invalid-packets"),
         enable_np: flags.bool("enable-np"),
         enable_anp: flags.bool("enable-anp"),
         np_lax: enforcement == "lax",

@@ -136,6 +136,8 @@ pub const FLAGS: &[Flag] = &[
       "Name of the SCTP load balancer with session affinity"),
     f(FEAT, "enable-lb", Bool, "true", Active,
       "Serve ClusterIPs with OVN load balancers; false leaves them to kube-proxy"),
+    f(FEAT, "drop-invalid-packets", Bool, "false", Active,
+      "Drop packets that conntrack finds invalid, unless the cluster has an underlay subnet"),
     f(FEAT, "enable-np", Bool, "true", Active, "Enforce NetworkPolicies"),
     f(FEAT, "enable-anp", Bool, "false", Active,
       "Enforce AdminNetworkPolicy, BaselineAdminNetworkPolicy and ClusterNetworkPolicy"),

@@ -190,6 +190,9 @@ spec:
             - {{ print "--default-vlan-name=" .Values.networking.underlay.vlanName | quote }}
             - "--default-vlan-id={{ .Values.networking.underlay.vlanID }}"
             {{- end }}
+            {{- if .Values.agent.kubeProxyReplacement }}
+            - "--drop-invalid-packets=true"
+            {{- end }}
             {{- if .Values.controller.adminPolicies }}
             - "--enable-anp=true"
             {{- end }}

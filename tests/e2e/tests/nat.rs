@@ -135,7 +135,10 @@ fn a_nat_gateway_on_macvlan_limits_bandwidth_and_fails_over() -> Result<()> {
     let _attachments = secondary::enable(lab)?;
     let mut made = Made::new(&cluster);
     let namespace = Namespace::create(&cluster, "standby")?;
-    attachment(&namespace, &json!({ "cniVersion": "1.0.0", "type": "macvlan", "master": "eth2", "ipam": {} }))?;
+    attachment(
+        &namespace,
+        &json!({ "cniVersion": "1.0.0", "type": "macvlan", "master": "eth2", "ipam": {} }),
+    )?;
     made.subnet("standby-wan", external(&cluster, "wan.standby"))?;
     made.vpc("standby", json!({}))?;
     let block = family.join("10.222.0.0/24", "fd00:10:222::/64");

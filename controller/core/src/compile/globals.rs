@@ -8,11 +8,12 @@ use super::rows::{self, RowBuilder, root, top};
 use crate::compile::View;
 use crate::model::facts::{Column, Facts, Fields, Gate, Kind, KubeFact, ObjectRef, RowKey, Table};
 use crate::model::io::{Config, DefaultUnderlay};
+use crate::model::objects::Subnet;
 
 pub(super) fn compile(view: &dyn View) -> Facts {
     let mut facts = Facts::default();
     let config = view.config();
-    options(config).add(&mut facts);
+    options(config, drops_invalid(view)).add(&mut facts);
     node_gate(view, &mut facts);
     super::nat::external_config::compile(view, &mut facts);
     let mut objects = vec![
@@ -85,10 +86,17 @@ pub fn unhonoured(config: &Config) -> Vec<&'static str> {
     asked.filter(|((_, value), (_, usual))| value != usual).map(|((name, _), _)| name).collect()
 }
 
+/// An invalid packet keeps its backend's address, and the client's answer resets the connection. But the option
+/// is global, and in an underlay subnet valid packets can look invalid because replies take another path.
+fn drops_invalid(view: &dyn View) -> bool {
+    view.config().drop_invalid && view.stores().list::<Subnet>().all(|subnet| subnet.spec.vlan.is_empty())
+}
+
 /// The options from the flags. An empty flag removes its option.
-fn options(config: &Config) -> RowBuilder {
+fn options(config: &Config, drop_invalid: bool) -> RowBuilder {
     let backoff = config.northd_backoff_ms.to_string();
-    let mut set = vec![("use_ct_inv_match", "false"), ("northd-backoff-interval-ms", &*backoff)];
+    let drop_invalid = drop_invalid.to_string();
+    let mut set = vec![("use_ct_inv_match", &*drop_invalid), ("northd-backoff-interval-ms", &*backoff)];
     set.extend(patched(config).into_iter().filter(|(_, value)| !value.is_empty()));
     const NAMES: [&str; 4] = [PATCHED[0].0, PATCHED[1].0, PATCHED[2].0, PATCHED[3].0];
     top(RowKey::new(Table::NbGlobal, "."))
@@ -195,6 +203,16 @@ mod tests {
         let replica = bench.db.replica();
         let row = replica.table("NB_Global").unwrap().rows().next().unwrap();
         row.map_get("options", name).map(str::to_owned)
+    }
+
+    #[test]
+    fn invalid_packets_are_dropped_until_there_is_an_underlay_subnet() {
+        let mut bench = started(Config { drop_invalid: true, ..config() }, &[]);
+        assert_eq!(option(&bench, "use_ct_inv_match").as_deref(), Some("true"));
+        let subnet = json!({ "spec": { "cidrBlock": "172.18.0.0/24", "vlan": "v" } });
+        bench.api.create(&ObjectRef::cluster(Kind::Subnet, "wan"), subnet).unwrap();
+        bench.settle();
+        assert_eq!(option(&bench, "use_ct_inv_match").as_deref(), Some("false"));
     }
 
     #[test]

@@ -96,8 +96,7 @@ pub(super) fn plan<'a>(
 ) -> Plan {
     let facts: Vec<&Fields> = facts.collect();
     let absent = facts.iter().any(|fields| matches!(fields, Fields::Absent));
-    let mut plan = Plan::default();
-    plan.apply = facts.iter().find_map(|fields| match fields {
+    let apply = facts.iter().find_map(|fields| match fields {
         Fields::Applied(body) if !absent => {
             let current =
                 observed.is_some_and(|o| o.deleting || json::holds(Some(&o.content), &applied(body)));
@@ -105,6 +104,7 @@ pub(super) fn plan<'a>(
         }
         _ => None,
     });
+    let mut plan = Plan { apply, ..Plan::default() };
     let Some(observed) = observed else {
         if !absent {
             plan.create = facts.iter().find_map(|fields| match fields {

@@ -68,6 +68,7 @@ pub(crate) fn config(families: Families) -> Config {
             ["tcp", "udp", "sctp"].map(|protocol| format!("cluster-{protocol}{session}-loadbalancer").into())
         }),
         lb_prefer_local: false,
+        drop_invalid: false,
         enable_np: true,
         enable_anp: false,
         np_lax: false,

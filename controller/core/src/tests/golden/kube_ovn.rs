@@ -140,9 +140,9 @@ fn map(pairs: &[(&str, &str)]) -> Value {
     Value::string_map(pairs.iter().copied())
 }
 
-/// The operations that fill an empty database. `sources` adds the source route from a custom VPC's subnet to
-/// its own gateway, which Weir removes.
-pub(crate) fn rows(sources: bool) -> Vec<Operation> {
+/// The operations that fill an empty database. `removed` adds the rows that Weir removes: two source routes
+/// and the BFD session of an egress gateway.
+pub(crate) fn rows(removed: bool) -> Vec<Operation> {
     let mut rows = Rows::default();
     let options =
         [("use_ct_inv_match", "false"), ("ls_dnat_mod_dl_dst", "true"), ("ls_ct_skip_dst_lport_ips", "true")];
@@ -154,7 +154,7 @@ pub(crate) fn rows(sources: bool) -> Vec<Operation> {
         rows.root("Logical_Router", router, vec![ids(&[]), ("options", map(&options))]);
     }
     switches(&mut rows);
-    routers(&mut rows, sources);
+    routers(&mut rows, removed);
     ports(&mut rows);
     external(&mut rows);
     balancers(&mut rows);
@@ -229,7 +229,7 @@ fn balancers(rows: &mut Rows) {
     }
 }
 
-fn routers(rows: &mut Rows, sources: bool) {
+fn routers(rows: &mut Rows, removed: bool) {
     for (router, peer, network, end) in
         [("ovn-cluster", "blue", "169.254.0.1/30", 0xb0), ("blue", "ovn-cluster", "169.254.0.2/30", 0xb1)]
     {
@@ -259,8 +259,7 @@ fn routers(rows: &mut Rows, sources: bool) {
         ids(&[("lr", "blue")]),
     ];
     rows.child("Logical_Router_Port", "bfd@blue", ("Logical_Router", "blue", "ports"), columns);
-    // A session of an egress gateway.
-    let marks = [("vpc-egress-gateway", "blue/out"), ("af", "4")];
+    let marks = [(if removed { "vpc-egress-gateway" } else { "added-by-hand" }, "blue/out"), ("af", "4")];
     let session = vec![
         ("logical_port", Value::string("bfd@blue")),
         ("dst_ip", Value::string("10.50.0.7")),
@@ -270,10 +269,12 @@ fn routers(rows: &mut Rows, sources: bool) {
     let mut routes = vec![
         ("ovn-cluster", "dst-ip", "0.0.0.0/0", "100.64.0.1"),
         ("ovn-cluster", "dst-ip", "172.30.0.0/16", "169.254.0.2"),
-        ("ovn-cluster", "src-ip", "10.16.0.10", "169.254.0.2"),
         ("blue", "dst-ip", "0.0.0.0/0", "169.254.0.1"),
     ];
-    routes.extend(sources.then_some(("blue", "src-ip", "10.50.0.0/24", "10.50.0.1")));
+    if removed {
+        routes.push(("ovn-cluster", "src-ip", "10.16.0.10", "169.254.0.2"));
+        routes.push(("blue", "src-ip", "10.50.0.0/24", "10.50.0.1"));
+    }
     for (router, policy, prefix, nexthop) in routes {
         let columns = vec![
             ("policy", Value::optional(Some(policy))),

@@ -181,8 +181,8 @@ fn foreign_rows_stay_byte_for_byte() {
         "Port_Group",
         15,
         vec![
-            ("name", "ovn.sg.web".into()),
-            ("external_ids", ids(&[("sg", "web"), ("type", "security_group"), ("vendor", "kube-ovn")])),
+            ("name", "web".into()),
+            ("external_ids", ids(&[("anp", "web"), ("vendor", "kube-ovn")])),
             ("ports", Value::uuids([port.0])),
         ],
     );
