@@ -9,11 +9,13 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 
 use super::state::{Before, State};
-use crate::host::netlink::delete_udp_flows;
+use crate::host::netlink::{Flow, Netfilter};
 use crate::kube::services::Protocol;
 
 /// The minimum interval between passes, since each reads the whole conntrack table.
 const PAUSE: Duration = Duration::from_millis(500);
+/// The IP protocol number.
+const UDP: u8 = 17;
 
 /// The current backends of UDP frontends.
 pub(super) type Backends = BTreeMap<SocketAddr, BTreeSet<SocketAddr>>;
@@ -43,14 +45,17 @@ pub(super) async fn delete_stale(mut updates: mpsc::UnboundedReceiver<Backends>)
         if backends.is_empty() {
             continue;
         }
-        let is_stale =
-            move |to, backend| backends.get(&to).is_some_and(|current| !current.contains(&backend));
-        match tokio::task::spawn_blocking(|| delete_udp_flows(is_stale))
-            .await
-            .unwrap_or_else(|error| Err(error.into()))
-        {
+        let is_stale = move |flow: &Flow| {
+            let current = backends.get(&flow.original.destination);
+            (flow.protocol, flow.zone) == (UDP, 0)
+                && current.is_some_and(|current| !current.contains(&flow.reply.source))
+        };
+        let delete = || anyhow::Ok(Netfilter::open()?.delete_flows(is_stale)?);
+        match tokio::task::spawn_blocking(delete).await.unwrap_or_else(|error| Err(error.into())) {
             Ok(count) => tracing::debug!(count, "deleted stale UDP conntrack entries"),
-            Err(error) => tracing::warn!(%error, "failed to delete stale UDP conntrack entries"),
+            Err(error) => {
+                tracing::warn!(error = format!("{error:#}"), "failed to delete stale UDP conntrack entries")
+            }
         }
         tokio::time::sleep(PAUSE).await;
     }

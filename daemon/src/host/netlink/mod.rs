@@ -4,7 +4,6 @@
 //! leave this module.
 
 mod addr;
-mod conntrack;
 mod error;
 pub(crate) mod exact;
 mod hints;
@@ -24,7 +23,6 @@ mod types;
 pub(crate) mod wire;
 
 pub use addr::Address;
-pub(crate) use conntrack::delete_udp_flows;
 pub use error::{Error, Result};
 pub use exact::{Carried, ExactAddress, ExactRoute, Placed};
 pub use hints::{ALL_LINKS, Hints};

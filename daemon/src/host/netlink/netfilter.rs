@@ -41,6 +41,8 @@ pub struct Flow {
     pub original: Tuple,
     /// The replies, as they arrive.
     pub reply: Tuple,
+    /// The host's own entries are in zone 0; OVS uses others.
+    pub zone: u16,
 }
 
 fn attribute(bytes: &[u8], wanted: u16) -> Option<&[u8]> {
@@ -64,7 +66,8 @@ fn tuple(bytes: &[u8]) -> Option<(u8, Tuple)> {
 impl Flow {
     fn parse(bytes: &[u8]) -> Option<Self> {
         let (protocol, original) = tuple(attribute(bytes, ORIGINAL)?)?;
-        Some(Self { protocol, original, reply: tuple(attribute(bytes, REPLY)?)?.1 })
+        let zone = attribute(bytes, ZONE).and_then(|zone| zone.try_into().ok()).map_or(0, u16::from_be_bytes);
+        Some(Self { protocol, original, reply: tuple(attribute(bytes, REPLY)?)?.1, zone })
     }
 }
 
