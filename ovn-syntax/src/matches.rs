@@ -24,6 +24,7 @@ pub struct Match {
     text: String,
     address_sets: BTreeSet<String>,
     port_groups: BTreeSet<String>,
+    tests_invalid: bool,
 }
 
 impl Match {
@@ -54,6 +55,7 @@ impl Match {
             text: kept.trim().replace(['\n', '\r'], " "),
             address_sets: parsed.address_sets.into_iter().map(str::to_owned).collect(),
             port_groups: parsed.port_groups.into_iter().map(str::to_owned).collect(),
+            tests_invalid: parsed.invalid_tests > 0,
         })
     }
 
@@ -61,6 +63,11 @@ impl Match {
     /// `//` comments.
     pub fn as_str(&self) -> &str {
         &self.text
+    }
+
+    /// Whether the match uses `ct_state`, or `ct.inv` other than as `!ct.inv`.
+    pub fn may_require_invalid(&self) -> bool {
+        self.tests_invalid
     }
 
     /// The address sets that the match names, without `$`, sorted and each once.

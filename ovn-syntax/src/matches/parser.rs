@@ -28,6 +28,8 @@ pub(super) struct Parsed<'a> {
     pub(super) address_sets: BTreeSet<&'a str>,
     pub(super) port_groups: BTreeSet<&'a str>,
     pub(super) line_comments: Vec<Range<usize>>,
+    /// Tests of the invalid connection state, other than `!ct.inv`.
+    pub(super) invalid_tests: usize,
 }
 
 pub(super) fn parse(text: &str) -> Result<Parsed<'_>> {
@@ -111,6 +113,7 @@ impl<'a> Parser<'a> {
         let zero =
             Values { tokens: vec![Token { kind: Kind::Number(Number::ZERO), text: "0" }], braces: false };
         check(&field, Relation::NotEqual, &zero, negated)?;
+        self.parsed.invalid_tests -= usize::from(negated && field.name == "ct.inv");
         Ok(false)
     }
 
@@ -158,6 +161,7 @@ impl<'a> Parser<'a> {
             _ => return Err(self.expected("a field")),
         };
         let name = self.advance()?.text;
+        self.parsed.invalid_tests += usize::from(matches!(name, "ct.inv" | "ct_state"));
         let width = kind.map_or(usize::MAX, Type::bits);
         if !self.eat("[")? {
             return Ok(Field { name, kind, bits: width });

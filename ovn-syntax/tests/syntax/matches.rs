@@ -132,6 +132,19 @@ fn references_are_listed_once() {
 }
 
 #[test]
+fn tests_of_the_invalid_state_are_found() {
+    let found = |text| Match::parse(text).unwrap().may_require_invalid();
+    for text in
+        ["ct.inv", "ip4 && (tcp || ct.inv)", "!(!ct.inv)", "1 == ct.inv", "ct_state[4]", "!ct.inv || ct.inv"]
+    {
+        assert!(found(text), "{text}");
+    }
+    for text in ["ip4 /* ct.inv */", "!ct.inv && ct.new", "!(ct.inv || ct.new)"] {
+        assert!(!found(text), "{text}");
+    }
+}
+
+#[test]
 fn text_that_ovn_parses_but_cannot_use_is_refused() {
     assert!(message("icmp4.frag_mtu == 1400").contains("not matched"));
     assert!(message("ip4 /* \0 */").contains("NUL"));

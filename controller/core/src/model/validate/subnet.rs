@@ -146,7 +146,15 @@ fn check_acl(acl: &crds::Acl) -> Result<Match, String> {
         ));
     }
     super::priority(acl.priority)?;
-    Match::parse(&acl.r#match).map_err(|error| error.to_string())
+    let matching = Match::parse(&acl.r#match).map_err(|error| error.to_string())?;
+    // These actions commit the connection. OVS refuses a flow that commits an invalid one, and with it all
+    // further flow updates on every node.
+    if matches!(&*acl.action, "drop" | "reject") && matching.may_require_invalid() {
+        return Err("OVS cannot drop or reject on ct.inv or ct_state; use !ct.inv, or the controller's \
+                    --drop-invalid-packets"
+            .into());
+    }
+    Ok(matching)
 }
 
 fn egress_gateway(spec: &SubnetSpec) -> Option<String> {
