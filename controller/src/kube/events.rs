@@ -1,7 +1,7 @@
 //! Records Kubernetes Events, best effort: an event is dropped if the queue is full or the write fails.
 //!
 //! Identical events are aggregated into one Event whose count is updated at most once a minute. Normal events
-//! are rate limited; warnings are not.
+//! are rate limited and can be held back; warnings are not.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -77,6 +77,27 @@ impl Recorder {
         if self.queue.try_send(fact).is_err() {
             self.metrics.event("overflow");
         }
+    }
+}
+
+/// Holds Normal events back while other writes are in flight, so that they do not slow a burst of pods. It
+/// keeps as many as the rate limit lets through at once.
+#[derive(Default)]
+pub(crate) struct Held(Vec<EventFact>);
+
+impl Held {
+    pub(crate) fn add(&mut self, fact: EventFact, recorder: &Recorder) {
+        if fact.warning {
+            recorder.record(fact);
+        } else if self.0.len() < NORMAL.1 as usize {
+            self.0.push(fact);
+        } else {
+            recorder.metrics.event("limited");
+        }
+    }
+
+    pub(crate) fn release(&mut self, recorder: &Recorder) {
+        self.0.drain(..).for_each(|fact| recorder.record(fact));
     }
 }
 

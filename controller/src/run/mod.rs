@@ -21,7 +21,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info};
 
-use crate::kube::events::Recorder;
+use crate::kube::events::{Held, Recorder};
 use crate::kube::leader_election::{Change, LeaderGuard};
 use crate::kube::watch::{Delivery, Refresher};
 use crate::kube::writer::Writer;
@@ -114,6 +114,7 @@ pub struct Engine {
     wake_at: Option<u64>,
     transactions: HashMap<u64, Instant>,
     writes: BTreeSet<u64>,
+    events: Held,
     elected: bool,
     lag: Duration,
     exit: Option<Exit>,
@@ -136,6 +137,7 @@ impl Engine {
             wake_at: None,
             transactions: HashMap::new(),
             writes: BTreeSet::new(),
+            events: Held::default(),
             elected: false,
             lag: Duration::ZERO,
             exit: None,
@@ -369,6 +371,9 @@ impl Engine {
             self.changes.output(unix_ms, &output);
             self.execute(output);
         }
+        if self.writes.is_empty() {
+            self.events.release(&self.sinks.recorder);
+        }
     }
 
     fn execute(&mut self, output: Output) {
@@ -387,7 +392,7 @@ impl Engine {
                 self.writes.insert(id);
                 self.sinks.writer.submit(id, write);
             }
-            Output::Event(fact) => self.sinks.recorder.record(fact),
+            Output::Event(fact) => self.events.add(fact, &self.sinks.recorder),
             Output::WakeAt(at) => self.wake_at = Some(self.wake_at.map_or(at, |old| old.min(at))),
             Output::Refresh(kind, number) => self.sinks.refresher.ask(kind, number),
             Output::Fenced => {

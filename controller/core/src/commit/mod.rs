@@ -3,7 +3,8 @@
 //! It takes changed rows and memberships, replica updates, replies and time. It produces fenced transactions
 //! and reports the units whose rows started or stopped matching. It is level-triggered: rows are compared
 //! with the live replica, so a restart, a lost reply and a manual edit are the same case. At most one wave of
-//! transactions is in flight. Changes accumulate meanwhile, so batches grow with load.
+//! transactions is in flight. Changes accumulate meanwhile, and while API writes are backed up, so batches
+//! grow with load.
 
 mod build;
 pub mod claims;
@@ -42,6 +43,11 @@ const BACK_OFF_MS: (u64, u64) = (500, 60_000);
 /// How often an acknowledged group whose rows still differ is resent before it counts as failing. The desired
 /// state may simply have changed meanwhile.
 const UNCONVERGED: u32 = 3;
+/// While API writes are backed up, a wave waits this long after the one before, or until this many groups
+/// differ. Their results would only queue behind those writes, and every transaction costs the database and
+/// northd time in proportion to the size of the switch.
+const GATHER_MS: u64 = 100;
+const GATHER_GROUPS: usize = 100;
 
 /// A group after a failure.
 struct BackOff {
@@ -110,6 +116,10 @@ pub struct Commit {
     /// Groups of failed transactions, to be retried separately.
     isolate: VecDeque<Vec<Group>>,
     tag: u64,
+    /// Whether API writes are backed up.
+    gather: bool,
+    /// When the last wave was sent.
+    wave_at_ms: u64,
     incarnations: u64,
     /// The retry time and error after the database rejected the epoch token.
     token_refused: Option<BackOff>,
@@ -319,22 +329,42 @@ impl Commit {
                 self.epoch = Epoch::Writing(self.tag, token, replaced);
                 outputs.push(Output::Transact { tag: self.tag, operations });
             }
-            Epoch::Held(token) if self.live && self.flights.is_empty() => {
+            Epoch::Held(token) if self.can_send() && self.gather_until().is_none_or(|at| at <= now_ms) => {
                 outputs.extend(self.plan_wave(desired, &token));
+                if !self.flights.is_empty() {
+                    self.wave_at_ms = now_ms;
+                }
             }
             _ => {}
         }
         outputs
     }
 
+    /// Sets whether API writes are backed up.
+    pub(crate) fn set_gather(&mut self, gather: bool) {
+        self.gather = gather;
+    }
+
+    fn can_send(&self) -> bool {
+        self.live && self.flights.is_empty()
+    }
+
+    /// Until when ready groups wait for more, if they do.
+    fn gather_until(&self) -> Option<u64> {
+        let few = self.pending.len().0 < GATHER_GROUPS && self.pending.next_ready((0, 0)).is_some();
+        (self.gather && few).then_some(self.wave_at_ms + GATHER_MS)
+    }
+
     /// When [`Commit::outputs`] should be called next.
     pub fn wake_at(&self) -> Option<u64> {
-        let token = match self.epoch {
+        let send = match self.epoch {
             // Nothing can be sent without a connection, so do not wake up.
-            Epoch::Elected(_) if self.connected => self.token_refused.as_ref().map(|b| b.until_ms),
+            _ if !self.connected => None,
+            Epoch::Elected(_) => self.token_refused.as_ref().map(|b| b.until_ms),
+            Epoch::Held(_) if self.can_send() => self.gather_until(),
             _ => None,
         };
-        self.due.first().map(|(until, _)| *until).into_iter().chain(token).min()
+        self.due.first().map(|(until, _)| *until).into_iter().chain(send).min()
     }
 
     /// A UUID that was never used: v5 of the row's identity, the epoch and a counter. A deleted row must not

@@ -134,6 +134,32 @@ impl Bench {
 }
 
 #[test]
+fn ports_gather_only_while_api_writes_are_backed_up() {
+    let mut bench = Bench::new();
+    bench.set(UnitKey::Subnet("join".into()), vec![switch("join")], vec![]);
+    bench.run();
+    let mut names = 0..;
+    let mut add = |bench: &mut Bench, count| {
+        for name in names.by_ref().take(count) {
+            bench.set(pod(&format!("p{name}")), vec![port(&format!("p{name}.web"), "join")], vec![]);
+        }
+        bench.wave()
+    };
+    assert_eq!([add(&mut bench, 1), add(&mut bench, 1)], [1, 1]);
+
+    bench.commit.set_gather(true);
+    assert_eq!([add(&mut bench, 1), add(&mut bench, 10)], [0, 0]);
+    assert_eq!(bench.commit.wake_at(), Some(GATHER_MS));
+    bench.now_ms = GATHER_MS;
+    assert_eq!((bench.wave(), bench.commit.wake_at()), (1, None));
+    assert_eq!([add(&mut bench, GATHER_GROUPS - 1), add(&mut bench, 1)], [0, 1]);
+
+    assert_eq!(add(&mut bench, 1), 0);
+    bench.commit.set_gather(false);
+    assert_eq!(bench.wave(), 1);
+}
+
+#[test]
 fn a_row_that_changes_its_parent_moves_and_keeps_its_identity() {
     let mut bench = Bench::new();
     bench.set(UnitKey::Subnet("ovn-default".into()), vec![switch("ovn-default")], vec![]);

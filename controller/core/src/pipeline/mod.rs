@@ -116,6 +116,7 @@ impl Core {
         self.unix_s = unix_s;
         self.take(now_ms, unix_s, input);
         self.settle(now_ms, unix_s);
+        self.commit.set_gather(self.publish.backed_up());
         let mut outputs = self.commit.outputs(now_ms, &self.desired);
         if !std::mem::replace(&mut self.refresh.1, true) {
             outputs.push(Output::Refresh(Kind::Subnet, self.refresh.0));

@@ -32,6 +32,8 @@ use writes::rfc3339;
 
 /// Writes in flight at most.
 const IN_FLIGHT: usize = 64;
+/// With more writes than this in flight, the API server limits the pod rate.
+const BACKED_UP: usize = 4;
 /// The maximum number of objects compared per call, so that a new leader of a large cluster can serve new
 /// pods in between.
 const SYNCS_PER_CALL: usize = 1000;
@@ -302,6 +304,10 @@ impl Publish {
         let more = !self.dirty.is_empty() && self.flights.len() < IN_FLIGHT;
         let next = if more { Some(0) } else { self.due.first().map(|(until, _)| *until) };
         next.filter(|_| self.active)
+    }
+
+    pub(crate) fn backed_up(&self) -> bool {
+        self.flights.len() > BACKED_UP
     }
 
     /// Numbers since the start.
