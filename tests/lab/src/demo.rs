@@ -47,11 +47,12 @@ pub fn prepare_bare(name: &str, nodes: u8, family: Family, binaries: Binaries) -
 
 fn boot(name: &str, nodes: u8, family: Family, binaries: Binaries, proxy: Mode) -> Result<Lab> {
     let cache = Cache::open()?;
-    let programs = tools(&cache)?;
-    if binaries == Binaries::Build {
-        // Build first, since the compiler would starve a starting cluster.
-        images::build_binaries()?;
-    }
+    // Build first, since the compiler would starve a starting cluster, but during the downloads.
+    at_once::<()>(vec![
+        Box::new(|| tools(&cache).map(drop)),
+        Box::new(|| if binaries == Binaries::Build { images::build_binaries() } else { Ok(()) }),
+    ])?;
+    let programs = programs::ensure(&cache)?;
     let enough = match Lab::open(name)? {
         Some(lab) => life::is_up(&lab)? && lab.nodes()?.len() >= usize::from(nodes),
         None => false,

@@ -108,7 +108,7 @@ pub(crate) fn copy_program(root: &Path, program: &Path, name: &str) -> Result<()
 /// Where Weir's programs come from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Binaries {
-    /// Built now, in release mode.
+    /// Built now, with [`profile`].
     Build,
     /// Already in the target directory.
     AsTheyAre,
@@ -132,9 +132,9 @@ pub(crate) const BINARIES: &[&str] = &[
     "weir-gateway",
 ];
 
-/// The cargo profile for the image: `WEIR_LAB_PROFILE`, or `release`.
+/// The cargo profile for the image: `WEIR_LAB_PROFILE`, or `dev`, which compiles fastest.
 pub fn profile() -> String {
-    std::env::var("WEIR_LAB_PROFILE").ok().filter(|name| !name.is_empty()).unwrap_or_else(|| "release".into())
+    std::env::var("WEIR_LAB_PROFILE").ok().filter(|name| !name.is_empty()).unwrap_or_else(|| "dev".into())
 }
 
 /// The folder of Weir's programs.

@@ -1,7 +1,7 @@
 //! Real Kubernetes clusters on one machine, with Weir as their network. See `tests/lab/README.md`.
 //!
-//! etcd and Kubernetes are built from Go modules. A node is a set of namespaces with its own containerd and
-//! kubelet, connected by veth pairs and bridges. Several labs can run side by side.
+//! A node is a set of namespaces with its own containerd and kubelet, connected by veth pairs and bridges.
+//! Several labs can run side by side.
 //!
 //! The `lab` binary is the command line for this library, which tests use directly. All state is on disk, so
 //! each command continues from what the last one left.
@@ -14,6 +14,7 @@ pub mod capture;
 pub mod cgroup;
 pub mod checks;
 pub mod collect;
+mod conda;
 pub mod conformance;
 pub mod control;
 pub mod debian;

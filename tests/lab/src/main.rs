@@ -32,7 +32,7 @@ struct Arguments {
 enum Action {
     /// Install what the machine lacks and build the programs (cached)
     Tools,
-    /// Build the Kubernetes programs from their Go modules (cached) and print their folder
+    /// Install or build the Kubernetes programs (cached) and print their folder
     Programs,
     /// Print the folder with Debian trixie's OVS and OVN programs, making it if it is missing
     OvsRoot,

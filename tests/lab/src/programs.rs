@@ -1,5 +1,7 @@
 //! Builds Kubernetes, etcd, CoreDNS, Helm and the standard CNI plugins from the modules in `tests/lab/go`. The
 //! cache key covers the module's files, the Go version and the build flags.
+//!
+//! Kubernetes and Helm take longest, so they come from conda-forge if micromamba is installed.
 
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
@@ -8,6 +10,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 
 use crate::cache::{Cache, Key};
+use crate::conda;
 use crate::progress::{Heartbeat, step};
 use crate::run::{capture, check, command};
 
@@ -18,21 +21,18 @@ pub const COREDNS_VERSION: &str = "1.14.4";
 /// The Helm version that `go/helm/go.mod` pins.
 pub const HELM_VERSION: &str = "4.3.2";
 
-/// Names that the multi-call binary `kube` goes by.
-const KUBE_NAMES: &[&str] = &[
-    "etcd",
-    "kube-apiserver",
-    "kube-controller-manager",
-    "kube-scheduler",
-    "kubelet",
-    "kube-proxy",
-    "kubectl",
-];
+/// The nearest versions on conda-forge.
+const CONDA_KUBERNETES: &[&str] = &["kubernetes-server=1.34.3", "kubernetes-client=1.34.3"];
+const CONDA_HELM: &str = "kubernetes-helm=4.2.0";
+
+/// The programs of Kubernetes. The multi-call binary `kube` goes by these names, and by `etcd`.
+const KUBE_NAMES: &[&str] =
+    &["kube-apiserver", "kube-controller-manager", "kube-scheduler", "kubelet", "kube-proxy", "kubectl"];
 
 /// Folders that hold the built programs.
 #[derive(Clone, Debug)]
 pub struct Programs {
-    /// `kube` and its names: etcd, kube-apiserver, kubelet, kubectl, ...
+    /// etcd, kube-apiserver, kubelet, kubectl, ...
     pub kube: PathBuf,
     /// `coredns`.
     pub coredns: PathBuf,
@@ -72,8 +72,11 @@ pub fn cni_tools(cache: &Cache) -> Result<PathBuf> {
     module(cache, "cnitools", "-s -w", &outputs)
 }
 
-/// Builds Helm and returns the executable.
+/// Installs or builds Helm and returns the executable.
 pub fn helm(cache: &Cache) -> Result<PathBuf> {
+    if let Some(folder) = conda::install(cache, "conda-helm", &[CONDA_HELM], &["helm"], |_| Ok(())) {
+        return Ok(folder.join("helm"));
+    }
     let flags = format!("-s -w -X helm.sh/helm/v4/internal/version.version=v{HELM_VERSION}");
     Ok(module(cache, "helm", &flags, &[("helm", "helm.sh/helm/v4/cmd/helm")])?.join("helm"))
 }
@@ -97,7 +100,15 @@ pub fn e2e_invalid_segments(cache: &Cache) -> Result<PathBuf> {
 /// Builds what the cache lacks: minutes on a cold machine, nothing on a warm one.
 pub fn ensure(cache: &Cache) -> Result<Programs> {
     let module = |name: &str, flags: &str, outputs: &[(&str, &str)]| module(cache, name, flags, outputs);
-    let kube = module("kube", &kube_flags(), &[("kube", ".")])?;
+    // conda-forge's etcd is too old for the API server's consistent reads from its cache.
+    let add_etcd = |folder: &Path| {
+        let built = module("kube", "-s -w", &[("etcd", "go.etcd.io/etcd/server/v3")])?;
+        Ok(std::fs::hard_link(built.join("etcd"), folder.join("etcd"))?)
+    };
+    let kube = match conda::install(cache, "conda-kube", CONDA_KUBERNETES, KUBE_NAMES, add_etcd) {
+        Some(folder) => folder,
+        None => module("kube", &kube_flags(), &[("kube", ".")])?,
+    };
     let coredns = module("coredns", "-s -w", &[("coredns", ".")])?;
     let plugins = "github.com/containernetworking/plugins/plugins";
     let portmap = format!("{plugins}/meta/portmap");
@@ -156,8 +167,8 @@ fn build(
             }
             Ok(())
         })?;
-        if name == "kube" {
-            for other in KUBE_NAMES {
+        if draft.join("kube").exists() {
+            for other in KUBE_NAMES.iter().chain(&["etcd"]) {
                 symlink("kube", draft.join(other))?;
             }
         }
