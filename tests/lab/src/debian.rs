@@ -55,6 +55,15 @@ pub fn network_manager_root(cache: &Cache) -> Result<PathBuf> {
     })
 }
 
+/// A root file system with trixie's iperf 2.
+pub(crate) fn iperf_root(cache: &Cache) -> Result<PathBuf> {
+    cache.get("iperf-root", &format!("{SUITE}-{RECIPE}"), |draft| {
+        step(&format!("make a {SUITE} root with iperf (a minute, once per machine)"), || {
+            bootstrap(&["iperf"], draft)
+        })
+    })
+}
+
 fn bootstrap(packages: &[&str], target: &std::path::Path) -> Result<()> {
     let _heartbeat = Heartbeat::start(Duration::from_secs(20), |since| {
         format!("  still fetching and unpacking Debian packages ({:.0} s)", since.as_secs_f64())

@@ -1,7 +1,7 @@
 //! Stand-ins for the images of the Kubernetes e2e suite, since a lab pulls nothing.
 
 use std::fs;
-use std::os::unix::fs::symlink;
+use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
@@ -9,11 +9,11 @@ use anyhow::{Context, Result};
 use crate::cache::{Cache, Key};
 use crate::images::{busybox_root, copy_program};
 use crate::oci::{Image, write_archive};
-use crate::packages;
 use crate::run::{capture, command, find_program};
+use crate::{debian, packages};
 
 /// Raise this when the content of the images changes.
-const RECIPE: &str = "2";
+const RECIPE: &str = "4";
 
 /// Programs that specs run in the agnhost image, with their Debian packages.
 const TOOLS: &[(&str, &str)] = &[
@@ -60,7 +60,10 @@ pub(super) fn archives(cache: &Cache, programs: &Path) -> Result<Vec<PathBuf>> {
             Image { command: &["/server"], ..Image::default() },
             &add_server,
         )?,
-        archive(&["agnhost", "jessie-dnsutils"], agnhost, &|root| add_agnhost(root, programs))?,
+        archive(&["agnhost", "jessie-dnsutils"], agnhost, &|root| {
+            add_agnhost(root, programs)?;
+            add_iperf(root, &debian::iperf_root(cache)?)
+        })?,
         archive(&["nginx", "httpd"], web, &|_| Ok(()))?,
         archive(&["busybox"], Image { command: &["sh"], ..Image::default() }, &|_| Ok(()))?,
     ])
@@ -80,4 +83,19 @@ fn add_agnhost(root: &Path, programs: &Path) -> Result<()> {
     let certificate = rcgen::CertificateParams::new(["localhost".to_owned()])?.self_signed(&key)?;
     fs::write(root.join("localhost.crt"), certificate.pem())?;
     Ok(fs::write(root.join("localhost.key"), key.serialize_pem())?)
+}
+
+/// Adds a newer Debian's iperf with its own loader and libraries. The suite cannot parse the reports of
+/// Debian 12's.
+fn add_iperf(root: &Path, debian: &Path) -> Result<()> {
+    let (program, folder) = ("/usr/bin/iperf", root.join("opt/iperf"));
+    fs::create_dir_all(&folder)?;
+    let libraries = capture(command("chroot", [debian]).args(["ldd", program]))?;
+    for file in libraries.split_whitespace().chain([program]).filter_map(|word| word.strip_prefix('/')) {
+        fs::copy(debian.join(file), folder.join(file.rsplit('/').next().unwrap_or(file)))?;
+    }
+    let script =
+        "#!/bin/sh\nexec /opt/iperf/ld-linux*.so* --library-path /opt/iperf /opt/iperf/iperf \"$@\"\n";
+    fs::write(root.join("bin/iperf"), script)?;
+    Ok(fs::set_permissions(root.join("bin/iperf"), fs::Permissions::from_mode(0o755))?)
 }

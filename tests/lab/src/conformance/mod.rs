@@ -23,8 +23,6 @@ const SKIP: &[&str] = &[
     // These need addresses or names outside the lab.
     "Internet connection",
     "DNS configMap",
-    // This measures throughput with iperf 2, which the stand-in images lack.
-    r"\[Feature:Networking-Performance\]",
     // These send fragmented UDP through an OVN load balancer, which the userspace datapath drops before OVN 25.09.
     "handle large requests: udp",
     "service endpoints using hostNetwork",
