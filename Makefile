@@ -20,10 +20,16 @@ KERNEL_FILES ?= kernel cleanup drift_ovs external_port limits limits_drift limit
 IMAGE ?= docker.io/weir/weir:v0.1.0
 CONTAINER_TOOL ?= $(if $(shell command -v buildah),buildah,docker)
 IMAGE_ARGS := BASE_IMAGE RUST_IMAGE GO_IMAGE CARGO_PROFILE
+# What `make bench-controller` measures; see docs/performance.md.
+BENCH_NAME ?= Weir
+BENCH_COMMAND ?= target/release/kube-ovn-controller --enable-anp=true
+BENCH_RESULTS := docs/performance
+# Selected together, so that their benchmarks share one build of the dependencies.
+NODE_CRATES := -p daemon -p gateway
 LIFECYCLE := test-ha test-upgrade test-migrate test-package
 export CARGO_TERM_COLOR ?= never
 
-.PHONY: $(LIFECYCLE) image help lab lab-down check test lint unit e2e test-kernel conformance bench bench-ovsdb bench-gateway soak soak-e2e fuzz tools shim shim-arm64 generate clean bootstrap ui-tools
+.PHONY: $(LIFECYCLE) image help lab lab-down check test lint unit e2e test-kernel conformance bench bench-controller bench-scale bench-cni bench-proxy bench-gateway bench-ovsdb soak soak-e2e fuzz tools shim shim-arm64 generate clean bootstrap ui-tools
 
 help: ## List the tasks
 	@grep -hE '^([a-z0-9-]+|[$$].LIFECYCLE.):.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/; s/^[$$].LIFECYCLE./test-NAME/' | expand -t 20
@@ -66,7 +72,7 @@ lint: bootstrap ui-tools ## Format, clippy, dependency policy, generated files
 	@echo "== clippy"
 	@$(CARGO) clippy -q --workspace --all-targets -- -D warnings
 	@echo "== shellcheck"
-	@shellcheck scripts/flags-doc.sh scripts/e2e.sh scripts/bootstrap.sh scripts/check-deps.sh cli/src/uninstall/switch.sh \
+	@shellcheck scripts/flags-doc.sh scripts/figures.sh scripts/e2e.sh scripts/bootstrap.sh scripts/check-deps.sh cli/src/uninstall/switch.sh \
 	  deploy/scripts/southbound.sh \
 	  cli/src/migrate/node.sh tests/e2e/lifecycle/migrate/stand-in.sh
 	@echo "== eslint, types, and whether cli/ui/dist is current"
@@ -81,13 +87,10 @@ unit: $(LAB) tools ## Unit, property, golden and integration tests (real daemons
 	@WEIR_OVS_ROOT="$$($(LAB) ovs-root)" WEIR_CNI_TOOLS="$$($(LAB) cni-tools)" WEIR_HELM="$$($(LAB) helm-path)" \
 	  $(CARGO) test --workspace --exclude e2e --no-fail-fast
 
-# Debug builds, which the earlier stages have mostly compiled already.
-e2e: export WEIR_LAB_PROFILE ?= dev
 e2e: $(LAB) tools ## End-to-end tests on a separate lab
 	@echo "== end-to-end tests"
 	@scripts/e2e.sh $(LAB) $(E2E_LAB) dual $(E2E_FILES)
 
-$(LIFECYCLE): export WEIR_LAB_PROFILE ?= dev
 $(LIFECYCLE): test-%: $(LAB) tools ## Tests that create their own labs: test-ha, test-upgrade, test-migrate, test-package
 	@$(CARGO) build -q -p e2e --bins
 	@$(CARGO) test -p e2e --test lifecycle -- --test-threads=1 --nocapture $*::
@@ -102,24 +105,31 @@ conformance: $(LAB) tools ## Outside suites (SUITE=network, netpol, services, ne
 	@for suite in $(SUITE); do \
 	  echo "== end-to-end tests, $$suite"; scripts/e2e.sh $(LAB) $(E2E_LAB)-$$suite $$suite || exit 1; done
 
-bench: bench-ovsdb bench-cni bench-proxy bench-controller bench-gateway ## All benchmarks; see docs/performance.md and docs/ovsdb.md
+bench: bench-controller bench-scale bench-cni bench-proxy bench-gateway bench-ovsdb ## All benchmarks; rewrites the tables and plots of docs/performance.md
 
-bench-ovsdb: $(LAB) tools ## Compare the OVSDB client with ovn-nbctl and Python
-	@scripts/bench-ovsdb.sh
+bench-controller: $(LAB) tools ## A controller beside a null writer, on a real API server and OVN (BENCH_NAME, BENCH_COMMAND, BENCH_FLAGS)
+	@$(CARGO) build -q --release -p controller -p controller-bench
+	@WEIR_OVS_ROOT="$$($(LAB) ovs-root)" WEIR_LAB_PROGRAM=$(LAB) target/release/controller-bench run $(BENCH_FLAGS) \
+	  --name '$(BENCH_NAME)' --output '$(BENCH_RESULTS)/$(shell tr 'A-Z ' a-z- <<<'$(BENCH_NAME)').json' -- $(BENCH_COMMAND)
+	@scripts/figures.sh controller target/release/controller-bench report $(BENCH_RESULTS)
+
+bench-scale: bootstrap ## The controller's core in memory: 150,000 pods, 10,000 Services and policies; IPAM
+	@$(CARGO) bench -q -p controller --bench ipam
+	@scripts/figures.sh scale $(CARGO) bench -q -p controller --bench scale
 
 bench-cni: $(LAB) tools shim ## Time CNI ADD and DEL against real OVS and OVN
-	@WEIR_OVS_ROOT="$$($(LAB) ovs-root)" WEIR_BENCH_PLUGIN="$(CURDIR)/target/dist/kube-ovn" $(CARGO) bench -q -p daemon --bench add
+	@WEIR_OVS_ROOT="$$($(LAB) ovs-root)" WEIR_BENCH_PLUGIN="$(CURDIR)/target/dist/kube-ovn" \
+	  scripts/figures.sh cni $(CARGO) bench -q $(NODE_CRATES) --bench add
 
 bench-proxy: $(LAB) tools ## The kube-proxy replacement beside kube-proxy, at 1,000 and 10,000 Services
 	@WEIR_OVS_ROOT="$$($(LAB) ovs-root)" WEIR_KUBE_PROXY="$$($(LAB) programs)/kube-proxy" \
-	  $(CARGO) test -q --release -p daemon --test integration -- --ignored --nocapture proxy_bench::
-
-bench-controller: $(LAB) tools ## The controller at scale: 150,000 pods (WEIR_BENCH_PODS, _NODES, _SUBNETS), 10,000 Services and policies; IPAM
-	@$(CARGO) bench -p controller --bench ipam
-	@WEIR_OVS_ROOT="$$($(LAB) ovs-root)" $(CARGO) bench -p controller --bench scale
+	  scripts/figures.sh proxy $(CARGO) test -q --release $(NODE_CRATES) --test integration -- --ignored --nocapture proxy_bench::
 
 bench-gateway: $(LAB) tools ## Time and memory of the gateway agent with 100 and 1,000 NAT rules
-	@$(CARGO) bench -q -p gateway --bench apply
+	@scripts/figures.sh gateway $(CARGO) bench -q $(NODE_CRATES) --bench apply
+
+bench-ovsdb: $(LAB) tools ## Compare the OVSDB client with ovn-nbctl and Python; see docs/ovsdb.md
+	@scripts/bench-ovsdb.sh
 
 soak: soak-ovsdb soak-cni soak-controller soak-e2e shim-arm64 ## All long-running tests, and the arm64 build
 
@@ -129,6 +139,7 @@ soak-ovsdb: $(LAB) tools ## The OVSDB client on real clusters (WEIR_LEADER_CHANG
 soak-cni: $(LAB) tools ## 1,000 ADD and DEL cycles, and bursts of up to 500 pods
 	@WEIR_OVS_ROOT="$$($(LAB) ovs-root)" $(CARGO) test -q -p daemon --test integration -- --ignored --nocapture --test-threads=1 soak_
 
+soak-e2e: export WEIR_LAB_PROFILE ?= release
 soak-e2e: export WEIR_OUTAGE_SECONDS ?= 600
 soak-e2e: export WEIR_RECREATIONS ?= 1000
 soak-e2e: export WEIR_BURST ?= 500

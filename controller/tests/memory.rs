@@ -2,8 +2,6 @@
 #![allow(dead_code, unreachable_pub, clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 #![allow(clippy::cast_precision_loss, clippy::cast_possible_wrap)]
 
-#[path = "../benches/scale/api.rs"]
-mod api;
 #[path = "../benches/scale/cluster.rs"]
 mod cluster;
 #[path = "../benches/scale/cpu.rs"]

@@ -96,6 +96,7 @@ async fn measure(proxy: &str, services: usize) {
 #[ignore = "a measurement"]
 async fn measure_endpoint_changes() {
     println!("\n| Services | proxy | change, median | slowest | start | RSS | anonymous | peak RSS |");
+    println!("|---|---|---|---|---|---|---|---|");
     for services in [1_000, 10_000] {
         for proxy in ["Weir", "kube-proxy nftables", "kube-proxy iptables"] {
             measure(proxy, services).await;

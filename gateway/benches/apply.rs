@@ -63,8 +63,8 @@ fn run(count: usize) -> [f64; 5] {
 }
 
 fn main() {
-    println!("medians of {RUNS} runs");
-    println!("rules  apply all (ms)  add one (ms)  repair (ms)  restart (ms)  peak memory (MB)");
+    println!("| rules | apply all | add one | repair after a flush | restart until ready | peak memory |");
+    println!("|---|---|---|---|---|---|");
     for count in [100, 1000] {
         let runs = [(); RUNS].map(|()| run(count));
         let [apply, add, repair, restart, peak] = std::array::from_fn(|column| {
@@ -72,6 +72,8 @@ fn main() {
             values.sort_by(f64::total_cmp);
             values[RUNS / 2]
         });
-        println!("{count:5}  {apply:14.0}  {add:12.0}  {repair:11.0}  {restart:12.0}  {peak:16.1}");
+        println!(
+            "| {count} | {apply:.0} ms | {add:.0} ms | {repair:.0} ms | {restart:.0} ms | {peak:.1} MB |"
+        );
     }
 }

@@ -14,9 +14,24 @@ use serde_json::{Value, json};
 use stats_alloc::Region;
 
 use crate::ALLOCATOR;
-use crate::api::merge;
 use crate::cluster::{self, Size};
 use crate::cpu;
+
+/// Applies a JSON merge patch.
+pub fn merge(into: &mut Value, patch: &Value) {
+    match (into, patch) {
+        (Value::Object(into), Value::Object(patch)) => {
+            for (key, value) in patch {
+                if value.is_null() {
+                    into.remove(key);
+                } else {
+                    merge(into.entry(key.clone()).or_insert(Value::Null), value);
+                }
+            }
+        }
+        (into, patch) => *into = patch.clone(),
+    }
+}
 
 fn config() -> Config {
     let flags = controller::flags::Flags::parse_from([
@@ -126,7 +141,6 @@ pub struct Line {
     pub spent: Duration,
     longest: Duration,
     allocations: usize,
-    bytes: usize,
 }
 
 impl Line {
@@ -138,7 +152,6 @@ impl Line {
             spent: Duration::ZERO,
             longest: Duration::ZERO,
             allocations: 0,
-            bytes: 0,
         }
     }
 
@@ -169,7 +182,6 @@ impl Line {
             self.spent += took;
             self.longest = self.longest.max(took);
             self.allocations += change.allocations + change.reallocations;
-            self.bytes += change.bytes_allocated;
             for output in outputs {
                 match output {
                     Output::Transact { tag, operations } => {
@@ -193,22 +205,18 @@ impl Line {
         }
     }
 
-    /// Prints a step and starts the next one.
-    fn report(&mut self, what: &str, pods: usize, before: &controller_core::pipeline::Counters) {
+    /// Prints a step's row of the table, and starts the next step.
+    fn report(&mut self, what: &str, before: &controller_core::pipeline::Counters) {
         let now = self.core.counters();
         println!(
-            "{what:<34} {:>9.3} CPU-s {:>9.1} us a pod, longest input {:>7.3} s, {:>8.1} allocations a pod, {:>7.0} B a pod, \
-             {:>8} units, {:>8} rows, {:>6} txns",
-            self.spent.as_secs_f64(),
-            self.spent.as_secs_f64() * 1e6 / pods as f64,
-            self.longest.as_secs_f64(),
-            self.allocations as f64 / pods as f64,
-            self.bytes as f64 / pods as f64,
+            "| {what} | {:.2?} | {:.2?} | {} | {} | {} |",
+            self.spent,
+            self.longest,
+            self.allocations,
             now.compiled - before.compiled,
             now.commit.operations - before.commit.operations,
-            now.commit.transactions - before.commit.transactions,
         );
-        (self.spent, self.longest, self.allocations, self.bytes) = (Duration::ZERO, Duration::ZERO, 0, 0);
+        (self.spent, self.longest, self.allocations) = (Duration::ZERO, Duration::ZERO, 0);
     }
 }
 
@@ -224,7 +232,11 @@ fn pod(index: usize, size: Size) -> (ObjectRef, Value) {
 
 /// Runs everything and prints it. Returns how many units 100 single pods compiled.
 pub fn run(size: Size) -> u64 {
-    println!("\npipeline: {} pods, {} nodes, {} subnets", size.pods, size.nodes, size.subnets);
+    let Size { pods, nodes, subnets, .. } = size;
+    println!(
+        "\n| {pods} pods, {nodes} nodes, {subnets} subnets | CPU time | longest input | allocations | units compiled | row operations |"
+    );
+    println!("|---|---|---|---|---|---|");
     let (mut api, mut db) = (Api::default(), Database::new(northbound()));
     for index in 0..size.subnets.max(1) {
         api.put(&ObjectRef::cluster(Kind::Namespace, cluster::namespace(index)), json!({}));
@@ -242,7 +254,7 @@ pub fn run(size: Size) -> u64 {
     let mut before = line.core.counters();
     line.load(&api, &db, "one");
     line.run(&mut api, &mut db);
-    line.report("first start, nodes and subnets", size.nodes, &before);
+    line.report("Start without pods", &before);
 
     before = line.core.counters();
     for index in 0..size.pods {
@@ -251,8 +263,8 @@ pub fn run(size: Size) -> u64 {
     }
     line.run(&mut api, &mut db);
     let per_kind = api.writes.iter().map(|(what, count)| format!("{what} {count}")).collect::<Vec<_>>();
-    line.report("all pods", size.pods, &before);
-    println!("API writes so far: {}", per_kind.join(", "));
+    line.report("Create all pods", &before);
+    eprintln!("API writes so far: {}", per_kind.join(", "));
 
     before = line.core.counters();
     for extra in 0..100 {
@@ -261,18 +273,18 @@ pub fn run(size: Size) -> u64 {
         line.run(&mut api, &mut db);
     }
     let compiled = line.core.counters().compiled - before.compiled;
-    line.report("100 pods, one by one", 100, &before);
+    line.report("Create 100 more, one at a time", &before);
 
     before = line.core.counters();
     let node = ObjectRef::cluster(Kind::Node, cluster::node_name(size.nodes));
     add(&mut line, &mut api, node.clone(), cluster::node(size.nodes));
     line.run(&mut api, &mut db);
-    line.report("one node added", 1, &before);
+    line.report("Add a node", &before);
     before = line.core.counters();
     api.objects.remove(&node);
     line.inputs.push_back(Input::Deleted(node));
     line.run(&mut api, &mut db);
-    line.report("one node removed", 1, &before);
+    line.report("Remove a node", &before);
 
     before = line.core.counters();
     let namespace = ObjectRef::cluster(Kind::Namespace, cluster::namespace(0));
@@ -281,7 +293,7 @@ pub fn run(size: Size) -> u64 {
     add(&mut line, &mut api, namespace, body);
     line.run(&mut api, &mut db);
     let inside = size.pods / size.subnets.max(1);
-    line.report(&format!("namespace of {inside} pods relabelled"), 1, &before);
+    line.report(&format!("Relabel a namespace of {inside} pods"), &before);
 
     before = line.core.counters();
     let subnet = ObjectRef::cluster(Kind::Subnet, cluster::CHANGED.0);
@@ -289,9 +301,9 @@ pub fn run(size: Size) -> u64 {
     body["spec"]["gateway"] = cluster::CHANGED.1.into();
     add(&mut line, &mut api, subnet, body);
     line.run(&mut api, &mut db);
-    line.report("gateway of one subnet changed", 1, &before);
+    line.report("Change a subnet's gateway", &before);
     let counters = line.core.counters();
-    println!(
+    eprintln!(
         "graph: {} edges, {:.1} a pod, {:.0} B a pod",
         counters.edges,
         counters.edges as f64 / size.pods as f64,
@@ -304,10 +316,14 @@ pub fn run(size: Size) -> u64 {
     before = line.core.counters();
     line.load(&api, &db, "two");
     line.run(&mut api, &mut db);
-    line.report("restart", size.pods, &before);
+    line.report("Restart", &before);
     assert!(api.writes.is_empty(), "a restart writes nothing: {:?}", api.writes);
     assert_eq!(line.core.counters().commit.transactions, 1, "a restart writes nothing but its token");
+    let start = cpu::spent();
+    assert_eq!(line.core.verify().total, 0);
+    println!("| `weir verify` | {:.2?} | | | | |", cpu::spent() - start);
     let kept = weigh("a restart", line, size.pods);
+    println!("| Heap per pod, without the replica: {:.1} KiB | | | | | |", kept / 1024.0);
     // Memory left over from a burst would be held for months.
     assert!(
         kept_after_load <= kept * 1.15,
@@ -330,7 +346,7 @@ fn weigh(when: &str, line: Line, pods: usize) -> f64 {
         drop(part);
         parts += &format!("{name} {:.0}, ", each(&region));
     }
-    println!("kept after {when}: {:.0} B a pod ({parts})", each(&all));
+    eprintln!("kept after {when}: {:.0} B a pod ({parts})", each(&all));
     each(&all)
 }
 
@@ -386,7 +402,7 @@ pub fn churn(size: Size, rounds: usize) {
         line.inputs.shrink_to_fit();
         figures.push((full, held()));
     }
-    println!("{} pods a round; bytes without pods {before}, then with and without: {figures:?}", size.pods);
+    eprintln!("{} pods a round; bytes without pods {before}, then with and without: {figures:?}", size.pods);
     // A leak per pod shows in every round, a table resize in only one. Resource versions occasionally gain a
     // digit.
     let mut more: Vec<isize> = figures.windows(2).map(|two| two[1].1 as isize - two[0].1 as isize).collect();
@@ -424,11 +440,6 @@ pub fn relabelled(pods: usize) -> (u64, u64, BTreeMap<String, u64>) {
         add(&mut line, &mut api, object, body);
     }
     line.run(&mut api, &mut db);
-    line.report(
-        &format!("namespace with {pods} pods"),
-        pods,
-        &controller_core::pipeline::Counters::default(),
-    );
     api.writes.clear();
     let before = line.core.counters();
     let mut body: Value = serde_json::from_str(&api.objects[&namespace]).unwrap();
@@ -436,7 +447,6 @@ pub fn relabelled(pods: usize) -> (u64, u64, BTreeMap<String, u64>) {
     add(&mut line, &mut api, namespace.clone(), body);
     line.run(&mut api, &mut db);
     let after = line.core.counters();
-    line.report("  its labels bind another subnet", 1, &before);
     let stored: Value = serde_json::from_str(&api.objects[&namespace]).unwrap();
     let subnet = &stored["metadata"]["annotations"]["ovn.kubernetes.io/logical_switch"];
     assert_eq!(subnet, cluster::CHANGED.0, "the namespace is bound to the other subnet");

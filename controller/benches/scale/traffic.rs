@@ -9,9 +9,8 @@ use serde_json::{Value, json};
 use stats_alloc::Region;
 
 use crate::ALLOCATOR;
-use crate::api::merge;
 use crate::cluster;
-use crate::pipeline::{Api, Line, add};
+use crate::pipeline::{Api, Line, add, merge};
 
 const NODES: usize = 100;
 const NAMESPACES: usize = 100;
@@ -140,29 +139,27 @@ fn relabel(app: usize) -> (ObjectRef, Value) {
 
 fn measure(what: &str, replicas: usize, load: &[Patch], changes: &[(&str, Patch)]) {
     let [few, many] = [1_000, 10_000].map(|apps| {
-        println!("\n{apps} {what}, {} pods", apps * replicas);
         let mut cluster = Cluster::new(apps, replicas);
         // The baseline is a controller that has written nothing.
         cluster.restart("second");
         let (without, stored) = (cluster.restart("third"), cluster.database_size());
-        let (time, units, rows) =
-            cluster.apply((0..apps).flat_map(|app| load.iter().map(move |patch| (*patch, app))));
-        println!("  load: {time:.2?} of CPU, {units} units, {rows} row operations");
-        println!("  northbound database: {} B each", (cluster.database_size() - stored) / apps);
+        let (time, ..) = cluster.apply((0..apps).flat_map(|app| load.iter().map(move |patch| (*patch, app))));
+        let stored = (cluster.database_size() - stored) / apps;
+        let mut cells = Vec::new();
         let mut work = Vec::new();
         for (change, patch) in changes {
             let mut costs: Vec<_> = (0..CHANGES).map(|app| cluster.apply([(*patch, app)])).collect();
             costs.sort();
-            let (median, p99) = (costs[CHANGES / 2].0, costs[CHANGES * 99 / 100 - 1].0);
+            let median = costs[CHANGES / 2].0;
             let (units, rows) = costs.iter().map(|(_, units, rows)| (*units, *rows)).max().unwrap();
-            println!("  {change}: median {median:.2?}, p99 {p99:.2?}, {units} units, {rows} row operations");
+            cells.push(format!("{change}: {median:.0?}, {units}, {rows}"));
             assert!(rows > 0, "the change reaches OVN");
             work.push((units, rows));
         }
         cluster.api.writes.clear();
         let bytes = (cluster.restart("fourth") - without) / apps;
-        println!("  memory: {:.1} KiB each", bytes as f64 / 1024.0);
-        println!("  restart, with the pods: {:.2?} of CPU", cluster.line.spent);
+        let (kib, changes, restart) = (bytes as f64 / 1024.0, cells.join("; "), cluster.line.spent);
+        println!("| {apps} {what} | {time:.2?} | {kib:.1} KiB | {stored} B | {changes} | {restart:.2?} |");
         assert!(cluster.api.writes.is_empty(), "a restart writes nothing: {:?}", cluster.api.writes);
         assert_eq!(cluster.line.core.counters().commit.transactions, 1, "a restart writes only its token");
         work
@@ -171,6 +168,10 @@ fn measure(what: &str, replicas: usize, load: &[Patch], changes: &[(&str, Patch)
 }
 
 pub fn run() {
+    println!(
+        "\n| objects | load | memory each | database each | one change: median, units, rows | restart |"
+    );
+    println!("|---|---|---|---|---|---|");
     measure(
         "policies",
         1,

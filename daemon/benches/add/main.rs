@@ -79,19 +79,14 @@ fn status_kb(agent: u32, key: &str) -> u64 {
     line.trim_matches(|c: char| !c.is_ascii_digit()).parse().unwrap()
 }
 
-/// What the daemon holds when it has come to rest.
-async fn print_memory(agent: u32) {
+/// Prints what the daemon holds once it is idle.
+async fn print_memory(daemon: u32) {
     // It gives memory back ten seconds after the last change.
     tokio::time::sleep(Duration::from_secs(13)).await;
-    let mb = |key| status_kb(agent, key) as f64 * 1024.0 / 1e6;
-    println!(
-        "memory of the agent with {} pods: {:.1} MB ({:.1} MB its own, {:.1} MB files), {:.1} MB at most",
-        before(),
-        mb("VmRSS:"),
-        mb("RssAnon:"),
-        mb("RssFile:"),
-        mb("VmHWM:")
-    );
+    let [resident, anonymous, peak] =
+        ["VmRSS:", "RssAnon:", "VmHWM:"].map(|key| status_kb(daemon, key) as f64 / 1024.0);
+    println!("\n| pods | the daemon's RSS | anonymous | peak RSS |\n|---|---|---|---|");
+    println!("| {} | {resident:.1} MiB | {anonymous:.1} MiB | {peak:.1} MiB |", before());
 }
 
 /// The median and 99th percentile of each phase in the daemon's log since `from`.
@@ -139,7 +134,7 @@ impl Bench {
         let log = self.machine.log();
         let split = phases(log.get(self.logged..).unwrap_or_default());
         if !split.is_empty() {
-            println!("|   p50/p99 in the agent, ms: {split} |");
+            eprintln!("  p50/p99 in the daemon, ms: {split}");
         }
         self.logged = log.len();
     }
@@ -179,16 +174,16 @@ impl Bench {
             std::thread::sleep(Duration::from_millis(100));
         };
         let added = one_by_one(&self.plugin, "ADD", &attachments(&one), ready, |a| first_ping(&one, a));
-        self.print("made ready: ADD one by one", &added);
+        self.print("Prepared port: ADD", &added);
         let deleted = one_by_one(&self.plugin, "DEL", &attachments(&one), |_| {}, |_| Ok(()));
-        self.print("made ready: DEL one by one", &deleted);
+        self.print("Prepared port: DEL", &deleted);
         let all = pods(series, range(1));
         self.route(&all, false).await;
         let mut added = at_once(&self.plugin, "ADD", &attachments(&all));
         added.failures.extend(all.iter().filter_map(|pod| first_ping(&all, &pod.attachment).err()));
-        self.print("some made ready: ADD at once", &added);
+        self.print("Some prepared: ADD at once", &added);
         let deleted = at_once(&self.plugin, "DEL", &attachments(&all));
-        self.print("some made ready: DEL at once", &deleted);
+        self.print("Some prepared: DEL at once", &deleted);
     }
 
     async fn series(&mut self, series: u8, name: &str, new: bool) {
@@ -196,9 +191,9 @@ impl Bench {
         let one = pods(series, range(0));
         self.route(&one, new).await;
         let added = one_by_one(&self.plugin, "ADD", &attachments(&one), |_| {}, |a| first_ping(&one, a));
-        self.print(&format!("{name}: ADD one by one"), &added);
+        self.print(&format!("{name}: ADD"), &added);
         let deleted = one_by_one(&self.plugin, "DEL", &attachments(&one), |_| {}, |_| Ok(()));
-        self.print(&format!("{name}: DEL one by one"), &deleted);
+        self.print(&format!("{name}: DEL"), &deleted);
 
         let all = pods(series, range(1));
         self.route(&all, new).await;
@@ -223,9 +218,9 @@ impl Bench {
             });
         };
         let added = one_by_one(&self.plugin, "ADD", &attachments(&cold), create, |a| first_ping(&cold, a));
-        self.print(&format!("{name}: ADD cold"), &added);
+        self.print(&format!("{name}: ADD right after the pod is created"), &added);
         let deleted = one_by_one(&self.plugin, "DEL", &attachments(&cold), |_| {}, |_| Ok(()));
-        self.print(&format!("{name}: DEL after cold"), &deleted);
+        self.print(&format!("{name}: DEL of those"), &deleted);
     }
 }
 
@@ -248,28 +243,27 @@ async fn main() {
     let begin = Instant::now();
     println!("{}", Series::HEAD);
     let series = at_once(&bench.plugin, "ADD", &attachments(&before));
-    bench.print("the first ones at once", &series);
+    bench.print("The first pods: ADD at once", &series);
     // Their announcements are flows of the datapath for ten seconds (`max-idle`).
     tokio::time::sleep(Duration::from_secs(12)).await;
     assert!(begin.elapsed() < Duration::from_secs(120));
 
-    bench.series(1, "plain", true).await;
+    bench.series(1, "Series 1", true).await;
     let children = |agent: u32| -> u64 {
         let stat = std::fs::read_to_string(format!("/proc/{agent}/stat")).unwrap();
         // proc(5): the ninth field after the name in parentheses is cminflt.
         stat.rsplit(") ").next().unwrap().split(' ').nth(8).unwrap().parse().unwrap()
     };
     let faults = children(agent.0.id());
-    bench.series(2, "plain again", false).await;
+    bench.series(2, "Series 2", false).await;
     let forked = children(agent.0.id()) - faults;
 
-    print_memory(agent.0.id()).await;
     // Its ports are free again before the next one wants them.
     drop(agent);
     let floor = Floor::new(&machine, (self::before()..self::before() + CALLS).map(routed_pod)).await;
-    println!("{}", floor.one_by_one().await.row("no agent: one row to ovn-installed"));
-    println!("{}", floor.at_once().await.row("no agent: 30 rows to the last ovn-installed"));
-    println!("{}", floor.moves().await.row("no agent: a link into another namespace"));
+    println!("{}", floor.one_by_one().await.row("Floor: one OVS port until `ovn-installed`"));
+    println!("{}", floor.at_once().await.row("Floor: 30 OVS ports at once"));
+    println!("{}", floor.moves().await.row("Floor: moving a link to another namespace"));
     // Otherwise ports would be prepared for these pods instead of the measured ones.
     for pod in (self::before()..self::before() + 3 * CALLS).map(routed_pod) {
         machine.api.delete("pods", &pod.namespace, &pod.name);
@@ -279,7 +273,7 @@ async fn main() {
     settle().await;
     bench.logged = machine.log().len();
     bench.made_ready(3).await;
-    println!("page faults of child processes during 120 calls: {forked}");
+    eprintln!("page faults of child processes during 120 calls: {forked}");
     print_memory(agent.0.id()).await;
     assert_eq!(bench.failures, 0, "calls failed");
 }

@@ -1,0 +1,15 @@
+//! Measures any controller with Kube-OVN's flags and API on a real API server and OVN, in alternation with a
+//! null writer. See `docs/performance.md`.
+
+mod api;
+mod audit;
+pub mod null;
+mod objects;
+mod observer;
+mod ovn;
+pub mod plot;
+mod process;
+pub mod report;
+pub mod rig;
+pub mod sample;
+pub mod scenarios;

@@ -1,0 +1,110 @@
+//! The `controller-bench` command line. Progress goes to standard error and tables to standard output.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result, ensure};
+use clap::Parser;
+use controller_bench::rig::Program;
+use controller_bench::sample::Run;
+use controller_bench::scenarios::Scenario;
+use controller_bench::{null, plot, report};
+
+/// Weir's allocator, for a fair null writer.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
+/// The null writer has addresses for this many pods.
+const MOST_PODS: usize = 30_000;
+
+#[derive(Parser)]
+#[command(about)]
+enum Action {
+    /// Measure a controller and write the results as JSON. Needs root.
+    Run {
+        /// The controller's name in tables and plots
+        #[arg(long)]
+        name: String,
+        /// The JSON file to write
+        #[arg(long)]
+        output: PathBuf,
+        /// The pods to create in each round
+        #[arg(long, value_delimiter = ',', default_value = "1000,1000,1000,10000")]
+        pods: Vec<usize>,
+        /// The scenarios to run
+        #[arg(long, value_delimiter = ',', default_value = "pods,loaded,leader-change")]
+        scenarios: Vec<Scenario>,
+        /// The controller's executable and any extra flags
+        #[arg(last = true, required = true)]
+        command: Vec<String>,
+    },
+    /// Print tables of all JSON results in a folder, and write plots there
+    Report { folder: PathBuf },
+    #[command(hide = true)]
+    Null {
+        #[arg(long)]
+        kubeconfig: PathBuf,
+        #[arg(long)]
+        ovn_nb_addr: String,
+    },
+}
+
+fn main() -> Result<()> {
+    lab::progress::begin();
+    match Action::parse() {
+        Action::Run { name, output, pods, scenarios, command } => {
+            ensure!(
+                pods.iter().all(|pods| (1..=MOST_PODS).contains(pods)),
+                "--pods must be 1 to {MOST_PODS}"
+            );
+            let own = std::env::current_exe()?.display().to_string();
+            let null = Program { command: vec![own, "null".into()], null: true };
+            let controller = Program { command, null: false };
+            let mut run = Run { name, machine: machine()?, samples: Vec::new() };
+            fs::create_dir_all(output.parent().context("--output must be a file")?)?;
+            for scenario in scenarios {
+                run.samples.extend(scenario.run(&controller, &null, &pods)?);
+                fs::write(&output, json(&run)?)?;
+            }
+            Ok(())
+        }
+        Action::Report { folder } => {
+            let runs = read_runs(&folder)?;
+            print!("{}", report::tables(&runs));
+            plot::write(&runs, &folder)
+        }
+        Action::Null { kubeconfig, ovn_nb_addr } => {
+            nix::sys::prctl::set_thp_disable(true)?;
+            tokio::runtime::Runtime::new()?.block_on(null::run(&kubeconfig, &ovn_nb_addr))
+        }
+    }
+}
+
+/// One line per sample.
+fn json(run: &Run) -> Result<String> {
+    Ok(serde_json::to_string(run)?.replace(r#"{"step""#, "\n{\"step\"") + "\n")
+}
+
+fn read_runs(folder: &Path) -> Result<Vec<Run>> {
+    let mut runs: Vec<Run> = Vec::new();
+    for entry in fs::read_dir(folder).with_context(|| format!("failed to read {}", folder.display()))? {
+        let path = entry?.path();
+        if path.extension().is_some_and(|extension| extension == "json") {
+            runs.push(lab::state::read_json(&path)?);
+        }
+    }
+    ensure!(!runs.is_empty(), "{} has no results", folder.display());
+    runs.sort_by(|a, b| a.name.cmp(&b.name));
+    Ok(runs)
+}
+
+fn machine() -> Result<String> {
+    let field = |file: &str, name: &str| {
+        let text = fs::read_to_string(file).unwrap_or_default();
+        let value = text.lines().find_map(|line| line.strip_prefix(name)?.split_once(':'));
+        value.map_or("unknown", |(_, value)| value.trim()).to_owned()
+    };
+    let (cpu, memory) = (field("/proc/cpuinfo", "model name"), field("/proc/meminfo", "MemTotal"));
+    let kernel = fs::read_to_string("/proc/sys/kernel/osrelease")?;
+    Ok(format!("{} x {cpu}, {memory}, Linux {}", std::thread::available_parallelism()?, kernel.trim()))
+}

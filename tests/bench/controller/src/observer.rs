@@ -1,0 +1,119 @@
+//! Records when the results of a controller's work appear and disappear.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Instant;
+
+use anyhow::Result;
+use ovsdb::{Endpoint, Event, Options, Row, RowChange, Session};
+use tokio::task::JoinSet;
+
+use crate::api::{Api, IPS, PODS};
+
+/// A result that the benchmark waits for.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Mark {
+    /// The `routed` annotation of a pod, by the name of its port.
+    Routed(String),
+    IpObject(String),
+    Port(String),
+    /// A VIP with a backend.
+    Vip(String),
+    /// A port group with ACLs.
+    Policy(String),
+}
+
+#[derive(Default)]
+pub(crate) struct Seen {
+    /// Whether each mark is present, and since when.
+    marks: HashMap<Mark, (bool, Instant)>,
+    /// ACL rows inserted, changed or deleted.
+    pub(crate) acl_changes: u64,
+}
+
+impl Seen {
+    fn set(&mut self, mark: Mark, present: bool) {
+        if self.marks.get(&mark).is_none_or(|(old, _)| *old != present) {
+            self.marks.insert(mark, (present, Instant::now()));
+        }
+    }
+
+    /// When the last of `marks` reached the state `present`, if all have.
+    pub(crate) fn reached(&self, marks: &[Mark], present: bool) -> Option<Instant> {
+        let time = |mark| self.marks.get(mark).filter(|(state, _)| *state == present).map(|(_, at)| *at);
+        marks.iter().map(time).collect::<Option<Vec<_>>>()?.into_iter().max()
+    }
+
+    fn row(&mut self, change: &RowChange) {
+        self.acl_changes += u64::from(&*change.table == "ACL");
+        let [old, new] = [&change.old, &change.new].map(|row| row.as_deref().map(marks).unwrap_or_default());
+        old.difference(&new).for_each(|mark| self.set(mark.clone(), false));
+        new.difference(&old).for_each(|mark| self.set(mark.clone(), true));
+    }
+}
+
+fn marks(row: &Row) -> HashSet<Mark> {
+    let name = row.str("name").unwrap_or_default().to_owned();
+    match &**row.table() {
+        "Logical_Switch_Port" => [Mark::Port(name)].into(),
+        "Port_Group" if row.get("acls").is_some_and(|acls| !acls.is_empty()) => [Mark::Policy(name)].into(),
+        "Load_Balancer" => {
+            let vips = row.get("vips").into_iter().flat_map(ovsdb::Value::map_strings);
+            vips.filter(|(_, backends)| !backends.is_empty()).map(|(vip, _)| Mark::Vip(vip.into())).collect()
+        }
+        _ => HashSet::new(),
+    }
+}
+
+pub(crate) struct Observer {
+    seen: Arc<Mutex<Seen>>,
+    watches: JoinSet<Result<()>>,
+    pub(crate) session: Session,
+}
+
+fn lock(seen: &Mutex<Seen>) -> MutexGuard<'_, Seen> {
+    seen.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Observer {
+    pub(crate) fn start(api: &Api, northbound: Vec<Endpoint>) -> Self {
+        let seen = Arc::<Mutex<Seen>>::default();
+        let mut watches = JoinSet::new();
+        for path in [PODS, IPS] {
+            let (api, seen) = (api.clone(), seen.clone());
+            watches.spawn(async move {
+                api.watch(path, |event| {
+                    let (exists, object) = (event.r#type != "DELETED", event.object.metadata);
+                    if path == IPS {
+                        return lock(&seen).set(Mark::IpObject(object.name), exists);
+                    }
+                    let port = format!("{}.{}", object.name, object.namespace);
+                    lock(&seen).set(Mark::Routed(port), exists && object.routed());
+                })
+                .await
+            });
+        }
+        let options = Options::new(northbound, "OVN_Northbound")
+            .table("Logical_Switch_Port", ["name"])
+            .table("Port_Group", ["name", "acls"])
+            .table("Load_Balancer", ["vips"])
+            .table("ACL", ["priority", "direction", "match", "action"]);
+        let (session, mut events) = Session::connect(options);
+        let rows = seen.clone();
+        watches.spawn(async move {
+            while let Some(event) = events.next().await {
+                if let Event::Replaced { changes, .. } | Event::Updated { changes, .. } = event {
+                    changes.iter().for_each(|change| lock(&rows).row(change));
+                }
+            }
+            anyhow::bail!("the northbound session ended")
+        });
+        Self { seen, watches, session }
+    }
+
+    /// What was seen so far, or the error of a watch.
+    pub(crate) fn seen(&mut self) -> Result<MutexGuard<'_, Seen>> {
+        self.watches.try_join_next().transpose()?.transpose()?;
+        Ok(lock(&self.seen))
+    }
+}

@@ -1,0 +1,142 @@
+//! OVN's databases and northd. Controllers reach the northbound database through a relay that counts their
+//! transactions, including those that change nothing.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use anyhow::{Context, Result};
+use ovsdb::framer::Framer;
+use ovsdb::testing::real::{Cluster, Place, Root, Server};
+use ovsdb::{Endpoint, Operation, Options, Session};
+use serde::Deserialize;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream, UnixStream};
+
+use crate::objects;
+use crate::process::Running;
+
+enum Northbound {
+    Standalone(Server),
+    Raft(Cluster),
+}
+
+pub(crate) struct Ovn {
+    pub(crate) northd: Running,
+    northbound: Northbound,
+    pub(crate) southbound: Server,
+    /// The value of `--ovn-nb-addr`.
+    pub(crate) relay: String,
+    transactions: Arc<AtomicU64>,
+}
+
+impl Northbound {
+    fn servers(&self) -> Vec<&Server> {
+        match self {
+            Self::Standalone(server) => vec![server],
+            Self::Raft(cluster) => (0..cluster.len()).map(|index| cluster.member(index)).collect(),
+        }
+    }
+
+    fn address(&self) -> String {
+        self.servers().iter().map(|server| server.endpoint().to_string()).collect::<Vec<_>>().join(",")
+    }
+}
+
+impl Ovn {
+    /// Starts OVN with a chassis for each node. With `raft`, the northbound database has three members.
+    pub(crate) async fn start(raft: bool) -> Result<Self> {
+        let root = Root::from_env()?;
+        let northbound = if raft {
+            Northbound::Raft(Cluster::northbound(3)?)
+        } else {
+            Northbound::Standalone(Server::northbound()?)
+        };
+        let southbound = Server::start_at(&root.file("usr/share/ovn/ovn-sb.ovsschema")?, Place::loopback()?)?;
+        let folder = southbound.directory();
+        let mut northd = root.command("usr/bin/ovn-northd", folder)?;
+        northd.arg(format!("--ovnnb-db={}", northbound.address()));
+        northd.arg(format!("--ovnsb-db=unix:{}", southbound.socket().display()));
+        let northd = Running::start(&mut northd, &folder.join("northd.log"))?;
+
+        let mut chassis = format!("--db={}", southbound.endpoint());
+        for node in 0..objects::NODES {
+            let (name, ip) = (objects::node_name(node), objects::node_ip(node));
+            chassis += &format!(" -- chassis-add {name} geneve {ip} -- set Chassis {name} hostname={name}");
+        }
+        root.run("usr/bin/ovn-sbctl", folder, &chassis.split(' ').collect::<Vec<_>>())?;
+
+        let transactions = Arc::<AtomicU64>::default();
+        let mut relays = Vec::new();
+        for server in northbound.servers() {
+            let listener = TcpListener::bind("127.0.0.1:0").await?;
+            relays.push(format!("tcp:{}", listener.local_addr()?));
+            let (socket, transactions) = (server.socket(), transactions.clone());
+            tokio::spawn(async move {
+                while let Ok((client, _)) = listener.accept().await {
+                    if let Ok(server) = UnixStream::connect(&socket).await {
+                        tokio::spawn(relay(client, server, transactions.clone()));
+                    }
+                }
+            });
+        }
+        Ok(Self { northd, northbound, southbound, relay: relays.join(","), transactions })
+    }
+
+    pub(crate) fn endpoints(&self) -> Vec<Endpoint> {
+        self.northbound.servers().iter().map(|server| server.endpoint()).collect()
+    }
+
+    /// The three-member northbound database.
+    pub(crate) fn cluster(&mut self) -> Result<&mut Cluster> {
+        match &mut self.northbound {
+            Northbound::Raft(cluster) => Ok(cluster),
+            Northbound::Standalone(_) => anyhow::bail!("the northbound database is not clustered"),
+        }
+    }
+
+    /// The controllers' transactions so far.
+    pub(crate) fn transactions(&self) -> u64 {
+        self.transactions.load(Ordering::Relaxed)
+    }
+
+    /// Waits until northd has caught up.
+    pub(crate) fn sync(&self) -> Result<()> {
+        let database = format!("--db={}", self.northbound.address());
+        let arguments = [&*database, "--timeout=600", "--wait=sb", "sync"];
+        self.southbound.root().run("usr/bin/ovn-nbctl", self.southbound.directory(), &arguments)?;
+        Ok(())
+    }
+
+    pub(crate) async fn logical_flows(&self) -> Result<i64> {
+        let options = Options::new(vec![self.southbound.endpoint()], "OVN_Southbound");
+        // A mutation without effect returns the count, where a select would return every row.
+        let count = Operation::mutate("Logical_Flow").mutation("priority", ovsdb::Mutator::Add, 0);
+        let results = Session::connect(options).0.transact(vec![count.build()]).await?;
+        Ok(results.first().and_then(|result| result.count).context("no count of flows")?.try_into()?)
+    }
+}
+
+async fn relay(mut client: TcpStream, mut server: UnixStream, transactions: Arc<AtomicU64>) -> Result<()> {
+    #[derive(Deserialize)]
+    struct Message<'a> {
+        method: Option<&'a str>,
+    }
+    client.set_nodelay(true)?;
+    let ((mut from_client, mut to_client), (mut from_server, mut to_server)) =
+        (client.split(), server.split());
+    let requests = async {
+        let mut framer = Framer::new(usize::MAX);
+        while from_client.read_buf(framer.buffer()).await? > 0 {
+            while let Some(message) = framer.next_message()? {
+                let transact = serde_json::from_slice::<Message<'_>>(&message)?.method == Some("transact");
+                transactions.fetch_add(transact.into(), Ordering::Relaxed);
+                to_server.write_all(&message).await?;
+            }
+        }
+        Ok(())
+    };
+    tokio::select! {
+        result = requests => result,
+        result = tokio::io::copy(&mut from_server, &mut to_client) => Ok(result.map(drop)?),
+    }
+}

@@ -1,0 +1,76 @@
+//! Child processes, and their CPU time and memory from `/proc`.
+
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail};
+
+/// The unit of CPU time in `/proc`.
+const TICKS_PER_SECOND: f64 = 100.0;
+
+/// A process that is killed when dropped.
+pub(crate) struct Running {
+    child: Child,
+    log: PathBuf,
+}
+
+impl Running {
+    pub(crate) fn start(command: &mut Command, log: &Path) -> Result<Self> {
+        let file = File::options().create(true).append(true).open(log)?;
+        let child = command.stdin(Stdio::null()).stdout(file.try_clone()?).stderr(file).spawn();
+        Ok(Self { child: child.with_context(|| format!("failed to run {command:?}"))?, log: log.into() })
+    }
+
+    pub(crate) fn pid(&self) -> u32 {
+        self.child.id()
+    }
+
+    /// Fails with the end of the log if the process has exited.
+    pub(crate) fn check(&mut self) -> Result<()> {
+        let Some(status) = self.child.try_wait()? else { return Ok(()) };
+        bail!("the process ended with {status}:\n{}", self.log_tail())
+    }
+
+    pub(crate) fn log_tail(&self) -> String {
+        let log = fs::read_to_string(&self.log).unwrap_or_default();
+        let lines: Vec<_> = log.lines().collect();
+        lines[lines.len().saturating_sub(20)..].join("\n")
+    }
+
+    /// Sends SIGTERM, which lets a controller release its Lease.
+    pub(crate) fn stop(self) -> Result<()> {
+        lab::process::Process::of(self.pid())?.end(Duration::from_secs(30));
+        Ok(())
+    }
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+}
+
+/// The user and system time of some processes.
+pub(crate) fn cpu_seconds(pids: impl IntoIterator<Item = u32>) -> Result<f64> {
+    let mut ticks = 0.0;
+    for pid in pids {
+        let stat = fs::read_to_string(format!("/proc/{pid}/stat"))?;
+        let (_, fields) = stat.rsplit_once(") ").context("malformed stat file")?;
+        ticks += fields.split(' ').skip(11).take(2).map(str::parse::<f64>).sum::<Result<f64, _>>()?;
+    }
+    Ok(ticks / TICKS_PER_SECOND)
+}
+
+/// A field of `/proc/PID/status`, such as `VmRSS:`.
+pub(crate) fn memory_kib(pid: u32, field: &str) -> Result<f64> {
+    let status = fs::read_to_string(format!("/proc/{pid}/status"))?;
+    let value = status.lines().find_map(|line| line.strip_prefix(field)).context("no memory figures")?;
+    Ok(value.trim_end_matches("kB").trim().parse()?)
+}
+
+pub(crate) fn reset_peak_memory(pid: u32) -> Result<()> {
+    Ok(fs::write(format!("/proc/{pid}/clear_refs"), "5")?)
+}
