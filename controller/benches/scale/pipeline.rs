@@ -17,22 +17,6 @@ use crate::ALLOCATOR;
 use crate::cluster::{self, Size};
 use crate::cpu;
 
-/// Applies a JSON merge patch.
-pub fn merge(into: &mut Value, patch: &Value) {
-    match (into, patch) {
-        (Value::Object(into), Value::Object(patch)) => {
-            for (key, value) in patch {
-                if value.is_null() {
-                    into.remove(key);
-                } else {
-                    merge(into.entry(key.clone()).or_insert(Value::Null), value);
-                }
-            }
-        }
-        (into, patch) => *into = patch.clone(),
-    }
-}
-
 fn config() -> Config {
     let flags = controller::flags::Flags::parse_from([
         "controller",
@@ -102,7 +86,7 @@ impl Api {
                 if let Some(metadata) = patch.get_mut("metadata").and_then(Value::as_object_mut) {
                     metadata.remove("resourceVersion");
                 }
-                merge(&mut value, &patch);
+                json_patch::merge(&mut value, &patch);
                 let leaving = !value["metadata"]["deletionTimestamp"].is_null()
                     && value["metadata"]["finalizers"].as_array().is_none_or(Vec::is_empty);
                 if leaving {

@@ -10,7 +10,7 @@ use stats_alloc::Region;
 
 use crate::ALLOCATOR;
 use crate::cluster;
-use crate::pipeline::{Api, Line, add, merge};
+use crate::pipeline::{Api, Line, add};
 
 const NODES: usize = 100;
 const NAMESPACES: usize = 100;
@@ -86,7 +86,7 @@ impl Cluster {
         for (patch, app) in patches {
             let (object, patch) = patch(self, app);
             let mut body = self.get(&object);
-            merge(&mut body, &patch);
+            json_patch::merge(&mut body, &patch);
             add(&mut self.line, &mut self.api, object, body);
         }
         self.line.run(&mut self.api, &mut self.db);

@@ -89,27 +89,6 @@ fn target(path: &str) -> Target {
     }
 }
 
-fn merge(into: &mut Value, patch: &Value) {
-    match (into, patch) {
-        (Value::Object(into), Value::Object(patch)) => {
-            for (key, value) in patch {
-                if value.is_null() {
-                    into.remove(key);
-                } else {
-                    merge(into.entry(key.clone()).or_insert(Value::Null), value);
-                }
-            }
-        }
-        (into, patch) => {
-            *into = patch.clone();
-            // Nulls inside a new object are dropped.
-            if let Value::Object(fields) = into {
-                fields.retain(|_, value| !value.is_null());
-            }
-        }
-    }
-}
-
 fn status(code: u16, reason: &str, message: &str, field: Option<&str>) -> (u16, Value) {
     let causes: Vec<Value> = field.iter().map(|field| json!({ "field": field })).collect();
     let body = json!({"kind": "Status", "apiVersion": "v1", "status": "Failure", "code": code, "reason": reason,
@@ -169,7 +148,7 @@ impl State {
             return status(422, "Invalid", "metadata.uid: field is immutable", Some("metadata.uid"));
         }
         let mut new = old.clone();
-        merge(&mut new, patch);
+        json_patch::merge(&mut new, patch);
         if new == old {
             return (200, old);
         }
