@@ -39,27 +39,24 @@ pub fn base_tarball(cache: &Cache) -> Result<PathBuf> {
 /// ROOT/usr/lib/x86_64-linux-gnu ROOT/usr/sbin/PROGRAM ...`; tests find the
 /// root by the environment variable `WEIR_OVS_ROOT`.
 pub fn ovs_root(cache: &Cache) -> Result<PathBuf> {
-    cache.get("ovs-root", &format!("{SUITE}-{RECIPE}"), |draft| {
-        step(&format!("make the {SUITE} tools root with OVS and OVN (a minute, once per machine)"), || {
-            bootstrap(&["openvswitch-switch", "ovn-central", "ovn-host"], draft)
-        })
-    })
+    root_with(cache, "ovs-root", "OVS and OVN", &["openvswitch-switch", "ovn-central", "ovn-host"])
 }
 
 /// A root file system with trixie's NetworkManager and D-Bus; tests find it by `WEIR_NM_ROOT`.
 pub fn network_manager_root(cache: &Cache) -> Result<PathBuf> {
-    cache.get("network-manager-root", &format!("{SUITE}-{RECIPE}"), |draft| {
-        step(&format!("make a {SUITE} root with NetworkManager (a minute, once per machine)"), || {
-            bootstrap(&["network-manager", "dbus-daemon"], draft)
-        })
-    })
+    root_with(cache, "network-manager-root", "NetworkManager", &["network-manager", "dbus-daemon"])
 }
 
 /// A root file system with trixie's iperf 2.
 pub(crate) fn iperf_root(cache: &Cache) -> Result<PathBuf> {
-    cache.get("iperf-root", &format!("{SUITE}-{RECIPE}"), |draft| {
-        step(&format!("make a {SUITE} root with iperf (a minute, once per machine)"), || {
-            bootstrap(&["iperf"], draft)
+    root_with(cache, "iperf-root", "iperf", &["iperf"])
+}
+
+/// The cached root file system `kind`, with `packages`. `what` names them in the progress output.
+fn root_with(cache: &Cache, kind: &str, what: &str, packages: &[&str]) -> Result<PathBuf> {
+    cache.get(kind, &format!("{SUITE}-{RECIPE}"), |draft| {
+        step(&format!("make a {SUITE} root with {what} (a minute, once per machine)"), || {
+            bootstrap(packages, draft)
         })
     })
 }
