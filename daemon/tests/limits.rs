@@ -71,6 +71,29 @@ async fn rates_hold_both_ways_and_change_while_the_pod_lives() {
     node.plugger.del(&request).await.unwrap();
 }
 
+/// A class whose `rate` is below its `ceil` borrows, which disables its burst.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_kernel_gets_the_whole_ingress_rate_and_burst() {
+    let node = Node::start().await;
+    let _controller = node.play_ovn_controller();
+    let _keeper = keep(&node.plugger, &[]);
+    let (mut pod, namespace) = (routed_pod(1), new_namespace());
+    annotate(&mut pod, &[("ingress_rate", "20"), ("ingress_burst", "1")]);
+    node.route_pod(&pod);
+    let request = request(&pod, &namespace, 1);
+    node.plugger.add(&request).await.unwrap();
+    let name = names::host_nic(&request.container_id, "eth0");
+    until("the limit", async || effect(&node, &name).is_some()).await;
+    let output = node.namespace.run(move || {
+        let arguments = ["class", "show", "dev", &name, "classid", "1:1"];
+        std::process::Command::new("tc").args(arguments).output().unwrap().stdout
+    });
+    let class = String::from_utf8(output.unwrap()).unwrap();
+    let (_, burst) = class.split_once("rate 20Mbit ceil 20Mbit burst ").expect(&class);
+    let bytes: u32 = burst.split_once('b').unwrap().0.parse().expect(&class);
+    assert!(bytes.abs_diff(125_000) < 100, "{class}");
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_change_during_downtime_is_applied() {
     let node = Node::start().await;

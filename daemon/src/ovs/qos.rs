@@ -59,7 +59,7 @@ impl Discipline {
         }
     }
 
-    /// `QoS:other_config`. The rate is set here as well as on the queue, as Kube-OVN does.
+    /// `QoS:other_config`. Without a rate here, OVS would cap the queue at the link's nominal speed.
     fn config(&self) -> BTreeMap<String, String> {
         let pairs = match self {
             Self::Htb { max_rate, .. } => vec![("max-rate", max_rate.to_string())],
@@ -79,19 +79,23 @@ impl Discipline {
         pairs.into_iter().map(|(key, value)| (key.to_owned(), value)).collect()
     }
 
-    /// `Queue:other_config` of queue 0.
+    /// `Queue:other_config` of queue 0, in bit/s and bits.
+    ///
+    /// Above `min-rate` a queue borrows from the root class, whose bucket holds one packet. That would disable the
+    /// burst, and every late timer on a busy node would lower the rate.
     fn queue(&self) -> Option<BTreeMap<String, String>> {
         let Self::Htb { max_rate, burst } = self else { return None };
         Some(BTreeMap::from([
             ("max-rate".to_owned(), max_rate.to_string()),
-            ("burst".to_owned(), burst.to_string()),
+            ("min-rate".to_owned(), max_rate.to_string()),
+            ("burst".to_owned(), burst.saturating_mul(8).to_string()),
         ]))
     }
 }
 
 /// The managed `other_config` keys; others are left alone.
 const CONFIG_KEYS: [&str; 5] = ["max-rate", "latency", "jitter", "limit", "loss"];
-const QUEUE_KEYS: [&str; 2] = ["max-rate", "burst"];
+const QUEUE_KEYS: [&str; 3] = ["max-rate", "min-rate", "burst"];
 
 /// The external IDs that identify the owner of QoS and Queue rows.
 pub(super) fn owner_ids(external_id: impl Fn(&str) -> Option<String>) -> BTreeMap<String, String> {
@@ -159,12 +163,11 @@ pub fn of(view: &View, name: &str) -> PortQos {
 
 fn discipline_of(view: &View, port: &Row) -> Option<Discipline> {
     let qos = qos_of(view, port).filter(|qos| is_managed(qos))?;
-    let number = |row: &Row, key| row.map_get("other_config", key).and_then(|text| text.parse().ok());
     match qos.str("type")? {
         HTB => {
-            let queue = qos.map("queues")?.get(&Atom::from(0i64))?.as_uuid()?;
-            let queue = view.queue(&queue)?;
+            let queue = first_queue(view, qos)?;
             let burst = number(queue, "burst").unwrap_or_default();
+            let burst = if is_legacy(queue) { burst } else { burst / 8 };
             Some(Discipline::Htb { max_rate: number(queue, "max-rate")?, burst })
         }
         NETEM => {
@@ -175,6 +178,19 @@ fn discipline_of(view: &View, port: &Row) -> Option<Discipline> {
         }
         _ => None,
     }
+}
+
+fn number(row: &Row, key: &str) -> Option<u64> {
+    row.map_get("other_config", key)?.parse().ok()
+}
+
+fn first_queue<'a>(view: &'a View, qos: &Row) -> Option<&'a Row> {
+    view.queue(&qos.map("queues")?.get(&Atom::from(0i64))?.as_uuid()?)
+}
+
+/// Whether Kube-OVN or an earlier release wrote the queue: without `min-rate`, and with the burst in bytes.
+fn is_legacy(queue: &Row) -> bool {
+    number(queue, "min-rate").is_none() && number(queue, "burst").is_some()
 }
 
 /// Sets the limits of an existing port.
@@ -196,15 +212,17 @@ fn write(view: &View, name: &str, limits: &PortQos, goal: Option<&PortQos>) -> V
     operations
 }
 
-/// Like [`of`], but `None` if the rows are not in the form that [`set`] writes.
+/// Like [`of`], but `None` if the rows are neither in the form that [`set`] writes nor in the legacy one.
 pub fn read(view: &View, name: &str) -> Option<PortQos> {
     let (port, interface) = (view.port(name)?, view.interface(name)?);
     let read = of(view, name);
     if goal::of(&interface).is_some() {
         return Some(read);
     }
-    let unreadable = read.discipline.is_none() && qos_of(view, port).is_some_and(is_managed);
-    (!unreadable && set(view, name, &read).is_empty()).then_some(read)
+    let qos = qos_of(view, port).filter(|qos| is_managed(qos));
+    let unreadable = read.discipline.is_none() && qos.is_some();
+    let legacy = qos.and_then(|qos| first_queue(view, qos)).is_some_and(is_legacy);
+    (!unreadable && (legacy || set(view, name, &read).is_empty())).then_some(read)
 }
 
 /// The intermediate limits that ovs-vswitchd must apply before `wanted`, if any.
@@ -343,8 +361,7 @@ fn edit(
 ) {
     set_keys("QoS", qos, &wanted.config(), &CONFIG_KEYS, owner_ids, operations);
     let Some(config) = wanted.queue() else { return };
-    let queue = qos.map("queues").and_then(|queues| queues.get(&Atom::from(0i64))?.as_uuid());
-    match queue.and_then(|uuid| view.queue(&uuid)) {
+    match first_queue(view, qos) {
         Some(queue) => set_keys("Queue", queue, &config, &QUEUE_KEYS, owner_ids, operations),
         None => {
             let pairs = insert_queue(&config, owner_ids, operations);

@@ -44,7 +44,7 @@ fn the_rate_is_set_on_the_qos_and_on_queue_0() {
     let (qos, queue) = (qos.unwrap(), queue.unwrap());
     assert_eq!(qos.str("type"), Some("linux-htb"));
     assert_eq!(config(&qos), ["max-rate=2000000"]);
-    assert_eq!(config(&queue), ["burst=200000", "max-rate=2000000"]);
+    assert_eq!(config(&queue), ["burst=1600000", "max-rate=2000000", "min-rate=2000000"]);
     for row in [&qos, &queue] {
         assert_eq!(row.map_get("external_ids", "iface-id"), Some("a.web"));
         assert_eq!(row.map_get("external_ids", "pod"), Some("web/a"));
@@ -75,7 +75,7 @@ fn a_change_edits_the_rows_and_no_limit_removes_them() {
     let (qos, queue) = rows(&database);
     assert_eq!(qos.as_ref().map(|row| row.uuid), Some(before), "edited, not duplicated");
     assert_eq!(config(&qos.unwrap()), ["max-rate=9000000"]);
-    assert_eq!(config(&queue.unwrap()), ["burst=1000", "max-rate=9000000"]);
+    assert_eq!(config(&queue.unwrap()), ["burst=8000", "max-rate=9000000", "min-rate=9000000"]);
     assert_eq!(counts(&database), (1, 1));
     carry_out(&mut database, |view| Ok(set(view, "a_h", &PortQos::default())));
     assert_eq!(counts(&database), (0, 0));
@@ -126,6 +126,19 @@ fn rows_are_read_as_they_were_written() {
     let pairs: AtomMap = [(Atom::from("burst"), Atom::from("much"))].into_iter().collect();
     database.must(&[Operation::mutate("Queue").by_uuid(queue.uuid).set_map("other_config", pairs).build()]);
     assert_eq!(read(&view(&database), "a_h"), None);
+}
+
+#[test]
+fn a_legacy_queue_keeps_its_limits_and_is_rewritten() {
+    let mut database = database();
+    carry_out(&mut database, |view| ensure_port(view, &spec(shaped(HTB_2M))));
+    let current = rows(&database).1.unwrap();
+    let legacy = Value::string_map([("max-rate", "2000000"), ("burst", "200000")]);
+    database.must(&[Operation::update("Queue").by_uuid(current.uuid).column("other_config", legacy).build()]);
+    assert_eq!(read(&view(&database), "a_h"), Some(shaped(HTB_2M)));
+    carry_out(&mut database, |view| Ok(set(view, "a_h", &shaped(HTB_2M))));
+    let queue = rows(&database).1.unwrap();
+    assert_eq!((queue.uuid, config(&queue)), (current.uuid, config(&current)));
 }
 
 /// New netem values reach the kernel only after OVS has removed the old ones.
