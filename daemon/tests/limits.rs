@@ -8,6 +8,7 @@ use daemon::pod::qos::{Effect, Enforcement};
 use ovsdb::Value;
 
 use crate::icmp;
+use crate::support::drift::run;
 use crate::support::rates::{
     annotate, effect, egress_enforcement, is_near, keep, mbits, restarted, root_qdisc, until,
 };
@@ -37,6 +38,11 @@ async fn rates_hold_both_ways_and_change_while_the_pod_lives() {
         effect(&node, &name),
         Some(Effect { egress: egress_enforcement(), ingress: Enforcement::Htb })
     );
+    // A class whose `rate` is below its `ceil` borrows, which disables its burst.
+    let class = run(&node.namespace, &format!("tc class show dev {name} classid 1:1"));
+    let (_, burst) = class.split_once("rate 20Mbit ceil 20Mbit burst ").expect(&class);
+    let bytes: u32 = burst.split_once('b').unwrap().0.parse().expect(&class);
+    assert!(bytes.abs_diff(125_000) < 100, "{class}");
     let (down, up) =
         (mbits(&node.gateway, &namespace, "10.16.0.11"), mbits(&namespace, &node.gateway, "10.16.0.1"));
     println!("without limit {free:.0}, into the pod {down:.2} of 20, out of it {up:.2} of 10 Mbit/s");
@@ -69,29 +75,6 @@ async fn rates_hold_both_ways_and_change_while_the_pod_lives() {
     let up = mbits(&namespace, &node.gateway, "10.16.0.1");
     assert!(up > 60.0, "{up}");
     node.plugger.del(&request).await.unwrap();
-}
-
-/// A class whose `rate` is below its `ceil` borrows, which disables its burst.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_kernel_gets_the_whole_ingress_rate_and_burst() {
-    let node = Node::start().await;
-    let _controller = node.play_ovn_controller();
-    let _keeper = keep(&node.plugger, &[]);
-    let (mut pod, namespace) = (routed_pod(1), new_namespace());
-    annotate(&mut pod, &[("ingress_rate", "20"), ("ingress_burst", "1")]);
-    node.route_pod(&pod);
-    let request = request(&pod, &namespace, 1);
-    node.plugger.add(&request).await.unwrap();
-    let name = names::host_nic(&request.container_id, "eth0");
-    until("the limit", async || effect(&node, &name).is_some()).await;
-    let output = node.namespace.run(move || {
-        let arguments = ["class", "show", "dev", &name, "classid", "1:1"];
-        std::process::Command::new("tc").args(arguments).output().unwrap().stdout
-    });
-    let class = String::from_utf8(output.unwrap()).unwrap();
-    let (_, burst) = class.split_once("rate 20Mbit ceil 20Mbit burst ").expect(&class);
-    let bytes: u32 = burst.split_once('b').unwrap().0.parse().expect(&class);
-    assert!(bytes.abs_diff(125_000) < 100, "{class}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -188,11 +171,7 @@ async fn a_foreign_qdisc_in_the_pod_is_kept_and_reported() {
     let request = request(&pod, &namespace, 1);
     let name = names::host_nic(&request.container_id, "eth0");
     node.plugger.add(&request).await.unwrap();
-    let added = namespace.run(|| {
-        let arguments = "qdisc add dev eth0 root handle 7: tbf rate 1gbit burst 100k limit 100k";
-        std::process::Command::new("tc").args(arguments.split(' ')).status().unwrap().success()
-    });
-    assert!(added.unwrap());
+    run(&namespace, "tc qdisc add dev eth0 root handle 7: tbf rate 1gbit burst 100k limit 100k");
     let _keeper = keep(&node.plugger, &[]);
     annotate(&mut pod, &[("egress_rate", "10")]);
     node.route_pod(&pod);

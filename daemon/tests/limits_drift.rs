@@ -13,15 +13,11 @@ use nix::sys::signal::{Signal, kill};
 use ovsdb::{AtomMap, Operation};
 
 use crate::support::crash::{killed_after, settle};
+use crate::support::drift::run;
 use crate::support::rates::{
     annotate, effect, egress_word, keep_with_feed, restarted, root_qdisc, told, until,
 };
 use crate::support::{Node, new_namespace, path_of, request, routed_pod, wait_view};
-
-fn tc(namespace: &Namespace, arguments: &'static str) {
-    let run = || std::process::Command::new("tc").args(arguments.split(' ')).status().unwrap().success();
-    assert!(namespace.run(run).unwrap(), "{arguments}");
-}
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_filter_that_does_not_police_is_no_limit() {
@@ -38,10 +34,10 @@ async fn a_filter_that_does_not_police_is_no_limit() {
     let look = async || hold(&host.netlink, Some(&link), end, false, &wanted).await.unwrap().egress;
     assert_eq!(look().await, Enforcement::PodShaper, "nothing polices");
     // A foreign filter that matches all packets.
-    tc(&outside, "qdisc add dev a_h ingress");
-    tc(
+    run(&outside, "tc qdisc add dev a_h ingress");
+    run(
         &outside,
-        "filter add dev a_h parent ffff: protocol all prio 10 u32 match u32 0 0 \
+        "tc filter add dev a_h parent ffff: protocol all prio 10 u32 match u32 0 0 \
          action mirred egress mirror dev lo",
     );
     assert_eq!(look().await, Enforcement::PodShaper);
