@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use crds::keys::APPLIED_HASH;
+use json_patch::merge;
 use serde_json::{Value, json};
 
 use crate::model::decode::Decoder;
@@ -31,23 +32,6 @@ pub(crate) struct Api {
     pub(crate) now_s: i64,
     /// The controllers' writes, as text.
     pub(crate) writes: Vec<String>,
-}
-
-fn merge(target: &mut Value, patch: &Value) {
-    let Value::Object(patch) = patch else {
-        *target = patch.clone();
-        return;
-    };
-    if !target.is_object() {
-        *target = json!({});
-    }
-    for (key, value) in patch {
-        if value.is_null() {
-            target.as_object_mut().unwrap().remove(key);
-        } else {
-            merge(&mut target[key.as_str()], value);
-        }
-    }
 }
 
 impl Api {
