@@ -8,7 +8,7 @@ LAB := target/debug/lab
 # A separate lab, so that tests can run beside `make lab`.
 E2E_LAB ?= e2e
 # The end-to-end tests that `make test` has time for; `make conformance SUITE=dual` runs all.
-E2E_FILES ?= admin_policies bgp churn databases drops examples faults kube_proxy::the_replacement monitoring networks node policies probes restart routing security services::cluster_ips \
+E2E_FILES ?= admin_policies bgp::a_router churn databases drops examples faults kube_proxy::the_replacement monitoring networks node policies probes restart routing security services::cluster_ips \
   tools::captures tools::diagnose tools::status tenants trace traffic ui underlay::physical validation
 # The default SUITEs are those of docs/conformance.md; dual, ipv4 and ipv6 are Weir's, on a lab of that family.
 SUITE ?= network netpol services networking cyclonus1 cyclonus2 anp cnp

@@ -8,13 +8,16 @@ ARG GO_IMAGE=docker.io/library/golang:1.26-trixie
 # The stage that provides the programs: `compiled`, or `prebuilt` to take them from bin/ in the context.
 ARG PROGRAMS=compiled
 
-FROM ${GO_IMAGE} AS plugins
+FROM ${GO_IMAGE} AS go
 ARG CNI_PLUGINS_VERSION=v1.7.1
 RUN set -eu; \
     for plugin in meta/portmap main/loopback main/macvlan; do \
         CGO_ENABLED=0 GOBIN=/out go install -trimpath -ldflags '-s -w' \
             "github.com/containernetworking/plugins/plugins/$plugin@$CNI_PLUGINS_VERSION"; \
     done
+# Debian's GoBGP 3 has no BFD, and after a restart it asks only the first neighbor to keep its routes.
+ARG GOBGP_VERSION=v4.12.0
+RUN CGO_ENABLED=0 GOBIN=/out go install -trimpath -ldflags '-s -w' "github.com/osrg/gobgp/v4/cmd/...@$GOBGP_VERSION"
 
 FROM ${RUST_IMAGE} AS compiled
 ARG CARGO_PROFILE=dist
@@ -32,7 +35,7 @@ RUN --mount=type=cache,id=weir-cargo,target=/cache,sharing=locked set -eu; \
     if [ "$CARGO_PROFILE" = dev ]; then cd "$CARGO_TARGET_DIR/debug"; else cd "$CARGO_TARGET_DIR/$CARGO_PROFILE"; fi; \
     mkdir /out; \
     cp kube-ovn-controller kube-ovn-daemon kube-ovn-speaker kube-ovn weir weir-central weir-monitor weir-gateway /out
-COPY --from=plugins /out/ /out/
+COPY --from=go /out/ /out/
 
 FROM scratch AS prebuilt
 COPY bin/ /out/
@@ -52,7 +55,7 @@ RUN set -eu; \
     apt-get update --error-on=any; \
     apt-get upgrade -y; \
     apt-get install -y --no-install-recommends \
-        openvswitch-switch ovn-central ovn-host gobgpd \
+        openvswitch-switch ovn-central ovn-host \
         iptables ipset nftables iproute2 kmod procps \
         curl iperf3 iputils-arping iputils-ping netcat-openbsd tcpdump; \
     rm -rf /var/lib/apt/lists/* /var/cache/apt/archives/*.deb /etc/openvswitch/* /var/lib/openvswitch/* /var/lib/ovn/*; \
@@ -62,7 +65,7 @@ COPY deploy/scripts/ /kube-ovn/
 
 RUN set -eu; \
     chmod 0755 /kube-ovn/*.sh; \
-    for program in weir weir-central kube-ovn-controller kube-ovn-daemon; do \
+    for program in weir weir-central kube-ovn-controller kube-ovn-daemon gobgp gobgpd; do \
         ln -s "/kube-ovn/$program" /usr/local/bin/; \
     done; \
     ln -s /kube-ovn/weir /usr/local/bin/kubectl-ko; \

@@ -9,7 +9,7 @@ use crate::flags::Flags;
 
 const BGP_PORT: u16 = 179;
 
-/// The neighbors start disabled. `source` is [`source_towards`].
+/// `source` is [`source_towards`].
 pub(crate) fn render(flags: &Flags, source: impl Fn(IpAddr, &[IpAddr]) -> Option<IpAddr>) -> Result<Value> {
     let neighbors = flags.neighbors().into_iter().map(|address| neighbor(flags, address, &source));
     Ok(json!({
@@ -50,14 +50,27 @@ fn neighbor(
             "neighbor-address": address,
             "peer-as": flags.neighbor_as,
             "auth-password": flags.auth_password,
-            "admin-down": true,
         },
         "timers": {"config": {"hold-time": flags.holdtime, "keepalive-interval": flags.holdtime / 3, "connect-retry": 5}},
         "transport": {"config": {"passive-mode": flags.passivemode}},
         "ebgp-multihop": {"config": {"enabled": flags.ebgp_multihop > 1, "multihop-ttl": flags.ebgp_multihop}},
-        // With a longer deferral, a neighbor that is down would hold up the routes for the others.
         "graceful-restart": {
-            "config": {"enabled": flags.graceful_restart, "restart-time": flags.graceful_restart_time, "deferral-time": 1},
+            "config": {
+                "enabled": flags.graceful_restart,
+                "restart-time": flags.graceful_restart_time,
+                "deferral-time": flags.graceful_restart_deferral_time,
+            },
+            // What `gobgpd --graceful-restart` sets, but only for the neighbors that it starts with.
+            "state": {"local-restarting": flags.graceful_restart},
+        },
+        "bfd": {
+            "config": {
+                "enabled": flags.enable_bfd,
+                "multihop": flags.ebgp_multihop > 1,
+                "desired-minimum-tx-interval": flags.bfd_min_tx * 1000,
+                "required-minimum-receive": flags.bfd_min_rx * 1000,
+                "detection-multiplier": flags.bfd_detection_multiplier,
+            },
         },
         "afi-safis": families.collect::<Vec<_>>(),
     });

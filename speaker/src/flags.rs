@@ -9,6 +9,9 @@ use clap::builder::BoolishValueParser;
 use clap::error::ErrorKind;
 use clap::{Arg, ArgAction, CommandFactory, FromArgMatches, Parser, value_parser};
 
+/// BFD carries intervals as 32 bits of microseconds.
+const BFD_INTERVALS: RangeInclusive<i64> = 1..=u32::MAX as i64 / 1000;
+
 /// Announces subnets, pods, Services and EIPs that are annotated with ovn.kubernetes.io/bgp.
 #[derive(Parser)]
 #[command(name = "kube-ovn-speaker", version, args_override_self = true)]
@@ -61,6 +64,21 @@ pub(crate) struct Flags {
     /// How long they keep them
     #[arg(long, default_value = "90s", value_parser = |text: &str| seconds(text, 1..=4095))]
     pub(crate) graceful_restart_time: i64,
+    /// How long a starting speaker waits for all its neighbors before it announces routes to the others
+    #[arg(long, default_value = "30s", value_parser = |text: &str| seconds(text, 1..=64_800))]
+    pub(crate) graceful_restart_deferral_time: i64,
+    /// Detect failed sessions with BFD
+    #[arg(long)]
+    pub(crate) enable_bfd: bool,
+    /// The shortest interval between sent BFD packets, in milliseconds
+    #[arg(long, default_value_t = 1000, value_parser = value_parser!(u32).range(BFD_INTERVALS))]
+    pub(crate) bfd_min_tx: u32,
+    /// The shortest interval between received BFD packets, in milliseconds
+    #[arg(long, default_value_t = 1000, value_parser = value_parser!(u32).range(BFD_INTERVALS))]
+    pub(crate) bfd_min_rx: u32,
+    /// How many BFD packets in a row a neighbor may miss
+    #[arg(long, default_value_t = 3, value_parser = value_parser!(u8).range(1..))]
+    pub(crate) bfd_detection_multiplier: u8,
     /// Announce the ClusterIPs of annotated Services
     #[arg(long)]
     pub(crate) announce_cluster_ip: bool,
@@ -81,13 +99,7 @@ pub(crate) struct Flags {
 }
 
 /// Flags without effect: those that take a value, the switches, and the reason.
-const WITHOUT_EFFECT: [(&str, &str, &str); 4] = [
-    (
-        "bfd-min-tx bfd-min-rx bfd-detection-multiplier",
-        "enable-bfd",
-        "GoBGP 3 has no BFD; lower --holdtime to detect failures sooner",
-    ),
-    ("graceful-restart-deferral-time", "", "the speaker knows all its routes before it opens a session"),
+const WITHOUT_EFFECT: [(&str, &str, &str); 2] = [
     ("grpc-host grpc-port", "", "GoBGP's API is on a Unix socket in the pod"),
     (
         "v vmodule log-perm log_dir log_file log_file_max_size log_backtrace_at stderrthreshold",

@@ -1,13 +1,15 @@
 //! Runs `gobgpd` as a child, and drives it with the `gobgp` command.
 
-use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use futures::StreamExt;
 use ipnet::IpNet;
-use serde_json::Value;
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use serde_json::{Value, json};
+use tempfile::NamedTempFile;
 use tokio::process::{Child, Command};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -20,34 +22,53 @@ const PARALLEL_COMMANDS: usize = 4;
 /// Dropping it kills `gobgpd`. An orderly exit would send a NOTIFICATION, which rules out a graceful restart.
 pub(crate) struct Gobgp {
     daemon: Child,
+    /// Readable only by its owner, as it holds the password.
+    config: NamedTempFile,
     target: String,
     announced: Routes,
 }
 
 impl Gobgp {
+    /// Starts without neighbors; see [`Self::add_neighbors`].
     pub(crate) async fn start(config: &Value) -> Result<Self> {
-        // Readable only by its owner, as it holds the password.
-        let file = tempfile::NamedTempFile::new().context("cannot write GoBGP's configuration")?;
-        serde_json::to_writer(&file, config)?;
+        let mut alone = config.clone();
+        alone["neighbors"] = json!([]);
+        let file = NamedTempFile::new().context("cannot write GoBGP's configuration")?;
+        serde_json::to_writer(&file, &alone)?;
         let socket = std::env::temp_dir().join("gobgp.sock");
         // It may be left from the previous container.
         let _ = std::fs::remove_file(&socket);
         let target = format!("unix://{}", socket.display());
         let mut command = Command::new("gobgpd");
         command.args(["--config-type=json", "--config-file"]).arg(file.path()).args(["--api-hosts", &target]);
-        command.args(["--graceful-restart", "--log-plain", "--pprof-disable", "--metrics-path="]);
+        command.args(["--log-plain", "--pprof-disable", "--metrics-path="]);
         let daemon = command.kill_on_drop(true).spawn().context("cannot start gobgpd")?;
-        let mut gobgp = Self { daemon, target, announced: Routes::new() };
+        let mut gobgp = Self { daemon, config: file, target, announced: Routes::new() };
         // The API answers before the configuration is loaded.
-        let (start, neighbors) = (Instant::now(), config["neighbors"].as_array().map_or(0, Vec::len));
+        gobgp.wait_for("global", |global| global["asn"] == config["global"]["config"]["as"]).await?;
+        Ok(gobgp)
+    }
+
+    /// Opens the sessions and starts their deferral timers.
+    pub(crate) async fn add_neighbors(&mut self, config: &Value) -> Result<()> {
+        std::fs::write(&self.config, config.to_string()).context("cannot write GoBGP's configuration")?;
+        let pid = self.daemon.id().context("gobgpd has ended")?;
+        kill(Pid::from_raw(pid.try_into()?), Signal::SIGHUP)?;
+        let count = |list: &Value| list.as_array().map(Vec::len);
+        self.wait_for("neighbor", |loaded| count(loaded) == count(&config["neighbors"])).await
+    }
+
+    async fn wait_for(&mut self, command: &str, loaded: impl Fn(&Value) -> bool) -> Result<()> {
+        let start = Instant::now();
         loop {
-            gobgp.check_running()?;
-            if socket.exists() && gobgp.sessions().await.is_ok_and(|sessions| sessions.len() == neighbors) {
-                return Ok(gobgp);
+            self.check_running()?;
+            let answer = self.run(&[command]).await.unwrap_or_default();
+            if serde_json::from_slice(&answer).is_ok_and(|answer| loaded(&answer)) {
+                return Ok(());
             }
             ensure!(
                 start.elapsed() < PATIENCE,
-                "gobgpd has not loaded its neighbors; see its messages above"
+                "gobgpd has not loaded its configuration; see its messages above"
             );
             sleep(Duration::from_millis(100)).await;
         }
@@ -107,13 +128,6 @@ impl Gobgp {
 
     pub(crate) fn announced(&self) -> &Routes {
         &self.announced
-    }
-
-    pub(crate) async fn enable(&self, neighbors: BTreeSet<IpAddr>) -> Result<()> {
-        for neighbor in neighbors {
-            self.run(&["neighbor", &neighbor.to_string(), "enable"]).await?;
-        }
-        Ok(())
     }
 
     /// The `Peer` messages of GoBGP's API.

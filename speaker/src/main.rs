@@ -42,7 +42,8 @@ async fn main() -> Result<()> {
 }
 
 async fn announce(flags: &Flags, metrics: &Metrics) -> Result<()> {
-    let mut gobgp = Gobgp::start(&config::render(flags, config::source_towards)?).await?;
+    let config = config::render(flags, config::source_towards)?;
+    let mut gobgp = Gobgp::start(&config).await?;
     let watches = Watches::start(flags).await?;
     let (mut reported, mut open) = (BTreeSet::new(), false);
     loop {
@@ -52,7 +53,7 @@ async fn announce(flags: &Flags, metrics: &Metrics) -> Result<()> {
         let mut complete = gobgp.announce(&wanted.routes).await;
         // Only now, or a neighbor would drop the routes that it kept through a graceful restart.
         if !open {
-            gobgp.enable(flags.neighbors()).await?;
+            gobgp.add_neighbors(&config).await?;
             open = true;
         }
         loop {

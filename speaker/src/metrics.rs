@@ -19,13 +19,16 @@ use crate::flags::Flags;
 use crate::routes::Routes;
 
 const ESTABLISHED: i64 = 6;
+const BFD_UP: i64 = 1;
+const BGP_STATE: &str = "/state/session_state";
+const BFD_STATE: &str = "/state/bfd_state/session_state";
 /// Names, help texts, and where GoBGP reports the values.
 const SESSION_GAUGES: [(&str, &str, &str); 5] = [
-    ("session_state", "The session's state, from 1 (Idle) to 6 (Established)", "/state/session_state"),
-    ("flap_count", "How often the session went down", "/state/flops"),
-    ("out_queue", "Messages waiting to be sent", "/state/queues/output"),
-    ("received_messages", "Messages received", "/state/messages/received/total"),
-    ("sent_messages", "Messages sent", "/state/messages/sent/total"),
+    ("bgp_peer_session_state", "The session's state, from 1 (Idle) to 6 (Established)", BGP_STATE),
+    ("bgp_peer_flap_count", "How often the session went down", "/state/flops"),
+    ("bgp_peer_out_queue", "Messages waiting to be sent", "/state/queues/output"),
+    ("bgp_peer_received_messages", "Messages received", "/state/messages/received/total"),
+    ("bgp_peer_sent_messages", "Messages sent", "/state/messages/sent/total"),
 ];
 
 /// The text of the last poll; `None` until the routes are first announced.
@@ -34,7 +37,7 @@ pub(crate) struct Metrics(Arc<watch::Sender<Option<String>>>);
 
 impl Metrics {
     pub(crate) fn update(&self, sessions: &[Value], routes: &Routes) {
-        let mut registry = Registry::with_prefix("kube_ovn_speaker_bgp");
+        let mut registry = Registry::with_prefix("kube_ovn_speaker");
         // GoBGP omits zeros.
         let number = |session: &Value, path| session.pointer(path).and_then(Value::as_i64).unwrap_or(0);
         let mut register = |name, help, value: &dyn Fn(&Value) -> i64| {
@@ -43,17 +46,24 @@ impl Metrics {
                 let peer = session["conf"]["neighbor_address"].as_str().unwrap_or_default().to_owned();
                 gauges.get_or_create(&[("peer", peer)]).set(value(session));
             }
-            registry.register(format!("peer_{name}"), help, gauges);
+            registry.register(name, help, gauges);
         };
-        register("up", "Whether the session is established", &|session| {
-            (number(session, "/state/session_state") == ESTABLISHED).into()
+        register("bgp_peer_up", "Whether the session is established", &|session| {
+            (number(session, BGP_STATE) == ESTABLISHED).into()
         });
+        if sessions.iter().any(|session| session["bfd"]["enabled"] == true) {
+            register("bfd_peer_up", "Whether the BFD session is up", &|session| {
+                (number(session, BFD_STATE) == BFD_UP).into()
+            });
+            let help = "The BFD session's state: 1 (Up), 2 (Down), 3 (AdminDown) or 4 (Init)";
+            register("bfd_peer_session_state", help, &|session| number(session, BFD_STATE));
+        }
         for (name, help, path) in SESSION_GAUGES {
             register(name, help, &|session| number(session, path));
         }
         let prefixes = Gauge::<i64>::default();
         prefixes.set(routes.len() as i64);
-        registry.register("prefixes", "Prefixes that the speaker announces", prefixes);
+        registry.register("bgp_prefixes", "Prefixes that the speaker announces", prefixes);
         let mut text = String::new();
         self.0.send_replace(encode(&mut text, &registry).is_ok().then_some(text));
     }

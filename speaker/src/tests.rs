@@ -54,14 +54,14 @@ fn planned(more: &str, objects: &Objects) -> Vec<String> {
 #[test]
 fn flags_without_effect_are_reported() {
     let (flags, warnings) =
-        read("--graceful-restart --passivemode=false --holdtime=1m30s --enable-bfd --grpc-port 1 -v 3")
+        read("--graceful-restart --passivemode=false --holdtime=1m30s --logtostderr --grpc-port 1 -v 3")
             .unwrap();
     assert!(flags.graceful_restart && !flags.passivemode && flags.enable_metrics && flags.holdtime == 90);
     let names: Vec<_> =
         warnings.iter().filter_map(|warning| warning.split_once(" has no effect: ")).collect();
     assert_eq!(
         names.iter().map(|(name, _)| *name).collect::<Vec<_>>(),
-        ["--enable-bfd", "--grpc-port", "--v"]
+        ["--grpc-port", "--v", "--logtostderr"]
     );
     assert!(read("").unwrap().1.is_empty());
 }
@@ -75,6 +75,8 @@ fn bad_flags_are_named() {
         "--graceful-restart-time=2h",
         "--neighbor-address=fd00::1",
         "--cluster-as=0",
+        "--bfd-min-tx=4294968",
+        "--bfd-detection-multiplier=0",
         "--nat-gw-mode",
         &password,
     ] {

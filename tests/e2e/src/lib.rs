@@ -10,6 +10,7 @@ pub mod document;
 pub mod drops;
 pub mod flow;
 pub mod frames;
+pub mod frr;
 pub mod inventory;
 pub mod lifecycle;
 pub mod load;

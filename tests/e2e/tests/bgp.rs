@@ -1,80 +1,47 @@
 //! Debian's FRR on the outside host peers with a speaker on each node.
 
 use std::collections::BTreeSet;
-use std::fs;
-use std::io::Read;
 use std::net::IpAddr;
-use std::path::PathBuf;
-use std::process::{Child, Stdio};
 
 use anyhow::{Context, Result, ensure};
 use e2e::cluster::{Cluster, SYSTEM};
+use e2e::frr::{Monitor, PASSWORD, Router};
 use e2e::servers::{eventually, reachable};
 use lab::checks::example::{self, ready_pod};
 use lab::checks::probe::{self, Source};
 use lab::install::{self, Options};
-use lab::run::{check, command};
-use lab::{api, outside, workspace_folder};
+use lab::{api, outside};
 use serde_json::{Value, json};
 
 const SPEAKER: &str = "kube-ovn-speaker";
 const EXAMPLE: &str = "example-bgp";
-const PASSWORD: &str = "se\"cret$1";
 
-/// Runs in mount and PID namespaces of its own, which hold FRR's group and sockets and end its daemons.
-const ROUTER: &str = r#"
-mount -t tmpfs tmpfs /run; mount -t tmpfs tmpfs /var/tmp; mkdir /run/frr
-{ cat /etc/group; echo frrvty:x:0:root; } | tac >/run/group; mount --bind /run/group /etc/group
-export LD_LIBRARY_PATH=$(echo "$PWD"/usr/lib/*-linux-gnu "$PWD"/usr/lib/*-linux-gnu/frr | tr ' ' :)
-usr/lib/frr/zebra -u root -g root -P 0 -f /dev/null --v6-rr-semantics -d
-exec usr/lib/frr/bgpd -u root -g root -P 0 -f bgpd.conf"#;
-
-/// Unpacks the package, since installing it would start a service.
-fn frr() -> Result<PathBuf> {
-    let folder = workspace_folder().join("target/frr");
-    if !folder.join("usr/lib/frr/bgpd").exists() {
-        fs::create_dir_all(&folder)?;
-        let unpack = "apt-get update -qq; apt-get download -qq frr libyang2 libc-ares2 libjson-c5
-            for package in lib*.deb frr_*.deb; do dpkg -x $package .; done; rm ./*.deb";
-        check(command("sh", ["-ec", unpack]).current_dir(&folder))?;
-    }
-    Ok(folder)
+/// The router, a speaker on each node, and the example. Dropping it removes them.
+struct Peering<'a> {
+    cluster: &'a Cluster,
+    router: Router,
+    speakers: Vec<IpAddr>,
 }
 
-fn router_config(speakers: &[IpAddr]) -> String {
-    let mut config = "router bgp 65001\nbgp router-id 192.0.2.254\nbgp graceful-restart\n".to_owned();
-    config += "no bgp ebgp-requires-policy\nno bgp default ipv4-unicast\n";
-    for speaker in speakers {
-        let family = if speaker.is_ipv4() { "ipv4" } else { "ipv6" };
-        config += &format!(
-            "neighbor {speaker} remote-as 65000\nneighbor {speaker} password {PASSWORD}\n\
-             address-family {family} unicast\nneighbor {speaker} activate\nexit-address-family\n"
-        );
-    }
-    config
-}
-
-/// Stops the processes on the outside host, and undoes the test's changes.
-struct Running<'a>(&'a Cluster, Vec<Child>);
-
-impl Running<'_> {
-    fn outside(&self, arguments: &[&str]) -> std::process::Command {
-        let mut inside = command("ip", ["netns", "exec", &self.0.lab.plan.netns("out")]);
-        inside.args(arguments);
-        inside
+impl<'a> Peering<'a> {
+    fn start(cluster: &'a Cluster, flags: &str) -> Result<Self> {
+        let (lab, nodes) = (&cluster.lab, cluster.nodes()?);
+        let families = lab.plan.family.select(true, false);
+        let addresses = |node| families.iter().map(move |v4| probe::node_address(lab, node, *v4));
+        let speakers: Vec<_> = nodes.iter().flat_map(addresses).collect();
+        let router = Router::start(lab, &speakers, flags.contains("--enable-bfd"))?;
+        let peering = Self { cluster, router, speakers };
+        install_speakers(cluster, flags)?;
+        example::apply(lab, "bgp.yaml")?;
+        Ok(peering)
     }
 }
 
-impl Drop for Running<'_> {
+impl Drop for Peering<'_> {
     fn drop(&mut self) {
-        for child in &mut self.1 {
-            let _ = child.kill().and_then(|()| child.wait());
-        }
-        let (cluster, lab) = (self.0, &self.0.lab);
-        let flush = "ip route flush proto bgp; ip -6 route flush proto bgp; ip nexthop flush protocol 11";
+        let (cluster, lab) = (self.cluster, &self.cluster.lab);
         for result in [
             install::install(lab, &Options::default()),
-            Source::Outside.shell(lab, flush).map(drop),
             example::delete(lab, "bgp.yaml"),
             cluster.kubectl(&["label", "nodes", "--all", "ovn.kubernetes.io/bgp-"]).map(drop),
             cluster.kubectl(&["-n", SYSTEM, "delete", "secret", "bgp", "--ignore-not-found"]).map(drop),
@@ -84,6 +51,10 @@ impl Drop for Running<'_> {
             }
         }
     }
+}
+
+fn subnets(cluster: &Cluster) -> Vec<&'static str> {
+    cluster.lab.plan.family.select("10.229.0.0/24", "fd00:10:229::/112")
 }
 
 /// Waits until the outside host's BGP route to `prefix` has this many next hops.
@@ -97,8 +68,12 @@ fn wait_next_hops(cluster: &Cluster, prefix: &str, count: usize) -> Result<()> {
     })
 }
 
-/// Waits until each speaker reports all its sessions as established, and returns the pods' UIDs.
-fn wait_sessions(cluster: &Cluster) -> Result<BTreeSet<String>> {
+fn wait_subnets(cluster: &Cluster, next_hops: usize) -> Result<()> {
+    subnets(cluster).iter().try_for_each(|subnet| wait_next_hops(cluster, subnet, next_hops))
+}
+
+/// Waits until each speaker reports all its sessions of `bgp` or `bfd` as up, and returns the pods' UIDs.
+fn wait_sessions(cluster: &Cluster, protocol: &str) -> Result<BTreeSet<String>> {
     let pods = cluster.wait_system(SPEAKER, cluster.nodes()?.len())?;
     for pod in &pods {
         let url = probe::url(api::text(pod, "/status/podIP").parse()?, 10667, "/metrics");
@@ -106,7 +81,7 @@ fn wait_sessions(cluster: &Cluster) -> Result<BTreeSet<String>> {
             let metrics = probe::fetch(&cluster.lab, &Source::Outside, &url)?;
             for peer in outside::addresses(&cluster.lab) {
                 ensure!(
-                    metrics.contains(&format!("kube_ovn_speaker_bgp_peer_up{{peer=\"{peer}\"}} 1")),
+                    metrics.contains(&format!("kube_ovn_speaker_{protocol}_peer_up{{peer=\"{peer}\"}} 1")),
                     "{metrics}"
                 );
             }
@@ -116,13 +91,12 @@ fn wait_sessions(cluster: &Cluster) -> Result<BTreeSet<String>> {
     Ok(pods.iter().map(|pod| api::text(pod, "/metadata/uid").to_owned()).collect())
 }
 
-fn install_speakers(cluster: &Cluster) -> Result<()> {
+fn install_speakers(cluster: &Cluster, flags: &str) -> Result<()> {
     let secret: Value = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "bgp", "namespace": SYSTEM},
         "stringData": {"password": PASSWORD}});
     api::apply(&cluster.lab, &secret.to_string())?;
     cluster.kubectl(&["label", "nodes", "--all", "--overwrite", "ovn.kubernetes.io/bgp=true"])?;
-    let mut args =
-        "--cluster-as=65000,--neighbor-as=65001,--graceful-restart,--announce-cluster-ip".to_owned();
+    let mut args = format!("--cluster-as=65000,--neighbor-as=65001,{flags}");
     for peer in outside::addresses(&cluster.lab) {
         args += &format!(",--neighbor-{}address={peer}", if peer.is_ipv4() { "" } else { "ipv6-" });
     }
@@ -134,25 +108,16 @@ fn install_speakers(cluster: &Cluster) -> Result<()> {
 #[test]
 fn a_router_learns_keeps_and_loses_routes() -> Result<()> {
     let cluster = Cluster::open()?;
-    let (lab, nodes, frr) = (&cluster.lab, cluster.nodes()?, frr()?);
+    let (lab, nodes) = (&cluster.lab, cluster.nodes()?);
     let families = lab.plan.family.select(true, false);
-    let speakers =
-        nodes.iter().flat_map(|node| families.iter().map(|v4| probe::node_address(lab, node, *v4)));
-    fs::write(frr.join("bgpd.conf"), router_config(&speakers.collect::<Vec<_>>()))?;
-    let mut running = Running(&cluster, Vec::new());
-    let mut router = running.outside(&["unshare", "--mount", "--pid", "--kill-child", "sh", "-ec", ROUTER]);
-    running.1.push(router.current_dir(&frr).spawn()?);
-    install_speakers(&cluster)?;
-    example::apply(lab, "bgp.yaml")?;
-    let before = wait_sessions(&cluster)?;
+    let peering = Peering::start(&cluster, "--graceful-restart,--announce-cluster-ip")?;
+    let before = wait_sessions(&cluster, "bgp")?;
 
     let web = ready_pod(lab, EXAMPLE, "web")?;
-    let subnets = lab.plan.family.select("10.229.0.0/24", "fd00:10:229::/112");
-    let wait_subnets = |count| subnets.iter().try_for_each(|subnet| wait_next_hops(&cluster, subnet, count));
     let wait_hosts = |hosts: &[IpAddr], count| {
         hosts.iter().try_for_each(|host| wait_next_hops(&cluster, &host.to_string(), count))
     };
-    wait_subnets(nodes.len())?;
+    wait_subnets(&cluster, nodes.len())?;
     wait_hosts(&web.addresses, 1)?;
     reachable(&cluster, &Source::Outside, &web.addresses, 8080)?;
     for (v4, own) in families.iter().zip(&web.addresses) {
@@ -163,30 +128,37 @@ fn a_router_learns_keeps_and_loses_routes() -> Result<()> {
     }
 
     // All speakers restart at once. A Service that is annotated afterwards shows that the router hears the new ones.
-    running.1.push(running.outside(&["ip", "monitor", "route"]).stdout(Stdio::piped()).spawn()?);
+    let monitor = Monitor::start(&peering.router)?;
     cluster.kubectl(&["-n", SYSTEM, "delete", "pods", &format!("--selector=app={SPEAKER}")])?;
-    ensure!(wait_sessions(&cluster)?.is_disjoint(&before), "a speaker has not restarted");
+    ensure!(wait_sessions(&cluster, "bgp")?.is_disjoint(&before), "a speaker has not restarted");
     let service = json!({"apiVersion": "v1", "kind": "Service",
         "metadata": {"name": "web", "namespace": EXAMPLE, "annotations": {"ovn.kubernetes.io/bgp": "true"}},
         "spec": {"ipFamilyPolicy": "PreferDualStack", "selector": {"app": "web"}, "ports": [{"port": 8080}]}});
     api::apply(lab, &service.to_string())?;
     let cluster_ips = probe::cluster_ips(lab, EXAMPLE, "web")?;
     wait_hosts(&cluster_ips, nodes.len())?;
-    let mut monitor = running.1.pop().context("no monitor")?;
-    let mut changes = String::new();
-    monitor.kill().and_then(|()| monitor.wait())?;
-    monitor.stdout.context("no output")?.read_to_string(&mut changes)?;
+    let changes = monitor.finish()?;
     ensure!(
         cluster_ips.iter().all(|ip| changes.contains(&ip.to_string())),
         "the monitor missed routes:\n{changes}"
     );
     // A route with only one next hop left is printed on one line.
     let lost = changes.lines().any(|line| {
-        (line.starts_with("Deleted") && line.contains("229"))
-            || (line.contains(" via ") && subnets.iter().any(|subnet| line.starts_with(subnet)))
+        (line.starts_with("Deleted") && (line.contains(" 10.229.") || line.contains(" fd00:10:229:")))
+            || (line.contains(" via ") && subnets(&cluster).iter().any(|subnet| line.starts_with(subnet)))
     });
     ensure!(!lost, "routes were lost in the restart:\n{changes}");
-    wait_subnets(nodes.len())?;
+    // Without the Forwarding State bit FRR drops a session's routes, but often relearns them before the kernel sees it.
+    let neighbors = peering.router.show("bgp neighbors")?;
+    for address in &peering.speakers {
+        let family = if address.is_ipv4() { "ipv4Unicast" } else { "ipv6Unicast" };
+        let restart = &neighbors[address.to_string()]["gracefulRestartInfo"];
+        ensure!(
+            restart[family]["fBit"] == true,
+            "{address} did not ask the router to keep its routes: {restart}"
+        );
+    }
+    wait_subnets(&cluster, nodes.len())?;
     reachable(&cluster, &Source::Outside, &cluster_ips, 8080)?;
 
     // With only the subnet's route, packets may enter through another node than the pod's.
@@ -208,5 +180,24 @@ fn a_router_learns_keeps_and_loses_routes() -> Result<()> {
     reachable(&cluster, &Source::Outside, &web.addresses, 8080)?;
 
     cluster.kubectl(&["annotate", "subnet", EXAMPLE, "ovn.kubernetes.io/bgp-"])?;
-    wait_subnets(0)
+    wait_subnets(&cluster, 0)
+}
+
+#[test]
+fn bfd_detects_a_frozen_speaker() -> Result<()> {
+    let cluster = Cluster::open()?;
+    let nodes = cluster.nodes()?.len();
+    // The hold timer cannot expire while the test waits.
+    let _peering = Peering::start(&cluster, "--enable-bfd,--bfd-min-tx=500,--holdtime=180s")?;
+    wait_sessions(&cluster, "bfd")?;
+    wait_subnets(&cluster, nodes)?;
+
+    let pods = cluster.wait_system(SPEAKER, nodes)?;
+    let pod = api::text(&pods[0], "/metadata/name");
+    let signal = |name| cluster.kubectl(&["-n", SYSTEM, "exec", pod, "--", "pkill", name, "gobgpd"]);
+    signal("-STOP")?;
+    wait_subnets(&cluster, nodes - 1)?;
+    // This fails if GoBGP has exited, which would have closed its sessions without BFD.
+    signal("-CONT")?;
+    wait_subnets(&cluster, nodes)
 }

@@ -22,7 +22,8 @@ pub fn tools(cache: &Cache) -> Result<Programs> {
         Box::new(|| {
             built = Some(programs::ensure(cache)?);
             programs::helm(cache)?;
-            programs::cni_tools(cache).map(drop)
+            programs::cni_tools(cache)?;
+            programs::gobgp(cache).map(drop)
         }),
         Box::new(|| {
             debian::base_tarball(cache)?;

@@ -191,6 +191,8 @@ pub fn weir_archive(cache: &Cache, programs: &Programs, binaries: Binaries) -> R
         files.push((name.to_owned(), programs.cni.join(name)));
     }
     files.push(("macvlan".to_owned(), crate::programs::cni_tools(cache)?.join("macvlan")));
+    let gobgp = crate::programs::gobgp(cache)?;
+    files.extend(["gobgp", "gobgpd"].map(|name| (name.to_owned(), gobgp.join(name))));
     let mut key = Key::default()
         .text("debian", debian::SUITE)
         .file("Dockerfile", &deploy.join("Dockerfile"))?

@@ -1,5 +1,5 @@
-//! Builds Kubernetes, etcd, CoreDNS, Helm and the standard CNI plugins from the modules in `tests/lab/go`. The
-//! cache key covers the module's files, the Go version and the build flags.
+//! Builds Kubernetes, etcd, CoreDNS, Helm, GoBGP and the standard CNI plugins from the modules in `tests/lab/go`.
+//! The cache key covers the module's files, the Go version and the build flags.
 //!
 //! Kubernetes and Helm take longest, so they come from conda-forge if micromamba is installed.
 
@@ -70,6 +70,12 @@ pub fn cni_tools(cache: &Cache) -> Result<PathBuf> {
         ("host-local", &host_local),
     ];
     module(cache, "cnitools", "-s -w", &outputs)
+}
+
+/// Builds `gobgpd` and `gobgp`.
+pub(crate) fn gobgp(cache: &Cache) -> Result<PathBuf> {
+    let [client, daemon] = ["gobgp", "gobgpd"].map(|name| format!("github.com/osrg/gobgp/v4/cmd/{name}"));
+    module(cache, "gobgp", "-s -w", &[("gobgp", &client), ("gobgpd", &daemon)])
 }
 
 /// Installs or builds Helm and returns the executable.
@@ -191,11 +197,15 @@ mod tests {
         assert!(module("helm").contains(&format!("helm.sh/helm/v4 v{HELM_VERSION}\n")));
         let dockerfile =
             std::fs::read_to_string(crate::workspace_folder().join("deploy/Dockerfile")).unwrap();
-        let plugins =
-            dockerfile.lines().find_map(|line| line.strip_prefix("ARG CNI_PLUGINS_VERSION=")).unwrap();
+        let pinned = |name: &str| {
+            dockerfile.lines().find_map(|line| line.strip_prefix(&format!("ARG {name}_VERSION="))).unwrap()
+        };
         for name in ["cniplugins", "cnitools"] {
-            assert!(module(name).contains(&format!("containernetworking/plugins {plugins}\n")));
+            assert!(
+                module(name).contains(&format!("containernetworking/plugins {}\n", pinned("CNI_PLUGINS")))
+            );
         }
+        assert!(module("gobgp").contains(&format!("osrg/gobgp/v4 {}\n", pinned("GOBGP"))));
         assert!(kube_flags().contains("gitMinor=34 "));
     }
 }
