@@ -4,15 +4,15 @@ use std::fs;
 use std::io::{BufReader, Read, Write};
 use std::net::IpAddr;
 use std::os::unix::net::UnixStream;
-use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
 use lab::run::{check, command};
 use lab::state::Lab;
-use lab::workspace_folder;
 use serde_json::Value;
+
+use crate::debian;
 
 /// The TCP MD5 password of all sessions.
 pub const PASSWORD: &str = "se\"cret$1";
@@ -25,18 +25,6 @@ export LD_LIBRARY_PATH=$(echo "$PWD"/usr/lib/*-linux-gnu "$PWD"/usr/lib/*-linux-
 usr/lib/frr/zebra -u root -g root -P 0 -f /dev/null --v6-rr-semantics -d
 usr/lib/frr/bfdd -u root -g root -P 0 -f /dev/null -d
 exec usr/lib/frr/bgpd -u root -g root -P 0 -f bgpd.conf"#;
-
-/// Unpacks the package, since installing it would start a service.
-fn unpack() -> Result<PathBuf> {
-    let folder = workspace_folder().join("target/frr");
-    if !folder.join("usr/lib/frr/bgpd").exists() {
-        fs::create_dir_all(&folder)?;
-        let unpack = "apt-get update -qq; apt-get download -qq frr libyang2 libc-ares2 libjson-c5
-            for package in lib*.deb frr_*.deb; do dpkg -x $package .; done; rm ./*.deb";
-        check(command("sh", ["-ec", unpack]).current_dir(&folder))?;
-    }
-    Ok(folder)
-}
 
 fn config(neighbors: &[IpAddr], bfd: bool) -> String {
     let mut config = "router bgp 65001\nbgp router-id 192.0.2.254\nbgp graceful-restart\n".to_owned();
@@ -68,7 +56,8 @@ fn in_netns(netns: &str, arguments: &[&str]) -> Command {
 impl Router {
     /// The neighbors are in AS 65000.
     pub fn start(lab: &Lab, neighbors: &[IpAddr], bfd: bool) -> Result<Self> {
-        let (netns, folder) = (lab.plan.netns("out"), unpack()?);
+        let netns = lab.plan.netns("out");
+        let folder = debian::unpack("frr", &["libyang2", "libc-ares2", "libjson-c5"], "usr/lib/frr/bgpd")?;
         fs::write(folder.join("bgpd.conf"), config(neighbors, bfd))?;
         let unshare = ["unshare", "--mount", "--pid", "--kill-child", "sh", "-ec", START];
         let process = in_netns(&netns, &unshare).current_dir(&folder).spawn()?;

@@ -6,6 +6,7 @@
 pub mod audit;
 pub mod cluster;
 pub mod databases;
+pub mod debian;
 pub mod document;
 pub mod drops;
 pub mod flow;

@@ -3,29 +3,17 @@
 
 use std::fs;
 use std::net::{IpAddr, SocketAddr, TcpListener};
-use std::path::PathBuf;
 use std::process::{Child, Stdio};
 
 use anyhow::{Context, Result, ensure};
 use e2e::cluster::{Cluster, PATIENCE, SYSTEM};
+use e2e::debian;
 use e2e::network::two_pods;
 use lab::install::{self, Options};
 use lab::progress::{Look, wait_for};
 use lab::run::{capture, check, command};
 use lab::{api, netns, workspace_folder};
 use serde_json::{Value, json};
-
-/// Unpacks the package, since installing it would start a service.
-fn programs() -> Result<PathBuf> {
-    let folder = workspace_folder().join("target/prometheus");
-    if !folder.join("usr/bin/promtool").exists() {
-        fs::create_dir_all(&folder)?;
-        let unpack =
-            "apt-get update -qq; apt-get download -qq prometheus; dpkg -x prometheus_*.deb .; rm ./*.deb";
-        check(command("sh", ["-ec", unpack]).current_dir(&folder))?;
-    }
-    Ok(folder.join("usr/bin"))
-}
 
 /// Stops Prometheus and turns monitoring off again.
 struct Running<'a>(&'a Cluster, Option<Child>);
@@ -44,7 +32,8 @@ impl Drop for Running<'_> {
 #[test]
 fn prometheus_has_data_for_the_dashboard_and_the_alerts() -> Result<()> {
     let cluster = Cluster::open()?;
-    let (lab, programs) = (&cluster.lab, programs()?);
+    let (lab, programs) =
+        (&cluster.lab, debian::unpack("prometheus", &[], "usr/bin/promtool")?.join("usr/bin"));
     let program = |name: &str| programs.join(name).display().to_string();
     check(
         command(&program("promtool"), ["test", "rules"])
