@@ -1,11 +1,15 @@
 //! Detects unreachable gateway nodes long before Kubernetes marks them NotReady.
 //!
-//! The leader probes the join addresses of the gateway nodes of centralized subnets that list at least two,
-//! and of the nodes of replicated NAT and egress gateways. A probe is a TCP connect, which needs no raw socket and counts a reset as a reply.
+//! The controller probes the join addresses of the gateway nodes of centralized subnets that list at least
+//! two, and of the nodes of replicated NAT and egress gateways. A probe is a TCP connect, which needs no raw
+//! socket and counts a reset as a reply.
 //!
 //! Two rules prevent false positives. A node is marked unreachable only if it or another remote node has
 //! replied before, since a firewall may drop all probes. A round in which nothing replies, not even the join
 //! subnet's router, indicates a local fault and is ignored.
+//!
+//! Standby replicas probe too. Otherwise one that takes over from a leader on the failed gateway node would
+//! never have seen that node reply.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -183,7 +187,7 @@ async fn probe(targets: &Targets) -> (BTreeMap<Arc<str>, Reply>, bool) {
     (nodes.into_iter().collect(), router)
 }
 
-/// Probes while this process leads, until `stop`. `join` is the name of the join subnet.
+/// Probes until `stop`. `join` is the name of the join subnet.
 pub async fn run(
     shared: Shared,
     guard: LeaderGuard,
@@ -202,20 +206,21 @@ pub async fn run(
         }
         let known = nodes.borrow().clone();
         let targets = match known {
-            Some(nodes) if guard.valid() => {
+            Some(nodes) => {
                 shared.with_subnets(|all| targets(all.values(), shared.replica_nodes(), &nodes, &join))
             }
-            _ => Targets::default(),
+            None => Targets::default(),
         };
         let (answers, router) =
             if targets.nodes.is_empty() { Default::default() } else { probe(&targets).await };
         let before = records.unreachable();
         let Some(unreachable) = records.round(&answers, router) else { continue };
+        let leading = guard.valid();
         for node in unreachable.difference(&before) {
-            warn!(%node, "gateway node is unreachable, failing over; check its OVS and tunnels");
+            warn!(%node, leading, "gateway node is unreachable, failing over; check its OVS and tunnels");
         }
         for node in before.difference(&unreachable) {
-            info!(%node, "gateway node is reachable again or is no longer a gateway");
+            info!(%node, leading, "gateway node is reachable again or is no longer a gateway");
         }
         if changes.send(unreachable).await.is_err() {
             return;

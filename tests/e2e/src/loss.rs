@@ -1,6 +1,6 @@
 //! Helpers for tests in which a node fails and recovers.
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use lab::progress::{Look, wait_for};
 use lab::state::Node;
 use lab::{api, life, node};
@@ -22,13 +22,22 @@ pub fn controller_elsewhere(cluster: &Cluster, doomed: &Node) -> Result<()> {
     Ok(())
 }
 
+fn is_ready(cluster: &Cluster, node: &Node) -> Result<bool> {
+    let object = api::get(&cluster.lab, &format!("/api/v1/nodes/{}", node.name))?;
+    Ok(api::condition(&object, "Ready") == "True")
+}
+
 /// Waits until a node is NotReady.
 pub fn wait_not_ready(cluster: &Cluster, node: &Node) -> Result<()> {
     wait_for("the node to be seen as NotReady", PATIENCE, || {
-        let object = api::get(&cluster.lab, &format!("/api/v1/nodes/{}", node.name))?;
-        let ready = api::condition(&object, "Ready").to_owned();
-        Ok(if ready == "True" { Look::NotYet(ready) } else { Look::Ready(()) })
+        Ok(if is_ready(cluster, node)? { Look::NotYet("Ready".into()) } else { Look::Ready(()) })
     })
+}
+
+/// Checks that a lost node is still Ready, so that a failover was the work of the controller's probes.
+pub fn ensure_ready(cluster: &Cluster, node: &Node) -> Result<()> {
+    ensure!(is_ready(cluster, node)?, "the failover waited until {} was NotReady", node.name);
+    Ok(())
 }
 
 /// Starts a node that is off, and waits until it serves pods.

@@ -5,13 +5,14 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use e2e::cluster::{Cluster, PATIENCE};
 use e2e::flow::{Flow, Loss};
-use e2e::loss::{bring_back, controller_elsewhere, wait_not_ready};
+use e2e::loss::{bring_back, controller_elsewhere, ensure_ready, wait_not_ready};
 use e2e::network::{Made, outside_address, reaches, shell_pod, views, wait_seen_as};
 use e2e::workload::Namespace;
 use lab::checks::probe::{self, PodView};
-use lab::node;
+use lab::plan::Net;
 use lab::progress::{Look, say, wait_for};
 use lab::state::Node;
+use lab::{netns, node};
 use serde_json::{Value, json};
 
 const SUBNET: &str = "turning";
@@ -220,4 +221,28 @@ fn ecmp_gateways_survive_member_removal_and_failure() -> Result<()> {
         }
     }
     namespace.delete_pods(true)
+}
+
+#[test]
+fn a_standby_fails_over_when_the_leader_is_lost_with_the_gateway() -> Result<()> {
+    let cluster = Cluster::open()?;
+    let nodes = cluster.nodes()?;
+    let (first, second) = (&nodes[0], &nodes[1]);
+    controller_elsewhere(&cluster, first)?;
+    cluster.scale_controller(2)?;
+    let checked = (|| -> Result<()> {
+        let mut made = Made::new(&cluster);
+        let both = format!("{},{}", second.name, first.name);
+        let spec = json!({"gatewayType": "centralized", "gatewayNode": both});
+        let namespace = pods(&cluster, &mut made, spec, &[1])?;
+        let views = views(&namespace)?;
+        wait_exits(&cluster, &views, &|_| Ok(second.clone()))?;
+        let flows = to_the_world(&cluster, &views)?;
+        netns::cut(&cluster.lab.plan, &second.member(), &Net::ALL)?;
+        let moved = wait_exits(&cluster, &views, &|_| Ok(first.clone()))
+            .and_then(|()| ensure_ready(&cluster, second));
+        netns::heal(&cluster.lab.plan, &second.member(), &Net::ALL)?;
+        moved.and(end(flows, "the leader is cut off with the gateway").map(drop))
+    })();
+    checked.and(cluster.scale_controller(1))
 }

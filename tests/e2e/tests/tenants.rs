@@ -39,6 +39,8 @@ fn vip(v4: bool) -> IpAddr {
 fn two_tenants_with_one_cidr() -> Result<()> {
     let cluster = Cluster::open()?;
     let _attachments = secondary::enable(&cluster.lab)?;
+    // Long before the node is cut off, since a new controller must first see it answer a probe.
+    loss::controller_elsewhere(&cluster, &cluster.nodes()?[1])?;
     let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../../examples/tenants").to_owned();
     let example = Example { cluster: &cluster, folder };
     let checked = example.apply().and_then(|()| {
@@ -324,9 +326,10 @@ impl Example<'_> {
                 .kubectl(&["-n", "red", "delete", "pods", "--selector=app=vpc-egress-gateway", &selector])
                 .map(drop)
         })?;
-        loss::controller_elsewhere(cluster, &other)?;
         let cut = measure("a replica's node is cut off", &|| {
-            netns::cut(&lab.plan, &other.member(), &Net::ALL).and_then(|()| replicas(1))
+            netns::cut(&lab.plan, &other.member(), &Net::ALL)?;
+            replicas(1)?;
+            loss::ensure_ready(cluster, &other)
         });
         netns::heal(&lab.plan, &other.member(), &Net::ALL)?;
         cut.and_then(|()| replicas(2))
