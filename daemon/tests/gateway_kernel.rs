@@ -88,50 +88,16 @@ async fn lives_beside_others(backend: Backend) {
     let second = gateway.reconcile(&inputs()).await.unwrap();
     assert!(second.changes.is_empty() && second.problems.is_empty(), "{second:?}");
 
-    // Delete a rule, a jump and an element, and move kube-proxy's jump to the front.
+    // Delete a rule, a jump and an element, and move kube-proxy's jumps to the front.
     let program = format!("iptables-{}", backend.as_str());
-    ns.exec(&program, &["-w", "-t", "nat", "-D", "OVN-POSTROUTING", "3"], None);
-    ns.exec(
-        &program,
-        &["-w", "-D", "INPUT", "-m", "comment", "--comment", "kube-ovn input rules", "-j", "OVN-INPUT"],
-        None,
+    let portals = r#"-m comment --comment "kubernetes service portals" -j KUBE-SERVICES"#;
+    let batch = format!(
+        "*nat\n-D OVN-POSTROUTING 3\n-D PREROUTING {portals}\n-I PREROUTING {portals}\nCOMMIT\n\
+         *filter\n-D INPUT -m comment --comment \"kube-ovn input rules\" -j OVN-INPUT\n\
+         -D FORWARD -j KUBE-FORWARD\n-I FORWARD -j KUBE-FORWARD\nCOMMIT\n"
     );
+    ns.exec(&format!("{program}-restore"), &["-w", "30", "--noflush"], Some(&batch));
     ns.exec("ipset", &["del", "ovn40subnets", "10.16.0.0/16"], None);
-    ns.exec(
-        &program,
-        &[
-            "-w",
-            "-t",
-            "nat",
-            "-D",
-            "PREROUTING",
-            "-m",
-            "comment",
-            "--comment",
-            "kubernetes service portals",
-            "-j",
-            "KUBE-SERVICES",
-        ],
-        None,
-    );
-    ns.exec(
-        &program,
-        &[
-            "-w",
-            "-t",
-            "nat",
-            "-I",
-            "PREROUTING",
-            "1",
-            "-m",
-            "comment",
-            "--comment",
-            "kubernetes service portals",
-            "-j",
-            "KUBE-SERVICES",
-        ],
-        None,
-    );
     let pending = gateway.pending(&inputs()).await.unwrap();
     assert_eq!(pending.ipv4.len(), 2);
     assert!(pending.ipv6.is_empty());
@@ -149,6 +115,7 @@ async fn lives_beside_others(backend: Backend) {
     assert_eq!(sorted(repaired.clone()), sorted(settled));
     let position = |text: &str| repaired.iter().position(|line| line.contains(text)).unwrap();
     assert!(position("-A PREROUTING -m comment --comment \"kube-ovn") < position("-j KUBE-SERVICES"));
+    assert!(position("-j OVN-FORWARD") < position("-j KUBE-FORWARD"));
     assert!(gateway.reconcile(&inputs()).await.unwrap().changes.is_empty());
 
     gateway.remove().await.unwrap();

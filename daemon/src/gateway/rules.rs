@@ -277,13 +277,11 @@ fn filter(inputs: &Inputs, family: Family, names: &Names) -> DesiredTable {
         ("OVN-OUTPUT".to_owned(), output),
     ]);
     chains.extend(counters);
+    // kube-proxy drops what conntrack finds invalid, such as a reply whose request entered through another node.
+    let forward = Jump { before: Some("KUBE-FORWARD".into()), ..jump("FORWARD", "OVN-FORWARD", "forward") };
     DesiredTable {
         chains,
-        jumps: vec![
-            jump("INPUT", "OVN-INPUT", "input"),
-            jump("FORWARD", "OVN-FORWARD", "forward"),
-            jump("OUTPUT", "OVN-OUTPUT", "output"),
-        ],
+        jumps: vec![jump("INPUT", "OVN-INPUT", "input"), forward, jump("OUTPUT", "OVN-OUTPUT", "output")],
         obsolete: obsolete::of(Table::Filter, family, names),
         retired: BTreeSet::from([EGRESS_COUNTERS.to_owned(), INGRESS_COUNTERS.to_owned()]),
     }
