@@ -18,12 +18,17 @@ for test in "${@:4}"; do
   filters+=("$test")
 done
 
+output=$(mktemp)
+
 finish() {
   status=$?
   if [ $status != 0 ]; then
     "$lab" --name "$name" collect target/e2e-logs || true
+    # Repeated, because they may be thousands of lines up.
+    grep -aE -A2 '(^|\.\.\. )Error: |panicked at' "$output" | cut -c1-1000 >&2 || true
     echo "e2e: failed; logs are in target/e2e-logs" >&2
   fi
+  rm -f "$output"
   if [ "${KEEP:-0}" = 0 ]; then "$lab" --name "$name" down; fi
   exit $status
 }
@@ -39,5 +44,5 @@ elif [[ $suite == services || $suite == networking ]]; then
 else
   "$lab" --name "$name" demo --nodes 2 --family "$suite"
   cargo build -q -p e2e --bins
-  WEIR_E2E_LAB=$name cargo test -p e2e --no-fail-fast -- --test-threads=1 --nocapture "${filters[@]}"
+  WEIR_E2E_LAB=$name cargo test -p e2e --no-fail-fast -- --test-threads=1 --nocapture "${filters[@]}" 2>&1 | tee "$output"
 fi
