@@ -65,6 +65,11 @@ fn cluster_ips_in_a_custom_vpc() -> Result<()> {
     refused(&cluster, &client, &vips, 81)?;
 
     service(&cluster, &namespace, "web", json!({ "sessionAffinity": "ClientIP" }))?;
+    eventually("the controller to apply the affinity", || {
+        let listed = cluster.in_central(&["ovn-nbctl", "lb-list", "vpc-balanced-tcp-sess-load"])?;
+        ensure!(vips.iter().all(|vip| listed.contains(&vip.to_string())), "{listed}");
+        Ok(())
+    })?;
     cluster.settle_flows()?;
     for vip in &vips {
         // No retries: the connection that starts the session must work too.
