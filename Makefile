@@ -73,7 +73,7 @@ lint: bootstrap ui-tools ## Format, clippy, dependency policy, generated files
 	@$(CARGO) clippy -q --workspace --all-targets -- -D warnings
 	@echo "== shellcheck"
 	@shellcheck scripts/flags-doc.sh scripts/figures.sh scripts/e2e.sh scripts/bootstrap.sh scripts/check-deps.sh cli/src/uninstall/switch.sh \
-	  deploy/scripts/southbound.sh \
+	  deploy/scripts/southbound.sh deploy/scripts/watchdog.sh deploy/scripts/healthcheck.sh \
 	  cli/src/migrate/node.sh tests/e2e/lifecycle/migrate/stand-in.sh
 	@echo "== eslint, types, and whether cli/ui/dist is current"
 	@npm --prefix cli/ui run --silent lint

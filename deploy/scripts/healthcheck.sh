@@ -3,40 +3,34 @@
 # Asks the daemons over their control sockets; a remote that can't be reached is not
 # this pod's fault and does not count.
 #
-# With `live`, for the liveness probe, a daemon that is not running passes: the start
-# script restarts it, and a failure would restart the others too. One that hangs fails.
+# A failed liveness or startup probe restarts all daemons. So with `live`, one that is
+# busy or not running passes. One that hangs fails, but the start script restarts it
+# long before the kubelet acts. With STARTUP_PROBE=true, ovn-controller only has to run.
 set -eu
+# shellcheck source=deploy/scripts/watchdog.sh
+. "$(dirname "$0")/watchdog.sh"
 
-ovs_rundir=${OVS_RUNDIR:-/var/run/openvswitch}
-ovn_rundir=${OVN_RUNDIR:-/var/run/ovn}
-probe=${2:-}
+database=${OVS_RUNDIR:-/var/run/openvswitch}/ovsdb-server.pid
+switch=${OVS_RUNDIR:-/var/run/openvswitch}/ovs-vswitchd.pid
+controller=${OVN_RUNDIR:-/var/run/ovn}/ovn-controller.pid
 
-# expect PATTERN SOCKET COMMAND…
-expect() {
-    pattern=$1
-    socket=$2
-    shift 2
-    status=0
-    answer=$(ovs-appctl --timeout=4 -t "$socket" "$@") || status=$?
-    # ovs-appctl exits with 1 if it cannot connect, and by SIGALRM if it gets no answer.
-    if [ "$probe" = live ] && [ "$status" = 1 ]; then
-        return
-    fi
-    [ "$status" = 0 ] && echo "$answer" | grep -q "$pattern"
+answers() {
+    ovs-appctl --timeout="$patience" -t "${1%.pid}.$(cat "$1").ctl" version > /dev/null
 }
 
-# of FOLDER DAEMON: the control socket of a running daemon.
-of() {
-    echo "$1/$2.$(cat "$1/$2.pid").ctl"
-}
-
-case ${1:-},$probe in
+case ${1:-},${2:-} in
 central,) exec /kube-ovn/weir-central probe ;;
 central,live) exec /kube-ovn/weir-central probe --live ;;
-ovs, | ovs,live)
-    expect . "$(of "$ovs_rundir" ovsdb-server)" version
-    expect . "$(of "$ovs_rundir" ovs-vswitchd)" version
-    expect . "$(of "$ovn_rundir" ovn-controller)" version
+ovs,)
+    answers "$database" && answers "$switch" || exit 1
+    answers "$controller" || { [ "${STARTUP_PROBE:-}" = true ] && is_running "$controller"; }
+    ;;
+ovs,live)
+    examine_all "$database" "$switch" "$controller"
+    if [ "$state" = stalled ]; then
+        echo "$daemon does not answer and makes no progress" >&2
+        exit 1
+    fi
     ;;
 *)
     echo "usage: ${0##*/} central|ovs [live]" >&2

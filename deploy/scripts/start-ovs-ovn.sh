@@ -15,6 +15,7 @@ cd "$(dirname "$0")"
 . ./bridges.sh
 . ./flows.sh
 . ./southbound.sh
+. ./watchdog.sh
 
 : "${NODE_NAME:?must hold the name of the node}"
 datapath=${OVS_DATAPATH_TYPE:-system}
@@ -71,7 +72,13 @@ before_restart() {
     esac
 }
 
+# Only PID 1 is known to have its cgroup to itself. Resizing the container resets the setting.
+separate_oom_kills() {
+    [ $$ != 1 ] || disable_group_oom_kill /sys/fs/cgroup /proc/self/cgroup
+}
+
 periodically() {
+    separate_oom_kills
     set_remote
     accept_new_cluster
 }
@@ -79,9 +86,10 @@ periodically() {
 stop() {
     # With --restart the chassis keeps its rows and the bridge its flows: traffic of
     # running pods is not disturbed by a restart of this pod (kernel datapath).
+    # A busy ovn-controller would not handle SIGTERM either, and so delay the next pod.
     if [ -s "$ovn_rundir/ovn-controller.pid" ]; then
         ovn-appctl --timeout=5 -t "$ovn_rundir/ovn-controller.$(cat "$ovn_rundir/ovn-controller.pid").ctl" \
-            exit --restart || end "$ovn_rundir/ovn-controller.pid"
+            exit --restart || end "$ovn_rundir/ovn-controller.pid" KILL
     fi
     save_flows || say "the flows of br-int could not be saved: after a restart pods wait for ovn-controller"
     end "$ovs_rundir/ovs-vswitchd.pid"
@@ -93,6 +101,7 @@ if [ "$datapath" = system ]; then
 fi
 
 rm -f "$ovs_rundir"/ovsdb-server.*.ctl "$ovs_rundir"/ovs-vswitchd.*.ctl "$ovn_rundir"/ovn-controller.*.ctl "$ovs_rundir/db.sock"
+separate_oom_kills
 prepare_database "$etc/conf.db" "$schemas/vswitch.ovsschema"
 run ovsdb-server ovsdb-server "$etc/conf.db" \
     --remote="punix:$ovs_rundir/db.sock" \
@@ -109,8 +118,9 @@ set --
 if [ "${ENABLE_SSL:-}" = true ]; then
     set -- --private-key=/var/run/tls/key --certificate=/var/run/tls/cert --ca-cert=/var/run/tls/cacert
 fi
-run ovn-controller ovn-controller "unix:$ovs_rundir/db.sock" "$@" \
+run ovn-controller exec_expendable ovn-controller "unix:$ovs_rundir/db.sock" "$@" \
     --pidfile="$ovn_rundir/ovn-controller.pid" \
     -vconsole:info -vsyslog:off -vfile:off
+run watchdog watch_daemons "$ovs_rundir/ovsdb-server.pid" "$ovs_rundir/ovs-vswitchd.pid" "$ovn_rundir/ovn-controller.pid"
 
 supervise stop

@@ -55,7 +55,8 @@ spec:
             runAsUser: 0
           resources: {{ toJson .Values.ovs.resources }}
           startupProbe:
-            exec: {command: ["/kube-ovn/healthcheck.sh", "ovs"]}
+            # A variable, because an older image would reject a new argument.
+            exec: {command: ["env", "STARTUP_PROBE=true", "/kube-ovn/healthcheck.sh", "ovs"]}
             periodSeconds: 2
             failureThreshold: 60
             timeoutSeconds: 15
@@ -66,7 +67,8 @@ spec:
           livenessProbe:
             exec: {command: ["/kube-ovn/healthcheck.sh", "ovs", "live"]}
             periodSeconds: 15
-            failureThreshold: 5
+            # A last resort: the start script restarts a process that hangs within about a minute.
+            failureThreshold: 20
             timeoutSeconds: 15
           volumeMounts:
             - {name: ovs-run, mountPath: /run/openvswitch}

@@ -178,14 +178,23 @@ fn a_leader_that_slept_through_a_hand_over_writes_nothing() -> Result<()> {
 
 #[test]
 fn a_crash_of_ovn_controller_costs_no_packet_and_no_container() -> Result<()> {
+    only_ovn_controller_restarts("crash", "KILL")
+}
+
+#[test]
+fn a_hung_ovn_controller_costs_no_packet_and_no_container() -> Result<()> {
+    only_ovn_controller_restarts("hang", "STOP")
+}
+
+fn only_ovn_controller_restarts(namespace: &str, signal: &str) -> Result<()> {
     let cluster = Cluster::open()?;
-    let namespace = two_pods(&cluster, "crash")?;
+    let namespace = two_pods(&cluster, namespace)?;
     let (pods, node) = (views(&namespace)?, cluster.lab.node("n2")?);
     let process = |name| cluster.process(&node, name);
     let (switch, restarts) = (process("ovs-vswitchd")?, cluster.restarts()?);
     let crashed = process("ovn-controller")?.context("no ovn-controller")?;
     let flow = Flow::start(&cluster, &pods[0], pods[1].addresses[0])?;
-    cluster.sh(&node, &format!("kill -KILL {crashed}"))?;
+    cluster.sh(&node, &format!("kill -{signal} {crashed}"))?;
     eventually("another ovn-controller", || {
         process("ovn-controller")?.filter(|pid| *pid != crashed).context("none")
     })?;
@@ -196,5 +205,14 @@ fn a_crash_of_ovn_controller_costs_no_packet_and_no_container() -> Result<()> {
         (process("ovs-vswitchd")?, cluster.restarts()?) == (switch, restarts),
         "more than one process restarted"
     );
+    let oom_score = |name| -> Result<i32> {
+        let pid = process(name)?.context("not running")?;
+        Ok(cluster.sh(&node, &format!("cat /proc/{pid}/oom_score_adj"))?.trim().parse()?)
+    };
+    ensure!(
+        oom_score("ovn-controller")? > oom_score("ovs-vswitchd")?,
+        "an OOM kill may take the switch first"
+    );
+    cluster.wait_system("ovs", cluster.nodes()?.len())?;
     Ok(())
 }
