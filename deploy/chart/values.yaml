@@ -117,6 +117,17 @@ ovs:
 controller:
   # Enforce AdminNetworkPolicy, BaselineAdminNetworkPolicy and ClusterNetworkPolicy. Their CRDs are not included.
   adminPolicies: false
+  # enforce or warn: how a Vpc that lists its namespaces treats the others. Empty selects the mode recorded
+  # at the first start: enforce in a new cluster, warn in an upgraded or migrated one.
+  vpcNamespaces: ""
+  # For these four, null selects the controller's default and 0 means no limit.
+  # Estimated OpenFlow flows per object, and per namespace.
+  flowBudget: null
+  namespaceFlowBudget: null
+  # Conntrack entries per pod.
+  podConntrackLimit: null
+  # Packets per second sent to ovn-controller.
+  controlPlaneRate: null
   # One leads and the others stand by. Defaults to the number of database members.
   replicas: null
   resources:
@@ -152,6 +163,11 @@ speaker:
     requests: {cpu: 10m, memory: 60Mi}
   tolerations:
     - {operator: Exists}
+
+# The ValidatingAdmissionPolicy for namespaces labelled ovn.kubernetes.io/isolation=restricted.
+admissionPolicy:
+  # null installs it on Kubernetes 1.30 and newer, which have that kind.
+  enabled: null
 
 hooks:
   # Run `weir upgrade` with every upgrade and rollback, which restarts Open vSwitch node by node if ovs-ovn changed.

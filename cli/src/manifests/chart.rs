@@ -20,10 +20,11 @@ macro_rules! templates {
     };
 }
 
-/// Names and sources of all templates except the CRDs, the hooks and prometheus.yaml.
+/// Names and sources of all templates except the CRDs, the hooks, _cluster.tpl and prometheus.yaml.
 const TEMPLATES: &[(&str, &str)] = templates![
     "_agent.tpl",
     "_helpers.tpl",
+    "admission.yaml",
     "checks.yaml",
     "kube-ovn-cni.yaml",
     "kube-ovn-controller.yaml",
@@ -33,13 +34,16 @@ const TEMPLATES: &[(&str, &str)] = templates![
     "speaker.yaml"
 ];
 
+/// Stands in for _cluster.tpl, and assumes a current Kubernetes.
+const CLUSTER: &str = r#"{{ define "weir.servesAdmissionPolicies" }}true{{ end }}"#;
+
 /// A static, since `include` calls back into it.
 static PARSED: LazyLock<gotmpl::Result<Template>> = LazyLock::new(|| {
     let root = functions::register(Template::new("chart")).func("include", |args| match args {
         [gotmpl::Value::String(name), data] => Ok(gotmpl::Value::String(execute(name, data)?.into())),
         _ => Err(TemplateError::Exec("include needs a name and a value".into())),
     });
-    TEMPLATES.iter().try_fold(root, |root, (name, source)| match name.starts_with('_') {
+    TEMPLATES.iter().try_fold(root.parse(CLUSTER)?, |root, (name, source)| match name.starts_with('_') {
         true => root.parse(source),
         false => root.parse(&format!("{{{{ define {name:?} }}}}{source}{{{{ end }}}}")),
     })

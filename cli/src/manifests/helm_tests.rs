@@ -15,11 +15,15 @@ fn folder() -> PathBuf {
 
 /// Runs Helm on the chart. Returns its standard output, or its standard error if it fails.
 fn helm(arguments: &[&str], values: &Value) -> Result<String, String> {
+    helm_on("1.34.4", arguments, values)
+}
+
+fn helm_on(kubernetes: &str, arguments: &[&str], values: &Value) -> Result<String, String> {
     let program = std::env::var_os("WEIR_HELM").expect("set WEIR_HELM to the output of `lab helm-path`");
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, values.to_string()).unwrap();
     let mut helm = Command::new(program);
-    helm.args(arguments).arg(folder()).args(["--namespace=net", "--kube-version=1.34.4", "--values"]);
+    helm.args(arguments).arg(folder()).args(["--namespace=net", "--kube-version", kubernetes, "--values"]);
     let output = helm.arg(file.path()).env("KUBECONFIG", "/dev/null").output().unwrap();
     let text = |bytes| String::from_utf8(bytes).unwrap();
     if output.status.success() { Ok(text(output.stdout)) } else { Err(text(output.stderr)) }
@@ -65,6 +69,10 @@ fn by_name(objects: Vec<Value>) -> BTreeMap<String, Value> {
 }))]
 #[case::speaker(json!({"speaker": {"enabled": true, "args": ["--cluster-as=1"], "passwordSecret": "bgp"}}))]
 #[case::monitoring(json!({"monitoring": {"enabled": true, "pingerArgs": ["--interval=9"]}}))]
+#[case::isolation(json!({
+    "admissionPolicy": {"enabled": false},
+    "controller": {"vpcNamespaces": "warn", "flowBudget": 0, "namespaceFlowBudget": 20_000_000},
+}))]
 fn both_render_the_same_objects(#[case] overrides: Value) {
     let values = with_member(&overrides);
     let mut theirs = by_name(parse(&helm(&["template", "--no-hooks"], &values).unwrap()).unwrap());
@@ -94,12 +102,30 @@ fn both_render_the_same_objects(#[case] overrides: Value) {
 #[case(json!({"networking": {"underlay": {"vlanID": 7}}}), "networking.mode is overlay")]
 #[case(json!({"hostPaths": {"ovnData": "ovn"}}), "/hostPaths/ovnData")]
 #[case(json!({"tls": {"secretName": null}}), "secretName")]
+#[case(json!({"controller": {"vpcNamespaces": "off"}}), "/controller/vpcNamespaces")]
+#[case(json!({"controller": {"flowBudget": -1}}), "/controller/flowBudget")]
 fn both_reject_mistakes(#[case] overrides: Value, #[case] message: &str) {
     let values = with_member(&overrides);
     let ours = objects(&values, "net").unwrap_err().to_string();
     for error in [ours, helm(&["template"], &values).unwrap_err()] {
         assert!(error.contains(message), "{error}");
     }
+}
+
+#[rstest]
+#[case("1.29.9", json!({}), 0)]
+#[case("1.30.0-eks-1", json!({}), 2)]
+#[case("1.34.4", json!({"admissionPolicy": {"enabled": false}}), 0)]
+#[case("1.29.9", json!({"admissionPolicy": {"enabled": true}}), 2)]
+// What --reuse-values keeps of a release without the policy.
+#[case("1.34.4", json!({"admissionPolicy": null}), 2)]
+fn the_admission_policy_follows_the_cluster(
+    #[case] version: &str,
+    #[case] overrides: Value,
+    #[case] objects: usize,
+) {
+    let text = helm_on(version, &["template"], &with_member(&overrides)).unwrap();
+    assert_eq!(text.matches("kind: ValidatingAdmissionPolicy").count(), objects);
 }
 
 #[test]

@@ -18,13 +18,14 @@ pub(crate) use options::Options;
 use options::Part;
 
 /// The templates that hold objects, in the order in which they are applied.
-const FILES: [(Part, &str); 6] = [
+const FILES: [(Part, &str); 7] = [
     (Part::Ovn, "ovn-central.yaml"),
     (Part::Ovn, "ovs-ovn.yaml"),
     (Part::KubeOvn, "kube-ovn-controller.yaml"),
     (Part::KubeOvn, "kube-ovn-cni.yaml"),
     (Part::KubeOvn, "monitoring.yaml"),
     (Part::KubeOvn, "speaker.yaml"),
+    (Part::KubeOvn, "admission.yaml"),
 ];
 
 /// Renders the manifests as YAML.

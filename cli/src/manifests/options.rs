@@ -100,6 +100,9 @@ pub(crate) struct Options {
     /// Serve Services on the nodes, so that kube-proxy is not needed; requires --api-server
     #[arg(long)]
     kube_proxy_replacement: bool,
+    /// Leave out the admission policy for restricted namespaces, whose kind Kubernetes 1.29 lacks
+    #[arg(long)]
+    no_admission_policy: bool,
     /// Extra argument for kube-ovn-controller; may be repeated
     #[arg(long, value_name = "ARG", allow_hyphen_values = true)]
     controller_arg: Vec<String>,
@@ -175,6 +178,7 @@ impl Options {
                 "tunnelBridge": self.dpdk_tunnel_iface,
             },
             "hostPaths": {"kubelet": self.kubelet_dir, "cniConf": self.cni_conf_dir, "cniBin": self.cni_bin_dir},
+            "admissionPolicy": {"enabled": self.no_admission_policy.then_some(false)},
             "controller": {"replicas": self.replicas},
             "agent": {
                 "probeProxy": self.enable_tproxy.then_some(true),

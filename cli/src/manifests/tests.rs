@@ -230,6 +230,27 @@ fn flags_override_values_files() {
 }
 
 #[test]
+fn isolation_flags_are_passed_only_if_set() {
+    let arguments = |controller: Value| {
+        let values = json!({"ovn": {"members": ["192.0.2.1"]}, "controller": controller});
+        args(container(&objects(&values, "net").unwrap(), "Deployment", "kube-ovn-controller")).join(" ")
+    };
+    let set = arguments(json!({
+        "vpcNamespaces": "warn", "flowBudget": 0, "namespaceFlowBudget": 2, "podConntrackLimit": 3, "controlPlaneRate": 4,
+    }));
+    let added = " --vpc-namespaces=warn --flow-budget=0 --namespace-flow-budget=2 --pod-conntrack-limit=3 \
+        --control-plane-rate=4";
+    assert_eq!(set, arguments(json!({})) + added);
+}
+
+#[test]
+fn the_admission_policy_comes_last_and_can_be_left_out() {
+    let (all, without) = (documents(&[]), documents(&["--no-admission-policy"]));
+    let kinds: Vec<_> = all.strip_prefix(&without[..]).unwrap().iter().map(|d| &d["kind"]).collect();
+    assert_eq!(kinds, ["ValidatingAdmissionPolicy", "ValidatingAdmissionPolicyBinding"]);
+}
+
+#[test]
 fn everything_follows_the_namespace() {
     let text = render(&options(&[]), "net").unwrap();
     assert!(text.contains(r#"namespace: "net""#) && !text.contains("kube-system"));

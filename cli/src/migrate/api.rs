@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail};
 use serde_json::{Value, json};
 
-use super::object::{is_workload, kind, name};
+use super::object::{is_workload, items, kind, name};
 use crate::kubectl::{Cluster, Container};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -36,6 +36,13 @@ impl Api<'_> {
             Some(Value::Array(items)) => items,
             _ => vec![answer],
         })
+    }
+
+    /// Whether the cluster has ValidatingAdmissionPolicies, which Kubernetes 1.29 lacks.
+    pub(super) fn serves_admission_policies(&self) -> Result<bool> {
+        let group = self.run(&["get", "--raw=/apis/admissionregistration.k8s.io/v1"])?;
+        let group: Value = serde_json::from_slice(&group).context("kubectl get printed invalid JSON")?;
+        Ok(items(&group["resources"]).iter().any(|resource| kind(resource) == "ValidatingAdmissionPolicy"))
     }
 
     /// The current version of an object.

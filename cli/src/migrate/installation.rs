@@ -29,6 +29,7 @@ pub(super) struct Installation {
     pub(super) resources: Vec<Value>,
     /// The Secrets or ConfigMaps in which Helm keeps the release.
     pub(super) release_records: Vec<Value>,
+    pub(super) serves_admission_policies: bool,
 }
 
 /// What the report says about the installation.
@@ -53,6 +54,7 @@ impl Installation {
         let kinds: Vec<_> = definitions.iter().map(name).collect();
         found.resources = api.get(&[&kinds.join(","), "--all-namespaces"])?;
         found.objects.extend(definitions);
+        found.serves_admission_policies = api.serves_admission_policies()?;
         if let Some((release, namespace)) = found.release() {
             let selector = format!("--selector=owner=helm,name={release}");
             found.release_records = api.get(&["secrets,configmaps", "--namespace", namespace, &selector])?;
@@ -76,6 +78,7 @@ impl Installation {
             objects,
             resources: Vec::new(),
             release_records: Vec::new(),
+            serves_admission_policies: true,
         })
     }
 

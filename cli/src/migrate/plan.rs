@@ -61,6 +61,10 @@ pub(super) struct Changes {
 impl Plan {
     pub(super) fn new(found: &Installation, values: Value, namespace: &str, release: &str) -> Result<Self> {
         let mut wanted = crate::manifests::objects(&values, namespace).context("invalid chart values")?;
+        // The values stay as they are, so that Helm adds the policy once the cluster has its kind.
+        if !found.serves_admission_policies && values["admissionPolicy"]["enabled"] != true {
+            wanted.retain(|object| !kind(object).starts_with("ValidatingAdmissionPolicy"));
+        }
         for object in &mut wanted {
             // Helm adopts objects that are marked as its release's.
             let is_definition = kind(object) == "CustomResourceDefinition";

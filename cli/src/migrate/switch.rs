@@ -246,8 +246,13 @@ impl<'a> Switch<'a> {
     fn remove_own_release(&self) -> Result<()> {
         let (api, release) = (self.api, &self.plan.release);
         api.delete_and_wait(&["secrets", &format!("--selector=owner=helm,name={release}")])?;
-        let kinds = "jobs.batch,serviceaccounts,roles,rolebindings,clusterroles,clusterrolebindings";
-        let mut objects = api.get(&[kinds, "--selector=app.kubernetes.io/managed-by=Helm"])?;
+        let mut kinds =
+            "jobs.batch,serviceaccounts,roles,rolebindings,clusterroles,clusterrolebindings".to_owned();
+        // The plan lacks the policy if a later `helm upgrade` added it.
+        if api.serves_admission_policies()? {
+            kinds += ",validatingadmissionpolicies,validatingadmissionpolicybindings";
+        }
+        let mut objects = api.get(&[&kinds, "--selector=app.kubernetes.io/managed-by=Helm"])?;
         objects.retain(|object| {
             let annotations = &object["metadata"]["annotations"];
             name(object).starts_with("weir-")

@@ -244,6 +244,20 @@ fn the_plan_recreates_what_is_immutable() {
     );
 }
 
+#[rstest]
+#[case(true, 2)]
+#[case(false, 0)]
+fn the_admission_policy_is_added_and_rolled_back_where_served(#[case] served: bool, #[case] objects: usize) {
+    let plan = plan(&Installation { serves_admission_policies: served, ..installation(&[]) });
+    for list in [&plan.wanted, &plan.added()] {
+        assert_eq!(
+            list.iter().map(id).filter(|id| id.starts_with("ValidatingAdmissionPolicy")).count(),
+            objects
+        );
+    }
+    assert!(plan.values["admissionPolicy"].is_null());
+}
+
 #[test]
 fn a_speaker_keeps_running_with_its_permissions() {
     let removed =

@@ -85,7 +85,7 @@ async fn release_all(client: &Client, resource: &ApiResource) -> Result<usize> {
     }
 }
 
-/// Deletes the service accounts, RBAC objects, Services and ConfigMaps.
+/// Deletes the service accounts, RBAC objects, Services, ConfigMaps and the admission policy.
 pub(super) async fn delete_manifests(client: &Client, namespace: &str) -> Result<()> {
     for object in manifests(namespace)?.1 {
         let kind = GroupVersionKind::try_from(object.types.as_ref().context("a manifest has no kind")?)?;
@@ -97,7 +97,7 @@ pub(super) async fn delete_manifests(client: &Client, namespace: &str) -> Result
         let deleted = unless_gone(api.delete(&name, &DeleteParams::background()).await);
         deleted.with_context(|| format!("failed to delete {} {name}", kind.kind))?;
     }
-    say("deleted Weir's service accounts, roles, Services and ConfigMap");
+    say("deleted Weir's service accounts, roles, Services, ConfigMap and admission policy");
     Ok(())
 }
 
@@ -124,4 +124,20 @@ pub(super) async fn purge(client: &Client, namespace: &str, timeout: u32) -> Res
         .context("a CRD remains; check its objects for other finalizers")?;
     say("deleted the CRDs");
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A wrongly guessed plural would pass for an object that is already gone.
+    #[test]
+    fn the_admission_policy_is_deleted() {
+        let kinds = manifests("net").unwrap().1.into_iter().map(|object| object.types.unwrap());
+        let plurals: Vec<_> =
+            kinds.map(|kind| ApiResource::from_gvk(&kind.try_into().unwrap()).plural).collect();
+        for plural in ["validatingadmissionpolicies", "validatingadmissionpolicybindings"] {
+            assert!(plurals.contains(&plural.to_owned()), "{plurals:?}");
+        }
+    }
 }

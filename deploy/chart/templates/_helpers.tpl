@@ -1,5 +1,5 @@
 {{/*
-`weir manifests` renders this chart too, except for crds.yaml, prometheus.yaml, tls-secret.yaml and the hooks.
+`weir manifests` renders this chart too, except for _cluster.tpl, crds.yaml, prometheus.yaml, tls-secret.yaml and the hooks.
 It knows only the functions in cli/src/manifests/functions.rs, and only .Values and .Release.Namespace.
 */}}
 

@@ -196,6 +196,21 @@ spec:
             {{- if .Values.controller.adminPolicies }}
             - "--enable-anp=true"
             {{- end }}
+            {{- with .Values.controller.vpcNamespaces }}
+            - "--vpc-namespaces={{ . }}"
+            {{- end }}
+            {{- if not (kindIs "invalid" .Values.controller.flowBudget) }}
+            - "--flow-budget={{ int .Values.controller.flowBudget }}"
+            {{- end }}
+            {{- if not (kindIs "invalid" .Values.controller.namespaceFlowBudget) }}
+            - "--namespace-flow-budget={{ int .Values.controller.namespaceFlowBudget }}"
+            {{- end }}
+            {{- if not (kindIs "invalid" .Values.controller.podConntrackLimit) }}
+            - "--pod-conntrack-limit={{ int .Values.controller.podConntrackLimit }}"
+            {{- end }}
+            {{- if not (kindIs "invalid" .Values.controller.controlPlaneRate) }}
+            - "--control-plane-rate={{ int .Values.controller.controlPlaneRate }}"
+            {{- end }}
             {{- range .Values.controller.extraArgs }}
             - {{ toJson . }}
             {{- end }}

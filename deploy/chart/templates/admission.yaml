@@ -1,0 +1,109 @@
+{{- /* The values of an earlier release, kept by --reuse-values, have no admissionPolicy. */ -}}
+{{- $enabled := include "weir.servesAdmissionPolicies" . }}
+{{- with .Values.admissionPolicy }}
+{{- if not (kindIs "invalid" .enabled) }}{{ $enabled = .enabled }}{{ end }}
+{{- end }}
+{{- if $enabled }}
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: weir-restricted-namespaces
+  annotations:
+    kubernetes.io/description: Refuses what would let a restricted namespace redirect traffic outside OVN
+spec:
+  failurePolicy: Fail
+  # The defaults are spelled out: this field is atomic, so applying it without them counts as a change.
+  matchConstraints:
+    matchPolicy: Equivalent
+    objectSelector: {}
+    namespaceSelector:
+      matchExpressions:
+        - {key: ovn.kubernetes.io/isolation, operator: Exists}
+        - {key: ovn.kubernetes.io/isolation, operator: NotIn, values: [privileged]}
+    resourceRules:
+      - apiGroups: [""]
+        apiVersions: [v1]
+        operations: [CREATE, UPDATE]
+        # A status update or a binding can set a pod's annotations too.
+        resources: [pods, pods/status, pods/binding, bindings, services, services/status, endpoints]
+        scope: Namespaced
+      - apiGroups: [discovery.k8s.io]
+        apiVersions: [v1]
+        operations: [CREATE, UPDATE]
+        resources: [endpointslices]
+        scope: Namespaced
+      - apiGroups: [k8s.cni.cncf.io]
+        apiVersions: [v1]
+        operations: [CREATE, UPDATE]
+        resources: [network-attachment-definitions]
+        scope: Namespaced
+  variables:
+    - name: resource
+      expression: request.resource.resource
+    - name: subresource
+      expression: request.?subResource.orValue('')
+    # Untyped, since the rules cover several kinds.
+    - name: new
+      expression: dyn(object)
+    - name: old
+      expression: "request.operation == 'CREATE' ? dyn({}) : dyn(oldObject)"
+    # Whether the user may do the same in all namespaces. Admission sees a patch as an update or a creation.
+    - name: exempt
+      expression: >-
+        (request.operation == 'CREATE' ? ['create'] : ['update', 'patch']).exists(verb,
+        authorizer.group(request.resource.group).resource(variables.resource).subresource(variables.subresource)
+        .check(verb).allowed())
+    - name: refusedAnnotations
+      expression: >-
+        variables.new.?metadata.?annotations.orValue({}).filter(key,
+        (key in ['ovn.kubernetes.io/bgp', 'ovn.kubernetes.io/service_external_ip_from_subnet'] ||
+        key.endsWith('.kubernetes.io/mirror')) &&
+        variables.old.?metadata.?annotations[?key] != variables.new.?metadata.?annotations[?key])
+  validations:
+    - expression: >-
+        variables.resource != 'services' ||
+        variables.new.?spec.?externalIPs.orValue([]).all(ip, ip in variables.old.?spec.?externalIPs.orValue([])) ||
+        variables.exempt
+      reason: Forbidden
+      message: >-
+        only a cluster administrator may add spec.externalIPs in a restricted namespace;
+        use a Service of type LoadBalancer
+    - expression: >-
+        variables.resource != 'services' || variables.subresource != 'status' ||
+        variables.new.?status == variables.old.?status || variables.exempt
+      reason: Forbidden
+      message: >-
+        only a cluster administrator or a load balancer controller may change a Service's status
+        in a restricted namespace
+    # The label attaches a slice to a Service.
+    - expression: >-
+        !(variables.resource in ['endpoints', 'endpointslices']) ||
+        (request.operation == 'UPDATE' && variables.new.?subsets == variables.old.?subsets &&
+        variables.new.?endpoints == variables.old.?endpoints && variables.new.?ports == variables.old.?ports &&
+        variables.new.?metadata.?labels[?'kubernetes.io/service-name'] ==
+        variables.old.?metadata.?labels[?'kubernetes.io/service-name']) ||
+        variables.exempt
+      reason: Forbidden
+      message: >-
+        only a cluster administrator may write Endpoints and EndpointSlices in a restricted namespace;
+        give the Service a selector
+    - expression: >-
+        variables.resource != 'network-attachment-definitions' ||
+        (request.operation == 'UPDATE' && variables.new.?spec == variables.old.?spec) || variables.exempt
+      reason: Forbidden
+      message: only a cluster administrator may write NetworkAttachmentDefinitions in a restricted namespace
+    # Nobody is exempt, because controllers copy annotations from tenants' templates.
+    - expression: >-
+        !(variables.resource in ['pods', 'bindings', 'services']) || size(variables.refusedAnnotations) == 0
+      reason: Forbidden
+      messageExpression: >-
+        'the annotation ' + string(variables.refusedAnnotations[0]) + ' is not allowed in a restricted namespace; remove it'
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: weir-restricted-namespaces
+spec:
+  policyName: weir-restricted-namespaces
+  validationActions: [Deny]
+{{- end }}
