@@ -1,7 +1,10 @@
 //! QoS under external interference: foreign filters, a hanging OVS, deleted namespaces and pods.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use daemon::base::failpoint::{FailpointHook, dying};
 use daemon::host::hostnet::HostNet;
 use daemon::host::netlink::{Netlink, Veth};
 use daemon::host::sys::Namespace;
@@ -301,4 +304,41 @@ async fn an_incomplete_verification_is_retried_soon() {
     let begin = std::time::Instant::now();
     until("the limit holds again", shaped).await;
     assert!(begin.elapsed() < Duration::from_secs(15), "{:?}", begin.elapsed());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_limit_that_is_changed_just_after_its_repair_is_repaired_again() {
+    let node = Node::start().await;
+    let _controller = node.play_ovn_controller();
+    let (mut pod, namespace) = (routed_pod(1), new_namespace());
+    annotate(&mut pod, &[("ingress_rate", "20")]);
+    node.route_pod(&pod);
+    let request = request(&pod, &namespace, 1);
+    let name = names::host_nic(&request.container_id, "eth0");
+    node.plugger.add(&request).await.unwrap();
+    let mut keeper = QosReconciler::new(node.plugger.clone());
+    keeper.pass(true).await;
+    run(&node.namespace, &format!("tc qdisc del dev {name} root"));
+
+    // A repair is two commits. The rate changes between the second and the check of its result.
+    let commits = Arc::new(AtomicUsize::new(0));
+    let (count, host, port) = (commits.clone(), node.namespace.clone(), name.clone());
+    let interfere: FailpointHook = Arc::new(move |step| {
+        if step == "commit" && count.fetch_add(1, Ordering::Relaxed) == 1 {
+            let repaired = (0..600).any(|_| {
+                std::thread::sleep(Duration::from_millis(50));
+                run(&host, &format!("tc class show dev {port} classid 1:1")).contains("ceil 20Mbit")
+            });
+            assert!(repaired);
+            run(
+                &host,
+                &format!("tc class change dev {port} parent 1:fffe classid 1:1 htb rate 1mbit ceil 1mbit"),
+            );
+        }
+        false
+    });
+    dying(interfere, keeper.pass(true)).await;
+    assert!(commits.load(Ordering::Relaxed) >= 2);
+    keeper.pass(true).await;
+    assert_eq!(effect(&node, &name).unwrap().ingress, Enforcement::Htb);
 }

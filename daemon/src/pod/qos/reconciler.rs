@@ -22,6 +22,9 @@ const IGNORED: &str = "PodNetworkOptionIgnored";
 /// Weir only.
 const NODE_FAILED: &str = "NodeQoSUpdateFailed";
 const NOT_APPLIED: &str = "ovs-vswitchd has not applied the change yet";
+/// How often a lost limit is reinstalled before it counts as one that the kernel cannot enforce. A single failure does
+/// not show that: the limit may have been changed again between the repair and the check.
+const REINSTALLS: usize = 3;
 
 /// The QoS reconciler of a node.
 pub struct QosReconciler {
@@ -213,9 +216,12 @@ impl QosReconciler {
             return Err(NOT_APPLIED.to_owned());
         }
         let mut effect = check().await?;
-        let first = effect.without_lost(before, wanted);
-        // OVS can only reinstall limits on a device in the host namespace.
-        if place.link.is_some() && first != *wanted {
+        for _ in 0..REINSTALLS {
+            let first = effect.without_lost(before, wanted);
+            // OVS can only reinstall limits on a device in the host namespace.
+            if place.link.is_none() || first == *wanted {
+                break;
+            }
             plugger.reinstall(place.name, &first, wanted).await?;
             effect = check().await?;
         }
