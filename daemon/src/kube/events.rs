@@ -114,8 +114,15 @@ impl Recorder {
         self.enqueue(Occurrence { object, kind, reason, message, cluster_wide: true });
     }
 
-    fn enqueue(&self, occurrence: Occurrence) {
+    fn enqueue(&self, mut occurrence: Occurrence) {
         let Some(queue) = &self.queue else { return };
+        let (message, half) = (&occurrence.message, MESSAGE / 2);
+        let length = message.chars().count();
+        if length > MESSAGE {
+            // The end has the remedy.
+            occurrence.message =
+                message.chars().take(half).chain(['…']).chain(message.chars().skip(length - half)).collect();
+        }
         if queue.try_send(occurrence).is_err() {
             self.dropped.fetch_add(1, Ordering::Relaxed);
         }
@@ -129,6 +136,8 @@ impl Recorder {
 
 /// Source component of cluster-wide events.
 const COMPONENT: &str = "kube-ovn-cni";
+/// The most characters that are kept of a message. It may quote an annotation of 256 KiB, and thousands stay in memory.
+const MESSAGE: usize = 2048;
 /// Capacity of the send queue.
 const QUEUE: usize = 1024;
 /// Distinct events remembered for aggregation.
@@ -305,5 +314,16 @@ mod tests {
             recorder.record(ObjectRef::pod("n", "p", "u"), EventType::Normal, "R", "m".into());
         }
         assert_eq!(recorder.dropped(), 2);
+    }
+
+    #[test]
+    fn a_long_message_keeps_its_start_and_its_end() {
+        let (sender, mut queue) = mpsc::channel(1);
+        let recorder = Recorder { queue: Some(sender), dropped: Arc::default() };
+        let message = format!("annotation {}; correct it", "é".repeat(100_000));
+        recorder.record(ObjectRef::pod("web", "a", "u"), EventType::Warning, "R", message);
+        let message = queue.try_recv().unwrap().message;
+        assert!(message.capacity() < 10_000);
+        assert!(message.starts_with("annotation é") && message.ends_with("é; correct it"));
     }
 }

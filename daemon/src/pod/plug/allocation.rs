@@ -39,7 +39,9 @@ fn confirm(
     } else if !wanted.subnet.is_empty() && wanted.subnet != ip.subnet {
         "logical_switch"
     } else {
-        return Ok(DesiredInterface { subnet: ip.subnet.clone(), ..wanted.clone() });
+        // A migration skips duplicate address detection, which protects the hosts of an underlay network.
+        let migrating = wanted.migrating && ip.vm;
+        return Ok(DesiredInterface { subnet: ip.subnet.clone(), migrating, ..wanted.clone() });
     };
     Err(format!(
         "annotation {differing} differs from IP object {name}: it was copied from another pod or edited"
@@ -196,6 +198,25 @@ mod tests {
             ("db", None, &IpView { namespace: "prod".into(), ..ip() }),
         ] {
             assert!(refusal(name, vmi, &[], Some(ip)).contains("not allocated to this pod"), "{name} {ip:?}");
+        }
+    }
+
+    #[test]
+    fn only_a_virtual_machine_migrates() {
+        let subnet = SubnetView { cidr_block: "10.16.0.0/16".into(), ..SubnetView::default() };
+        let pod = PodView {
+            namespace: "web".into(),
+            name: "db".into(),
+            vmi: Some("db".into()),
+            ..PodView::default()
+        };
+        for key in ["kubevirt.io/migrationJobName", crds::keys::ACTIVATION_STRATEGY] {
+            let mut pod = annotated(&pod, "ovn", &ip(), &subnet);
+            pod.annotations.insert(key.into(), "x".into());
+            let Readiness::Ready(wanted) = readiness(&CniRequest::default(), &pod) else { panic!("{pod:?}") };
+            for vm in [false, true] {
+                assert_eq!(confirm(&wanted, &pod, Some(&IpView { vm, ..ip() })).unwrap().migrating, vm);
+            }
         }
     }
 }

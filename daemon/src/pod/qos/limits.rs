@@ -36,6 +36,9 @@ pub struct Limits {
 /// Highest rate in Mbit/s: the policing column's unit, kbit/s, has to fit the kernel's 32 bits.
 const MAX_RATE: f64 = 4_294_967.0;
 
+/// The most delayed packets of an interface. They take the node's memory, and do not count towards the pod's limit.
+const MAX_QUEUE: u32 = 10_000;
+
 /// Annotations that this module reads, by their last part.
 pub const KEYS: [&str; 8] =
     ["ingress_rate", "egress_rate", "ingress_burst", "egress_burst", "latency", "limit", "loss", "jitter"];
@@ -128,9 +131,7 @@ fn read_as<'a>(
     let delays = Discipline::Netem {
         latency: milliseconds("latency", get("latency"))?,
         jitter: milliseconds("jitter", get("jitter"))?,
-        // OVS and the kernel use 32 bits.
-        limit: number::<u32>("limit", get("limit"), "a number of packets up to 4294967295")?
-            .map_or(0, u64::from),
+        limit: queue_length(get("limit"), &mut limits.notes)?,
         loss: percent("loss", get("loss"))?,
     };
     let delays = match &delays {
@@ -204,6 +205,15 @@ fn burst(key: &'static str, text: Option<&str>, notes: &mut Vec<String>) -> Opti
             None
         }
     }
+}
+
+/// The length of the queue of delayed packets; 0 is the default.
+fn queue_length(text: Option<&str>, notes: &mut Vec<String>) -> Result<u64, Invalid> {
+    let packets: u32 = number("limit", text, "a number of packets up to 4294967295")?.unwrap_or_default();
+    if packets > MAX_QUEUE {
+        notes.push(format!("annotation limit is too large, {MAX_QUEUE} packets are used; correct it"));
+    }
+    Ok(packets.min(MAX_QUEUE).into())
 }
 
 /// Milliseconds as microseconds.

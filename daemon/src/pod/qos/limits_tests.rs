@@ -130,3 +130,11 @@ proptest! {
         let _ = read(|asked| (asked == KEYS[key]).then_some(text.as_str()));
     }
 }
+
+#[test]
+fn the_queue_of_a_delay_is_bounded() {
+    let limits = of(&[("latency", "4000000"), ("limit", "4294967295")]).unwrap();
+    assert!(matches!(limits.qos.discipline, Some(Discipline::Netem { limit: 10_000, .. })), "{limits:?}");
+    assert!(limits.notes[0].contains("annotation limit"));
+    assert!(of(&[("limit", "10000")]).unwrap().notes.is_empty());
+}
