@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use crds::keys::{BGP, VIRTUAL_MACHINE};
 use crds::net::{parse_dual_cidrs, parse_dual_ips};
-use crds::{Ip, IptablesEip, OvnEip, Subnet, SubnetSpec};
+use crds::{Ip, IptablesEip, OvnEip, Subnet, SubnetSpec, VpcNatGateway};
 use ipnet::IpNet;
 use k8s_openapi::api::core::v1::{Pod, Service};
 use kube::core::PartialObjectMeta;
@@ -14,8 +14,6 @@ use kube::{Resource, ResourceExt};
 
 use crate::flags::Flags;
 
-/// The annotation that names the VpcNatGateway of a pod.
-pub(crate) const NAT_GATEWAY: &str = "ovn.kubernetes.io/vpc_nat_gw";
 const DEFAULT_EXTERNAL_SUBNET: &str = "ovn-vpc-external-network";
 
 /// Prefixes and their next hops. `None` is the local address of each session.
@@ -27,6 +25,7 @@ pub(crate) struct Objects {
     pub(crate) ips: Vec<Arc<Ip>>,
     pub(crate) pods: Vec<Arc<PartialObjectMeta<Pod>>>,
     pub(crate) services: Vec<Arc<Service>>,
+    pub(crate) nat_gateways: Vec<Arc<VpcNatGateway>>,
     pub(crate) iptables_eips: Vec<Arc<IptablesEip>>,
     pub(crate) ovn_eips: Vec<Arc<OvnEip>>,
     /// The VPC whose NAT rules use an OvnEip.
@@ -60,19 +59,11 @@ struct Planner<'a> {
     flags: &'a Flags,
     objects: &'a Objects,
     networks: HashMap<String, Network>,
-    /// The addresses of NAT gateway pods, by `GATEWAY/SUBNET`.
-    gateways: HashMap<String, Vec<IpAddr>>,
     wanted: Wanted,
 }
 
 pub(crate) fn wanted(flags: &Flags, objects: &Objects) -> Wanted {
-    let mut planner = Planner {
-        flags,
-        objects,
-        networks: HashMap::new(),
-        gateways: HashMap::new(),
-        wanted: Wanted::default(),
-    };
+    let mut planner = Planner { flags, objects, networks: HashMap::new(), wanted: Wanted::default() };
     planner.subnets();
     planner.pods();
     planner.services();
@@ -167,11 +158,10 @@ impl Planner<'_> {
                 continue;
             };
             for &pod in pods.get(&(Some(ip.namespace.as_str()), ip.pod_name.as_str())).into_iter().flatten() {
-                let addresses = || addresses([&ip.ip_address]);
-                if let Some(gateway) = pod.annotations().get(NAT_GATEWAY) {
-                    let external = format!("{gateway}/{}", ip.subnet);
-                    self.gateways.entry(external).or_default().extend(addresses());
+                if ip.pod_type != "VirtualMachine" && pod.metadata.name.as_ref() != Some(&ip.pod_name) {
+                    continue;
                 }
+                let addresses = || addresses([&ip.ip_address]);
                 match self.policy(pod).or(inherited.filter(|_| routed)) {
                     None | Some(Policy::Off) => {}
                     Some(_) if !routed => {
@@ -196,14 +186,37 @@ impl Planner<'_> {
         }
     }
 
+    /// The IP objects of each NAT gateway's pod, unless it has replicas, which may be standing by. The pod is the one
+    /// that holds the `lanIp`, because any pod can copy its name, labels, annotations and owner.
+    fn gateway_ips(objects: &Objects) -> HashMap<String, Vec<&Ip>> {
+        let ips = || objects.ips.iter().map(Arc::as_ref);
+        let of_gateway = |gateway: &Arc<VpcNatGateway>| {
+            let spec = Some(&gateway.spec).filter(|spec| spec.replicas <= 1)?;
+            // After an edit, another pod may hold the address that the spec asks for.
+            let active = addresses([&gateway.status.lan_ip]);
+            let lan_ip =
+                addresses([&spec.lan_ip]).into_iter().find(|ip| active.is_empty() || active.contains(ip))?;
+            let holds = |ip: &&Ip| {
+                ip.spec.subnet == spec.subnet && addresses([&ip.spec.ip_address]).contains(&lan_ip)
+            };
+            let pod = &ips().find(holds)?.spec;
+            let own =
+                ips().filter(|ip| ip.spec.pod_name == pod.pod_name && ip.spec.namespace == pod.namespace);
+            Some((gateway.name_any(), own.collect()))
+        };
+        objects.nat_gateways.iter().filter_map(of_gateway).collect()
+    }
+
     fn eips(&mut self) {
+        let gateways = Self::gateway_ips(self.objects);
         for eip in &self.objects.iptables_eips {
             if self.is_announced(&**eip) && eip.status.ready {
                 let subnet = Some(eip.spec.external_subnet.as_str()).filter(|name| !name.is_empty());
                 let subnet = subnet.unwrap_or(DEFAULT_EXTERNAL_SUBNET);
-                let pods = self.gateways.get(&format!("{}/{subnet}", eip.spec.nat_gw_dp)).cloned();
+                let ips = gateways.get(&eip.spec.nat_gw_dp).into_iter().flatten();
+                let pod = addresses(ips.filter(|ip| ip.spec.subnet == subnet).map(|ip| &ip.spec.ip_address));
                 let own = addresses([&eip.status.ip, &eip.spec.v6_ip]);
-                self.through_owner(&**eip, &own, &pods.unwrap_or_default());
+                self.through_owner(&**eip, &own, &pod);
             }
         }
         for eip in &self.objects.ovn_eips {
@@ -229,7 +242,6 @@ impl Planner<'_> {
                 network.routed
                     && parse_dual_cidrs(&network.spec.cidr_block).is_ok_and(|it| it.contains(&address))
             });
-            // Of several replicas, any one may be standing by.
             let only = |hops: &[IpAddr]| {
                 let mut hops =
                     hops.iter().filter(|hop| hop.is_ipv4() == address.is_ipv4() && **hop != address);

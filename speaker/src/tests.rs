@@ -42,6 +42,11 @@ fn ip(pod: &str, subnet: &str, node: &str, address: &str) -> Arc<crds::Ip> {
     object(pod, "", json!({"spec": spec}))
 }
 
+fn nat_gateway(replicas: i32) -> Arc<crds::VpcNatGateway> {
+    let spec = json!({"subnet": "tenant", "lanIp": "10.0.0.2", "replicas": replicas});
+    object("gw", "", json!({"spec": spec, "status": {"lanIp": "10.0.0.2"}}))
+}
+
 /// The routes, then the problems.
 fn planned(more: &str, objects: &Objects) -> Vec<String> {
     let wanted = wanted(&flags(more), objects);
@@ -124,6 +129,7 @@ fn a_pod_follows_its_own_annotation_or_else_that_of_its_subnet() {
         )],
         ..Objects::default()
     };
+    Arc::make_mut(&mut objects.ips[1]).spec.pod_type = "VirtualMachine".into();
     for (name, bgp, subnet, node, address) in [
         ("a", "", "all", "n2", "10.1.0.2,fd00:1::2"),
         ("b", "false", "all", "n1", "10.1.0.3"),
@@ -185,11 +191,7 @@ fn an_eip_is_announced_through_its_owner() {
             subnet("external", "", json!({"cidrBlock": "192.0.2.0/24", "gateway": "192.0.2.1"})),
             subnet("tenant", "", json!({"cidrBlock": "10.0.0.0/24", "vpc": "red"})),
         ],
-        pods: vec![object(
-            "web/gw-0",
-            "",
-            json!({"metadata": {"annotations": {crate::routes::NAT_GATEWAY: "gw"}}}),
-        )],
+        nat_gateways: vec![nat_gateway(1)],
         ips: vec![ip("gw-0", "tenant", "n2", "10.0.0.2"), ip("gw-0", "external", "n2", "192.0.2.2")],
         iptables_eips: vec![
             iptables("a", "gw", "192.0.2.10", true),
@@ -213,11 +215,29 @@ fn an_eip_is_announced_through_its_owner() {
             "OvnEip e is not announced: no NAT rule uses it",
         ]
     );
-    objects.pods.push(object(
-        "web/gw-1",
-        "",
-        json!({"metadata": {"annotations": {crate::routes::NAT_GATEWAY: "gw"}}}),
-    ));
+    objects.nat_gateways = vec![nat_gateway(2)];
     objects.ips.push(ip("gw-1", "external", "n1", "192.0.2.4"));
     assert_eq!(planned("", &objects)[0], "192.0.2.10/32 via 192.0.2.1");
+}
+
+#[test]
+fn annotations_make_a_pod_neither_a_gateway_nor_another_pod() {
+    let forged = json!({crds::keys::VPC_NAT_GW: "gw", crds::keys::VIRTUAL_MACHINE: "other"});
+    let eip = json!({
+        "spec": {"natGwDp": "gw", "externalSubnet": "external"}, "status": {"ready": true, "ip": "192.0.2.10"},
+    });
+    let objects = Objects {
+        subnets: vec![subnet("external", "", json!({"cidrBlock": "192.0.2.0/24", "gateway": "192.0.2.1"}))],
+        pods: vec![object("web/forger", "true", json!({"metadata": {"annotations": forged}}))],
+        ips: vec![
+            ip("gw-0", "tenant", "n1", "10.0.0.2"),
+            ip("forger", "another-tenant", "n1", "10.0.0.2"),
+            ip("forger", "external", "n1", "192.0.2.5"),
+            ip("other", "external", "n1", "2001:db8::6"),
+        ],
+        nat_gateways: vec![nat_gateway(1)],
+        iptables_eips: vec![object("a", "true", eip)],
+        ..Objects::default()
+    };
+    assert_eq!(planned("", &objects), ["192.0.2.5/32", "192.0.2.10/32 via 192.0.2.1"]);
 }

@@ -18,7 +18,7 @@ use serde::de::DeserializeOwned;
 use tokio::sync::Notify;
 
 use crate::flags::Flags;
-use crate::routes::{NAT_GATEWAY, Objects};
+use crate::routes::Objects;
 
 const TIMEOUTS: Timeouts = Timeouts {
     connect: Duration::from_secs(3),
@@ -35,6 +35,7 @@ pub(crate) struct Watches {
     ips: Store<crds::Ip>,
     pods: Store<PartialObjectMeta<Pod>>,
     services: Option<Store<Service>>,
+    nat_gateways: Store<crds::VpcNatGateway>,
     iptables_eips: Store<crds::IptablesEip>,
     ovn_eips: Store<crds::OvnEip>,
     fips: Store<crds::OvnFip>,
@@ -58,6 +59,7 @@ impl Watches {
             ips: watch(&client, &changed).await?,
             pods: watch(&client, &changed).await?,
             services: if flags.announce_cluster_ip { Some(watch(&client, &changed).await?) } else { None },
+            nat_gateways: watch(&client, &changed).await?,
             iptables_eips: watch(&client, &changed).await?,
             ovn_eips: watch(&client, &changed).await?,
             fips: watch(&client, &changed).await?,
@@ -82,6 +84,7 @@ impl Watches {
             ips: self.ips.state(),
             pods: self.pods.state(),
             services: self.services.as_ref().map(Store::state).unwrap_or_default(),
+            nat_gateways: self.nat_gateways.state(),
             iptables_eips: self.iptables_eips.state(),
             ovn_eips: self.ovn_eips.state(),
             eip_vpcs: uses.into_iter().filter(|(_, vpc)| !vpc.is_empty()).collect(),
@@ -110,6 +113,6 @@ where
 fn trim(metadata: &mut ObjectMeta) {
     let ObjectMeta { name, namespace, annotations, .. } = std::mem::take(metadata);
     let kept = annotations.into_iter().flatten();
-    let kept = kept.filter(|(key, _)| [BGP, VIRTUAL_MACHINE, NAT_GATEWAY].contains(&key.as_str()));
+    let kept = kept.filter(|(key, _)| [BGP, VIRTUAL_MACHINE].contains(&key.as_str()));
     *metadata = ObjectMeta { name, namespace, annotations: Some(kept.collect()), ..ObjectMeta::default() };
 }
