@@ -357,3 +357,97 @@ async fn rules_outlive_the_daemon_return_when_deleted_and_go_with_the_flag() {
     let (cleaned, output) = machine.run_daemon("--cleanup");
     assert!(cleaned && !has_tables(), "{output}");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_slice_of_names_has_no_endpoints() {
+    let (machine, _daemon) = start().await;
+    let [v4, _] = &FAMILIES;
+    machine.api.put("endpointslices", slice("web", "FQDN", &[endpoint("10.16.0.1", "n1")]));
+    v4.endpoints(&machine, &[]);
+    wait_error(&machine, &machine.namespace, (v4.cluster_ip, 80), ConnectionRefused).await;
+}
+
+/// Answers like a backend called `host`.
+fn serve_host(namespace: &Namespace, port: u16) {
+    let listener = namespace.run(move || std::net::TcpListener::bind(("::", port)).unwrap()).unwrap();
+    std::thread::spawn(move || {
+        for mut stream in listener.incoming().flatten() {
+            let _ = std::io::Write::write_all(&mut stream, b"host client");
+        }
+    });
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_service_takes_the_reserved_ports_of_a_node() {
+    let (machine, _daemon) = start().await;
+    let (node, outside, [v4, v6]) = (&machine.namespace, &machine.underlay, &FAMILIES);
+    let mut api = slice("kubernetes", "IPv4", &[endpoint(v4.node, "")]);
+    api["metadata"]["namespace"] = json!("default");
+    api["metadata"]["name"] = json!("kubernetes");
+    api["ports"] = json!([{"port": 8443}]);
+    machine.api.put("endpointslices", api);
+    let status = json!({"status": {"loadBalancer": {"ingress": [{"ip": v6.node}]}}});
+    machine.api.edit("services", "web", "web", &status);
+    for port in [8443, 6443, 10250, 6642] {
+        serve_host(node, port);
+        let ports = json!([{"name": "tcp", "port": port}, {"name": "udp", "protocol": "UDP", "port": 6081}]);
+        edit(&machine, json!({"externalIPs": [v4.node, v4.external, v4.outside], "ports": ports}));
+        wait_backends(&machine, outside, (v4.external, port), &[v4.local, v4.remote]).await;
+        for from in [node, outside] {
+            assert_eq!(ask(from, (v4.node, port)).unwrap().0, "host", "{port}");
+            assert_eq!(ask(from, (v6.node, port)).unwrap().0 == "host", port != 8443, "{port}");
+        }
+    }
+    let rules = sh(node, "nft list map ip weir-services services");
+    assert!(rules.contains("192.0.2.6 . udp . 6081") && !rules.contains("10.9.0.11 . udp"), "{rules}");
+    let named = |event: &Value| {
+        event["reason"] == "ServicePortReserved" && event["message"].to_string().contains("[fd09::11]:6642")
+    };
+    until(&machine, "the event", async || machine.api.events().iter().any(named)).await;
+
+    // An address that becomes a node's is taken from the Service, and returned afterwards.
+    serve_host(outside, 6642);
+    let addresses = json!([{"type": "InternalIP", "address": v4.outside}]);
+    machine.api.put("nodes", json!({"metadata": {"name": "n2"}, "status": {"addresses": addresses}}));
+    wait_backends(&machine, node, (v4.outside, 6642), &["host"]).await;
+    machine.api.delete("nodes", "", "n2");
+    wait_backends(&machine, node, (v4.outside, 6642), &[v4.local, v4.remote]).await;
+    assert!(!machine.log().contains("rewriting"), "{}", machine.log());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn iptables_rules_of_kube_proxy_do_not_translate_reserved_ports() {
+    let (machine, _daemon) = start().await;
+    let (node, outside, [v4, _]) = (&machine.namespace, &machine.underlay, &FAMILIES);
+    sh(
+        node,
+        "iptables -t nat -N KUBE-SERVICES
+         iptables -t nat -A KUBE-SERVICES -d 10.9.0.11 -p tcp -j DNAT --to-destination 10.16.0.5:8080
+         for chain in PREROUTING OUTPUT; do iptables -t nat -I $chain -j KUBE-SERVICES; done",
+    );
+    for (port, backend) in [(7000, v4.local), (6642, "host"), (10250, "host")] {
+        serve_host(node, port);
+        for from in [node, outside] {
+            wait_backends(&machine, from, (v4.node, port), &[backend]).await;
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_older_service_keeps_an_external_ip() {
+    let (machine, _daemon) = start().await;
+    let [v4, _] = &FAMILIES;
+    machine.api.edit(
+        "services",
+        "web",
+        "web",
+        &json!({"metadata": {"creationTimestamp": "2025-01-01T00:00:00Z"}}),
+    );
+    let mut newer = service("newer", &["10.96.0.6"]);
+    newer["metadata"]["creationTimestamp"] = json!("2025-01-02T00:00:00Z");
+    newer["spec"]["externalIPs"] = json!([v4.external]);
+    machine.api.put("services", newer);
+    machine.api.put("endpointslices", slice("newer", "IPv4", &[endpoint("10.16.0.1", "n1")]));
+    wait_backends(&machine, &machine.namespace, ("10.96.0.6", 80), &["10.16.0.1"]).await;
+    wait_backends(&machine, &machine.underlay, (v4.external, 80), &[v4.local, v4.remote]).await;
+}

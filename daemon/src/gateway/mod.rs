@@ -35,3 +35,6 @@ pub use state::{FamilyRules, HostChanges, HostState, Observed};
 
 #[doc(hidden)]
 pub use crate::compat::in_gateway::*;
+
+/// The kubelet's usual port.
+pub(crate) const KUBELET_PORT: u16 = 10250;

@@ -17,7 +17,7 @@ use super::matches::{
     not_from, not_to, reject, rule, set_mark, to,
 };
 use super::sets::{overlay, policy_sets};
-use super::{obsolete, probes};
+use super::{KUBELET_PORT, obsolete, probes};
 use crate::host::firewall::{DesiredTable, Family, Jump, Rule, Table};
 
 /// `-m multiport` takes fifteen ports; a range counts twice.
@@ -83,15 +83,17 @@ fn nat(inputs: &Inputs, family: Family, names: &Names) -> DesiredTable {
     let random = if inputs.config.random_fully { " --random-fully" } else { "" };
     let mut chains = BTreeMap::from([
         ("OVN-PREROUTING".to_owned(), nat_prerouting(inputs, family, names)),
+        ("OVN-OUTPUT".to_owned(), untranslated(inputs, names)),
         ("OVN-POSTROUTING".to_owned(), nat_postrouting(inputs, family, names, random)),
         ("OVN-MASQUERADE".to_owned(), vec![Rule::new(CLEAR), Rule::new(format!("-j MASQUERADE{random}"))]),
     ]);
     nat_policy(inputs, family, &mut chains);
     let prerouting =
         Jump { before: Some("KUBE-SERVICES".into()), ..jump("PREROUTING", "OVN-PREROUTING", "prerouting") };
+    let output = Jump { before: Some("KUBE-SERVICES".into()), ..jump("OUTPUT", "OVN-OUTPUT", "output") };
     DesiredTable {
         chains,
-        jumps: vec![prerouting, jump("POSTROUTING", "OVN-POSTROUTING", "postrouting")],
+        jumps: vec![prerouting, output, jump("POSTROUTING", "OVN-POSTROUTING", "postrouting")],
         retired: BTreeSet::from(["OVN-NAT-PSUBNET-*".to_owned()]),
         obsolete: obsolete::of(Table::Nat, family, names),
     }
@@ -121,6 +123,23 @@ fn nat_prerouting(inputs: &Inputs, family: Family, names: &Names) -> Vec<Rule> {
                 rules.push(rule(&[&protocol, "-m addrtype --dst-type LOCAL", &port, &set_mark(LOCAL_ONLY)]));
                 rules.push(rule(&[&protocol, &from(&names.other_node), &port, &set_mark(MASQUERADE)]));
             }
+        }
+    }
+    rules.extend(untranslated(inputs, names));
+    rules
+}
+
+/// Keeps later DNAT rules, for `externalIPs` and host ports, from taking the blocked ports and the kubelet's of any node.
+fn untranslated(inputs: &Inputs, names: &Names) -> Vec<Rule> {
+    let tcp = [inputs.config.refused_tcp.as_slice(), &[(KUBELET_PORT, KUBELET_PORT)]].concat();
+    // With IPVS, ClusterIPs are local too.
+    let own = format!("-m addrtype --dst-type LOCAL {}", not_to(&names.services));
+    let nodes = [own, to(&names.other_node_addr)];
+    let mut rules = Vec::new();
+    for (protocol, ports) in [("tcp", &tcp), ("udp", &inputs.config.refused_udp)] {
+        for list in port_lists(ports) {
+            let ports = format!("-p {protocol} -m multiport --dports {list}");
+            rules.extend(nodes.iter().map(|node| rule(&[&ports, node, "-j ACCEPT"])));
         }
     }
     rules

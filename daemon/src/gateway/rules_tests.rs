@@ -219,9 +219,9 @@ fn policies_count_only_where_sources_are_translated() {
         let set = sets::wanted(inputs)["ovn40subnets-nat-policy"].entries.len();
         (chains["OVN-NAT-POLICY"].len(), chains.len(), set)
     };
-    assert_eq!(policy(&inputs), (1, 5, 1));
+    assert_eq!(policy(&inputs), (1, 6, 1));
     inputs.subnets[3].nat_outgoing = false;
-    assert_eq!(policy(&inputs), (0, 4, 0));
+    assert_eq!(policy(&inputs), (0, 5, 0));
     assert!(!sets::wanted(&inputs).keys().any(|name| name.contains("natpr-")));
 }
 

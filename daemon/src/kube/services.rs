@@ -37,6 +37,7 @@ pub(crate) struct Port {
 /// A Service. One that is headless or an ExternalName has no ClusterIPs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ProxiedService {
+    pub(crate) uid: Box<str>,
     /// Creation time in seconds since the Unix epoch.
     pub(crate) created: i64,
     pub(crate) cluster_ips: Box<[IpAddr]>,
@@ -110,6 +111,7 @@ impl ProxiedService {
         let ranges = list(spec, "/loadBalancerSourceRanges");
         let timeout = spec["sessionAffinityConfig"]["clientIP"]["timeoutSeconds"].as_u64();
         Ok(Self {
+            uid: text(value, "/metadata/uid").into(),
             created: text(value, "/metadata/creationTimestamp").parse().map_or(0, jiff::Timestamp::as_second),
             cluster_ips: parsed(list(spec, "/clusterIPs")),
             external_ips: parsed(list(spec, "/externalIPs")),
@@ -128,11 +130,13 @@ impl ProxiedService {
 impl EndpointSlice {
     pub(super) fn project(value: &Value) -> Result<Self, String> {
         named(value)?;
+        // A name can look like an address, even one that the API server forbids as an endpoint.
+        let has_ips = value["addressType"] == "IPv4" || value["addressType"] == "IPv6";
         let endpoint = |endpoint: &Value| {
             let conditions = &endpoint["conditions"];
             let ready = conditions["ready"] != false;
             let usable = ready || (conditions["serving"] != false && conditions["terminating"] == true);
-            let ip = text(endpoint, "/addresses/0").parse().ok().filter(|_| usable)?;
+            let ip = text(endpoint, "/addresses/0").parse().ok().filter(|_| has_ips && usable)?;
             Some(Endpoint { ip, ready, node: text(endpoint, "/nodeName").into() })
         };
         Ok(Self {

@@ -6,10 +6,12 @@
 mod flows;
 mod frontend;
 mod health;
+mod reserved;
 mod ruleset;
 mod state;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,8 +19,9 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
-use self::frontend::Node;
+use self::frontend::{Address, Node};
 use self::health::Health;
+use self::reserved::Reserved;
 use self::ruleset::{Ruleset, TABLE};
 use self::state::State;
 use crate::base::flags::Flags;
@@ -26,6 +29,7 @@ use crate::host::firewall::{Result, Tools};
 use crate::host::sys::trim_heap;
 use crate::kube::services::ProxyWatches;
 use crate::kube::{Cluster, EventType, ObjectRef, Recorder, Subscriptions};
+use crate::ovs::Ovs;
 
 const FAMILIES: [&str; 2] = ["ip", "ip6"];
 /// How often the tables are checked for having been flushed or deleted.
@@ -43,6 +47,18 @@ pub async fn run(
     recorder: Recorder,
     cancel: CancellationToken,
 ) {
+    run_with(flags, client, cluster, None, recorder, cancel).await;
+}
+
+/// Like [`run`], but also reserves ports on the tunnel addresses that `ovs` knows.
+pub(crate) async fn run_with(
+    flags: Arc<Flags>,
+    client: kube::Client,
+    cluster: Arc<Cluster>,
+    ovs: Option<Ovs>,
+    recorder: Recorder,
+    cancel: CancellationToken,
+) {
     if !flags.kube_proxy_replacement {
         if let Err(error) = remove().await {
             tracing::warn!(%error, "failed to remove the rules of the kube-proxy replacement");
@@ -52,8 +68,16 @@ pub async fn run(
     let (node, watches) = (flags.node_name(), ProxyWatches::new());
     let ((health, reported), (flows, changed_flows)) =
         (watch::channel(Health::default()), mpsc::unbounded_channel());
-    let proxy =
-        Proxy { node: &node, watches: &watches, cluster: &cluster, recorder: &recorder, health, flows };
+    let proxy = Proxy {
+        flags: &flags,
+        ovs,
+        node: &node,
+        watches: &watches,
+        cluster: &cluster,
+        recorder: &recorder,
+        health,
+        flows,
+    };
     tokio::select! {
         () = watches.follow(&client, &node, &cancel) => {}
         () = proxy.run() => {}
@@ -97,6 +121,8 @@ struct Applied {
 }
 
 struct Proxy<'a> {
+    flags: &'a Flags,
+    ovs: Option<Ovs>,
     node: &'a str,
     watches: &'a ProxyWatches,
     cluster: &'a Cluster,
@@ -114,6 +140,7 @@ impl Proxy<'_> {
             .and(node.subscribe())
             .and(self.cluster.nodes.subscribe());
         let (mut applied, mut failing) = (None::<Applied>, false);
+        let mut refused = BTreeMap::new();
         loop {
             objects.mark_unchanged();
             // A partial list would remove Services that an earlier run still serves.
@@ -128,7 +155,15 @@ impl Proxy<'_> {
                     std::mem::replace(health, new) != *health
                 });
                 match result {
-                    Ok(new) => (applied, failing) = (Some(new), false),
+                    Ok(new) => {
+                        for (key, claim @ (uid, address)) in &new.state.refused {
+                            if refused.get(key) != Some(claim) {
+                                self.report_reserved(ObjectRef::service(&key.0, &key.1, uid), address);
+                            }
+                        }
+                        refused.clone_from(&new.state.refused);
+                        (applied, failing) = (Some(new), false);
+                    }
                     Err(error) => {
                         if !std::mem::replace(&mut failing, true) {
                             self.report(&error.to_string());
@@ -145,6 +180,15 @@ impl Proxy<'_> {
                 () = sleep_until(check.unwrap_or(now + CHECK)) => {}
             }
         }
+    }
+
+    fn report_reserved(&self, service: ObjectRef, address: &Address) {
+        let message = format!(
+            "{} is not served, because that port of a node is reserved for OVN or Kubernetes. Use another port, \
+             external IP or load balancer address",
+            SocketAddr::new(address.ip, address.port)
+        );
+        self.recorder.record_once(service, EventType::Warning, "ServicePortReserved", message);
     }
 
     fn report(&self, error: &str) {
@@ -166,11 +210,13 @@ impl Proxy<'_> {
     async fn sync(&self, applied: Option<Applied>, node: Node) -> Result<Applied> {
         let (services, slices) = (self.watches.services.get(), self.watches.slices.get());
         let peers = self.cluster.nodes.get().objects;
+        let reserved = Reserved::new(self.flags, &node, &peers, &slices, self.ovs.as_ref());
         let families: BTreeSet<&str> = node.addresses.iter().copied().map(ruleset::family).collect();
         // Only the old state knows the frontends that are gone.
         let mut changed_flows = flows::Backends::new();
         if let Some(mut applied) = applied {
-            let before = applied.state.update(services.clone(), slices.clone(), peers.clone());
+            let before =
+                applied.state.update(services.clone(), slices.clone(), peers.clone(), reserved.clone());
             changed_flows = flows::changed(&before, &applied.state);
             if applied.state.node == node && applied.written.elapsed() < REWRITE {
                 match apply(&applied.ruleset.changes(&before, &applied.state)).await {
@@ -187,7 +233,7 @@ impl Proxy<'_> {
             }
         }
         let (mut state, mut ruleset) = (State::new(node), Ruleset::default());
-        let before = state.update(services, slices, peers);
+        let before = state.update(services, slices, peers, reserved);
         changed_flows.extend(flows::changed(&before, &state));
         rewrite(&families, &state.node, ruleset.changes(&before, &state)).await?;
         let _ = self.flows.send(changed_flows);

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use super::frontend::{self, Address, Frontend, Kind, Node, Peers};
+use super::reserved::Reserved;
 use crate::kube::services::{EndpointSlice, Protocol, ProxiedService};
 use crate::kube::{PodKey as Key, Snapshot};
 
@@ -24,6 +25,9 @@ pub(super) type HealthPorts = BTreeMap<u16, (Key, usize)>;
 pub(super) struct State {
     pub(super) node: Node,
     pub(super) health_ports: HealthPorts,
+    /// The UID and the first reserved address of each Service that claims any.
+    pub(super) refused: BTreeMap<Key, (Box<str>, Address)>,
+    reserved: Reserved,
     services: Objects<ProxiedService>,
     slices: Objects<EndpointSlice>,
     peers: Peers,
@@ -40,6 +44,8 @@ impl State {
         Self {
             node,
             health_ports: BTreeMap::new(),
+            refused: BTreeMap::new(),
+            reserved: Reserved::default(),
             services: Arc::default(),
             slices: Arc::default(),
             peers: Arc::default(),
@@ -64,6 +70,7 @@ impl State {
         services: Snapshot<ProxiedService>,
         slices: Snapshot<EndpointSlice>,
         peers: Peers,
+        reserved: Reserved,
     ) -> Before {
         let old_services = std::mem::replace(&mut self.services, services.objects);
         let old_slices = std::mem::replace(&mut self.slices, slices.objects);
@@ -75,6 +82,13 @@ impl State {
                     .filter(|(_, service)| service.external_local)
                     .map(|(key, _)| key.clone()),
             );
+        }
+        if std::mem::replace(&mut self.reserved, reserved) != self.reserved {
+            let external = self
+                .services
+                .iter()
+                .filter(|(_, it)| !it.external_ips.is_empty() || !it.ingress_ips.is_empty());
+            dirty.extend(external.map(|(key, _)| key.clone()));
         }
         for key in changed(&old_slices, &self.slices) {
             let service = |slice: &Arc<EndpointSlice>| (key.0.clone(), Arc::from(&*slice.service));
@@ -113,6 +127,7 @@ impl State {
             users.retain(|(user, _)| user != key);
             self.users.extend((!users.is_empty()).then_some((address, users)));
         }
+        self.refused.remove(key);
         let owns = |port: &u16| self.health_ports.get(port).is_some_and(|(owner, _)| owner == key);
         if let Some(port) = service.health_port.filter(owns) {
             self.health_ports.remove(&port);
@@ -135,6 +150,10 @@ impl State {
         for (address, frontend) in
             frontend::frontends(service, &slices, &self.node).into_iter().chain(on_peers)
         {
+            if self.reserved.forbids(address, frontend.kind) {
+                self.refused.entry(key.clone()).or_insert_with(|| (service.uid.clone(), address));
+                continue;
+            }
             self.remember(address, frontend.kind, before);
             let users = self.users.entry(address).or_insert_with(|| Vec::with_capacity(1));
             users.push((key.clone(), frontend));

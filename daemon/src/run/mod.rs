@@ -118,7 +118,14 @@ pub async fn run(flags: Flags) -> anyhow::Result<()> {
     tasks.keep("drift listener", drift::listen(host.clone(), changes.clone()));
     tasks.keep(
         "Service proxy",
-        proxy::run(flags.clone(), kube.clone(), cluster.clone(), recorder.clone(), cancel.clone()),
+        proxy::run_with(
+            flags.clone(),
+            kube.clone(),
+            cluster.clone(),
+            Some(ovs.clone()),
+            recorder.clone(),
+            cancel.clone(),
+        ),
     );
 
     let inputs = Inputs {
