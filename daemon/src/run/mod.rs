@@ -151,6 +151,7 @@ pub async fn run(flags: Flags) -> anyhow::Result<()> {
     );
     plugger.lookup = Some(PodLookup::new(kube.clone()));
     plugger.detect_conflicts = flags.enable_arp_detect_ip_conflict;
+    plugger.probe_proxy = flags.enable_tproxy.then(|| flags.clone());
     let plugger = Arc::new(plugger);
     let (applied_sender, host_applied) = watch::channel(false);
     let (daemons_told, daemons) = watch::channel(daemons::Daemons::default());

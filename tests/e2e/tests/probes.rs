@@ -14,7 +14,9 @@ fn probes_reach_the_right_pod_in_vpcs_with_the_same_addresses() -> Result<()> {
     let (lab, family) = (&cluster.lab, cluster.lab.plan.family);
     let mut made = Made::new(&cluster);
     let namespace = Namespace::create(&cluster, "probes")?;
-    for (vpc, subnet) in [("probe-vpc-1", "probe-red"), ("probe-vpc-2", "probe-blue")] {
+    for (vpc, subnet) in
+        [("probe-vpc-1", "probe-red"), ("probe-vpc-2", "probe-blue"), ("probe-vpc-3", "probe-green")]
+    {
         made.vpc(vpc, json!({}))?;
         made.subnet(
             subnet,
@@ -48,7 +50,6 @@ fn probes_reach_the_right_pod_in_vpcs_with_the_same_addresses() -> Result<()> {
         pod("red", "probe-red", 10, get("/red")),
         pod("blue", "probe-blue", 10, get("/blue")),
         pod("equal-red", "probe-red", 11, get("/all")),
-        pod("equal-blue", "probe-blue", 11, get("/all")),
         pod("open", "probe-red", 12, json!({"tcpSocket": {"port": "http"}})),
         pod("closed", "probe-blue", 12, json!({"tcpSocket": {"port": 8081}})),
     ])?;
@@ -67,10 +68,16 @@ fn probes_reach_the_right_pod_in_vpcs_with_the_same_addresses() -> Result<()> {
         let events = api::list(lab, &format!("/api/v1/namespaces/probes/events?{selector}"))?;
         Ok(events.iter().any(|event| api::text(event, "/message").contains(text)))
     };
+    ready(&["blue", "equal-red", "open", "red"])?;
+    // These are newer than the pods whose addresses they have. The probe of `hook` is the hook of `open`.
+    namespace.apply(&[
+        pod("equal-blue", "probe-blue", 11, get("/all")),
+        pod("hook", "probe-green", 12, get("/open")),
+    ])?;
     ready(&["blue", "equal-blue", "equal-red", "open", "red"])?;
     for (pod, reason, text) in [
         ("closed", "Unhealthy", "8081: connect: connection refused"),
-        ("equal-red", "ProbeConflict", ":8080"),
+        ("hook", "ProbeConflict", "cannot start"),
         ("equal-blue", "ProbeConflict", ":8080"),
     ] {
         eventually(&format!("{reason} of {pod}"), || {
@@ -80,9 +87,14 @@ fn probes_reach_the_right_pod_in_vpcs_with_the_same_addresses() -> Result<()> {
     }
     ensure!(!has_event("red", "ProbeConflict", "")? && !has_event("blue", "FailedPostStartHook", "")?);
 
-    for (pod, file) in [("blue", "/www/blue"), ("equal-blue", "/www/all")] {
+    for (pod, file) in [("equal-blue", "/www/all"), ("blue", "/www/blue")] {
         cluster.kubectl(&["-n", "probes", "exec", pod, "-c", "server", "--", "rm", file])?;
     }
+    ready(&["equal-blue", "equal-red", "open", "red"])?;
+    ensure!(
+        !has_event("equal-red", "ProbeConflict", "")? && !has_event("equal-red", "Unhealthy", "Readiness")?
+    );
+    cluster.kubectl(&["-n", "probes", "exec", "equal-red", "-c", "server", "--", "rm", "/www/all"])?;
     ready(&["open", "red"])?;
     namespace.delete_pods(true)
 }

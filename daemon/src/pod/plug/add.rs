@@ -12,11 +12,12 @@ use super::desired::{DesiredInterface, NicKind};
 use super::error::{PlugError, Stage};
 use super::target::{Target, physical_network};
 use super::waits::unwanted;
-use super::{Plugger, names};
+use super::{ATTACHED, Plugger, names};
 use crate::host::netlink::Link;
 use crate::host::sys::Namespace;
 use crate::kube::{EventType, ObjectRef};
 use crate::ovs::{Interface, View};
+use crate::pod::probes;
 
 /// What this call created and must roll back on failure.
 #[derive(Debug, Default)]
@@ -169,6 +170,13 @@ impl Plugger {
         target.has_its_gateways()?;
         let namespace = self.open_namespace(request)?;
         target.namespace = namespace.identity();
+        target.attached = match &existing {
+            Some(existing) => existing.external_id(ATTACHED).map(str::to_owned),
+            None => Some(jiff::Timestamp::now().as_microsecond().to_string()),
+        };
+        let new_pod = self.pod(request).filter(|_| existing.is_none());
+        let admit = || new_pod.as_ref().map_or(Ok(()), |pod| probes::admit(self, pod, &wanted));
+        admit()?;
         let mut made = Made::default();
         match existing {
             Some(existing) => target.take_port(existing.name()),
@@ -196,7 +204,8 @@ impl Plugger {
             Ok(_) => self.plug(&target, &namespace, &mut made, abandoned, &mut phase).await,
             Err(error) => Err(error.clone()),
         };
-        match plugged {
+        // Another pod may have been attached meanwhile.
+        match plugged.and_then(|plugged| admit().map(|()| plugged)) {
             Ok((mtu, routes, host)) => {
                 self.remember(&target);
                 let answer = answer(&wanted, &wanted.if_name, i64::from(mtu), routes);

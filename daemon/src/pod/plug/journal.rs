@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use ovsdb::Operation;
 
 use super::origin::{Origin, request_from};
-use super::{NETNS_ID, names};
+use super::{ATTACHED, NETNS_ID, names};
 use crate::ovs::{PlanError, PortSpec, View, plan};
 
 /// The key prefix; the port name follows.
@@ -60,6 +60,7 @@ pub(super) fn all(view: &View) -> impl Iterator<Item = Entry> {
         let origin = Origin {
             request: request_from(|key| external_ids.get(key).cloned())?,
             namespace: external_ids.get(NETNS_ID).cloned(),
+            attached: external_ids.get(ATTACHED).cloned(),
             internal: external_ids.get(KIND).is_some_and(|kind| kind == "internal"),
             // Absent in entries of older versions.
             limits: external_ids

@@ -45,6 +45,7 @@ pub(crate) use del::without_port;
 pub use error::{PlugError, Stage};
 pub use locks::Locks;
 
+use crate::base::flags::Flags;
 use crate::host::hostnet::HostNet;
 use crate::kube::{Cluster, PodLookup, Recorder};
 use crate::ovs::Ovs;
@@ -150,6 +151,8 @@ pub struct Plugger {
     /// Limits concurrent ADDs: each costs sockets, buffers and briefly a thread, and hundreds of pods may start at
     /// once.
     pub at_once: tokio::sync::Semaphore,
+    /// The daemon's flags, if the probe proxy is on.
+    pub(crate) probe_proxy: Option<Arc<Flags>>,
     /// Deletes links.
     pub(crate) reaper: reaper::Reaper,
     /// One call per container.
@@ -203,6 +206,7 @@ impl Plugger {
             detect_conflicts: true,
             prepared: prepared::Prepared::default(),
             at_once: tokio::sync::Semaphore::new(AT_ONCE),
+            probe_proxy: None,
             reaper: reaper::Reaper::default(),
             locks,
             limits: crate::pod::qos::QosStatus::default(),
@@ -228,6 +232,8 @@ impl Plugger {
 pub const NETNS: &str = "pod_netns";
 /// External id that identifies that namespace if the path is reused (Weir only).
 pub const NETNS_ID: &str = "netns_id";
+/// External id that holds the time of the interface's first ADD, in microseconds since the Unix epoch (Weir only).
+pub(crate) const ATTACHED: &str = "attached_at";
 /// External id that holds the pod's UID (Weir only).
 pub const POD_UID: &str = "pod_uid";
 /// External id that holds the container id (Weir only).

@@ -3,7 +3,7 @@
 use cni::api::{CniRequest, PLUGIN_TYPE};
 
 use super::sandbox::{self, Absent};
-use super::{CONTAINER_ID, IF_NAME, NETNS, NETNS_ID, NETWORK, POD_UID, PROVIDER, ROUTES};
+use super::{ATTACHED, CONTAINER_ID, IF_NAME, NETNS, NETNS_ID, NETWORK, POD_UID, PROVIDER, ROUTES};
 use crate::host::sys::Namespace;
 use crate::ovs::{Interface, PortQos, PortSpec, View, qos};
 
@@ -14,6 +14,8 @@ pub(super) struct Origin {
     pub(super) request: CniRequest,
     /// The identity of its namespace, if recorded.
     pub(super) namespace: Option<String>,
+    /// When it was attached, if recorded.
+    pub(super) attached: Option<String>,
     /// The device is made by ovs-vswitchd.
     pub(super) internal: bool,
     /// The limits in its rows, used if the annotations are invalid.
@@ -26,6 +28,7 @@ impl Origin {
         Some(Self {
             request: request_of(interface)?,
             namespace: interface.external_id(NETNS_ID).map(str::to_owned),
+            attached: interface.external_id(ATTACHED).map(str::to_owned),
             internal: interface.kind() == "internal",
             limits: qos::of(view, interface.name()),
         })
@@ -36,6 +39,7 @@ impl Origin {
         Self {
             request: request.clone(),
             namespace: spec.external_ids.get(NETNS_ID).cloned(),
+            attached: spec.external_ids.get(ATTACHED).cloned(),
             internal: spec.kind == "internal",
             limits: spec.qos.clone().unwrap_or_default(),
         }

@@ -10,7 +10,8 @@ use super::desired::NicKind;
 use super::error::PlugError;
 use super::target::Target;
 use super::{
-    CONTAINER_ID, IF_NAME, NETNS, NETNS_ID, NETWORK, POD_UID, PROVIDER, Plugger, ROUTES, journal, names,
+    ATTACHED, CONTAINER_ID, IF_NAME, NETNS, NETNS_ID, NETWORK, POD_UID, PROVIDER, Plugger, ROUTES, journal,
+    names,
 };
 use crate::ovs::{BR_INT, Installed, PortSpec, View, plan};
 
@@ -33,6 +34,7 @@ pub(super) fn spec(target: &Target<'_>) -> PortSpec {
             (IF_NAME.to_owned(), wanted.if_name.clone()),
         ]);
         ids.extend(target.namespace.clone().map(|id| (NETNS_ID.to_owned(), id)));
+        ids.extend(target.attached.clone().map(|time| (ATTACHED.to_owned(), time)));
     }
     let mut absent = Vec::new();
     let mut optional = |key: &str, value: Option<String>| match value {

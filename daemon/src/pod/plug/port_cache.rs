@@ -7,11 +7,11 @@ use cni::api::CniRequest;
 use ovsdb::Uuid;
 
 use super::origin::Origin;
-use super::{CONTAINER_ID, IF_NAME, NETNS, NETNS_ID, NETWORK, POD_UID, PROVIDER, ROUTES};
+use super::{ATTACHED, CONTAINER_ID, IF_NAME, NETNS, NETNS_ID, NETWORK, POD_UID, PROVIDER, ROUTES};
 use crate::ovs::{Interface, PortSpec, View, qos};
 
 /// The managed external IDs.
-const EXTERNAL_IDS: [&str; 14] = [
+const EXTERNAL_IDS: [&str; 15] = [
     "iface-id",
     "vendor",
     "pod_name",
@@ -26,6 +26,7 @@ const EXTERNAL_IDS: [&str; 14] = [
     IF_NAME,
     NETWORK,
     ROUTES,
+    ATTACHED,
 ];
 
 /// The daemon's own port changes since the last scan.

@@ -50,6 +50,7 @@ impl Plugger {
         let mut target = Target::new(request, &wanted, subnet, &network, node, false)?.of_a_running_pod();
         target.take_port(port);
         target.namespace.clone_from(&origin.namespace);
+        target.attached.clone_from(&origin.attached);
         // The row belongs to this interface even if its external IDs were edited.
         let row = view.interface(port).map(|row| row.uuid());
         target.has_its_row = row.is_some() && row == broken.row;

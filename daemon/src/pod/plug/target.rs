@@ -68,6 +68,8 @@ pub(super) struct Target<'a> {
     pub localnet: Option<String>,
     /// The identity of the pod's namespace, once known.
     pub namespace: Option<String>,
+    /// The value of [`super::ATTACHED`], if the port has one.
+    pub attached: Option<String>,
     /// The row with the port's name belongs to this interface, even if its external IDs were edited.
     pub has_its_row: bool,
 }
@@ -124,6 +126,7 @@ impl<'a> Target<'a> {
             localnet: underlay
                 .then(|| format!("patch-{}-to-{BR_INT}", crds::names::localnet_port(&subnet.name))),
             namespace: None,
+            attached: None,
             has_its_row: false,
         })
     }

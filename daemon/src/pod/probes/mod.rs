@@ -1,8 +1,9 @@
 //! Kubelet probes and HTTP hooks for pods in custom VPCs, which the node cannot reach (`--enable-tproxy`).
 //!
 //! [`proxy`] repeats the kubelet's connections from inside the pod's network namespace, so they never enter OVN. This
-//! file reports the probes that cannot work.
+//! file reports the probes that cannot work, and refuses pods whose probes could harm another pod.
 
+mod overlap;
 mod proxy;
 mod request;
 mod targets;
@@ -15,15 +16,16 @@ use tokio_util::sync::CancellationToken;
 
 use self::targets::Targets;
 use crate::base::flags::Flags;
-use crate::kube::{EventType, ObjectRef};
-use crate::pod::plug::Plugger;
+use crate::kube::{EventType, ObjectRef, PodView};
+use crate::pod::plug::desired::DesiredInterface;
+use crate::pod::plug::{PlugError, Plugger, Stage};
 
 /// The minimum interval between checks for warnings, and the pause after a failure of the proxy.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// Runs the proxy, if it is enabled, and records warnings until cancelled.
 pub async fn run(plugger: Arc<Plugger>, flags: Arc<Flags>, cancel: CancellationToken) {
-    let targets = Arc::new(Targets::new(plugger.clone(), flags.clone()));
+    let targets = Targets::new(&plugger, &flags);
     let serve = async {
         if !flags.enable_tproxy {
             return;
@@ -42,8 +44,23 @@ pub async fn run(plugger: Arc<Plugger>, flags: Arc<Flags>, cancel: CancellationT
     cancel.run_until_cancelled(async { tokio::join!(serve, warn(&plugger, &targets)) }).await;
 }
 
+/// Refuses a new interface if the kubelet's requests for its pod could act on a pod that is already attached.
+pub(crate) fn admit(plugger: &Plugger, pod: &PodView, wanted: &DesiredInterface) -> Result<(), PlugError> {
+    let flags = plugger.probe_proxy.as_deref();
+    let Some(to) = flags.and_then(|flags| Targets::new(plugger, flags).taken(pod, wanted)) else {
+        return Ok(());
+    };
+    let problem =
+        format!("an older pod of another VPC on this node would receive this pod's probes or hooks at {to}");
+    let remedy = "use another port, address or node, or HTTP with a different path or header";
+    let object = ObjectRef::pod(&pod.namespace, &pod.name, &pod.uid);
+    let message = format!("The pod cannot start, because {problem}; {remedy}");
+    plugger.recorder.record(object, EventType::Warning, "ProbeConflict", message);
+    Err(PlugError::new(Stage::ConfigureNic, problem).remedy(remedy))
+}
+
 /// Records each warning once for as long as it holds.
-async fn warn(plugger: &Plugger, targets: &Targets) {
+async fn warn(plugger: &Plugger, targets: &Targets<'_>) {
     let (mut pods, mut subnets) = (plugger.cluster.pods.subscribe(), plugger.cluster.subnets.subscribe());
     let mut ports = plugger.ovs.subscribe();
     let mut recorded = HashSet::new();

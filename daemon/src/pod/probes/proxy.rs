@@ -10,15 +10,15 @@ use std::time::Duration;
 
 use anyhow::Context;
 use futures::StreamExt;
-use futures::future::{join_all, select_all};
+use futures::future::select_all;
 use futures::stream::FuturesUnordered;
 use socket2::SockRef;
-use tokio::io::AsyncWriteExt;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::time::timeout;
 
-use super::request;
-use super::targets::{Target, Targets, can_repeat};
+use super::request::{self, Next};
+use super::targets::{Target, Targets, is_doubtful_hook, owner, recipient};
 use crate::gateway::probes::{PORT, PROXY, REFUSE};
 use crate::host::netlink::Queue;
 use crate::kube::ProbeRequest;
@@ -27,9 +27,12 @@ use crate::kube::ProbeRequest;
 const CONNECT: Duration = Duration::from_secs(10);
 /// How long a pod may keep a connection that the kubelet has closed.
 const LINGER: Duration = Duration::from_secs(1);
+/// The response that stands in for one that cannot be given. It fails a probe, but not a hook.
+const UNAVAILABLE: &[u8] =
+    b"HTTP/1.1 503 Service Unavailable\r\nContent-Length: 0\r\nConnection: close\r\n\r\n";
 
 /// Serves until a socket fails.
-pub(super) async fn serve(targets: &Targets) -> anyhow::Result<Infallible> {
+pub(super) async fn serve(targets: &Targets<'_>) -> anyhow::Result<Infallible> {
     let mut listeners = Vec::new();
     for ip in [IpAddr::from(Ipv4Addr::LOCALHOST), Ipv6Addr::LOCALHOST.into()] {
         match TcpListener::bind((ip, PORT)).await {
@@ -61,23 +64,22 @@ pub(super) async fn serve(targets: &Targets) -> anyhow::Result<Infallible> {
 }
 
 /// The mark for a SYN. One that is no probe gets none, and follows the node's routes.
-async fn mark(targets: &Targets, packet: &[u8]) -> Option<u32> {
+async fn mark(targets: &Targets<'_>, packet: &[u8]) -> Option<u32> {
     let to = request::destination(packet)?;
-    let pods = Some(targets.at(to)).filter(|pods| !pods.is_empty())?;
-    let checked = pods.iter().filter(|pod| pod.expects(to.port(), &ProbeRequest::Tcp));
-    let open = join_all(checked.map(|pod| connect(targets, pod, to))).await.iter().all(Result::is_ok);
+    let oldest = targets.at(to.ip()).into_iter().find(|pod| pod.probes(to.port()).next().is_some())?;
+    let open = !oldest.expects(to.port(), &ProbeRequest::Tcp) || connect(targets, &oldest, to).await.is_ok();
     Some(if open { PROXY } else { REFUSE })
 }
 
 /// Connects to a pod from inside its network namespace.
-async fn connect(targets: &Targets, pod: &Target, to: SocketAddr) -> io::Result<TcpStream> {
+async fn connect(targets: &Targets<'_>, pod: &Target, to: SocketAddr) -> io::Result<TcpStream> {
     let namespace = targets.namespace(pod).ok_or_else(|| io::Error::other("the pod's sandbox is gone"))?;
     let open = if to.is_ipv4() { TcpSocket::new_v4 } else { TcpSocket::new_v6 };
     timeout(CONNECT, namespace.run_async(open).await??.connect(to)).await?
 }
 
 /// Passes a connection on to the pod that expects its request.
-async fn relay(targets: &Targets, mut kubelet: TcpStream) -> io::Result<()> {
+async fn relay(targets: &Targets<'_>, mut kubelet: TcpStream) -> io::Result<()> {
     let socket = SockRef::from(&kubelet);
     let to =
         if kubelet.local_addr()?.is_ipv4() { socket.original_dst_v4() } else { socket.original_dst_v6() };
@@ -87,43 +89,54 @@ async fn relay(targets: &Targets, mut kubelet: TcpStream) -> io::Result<()> {
     if head.is_empty() {
         return Ok(());
     }
-    let (pods, request) = (targets.at(to), request::parse(&head));
-    // A pod that has the address and port to itself also gets the requests that follow its redirects.
-    let expects = |pod: &&Target| match &request {
-        _ if pods.len() == 1 => pod.probes(to.port()).any(|probe| probe.request != ProbeRequest::Tcp),
-        Some(request) => pod.expects(to.port(), request),
-        None => false,
+    let (pods, request, port) = (targets.at(to.ip()), request::parse(&head), to.port());
+    let pod = match &request {
+        _ if !targets.is_shared(to.ip()) => owner(&pods, port),
+        Some(request) => recipient(&pods, port, request),
+        None => None,
     };
-    let chosen: Vec<&Target> = pods.iter().filter(expects).collect();
-    match (chosen.as_slice(), &request) {
-        ([pod], _) => {
-            let mut pod = connect(targets, pod, to).await?;
-            pod.write_all(&head).await?;
-            let ((mut from_kubelet, mut to_kubelet), (mut from_pod, mut to_pod)) =
-                (kubelet.split(), pod.split());
-            let forward = async {
-                tokio::io::copy(&mut from_kubelet, &mut to_pod).await?;
-                to_pod.shutdown().await?;
-                tokio::time::sleep(LINGER).await;
-                Ok(())
-            };
-            tokio::select! {
-                ended = forward => ended,
-                ended = tokio::io::copy(&mut from_pod, &mut to_kubelet) => ended.map(drop),
-            }
-        }
-        ([_, _, ..], Some(request)) if can_repeat(&chosen, to.port(), request) => {
-            let ask = async |pod| {
-                let mut pod = connect(targets, pod, to).await?;
-                pod.write_all(&head).await?;
-                timeout(CONNECT, request::read_head(&mut pod)).await?
-            };
-            let responses: Vec<io::Result<_>> = join_all(chosen.iter().copied().map(ask)).await;
-            let good = responses.iter().all(|head| head.as_deref().is_ok_and(request::is_success));
-            // No pod's response may appear in another pod's events.
-            let status = if good { "200 OK" } else { "503 Service Unavailable" };
-            kubelet.write_all(format!("HTTP/1.1 {status}\r\nContent-Length: 0\r\n\r\n").as_bytes()).await
-        }
-        _ => Err(io::Error::other(format!("no single pod expects this request at {to}"))),
+    let pod = pod.ok_or_else(|| io::Error::other(format!("no pod expects this request at {to}")))?;
+    if request.as_ref().is_some_and(|request| is_doubtful_hook(&pods, pod, port, request)) {
+        return kubelet.write_all(UNAVAILABLE).await;
     }
+    let is_http = matches!(request, Some(ProbeRequest::Http { .. }));
+    let mut stream = connect(targets, pod, to).await?;
+    stream.write_all(&head).await?;
+    let ((mut from_kubelet, mut to_kubelet), (mut from_pod, mut to_pod)) = (kubelet.split(), stream.split());
+    let forward = async {
+        if !is_http {
+            tokio::io::copy(&mut from_kubelet, &mut to_pod).await?;
+        } else if from_kubelet.read(&mut [0]).await? > 0 {
+            // A second request may be another pod's hook. The kubelet repeats it on a new connection.
+            return Ok(());
+        }
+        to_pod.shutdown().await?;
+        tokio::time::sleep(LINGER).await;
+        Ok(())
+    };
+    let back = async {
+        if is_http && pods.len() > 1 {
+            let response = request::read_head(&mut from_pod).await?;
+            if leads_to_another(&pods, pod, request::next(&response, to)) {
+                return to_kubelet.write_all(UNAVAILABLE).await;
+            }
+            to_kubelet.write_all(&response).await?;
+        }
+        tokio::io::copy(&mut from_pod, &mut to_kubelet).await.map(drop)
+    };
+    tokio::select! {
+        ended = forward => ended,
+        ended = back => ended,
+    }
+}
+
+/// Whether a pod's response could make the kubelet send a request, with the probe's headers, to another pod.
+fn leads_to_another(pods: &[Target], from: &Target, next: Next) -> bool {
+    let reached = match next {
+        Next::Nothing => None,
+        Next::Http(port) => owner(pods, port),
+        Next::Https(port) => recipient(pods, port, &ProbeRequest::Https),
+        Next::Unknown => pods.first(),
+    };
+    reached.is_some_and(|reached| reached.pod.uid != from.pod.uid)
 }

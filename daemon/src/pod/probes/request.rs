@@ -24,9 +24,15 @@ pub(super) fn destination(packet: &[u8]) -> Option<SocketAddr> {
 
 /// Reads at least up to the end of an HTTP head, the start of a TLS handshake, or the end of the stream.
 pub(super) async fn read_head(from: &mut (impl AsyncRead + Unpin)) -> io::Result<Vec<u8>> {
-    let mut head = Vec::with_capacity(1024);
-    while from.read_buf(&mut head).await? > 0 && head.len() < HEAD {
-        if head.first() == Some(&TLS) || head.windows(4).any(|bytes| bytes == b"\r\n\r\n") {
+    let (mut head, mut line) = (Vec::with_capacity(1024), 0);
+    while let count @ 1.. = from.read_buf(&mut head).await? {
+        // Only the new bytes are searched for an empty line, because a pod may send them one by one.
+        let mut new = head.iter().skip(head.len() - count).filter(|byte| **byte != b'\r');
+        let ended = new.any(|byte| {
+            line += 1;
+            *byte == b'\n' && std::mem::take(&mut line) == 1
+        });
+        if ended || head.first() == Some(&TLS) || head.len() >= HEAD {
             break;
         }
     }
@@ -46,9 +52,47 @@ pub(super) fn parse(head: &[u8]) -> Option<ProbeRequest> {
     Some(ProbeRequest::http(path, lines.filter_map(|line| line.split_once(':'))))
 }
 
-/// Whether an HTTP response has a 2xx status.
-pub(super) fn is_success(head: &[u8]) -> bool {
-    head.starts_with(b"HTTP/1.") && head.get(8..10) == Some(b" 2")
+/// What the kubelet sends to a pod's address after a response.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Next {
+    Nothing,
+    /// It follows a redirect to this port.
+    Http(u16),
+    Https(u16),
+    /// The response is informational or malformed.
+    Unknown,
+}
+
+/// What follows the response with this head from `from`.
+pub(super) fn next(head: &[u8], from: SocketAddr) -> Next {
+    match head.strip_prefix(b"HTTP/1.") {
+        Some([b'0' | b'1', b' ', b'2' | b'4' | b'5', ..]) => Next::Nothing,
+        Some([b'0' | b'1', b' ', b'3', ..]) if head.len() < HEAD => {
+            redirect(&String::from_utf8_lossy(head), from).unwrap_or(Next::Unknown)
+        }
+        _ => Next::Unknown,
+    }
+}
+
+fn redirect(head: &str, from: SocketAddr) -> Option<Next> {
+    // The last line may be incomplete.
+    let mut headers = head.rsplit_once('\n')?.0.lines().filter_map(|line| line.split_once(':'));
+    let location = headers.find(|(name, _)| name.eq_ignore_ascii_case("location"))?.1.trim();
+    // A header can continue on an indented line.
+    if head.lines().take_while(|line| !line.is_empty()).any(|line| line.starts_with([' ', '\t'])) {
+        return None;
+    }
+    if !location.starts_with("//") && !location.split(['/', '?']).next()?.contains(':') {
+        return Some(Next::Http(from.port()));
+    }
+    let url: hyper::Uri = location.parse().ok()?;
+    let next = match url.scheme_str()? {
+        "http" => Next::Http(url.port_u16().unwrap_or(80)),
+        "https" => Next::Https(url.port_u16().unwrap_or(443)),
+        _ => return None,
+    };
+    // A probe follows no redirect to another host.
+    Some(if url.host()?.trim_matches(['[', ']']).parse() == Ok(from.ip()) { next } else { Next::Nothing })
 }
 
 #[cfg(test)]
@@ -67,5 +111,24 @@ mod tests {
         assert_eq!(parse(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\xff"), Some(ProbeRequest::Grpc));
         assert_eq!(parse(b"\x16\x03\x01"), Some(ProbeRequest::Https));
         assert_eq!(parse(b"POST / HTTP/1.1\r\n\r\n"), None);
+    }
+
+    #[test]
+    fn a_redirect_is_resolved_or_unknown() {
+        let from = "[fd00::2]:8080".parse().unwrap();
+        for (location, expected) in [
+            ("/login?back=http://a", Next::Http(8080)),
+            ("login", Next::Http(8080)),
+            ("http://[fd00::2]/", Next::Http(80)),
+            ("HTTPS://user@[fd00::2]:81", Next::Https(81)),
+            ("https://example.com/", Next::Nothing),
+            ("//[fd00::2]:81/", Next::Unknown),
+            ("\r\n http://[fd00::2]:81/", Next::Unknown),
+        ] {
+            let head = format!("HTTP/1.1 302 Found\r\nlocation: {location}\r\n\r\n");
+            assert_eq!(next(head.as_bytes(), from), expected, "{location}");
+        }
+        assert_eq!(next(b"HTTP/1.0 200 OK\n\n", from), Next::Nothing);
+        assert_eq!(next(b"HTTP/1.1 100 Continue\r\n\r\n", from), Next::Unknown);
     }
 }

@@ -1,11 +1,12 @@
 //! Which of the node's pods a connection of the kubelet is meant for.
 //!
 //! Pods of different VPCs can have the same address. The port, the protocol, and an HTTP request's path and headers
-//! tell their probes apart. Probes that are equal in all of these succeed only if they succeed on every such pod.
+//! tell their probes apart. What they do not tell apart belongs to the pod that was attached first.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
+use super::overlap::{self, Overlap, REFERER};
 use crate::base::flags::Flags;
 use crate::gateway::prefixes;
 use crate::gateway::probes::is_isolated;
@@ -13,12 +14,13 @@ use crate::host::sys::Namespace;
 use crate::kube::{PodView, Probe, ProbeRequest};
 use crate::ovs::Interface;
 use crate::pod::attachments::pod_of;
-use crate::pod::plug::{IF_NAME, NETNS, Plugger, sandbox};
+use crate::pod::plug::desired::DesiredInterface;
+use crate::pod::plug::{ATTACHED, IF_NAME, NETNS, Plugger, sandbox};
 
 /// A pod in a custom VPC that has a sandbox and probes.
 #[derive(Clone)]
 pub(super) struct Target {
-    pod: Arc<PodView>,
+    pub(super) pod: Arc<PodView>,
     interface: Interface,
     addresses: Vec<IpAddr>,
 }
@@ -35,34 +37,95 @@ impl Target {
     }
 }
 
-/// Whether a request that all these pods expect may be sent to each of them.
-pub(super) fn can_repeat(pods: &[&Target], port: u16, request: &ProbeRequest) -> bool {
-    let mut probes = pods.iter().flat_map(|pod| pod.probes(port));
-    matches!(request, ProbeRequest::Tcp | ProbeRequest::Http { .. })
-        && !probes.any(|probe| probe.hook && probe.request == *request)
+/// The oldest pod that gets requests on a port. It also gets those that follow redirects.
+pub(super) fn owner(pods: &[Target], port: u16) -> Option<&Target> {
+    pods.iter().find(|pod| pod.probes(port).any(|probe| probe.request != ProbeRequest::Tcp))
+}
+
+/// Which of the pods with the same address, oldest first, gets a request.
+pub(super) fn recipient<'a>(pods: &'a [Target], port: u16, request: &ProbeRequest) -> Option<&'a Target> {
+    let ProbeRequest::Http { headers, .. } = request else {
+        return pods.iter().find(|pod| pod.expects(port, request));
+    };
+    if headers.iter().any(|(name, _)| name == REFERER) {
+        return owner(pods, port);
+    }
+    let may_cause = |probe: &Probe| probe.request == *request || !overlap::is_literal(&probe.request);
+    let pod = pods.iter().find(|pod| pod.probes(port).any(may_cause));
+    // The kubelet repeats an HTTPS hook without TLS if the pod answers in plain HTTP.
+    let falls_back = |probe: &Probe| probe.hook && probe.request == ProbeRequest::Https;
+    pod.or_else(|| owner(pods, port).filter(|pod| pod.probes(port).any(falls_back)))
+}
+
+/// Whether a request would run a hook of `recipient`, such as its shutdown, although it may be meant for another pod.
+pub(super) fn is_doubtful_hook(
+    pods: &[Target],
+    recipient: &Target,
+    port: u16,
+    request: &ProbeRequest,
+) -> bool {
+    matches!(request, ProbeRequest::Http { .. })
+        && !recipient.pod.deleting
+        && recipient.expects(port, request)
+        && recipient.probes(port).all(|probe| probe.hook || probe.request != *request)
+        && pods.iter().any(|other| other.pod.uid != recipient.pod.uid && other.expects(port, request))
 }
 
 /// Looks pods up in the daemon's caches.
-pub(super) struct Targets {
-    plugger: Arc<Plugger>,
-    flags: Arc<Flags>,
+pub(super) struct Targets<'a> {
+    plugger: &'a Plugger,
+    flags: &'a Flags,
     api_server: Option<IpAddr>,
 }
 
-impl Targets {
-    pub(super) fn new(plugger: Arc<Plugger>, flags: Arc<Flags>) -> Self {
+impl<'a> Targets<'a> {
+    pub(super) fn new(plugger: &'a Plugger, flags: &'a Flags) -> Self {
         let api_server = std::env::var("KUBERNETES_SERVICE_HOST").ok().and_then(|host| host.parse().ok());
         Self { plugger, flags, api_server }
     }
 
-    /// The pods with a probe on this address and port.
-    pub(super) fn at(&self, to: SocketAddr) -> Vec<Target> {
+    /// The pods that are probed at an address, oldest first.
+    pub(super) fn at(&self, ip: IpAddr) -> Vec<Target> {
         let mut found = self.all();
-        found.retain(|pod| pod.addresses.contains(&to.ip()) && pod.probes(to.port()).next().is_some());
-        if !found.is_empty() && self.other_use(to.ip()).is_some() {
+        // Ports outlive their sandboxes when the node reboots.
+        let is_gone = |pod: &Target| {
+            matches!(sandbox::of(&pod.interface, &self.plugger.host.namespace), Err(sandbox::Absent::Gone))
+        };
+        found.retain(|pod| pod.addresses.contains(&ip) && !is_gone(pod));
+        if !found.is_empty() && self.other_use(ip).is_some() {
             found.clear();
         }
         found
+    }
+
+    /// Whether several sandboxes have an address. That of a deleted pod counts, since the kubelet still runs its hooks.
+    pub(super) fn is_shared(&self, ip: IpAddr) -> bool {
+        let has_it = |interface: &Interface| {
+            let mut addresses = interface.external_id("ip").unwrap_or_default().split(',');
+            interface.external_id(NETNS).is_some() && addresses.any(|text| text.parse() == Ok(ip))
+        };
+        self.plugger.ovs.view().interfaces().filter(has_it).count() > 1
+    }
+
+    /// Where the probes of a pod that is being attached could harm another pod.
+    pub(super) fn taken(&self, pod: &PodView, wanted: &DesiredInterface) -> Option<SocketAddr> {
+        if wanted.if_name != "eth0" || pod.probes.is_empty() {
+            return None;
+        }
+        let ip = self.probed(&Vec::from_iter(wanted.addresses.iter().map(|net| net.addr())))?;
+        let others = self.at(ip);
+        let older =
+            others.iter().filter(|other| other.pod.uid != pod.uid).flat_map(|other| &other.pod.probes);
+        let probe =
+            pod.probes.iter().find(|probe| overlap::of(probe, older.clone()) == Some(Overlap::Harmful))?;
+        Some(SocketAddr::new(ip, probe.port))
+    }
+
+    /// The address of a pod that the kubelet probes: the one in the node's primary family.
+    fn probed(&self, addresses: &[IpAddr]) -> Option<IpAddr> {
+        let node = self.plugger.cluster.nodes.object(&self.plugger.node.as_str().into());
+        let primary = node.and_then(|node| node.internal_ips.first().map(IpAddr::is_ipv4));
+        addresses.iter().find(|ip| Some(ip.is_ipv4()) == primary).or(addresses.first()).copied()
     }
 
     /// A pod's network namespace, unless it is gone.
@@ -70,7 +133,8 @@ impl Targets {
         sandbox::of(&pod.interface, &self.plugger.host.namespace).ok()
     }
 
-    /// Addresses and subnets come from ports and IP objects, because pod authors can write annotations.
+    /// All pods, oldest first. Ages, addresses and subnets come from ports and IP objects, because pod authors can write
+    /// annotations, and can create a pod long before they choose its node and address.
     fn all(&self) -> Vec<Target> {
         let (cluster, view) = (&self.plugger.cluster, self.plugger.ovs.view());
         let pods = cluster.pods.get();
@@ -85,14 +149,22 @@ impl Targets {
                 Some(name) => name == "eth0",
                 None => !port.ends_with(".ovn"),
             };
-            let addresses = ip.addresses.clone();
+            // A pod can leave out one of its addresses, and must not be probed there.
+            let configured = prefixes(interface.external_id("ip")?);
+            let mut addresses = ip.addresses.clone();
+            addresses.retain(|ip| configured.contains(&(*ip).into()));
             (primary && is_isolated(&subnet, &self.flags.cluster_router)).then_some(Target {
                 pod,
                 interface,
                 addresses,
             })
         };
-        view.interfaces().filter_map(target).collect()
+        let mut all: Vec<Target> = view.interfaces().filter_map(target).collect();
+        // Ports without a time are from an earlier release. OVS numbers ports in ascending order.
+        all.sort_by_cached_key(|Target { interface, .. }| {
+            (interface.external_id(ATTACHED).and_then(|time| time.parse::<i64>().ok()), interface.ofport())
+        });
+        all
     }
 
     /// What else the node reaches at an address. A pod must not take such connections over.
@@ -118,14 +190,10 @@ impl Targets {
 
     /// The pods whose probes fail or depend on another pod, with the reason and message of an event.
     pub(super) fn warnings(&self) -> Vec<(Arc<PodView>, &'static str, String)> {
-        let node = self.plugger.cluster.nodes.object(&self.plugger.node.as_str().into());
-        let primary = node.and_then(|node| node.internal_ips.first().map(IpAddr::is_ipv4));
         let all = self.all();
         let mut warnings = Vec::new();
         for target in &all {
-            // The kubelet probes the pod's address in the node's primary family.
-            let probed = target.addresses.iter().find(|ip| Some(ip.is_ipv4()) == primary);
-            let Some(&ip) = probed.or(target.addresses.first()) else { continue };
+            let Some(ip) = self.probed(&target.addresses) else { continue };
             let mut warn = |reason, message| warnings.push((target.pod.clone(), reason, message));
             if !self.flags.enable_tproxy {
                 let message = "The kubelet cannot reach a pod in a custom VPC, so its HTTP, TCP and gRPC probes and \
@@ -138,12 +206,16 @@ impl Targets {
                 );
                 warn("ProbeUnreachable", message);
             } else {
-                let twins: Vec<&Target> = all.iter().filter(|other| other.addresses.contains(&ip)).collect();
-                for probe in &target.pod.probes {
-                    let Some(effect) = conflict(target, probe, &twins) else { continue };
+                let older = all.iter().take_while(|other| other.pod.uid != target.pod.uid);
+                let older =
+                    older.filter(|other| other.addresses.contains(&ip)).flat_map(|other| &other.pod.probes);
+                for probe in
+                    target.pod.probes.iter().filter(|probe| overlap::of(probe, older.clone()).is_some())
+                {
                     let message = format!(
-                        "A pod of another VPC on this node is also probed at {}, so {effect}. \
-                         Use another port or address, or HTTP probes with different paths or headers",
+                        "An older pod of another VPC on this node is also probed at {}, so this pod's probes and \
+                         hooks on that port may not reach it. Use another port or address, or HTTP probes with \
+                         different paths or headers",
                         SocketAddr::new(ip, probe.port)
                     );
                     warn("ProbeConflict", message);
@@ -152,16 +224,4 @@ impl Targets {
         }
         warnings
     }
-}
-
-/// How the other pods with the same address affect a probe.
-fn conflict(target: &Target, probe: &Probe, twins: &[&Target]) -> Option<&'static str> {
-    let expecting = |request| twins.iter().copied().filter(move |pod| pod.expects(probe.port, request));
-    let equal: Vec<&Target> = expecting(&probe.request).collect();
-    if equal.len() > 1 && !can_repeat(&equal, probe.port, &probe.request) {
-        return Some("their equal HTTPS probes, gRPC probes or hooks on that port always fail");
-    }
-    // A SYN does not show which probe it belongs to, so another pod's TCP probe decides whether it is refused.
-    let shared = equal.len() > 1 || expecting(&ProbeRequest::Tcp).any(|pod| pod.pod.uid != target.pod.uid);
-    shared.then_some("probes on that port also fail when that pod's fail")
 }
