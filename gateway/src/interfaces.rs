@@ -9,10 +9,10 @@ use std::net::IpAddr;
 use anyhow::{Context, Result, ensure};
 use crds::gateway::{Config, EXTERNAL_INTERFACE, INTERNAL_INTERFACE};
 use daemon::host::netlink::{Link, Netlink};
-use daemon::host::sys::{
-    PacketSocket, gratuitous_arp, read_sysctl, unsolicited_neighbour_advertisement, write_sysctl,
-};
+use daemon::host::sys::{PacketSocket, gratuitous_arp, unsolicited_neighbour_advertisement};
 use ipnet::IpNet;
+
+use crate::forwarding::Forwarding;
 
 pub(crate) struct Interfaces {
     pub(crate) internal: Link,
@@ -66,7 +66,7 @@ impl Interfaces {
         config: &Config,
         added: &mut Vec<IpAddr>,
     ) -> Result<()> {
-        write_settings(config)?;
+        Forwarding::of(config).apply()?;
         for link in [&self.internal, &self.external].into_iter().filter(|link| !link.up) {
             netlink.set_up(link.index).await?;
         }
@@ -103,29 +103,4 @@ impl Interfaces {
             }
         }
     }
-}
-
-fn write_settings(config: &Config) -> Result<()> {
-    let mut settings = vec![("ipv4/ip_forward".to_owned(), "1")];
-    for link in ["all", INTERNAL_INTERFACE, EXTERNAL_INTERFACE] {
-        // The way back to a VPC source is known only to marked packets.
-        settings.push((format!("ipv4/conf/{link}/rp_filter"), "0"));
-    }
-    // Addresses of the VPC must not show in ARP on a network that tenants share.
-    settings.push((format!("ipv4/conf/{EXTERNAL_INTERFACE}/arp_ignore"), "1"));
-    settings.push((format!("ipv4/conf/{EXTERNAL_INTERFACE}/arp_announce"), "2"));
-    let eips = config.eips.iter().map(IpNet::addr);
-    if eips.chain(config.external_gateways.iter().copied()).any(|address| address.is_ipv6()) {
-        settings.push((format!("ipv6/conf/{EXTERNAL_INTERFACE}/disable_ipv6"), "0"));
-        settings.push(("ipv6/conf/all/forwarding".to_owned(), "1"));
-    }
-    for (name, value) in settings {
-        let path = format!("net/{name}");
-        write_sysctl(&path, value).with_context(|| format!("cannot set {path}"))?;
-        ensure!(
-            read_sysctl(&path).as_deref() == Some(value),
-            "cannot set {path} to {value}; the container must be privileged, and the kernel must have the family"
-        );
-    }
-    Ok(())
 }

@@ -5,6 +5,7 @@
 mod agent;
 mod config;
 mod flows;
+mod forwarding;
 mod interfaces;
 mod readiness;
 mod routes;
@@ -33,12 +34,15 @@ struct Arguments {
 enum Command {
     /// Succeeds if the running agent has applied its configuration, and otherwise prints why not.
     Ready,
+    /// Sets the sysctls for forwarding these families, which needs a privileged container.
+    Forward { families: forwarding::Forwarding },
 }
 
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
     let result = match arguments.command {
         Some(Command::Ready) => readiness::ask(),
+        Some(Command::Forward { families }) => families.apply(),
         None => run(&arguments.config_directory),
     };
     if let Err(error) = result {

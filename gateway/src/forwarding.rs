@@ -1,0 +1,56 @@
+//! The pod's sysctls. A privileged init container writes them, and the agent checks them.
+
+use anyhow::{Context, Result, ensure};
+use crds::gateway::{Config, EXTERNAL_INTERFACE, INTERNAL_INTERFACE};
+use daemon::host::sys::{read_sysctl, write_sysctl};
+use ipnet::IpNet;
+
+const IPV4: &str = "ipv4/ip_forward";
+const IPV6: &str = "ipv6/conf/all/forwarding";
+
+/// The families that the pod forwards.
+#[derive(Clone, Copy, PartialEq, clap::ValueEnum)]
+pub(crate) enum Forwarding {
+    None,
+    Ipv4,
+    Dual,
+}
+
+impl Forwarding {
+    pub(crate) fn of(config: &Config) -> Self {
+        let mut addresses =
+            config.eips.iter().map(IpNet::addr).chain(config.external_gateways.iter().copied());
+        if addresses.any(|address| address.is_ipv6()) { Self::Dual } else { Self::Ipv4 }
+    }
+
+    pub(crate) fn apply(self) -> Result<()> {
+        for (name, value) in self.settings() {
+            let path = format!("net/{name}");
+            write_sysctl(&path, value).with_context(|| format!("cannot set {path}"))?;
+            ensure!(
+                read_sysctl(&path).map_or(self == Self::None, |found| found == value),
+                "cannot set {path} to {value}; the init container must be privileged, and the kernel must have the family"
+            );
+        }
+        Ok(())
+    }
+
+    fn settings(self) -> Vec<(String, &'static str)> {
+        if self == Self::None {
+            return vec![(IPV4.into(), "0"), (IPV6.into(), "0")];
+        }
+        let mut settings = vec![(IPV4.to_owned(), "1")];
+        for link in ["all", INTERNAL_INTERFACE, EXTERNAL_INTERFACE] {
+            // The way back to a VPC source is known only to marked packets.
+            settings.push((format!("ipv4/conf/{link}/rp_filter"), "0"));
+        }
+        // Addresses of the VPC must not show in ARP on a network that tenants share.
+        settings.push((format!("ipv4/conf/{EXTERNAL_INTERFACE}/arp_ignore"), "1"));
+        settings.push((format!("ipv4/conf/{EXTERNAL_INTERFACE}/arp_announce"), "2"));
+        if self == Self::Dual {
+            settings.push((format!("ipv6/conf/{EXTERNAL_INTERFACE}/disable_ipv6"), "0"));
+            settings.push((IPV6.to_owned(), "1"));
+        }
+        settings
+    }
+}
