@@ -110,6 +110,12 @@ pub(crate) fn run(cluster: &Cluster, options: &Explain) -> Result<ExitCode> {
             problem = problem.or_else(|| {
                 items(&answer["units"]).find_map(|unit| Some(unit["error"].as_str()?.to_owned()))
             });
+            // A NetworkPolicy has no conditions to report a problem in.
+            if object["kind"] == "NetworkPolicy" {
+                let mut events = items(&answer["units"]).flat_map(|unit| items(&unit["events"]));
+                problem = problem
+                    .or_else(|| Some(field(events.find(|it| it["warning"] == true)?, "/message").to_owned()));
+            }
         }
         Err(error) => lines.push(("OVN rows", format!("unknown: {error:#}"))),
     }

@@ -1,5 +1,6 @@
 //! `weir status`: the cluster's health on one screen.
 
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -129,6 +130,10 @@ fn leader(status: &Value) -> Line {
     if problems.is_empty() && status["leadership"]["writing"] != true {
         problems.push("no controller is writing to the database");
     }
+    let unreadable: Vec<_> = items(&status["core"]["unreadable"]).filter_map(Value::as_str).collect();
+    let forbidden =
+        format!("cannot list {}, whose rows stay as they are; check its ClusterRole", unreadable.join(", "));
+    problems.extend((!unreadable.is_empty()).then_some(&*forbidden));
     let pod = field(status, "/identity").split('_').next().unwrap_or_default();
     let detail = if problems.is_empty() {
         format!("{pod}, version {}", field(status, "/version"))
@@ -168,5 +173,20 @@ fn text(summary: &Summary) -> String {
         let names: Vec<_> = group.iter().map(|failing| failing.name.as_str()).collect();
         let _ = write!(text, "\n  {} {}: {}", group[0].kind, some_of(&names), group[0].message);
     }
-    text + "\n"
+    text + &isolation(&summary.controller["core"]["isolation"]) + "\n"
+}
+
+/// The controller's warnings about tenants. They leave Weir healthy, since any tenant can cause one.
+fn isolation(status: &Value) -> String {
+    let mut objects = BTreeMap::<_, Vec<_>>::new();
+    for warning in items(&status["warnings"]) {
+        objects.entry(field(warning, "/message")).or_default().push(field(warning, "/object"));
+    }
+    let mode = field(status, "/vpc_namespaces");
+    if objects.is_empty() && mode != "warn" {
+        return String::new();
+    }
+    let none = if objects.is_empty() { ": nothing would be refused" } else { "" };
+    let lines = objects.iter().map(|(message, names)| format!("\n  {}: {message}", some_of(names)));
+    format!("\n\nTenant isolation (--vpc-namespaces={mode}){none}{}", lines.collect::<String>())
 }

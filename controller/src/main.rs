@@ -49,6 +49,7 @@ fn start(flags: &Flags) -> Result<ExitCode, String> {
         tracing::info!(flags = ?flags.tolerated(), "klog flags are ignored; logs go to stderr");
     }
     let settings = Settings::new(flags, env).map_err(|error| error.to_string())?;
+    let isolation = flags.isolation().map_err(|error| error.to_string())?;
     // Fails only if a provider is already installed.
     let _ = rustls::crypto::ring::default_provider().install_default();
     // At least two threads, so that Lease renewal never waits behind another task.
@@ -58,8 +59,11 @@ fn start(flags: &Flags) -> Result<ExitCode, String> {
         .enable_all()
         .build()
         .map_err(|error| format!("runtime: {error}"))?;
-    let code =
-        runtime.block_on(controller::run::process::run(settings, controller_core::compile::compile))?;
+    let code = runtime.block_on(controller::run::process::run_with(
+        settings,
+        isolation,
+        controller_core::compile::compile,
+    ))?;
     // Do not let remaining tasks delay the exit.
     runtime.shutdown_timeout(std::time::Duration::from_millis(200));
     Ok(code)

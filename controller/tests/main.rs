@@ -9,6 +9,7 @@ mod diagnostics;
 mod external;
 mod fake;
 mod forwarding;
+mod isolation;
 mod leader_election;
 mod networks;
 mod policies;

@@ -23,8 +23,22 @@ fn backends(rig: &Rig) -> String {
     rows(&northbound(rig)).filter_map(|row| row.map_get("vips", "10.100.0.1:80")).collect()
 }
 
-/// Starts on a stored state and checks that no address changes. Returns the rows that were deleted.
-async fn open(state: &str) -> (Rig, Controller, Vec<Arc<Row>>) {
+/// Whether an ACL replaces one that exempted nodes too widely: a private subnet's, which outranked policies, or the
+/// one for egress to a pod's own node, which included its NodePorts.
+fn narrows(new: &Row, old: &Row) -> bool {
+    let parent = old.map_get("external_ids", "parent");
+    let (Some(before), Some(after)) = (old.str("match"), new.str("match")) else { return false };
+    let lowered = (old.i64("priority"), new.i64("priority")) == (Some(3000), Some(1001)) && before == after;
+    let to_node = before
+        .split_once(" && ")
+        .is_some_and(|(node, pods)| pods.contains(".src == $node.") && after.contains(node));
+    new.map_get("external_ids", "parent") == parent
+        && (lowered || (to_node && new.i64("priority") == old.i64("priority")))
+}
+
+/// Starts on a stored state and checks that no address changes. Returns the rows that were deleted
+/// without a successor.
+async fn open(state: &str, flags: &[&str]) -> (Rig, Controller, Vec<Arc<Row>>) {
     let read = |file: &str| -> Value {
         let path = format!("{}/tests/stored/{state}/{file}.json", env!("CARGO_MANIFEST_DIR"));
         serde_json::from_slice(&std::fs::read(path).unwrap()).unwrap()
@@ -35,9 +49,10 @@ async fn open(state: &str) -> (Rig, Controller, Vec<Arc<Row>>) {
     read("objects").as_array().unwrap().iter().for_each(|object| rig.apply(object.clone()));
     let (before, ips, pods) = (northbound(&rig), rig.api.all(IPS), rig.api.all("/api/v1/pods"));
 
-    let controller = rig.start(&[]).await;
-    controller.writing().await;
-    controller.quiet().await;
+    let controller = rig.start(flags).await;
+    rig.settled(&controller).await;
+    let isolation = &controller.call("status", json!([])).await["core"]["isolation"];
+    assert_eq!(*isolation, json!({ "vpc_namespaces": "warn", "warnings": [] }));
     let now = |collection: &str, old: &Value| {
         rig.api.get(&format!("{collection}/{}", old["metadata"]["name"].as_str().unwrap())).unwrap()
     };
@@ -46,7 +61,8 @@ async fn open(state: &str) -> (Rig, Controller, Vec<Arc<Row>>) {
     }
     for pod in pods.iter().filter(|pod| pod["metadata"]["annotations"]["ovn.kubernetes.io/routed"] == "true")
     {
-        assert_eq!(now(PODS, pod), *pod);
+        let pods = format!("/api/v1/namespaces/{}/pods", pod["metadata"]["namespace"].as_str().unwrap());
+        assert_eq!(now(&pods, pod), *pod);
     }
     let (after, mut deleted) = (northbound(&rig), Vec::new());
     for old in rows(&before) {
@@ -57,6 +73,7 @@ async fn open(state: &str) -> (Rig, Controller, Vec<Arc<Row>>) {
                 }
             }
             Some(_) => {}
+            None if rows(&after).any(|new| narrows(new, old)) => {}
             None => deleted.push(old.clone()),
         }
     }
@@ -115,7 +132,7 @@ async fn assert_maintained(rig: &Rig, controller: Controller) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn kube_ovn_is_taken_over_and_maintained() {
-    let (rig, controller, deleted) = open("kube-ovn-1.16.2").await;
+    let (rig, controller, deleted) = open("kube-ovn-1.16.2", &[]).await;
     for row in deleted {
         let id = |key| row.map_get("external_ids", key);
         let rewritten = match &**row.table() {
@@ -139,7 +156,7 @@ async fn kube_ovn_is_taken_over_and_maintained() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn storage_format_1_opens_whole() {
-    let (rig, controller, deleted) = open("weir-381d3c4").await;
+    let (rig, controller, deleted) = open("weir-381d3c4", &[]).await;
     // Only the ACL that let the pods of a private subnet out.
     let deleted: Vec<_> = deleted.iter().map(|row| (row.str("match"), row.str("action"))).collect();
     assert_eq!(deleted, [(Some(r#"outport == "walled-ovn-cluster""#), Some("allow-stateless"))]);
@@ -147,4 +164,18 @@ async fn storage_format_1_opens_whole() {
         assert_eq!(subnet["status"]["acceptedSpec"]["cidrBlock"], subnet["spec"]["cidrBlock"]);
     }
     assert_maintained(&rig, controller).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn storage_format_2_opens_whole() {
+    let flags = [
+        "--default-cidr=10.16.0.0/16,fd00:10:16::/112",
+        "--node-switch-cidr=100.64.0.0/16,fd00:100:64::/112",
+        "--service-cluster-ip-range=10.96.0.0/12,fd00:10:96::/112",
+        "--enable-anp",
+        "--image=weir/weir:v0.1.0",
+    ];
+    let (_rig, controller, deleted) = open("weir-3d508cd", &flags).await;
+    assert!(deleted.is_empty(), "lost {deleted:#?}");
+    assert_eq!(controller.call("verify", json!([])).await["differences"], 0);
 }

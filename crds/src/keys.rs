@@ -56,6 +56,16 @@ keys! {
     IP_ADDRESS = "ip_address";
     /// Pod: asks for `ipv4` or `ipv6` only.
     IP_FAMILY = "ip_family";
+    /// Namespace label: any value but `privileged` makes it restricted.
+    ISOLATION_LABEL = "isolation";
+    /// SecurityGroup: the restricted namespaces that may use it.
+    GRANTED_NAMESPACES = "namespaces";
+    /// The default Vpc: `enforce` or `warn`, unless `--vpc-namespaces` is set.
+    VPC_NAMESPACES = "vpc_namespaces";
+    /// Pod, namespace: the most tracked connections of a port.
+    CONNTRACK_LIMIT = "conntrack_limit";
+    /// Pod of a VpcDns: the Corefile line that limits it to its VPC's namespaces.
+    DNS_NAMESPACES = "dns_namespaces";
     /// Pod, namespace: IPPool or list of addresses.
     IP_POOL = "ip_pool";
     /// Pod, node: MAC address; preset on a pod is a static request.

@@ -88,9 +88,18 @@ pub fn admin_group(kind: &str, policy: &str) -> String {
     format!("{ADMIN_GROUP}{kind}.{}", policy.replace('-', "_"))
 }
 
+/// Separates an [`admin_group`] from the suffix of one of the policy's further port groups.
+pub const ADMIN_GROUP_PART: &str = "._";
+
+/// Name prefix of the port group of a subnet's restricted pods.
+pub const RESTRICTED_GROUP: &str = "weir_restricted_";
+/// Name prefix of the port groups that isolate the pods of policies beyond their namespace's budget.
+pub const REFUSED_GROUP: &str = "weir_refused_";
+
 /// The kind and name of the policy that an [`admin_group`] belongs to.
 pub fn admin_policy(group: &str) -> Option<(&'static str, String)> {
     let (short, name) = group.strip_prefix(ADMIN_GROUP)?.split_once('.')?;
+    let name = name.split(ADMIN_GROUP_PART).next()?;
     Some((ADMIN_POLICIES.iter().find(|kind| kind.0 == short)?.1, name.replace('_', "-")))
 }
 

@@ -35,11 +35,13 @@ metadata:
   name: vpc-dns-corefile
   namespace: kube-system
 data:
-  # Add `forward . /etc/resolv.conf` for outside names.
+  # The import limits the answers to the VPC's namespaces. Add `forward . /etc/resolv.conf` for outside names.
   Corefile: |
     .:53 {
         errors
-        kubernetes cluster.local in-addr.arpa ip6.arpa
+        kubernetes cluster.local in-addr.arpa ip6.arpa {
+            import /etc/vpc-dns/namespaces
+        }
         prometheus :9153
         cache 30
         reload

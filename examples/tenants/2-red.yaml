@@ -23,12 +23,17 @@ apiVersion: v1
 kind: Namespace
 metadata:
   name: red
+  labels:
+    ovn.kubernetes.io/isolation: restricted
+    pod-security.kubernetes.io/enforce: baseline
 ---
 # Port 8080 is open to all, and port 9090 only to the group's members.
 apiVersion: kubeovn.io/v1
 kind: SecurityGroup
 metadata:
   name: red
+  annotations:
+    ovn.kubernetes.io/namespaces: red
 spec:
   allowSameGroupTraffic: true
   ingressRules:

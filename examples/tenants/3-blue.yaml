@@ -22,12 +22,17 @@ apiVersion: v1
 kind: Namespace
 metadata:
   name: blue
+  labels:
+    ovn.kubernetes.io/isolation: restricted
+    pod-security.kubernetes.io/enforce: baseline
 ---
 # Port 8080 is open to all, and port 9090 only to the group's members.
 apiVersion: kubeovn.io/v1
 kind: SecurityGroup
 metadata:
   name: blue
+  annotations:
+    ovn.kubernetes.io/namespaces: blue
 spec:
   allowSameGroupTraffic: true
   ingressRules:

@@ -1,11 +1,16 @@
 # Pods of red with the label egress=gateway leave through two gateway pods instead of the router.
 #
 #   kubectl -n red label pods -l app=web egress=gateway
+apiVersion: v1
+kind: Namespace
+metadata:
+  name: gateways
+---
 apiVersion: kubeovn.io/v1
 kind: VpcEgressGateway
 metadata:
   name: egress
-  namespace: red
+  namespace: gateways
 spec:
   vpc: red
   replicas: 2

@@ -167,11 +167,14 @@ impl<'a> Context<'a> {
         let (subnet, received) = (step.datapath.as_str(), &outcome.received);
         let spec = self.subnets.get(subnet).unwrap_or(&Value::Null);
 
+        let group = between(matching, "port == @", " ").unwrap_or_default();
+        // This group repeats the subnet's ACLs in parentheses.
+        let repeated = matching.split_once('(').filter(|_| group.starts_with(crds::names::RESTRICTED_GROUP));
+        let matching = repeated.and_then(|(_, rest)| rest.strip_suffix(')')).unwrap_or(matching);
         let squeezed = |text: &str| text.replace([' ', '(', ')'], "");
         let same_rank = |(_, acl): &(usize, &Value)| acl["priority"] == priority && acl["direction"] == side;
         let mut of_spec = items(&spec["acls"]).enumerate().filter(same_rank);
         let of_spec = of_spec.find(|(_, acl)| squeezed(field(acl, "/match")) == squeezed(matching));
-        let group = between(matching, "port == @", " ").unwrap_or_default();
         let hop = if let Some((index, _)) = of_spec {
             Hop::new("Subnet", subnet, format!("spec.acls[{index}] matches {matching}"))
         } else if let Some((kind, name)) = self.policies.get(group) {
@@ -189,6 +192,9 @@ impl<'a> Context<'a> {
             Hop::new(kind, &name, format!("{rule} {direction} rule {verb} {}", received.protocol))
         } else if action == "allowed" {
             return Ok(None);
+        } else if let Some(namespace) = between(group, crds::names::REFUSED_GROUP, "_") {
+            let detail = "a NetworkPolicy beyond its flow budget allows nothing";
+            Hop::new("Namespace", &namespace.replace('.', "-"), detail.to_owned())
         } else if spec["private"] == true && matching == "ip" {
             let other = if subnet == self.packet.subnet() { received.to } else { received.from };
             Hop::new("Subnet", subnet, format!("it is private, and allowSubnets does not include {other}"))

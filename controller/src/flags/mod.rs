@@ -5,6 +5,7 @@
 
 mod addresses;
 mod database;
+mod isolation;
 pub mod settings;
 pub mod table;
 

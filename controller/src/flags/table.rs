@@ -62,6 +62,7 @@ const DB: &str = "Databases and API server";
 const TOPO: &str = "Topology";
 const LB: &str = "Load balancer names";
 const FEAT: &str = "Features";
+const TENANTS: &str = "Tenant isolation";
 const EXT: &str = "External gateway";
 const TIME: &str = "Timing";
 const IMG: &str = "Images";
@@ -188,6 +189,16 @@ pub const FLAGS: &[Flag] = &[
     f(TIME, "cust-crd-retry-max-delay", SECONDS, "20", Inert(&[], RETRY), "Maximum retry delay, in seconds"),
     f(TIME, "northd-backoff-interval-ms", Number, "100", Active,
       "How long ovn-northd batches changes, in milliseconds; 0 disables batching (Weir only)"),
+    f(TENANTS, "vpc-namespaces", Text, "", Active,
+      "Whether a Vpc refuses namespaces that it does not list: enforce or warn. Defaults to the mode recorded on the default Vpc (Weir only)"),
+    f(TENANTS, "flow-budget", Number, "300000", Active,
+      "The most estimated flows per node for one policy; 0 is no limit (Weir only)"),
+    f(TENANTS, "namespace-flow-budget", Number, "400000", Active,
+      "The same for all NetworkPolicies of a namespace (Weir only)"),
+    f(TENANTS, "pod-conntrack-limit", Number, "0", Active,
+      "The most tracked connections of a pod's port; 0 is no limit (Weir only)"),
+    f(TENANTS, "control-plane-rate", Number, "1000", Active,
+      "Packets per second and class that a switch or router may send to a node's ovn-controller; 0 is no limit (Weir only)"),
     f(IMG, "image", Text, "", Active, "Weir's image, which NAT and egress gateway pods run"),
     f(IMG, "frr-image", Text, "", Inert(&[], "egress gateways do not run BGP; remove the flag"),
       "Image of generated FRR pods"),

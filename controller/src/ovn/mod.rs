@@ -1,6 +1,7 @@
 //! The connections to the OVN databases, and probes of gateway nodes.
 
 pub mod chassis;
+pub(crate) mod copp;
 pub mod gateway_probe;
 pub mod northbound;
 
@@ -8,7 +9,7 @@ use ovsdb::{Endpoint, Options};
 
 use crate::flags::settings::Settings;
 
-/// The options that both database sessions share. `flag` names the source of `endpoints` in errors.
+/// The options that all database sessions share. `flag` names the source of `endpoints` in errors.
 fn session_options(
     settings: &Settings,
     flag: &str,

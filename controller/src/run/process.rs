@@ -25,11 +25,11 @@ use crate::kube::events::Recorder;
 use crate::kube::leader_election::{self, Candidate, LeaderGuard};
 use crate::kube::watch::Watches;
 use crate::kube::writer::Writer;
-use crate::ovn::chassis;
-use crate::ovn::northbound;
+use crate::ovn::{chassis, copp, northbound};
 use crate::telemetry::metrics::{Metrics, Shared, Statuses};
 use controller_core::compile::Compile;
 use controller_core::model::facts::ObjectRef;
+use controller_core::model::isolation::Isolation;
 use controller_core::model::objects::Object;
 use controller_core::model::resource::Resource;
 use controller_core::pipeline::Core;
@@ -44,6 +44,18 @@ const POD_TIMEOUT: Duration = Duration::from_secs(5);
 /// # Errors
 /// If a setting is invalid.
 pub async fn run(settings: Settings, compile: Compile) -> Result<ExitCode, String> {
+    run_with(settings, Isolation::default(), compile).await
+}
+
+/// Like [`run`], with other isolation settings than the default.
+///
+/// # Errors
+/// If a setting is invalid.
+pub async fn run_with(
+    settings: Settings,
+    isolation: Isolation,
+    compile: Compile,
+) -> Result<ExitCode, String> {
     let config = load_config(settings.kubeconfig.as_deref()).await?;
     info!(api = %config.cluster_url, database = settings.nb_endpoints, "starting");
     if let Some(proxy) = &config.proxy_url {
@@ -136,6 +148,7 @@ pub async fn run(settings: Settings, compile: Compile) -> Result<ExitCode, Strin
             "no southbound database is configured, so chassis are not tagged; set OVN_SB_ADDR or --ovn-sb-addr"
         ),
     }
+    tokio::spawn(copp::run(copp::options(&settings)?, authority.clone(), stop.clone()));
     let probe_guard = authority.clone();
     let (leadership_out, leadership) = mpsc::channel(4);
     let election_stop = CancellationToken::new();
@@ -167,7 +180,8 @@ pub async fn run(settings: Settings, compile: Compile) -> Result<ExitCode, Strin
     let (silent_out, silent) = mpsc::channel(4);
     let join = settings.core.node_switch.clone();
     tokio::spawn(crate::ovn::gateway_probe::run(shared.clone(), probe_guard, join, silent_out, stop.clone()));
-    let engine = Engine::new(Core::new(settings.core.clone(), compile), sinks, shared, metrics, changes);
+    let core = Core::new(settings.core.clone(), compile).with_isolation(isolation);
+    let engine = Engine::new(core, sinks, shared, metrics, changes);
     let sources = Sources { watches: watches_in, database, leadership, replies, silent, queries };
     // Use a dedicated thread, so that a long compile delays neither probes nor Lease renewal.
     let runtime = tokio::runtime::Handle::current();

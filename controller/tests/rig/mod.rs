@@ -3,6 +3,7 @@
 
 pub mod chassis;
 pub mod ovn;
+pub mod tracer;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -69,6 +70,7 @@ impl Rig {
     pub fn apply(&self, object: Value) {
         let resource =
             controller_core::model::resource::Resource::find(object["kind"].as_str().unwrap()).unwrap();
+        self.api.install(&resource.collection());
         self.api.create(&resource.parent(object["metadata"]["namespace"].as_str().unwrap_or("shop")), object);
     }
 
@@ -100,6 +102,24 @@ impl Rig {
         })
         .await;
         annotations()
+    }
+
+    /// Waits until the controller has seen every object and has nothing left to do.
+    pub async fn settled(&self, controller: &Controller) {
+        use controller_core::model::{decode::Decoder, objects::fingerprint, resource::Resource};
+        let is_current = |seen: &Value| {
+            let resource = Resource::find(seen["kind"].as_str().unwrap()).unwrap();
+            let (mut decoder, objects) = (Decoder::new(resource.kind), self.api.all(&resource.collection()));
+            let prints = objects.iter().map(|it| fingerprint(&decoder.metadata(&it.to_string()).unwrap()));
+            seen["checksum"] == format!("{:016x}", prints.fold(0, u64::wrapping_add))
+        };
+        eventually("the controller has applied every object", async || {
+            let core = &controller.call("status", json!([])).await["core"];
+            core["writing"] == true
+                && core["quiet"] == true
+                && core["checksums"].as_array().unwrap().iter().all(is_current)
+        })
+        .await;
     }
 
     pub fn holder(&self) -> String {

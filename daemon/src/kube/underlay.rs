@@ -167,12 +167,13 @@ impl OvnEipView {
 }
 
 impl ServiceView {
-    /// Decodes the object. A Service without a load balancer IP yields the default value.
+    /// Decodes the object. A Service without a load balancer IP yields the default value, as does one with
+    /// source ranges, which OVN does not serve.
     pub(super) fn project(value: &Value) -> Result<Self, String> {
         named(value)?;
         let ingress = list(value, "/status/loadBalancer/ingress").iter();
         let addresses: BTreeSet<_> = ingress.filter_map(|one| text(one, "/ip").parse().ok()).collect();
-        if addresses.is_empty() {
+        if addresses.is_empty() || !list(value, "/spec/loadBalancerSourceRanges").is_empty() {
             return Ok(Self::default());
         }
         let ports = list(value, "/spec/ports").iter().filter_map(|port| {
@@ -251,6 +252,12 @@ mod tests {
         let ports = [("TCP".to_owned(), 53), ("TCP".to_owned(), 80), ("UDP".to_owned(), 53)];
         assert_eq!((read.ports, read.subnet.as_str()), (ports.into(), "u1"));
         assert_eq!(service(json!({})), ServiceView::default(), "what changes there wakes nobody");
+        let restricted = json!({
+            "metadata": {"name": "s"},
+            "spec": {"loadBalancerSourceRanges": ["10.0.0.0/8"]},
+            "status": {"loadBalancer": {"ingress": [{"ip": "10.9.0.50"}]}},
+        });
+        assert_eq!(ServiceView::project(&restricted).unwrap(), ServiceView::default());
     }
 
     #[test]

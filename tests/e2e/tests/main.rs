@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod admin_policies;
+mod admission;
 mod adoption;
 mod bgp;
 mod churn;
@@ -15,6 +16,7 @@ mod external;
 mod families;
 mod faults;
 mod gateways;
+mod isolation;
 mod kube_proxy;
 mod limits;
 mod machines;

@@ -45,6 +45,7 @@ fn two_tenants_with_one_cidr() -> Result<()> {
     let example = Example { cluster: &cluster, folder };
     let checked = example.apply().and_then(|()| {
         [true, false].into_iter().try_for_each(|v4| example.traffic(v4))?;
+        example.helpers_keep_tenants_apart()?;
         example.tools()?;
         example.health_checks()?;
         example.gateway_repairs_itself()?;
@@ -66,7 +67,7 @@ impl Example<'_> {
         let kinds = "sg,slr,rlr,vpc-dns,ofip,osnat,odnat,vpc-nat-gw,eip,fip,snat,dnat,qos,veg";
         let waited = self.cluster.kubectl(&[
             "-n",
-            "red",
+            "gateways",
             "wait",
             "--for=condition=Ready",
             "--timeout=3m",
@@ -167,6 +168,30 @@ impl Example<'_> {
             })?;
         }
         self.expect(&Source::Outside, external(v4, 100), 8000, "/", "red db-")
+    }
+
+    fn helpers_keep_tenants_apart(&self) -> Result<()> {
+        let (lab, client) = (&self.cluster.lab, self.pod("red", "db")?.source());
+        let api = probe::cluster_ips(lab, "default", "kubernetes")?[0].to_string();
+        for name in ["slr-blue-web.blue.svc.cluster.local.", &api] {
+            let answer = client.shell(lab, &format!("nslookup {name} 2>&1 || true"))?;
+            ensure!(answer.contains("NXDOMAIN"), "red looks up {name}: {answer}");
+        }
+        let servers =
+            api::list(lab, &format!("/api/v1/namespaces/{SYSTEM}/pods?labelSelector=k8s-app%3Dvpc-dns-red"))?;
+        let server = probe::pod_view(servers.first().context("no DNS pod")?);
+        let settings = "cd /proc/sys/net; cat ipv4/ip_forward ipv6/conf/all/forwarding";
+        let forwarding = servers::shell(self.cluster, &server, settings)?;
+        ensure!(forwarding.split_whitespace().eq(["0", "0"]), "the DNS pod forwards: {forwarding}");
+        let capabilities = self
+            .pod("gateways", "vpc-egress-gateway")?
+            .source()
+            .shell(lab, "grep CapBnd /proc/self/status")?;
+        ensure!(
+            capabilities.trim().ends_with("0000000000003000"),
+            "more than NET_ADMIN and NET_RAW: {capabilities}"
+        );
+        Ok(())
     }
 
     fn expect_trace(
@@ -288,6 +313,8 @@ impl Example<'_> {
 
     fn egress_fails_over(&self) -> Result<()> {
         let (cluster, lab) = (self.cluster, &self.cluster.lab);
+        let admitted = json!({ "spec": { "namespaces": ["red", "tenant-client"] } }).to_string();
+        cluster.kubectl(&["patch", "vpc", "red", "--type=merge", "-p", &admitted])?;
         let namespace = Namespace::create(cluster, "tenant-client")?;
         let [master, other] = [0, 1].map(|index| cluster.nodes().map(|nodes| nodes[index].clone()));
         let (master, other) = (master?, other?);
@@ -299,10 +326,11 @@ impl Example<'_> {
         for v4 in lab.plan.family.select(true, false) {
             self.expect_source(&client, v4, &[120, 121])?;
         }
-        self.expect_trace(&client, "192.0.2.2 tcp 80", "delivered", ("VpcEgressGateway", "red/egress"))?;
+        self.expect_trace(&client, "192.0.2.2 tcp 80", "delivered", ("VpcEgressGateway", "gateways/egress"))?;
         let replicas = |count: usize| {
             eventually(&format!("{count} replicas in use"), || {
-                let gateway = api::get(lab, "/apis/kubeovn.io/v1/namespaces/red/vpc-egress-gateways/egress")?;
+                let gateway =
+                    api::get(lab, "/apis/kubeovn.io/v1/namespaces/gateways/vpc-egress-gateways/egress")?;
                 ensure!(gateway["status"]["replicas"] == count, "{}", gateway["status"]);
                 Ok(())
             })
@@ -323,7 +351,14 @@ impl Example<'_> {
         measure("a replica is deleted", &|| {
             let selector = format!("--field-selector=spec.nodeName={}", other.name);
             cluster
-                .kubectl(&["-n", "red", "delete", "pods", "--selector=app=vpc-egress-gateway", &selector])
+                .kubectl(&[
+                    "-n",
+                    "gateways",
+                    "delete",
+                    "pods",
+                    "--selector=app=vpc-egress-gateway",
+                    &selector,
+                ])
                 .map(drop)
         })?;
         let cut = measure("a replica's node is cut off", &|| {

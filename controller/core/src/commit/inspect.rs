@@ -76,6 +76,11 @@ impl Commit {
         self.index.row(key.table, &self.uuid_of(key)?)
     }
 
+    /// The rows that are about to be deleted.
+    pub(crate) fn strays(&self) -> impl Iterator<Item = &RowKey> {
+        self.strays.keys()
+    }
+
     /// A row with that natural key is in the replica.
     pub fn present(&self, key: &RowKey) -> bool {
         self.index.find(key).next().is_some()

@@ -10,6 +10,7 @@ use ipnet::IpNet;
 use ovsdb::Value;
 
 use super::rows::{self, RowBuilder};
+use crate::model::cost::{ADDRESSES_PER_ACL, PORTS_PER_ACL};
 use crate::model::facts::{Column, Facts, RowKey, Table};
 use crate::model::objects::Protocol;
 
@@ -94,15 +95,17 @@ pub(super) struct Addresses {
 }
 
 impl Addresses {
-    /// `None` if no address of the family can match.
-    fn clause(&self, family: Family, side: &str) -> Option<String> {
+    /// Alternative clauses; none if no address of the family can match.
+    fn clauses(&self, family: Family, side: &str) -> Vec<String> {
         let cidrs = self.cidrs.iter().filter(|net| Family::of(&net.addr()) == family);
         if cidrs.clone().any(|net| net.prefix_len() == 0) {
-            return Some(ip(family).into());
+            return vec![ip(family).into()];
         }
         let sets = self.sets.iter().map(|name| format!("${}", address_set(name, family).key));
         let all: Vec<String> = sets.chain(cidrs.map(ToString::to_string)).collect();
-        (!all.is_empty()).then(|| format!("{}.{side} == {{{}}}", ip(family), all.join(", ")))
+        all.chunks(ADDRESSES_PER_ACL)
+            .map(|part| format!("{}.{side} == {{{}}}", ip(family), part.join(", ")))
+            .collect()
     }
 }
 
@@ -119,25 +122,35 @@ pub(super) struct Rule {
 }
 
 impl Rule {
-    /// One match per family and protocol. Each clause tests one field, so OVN turns it into a
-    /// conjunction whose flows are the sum, not the product, of the clauses.
+    /// One match per family, protocol and part of a long list. Each clause tests one field, so OVN turns it
+    /// into a conjunction whose flows are the sum, not the product, of the clauses.
     pub(super) fn matches(&self) -> Vec<(Option<Family>, String)> {
         let mut network = Vec::new();
         if self.sources.is_empty() && self.destinations.is_empty() {
             network.push((None, "ip".to_owned()));
         } else {
             for family in FAMILIES {
-                let sources = self.sources.iter().map(|addresses| addresses.clause(family, "src"));
-                let destinations = self.destinations.iter().map(|addresses| addresses.clause(family, "dst"));
-                let clauses: Option<Vec<String>> = sources.chain(destinations).collect();
-                network.extend(clauses.map(|clauses| (Some(family), clauses.join(" && "))));
+                let sources = self.sources.iter().map(|addresses| addresses.clauses(family, "src"));
+                let destinations = self.destinations.iter().map(|addresses| addresses.clauses(family, "dst"));
+                let both = |left: Vec<String>, right: Vec<String>| {
+                    left.iter()
+                        .flat_map(|left| right.iter().map(move |right| format!("{left} && {right}")))
+                        .collect()
+                };
+                let matches = sources.chain(destinations).reduce(both).unwrap_or_default();
+                network.extend(matches.into_iter().map(|matching| (Some(family), matching)));
             }
         }
         if self.ports.is_empty() {
             return network;
         }
-        let transport: Vec<String> =
-            self.ports.iter().map(|(protocol, ranges)| ports(protocol.name(), ranges)).collect();
+        let transport: Vec<String> = self
+            .ports
+            .iter()
+            .flat_map(|(protocol, ranges)| {
+                ranges.chunks(PORTS_PER_ACL).map(|part| ports(protocol.name(), part))
+            })
+            .collect();
         network
             .iter()
             .flat_map(|(family, network)| {

@@ -4,19 +4,24 @@
 //! policy alone, so one policy never rewrites another.
 
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use crds::names;
 use ovsdb::Value;
 
 use super::acl::{self, Direction, Rule};
 use super::rows::{self, DEFAULT_TIER};
-use super::{policy, report};
+use super::{policy, report, security_group};
 use crate::compile::View;
+use crate::model::cost;
 use crate::model::facts::{Facts, Kind, ObjectRef, RowKey, Table};
 use crate::model::labels::Labels;
-use crate::model::objects::{Action, AdminPolicy, AdminRule, AdminSpec, Node, Peer, RANKS};
+use crate::model::objects::{
+    Action, AdminPolicy, AdminRule, AdminSpec, Node, Object, Peer, RANKS, SecurityGroup,
+};
+use crate::model::strings::digest;
 use crate::model::validate::summary;
-use crate::model::view::AllocationStatus;
+use crate::model::view::{AllocationStatus, SharedUnit};
 
 /// The tier and priority of the last ACL that a packet can match.
 pub(crate) const LAST: (i64, i64) = (DEFAULT_TIER + 1, 0);
@@ -31,13 +36,56 @@ fn short_name(kind: Kind) -> &'static str {
     }
 }
 
-pub(super) fn port_group(policy: &ObjectRef) -> String {
-    names::admin_group(short_name(policy.kind), &policy.name)
+/// Those of a policy's pods that get the same ACLs. Most policies have only the default part.
+#[derive(Default, PartialEq)]
+pub(super) struct Part {
+    /// Their routing domain, if it shares addresses with another. Its peers have address sets of their own.
+    pub(super) domain: Option<Arc<str>>,
+    /// Security groups decide their ingress in the last tier, where a baseline policy would outrank them.
+    pub(super) grouped: bool,
+}
+
+impl Part {
+    fn all(view: &dyn View, spec: &AdminSpec) -> Vec<Self> {
+        let stores = view.stores();
+        let domains =
+            (!spec.address_selectors().is_empty()).then(|| stores.domains(None)).into_iter().flatten();
+        let passed =
+            spec.baseline && stores.list::<SecurityGroup>().any(|group| security_group::passes(group));
+        let domains = [None].into_iter().chain(domains.cloned().map(Some));
+        let parts =
+            domains.flat_map(|domain| [false, true].map(|grouped| Self { domain: domain.clone(), grouped }));
+        parts.filter(|part| passed || !part.grouped).collect()
+    }
+
+    fn port_group(&self, policy: &ObjectRef) -> RowKey {
+        let mut name = names::admin_group(short_name(policy.kind), &policy.name);
+        if *self != Self::default() {
+            name += &format!("{}{}", names::ADMIN_GROUP_PART, digest(&(&self.domain, self.grouped)));
+        }
+        RowKey::new(Table::PortGroup, name)
+    }
+}
+
+/// The port group that a port joins, given what sets it apart.
+pub(super) fn port_group(view: &dyn View, policy: &ObjectRef, mut part: Part) -> RowKey {
+    if part != Part::default()
+        && let Some(Object::AdminPolicy(_, found)) = view.stores().object(policy)
+    {
+        part.domain.take_if(|_| found.spec.address_selectors().is_empty());
+        part.grouped &= found.spec.baseline;
+    }
+    part.port_group(policy)
 }
 
 pub(super) fn compile(view: &dyn View, object: &ObjectRef, policy: &AdminPolicy, facts: &mut Facts) {
     let outcome = if view.config().enable_anp {
-        add_rows(view, object, &policy.spec, facts);
+        let spec = &policy.spec;
+        Part::all(view, spec).iter().for_each(|part| add_rows(view, (object, spec), part, facts));
+        let ingress = spec.ingress.iter().map(|rule| (rule, Some(&spec.subject)));
+        let rules = ingress.chain(spec.egress.iter().map(|rule| (rule, None)));
+        let flows = rules.map(|(rule, subject)| cost::of_rule(&rule.traffic, subject, |_, _| 0).flows);
+        report::cost(view, facts, object, &policy.meta.uid, flows.sum());
         summary(&policy.spec.problems)
             .map_or(Ok(()), |message| report::problem("InvalidNetworkPolicy", message))
     } else {
@@ -47,18 +95,23 @@ pub(super) fn compile(view: &dyn View, object: &ObjectRef, policy: &AdminPolicy,
     report::ready(facts, object, &policy.meta.uid, &outcome);
 }
 
-fn add_rows(view: &dyn View, object: &ObjectRef, spec: &AdminSpec, facts: &mut Facts) {
-    let group = RowKey::new(Table::PortGroup, port_group(object));
+fn add_rows(view: &dyn View, (object, spec): (&ObjectRef, &AdminSpec), part: &Part, facts: &mut Facts) {
+    let group = part.port_group(object);
     rows::root(Table::PortGroup, &group.key).ids(&[(short_name(object.kind), &object.name)]).add(facts);
-    policy::need_address_sets(view, &spec.address_selectors(), facts);
-    for (direction, rules) in [(Direction::Ingress, &spec.ingress), (Direction::Egress, &spec.egress)] {
+    for selector in spec.address_selectors() {
+        for (_, sets) in policy::address_sets(view, &selector, part.domain.as_slice()) {
+            rows::need(facts, SharedUnit::AddressSets(sets.into()));
+        }
+    }
+    let ingress = if part.grouped { &[][..] } else { &spec.ingress };
+    for (direction, rules) in [(Direction::Ingress, ingress), (Direction::Egress, &spec.egress)] {
         if !rules.is_empty() {
             // OVN lets replies pass only on switches that have a stateful ACL, and before 25.03.1 it does not
             // track connections that match only `pass` ACLs.
             direction.acl(&group, LAST, &direction.of_group(&group, "ip"), "allow-related").add(facts);
         }
         for rule in rules {
-            add_rule(view, (object, spec), &group, direction, rule, facts);
+            add_rule(view, (object, spec), part, direction, rule, facts);
         }
     }
 }
@@ -66,12 +119,12 @@ fn add_rows(view: &dyn View, object: &ObjectRef, spec: &AdminSpec, facts: &mut F
 fn add_rule(
     view: &dyn View,
     (object, spec): (&ObjectRef, &AdminSpec),
-    group: &RowKey,
+    part: &Part,
     direction: Direction,
     rule: &AdminRule,
     facts: &mut Facts,
 ) {
-    for peer in &rule.traffic.peers {
+    for peer in rule.traffic.peers.iter().filter(|_| *part == Part::default()) {
         if let Peer::Nodes(selector) = peer {
             add_nodes(view, selector, facts);
         }
@@ -87,8 +140,9 @@ fn add_rule(
     // An ACL's name has at most 63 characters.
     let name = format!("{}/{:.40}/{}/{}", short_name(object.kind), object.name, direction.name(), rule.index);
     let log = spec.logged.contains(&rule.action);
-    let meter = (log && spec.log_rate > 0).then(|| policy::meter(group, direction, spec.log_rate, facts));
-    let resolved = policy::resolve(view, &spec.subject, direction, &rule.traffic);
+    let (group, whole) = (&part.port_group(object), Part::default().port_group(object));
+    let meter = log.then(|| policy::meter(view, &whole, direction, spec.log_rate, facts)).flatten();
+    let resolved = policy::resolve(view, &spec.subject, part.domain.as_slice(), direction, &rule.traffic);
     for (_, matching) in resolved.iter().flat_map(Rule::matches) {
         direction
             .acl(group, (tier, priority), &direction.of_group(group, &matching), action)

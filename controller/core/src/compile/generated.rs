@@ -13,7 +13,7 @@ use crate::compile::View;
 use crate::model::facts::{Facts, Fields, Gate, Kind, KubeFact, ObjectRef};
 use crate::model::kinds::Typed;
 use crate::model::links::Link;
-use crate::model::objects::{Meta, Payload, Pod};
+use crate::model::objects::{AGENT, Meta, Payload, Pod};
 use crate::model::resource::Resource;
 use crate::model::strings::digest;
 
@@ -86,6 +86,18 @@ fn is_generated(meta: &Meta) -> bool {
 pub(super) fn pods<'a>(view: &'a dyn View, namespace: &str, owner: &Meta) -> Vec<&'a Arc<Pod>> {
     let pods = view.stores().linked::<Pod>(Link::Owner(owner.uid.clone()));
     pods.filter(|pod| *pod.meta.namespace == *namespace && pod.meta.deleting_at.is_none()).collect()
+}
+
+/// The init container that sets which families a pod forwards: `none`, `ipv4` or `dual`. It is privileged because
+/// kubelets refuse these sysctls by default, and it has exited before anyone can `exec` into the pod's containers.
+pub(super) fn forwarding(image: &str, families: &str) -> Value {
+    json!({
+        "name": "forwarding",
+        "image": image,
+        "imagePullPolicy": "IfNotPresent",
+        "command": [AGENT, "forward", families],
+        "securityContext": { "privileged": true },
+    })
 }
 
 /// A workload's name must be a DNS label, with room for the suffix of its pods' labels.

@@ -10,7 +10,7 @@
 //! | vpc | router, static and policy routes, its side of peerings, BFD port, status |
 //! | subnet | switch, router ports, ACLs, DHCP, router policies, virtual ports, defaults, status |
 //! | node | join port, router policies, port groups, annotations |
-//! | namespace | annotations |
+//! | namespace | annotations, log meter, isolation for policies beyond its budget |
 //! | pod | port, memberships, IP object, annotations |
 //! | ip | deletion of an IP object that outlived its port |
 //! | ippool | address set, status and finalizer of an IPPool |
@@ -41,14 +41,17 @@ pub(crate) mod globals;
 mod ip;
 mod ippool;
 mod lb_rule;
+pub mod meters;
 mod namespace;
 mod nat;
 mod node;
 mod other;
+mod own_node;
 mod pod;
 pub(crate) mod policy;
 mod provider;
 mod report;
+mod restricted;
 mod retained;
 pub(crate) mod rows;
 mod security_group;

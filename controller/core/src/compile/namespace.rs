@@ -1,17 +1,23 @@
-//! A Namespace: the annotations that list the subnets of its pods.
+//! A Namespace: the annotations that list the subnets of its pods, and the rows that its policies share.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crds::keys;
 
-use super::rows;
+use super::{meters, policy, restricted, rows};
 use crate::compile::View;
 use crate::model::facts::{Facts, Fields, Gate, Kind, ObjectRef};
 
 pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
     let mut facts = Facts::default();
     let Some(namespace) = view.namespace(name) else { return facts };
+    let object = ObjectRef::cluster(Kind::Namespace, name.clone());
+    restricted::check_namespace(view, &object, &namespace, &mut facts);
+    policy::isolate_refused(view, name, &mut facts);
+    if view.stores().is_restricted(name) {
+        meters::log(view, "namespace", name, &mut facts);
+    }
     let bound = view.namespace_subnets(name);
     let subnets: Vec<_> = bound.iter().filter_map(|s| view.subnet(s).map(|seen| (s, seen))).collect();
     // Write nothing while a subnet is missing or invalid: a partial list would send pods to the wrong
@@ -31,7 +37,6 @@ pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
             join(subnets.iter().map(|(_, s)| s.spec.exclude_ips.join(",")).collect(), ";"),
         ),
     ]);
-    let object = ObjectRef::cluster(Kind::Namespace, name.clone());
     rows::kube(&mut facts, &object, &namespace, Gate::Now, Fields::Annotations(annotations));
     facts
 }

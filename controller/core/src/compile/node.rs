@@ -11,7 +11,7 @@ use crds::{keys, names};
 use ovsdb::Value;
 use serde_json::json;
 
-use super::{policy, rows};
+use super::{own_node, rows};
 use crate::compile::View;
 use crate::model::facts::{Facts, Fields, Gate, Keep, Kind, KubeFact, ObjectRef, RowKey, Table};
 use crate::model::io::Config;
@@ -66,7 +66,7 @@ pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
     to_node(&config.cluster_router, name, &node, &allocation, &mut facts);
     to_local_dns(config, name, &allocation, &mut facts);
     let sources = DualIps { v4: node.ipv4.or(allocation.v4), v6: node.ipv6.or(allocation.v6) };
-    policy::allow_node(view, name, sources.iter(), &mut facts);
+    own_node::allow(view, name, sources.iter(), &mut facts);
     for subnet in overlays.iter().filter(|subnet| subnet.distributed) {
         pod_egress(&config.cluster_router, subnet, name, &allocation, &mut facts);
     }

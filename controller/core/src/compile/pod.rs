@@ -11,8 +11,9 @@ use std::sync::Arc;
 use crds::{keys, names};
 use ovsdb::Value;
 
+use super::subnet::acls;
 use super::subnet::localnet::{self, Segment};
-use super::{dhcp, nat, rows, security_group, selected, u2o};
+use super::{dhcp, nat, restricted, rows, security_group, selected, u2o};
 use crate::compile::View;
 use crate::model::facts::{
     Column, EventFact, Facts, Fields, Gate, Gone, Keep, Kind, KubeFact, ObjectRef, RowKey, Table,
@@ -76,16 +77,23 @@ impl SharedVm {
     }
 }
 
-/// The options that say where a VM's port may be bound.
-pub(super) fn placed(placement: &Placement) -> Column {
-    let [chassis, activation] = rows::ACTIVATION;
-    match placement {
-        Placement::Free => Column::map_without([] as [(&str, &str); 0], &rows::ACTIVATION),
-        Placement::Fixed(node) => Column::map_without([(chassis, &**node)], &rows::ACTIVATION),
-        Placement::Moving(from, to) => {
-            Column::keys([(chassis, &*format!("{from},{to}")), (activation, "rarp")])
-        }
-    }
+const CONNTRACK_LIMIT: &str = "ct-zone-limit";
+
+/// The options of a port: where it may be bound, and its conntrack limit.
+fn options(view: &dyn View, nic: &Nic<'_>) -> Column {
+    const OF_VM: [&str; 3] = [rows::ACTIVATION[0], rows::ACTIVATION[1], CONNTRACK_LIMIT];
+    let (pod, [chassis, activation]) = (nic.serving, rows::ACTIVATION);
+    let moving = |from, to| vec![(chassis, format!("{from},{to}")), (activation, "rarp".into())];
+    let activated = pod.requests.get(keys::ACTIVATION_STRATEGY).is_some_and(|text| !text.trim().is_empty());
+    let mut options = match nic.machine.map(|machine| &machine.placement) {
+        Some(Placement::Fixed(node)) => vec![(chassis, node.to_string())],
+        Some(Placement::Moving(from, to)) => moving(from, to),
+        None if activated && !pod.node.is_empty() => moving(&pod.node, &pod.node),
+        Some(Placement::Free) | None => Vec::new(),
+    };
+    let limit = restricted::conntrack_limit(view, nic.namespace, pod);
+    options.extend(limit.map(|limit| (CONNTRACK_LIMIT, limit.to_string())));
+    Column::map_without(options, if nic.machine.is_some() { &OF_VM } else { &[CONNTRACK_LIMIT] })
 }
 
 pub(super) fn compile(view: &dyn View, namespace: &Arc<str>, name: &Arc<str>) -> Facts {
@@ -173,12 +181,18 @@ fn interface(
         facts.keeps.push(Keep::Row(RowKey::new(Table::LogicalSwitchPort, &*allocation.port)));
         return None;
     };
+    restricted::check_admitted(view, (object, &pod.uid), (&allocation.subnet, &subnet), facts);
+    let confined = restricted::confine(view, object, nic.serving, &allocation, facts);
+    let nic = &Nic { serving: confined.as_ref().unwrap_or(nic.serving), ..*nic };
     let known = |pod: &PodView| !pod.node.is_empty() && view.node(&pod.node).is_some();
     let (placed, serving) = (known(pod), nic.serving);
     if nic.ovn {
         logical_port(view, nic, &subnet, &allocation, facts);
-        selected::join(view, object, nic.provider, &allocation, facts);
-        security_group::join(view, object, serving, &allocation, facts);
+        let grouped = security_group::join(view, object, serving, (&subnet, &allocation), facts);
+        selected::join(view, (object, &pod.uid), nic.provider, &allocation, grouped, facts);
+        if confined.is_some() {
+            acls::join_restricted(&allocation.subnet, &subnet, &allocation.port, facts);
+        }
         if nic.provider == keys::DEFAULT_PROVIDER {
             nat::pod::add(view, object, serving, &allocation, facts);
         }
@@ -270,16 +284,7 @@ fn logical_port(
     for (column, refs) in dhcp {
         row = row.column(column, refs);
     }
-    if let Some(machine) = nic.machine {
-        row = row.column("options", placed(&machine.placement));
-    } else if pod.requests.get(keys::ACTIVATION_STRATEGY).is_some_and(|text| !text.trim().is_empty())
-        && !pod.node.is_empty()
-    {
-        let [chassis, strategy] = rows::ACTIVATION;
-        let node = format!("{0},{0}", pod.node);
-        row = row.keys("options", [(chassis, &*node), (strategy, "rarp")]);
-    }
-    row.add(facts);
+    row.column("options", options(view, nic)).add(facts);
 }
 
 /// The `external_ids` of a port. In a custom VPC they start with "not yet in the default security group", and

@@ -6,7 +6,9 @@ use serde_json::Value;
 
 use super::rows::{self, NOT_YET};
 use crate::compile::View;
-use crate::model::facts::{Facts, Fields, Gate, ObjectRef};
+use crate::model::cost;
+use crate::model::facts::{Facts, Fields, Gate, Kind, ObjectRef};
+use crate::model::isolation::OVER_BUDGET;
 use crate::model::kinds::Typed;
 use crate::model::objects::Payload;
 use crate::model::validate::{excerpt, summary};
@@ -119,6 +121,24 @@ pub(super) fn degraded<T: Typed + Payload, V>(
     if message.is_some() {
         rows::warning(facts, &object, uid, why.0, why.1);
     }
+}
+
+/// Warns about a cluster-scoped object over the flow budget. It applies all the same.
+pub(super) fn cost(view: &dyn View, facts: &mut Facts, object: &ObjectRef, uid: &Arc<str>, flows: u64) {
+    let budget = view.stores().isolation().flow_budget;
+    if cost::exceeds(flows, budget) {
+        let message = format!(
+            "its rules need about {flows} flows on a node, more than --flow-budget={budget}; they are enforced, but \
+             may slow down ovn-controller"
+        );
+        rows::warning(facts, object, uid, OVER_BUDGET, &message);
+    }
+}
+
+/// Checks that the objects of these kinds are known, before something is removed for their absence.
+pub(super) fn readable(view: &dyn View, kinds: &[Kind]) -> Outcome {
+    let unreadable = view.stores().unreadable().find(|kind| kinds.contains(kind));
+    unreadable.map_or(Ok(()), |kind| pending(format!("the controller cannot list {}", kind.plural())))
 }
 
 /// Whether the object has Weir's finalizer. Rules need none, but Kube-OVN leaves its own on them.

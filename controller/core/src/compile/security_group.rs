@@ -3,24 +3,24 @@
 //! A port that names any group is also in the deny-all group, below the groups' rules. Pods put themselves
 //! into all of these ([`join`]), in the transaction that creates their port.
 
-use std::net::IpAddr;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crds::net::Family;
+use crds::net::{self, Family};
 use crds::{SecurityGroupRule, keys, names};
-use ipnet::IpNet;
 use serde_json::json;
 
 use super::acl::{self, Direction, FAMILIES};
 use super::report::{self, Outcome, conflict, found, invalid};
 use super::rows::{self, DEFAULT_TIER};
 use crate::compile::View;
-use crate::model::facts::{EntryFact, Facts, ObjectRef, RowKey, SECURITY_GROUP, Table};
+use crate::model::cost;
+use crate::model::facts::{EntryFact, Facts, Kind, ObjectRef, RowKey, SECURITY_GROUP, Table};
 use crate::model::links::Link;
 use crate::model::objects::SecurityGroup;
 use crate::model::port_options::{self, PortVip};
 use crate::model::validate::summary;
-use crate::model::view::{Allocation, PodView, SharedUnit};
+use crate::model::view::{Allocation, PodView, SharedUnit, SubnetView};
 
 const DENY_ALL: &str = "kubeovn_deny_all";
 /// ACL priorities. A rule's is `RULES` minus its own.
@@ -39,27 +39,29 @@ fn address_set(name: &str, family: Family) -> RowKey {
 }
 
 /// Checks that the group exists and owns its name in OVN.
-fn served(view: &dyn View, name: &str) -> Outcome {
-    found(view.stores().named::<SecurityGroup>(name), "SecurityGroup", name)?;
+fn served<'a>(view: &'a dyn View, name: &str) -> Outcome<&'a Arc<SecurityGroup>> {
+    let group = found(view.stores().named::<SecurityGroup>(name), "SecurityGroup", name)?;
     match view.stores().linked::<SecurityGroup>(Link::DotForm(names::dot_form(name).into())).next() {
         Some(first) if *first.meta.name != *name => conflict(format!(
             "SecurityGroups {name} and {} have the same port group name; rename one",
             first.meta.name
         )),
-        _ => Ok(()),
+        _ => Ok(group),
     }
 }
 
 pub(super) fn compile(view: &dyn View, group: &SecurityGroup, facts: &mut Facts) {
     let served = served(view, &group.meta.name);
     let name = served.is_ok().then(|| port_group(&group.meta.name).key);
-    let outcome = served.and_then(|()| rows(view, group, facts));
+    let outcome = served.and_then(|_| rows(view, group, facts));
     let status = json!({
         "portGroup": name.unwrap_or_default(),
         "allowSameGroupTraffic": group.spec.allow_same_group_traffic,
         "ingressLastSyncSuccess": outcome.is_ok(),
         "egressLastSyncSuccess": outcome.is_ok(),
     });
+    let rules = group.spec.ingress_rules.len() + group.spec.egress_rules.len();
+    report::cost(view, facts, &report::reference(group), &group.meta.uid, cost::ACL * rules as u64);
     report::status(facts, group, &outcome, status);
 }
 
@@ -207,35 +209,62 @@ pub(super) fn deny_all(facts: &mut Facts) {
     }
 }
 
-/// Puts a port into the groups that its annotation names. A missing group allows nothing.
+/// Whether a group leaves some ingress to the groups of tier 1.
+pub(super) fn passes(group: &SecurityGroup) -> bool {
+    group.spec.ingress_rules.iter().any(|rule| rule.policy == "pass")
+}
+
+/// A group that the pods of a namespace can join.
+fn usable<'a>(view: &'a dyn View, name: &str, namespace: &Arc<str>) -> Outcome<&'a Arc<SecurityGroup>> {
+    report::readable(view, &[Kind::SecurityGroup])?;
+    let group = served(view, name)?;
+    let granted = group.meta.annotations.get(keys::GRANTED_NAMESPACES).map_or("", |list| list);
+    if view.stores().is_restricted(namespace)
+        && !granted.split(',').any(|listed| *listed.trim() == **namespace)
+    {
+        return invalid(format!(
+            "SecurityGroup {name} is not granted to the restricted namespace {namespace} by its annotation {}",
+            keys::GRANTED_NAMESPACES
+        ));
+    }
+    Ok(group)
+}
+
+/// Puts a port into the groups that its annotation names, and returns whether one of them [`passes`]. A missing
+/// group allows nothing.
 pub(super) fn join(
     view: &dyn View,
     object: &ObjectRef,
     pod: &PodView,
-    allocation: &Allocation,
+    (subnet, allocation): (&SubnetView, &Allocation),
     facts: &mut Facts,
-) {
+) -> bool {
     let list = pod.requests.get(keys::SECURITY_GROUPS).map_or("", |list| &**list);
-    for name in list.split(',').map(str::trim).filter(|name| !name.is_empty()) {
+    let (mut passing, mut problems) = (false, Vec::new());
+    for name in BTreeSet::from_iter(list.split(',').map(str::trim).filter(|name| !name.is_empty())) {
         rows::need(facts, SharedUnit::DenyAll);
         facts.members.push(rows::member(&port_group(DENY_ALL).key, &allocation.port));
-        if let Err(problem) = served(view, name) {
-            let message =
-                format!("annotation {}: {}, so it allows no traffic", keys::SECURITY_GROUPS, problem.message);
-            rows::warning(facts, object, &pod.uid, "PodSecurityUpdateFailed", &message);
-            continue;
+        match usable(view, name, &object.namespace) {
+            Ok(group) => passing |= passes(group),
+            Err(problem) => {
+                let effect =
+                    if problem.is_pending() { "the pod joins no new group" } else { "it allows no traffic" };
+                problems.push(format!("{}, so {effect}", problem.message));
+                continue;
+            }
         }
         facts.members.push(rows::member(&port_group(name).key, &allocation.port));
-        let vips = port_options::vips(&pod.requests).flatten().map(|vip| match vip {
-            PortVip::Address(ip) => (ip, ip.to_string()),
-            PortVip::Cidr(net) => (net.addr(), IpNet::trunc(&net).to_string()),
-        });
-        for (ip, text) in allocation.ips().map(|ip: IpAddr| (ip, ip.to_string())).chain(vips) {
-            facts.entries.push(EntryFact {
-                row: address_set(name, Family::of(&ip)),
-                key: Arc::from(text),
-                value: None,
-            });
+        // Anything wider would open the rules of all members to hosts that the pod's author chose.
+        let nets = net::parse_dual_cidrs(&subnet.spec.cidr_block).unwrap_or_default();
+        let vips = port_options::vips(&pod.requests).flatten().filter_map(PortVip::address);
+        for ip in allocation.ips().chain(vips.filter(|ip| nets.contains(ip))) {
+            let row = address_set(name, Family::of(&ip));
+            facts.entries.push(EntryFact { row, key: ip.to_string().into(), value: None });
         }
     }
+    if let Some(problems) = summary(&problems) {
+        let message = format!("annotation {}: {problems}", keys::SECURITY_GROUPS);
+        rows::warning(facts, object, &pod.uid, "PodSecurityUpdateFailed", &message);
+    }
+    passing
 }

@@ -1,36 +1,73 @@
 //! The port groups and address sets that a pod's labels put it into.
 
-use super::{admin_policy, gateway, policy, rows};
+use std::sync::Arc;
+
+use super::admin_policy::{self, Part};
+use super::{gateway, policy, rows};
 use crate::compile::View;
 use crate::model::facts::{Facts, Kind, ObjectRef};
+use crate::model::isolation::OVER_BUDGET;
+use crate::model::selector::PodSelector;
 use crate::model::view::Allocation;
+use crate::stores::SHARED_NUMBERS;
 
-/// Adds the memberships of one interface.
+/// Adds the memberships of one interface. `grouped` is as in [`Part`].
 pub(super) fn join(
     view: &dyn View,
-    pod: &ObjectRef,
+    (pod, uid): (&ObjectRef, &Arc<str>),
     provider: &str,
     allocation: &Allocation,
+    grouped: bool,
     facts: &mut Facts,
 ) {
-    let memberships = view.stores().memberships(&pod.namespace, &pod.name);
-    let (config, mut gateways) = (view.config(), Vec::new());
+    let (stores, config, mut gateways) = (view.stores(), view.config(), Vec::new());
+    let memberships = stores.memberships(&pod.namespace, &pod.name);
+    let mut unshared = None;
     for (target, port) in memberships.iter().filter(|(target, _)| target.selector.covers(provider)) {
         match &target.owner {
             Some(owner) if owner.kind == Kind::VpcEgressGateway => gateways.push(owner),
             Some(owner) if owner.kind == Kind::NetworkPolicy && config.enable_np => {
-                let group = policy::port_group(view, &owner.namespace, &owner.name);
-                facts.members.push(rows::member(&group, &allocation.port));
+                let groups = policy::port_groups(view, owner);
+                facts.members.extend(groups.iter().map(|group| rows::member(&group.key, &allocation.port)));
             }
             Some(owner) if owner.kind != Kind::NetworkPolicy && config.enable_anp => {
-                facts.members.push(rows::member(&admin_policy::port_group(owner), &allocation.port));
+                let domain = stores.domain(&allocation.subnet).map(|domain| domain.name.clone());
+                let group = admin_policy::port_group(view, owner, Part { domain, grouped });
+                facts.members.push(rows::member(&group.key, &allocation.port));
             }
             None if config.enable_np || config.enable_anp => {
-                let sets = target.selector.set_name(*port);
+                if let Some(problem) = port.and_then(|port| unshared_port(view, pod, &target.selector, port))
+                {
+                    unshared.get_or_insert(problem);
+                    continue;
+                }
+                let mut sets = target.selector.set_name(*port);
+                if target.selector.crosses_namespaces()
+                    && stores.is_restricted(&pod.namespace)
+                    && let Some(domain) = stores.domain(&allocation.subnet).filter(|domain| domain.overlaps)
+                {
+                    sets = policy::domain_sets(&sets, &domain.name);
+                }
                 facts.entries.extend(allocation.ips().map(|ip| rows::address(&sets, ip)));
             }
             _ => {}
         }
     }
+    if let Some(message) = unshared {
+        rows::warning(facts, pod, uid, OVER_BUDGET, &message);
+    }
     gateway::egress::join(view, &gateways, allocation, facts);
+}
+
+/// Why a selector of several namespaces does not see a pod's named port.
+fn unshared_port(view: &dyn View, pod: &ObjectRef, selector: &PodSelector, port: u16) -> Option<String> {
+    let (name, protocol) = selector.port.as_ref().filter(|_| selector.crosses_namespaces())?;
+    let first =
+        view.stores().numbers((Some(pod.namespace.clone()), name.clone(), *protocol)).nth(SHARED_NUMBERS)?;
+    (port >= first).then(|| {
+        format!(
+            "the port name {name} has more than {SHARED_NUMBERS} numbers in this namespace, so rules that cover \
+             several namespaces do not match port {port} by that name; rename it"
+        )
+    })
 }

@@ -46,6 +46,10 @@ pub trait View {
     fn namespace(&self, name: &str) -> Option<Arc<str>>;
     /// The allocation of a port.
     fn lease(&self, port: &str) -> AllocationStatus;
+    /// The port that has an address of a subnet. Every allocation there recompiles the reader.
+    fn holder(&self, _subnet: &str, _ip: std::net::IpAddr) -> Option<Arc<str>> {
+        None
+    }
     /// Usage of a subnet.
     fn usage(&self, subnet: &str) -> Arc<Usage>;
     /// The names of all nodes. Changes only when a node is added or deleted.

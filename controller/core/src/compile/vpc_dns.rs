@@ -1,6 +1,7 @@
 //! A VpcDns: a CoreDNS Deployment in the VPC, and the SwitchLBRule in front of it. The pods reach the API
 //! server through a second interface in the default VPC.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use crds::{keys, net};
@@ -91,12 +92,16 @@ fn generate(view: &dyn View, dns: &VpcDns, facts: &mut Facts) -> Outcome<String>
     });
     let selector = json!({ "matchLabels": { "k8s-app": name } });
     // The rule's health checks stand in for probes, which would need --enable-tproxy.
-    let template = json!({
+    let mut template = json!({
         "metadata": {
             "labels": { "k8s-app": name, keys::OWNER_UID_LABEL: dns.meta.uid },
             "annotations": {
                 keys::LOGICAL_SWITCH: spec.subnet,
                 keys::NETWORKS: network,
+                keys::DNS_NAMESPACES: format!("namespaces {}\n", namespaces(view, &spec.vpc)),
+                // Neither port passes what the pod would forward from the other.
+                keys::PORT_SECURITY: "true",
+                keys::pod_key(provider, "port_security"): "true",
                 keys::pod_key(provider, "logical_switch"): subnet,
                 keys::pod_key(provider, "routes"): json!([{ "dst": IpNet::from(api), "gw": via }]).to_string(),
             },
@@ -125,11 +130,23 @@ fn generate(view: &dyn View, dns: &VpcDns, facts: &mut Facts) -> Outcome<String>
                     "readOnlyRootFilesystem": true,
                     "capabilities": { "add": ["NET_BIND_SERVICE"], "drop": ["ALL"] },
                 },
-                "volumeMounts": [{ "name": "config", "mountPath": "/etc/coredns", "readOnly": true }],
+                "volumeMounts": [
+                    { "name": "config", "mountPath": "/etc/coredns", "readOnly": true },
+                    { "name": "vpc", "mountPath": "/etc/vpc-dns", "readOnly": true },
+                ],
             }],
-            "volumes": [{ "name": "config", "configMap": { "name": corefile } }],
+            "volumes": [
+                { "name": "config", "configMap": { "name": corefile } },
+                { "name": "vpc", "downwardAPI": { "items": [{
+                    "path": "namespaces",
+                    "fieldRef": { "fieldPath": format!("metadata.annotations['{}']", keys::DNS_NAMESPACES) },
+                }] } },
+            ],
         },
     });
+    if !view.config().image.is_empty() {
+        template["spec"]["initContainers"] = json!([generated::forwarding(&view.config().image, "none")]);
+    }
     let replicas = if spec.replicas == 0 { 2 } else { spec.replicas };
     let deployment = json!({
         "metadata": { "labels": labels },
@@ -139,6 +156,21 @@ fn generate(view: &dyn View, dns: &VpcDns, facts: &mut Facts) -> Outcome<String>
     generated.apply(facts, ObjectRef::namespaced(Kind::Deployment, namespace.clone(), &*name), deployment)?;
     generated.prune(facts);
     Ok(name)
+}
+
+/// The namespaces that the Vpc or its Subnets list, as words of a Corefile. Without any it is a name that no
+/// namespace can have.
+fn namespaces(view: &dyn View, vpc: &str) -> String {
+    let listed = view.stores().vpc_namespaces(vpc).cloned().unwrap_or_else(|| {
+        let subnets = view.vpc_subnets(vpc);
+        BTreeSet::from_iter(
+            subnets.iter().filter_map(|name| view.subnet(name)).flat_map(|it| it.spec.namespaces.clone()),
+        )
+    });
+    let is_name =
+        |name: &String| !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '-');
+    let names: Vec<String> = listed.into_iter().filter(is_name).collect();
+    if names.is_empty() { "_".into() } else { names.join(" ") }
 }
 
 /// The API server's address, and the subnet's gateway that leads to it.

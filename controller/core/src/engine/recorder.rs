@@ -9,7 +9,7 @@ use ovsdb::Schema;
 use crate::compile::View;
 use crate::model::facts::RowKey;
 use crate::model::io::Config;
-use crate::model::keys::ReadKey;
+use crate::model::keys::{ReadKey, StoreKey};
 use crate::model::view::{
     Allocation, AllocationStatus, EipView, FailoverState, Interfaces, IpPoolView, NodeGate, NodeView,
     Overlay, PodView, PoolUsage, ProviderView, RetainedView, Selecting, SubnetView, Usage, VipView, VlanView,
@@ -79,6 +79,10 @@ impl View for Recorder<'_> {
     fn vpc_subnets(&self, vpc: &str) -> Arc<BTreeSet<Arc<str>>> {
         self.note(|| ReadKey::VpcSubnets(vpc.into()));
         self.world.vpc_subnets(vpc)
+    }
+    fn holder(&self, subnet: &str, ip: std::net::IpAddr) -> Option<Arc<str>> {
+        self.note(|| ReadKey::Store(StoreKey::holders(subnet)));
+        self.world.holder(subnet, ip)
     }
     fn overlays(&self) -> Arc<Vec<Overlay>> {
         self.note(|| ReadKey::Overlays);

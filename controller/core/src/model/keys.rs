@@ -30,6 +30,18 @@ pub enum StoreKey {
     PodsIn(Arc<str>),
 }
 
+impl StoreKey {
+    /// The key of a value that has no variant, since a released enum cannot grow. `what` is no kind's name.
+    pub(crate) fn derived(what: &'static str, name: impl Into<Arc<str>>) -> Self {
+        Self::Object(ObjectRef::cluster(Kind::Other(what), name))
+    }
+
+    /// See [`crate::compile::View::holder`].
+    pub(crate) fn holders(subnet: &str) -> Self {
+        Self::derived("address holders", subnet)
+    }
+}
+
 /// One thing that a unit can read. Each variant stands for a method of [`crate::compile::View`].
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[allow(missing_docs)]

@@ -1,14 +1,14 @@
 //! What objects refer to. The stores index objects by their links, so that a unit finds the users of an
 //! object, or its rivals, without reading a whole kind.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::num::NonZeroU16;
 use std::sync::Arc;
 
 use crds::{keys, names, net};
 
 use super::facts::Kind;
-use super::objects::{Object, Protocol};
+use super::objects::{Object, Protocol, ServiceSpec};
 
 /// Something that an object refers to or claims.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -25,7 +25,7 @@ pub enum Link {
     Qos(Arc<str>),
     /// The VPC whose egress it steers, or whose DNS it serves; empty for the default VPC.
     Vpc(Arc<str>),
-    /// A VIP, or the EIP of a pod.
+    /// A VIP, the EIP of a pod, or an external address of a Service.
     Address(IpAddr),
     /// A name in OVN, where dashes and dots are the same.
     DotForm(Arc<str>),
@@ -34,6 +34,9 @@ pub enum Link {
 /// The kinds whose [`Link::Eip`] is an OvnEip.
 pub(crate) const OVN_EIP_USERS: [Kind; 4] =
     [Kind::OvnFip, Kind::OvnSnatRule, Kind::OvnDnatRule, Kind::RouterLbRule];
+
+/// The link of Services with a NodePort outside the default range.
+pub(crate) const UNUSUAL_NODE_PORT: Link = Link::Address(IpAddr::V4(Ipv4Addr::UNSPECIFIED));
 
 /// Parses a port number.
 pub(crate) fn port(text: &str) -> Option<u16> {
@@ -52,6 +55,14 @@ pub(crate) fn of(object: &Object) -> Vec<Link> {
         Object::Pod(_) => {
             links.extend(meta.labels.get(keys::OWNER_UID_LABEL).cloned().map(Link::Owner));
             links.extend(meta.annotations.get(keys::EIP).into_iter().flat_map(|text| addresses(text)));
+        }
+        Object::Service(service) => {
+            let spec = &service.spec;
+            links.extend(spec.external_ips.iter().chain(&spec.ingress_ips).copied().map(Link::Address));
+            let mut node_ports = spec.ports.iter().filter_map(|port| port.on_node);
+            links.extend(
+                node_ports.any(|port| !ServiceSpec::NODE_PORTS.contains(&port)).then_some(UNUSUAL_NODE_PORT),
+            );
         }
         Object::SecurityGroup(_) => links.push(Link::DotForm(names::dot_form(&meta.name).into())),
         Object::SwitchLbRule(rule) => links.extend(addresses(&rule.spec.vip)),

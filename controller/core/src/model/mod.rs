@@ -1,8 +1,10 @@
 //! The data that the stages exchange: objects, views, facts, and the pipeline's inputs and outputs.
 
+pub(crate) mod cost;
 pub mod decode;
 pub mod facts;
 pub mod io;
+pub mod isolation;
 pub mod keys;
 pub(crate) mod kinds;
 pub(crate) mod labels;

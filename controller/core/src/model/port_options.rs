@@ -28,6 +28,16 @@ pub(crate) enum PortVip {
     Cidr(IpNet),
 }
 
+impl PortVip {
+    /// Its address, if it has only one.
+    pub(crate) fn address(self) -> Option<IpAddr> {
+        match self {
+            Self::Address(ip) => Some(ip),
+            Self::Cidr(net) => (net.prefix_len() == net.max_prefix_len()).then(|| net.addr()),
+        }
+    }
+}
+
 impl fmt::Display for PortVip {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -72,6 +82,17 @@ pub(crate) fn problem(requests: &StringMap) -> Option<String> {
     first.map(|(key, error)| format!("annotation {key}: {}", excerpt(&error, 600)))
 }
 
+/// The number in a `conntrack_limit` annotation, or the warning about it.
+pub(crate) fn conntrack_limit(text: &str) -> Result<u32, String> {
+    text.trim().parse().map_err(|_| {
+        format!(
+            "annotation {}: {:?} is not a number of connections, and is ignored",
+            keys::CONNTRACK_LIMIT,
+            excerpt(text, 64)
+        )
+    })
+}
+
 /// Values that are ignored, or replaced by the safe choice.
 pub(crate) fn warnings(requests: &StringMap) -> Option<String> {
     let flags = [(keys::PORT_SECURITY, "on"), (keys::LAYER2_FORWARD, "off")].into_iter().filter_map(
@@ -87,7 +108,8 @@ pub(crate) fn warnings(requests: &StringMap) -> Option<String> {
             excerpt(word, 64)
         )
     });
-    summary(&flags.chain(vips).collect::<Vec<_>>())
+    let limit = requests.get(keys::CONNTRACK_LIMIT).and_then(|text| conntrack_limit(text).err());
+    summary(&flags.chain(vips).chain(limit).collect::<Vec<_>>())
 }
 
 #[cfg(test)]

@@ -81,6 +81,10 @@ pub const OWN_REASONS: &[&str] = &[
     // A spec cannot be used, or refers to an object that does not exist.
     "InvalidSpec",
     "NotFound",
+    // Tenant isolation.
+    super::isolation::NOT_ADMITTED,
+    super::isolation::RESTRICTED,
+    super::isolation::OVER_BUDGET,
 ];
 
 #[cfg(test)]

@@ -25,7 +25,7 @@ pub enum Presence {
     Required,
     /// Only 404. These objects retain IPs, so missing RBAC must not look as if there were none.
     IfServed,
-    /// 403 and 404.
+    /// 404. After 403 the controller starts too, but keeps the rows; see [`Kind::holds_state`].
     Optional,
 }
 
@@ -157,6 +157,11 @@ impl Kind {
     /// The plural name in URLs.
     pub fn plural(self) -> &'static str {
         Resource::of(self).map_or("unknown", |resource| resource.plural)
+    }
+
+    /// Whether rows or addresses may depend on objects of this kind although it is [`Presence::Optional`].
+    pub fn holds_state(self) -> bool {
+        !matches!(self, Self::Other(_) | Self::ServiceCidr) && !Self::ADMIN_POLICIES.contains(&self)
     }
 
     /// Whether the kind belongs to kubeovn.io.

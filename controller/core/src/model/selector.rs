@@ -47,6 +47,10 @@ impl PodSelector {
         format!("{SELECTOR_SET}{}", digest(&(self, port)))
     }
 
+    pub(crate) fn crosses_namespaces(&self) -> bool {
+        matches!(self.scope, Scope::Namespaces(_))
+    }
+
     /// A network that a pod joins twice has the interface name behind its provider.
     pub(crate) fn covers(&self, provider: &str) -> bool {
         let base = provider.rsplit_once('.').map(|(base, _)| base);
@@ -59,4 +63,9 @@ impl Labels {
     pub(crate) fn node_set_name(&self) -> String {
         format!("{SELECTOR_SET}nodes.{}", digest(self))
     }
+}
+
+/// The common names of the address sets in a match that Weir wrote.
+pub(crate) fn sets_in(matching: &str) -> impl Iterator<Item = &str> {
+    matching.split('$').skip(1).filter_map(|rest| Some(rest.split_once(".ip")?.0))
 }

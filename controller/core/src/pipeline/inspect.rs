@@ -12,6 +12,9 @@ use crate::model::verify::Differences;
 use crate::model::view::UnitKey;
 use crate::publish::Source;
 
+/// The most warnings about isolation in a status.
+const LISTED_WARNINGS: usize = 5000;
+
 impl Core {
     /// Every needed watch has listed and the database is loaded and connected.
     pub fn ready(&self) -> bool {
@@ -102,6 +105,9 @@ impl Core {
             self.publish.failing().iter().map(|(unit, error)| (format!("{unit:?}"), error)).collect();
         let refused: BTreeMap<String, &String> =
             self.publish.refused().map(|(object, error)| (object.to_string(), error)).collect();
+        let warnings = self.findings.values().flatten().take(LISTED_WARNINGS).map(|event| {
+            json!({ "object": event.object.to_string(), "reason": event.reason, "message": event.message })
+        });
         json!({
             "ready": self.ready(),
             "leading": self.leading(),
@@ -111,6 +117,8 @@ impl Core {
             "unclaimed": unclaimed,
             "failing": failing,
             "refused": refused,
+            "unreadable": self.world.stores().unreadable().map(Kind::plural).collect::<Vec<_>>(),
+            "isolation": { "vpc_namespaces": self.world.stores().vpc_mode().name(), "warnings": warnings.collect::<Vec<_>>() },
             "counters": self.counters(),
         })
     }
@@ -185,6 +193,7 @@ impl Core {
         for port in self.world.foreign_ports() {
             fresh.keep(&Keep::Row(RowKey::new(Table::LogicalSwitchPort, port.clone())), true);
         }
+        self.held.iter().for_each(|keep| fresh.keep(keep, true));
         self.desired.verify(&fresh, &mut found);
         self.commit.verify(self.world.config(), &fresh, &mut found);
         let source = Source { world: &self.world, engine: &self.engine, schema: &self.schema };

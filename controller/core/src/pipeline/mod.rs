@@ -7,16 +7,18 @@
 
 mod inspect;
 mod preview;
+mod unreadable;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::commit::{self, Commit};
-use crate::compile::Compile;
+use crate::compile::{Compile, policy};
 use crate::desired::Desired;
 use crate::engine::{Engine, SchemaFacts};
-use crate::model::facts::{Keep, Kind, RowKey, Table};
+use crate::model::facts::{EventFact, Keep, Kind, RowKey, Table};
 use crate::model::io::{Config, Input, Output};
+use crate::model::isolation::{Isolation, NOT_ADMITTED, OVER_BUDGET, RESTRICTED};
 use crate::model::keys::ReadKey;
 use crate::model::view::UnitKey;
 use crate::publish::{self, Publish, Source};
@@ -90,6 +92,10 @@ pub struct Core {
     fresh: bool,
     /// Wall clock of the last input.
     unix_s: i64,
+    /// The rows that may belong to objects of an unreadable kind.
+    held: BTreeSet<Keep>,
+    /// The current warnings about tenant isolation.
+    findings: BTreeMap<UnitKey, Vec<EventFact>>,
 }
 
 impl Core {
@@ -107,7 +113,16 @@ impl Core {
             refresh: (0, true),
             fresh: false,
             unix_s: 0,
+            held: BTreeSet::new(),
+            findings: BTreeMap::new(),
         }
+    }
+
+    /// Replaces the default isolation settings, before the first input.
+    #[must_use]
+    pub fn with_isolation(mut self, isolation: Isolation) -> Self {
+        self.world.stores_mut().isolation = isolation;
+        self
     }
 
     /// Handles one input and returns the actions to take. `now_ms` is a monotonic clock in milliseconds, and
@@ -159,6 +174,7 @@ impl Core {
                 self.fresh = false;
                 self.commit.elected(epoch);
             }
+            Input::Fresh(kind, Input::UNREADABLE) => self.note_unreadable(kind),
             Input::Fresh(kind, number) => {
                 self.fresh |= (kind, number) == (Kind::Subnet, self.refresh.0);
             }
@@ -173,7 +189,7 @@ impl Core {
     fn note_ports(&mut self, keys: &BTreeSet<RowKey>) {
         for key in keys {
             if matches!(key.table, Table::AddressSet | Table::PortGroup) {
-                self.world.set_in_database(key, self.commit.present(key));
+                self.world.stores_mut().set_in_database(key, self.commit.present(key));
             }
             match key.table {
                 Table::LogicalSwitchPort => {
@@ -182,6 +198,11 @@ impl Core {
                 }
                 Table::LogicalRouterPort => {
                     self.world.router_port_row(&key.key, self.commit.router_port(key));
+                }
+                Table::Acl => {
+                    if let Some(group) = policy::group_of_rule(&key.key) {
+                        self.world.stores_mut().set_in_force(group, &key.key, self.commit.present(key));
+                    }
                 }
                 Table::PortGroup => self.note_port_group(key),
                 Table::LogicalSwitch => self.world.switch_row(&key.key, self.commit.present(key)),
@@ -216,7 +237,8 @@ impl Core {
             fixed.into_iter().for_each(|unit| self.engine.mark(unit));
         }
         let writing = self.commit.writing();
-        if writing && !self.leading && self.world.leases_stale() {
+        let elected = writing && !self.leading;
+        if elected && self.world.leases_stale() {
             // The previous leader may have made allocations that are visible only as rows.
             self.world.restore_leases(&self.commit.ports());
         }
@@ -234,6 +256,7 @@ impl Core {
         if first {
             self.commit.start(&self.desired);
         }
+        self.hold_rows(first || elected);
         // Queue the events before commit failures are reported, since they determine a failure's reason.
         for event in self.world.take_news() {
             self.publish.tell(event);
@@ -268,17 +291,27 @@ impl Core {
                 }
                 if let Some(statement) = &change.statement {
                     self.publish.unit(&change.unit, statement);
+                    self.note_findings(&change.unit, &statement.facts.events);
                 }
                 units.insert(change.unit);
             }
         }
     }
 
+    fn note_findings(&mut self, unit: &UnitKey, events: &[EventFact]) {
+        let found =
+            events.iter().filter(|event| [NOT_ADMITTED, RESTRICTED, OVER_BUDGET].contains(&&*event.reason));
+        match found.cloned().collect::<Vec<_>>() {
+            found if found.is_empty() => self.findings.remove(unit),
+            found => self.findings.insert(unit.clone(), found),
+        };
+    }
+
     /// Keeps NetworkPolicies, whose names tenants choose, away from all other port groups.
     fn note_port_group(&mut self, key: &RowKey) {
         let stated = self.desired.owners(key).any(|unit| !unit.is_network_policy());
         let foreign = self.commit.row(key).is_some_and(|row| !crate::commit::claims::is_policy_group(row));
-        self.world.reserve_port_group(&key.key, stated || foreign);
+        self.world.stores_mut().reserve_port_group(&key.key, stated || foreign);
     }
 
     /// The error of a unit that lost a column conflict.

@@ -8,12 +8,14 @@ use super::Core;
 use crate::compile::Compile;
 use crate::model::facts::Fields;
 use crate::model::io::{Config, Input};
+use crate::model::isolation::Isolation;
 use crate::model::objects::Object;
 use crate::model::view::UnitKey;
 
 /// A core's inputs. Objects and rows are shared, so this is cheap to take and can be used on another thread.
 pub struct Fork {
     config: Config,
+    isolation: Isolation,
     compile: Compile,
     inputs: Vec<Input>,
     unix_s: i64,
@@ -48,7 +50,13 @@ impl Core {
             self.world.lists().map(|(kind, objects)| Input::Listed(kind, objects)).collect();
         inputs.push(Input::NbLoaded { replica, changes, schema: self.schema.0.clone()? });
         let (config, compile) = (Config::clone(self.world.config()), self.engine.compiler());
-        Some(Fork { config, compile, inputs, unix_s: self.unix_s })
+        Some(Fork {
+            config,
+            isolation: *self.world.stores().isolation(),
+            compile,
+            inputs,
+            unix_s: self.unix_s,
+        })
     }
 
     /// Allocates and compiles as a leader would, and returns the units that changed.
@@ -61,7 +69,7 @@ impl Core {
 impl Fork {
     /// Takes as long as a startup without the lists.
     pub fn preview(self, objects: Vec<Object>) -> Preview {
-        let mut core = Core::new(self.config, self.compile);
+        let mut core = Core::new(self.config, self.compile).with_isolation(self.isolation);
         for input in self.inputs {
             core.handle(0, self.unix_s, input);
         }

@@ -9,10 +9,8 @@ pub(crate) fn targets(object: &Object) -> Vec<Target> {
     let own = |selector| Target { selector, owner: Some(object.reference()) };
     let shared = |selector| Target { selector, owner: None };
     match object {
-        Object::NetworkPolicy(policy) => {
-            let peers = policy.spec.address_selectors().into_iter().map(shared);
-            peers.chain([own(policy.spec.subject.clone())]).collect()
-        }
+        // Its peers depend on its budget.
+        Object::NetworkPolicy(policy) => vec![own(policy.spec.subject.clone())],
         Object::AdminPolicy(_, policy) => {
             let peers = policy.spec.address_selectors().into_iter().map(shared);
             peers.chain([own(policy.spec.subject.clone())]).collect()

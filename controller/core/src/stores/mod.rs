@@ -4,51 +4,73 @@
 //! The stores record what changes and [`StoreReader`] records what a unit reads, under the
 //! same [`StoreKey`]s. Anything that combines several objects is derived in compile.
 
+mod budget;
 mod reader;
 mod store;
+mod tenancy;
 mod tracked;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crds::names;
 
 use crate::model::facts::{Kind, ObjectRef, RowKey};
+use crate::model::isolation::{Isolation, Profile};
 use crate::model::keys::{Name, PortName, ReadKey, StoreKey};
 use crate::model::links::{self, Link};
-use crate::model::objects::{Endpoints, Meta, Object};
+use crate::model::objects::{Endpoints, Meta, Object, Protocol};
 use crate::model::verify::Differences;
-use crate::selection::{Index, Selectable, Selection, targets};
+use crate::selection::{Index, Selectable, Selection, Target, targets};
+use budget::Budgets;
+pub(crate) use budget::Verdict;
 pub use reader::StoreReader;
 use store::Store;
+use tenancy::Tenancy;
+pub(crate) use tenancy::{Domain, Refusal, SYSTEM_NAMESPACE};
 pub(crate) use tracked::Tracked;
 
 /// Label of an EndpointSlice that names its Service.
 const SERVICE_NAME: &str = "kubernetes.io/service-name";
 
+/// How many numbers of one port name a namespace adds to the policies of other namespaces. Each costs them an ACL.
+pub(crate) const SHARED_NUMBERS: usize = 32;
+
 /// See [`Meta::age`].
 type Age = (i64, Arc<str>, Arc<str>);
 
 pub(crate) struct Stores {
+    pub(crate) isolation: Isolation,
+    pub(crate) tenancy: Tenancy,
+    budgets: Budgets,
+    /// The kinds that have never been listed because that is forbidden.
+    unreadable: Store<(), Kind, Kind>,
     objects: BTreeMap<ObjectRef, Object>,
     /// By Service, then by the slice's name.
     slices: Store<Name, Arc<str>, Arc<Endpoints>>,
     any_policy: Store<(), (), ()>,
     /// The users of a port group name: policies, and `None` for anything else.
-    port_group_users: Store<Arc<str>, Option<Box<Name>>, ()>,
+    port_group_users: Store<Arc<str>, Option<Box<Name>>, Option<Name>>,
     /// The address sets and port groups in the northbound database.
     in_database: Store<RowKey, (), ()>,
     /// The objects of a kind that have a link, the oldest first.
     linked: BTreeMap<(Kind, Link), BTreeMap<Age, Object>>,
     port_numbers: Index<PortName, u16>,
+    /// By node.
+    host_ports: Index<Arc<str>, (Protocol, u16)>,
     selection: Selection,
-    /// Changes of `objects`, `linked`, `port_numbers` and `selection`.
+    /// Changes of `objects`, `linked`, `port_numbers`, `host_ports` and `selection`.
     changed: Vec<StoreKey>,
 }
 
 impl Stores {
     pub(crate) fn new() -> Self {
         Self {
+            isolation: Isolation::default(),
+            tenancy: Tenancy::new(),
+            budgets: Budgets::new(),
+            unreadable: Store::new(|()| StoreKey::derived("unreadable kinds", "")),
+            host_ports: Index::default(),
             objects: BTreeMap::new(),
             slices: Store::new(StoreKey::Endpoints),
             any_policy: Store::new(|()| StoreKey::AnyPolicy),
@@ -69,15 +91,26 @@ impl Stores {
         let same = old.zip(new).is_some_and(|(old, new)| old.same_input(new));
         self.link(old, new, same);
         match object {
-            Object::Pod(_) => return self.set_pod(&name, old.and_then(selectable), new.and_then(selectable)),
+            Object::Pod(_) => {
+                self.count_host_ports(new, true);
+                self.count_host_ports(old, false);
+                return self.set_pod(&name, old.and_then(selectable), new.and_then(selectable));
+            }
             Object::Namespace(_) => {
+                self.tenancy.set_profile(&meta.name, new.map(|_| Profile::of(meta)).unwrap_or_default());
                 let pods = self.selection.set_namespace(&meta.name, exists.then(|| meta.labels.clone()));
                 self.changed.extend(pods.into_iter().map(StoreKey::Memberships));
             }
             Object::Ip(_) => return,
             Object::NetworkPolicy(_) => {
-                let group = names::policy_group(&name.0, &name.1).into();
-                self.port_group_users.set(group, Some(name.into()), exists.then_some(()));
+                let group: Arc<str> = names::policy_group(&name.0, &name.1).into();
+                self.port_group_users.set(
+                    group.clone(),
+                    Some(name.clone().into()),
+                    exists.then(|| Some(name.clone())),
+                );
+                self.review_group(&group);
+                self.budgets.stale.insert(name);
             }
             Object::EndpointSlice(slice) => {
                 let service = service_of(meta);
@@ -112,27 +145,62 @@ impl Stores {
         if old.is_some() != new.is_some() {
             self.changed.push(StoreKey::PodsIn(name.0.clone()));
         }
+        let mut renumbered = false;
         // Additions first, so that what stays never disappears in between.
         for (pod, add) in [(&new, true), (&old, false)] {
             for port in pod.iter().flat_map(|(_, ports)| &**ports) {
-                for namespace in [Some(name.0.clone()), None] {
-                    let key = (namespace, port.name.clone(), port.protocol);
-                    if self.port_numbers.count(key.clone(), port.port, add) {
-                        self.changed.push(StoreKey::PortNumbers(key));
-                    }
-                }
+                renumbered |= self.count_number(
+                    (Some(name.0.clone()), port.name.clone(), port.protocol),
+                    port.port,
+                    add,
+                );
             }
         }
+        if renumbered {
+            self.review_namespace(&name.0);
+        }
         self.changed.extend(self.selection.set_pod(name, new).into_iter().map(StoreKey::Memberships));
+    }
+
+    /// Adds or removes one use of a port name's number, and says whether the namespace's numbers changed.
+    fn count_number(&mut self, own: PortName, number: u16, add: bool) -> bool {
+        let shared = |this: &Self| -> BTreeSet<u16> {
+            this.port_numbers.get(own.clone()).take(SHARED_NUMBERS).copied().collect()
+        };
+        let before = shared(self);
+        if !self.port_numbers.count(own.clone(), number, add) {
+            return false;
+        }
+        let (after, all) = (shared(self), (None, own.1.clone(), own.2));
+        for number in after.symmetric_difference(&before) {
+            if self.port_numbers.count(all.clone(), *number, after.contains(number)) {
+                self.changed.push(StoreKey::PortNumbers(all.clone()));
+            }
+        }
+        self.changed.push(StoreKey::PortNumbers(own));
+        true
+    }
+
+    fn count_host_ports(&mut self, pod: Option<&Object>, add: bool) {
+        let Some(Object::Pod(pod)) = pod else { return };
+        let ports = pod.named_ports.iter().filter(|_| !pod.host_network);
+        for port in ports.filter_map(|port| Some((port.protocol, port.on_node?))) {
+            if self.host_ports.count(pod.node.clone(), port, add) {
+                self.changed.push(host_ports_key(&pod.node));
+            }
+        }
     }
 
     fn select(&mut self, old: Option<&Object>, new: Option<&Object>) {
         for (object, add) in [(new, true), (old, false)] {
             for target in object.into_iter().flat_map(targets) {
-                self.changed
-                    .extend(self.selection.count_target(target, add).into_iter().map(StoreKey::Memberships));
+                self.count_target(target, add);
             }
         }
+    }
+
+    fn count_target(&mut self, target: Target, add: bool) {
+        self.changed.extend(self.selection.count_target(target, add).into_iter().map(StoreKey::Memberships));
     }
 
     fn link(&mut self, old: Option<&Object>, new: Option<&Object>, same: bool) {
@@ -157,7 +225,12 @@ impl Stores {
 
     /// Records whether something other than a NetworkPolicy has a port group of this name.
     pub(crate) fn reserve_port_group(&mut self, name: &Arc<str>, reserved: bool) {
-        self.port_group_users.set(name.clone(), None, reserved.then_some(()));
+        self.port_group_users.set(name.clone(), None, reserved.then_some(None));
+        self.review_group(name);
+    }
+
+    pub(crate) fn set_unreadable(&mut self, kind: Kind, unreadable: bool) {
+        self.unreadable.set((), kind, unreadable.then_some(kind));
     }
 
     pub(crate) fn set_in_database(&mut self, row: &RowKey, present: bool) {
@@ -165,14 +238,17 @@ impl Stores {
     }
 
     pub(crate) fn take_changed(&mut self) -> impl Iterator<Item = ReadKey> {
+        self.settle_budgets();
         let lists = [
+            &mut self.unreadable.changed,
             &mut self.slices.changed,
             &mut self.any_policy.changed,
             &mut self.port_group_users.changed,
             &mut self.in_database.changed,
             &mut self.changed,
         ];
-        lists.into_iter().flat_map(std::mem::take).map(ReadKey::Store)
+        let lists = lists.into_iter().chain(self.tenancy.changed()).chain(self.budgets.changed());
+        lists.flat_map(std::mem::take).map(ReadKey::Store)
     }
 
     pub(crate) fn find(&self, object: &ObjectRef) -> Option<Object> {
@@ -184,7 +260,15 @@ impl Stores {
     }
 
     /// Compares with stores that were filled at once from the same objects.
-    pub(crate) fn verify(&self, fresh: &Self, found: &mut Differences) {
+    pub(crate) fn verify(&self, fresh: &mut Self, found: &mut Differences) {
+        // These come from the flags and the database.
+        fresh.isolation = self.isolation;
+        fresh.budgets.in_force = self.budgets.in_force.clone();
+        fresh.port_group_users = self.port_group_users.clone();
+        fresh.settle_budgets();
+        self.budgets.verify(&fresh.budgets, found);
+        self.tenancy.verify(&fresh.tenancy, found);
+        found.same(|| "host ports".into(), &self.host_ports, &fresh.host_ports);
         self.slices.verify(&fresh.slices, found);
         found.same(|| "named ports".into(), &self.port_numbers, &fresh.port_numbers);
         if self.linked != fresh.linked {
@@ -205,4 +289,8 @@ fn selectable(object: &Object) -> Option<Selectable> {
 
 fn service_of(slice: &Meta) -> Name {
     (slice.namespace.clone(), slice.labels.get(SERVICE_NAME).cloned().unwrap_or_default())
+}
+
+fn host_ports_key(node: &str) -> StoreKey {
+    StoreKey::derived("host ports", node)
 }

@@ -6,18 +6,19 @@ use std::sync::{Arc, LazyLock};
 
 use super::{Store, StoreKey, Stores};
 use crate::model::facts::{Kind, ObjectRef, RowKey, Table};
-use crate::model::keys::ReadKey;
+use crate::model::isolation::Isolation;
+use crate::model::keys::{PortName, ReadKey};
 use crate::model::kinds::Typed;
 use crate::model::labels::Labels;
 use crate::model::links::Link;
-use crate::model::objects::{Endpoints, Object};
+use crate::model::objects::{Endpoints, Object, Protocol};
 use crate::model::selector::{PodSelector, Scope};
 use crate::selection::Membership;
 
 /// Read access to the object store and its indexes.
 #[derive(Clone, Copy)]
 pub struct StoreReader<'a> {
-    stores: &'a Stores,
+    pub(super) stores: &'a Stores,
     reads: Option<&'a RefCell<Vec<ReadKey>>>,
 }
 
@@ -43,7 +44,7 @@ impl<'a> StoreReader<'a> {
         }
     }
 
-    fn read<G: Ord + Clone + Debug, K: Ord + Debug, V: PartialEq + Debug>(
+    pub(super) fn read<G: Ord + Clone + Debug, K: Ord + Debug, V: PartialEq + Debug>(
         self,
         store: &'a Store<G, K, V>,
         group: G,
@@ -100,9 +101,20 @@ impl<'a> StoreReader<'a> {
         self.read(&self.stores.any_policy, ()).next().is_some()
     }
 
-    /// How many objects want a port group of this name.
-    pub(crate) fn port_group_users(self, name: &str) -> usize {
-        self.read(&self.stores.port_group_users, name.into()).count()
+    /// Constant for the process, not recorded.
+    pub(crate) fn isolation(self) -> &'a Isolation {
+        &self.stores.isolation
+    }
+
+    /// The kinds whose objects are unknown, because listing them is forbidden.
+    pub(crate) fn unreadable(self) -> impl Iterator<Item = Kind> {
+        self.read(&self.stores.unreadable, ()).copied()
+    }
+
+    /// The `hostPort`s of a node's pods, except those on the host network.
+    pub(crate) fn host_ports(self, node: &str) -> impl Iterator<Item = (Protocol, u16)> {
+        self.record(super::host_ports_key(node));
+        self.stores.host_ports.get(node.into()).copied()
     }
 
     /// Whether the northbound database has this address set or port group.
@@ -110,16 +122,23 @@ impl<'a> StoreReader<'a> {
         self.read(&self.stores.in_database, RowKey::new(table, name)).next().is_some()
     }
 
-    /// The numbers that a selector's named port can have. They do not depend on labels, so a
-    /// label change rewrites no ACL.
-    pub(crate) fn port_numbers(self, selector: &PodSelector) -> Vec<u16> {
-        let Some((name, protocol)) = selector.port.clone() else { return Vec::new() };
+    /// The address sets of a selector, each with its number of the selector's named port. The numbers do not
+    /// depend on labels, so a label change rewrites no ACL.
+    pub(crate) fn address_sets(self, selector: &PodSelector) -> Vec<(Option<u16>, String)> {
+        let Some((name, protocol)) = selector.port.clone() else {
+            return vec![(None, selector.set_name(None))];
+        };
         let key = match &selector.scope {
             Scope::Namespace(namespace) => (Some(namespace.clone()), name, protocol),
             Scope::Namespaces(_) => (None, name, protocol),
         };
-        self.record(StoreKey::PortNumbers(key.clone()));
-        self.stores.port_numbers.get(key).copied().collect()
+        self.numbers(key).map(|port| (Some(port), selector.set_name(Some(port)))).collect()
+    }
+
+    /// The numbers of a port name, in order.
+    pub(crate) fn numbers(self, name: PortName) -> impl Iterator<Item = u16> {
+        self.record(StoreKey::PortNumbers(name.clone()));
+        self.stores.port_numbers.get(name).copied()
     }
 
     /// The port groups and address sets that select a pod.

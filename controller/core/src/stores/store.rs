@@ -7,6 +7,7 @@ use super::StoreKey;
 use crate::model::verify::Differences;
 
 /// Values in groups. Units read a group as a whole, under the key that `read_key` gives it.
+#[derive(Clone)]
 pub(super) struct Store<G, K, V> {
     /// `None` only serves as a range bound.
     values: BTreeMap<(G, Option<K>), V>,
@@ -26,6 +27,14 @@ impl<G: Ord + Clone + Debug, K: Ord + Debug, V: PartialEq + Debug> Store<G, K, V
             self.changed.push((self.read_key)(key.0.clone()));
         }
         self.values.extend(value.map(|value| (key, value)));
+    }
+
+    /// Replaces all values.
+    pub(super) fn replace(&mut self, values: impl IntoIterator<Item = (G, K, V)>) {
+        let new = values.into_iter().map(|(group, key, value)| ((group, Some(key)), value)).collect();
+        let old = std::mem::replace(&mut self.values, new);
+        let differ = old.keys().chain(self.values.keys()).filter(|key| old.get(key) != self.values.get(key));
+        self.changed.extend(differ.map(|(group, _)| (self.read_key)(group.clone())));
     }
 
     pub(super) fn group(&self, group: G) -> impl Iterator<Item = &V> {

@@ -10,9 +10,7 @@ use crate::model::io::Config;
 use crate::model::labels::Labels;
 use crate::model::objects::StringMap;
 use crate::model::view::{SubnetView, VpcView};
-
-/// Always stays on the default subnet, even if a VPC lists it.
-const SYSTEM_NAMESPACE: &str = "kube-system";
+use crate::stores::SYSTEM_NAMESPACE;
 
 /// The subnets of a namespace: the default subnet of its custom VPC, then those that list or select it, in
 /// name order, or else the cluster's default subnet. Terminating subnets are left out.

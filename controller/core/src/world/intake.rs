@@ -16,7 +16,7 @@ impl World {
     pub(super) fn store(&mut self, unix_s: i64, object: Object) {
         let reference = object.reference();
         let old = self.find(&reference);
-        self.stores.update(old.as_ref(), Some(&object));
+        self.update_stores(old.as_ref(), Some(&object));
         self.note_eip_user(old.as_ref(), Some(&object));
         self.note_nat_address(old.as_ref(), Some(&object));
         if let Some(old) = old {
@@ -52,6 +52,24 @@ impl World {
         }
     }
 
+    fn update_stores(&mut self, old: Option<&Object>, new: Option<&Object>) {
+        let restricted = self.stores().any_restricted();
+        self.stores.update(old, new);
+        if self.stores().any_restricted() != restricted {
+            self.index_domains();
+        }
+        let may_admit = match new {
+            Some(Object::Namespace(new)) => old.is_some_and(|old| old.meta().labels != new.meta.labels),
+            Some(new @ (Object::VpcNatGateway(_) | Object::VpcEgressGateway(_))) => {
+                old.is_none_or(|old| !old.same_input(new))
+            }
+            _ => false,
+        };
+        if may_admit {
+            self.allocations.retry_refused();
+        }
+    }
+
     /// A watch delivered a deletion.
     pub fn delete(&mut self, object: &ObjectRef) {
         self.drop_object(object);
@@ -61,7 +79,7 @@ impl World {
 
     pub(super) fn drop_object(&mut self, object: &ObjectRef) {
         let Some(old) = self.find(object) else { return };
-        self.stores.update(Some(&old), None);
+        self.update_stores(Some(&old), None);
         self.note_eip_user(Some(&old), None);
         self.note_nat_address(Some(&old), None);
         self.account(object.kind, old.meta(), false);
@@ -120,6 +138,7 @@ impl World {
         self.index_nodes();
         self.judge_subnets();
         self.listed.insert(kind);
+        self.stores.set_unreadable(kind, false);
         self.sums.entry(kind).or_default();
     }
 

@@ -87,6 +87,7 @@ impl World {
                 self.attachment_request((namespace, name, provider), meta, request).into()
             }
         };
+        let ask = if let RequestState::Demand(demand) = ask { self.admit(owner, demand) } else { ask };
         // The controller is about to create these subnets.
         let ours = [&self.config.node_switch, &self.config.default_ls];
         let coming = |s: &Arc<str>| ours.contains(&s) && !self.subnet_views.contains_key(s);
@@ -283,7 +284,7 @@ impl World {
     }
 
     /// Pools bound to the namespace are mandatory, each in its own subnet.
-    fn bound_pools(&self, request: &mut Request, namespace: &str, chosen: bool) {
+    pub(super) fn bound_pools(&self, request: &mut Request, namespace: &str, chosen: bool) {
         for pool in self.namespace_pools(namespace).iter() {
             let Some(subnet) = self.subnet_of_pool(pool) else { continue };
             if request.subnets.contains(&subnet) {

@@ -110,6 +110,10 @@ impl World {
     pub fn lease(&self, port: &str) -> AllocationStatus {
         self.allocations.state(&self.ipam, port)
     }
+    /// See [`crate::compile::View::holder`].
+    pub(crate) fn holder(&self, subnet: &str, ip: std::net::IpAddr) -> Option<Arc<str>> {
+        self.ipam.holder(subnet, ip).cloned()
+    }
     /// See [`crate::compile::View::usage`].
     pub fn usage(&self, subnet: &str) -> Arc<Usage> {
         self.usage.get(subnet).cloned().unwrap_or_default()

@@ -2,10 +2,12 @@
 //!
 //! It reports the keys of views that changed. An update that leaves a view equal reports nothing.
 
+mod admission;
 mod allocations;
 mod attachments;
 mod bfd_failover;
 mod bindings;
+mod domains;
 mod eips;
 mod events;
 mod gateway;
@@ -270,14 +272,9 @@ impl World {
         self.stores.reader()
     }
 
-    /// See [`Stores::reserve_port_group`].
-    pub(crate) fn reserve_port_group(&mut self, name: &Arc<str>, reserved: bool) {
-        self.stores.reserve_port_group(name, reserved);
-    }
-
-    /// Records the creation or deletion of an address set or port group.
-    pub(crate) fn set_in_database(&mut self, row: &RowKey, present: bool) {
-        self.stores.set_in_database(row, present);
+    /// For what the pipeline knows from the flags and the database.
+    pub(crate) fn stores_mut(&mut self) -> &mut Stores {
+        &mut self.stores
     }
 
     /// The events since the last call.

@@ -64,6 +64,7 @@ impl World {
         let view = Arc::new(vpcs::project(&self.config, &vpc, self.vpcs.get(&name).map(|old| &*old.view)));
         let lists = vpc.status.subnets.clone();
         let old = self.vpcs.insert(name.clone(), Stored { object: vpc, view: view.clone() });
+        self.note_admitted(&name);
         self.subnets_stale |= old.as_ref().is_none_or(|old| old.object.status.subnets != lists);
         let switch = self.config.external_gateway_switch.clone();
         let before = eips::externals(old.as_ref().map(|old| &*old.view), &switch);
@@ -87,6 +88,7 @@ impl World {
 
     pub(super) fn remove_vpc(&mut self, name: &Arc<str>) {
         let old = self.vpcs.remove(name);
+        self.note_admitted(name);
         let switch = self.config.external_gateway_switch.clone();
         let before = eips::externals(old.as_ref().map(|old| &*old.view), &switch);
         self.note_externals(before, Vec::new());
@@ -160,6 +162,7 @@ impl World {
             self.index_networks();
         }
         self.list_overlays();
+        self.index_domains();
         self.vlans.stale = true;
         self.bindings_stale |= rebind;
     }

@@ -24,6 +24,7 @@ const REQUESTS: &[&str] = &[
     keys::EIP,
     keys::SNAT,
     keys::NORTH_GATEWAY,
+    keys::CONNTRACK_LIMIT,
 ];
 
 /// Annotations that are a request until the controller writes `allocated`, and its output afterwards.

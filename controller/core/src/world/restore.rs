@@ -7,6 +7,7 @@ use std::sync::Arc;
 use crds::{keys, net};
 
 use super::allocations::Owner;
+use super::ip_requests::{Demand, RequestState};
 use super::{ReadKey, World, attachments, retain};
 use crate::ipam::{Family, Request, mac};
 use crate::model::objects::{Ip, Meta};
@@ -32,6 +33,7 @@ impl World {
     /// leftovers. Unconfirmed annotations come last, and are checked like any static request.
     pub fn restore_leases(&mut self, rows: &[PortRow]) {
         (self.allocations.started, self.allocations.stale) = (true, false);
+        self.choose_vpc_mode(!rows.is_empty());
         let at_gateway = rows.iter().filter_map(|row| self.of_row(row));
         let at_gateway = at_gateway.filter(|allocation| !self.ipam.gateways_of(allocation).is_empty());
         self.allocations.at_gateway =
@@ -109,6 +111,9 @@ impl World {
         for name in self.eips.objects.keys().cloned().collect::<Vec<_>>() {
             self.project_eip(&name);
         }
+        for name in self.vips.used_by.keys().cloned().collect::<Vec<_>>() {
+            self.project_vip(&name);
+        }
         for port in self.ips.keys().cloned().collect::<Vec<_>>() {
             self.allocations.queue(port);
         }
@@ -146,7 +151,9 @@ impl World {
         let request = Request { v4: allocation.v4, v6: allocation.v6, family, ..request }
             .with_mac("", Some(&allocation.mac));
         if self.ipam.lease(&allocation.port).is_none()
-            && request.and_then(|request| self.ipam.allocate(&request)).is_ok()
+            && let Some((owner, request)) = self.allocations.wanted.get(&allocation.port).zip(request.ok())
+            && let RequestState::Demand(demand) = self.admit(owner, Box::new(Demand { request, from: None }))
+            && self.ipam.allocate(&demand.request).is_ok()
         {
             self.changed.insert(ReadKey::Lease(allocation.port.clone()));
         }

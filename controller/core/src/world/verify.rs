@@ -84,7 +84,7 @@ impl World {
                 rebuilt.into_iter().flatten().map(|(name, stored)| (name, &stored.view)),
             );
         }
-        self.stores.verify(&fresh.stores, found);
+        self.stores.verify(&mut fresh.stores, found);
         found.maps("Vlan", &*self.vlans.views, &*fresh.vlans.views);
         found.maps("node", views(&self.nodes), views(&fresh.nodes));
         found.maps("namespace", views(&self.namespaces), views(&fresh.namespaces));

@@ -165,7 +165,9 @@ impl World {
             let Some(name) = meta.annotations.get(keys::VIP).map(|text| text.trim()) else { continue };
             let Some(vip) = self.vips.objects.get(name) else { continue };
             let labelled = vip.meta.labels.get(keys::IP_RESERVED_LABEL).is_some_and(|user| user == port);
-            let published = super::project::allocated(meta) && {
+            // The pod's author may have written its annotations.
+            let entitled = labelled || self.may_carry(&meta.namespace, &meta.name, vip);
+            let published = entitled && super::project::allocated(meta) && {
                 let asked = meta.annotations.get(keys::IP_ADDRESS).map_or("", |text| text);
                 let has = |ip: &str| ip.is_empty() || asked.split(',').any(|part| part.trim() == ip);
                 has(&vip.status.v4_ip) && has(&vip.status.v6_ip)

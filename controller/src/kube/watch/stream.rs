@@ -34,9 +34,12 @@ const BACKOFF: (Duration, Duration) = (Duration::from_millis(200), Duration::fro
 const ABSENT_PAUSE: Duration = Duration::from_secs(30);
 /// The same for kinds found through discovery.
 const DISCOVERY_PAUSE: Duration = Duration::from_secs(10);
-/// Consecutive misses before a discovered kind's objects count as deleted. A starting API server serves
+/// Consecutive misses before a kind's objects count as deleted. A starting API server serves
 /// built-in kinds before CRDs.
 const DISCOVERY_MISSES: u32 = 6;
+/// How long a kind is forbidden before the controller starts without it. A starting API server forbids everything
+/// until it has loaded the roles.
+const FORBIDDEN_GRACE: Duration = Duration::from_secs(5);
 /// Consecutive watch failures before a relist.
 const WATCH_ATTEMPTS: u32 = 3;
 /// Advice for authorization errors.
@@ -59,6 +62,7 @@ pub(super) struct Watch {
     failures: u32,
     failing_since: Option<Instant>,
     announced_absent: bool,
+    announced_forbidden: bool,
     /// Consecutive checks that found the kind not installed.
     missed: u32,
     /// Numbers of the last requested and the last delivered relist.
@@ -105,6 +109,7 @@ impl Watch {
             failures: 0,
             failing_since: None,
             announced_absent: false,
+            announced_forbidden: false,
             missed: 0,
             requested,
             delivered: 0,
@@ -161,10 +166,13 @@ impl Watch {
             self.version = None;
             return Ok(BACKOFF.0);
         }
-        if error.code().is_some_and(|code| self.resource.means_absent(code)) {
+        let tolerated = error.code().is_some_and(|code| self.resource.means_absent(code));
+        if tolerated && !error.is_not_found() && kind.holds_state() {
+            self.forbidden().await?;
+        } else if tolerated {
             let discovered = self.resource.discovery().is_some();
             self.missed = self.missed.saturating_add(1);
-            if discovered && !self.objects.is_empty() && self.missed < DISCOVERY_MISSES {
+            if !self.objects.is_empty() && self.missed < DISCOVERY_MISSES {
                 self.version = None;
                 return Ok(DISCOVERY_PAUSE);
             }
@@ -202,15 +210,30 @@ impl Watch {
         Ok(pause.mul_f64(rand::random_range(0.5..1.0)))
     }
 
-    /// Handles an optional kind that is not installed or is forbidden. A role for an older Kube-OVN covers
-    /// fewer kinds, and the API server returns 403 before it would return 404.
+    /// Lets the controller start without a kind that stays forbidden. The list is retried like any that fails.
+    async fn forbidden(&mut self) -> Result<(), Closed> {
+        let kind = self.resource.kind;
+        self.announced_absent = false;
+        if !self.announced_forbidden
+            && self.failing_since.is_some_and(|since| since.elapsed() >= FORBIDDEN_GRACE)
+        {
+            self.announced_forbidden = true;
+            warn!(kind = kind.plural(), "listing this kind is forbidden; its rows stay as they are");
+            self.send(Input::unreadable(kind)).await?;
+            self.statuses.with(kind, |status| status.loaded = true);
+        }
+        Ok(())
+    }
+
+    /// Handles an optional kind that is not installed or is forbidden and has no rows. A role for an older
+    /// Kube-OVN covers fewer kinds, and the API server returns 403 before it would return 404.
     async fn absent(&mut self, error: &ApiError) -> Result<(), Closed> {
         let kind = self.resource.kind;
         let forbidden = !error.is_not_found();
         if !self.announced_absent {
             self.announced_absent = true;
             if forbidden {
-                warn!(kind = kind.plural(), %error, "listing this kind is forbidden; its objects get no conditions and their addresses are unknown");
+                warn!(kind = kind.plural(), %error, "listing this kind is forbidden; its objects get no conditions");
             } else if self.resource.discovery().is_some() {
                 debug!(kind = kind.plural(), "KubeVirt is not installed; will check again");
             } else {

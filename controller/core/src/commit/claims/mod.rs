@@ -17,9 +17,10 @@ use ovsdb::{Atom, Row, Value};
 
 use crate::compile::rows::{self, policy_key, route_key};
 use crate::compile::{bfd, querier, u2o, vip};
-use crate::model::facts::Table;
+use crate::model::facts::{RowKey, SECURITY_GROUP, Table};
 use crate::model::io::Config;
 
+mod isolation;
 #[cfg(test)]
 pub(crate) mod legacy;
 mod policies;
@@ -80,7 +81,10 @@ pub fn natural_key(table: Table, row: &Row, holder: Option<Holder<'_>>) -> Optio
 pub fn claim(config: &Config, table: Table, row: &Row, holder: Option<Holder<'_>>) -> bool {
     let row = TaggedRow(row);
     let parent = holder.map(|holder| holder.name);
-    if tenants::claim(table, &row, parent) || policies::admin(config, table, &row, parent) {
+    if tenants::claim(table, &row, parent)
+        || isolation::claim(table, &row, parent)
+        || policies::admin(config, table, &row, parent)
+    {
         return true;
     }
     match table {
@@ -119,6 +123,23 @@ pub fn claim(config: &Config, table: Table, row: &Row, holder: Option<Holder<'_>
                 && row.is("group", group)
                 && row.only(&["vendor", "group"])
         }),
+    }
+}
+
+/// Whether a claimed row depends only on kinds that the controller waits for: pods, nodes, Subnets and policies.
+pub(crate) fn of_required_kind(key: &RowKey, row: &Row) -> bool {
+    let tagged = TaggedRow(row);
+    match key.table {
+        Table::LogicalSwitchPort => {
+            tagged.id(vip::MARK).is_none() && (tagged.id("pod").is_some() || key.key.starts_with("node-"))
+        }
+        // Load balancer rules need the ACLs of the first tier too.
+        Table::Acl => {
+            row.i64("tier") != Some(0)
+                && !tagged.id("parent").is_some_and(|group| group.starts_with(SECURITY_GROUP))
+        }
+        Table::PortGroup => !tenants::claim(key.table, &tagged, None),
+        _ => false,
     }
 }
 

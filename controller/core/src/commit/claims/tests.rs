@@ -98,7 +98,11 @@ fn desired_rows_match_kube_ovn() {
         stated.keys().filter(|key| key.table != Table::LoadBalancer).map(ToString::to_string).collect();
     assert_eq!(
         more,
-        ["Address_Set weir_nodes_v4", "ACL Logical_Switch:sub1|to-lport|2|3000|ip4.src == $weir_nodes_v4",],
+        [
+            "Address_Set weir_nodes_v4",
+            "ACL Logical_Switch:sub1|to-lport|2|1001|ip4.src == $weir_nodes_v4",
+            "ACL Logical_Switch:sub1|to-lport|2|1001|ip4.src == 100.64.0.0/16",
+        ],
         "Kube-OVN has no such rows"
     );
 }

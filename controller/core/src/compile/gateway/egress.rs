@@ -239,7 +239,9 @@ fn generate(view: &dyn View, gateway: &VpcEgressGateway, object: &ObjectRef, fac
     // It keeps forwarding until OVN has stopped using it.
     pod["containers"][0]["lifecycle"] = json!({ "preStop": { "exec": { "command": ["sleep", "2"] } } });
     if spec.resources.is_object() {
-        pod["containers"][0]["resources"] = spec.resources.clone();
+        for list in ["containers", "initContainers"] {
+            pod[list][0]["resources"] = spec.resources.clone();
+        }
     }
     let labels = json!({ "app": "vpc-egress-gateway", keys::VPC_EGRESS_GATEWAY_LABEL: gateway.meta.name });
     workload.apply(Generated::new(view, gateway), &labels, replicas, facts)

@@ -108,6 +108,8 @@ fn generate(
     facts: &mut Facts,
 ) -> Outcome {
     let (spec, generated) = (&gateway.spec, Generated::new(view, gateway));
+    let rules = [Kind::IptablesEip, Kind::IptablesFipRule, Kind::IptablesDnatRule, Kind::IptablesSnatRule];
+    report::readable(view, &rules).and(report::readable(view, &[Kind::QosPolicy, Kind::ConfigMap]))?;
     if setting(view, NAT_SWITCH, "enable-vpc-nat-gw") == Some("false") {
         generated.prune(facts);
         return problem(

@@ -10,9 +10,8 @@ use crate::compile::generated::{self, Generated};
 use crate::compile::report::{self, Outcome, found, invalid};
 use crate::compile::{View, rows};
 use crate::model::facts::{Facts, Fields, Gate, Kind, ObjectRef};
-use crate::model::objects::{ConfigMap, Meta, Nad, NadKind};
+use crate::model::objects::{AGENT, ConfigMap, Meta, Nad, NadKind};
 
-const AGENT: &str = "/kube-ovn/weir-gateway";
 /// The API server's limit on the data of a ConfigMap.
 const MAX_CONFIG: usize = 1 << 20;
 
@@ -41,6 +40,12 @@ impl<'a> Workload<'a> {
         // A StatefulSet adds 11 characters to its name in a label.
         generated::check_name(&object.name, 52)?;
         report::vpc(view, vpc)?;
+        if view.stores().is_restricted(&object.namespace) {
+            return invalid(format!(
+                "namespace {} is restricted, so its pods cannot forward packets; use another",
+                object.namespace
+            ));
+        }
         let (inside, outside) = (report::subnet(view, internal)?, report::subnet(view, external)?);
         if inside.spec.vpc != vpc || !inside.is_ovn() {
             return invalid(format!("Subnet {internal} is not an OVN subnet of Vpc {vpc}"));
@@ -64,6 +69,7 @@ impl<'a> Workload<'a> {
                 config.routes.extend(via.map(|via| Route { cidr, via: *via }));
             }
         }
+        let families = if config.external_gateways.iter().any(|ip| ip.is_ipv6()) { "dual" } else { "ipv4" };
         let template = json!({
             "metadata": {
                 "labels": { keys::OWNER_UID_LABEL: owner.uid },
@@ -79,13 +85,16 @@ impl<'a> Workload<'a> {
             "spec": {
                 "automountServiceAccountToken": false,
                 "terminationGracePeriodSeconds": 5,
+                "initContainers": [generated::forwarding(image, families)],
                 "containers": [{
                     "name": "gateway",
                     "image": image,
                     "imagePullPolicy": "IfNotPresent",
                     "command": [AGENT],
-                    // It sets sysctls.
-                    "securityContext": { "privileged": true },
+                    "securityContext": {
+                        "allowPrivilegeEscalation": false,
+                        "capabilities": { "drop": ["ALL"], "add": ["NET_ADMIN", "NET_RAW"] },
+                    },
                     "readinessProbe": { "exec": { "command": [AGENT, "ready"] }, "periodSeconds": 2, "timeoutSeconds": 5 },
                     "volumeMounts": [{ "name": "config", "mountPath": CONFIG_DIRECTORY, "readOnly": true }],
                 }],

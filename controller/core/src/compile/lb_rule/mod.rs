@@ -61,25 +61,31 @@ pub(super) fn switch(view: &dyn View, object: &SwitchLbRule, facts: &mut Facts) 
             _ => return invalid(format!("vip {:?} is not one IP address per family", object.spec.vip)),
         };
         let (vpc, ports) = (rule.vpc()?, rule.ports()?);
-        let taken = |port: &Port| ports.iter().any(|own| (own.0, own.1) == (port.0, port.1));
-        for vip in vips.iter() {
-            let all = view.stores().linked::<SwitchLbRule>(Link::Address(vip));
-            for older in all.take_while(|other| other.meta.uid != object.meta.uid) {
-                let older = rule!(view, older, false);
-                if older.vpc().is_ok_and(|other| other == vpc)
-                    && older.ports().is_ok_and(|all| all.iter().any(taken))
-                {
-                    return conflict(format!(
-                        "SwitchLBRule {} already uses this VIP and port in Vpc {vpc}",
-                        older.meta.name
-                    ));
-                }
+        for (vip, port) in vips.iter().flat_map(|vip| ports.iter().map(move |port| (vip, (port.0, port.1)))) {
+            if let Some(older) = serving(view, &vpc, vip, port).filter(|first| **first != object.meta.name) {
+                return conflict(format!("SwitchLBRule {older} already uses this VIP and port in Vpc {vpc}"));
             }
         }
         rule.serve(Generated::new(view, object), &vpc, vips, facts)
     };
     let outcome = serve(facts);
     report::status(facts, object, &outcome, rule.status());
+}
+
+/// The oldest SwitchLBRule with this VIP and port in a VPC.
+pub(super) fn serving<'a>(
+    view: &'a dyn View,
+    vpc: &str,
+    vip: IpAddr,
+    port: (Protocol, u16),
+) -> Option<&'a Arc<str>> {
+    let mut rules =
+        view.stores().linked::<SwitchLbRule>(Link::Address(vip)).map(|object| rule!(view, object, false));
+    let found = rules.find(|rule| {
+        rule.vpc().is_ok_and(|other| *other == *vpc)
+            && rule.ports().is_ok_and(|all| all.iter().any(|other| (other.0, other.1) == port))
+    });
+    Some(&found?.meta.name)
 }
 
 pub(super) fn router(view: &dyn View, object: &RouterLbRule, facts: &mut Facts) {
@@ -175,6 +181,7 @@ impl Rule<'_> {
         if !self.view.config().enable_lb {
             return problem("IneffectiveValue", "kube-ovn-controller runs with --enable-lb=false");
         }
+        report::readable(self.view, &[Kind::Vip])?;
         let affinity = match self.affinity {
             "" | "None" => false,
             "ClientIP" => true,

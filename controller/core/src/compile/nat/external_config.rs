@@ -27,6 +27,9 @@ pub(super) fn is_distributed(view: &dyn View) -> bool {
 
 pub(in crate::compile) fn compile(view: &dyn View, facts: &mut Facts) {
     let Some(vpc) = view.stores().named::<Vpc>(&view.config().cluster_router) else { return };
+    if report::readable(view, &[Kind::ConfigMap]).is_err() {
+        return;
+    }
     let settings = settings(view);
     if let Some(settings) = settings
         && let Err(problem) = objects(view, settings, vpc, facts)

@@ -1,15 +1,16 @@
 //! The pod annotations `eip` and `snat`: NAT on the default VPC's router, in the external gateway's subnet.
 
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use crds::{keys, net};
 
 use super::external_config;
 use crate::compile::report::{self, Outcome, conflict, invalid};
-use crate::compile::{View, rows};
+use crate::compile::{View, pod, restricted, rows};
 use crate::model::facts::{Facts, ObjectRef};
 use crate::model::links::Link;
-use crate::model::objects::{OvnEip, Pod};
+use crate::model::objects::{Node, OvnEip, Pod};
 use crate::model::view::{Allocation, EipType, PodView, SharedUnit};
 
 /// Adds the NAT rows of a pod's default interface, and the policies that lead to them. A pod whose annotation
@@ -24,6 +25,21 @@ pub(in crate::compile) fn add(
     let requested = |key| Some((key, pod.requests.get(key)?.trim())).filter(|(_, text)| !text.is_empty());
     let Some((key, text)) = requested(keys::EIP).or_else(|| requested(keys::SNAT)) else { return };
     let (router, subnet) = (&view.config().cluster_router, &view.config().external_gateway_switch);
+    let external = view.subnet(subnet);
+    if let Some(refusal) =
+        external.and_then(|it| view.stores().vpc_refusal(view.config(), &object.namespace, &it.spec.vpc))
+    {
+        restricted::report_refusal(
+            object,
+            &pod.uid,
+            &refusal,
+            &format!("annotation {key} has no effect"),
+            facts,
+        );
+        if refusal.enforced {
+            return;
+        }
+    }
     let pairs = match check(view, pod, allocation, key, text) {
         Ok(pairs) => pairs,
         Err(problem) => {
@@ -84,6 +100,7 @@ fn check(
 
 /// Pods can share a source address with each other and the default VPC's router, but not a floating IP.
 fn check_unused(view: &dyn View, pod: &PodView, ip: IpAddr, exclusive: bool) -> Outcome {
+    let mut holder = view.holder(&view.config().external_gateway_switch, ip);
     for name in view.stores().list::<OvnEip>().map(|eip| &eip.meta.name) {
         let Some(eip) = view
             .ovn_eip(name)
@@ -99,11 +116,26 @@ fn check_unused(view: &dyn View, pod: &PodView, ip: IpAddr, exclusive: bool) -> 
         if !reserved {
             return conflict(format!("{ip} is in use by OvnEip {name}"));
         }
+        holder.take_if(|port| *port == eip.port);
     }
-    let alive = |other: &&std::sync::Arc<Pod>| {
-        view.pod(&other.meta.namespace, &other.meta.name).is_some_and(|view| view.wants_network)
+    if let Some(port) = holder {
+        return conflict(format!("{ip} is in use by {port}"));
+    }
+    let has = |node: &&Arc<Node>| {
+        node.internal_ips.iter().chain(&node.external_ips).any(|text| text.parse() == Ok(ip))
     };
-    match view.stores().linked::<Pod>(Link::Address(ip)).find(alive) {
+    if let Some(node) = view.stores().list::<Node>().find(has) {
+        return conflict(format!("{ip} is an address of node {}", node.meta.name));
+    }
+    // A pod that cannot have the address does not keep it from others.
+    let entitled = |other: &&Arc<Pod>| {
+        let (namespace, name) = (&other.meta.namespace, &other.meta.name);
+        let subnet = || view.subnet(&pod::allocations(view, namespace, name).first()?.subnet);
+        view.pod(namespace, name).is_some_and(|view| view.wants_network)
+            && !view.stores().is_restricted(namespace)
+            && subnet().is_some_and(|subnet| *subnet.spec.vpc == *view.config().cluster_router)
+    };
+    match view.stores().linked::<Pod>(Link::Address(ip)).find(entitled) {
         Some(first) if first.meta.uid != pod.uid => {
             conflict(format!("{ip} is the EIP of {}", report::reference(&**first)))
         }

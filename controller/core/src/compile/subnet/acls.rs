@@ -3,30 +3,33 @@
 //!
 //! A private subnet drops what goes to any port of its switch. That includes the port to the router,
 //! which isolates it in both directions. Nodes may enter with their own addresses too: one ACL per
-//! family refers to a set of all of them.
+//! family refers to a set of all of them. What it admits is exempt from that drop and from no other.
+//!
+//! NetworkPolicies share the tier of these ACLs and outrank most. For the pods of restricted namespaces, the list
+//! is therefore repeated in the first tier, where whatever it does not drop passes on.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use crds::{SubnetSpec, net};
+use crds::{SubnetSpec, names, net};
 use ipnet::IpNet;
 use ovsdb::Value;
 
-use super::super::{acl, rows};
+use super::super::acl::{self, Direction};
+use super::super::admin_policy::LAST;
+use super::super::meters;
+use super::super::rows::{self, RowBuilder};
 use crate::compile::View;
 use crate::model::facts::{Facts, Keep, RowKey, Table};
+use crate::model::strings::digest;
 use crate::model::validate;
+use crate::model::view::SubnetView;
 
-/// Traffic from nodes into a private subnet.
-const FROM_NODES: i64 = 3000;
 /// Traffic within a subnet whose spec has ACLs.
 const WITHIN: i64 = 1900;
-/// Traffic that is allowed into a private subnet.
-const PRIVATE_ALLOW: i64 = 1001;
-/// Nothing else may.
+/// The drop of a private subnet. What it admits is one higher.
 const PRIVATE_DROP: i64 = 1000;
 
-/// Where `pass` ends.
-const LAST_TIER: i64 = 3;
+const TO_PORT: &str = "to-lport";
 
 /// One ACL.
 struct Acl<'a> {
@@ -38,12 +41,31 @@ struct Acl<'a> {
     of_spec: bool,
 }
 
+impl Acl<'_> {
+    fn drops(&self) -> bool {
+        matches!(self.action, "drop" | "reject")
+    }
+}
+
+/// The port group of a subnet's restricted pods.
+pub(super) fn restricted_group(subnet: &str) -> RowKey {
+    RowKey::new(Table::PortGroup, format!("{}{}", names::RESTRICTED_GROUP, digest(&subnet)))
+}
+
+fn has_rules(spec: &SubnetSpec) -> bool {
+    spec.private || !spec.acls.is_empty()
+}
+
+/// Puts a restricted pod's port under its subnet's rules. An invalid subnet's group keeps its members.
+pub(in crate::compile) fn join_restricted(name: &str, subnet: &SubnetView, port: &str, facts: &mut Facts) {
+    if has_rules(&subnet.spec) && subnet.invalid.is_none() && subnet.is_ovn() {
+        facts.members.push(rows::member(&restricted_group(name).key, port));
+    }
+}
+
 /// Adds the ACLs, and returns the entries that refer to a set that does not exist.
 pub(super) fn rows(view: &dyn View, name: &str, spec: &SubnetSpec, facts: &mut Facts) -> Vec<String> {
-    if spec.private {
-        private(view, name, spec, facts);
-    }
-    let (mut inert, mut passing) = (Vec::new(), BTreeSet::new());
+    let (mut acls, mut inert) = (Vec::new(), Vec::new());
     for (index, (acl, parsed)) in spec.acls.iter().zip(validate::subnet::acls(spec)).enumerate() {
         let (direction, priority) = (&*acl.direction, i64::from(acl.priority));
         let Ok(matching) = parsed else {
@@ -60,31 +82,37 @@ pub(super) fn rows(view: &dyn View, name: &str, spec: &SubnetSpec, facts: &mut F
             continue;
         };
         inert.extend(rows::missing_set(view, &matching).map(|missing| format!("acls[{index}]: {missing}")));
-        passing.extend((acl.action == "pass").then_some(direction));
-        add(
-            name,
-            facts,
-            Acl { direction, priority, matching: matching.to_string(), action: &acl.action, of_spec: true },
-        );
-    }
-    // OVN 25.03.0 does not commit a connection that only matched `pass`, and then drops its replies.
-    for direction in passing {
-        acl::row(&RowKey::new(Table::LogicalSwitch, name), direction, (LAST_TIER, 0), "ip", "allow-related")
-            .add(facts);
+        acls.push(Acl {
+            direction,
+            priority,
+            matching: matching.to_string(),
+            action: &acl.action,
+            of_spec: true,
+        });
     }
     if !spec.acls.is_empty() && spec.allow_ew_traffic {
         for net in nets(spec) {
-            for direction in ["from-lport", "to-lport"] {
-                let matching = between(&net, &net);
-                add(
-                    name,
-                    facts,
-                    Acl { direction, priority: WITHIN, matching, action: "allow", of_spec: true },
-                );
+            for (direction, action) in [("from-lport", "allow"), (TO_PORT, exemption(view, "allow"))] {
+                acls.push(Acl {
+                    direction,
+                    priority: WITHIN,
+                    matching: between(&net, &net),
+                    action,
+                    of_spec: true,
+                });
             }
         }
     }
+    if spec.private {
+        make_private(view, spec, &mut acls);
+    }
+    add(view, name, spec, &acls, facts);
     inert
+}
+
+/// The action that exempts inbound traffic from the subnet's drops, but not from a baseline policy's.
+fn exemption(view: &dyn View, allow: &'static str) -> &'static str {
+    if view.config().enable_anp { "pass" } else { allow }
 }
 
 fn nets(spec: &SubnetSpec) -> Vec<IpNet> {
@@ -96,58 +124,96 @@ fn between(from: &IpNet, to: &IpNet) -> String {
     format!("{field}.src == {from} && {field}.dst == {to}")
 }
 
-fn private(view: &dyn View, name: &str, spec: &SubnetSpec, facts: &mut Facts) {
-    let gate = |priority, matching| Acl {
-        direction: "to-lport",
-        priority,
-        matching,
-        action: "allow-related",
-        of_spec: false,
-    };
-    add(name, facts, Acl { action: "drop", ..gate(PRIVATE_DROP, "ip".to_owned()) });
-    let config = view.config();
-    let join = view.subnet(&config.node_switch).filter(|join| join.invalid.is_none());
-    let join = join.map_or_else(|| config.node_switch_cidr.to_string(), |join| join.spec.cidr_block.clone());
-    let join = net::parse_dual_cidrs(&join).unwrap_or_default();
-    let ours = nets(spec);
-    let same_family = |a: &IpNet, b: &IpNet| a.addr().is_ipv4() == b.addr().is_ipv4();
-    let mut stated = BTreeSet::new();
-    for net in &ours {
-        let mut once = |acl: Acl<'static>, facts: &mut Facts| {
-            if stated.insert((acl.priority, acl.matching.clone())) {
-                add(name, facts, acl);
+fn make_private(view: &dyn View, spec: &SubnetSpec, acls: &mut Vec<Acl<'_>>) {
+    let admitted = admitted(view, spec);
+    let hides_drop =
+        acls.iter().any(|acl| acl.direction == TO_PORT && acl.drops() && acl.priority <= PRIVATE_DROP + 1);
+    let priority = if hides_drop { 0 } else { PRIVATE_DROP };
+    if hides_drop {
+        make_room_below(acls, &admitted);
+    }
+    let own =
+        |priority, matching, action| Acl { direction: TO_PORT, priority, matching, action, of_spec: false };
+    let allows =
+        admitted.into_iter().map(|matching| own(priority + 1, matching, exemption(view, "allow-related")));
+    acls.splice(..0, [own(priority, "ip".into(), "drop")].into_iter().chain(allows));
+}
+
+/// Frees the priorities 0 and 1 for a private subnet's own ACLs. Entries that its drop would outrank at the usual
+/// priority allow only what it admits.
+fn make_room_below(acls: &mut [Acl<'_>], admitted: &BTreeSet<String>) {
+    let admitted: String = admitted.iter().map(|matching| format!(" || ({matching})")).collect();
+    let mut by_priority: BTreeMap<i64, Vec<&mut Acl<'_>>> = BTreeMap::new();
+    for acl in acls.iter_mut().filter(|acl| acl.direction == TO_PORT) {
+        by_priority.entry(acl.priority).or_default().push(acl);
+    }
+    for (lowest, (priority, acls)) in (2..).zip(by_priority) {
+        for acl in acls {
+            if priority <= PRIVATE_DROP && !acl.drops() {
+                acl.matching = format!("({}) && (arp{admitted})", acl.matching);
             }
-        };
-        for node in join.iter().filter(|node| same_family(node, net)) {
-            once(gate(FROM_NODES, format!("{}.src == {node}", rows::ip_field(&node.addr()))), facts);
-        }
-        // A custom VPC's pods may have an address that is a node's elsewhere.
-        if *spec.vpc == *config.cluster_router {
-            let nodes = rows::nodes_set(net.addr().is_ipv4());
-            once(gate(FROM_NODES, format!("{}.src == ${nodes}", rows::ip_field(&net.addr()))), facts);
-        }
-        once(gate(PRIVATE_ALLOW, between(net, net)), facts);
-        let allowed = spec.allow_subnets.iter().filter_map(|text| text.parse::<IpNet>().ok());
-        for allowed in allowed.map(|net| net.trunc()).filter(|allowed| same_family(allowed, net)) {
-            let matching = format!("({}) || ({})", between(net, &allowed), between(&allowed, net));
-            once(gate(PRIVATE_ALLOW, matching), facts);
+            acl.priority = priority.max(lowest);
         }
     }
 }
 
-fn add(name: &str, facts: &mut Facts, acl: Acl<'_>) {
-    let (switch, rank) = (RowKey::new(Table::LogicalSwitch, name), (rows::DEFAULT_TIER, acl.priority));
-    let marks = [("parent", name), ("subnet", name)];
-    let mut row = acl::row(&switch, acl.direction, rank, &acl.matching, acl.action).ids(if acl.of_spec {
-        &marks
-    } else {
-        &marks[..1]
-    });
-    if acl.action == "drop" && !acl.of_spec {
-        row = row
+/// The matches of what a private subnet admits.
+fn admitted(view: &dyn View, spec: &SubnetSpec) -> BTreeSet<String> {
+    let config = view.config();
+    let join = view.subnet(&config.node_switch).filter(|join| join.invalid.is_none());
+    let join = join.map_or_else(|| config.node_switch_cidr.to_string(), |join| join.spec.cidr_block.clone());
+    let join = net::parse_dual_cidrs(&join).unwrap_or_default();
+    let mut matches = BTreeSet::new();
+    for net in nets(spec) {
+        let (ip, v4) = (rows::ip_field(&net.addr()), net.addr().is_ipv4());
+        let same_family = |other: &IpNet| other.addr().is_ipv4() == v4;
+        matches.extend(join.iter().filter(same_family).map(|nodes| format!("{ip}.src == {nodes}")));
+        // A custom VPC's pods may have an address that is a node's elsewhere.
+        if *spec.vpc == *config.cluster_router {
+            matches.insert(format!("{ip}.src == ${}", rows::nodes_set(v4)));
+        }
+        matches.insert(between(&net, &net));
+        let allowed = spec.allow_subnets.iter().filter_map(|text| text.parse::<IpNet>().ok());
+        for allowed in allowed.map(|net| net.trunc()).filter(same_family) {
+            matches.insert(format!("({}) || ({})", between(&net, &allowed), between(&allowed, &net)));
+        }
+    }
+    matches
+}
+
+fn add(view: &dyn View, name: &str, spec: &SubnetSpec, acls: &[Acl<'_>], facts: &mut Facts) {
+    let switch = RowKey::new(Table::LogicalSwitch, name);
+    let meter = spec.private.then(|| meters::log(view, "subnet", name, facts)).flatten();
+    let logged = |acl: &Acl<'_>, row: RowBuilder| match acl.drops() && !acl.of_spec {
+        true => row
             .whole("log", Value::boolean(true))
             .whole("severity", Value::optional(Some("warning")))
-            .whole("name", Value::optional(Some(rows::acl_name(name))));
+            .whole("meter", Value::optional(meter.as_deref()))
+            .whole("name", Value::optional(Some(rows::acl_name(name)))),
+        false => row,
+    };
+    let marks = [("parent", name), ("subnet", name)];
+    for acl in acls {
+        let row =
+            acl::row(&switch, acl.direction, (rows::DEFAULT_TIER, acl.priority), &acl.matching, acl.action);
+        logged(acl, row.ids(if acl.of_spec { &marks } else { &marks[..1] })).add(facts);
     }
-    row.add(facts);
+    // OVN 25.03.0 does not commit a connection that only matched `pass`, and then drops its replies.
+    let passing: BTreeSet<_> =
+        acls.iter().filter(|acl| acl.action == "pass").map(|acl| acl.direction).collect();
+    for direction in passing {
+        acl::row(&switch, direction, LAST, "ip", "allow-related").add(facts);
+    }
+    if !has_rules(spec) || !view.stores().any_restricted() {
+        return;
+    }
+    let group = restricted_group(name);
+    rows::root(Table::PortGroup, &group.key).ids(&[("subnet", name)]).add(facts);
+    for acl in acls {
+        let direction = if acl.direction == TO_PORT { Direction::Ingress } else { Direction::Egress };
+        // A pod reaches itself through a Service by another ACL of this tier.
+        let matching = direction.of_group(&group, &format!("flags.loopback == 0 && ({})", acl.matching));
+        let action = if acl.drops() { acl.action } else { "pass" };
+        logged(acl, acl::row(&group, acl.direction, (0, acl.priority), &matching, action)).add(facts);
+    }
 }

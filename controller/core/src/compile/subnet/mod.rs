@@ -1,7 +1,7 @@
 //! A Subnet: its switch, router ports, policies, spec defaults, finalizer, conditions and status. `world`
 //! normalizes the spec and detects conflicts.
 
-mod acls;
+pub(super) mod acls;
 mod checks;
 pub(crate) mod gateway;
 pub(super) mod localnet;
@@ -17,9 +17,10 @@ use std::sync::Arc;
 use crds::{keys, names};
 use serde_json::json;
 
-use super::{balancer, dhcp, rows};
+use super::{balancer, dhcp, meters, report, rows};
 use crate::compile::View;
-use crate::model::facts::{Facts, Fields, Gate, Kind, ObjectRef};
+use crate::model::cost;
+use crate::model::facts::{Facts, Fields, Gate, Kind, ObjectRef, Table};
 use crate::model::validate::subnet::{INVALID, INVALID_ACL};
 use crate::model::validate::{self, accepted};
 use crate::model::view::{SubnetView, Usage};
@@ -50,6 +51,9 @@ pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
     };
     let object = ObjectRef::cluster(Kind::Subnet, name.clone());
     let usage = view.usage(name);
+    if subnet.is_ovn() && !subnet.never_accepted {
+        meters::control_plane(view, Table::LogicalSwitch, name, &mut facts);
+    }
     let mut outcome = Outcome::default();
     if subnet.supported && subnet.invalid.is_none() && subnet.is_ovn() {
         outcome.querier = querier::rows(view, name, &subnet, &mut facts);
@@ -89,6 +93,8 @@ pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
     if let Some(warning) = checks::warnings(&subnet.spec) {
         rows::warning(&mut facts, &object, &subnet.uid, rows::NO_EFFECT, &warning);
     }
+    let flows = subnet.spec.acls.iter().map(|acl| cost::of_match(&acl.r#match)).sum();
+    report::cost(view, &mut facts, &object, &subnet.uid, flows);
     conditions(view, &object, &subnet, &usage, outcome, &mut facts);
     facts
 }

@@ -143,6 +143,7 @@ pub(super) fn keep(config: &Config, router: &str, name: &Arc<str>, vips: &[Strin
         Keep::Marked(Table::Policy, "subnet", name.clone()),
         Keep::Marked(Table::PortGroup, "subnet", name.clone()),
         Keep::Marked(Table::Acl, "parent", name.clone()),
+        Keep::Marked(Table::Acl, "parent", super::acls::restricted_group(name).key),
         Keep::Marked(Table::DhcpOptions, "ls", name.clone()),
     ]);
 }

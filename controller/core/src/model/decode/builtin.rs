@@ -8,14 +8,17 @@ use super::wire::{
 use super::{BadObject, Decoder, Raw, parsed};
 use crate::model::facts::Kind;
 use crate::model::objects::{
-    ConfigMap, DNS_SETTINGS, EXTERNAL_SETTINGS, Meta, NAT_SETTINGS, NAT_SWITCH, Nad, Namespace, Node, Pod,
-    Workload,
+    AGENT_IMAGE, ConfigMap, DNS_SETTINGS, EXTERNAL_SETTINGS, Meta, NAT_SETTINGS, NAT_SWITCH, Nad, Namespace,
+    Node, Pod, Workload,
 };
 
 impl Decoder {
-    pub(crate) fn pod(&mut self, meta: Meta, raw: &Raw<'_>) -> Result<Pod, BadObject> {
+    pub(crate) fn pod(&mut self, mut meta: Meta, raw: &Raw<'_>) -> Result<Pod, BadObject> {
         let (spec, status): (WirePodSpec, WirePodStatus) = (raw.spec()?, raw.status()?);
         let generated = meta.labels.contains_key(keys::OWNER_UID_LABEL);
+        if generated && let Some(image) = super::gateway::agent_image(&raw.spec()?) {
+            meta.annotations.insert(AGENT_IMAGE.into(), image.into());
+        }
         Ok(Pod {
             meta,
             ready: generated && raw.status::<WireNodeStatus>()?.is_ready(),

@@ -5,6 +5,7 @@
 
 mod admin_policy;
 mod builtin;
+mod gateway;
 mod kubevirt;
 mod policy;
 mod service;

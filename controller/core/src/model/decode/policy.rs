@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use crds::keys;
-use crds::net::subtract;
 use ipnet::IpNet;
 use k8s_openapi::api::networking::v1::{IPBlock, NetworkPolicyPeer, NetworkPolicyPort, NetworkPolicySpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
@@ -98,10 +97,10 @@ impl<'a> Parser<'a> {
         ports: Option<Vec<NetworkPolicyPort>>,
     ) -> PolicyRule {
         let peers = peers.into_iter().flatten().map(|peer| match peer.ip_block {
-            Some(block) => Peer::Cidrs(cidrs(&block).unwrap_or_else(|text| {
+            Some(block) => ip_block(&block).unwrap_or_else(|text| {
                 self.problems.push(format!("ipBlock {} allows nothing: {text:?} is not a CIDR", block.cidr));
-                Vec::new()
-            })),
+                Peer::Cidrs(Vec::new())
+            }),
             None if peer.namespace_selector.is_none() && peer.pod_selector.is_none() => {
                 self.problems.push("a peer without ipBlock or selector allows nothing".into());
                 Peer::Cidrs(Vec::new())
@@ -137,16 +136,18 @@ fn port(port: NetworkPolicyPort) -> (Protocol, Ports) {
     (protocol(port.protocol.as_deref()), ports)
 }
 
-/// The block as positive CIDRs: a negated match costs OVN about twenty times the flows.
-fn cidrs(block: &IPBlock) -> Result<Vec<IpNet>, String> {
+fn ip_block(block: &IPBlock) -> Result<Peer, String> {
     let parse = |text: &String| text.parse::<IpNet>().map(|net| net.trunc()).map_err(|_| text.clone());
-    let except: Vec<IpNet> = block.except.iter().flatten().map(parse).collect::<Result<_, _>>()?;
-    Ok(subtract(parse(&block.cidr)?, &except))
+    let mut except: Box<[IpNet]> = block.except.iter().flatten().map(parse).collect::<Result<_, _>>()?;
+    except.sort();
+    Ok(Peer::Block(parse(&block.cidr)?, except))
 }
 
 #[cfg(test)]
 mod tests {
     use std::net::IpAddr;
+
+    use crds::net::subtract;
 
     use super::*;
     use crate::tests::sim::Rng;

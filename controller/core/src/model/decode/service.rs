@@ -17,6 +17,8 @@ const PROXY_NAME: &str = "service.kubernetes.io/service-proxy-name";
 
 #[derive(Default, Deserialize)]
 struct WireSlice {
+    #[serde(rename = "addressType")]
+    address_type: Option<String>,
     ports: Option<Vec<discovery::EndpointPort>>,
     endpoints: Option<Vec<discovery::Endpoint>>,
 }
@@ -37,7 +39,12 @@ fn ips(texts: impl IntoIterator<Item = impl AsRef<str>>) -> Box<[IpAddr]> {
 impl Decoder {
     fn port(&mut self, name: Option<String>, transport: Option<String>, port: i32) -> Option<NamedPort> {
         let port = u16::try_from(port).ok().filter(|port| *port != 0)?;
-        Some(NamedPort { name: self.optional(name), protocol: protocol(transport.as_deref()), port })
+        Some(NamedPort {
+            name: self.optional(name),
+            protocol: protocol(transport.as_deref()),
+            port,
+            on_node: None,
+        })
     }
 
     pub(crate) fn service_cidr(
@@ -75,13 +82,18 @@ impl Decoder {
         let ingress = ingress.filter(|ingress| ingress.ip_mode.as_deref() != Some("Proxy"));
         let timeout = spec.session_affinity_config.and_then(|config| config.client_ip?.timeout_seconds);
         let timeout = timeout.map_or(ServiceSpec::DEFAULT_AFFINITY.into(), i32::unsigned_abs);
-        let ports = spec.ports.into_iter().flatten();
+        let ports = spec.ports.into_iter().flatten().filter_map(|port| {
+            let on_node = port.node_port.and_then(|number| number.try_into().ok());
+            Some(NamedPort { on_node, ..self.port(port.name, port.protocol, port.port)? })
+        });
         ServiceSpec {
             uid: meta.uid.clone(),
             cluster_ips: if meta.labels.contains_key(PROXY_NAME) { Box::default() } else { ips(cluster_ips) },
             ingress_ips: ips(ingress.filter_map(|ingress| ingress.ip)),
             rule_ips: ips(rules.flat_map(|list| list.split(','))),
-            ports: ports.filter_map(|port| self.port(port.name, port.protocol, port.port)).collect(),
+            external_ips: ips(spec.external_ips.iter().flatten()),
+            source_ranges: spec.load_balancer_source_ranges.is_some_and(|ranges| !ranges.is_empty()),
+            ports: ports.collect(),
             affinity: (spec.session_affinity.as_deref() == Some("ClientIP")).then_some(timeout),
             internal_local: spec.internal_traffic_policy.as_deref() == Some("Local"),
             external_local: spec.external_traffic_policy.as_deref() == Some("Local"),
@@ -94,11 +106,13 @@ impl Decoder {
     fn endpoints(&mut self, slice: WireSlice) -> Endpoints {
         let ports = slice.ports.into_iter().flatten();
         let ports = ports.filter_map(|port| self.port(port.name, port.protocol, port.port?)).collect();
-        let endpoints = slice.endpoints.into_iter().flatten().filter_map(|endpoint| {
+        // Four numbers are a valid host name, which the API server does not check as an address.
+        let endpoints = slice.endpoints.filter(|_| slice.address_type.as_deref() != Some("FQDN"));
+        let endpoints = endpoints.into_iter().flatten().filter_map(|endpoint| {
             let conditions = endpoint.conditions.unwrap_or_default();
             let pod = endpoint.target_ref.filter(|target| target.kind.as_deref() == Some("Pod"));
             Some(Endpoint {
-                // As in kube-proxy, only the first address counts, and a host name does not.
+                // As in kube-proxy, only the first address counts.
                 ip: endpoint.addresses.first()?.parse().ok()?,
                 ready: conditions.ready != Some(false),
                 draining: conditions.terminating == Some(true) && conditions.serving != Some(false),

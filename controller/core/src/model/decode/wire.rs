@@ -60,7 +60,7 @@ struct WireContainer {
 }
 
 impl WirePodSpec {
-    /// Named ports of containers and sidecars.
+    /// The ports of containers and sidecars that have a name or a `hostPort`.
     pub(super) fn named_ports(&self) -> impl Iterator<Item = &NamedPort> {
         let sidecars = self
             .init_containers
@@ -68,7 +68,9 @@ impl WirePodSpec {
             .flatten()
             .filter(|init| init.restart_policy.as_deref() == Some("Always"));
         let containers = self.containers.iter().flatten().chain(sidecars);
-        containers.flat_map(|container| container.ports.iter().flatten()).filter(|port| !port.name.is_empty())
+        containers
+            .flat_map(|container| container.ports.iter().flatten())
+            .filter(|port| !port.name.is_empty() || port.on_node.is_some())
     }
 }
 

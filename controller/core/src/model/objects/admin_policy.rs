@@ -27,7 +27,7 @@ pub(crate) struct AdminSpec {
     pub(crate) ingress: Vec<AdminRule>,
     pub(crate) egress: Vec<AdminRule>,
     pub(crate) logged: Vec<Action>,
-    /// Log lines per second; 0 is unlimited.
+    /// Log lines per second; 0 leaves it to `--control-plane-rate`.
     pub(crate) log_rate: u32,
     /// What cannot be enforced as written, and what applies instead.
     pub(crate) problems: Vec<String>,

@@ -55,10 +55,16 @@ pub struct Meta {
 impl Meta {
     /// Whether two versions look the same to a unit that reads the object from the store.
     pub(crate) fn same_input(&self, other: &Self) -> bool {
-        use crds::keys::{
-            APPLIED_HASH, EXTERNAL_GW_CONFIG, LOGICAL_ROUTER, LOGICAL_SWITCH, SERVICE_HEALTH_CHECK,
-        };
-        let read = [APPLIED_HASH, EXTERNAL_GW_CONFIG, LOGICAL_ROUTER, LOGICAL_SWITCH, SERVICE_HEALTH_CHECK];
+        use crds::keys;
+        let read = [
+            keys::APPLIED_HASH,
+            keys::EXTERNAL_GW_CONFIG,
+            keys::GRANTED_NAMESPACES,
+            keys::LOGICAL_ROUTER,
+            keys::LOGICAL_SWITCH,
+            keys::SERVICE_HEALTH_CHECK,
+            AGENT_IMAGE,
+        ];
         (&self.uid, self.deleting_at, &self.owners) == (&other.uid, other.deleting_at, &other.owners)
             && read.iter().all(|key| self.annotations.get(key) == other.annotations.get(key))
     }
@@ -112,7 +118,7 @@ pub struct Pod {
     pub phase: Arc<str>,
     /// `status.reason` (`Evicted`).
     pub reason: Arc<str>,
-    /// Container ports that have a name.
+    /// Container ports that have a name or a `hostPort`.
     #[serde(default)]
     pub named_ports: Arc<[NamedPort]>,
     /// Condition Ready. It is read only for the pods of generated workloads.

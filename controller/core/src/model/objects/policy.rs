@@ -20,7 +20,7 @@ pub struct PolicySpec {
     pub(crate) lax: Option<bool>,
     pub(crate) log_drops: bool,
     pub(crate) log_allows: bool,
-    /// Log lines per second; 0 is unlimited.
+    /// Log lines per second; 0 leaves it to `--control-plane-rate`.
     pub(crate) log_rate: u32,
     /// What could not be parsed, and what applies instead.
     pub(crate) problems: Vec<String>,
@@ -36,8 +36,10 @@ pub(crate) struct PolicyRule {
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Peer {
     Pods(PodSelector),
-    /// An `ipBlock` with its exceptions subtracted.
     Cidrs(Vec<IpNet>),
+    /// An `ipBlock` with its sorted exceptions. One of them can leave over a hundred CIDRs, so they are subtracted
+    /// only within the budget.
+    Block(IpNet, Box<[IpNet]>),
     Nodes(Labels),
 }
 
@@ -49,11 +51,10 @@ pub(crate) enum Ports {
 }
 
 impl PolicySpec {
-    /// The selectors whose address sets the rules refer to.
-    pub(crate) fn address_selectors(&self) -> Vec<PodSelector> {
-        let ingress = self.ingress.iter().flatten().map(|rule| rule.address_selectors(Some(&self.subject)));
-        let egress = self.egress.iter().flatten().map(|rule| rule.address_selectors(None));
-        ingress.chain(egress).flatten().collect()
+    /// All rules, those of ingress with the subject.
+    pub(crate) fn rules(&self) -> impl Iterator<Item = (&PolicyRule, Option<&PodSelector>)> {
+        let ingress = self.ingress.iter().flatten().map(|rule| (rule, Some(&self.subject)));
+        ingress.chain(self.egress.iter().flatten().map(|rule| (rule, None)))
     }
 }
 
@@ -73,7 +74,7 @@ impl PolicyRule {
     pub(crate) fn pods(&self) -> impl Iterator<Item = &PodSelector> {
         self.peers.iter().filter_map(|peer| match peer {
             Peer::Pods(pods) => Some(pods),
-            Peer::Cidrs(_) | Peer::Nodes(_) => None,
+            Peer::Cidrs(_) | Peer::Block(..) | Peer::Nodes(_) => None,
         })
     }
 

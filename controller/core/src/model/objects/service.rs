@@ -1,6 +1,7 @@
 //! Views of Services and EndpointSlices.
 
 use std::net::IpAddr;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -43,6 +44,9 @@ pub struct NamedPort {
     pub(crate) protocol: Protocol,
     #[serde(alias = "containerPort")]
     pub(crate) port: u16,
+    /// The port that nodes forward to it, a `hostPort` or `nodePort`.
+    #[serde(rename = "hostPort", skip_serializing_if = "Option::is_none")]
+    pub(crate) on_node: Option<u16>,
 }
 
 /// What load balancers depend on in a Service.
@@ -53,6 +57,9 @@ pub struct ServiceSpec {
     pub(crate) cluster_ips: Box<[IpAddr]>,
     /// Addresses in `status.loadBalancer`.
     pub(crate) ingress_ips: Box<[IpAddr]>,
+    pub(crate) external_ips: Box<[IpAddr]>,
+    /// It has `loadBalancerSourceRanges`.
+    pub(crate) source_ranges: bool,
     /// VIPs in the annotations of a Service that Kube-OVN generated for a SwitchLBRule or RouterLBRule.
     pub(crate) rule_ips: Box<[IpAddr]>,
     pub(crate) ports: Box<[NamedPort]>,
@@ -70,6 +77,8 @@ pub struct ServiceSpec {
 impl ServiceSpec {
     /// Kubernetes' default timeout of session affinity, in seconds.
     pub(crate) const DEFAULT_AFFINITY: u16 = 10_800;
+    /// Kubernetes' default range of NodePorts.
+    pub(crate) const NODE_PORTS: RangeInclusive<u16> = 30_000..=32_767;
 }
 
 /// The content of an EndpointSlice.

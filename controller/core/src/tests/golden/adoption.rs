@@ -155,7 +155,11 @@ fn without(row: &Row, gone: &BTreeSet<ovsdb::Uuid>) -> Vec<(String, Column)> {
 }
 
 /// The rows that Weir adds for a private subnet, as table and name or match.
-const BESIDE: [(&str, &str); 2] = [("ACL", "ip4.src == $weir_nodes_v4"), ("Address_Set", "weir_nodes_v4")];
+const BESIDE: [(&str, &str); 3] = [
+    ("ACL", "ip4.src == $weir_nodes_v4"),
+    ("ACL", "ip4.src == 100.64.0.0/16"),
+    ("Address_Set", "weir_nodes_v4"),
+];
 
 /// The rows that Kube-OVN did not make.
 fn made(legacy: &Legacy, after: &ovsdb::Replica) -> Vec<std::sync::Arc<Row>> {

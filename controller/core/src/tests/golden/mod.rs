@@ -12,6 +12,7 @@ mod defects;
 mod eips;
 mod events;
 mod external;
+mod isolation;
 mod kube_ovn;
 mod kubevirt;
 mod multicast;

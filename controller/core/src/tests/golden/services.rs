@@ -39,6 +39,13 @@ fn with_service() -> Bench {
     bench
 }
 
+fn add_backend(bench: &mut Bench, subnet: &str, ip: &str) {
+    let annotations =
+        json!({ "ovn.kubernetes.io/logical_switch": subnet, "ovn.kubernetes.io/ip_address": ip });
+    bench.add_pod_with(subnet, "n-1", annotations);
+    bench.settle();
+}
+
 /// Every VIP as `<load balancer> <VIP>=<backends>`.
 fn vips(bench: &Bench) -> Vec<String> {
     let mut all = Vec::new();
@@ -58,6 +65,9 @@ fn attached(bench: &Bench, switch: &str) -> usize {
 fn vips_follow_families_affinity_and_deletion() {
     let mut bench = with_service();
     add_slice(&mut bench, "b", 8080, json!([{ "addresses": ["fd00::5"] }]));
+    add(&mut bench, &subnet("six"), json!({ "cidrBlock": "fd00::/112" }));
+    add_backend(&mut bench, "ovn-default", "10.16.0.5");
+    add_backend(&mut bench, "six", "fd00::5");
     let (v4, v6) = ("10.96.0.9:80=10.16.0.5:8080", "[fd01::9]:80=[fd00::5]:8080");
     edit(&mut bench, &service(), json!({ "spec": { "clusterIPs": ["10.96.0.9", "fd01::9"] } }));
     assert_eq!(vips(&bench), [format!("{TCP} {v4}"), format!("{TCP} {v6}")]);
@@ -86,7 +96,10 @@ fn vips_follow_families_affinity_and_deletion() {
         json!({ "spec": { "clusterIPs": ["10.96.0.9"], "sessionAffinity": "None" } }),
     );
     assert_eq!(vips(&bench), [format!("{TCP} {v4}")]);
-    bench.api.remove(&service());
+    [service(), super::pod("ovn-default"), super::pod("six")]
+        .iter()
+        .for_each(|object| bench.api.remove(object));
+    bench.api.delete(&subnet("six"), 0);
     bench.settle();
     assert_eq!(all_rows(&bench), all_rows(&two_nodes()));
 }
@@ -254,4 +267,54 @@ fn switching_load_balancers_off_leaves_services_to_kube_proxy() {
     for table in ["Load_Balancer", "ACL", "Address_Set"] {
         assert_eq!(names(&bench, table), [""; 0], "{table}");
     }
+}
+
+#[test]
+fn an_endpoint_that_is_not_the_namespaces_pod_gets_no_vip_and_no_traffic_if_restricted() {
+    let mut bench = with_service();
+    add_backend(&mut bench, "ovn-default", "10.16.0.5");
+    add_slice(
+        &mut bench,
+        "b",
+        53,
+        json!([{ "addresses": ["10.96.0.10"], "targetRef": { "kind": "Pod", "name": "ovn-default" } }]),
+    );
+    edit(&mut bench, &service(), json!({ "spec": { "sessionAffinity": "ClientIP" } }));
+    let expected = |more: &str| {
+        [
+            format!("{TCP}-retransmits 10.16.0.5:8080=10.16.0.5:8080"),
+            format!("cluster-tcp-session-loadbalancer 10.96.0.9:80=10.16.0.5:8080{more}"),
+        ]
+    };
+    assert_eq!(vips(&bench), expected(",10.96.0.10:53"));
+    let restricted = json!({ "metadata": { "labels": { "ovn.kubernetes.io/isolation": "restricted" } } });
+    edit(&mut bench, &ObjectRef::cluster(Kind::Namespace, "web"), restricted);
+    assert_eq!(vips(&bench), expected(""));
+    assert!(bench.warned(&service(), &["endpoint 10.96.0.10 is ignored"]));
+
+    bench.verify_every = 1000;
+    let ports: Vec<_> = (1..30_000).map(|port| json!({ "port": port })).collect();
+    edit(&mut bench, &service(), json!({ "spec": { "ports": ports } }));
+    assert!(vips(&bench).is_empty() && bench.warned(&service(), &["--flow-budget"]));
+}
+
+#[test]
+fn host_names_source_ranges_and_the_vip_of_a_rule_are_not_served() {
+    let mut bench = with_service();
+    restart_with(&mut bench, |config| config.lb_prefer_local = true);
+    edit(&mut bench, &slice("a"), json!({ "addressType": "FQDN" }));
+    edit(
+        &mut bench,
+        &service(),
+        json!({ "status": { "loadBalancer": { "ingress": [{ "ip": "192.0.2.80" }] } } }),
+    );
+    assert_eq!(vips(&bench), [format!("{TCP} 10.96.0.9:80="), format!("{TCP} 192.0.2.80:80=")]);
+    edit(&mut bench, &service(), json!({ "spec": { "loadBalancerSourceRanges": ["198.51.100.0/24"] } }));
+    let rule = json!({ "vip": "10.96.0.9", "namespace": "web", "endpoints": ["10.16.0.7"], "ports": [{ "port": 80 }] });
+    add(&mut bench, &ObjectRef::cluster(Kind::SwitchLbRule, "dns"), rule);
+    assert_eq!(vips(&bench), ["slr-dns_tcp 10.96.0.9:80=10.16.0.7:80"]);
+    assert!(
+        bench.warned(&service(), &["loadBalancerSourceRanges"])
+            && bench.warned(&service(), &["SwitchLBRule dns"])
+    );
 }

@@ -239,9 +239,12 @@ impl Legacy {
         acl(Foreign, "by hand", "ovn-default", (900, "drop", "icmp4"), vec![]);
         acl(Ours, "wall", "sub1", (1000, "drop", "ip"), logged());
         let within = "ip4.src == 10.17.0.0/16 && ip4.dst == 10.17.0.0/16";
-        for (priority, matching) in [(1001, within), (3000, "ip4.src == 100.64.0.0/16")] {
+        // Kube-OVN admits nodes at a priority that outranks policies.
+        for (class, priority, matching) in
+            [(Ours, 1001, within), (Leftover, 3000, "ip4.src == 100.64.0.0/16")]
+        {
             acl(
-                Ours,
+                class,
                 matching,
                 "sub1",
                 (priority, "allow-related", matching),

@@ -218,3 +218,33 @@ fn the_oldest_egress_gateway_of_its_vpc_gets_a_source() {
     assert_eq!(policies(&bench)[0], "29100 ip4.src == {10.50.0.0/24} drop");
     bench.verify();
 }
+
+#[test]
+fn only_a_gateways_own_program_in_its_namespace_enters_a_closed_vpc() {
+    let mut bench = tenant();
+    bench.add_namespace("stranger");
+    change(&mut bench, &vpc("blue"), json!({ "namespaces": ["blue"] }));
+    let spec = json!({ "vpc": "blue", "internalSubnet": "inside", "externalSubnet": "wan" });
+    add(&mut bench, &ObjectRef::namespaced(Kind::VpcEgressGateway, "web", "out"), spec);
+    let workload = bench.api.get(&ObjectRef::namespaced(Kind::Deployment, "web", "out")).unwrap().clone();
+    for (namespace, name, change, enters) in [
+        ("web", "real", json!({}), true),
+        ("stranger", "copy", json!({}), false),
+        ("web", "shell", json!({ "command": ["sh"] }), false),
+        ("web", "image", json!({ "image": "other" }), false),
+        ("web", "probe", json!({ "readinessProbe": { "exec": { "command": ["sh"] } } }), false),
+    ] {
+        let mut pod = workload["spec"]["template"].clone();
+        pod["spec"]["nodeName"] = "n-1".into();
+        json_patch::merge(&mut pod["spec"]["containers"][0], &change);
+        let object = ObjectRef::namespaced(Kind::Pod, namespace, name);
+        bench.api.create(&object, pod).unwrap();
+        bench.settle();
+        assert_eq!(
+            bench.row("Logical_Switch_Port", &format!("{name}.{namespace}")).is_some(),
+            enters,
+            "{name}"
+        );
+        assert_eq!(bench.warned(&object, &["Vpc blue"]), !enters, "{name}");
+    }
+}

@@ -6,6 +6,8 @@ mod lb_rules;
 mod nat;
 mod security_groups;
 
+use std::collections::BTreeSet;
+
 use serde_json::{Value, json};
 
 use super::external::label;
@@ -13,6 +15,9 @@ use super::networks::{add, all_rows, status, subnet, two_nodes, vpc};
 use super::{cluster, restart};
 use crate::compile::tests::fake::Families;
 use crate::model::facts::{Kind, ObjectRef};
+use crate::model::io::Input;
+use crate::model::resource::Resource;
+use crate::pipeline::Core;
 use crate::tests::sim::{Bench, Rng};
 
 fn system(kind: Kind, name: &str) -> ObjectRef {
@@ -221,4 +226,37 @@ fn statuses_fit_their_schemas() {
         let kind = crate::model::resource::Resource::of(object.kind).unwrap().name;
         assert_eq!(super::schema::problems(kind, bench.api.get(&object).unwrap()), [""; 0], "{object}");
     }
+}
+
+#[test]
+fn a_controller_that_cannot_list_a_kind_removes_nothing() {
+    let mut bench = empty();
+    bench.verify_every = 1000;
+    for (object, spec) in everything() {
+        add(&mut bench, &object, spec);
+    }
+    add_pod(&mut bench, "a", 5, json!({ "ovn.kubernetes.io/security_groups": "e" }));
+    let state = |bench: &Bench| {
+        let mut lines: BTreeSet<String> = all_rows(bench).lines().map(str::to_owned).collect();
+        lines.extend(
+            Kind::ALL.iter().flat_map(|kind| bench.api.names(*kind)).map(|object| object.to_string()),
+        );
+        lines.insert(gateways::config(bench, "vpc-nat-gw-e").to_string());
+        lines
+    };
+    let (before, mut lost) = (state(&bench), Vec::new());
+    let optional = |kind: &&Kind| kind.holds_state() && Resource::of(**kind).unwrap().means_absent(403);
+    for kind in Kind::ALL.iter().filter(optional) {
+        bench.processes.iter_mut().for_each(|process| process.paused = true);
+        let process = bench.start_with(Core::new(super::config(Families::V4), crate::compile::compile));
+        bench.processes[process].lagging.insert(*kind);
+        bench.input(process, Input::unreadable(*kind));
+        bench.elect(process);
+        (0..2000).take_while(|_| bench.step()).for_each(drop);
+        assert!(bench.processes[process].core.ready() && bench.processes[process].core.leading(), "{kind:?}");
+        lost.extend(before.difference(&state(&bench)).map(|line| format!("{kind:?}: {line}")));
+        bench.processes[process].lagging.clear();
+        bench.settle();
+    }
+    assert!(lost.is_empty(), "{lost:#?}");
 }

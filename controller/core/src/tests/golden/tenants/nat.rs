@@ -149,3 +149,19 @@ fn an_external_subnet_leaves_floating_ips_to_the_router() {
     };
     assert_eq!(count("ovn-default"), count("wan") + 1);
 }
+
+#[test]
+fn a_pod_annotation_takes_no_address_of_a_node_or_of_another_port() {
+    let mut bench = tenant();
+    super::super::restart_with(&mut bench, |config| config.external_gateway_switch = "wan".into());
+    change(&mut bench, &vpc("ovn-cluster"), json!({ "enableExternal": true }));
+    bench.add_node("n-3", "172.18.0.33");
+    let vip = create(&mut bench, Kind::Vip, "held", json!({ "subnet": "wan", "v4ip": "172.18.0.34" }));
+    for (name, ip, words) in [("a", "172.18.0.33", "node n-3"), ("b", "172.18.0.34", "in use by held")] {
+        bench.add_pod_with(name, "n-1", json!({ "ovn.kubernetes.io/eip": ip }));
+        bench.settle();
+        assert!(nat(&bench).is_empty() && bench.warned(&pod(name), &[words]), "{name}");
+    }
+    delete(&mut bench, &vip);
+    assert_eq!(nat(&bench), ["dnat_and_snat 172.18.0.34 10.16.0.3"]);
+}

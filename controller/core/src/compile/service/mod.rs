@@ -1,20 +1,33 @@
 //! A Service: one VIP per address and port, in the load balancers of its backends' VPC.
 
+mod backends;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
-use crds::{keys, net};
+use crds::net;
 
-use super::{balancer, pod, rows};
+use super::{balancer, lb_rule, rows};
 use crate::compile::View;
-use crate::model::facts::{EntryFact, Facts, Fields, Gate, Keep, Kind, ObjectRef, RowKey, Table};
+use crate::model::cost;
+use crate::model::facts::{EntryFact, Facts, Keep, Kind, ObjectRef, RowKey, Table};
+use crate::model::isolation::{OVER_BUDGET, RESTRICTED};
 use crate::model::objects::{Endpoint, NamedPort, Parsed, ServiceSpec};
 use crate::model::strings::digest;
-use crate::model::view::{Balancer, SharedUnit, SubnetView};
+use crate::model::view::{Balancer, SharedUnit};
 
-/// An endpoint with the ports of its slice.
-type Backend<'a> = (&'a Endpoint, &'a [NamedPort]);
+/// The flows of a VIP without its backends.
+const VIP_FLOWS: u64 = 10;
+
+#[derive(Clone, Copy)]
+struct Backend<'a> {
+    endpoint: &'a Endpoint,
+    /// The ports of its slice.
+    ports: &'a [NamedPort],
+    /// It is known to be a pod of the Service's namespace, in the VPC that serves it.
+    own: bool,
+}
 
 /// Which backends a client gets.
 #[derive(Clone, Copy, PartialEq)]
@@ -30,6 +43,7 @@ struct Service<'a> {
     view: &'a dyn View,
     spec: &'a ServiceSpec,
     object: ObjectRef,
+    restricted: bool,
     facts: Facts,
 }
 
@@ -40,15 +54,19 @@ pub(super) fn compile(view: &dyn View, namespace: &Arc<str>, name: &Arc<str>) ->
     let Some(spec) = object.map(|object| &object.spec).filter(|_| config.enable_lb) else {
         return facts;
     };
-    let rule_vips =
-        spec.rule_ips.iter().flat_map(|ip| spec.ports.iter().map(|port| SocketAddr::new(*ip, port.port)));
+    let restricted = view.stores().is_restricted(namespace);
+    let rule_vips = spec
+        .rule_ips
+        .iter()
+        .filter(|_| !restricted)
+        .flat_map(|ip| spec.ports.iter().map(|port| SocketAddr::new(*ip, port.port)));
     let rule_vips: BTreeSet<SocketAddr> = rule_vips.collect();
     facts.keeps.extend(rule_vips.iter().map(|vip| Keep::Entry(Table::LoadBalancer, vip.to_string().into())));
     if spec.cluster_ips.is_empty() {
         return facts;
     }
     let object = ObjectRef::namespaced(Kind::Service, namespace.clone(), name.clone());
-    let mut service = Service { view, spec, object, facts };
+    let mut service = Service { view, spec, object, restricted, facts };
     match spec.affinity {
         Some(_) if spec.internal_local => service.warn(
             "with internalTrafficPolicy Local, session affinity is a hash of the client IP: it has no \
@@ -59,7 +77,16 @@ pub(super) fn compile(view: &dyn View, namespace: &Arc<str>, name: &Arc<str>) ->
         }
         _ => {}
     }
+    let serves_ingress = config.lb_prefer_local && !spec.ingress_ips.is_empty();
+    if serves_ingress && spec.source_ranges {
+        service.warn(
+            "OVN cannot apply loadBalancerSourceRanges, so only the nodes serve the LoadBalancer addresses",
+        );
+    }
     for (vpc, backends) in service.backends() {
+        if restricted && !service.is_harmless(&vpc, backends.len()) {
+            continue;
+        }
         rows::need(&mut service.facts, SharedUnit::ClusterIps(vpc.clone()));
         for ip in &spec.cluster_ips {
             service.facts.entries.push(rows::address(&balancer::cluster_ip_sets(&vpc), *ip));
@@ -70,7 +97,7 @@ pub(super) fn compile(view: &dyn View, namespace: &Arc<str>, name: &Arc<str>) ->
                 &backends,
             );
         }
-        for ip in spec.ingress_ips.iter().filter(|_| config.lb_prefer_local) {
+        for ip in spec.ingress_ips.iter().filter(|_| serves_ingress && !spec.source_ranges) {
             service.vips(
                 &vpc,
                 *ip,
@@ -82,88 +109,62 @@ pub(super) fn compile(view: &dyn View, namespace: &Arc<str>, name: &Arc<str>) ->
     service.facts
 }
 
-impl<'a> Service<'a> {
+impl Service<'_> {
     fn warn(&mut self, message: &str) {
         rows::warning(&mut self.facts, &self.object, &self.spec.uid, "ServiceDegraded", message);
     }
 
-    fn has_router(&self, vpc: &Arc<str>) -> bool {
-        *vpc == self.view.config().cluster_router
-            || self.view.vpc(vpc).is_some_and(|vpc| !vpc.mirrored && !vpc.never_accepted)
-    }
-
-    /// The VPCs that serve the Service, each with the backends that it can reach.
-    fn backends(&mut self) -> BTreeMap<Arc<str>, Vec<Backend<'a>>> {
-        let slices = self.view.stores().endpoints(&self.object.namespace, &self.object.name);
-        let all = slices
-            .into_iter()
-            .flat_map(|slice| slice.endpoints.iter().map(|endpoint| (endpoint, &*slice.ports)));
-        if let Some(vpc) = &self.spec.router {
-            if self.has_router(vpc) {
-                return [(vpc.clone(), all.collect())].into();
-            }
-            self.warn(&format!(
-                "annotation {}: Vpc {vpc:?} not found, so no load balancer is created",
-                keys::LOGICAL_ROUTER
-            ));
-            return BTreeMap::new();
-        }
-        let annotated = self.spec.vpc.as_ref().filter(|vpc| self.has_router(vpc));
-        let fallback = annotated.unwrap_or(&self.view.config().cluster_router);
-        let mut by_vpc: BTreeMap<Arc<str>, Vec<Backend<'a>>> = BTreeMap::new();
-        for backend in all {
-            by_vpc
-                .entry(self.vpc_of(backend.0).unwrap_or_else(|| fallback.clone()))
-                .or_default()
-                .push(backend);
-        }
-        if let Some(vpc) = by_vpc.keys().next() {
-            // Remembers where to reject connections once the last endpoint is gone.
-            let vpc = if by_vpc.contains_key(fallback) { fallback } else { vpc };
-            let fields = Fields::Annotations([(keys::VPC.into(), Some(vpc.clone()))].into());
-            rows::kube(&mut self.facts, &self.object, &self.spec.uid, Gate::Committed, fields);
-        } else {
-            let vpcs = self.namespace_subnets().into_iter().map(|subnet| subnet.spec.vpc.as_str().into());
-            by_vpc.extend(vpcs.chain([fallback.clone()]).map(|vpc| (vpc, Vec::new())));
-        }
-        by_vpc.retain(|vpc, _| self.has_router(vpc));
-        by_vpc
-    }
-
-    /// The VPC of the endpoint's pod, else of the namespace's subnet that contains the address.
-    fn vpc_of(&self, endpoint: &Endpoint) -> Option<Arc<str>> {
-        let subnet = match &endpoint.pod {
-            Some(name) => {
-                let all = pod::allocations(self.view, &self.object.namespace, name);
-                self.view.subnet(
-                    &all.iter().find(|allocation| allocation.ips().any(|ip| ip == endpoint.ip))?.subnet,
-                )?
-            }
-            None => self.namespace_subnets().into_iter().find(|subnet| {
-                net::parse_dual_cidrs(&subnet.spec.cidr_block).is_ok_and(|nets| nets.contains(&endpoint.ip))
-            })?,
+    /// Checks that a restricted namespace's Service is within the budget, and captures no address of a subnet.
+    fn is_harmless(&mut self, vpc: &Arc<str>, backends: usize) -> bool {
+        let (view, spec) = (self.view, self.spec);
+        let nodes = if spec.internal_local { view.node_names().len() } else { 0 };
+        let vips = spec.ports.len() * (spec.cluster_ips.len() + spec.ingress_ips.len());
+        let flows = vips as u64 * (VIP_FLOWS + cost::VALUE * (backends + nodes) as u64);
+        let budget = view.stores().isolation().flow_budget;
+        let contains = |name: &&Arc<str>| {
+            let nets =
+                view.subnet(name).and_then(|subnet| net::parse_dual_cidrs(&subnet.spec.cidr_block).ok());
+            nets.is_some_and(|nets| spec.cluster_ips.iter().any(|ip| nets.contains(ip)))
         };
-        subnet.is_ovn().then(|| subnet.spec.vpc.as_str().into())
-    }
-
-    fn namespace_subnets(&self) -> Vec<Arc<SubnetView>> {
-        self.view
-            .namespace_subnets(&self.object.namespace)
-            .iter()
-            .filter_map(|name| self.view.subnet(name))
-            .collect()
+        let (reason, problem) = if cost::exceeds(flows, budget) {
+            (OVER_BUDGET, format!("its ports and endpoints need more than --flow-budget={budget} flows"))
+        } else if *vpc != view.config().cluster_router
+            && let Some(subnet) = view.vpc_subnets(vpc).iter().find(contains)
+        {
+            (RESTRICTED, format!("its ClusterIP is an address of Subnet {subnet}"))
+        } else {
+            return true;
+        };
+        rows::warning(
+            &mut self.facts,
+            &self.object,
+            &spec.uid,
+            reason,
+            &format!("{problem}, so Vpc {vpc} does not serve it"),
+        );
+        false
     }
 
     /// Adds the VIPs of one address.
     fn vips(&mut self, vpc: &Arc<str>, ip: IpAddr, reach: Reach, backends: &[Backend<'_>]) {
-        let backends: Vec<_> =
-            backends.iter().filter(|(endpoint, _)| endpoint.ip.is_ipv4() == ip.is_ipv4()).copied().collect();
+        let backends: Vec<_> = backends
+            .iter()
+            .filter(|backend| backend.endpoint.ip.is_ipv4() == ip.is_ipv4())
+            .copied()
+            .collect();
         let template = (reach != Reach::Cluster).then_some(if ip.is_ipv4() { "ipv4" } else { "ipv6" });
         let affinity = self.spec.affinity.map(|seconds| match template {
             Some(_) => ServiceSpec::DEFAULT_AFFINITY,
             None => u16::try_from(seconds).unwrap_or(u16::MAX),
         });
         for port in &self.spec.ports {
+            if let Some(rule) = lb_rule::serving(self.view, vpc, ip, (port.protocol, port.port)) {
+                self.warn(&format!(
+                    "SwitchLBRule {rule} serves port {} of {ip} in Vpc {vpc} instead",
+                    port.port
+                ));
+                continue;
+            }
             let balancer = Balancer {
                 vpc: vpc.clone(),
                 protocol: port.protocol,
@@ -177,7 +178,7 @@ impl<'a> Service<'a> {
             };
             self.set(balancer.row(self.view.config()), &vip, &targets);
             if affinity.is_some() && template.is_none() {
-                self.pass_retransmits(&balancer, &targets);
+                self.pass_retransmits(&balancer, &targets, &backends);
             }
             if !balancer.is_standard() {
                 rows::need(&mut self.facts, SharedUnit::LoadBalancer(balancer));
@@ -187,10 +188,14 @@ impl<'a> Service<'a> {
 
     /// OVN drops the packet from which it learns a client's backend. The userspace datapath translates
     /// its retransmissions before the affinity lookup, so OVN would learn from each one and drop it
-    /// too. A VIP that maps the backend to itself takes them past that stage.
-    fn pass_retransmits(&mut self, sticky: &Balancer, targets: &str) {
+    /// too. A VIP that maps the backend to itself takes them past that stage. Only the namespace's own pods
+    /// get one, since any other address may be someone else's VIP.
+    fn pass_retransmits(&mut self, sticky: &Balancer, targets: &str, backends: &[Backend<'_>]) {
+        let own: BTreeSet<IpAddr> = backends.iter().filter(|it| it.own).map(|it| it.endpoint.ip).collect();
+        let is_own =
+            |target: &&str| target.parse().is_ok_and(|target: SocketAddr| own.contains(&target.ip()));
         let balancer = Balancer { affinity: None, retransmits: true, ..sticky.clone() };
-        for target in targets.split_terminator(',') {
+        for target in targets.split_terminator(',').filter(is_own) {
             self.set(balancer.row(self.view.config()), target, target);
         }
         rows::need(&mut self.facts, SharedUnit::LoadBalancer(balancer));
@@ -213,7 +218,7 @@ impl<'a> Service<'a> {
         let mut by_node: BTreeMap<Arc<str>, Vec<Backend<'_>>> = BTreeMap::new();
         let fallback = if reach == Reach::PreferLocal { self.targets(port, backends) } else { String::new() };
         for backend in backends {
-            by_node.entry(backend.0.node.clone().unwrap_or_default()).or_default().push(*backend);
+            by_node.entry(backend.endpoint.node.clone().unwrap_or_default()).or_default().push(*backend);
         }
         for node in self.view.node_names().iter() {
             let local = self.targets(port, &by_node.remove(node).unwrap_or_default());
@@ -229,7 +234,7 @@ impl<'a> Service<'a> {
     /// The ready backends of a port or, as in kube-proxy, the draining ones if none is ready.
     fn targets(&self, port: &NamedPort, backends: &[Backend<'_>]) -> String {
         let (mut ready, mut draining) = (BTreeSet::new(), BTreeSet::new());
-        for (endpoint, ports) in backends {
+        for Backend { endpoint, ports, .. } in backends {
             let target =
                 ports.iter().find(|target| (&target.name, target.protocol) == (&port.name, port.protocol));
             let target = target.map(|target| SocketAddr::new(endpoint.ip, target.port).to_string());

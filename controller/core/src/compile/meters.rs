@@ -1,0 +1,63 @@
+//! Meters on the packets that OVS sends to ovn-controller. Each switch and router has its own, so that a flood in
+//! one leaves the others their share.
+
+use ovsdb::Value;
+
+use super::rows;
+use crate::compile::View;
+use crate::model::facts::{Facts, RowKey, Table};
+
+/// Name prefix of these meters, and of the `Copp` rows that refer to them.
+pub const PREFIX: &str = "weir_limit_";
+
+/// The protocols of a `Copp` row by meter. Errors, which are easy to provoke, do not starve address resolution.
+/// BFD has no meter, since a lost packet would move a gateway.
+const CLASSES: [(&str, &[&str]); 3] = [
+    (
+        "requests",
+        &["arp", "nd-na", "nd-ns", "nd-ra-opts", "dhcpv4-opts", "dhcpv6-opts", "dns", "igmp", "svc-monitor"],
+    ),
+    ("lookups", &["arp-resolve", "nd-ns-resolve"]),
+    ("errors", &["icmp4-error", "icmp6-error", "tcp-reset", "reject", "event-elb"]),
+];
+
+/// The name of the `Copp` row of a switch or router.
+pub fn copp_name(table: Table, name: &str) -> String {
+    format!("{PREFIX}{}_{name}", if table == Table::LogicalRouter { "router" } else { "switch" })
+}
+
+/// The protocols of that row, each with the name of its meter.
+pub fn copp_meters(copp: &str) -> impl Iterator<Item = (&'static str, String)> {
+    CLASSES.iter().flat_map(move |(class, protocols)| {
+        protocols.iter().map(move |protocol| (*protocol, format!("{copp}_{class}")))
+    })
+}
+
+/// Adds the meters of a switch or router.
+pub(super) fn control_plane(view: &dyn View, table: Table, name: &str, facts: &mut Facts) {
+    let rate = view.stores().isolation().control_plane_rate;
+    for (class, _) in CLASSES.iter().filter(|_| rate > 0) {
+        add(&format!("{}_{class}", copp_name(table, name)), rate, rate, facts);
+    }
+}
+
+/// The meter of the ACL log of a `subnet` or `namespace`, if logs are limited.
+pub(super) fn log_name(view: &dyn View, kind: &str, name: &str) -> Option<String> {
+    (view.stores().isolation().control_plane_rate > 0).then(|| format!("{PREFIX}log_{kind}_{name}"))
+}
+
+/// Adds that meter and returns its name.
+pub(super) fn log(view: &dyn View, kind: &str, name: &str, facts: &mut Facts) -> Option<String> {
+    let rate = view.stores().isolation().control_plane_rate;
+    log_name(view, kind, name).inspect(|meter| add(meter, rate, rate, facts))
+}
+
+/// Adds a meter in packets per second.
+pub(super) fn add(name: &str, rate: u32, burst: u32, facts: &mut Facts) {
+    rows::root(Table::Meter, name).whole("unit", Value::string("pktps")).ids(&[]).add(facts);
+    rows::child(Table::MeterBand, name, RowKey::new(Table::Meter, name), "bands")
+        .whole("action", Value::string("drop"))
+        .whole("rate", Value::integer(rate.into()))
+        .whole("burst_size", Value::integer(burst.into()))
+        .add(facts);
+}

@@ -1,0 +1,78 @@
+//! The ACLs that keep a NetworkPolicy from separating a pod and its own node.
+//!
+//! OVN cannot see where the node sends a packet next. The exemption for egress therefore leaves out the ports that
+//! the node forwards, and the pod's policies decide about those as they do for any other node.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+use std::ops::RangeInclusive;
+
+use crds::names;
+
+use super::acl::{Addresses, Direction, Rule};
+use super::admin_policy::LAST;
+use super::policy::{DROP, NODE};
+use super::rows::{self, DEFAULT_TIER};
+use crate::compile::View;
+use crate::model::facts::{Facts, RowKey, Table};
+use crate::model::links::{Link, UNUSUAL_NODE_PORT};
+use crate::model::objects::{Parsed, Protocol, ServiceSpec};
+
+pub(super) fn allow(view: &dyn View, node: &str, addresses: impl Iterator<Item = IpAddr>, facts: &mut Facts) {
+    // These ACLs outrank other drops too, so a restricted namespace must not be able to switch them on.
+    if !view.config().enable_np || !(view.stores().any_policy() || view.stores().any_restricted()) {
+        return;
+    }
+    let group = RowKey::new(Table::PortGroup, names::node_group(node));
+    for address in addresses {
+        let ip = rows::ip_field(&address);
+        let between = |node, pod| format!("{ip}.{node} == {address} && {ip}.{pod} == ${}_{ip}", group.key);
+        Direction::Ingress
+            .acl(&group, (DEFAULT_TIER, NODE), &between("src", "dst"), "allow-related")
+            .add(facts);
+        let (priority, action) = if view.config().enable_anp {
+            Direction::Egress.acl(&group, LAST, &between("dst", "src"), "allow-related").add(facts);
+            (DROP, "pass")
+        } else {
+            (NODE, "allow-related")
+        };
+        let forwarded = forwarded(view, node, address);
+        let listeners = Rule {
+            destinations: vec![Addresses { cidrs: [address.into()].into(), ..Addresses::default() }],
+            ports: Protocol::ALL
+                .into_iter()
+                .map(|protocol| (protocol, others(&forwarded, protocol)))
+                .collect(),
+            ..Rule::default()
+        };
+        let icmp = format!("{ip}.dst == {address} && icmp{}", if address.is_ipv4() { 4 } else { 6 });
+        for matching in listeners.matches().into_iter().map(|(_, matching)| matching).chain([icmp]) {
+            let matching = Direction::Egress.of_group(&group, &matching);
+            Direction::Egress.acl(&group, (DEFAULT_TIER, priority), &matching, action).add(facts);
+        }
+    }
+}
+
+/// The ports of a node's address that lead to a pod or Service, beside the usual NodePorts. Those are left out as a
+/// range, so that a new Service rewrites no ACL.
+fn forwarded(view: &dyn View, node: &str, address: IpAddr) -> BTreeSet<(Protocol, u16)> {
+    let ports =
+        |link| view.stores().linked::<Parsed<ServiceSpec>>(link).flat_map(|service| &service.spec.ports);
+    let external = ports(Link::Address(address)).map(|port| (port.protocol, port.port));
+    let node_ports = ports(UNUSUAL_NODE_PORT).filter_map(|port| Some((port.protocol, port.on_node?)));
+    view.stores().host_ports(node).chain(external).chain(node_ports).collect()
+}
+
+/// The ports of a protocol that the node does not forward.
+fn others(forwarded: &BTreeSet<(Protocol, u16)>, protocol: Protocol) -> Vec<RangeInclusive<u16>> {
+    let single = forwarded.iter().filter(|(other, _)| *other == protocol).map(|(_, port)| (*port, *port));
+    let holes: BTreeSet<_> = single.chain([ServiceSpec::NODE_PORTS.into_inner()]).collect();
+    let (mut ranges, mut next) = (Vec::new(), 0);
+    for (first, last) in holes {
+        ranges.extend((next < first).then(|| next..=first - 1));
+        let Some(after) = last.checked_add(1) else { return ranges };
+        next = next.max(after);
+    }
+    ranges.push(next..=u16::MAX);
+    ranges
+}

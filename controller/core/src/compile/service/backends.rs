@@ -1,0 +1,155 @@
+//! Which VPCs serve a Service, and with which of its endpoints.
+
+use std::cell::LazyCell;
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use crds::{keys, net};
+
+use super::{Backend, Service};
+use crate::compile::{View, pod, restricted, rows};
+use crate::model::facts::{Fields, Gate};
+use crate::model::isolation::RESTRICTED;
+use crate::model::objects::Endpoint;
+use crate::model::view::SubnetView;
+use crate::stores::Refusal;
+
+/// The addresses of a pod's OVN ports, each with its VPC.
+fn addresses(view: &dyn View, namespace: &str, name: &str) -> Vec<(IpAddr, Arc<str>)> {
+    let mut found = Vec::new();
+    for allocation in pod::allocations(view, namespace, name) {
+        if let Some(subnet) = view.subnet(&allocation.subnet).filter(|subnet| subnet.is_ovn()) {
+            found.extend(allocation.ips().map(|ip| (ip, subnet.spec.vpc.as_str().into())));
+        }
+    }
+    found
+}
+
+impl<'a> Service<'a> {
+    /// The VPCs that serve the Service, each with the backends that it can reach.
+    pub(super) fn backends(&mut self) -> BTreeMap<Arc<str>, Vec<Backend<'a>>> {
+        let (view, spec) = (self.view, self.spec);
+        if let Some(vpc) = spec.router.as_ref().filter(|vpc| !self.has_router(vpc)) {
+            self.warn(&format!(
+                "annotation {}: Vpc {vpc:?} not found, so no load balancer is created",
+                keys::LOGICAL_ROUTER
+            ));
+            return BTreeMap::new();
+        }
+        let admits = |this: &Self, vpc: &str| this.refusal(vpc).is_none_or(|refusal| !refusal.enforced);
+        let annotated = spec.vpc.as_ref().filter(|vpc| self.has_router(vpc) && admits(self, vpc));
+        let fallback = annotated.unwrap_or(&view.config().cluster_router);
+        let mut by_vpc = self.place(fallback);
+        if let Some(vpc) = &spec.router {
+            by_vpc.entry(vpc.clone()).or_default();
+        } else if let Some(vpc) = by_vpc.keys().next() {
+            // Remembers where to reject connections once the last endpoint is gone.
+            let vpc = if by_vpc.contains_key(fallback) { fallback } else { vpc };
+            let fields = Fields::Annotations([(keys::VPC.into(), Some(vpc.clone()))].into());
+            rows::kube(&mut self.facts, &self.object, &spec.uid, Gate::Committed, fields);
+        } else {
+            let vpcs = self.namespace_subnets().into_iter().map(|subnet| subnet.spec.vpc.as_str().into());
+            let vpcs = vpcs.chain([fallback.clone()]).filter(|vpc| admits(self, vpc));
+            by_vpc.extend(vpcs.map(|vpc| (vpc, Vec::new())));
+        }
+        by_vpc.retain(|vpc, backends| self.has_router(vpc) && self.admit(vpc, backends));
+        by_vpc
+    }
+
+    /// Sorts the endpoints by VPC: the annotated one, that of the endpoint's pod, that of the namespace's subnet that
+    /// contains the address, or the fallback.
+    fn place(&mut self, fallback: &Arc<str>) -> BTreeMap<Arc<str>, Vec<Backend<'a>>> {
+        let (view, namespace) = (self.view, &self.object.namespace);
+        let all_pods = LazyCell::new(|| {
+            BTreeMap::from_iter(
+                view.stores().pods_in(namespace).flat_map(|name| addresses(view, namespace, &name)),
+            )
+        });
+        let of_pod = |endpoint: &Endpoint| match &endpoint.pod {
+            Some(name) => {
+                Some(addresses(view, namespace, name).into_iter().find(|(ip, _)| *ip == endpoint.ip)?.1)
+            }
+            None if self.restricted || self.spec.affinity.is_some() => all_pods.get(&endpoint.ip).cloned(),
+            None => None,
+        };
+        let (mut by_vpc, mut foreign) = (BTreeMap::<_, Vec<_>>::new(), None);
+        for slice in view.stores().endpoints(namespace, &self.object.name) {
+            for endpoint in &slice.endpoints {
+                let of_pod = of_pod(endpoint);
+                let found =
+                    || if endpoint.pod.is_some() { of_pod.clone() } else { self.vpc_around(endpoint.ip) };
+                let vpc = self.spec.router.clone().or_else(found).unwrap_or_else(|| fallback.clone());
+                let own = of_pod.as_ref() == Some(&vpc);
+                if own || !self.restricted {
+                    by_vpc.entry(vpc).or_default().push(Backend { endpoint, ports: &slice.ports, own });
+                } else if endpoint
+                    .pod
+                    .as_ref()
+                    .is_none_or(|name| !addresses(view, namespace, name).is_empty())
+                {
+                    // The endpoint of a deleted pod is about to go anyway.
+                    foreign.get_or_insert(endpoint.ip);
+                }
+            }
+        }
+        // A subnet's egress ACLs see only the VIP, so any other endpoint would be a way around them.
+        if let Some(ip) = foreign {
+            let message = format!(
+                "endpoint {ip} is ignored: a restricted namespace's Services lead only to its own pods"
+            );
+            rows::warning(&mut self.facts, &self.object, &self.spec.uid, RESTRICTED, &message);
+        }
+        by_vpc
+    }
+
+    /// Whether a VPC serves the Service. Pods that keep their ports in it also keep their Service.
+    fn admit(&mut self, vpc: &str, backends: &mut Vec<Backend<'_>>) -> bool {
+        let Some(refusal) = self.refusal(vpc) else { return true };
+        backends.retain(|backend| backend.own || !refusal.enforced);
+        let effect = if backends.is_empty() {
+            "the Service is not served there"
+        } else {
+            "only its running pods are served there"
+        };
+        restricted::report_refusal(&self.object, &self.spec.uid, &refusal, effect, &mut self.facts);
+        !refusal.enforced || !backends.is_empty()
+    }
+
+    fn refusal(&self, vpc: &str) -> Option<Refusal> {
+        let (view, namespace) = (self.view, &self.object.namespace);
+        let granted = |name: &Arc<str>| {
+            view.subnet(name).is_some_and(|it| view.stores().is_granted(namespace, &it.spec))
+        };
+        view.stores().vpc_refusal(view.config(), namespace, vpc).or_else(|| {
+            let admitted = !self.restricted
+                || self.namespace_subnets().iter().any(|subnet| subnet.spec.vpc == vpc)
+                || view.vpc_subnets(vpc).iter().any(granted);
+            (!admitted).then(|| Refusal {
+                message: format!("no subnet of Vpc {vpc} is granted to the restricted namespace {namespace}"),
+                enforced: true,
+            })
+        })
+    }
+
+    fn has_router(&self, vpc: &Arc<str>) -> bool {
+        *vpc == self.view.config().cluster_router
+            || self.view.vpc(vpc).is_some_and(|vpc| !vpc.mirrored && !vpc.never_accepted)
+    }
+
+    fn vpc_around(&self, ip: IpAddr) -> Option<Arc<str>> {
+        let contains = |subnet: &Arc<SubnetView>| {
+            net::parse_dual_cidrs(&subnet.spec.cidr_block).is_ok_and(|nets| nets.contains(&ip))
+        };
+        let subnet = self.namespace_subnets().into_iter().find(contains)?;
+        subnet.is_ovn().then(|| subnet.spec.vpc.as_str().into())
+    }
+
+    fn namespace_subnets(&self) -> Vec<Arc<SubnetView>> {
+        self.view
+            .namespace_subnets(&self.object.namespace)
+            .iter()
+            .filter_map(|name| self.view.subnet(name))
+            .collect()
+    }
+}

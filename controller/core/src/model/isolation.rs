@@ -1,0 +1,84 @@
+//! The settings that keep tenants apart: the controller's, and those of a namespace.
+
+use std::sync::Arc;
+
+use crds::keys;
+
+use super::objects::{Meta, StringMap};
+
+/// Event reason: a pod or Service uses a network that does not admit its namespace.
+pub(crate) const NOT_ADMITTED: &str = "NamespaceNotAdmitted";
+/// Event reason: something has no effect, or is missing, in a restricted namespace.
+pub(crate) const RESTRICTED: &str = "RestrictedNamespace";
+/// Event reason: an object needs too many flows.
+pub(crate) const OVER_BUDGET: &str = "FlowBudgetExceeded";
+
+/// The label that sets a namespace's Pod Security level.
+pub(crate) const POD_SECURITY: &str = "pod-security.kubernetes.io/enforce";
+
+/// The controller's settings. A limit of 0 is none.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Isolation {
+    /// `--vpc-namespaces`; `None` uses the mode recorded on the default Vpc.
+    pub vpc_namespaces: Option<VpcMode>,
+    /// `--flow-budget`.
+    pub flow_budget: u64,
+    /// `--namespace-flow-budget`.
+    pub namespace_flow_budget: u64,
+    /// `--pod-conntrack-limit`.
+    pub conntrack_limit: u32,
+    /// `--control-plane-rate`. It is 0 by default, because the meters need `Copp` rows, which the caller writes.
+    pub control_plane_rate: u32,
+}
+
+impl Default for Isolation {
+    fn default() -> Self {
+        Self {
+            vpc_namespaces: None,
+            flow_budget: 300_000,
+            namespace_flow_budget: 400_000,
+            conntrack_limit: 0,
+            control_plane_rate: 0,
+        }
+    }
+}
+
+/// What happens to a namespace that uses a Vpc whose `namespaces` does not list it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum VpcMode {
+    /// It is refused.
+    Enforce,
+    /// It gets a warning.
+    Warn,
+}
+
+impl VpcMode {
+    /// A name in any letter case.
+    pub fn parse(text: &str) -> Option<Self> {
+        [Self::Enforce, Self::Warn].into_iter().find(|mode| mode.name().eq_ignore_ascii_case(text.trim()))
+    }
+
+    pub(crate) fn name(self) -> &'static str {
+        if self == Self::Warn { "warn" } else { "enforce" }
+    }
+}
+
+/// What a namespace's labels and annotations say about its pods.
+#[derive(Debug, Default, PartialEq)]
+pub(crate) struct Profile {
+    /// Its labels, if it is restricted.
+    pub(crate) restricted: Option<StringMap>,
+    pub(crate) conntrack_limit: Option<Arc<str>>,
+}
+
+impl Profile {
+    pub(crate) fn of(meta: &Meta) -> Self {
+        let level = meta.labels.get(keys::ISOLATION_LABEL);
+        Self {
+            restricted: level.filter(|level| &***level != "privileged").map(|_| meta.labels.clone()),
+            conntrack_limit: meta.annotations.get(keys::CONNTRACK_LIMIT).cloned(),
+        }
+    }
+}

@@ -1,0 +1,220 @@
+//! Which namespaces are restricted, and which networks a namespace may use. The world asks before it allocates,
+//! and compile asks the same about what is already running.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use crds::SubnetSpec;
+
+use super::{Store, StoreKey, StoreReader};
+use crate::model::io::Config;
+use crate::model::isolation::{Profile, VpcMode};
+use crate::model::labels::Labels;
+use crate::model::links::Link;
+use crate::model::objects::{AGENT_IMAGE, DEFAULT_EXTERNAL_SUBNET, Pod, VpcEgressGateway, VpcNatGateway};
+use crate::model::verify::Differences;
+
+/// Stays in the default VPC, whichever Vpc lists it or does not.
+pub(crate) const SYSTEM_NAMESPACE: &str = "kube-system";
+
+/// The routing domain of a subnet: its VPC and all that are peered with it, directly or not. Only domains that
+/// share addresses with another are recorded.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Domain {
+    /// The first of its VPCs.
+    pub(crate) name: Arc<str>,
+    /// The subnet's own addresses also occur in another domain.
+    pub(crate) overlaps: bool,
+}
+
+/// Why a namespace may not use a network.
+pub(crate) struct Refusal {
+    pub(crate) message: String,
+    /// Otherwise it is only reported.
+    pub(crate) enforced: bool,
+}
+
+pub(crate) struct Tenancy {
+    profiles: Store<Arc<str>, (), Profile>,
+    restricted: BTreeSet<Arc<str>>,
+    any_restricted: Store<(), (), ()>,
+    /// The accepted `namespaces` of the Vpcs that have any. Pods read these and not the whole Vpc.
+    vpc_namespaces: Store<Arc<str>, (), BTreeSet<String>>,
+    recorded_mode: Store<(), (), VpcMode>,
+    subnet_domains: Store<Arc<str>, (), Domain>,
+    /// The domains whose Vpcs or Subnets list a namespace, and all of them under the empty name.
+    namespace_domains: Store<Arc<str>, Arc<str>, Arc<str>>,
+}
+
+impl Tenancy {
+    pub(super) fn new() -> Self {
+        Self {
+            profiles: Store::new(|name| StoreKey::derived("namespace profile", name)),
+            restricted: BTreeSet::new(),
+            any_restricted: Store::new(|()| StoreKey::derived("any restricted namespace", "")),
+            vpc_namespaces: Store::new(|name| StoreKey::derived("namespaces of Vpc", name)),
+            recorded_mode: Store::new(|()| StoreKey::derived("VPC mode", "")),
+            subnet_domains: Store::new(|name| StoreKey::derived("domain of subnet", name)),
+            namespace_domains: Store::new(|name| StoreKey::derived("domains of namespace", name)),
+        }
+    }
+
+    pub(super) fn set_profile(&mut self, namespace: &Arc<str>, profile: Profile) {
+        match profile.restricted {
+            Some(_) => self.restricted.insert(namespace.clone()),
+            None => self.restricted.remove(namespace),
+        };
+        self.any_restricted.set((), (), self.restricted.first().map(drop));
+        self.profiles.set(
+            namespace.clone(),
+            (),
+            Some(profile).filter(|profile| *profile != Profile::default()),
+        );
+    }
+
+    pub(crate) fn set_vpc_namespaces(&mut self, vpc: &Arc<str>, namespaces: &[String]) {
+        let listed =
+            (!namespaces.is_empty()).then(|| namespaces.iter().map(|name| name.trim().into()).collect());
+        self.vpc_namespaces.set(vpc.clone(), (), listed);
+    }
+
+    pub(crate) fn record_mode(&mut self, mode: VpcMode) {
+        self.recorded_mode.set((), (), Some(mode));
+    }
+
+    /// Takes the domain of each subnet, and the pairs of a namespace and a domain that lists it.
+    pub(crate) fn set_domains(
+        &mut self,
+        subnets: Vec<(Arc<str>, Domain)>,
+        listed: Vec<(Arc<str>, Arc<str>)>,
+    ) {
+        let all = subnets.iter().map(|(_, domain)| (Arc::default(), domain.name.clone()));
+        self.namespace_domains
+            .replace(all.chain(listed).map(|(name, domain)| (name, domain.clone(), domain)));
+        self.subnet_domains.replace(subnets.into_iter().map(|(name, domain)| (name, (), domain)));
+    }
+
+    pub(super) fn changed(&mut self) -> [&mut Vec<StoreKey>; 6] {
+        [
+            &mut self.profiles.changed,
+            &mut self.any_restricted.changed,
+            &mut self.vpc_namespaces.changed,
+            &mut self.recorded_mode.changed,
+            &mut self.subnet_domains.changed,
+            &mut self.namespace_domains.changed,
+        ]
+    }
+
+    pub(super) fn verify(&self, fresh: &Self, found: &mut Differences) {
+        self.profiles.verify(&fresh.profiles, found);
+        self.vpc_namespaces.verify(&fresh.vpc_namespaces, found);
+        self.subnet_domains.verify(&fresh.subnet_domains, found);
+        self.namespace_domains.verify(&fresh.namespace_domains, found);
+    }
+}
+
+impl<'a> StoreReader<'a> {
+    pub(crate) fn profile(self, namespace: &Arc<str>) -> Option<&'a Profile> {
+        self.read(&self.stores.tenancy.profiles, namespace.clone()).next()
+    }
+
+    pub(crate) fn is_restricted(self, namespace: &Arc<str>) -> bool {
+        self.profile(namespace).is_some_and(|profile| profile.restricted.is_some())
+    }
+
+    pub(crate) fn any_restricted(self) -> bool {
+        self.read(&self.stores.tenancy.any_restricted, ()).next().is_some()
+    }
+
+    /// `None` if the Vpc admits all.
+    pub(crate) fn vpc_namespaces(self, vpc: &str) -> Option<&'a BTreeSet<String>> {
+        self.read(&self.stores.tenancy.vpc_namespaces, vpc.into()).next()
+    }
+
+    pub(crate) fn recorded_mode(self) -> Option<VpcMode> {
+        self.read(&self.stores.tenancy.recorded_mode, ()).next().copied()
+    }
+
+    pub(crate) fn vpc_mode(self) -> VpcMode {
+        self.isolation().vpc_namespaces.or_else(|| self.recorded_mode()).unwrap_or(VpcMode::Enforce)
+    }
+
+    pub(crate) fn domain(self, subnet: &Arc<str>) -> Option<&'a Domain> {
+        self.read(&self.stores.tenancy.subnet_domains, subnet.clone()).next()
+    }
+
+    /// The domains that list a namespace, or all.
+    pub(crate) fn domains(self, namespace: Option<&Arc<str>>) -> impl Iterator<Item = &'a Arc<str>> {
+        self.read(&self.stores.tenancy.namespace_domains, namespace.cloned().unwrap_or_default())
+    }
+
+    /// Why a Vpc does not admit a namespace. Whoever can create pods in Weir's own controls the network anyway.
+    pub(crate) fn vpc_refusal(self, config: &Config, namespace: &Arc<str>, vpc: &str) -> Option<Refusal> {
+        let admitted = self.vpc_namespaces(vpc)?.contains(&**namespace)
+            || *namespace == config.namespace
+            || (**namespace == *SYSTEM_NAMESPACE && *vpc == *config.cluster_router);
+        (!admitted).then(|| Refusal {
+            message: format!("namespace {namespace} is not in spec.namespaces of Vpc {vpc}"),
+            enforced: self.is_restricted(namespace) || self.vpc_mode() == VpcMode::Enforce,
+        })
+    }
+
+    /// Why a pod may not have a port in a subnet. `bound` gives the subnets that its namespace uses by default.
+    pub(crate) fn pod_refusal(
+        self,
+        config: &Config,
+        (namespace, pod): (&Arc<str>, &str),
+        (name, subnet): (&Arc<str>, &SubnetSpec),
+        bound: impl FnOnce() -> Arc<Vec<Arc<str>>>,
+    ) -> Option<Refusal> {
+        let refuse = |message| Some(Refusal { message, enforced: true });
+        if *name == config.node_switch {
+            return refuse(format!("subnet {name} is reserved for nodes"));
+        }
+        if let Some(refusal) = self.vpc_refusal(config, namespace, &subnet.vpc) {
+            return (!self.is_gateway(config, (namespace, pod), (name, subnet))).then_some(refusal);
+        }
+        if self.is_granted(namespace, subnet) || bound().contains(name) {
+            return None;
+        }
+        refuse(format!(
+            "subnet {name} is not granted to the restricted namespace {namespace} by its spec.namespaces"
+        ))
+    }
+
+    /// Whether a subnet is open to a namespace. One that names no namespaces is open to those of its Vpc.
+    pub(crate) fn is_granted(self, namespace: &Arc<str>, subnet: &SubnetSpec) -> bool {
+        let Some(labels) = self.profile(namespace).and_then(|profile| profile.restricted.as_ref()) else {
+            return true;
+        };
+        if subnet.namespaces.is_empty() && subnet.namespace_selectors.is_empty() {
+            return self.vpc_namespaces(&subnet.vpc).is_some_and(|listed| listed.contains(&**namespace));
+        }
+        subnet.namespaces.iter().any(|listed| **listed == **namespace)
+            || subnet.namespace_selectors.iter().any(|selector| Labels::from(selector).matches(labels))
+    }
+
+    /// Whether the pod runs only Weir's agent, in the namespace of a gateway that uses the subnet.
+    fn is_gateway(
+        self,
+        config: &Config,
+        (namespace, pod): (&Arc<str>, &str),
+        (name, subnet): (&str, &SubnetSpec),
+    ) -> bool {
+        let nat = self.list::<VpcNatGateway>().map(|it| {
+            let external = it.spec.external_subnets.first().map_or(DEFAULT_EXTERNAL_SUBNET, String::as_str);
+            (&it.meta.uid, &*it.spec.namespace, &*it.spec.vpc, external)
+        });
+        let egress = self.list::<VpcEgressGateway>().map(|it| {
+            let vpc = if it.spec.vpc.is_empty() { &*config.cluster_router } else { &it.spec.vpc };
+            (&it.meta.uid, &*it.meta.namespace, vpc, &*it.spec.external_subnet)
+        });
+        nat.chain(egress)
+            .filter(|(_, home, vpc, external)| {
+                **home == **namespace && (*vpc == subnet.vpc || *external == name)
+            })
+            .flat_map(|(uid, ..)| self.linked::<Pod>(Link::Owner(uid.clone())))
+            .filter(|it| it.meta.namespace == *namespace && *it.meta.name == *pod)
+            .any(|it| it.meta.annotations.get(AGENT_IMAGE) == Some(&config.image))
+    }
+}

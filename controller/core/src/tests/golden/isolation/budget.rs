@@ -1,0 +1,180 @@
+//! Flow budgets.
+
+use std::net::{Ipv4Addr, Ipv6Addr};
+
+use super::*;
+
+const ISOLATED: &str = "2 drop outport && ip";
+
+fn budgets(flow_budget: u64, namespace_flow_budget: u64) -> Isolation {
+    Isolation { flow_budget, namespace_flow_budget, ..Isolation::default() }
+}
+
+fn with_pod(isolation: Isolation) -> Bench {
+    let mut bench = two_nodes();
+    restart(&mut bench, isolation);
+    start(&mut bench, "a", json!({}));
+    bench
+}
+
+fn block_list(count: u32) -> Value {
+    let except = (1..=count).map(|index| format!("{}/32", Ipv4Addr::from(index.wrapping_mul(2_654_435_761))));
+    json!({ "from": [{ "ipBlock": { "cidr": "0.0.0.0/0", "except": except.collect::<Vec<_>>() } }] })
+}
+
+fn from_pods(port: u16) -> Value {
+    json!({ "from": [{ "podSelector": {} }], "ports": [{ "port": port }] })
+}
+
+fn ingress(rules: &[Value]) -> Value {
+    json!({ "podSelector": {}, "ingress": rules })
+}
+
+#[test]
+fn the_default_budget_holds_a_thousand_exceptions_but_not_ten_thousand() {
+    let mut bench = with_pod(Isolation::default());
+    bench.verify_every = 1000;
+    add(&mut bench, &policy("p"), ingress(&[block_list(10_000)]));
+    assert!(has_acl(&bench, "a.web", ISOLATED) && !has_acl(&bench, "a.web", "allow-related outport"));
+    assert!(bench.warned(&policy("p"), &["--flow-budget=300000", "ingress[0]"]));
+
+    let except =
+        (1..=1000_u128).map(|index| format!("{}/128", Ipv6Addr::from(index.wrapping_mul(u128::MAX / 1009))));
+    let v6 = json!({ "from": [{ "ipBlock": { "cidr": "::/0", "except": except.collect::<Vec<_>>() } }] });
+    for rule in [block_list(1000), v6] {
+        edit(&mut bench, &policy("p"), json!({ "spec": ingress(&[rule]) }));
+        let lengths: Vec<_> = acls_of(&bench, "a.web").iter().map(|acl| acl.matches('/').count()).collect();
+        assert!(lengths.iter().sum::<usize>() > 20_000 && lengths.iter().max() == Some(&512));
+        assert_eq!(warnings(&bench), "[]");
+    }
+}
+
+#[test]
+fn over_the_budget_rules_in_force_stay_and_others_allow_nothing() {
+    let mut bench = with_pod(Isolation::default());
+    add(&mut bench, &policy("p"), ingress(&[from_pods(80), from_pods(81), block_list(30)]));
+    let before = all_rows(&bench);
+    restart(&mut bench, budgets(500, 500));
+    assert_eq!((all_rows(&bench), &*warnings(&bench)), (before, "[]"));
+
+    edit(
+        &mut bench,
+        &policy("p"),
+        json!({ "spec": ingress(&[from_pods(80), from_pods(82), block_list(3000)]) }),
+    );
+    start(&mut bench, "b", json!({}));
+    let mut allowed = acls_of(&bench, "b.web");
+    allowed.retain(|acl| acl.contains("allow-related outport && ip4"));
+    assert_eq!(allowed, ["2 allow-related outport && ip4.src == {10.16.0.2 10.16.0.3} && tcp.dst == 80"]);
+    assert!(
+        bench.warned(&policy("p"), &["ingress[1]", "ingress[2]"]) && !warnings(&bench).contains("ingress[0]")
+    );
+}
+
+#[test]
+fn a_policy_that_kube_ovn_enforces_is_taken_over_whole() {
+    let mut bench = with_pod(Isolation::default());
+    add(&mut bench, &policy("p"), ingress(&[block_list(10)]));
+    let before = all_rows(&bench);
+    bench.processes.iter_mut().for_each(|process| process.paused = true);
+    let theirs = "outport == @p.web && ip && (ip4.src == 0.0.0.0/0 && ip4.src != {10.0.0.1/32})";
+    bench.transact(&[ovsdb::Operation::update("ACL")
+        .by("priority", 2001_i64)
+        .column("match", theirs)
+        .build()]);
+    restart(&mut bench, budgets(200, 200));
+    assert_eq!(all_rows(&bench), before);
+}
+
+#[test]
+fn policies_beyond_a_namespaces_budget_add_no_rows_and_affect_no_other() {
+    let mut bench = with_pod(budgets(500, 500));
+    let before = all_rows(&bench);
+    let names = ["p0", "p1", "p2", "p3", "p4"];
+    let mut counts = Vec::new();
+    for (port, name) in (80..).zip(names) {
+        add(&mut bench, &policy(name), ingress(&[from_pods(port)]));
+        counts.push(bench.rows("ACL").len());
+    }
+    let open =
+        |bench: &Bench| [80, 81, 82].map(|port| has_acl(bench, "a.web", &format!("tcp.dst == {port}")));
+    assert_eq!((open(&bench), counts[4]), ([true, true, false], counts[2]));
+    assert!(
+        bench.warned(&policy("p2"), &["--namespace-flow-budget=500"]) && !bench.warned(&policy("p1"), &[])
+    );
+    edit(&mut bench, &policy("p4"), json!({ "spec": { "policyTypes": ["Egress"] } }));
+    assert!(has_acl(&bench, "a.web", "2 drop inport && ip"));
+
+    let other = ObjectRef::namespaced(Kind::NetworkPolicy, "other", "p");
+    add(&mut bench, &other, ingress(&[from_pods(90)]));
+    assert!(all_rows(&bench).contains("tcp.dst == 90"));
+    [policy("p0"), policy("p3"), policy("p4"), other].iter().for_each(|object| bench.api.remove(object));
+    bench.settle();
+    assert_eq!((open(&bench), &*warnings(&bench)), ([false, true, true], "[]"));
+    ["p1", "p2"].iter().for_each(|name| bench.api.remove(&policy(name)));
+    bench.settle();
+    assert_eq!(all_rows(&bench), before);
+}
+
+#[test]
+fn many_numbers_of_a_port_name_cost_their_own_namespace() {
+    let mut bench = with_pod(budgets(10_000, 0));
+    let named = json!([{ "ports": [{ "port": "http" }] }]);
+    let other = ObjectRef::namespaced(Kind::NetworkPolicy, "other", "p");
+    add(&mut bench, &other, json!({ "podSelector": {}, "egress": named }));
+    add(&mut bench, &policy("p"), json!({ "podSelector": {}, "ingress": named }));
+    let containers = (1..=200).map(|port| json!({ "ports": [{ "name": "http", "containerPort": port }] }));
+    add(&mut bench, &pod("many"), json!({ "nodeName": "n-1", "containers": containers.collect::<Vec<_>>() }));
+    let rules = |name: &str| bench.rows("ACL").iter().filter(|acl| acl.str("name") == Some(name)).count();
+    assert_eq!(["np/p.other/egress/IPv4/0", "np/p.web/ingress/IPv4/0"].map(rules), [32, 0]);
+    assert!(
+        bench.warned(&pod("many"), &["more than 32 numbers"])
+            && bench.warned(&policy("p"), &["--flow-budget"])
+    );
+    assert!(!bench.warned(&other, &[]));
+}
+
+#[test]
+fn cluster_scoped_objects_get_a_warning_and_apply() {
+    let mut bench = with_pod(budgets(1, 1));
+    let acl =
+        json!({ "direction": "to-lport", "priority": 5, "match": "ip4.src == 10.9.0.1", "action": "drop" });
+    let rule = json!({ "policy": "drop", "priority": 1, "ipVersion": "ipv4", "remoteType": "address", "remoteAddress": "10.9.0.2" });
+    let deny = json!({ "action": "Deny", "to": [{ "networks": ["10.9.0.3/32"] }] });
+    let objects = [
+        (Kind::Subnet, json!({ "cidrBlock": "10.60.0.0/24", "acls": [acl] })),
+        (Kind::SecurityGroup, json!({ "ingressRules": [rule] })),
+        (
+            Kind::AdminNetworkPolicy,
+            json!({ "priority": 1, "subject": { "namespaces": {} }, "egress": [deny] }),
+        ),
+    ];
+    for (host, (kind, spec)) in (1..).zip(objects) {
+        add(&mut bench, &cluster(kind, "large"), spec);
+        assert!(bench.warned(&cluster(kind, "large"), &["--flow-budget=1", "enforced"]), "{kind:?}");
+        assert!(all_rows(&bench).contains(&format!("10.9.0.{host}")), "{kind:?}");
+    }
+}
+
+#[test]
+fn every_log_has_a_meter_and_a_restricted_namespace_shares_one() {
+    let mut bench = with_pod(Isolation { control_plane_rate: 70, ..Isolation::default() });
+    add(&mut bench, &subnet("walled"), json!({ "cidrBlock": "10.60.0.0/24", "private": true }));
+    add(&mut bench, &policy("p"), ingress(&[]));
+    annotate(&mut bench, &policy("p"), json!({ "enable_log": "true" }));
+    let meter = |bench: &Bench, acl| {
+        let name = bench.row("ACL", acl).unwrap().str("meter").unwrap().to_owned();
+        assert!(
+            bench.row("Meter", &name).is_some()
+                && bench.rows("Meter_Band").iter().all(|band| band.i64("rate") == Some(70))
+        );
+        name
+    };
+    assert_eq!(
+        [meter(&bench, "walled"), meter(&bench, "web/p")],
+        ["weir_limit_log_subnet_walled", "p.web_to-lport_meter"]
+    );
+    restrict(&mut bench);
+    annotate(&mut bench, &policy("p"), json!({ "acl_log_meter_rate": "1000000" }));
+    assert_eq!(meter(&bench, "web/p"), "weir_limit_log_namespace_web");
+}

@@ -1,0 +1,46 @@
+//! The flags of tenant isolation.
+
+use controller_core::model::isolation::{Isolation, VpcMode};
+
+use super::Flags;
+use super::settings::{SettingError, invalid};
+
+impl Flags {
+    /// The settings that keep tenants apart.
+    ///
+    /// # Errors
+    /// The first invalid flag.
+    pub fn isolation(&self) -> Result<Isolation, SettingError> {
+        let limit = |name: &str| {
+            let value = self.number(name);
+            i32::try_from(value).map(i32::unsigned_abs).map_err(|_| {
+                invalid(&format!("--{name}"), format!("{value} is too large"), "use 0 for no limit")
+            })
+        };
+        let mut isolation = Isolation::default();
+        let mode = self.text("vpc-namespaces");
+        isolation.vpc_namespaces = VpcMode::parse(mode);
+        if isolation.vpc_namespaces.is_none() && !mode.is_empty() {
+            return Err(invalid("--vpc-namespaces", format!("`{mode}` is unknown"), "use enforce or warn"));
+        }
+        isolation.flow_budget = limit("flow-budget")?.into();
+        isolation.namespace_flow_budget = limit("namespace-flow-budget")?.into();
+        isolation.conntrack_limit = limit("pod-conntrack-limit")?;
+        isolation.control_plane_rate = limit("control-plane-rate")?;
+        Ok(isolation)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_defaults_are_the_cores_and_mistakes_are_named() {
+        let parse = |flag| Flags::parse_from(["controller", flag]).unwrap().isolation();
+        assert_eq!(parse("--control-plane-rate=0"), Ok(Isolation::default()));
+        assert_eq!(parse("--vpc-namespaces=Warn").unwrap().vpc_namespaces, Some(VpcMode::Warn));
+        assert_eq!(parse("--vpc-namespaces=off").unwrap_err().name, "--vpc-namespaces");
+        assert_eq!(parse("--pod-conntrack-limit=9999999999").unwrap_err().name, "--pod-conntrack-limit");
+    }
+}
