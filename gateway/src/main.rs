@@ -19,6 +19,8 @@ use anyhow::Result;
 use clap::{Parser, Subcommand};
 use tokio::signal::unix::{SignalKind, signal};
 
+use crate::forwarding::Forwarding;
+
 /// Applies the addresses, routes, NAT rules and limits of a gateway pod, and repairs them when they drift.
 #[derive(Parser)]
 #[command(name = "weir-gateway", version)]
@@ -35,14 +37,14 @@ enum Command {
     /// Succeeds if the running agent has applied its configuration, and otherwise prints why not.
     Ready,
     /// Sets the sysctls for forwarding these families, which needs a privileged container.
-    Forward { families: forwarding::Forwarding },
+    Forward { families: Forwarding },
 }
 
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
     let result = match arguments.command {
         Some(Command::Ready) => readiness::ask(),
-        Some(Command::Forward { families }) => families.apply(),
+        Some(Command::Forward { families }) => forward(families),
         None => run(&arguments.config_directory),
     };
     if let Err(error) = result {
@@ -50,6 +52,13 @@ fn main() -> ExitCode {
         return ExitCode::FAILURE;
     }
     ExitCode::SUCCESS
+}
+
+fn forward(families: Forwarding) -> Result<()> {
+    if families != Forwarding::None {
+        tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(table::close())?;
+    }
+    families.apply()
 }
 
 fn run(directory: &Path) -> Result<()> {

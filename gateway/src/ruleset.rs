@@ -11,6 +11,7 @@ use crds::gateway::{
 use ipnet::IpNet;
 
 pub(crate) const TABLE: &str = "inet weir-gateway";
+pub(crate) const FORWARD_HOOK: &str = "type filter hook forward priority 0; policy drop";
 /// The packet mark that selects the VPC's routing table.
 pub(crate) const TO_VPC: u32 = 1;
 /// The conntrack mark of connections that were opened from the VPC.
@@ -47,7 +48,7 @@ pub(crate) fn render(config: &Config) -> String {
         // The pod's address in the VPC is private too.
         &[format!("iifname {EXTERNAL} fib daddr . iif type != {{ local, broadcast, multicast }} drop")],
     );
-    chain("forward", "type filter hook forward priority 0; policy drop", &forward(config));
+    chain("forward", FORWARD_HOOK, &forward(config));
     chain(
         "output",
         "type route hook output priority -150",

@@ -5,7 +5,16 @@ use crds::gateway::Config;
 use daemon::host::firewall::Tools;
 use daemon::host::netlink::Netfilter;
 
-use crate::ruleset::{TABLE, render};
+use crate::ruleset::{FORWARD_HOOK, TABLE, render};
+
+const SCRATCH: &str = "inet weir-scratch";
+const DORMANT: &str = "flags dormant";
+
+/// Drops forwarded packets until the agent writes its table. An existing table is not changed.
+pub(crate) async fn close() -> Result<()> {
+    let script = format!("table {TABLE} {{\nchain forward {{\n{FORWARD_HOOK}\n}}\n}}\n");
+    Tools::system().run("nft", &["-f", "-"], Some(&script)).await.context("cannot load the filter").map(drop)
+}
 
 pub(crate) struct Table {
     script: String,
@@ -16,13 +25,15 @@ pub(crate) struct Table {
 }
 
 impl Table {
-    /// Loads the table into a scratch namespace. That proves that the kernel accepts it, and gives a listing to
+    /// Loads a dormant copy of the table. That proves that the kernel accepts it, and gives a listing to
     /// compare with, even for a table that an earlier process wrote.
     pub(crate) async fn prepare(config: &Config) -> Result<Self> {
         let script = render(config);
-        let load = format!("nft -f - && nft list table {TABLE}");
-        let listing = Tools::behind(["unshare", "--net"]).run("sh", &["-c", &load], Some(&script)).await;
-        Ok(Self { script, listing: listing.context("cannot load the rules")?, verified: None })
+        let copy = script.replace(TABLE, SCRATCH).replacen("{\n", &format!("{{\n{DORMANT}\n"), 1);
+        let load = format!("nft -f - && nft list table {SCRATCH} && nft delete table {SCRATCH}");
+        let listing = Tools::system().run("sh", &["-c", &load], Some(&copy)).await;
+        let listing = listing.context("cannot load the rules")?.replace(SCRATCH, TABLE).replace(DORMANT, "");
+        Ok(Self { script, listing, verified: None })
     }
 
     /// Returns whether it wrote. Starts no process while the ruleset is untouched.
@@ -33,7 +44,7 @@ impl Table {
         }
         let tools = Tools::system();
         let found = tools.run("nft", &[&format!("list table {TABLE}")], None).await;
-        if found.is_ok_and(|found| found == self.listing) {
+        if found.is_ok_and(|found| found.split_whitespace().eq(self.listing.split_whitespace())) {
             self.verified = Some(generation);
             return Ok(false);
         }
