@@ -220,7 +220,7 @@ fn from_the_first_release_to_helm_tls_and_uninstall() -> Result<()> {
     with_lab("upgrade", bare_lab, |cluster| {
         // An uninstall must keep this label.
         cluster.kubectl(&["label", "node", "n2", EXTERNAL_GATEWAY])?;
-        let pristine = snapshot::nodes(cluster)?;
+        let pristine = snapshot::settled_nodes(cluster)?;
         install_release(cluster, &release)?;
         // Its pods cannot be deleted once the CNI plugin is gone.
         let kept = ManuallyDrop::new(Namespace::create(cluster, "kept")?);
@@ -339,7 +339,7 @@ fn fail_to_clean_a_node(cluster: &Cluster) -> Result<()> {
 #[test]
 fn failures_rollback_reinstall_and_purge() -> Result<()> {
     with_lab("rollback", bare_lab, |cluster| {
-        let pristine = snapshot::nodes(cluster)?;
+        let pristine = snapshot::settled_nodes(cluster)?;
         install::install(&cluster.lab, &Options::default())?;
         fail_and_roll_back(cluster)?;
         upgrade_with_a_dead_node(cluster)?;

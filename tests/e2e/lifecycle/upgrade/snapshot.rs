@@ -29,13 +29,18 @@ pub(super) fn workloads(cluster: &Cluster) -> Result<Snapshot> {
     Ok(pods.chain(ips.iter().map(|ip| format!("{:?}", fields.map(|field| api::text(ip, field))))).collect())
 }
 
+fn difference(before: &Snapshot, after: &Snapshot) -> String {
+    let lost = before.difference(after).map(|line| format!("\n- {line}"));
+    lost.chain(after.difference(before).map(|line| format!("\n+ {line}"))).collect()
+}
+
 pub(super) fn assert_kept(before: &Snapshot, after: &Snapshot) -> Result<()> {
-    ensure!(before.is_subset(after), "lost {:#?}\nnow {after:#?}", before.difference(after));
+    ensure!(before.is_subset(after), "{}", difference(before, after));
     Ok(())
 }
 
 /// Each node's links, addresses, routes, firewall, CNI files and OVS processes, and its Node's keys and conditions.
-pub(super) fn nodes(cluster: &Cluster) -> Result<Snapshot> {
+fn nodes(cluster: &Cluster) -> Result<Snapshot> {
     // The kubelet and kube-proxy own the KUBE- chains.
     const STATE: &str = "ip -br link | awk '{print $1, $2}'; ip -o address | awk '{print $2, $4}'; \
         for family in -4 -6; do ip $family route; ip $family rule; done; ipset list -name; \
@@ -45,6 +50,8 @@ pub(super) fn nodes(cluster: &Cluster) -> Result<Snapshot> {
     let mut lines = Snapshot::new();
     for node in cluster.nodes()? {
         let object = api::get(&cluster.lab, &format!("/api/v1/nodes/{}", node.name))?;
+        let settled = object["metadata"]["annotations"].get("node.alpha.kubernetes.io/ttl").is_some();
+        ensure!(settled, "kube-controller-manager has not annotated node {}", node.name);
         let maps =
             ["labels", "annotations"].into_iter().filter_map(|map| object["metadata"][map].as_object());
         // The test sets the role.
@@ -58,15 +65,15 @@ pub(super) fn nodes(cluster: &Cluster) -> Result<Snapshot> {
     Ok(lines)
 }
 
+/// The nodes of a new cluster, once Kubernetes has set them up.
+pub(super) fn settled_nodes(cluster: &Cluster) -> Result<Snapshot> {
+    eventually("the nodes to settle", || nodes(cluster))
+}
+
 pub(super) fn assert_restored(cluster: &Cluster, pristine: &Snapshot) -> Result<()> {
     eventually("the nodes to be as before the installation", || {
         let now = nodes(cluster)?;
-        ensure!(
-            now == *pristine,
-            "added {:#?}\nlost {:#?}",
-            now.difference(pristine),
-            pristine.difference(&now)
-        );
+        ensure!(now == *pristine, "{}", difference(pristine, &now));
         Ok(())
     })?;
     assert_no_objects(cluster)
