@@ -37,6 +37,10 @@ pub fn unsupported(_: &crate::model::objects::StringMap) -> Option<Error> {
 
 pub use crate::model::view::{Allocation, Usage};
 
+/// The released name of [`Allocation`].
+#[doc(hidden)]
+pub use Allocation as Lease;
+
 /// The pools and allocations of all subnets.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Ipam {
