@@ -92,6 +92,25 @@ spec:
         (request.operation == 'UPDATE' && variables.new.?spec == variables.old.?spec) || variables.exempt
       reason: Forbidden
       message: only a cluster administrator may write NetworkAttachmentDefinitions in a restricted namespace
+    # The controller checks the networks when it allocates the pod's address, and Multus reads them later.
+    - expression: >-
+        !(variables.resource in ['pods', 'bindings']) ||
+        (request.operation == 'CREATE' && variables.resource == 'pods' && variables.subresource == '') ||
+        variables.new.?metadata.?annotations[?'k8s.v1.cni.cncf.io/networks'] ==
+        variables.old.?metadata.?annotations[?'k8s.v1.cni.cncf.io/networks'] || variables.exempt
+      reason: Forbidden
+      message: >-
+        only a cluster administrator may change k8s.v1.cni.cncf.io/networks in a restricted namespace;
+        recreate the pod
+    # Multus does not call Weir for a pod whose default network is another plugin's.
+    - expression: >-
+        !(variables.resource in ['pods', 'bindings']) ||
+        ['v1.multus-cni.io/default-network'].all(key,
+        variables.new.?metadata.?annotations[?key] == variables.old.?metadata.?annotations[?key] ||
+        variables.new.?metadata.?annotations[?key].orValue('').matches('^(' + request.namespace + '/[-.a-z0-9]+)?$'))
+      reason: Forbidden
+      messageExpression: >-
+        'v1.multus-cni.io/default-network must have the form ' + request.namespace + '/NAME in a restricted namespace'
     # Nobody is exempt, because controllers copy annotations from tenants' templates.
     - expression: >-
         !(variables.resource in ['pods', 'bindings', 'services']) || size(variables.refusedAnnotations) == 0

@@ -106,6 +106,8 @@ fn a_restricted_namespace_cannot_redirect_traffic() -> Result<()> {
         ("service/web", crds::keys::SERVICE_SUBNET),
         ("pod/old", bgp),
         ("pod/old", crds::keys::MIRROR),
+        ("pod/old", crds::keys::NETWORKS),
+        ("pod/old", crds::keys::DEFAULT_NETWORK),
         ("pod/old --subresource=status", mirror),
     ] {
         refused(patch(TENANT, target, &annotated(key, "local")), key)?;
@@ -118,6 +120,8 @@ fn a_restricted_namespace_cannot_redirect_traffic() -> Result<()> {
     refused(create("", &pod("new", mirror)), mirror)?;
     patch(TENANT, "pod/old", &annotated("note", "kept"))?;
     patch(TENANT, "pod/old", &json!({"metadata": {"annotations": {bgp: null}}}))?;
+    create(TENANT, &pod("new", crds::keys::NETWORKS))?;
+    patch(TENANT, "pod/old", &annotated(crds::keys::DEFAULT_NETWORK, "admission/net"))?;
     let mut static_pod = pod("static", "kubernetes.io/config.mirror");
     static_pod["spec"]["nodeName"] = "n1".into();
     create(TENANT, &static_pod)?;

@@ -75,7 +75,8 @@ impl World {
                 Some(vip) => (!self.may_carry(namespace, pod, vip)).then(|| format!("Vip {}", vip.meta.name)),
                 None => self.confine(namespace, request),
             }
-            .map(|what| format!("{what} is not granted to the restricted namespace {namespace}"));
+            .map(|what| format!("{what} is not granted to the restricted namespace {namespace}"))
+            .or_else(|| self.network_refusal(namespace, pod));
         }
         problem.map_or(RequestState::Demand(demand), |message| RequestState::Refuse(Error::Blocked(message)))
     }

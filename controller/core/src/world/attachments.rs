@@ -151,6 +151,22 @@ impl World {
         for (namespace, name) in self.attachments.by_nad.get(nad).cloned().unwrap_or_default() {
             self.project_interfaces(&namespace, &name);
         }
+        self.allocations.retry_refused();
+    }
+
+    /// Why a restricted pod's networks are refused. No Subnet grants another plugin's network, so its definition
+    /// must be in the pod's namespace. Multus may understand an annotation that Weir does not.
+    pub(super) fn network_refusal(&self, namespace: &Arc<str>, name: &Arc<str>) -> Option<String> {
+        let (pod, all) = ((namespace.clone(), name.clone()), &self.attachments);
+        if let Some(problem) = &all.pods.get(&pod)?.problem {
+            return Some(problem.to_string());
+        }
+        let mut foreign = all.of_pod.get(&pod)?.iter().filter(|nad| nad.0 != *namespace);
+        let (owner, nad) =
+            foreign.find(|nad| all.nads.get(*nad).is_none_or(|it| it.kind == NadKind::Other))?;
+        Some(format!(
+            "NetworkAttachmentDefinition {owner}/{nad} is not granted to the restricted namespace {namespace}"
+        ))
     }
 
     /// Recomputes a pod's interfaces.

@@ -211,3 +211,21 @@ fn a_pod_can_only_lower_its_conntrack_limit() {
     }
     assert!(bench.warned(&web(), &["many"]) && bench.warned(&pod("a"), &["few"]));
 }
+
+#[rstest]
+#[case("lan", true)]
+#[case("kube-system/lan", false)]
+#[case(r#"[{"name": "lan", "Namespace": "kube-system"}]"#, false)]
+#[case("kube-system/missing", false)]
+#[case("a/b/c", false)]
+fn another_plugins_network_must_be_in_the_restricted_namespace(#[case] networks: &str, #[case] starts: bool) {
+    let mut bench = two_nodes();
+    restrict(&mut bench);
+    bench.add_pod_with("a", "n-1", json!({ crds::keys::NETWORKS: networks }));
+    bench.settle();
+    for namespace in ["web", "kube-system"] {
+        let nad = ObjectRef::namespaced(Kind::Nad, namespace, "lan");
+        add(&mut bench, &nad, json!({ "config": r#"{"type": "macvlan"}"# }));
+    }
+    assert_eq!(address(&bench, "a").is_some(), starts);
+}
