@@ -8,7 +8,8 @@ LAB := target/debug/lab
 # A separate lab, so that tests can run beside `make lab`.
 E2E_LAB ?= e2e
 # The end-to-end tests that `make test` has time for; `make conformance SUITE=dual` runs all.
-E2E_FILES ?= admin_policies bgp::a_router churn databases drops examples faults kube_proxy::the_replacement monitoring networks node policies probes restart routing security services::cluster_ips \
+E2E_FILES ?= admin_policies admission bgp::a_router churn databases drops examples faults kube_proxy::the_replacement monitoring networks node policies probes restart routing security services::cluster_ips \
+  isolation::paths::a_restricted isolation::paths::a_vpc isolation::paths::its_own_node \
   tools::captures tools::diagnose tools::status tenants trace traffic ui underlay::physical validation
 # The default SUITEs are those of docs/conformance.md; dual, ipv4 and ipv6 are Weir's, on a lab of that family.
 SUITE ?= network netpol services networking cyclonus1 cyclonus2 anp cnp
@@ -29,7 +30,7 @@ NODE_CRATES := -p daemon -p gateway
 LIFECYCLE := test-ha test-upgrade test-migrate test-package
 export CARGO_TERM_COLOR ?= never
 
-.PHONY: $(LIFECYCLE) image help lab lab-down check test lint unit e2e test-kernel conformance bench bench-controller bench-scale bench-cni bench-proxy bench-gateway bench-ovsdb soak soak-e2e fuzz tools shim shim-arm64 generate clean bootstrap ui-tools
+.PHONY: $(LIFECYCLE) image help lab lab-down check test lint unit e2e test-kernel conformance bench bench-controller bench-scale bench-cni bench-proxy bench-gateway bench-ovsdb soak soak-e2e soak-isolation fuzz tools shim shim-arm64 generate clean bootstrap ui-tools
 
 help: ## List the tasks
 	@grep -hE '^([a-z0-9-]+|[$$].LIFECYCLE.):.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/; s/^[$$].LIFECYCLE./test-NAME/' | expand -t 20
@@ -131,7 +132,7 @@ bench-gateway: $(LAB) tools ## Time and memory of the gateway agent with 100 and
 bench-ovsdb: $(LAB) tools ## Compare the OVSDB client with ovn-nbctl and Python; see docs/ovsdb.md
 	@scripts/bench-ovsdb.sh
 
-soak: soak-ovsdb soak-cni soak-controller soak-e2e shim-arm64 ## All long-running tests, and the arm64 build
+soak: soak-ovsdb soak-cni soak-controller soak-isolation soak-e2e shim-arm64 ## All long-running tests, and the arm64 build
 
 soak-ovsdb: $(LAB) tools ## The OVSDB client on real clusters (WEIR_LEADER_CHANGES=200, WEIR_CUTS=40, ...)
 	@WEIR_OVS_ROOT="$$($(LAB) ovs-root)" $(CARGO) test -p ovsdb --tests --no-fail-fast -- --ignored --nocapture --test-threads=1 soak_
@@ -153,6 +154,11 @@ soak-controller: export WEIR_SIM_FIRST ?= $(shell date +%s)
 soak-controller: bootstrap ## The simulator with many seeds (WEIR_SIM_SEEDS=1000, from WEIR_SIM_FIRST)
 	@echo "== seeds $$WEIR_SIM_FIRST and the $$WEIR_SIM_SEEDS after it"
 	@$(CARGO) test --release -p controller-core --lib sim:: -- --skip real
+
+soak-isolation: export WEIR_ISOLATION_SEEDS ?= 300
+soak-isolation: export WEIR_ISOLATION_FIRST ?= $(shell date +%s)
+soak-isolation: $(LAB) tools ## Tenant isolation on random mixes of features (WEIR_ISOLATION_SEEDS=300, from WEIR_ISOLATION_FIRST)
+	@WEIR_OVS_ROOT="$$($(LAB) ovs-root)" $(CARGO) test --workspace --exclude e2e --test integration -- isolation::a_restricted_tenant
 
 # Needs a nightly toolchain and a C++ compiler.
 fuzz: export FUZZ_SECONDS ?= 3600
