@@ -1,6 +1,6 @@
 //! Takeover of a Kube-OVN cluster, with a real northbound database, ovn-northd, and two nodes running
 //! ovn-controller and ovs-vswitchd. Every node's flows must stay identical, except for the policies added for
-//! the default VPC's peering and source route.
+//! the default VPC's peering and source route, and the meters on packets to ovn-controller.
 
 #[path = "../core/src/tests/golden/kube_ovn.rs"]
 mod kube_ovn;
@@ -20,6 +20,11 @@ use crate::rig::ovn::Ovn;
 fn collection(kind: &str, namespace: &str) -> String {
     let resource = Resource::find(kind).expect(kind);
     if namespace.is_empty() { resource.collection() } else { resource.parent(namespace) }
+}
+
+fn unmetered(flow: &str) -> String {
+    let parts = flow.split(",meter_id=");
+    parts.map(|part| part.trim_start_matches(|next: char| next.is_ascii_digit())).collect()
 }
 
 async fn cluster() -> Rig {
@@ -69,13 +74,15 @@ async fn real_takeover_leaves_the_flows_of_every_node_unchanged() {
     rig.api.forget_requests();
     let controller = rig.start(&[]).await;
     controller.quiet().await;
+    let metered = |flows: &Vec<String>| flows.iter().any(|flow| *flow != unmetered(flow));
+    rig::eventually("the meters apply", async || settled().iter().all(metered)).await;
     let after = settled();
     for ((before, after), (node, _)) in before.iter().zip(&after).zip(kube_ovn::ON_NODE) {
         let added = |flow: &&String| {
             flow.contains("priority=29001,")
                 || (flow.contains("priority=1,") && flow.contains("nw_src=10.16.0.10,"))
         };
-        let after = &after.iter().filter(|flow| !added(flow)).cloned().collect::<Vec<_>>();
+        let after = &after.iter().filter(|flow| !added(flow)).map(|flow| unmetered(flow)).collect::<Vec<_>>();
         let only = |a: &[String], b: &[String]| {
             a.iter().filter(|line| !b.contains(line)).take(20).cloned().collect::<Vec<_>>().join("\n")
         };
