@@ -364,12 +364,16 @@ async fn no_address_is_lost_between_steps_and_a_reboot_replaces_all() {
         until_shown(&format!("{round}"), || all_there() && carried(&ns, "eth1").is_empty(), shown).await;
     }
     until_shown("IPv6 is off again once the NIC is quiet", silent, shown).await;
-    // Reboot with a configuration without IPv4.
+    // Reboot with a configuration without IPv4. A running pass would record the current boot again.
+    cancel.cancel();
+    loop_.await.unwrap();
     let record = node.ovs.view().root_external_id("weir-nic-net1").unwrap().to_owned();
     let boot = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap();
     assert!(record.contains(boot.trim()), "{record}");
     set_root(&node, "weir-nic-net1", &record.replace(boot.trim(), "before")).await;
     sh(&ns, "sysctl -qw net.ipv6.conf.eth1.disable_ipv6=0; ip addr add fd09::77/64 dev eth1 nodad");
+    let cancel = CancellationToken::new();
+    let loop_ = tokio::spawn(agent.start(&node).run(feed.subscribe(), cancel.clone()));
     let renewed = || on_bridge("fd09::77/64") && !carried(&ns, "br-net1").contains("inet 10.9.");
     until_shown("the bridge has what the NIC had, and no more", renewed, shown).await;
     cancel.cancel();
