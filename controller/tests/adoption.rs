@@ -22,9 +22,13 @@ fn collection(kind: &str, namespace: &str) -> String {
     if namespace.is_empty() { resource.collection() } else { resource.parent(namespace) }
 }
 
+/// A flow without its meter. Metering DHCP replaces a logical flow, and with it the ID of its conjunction.
 fn unmetered(flow: &str) -> String {
-    let parts = flow.split(",meter_id=");
-    parts.map(|part| part.trim_start_matches(|next: char| next.is_ascii_digit())).collect()
+    let without = |flow: &str, key: &str| -> String {
+        flow.split(key).map(|part| part.trim_start_matches(|next: char| next.is_ascii_digit())).collect()
+    };
+    let flow = without(flow, ",meter_id=");
+    if flow.contains("tp_dst=67 ") { without(&without(&flow, "conj_id="), "conjunction(") } else { flow }
 }
 
 async fn cluster() -> Rig {
@@ -74,7 +78,7 @@ async fn real_takeover_leaves_the_flows_of_every_node_unchanged() {
     rig.api.forget_requests();
     let controller = rig.start(&[]).await;
     controller.quiet().await;
-    let metered = |flows: &Vec<String>| flows.iter().any(|flow| *flow != unmetered(flow));
+    let metered = |flows: &Vec<String>| flows.iter().any(|flow| flow.contains("meter_id="));
     rig::eventually("the meters apply", async || settled().iter().all(metered)).await;
     let after = settled();
     for ((before, after), (node, _)) in before.iter().zip(&after).zip(kube_ovn::ON_NODE) {
@@ -82,6 +86,7 @@ async fn real_takeover_leaves_the_flows_of_every_node_unchanged() {
             flow.contains("priority=29001,")
                 || (flow.contains("priority=1,") && flow.contains("nw_src=10.16.0.10,"))
         };
+        let before = &before.iter().map(|flow| unmetered(flow)).collect::<Vec<_>>();
         let after = &after.iter().filter(|flow| !added(flow)).map(|flow| unmetered(flow)).collect::<Vec<_>>();
         let only = |a: &[String], b: &[String]| {
             a.iter().filter(|line| !b.contains(line)).take(20).cloned().collect::<Vec<_>>().join("\n")
