@@ -6,11 +6,12 @@ use std::time::Duration;
 use controller::kube::client::Api;
 use controller::kube::leader_election::{self, Candidate, Change, LeaderGuard, Timing};
 use serde_json::json;
+use test_support::api::{FakeApi, Faults};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::fake::{FakeApi, Faults};
+use crate::fake;
 
 const LEASE: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/kube-ovn-controller";
 
@@ -52,7 +53,7 @@ fn holder(api: &FakeApi) -> String {
 
 #[tokio::test(start_paused = true)]
 async fn one_leads_and_releases_and_the_other_follows_at_once() {
-    let api = FakeApi::new();
+    let api = fake::api();
     let mut first = Member::start(&api, "a_1");
     let epoch = first.elected(Duration::from_millis(100)).await;
     assert!(first.authority.valid() && epoch.starts_with("a_1/"));
@@ -71,7 +72,7 @@ async fn one_leads_and_releases_and_the_other_follows_at_once() {
 
 #[tokio::test(start_paused = true)]
 async fn a_killed_leader_is_replaced_at_once_by_its_pod_and_after_expiry_by_others() {
-    let api = FakeApi::new();
+    let api = fake::api();
     let mut first = Member::start(&api, "a_1");
     let old = first.elected(Duration::from_millis(100)).await;
     first.task.abort();
@@ -88,7 +89,7 @@ async fn a_killed_leader_is_replaced_at_once_by_its_pod_and_after_expiry_by_othe
 
 #[tokio::test(start_paused = true)]
 async fn a_leader_that_is_cut_off_loses_its_permission_before_others_may_lead() {
-    let api = FakeApi::new();
+    let api = fake::api();
     let mut first = Member::start(&api, "a_1");
     first.elected(Duration::from_millis(100)).await;
     tokio::time::sleep(Duration::from_secs(5)).await;
@@ -114,7 +115,7 @@ async fn permission_ends_by_time_alone() {
 
 #[tokio::test(start_paused = true)]
 async fn leadership_survives_short_api_server_outages() {
-    let api = FakeApi::new();
+    let api = fake::api();
     let mut leader = Member::start(&api, "a_1");
     leader.elected(Duration::from_millis(100)).await;
     for code in [500, 429, 503] {
@@ -128,7 +129,7 @@ async fn leadership_survives_short_api_server_outages() {
 
 #[tokio::test(start_paused = true)]
 async fn a_stolen_lease_deposes() {
-    let api = FakeApi::new();
+    let api = fake::api();
     let mut leader = Member::start(&api, "a_1");
     leader.elected(Duration::from_millis(100)).await;
     api.patch(LEASE, json!({"spec": {"holderIdentity": "thief"}}));
@@ -139,7 +140,7 @@ async fn a_stolen_lease_deposes() {
 
 #[tokio::test(start_paused = true)]
 async fn a_forbidden_lease_fails_readiness_but_an_outage_does_not() {
-    let api = FakeApi::new();
+    let api = fake::api();
     api.faults(Faults { forbid: Some("leases".into()), ..Faults::default() });
     let mut member = Member::start(&api, "a_1");
     tokio::time::sleep(Duration::from_secs(5)).await;

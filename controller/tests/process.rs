@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use nix::sys::signal::Signal;
 use serde_json::json;
+use test_support::tls;
 
-use crate::fake;
 use crate::rig;
 use crate::rig::{PODS, Rig, eventually};
 
@@ -222,7 +222,7 @@ async fn secure_metrics_require_tls_and_authorization() {
         stream.set_nonblocking(true).unwrap();
         tokio::net::TcpStream::from_std(stream).unwrap()
     };
-    fake::tls::hold(open, "weir_ready").await;
+    tls::assert_secure_metrics(open, "weir_ready").await;
     let asked = |what: &str| rig.api.requests().iter().filter(|request| request.ends_with(what)).count();
     // Successful authorizations are cached.
     assert_eq!((asked("/tokenreviews"), asked("/subjectaccessreviews")), (3, 2));

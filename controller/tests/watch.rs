@@ -11,10 +11,11 @@ use controller_core::model::facts::{Kind, ObjectRef};
 use controller_core::model::io::Input;
 use controller_core::model::resource::Resource;
 use serde_json::{Value, json};
+use test_support::api::{FakeApi, Faults};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
-use crate::fake::{FakeApi, Faults};
+use crate::fake;
 
 struct Rig {
     api: FakeApi,
@@ -72,7 +73,7 @@ fn names(list: &[&str]) -> BTreeSet<String> {
 
 #[tokio::test(start_paused = true)]
 async fn lists_page_by_page_then_follows() {
-    let api = FakeApi::new();
+    let api = fake::api();
     for number in 0..1_234 {
         api.create(PODS, pod(&format!("p{number}")));
     }
@@ -94,7 +95,7 @@ async fn lists_page_by_page_then_follows() {
 
 #[tokio::test(start_paused = true)]
 async fn events_split_across_frames_are_reassembled() {
-    let api = FakeApi::new();
+    let api = fake::api();
     api.faults(Faults { chop: true, ..Faults::default() });
     let mut rig = Rig::start(api, &[Kind::Pod]);
     assert!(listed(rig.next().await).is_empty());
@@ -110,7 +111,7 @@ async fn events_split_across_frames_are_reassembled() {
 
 #[tokio::test(start_paused = true)]
 async fn a_list_whose_pages_expire_starts_again() {
-    let api = FakeApi::new();
+    let api = fake::api();
     for number in 0..1_234 {
         api.create(PODS, pod(&format!("p{number}")));
     }
@@ -121,7 +122,7 @@ async fn a_list_whose_pages_expire_starts_again() {
 
 #[tokio::test(start_paused = true)]
 async fn windows_end_without_lists_or_inputs() {
-    let api = FakeApi::new();
+    let api = fake::api();
     api.create(PODS, pod("p"));
     let mut rig = Rig::start(api, &[Kind::Pod]);
     rig.next().await;
@@ -134,7 +135,7 @@ async fn windows_end_without_lists_or_inputs() {
 
 #[tokio::test(start_paused = true)]
 async fn a_relist_reveals_missed_deletions() {
-    let api = FakeApi::new();
+    let api = fake::api();
     for name in ["stays", "goes"] {
         api.create(PODS, pod(name));
     }
@@ -150,7 +151,7 @@ async fn a_relist_reveals_missed_deletions() {
 
 #[tokio::test(start_paused = true)]
 async fn a_dead_connection_is_detected_and_missed_events_arrive_after_recovery() {
-    let api = FakeApi::new();
+    let api = fake::api();
     for name in ["stays", "goes"] {
         api.create(PODS, pod(name));
     }
@@ -175,7 +176,7 @@ async fn a_dead_connection_is_detected_and_missed_events_arrive_after_recovery()
 
 #[tokio::test(start_paused = true)]
 async fn a_short_silence_is_survived_within_one_window() {
-    let api = FakeApi::new();
+    let api = fake::api();
     api.create(PODS, pod("p"));
     let mut rig = Rig::start(api, &[Kind::Pod]);
     rig.next().await;
@@ -190,7 +191,7 @@ async fn a_short_silence_is_survived_within_one_window() {
 
 #[tokio::test(start_paused = true)]
 async fn bad_objects_are_skipped_counted_and_keep_their_last_good_version() {
-    let api = FakeApi::new();
+    let api = fake::api();
     api.create(SUBNETS, subnet("good"));
     api.create(SUBNETS, subnet("turns-bad"));
     let mut bad = subnet("bad");
@@ -222,7 +223,7 @@ async fn bad_objects_are_skipped_counted_and_keep_their_last_good_version() {
 async fn a_kind_that_is_not_installed_is_tolerated_and_found_later() {
     let vips = "/apis/kubeovn.io/v1/vips";
     let kind = Kind::Other("vips");
-    let api = FakeApi::new();
+    let api = fake::api();
     api.uninstall(vips);
     let mut rig = Rig::start(api, &[kind]);
     assert!(listed(rig.next().await).is_empty());
@@ -242,7 +243,7 @@ async fn a_kind_that_is_not_installed_is_tolerated_and_found_later() {
 async fn kubevirt_kinds_are_found_through_discovery() {
     let machines = "/apis/kubevirt.io/v1/virtualmachines";
     let kind = Kind::VirtualMachine;
-    let api = FakeApi::new();
+    let api = fake::api();
     // A cluster without KubeVirt has no RBAC rules for it either.
     api.faults(Faults { forbid: Some("/virtualmachines".to_owned()), ..Faults::default() });
     let mut rig = Rig::start(api, &[kind]);
@@ -284,7 +285,7 @@ async fn kubevirt_kinds_are_found_through_discovery() {
 
 #[tokio::test(start_paused = true)]
 async fn a_required_kind_is_never_treated_as_empty() {
-    let api = FakeApi::new();
+    let api = fake::api();
     api.uninstall(SUBNETS);
     let mut rig = Rig::start(api, &[Kind::Subnet]);
     rig.silent_for(Duration::from_secs(60)).await;
@@ -303,7 +304,7 @@ async fn a_required_kind_is_never_treated_as_empty() {
 #[tokio::test(start_paused = true)]
 async fn a_role_of_an_older_kube_ovn_does_not_stop_the_rest() {
     let kind = Kind::Other("bgp-confs");
-    let api = FakeApi::new();
+    let api = fake::api();
     api.faults(Faults { forbid: Some("/bgp-confs".to_owned()), ..Faults::default() });
     let mut rig = Rig::start(api, &[kind]);
     assert!(listed(rig.next().await).is_empty());
@@ -317,7 +318,7 @@ async fn a_role_of_an_older_kube_ovn_does_not_stop_the_rest() {
 
 #[tokio::test(start_paused = true)]
 async fn refusals_are_retried_with_the_remedy_in_the_status() {
-    let api = FakeApi::new();
+    let api = fake::api();
     api.create(PODS, pod("p"));
     api.faults(Faults { forbid: Some("/pods".to_owned()), ..Faults::default() });
     let mut rig = Rig::start(api, &[Kind::Pod]);
@@ -331,7 +332,7 @@ async fn refusals_are_retried_with_the_remedy_in_the_status() {
 
 #[tokio::test(start_paused = true)]
 async fn checksums_depend_on_content_alone() {
-    let api = FakeApi::new();
+    let api = fake::api();
     for name in ["a", "b", "c"] {
         api.create(PODS, pod(name));
     }
@@ -352,7 +353,7 @@ async fn checksums_depend_on_content_alone() {
 /// state.
 #[tokio::test(start_paused = true)]
 async fn a_requested_relist_is_followed_by_its_number() {
-    let api = FakeApi::new();
+    let api = fake::api();
     api.create(SUBNETS, subnet("s1"));
     let mut rig = Rig::start(api, &[Kind::Subnet, Kind::Pod]);
     for _ in 0..2 {
@@ -376,7 +377,7 @@ async fn a_requested_relist_is_followed_by_its_number() {
         rig.silent_for(Duration::from_secs(120)).await;
     }
     // Before the first list: that list counts if it started after the request.
-    let mut rig = Rig::start(FakeApi::new(), &[Kind::Subnet]);
+    let mut rig = Rig::start(fake::api(), &[Kind::Subnet]);
     rig.watches.refresher.ask(Kind::Subnet, 7);
     assert!(listed(rig.next().await).is_empty());
     assert!(fresh(rig.next().await, 7));
@@ -385,14 +386,14 @@ async fn a_requested_relist_is_followed_by_its_number() {
 
 #[tokio::test(start_paused = true)]
 async fn watches_end_when_cancelled() {
-    let rig = Rig::start(FakeApi::new(), &[Kind::Pod, Kind::Node]);
+    let rig = Rig::start(fake::api(), &[Kind::Pod, Kind::Node]);
     rig.stop.cancel();
     rig.watches.ended().await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn retry_after_is_honoured() {
-    let api = FakeApi::new();
+    let api = fake::api();
     api.faults(Faults { refuse: Some(429), ..Faults::default() });
     let mut rig = Rig::start(api, &[Kind::Pod]);
     rig.silent_for(Duration::from_secs(59)).await;

@@ -1,7 +1,6 @@
 //! Operator actions on a node: `--check`, deleting the daemon's files, changing the log level and `--cleanup`.
 
 use std::process::{Command, Stdio};
-use std::time::Duration;
 
 use daemon::host::netlink::Veth;
 use daemon::ovs::{PortSpec, plan};
@@ -9,6 +8,7 @@ use serde_json::json;
 
 use crate::support;
 use crate::support::process::{TestNode, call};
+use crate::support::rates::until;
 use crate::support::{addresses, answers, new_namespace, request, routed_pod};
 
 /// Runs a script on the node and returns what it printed.
@@ -31,16 +31,6 @@ const FOREIGN: &str = "iptables-nft -t nat -A POSTROUTING -s 192.0.2.0/24 -j MAS
     iptables-nft -t filter -N SITE && iptables-nft -A FORWARD -j SITE && iptables-nft -A SITE -s 192.0.2.1 -j DROP && \
     ip6tables-nft -A INPUT -s 2001:db8::/32 -j ACCEPT && \
     ipset create site4 hash:net && ipset add site4 192.0.2.0/25";
-
-async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
-    for _ in 0..1200 {
-        if holds().await {
-            return;
-        }
-        tokio::time::sleep(Duration::from_millis(25)).await;
-    }
-    panic!("never: {what}");
-}
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_is_checked_served_and_cleaned_up() {

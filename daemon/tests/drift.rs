@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use daemon::host::netlink::MAIN_TABLE;
 use daemon::host::sys::write_sysctl;
+use test_support::procfs;
 
 use crate::support::drift::{is_restored, node, node_after, plugged, run};
 use crate::support::process::TestNode;
@@ -161,11 +162,8 @@ async fn socket_and_configuration_are_restored() {
 
 /// Seconds of processor time of the daemon, and of the programs that it has run.
 fn cpu(agent: &Process) -> (f64, f64) {
-    let text = std::fs::read_to_string(format!("/proc/{}/stat", agent.0.id())).unwrap();
-    let fields: Vec<f64> =
-        text.rsplit(") ").next().unwrap().split(' ').map(|field| field.parse().unwrap_or_default()).collect();
-    // utime, stime, cutime, cstime; in hundredths of a second.
-    ((fields[11] + fields[12]) / 100.0, (fields[13] + fields[14]) / 100.0)
+    let stat = procfs::stat(agent.0.id()).unwrap();
+    (stat.cpu_seconds, stat.children_cpu_seconds)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -10,6 +10,7 @@ use daemon::gateway::{Clamp, Counters, Gateway, Inputs, NatPolicy, SubnetInput, 
 use daemon::host::firewall::Backend;
 use daemon::host::netlink::Netlink;
 use daemon::telemetry::metrics::Metrics;
+use test_support::eventually;
 
 use crate::icmp;
 use crate::topology::{Ns, Topology, inputs, may_run};
@@ -353,13 +354,11 @@ async fn counts(backend: Backend) {
         ..SubnetInput::default()
     });
     gateway.reconcile(&inputs).await.unwrap();
-    for _ in 0..100 {
+    eventually("the packets are counted", async || {
         counters.sample().await;
-        if value("egress", "packets") > 0 {
-            break;
-        }
-        tokio::time::sleep(std::time::Duration::from_millis(100)).await;
-    }
+        value("egress", "packets") > 0
+    })
+    .await;
     for direction in ["egress", "ingress"] {
         assert_eq!(value(direction, "packets"), 3, "{}", metrics.render());
         assert_eq!(value(direction, "packet_bytes"), 3 * 84);

@@ -2,7 +2,7 @@
 //! crosses two real ovs-vswitchds, and one byte more is rejected.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use daemon::base::flags::NetworkType;
 use daemon::host::netlink::{Netlink, Veth};
@@ -10,16 +10,21 @@ use daemon::node::init::tunnel::pod_mtu;
 use daemon::ovs::{BR_INT, BridgeSpec, PortSpec, plan};
 use daemon::pod::plug::NodeNetwork;
 use ovsdb::{AtomMap, Operation};
+use test_support::{TIMEOUT, eventually};
 
 use crate::icmp;
 use crate::icmp::End;
 use crate::support;
+use crate::support::underlay::sh;
 use crate::support::{Node, new_namespace, request, routed_pod, wait_view};
 
 const UNDERLAY: u32 = 1500;
 
 /// The tunnel NIC on its bridge, as the daemon sets it up for the userspace datapath.
 async fn bridge_nic(node: &Node) {
+    // The kernel still receives on the NIC. It would answer ARP for the bridge's address with the NIC's MAC, on which
+    // no tunnel ends.
+    sh(&node.namespace, "ip link set eth1 arp off");
     let bridge =
         BridgeSpec { name: "br-phy".into(), datapath_type: "netdev".into(), ..BridgeSpec::default() };
     node.ovs.apply(|view| plan::ensure_bridge(view, &bridge)).await.unwrap();
@@ -63,6 +68,20 @@ async fn tunnel(node: &Node, kind: &str, remote: &str) {
         .await;
 }
 
+/// Waits until the node's routes are final and ovs-vswitchd has revalidated its flows. The userspace datapath empties
+/// and reloads its route table after each link or route change, and a tunnel flow translated meanwhile drops packets.
+async fn settle(node: &Node) {
+    // The end of duplicate address detection adds a local route.
+    let tentative = || sh(&node.namespace, "ip -6 address show tentative -dadfailed");
+    eventually("no address is tentative", async || tentative().trim().is_empty()).await;
+    let pid = node.vswitchd.as_ref().unwrap().0.id();
+    let socket = node.server.directory().join(format!("ovs-vswitchd.{pid}.ctl"));
+    // The first round may have begun before the last change.
+    for _ in 0..2 {
+        ovsdb::unixctl::call(&socket, "revalidator/wait", &[], TIMEOUT).await.unwrap();
+    }
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_largest_packet_of_a_pod_fits_every_tunnel() {
     let (a, b) = (Node::start().await, Node::start().await);
@@ -84,6 +103,8 @@ async fn the_largest_packet_of_a_pod_fits_every_tunnel() {
     prepare(&b, ["10.9.0.2/24", "fd09::2/64"]).await;
     let controllers = (a.play_ovn_controller(), b.play_ovn_controller());
     let mut number = 0;
+    // The kernel deletes the links of a dropped namespace later, which would disturb the next round.
+    let mut earlier_pods = Vec::new();
     for (kind, network) in [("geneve", NetworkType::Geneve), ("vxlan", NetworkType::Vxlan)] {
         for remotes in [["10.9.0.2", "10.9.0.1"], ["fd09::2", "fd09::1"]] {
             tunnel(&a, kind, remotes[0]).await;
@@ -107,19 +128,21 @@ async fn the_largest_packet_of_a_pod_fits_every_tunnel() {
                     Netlink::in_namespace(&namespace).await.unwrap().require_link("eth0").await.unwrap();
                 pods.push((namespace, link.index, ends.collect::<Vec<End>>()));
             }
+            tokio::join!(settle(&a), settle(&b));
             let (namespace, link, ends) = &pods[0];
             for (from, to) in ends.iter().zip(&pods[1].2) {
-                let ping = |size: u32| icmp::ping_unfragmented(namespace, *link, *from, *to, size as usize);
-                let begin = Instant::now();
+                let ping = |size: u32, timeout| {
+                    icmp::ping_unfragmented(namespace, *link, *from, *to, size as usize, timeout)
+                };
                 // The switches learn, and ask for each other's tunnel address.
-                while !ping(100).unwrap() {
-                    assert!(begin.elapsed() < Duration::from_secs(30), "{kind} over {remotes:?}: {to:?}");
-                }
-                assert!(ping(mtu).unwrap(), "{kind} over {remotes:?}: {mtu} bytes to {to:?}");
-                let refused = ping(mtu + 1).unwrap_err();
+                let reachable = async || ping(100, Duration::from_secs(1)).unwrap();
+                eventually(&format!("{kind} over {remotes:?}: {to:?}"), reachable).await;
+                assert!(ping(mtu, TIMEOUT).unwrap(), "{kind} over {remotes:?}: {mtu} bytes to {to:?}");
+                let refused = ping(mtu + 1, TIMEOUT).unwrap_err();
                 assert_eq!(refused.raw_os_error(), Some(libc::EMSGSIZE), "{kind}: one byte more");
             }
             println!("{kind} over {}: {mtu} bytes pass", remotes[0]);
+            earlier_pods.extend(pods);
         }
     }
     drop(controllers);

@@ -1,13 +1,12 @@
 //! Crashes after every step of ADD and DEL. Whatever the runtime does next, the state converges and nothing leaks.
 
-use std::time::Duration;
-
 use cni::api::{CheckRequest, CniRequest, ExpectedState};
 use daemon::host::netlink::Netlink;
 use daemon::host::sys::Namespace;
 use daemon::kube::{PodView, Projection};
 use daemon::ovs::qos;
 use daemon::pod::plug::orphans::Suspects;
+use test_support::eventually;
 
 use crate::support;
 use crate::support::crash::{killed_after, settle};
@@ -27,22 +26,13 @@ enum Then {
 async fn nothing_is_left(node: &Node, namespace: Option<&Namespace>, what: &str) {
     assert_eq!(node.pod_ports(), Vec::<String>::new(), "{what}: ports");
     // ovs-vswitchd takes an internal port's device away a moment later, here or in the pod.
-    for _ in 0..500 {
-        if node.pod_links().await.iter().all(|link| !link.ends_with("_c")) {
-            break;
-        }
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+    let gone = async || node.pod_links().await.iter().all(|link| !link.ends_with("_c"));
+    eventually(&format!("{what}: the internal port is gone"), gone).await;
     assert_eq!(node.pod_links().await, Vec::<String>::new(), "{what}: links");
     if let Some(namespace) = namespace {
         let inside = Netlink::in_namespace(namespace).await.unwrap();
-        for _ in 0..500 {
-            if inside.link("eth0").await.unwrap().is_none() {
-                return;
-            }
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-        panic!("{what}: eth0 is left in the pod");
+        let gone = async || inside.link("eth0").await.unwrap().is_none();
+        eventually(&format!("{what}: eth0 is gone from the pod"), gone).await;
     }
 }
 
@@ -105,13 +95,11 @@ async fn recover(node: &Node, attempt: Attempt, then: Then, what: &str) {
             drop((namespace, folder));
             // The kernel takes a namespace down in its own time.
             let mut suspects = Suspects::default();
-            for _ in 0..500 {
+            eventually(&format!("{what}: no port or link is left"), async || {
                 node.plugger.clean_lost(&mut suspects).await;
-                if node.pod_ports().is_empty() && node.pod_links().await.is_empty() {
-                    break;
-                }
-                tokio::time::sleep(Duration::from_millis(10)).await;
-            }
+                node.pod_ports().is_empty() && node.pod_links().await.is_empty()
+            })
+            .await;
             nothing_is_left(node, None, what).await;
         }
     }
@@ -139,13 +127,11 @@ async fn add_dies(nic: &str, ahead: bool) {
                 // Release what the crashed process held.
                 node.plugger.add(&attempt.request).await.unwrap_or_else(|error| panic!("{what}: {error}"));
                 let mut suspects = Suspects::default();
-                for _ in 0..500 {
+                eventually(&format!("{what}: one port and one link are left"), async || {
                     node.plugger.clean_lost(&mut suspects).await;
-                    if node.pod_ports().len() == 1 && node.pod_links().await.len() == 1 {
-                        break;
-                    }
-                    tokio::time::sleep(Duration::from_millis(10)).await;
-                }
+                    node.pod_ports().len() == 1 && node.pod_links().await.len() == 1
+                })
+                .await;
             }
             if ahead && then == Then::Delete && died.is_some() {
                 node.plugger.del(&attempt.request).await.unwrap();

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use cni::api::CniRequest;
 use daemon::host::sys::Namespace;
 use daemon::kube::PodView;
+use test_support::{WAIT, procfs};
 
 use crate::support;
 use crate::support::process::TestNode;
@@ -59,33 +60,23 @@ struct Held {
 }
 
 fn held(process: u32) -> Held {
-    let path = |file: &str| format!("/proc/{process}/{file}");
-    let status = std::fs::read_to_string(path("status")).unwrap();
-    let number = |key: &str| -> u64 {
-        let line = status.lines().find_map(|line| line.strip_prefix(key)).unwrap();
-        line.trim_matches(|c: char| !c.is_ascii_digit()).parse().unwrap()
-    };
-    let stat = std::fs::read_to_string(path("stat")).unwrap();
+    let number = |key| procfs::status(process, key).unwrap();
     Held {
-        descriptors: std::fs::read_dir(path("fd")).unwrap().count(),
-        threads: usize::try_from(number("Threads:")).unwrap(),
-        resident_kb: number("VmRSS:"),
-        peak_kb: number("VmHWM:"),
-        // proc(5): the ninth field after the name in parentheses is cminflt.
-        children: stat.rsplit(") ").next().unwrap().split(' ').nth(8).unwrap().parse().unwrap(),
+        descriptors: procfs::descriptors(process).unwrap(),
+        threads: usize::try_from(number("Threads")).unwrap(),
+        resident_kb: number("VmRSS"),
+        peak_kb: number("VmHWM"),
+        children: procfs::stat(process).unwrap().children_faults,
     }
 }
 
 /// Waits until the daemon has no more than `least` descriptors: sockets of the last calls are closed by tasks.
 async fn settled(process: u32, least: usize) -> Held {
-    for _ in 0..500 {
+    let closed = async || {
         let now = held(process);
-        if now.descriptors <= least {
-            return now;
-        }
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
-    held(process)
+        if now.descriptors <= least { Ok(now) } else { Err(now) }
+    };
+    WAIT.within(Duration::from_secs(10)).until_ok(closed).await.unwrap_or_else(|last| last)
 }
 
 /// Waits until no subprocess has run for a few seconds; the daemon's first writes trigger one more pass.
@@ -207,25 +198,12 @@ async fn measure_the_memory_with_110_pods() {
     // It gives memory back ten seconds after the last change.
     tokio::time::sleep(Duration::from_secs(13)).await;
     let process = agent.0.id();
-    let status = std::fs::read_to_string(format!("/proc/{process}/status")).unwrap();
-    for line in status.lines().filter(|line| {
-        ["VmRSS", "RssAnon", "RssFile", "VmHWM", "Threads"].iter().any(|key| line.starts_with(key))
-    }) {
-        println!("{line}");
+    for key in ["VmHWM", "VmRSS", "RssAnon", "RssFile"] {
+        println!("{key}: {} kB", procfs::status(process, key).unwrap());
     }
+    println!("Threads: {}", procfs::status(process, "Threads").unwrap());
     // File-backed memory, summed by mapping name.
-    let maps = std::fs::read_to_string(format!("/proc/{process}/smaps")).unwrap();
-    let (mut name, mut held) = (String::new(), std::collections::BTreeMap::<String, u64>::new());
-    for line in maps.lines() {
-        let words: Vec<&str> = line.split_whitespace().collect();
-        match words.as_slice() {
-            ["Rss:", kb, "kB"] => *held.entry(name.clone()).or_default() += kb.parse::<u64>().unwrap(),
-            [range, access, ..] if range.contains('-') => {
-                name = format!("{access} {}", words.get(5).unwrap_or(&"(its own)"));
-            }
-            _ => {}
-        }
-    }
+    let held = procfs::resident_by_mapping(process).unwrap();
     for (name, kb) in held.iter().filter(|(_, kb)| **kb >= 256) {
         println!("{kb:>7} kB {name}");
     }

@@ -12,6 +12,7 @@ use daemon::ovs::{BR_INT, PortSpec, plan};
 use daemon::pod::plug::orphans::Suspects;
 use daemon::pod::plug::{Stage, names};
 use ovsdb::Operation;
+use test_support::eventually;
 
 use crate::support;
 use crate::support::drift::run_repair_loop;
@@ -48,15 +49,6 @@ fn expectation(request: &CniRequest, answer: &cni::api::CniResponse) -> CheckReq
             routes: answer.routes.clone(),
             mtu: answer.mtu,
         },
-    }
-}
-
-/// Waits for something that another process does, with a generous limit.
-async fn eventually<F: Future<Output = bool>>(what: &str, mut condition: impl FnMut() -> F) {
-    let begin = Instant::now();
-    while !condition().await {
-        assert!(begin.elapsed() < Duration::from_secs(30), "timed out: {what}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
 

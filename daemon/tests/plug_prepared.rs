@@ -6,6 +6,7 @@ use daemon::kube::{PodView, Projection};
 use daemon::pod::plug::orphans::Suspects;
 use daemon::pod::plug::{names, prepared};
 use daemon::pod::qos::QosReconciler;
+use test_support::WAIT;
 use tokio_util::sync::CancellationToken;
 
 use crate::support;
@@ -122,17 +123,16 @@ async fn an_add_that_never_comes_leaves_nothing() {
         node.plugger.cluster.pods.put(key, None);
     }
     // The last one may be in the making still.
-    for _ in 0..500 {
-        if node.plugger.prepared.waiting() == 0
+    let gone = async || {
+        node.plugger.prepared.waiting() == 0
             && node.pod_links().await.is_empty()
             && node.pod_ports().is_empty()
-        {
-            cancel.cancel();
-            return running.await.unwrap();
-        }
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
-    panic!("left: {:?} {:?} {:?}", node.plugger.prepared, node.pod_ports(), node.pod_links().await);
+    };
+    // An unused port expires after 60 s anyway.
+    let gone = WAIT.within(Duration::from_secs(30)).until(gone).await;
+    assert!(gone, "left: {:?} {:?} {:?}", node.plugger.prepared, node.pod_ports(), node.pod_links().await);
+    cancel.cancel();
+    running.await.unwrap();
 }
 
 /// The daemon exits with a prepared port. The pair vanishes with it, and the next daemon's orphan cleanup removes
@@ -144,14 +144,11 @@ async fn prepared_ports_end_with_the_process() {
     made_ready(&node, 12).await;
     node.restart_daemon();
     let mut suspects = Suspects::default();
-    for _ in 0..500 {
+    let gone = async || {
         node.plugger.clean_lost(&mut suspects).await;
-        if node.pod_ports().is_empty() && node.pod_links().await.is_empty() {
-            return;
-        }
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
-    panic!("left: {:?} {:?}", node.pod_ports(), node.pod_links().await);
+        node.pod_ports().is_empty() && node.pod_links().await.is_empty()
+    };
+    assert!(WAIT.until(gone).await, "left: {:?} {:?}", node.pod_ports(), node.pod_links().await);
 }
 
 /// There is no pod end to limit or report on before the ADD.

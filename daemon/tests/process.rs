@@ -6,9 +6,10 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use daemon::host::netlink::MAIN_TABLE;
 use daemon::pod::plug::names;
 use serde_json::{Value, json};
+use test_support::WAIT;
 
 use crate::support;
-use crate::support::process::{TestNode, call};
+use crate::support::process::{TestNode, call, until};
 use crate::support::{
     Process, addresses, answers, new_namespace, request, routed_pod, start_vswitchd, wait_view,
 };
@@ -86,13 +87,7 @@ async fn a_node_comes_up_serves_pods_and_survives_restarts() {
         .await;
     // The conflist is installed just after the daemon becomes ready.
     let conflist = machine.file("net.d/01-kube-ovn.conflist");
-    for _ in 0..200 {
-        if conflist.exists() {
-            break;
-        }
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
-    assert!(conflist.exists());
+    until(&machine, "the conflist", async || conflist.exists()).await;
 
     let (pod, namespace) = (routed_pod(1), new_namespace());
     machine.route_pod(&pod);
@@ -122,17 +117,12 @@ async fn a_node_comes_up_serves_pods_and_survives_restarts() {
     drop(machine.vswitchd.take());
     lose_devices(&machine).await;
     machine.vswitchd = Some(start_vswitchd(&machine.namespace, &machine.server));
-    let mut settled = false;
-    for _ in 0..200 {
+    until(&machine, "the addresses", async || {
         let phy = addresses(&machine.namespace, tunnel_link()).await;
         let ovn0 = addresses(&machine.namespace, "ovn0").await;
-        if phy.len() == 2 && ovn0.len() == 2 {
-            settled = true;
-            break;
-        }
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
-    assert!(settled, "{}", machine.log());
+        phy.len() == 2 && ovn0.len() == 2
+    })
+    .await;
     machine.wait_ready().await;
     assert_node_is_set_up(&machine).await;
     machine.del(&first).await;
@@ -207,11 +197,8 @@ async fn a_silent_api_server_is_noticed() {
     tokio::time::sleep(Duration::from_secs(20)).await;
     assert_eq!(known(1).await["known"], true, "the packets were not dropped");
     HEAL.iter().for_each(|rule| machine.run_in_underlay("iptables", rule));
-    let healed = Instant::now();
-    while known(1).await["known"] == true || known(2).await["known"] == false {
-        assert!(healed.elapsed() < Duration::from_secs(10), "{}", machine.log());
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
+    let caught_up = async || known(1).await["known"] != true && known(2).await["known"] != false;
+    assert!(WAIT.until(caught_up).await, "{}", machine.log());
 }
 
 /// `strace -f` lines that start a process: any execve, fork or vfork, and a

@@ -3,11 +3,11 @@
 use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;
 
+use test_support::tls;
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 
 use crate::support::process::{TestNode, until};
-use crate::support::tls;
 
 fn connect(machine: &TestNode, port: u16) -> TcpStream {
     let stream =
@@ -35,7 +35,7 @@ async fn tls_metrics_echo_listeners_and_log_files_work() {
         nix::sys::signal::kill(nix::unistd::Pid::from_raw(agent.0.id().cast_signed()), signal).unwrap();
     }
 
-    tls::hold(|| connect(&machine, 10665), "cni_wait_address_seconds_total").await;
+    tls::assert_secure_metrics(|| connect(&machine, 10665), "cni_wait_address_seconds_total").await;
     // A successful authorization is cached.
     assert_eq!(machine.api.asked("tokenreviews", ""), 3);
     assert_eq!(machine.api.asked("subjectaccessreviews", ""), 2);

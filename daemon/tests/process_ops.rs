@@ -54,9 +54,13 @@ async fn only_this_nodes_pods_are_watched() {
         assert!(query.contains("hostNetwork"), "{query}");
     }
     for kind in ["nodes", "subnets", "servicecidrs", "provider-networks", "vlans", "services"] {
-        assert!(machine.api.queries(kind).iter().any(|query| query.contains("watch=")), "{kind}");
+        let watched = async || machine.api.queries(kind).iter().any(|query| query.contains("watch="));
+        until(&machine, kind, watched).await;
     }
     // Full labels change constantly, so they are watched only for this node, and only once.
+    let is_own_watch = |query: &String| query.contains("metadata.name") && query.contains("watch=");
+    until(&machine, "this node's watch", async || machine.api.queries("nodes").iter().any(is_own_watch))
+        .await;
     let own: Vec<String> =
         machine.api.queries("nodes").into_iter().filter(|query| query.contains("metadata.name")).collect();
     assert_eq!(own.iter().filter(|query| query.contains("watch=")).count(), 1, "{own:?}");

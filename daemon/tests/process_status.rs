@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
+use test_support::WAIT;
 
 use crate::support::ovn::{Ovn, start_controller};
 use crate::support::process::{TestNode, call};
@@ -19,18 +20,16 @@ async fn status(machine: &TestNode) -> (u16, Value) {
 /// Waits for STATUS to name a dead process, with code 51 (running pods are affected too).
 async fn names_dead(machine: &TestNode, words: &str) {
     let begin = Instant::now();
-    loop {
+    let named = async || {
         let (code, body) = status(machine).await;
         let reason = body["reason"].as_str().unwrap_or_default();
-        if code == 503 && reason.contains(words) {
-            assert_eq!(body["limited"], true, "{body}");
-            assert!(body["remedy"].as_str().is_some_and(|remedy| !remedy.is_empty()), "{body}");
-            println!("{words}: told after {:?}", begin.elapsed());
-            return;
-        }
-        assert!(begin.elapsed() < Duration::from_secs(20), "{code} {body}\n{}", machine.log());
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+        if code == 503 && reason.contains(words) { Ok(body) } else { Err(format!("{code} {body}")) }
+    };
+    let body = WAIT.within(Duration::from_secs(20)).until_ok(named).await;
+    let body = body.unwrap_or_else(|last| panic!("{last}\n{}", machine.log()));
+    assert_eq!(body["limited"], true, "{body}");
+    assert!(body["remedy"].as_str().is_some_and(|remedy| !remedy.is_empty()), "{body}");
+    println!("{words}: told after {:?}", begin.elapsed());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -53,11 +52,8 @@ async fn status_names_a_dead_program() {
         assert!(std::process::Command::new("kill").args([name, &pid]).status().unwrap().success());
     };
     signal("-STOP");
-    let begin = Instant::now();
-    while status(&machine).await.0 == 200 {
-        assert!(begin.elapsed() < Duration::from_secs(60), "{}", machine.log());
-        tokio::time::sleep(Duration::from_millis(200)).await;
-    }
+    let noticed = async || status(&machine).await.0 != 200;
+    assert!(WAIT.within(Duration::from_secs(60)).until(noticed).await, "{}", machine.log());
     names_dead(&machine, "ovs-vswitchd is down").await;
     signal("-CONT");
     machine.wait_ready().await;
@@ -80,11 +76,7 @@ async fn a_resolved_finding_is_reported() {
     let _agent = machine.start_daemon();
     let has = |reason: &str| machine.api.reasons().iter().any(|told| told == reason);
     let wait = async |reason: &str| {
-        let begin = Instant::now();
-        while !has(reason) {
-            assert!(begin.elapsed() < Duration::from_secs(90), "{reason}\n{}", machine.log());
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        }
+        assert!(WAIT.until(async || has(reason)).await, "{reason}\n{}", machine.log());
     };
     wait("PreflightFinding").await;
     assert!(machine.log().contains("ovn-controller does not answer"));
@@ -135,10 +127,8 @@ async fn gateway_selectors_follow_the_nodes_labels_at_once() {
     for (value, wanted) in [("yes", true), ("no", false), ("yes", true)] {
         label(value);
         let begin = Instant::now();
-        while is_gateway().await != wanted {
-            assert!(begin.elapsed() < Duration::from_secs(20), "{value}: {}", machine.log());
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
+        let obeyed = async || is_gateway().await == wanted;
+        assert!(WAIT.within(Duration::from_secs(20)).until(obeyed).await, "{value}: {}", machine.log());
         println!("label egress={value}: obeyed after {:?}", begin.elapsed());
     }
 }

@@ -7,6 +7,7 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use serde_json::json;
+use test_support::{WAIT, procfs};
 
 use crate::support::Process;
 use crate::support::process::TestNode;
@@ -43,22 +44,16 @@ async fn change(machine: &TestNode, backend: &'static str) -> Duration {
     let started = Instant::now();
     machine.api.put("endpointslices", slice("measured", "IPv4", &[endpoint(backend, "n2")]));
     let reached = machine.namespace.run_async(move || {
-        while !connect(MEASURED, 80).is_ok_and(|(reached, _)| reached == backend) {
-            if started.elapsed() > Duration::from_secs(600) {
-                return None;
-            }
-            std::thread::sleep(Duration::from_millis(2));
-        }
-        Some(started.elapsed())
+        let wait = WAIT.within(Duration::from_secs(600)).every(Duration::from_millis(2));
+        wait.until_blocking(|| connect(MEASURED, 80).is_ok_and(|(reached, _)| reached == backend))
+            .then(|| started.elapsed())
     });
     reached.await.unwrap().unwrap_or_else(|| panic!("{backend} was never reached\n{}", machine.log()))
 }
 
 /// A value of `/proc/PID/status` in MiB.
 fn memory(process: &Process, field: &str) -> u64 {
-    let status = std::fs::read_to_string(format!("/proc/{}/status", process.0.id())).unwrap();
-    let line = status.lines().find_map(|line| line.strip_prefix(field)).unwrap();
-    line.trim_matches(|c: char| !c.is_ascii_digit()).parse::<u64>().unwrap() / 1024
+    procfs::status(process.0.id(), field).unwrap() / 1024
 }
 
 async fn measure(proxy: &str, services: usize) {

@@ -12,6 +12,7 @@ use daemon::kube::{EventSink, ServiceView, SubnetView, VlanView};
 use daemon::node::context::NodeContext;
 use daemon::node::underlay_lb::UnderlayLb;
 use daemon::ovs::openflow::{Flow, Protocol, Session, flow};
+use test_support::WAIT;
 use tokio_util::sync::CancellationToken;
 
 use crate::support;
@@ -164,15 +165,7 @@ impl Fixture {
 
 /// Binds a port that was just closed. A child that another test forks holds the old socket until its exec.
 fn rebind(ip: IpAddr, port: u16) -> UdpSocket {
-    let begin = Instant::now();
-    loop {
-        match UdpSocket::bind((ip, port)) {
-            Err(error) if error.kind() == std::io::ErrorKind::AddrInUse && begin.elapsed().as_secs() < 10 => {
-                std::thread::sleep(Duration::from_millis(10));
-            }
-            result => return result.unwrap(),
-        }
-    }
+    WAIT.until_ok_blocking(|| UdpSocket::bind((ip, port))).unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

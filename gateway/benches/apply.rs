@@ -51,9 +51,7 @@ fn run(count: usize) -> [f64; 5] {
         eventually("the rules are back", || !network.gateway.sh("nft list tables").is_empty())
     });
     network.wait_ready();
-    let status = std::fs::read_to_string(format!("/proc/{}/status", network.pid())).unwrap();
-    let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap();
-    let peak: f64 = peak.trim().trim_end_matches(" kB").parse().unwrap();
+    let peak = test_support::procfs::status(network.pid(), "VmHWM").unwrap() as f64;
     network.stop();
     let restart = milliseconds(|| {
         network.start();

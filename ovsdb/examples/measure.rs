@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 
 use ovsdb::testing::real::Server;
 use ovsdb::{Event, EventStream, Operation, Options, Replica, Session, Uuid, Value};
+use test_support::procfs;
 
 const BATCH: usize = 100;
 
@@ -160,17 +161,10 @@ fn report(what: &str, time: Duration, count: usize) {
 
 /// Resident memory in KiB.
 fn rss() -> usize {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap();
-    let line = status.lines().find(|l| l.starts_with("VmRSS")).unwrap();
-    line.split_whitespace().nth(1).unwrap().parse().unwrap()
+    procfs::status(std::process::id(), "VmRSS").unwrap() as usize
 }
 
 /// CPU time of this process in seconds.
 fn cpu() -> f64 {
-    let stat = std::fs::read_to_string("/proc/self/schedstat").unwrap();
-    let own: f64 = stat.split_whitespace().next().unwrap().parse().unwrap();
-    // Every thread has its own line; the first is the main thread's.
-    let tasks = std::fs::read_dir("/proc/self/task").unwrap();
-    let all = tasks.flatten().filter_map(|t| std::fs::read_to_string(t.path().join("schedstat")).ok());
-    all.filter_map(|s| s.split_whitespace().next()?.parse::<f64>().ok()).sum::<f64>().max(own) / 1e9
+    procfs::thread_cpu_seconds(std::process::id()).unwrap()
 }

@@ -7,7 +7,6 @@ mod support;
 
 use std::collections::BTreeMap;
 use std::process::{Child, Command};
-use std::time::Duration;
 
 use ovsdb::error::Retry;
 use ovsdb::op::check;
@@ -18,6 +17,7 @@ use ovsdb::{
     TransactionBuilder, Uuid, Value,
 };
 use support::Generator;
+use test_support::WAIT;
 
 fn connect(endpoint: Endpoint) -> Session {
     let options =
@@ -202,9 +202,5 @@ async fn a_full_disk_is_reported_and_a_retry_succeeds() {
     println!("{error}");
     assert_eq!((&error.kind, error.retry()), (&TransactErrorKind::Io, Retry::Later), "{error}");
     std::fs::remove_file(filler).unwrap();
-    let begin = std::time::Instant::now();
-    while let Err(error) = session.transact(operations()).await {
-        assert!(begin.elapsed() < support::PATIENCE, "{error}");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    WAIT.until_ok(async || session.transact(operations()).await).await.unwrap();
 }

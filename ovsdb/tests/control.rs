@@ -5,26 +5,23 @@
 mod support;
 
 use std::process::{Child, Command};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use ovsdb::testing::real::{Cluster, Root, Server};
 use ovsdb::unixctl::{Daemon, Error, Role, SyncStatus};
 use ovsdb::{Operation, Options, Session, Value};
-use support::PATIENCE;
+use test_support::WAIT;
 
 /// Waits until a question is answered as wanted.
 async fn until<T: std::fmt::Debug, F: Future<Output = Result<T, Error>>>(
     mut ask: impl FnMut() -> F,
     wanted: impl Fn(&T) -> bool,
 ) -> T {
-    let begin = Instant::now();
-    loop {
-        match ask().await {
-            Ok(answer) if wanted(&answer) => return answer,
-            other => assert!(begin.elapsed() < PATIENCE, "{other:?}"),
-        }
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    let attempt = async || match ask().await {
+        Ok(answer) if wanted(&answer) => Ok(answer),
+        other => Err(other),
+    };
+    WAIT.until_ok(attempt).await.unwrap()
 }
 
 #[tokio::test]

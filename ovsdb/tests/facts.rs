@@ -9,6 +9,7 @@ use std::time::Duration;
 use ovsdb::testing::real::{Cluster, Server};
 use ovsdb::{Event, EventStream, LockState, Operation, Options, Session, TransactErrorKind, Uuid, Value};
 use support::{dump, next, replaced};
+use test_support::WAIT;
 
 fn switch(name: &str) -> Operation {
     Operation::insert("Logical_Switch").column("name", name).build()
@@ -210,9 +211,5 @@ fn count(replica: &ovsdb::Replica, prefix: &str) -> usize {
 
 /// Repeats an idempotent transaction until it is known to be committed.
 async fn certainly(session: &Session, operations: impl Fn() -> Vec<Operation>) {
-    let begin = std::time::Instant::now();
-    while let Err(error) = session.transact(operations()).await {
-        assert!(begin.elapsed() < support::PATIENCE, "{error}");
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+    WAIT.until_ok(async || session.transact(operations()).await).await.unwrap();
 }

@@ -13,6 +13,7 @@ use ovsdb::{Event, Operation, Options, Session, TransactErrorKind, Uuid, Value};
 use serde_json::json;
 use support::fake::{Fake, Proxy};
 use support::{Model, disconnected, dump, follow, next, replaced};
+use test_support::eventually;
 
 /// Impatient, so that tests are quick; nothing here depends on exact times.
 fn options(endpoints: Vec<ovsdb::Endpoint>) -> Options {
@@ -90,9 +91,7 @@ async fn silently_dropped_packets_are_noticed_and_healed() {
     assert!(reason.contains("no sign of life"), "{reason}");
     // Attempts during the cut go nowhere; the database changes meanwhile.
     let before = proxy.accepted.load(Ordering::Relaxed);
-    while proxy.accepted.load(Ordering::Relaxed) < before + 2 {
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
+    eventually("two more attempts", async || proxy.accepted.load(Ordering::Relaxed) >= before + 2).await;
     let (direct, _) = Session::connect(options(vec![server.endpoint()]));
     direct.transact(vec![switch("meanwhile")]).await.unwrap();
     proxy.heal();

@@ -9,6 +9,7 @@ use std::time::Duration;
 use ovsdb::testing::{Database, Fault, MemoryServer, Model, Pace, northbound};
 use ovsdb::{Event, Operation, Options, Replica, Session, TransactErrorKind, Value};
 use support::{Model as Plain, next, replaced};
+use test_support::WAIT;
 
 const DATABASE: &str = "OVN_Northbound";
 
@@ -138,11 +139,9 @@ async fn writers_follow_the_leader_and_leave_members_that_are_cut_off() {
     let at = |member: usize| {
         let (session, endpoint) = (session.clone(), server.endpoints()[member].clone());
         async move {
-            let begin = std::time::Instant::now();
-            while session.state().endpoint.as_ref() != Some(&endpoint) || !session.state().synced {
-                assert!(begin.elapsed() < support::PATIENCE, "{:?}", session.state());
-                tokio::time::sleep(Duration::from_millis(5)).await;
-            }
+            let there =
+                async || session.state().endpoint.as_ref() == Some(&endpoint) && session.state().synced;
+            assert!(WAIT.until(there).await, "{:?}", session.state());
         }
     };
     at(0).await;

@@ -12,6 +12,7 @@ use ovsdb::testing::real::{Place, Root, Server};
 use ovsdb::{Endpoint, Event, EventStream, Operation, Options, Session, TlsFiles};
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, date_time_ymd};
 use support::{disconnected, next, replaced};
+use test_support::{WAIT, eventually};
 
 /// An authority, and a directory with what it issued.
 struct Authority {
@@ -103,15 +104,11 @@ fn switch(name: &str) -> Operation {
 /// Why a session does not connect.
 async fn refusal(endpoint: &Endpoint, files: TlsFiles) -> String {
     let (session, _events) = Session::connect(options(endpoint, files));
-    let begin = std::time::Instant::now();
-    loop {
+    let error = async || {
         assert!(!session.state().synced, "it connected");
-        if let Some(error) = session.state().last_error {
-            return error;
-        }
-        assert!(begin.elapsed() < support::PATIENCE, "neither error nor connection");
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
+        session.state().last_error.ok_or("neither error nor connection")
+    };
+    WAIT.every(Duration::from_millis(5)).until_ok(error).await.unwrap()
 }
 
 async fn connected(events: &mut EventStream) -> Endpoint {
@@ -174,11 +171,7 @@ async fn what_cannot_be_trusted_is_refused_with_the_reason() {
     assert!(text.contains("/nonexistent/cacert") && text.contains("mount it"), "{text}");
     // None given at all.
     let (session, _events) = Session::connect(Options { tls: None, ..options(&endpoint, files.client()) });
-    let begin = std::time::Instant::now();
-    while session.state().last_error.is_none() {
-        assert!(begin.elapsed() < support::PATIENCE);
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
+    eventually("an error", async || session.state().last_error.is_some()).await;
     assert!(session.state().last_error.unwrap().contains("Options::tls"));
 }
 

@@ -6,54 +6,27 @@ use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::{Child, Command, Output};
-use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use axum::extract::{Request, State};
-use axum::http::StatusCode;
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 use ovsdb::testing::real::Root;
-use serde_json::{Value, json};
+use serde_json::json;
+use test_support::WAIT;
+use test_support::api::FakeApi;
 
-/// The ConfigMap and the pods, by name.
-type Objects = Arc<Mutex<BTreeMap<String, Value>>>;
+const NAMESPACE: &str = "kube-system";
 const CONFIG_MAP: &str = "ovn-databases";
-
-async fn serve(State(objects): State<Objects>, request: Request) -> (StatusCode, String) {
-    let name = request.uri().path().rsplit('/').next().unwrap().to_owned();
-    let body = axum::body::to_bytes(request.into_body(), usize::MAX).await.unwrap();
-    let mut objects = objects.lock().unwrap();
-    let failure = |code: StatusCode| (code, json!({"status": "Failure", "code": code.as_u16()}).to_string());
-    if name == "pods" {
-        let pods: Vec<_> = objects.values().filter(|object| object["kind"] == "Pod").collect();
-        return (StatusCode::OK, json!({"metadata": {}, "items": pods}).to_string());
-    }
-    let Some(object) = objects.get_mut(&name) else { return failure(StatusCode::NOT_FOUND) };
-    if let Ok(patch) = serde_json::from_slice::<Value>(&body) {
-        let (patch, metadata) = (&patch["metadata"], &mut object["metadata"]);
-        if patch.get("resourceVersion").is_some_and(|version| *version != metadata["resourceVersion"]) {
-            return failure(StatusCode::CONFLICT);
-        }
-        for map in ["labels", "annotations"] {
-            for (key, value) in patch[map].as_object().into_iter().flatten() {
-                metadata[map][key] = value.clone();
-            }
-        }
-        metadata["resourceVersion"] = ovsdb::Uuid::new_v4().to_string().into();
-    }
-    (StatusCode::OK, object.to_string())
-}
 
 pub(crate) struct Cluster {
     folder: tempfile::TempDir,
     /// The first three bytes of the hosts' addresses, unique to this cluster.
     network: String,
-    objects: Objects,
+    api: FakeApi,
     running: BTreeMap<u8, Child>,
     /// Extra environment of hosts that start from now on.
     pub(crate) environment: Vec<(&'static str, String)>,
-    _api: tokio::runtime::Runtime,
+    _runtime: tokio::runtime::Runtime,
 }
 
 impl Cluster {
@@ -73,16 +46,14 @@ impl Cluster {
             fs::set_permissions(script, fs::Permissions::from_mode(0o755)).unwrap();
         }
 
-        let config_map =
-            json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"resourceVersion": "1"}});
-        let objects = Objects::new(Mutex::new([(CONFIG_MAP.to_owned(), config_map)].into()));
-        let api = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
-        let listener = api.block_on(tokio::net::TcpListener::bind("127.0.0.1:0")).unwrap();
+        let api = FakeApi::lenient();
+        let metadata = json!({"namespace": NAMESPACE, "name": CONFIG_MAP});
+        api.put("configmaps", json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata}));
+        let runtime =
+            tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
+        let listener = runtime.block_on(tokio::net::TcpListener::bind("127.0.0.1:0")).unwrap();
         let server = listener.local_addr().unwrap();
-        api.spawn(
-            axum::serve(listener, axum::Router::new().fallback(serve).with_state(objects.clone()))
-                .into_future(),
-        );
+        runtime.block_on(async { api.serve(listener) });
         let kubeconfig = json!({
             "clusters": [{"name": "c", "cluster": {"server": format!("http://{server}")}}],
             "contexts": [{"name": "c", "context": {"cluster": "c"}}],
@@ -92,7 +63,8 @@ impl Cluster {
 
         let network = format!("127.{}.{}", server.port() >> 8, server.port() & 255);
         let environment = vec![("OVN_PKGDATADIR", root.file("usr/share/ovn").unwrap().display().to_string())];
-        let mut cluster = Self { folder, network, objects, running: BTreeMap::new(), environment, _api: api };
+        let mut cluster =
+            Self { folder, network, api, running: BTreeMap::new(), environment, _runtime: runtime };
         cluster.list(members);
         members.iter().for_each(|host| cluster.start(*host));
         cluster
@@ -110,16 +82,17 @@ impl Cluster {
     pub(crate) fn list(&self, members: &[u8]) {
         let members = members.iter().map(|host| self.address(*host)).collect::<Vec<_>>().join(",");
         fs::write(self.folder.path().join("members"), &members).unwrap();
-        self.objects.lock().unwrap().get_mut(CONFIG_MAP).unwrap()["data"]["members"] = members.into();
+        self.api.edit("configmaps", NAMESPACE, CONFIG_MAP, &json!({"data": {"members": members}})).unwrap();
     }
 
     pub(crate) fn annotate(&self, key: &str, value: &str) {
-        self.objects.lock().unwrap().get_mut(CONFIG_MAP).unwrap()["metadata"]["annotations"][key] =
-            value.into();
+        let patch = json!({"metadata": {"annotations": {key: value}}});
+        self.api.edit("configmaps", NAMESPACE, CONFIG_MAP, &patch).unwrap();
     }
 
     pub(crate) fn annotation(&self, key: &str) -> Option<String> {
-        self.objects.lock().unwrap()[CONFIG_MAP]["metadata"]["annotations"][key].as_str().map(str::to_owned)
+        let config_map = self.api.object("configmaps", NAMESPACE, CONFIG_MAP).unwrap();
+        config_map["metadata"]["annotations"][key].as_str().map(str::to_owned)
     }
 
     /// A program with a host's environment.
@@ -127,6 +100,7 @@ impl Cluster {
         let mut command = Command::new(program);
         command.env("PATH", self.folder.path()).env("KUBECONFIG", self.folder.path().join("kubeconfig"));
         command.env("OVN_MEMBERS_FILE", self.folder.path().join("members")).env("OVN_ELECTION_TIMER", "1500");
+        command.env("POD_NAMESPACE", NAMESPACE);
         command.env("POD_NAME", format!("pod-{host}")).env("POD_IPS", self.address(host));
         command.envs(["OVN_RUNDIR", "OVN_DBDIR", "OVS_RUNDIR"].map(|name| (name, self.path(host, ""))));
         command.envs(self.environment.iter().cloned()).env_remove("HTTP_PROXY").env_remove("http_proxy");
@@ -139,10 +113,10 @@ impl Cluster {
 
     /// Starts a host with a new pod.
     pub(crate) fn start(&mut self, host: u8) {
-        let name = format!("pod-{host}");
+        let metadata = json!({"namespace": NAMESPACE, "name": format!("pod-{host}")});
         let status = json!({"podIPs": [{"ip": self.address(host)}]});
-        let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "status": status});
-        self.objects.lock().unwrap().insert(name, pod);
+        let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "status": status});
+        self.api.put("pods", pod);
         fs::create_dir_all(self.path(host, "")).unwrap();
         for part in ["OVN_Northbound", "OVN_Southbound"] {
             let _ = fs::remove_file(self.path(host, &format!("weir-central.{part}")));
@@ -170,10 +144,11 @@ impl Cluster {
 
     /// The only host whose pod has the label `ovn-ROLE-leader=true`.
     pub(crate) fn leader(&self, role: &str) -> Result<u8, String> {
-        let objects = self.objects.lock().unwrap();
+        let objects = self.api.all("/api/v1/pods");
         let label = format!("ovn-{role}-leader");
-        let pods = objects.iter().filter(|(_, pod)| pod["metadata"]["labels"][&label] == "true");
-        match pods.map(|(name, _)| name["pod-".len()..].parse().unwrap()).collect::<Vec<u8>>()[..] {
+        let pods = objects.iter().filter(|pod| pod["metadata"]["labels"][&label] == "true");
+        let names = pods.map(|pod| pod["metadata"]["name"].as_str().unwrap());
+        match names.map(|name| name["pod-".len()..].parse().unwrap()).collect::<Vec<u8>>()[..] {
             [host] if self.running.contains_key(&host) => Ok(host),
             ref hosts => Err(format!("{label} is set on {hosts:?}")),
         }
@@ -215,15 +190,10 @@ impl Cluster {
         self.nbctl(host, &["--wait=sb", "sync"]).map(drop)
     }
 
-    pub(crate) fn until<T>(&self, mut check: impl FnMut() -> Result<T, String>) -> T {
-        let deadline = Instant::now() + Duration::from_secs(120);
-        loop {
-            match check() {
-                Ok(value) => return value,
-                Err(reason) if Instant::now() > deadline => panic!("{reason}"),
-                Err(_) => std::thread::sleep(Duration::from_millis(500)),
-            }
-        }
+    pub(crate) fn until<T>(&self, check: impl FnMut() -> Result<T, String>) -> T {
+        WAIT.every(Duration::from_millis(500))
+            .until_ok_blocking(check)
+            .unwrap_or_else(|reason| panic!("{reason}"))
     }
 }
 

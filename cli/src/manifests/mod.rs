@@ -2,9 +2,9 @@
 
 mod chart;
 mod functions;
-#[cfg(test)]
-mod helm_tests;
 mod options;
+#[cfg(test)]
+mod real;
 #[cfg(test)]
 mod tests;
 

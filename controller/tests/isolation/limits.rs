@@ -1,9 +1,9 @@
 //! Meters, and the start of a controller that may not list a kind.
 
 use serde_json::json;
+use test_support::api::Faults;
 
 use super::API;
-use crate::fake::Faults;
 use crate::rig::{Rig, eventually};
 
 /// The name of a switch's `Copp` row, and the numbers of such rows and of meters.

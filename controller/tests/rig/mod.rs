@@ -8,33 +8,24 @@ pub mod tracer;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::Stdio;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use ovsdb::testing::real::Server;
 use ovsdb::{Event, Operation, Options, Session, Value as OvsValue};
 use serde_json::{Value, json};
+use test_support::api::FakeApi;
+pub use test_support::eventually;
+use test_support::{TIMEOUT, procfs};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream, UnixStream};
 use tokio::process::{Child, Command};
 
-use crate::fake::FakeApi;
+use crate::fake;
 
 pub const BINARY: &str = env!("CARGO_BIN_EXE_kube-ovn-controller");
 pub const PODS: &str = "/api/v1/namespaces/shop/pods";
 pub const NODES: &str = "/api/v1/nodes";
 pub const LEASE: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/kube-ovn-controller";
-
-/// How long anything may take before a test gives up. Only failures take this long.
-const TIMEOUT: Duration = Duration::from_secs(60);
-
-/// Waits until a condition holds.
-pub async fn eventually(what: &str, mut condition: impl AsyncFnMut() -> bool) {
-    let began = Instant::now();
-    while !condition().await {
-        assert!(began.elapsed() < TIMEOUT, "not within {TIMEOUT:?}: {what}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
-}
 
 pub struct Rig {
     pub api: FakeApi,
@@ -50,7 +41,7 @@ impl Rig {
 
     /// The API server is served on that listener.
     pub async fn at(listener: TcpListener) -> Self {
-        let api = FakeApi::new();
+        let api = fake::api();
         let address = listener.local_addr().unwrap();
         api.serve(listener);
         api.create("/api/v1/namespaces", json!({"metadata": {"name": "shop"}}));
@@ -333,13 +324,7 @@ impl Controller {
     /// Processor seconds used so far, and resident memory in KiB.
     pub fn usage(&self) -> (f64, f64) {
         let pid = self.child.id().unwrap();
-        let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap();
-        let fields: Vec<&str> = stat.rsplit_once(") ").unwrap().1.split(' ').collect();
-        // utime and stime, in clock ticks of 1/100 s.
-        let ticks: f64 = fields[11].parse::<f64>().unwrap() + fields[12].parse::<f64>().unwrap();
-        let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
-        let rss = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).unwrap();
-        (ticks / 100.0, rss.trim().trim_end_matches("kB").trim().parse().unwrap())
+        (procfs::stat(pid).unwrap().cpu_seconds, procfs::status(pid, "VmRSS").unwrap() as f64)
     }
 
     pub fn signal(&self, signal: nix::sys::signal::Signal) {

@@ -21,6 +21,7 @@ use floor::Floor;
 use support::ovn::Ovn;
 use support::process::TestNode;
 use support::routed_pod;
+use test_support::procfs;
 
 /// Pods that are there before anything is measured.
 fn before() -> u8 {
@@ -72,19 +73,12 @@ fn first_ping(pods: &[Pod], attachment: &Attachment) -> Result<(), String> {
     pod.sandbox.ping("10.16.0.1").and_then(|()| pod.sandbox.ping("fd00::1"))
 }
 
-/// Kilobytes of a line of the daemon's status.
-fn status_kb(agent: u32, key: &str) -> u64 {
-    let text = std::fs::read_to_string(format!("/proc/{agent}/status")).unwrap();
-    let line = text.lines().find_map(|line| line.strip_prefix(key)).unwrap();
-    line.trim_matches(|c: char| !c.is_ascii_digit()).parse().unwrap()
-}
-
 /// Prints what the daemon holds once it is idle.
 async fn print_memory(daemon: u32) {
     // It gives memory back ten seconds after the last change.
     tokio::time::sleep(Duration::from_secs(13)).await;
     let [resident, anonymous, peak] =
-        ["VmRSS:", "RssAnon:", "VmHWM:"].map(|key| status_kb(daemon, key) as f64 / 1024.0);
+        ["VmRSS", "RssAnon", "VmHWM"].map(|key| procfs::status(daemon, key).unwrap() as f64 / 1024.0);
     println!("\n| pods | the daemon's RSS | anonymous | peak RSS |\n|---|---|---|---|");
     println!("| {} | {resident:.1} MiB | {anonymous:.1} MiB | {peak:.1} MiB |", before());
 }
@@ -249,11 +243,7 @@ async fn main() {
     assert!(begin.elapsed() < Duration::from_secs(120));
 
     bench.series(1, "Series 1", true).await;
-    let children = |agent: u32| -> u64 {
-        let stat = std::fs::read_to_string(format!("/proc/{agent}/stat")).unwrap();
-        // proc(5): the ninth field after the name in parentheses is cminflt.
-        stat.rsplit(") ").next().unwrap().split(' ').nth(8).unwrap().parse().unwrap()
-    };
+    let children = |agent| procfs::stat(agent).unwrap().children_faults;
     let faults = children(agent.0.id());
     bench.series(2, "Series 2", false).await;
     let forked = children(agent.0.id()) - faults;

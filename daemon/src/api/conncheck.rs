@@ -72,13 +72,16 @@ mod tests {
     use clap::Parser;
     use tokio::io::AsyncReadExt;
 
-    fn free_port() -> u16 {
-        std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
+    /// A loopback address that no other process uses, so that a free port stays free.
+    fn own_address() -> std::net::Ipv4Addr {
+        (0x7f40_0000 | std::process::id()).into()
     }
 
     #[tokio::test]
     async fn a_connection_is_accepted_and_a_datagram_comes_back() {
-        let (tcp, udp) = (free_port(), free_port());
+        let ip = own_address();
+        let tcp = std::net::TcpListener::bind((ip, 0)).unwrap().local_addr().unwrap().port();
+        let udp = std::net::UdpSocket::bind((ip, 0)).unwrap().local_addr().unwrap().port();
         let mut flags = Flags::parse_from([
             "x",
             "--enable-verbose-conn-check",
@@ -86,15 +89,15 @@ mod tests {
             &format!("--udp-conn-check-port={udp}"),
         ]);
         flags.env.enable_bind_local_ip = Some("true".into());
-        flags.env.pod_ips = Some("127.0.0.1".into());
+        flags.env.pod_ips = Some(ip.to_string());
         let listeners = listen(&flags).await.unwrap();
         assert_eq!(listeners.len(), 2);
         for _ in 0..3 {
-            let mut stream = tokio::net::TcpStream::connect(("127.0.0.1", tcp)).await.unwrap();
+            let mut stream = tokio::net::TcpStream::connect((ip, tcp)).await.unwrap();
             assert_eq!(stream.read(&mut [0; 8]).await.unwrap(), 0, "closed at once");
         }
         let asker = UdpSocket::bind("127.0.0.1:0").await.unwrap();
-        asker.connect(("127.0.0.1", udp)).await.unwrap();
+        asker.connect((ip, udp)).await.unwrap();
         let mut answer = [0; 64];
         let answered = async {
             loop {
@@ -109,14 +112,14 @@ mod tests {
         assert_eq!(answer.get(..length).unwrap(), b"health check");
         // A datagram from another daemon's port is ignored, and the next one is answered.
         let twin = UdpSocket::bind(("127.0.0.2", udp)).await.unwrap();
-        twin.send_to(b"for ever", ("127.0.0.1", udp)).await.unwrap();
+        twin.send_to(b"for ever", (ip, udp)).await.unwrap();
         while asker.try_recv(&mut answer).is_ok() {}
         asker.send(b"after").await.unwrap();
         let wait = tokio::time::timeout(Duration::from_secs(30), asker.recv(&mut answer));
         wait.await.unwrap().unwrap();
         assert!(twin.try_recv(&mut answer).is_err(), "answered its twin");
         let taken = listen(&flags).await.unwrap_err();
-        assert!(taken.to_string().contains(&format!("TCP 127.0.0.1:{tcp}")), "{taken}");
+        assert!(taken.to_string().contains(&format!("TCP {ip}:{tcp}")), "{taken}");
         flags.enable_verbose_conn_check = false;
         assert_eq!(listen(&flags).await.unwrap().len(), 0, "only when asked for");
     }

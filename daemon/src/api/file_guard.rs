@@ -153,16 +153,9 @@ mod tests {
     use clap::Parser;
     use tokio::net::UnixStream;
 
-    /// Polls for something that must become true soon.
-    async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
-        let waiting = async {
-            while !holds().await {
-                tokio::time::sleep(Duration::from_millis(5)).await;
-            }
-        };
-        tokio::time::timeout(Duration::from_secs(30), waiting)
-            .await
-            .unwrap_or_else(|_| panic!("never: {what}"));
+    /// Waits for something that must happen before the guard's periodic check.
+    async fn until(what: &str, holds: impl AsyncFnMut() -> bool) {
+        assert!(test_support::WAIT.within(POLL_INTERVAL / 2).until(holds).await, "timed out: {what}");
     }
 
     #[tokio::test]

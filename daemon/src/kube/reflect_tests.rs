@@ -5,6 +5,7 @@ use hyper::{Request, Response};
 use kube::Client;
 use kube::client::Body;
 use serde_json::{Value, json};
+use test_support::WAIT;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::super::cluster::resource;
@@ -62,12 +63,7 @@ impl Script {
 }
 
 async fn until(mut holds: impl FnMut() -> bool) {
-    let waiting = async {
-        while !holds() {
-            tokio::time::sleep(Duration::from_millis(2)).await;
-        }
-    };
-    tokio::time::timeout(Duration::from_secs(30), waiting).await.unwrap();
+    assert!(WAIT.every(Duration::from_millis(2)).until(async || holds()).await, "timed out");
 }
 
 fn names(kind: &Reflector<SubnetView>) -> Vec<String> {

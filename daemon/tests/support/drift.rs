@@ -10,6 +10,7 @@ use daemon::host::sys::Namespace;
 use daemon::kube::PodView;
 use daemon::ovs::View;
 use daemon::pod::plug::replug;
+use test_support::WAIT;
 use tokio::sync::broadcast;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
@@ -22,10 +23,7 @@ pub const LIMIT: Duration = Duration::from_secs(25);
 /// Polls: the daemon is another process.
 pub async fn is_restored(machine: &TestNode, what: &str, healed: impl AsyncFn() -> bool) {
     let begin = Instant::now();
-    while !healed().await {
-        assert!(begin.elapsed() < LIMIT, "not healed: {what}\n{}", machine.log());
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    assert!(WAIT.within(LIMIT).until(healed).await, "not healed: {what}\n{}", machine.log());
     println!("{what}: back after {:?}", begin.elapsed());
 }
 

@@ -10,8 +10,6 @@ pub mod ovn;
 pub mod process;
 pub mod rates;
 pub mod services;
-#[path = "../../../tests/tls/mod.rs"]
-pub mod tls;
 pub mod underlay;
 
 use std::collections::BTreeMap;
@@ -32,6 +30,9 @@ use nix::sched::{CloneFlags, unshare};
 use ovsdb::testing::real::{Root, Server};
 use ovsdb::{AtomMap, Operation, Value};
 use tokio::sync::watch;
+
+/// How long the daemon may take to react. A longer wait would let its resync, every 60 s, hide a missed event.
+pub const BEFORE_RESYNC: Duration = Duration::from_secs(30);
 
 /// The datapath of the tests' bridges: `netdev`, which every machine has, or with `WEIR_DATAPATH=system` the kernel's.
 pub fn datapath() -> &'static str {
@@ -76,7 +77,7 @@ pub fn path_of(namespace: &Namespace) -> String {
 /// The test's wait: on views of the database, never by sleeping.
 pub async fn wait_view(ovs: &Ovs, what: &str, condition: impl Fn(&View) -> bool) {
     let mut views = ovs.subscribe();
-    tokio::time::timeout(Duration::from_secs(30), views.wait_for(|view| condition(view)))
+    tokio::time::timeout(BEFORE_RESYNC, views.wait_for(|view| condition(view)))
         .await
         .unwrap_or_else(|_| panic!("timed out: {what}"))
         .unwrap();

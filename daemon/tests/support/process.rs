@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use cni::api::{CniRequest, CniResponse};
 use daemon::host::hostnet::HostNet;
@@ -13,6 +13,7 @@ use daemon::ovs::{BR_INT, Ovs, PortSpec, plan};
 use http_body_util::{BodyExt, Full};
 use ovsdb::testing::real::Server;
 use serde_json::json;
+use test_support::WAIT;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 
 use super::api::FakeApi;
@@ -254,16 +255,13 @@ impl TestNode {
 
     /// Waits until the daemon says that an ADD could succeed.
     pub async fn wait_ready(&self) {
-        let mut last = String::new();
-        for _ in 0..600 {
-            if let Ok((200, _)) = call(&self.file("cni.sock"), "GET", "/api/v1/status", &json!({})).await {
-                return;
-            }
-            last = format!("{:?}", call(&self.file("cni.sock"), "GET", "/api/v1/status", &json!({})).await);
-            // Poll, since the daemon is another process.
-            tokio::time::sleep(Duration::from_millis(50)).await;
+        let ready = async || match call(&self.file("cni.sock"), "GET", "/api/v1/status", &json!({})).await {
+            Ok((200, _)) => Ok(()),
+            other => Err(other),
+        };
+        if let Err(last) = WAIT.within(super::BEFORE_RESYNC).until_ok(ready).await {
+            panic!("the agent is not ready: {last:?}\n{}", self.log());
         }
-        panic!("the agent is not ready: {last}\n{}", self.log());
     }
 
     pub async fn add(&self, request: &CniRequest) -> CniResponse {
@@ -346,9 +344,6 @@ pub async fn call(
 
 /// Polls: the daemon is another process.
 pub async fn until(machine: &TestNode, what: &str, condition: impl AsyncFn() -> bool) {
-    let begin = Instant::now();
-    while !condition().await {
-        assert!(begin.elapsed() < Duration::from_secs(30), "timed out: {what}\n{}", machine.log());
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    let wait = WAIT.within(super::BEFORE_RESYNC).every(Duration::from_millis(50));
+    assert!(wait.until(condition).await, "timed out: {what}\n{}", machine.log());
 }

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::process::{Command, Stdio};
 use std::sync::Arc;
-use std::time::Duration;
 
 use clap::Parser;
 use daemon::base::flags::Flags;
@@ -16,6 +15,7 @@ use daemon::node::init::NodeStatus;
 use daemon::node::underlay::Underlay;
 use daemon::node::underlay::managers::Managers;
 use ovsdb::{Operation, Uuid, Value};
+use test_support::WAIT;
 use tokio::sync::{broadcast, watch};
 
 use super::{Node, new_namespace, wait_view};
@@ -223,15 +223,7 @@ pub async fn until(what: &str, holds: impl FnMut() -> bool) {
 
 /// As [`until`], and shows what there is when it does not become true.
 pub async fn until_shown(what: &str, mut holds: impl FnMut() -> bool, shown: impl FnOnce() -> String) {
-    // A busy disk can stall the databases for a long time.
-    let begin = std::time::Instant::now();
-    while begin.elapsed() < Duration::from_secs(120) {
-        if holds() {
-            return;
-        }
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
-    panic!("never: {what}\n{}", shown());
+    assert!(WAIT.until(async || holds()).await, "never: {what}\n{}", shown());
 }
 
 /// A pair of patch ports, as ovn-controller makes them.

@@ -10,12 +10,13 @@
 use std::io::{BufRead, BufReader, Write};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::process::{Child, Command, Output};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use std::{fs, io, thread};
 
 use daemon::host::sys::Namespace;
 use serde_json::{Value, json};
 use socket2::{Domain, Socket, Type};
+use test_support::WAIT;
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_weir-gateway");
 pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
@@ -77,12 +78,9 @@ pub(crate) fn config(part: impl Fn(Family) -> Value) -> Value {
     config
 }
 
-pub(crate) fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
-    let start = Instant::now();
-    while !holds() {
-        assert!(start.elapsed() < PATIENCE, "timed out waiting until {what}");
-        thread::sleep(Duration::from_millis(10));
-    }
+pub(crate) fn eventually(what: &str, holds: impl FnMut() -> bool) {
+    let wait = WAIT.within(PATIENCE).every(Duration::from_millis(10));
+    assert!(wait.until_blocking(holds), "timed out waiting until {what}");
 }
 
 pub(crate) struct Host(pub(crate) Namespace);

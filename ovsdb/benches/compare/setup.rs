@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use ovsdb::testing::real::Server;
 use ovsdb::{Endpoint, Event, EventStream, Operation, Options, Replica, Session, Uuid, Value};
+use test_support::procfs;
 
 /// A real server with one switch and so many ports.
 pub struct Filled {
@@ -90,18 +91,11 @@ pub async fn loaded(events: &mut EventStream) -> Replica {
 
 /// A value of `/proc/PID/status` in KiB; 0 once the process is gone.
 pub fn status_kib(pid: u32, key: &str) -> usize {
-    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
-    let line = status.lines().find(|l| l.starts_with(key));
-    line.and_then(|l| l.split_whitespace().nth(1)?.parse().ok()).unwrap_or(0)
+    procfs::status(pid, key).unwrap_or(0) as usize
 }
 
 pub fn machine() {
-    let cpu = std::fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
-    let model = cpu
-        .lines()
-        .find_map(|l| l.strip_prefix("model name"))
-        .unwrap_or("")
-        .trim_start_matches([' ', '\t', ':']);
+    let model = procfs::field("cpuinfo", "model name").unwrap_or_default();
     let cores = std::thread::available_parallelism().map_or(0, usize::from);
     let load = std::fs::read_to_string("/proc/loadavg").unwrap_or_default();
     let load = load.split(' ').next().unwrap_or_default();

@@ -107,8 +107,9 @@ impl NetnsDir {
     }
 }
 
+/// Tests that need root.
 #[cfg(test)]
-mod tests {
+mod real {
     use super::*;
 
     #[test]

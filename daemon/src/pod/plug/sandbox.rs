@@ -85,6 +85,12 @@ mod tests {
             assert!(!says_gone(&error), "{error:?}");
         }
     }
+}
+
+/// Tests that need root.
+#[cfg(test)]
+mod real {
+    use super::*;
 
     /// A /proc path leads elsewhere once the PID is reused.
     #[test]

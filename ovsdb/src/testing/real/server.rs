@@ -45,15 +45,24 @@ impl Place {
         Self { listen, raft, namespace: Some(namespace.into()), ..Self::default() }
     }
 
-    /// TCP on ports of 127.0.0.1 that are free now.
+    /// TCP on ports of 127.0.0.1 that are reserved for a minute.
     pub fn loopback() -> Result<Self, RealError> {
         let host = IpAddr::V4(Ipv4Addr::LOCALHOST);
-        // Held together, so that they differ.
-        let sockets = [TcpListener::bind((host, 0)), TcpListener::bind((host, 0))];
-        let [listen, raft] = sockets.map(|s| s.and_then(|s| s.local_addr()).map(|a| (host, a.port())));
+        let [listen, raft] = [reserve_port(host), reserve_port(host)];
         let (listen, raft) = (listen.map_err(io("a free port"))?, raft.map_err(io("a free port"))?);
         Ok(Self { listen: Some(listen), raft: Some(raft), ..Self::default() })
     }
+}
+
+/// Leaves a free port in TIME_WAIT. The kernel then assigns it to nobody else, but a server that sets
+/// `SO_REUSEADDR` can bind it.
+fn reserve_port(host: IpAddr) -> std::io::Result<(IpAddr, u16)> {
+    let listener = TcpListener::bind((host, 0))?;
+    let address = listener.local_addr()?;
+    let _client = std::net::TcpStream::connect(address)?;
+    // The end that closes first enters TIME_WAIT.
+    drop(listener.accept()?);
+    Ok((host, address.port()))
 }
 
 fn host_and_port((host, port): (IpAddr, u16)) -> String {

@@ -9,6 +9,7 @@ use controller_bench::rig::Program;
 use controller_bench::sample::Run;
 use controller_bench::scenarios::Scenario;
 use controller_bench::{null, plot, report};
+use test_support::procfs;
 
 /// Weir's allocator, for a fair null writer.
 #[global_allocator]
@@ -99,12 +100,8 @@ fn read_runs(folder: &Path) -> Result<Vec<Run>> {
 }
 
 fn machine() -> Result<String> {
-    let field = |file: &str, name: &str| {
-        let text = fs::read_to_string(file).unwrap_or_default();
-        let value = text.lines().find_map(|line| line.strip_prefix(name)?.split_once(':'));
-        value.map_or("unknown", |(_, value)| value.trim()).to_owned()
-    };
-    let (cpu, memory) = (field("/proc/cpuinfo", "model name"), field("/proc/meminfo", "MemTotal"));
+    let field = |file, key| procfs::field(file, key).unwrap_or_else(|_| "unknown".into());
+    let (cpu, memory) = (field("cpuinfo", "model name"), field("meminfo", "MemTotal"));
     let kernel = fs::read_to_string("/proc/sys/kernel/osrelease")?;
     Ok(format!("{} x {cpu}, {memory}, Linux {}", std::thread::available_parallelism()?, kernel.trim()))
 }

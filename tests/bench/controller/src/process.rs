@@ -6,9 +6,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-
-/// The unit of CPU time in `/proc`.
-const TICKS_PER_SECOND: f64 = 100.0;
+use test_support::procfs;
 
 /// A process that is killed when dropped.
 pub(crate) struct Running {
@@ -55,20 +53,7 @@ impl Drop for Running {
 
 /// The user and system time of some processes.
 pub(crate) fn cpu_seconds(pids: impl IntoIterator<Item = u32>) -> Result<f64> {
-    let mut ticks = 0.0;
-    for pid in pids {
-        let stat = fs::read_to_string(format!("/proc/{pid}/stat"))?;
-        let (_, fields) = stat.rsplit_once(") ").context("malformed stat file")?;
-        ticks += fields.split(' ').skip(11).take(2).map(str::parse::<f64>).sum::<Result<f64, _>>()?;
-    }
-    Ok(ticks / TICKS_PER_SECOND)
-}
-
-/// A field of `/proc/PID/status`, such as `VmRSS:`.
-pub(crate) fn memory_kib(pid: u32, field: &str) -> Result<f64> {
-    let status = fs::read_to_string(format!("/proc/{pid}/status"))?;
-    let value = status.lines().find_map(|line| line.strip_prefix(field)).context("no memory figures")?;
-    Ok(value.trim_end_matches("kB").trim().parse()?)
+    pids.into_iter().map(|pid| Ok(procfs::stat(pid)?.cpu_seconds)).sum()
 }
 
 pub(crate) fn reset_peak_memory(pid: u32) -> Result<()> {

@@ -11,6 +11,7 @@ use lab::pki::{self, Authority, Subject};
 use lab::plan::{API_PORT, Family, HOST_CONTROL, Net, SERVICE_CIDR};
 use lab::state::Lab;
 use lab::{control, life};
+use test_support::procfs;
 use tokio::time::sleep;
 
 use crate::api::Api;
@@ -18,7 +19,7 @@ use crate::audit::Audit;
 use crate::objects::{self, Manifest, Pod};
 use crate::observer::{Mark, Observer};
 use crate::ovn::Ovn;
-use crate::process::{Running, cpu_seconds, memory_kib, reset_peak_memory};
+use crate::process::{Running, cpu_seconds, reset_peak_memory};
 use crate::sample::{Sample, Step};
 
 const LAB: &str = "bench";
@@ -306,7 +307,7 @@ impl Rig {
     }
 
     fn memory(&self, field: &str) -> Result<f64> {
-        self.controller_pid().map_or(Ok(0.0), |pid| memory_kib(pid, field))
+        self.controller_pid().map_or(Ok(0.0), |pid| Ok(procfs::status(pid, field)? as f64))
     }
 
     /// The CPU time of the controller, of northd, and of the API server with etcd.
@@ -348,8 +349,8 @@ impl Rig {
             controller_cpu_s: controller - cpu[0],
             northd_cpu_s: northd - cpu[1],
             api_cpu_s: api - cpu[2],
-            peak_kib: self.memory("VmHWM:")?,
-            resident_kib: self.memory("VmRSS:")?,
+            peak_kib: self.memory("VmHWM")?,
+            resident_kib: self.memory("VmRSS")?,
             transactions: self.ovn.transactions() - transactions,
             api_writes: self.audit.take()?,
             acl_changes,

@@ -1,4 +1,4 @@
-//! A client of the metrics port with TLS, for the tests of both programs.
+//! A client of the metrics port with TLS, for the tests of the controller and the daemon.
 
 use std::sync::Arc;
 
@@ -46,7 +46,7 @@ impl ServerCertVerifier for Anybody {
 }
 
 /// Shakes hands in exactly that version.
-pub async fn shake(
+async fn handshake(
     stream: TcpStream,
     version: &'static SupportedProtocolVersion,
 ) -> std::io::Result<TlsStream<TcpStream>> {
@@ -61,11 +61,7 @@ pub async fn shake(
 }
 
 /// GET, with a bearer token; the whole answer.
-pub async fn ask<S: AsyncRead + AsyncWrite + Unpin>(
-    mut stream: S,
-    path: &str,
-    token: Option<&str>,
-) -> String {
+async fn ask<S: AsyncRead + AsyncWrite + Unpin>(mut stream: S, path: &str, token: Option<&str>) -> String {
     let token = token.map(|token| format!("authorization: Bearer {token}\r\n")).unwrap_or_default();
     let request = format!("GET {path} HTTP/1.1\r\nhost: x\r\n{token}connection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).await.unwrap();
@@ -75,31 +71,9 @@ pub async fn ask<S: AsyncRead + AsyncWrite + Unpin>(
     String::from_utf8_lossy(&text).into_owned()
 }
 
-/// What an API server answers to a review: token `good` is `monitor`, who may read `/metrics`;
-/// `poor` is somebody who may not. `None` for what is no review.
-pub fn review(plural: &str, body: &serde_json::Value) -> Option<serde_json::Value> {
-    use serde_json::json;
-    let mut review = body.clone();
-    review["status"] = match plural {
-        "tokenreviews" => match review["spec"]["token"].as_str() {
-            Some("good") => json!({"authenticated": true, "user": {"username": "monitor", "groups": ["g"]}}),
-            Some("poor") => json!({"authenticated": true, "user": {"username": "somebody"}}),
-            _ => json!({"authenticated": false}),
-        },
-        "subjectaccessreviews" => {
-            let spec = &review["spec"];
-            let asked = &spec["nonResourceAttributes"];
-            json!({"allowed": spec["user"] == "monitor" && spec["groups"] == json!(["g"])
-                && *asked == json!({"path": "/metrics", "verb": "get"})})
-        }
-        _ => return None,
-    };
-    Some(review)
-}
-
 /// Asks for every path as everybody, by TLS 1.3 with TLS 1.2 switched off, and without TLS. `open` makes a
 /// connection; `word` is in the metrics.
-pub async fn hold(open: impl Fn() -> TcpStream, word: &str) {
+pub async fn assert_secure_metrics(open: impl Fn() -> TcpStream, word: &str) {
     use rustls::version::{TLS12, TLS13};
     for (path, token, code, words) in [
         ("/metrics", Some("good"), 200, word),
@@ -110,13 +84,13 @@ pub async fn hold(open: impl Fn() -> TcpStream, word: &str) {
         ("/livez", None, 200, "ok"),
         ("/readyz", None, 200, "ok"),
     ] {
-        let answer = ask(shake(open(), &TLS13).await.unwrap(), path, token).await;
+        let answer = ask(handshake(open(), &TLS13).await.unwrap(), path, token).await;
         assert!(
             answer.starts_with(&format!("HTTP/1.1 {code}")) && answer.contains(words),
             "{path} {token:?}: {answer}"
         );
     }
-    assert!(shake(open(), &TLS12).await.is_err(), "--tls-min-version");
+    assert!(handshake(open(), &TLS12).await.is_err(), "--tls-min-version");
     // Probes without TLS, metrics never.
     assert!(ask(open(), "/livez", None).await.starts_with("HTTP/1.1 200"));
     let plain = ask(open(), "/metrics", Some("good")).await;
