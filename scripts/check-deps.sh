@@ -3,6 +3,7 @@
 # - one TLS crypto provider (ring): a second one arrives through default features;
 # - permissive licences only;
 # - everything from the registry, nothing from git;
+# - the same features with and without tests;
 # - crates, and the folders within a crate, depend in one direction (docs/architecture.md).
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -14,6 +15,10 @@ for banned in aws-lc-rs aws-lc-sys openssl openssl-sys native-tls chrono serde_y
   fi
 done
 if grep -q '^source = "git' Cargo.lock; then fail "a dependency comes from git; use a released version"; fi
+
+features() { cargo tree --quiet --workspace --edges "$1" --prefix none --format '{p} {f}' | sed 's/ (\*)//' | sort -u; }
+twice=$(comm -23 <(features no-dev) <(features normal,build,dev))
+[ -z "$twice" ] || fail "tests add features to these, which are then built twice; enable them in tests/workspace-hack: $twice"
 
 cargo metadata --format-version 1 --locked >target/metadata.json
 python3 - target/metadata.json <<'P'

@@ -19,13 +19,9 @@ use crate::support::{MTU, addresses, new_namespace, path_of, routed_pod};
 fn executable() -> PathBuf {
     let tests = std::env::current_exe().unwrap();
     let folder = tests.parent().and_then(Path::parent).unwrap();
-    let built = Command::new(env!("CARGO"))
-        .args(["build", "-q", "-p", "cni", "--bin", "kube-ovn"])
-        .args((folder.file_name().unwrap() == "release").then_some("--release"))
-        .status()
-        .unwrap();
-    assert!(built.success());
-    folder.join("kube-ovn")
+    let executable = folder.join("kube-ovn");
+    assert!(executable.exists(), "the CNI executable is missing; run `make build`");
+    executable
 }
 
 struct Runtime<'a> {
