@@ -54,7 +54,7 @@ spec:
       terminationGracePeriodSeconds: 5
       containers:
       - name: coredns
-        image: registry.k8s.io/coredns/coredns:v1.14.4
+        image: localhost/coredns:lab
         imagePullPolicy: Never
         args: [-conf, /etc/coredns/Corefile]
         volumeMounts: [{name: config, mountPath: /etc/coredns}]

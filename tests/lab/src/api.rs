@@ -11,15 +11,21 @@ use serde_json::Value;
 use crate::run::{capture, capture_with_input, command};
 use crate::state::Lab;
 
-/// The body of a GET. Fails unless the status is 2xx.
-pub fn get_text(lab: &Lab, path: &str) -> Result<String> {
+fn curl(lab: &Lab) -> Command {
     let pki = lab.path("pki");
-    let mut curl = command("curl", ["--silent", "--show-error", "--max-time", "10", "--noproxy", "*"]);
+    let mut curl =
+        command("curl", ["--silent", "--show-error", "--max-time", "10", "--noproxy", "*", "--globoff"]);
     curl.arg("--cacert").arg(pki.join("ca.crt"));
     curl.arg("--cert").arg(pki.join("admin.crt")).arg("--key").arg(pki.join("admin.key"));
-    curl.arg("--globoff")
-        .args(["--write-out", "\n%{http_code}"])
-        .arg(format!("{}{path}", lab.plan.api_url()));
+    // The API server indents its answers for curl's own user agent.
+    curl.args(["--user-agent", "lab"]);
+    curl
+}
+
+/// The body of a GET. Fails unless the status is 2xx.
+pub fn get_text(lab: &Lab, path: &str) -> Result<String> {
+    let mut curl = curl(lab);
+    curl.args(["--write-out", "\n%{http_code}"]).arg(format!("{}{path}", lab.plan.api_url()));
     let output = capture(&mut curl)?;
     let (body, status) = output.rsplit_once('\n').context("no status from curl")?;
     if !status.starts_with('2') {
@@ -36,6 +42,29 @@ pub fn get(lab: &Lab, path: &str) -> Result<Value> {
 /// The items of a list; an absent kind (its CRD is not there yet) is an error.
 pub fn list(lab: &Lab, path: &str) -> Result<Vec<Value>> {
     Ok(get(lab, path)?.get("items").and_then(Value::as_array).cloned().unwrap_or_default())
+}
+
+/// The items of several lists, read over one connection. An absent kind has none.
+pub fn lists(lab: &Lab, paths: &[String]) -> Result<Vec<Vec<Value>>> {
+    if paths.is_empty() {
+        return Ok(Vec::new());
+    }
+    let urls = paths.iter().map(|path| format!("{}{path}", lab.plan.api_url()));
+    let output = capture(curl(lab).args(["--write-out", "\t%{http_code}\r"]).args(urls))?;
+    let items = |(answer, path): (&str, _)| match answer.rsplit_once('\t') {
+        Some((_, "404")) => Ok(Vec::new()),
+        Some((body, "200")) => match serde_json::from_str::<Value>(body)?["items"].take() {
+            Value::Array(items) => Ok(items),
+            _ => bail!("GET {path}: not a list"),
+        },
+        _ => bail!("GET {path}: {answer}"),
+    };
+    output.split('\r').zip(paths).map(items).collect()
+}
+
+/// The field manager of [`apply`]. In a test it is the test's name, so that an object shows who left it.
+pub fn field_manager() -> String {
+    std::env::var("NEXTEST_TEST_NAME").unwrap_or_else(|_| "lab".into())
 }
 
 /// A kubectl command with administrator credentials.
@@ -62,7 +91,15 @@ pub fn kubectl<'a>(lab: &Lab, args: impl IntoIterator<Item = &'a str>) -> Result
 /// Applies manifests server-side, which avoids the annotation size limit and keeps other managers' fields.
 pub fn apply(lab: &Lab, manifests: &str) -> Result<()> {
     let mut kubectl = kubectl_command(lab);
-    kubectl.args(["apply", "--server-side", "--force-conflicts", "--field-manager=lab", "-f", "-"]);
+    kubectl.args([
+        "apply",
+        "--server-side",
+        "--force-conflicts",
+        "--field-manager",
+        &field_manager(),
+        "-f",
+        "-",
+    ]);
     capture_with_input(&mut kubectl, manifests.as_bytes()).map(drop)
 }
 

@@ -4,7 +4,8 @@
 //! Programs in the tools root run through its own dynamic loader (see [`ovs_root`]), so nothing newer than
 //! Debian 12 is installed on the machine.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -52,6 +53,17 @@ pub(crate) fn iperf_root(cache: &Cache) -> Result<PathBuf> {
     root_with(cache, "iperf-root", "iperf", &["iperf"])
 }
 
+/// Puts a program from one of trixie's packages into `folder`. It must run with the machine's libraries.
+pub(crate) fn extract_program(package: &str, program: &str, folder: &Path) -> Result<()> {
+    step(&format!("fetch {package} of Debian {SUITE}"), || {
+        let root = tempfile::tempdir_in(folder)?;
+        let only = ["--mode=root", "--variant=extract", &format!("--include={package}"), SUITE];
+        check(command("mmdebstrap", only).arg(root.path()))?;
+        std::fs::rename(root.path().join("usr/bin").join(program), folder.join(program))?;
+        check(Command::new(folder.join(program)).arg("--version"))
+    })
+}
+
 /// The cached root file system `kind`, with `packages`. `what` names them in the progress output.
 fn root_with(cache: &Cache, kind: &str, what: &str, packages: &[&str]) -> Result<PathBuf> {
     cache.get(kind, &format!("{SUITE}-{RECIPE}"), |draft| {
@@ -61,7 +73,7 @@ fn root_with(cache: &Cache, kind: &str, what: &str, packages: &[&str]) -> Result
     })
 }
 
-fn bootstrap(packages: &[&str], target: &std::path::Path) -> Result<()> {
+fn bootstrap(packages: &[&str], target: &Path) -> Result<()> {
     let _heartbeat = Heartbeat::start(Duration::from_secs(20), |since| {
         format!("  still fetching and unpacking Debian packages ({:.0} s)", since.as_secs_f64())
     });

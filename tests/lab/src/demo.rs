@@ -15,6 +15,13 @@ use crate::{debian, install, life, packages, programs, seed};
 
 /// Installs or builds the external tools that labs and integration tests need.
 pub fn tools(cache: &Cache) -> Result<Programs> {
+    let programs = lab_tools(cache)?;
+    programs::gobgp(cache)?;
+    Ok(programs)
+}
+
+/// The tools that every lab needs.
+fn lab_tools(cache: &Cache) -> Result<Programs> {
     packages::ensure()?;
     let mut built = None;
     // Compiling is CPU-bound and installing packages is network-bound.
@@ -22,8 +29,7 @@ pub fn tools(cache: &Cache) -> Result<Programs> {
         Box::new(|| {
             built = Some(programs::ensure(cache)?);
             programs::helm(cache)?;
-            programs::cni_tools(cache)?;
-            programs::gobgp(cache).map(drop)
+            programs::cni_tools(cache).map(drop)
         }),
         Box::new(|| {
             debian::base_tarball(cache)?;
@@ -36,6 +42,9 @@ pub fn tools(cache: &Cache) -> Result<Programs> {
 /// Brings a lab up (or takes the one that is up), makes and imports the images
 /// and installs Weir.
 pub fn prepare(name: &str, nodes: u8, family: Family, binaries: Binaries, options: &Options) -> Result<Lab> {
+    if options.has_speaker() {
+        programs::gobgp(&Cache::open()?)?;
+    }
     let lab = boot(name, nodes, family, binaries, options.kube_proxy)?;
     install::install(&lab, options)?;
     Ok(lab)
@@ -50,7 +59,7 @@ fn boot(name: &str, nodes: u8, family: Family, binaries: Binaries, proxy: Mode) 
     let cache = Cache::open()?;
     // Build first, since the compiler would starve a starting cluster, but during the downloads.
     at_once::<()>(vec![
-        Box::new(|| tools(&cache).map(drop)),
+        Box::new(|| lab_tools(&cache).map(drop)),
         Box::new(|| if binaries == Binaries::Build { images::build_binaries() } else { Ok(()) }),
     ])?;
     let programs = programs::ensure(&cache)?;

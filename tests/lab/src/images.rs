@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -12,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use crate::buildah::{BUILD_FLAGS, Buildah};
 use crate::cache::{Cache, Key};
 use crate::oci::{Image, write_archive};
-use crate::programs::{COREDNS_VERSION, Programs};
+use crate::programs::Programs;
 use crate::progress::{Heartbeat, at_once, quiet_step, step};
 use crate::run::{capture, check, command, find_program, run};
 use crate::state::{Lab, Node, read_json, write_json};
@@ -25,11 +26,11 @@ pub const WEIR: &str = "docker.io/weir/weir:v0.1.0";
 
 /// Name of the CoreDNS image.
 pub fn coredns_name() -> String {
-    format!("registry.k8s.io/coredns/coredns:v{COREDNS_VERSION}")
+    "localhost/coredns:lab".to_owned()
 }
 
 /// Increment this when the small images change, to invalidate the cache.
-const RECIPE: &str = "1";
+const RECIPE: &str = "2";
 
 /// Archives of pause, busybox and CoreDNS.
 pub fn base_archives(cache: &Cache, programs: &Programs) -> Result<Vec<PathBuf>> {
@@ -157,10 +158,13 @@ pub fn build_programs(programs: &[&str]) -> Result<()> {
         let _heartbeat = Heartbeat::start(Duration::from_secs(20), |since| {
             format!("  still building Weir's programs ({:.0} s)", since.as_secs_f64())
         });
-        let cargo = std::env::var("CARGO").unwrap_or_else(|_| "cargo".into());
-        let mut build = command(&cargo, ["build", "--quiet", "--profile", &profile]);
-        // Selecting all crates keeps the features of dependencies the same, so that none is rebuilt.
-        build.args(CRATES.iter().flat_map(|name| ["-p", name]));
+        let mut build = cargo(&["build", "--quiet", "--profile", &profile]);
+        // The selection decides the features of dependencies. Tests select the workspace, and releases these crates.
+        if profile == "dev" {
+            build.arg("--workspace");
+        } else {
+            build.args(CRATES.iter().flat_map(|name| ["-p", name]));
+        }
         let (static_ones, others): (Vec<&str>, Vec<&str>) =
             programs.iter().partition(|name| SHIM.last() == Some(name));
         if !others.is_empty() {
@@ -171,10 +175,21 @@ pub fn build_programs(programs: &[&str]) -> Result<()> {
         if static_ones.is_empty() {
             return Ok(());
         }
-        let mut shim = command(&cargo, SHIM);
+        let mut shim = cargo(SHIM);
         shim.args(["--profile", &profile]).args(STATIC);
         check(shim.current_dir(workspace_folder()))
     })
+}
+
+/// Cargo, without the variables that it sets for a test. Build scripts that watch them would run again.
+fn cargo(arguments: &[&str]) -> Command {
+    let mut cargo = command(&std::env::var("CARGO").unwrap_or_else(|_| "cargo".into()), arguments);
+    for (name, _) in std::env::vars_os() {
+        if ["CARGO_PKG_", "CARGO_MANIFEST_"].iter().any(|prefix| name.to_string_lossy().starts_with(prefix)) {
+            cargo.env_remove(name);
+        }
+    }
+    cargo
 }
 
 /// The archive of Weir's image, built from `deploy/Dockerfile` with programs compiled outside it.
@@ -191,8 +206,9 @@ pub fn weir_archive(cache: &Cache, programs: &Programs, binaries: Binaries) -> R
         files.push((name.to_owned(), programs.cni.join(name)));
     }
     files.push(("macvlan".to_owned(), crate::programs::cni_tools(cache)?.join("macvlan")));
-    let gobgp = crate::programs::gobgp(cache)?;
-    files.extend(["gobgp", "gobgpd"].map(|name| (name.to_owned(), gobgp.join(name))));
+    if let Some(gobgp) = crate::programs::gobgp_if_used(cache)? {
+        files.extend(["gobgp", "gobgpd"].map(|name| (name.to_owned(), gobgp.join(name))));
+    }
     let mut key = Key::default()
         .text("debian", debian::SUITE)
         .file("Dockerfile", &deploy.join("Dockerfile"))?

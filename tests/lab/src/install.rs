@@ -54,6 +54,10 @@ pub struct Options {
 }
 
 impl Options {
+    pub(crate) fn has_speaker(&self) -> bool {
+        self.set.iter().any(|value| value.contains("speaker.enabled=true"))
+    }
+
     fn namespace(&self) -> &str {
         self.namespace.as_deref().unwrap_or(SYSTEM)
     }
@@ -173,6 +177,10 @@ pub fn install(lab: &Lab, options: &Options) -> Result<()> {
 
 /// Like [`install`], without waiting.
 pub fn apply(lab: &Lab, options: &Options) -> Result<()> {
+    ensure!(
+        !options.has_speaker() || programs::gobgp_if_used(&lab.cache)?.is_some(),
+        "the lab's image has no GoBGP; run `lab demo` with the same options to add it"
+    );
     install_plugin(lab)?;
     kube_proxy::set(lab, options.kube_proxy)?;
     set_namespace(lab, options.namespace())?;

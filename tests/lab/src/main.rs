@@ -241,7 +241,10 @@ fn act(arguments: Arguments) -> Result<ExitCode> {
     let name = arguments.name.as_str();
     match arguments.action {
         Action::Tools => demo::tools(&Cache::open()?).map(drop)?,
-        Action::Programs => println!("{}", programs::ensure(&Cache::open()?)?.kube.display()),
+        Action::Programs => {
+            packages::ensure()?;
+            println!("{}", programs::ensure(&Cache::open()?)?.kube.display());
+        }
         Action::OvsRoot => {
             packages::ensure()?;
             println!("{}", lab::debian::ovs_root(&Cache::open()?)?.display());

@@ -18,7 +18,7 @@ use anyhow::{Context, Result};
 use nix::sched::{CloneFlags, setns};
 
 use crate::plan::{HOST_CONTROL, HOST_MACHINE, HOST_OUTSIDE, Net, Plan};
-use crate::run::{capture_with_input, command, run, succeeds};
+use crate::run::{capture, capture_with_input, command, run, succeeds};
 use crate::vlan;
 
 /// Where `ip netns` keeps its names.
@@ -154,6 +154,12 @@ pub fn cut(plan: &Plan, member: &str, nets: &[Net]) -> Result<()> {
         run("ip", ["-n", &plan.netns("net"), "link", "set", &port(member, net), "nomaster"])?;
     }
     Ok(())
+}
+
+/// Whether any port of a member is off its bridge.
+pub fn is_cut(plan: &Plan, member: &str) -> Result<bool> {
+    let links = capture(&mut command("ip", ["-n", &plan.netns("net"), "-o", "link", "show", "nomaster"]))?;
+    Ok(Net::ALL.iter().any(|net| links.contains(&format!(": {}@", port(member, *net)))))
 }
 
 /// Puts a member's ports back.

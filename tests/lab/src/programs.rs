@@ -1,7 +1,8 @@
 //! Builds Kubernetes, etcd, CoreDNS, Helm, GoBGP and the standard CNI plugins from the modules in `tests/lab/go`.
 //! The cache key covers the module's files, the Go version and the build flags.
 //!
-//! Kubernetes and Helm take longest, so they come from conda-forge if micromamba is installed.
+//! Compiling takes long, so if micromamba is installed, Kubernetes, Helm and CoreDNS come from conda-forge, and etcd
+//! from Debian.
 
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
@@ -10,13 +11,13 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 
 use crate::cache::{Cache, Key};
-use crate::conda;
 use crate::progress::{Heartbeat, step};
 use crate::run::{capture, check, command};
+use crate::{conda, debian};
 
 /// The Kubernetes version pinned in `go/kube/go.mod`.
 pub const KUBERNETES_VERSION: &str = "1.34.4";
-/// The CoreDNS version that `go/coredns/go.mod` pins; its image is tagged so.
+/// The CoreDNS version that `go/coredns/go.mod` pins.
 pub const COREDNS_VERSION: &str = "1.14.4";
 /// The Helm version that `go/helm/go.mod` pins.
 pub const HELM_VERSION: &str = "4.3.2";
@@ -24,6 +25,7 @@ pub const HELM_VERSION: &str = "4.3.2";
 /// The nearest versions on conda-forge.
 const CONDA_KUBERNETES: &[&str] = &["kubernetes-server=1.34.3", "kubernetes-client=1.34.3"];
 const CONDA_HELM: &str = "kubernetes-helm=4.2.0";
+const CONDA_COREDNS: &str = "coredns=1.8.4";
 
 /// The programs of Kubernetes. The multi-call binary `kube` goes by these names, and by `etcd`.
 const KUBE_NAMES: &[&str] =
@@ -78,6 +80,11 @@ pub(crate) fn gobgp(cache: &Cache) -> Result<PathBuf> {
     module(cache, "gobgp", "-s -w", &[("gobgp", &client), ("gobgpd", &daemon)])
 }
 
+/// GoBGP, if a command has needed it before on this machine. Only the speaker does.
+pub(crate) fn gobgp_if_used(cache: &Cache) -> Result<Option<PathBuf>> {
+    cache.root().join("gobgp").exists().then(|| gobgp(cache)).transpose()
+}
+
 /// Installs or builds Helm and returns the executable.
 pub fn helm(cache: &Cache) -> Result<PathBuf> {
     if let Some(folder) = conda::install(cache, "conda-helm", &[CONDA_HELM], &["helm"], |_| Ok(())) {
@@ -107,15 +114,15 @@ pub fn e2e_invalid_segments(cache: &Cache) -> Result<PathBuf> {
 pub fn ensure(cache: &Cache) -> Result<Programs> {
     let module = |name: &str, flags: &str, outputs: &[(&str, &str)]| module(cache, name, flags, outputs);
     // conda-forge's etcd is too old for the API server's consistent reads from its cache.
-    let add_etcd = |folder: &Path| {
-        let built = module("kube", "-s -w", &[("etcd", "go.etcd.io/etcd/server/v3")])?;
-        Ok(std::fs::hard_link(built.join("etcd"), folder.join("etcd"))?)
-    };
-    let kube = match conda::install(cache, "conda-kube", CONDA_KUBERNETES, KUBE_NAMES, add_etcd) {
+    let add_etcd = |folder: &Path| debian::extract_program("etcd-server", "etcd", folder);
+    let kube = match conda::install(cache, "packaged-kube", CONDA_KUBERNETES, KUBE_NAMES, add_etcd) {
         Some(folder) => folder,
         None => module("kube", &kube_flags(), &[("kube", ".")])?,
     };
-    let coredns = module("coredns", "-s -w", &[("coredns", ".")])?;
+    let coredns = match conda::install(cache, "conda-coredns", &[CONDA_COREDNS], &["coredns"], |_| Ok(())) {
+        Some(folder) => folder,
+        None => module("coredns", "-s -w", &[("coredns", ".")])?,
+    };
     let plugins = "github.com/containernetworking/plugins/plugins";
     let portmap = format!("{plugins}/meta/portmap");
     let loopback = format!("{plugins}/main/loopback");
