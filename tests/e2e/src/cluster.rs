@@ -72,8 +72,10 @@ impl Cluster {
         probe::in_workload(&self.lab, "ovn-central", None, args)
     }
 
-    /// Waits until every node has applied the northbound database's contents.
+    /// The barrier: waits until the controller has written the current API objects to OVN, and every node has
+    /// installed the flows. It does not wait for Kubernetes' own controllers, such as that of EndpointSlices.
     pub fn settle_flows(&self) -> Result<()> {
+        crate::barrier::wait_for_controller(self)?;
         self.in_central(&["ovn-nbctl", "--wait=hv", "--timeout=120", "sync"]).map(drop)
     }
 

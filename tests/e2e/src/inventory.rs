@@ -6,12 +6,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::Result;
 use lab::api;
 use lab::progress::{Look, wait_for};
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::cluster::{Cluster, Database, PATIENCE};
 
 /// A snapshot, grouped by location.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Inventory(BTreeMap<String, BTreeSet<String>>);
 
 impl Inventory {
@@ -54,6 +55,18 @@ impl Inventory {
         });
         all.insert("subnet counts".into(), counts.collect());
         Ok(Self(all))
+    }
+
+    /// Drops what OVN learns from traffic, and only counts what is named after a sandbox, since a reboot renames it.
+    pub(crate) fn lasting(mut self) -> Self {
+        self.0.retain(|place, _| !["SB MAC_Binding", "SB FDB"].contains(&place.as_str()));
+        for entries in self.0.values_mut() {
+            let all = entries.len();
+            entries.retain(|entry| !entry.ends_with("_h") && !entry.contains("/cni-"));
+            entries.insert(format!("a count of {} for pods", all - entries.len()));
+            entries.retain(|entry| !entry.starts_with("fe80::/64 "));
+        }
+        self
     }
 
     /// The entries that are in only one of the two snapshots.

@@ -1,14 +1,17 @@
 //! Helpers for Weir's end-to-end tests, which run against a lab cluster.
 //!
-//! The tests are in `tests/`. They share the cluster named by `WEIR_E2E_LAB`, which `make e2e` sets, and run
-//! sequentially because they stop and break parts of it.
+//! The tests are in `tests/`. They share the cluster named by `WEIR_E2E_LAB`, which `make e2e` sets, through
+//! [`fixture`]. `plan.txt` says when each runs.
 
 pub mod audit;
+mod barrier;
 pub mod cluster;
+mod collections;
 pub mod databases;
 pub mod debian;
 pub mod document;
 pub mod drops;
+pub mod fixture;
 pub mod flow;
 pub mod frames;
 pub mod frr;
@@ -22,3 +25,5 @@ pub mod proxy;
 pub mod servers;
 pub mod settings;
 pub mod workload;
+
+pub use macro_rules_attribute::apply;

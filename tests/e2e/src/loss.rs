@@ -1,9 +1,10 @@
 //! Helpers for tests in which a node fails and recovers.
 
 use anyhow::{Result, ensure};
+use lab::plan::Net;
 use lab::progress::{Look, wait_for};
 use lab::state::Node;
-use lab::{api, life, node};
+use lab::{api, life, netns, node};
 
 use crate::cluster::{Cluster, PATIENCE, SYSTEM};
 
@@ -20,6 +21,19 @@ pub fn controller_elsewhere(cluster: &Cluster, doomed: &Node) -> Result<()> {
         moved?;
     }
     Ok(())
+}
+
+/// Runs `during` while a node's links to these networks silently drop everything.
+pub fn while_cut<T>(
+    cluster: &Cluster,
+    node: &Node,
+    nets: &[Net],
+    during: impl FnOnce() -> Result<T>,
+) -> Result<T> {
+    let (plan, member) = (&cluster.lab.plan, node.member());
+    let result = netns::cut(plan, &member, nets).and_then(|()| during());
+    netns::heal(plan, &member, nets)?;
+    result
 }
 
 fn is_ready(cluster: &Cluster, node: &Node) -> Result<bool> {

@@ -87,15 +87,15 @@ impl<'a> Namespace<'a> {
 
 impl Drop for Namespace<'_> {
     fn drop(&mut self) {
-        let gone = self.cluster.kubectl(&[
-            "delete",
-            "namespace",
-            &self.name,
-            "--ignore-not-found",
-            "--timeout=120s",
-        ]);
+        let (cluster, name) = (self.cluster, self.name.as_str());
+        // The namespace controller starts after five seconds, and waits as long again if it finds pods.
+        let gone = (|| {
+            cluster.kubectl(&["delete", "namespace", name, "--ignore-not-found", "--wait=false"])?;
+            cluster.kubectl(&["delete", "--raw", &format!("/api/v1/namespaces/{name}/pods")])?;
+            cluster.kubectl(&["wait", "--for=delete", "--timeout=120s", "namespace", name])
+        })();
         if let Err(error) = gone {
-            eprintln!("could not remove namespace {}: {error:#}", self.name);
+            eprintln!("could not remove namespace {name}: {error:#}");
         }
     }
 }

@@ -4,21 +4,20 @@ use anyhow::{Result, ensure};
 use e2e::cluster::Cluster;
 use e2e::databases;
 use e2e::servers::{PORT, blocked, eventually, reachable};
+use e2e::{apply, cluster_test};
+use lab::api;
 use lab::checks::example::{self, ready_pod};
 use lab::checks::probe::{self, PodView};
 use lab::plan::Net;
-use lab::{api, policy_crds};
 use serde_json::json;
 
 const FILES: [&str; 2] = ["network-policy.yaml", "admin-policy.yaml"];
 const KUBELET: u16 = 10250;
 
-#[test]
-fn admin_rules_precede_network_policies_and_baseline_rules_follow_them() -> Result<()> {
-    let cluster = Cluster::open()?;
-    policy_crds::install(&cluster.lab)?;
+#[apply(cluster_test)]
+fn admin_rules_precede_network_policies_and_baseline_rules_follow_them(cluster: &Cluster) -> Result<()> {
     let applied = FILES.iter().try_for_each(|file| example::apply(&cluster.lab, file));
-    let checked = applied.and_then(|()| check(&cluster));
+    let checked = applied.and_then(|()| check(cluster));
     cluster.kubectl(&["delete", "adminnetworkpolicy", "first", "--ignore-not-found"])?;
     FILES.iter().try_for_each(|file| example::delete(&cluster.lab, file))?;
     checked

@@ -4,8 +4,9 @@ use anyhow::{Result, bail, ensure};
 use e2e::cluster::Cluster;
 use e2e::servers::eventually;
 use e2e::workload::Namespace;
+use e2e::{apply, cluster_test};
+use lab::api;
 use lab::run::capture_with_input;
-use lab::{api, secondary};
 use serde_json::{Value, json};
 
 const TENANT: &str = "--as=tenant --dry-run=server";
@@ -29,12 +30,9 @@ fn refused(result: Result<String>, subject: &str) -> Result<()> {
     Ok(())
 }
 
-#[test]
-fn a_restricted_namespace_cannot_redirect_traffic() -> Result<()> {
-    let cluster = Cluster::open()?;
-    // Only the CRD is needed, and it stays.
-    drop(secondary::enable(&cluster.lab)?);
-    let namespace = Namespace::create(&cluster, "admission")?;
+#[apply(cluster_test)]
+fn a_restricted_namespace_cannot_redirect_traffic(cluster: &Cluster) -> Result<()> {
+    let namespace = Namespace::create(cluster, "admission")?;
     let run = |line: &str, input: &str| {
         let mut kubectl = api::kubectl_command(&cluster.lab);
         capture_with_input(kubectl.args(["-n", "admission"]).args(line.split_whitespace()), input.as_bytes())

@@ -9,6 +9,7 @@ use e2e::cluster::{Cluster, PATIENCE};
 use e2e::flow::Flow;
 use e2e::network::{Made, shell_pod, view, views};
 use e2e::workload::Namespace;
+use e2e::{apply, cluster_test};
 use lab::progress::{Look, say, wait_for};
 use lab::state::Node;
 use ovsdb::Operation;
@@ -88,11 +89,10 @@ fn leave_as_kube_ovn_does(cluster: &Cluster, subnets: &[&str]) -> Result<usize> 
     Ok(changed)
 }
 
-#[test]
-fn taking_over_from_kube_ovn_changes_no_flows() -> Result<()> {
-    let cluster = Cluster::open()?;
+#[apply(cluster_test)]
+fn taking_over_from_kube_ovn_changes_no_flows(cluster: &Cluster) -> Result<()> {
     let nodes = cluster.nodes()?;
-    let mut made = Made::new(&cluster);
+    let mut made = Made::new(cluster);
     let family = &cluster.lab.plan.family;
     made.vpc(
         "taken",
@@ -115,7 +115,7 @@ fn taking_over_from_kube_ovn_changes_no_flows() -> Result<()> {
         "taken-vip",
         json!({ "subnet": "taken-central", "type": "kube_host_vm_vip" }),
     )?;
-    let namespace = Namespace::create(&cluster, "taken")?;
+    let namespace = Namespace::create(cluster, "taken")?;
     let mut pods = Vec::new();
     for (at, node) in nodes.iter().take(2).enumerate() {
         for subnet in ["", "taken-central", "taken-custom"] {
@@ -138,19 +138,19 @@ fn taking_over_from_kube_ovn_changes_no_flows() -> Result<()> {
     let seen = annotations(&namespace.pods()?);
 
     cluster.scale_controller(0)?;
-    let changed = leave_as_kube_ovn_does(&cluster, &["taken-central", "taken-custom"])?;
-    let before = settled(&cluster, &nodes)?;
+    let changed = leave_as_kube_ovn_does(cluster, &["taken-central", "taken-custom"])?;
+    let before = settled(cluster, &nodes)?;
     ensure!(before.iter().all(|flows| flows.len() > 500), "nodes have their flows");
     let all = views(&namespace)?;
     let to = view(&all, "p1-default")?.addresses.first().copied().context("no address")?;
-    let flow = Flow::start(&cluster, view(&all, "p0-default")?, to)?;
+    let flow = Flow::start(cluster, view(&all, "p0-default")?, to)?;
     let mark = audit::mark(&cluster.lab)?;
     cluster.scale_controller(1)?;
     wait_for("the take-over", PATIENCE, || {
         let plan = cluster.kubectl(&["ko", "plan"])?;
         Ok(if plan.starts_with("nothing to change") { Look::Ready(()) } else { Look::NotYet(plan) })
     })?;
-    let after = settled(&cluster, &nodes)?;
+    let after = settled(cluster, &nodes)?;
     let lost = flow.end()?;
     for ((before, after), node) in before.iter().zip(&after).zip(&nodes) {
         let only = |a: &[String], b: &[String]| {
@@ -183,7 +183,7 @@ fn taking_over_from_kube_ovn_changes_no_flows() -> Result<()> {
     ));
     // Check that the comparison can fail: deleting a pod changes its node's flows.
     namespace.delete_pods(true)?;
-    let fewer = settled(&cluster, &nodes)?;
+    let fewer = settled(cluster, &nodes)?;
     ensure!(
         fewer.iter().zip(&after).all(|(fewer, before)| fewer != before),
         "deleting a pod changed no flows"

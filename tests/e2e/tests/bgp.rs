@@ -7,6 +7,7 @@ use anyhow::{Context, Result, ensure};
 use e2e::cluster::{Cluster, SYSTEM};
 use e2e::frr::{Monitor, PASSWORD, Router};
 use e2e::servers::{eventually, reachable};
+use e2e::{apply, cluster_test};
 use lab::checks::example::{self, ready_pod};
 use lab::checks::probe::{self, Source};
 use lab::install::{self, Options};
@@ -105,24 +106,23 @@ fn install_speakers(cluster: &Cluster, flags: &str) -> Result<()> {
     install::install(&cluster.lab, &Options { set: set.into(), ..Options::default() })
 }
 
-#[test]
-fn a_router_learns_keeps_and_loses_routes() -> Result<()> {
-    let cluster = Cluster::open()?;
+#[apply(cluster_test)]
+fn a_router_learns_keeps_and_loses_routes(cluster: &Cluster) -> Result<()> {
     let (lab, nodes) = (&cluster.lab, cluster.nodes()?);
     let families = lab.plan.family.select(true, false);
-    let peering = Peering::start(&cluster, "--graceful-restart,--announce-cluster-ip")?;
-    let before = wait_sessions(&cluster, "bgp")?;
+    let peering = Peering::start(cluster, "--graceful-restart,--announce-cluster-ip")?;
+    let before = wait_sessions(cluster, "bgp")?;
 
     let web = ready_pod(lab, EXAMPLE, "web")?;
     let wait_hosts = |hosts: &[IpAddr], count| {
-        hosts.iter().try_for_each(|host| wait_next_hops(&cluster, &host.to_string(), count))
+        hosts.iter().try_for_each(|host| wait_next_hops(cluster, &host.to_string(), count))
     };
-    wait_subnets(&cluster, nodes.len())?;
+    wait_subnets(cluster, nodes.len())?;
     wait_hosts(&web.addresses, 1)?;
-    reachable(&cluster, &Source::Outside, &web.addresses, 8080)?;
+    reachable(cluster, &Source::Outside, &web.addresses, 8080)?;
     for (v4, own) in families.iter().zip(&web.addresses) {
         ensure!(
-            e2e::network::seen_as(&cluster, &web.source(), *v4)? == *own,
+            e2e::network::seen_as(cluster, &web.source(), *v4)? == *own,
             "the pod's address is translated"
         );
     }
@@ -130,7 +130,7 @@ fn a_router_learns_keeps_and_loses_routes() -> Result<()> {
     // All speakers restart at once. A Service that is annotated afterwards shows that the router hears the new ones.
     let monitor = Monitor::start(&peering.router)?;
     cluster.kubectl(&["-n", SYSTEM, "delete", "pods", &format!("--selector=app={SPEAKER}")])?;
-    ensure!(wait_sessions(&cluster, "bgp")?.is_disjoint(&before), "a speaker has not restarted");
+    ensure!(wait_sessions(cluster, "bgp")?.is_disjoint(&before), "a speaker has not restarted");
     let service = json!({"apiVersion": "v1", "kind": "Service",
         "metadata": {"name": "web", "namespace": EXAMPLE, "annotations": {"ovn.kubernetes.io/bgp": "true"}},
         "spec": {"ipFamilyPolicy": "PreferDualStack", "selector": {"app": "web"}, "ports": [{"port": 8080}]}});
@@ -145,7 +145,7 @@ fn a_router_learns_keeps_and_loses_routes() -> Result<()> {
     // A route with only one next hop left is printed on one line.
     let lost = changes.lines().any(|line| {
         (line.starts_with("Deleted") && (line.contains(" 10.229.") || line.contains(" fd00:10:229:")))
-            || (line.contains(" via ") && subnets(&cluster).iter().any(|subnet| line.starts_with(subnet)))
+            || (line.contains(" via ") && subnets(cluster).iter().any(|subnet| line.starts_with(subnet)))
     });
     ensure!(!lost, "routes were lost in the restart:\n{changes}");
     // Without the Forwarding State bit FRR drops a session's routes, but often relearns them before the kernel sees it.
@@ -158,8 +158,8 @@ fn a_router_learns_keeps_and_loses_routes() -> Result<()> {
             "{address} did not ask the router to keep its routes: {restart}"
         );
     }
-    wait_subnets(&cluster, nodes.len())?;
-    reachable(&cluster, &Source::Outside, &cluster_ips, 8080)?;
+    wait_subnets(cluster, nodes.len())?;
+    reachable(cluster, &Source::Outside, &cluster_ips, 8080)?;
 
     // With only the subnet's route, packets may enter through another node than the pod's.
     cluster.kubectl(&[
@@ -177,27 +177,26 @@ fn a_router_learns_keeps_and_loses_routes() -> Result<()> {
         let via = probe::node_address(lab, other, *v4);
         Source::Outside.shell(lab, &format!("ip route add {address} via {via} proto bgp"))?;
     }
-    reachable(&cluster, &Source::Outside, &web.addresses, 8080)?;
+    reachable(cluster, &Source::Outside, &web.addresses, 8080)?;
 
     cluster.kubectl(&["annotate", "subnet", EXAMPLE, "ovn.kubernetes.io/bgp-"])?;
-    wait_subnets(&cluster, 0)
+    wait_subnets(cluster, 0)
 }
 
-#[test]
-fn bfd_detects_a_frozen_speaker() -> Result<()> {
-    let cluster = Cluster::open()?;
+#[apply(cluster_test)]
+fn bfd_detects_a_frozen_speaker(cluster: &Cluster) -> Result<()> {
     let nodes = cluster.nodes()?.len();
     // The hold timer cannot expire while the test waits.
-    let _peering = Peering::start(&cluster, "--enable-bfd,--bfd-min-tx=500,--holdtime=180s")?;
-    wait_sessions(&cluster, "bfd")?;
-    wait_subnets(&cluster, nodes)?;
+    let _peering = Peering::start(cluster, "--enable-bfd,--bfd-min-tx=500,--holdtime=180s")?;
+    wait_sessions(cluster, "bfd")?;
+    wait_subnets(cluster, nodes)?;
 
     let pods = cluster.wait_system(SPEAKER, nodes)?;
     let pod = api::text(&pods[0], "/metadata/name");
     let signal = |name| cluster.kubectl(&["-n", SYSTEM, "exec", pod, "--", "pkill", name, "gobgpd"]);
     signal("-STOP")?;
-    wait_subnets(&cluster, nodes - 1)?;
+    wait_subnets(cluster, nodes - 1)?;
     // This fails if GoBGP has exited, which would have closed its sessions without BFD.
     signal("-CONT")?;
-    wait_subnets(&cluster, nodes)
+    wait_subnets(cluster, nodes)
 }

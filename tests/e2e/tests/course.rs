@@ -3,6 +3,7 @@
 use anyhow::{Context, Result, ensure};
 use e2e::cluster::{Cluster, SYSTEM};
 use e2e::document;
+use e2e::{apply, cluster_test};
 use lab::progress::say;
 
 /// Restores the daemons and the default CNI configuration, even after a failed step.
@@ -40,9 +41,8 @@ impl Drop for Restore<'_> {
     }
 }
 
-#[test]
-fn the_cni_walkthrough_works_as_documented() -> Result<()> {
-    let cluster = Cluster::open()?;
+#[apply(cluster_test)]
+fn the_cni_walkthrough_works_as_documented(cluster: &Cluster) -> Result<()> {
     let family = cluster.lab.plan.family;
     if !family.v4() {
         // The page's URLs and routes are IPv4; `families` and `lab show` cover IPv6.
@@ -53,9 +53,9 @@ fn the_cni_walkthrough_works_as_documented() -> Result<()> {
     let page = std::fs::read_to_string(&page).with_context(|| format!("cannot read {}", page.display()))?;
     let steps = document::steps(&page)?;
     ensure!(steps.len() > 20, "only {} steps in the page", steps.len());
-    let _restore = Restore(&cluster);
+    let _restore = Restore(cluster);
     for step in &steps {
-        document::run(&cluster, step)?;
+        document::run(cluster, step)?;
     }
     say(format!("ran {} steps of docs/course-lab.md", steps.len()));
     Ok(())

@@ -5,6 +5,7 @@ use anyhow::{Context, Result, ensure};
 use e2e::cluster::{Cluster, PATIENCE, SYSTEM};
 use e2e::network::Made;
 use e2e::workload::Namespace;
+use e2e::{apply, cluster_test};
 use lab::progress::{Look, say, wait_for};
 use lab::run::{capture, command};
 use ovsdb::{Operation, Value};
@@ -46,12 +47,11 @@ impl Drop for Follower<'_> {
     }
 }
 
-#[test]
-fn plan_and_verify_find_nothing_after_churn_and_a_row_altered_by_hand() -> Result<()> {
-    let cluster = Cluster::open()?;
+#[apply(cluster_test)]
+fn plan_and_verify_find_nothing_after_churn_and_a_row_altered_by_hand(cluster: &Cluster) -> Result<()> {
     let nodes = cluster.nodes()?;
-    let mut made = Made::new(&cluster);
-    let namespace = Namespace::create(&cluster, "plans")?;
+    let mut made = Made::new(cluster);
+    let namespace = Namespace::create(cluster, "plans")?;
     let cidr = cluster.lab.plan.family.join("10.140.0.0/24", "fd00:10:140::/64");
     made.subnet("plans", json!({"cidrBlock": cidr, "private": true, "natOutgoing": true}))?;
     for round in 0..3 {
@@ -73,17 +73,17 @@ fn plan_and_verify_find_nothing_after_churn_and_a_row_altered_by_hand() -> Resul
             namespace.delete_pods(true)?;
         }
     }
-    wait_nothing_planned(&cluster)?;
-    let verified = weir(&cluster, "verify")?;
+    wait_nothing_planned(cluster)?;
+    let verified = weir(cluster, "verify")?;
     ensure!(verified.contains("no difference"), "{verified}");
     say(format!("after churn: {}", verified.trim()));
 
     // Make the controller a standby by giving the Lease to another holder.
     cluster.scale_controller(0)?;
-    give_lease(&cluster, "somebody-else")?;
-    let follower = Follower(&cluster);
+    give_lease(cluster, "somebody-else")?;
+    let follower = Follower(cluster);
     cluster.scale_controller(1)?;
-    wait_nothing_planned(&cluster)?;
+    wait_nothing_planned(cluster)?;
     let northbound = cluster.northbound()?;
     let ports = northbound.by_name("Logical_Switch_Port", "name");
     let row = ports.get("r2-0.plans").context("no port of r2-0")?.clone();
@@ -94,7 +94,7 @@ fn plan_and_verify_find_nothing_after_churn_and_a_row_altered_by_hand() -> Resul
             .build(),
     ])?;
     let shown = wait_for("weir plan to show the altered row", PATIENCE, || {
-        let plan = weir(&cluster, "plan")?;
+        let plan = weir(cluster, "plan")?;
         Ok(if plan.starts_with("nothing to change") { Look::NotYet(plan) } else { Look::Ready(plan) })
     })?;
     let lines: Vec<_> = shown.lines().collect();
@@ -113,8 +113,8 @@ fn plan_and_verify_find_nothing_after_churn_and_a_row_altered_by_hand() -> Resul
             Look::NotYet("altered".into())
         })
     })?;
-    wait_nothing_planned(&cluster)?;
-    let verified = weir(&cluster, "verify")?;
+    wait_nothing_planned(cluster)?;
+    let verified = weir(cluster, "verify")?;
     ensure!(verified.contains("no difference"), "{verified}");
     namespace.delete_pods(true)
 }

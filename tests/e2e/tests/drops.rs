@@ -8,14 +8,14 @@ use e2e::cluster::Cluster;
 use e2e::databases::ko;
 use e2e::servers::{PORT, blocked, eventually, policy, start};
 use e2e::workload::Namespace;
+use e2e::{apply, cluster_test};
 use lab::api;
 use lab::progress::say;
 use serde_json::{Value, json};
 
-#[test]
-fn denials_name_their_pods_and_policy() -> Result<()> {
-    let cluster = Cluster::open()?;
-    let namespace = Namespace::create(&cluster, "drops")?;
+#[apply(cluster_test)]
+fn denials_name_their_pods_and_policy(cluster: &Cluster) -> Result<()> {
+    let namespace = Namespace::create(cluster, "drops")?;
     policy(&namespace, "web", json!({}))?;
     cluster.kubectl(&[
         "-n",
@@ -28,8 +28,8 @@ fn denials_name_their_pods_and_policy() -> Result<()> {
 
     for address in &web.addresses {
         let denial = eventually("the denial to be logged", || {
-            blocked(&cluster, &client.source(), &[*address], PORT)?;
-            let lines = ko(&cluster, "drops --no-follow --since 1m -o json")?;
+            blocked(cluster, &client.source(), &[*address], PORT)?;
+            let lines = ko(cluster, "drops --no-follow --since 1m -o json")?;
             let denials = lines.lines().map(serde_json::from_str).collect::<Result<Vec<Value>, _>>()?;
             let ours = |it: &Value| {
                 it["destination"]["address"] == json!(address) && it["destination"]["pod"] == "drops/web"
@@ -43,7 +43,7 @@ fn denials_name_their_pods_and_policy() -> Result<()> {
             "{denial}"
         );
     }
-    ensure!(!ko(&cluster, "drops --no-follow --node n2")?.contains("drops/web"));
+    ensure!(!ko(cluster, "drops --no-follow --node n2")?.contains("drops/web"));
 
     // Following prints without waiting for the logs to end, and stops once its reader is gone.
     let mut follow = api::kubectl_command(&cluster.lab);
@@ -53,7 +53,7 @@ fn denials_name_their_pods_and_policy() -> Result<()> {
     let line = line.context("the output ended")?;
     say(&line);
     eventually("the command to end", || {
-        blocked(&cluster, &client.source(), &web.addresses, PORT)?;
+        blocked(cluster, &client.source(), &web.addresses, PORT)?;
         follow.try_wait()?.context("it still runs")
     })?;
     ensure!(line.ends_with("NetworkPolicy drops/web, ingress"), "{line}");

@@ -7,6 +7,7 @@ use e2e::cluster::Cluster;
 use e2e::flow::netns;
 use e2e::network::{outside_address, reaches, wait_seen_as};
 use e2e::servers::eventually;
+use e2e::{apply, cluster_test};
 use lab::checks::example::{self, ready_pod};
 use lab::checks::probe::PodView;
 
@@ -20,12 +21,11 @@ const EXAMPLES: [(&str, Check); 5] = [
     ("qos.yaml", qos),
 ];
 
-#[test]
-fn examples_work_as_documented() -> Result<()> {
-    let cluster = Cluster::open()?;
+#[apply(cluster_test)]
+fn examples_work_as_documented(cluster: &Cluster) -> Result<()> {
     let mut failures = Vec::new();
     for (file, check) in EXAMPLES {
-        let checked = example::apply(&cluster.lab, file).and_then(|()| check(&cluster));
+        let checked = example::apply(&cluster.lab, file).and_then(|()| check(cluster));
         let deleted = example::delete(&cluster.lab, file);
         failures.extend(checked.and(deleted).err().map(|error| format!("examples/{file}: {error:#}")));
     }

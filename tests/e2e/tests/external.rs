@@ -10,6 +10,7 @@ use e2e::cluster::{Cluster, PATIENCE};
 use e2e::flow::{Flow, Loss};
 use e2e::network::{Made, shell_pod, view, views, wait_condition};
 use e2e::workload::Namespace;
+use e2e::{apply, cluster_test};
 use lab::checks::probe::{PodView, Source, outside};
 use lab::plan::{HOST_OUTSIDE, Net};
 use lab::progress::{Look, say, wait_for};
@@ -187,26 +188,25 @@ fn check_load_balancer_flows(cluster: &Cluster, nodes: &[Node], namespace: &Name
     Ok(())
 }
 
-#[test]
-fn vpc_egress_uses_the_nodes_that_answer_bfd() -> Result<()> {
-    let cluster = Cluster::open()?;
+#[apply(cluster_test)]
+fn vpc_egress_uses_the_nodes_that_answer_bfd(cluster: &Cluster) -> Result<()> {
     let nodes = cluster.nodes()?;
-    let restored = Restored { cluster: &cluster, nodes: nodes.clone() };
-    let namespace = Namespace::create(&cluster, "e2e-external")?;
-    let made = build(&cluster, &nodes, &namespace)?;
+    let restored = Restored { cluster, nodes: nodes.clone() };
+    let namespace = Namespace::create(cluster, "e2e-external")?;
+    let made = build(cluster, &nodes, &namespace)?;
     namespace.wait_ready(nodes.len(), PATIENCE)?;
     let pods = views(&namespace)?;
 
     // Every node has an external port, and the router has a BFD session with each.
-    let port = wait_eip(&cluster, &format!("{VPC}-{WAN}"))?;
+    let port = wait_eip(cluster, &format!("{VPC}-{WAN}"))?;
     let mut up = BTreeMap::new();
     for node in &nodes {
-        let addresses = wait_eip(&cluster, &node.name)?;
+        let addresses = wait_eip(cluster, &node.name)?;
         up.extend(addresses.into_iter().map(|address| (address, "up".to_owned())));
     }
-    say(format!("all sessions are up after {:?}", wait_sessions(&cluster, &up)?));
-    wait_condition(&cluster, "vpcs", VPC, "Ready", "True")?;
-    check_load_balancer_flows(&cluster, &nodes, &namespace)?;
+    say(format!("all sessions are up after {:?}", wait_sessions(cluster, &up)?));
+    wait_condition(cluster, "vpcs", VPC, "Ready", "True")?;
+    check_load_balancer_flows(cluster, &nodes, &namespace)?;
 
     // Add return routes on the outside host.
     for (block, via) in cluster.lab.plan.family.select(BLOCKS[0], BLOCKS[1]).iter().zip(&port) {
@@ -230,32 +230,32 @@ fn vpc_egress_uses_the_nodes_that_answer_bfd() -> Result<()> {
             );
         }
     }
-    let quiet = flows(&cluster, &pods, &world)?;
+    let quiet = flows(cluster, &pods, &world)?;
     std::thread::sleep(Duration::from_secs(5));
     within(&end(quiet, "nothing happens")?, Duration::from_millis(200))?;
 
     // Cut and restore each node's link in turn: one hosts the router port, the other is only a next hop.
     for cut in &nodes {
         let mut left = up.clone();
-        for address in wait_eip(&cluster, &cut.name)? {
+        for address in wait_eip(cluster, &cut.name)? {
             left.insert(address, "down".to_owned());
         }
-        let running = flows(&cluster, &pods, &world)?;
+        let running = flows(cluster, &pods, &world)?;
         std::thread::sleep(Duration::from_secs(2));
         netns::cut(&cluster.lab.plan, &cut.member(), &[Net::Physical])?;
         say(format!(
             "{} is disconnected; only its sessions are down after {:?}",
             cut.name,
-            wait_sessions(&cluster, &left)?
+            wait_sessions(cluster, &left)?
         ));
         within(&end(running, "a node is cut")?, CUT)?;
-        let running = flows(&cluster, &pods, &world)?;
+        let running = flows(cluster, &pods, &world)?;
         std::thread::sleep(Duration::from_secs(2));
         within(&end(running, "by the other node")?, Duration::from_millis(200))?;
-        let running = flows(&cluster, &pods, &world)?;
+        let running = flows(cluster, &pods, &world)?;
         std::thread::sleep(Duration::from_secs(1));
         netns::heal(&cluster.lab.plan, &cut.member(), &[Net::Physical])?;
-        say(format!("{} is back; its sessions are up after {:?}", cut.name, wait_sessions(&cluster, &up)?));
+        say(format!("{} is back; its sessions are up after {:?}", cut.name, wait_sessions(cluster, &up)?));
         within(&end(running, "a node is back")?, Duration::from_secs(2))?;
     }
 

@@ -1,10 +1,10 @@
-//! Basic connectivity in each of the cluster's IP families. `make conformance` runs it on IPv4, IPv6 and dual
-//! stack.
+//! Basic connectivity in each of the cluster's IP families.
 
 use anyhow::{Context, Result, ensure};
 use e2e::cluster::{Cluster, PATIENCE};
 use e2e::network::{reaches, shell_pod, view, views};
 use e2e::workload::Namespace;
+use e2e::{apply, cluster_test};
 use lab::api;
 use lab::checks::probe::{self, Source};
 use lab::outside;
@@ -15,11 +15,10 @@ fn family(v4: bool) -> &'static str {
     if v4 { "IPv4" } else { "IPv6" }
 }
 
-#[test]
-fn pods_reach_pods_gateways_nodes_the_world_and_names() -> Result<()> {
-    let cluster = Cluster::open()?;
+#[apply(cluster_test)]
+fn pods_reach_pods_gateways_nodes_the_world_and_names(cluster: &Cluster) -> Result<()> {
     let nodes = cluster.nodes()?;
-    let namespace = Namespace::create(&cluster, "families")?;
+    let namespace = Namespace::create(cluster, "families")?;
     let mut pods = Vec::new();
     for (name, node) in [("a", 0), ("b", 0), ("c", 1)] {
         let mut pod = shell_pod(&namespace, name, &nodes[node].name, &json!({}));
@@ -54,7 +53,7 @@ fn pods_reach_pods_gateways_nodes_the_world_and_names() -> Result<()> {
     let mut asked = 0;
     let mut ask = |from: &Source, to: std::net::IpAddr, what: String| -> Result<()> {
         asked += 1;
-        if !reaches(&cluster, from, to)? {
+        if !reaches(cluster, from, to)? {
             wrong.push(format!("{what} ({to})"));
         }
         Ok(())

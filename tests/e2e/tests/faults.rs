@@ -5,11 +5,12 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use e2e::cluster::{Cluster, PATIENCE, SYSTEM};
 use e2e::flow::Flow;
+use e2e::loss::{controller_elsewhere, while_cut};
 use e2e::network::{two_pods, views};
 use e2e::servers::eventually;
 use e2e::workload::Namespace;
+use e2e::{apply, cluster_test};
 use lab::api;
-use lab::netns;
 use lab::plan::Net;
 use lab::progress::{Look, say, wait_for};
 use ovsdb::{Operation, Value};
@@ -23,30 +24,34 @@ fn port_exists(cluster: &Cluster, name: &str) -> Result<bool> {
     Ok(cluster.northbound()?.by_name("Logical_Switch_Port", "name").contains_key(name))
 }
 
-#[test]
-fn deletions_missed_in_a_silent_minute_are_delivered() -> Result<()> {
-    let cluster = Cluster::open()?;
+#[apply(cluster_test)]
+fn deletions_missed_in_a_silent_minute_are_delivered(cluster: &Cluster) -> Result<()> {
     let nodes = cluster.nodes()?;
-    let namespace = Namespace::create(&cluster, "darkness")?;
+    controller_elsewhere(cluster, &nodes[1])?;
+    let namespace = Namespace::create(cluster, "darkness")?;
     namespace.apply(&[namespace.pod("victim", &nodes[1].name), namespace.pod("other", &nodes[1].name)])?;
     namespace.wait_ready(2, PATIENCE)?;
 
     // Cut the node with the controller and the databases off from the API server, without RSTs.
-    netns::cut(&cluster.lab.plan, &nodes[0].member(), &[Net::Management])?;
-    let cut = Instant::now();
-    let during =
-        cluster.kubectl(&["-n", &namespace.name, "delete", "pod", "victim", "--grace-period=0", "--force"]);
-    let before = cluster.northbound().map(|nb| nb.by_name("Logical_Switch_Port", "name").len());
-    while cut.elapsed() < PARTITION {
-        std::thread::sleep(Duration::from_secs(1));
-    }
-    let after = cluster.northbound().map(|nb| nb.by_name("Logical_Switch_Port", "name").len());
-    netns::heal(&cluster.lab.plan, &nodes[0].member(), &[Net::Management])?;
+    while_cut(cluster, &nodes[0], &[Net::Management], || {
+        cluster.kubectl(&[
+            "-n",
+            &namespace.name,
+            "delete",
+            "pod",
+            "victim",
+            "--grace-period=0",
+            "--force",
+        ])?;
+        let ports = || cluster.northbound().map(|nb| nb.by_name("Logical_Switch_Port", "name").len());
+        let before = ports()?;
+        std::thread::sleep(PARTITION);
+        ensure!(before == ports()?, "a controller without the API server wrote to the database");
+        Ok(())
+    })?;
     let healed = Instant::now();
-    during?;
-    ensure!(before? == after?, "a controller without the API server wrote to the database");
     wait_for("the port of the pod deleted meanwhile to be gone", RECOVERY, || {
-        Ok(if port_exists(&cluster, "victim.darkness")? {
+        Ok(if port_exists(cluster, "victim.darkness")? {
             Look::NotYet("still there".into())
         } else {
             Look::Ready(())
@@ -57,11 +62,10 @@ fn deletions_missed_in_a_silent_minute_are_delivered() -> Result<()> {
     namespace.delete_pods(true)
 }
 
-#[test]
-fn a_silent_database_connection_is_noticed() -> Result<()> {
-    let cluster = Cluster::open()?;
+#[apply(cluster_test)]
+fn a_silent_database_connection_is_noticed(cluster: &Cluster) -> Result<()> {
     let nodes = cluster.nodes()?;
-    let namespace = Namespace::create(&cluster, "silence")?;
+    let namespace = Namespace::create(cluster, "silence")?;
     namespace.apply(&[namespace.pod("p", &nodes[1].name)])?;
     namespace.wait_ready(1, PATIENCE)?;
     let port = 6641;
@@ -97,7 +101,7 @@ fn a_silent_database_connection_is_noticed() -> Result<()> {
     let healed = Instant::now();
     altered?;
     wait_for("the row deleted meanwhile to be back", RECOVERY, || {
-        Ok(if port_exists(&cluster, "p.silence")? {
+        Ok(if port_exists(cluster, "p.silence")? {
             Look::Ready(())
         } else {
             Look::NotYet("still gone".into())
@@ -116,14 +120,13 @@ fn leader(cluster: &Cluster) -> Result<String> {
     Ok(api::text(&lease, "/spec/holderIdentity").to_owned())
 }
 
-#[test]
-fn a_leader_that_slept_through_a_hand_over_writes_nothing() -> Result<()> {
-    let cluster = Cluster::open()?;
+#[apply(cluster_test)]
+fn a_leader_that_slept_through_a_hand_over_writes_nothing(cluster: &Cluster) -> Result<()> {
     let nodes = cluster.nodes()?;
-    let namespace = Namespace::create(&cluster, "sleeper")?;
+    let namespace = Namespace::create(cluster, "sleeper")?;
     cluster.kubectl(&["label", "node", "--all", "kube-ovn/role=master", "--overwrite"])?;
     cluster.scale_controller(2)?;
-    let old = leader(&cluster)?;
+    let old = leader(cluster)?;
     let pods = cluster.system_pods("kube-ovn-controller")?;
     let sleeper = pods
         .iter()
@@ -139,7 +142,7 @@ fn a_leader_that_slept_through_a_hand_over_writes_nothing() -> Result<()> {
     let handed_over = (|| {
         cluster.kubectl(&["-n", &namespace.name, "delete", "pod", "first", "--grace-period=0", "--force"])?;
         wait_for("another leader", PATIENCE, || {
-            let now = leader(&cluster)?;
+            let now = leader(cluster)?;
             Ok(if now == old || now.is_empty() { Look::NotYet(now) } else { Look::Ready(()) })
         })?;
         // The new leader serves new pods and deletes the old pod's port.
@@ -151,7 +154,7 @@ fn a_leader_that_slept_through_a_hand_over_writes_nothing() -> Result<()> {
         let global = northbound.replica.table("NB_Global").and_then(|table| table.rows().next().cloned());
         Ok(global.and_then(|row| row.map_get("external_ids", "weir-epoch").map(str::to_owned)))
     };
-    let epoch = token(&cluster);
+    let epoch = token(cluster);
     cluster.sh(&on, "pkill -CONT -x kube-ovn-contro || pkill -CONT -f '^/kube-ovn/kube-ovn-controller'")?;
     handed_over?;
     // The old leader resumes, finds that it lost the Lease, and restarts.
@@ -165,9 +168,9 @@ fn a_leader_that_slept_through_a_hand_over_writes_nothing() -> Result<()> {
         let ready = woken.is_some_and(|pod| api::condition(pod, "Ready") == "True");
         Ok(if restarts > before && ready { Look::Ready(()) } else { Look::NotYet(format!("{restarts:?}")) })
     })?;
-    ensure!(token(&cluster)? == epoch?, "the old leader took the epoch back");
-    ensure!(!port_exists(&cluster, "first.sleeper")?, "the old leader brought its port back");
-    ensure!(port_exists(&cluster, "second.sleeper")?, "the new leader's port is gone");
+    ensure!(token(cluster)? == epoch?, "the old leader took the epoch back");
+    ensure!(!port_exists(cluster, "first.sleeper")?, "the old leader brought its port back");
+    ensure!(port_exists(cluster, "second.sleeper")?, "the new leader's port is gone");
     namespace.delete_pods(true)?;
     cluster.scale_controller(1)?;
     for node in &nodes[1..] {
@@ -176,24 +179,23 @@ fn a_leader_that_slept_through_a_hand_over_writes_nothing() -> Result<()> {
     Ok(())
 }
 
-#[test]
-fn a_crash_of_ovn_controller_costs_no_packet_and_no_container() -> Result<()> {
-    only_ovn_controller_restarts("crash", "KILL")
+#[apply(cluster_test)]
+fn a_crash_of_ovn_controller_costs_no_packet_and_no_container(cluster: &Cluster) -> Result<()> {
+    only_ovn_controller_restarts(cluster, "crash", "KILL")
 }
 
-#[test]
-fn a_hung_ovn_controller_costs_no_packet_and_no_container() -> Result<()> {
-    only_ovn_controller_restarts("hang", "STOP")
+#[apply(cluster_test)]
+fn a_hung_ovn_controller_costs_no_packet_and_no_container(cluster: &Cluster) -> Result<()> {
+    only_ovn_controller_restarts(cluster, "hang", "STOP")
 }
 
-fn only_ovn_controller_restarts(namespace: &str, signal: &str) -> Result<()> {
-    let cluster = Cluster::open()?;
-    let namespace = two_pods(&cluster, namespace)?;
+fn only_ovn_controller_restarts(cluster: &Cluster, namespace: &str, signal: &str) -> Result<()> {
+    let namespace = two_pods(cluster, namespace)?;
     let (pods, node) = (views(&namespace)?, cluster.lab.node("n2")?);
     let process = |name| cluster.process(&node, name);
     let (switch, restarts) = (process("ovs-vswitchd")?, cluster.restarts()?);
     let crashed = process("ovn-controller")?.context("no ovn-controller")?;
-    let flow = Flow::start(&cluster, &pods[0], pods[1].addresses[0])?;
+    let flow = Flow::start(cluster, &pods[0], pods[1].addresses[0])?;
     cluster.sh(&node, &format!("kill -{signal} {crashed}"))?;
     eventually("another ovn-controller", || {
         process("ovn-controller")?.filter(|pid| *pid != crashed).context("none")

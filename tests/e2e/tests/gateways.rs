@@ -5,14 +5,15 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use e2e::cluster::{Cluster, PATIENCE};
 use e2e::flow::{Flow, Loss};
-use e2e::loss::{bring_back, controller_elsewhere, ensure_ready, wait_not_ready};
+use e2e::loss::{bring_back, controller_elsewhere, ensure_ready, wait_not_ready, while_cut};
 use e2e::network::{Made, outside_address, reaches, shell_pod, views, wait_seen_as};
 use e2e::workload::Namespace;
+use e2e::{apply, cluster_test};
 use lab::checks::probe::{self, PodView};
+use lab::node;
 use lab::plan::Net;
 use lab::progress::{Look, say, wait_for};
 use lab::state::Node;
-use lab::{netns, node};
 use serde_json::{Value, json};
 
 const SUBNET: &str = "turning";
@@ -92,15 +93,14 @@ fn wait_exits(cluster: &Cluster, pods: &[PodView], through: &dyn Fn(&PodView) ->
     Ok(())
 }
 
-#[test]
-fn type_and_node_of_a_gateway_change_under_traffic() -> Result<()> {
-    let cluster = Cluster::open()?;
+#[apply(cluster_test)]
+fn type_and_node_of_a_gateway_change_under_traffic(cluster: &Cluster) -> Result<()> {
     let nodes = cluster.nodes()?;
-    let mut made = Made::new(&cluster);
-    let namespace = pods(&cluster, &mut made, json!({"gatewayType": "distributed"}), &[1, 1])?;
+    let mut made = Made::new(cluster);
+    let namespace = pods(cluster, &mut made, json!({"gatewayType": "distributed"}), &[1, 1])?;
     let views = views(&namespace)?;
     let own = |pod: &PodView| cluster.lab.node(&pod.node);
-    wait_exits(&cluster, &views, &own)?;
+    wait_exits(cluster, &views, &own)?;
     let mut wrong = Vec::new();
     let steps = [
         (
@@ -113,13 +113,13 @@ fn type_and_node_of_a_gateway_change_under_traffic() -> Result<()> {
         ("centralized to distributed", json!({"gatewayType": "distributed", "gatewayNode": ""}), None),
     ];
     for (what, change, through) in steps {
-        let flows = to_the_world(&cluster, &views)?;
-        patch(&cluster, change)?;
+        let flows = to_the_world(cluster, &views)?;
+        patch(cluster, change)?;
         let exit = |pod: &PodView| match through {
             Some(number) => Ok(nodes[number].clone()),
             None => own(pod),
         };
-        wait_exits(&cluster, &views, &exit)?;
+        wait_exits(cluster, &views, &exit)?;
         std::thread::sleep(Duration::from_secs(1));
         if let Err(error) = planned(&end(flows, what)?, what) {
             wrong.push(error.to_string());
@@ -154,24 +154,23 @@ fn through(cluster: &Cluster, pod: &PodView, node: &Node) -> Result<bool> {
     Ok(known.contains(&format!("dst={own} ")))
 }
 
-#[test]
-fn ecmp_gateways_survive_member_removal_and_failure() -> Result<()> {
-    let cluster = Cluster::open()?;
+#[apply(cluster_test)]
+fn ecmp_gateways_survive_member_removal_and_failure(cluster: &Cluster) -> Result<()> {
     let nodes = cluster.nodes()?;
     let (first, second) = (nodes[0].clone(), nodes[1].clone());
-    controller_elsewhere(&cluster, &second)?;
-    let mut made = Made::new(&cluster);
+    controller_elsewhere(cluster, &second)?;
+    let mut made = Made::new(cluster);
     let both = format!("{},{}", first.name, second.name);
     let spec = json!({"gatewayType": "centralized", "gatewayNode": both, "enableEcmp": true});
     // ECMP hashes addresses, so several pods are needed to use each path.
-    let namespace = pods(&cluster, &mut made, spec, &[10])?;
+    let namespace = pods(cluster, &mut made, spec, &[10])?;
     let all = views(&namespace)?;
-    wait_members(&cluster, 2)?;
+    wait_members(cluster, 2)?;
     cluster.settle_flows()?;
     let (near, far): (Vec<_>, Vec<_>) = {
         let mut ways = Vec::new();
         for pod in &all {
-            ways.push((pod.clone(), through(&cluster, pod, &second)?));
+            ways.push((pod.clone(), through(cluster, pod, &second)?));
         }
         ways.into_iter().partition(|(_, far)| !far)
     };
@@ -180,32 +179,32 @@ fn ecmp_gateways_survive_member_removal_and_failure() -> Result<()> {
     // A flow from every pod would overload the machine.
     let staying: Vec<PodView> =
         near.into_iter().take(2).chain(far.into_iter().take(2)).map(|(pod, _)| pod).collect();
-    let flows = to_the_world(&cluster, &staying)?;
-    patch(&cluster, json!({"gatewayNode": first.name}))?;
-    wait_members(&cluster, 1)?;
+    let flows = to_the_world(cluster, &staying)?;
+    patch(cluster, json!({"gatewayNode": first.name}))?;
+    wait_members(cluster, 1)?;
     cluster.settle_flows()?;
     std::thread::sleep(Duration::from_secs(1));
     planned(&end(flows, "a member leaves")?, "a member that leaves")?;
-    let flows = to_the_world(&cluster, &staying)?;
-    patch(&cluster, json!({"gatewayNode": both}))?;
-    wait_members(&cluster, 2)?;
+    let flows = to_the_world(cluster, &staying)?;
+    patch(cluster, json!({"gatewayNode": both}))?;
+    wait_members(cluster, 2)?;
     cluster.settle_flows()?;
     std::thread::sleep(Duration::from_secs(1));
     planned(&end(flows, "a member joins")?, "a member that joins")?;
 
-    let flows = to_the_world(&cluster, &staying)?;
+    let flows = to_the_world(cluster, &staying)?;
     let killed = Instant::now();
     node::stop(&cluster.lab, &second, true)?;
     let left = (|| -> Result<Duration> {
-        wait_members(&cluster, 1)?;
+        wait_members(cluster, 1)?;
         let after = killed.elapsed();
         std::thread::sleep(Duration::from_secs(3));
         Ok(after)
     })();
     let losses = end(flows, "a member's node dies");
     // Wait for NotReady, so that its return is a change.
-    let dead = wait_not_ready(&cluster, &second);
-    bring_back(&cluster, &second)?;
+    let dead = wait_not_ready(cluster, &second);
+    bring_back(cluster, &second)?;
     let (after, losses) = (left?, losses?);
     dead?;
     say(format!("removed {:.1} s after its node died", after.as_secs_f64()));
@@ -213,36 +212,33 @@ fn ecmp_gateways_survive_member_removal_and_failure() -> Result<()> {
     say(format!("{} of {} paths used it", cut.len(), losses.len()));
     let longest = cut.iter().map(|loss| loss.outage).max().context("no path used the dead node")?;
     ensure!(longest <= PROBED, "{longest:?} without an answer");
-    wait_members(&cluster, 2)?;
+    wait_members(cluster, 2)?;
     for pod in &staying {
-        for v4 in families(&cluster) {
+        for v4 in families(cluster) {
             let target = probe::node_address(&cluster.lab, &second, v4);
-            ensure!(reaches(&cluster, &pod.source(), target)?, "{} does not reach {target}", pod.name);
+            ensure!(reaches(cluster, &pod.source(), target)?, "{} does not reach {target}", pod.name);
         }
     }
     namespace.delete_pods(true)
 }
 
-#[test]
-fn a_standby_fails_over_when_the_leader_is_lost_with_the_gateway() -> Result<()> {
-    let cluster = Cluster::open()?;
+#[apply(cluster_test)]
+fn a_standby_fails_over_when_the_leader_is_lost_with_the_gateway(cluster: &Cluster) -> Result<()> {
     let nodes = cluster.nodes()?;
     let (first, second) = (&nodes[0], &nodes[1]);
-    controller_elsewhere(&cluster, first)?;
+    controller_elsewhere(cluster, first)?;
     cluster.scale_controller(2)?;
-    let checked = (|| -> Result<()> {
-        let mut made = Made::new(&cluster);
-        let both = format!("{},{}", second.name, first.name);
-        let spec = json!({"gatewayType": "centralized", "gatewayNode": both});
-        let namespace = pods(&cluster, &mut made, spec, &[1])?;
-        let views = views(&namespace)?;
-        wait_exits(&cluster, &views, &|_| Ok(second.clone()))?;
-        let flows = to_the_world(&cluster, &views)?;
-        netns::cut(&cluster.lab.plan, &second.member(), &Net::ALL)?;
-        let moved = wait_exits(&cluster, &views, &|_| Ok(first.clone()))
-            .and_then(|()| ensure_ready(&cluster, second));
-        netns::heal(&cluster.lab.plan, &second.member(), &Net::ALL)?;
-        moved.and(end(flows, "the leader is cut off with the gateway").map(drop))
-    })();
-    checked.and(cluster.scale_controller(1))
+    let mut made = Made::new(cluster);
+    let both = format!("{},{}", second.name, first.name);
+    let spec = json!({"gatewayType": "centralized", "gatewayNode": both});
+    let namespace = pods(cluster, &mut made, spec, &[1])?;
+    let views = views(&namespace)?;
+    wait_exits(cluster, &views, &|_| Ok(second.clone()))?;
+    let flows = to_the_world(cluster, &views)?;
+    while_cut(cluster, second, &Net::ALL, || {
+        wait_exits(cluster, &views, &|_| Ok(first.clone()))?;
+        ensure_ready(cluster, second)
+    })?;
+    end(flows, "the leader is cut off with the gateway")?;
+    cluster.scale_controller(1)
 }

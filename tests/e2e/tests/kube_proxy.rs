@@ -7,6 +7,7 @@ use e2e::cluster::Cluster;
 use e2e::network::{outside_address, two_pods, views};
 use e2e::servers::eventually;
 use e2e::settings::{Changed, set_argument};
+use e2e::{apply, cluster_test};
 use lab::checks::example::{self, ready_pod};
 use lab::checks::probe::{self, Source};
 use lab::kube_proxy::{self, Mode};
@@ -14,19 +15,17 @@ use lab::kube_proxy::{self, Mode};
 const EXAMPLE: &str = "node-port.yaml";
 const NAMESPACE: &str = "example-node-port";
 
-#[test]
-fn the_replacement_serves_nodes_and_external_clients() -> Result<()> {
-    let cluster = Cluster::open()?;
+#[apply(cluster_test)]
+fn the_replacement_serves_nodes_and_external_clients(cluster: &Cluster) -> Result<()> {
     let daemons = ("daemonset", "kube-ovn-cni");
     let _replaced =
-        Changed::arguments(&cluster, daemons, |list| set_argument(list, "kube-proxy-replacement", "true"))?;
-    check_with(&cluster, Mode::None)
+        Changed::arguments(cluster, daemons, |list| set_argument(list, "kube-proxy-replacement", "true"))?;
+    check_with(cluster, Mode::None)
 }
 
-#[test]
-fn kube_proxy_works_in_both_modes() -> Result<()> {
-    let cluster = Cluster::open()?;
-    [Mode::Nftables, Mode::Iptables].into_iter().try_for_each(|mode| check_with(&cluster, mode))
+#[apply(cluster_test)]
+fn kube_proxy_works_in_both_modes(cluster: &Cluster) -> Result<()> {
+    [Mode::Nftables, Mode::Iptables].into_iter().try_for_each(|mode| check_with(cluster, mode))
 }
 
 fn check_with(cluster: &Cluster, mode: Mode) -> Result<()> {

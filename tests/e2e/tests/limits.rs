@@ -5,6 +5,7 @@ use anyhow::{Context, Result, ensure};
 use e2e::cluster::{Cluster, PATIENCE};
 use e2e::flow::netns;
 use e2e::network::{two_pods, views};
+use e2e::{apply, cluster_test};
 use lab::progress::{Look, say, wait_for};
 use lab::state::Node;
 use serde_json::Value;
@@ -38,14 +39,13 @@ fn mbits(client: &Inside<'_>, server: &Inside<'_>, to: std::net::IpAddr) -> Resu
     Ok(bits.with_context(|| format!("no rate in {report}"))? / 1e6)
 }
 
-#[test]
-fn rate_limits_hold_within_ten_percent() -> Result<()> {
-    let cluster = Cluster::open()?;
+#[apply(cluster_test)]
+fn rate_limits_hold_within_ten_percent(cluster: &Cluster) -> Result<()> {
     let nodes = cluster.nodes()?;
-    let namespace = two_pods(&cluster, "limits")?;
+    let namespace = two_pods(cluster, "limits")?;
     let pods = views(&namespace)?;
     let inside = |n: usize| {
-        netns(&cluster, &nodes[n], &pods[n]).map(|netns| Inside { cluster: &cluster, node: &nodes[n], netns })
+        netns(cluster, &nodes[n], &pods[n]).map(|netns| Inside { cluster, node: &nodes[n], netns })
     };
     let (limited, free) = (inside(0)?, inside(1)?);
     for (ingress, egress) in [(20.0, 10.0), (8.0, 30.0)] {

@@ -9,6 +9,7 @@ use e2e::cluster::{Cluster, PATIENCE};
 use e2e::machines::{KubeVirt, Machine};
 use e2e::network::{reaches, shell_pod, view, views};
 use e2e::workload::Namespace;
+use e2e::{apply, cluster_test};
 use lab::api;
 use lab::progress::{Look, say, wait_for};
 use serde_json::{Value, json};
@@ -56,16 +57,15 @@ fn serves(
     Ok(())
 }
 
-#[test]
-fn a_vm_keeps_its_addresses_until_it_is_deleted() -> Result<()> {
-    let cluster = Cluster::open()?;
+#[apply(cluster_test)]
+fn a_vm_keeps_its_addresses_until_it_is_deleted(cluster: &Cluster) -> Result<()> {
     let nodes = cluster.nodes()?;
-    let namespace = Namespace::create(&cluster, "machines")?;
+    let namespace = Namespace::create(cluster, "machines")?;
     let restarts = cluster.restarts()?;
     namespace.apply(&[shell_pod(&namespace, "asker", &nodes[0].name, &json!({}))])?;
     namespace.wait_ready(1, PATIENCE)?;
-    let _kubevirt = KubeVirt::install(&cluster)?;
-    let machine = Machine::create(&cluster, &namespace, "guest")?;
+    let _kubevirt = KubeVirt::install(cluster)?;
+    let machine = Machine::create(cluster, &namespace, "guest")?;
     machine.start()?;
     // The controller must discover the new kinds by itself.
     for kind in ["virtualmachines", "virtualmachineinstances"] {
@@ -77,38 +77,38 @@ fn a_vm_keeps_its_addresses_until_it_is_deleted() -> Result<()> {
         })?;
     }
     machine.launch("virt-launcher-guest-a", &nodes[0].name, &json!({}))?;
-    serves(&cluster, &namespace, "virt-launcher-guest-a", &BTreeSet::new())?;
-    let first = given(&cluster, "virt-launcher-guest-a")?;
+    serves(cluster, &namespace, "virt-launcher-guest-a", &BTreeSet::new())?;
+    let first = given(cluster, "virt-launcher-guest-a")?;
     let addresses: BTreeSet<IpAddr> =
         first.0.split(',').map(|ip| ip.parse().context("an address")).collect::<Result<_>>()?;
-    ensure!(there(&cluster)? == (true, true), "no IP object and port under the VM's name: {PORT}");
+    ensure!(there(cluster)? == (true, true), "no IP object and port under the VM's name: {PORT}");
 
     // Its pod is recreated on another node.
     machine.end("virt-launcher-guest-a")?;
     wait_pods_gone(&namespace, "virt-launcher-guest-a")?;
     machine.launch("virt-launcher-guest-b", &nodes[1].name, &json!({}))?;
-    serves(&cluster, &namespace, "virt-launcher-guest-b", &addresses)?;
-    ensure!(given(&cluster, "virt-launcher-guest-b")? == first, "the MAC address changed");
+    serves(cluster, &namespace, "virt-launcher-guest-b", &addresses)?;
+    ensure!(given(cluster, "virt-launcher-guest-b")? == first, "the MAC address changed");
 
     // While it is stopped, other pods do not get its address.
     machine.stop()?;
     wait_pods_gone(&namespace, "virt-launcher-guest-b")?;
     std::thread::sleep(Duration::from_secs(5));
-    ensure!(there(&cluster)? == (true, true), "a stopped VM lost its address");
+    ensure!(there(cluster)? == (true, true), "a stopped VM lost its address");
     machine.start()?;
     machine.launch("virt-launcher-guest-c", &nodes[0].name, &json!({}))?;
-    serves(&cluster, &namespace, "virt-launcher-guest-c", &addresses)?;
+    serves(cluster, &namespace, "virt-launcher-guest-c", &addresses)?;
 
     // Once it is deleted, its address is available.
     machine.delete_machine()?;
     wait_pods_gone(&namespace, "virt-launcher-guest-c")?;
     wait_for("the machine's address to be free", PATIENCE, || {
-        let left = there(&cluster)?;
+        let left = there(cluster)?;
         Ok(if left == (false, false) { Look::Ready(()) } else { Look::NotYet(format!("{left:?}")) })
     })?;
     let annotations = json!({"ovn.kubernetes.io/ip_address": first.0});
     namespace.apply(&[shell_pod(&namespace, "heir", &nodes[1].name, &annotations)])?;
-    serves(&cluster, &namespace, "heir", &addresses)?;
+    serves(cluster, &namespace, "heir", &addresses)?;
     ensure!(cluster.restarts()? == restarts, "a Weir pod restarted");
     say(format!("the VM kept {} across three pods and then released it", first.0));
     namespace.delete_pods(true)

@@ -15,6 +15,7 @@ mod examples;
 mod external;
 mod families;
 mod faults;
+mod fixture;
 mod gateways;
 mod isolation;
 mod kube_proxy;

@@ -9,6 +9,7 @@ use anyhow::{Context, Result, ensure};
 use e2e::cluster::{Cluster, PATIENCE, SYSTEM};
 use e2e::debian;
 use e2e::network::two_pods;
+use e2e::{apply, cluster_test};
 use lab::install::{self, Options};
 use lab::progress::{Look, wait_for};
 use lab::run::{capture, check, command};
@@ -29,9 +30,8 @@ impl Drop for Running<'_> {
     }
 }
 
-#[test]
-fn prometheus_has_data_for_the_dashboard_and_the_alerts() -> Result<()> {
-    let cluster = Cluster::open()?;
+#[apply(cluster_test)]
+fn prometheus_has_data_for_the_dashboard_and_the_alerts(cluster: &Cluster) -> Result<()> {
     let (lab, programs) =
         (&cluster.lab, debian::unpack("prometheus", &[], "usr/bin/promtool")?.join("usr/bin"));
     let program = |name: &str| programs.join(name).display().to_string();
@@ -40,11 +40,11 @@ fn prometheus_has_data_for_the_dashboard_and_the_alerts() -> Result<()> {
             .arg(workspace_folder().join("tests/e2e/tests/alerts.test.yaml")),
     )?;
 
-    let mut running = Running(&cluster, None);
+    let mut running = Running(cluster, None);
     install::install(lab, &Options { set: vec!["monitoring.enabled=true".into()], ..Options::default() })?;
     cluster.wait_system("kube-ovn-pinger", cluster.nodes()?.len())?;
     cluster.wait_system("kube-ovn-monitor", 1)?;
-    let _pods = two_pods(&cluster, "observed")?;
+    let _pods = two_pods(cluster, "observed")?;
 
     // The lab has no Prometheus Operator, so this does its work on the rendered objects.
     let (chart, values) =

@@ -8,6 +8,7 @@ use e2e::flow::netns;
 use e2e::network::{shell_pod, two_pods, views};
 use e2e::settings::{Changed, set_argument};
 use e2e::workload::Namespace;
+use e2e::{apply, cluster_test};
 use lab::api;
 use lab::checks::probe::PodView;
 use lab::plan::{HOST_NODES, Net};
@@ -181,9 +182,8 @@ impl Drop for Addresses<'_> {
     }
 }
 
-#[test]
-fn the_mtu_fits_each_encapsulation_and_family() -> Result<()> {
-    let cluster = Cluster::open()?;
+#[apply(cluster_test)]
+fn the_mtu_fits_each_encapsulation_and_family(cluster: &Cluster) -> Result<()> {
     let plan = cluster.lab.plan.clone();
     for kind in ["geneve", "vxlan"] {
         // Geneve is what the lab was installed with.
@@ -192,17 +192,17 @@ fn the_mtu_fits_each_encapsulation_and_family() -> Result<()> {
         } else {
             let set = |arguments: &mut Vec<String>| set_argument(arguments, "network-type", kind);
             Some((
-                Changed::arguments(&cluster, CONTROLLER, set)?,
-                Changed::arguments(&cluster, AGENTS, set)?,
-                Encapsulation::set(&cluster, kind)?,
+                Changed::arguments(cluster, CONTROLLER, set)?,
+                Changed::arguments(cluster, AGENTS, set)?,
+                Encapsulation::set(cluster, kind)?,
             ))
         };
         let v4 = plan.family.v4();
-        exact(&cluster, &format!("{kind} over IPv{}", if v4 { 4 } else { 6 }), NIC - overhead(kind, v4))?;
+        exact(cluster, &format!("{kind} over IPv{}", if v4 { 4 } else { 6 }), NIC - overhead(kind, v4))?;
         if plan.family.v4() && plan.family.v6() {
-            let addresses = Addresses(&cluster);
+            let addresses = Addresses(cluster);
             addresses.leave_ipv6()?;
-            exact(&cluster, &format!("{kind} over IPv6"), NIC - overhead(kind, false))?;
+            exact(cluster, &format!("{kind} over IPv6"), NIC - overhead(kind, false))?;
             addresses.restore()?;
         }
     }
@@ -240,21 +240,20 @@ fn events(cluster: &Cluster, reason: &str) -> Result<BTreeMap<String, Vec<String
     Ok(events)
 }
 
-#[test]
-fn new_pods_follow_a_changed_nic_mtu() -> Result<()> {
+#[apply(cluster_test)]
+fn new_pods_follow_a_changed_nic_mtu(cluster: &Cluster) -> Result<()> {
     const SMALLER: usize = 1460;
-    let cluster = Cluster::open()?;
     let nodes = cluster.nodes()?;
     let outer_v4 = cluster.lab.plan.family.v4();
     let (before, after) = (NIC - overhead("geneve", outer_v4), SMALLER - overhead("geneve", outer_v4));
-    let namespace = Namespace::create(&cluster, "shrink")?;
+    let namespace = Namespace::create(cluster, "shrink")?;
     namespace.apply(&[shell_pod(&namespace, "old", &nodes[0].name, &json!({}))])?;
     namespace.wait_ready(1, PATIENCE)?;
-    let nics = NicMtu(&cluster);
+    let nics = NicMtu(cluster);
     nics.set(SMALLER)?;
     let says = |mtu: usize, had: usize| {
         wait_for(&format!("event PodMtuChanged with {mtu} on all nodes"), PATIENCE, || {
-            let events = events(&cluster, "PodMtuChanged")?;
+            let events = events(cluster, "PodMtuChanged")?;
             let all = nodes.iter().all(|node| {
                 let messages = events.get(&node.name).map(Vec::as_slice).unwrap_or_default();
                 messages.iter().any(|m| m.contains(&format!("from {had} to {mtu} ")))
@@ -263,11 +262,11 @@ fn new_pods_follow_a_changed_nic_mtu() -> Result<()> {
         })
     };
     says(after, before)?;
-    exact(&cluster, &format!("NIC of {SMALLER}"), after)?;
+    exact(cluster, &format!("NIC of {SMALLER}"), after)?;
     let old = views(&namespace)?.remove(0);
-    ensure!(mtu_of(&cluster, &old)? == before, "the MTU of a running pod changed");
+    ensure!(mtu_of(cluster, &old)? == before, "the MTU of a running pod changed");
     drop(nics);
     says(before, after)?;
-    exact(&cluster, &format!("NIC of {NIC} again"), before)?;
+    exact(cluster, &format!("NIC of {NIC} again"), before)?;
     namespace.delete_pods(true)
 }

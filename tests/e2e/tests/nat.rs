@@ -9,6 +9,7 @@ use e2e::cluster::{Cluster, SYSTEM};
 use e2e::network::{Made, wait_condition};
 use e2e::servers::{self, PORT, eventually, reachable};
 use e2e::workload::Namespace;
+use e2e::{apply, cluster_test};
 use lab::checks::probe::{self, PodView, Source};
 use lab::plan::{HOST_OUTSIDE, Net};
 use lab::progress::say;
@@ -62,15 +63,14 @@ fn expect_source(cluster: &Cluster, pod: &PodView, host: u8) -> Result<()> {
 
 const SOCKET: &str = "/run/openvswitch/kube-ovn-daemon.sock";
 
-#[test]
-fn pods_of_the_default_vpc_get_external_addresses() -> Result<()> {
-    let cluster = Cluster::open()?;
+#[apply(cluster_test)]
+fn pods_of_the_default_vpc_get_external_addresses(cluster: &Cluster) -> Result<()> {
     let _attachments = secondary::enable(&cluster.lab)?;
-    let mut made = Made::new(&cluster);
-    let namespace = Namespace::create(&cluster, "nat")?;
+    let mut made = Made::new(cluster);
+    let namespace = Namespace::create(cluster, "nat")?;
     made.object("ProviderNetwork", "provider-networks", "nat", json!({ "defaultInterface": "eth2" }))?;
     made.object("Vlan", "vlans", "nat", json!({ "id": 0, "provider": "nat" }))?;
-    let mut subnet = external(&cluster, "wan.nat.ovn");
+    let mut subnet = external(cluster, "wan.nat.ovn");
     subnet["vlan"] = json!("nat");
     made.subnet("external", subnet)?;
     attachment(
@@ -88,15 +88,15 @@ fn pods_of_the_default_vpc_get_external_addresses() -> Result<()> {
         let [floating, shared, distributed, forwarded, routed] = servers::start(
             &namespace,
             [
-                ("floating", "n2", json!({ "ovn.kubernetes.io/eip": list(&cluster, 50) })),
-                ("shared", "n2", json!({ "ovn.kubernetes.io/snat": list(&cluster, 51) })),
+                ("floating", "n2", json!({ "ovn.kubernetes.io/eip": list(cluster, 50) })),
+                ("shared", "n2", json!({ "ovn.kubernetes.io/snat": list(cluster, 51) })),
                 ("distributed", "n2", json!({})),
                 ("forwarded", "n2", json!({})),
                 ("routed", "n2", json!({})),
             ],
         )?;
         for (name, host) in [("nat-fip", 120), ("nat-dnat", 121)] {
-            made.object("OvnEip", "ovn-eips", name, with_host(&cluster, json!({}), ["v4Ip", "v6Ip"], host))?;
+            made.object("OvnEip", "ovn-eips", name, with_host(cluster, json!({}), ["v4Ip", "v6Ip"], host))?;
         }
         made.object(
             "OvnFip",
@@ -109,16 +109,16 @@ fn pods_of_the_default_vpc_get_external_addresses() -> Result<()> {
         namespace.apply(&[json!({
             "apiVersion": "kubeovn.io/v1", "kind": "VpcEgressGateway", "metadata": { "name": "out", "namespace": "nat" },
             "spec": {
-                "externalSubnet": "external", "externalIPs": [list(&cluster, 122)], "trafficPolicy": "Local",
+                "externalSubnet": "external", "externalIPs": [list(cluster, 122)], "trafficPolicy": "Local",
                 "policies": [{ "snat": true, "ipBlocks": routed.addresses }],
             },
         })])?;
         for (pod, host) in [(&floating, 50), (&shared, 51), (&distributed, 120), (&routed, 122)] {
-            expect_source(&cluster, pod, host)?;
-            reachable(&cluster, &pod.source(), &forwarded.addresses, PORT)?;
+            expect_source(cluster, pod, host)?;
+            reachable(cluster, &pod.source(), &forwarded.addresses, PORT)?;
         }
         for (host, port) in [(50, PORT), (120, PORT), (121, 8000)] {
-            reachable(&cluster, &Source::Outside, &addresses(&cluster, host), port)?;
+            reachable(cluster, &Source::Outside, &addresses(cluster, host), port)?;
         }
         Ok(())
     };
@@ -128,18 +128,17 @@ fn pods_of_the_default_vpc_get_external_addresses() -> Result<()> {
     checked
 }
 
-#[test]
-fn a_nat_gateway_on_macvlan_limits_bandwidth_and_fails_over() -> Result<()> {
-    let cluster = Cluster::open()?;
+#[apply(cluster_test)]
+fn a_nat_gateway_on_macvlan_limits_bandwidth_and_fails_over(cluster: &Cluster) -> Result<()> {
     let (lab, family) = (&cluster.lab, cluster.lab.plan.family);
     let _attachments = secondary::enable(lab)?;
-    let mut made = Made::new(&cluster);
-    let namespace = Namespace::create(&cluster, "standby")?;
+    let mut made = Made::new(cluster);
+    let namespace = Namespace::create(cluster, "standby")?;
     attachment(
         &namespace,
         &json!({ "cniVersion": "1.0.0", "type": "macvlan", "master": "eth2", "ipam": {} }),
     )?;
-    made.subnet("standby-wan", external(&cluster, "wan.standby"))?;
+    made.subnet("standby-wan", external(cluster, "wan.standby"))?;
     made.vpc("standby", json!({}))?;
     let block = family.join("10.222.0.0/24", "fd00:10:222::/64");
     made.subnet("standby-net", json!({ "vpc": "standby", "cidrBlock": block }))?;
@@ -160,20 +159,20 @@ fn a_nat_gateway_on_macvlan_limits_bandwidth_and_fails_over() -> Result<()> {
         json!({ "bindingType": "EIP", "bandwidthLimitRules": [limit] }),
     )?;
     let eip = json!({ "natGwDp": "standby", "externalSubnet": "standby-wan" });
-    made.object("IptablesEIP", "iptables-eips", "standby", with_host(&cluster, eip, ["v4ip", "v6ip"], 130))?;
+    made.object("IptablesEIP", "iptables-eips", "standby", with_host(cluster, eip, ["v4ip", "v6ip"], 130))?;
     made.object(
         "IptablesSnatRule",
         "iptables-snat-rules",
         "standby",
         json!({ "eip": "standby", "internalCIDR": block }),
     )?;
-    wait_condition(&cluster, "iptables-snat-rules", "standby", "Ready", "True")?;
-    expect_source(&cluster, &client, 130)?;
+    wait_condition(cluster, "iptables-snat-rules", "standby", "Ready", "True")?;
+    expect_source(cluster, &client, 130)?;
 
     let holders = || -> Result<Vec<String>> {
         let pods = probe::pods(lab, "standby", "vpc-nat-gw-standby")?;
         ensure!(pods.len() == 2 && pods.iter().all(|pod| pod.ready), "two replicas are not ready");
-        let eip = addresses(&cluster, 130)[0];
+        let eip = addresses(cluster, 130)[0];
         let has = |pod: &PodView| {
             pod.source()
                 .shell(lab, "ip address show net1")
@@ -185,7 +184,7 @@ fn a_nat_gateway_on_macvlan_limits_bandwidth_and_fails_over() -> Result<()> {
     ensure!(active.len() == 1, "{active:?} have the EIP");
     cluster.kubectl(&["-n", "standby", "delete", "pod", &active[0], "--wait=false"])?;
     let started = Instant::now();
-    expect_source(&cluster, &client, 130)?;
+    expect_source(cluster, &client, 130)?;
     say(format!("the standby served after {:.1?}", started.elapsed()));
 
     cluster.kubectl(&[
@@ -196,12 +195,12 @@ fn a_nat_gateway_on_macvlan_limits_bandwidth_and_fails_over() -> Result<()> {
         "-p",
         r#"{"spec": {"qosPolicy": "standby"}}"#,
     ])?;
-    let url = probe::url(addresses(&cluster, HOST_OUTSIDE)[0], 80, "/blob?20000000");
+    let url = probe::url(addresses(cluster, HOST_OUTSIDE)[0], 80, "/blob?20000000");
     eventually("the limit to apply", || {
         let script = format!(
             "curl -s --globoff --noproxy '*' -m 3 -o /dev/null -w '%{{size_download}}' '{url}' || true"
         );
-        let bytes: u64 = servers::shell(&cluster, &client, &script)?.parse().context("curl's count")?;
+        let bytes: u64 = servers::shell(cluster, &client, &script)?.parse().context("curl's count")?;
         // Three seconds at 250 kB/s, and a burst of one more.
         ensure!((100_000..1_200_000).contains(&bytes), "{bytes} bytes arrived");
         Ok(())

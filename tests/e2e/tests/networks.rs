@@ -8,6 +8,7 @@ use e2e::flow::Flow;
 use e2e::loss::{bring_back, controller_elsewhere, wait_not_ready};
 use e2e::network::{Made, outside_address, reaches, shell_pod, view, views, wait_seen_as};
 use e2e::workload::Namespace;
+use e2e::{apply, cluster_test};
 use lab::checks::probe::Source;
 use lab::node;
 use lab::progress::say;
@@ -27,19 +28,17 @@ fn families(cluster: &Cluster) -> Vec<bool> {
     cluster.lab.plan.family.select(true, false)
 }
 
-#[test]
-fn private_subnets_exchange_traffic_only_with_themselves_and_allowed_subnets() -> Result<()> {
-    let cluster = Cluster::open()?;
+#[apply(cluster_test)]
+fn private_subnets_exchange_traffic_only_with_themselves_and_allowed_subnets(
+    cluster: &Cluster,
+) -> Result<()> {
     let nodes = cluster.nodes()?;
-    let mut made = Made::new(&cluster);
-    let namespace = Namespace::create(&cluster, "truth")?;
-    made.subnet("open", json!({"cidrBlock": cidr(&cluster, 101)}))?;
-    made.subnet("closed", json!({"cidrBlock": cidr(&cluster, 102), "private": true}))?;
-    let allowed: Vec<_> = cidr(&cluster, 101).split(',').map(str::to_owned).collect();
-    made.subnet(
-        "picky",
-        json!({"cidrBlock": cidr(&cluster, 103), "private": true, "allowSubnets": allowed}),
-    )?;
+    let mut made = Made::new(cluster);
+    let namespace = Namespace::create(cluster, "truth")?;
+    made.subnet("open", json!({"cidrBlock": cidr(cluster, 101)}))?;
+    made.subnet("closed", json!({"cidrBlock": cidr(cluster, 102), "private": true}))?;
+    let allowed: Vec<_> = cidr(cluster, 101).split(',').map(str::to_owned).collect();
+    made.subnet("picky", json!({"cidrBlock": cidr(cluster, 103), "private": true, "allowSubnets": allowed}))?;
     let subnets = ["ovn-default", "open", "closed", "picky"];
     let mut pods = Vec::new();
     for subnet in subnets {
@@ -66,11 +65,11 @@ fn private_subnets_exchange_traffic_only_with_themselves_and_allowed_subnets() -
                 _ => true,
             };
             let expected = allows(from, to) && allows(to, from);
-            for v4 in families(&cluster) {
+            for v4 in families(cluster) {
                 // Cross nodes, so that both nodes' pipelines are involved.
                 let source = view(&views, &format!("{from}-0"))?.source();
                 let target = view(&views, &format!("{to}-1"))?.address(v4)?;
-                let got = reaches(&cluster, &source, target)?;
+                let got = reaches(cluster, &source, target)?;
                 asked += 1;
                 if got != expected {
                     wrong.push(format!("{from} to {to} (IPv{}): {got}", if v4 { 4 } else { 6 }));
@@ -82,10 +81,10 @@ fn private_subnets_exchange_traffic_only_with_themselves_and_allowed_subnets() -
     for to in subnets {
         for node in &nodes[..2] {
             for i in 0..2 {
-                for v4 in families(&cluster) {
+                for v4 in families(cluster) {
                     let target = view(&views, &format!("{to}-{i}"))?.address(v4)?;
                     asked += 1;
-                    if !reaches(&cluster, &Source::Node(node.name.clone()), target)? {
+                    if !reaches(cluster, &Source::Node(node.name.clone()), target)? {
                         wrong.push(format!("{} to {to}-{i} (IPv{})", node.name, if v4 { 4 } else { 6 }));
                     }
                 }
@@ -97,20 +96,19 @@ fn private_subnets_exchange_traffic_only_with_themselves_and_allowed_subnets() -
     namespace.delete_pods(true)
 }
 
-#[test]
-fn vpcs_with_the_same_cidr_are_isolated() -> Result<()> {
-    let cluster = Cluster::open()?;
+#[apply(cluster_test)]
+fn vpcs_with_the_same_cidr_are_isolated(cluster: &Cluster) -> Result<()> {
     let nodes = cluster.nodes()?;
-    let mut made = Made::new(&cluster);
-    let namespace = Namespace::create(&cluster, "twins")?;
+    let mut made = Made::new(cluster);
+    let namespace = Namespace::create(cluster, "twins")?;
     for vpc in ["red", "blue"] {
         made.vpc(vpc, json!({}))?;
-        made.subnet(&format!("{vpc}-net"), json!({"vpc": vpc, "cidrBlock": cidr(&cluster, 110)}))?;
+        made.subnet(&format!("{vpc}-net"), json!({"vpc": vpc, "cidrBlock": cidr(cluster, 110)}))?;
     }
     let mut pods = Vec::new();
     for vpc in ["red", "blue"] {
         for (i, node) in nodes[..2].iter().enumerate() {
-            let address = host(&cluster, 110, 10 + u8::try_from(i)?);
+            let address = host(cluster, 110, 10 + u8::try_from(i)?);
             let annotations = json!({
                 "ovn.kubernetes.io/logical_switch": format!("{vpc}-net"),
                 "ovn.kubernetes.io/ip_address": address,
@@ -120,38 +118,37 @@ fn vpcs_with_the_same_cidr_are_isolated() -> Result<()> {
     }
     // A third address that only blue has.
     let annotations = json!({
-        "ovn.kubernetes.io/logical_switch": "blue-net", "ovn.kubernetes.io/ip_address": host(&cluster, 110, 20),
+        "ovn.kubernetes.io/logical_switch": "blue-net", "ovn.kubernetes.io/ip_address": host(cluster, 110, 20),
     });
     pods.push(shell_pod(&namespace, "blue-only", &nodes[1].name, &annotations));
     namespace.apply(&pods)?;
     namespace.wait_ready(pods.len(), PATIENCE)?;
     let views = views(&namespace)?;
-    for v4 in families(&cluster) {
+    for v4 in families(cluster) {
         for vpc in ["red", "blue"] {
             let (from, to) = (view(&views, &format!("{vpc}-0"))?, view(&views, &format!("{vpc}-1"))?);
-            ensure!(reaches(&cluster, &from.source(), to.address(v4)?)?, "{vpc} does not reach itself");
+            ensure!(reaches(cluster, &from.source(), to.address(v4)?)?, "{vpc} does not reach itself");
         }
         let only = view(&views, "blue-only")?.address(v4)?;
-        ensure!(reaches(&cluster, &view(&views, "blue-0")?.source(), only)?, "blue does not reach {only}");
-        ensure!(!reaches(&cluster, &view(&views, "red-0")?.source(), only)?, "red reaches blue's {only}");
+        ensure!(reaches(cluster, &view(&views, "blue-0")?.source(), only)?, "blue does not reach {only}");
+        ensure!(!reaches(cluster, &view(&views, "red-0")?.source(), only)?, "red reaches blue's {only}");
         let node = Source::Node(nodes[0].name.clone());
-        ensure!(!reaches(&cluster, &node, only)?, "a node reaches {only} of a custom Vpc");
+        ensure!(!reaches(cluster, &node, only)?, "a node reaches {only} of a custom Vpc");
     }
     namespace.delete_pods(true)
 }
 
-#[test]
-fn a_centralized_gateway_moves_under_traffic_and_fails_over() -> Result<()> {
-    let cluster = Cluster::open()?;
+#[apply(cluster_test)]
+fn a_centralized_gateway_moves_under_traffic_and_fails_over(cluster: &Cluster) -> Result<()> {
     let nodes = cluster.nodes()?;
     let (first, second) = (nodes[0].clone(), nodes[1].clone());
-    controller_elsewhere(&cluster, &second)?;
-    let mut made = Made::new(&cluster);
-    let namespace = Namespace::create(&cluster, "central")?;
+    controller_elsewhere(cluster, &second)?;
+    let mut made = Made::new(cluster);
+    let namespace = Namespace::create(cluster, "central")?;
     made.subnet(
         "central",
         json!({
-            "cidrBlock": cidr(&cluster, 120), "gatewayType": "centralized", "natOutgoing": true,
+            "cidrBlock": cidr(cluster, 120), "gatewayType": "centralized", "natOutgoing": true,
             "gatewayNode": second.name,
         }),
     )?;
@@ -160,57 +157,56 @@ fn a_centralized_gateway_moves_under_traffic_and_fails_over() -> Result<()> {
     namespace.wait_ready(1, PATIENCE)?;
     let pod = views(&namespace)?.remove(0);
     let source = pod.source();
-    for v4 in families(&cluster) {
-        wait_seen_as(&cluster, &source, v4, &second)?;
+    for v4 in families(cluster) {
+        wait_seen_as(cluster, &source, v4, &second)?;
     }
     // A planned move under traffic.
-    let v4 = families(&cluster)[0];
-    let target = outside_address(&cluster, v4)?;
-    let flow = Flow::start(&cluster, &pod, target)?;
+    let v4 = families(cluster)[0];
+    let target = outside_address(cluster, v4)?;
+    let flow = Flow::start(cluster, &pod, target)?;
     std::thread::sleep(Duration::from_secs(2));
     let patch = |gateway: &str| {
         let patch = json!({"spec": {"gatewayNode": gateway}}).to_string();
         cluster.kubectl(&["patch", "subnet", "central", "--type=merge", "-p", &patch])
     };
     patch(&first.name)?;
-    wait_seen_as(&cluster, &source, v4, &first)?;
+    wait_seen_as(cluster, &source, v4, &first)?;
     let loss = flow.end()?;
     say(format!("planned move of the gateway: {loss}"));
     // Generous because the machine is shared; the measured value is printed.
     ensure!(loss.outage <= Duration::from_secs(2), "the planned move cut the traffic: {loss}");
     // Add a second candidate, which must not take over until the active gateway dies.
     patch(&second.name)?;
-    wait_seen_as(&cluster, &source, v4, &second)?;
+    wait_seen_as(cluster, &source, v4, &second)?;
     patch(&format!("{},{}", second.name, first.name))?;
-    wait_seen_as(&cluster, &source, v4, &second)?;
-    let flow = Flow::start(&cluster, &pod, target)?;
+    wait_seen_as(cluster, &source, v4, &second)?;
+    let flow = Flow::start(cluster, &pod, target)?;
     std::thread::sleep(Duration::from_secs(1));
     let killed = Instant::now();
     node::stop(&cluster.lab, &second, true)?;
     let moved = (|| -> Result<()> {
-        wait_not_ready(&cluster, &second)?;
+        wait_not_ready(cluster, &second)?;
         let noticed = Instant::now();
-        wait_seen_as(&cluster, &source, v4, &first)?;
+        wait_seen_as(cluster, &source, v4, &first)?;
         let (in_all, after) = (killed.elapsed().as_secs_f64(), noticed.elapsed().as_secs_f64());
         say(format!("fail-over {in_all:.1} s after the node died, {after:.1} s after it was NotReady"));
         Ok(())
     })();
     let loss = flow.end();
-    bring_back(&cluster, &second)?;
+    bring_back(cluster, &second)?;
     moved?;
     say(format!("unplanned loss of the gateway: {}", loss?));
     namespace.delete_pods(true)
 }
 
-#[test]
-fn static_and_stateful_addresses_survive_the_loss_of_their_node() -> Result<()> {
-    let cluster = Cluster::open()?;
+#[apply(cluster_test)]
+fn static_and_stateful_addresses_survive_the_loss_of_their_node(cluster: &Cluster) -> Result<()> {
     let nodes = cluster.nodes()?;
     let (first, second) = (nodes[0].clone(), nodes[1].clone());
-    controller_elsewhere(&cluster, &second)?;
-    let mut made = Made::new(&cluster);
-    let namespace = Namespace::create(&cluster, "steady")?;
-    made.subnet("steady", json!({"cidrBlock": cidr(&cluster, 130)}))?;
+    controller_elsewhere(cluster, &second)?;
+    let mut made = Made::new(cluster);
+    let namespace = Namespace::create(cluster, "steady")?;
+    made.subnet("steady", json!({"cidrBlock": cidr(cluster, 130)}))?;
     let template = |annotations: serde_json::Value| {
         let mut pod = shell_pod(&namespace, "x", "", &annotations);
         pod["metadata"]["labels"] = json!({"app": "steady"});
@@ -238,7 +234,7 @@ fn static_and_stateful_addresses_survive_the_loss_of_their_node() -> Result<()> 
             },
         })
     };
-    let pool = (20..24).map(|h| host(&cluster, 130, h)).collect::<Vec<_>>().join(";");
+    let pool = (20..24).map(|h| host(cluster, 130, h)).collect::<Vec<_>>().join(";");
     namespace.apply(&[
         set("drawn", json!({"ovn.kubernetes.io/logical_switch": "steady"})),
         set(
@@ -249,9 +245,9 @@ fn static_and_stateful_addresses_survive_the_loss_of_their_node() -> Result<()> 
     namespace.wait_ready(4, PATIENCE)?;
     let before = views(&namespace)?;
     for (i, name) in ["listed-0", "listed-1"].iter().enumerate() {
-        for v4 in families(&cluster) {
+        for v4 in families(cluster) {
             let got = view(&before, name)?.address(v4)?;
-            let wanted = host(&cluster, 130, 20 + u8::try_from(i)?);
+            let wanted = host(cluster, 130, 20 + u8::try_from(i)?);
             ensure!(wanted.split(',').any(|w| w.parse() == Ok(got)), "{name} has {got}, not of {wanted}");
         }
     }
@@ -260,7 +256,7 @@ fn static_and_stateful_addresses_survive_the_loss_of_their_node() -> Result<()> 
     ensure!(!there.is_empty(), "no pod of the sets is on {}", second.name);
     node::stop(&cluster.lab, &second, true)?;
     let moved = (|| -> Result<()> {
-        wait_not_ready(&cluster, &second)?;
+        wait_not_ready(cluster, &second)?;
         for pod in &there {
             let delete = ["-n", "steady", "delete", "pod", pod, "--grace-period=0", "--force"];
             cluster.kubectl(&delete)?;
@@ -278,16 +274,13 @@ fn static_and_stateful_addresses_survive_the_loss_of_their_node() -> Result<()> 
                 old.addresses
             );
         }
-        for v4 in families(&cluster) {
+        for v4 in families(cluster) {
             let target = view(&after, &there[0])?.address(v4)?;
-            ensure!(
-                reaches(&cluster, &Source::Node(first.name.clone()), target)?,
-                "{target} does not answer"
-            );
+            ensure!(reaches(cluster, &Source::Node(first.name.clone()), target)?, "{target} does not answer");
         }
         Ok(())
     })();
-    bring_back(&cluster, &second)?;
+    bring_back(cluster, &second)?;
     moved?;
     say(format!("{} pods kept their addresses through the loss of {}", before.len(), second.name));
     cluster.kubectl(&["-n", "steady", "delete", "statefulset", "--all"])?;

@@ -9,6 +9,7 @@ use e2e::cluster::{Cluster, PATIENCE, SYSTEM};
 use e2e::network::{Made, shell_pod};
 use e2e::settings::{Changed, number, set_argument};
 use e2e::workload::Namespace;
+use e2e::{apply, cluster_test};
 use lab::api;
 use lab::progress::{Look, say, wait_for};
 use lab::state::Node;
@@ -25,9 +26,8 @@ fn serves(cluster: &Cluster, name: &str, node: &Node) -> Result<()> {
     namespace.delete_pods(true)
 }
 
-#[test]
-fn a_deleted_daemon_socket_is_restored() -> Result<()> {
-    let cluster = Cluster::open()?;
+#[apply(cluster_test)]
+fn a_deleted_daemon_socket_is_restored(cluster: &Cluster) -> Result<()> {
     let node = cluster.nodes()?[1].clone();
     let conf: serde_json::Value = serde_json::from_str(&cluster.sh(&node, &format!("cat {CONFLIST}"))?)?;
     let socket = api::text(&conf, "/plugins/0/server_socket").to_owned();
@@ -37,21 +37,20 @@ fn a_deleted_daemon_socket_is_restored() -> Result<()> {
         let there = cluster.sh(&node, &format!("test -S {socket} && echo yes || echo no"))?;
         Ok(if there.trim() == "yes" { Look::Ready(()) } else { Look::NotYet("still gone".into()) })
     })?;
-    serves(&cluster, "socket", &node)?;
+    serves(cluster, "socket", &node)?;
     ensure!(cluster.restarts()? == restarts, "a Weir pod restarted");
     Ok(())
 }
 
-#[test]
-fn truncated_cni_files_are_repaired() -> Result<()> {
-    let cluster = Cluster::open()?;
+#[apply(cluster_test)]
+fn truncated_cni_files_are_repaired(cluster: &Cluster) -> Result<()> {
     let node = cluster.nodes()?[1].clone();
     let sums = |cluster: &Cluster| cluster.sh(&node, &format!("cd / && sha256sum {CONFLIST} {PLUGIN}"));
-    let whole = sums(&cluster)?;
+    let whole = sums(cluster)?;
     // A running daemon restores its CNI configuration.
     cluster.sh(&node, &format!("truncate -s 20 {CONFLIST}"))?;
     wait_for("a complete conflist", Duration::from_secs(30), || {
-        let now = sums(&cluster)?;
+        let now = sums(cluster)?;
         Ok(if now == whole { Look::Ready(()) } else { Look::NotYet(now) })
     })?;
     // Simulate an installer that crashed while writing in place: two truncated files and a temporary one.
@@ -63,15 +62,14 @@ fn truncated_cni_files_are_repaired() -> Result<()> {
     cluster.kubectl(&["-n", SYSTEM, "delete", "pod", api::text(pod, "/metadata/name")])?;
     cluster.wait_system("kube-ovn-cni", cluster.nodes()?.len())?;
     wait_for("complete files after a restart", Duration::from_secs(60), || {
-        let now = sums(&cluster)?;
+        let now = sums(cluster)?;
         Ok(if now == whole { Look::Ready(()) } else { Look::NotYet(now) })
     })?;
-    serves(&cluster, "whole", &node)
+    serves(cluster, "whole", &node)
 }
 
-#[test]
-fn upgrading_weir_does_not_restart_ovn_or_ovs() -> Result<()> {
-    let cluster = Cluster::open()?;
+#[apply(cluster_test)]
+fn upgrading_weir_does_not_restart_ovn_or_ovs(cluster: &Cluster) -> Result<()> {
     let nodes = cluster.nodes()?;
     let processes = || -> Result<BTreeMap<String, u32>> {
         let mut found = BTreeMap::new();
@@ -91,14 +89,14 @@ fn upgrading_weir_does_not_restart_ovn_or_ovs() -> Result<()> {
         let pods = cluster.system_pods("kube-ovn-cni")?;
         Ok(pods.iter().map(|pod| api::text(pod, "/metadata/uid").to_owned()).collect())
     };
-    let old = agents(&cluster)?;
+    let old = agents(cluster)?;
     {
         // Roll out new pod templates for the controller and the daemons, as an upgrade does.
         let other = |arguments: &mut Vec<String>| set_argument(arguments, "v", "3");
-        let _agents = Changed::arguments(&cluster, ("daemonset", "kube-ovn-cni"), other)?;
-        let _controller = Changed::arguments(&cluster, ("deployment", "kube-ovn-controller"), other)?;
-        ensure!(agents(&cluster)?.is_disjoint(&old), "the agents were not replaced");
-        serves(&cluster, "upgraded", &nodes[1])?;
+        let _agents = Changed::arguments(cluster, ("daemonset", "kube-ovn-cni"), other)?;
+        let _controller = Changed::arguments(cluster, ("deployment", "kube-ovn-controller"), other)?;
+        ensure!(agents(cluster)?.is_disjoint(&old), "the agents were not replaced");
+        serves(cluster, "upgraded", &nodes[1])?;
         ensure!(processes()? == before, "{:?} then {before:?}", processes()?);
     }
     ensure!(processes()? == before, "{:?} then {before:?}", processes()?);
@@ -215,19 +213,18 @@ fn host_changes(cluster: &Cluster, node: &Node) -> Result<String> {
 }
 
 /// `WEIR_STEADY_SECONDS` is how long nothing may be written. It exceeds the daemon's one-minute resync.
-#[test]
-fn foreign_rules_are_preserved_and_steady_state_writes_nothing() -> Result<()> {
+#[apply(cluster_test)]
+fn foreign_rules_are_preserved_and_steady_state_writes_nothing(cluster: &Cluster) -> Result<()> {
     let steady = number("WEIR_STEADY_SECONDS", 75)?;
-    let cluster = Cluster::open()?;
     let node = cluster.nodes()?[1].clone();
-    let foreign = Foreign::insert(&cluster, &node)?;
+    let foreign = Foreign::insert(cluster, &node)?;
     let before = foreign.seen()?;
     for (program, lines) in &before {
         let count = lines.iter().filter(|line| line.contains("foreign-")).count();
         let expected = 4 * TABLES.iter().map(|(_, chains)| chains.len()).sum::<usize>();
         ensure!(count == expected, "{program} shows {count} of {expected} foreign rules");
     }
-    let rules = own_rules(&cluster, &node)?;
+    let rules = own_rules(cluster, &node)?;
     ensure!(!rules.is_empty(), "no Weir rules on {}", node.name);
 
     // Make the daemon write: restart it, add and remove subnets, and delete its rules.
@@ -236,8 +233,8 @@ fn foreign_rules_are_preserved_and_steady_state_writes_nothing() -> Result<()> {
     cluster.kubectl(&["-n", SYSTEM, "delete", "pod", api::text(pod, "/metadata/name")])?;
     cluster.wait_system("kube-ovn-cni", cluster.nodes()?.len())?;
     {
-        let mut made = Made::new(&cluster);
-        let namespace = Namespace::create(&cluster, "foreign")?;
+        let mut made = Made::new(cluster);
+        let namespace = Namespace::create(cluster, "foreign")?;
         let cidr = cluster.lab.plan.family.join("10.145.0.0/24", "fd00:10:145::/64");
         made.subnet("foreign", json!({"cidrBlock": cidr, "natOutgoing": true}))?;
         let annotations = json!({"ovn.kubernetes.io/logical_switch": "foreign"});
@@ -254,7 +251,7 @@ fn foreign_rules_are_preserved_and_steady_state_writes_nothing() -> Result<()> {
         }
     }
     wait_for("Weir's rules to be restored", PATIENCE, || {
-        let now = own_rules(&cluster, &node)?;
+        let now = own_rules(cluster, &node)?;
         let difference: Vec<_> = rules.symmetric_difference(&now).cloned().collect();
         Ok(if difference.is_empty() { Look::Ready(()) } else { Look::NotYet(difference.join("\n")) })
     })?;
@@ -268,12 +265,12 @@ fn foreign_rules_are_preserved_and_steady_state_writes_nothing() -> Result<()> {
     }
 
     // In steady state, neither the kernel nor the daemon's metric reports a change.
-    let changes = host_changes(&cluster, &node)?;
+    let changes = host_changes(cluster, &node)?;
     let monitored = cluster.sh(&node, &format!("timeout {steady} xtables-monitor --event || true"))?;
     let written: Vec<_> =
         monitored.lines().filter(|line| is_weir_rule(line) || line.contains("FOREIGN")).collect();
     ensure!(written.is_empty(), "written in {steady} s of steady state:\n{}", written.join("\n"));
-    ensure!(host_changes(&cluster, &node)? == changes, "the agent changed something in steady state");
+    ensure!(host_changes(cluster, &node)? == changes, "the agent changed something in steady state");
     ensure!(foreign.seen()? == before, "foreign rules changed in steady state");
     say(format!("{} Weir rules, {steady} s without a write", rules.len()));
     Ok(())

@@ -11,6 +11,7 @@ use e2e::flow::{Flow, Loss};
 use e2e::network::{reaches, shell_pod, two_pods, view, views};
 use e2e::settings::number;
 use e2e::workload::Namespace;
+use e2e::{apply, cluster_test};
 use lab::api;
 use lab::checks::probe;
 use lab::progress::{Look, say, wait_for};
@@ -74,15 +75,14 @@ fn end(flows: Vec<Flow>) -> Result<Vec<Loss>> {
     flows.into_iter().map(Flow::end).collect()
 }
 
-#[test]
-fn a_database_outage_delays_only_new_pods() -> Result<()> {
+#[apply(cluster_test)]
+fn a_database_outage_delays_only_new_pods(cluster: &Cluster) -> Result<()> {
     let length = Duration::from_secs(number("WEIR_OUTAGE_SECONDS", 30)?.try_into()?);
-    let cluster = Cluster::open()?;
     let nodes = cluster.nodes()?;
-    let (namespace, flows) = talking(&cluster, "outage")?;
-    let (beside, drops) = (control(&cluster)?, Drops::take(&cluster)?);
+    let (namespace, flows) = talking(cluster, "outage")?;
+    let (beside, drops) = (control(cluster)?, Drops::take(cluster)?);
     let restarts = cluster.restarts()?;
-    let away = DatabaseOutage::begin(&cluster)?;
+    let away = DatabaseOutage::begin(cluster)?;
     let begun = Instant::now();
     namespace.apply(&[
         shell_pod(&namespace, "new-0", &nodes[0].name, &json!({})),
@@ -102,7 +102,7 @@ fn a_database_outage_delays_only_new_pods() -> Result<()> {
     cluster.settle_flows()?;
     std::thread::sleep(Duration::from_secs(2));
     let (losses, beside) = (end(flows)?, end(beside)?);
-    let dropped = Drops::take(&cluster)?.since(&drops).join(", ");
+    let dropped = Drops::take(cluster)?.since(&drops).join(", ");
     let mut wrong = Vec::new();
     for loss in &beside {
         say(format!("control flow, bypassing OVS: {loss}"));
@@ -126,18 +126,17 @@ fn a_database_outage_delays_only_new_pods() -> Result<()> {
     for v4 in cluster.lab.plan.family.select(true, false) {
         for (from, to) in [("new-0", "new-1"), ("new-1", "a"), ("b", "new-0")] {
             let (source, target) = (view(&views, from)?.source(), view(&views, to)?.address(v4)?);
-            ensure!(reaches(&cluster, &source, target)?, "{from} does not reach {to} at {target}");
+            ensure!(reaches(cluster, &source, target)?, "{from} does not reach {to} at {target}");
         }
     }
     drop(away);
     namespace.delete_pods(true)
 }
 
-#[test]
-fn forwarding_resumes_after_an_ovs_restart() -> Result<()> {
-    let cluster = Cluster::open()?;
+#[apply(cluster_test)]
+fn forwarding_resumes_after_an_ovs_restart(cluster: &Cluster) -> Result<()> {
     let node = cluster.nodes()?[1].clone();
-    let (namespace, flows) = talking(&cluster, "switch")?;
+    let (namespace, flows) = talking(cluster, "switch")?;
     let pods = cluster.system_pods("ovs")?;
     let pod = pods.iter().find(|pod| api::text(pod, "/spec/nodeName") == node.name);
     let pod = api::text(pod.with_context(|| format!("no switch on {}", node.name))?, "/metadata/name");
@@ -159,7 +158,7 @@ fn forwarding_resumes_after_an_ovs_restart() -> Result<()> {
     for v4 in cluster.lab.plan.family.select(true, false) {
         let (source, target) = (views[0].source(), views[1].address(v4)?);
         wait_for("traffic after the restart", PATIENCE, || {
-            let well = reaches(&cluster, &source, target)?;
+            let well = reaches(cluster, &source, target)?;
             Ok(if well { Look::Ready(()) } else { Look::NotYet(format!("{target} does not answer")) })
         })?;
     }

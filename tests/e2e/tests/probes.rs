@@ -5,15 +5,15 @@ use e2e::cluster::Cluster;
 use e2e::network::{Made, shell_pod};
 use e2e::servers::{eventually, policy};
 use e2e::workload::Namespace;
+use e2e::{apply, cluster_test};
 use lab::api;
 use serde_json::{Value, json};
 
-#[test]
-fn probes_reach_the_right_pod_in_vpcs_with_the_same_addresses() -> Result<()> {
-    let cluster = Cluster::open()?;
+#[apply(cluster_test)]
+fn probes_reach_the_right_pod_in_vpcs_with_the_same_addresses(cluster: &Cluster) -> Result<()> {
     let (lab, family) = (&cluster.lab, cluster.lab.plan.family);
-    let mut made = Made::new(&cluster);
-    let namespace = Namespace::create(&cluster, "probes")?;
+    let mut made = Made::new(cluster);
+    let namespace = Namespace::create(cluster, "probes")?;
     for (vpc, subnet) in
         [("probe-vpc-1", "probe-red"), ("probe-vpc-2", "probe-blue"), ("probe-vpc-3", "probe-green")]
     {

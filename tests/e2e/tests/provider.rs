@@ -8,6 +8,7 @@ use anyhow::{Context, Result, ensure};
 use e2e::cluster::{Cluster, PATIENCE};
 use e2e::flow::Flow;
 use e2e::network::Made;
+use e2e::{apply, cluster_test};
 use lab::api;
 use lab::plan::{HOST_OUTSIDE, Net};
 use lab::progress::{Look, say, wait_for};
@@ -188,26 +189,25 @@ fn check_released(cluster: &Cluster, node: &Node, before: &Carried) -> Result<()
     Ok(())
 }
 
-#[test]
-fn a_nic_moves_into_its_provider_bridge_and_back() -> Result<()> {
-    let cluster = Cluster::open()?;
+#[apply(cluster_test)]
+fn a_nic_moves_into_its_provider_bridge_and_back(cluster: &Cluster) -> Result<()> {
     let nodes = cluster.nodes()?;
     let names: Vec<&str> = nodes.iter().map(|node| node.name.as_str()).collect();
-    let _foreign = Foreign::set(&cluster)?;
+    let _foreign = Foreign::set(cluster)?;
     let mut before = Vec::new();
     for node in &nodes {
         if cluster.lab.plan.family.v4() {
             let world = cluster.lab.plan.v4(Net::Physical, HOST_OUTSIDE);
             cluster.sh(node, &format!("ip route replace 203.0.113.0/24 via {world} dev {NIC} metric 77"))?;
         }
-        before.push(carried(&cluster, node, NIC)?);
+        before.push(carried(cluster, node, NIC)?);
         ensure!(!before.last().is_none_or(|all| all.addresses.is_empty()), "{} has no {NIC}", node.name);
     }
 
     // A missing NIC is reported in the status.
-    let mut made = Made::new(&cluster);
+    let mut made = Made::new(cluster);
     made.object("ProviderNetwork", "provider-networks", NETWORK, json!({"defaultInterface": "eth9"}))?;
-    wait_status(&cluster, &[], &names)?;
+    wait_status(cluster, &[], &names)?;
     wait_for("the reason in the status", PATIENCE, || {
         let path = format!("/apis/kubeovn.io/v1/provider-networks/{NETWORK}");
         let status = api::get(&cluster.lab, &path)?["status"].clone();
@@ -220,48 +220,48 @@ fn a_nic_moves_into_its_provider_bridge_and_back() -> Result<()> {
     })?;
 
     // Correct the NIC in the spec.
-    let flows = pings(&cluster)?;
+    let flows = pings(cluster)?;
     let patch = |spec: Value| {
         let patch = json!({"spec": spec}).to_string();
         cluster.kubectl(&["patch", "provider-network", NETWORK, "--type=merge", "-p", &patch])
     };
     patch(json!({"defaultInterface": NIC}))?;
     for (node, before) in nodes.iter().zip(&before) {
-        wait_labels(&cluster, node, &READY)?;
-        moved(&cluster, node, before)?;
+        wait_labels(cluster, node, &READY)?;
+        moved(cluster, node, before)?;
     }
-    wait_status(&cluster, &names, &[])?;
+    wait_status(cluster, &names, &[])?;
     count(flows, "into the bridge", MOVE)?;
 
     // Restarted daemons change nothing.
-    let flows = pings(&cluster)?;
+    let flows = pings(cluster)?;
     cluster.kubectl(&["-n", e2e::cluster::SYSTEM, "delete", "pod", "-l", "app=kube-ovn-cni"])?;
     cluster.wait_system("kube-ovn-cni", nodes.len())?;
     std::thread::sleep(Duration::from_secs(3));
     for (node, before) in nodes.iter().zip(&before) {
-        moved(&cluster, node, before)?;
+        moved(cluster, node, before)?;
     }
     count(flows, "daemons restarted", Duration::from_millis(200))?;
 
     // Exclude one node.
-    let flows = pings(&cluster)?;
+    let flows = pings(cluster)?;
     let last = nodes.last().context("no node")?;
     patch(json!({"excludeNodes": [last.name]}))?;
-    wait_labels(&cluster, last, &[("exclude", "true")])?;
-    check_released(&cluster, last, &before[nodes.len() - 1])?;
-    moved(&cluster, &nodes[0], &before[0])?;
-    wait_status(&cluster, &names[..nodes.len() - 1], &[])?;
+    wait_labels(cluster, last, &[("exclude", "true")])?;
+    check_released(cluster, last, &before[nodes.len() - 1])?;
+    moved(cluster, &nodes[0], &before[0])?;
+    wait_status(cluster, &names[..nodes.len() - 1], &[])?;
     count(flows, "one node excluded", MOVE)?;
     patch(json!({"excludeNodes": []}))?;
-    wait_labels(&cluster, last, &READY)?;
-    moved(&cluster, last, &before[nodes.len() - 1])?;
+    wait_labels(cluster, last, &READY)?;
+    moved(cluster, last, &before[nodes.len() - 1])?;
 
     // Delete the network.
-    let flows = pings(&cluster)?;
+    let flows = pings(cluster)?;
     drop(made);
     for (node, before) in nodes.iter().zip(&before) {
-        wait_labels(&cluster, node, &[])?;
-        check_released(&cluster, node, before)?;
+        wait_labels(cluster, node, &[])?;
+        check_released(cluster, node, before)?;
     }
     count(flows, "home again", MOVE)
 }

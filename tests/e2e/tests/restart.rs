@@ -9,6 +9,7 @@ use e2e::audit;
 use e2e::cluster::{Cluster, PATIENCE, SYSTEM};
 use e2e::proxy::Proxy;
 use e2e::workload::Namespace;
+use e2e::{apply, cluster_test};
 use lab::api;
 use lab::progress::{Look, wait_for};
 use ovsdb::{Operation, Value};
@@ -51,11 +52,10 @@ fn follows_own_readiness(parameters: &serde_json::Value) -> bool {
     })
 }
 
-#[test]
-fn restart_with_100_pods_writes_the_epoch_token_and_nothing_else() -> Result<()> {
-    let cluster = Cluster::open()?;
-    let proxy = Proxy::start(&cluster)?;
-    let namespace = Namespace::create(&cluster, "restart")?;
+#[apply(cluster_test)]
+fn restart_with_100_pods_writes_the_epoch_token_and_nothing_else(cluster: &Cluster) -> Result<()> {
+    let proxy = Proxy::start(cluster)?;
+    let namespace = Namespace::create(cluster, "restart")?;
     let nodes = cluster.nodes()?;
     let pods: Vec<_> = (0..100).map(|i| namespace.pod(&format!("p-{i}"), &nodes[i % 2].name)).collect();
     namespace.apply(&pods)?;
@@ -63,7 +63,7 @@ fn restart_with_100_pods_writes_the_epoch_token_and_nothing_else() -> Result<()>
     settle(&proxy)?;
 
     let (mark, before) = (audit::mark(&cluster.lab)?, proxy.transactions()?.len());
-    restart_and_settle(&cluster, &proxy)?;
+    restart_and_settle(cluster, &proxy)?;
     let mut transactions = proxy.transactions()?.split_off(before);
     transactions.retain(|(_, parameters)| !follows_own_readiness(parameters));
     let writes = audit::weir_writes_since(&cluster.lab, &mark)?;
@@ -144,11 +144,10 @@ fn restart_with_100_pods_writes_the_epoch_token_and_nothing_else() -> Result<()>
     namespace.delete_pods(true)
 }
 
-#[test]
-fn pod_changes_during_a_component_outage_converge() -> Result<()> {
-    let cluster = Cluster::open()?;
+#[apply(cluster_test)]
+fn pod_changes_during_a_component_outage_converge(cluster: &Cluster) -> Result<()> {
     let nodes = cluster.nodes()?;
-    let namespace = Namespace::create(&cluster, "downtime")?;
+    let namespace = Namespace::create(cluster, "downtime")?;
     namespace.apply(&[namespace.pod("old", &nodes[0].name)])?;
     namespace.wait_ready(1, PATIENCE)?;
 

@@ -7,6 +7,7 @@ use e2e::cluster::{Cluster, PATIENCE};
 use e2e::network::{Made, view, views};
 use e2e::servers::{PORT, blocked, reachable, server, service, start};
 use e2e::workload::Namespace;
+use e2e::{apply, cluster_test};
 use lab::checks::probe::{self, Source};
 use serde_json::{Value, json};
 
@@ -18,40 +19,38 @@ fn on(subnet: &str) -> Value {
     json!({ "ovn.kubernetes.io/logical_switch": subnet })
 }
 
-#[test]
-fn a_private_subnet_is_closed_through_services_and_to_the_outside() -> Result<()> {
-    let cluster = Cluster::open()?;
-    let mut made = Made::new(&cluster);
-    made.subnet("inner", json!({ "cidrBlock": cidr(&cluster, 140), "private": true, "natOutgoing": true }))?;
-    let namespace = Namespace::create(&cluster, "inner")?;
+#[apply(cluster_test)]
+fn a_private_subnet_is_closed_through_services_and_to_the_outside(cluster: &Cluster) -> Result<()> {
+    let mut made = Made::new(cluster);
+    made.subnet("inner", json!({ "cidrBlock": cidr(cluster, 140), "private": true, "natOutgoing": true }))?;
+    let namespace = Namespace::create(cluster, "inner")?;
     let [inner, outer] = start(&namespace, [("inner", "n2", on("inner")), ("outer", "n1", json!({}))])?;
-    let to_inner = service(&cluster, &namespace, "inner", json!({}))?;
-    let to_outer = service(&cluster, &namespace, "outer", json!({}))?;
-    reachable(&cluster, &inner.source(), &to_inner, 80)?;
-    reachable(&cluster, &outer.source(), &to_outer, 80)?;
-    blocked(&cluster, &outer.source(), &to_inner, 80)?;
-    blocked(&cluster, &inner.source(), &to_outer, 80)?;
-    blocked(&cluster, &inner.source(), &lab::outside::addresses(&cluster.lab), 80)?;
+    let to_inner = service(cluster, &namespace, "inner", json!({}))?;
+    let to_outer = service(cluster, &namespace, "outer", json!({}))?;
+    reachable(cluster, &inner.source(), &to_inner, 80)?;
+    reachable(cluster, &outer.source(), &to_outer, 80)?;
+    blocked(cluster, &outer.source(), &to_inner, 80)?;
+    blocked(cluster, &inner.source(), &to_outer, 80)?;
+    blocked(cluster, &inner.source(), &lab::outside::addresses(&cluster.lab), 80)?;
 
     let allowed: Vec<_> = cluster.lab.plan.family.select(lab::plan::POD_CIDR.0, lab::plan::POD_CIDR.1);
     let patch = json!({ "spec": { "allowSubnets": allowed } }).to_string();
     cluster.kubectl(&["patch", "subnet", "inner", "--type=merge", "-p", &patch])?;
-    reachable(&cluster, &outer.source(), &to_inner, 80)?;
-    reachable(&cluster, &inner.source(), &to_outer, 80)
+    reachable(cluster, &outer.source(), &to_inner, 80)?;
+    reachable(cluster, &inner.source(), &to_outer, 80)
 }
 
-#[test]
-fn a_host_port_answers_every_client_with_every_gateway() -> Result<()> {
-    let cluster = Cluster::open()?;
-    let mut made = Made::new(&cluster);
-    let namespace = Namespace::create(&cluster, "host-ports")?;
+#[apply(cluster_test)]
+fn a_host_port_answers_every_client_with_every_gateway(cluster: &Cluster) -> Result<()> {
+    let mut made = Made::new(cluster);
+    let namespace = Namespace::create(cluster, "host-ports")?;
     let gateways =
         [("distributed", true), ("distributed", false), ("centralized", true), ("centralized", false)];
     let mut pods =
         vec![server(&namespace, "near", "n2", &json!({})), server(&namespace, "far", "n1", &json!({}))];
     for (n, (gateway, nat)) in (0..).zip(gateways) {
         let name = format!("host-port-{n}");
-        let spec = json!({ "cidrBlock": cidr(&cluster, 141 + n), "natOutgoing": nat, "gatewayType": gateway, "gatewayNode": "n1" });
+        let spec = json!({ "cidrBlock": cidr(cluster, 141 + n), "natOutgoing": nat, "gatewayType": gateway, "gatewayNode": "n1" });
         made.subnet(&name, spec)?;
         let mut pod = server(&namespace, &name, "n2", &on(&name));
         pod["spec"]["containers"][0]["ports"][0]["hostPort"] = json!(28000 + u16::from(n));
@@ -68,14 +67,13 @@ fn a_host_port_answers_every_client_with_every_gateway() -> Result<()> {
         for pod in ["near", "far", &format!("sibling-{n}"), &format!("host-port-{n}")] {
             clients.push(view(&views, pod)?.source());
         }
-        clients.iter().try_for_each(|client| reachable(&cluster, client, &addresses, 28000 + n))?;
+        clients.iter().try_for_each(|client| reachable(cluster, client, &addresses, 28000 + n))?;
     }
     Ok(())
 }
 
-#[test]
-fn peering_with_the_default_vpc_needs_only_routes() -> Result<()> {
-    let cluster = Cluster::open()?;
+#[apply(cluster_test)]
+fn peering_with_the_default_vpc_needs_only_routes(cluster: &Cluster) -> Result<()> {
     let family = cluster.lab.plan.family;
     let side = |remote: &str, own: u8, other: u8, subnet: u8| {
         let routes = family.select(
@@ -95,15 +93,15 @@ fn peering_with_the_default_vpc_needs_only_routes() -> Result<()> {
             &json!({ "spec": spec }).to_string(),
         ])
     };
-    let mut made = Made::new(&cluster);
+    let mut made = Made::new(cluster);
     made.vpc("peer", side("ovn-cluster", 2, 1, 146))?;
-    made.subnet("peer-near", json!({ "cidrBlock": cidr(&cluster, 146) }))?;
-    made.subnet("peer-far", json!({ "cidrBlock": cidr(&cluster, 147), "vpc": "peer" }))?;
-    let namespace = Namespace::create(&cluster, "peer")?;
+    made.subnet("peer-near", json!({ "cidrBlock": cidr(cluster, 146) }))?;
+    made.subnet("peer-far", json!({ "cidrBlock": cidr(cluster, 147), "vpc": "peer" }))?;
+    let namespace = Namespace::create(cluster, "peer")?;
     let [near, far] = start(&namespace, [("near", "n1", on("peer-near")), ("far", "n2", on("peer-far"))])?;
     default_vpc(side("peer", 1, 2, 147))?;
-    let result = reachable(&cluster, &near.source(), &far.addresses, PORT)
-        .and_then(|()| reachable(&cluster, &far.source(), &near.addresses, PORT));
+    let result = reachable(cluster, &near.source(), &far.addresses, PORT)
+        .and_then(|()| reachable(cluster, &far.source(), &near.addresses, PORT));
     default_vpc(json!({ "vpcPeerings": null, "staticRoutes": null }))?;
     result
 }

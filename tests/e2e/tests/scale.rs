@@ -10,6 +10,7 @@ use e2e::cluster::{Cluster, PATIENCE};
 use e2e::network::{Made, shell_pod};
 use e2e::settings::number;
 use e2e::workload::Namespace;
+use e2e::{apply, cluster_test};
 use lab::api;
 use lab::node;
 use lab::progress::{Look, say, wait_for};
@@ -30,15 +31,14 @@ fn mac_bindings(cluster: &Cluster) -> Result<usize> {
     Ok(rows.lines().filter(|line| !line.trim().is_empty()).count())
 }
 
-#[test]
-fn flows_grow_linearly_with_subnets() -> Result<()> {
-    let cluster = Cluster::open()?;
+#[apply(cluster_test)]
+fn flows_grow_linearly_with_subnets(cluster: &Cluster) -> Result<()> {
     let node = cluster.nodes()?[1].clone();
-    let mut made = Made::new(&cluster);
+    let mut made = Made::new(cluster);
     let family = cluster.lab.plan.family;
     let cidr =
         |n: usize| family.join(&format!("10.{}.0.0/24", 150 + n), &format!("fd00:10:{}::/64", 150 + n));
-    let mut counts = vec![flows(&cluster, &node)?];
+    let mut counts = vec![flows(cluster, &node)?];
     for n in 0..10 {
         // Private subnet ACLs are the likeliest to multiply flows. Each subnet allows the previous one.
         let allowed: Vec<String> =
@@ -46,7 +46,7 @@ fn flows_grow_linearly_with_subnets() -> Result<()> {
         let spec =
             json!({"cidrBlock": cidr(n), "private": true, "allowSubnets": allowed, "natOutgoing": true});
         made.subnet(&format!("many-{n}"), spec)?;
-        counts.push(flows(&cluster, &node)?);
+        counts.push(flows(cluster, &node)?);
     }
     // The first has no `allowSubnets`, and so fewer flows.
     let steps: Vec<usize> = counts.windows(2).skip(1).map(|pair| pair[1].saturating_sub(pair[0])).collect();
@@ -57,17 +57,16 @@ fn flows_grow_linearly_with_subnets() -> Result<()> {
     Ok(())
 }
 
-#[test]
-fn recreating_pods_leaks_no_flows_or_mac_bindings() -> Result<()> {
+#[apply(cluster_test)]
+fn recreating_pods_leaks_no_flows_or_mac_bindings(cluster: &Cluster) -> Result<()> {
     const AT_ONCE: usize = 20;
     // Runs of at least this many rounds also wait for MAC bindings to expire.
     const LONG: usize = 500;
     const MAC_BINDING_AGE: Duration = Duration::from_secs(300);
     let rounds = number("WEIR_RECREATIONS", 60)?.div_ceil(AT_ONCE);
-    let cluster = Cluster::open()?;
     let families = cluster.lab.plan.family.select(4, 6).len();
     let nodes = cluster.nodes()?;
-    let namespace = Namespace::create(&cluster, "again")?;
+    let namespace = Namespace::create(cluster, "again")?;
     let gateway = api::get(&cluster.lab, "/apis/kubeovn.io/v1/subnets/ovn-default")?;
     // OVN learns only from traffic, so each pod pings its gateways and the node.
     let asks: Vec<_> = api::text(&gateway, "/spec/gateway")
@@ -78,7 +77,7 @@ fn recreating_pods_leaks_no_flows_or_mac_bindings() -> Result<()> {
         })
         .collect();
     let command = json!(["sh", "-c", format!("{}; exec sleep 1000000", asks.join("; "))]);
-    let before = (flows(&cluster, &nodes[1])?, mac_bindings(&cluster)?);
+    let before = (flows(cluster, &nodes[1])?, mac_bindings(cluster)?);
     let begun = Instant::now();
     for round in 0..rounds {
         let pods: Vec<_> = (0..AT_ONCE)
@@ -92,10 +91,10 @@ fn recreating_pods_leaks_no_flows_or_mac_bindings() -> Result<()> {
         namespace.wait_ready(AT_ONCE, Duration::from_secs(240))?;
         namespace.delete_pods(true)?;
         if round % 10 == 9 {
-            say(format!("{} pods recreated, {} neighbours", (round + 1) * AT_ONCE, mac_bindings(&cluster)?));
+            say(format!("{} pods recreated, {} neighbours", (round + 1) * AT_ONCE, mac_bindings(cluster)?));
         }
     }
-    let after = (flows(&cluster, &nodes[1])?, mac_bindings(&cluster)?);
+    let after = (flows(cluster, &nodes[1])?, mac_bindings(cluster)?);
     let (more, learnt) = (after.0.saturating_sub(before.0), after.1.saturating_sub(before.1));
     // A router keeps at most one MAC binding per deleted pod, for 300 s.
     ensure!(learnt <= rounds * AT_ONCE * families + 4, "{before:?} then {after:?}: too many MAC bindings");
@@ -109,7 +108,7 @@ fn recreating_pods_leaks_no_flows_or_mac_bindings() -> Result<()> {
         return Ok(());
     }
     wait_for("the MAC bindings to expire", 2 * MAC_BINDING_AGE, || {
-        let now = (flows(&cluster, &nodes[1])?, mac_bindings(&cluster)?);
+        let now = (flows(cluster, &nodes[1])?, mac_bindings(cluster)?);
         let well = now.0 <= before.0 + before.0 / 100 + 10 && now.1 <= before.1 + 4;
         Ok(if well { Look::Ready(()) } else { Look::NotYet(format!("{before:?} then {now:?}")) })
     })
@@ -197,12 +196,11 @@ fn children(cluster: &Cluster, on: &Node, stop: &std::sync::atomic::AtomicBool) 
     Ok(seen)
 }
 
-#[test]
-fn a_burst_of_pods_starts_no_child_processes() -> Result<()> {
+#[apply(cluster_test)]
+fn a_burst_of_pods_starts_no_child_processes(cluster: &Cluster) -> Result<()> {
     let count = number("WEIR_BURST", 100)?;
-    let cluster = Cluster::open()?;
     let node = cluster.nodes()?[1].clone();
-    let namespace = Namespace::create(&cluster, "burst")?;
+    let namespace = Namespace::create(cluster, "burst")?;
     let conf = cluster.sh(&node, "cat /etc/cni/net.d/01-kube-ovn.conflist")?;
     let conf: serde_json::Value = serde_json::from_str(&conf).context("the conflist")?;
     let mut plugin = conf.pointer("/plugins/0").cloned().context("no plugin in the conflist")?;
@@ -214,16 +212,16 @@ fn a_burst_of_pods_starts_no_child_processes() -> Result<()> {
         count - 1
     );
     cluster.sh(&node, &prepare)?;
-    let asleep = PausedKubelet::begin(&cluster, &node)?;
-    let before = agent(&cluster, &node)?;
+    let asleep = PausedKubelet::begin(cluster, &node)?;
+    let before = agent(cluster, &node)?;
     let stop = std::sync::atomic::AtomicBool::new(false);
     let (added, took, seen) = std::thread::scope(|scope| {
-        let watcher = scope.spawn(|| children(&cluster, &node, &stop));
+        let watcher = scope.spawn(|| children(cluster, &node, &stop));
         let work = (|| -> Result<_> {
             let pods: Vec<_> = (0..count).map(|i| namespace.pod(&format!("p-{i}"), &node.name)).collect();
             let begun = Instant::now();
             pods.chunks(50).try_for_each(|some| namespace.apply(some))?;
-            let added = calls(&cluster, &node, "ADD", count)?;
+            let added = calls(cluster, &node, "ADD", count)?;
             Ok((added, begun.elapsed()))
         })();
         stop.store(true, std::sync::atomic::Ordering::Relaxed);
@@ -231,8 +229,8 @@ fn a_burst_of_pods_starts_no_child_processes() -> Result<()> {
         let (added, took) = work?;
         anyhow::Ok((added, took, seen?))
     })?;
-    let during = agent(&cluster, &node)?;
-    let deleted = calls(&cluster, &node, "DEL", count)?;
+    let during = agent(cluster, &node)?;
+    let deleted = calls(cluster, &node, "DEL", count)?;
     let left = cluster.sh(&node, "ip -o link | grep -c '_h@\\|wp' || true")?;
     namespace.delete_pods(true)?;
     let failures = cluster.sh(&node, "grep -l '\"code\"' /tmp/burst/out.* | head -3 | xargs -r cat; true")?;

@@ -8,6 +8,7 @@ use e2e::frames::{self, Mac, arp_answer, nd_answer, udp};
 use e2e::network::{shell_pod, two_pods, view, views};
 use e2e::settings::{Changed, set_argument};
 use e2e::workload::Namespace;
+use e2e::{apply, cluster_test};
 use lab::api;
 use lab::checks::probe::{self, PodView};
 use lab::progress::say;
@@ -86,11 +87,10 @@ fn check(cluster: &Cluster, views: &[PodView], from: &str, pass: bool, when: &st
     Ok(())
 }
 
-#[test]
-fn port_security_drops_forged_sources() -> Result<()> {
-    let cluster = Cluster::open()?;
+#[apply(cluster_test)]
+fn port_security_drops_forged_sources(cluster: &Cluster) -> Result<()> {
     let nodes = cluster.nodes()?;
-    let namespace = Namespace::create(&cluster, "forgers")?;
+    let namespace = Namespace::create(cluster, "forgers")?;
     let security = |value: &str| json!({"ovn.kubernetes.io/port_security": value});
     namespace.apply(&[
         shell_pod(&namespace, "silent", &nodes[0].name, &json!({})),
@@ -102,20 +102,20 @@ fn port_security_drops_forged_sources() -> Result<()> {
     ])?;
     namespace.wait_ready(6, PATIENCE)?;
     let views = views(&namespace)?;
-    check(&cluster, &views, "silent", true, "by default")?;
-    check(&cluster, &views, "free", true, "by default")?;
-    check(&cluster, &views, "secured", false, "by default")?;
+    check(cluster, &views, "silent", true, "by default")?;
+    check(cluster, &views, "free", true, "by default")?;
+    check(cluster, &views, "secured", false, "by default")?;
     {
-        let _on = Changed::arguments(&cluster, ("deployment", "kube-ovn-controller"), |arguments| {
+        let _on = Changed::arguments(cluster, ("deployment", "kube-ovn-controller"), |arguments| {
             set_argument(arguments, "enable-port-security", "true");
         })?;
-        wait_security(&cluster, "silent.forgers", true)?;
-        check(&cluster, &views, "silent", false, "with the cluster-wide flag")?;
-        check(&cluster, &views, "free", true, "with the cluster-wide flag")?;
-        check(&cluster, &views, "secured", false, "with the cluster-wide flag")?;
+        wait_security(cluster, "silent.forgers", true)?;
+        check(cluster, &views, "silent", false, "with the cluster-wide flag")?;
+        check(cluster, &views, "free", true, "with the cluster-wide flag")?;
+        check(cluster, &views, "secured", false, "with the cluster-wide flag")?;
     }
-    wait_security(&cluster, "silent.forgers", false)?;
-    check(&cluster, &views, "silent", true, "with the flag off again")?;
+    wait_security(cluster, "silent.forgers", false)?;
+    check(cluster, &views, "silent", true, "with the flag off again")?;
     // The annotation applies to a running pod.
     cluster.kubectl(&[
         "-n",
@@ -126,8 +126,8 @@ fn port_security_drops_forged_sources() -> Result<()> {
         "--overwrite",
         "ovn.kubernetes.io/port_security=true",
     ])?;
-    wait_security(&cluster, "free.forgers", true)?;
-    check(&cluster, &views, "free", false, "after its annotation was changed")?;
+    wait_security(cluster, "free.forgers", true)?;
+    check(cluster, &views, "free", false, "after its annotation was changed")?;
     namespace.delete_pods(true)
 }
 
@@ -145,10 +145,9 @@ fn wait_security(cluster: &Cluster, port: &str, on: bool) -> Result<()> {
     cluster.settle_flows()
 }
 
-#[test]
-fn a_pod_can_scrape_the_controller_and_the_daemons() -> Result<()> {
-    let cluster = Cluster::open()?;
-    let namespace = two_pods(&cluster, "scrape")?;
+#[apply(cluster_test)]
+fn a_pod_can_scrape_the_controller_and_the_daemons(cluster: &Cluster) -> Result<()> {
+    let namespace = two_pods(cluster, "scrape")?;
     let from = views(&namespace)?[0].source();
     for (app, port) in [("kube-ovn-controller", 10660), ("kube-ovn-cni", 10665)] {
         for pod in cluster.system_pods(app)? {

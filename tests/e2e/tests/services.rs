@@ -9,6 +9,7 @@ use e2e::cluster::Cluster;
 use e2e::network::{Made, outside_address};
 use e2e::servers::{blocked, eventually, inside, reachable, service, shell, start};
 use e2e::workload::Namespace;
+use e2e::{apply, cluster_test};
 use lab::checks::probe::{self, PodView, Source, url};
 use serde_json::json;
 
@@ -43,34 +44,30 @@ fn client_address(cluster: &Cluster, from: &Source, to: IpAddr, port: u16) -> Re
 }
 
 /// kube-proxy cannot serve a custom VPC, so every answer here is OVN's.
-#[test]
-fn cluster_ips_in_a_custom_vpc() -> Result<()> {
-    let cluster = Cluster::open()?;
-    let mut made = Made::new(&cluster);
+#[apply(cluster_test)]
+fn cluster_ips_in_a_custom_vpc(cluster: &Cluster) -> Result<()> {
+    let mut made = Made::new(cluster);
     made.vpc("balanced", json!({}))?;
     let cidr = cluster.lab.plan.family.join("10.71.0.0/24", "fd00:71::/112");
     made.subnet(
         "balanced-pods",
         json!({ "vpc": "balanced", "cidrBlock": cidr, "namespaces": ["balanced"] }),
     )?;
-    let namespace = Namespace::create(&cluster, "balanced")?;
-    let vips = service(&cluster, &namespace, "web", json!({}))?;
+    let namespace = Namespace::create(cluster, "balanced")?;
+    let vips = service(cluster, &namespace, "web", json!({}))?;
     let [client] = start(&namespace, [("client", "n2", json!({}))])?;
-    refused(&cluster, &client, &vips, 80)?;
+    refused(cluster, &client, &vips, 80)?;
 
     let [first, _] = start(&namespace, [("web-1", "n1", json!({})), ("web-2", "n2", json!({}))])?;
     for from in [&client, &first] {
-        served_by(&cluster, from, &vips, &["web-1", "web-2"])?;
+        served_by(cluster, from, &vips, &["web-1", "web-2"])?;
     }
-    refused(&cluster, &client, &vips, 81)?;
+    refused(cluster, &client, &vips, 81)?;
 
-    service(&cluster, &namespace, "web", json!({ "sessionAffinity": "ClientIP" }))?;
-    eventually("the controller to apply the affinity", || {
-        let listed = cluster.in_central(&["ovn-nbctl", "lb-list", "vpc-balanced-tcp-sess-load"])?;
-        ensure!(vips.iter().all(|vip| listed.contains(&vip.to_string())), "{listed}");
-        Ok(())
-    })?;
+    service(cluster, &namespace, "web", json!({ "sessionAffinity": "ClientIP" }))?;
     cluster.settle_flows()?;
+    let listed = cluster.in_central(&["ovn-nbctl", "lb-list", "vpc-balanced-tcp-sess-load"])?;
+    ensure!(vips.iter().all(|vip| listed.contains(&vip.to_string())), "{listed}");
     for vip in &vips {
         // No retries: the connection that starts the session must work too.
         let fetch = |_| probe::fetch(&cluster.lab, &client.source(), &url(*vip, 80, "/"));
@@ -79,24 +76,23 @@ fn cluster_ips_in_a_custom_vpc() -> Result<()> {
 
     for affinity in ["ClientIP", "None"] {
         service(
-            &cluster,
+            cluster,
             &namespace,
             "web",
             json!({ "internalTrafficPolicy": "Local", "sessionAffinity": affinity }),
         )?;
         cluster.settle_flows()?;
-        served_by(&cluster, &client, &vips, &["web-2"])?;
-        served_by(&cluster, &first, &vips, &["web-1"])?;
+        served_by(cluster, &client, &vips, &["web-2"])?;
+        served_by(cluster, &first, &vips, &["web-1"])?;
     }
     cluster.kubectl(&["-n", &namespace.name, "delete", "pod", "web-2"])?;
-    refused(&cluster, &client, &vips, 80)?;
-    reachable(&cluster, &first.source(), &vips, 80)
+    refused(cluster, &client, &vips, 80)?;
+    reachable(cluster, &first.source(), &vips, 80)
 }
 
-#[test]
-fn external_traffic_goes_through_kube_proxy() -> Result<()> {
+#[apply(cluster_test)]
+fn external_traffic_goes_through_kube_proxy(cluster: &Cluster) -> Result<()> {
     const NODE_PORT: u16 = 31080;
-    let cluster = Cluster::open()?;
     let (lab, nodes) = (&cluster.lab, cluster.nodes()?);
     let addresses = |n: usize| {
         lab.plan
@@ -107,14 +103,14 @@ fn external_traffic_goes_through_kube_proxy() -> Result<()> {
             .collect::<Vec<_>>()
     };
     let (with_backend, without) = (addresses(0), addresses(1));
-    let namespace = Namespace::create(&cluster, "exposed")?;
+    let namespace = Namespace::create(cluster, "exposed")?;
     let [web, client] = start(&namespace, [("web", "n1", json!({})), ("client", "n2", json!({}))])?;
     for policy in ["Cluster", "Local"] {
         let spec = json!({
             "type": "LoadBalancer", "externalTrafficPolicy": policy, "externalIPs": with_backend,
             "ports": [{ "port": 8090, "targetPort": "http", "nodePort": NODE_PORT }],
         });
-        let vips = service(&cluster, &namespace, "web", spec)?;
+        let vips = service(cluster, &namespace, "web", spec)?;
         let ingress: Vec<_> = without.iter().map(|ip| json!({ "ip": ip })).collect();
         let status = json!({ "status": { "loadBalancer": { "ingress": ingress } } }).to_string();
         cluster.kubectl(&[
@@ -129,20 +125,20 @@ fn external_traffic_goes_through_kube_proxy() -> Result<()> {
         ])?;
         let elsewhere = if policy == "Local" { blocked } else { reachable };
         for port in [NODE_PORT, 8090] {
-            elsewhere(&cluster, &Source::Outside, &without, port)?;
+            elsewhere(cluster, &Source::Outside, &without, port)?;
             for from in [Source::Outside, Source::Node("n2".into()), client.source(), web.source()] {
-                reachable(&cluster, &from, &with_backend, port)?;
+                reachable(cluster, &from, &with_backend, port)?;
             }
         }
-        reachable(&cluster, &Source::Node("n2".into()), &vips, 8090)?;
+        reachable(cluster, &Source::Node("n2".into()), &vips, 8090)?;
         for vip in vips {
-            ensure!(client_address(&cluster, &client.source(), vip, 8090)? == client.address(vip.is_ipv4())?);
+            ensure!(client_address(cluster, &client.source(), vip, 8090)? == client.address(vip.is_ipv4())?);
         }
     }
     for node in with_backend {
         ensure!(
-            client_address(&cluster, &Source::Outside, node, NODE_PORT)?
-                == outside_address(&cluster, node.is_ipv4())?
+            client_address(cluster, &Source::Outside, node, NODE_PORT)?
+                == outside_address(cluster, node.is_ipv4())?
         );
     }
     Ok(())
@@ -162,10 +158,9 @@ fn receiver(from: IpAddr, vip: IpAddr, servers: &[UdpSocket]) -> Result<usize> {
     bail!("no server got the datagram to {vip}")
 }
 
-#[test]
-fn udp_affinity_spreads_clients_survives_other_services_and_times_out() -> Result<()> {
-    let cluster = Cluster::open()?;
-    let namespace = Namespace::create(&cluster, "sticky")?;
+#[apply(cluster_test)]
+fn udp_affinity_spreads_clients_survives_other_services_and_times_out(cluster: &Cluster) -> Result<()> {
+    let namespace = Namespace::create(cluster, "sticky")?;
     let names = ["client", "other", "dns-1", "dns-2", "dns-3", "dns-4"];
     let [client, _, backends @ ..] = start(&namespace, names.map(|name| (name, "n1", json!({}))))?;
     let listen = || {
@@ -174,16 +169,16 @@ fn udp_affinity_spreads_clients_survives_other_services_and_times_out() -> Resul
         Ok(socket)
     };
     let servers: Vec<UdpSocket> =
-        backends.iter().map(|pod| inside(&cluster, pod, listen)).collect::<Result<_>>()?;
+        backends.iter().map(|pod| inside(cluster, pod, listen)).collect::<Result<_>>()?;
     let receivers = |sources: &[IpAddr], vip| -> Result<BTreeSet<usize>> {
-        inside(&cluster, &client, || sources.iter().map(|from| receiver(*from, vip, &servers)).collect())
+        inside(cluster, &client, || sources.iter().map(|from| receiver(*from, vip, &servers)).collect())
     };
     let sticky = |app, seconds: u32| {
         let spec = json!({
             "ports": [{ "port": 53, "protocol": "UDP" }],
             "sessionAffinity": "ClientIP", "sessionAffinityConfig": { "clientIP": { "timeoutSeconds": seconds } },
         });
-        let vips = service(&cluster, &namespace, app, spec)?;
+        let vips = service(cluster, &namespace, app, spec)?;
         cluster.settle_flows().map(|()| vips)
     };
 
@@ -192,7 +187,7 @@ fn udp_affinity_spreads_clients_survives_other_services_and_times_out() -> Resul
             (1..=100).map(|n| Ipv6Addr::new(0xfd00, 0x72, 0, 0, 0, 0, 0, n).into()).collect();
         let add: Vec<_> =
             clients.iter().map(|ip| format!("ip address add {ip}/128 dev eth0 nodad")).collect();
-        shell(&cluster, &client, &add.join("\n"))?;
+        shell(cluster, &client, &add.join("\n"))?;
         ensure!(eventually("the Service", || receivers(&clients, vip))?.len() == servers.len());
     }
 

@@ -10,7 +10,7 @@ use e2e::flow::Flow;
 use e2e::network::{outside_address, reaches, seen_as, wait_condition};
 use e2e::servers::{self, blocked, eventually};
 use e2e::workload::Namespace;
-use e2e::{databases, loss};
+use e2e::{apply, cluster_test, databases, loss};
 use lab::checks::example::ready_pod;
 use lab::checks::probe::{self, PodView, Source, url};
 use lab::plan::Net;
@@ -35,14 +35,13 @@ fn vip(v4: bool) -> IpAddr {
     if v4 { "10.221.0.1" } else { "fd00:10:221::1" }.parse().unwrap()
 }
 
-#[test]
-fn two_tenants_with_one_cidr() -> Result<()> {
-    let cluster = Cluster::open()?;
+#[apply(cluster_test)]
+fn two_tenants_with_one_cidr(cluster: &Cluster) -> Result<()> {
     let _attachments = secondary::enable(&cluster.lab)?;
     // Long before the node is cut off, since a new controller must first see it answer a probe.
-    loss::controller_elsewhere(&cluster, &cluster.nodes()?[1])?;
+    loss::controller_elsewhere(cluster, &cluster.nodes()?[1])?;
     let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../../examples/tenants").to_owned();
-    let example = Example { cluster: &cluster, folder };
+    let example = Example { cluster, folder };
     let checked = example.apply().and_then(|()| {
         [true, false].into_iter().try_for_each(|v4| example.traffic(v4))?;
         example.helpers_keep_tenants_apart()?;

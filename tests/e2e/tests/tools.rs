@@ -4,12 +4,14 @@ use std::fs;
 
 use anyhow::{Result, ensure};
 use e2e::cluster::{Cluster, SYSTEM};
+use e2e::loss::while_cut;
 use e2e::network::{Made, outside_address, shell_pod, two_pods, views};
 use e2e::servers::eventually;
+use e2e::{apply, cluster_test};
+use lab::api;
 use lab::checks::probe;
 use lab::plan::Net;
 use lab::progress::say;
-use lab::{api, netns};
 use serde_json::{Value, json};
 
 /// Whether the command succeeded, and its output.
@@ -41,37 +43,33 @@ fn nothing_is_left(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-#[test]
-fn diagnose_finds_a_cut_tunnel_and_cleans_up() -> Result<()> {
-    let cluster = Cluster::open()?;
+#[apply(cluster_test)]
+fn diagnose_finds_a_cut_tunnel_and_cleans_up(cluster: &Cluster) -> Result<()> {
     let family = cluster.lab.plan.family;
-    ensure!(succeeds(&cluster, "diagnose")?.contains(", 0 failed"));
-    let mut made = Made::new(&cluster);
+    ensure!(succeeds(cluster, "diagnose")?.contains(", 0 failed"));
+    let mut made = Made::new(cluster);
     made.subnet(
         "apart",
         json!({"cidrBlock": family.join("10.25.0.0/24", "fd00:25::/112"), "private": true}),
     )?;
-    succeeds(&cluster, "diagnose subnet apart")?;
-    succeeds(&cluster, &format!("diagnose IPPorts icmp-{}", outside_address(&cluster, family.v4())?))?;
+    succeeds(cluster, "diagnose subnet apart")?;
+    succeeds(cluster, &format!("diagnose IPPorts icmp-{}", outside_address(cluster, family.v4())?))?;
 
-    let member = cluster.lab.node("n2")?.member();
-    netns::cut(&cluster.lab.plan, &member, &[Net::Underlay])?;
-    let cut = ko(&cluster, "diagnose subnet apart");
-    netns::heal(&cluster.lab.plan, &member, &[Net::Underlay])?;
-    let (success, text) = cut?;
+    let node = cluster.lab.node("n2")?;
+    let (success, text) =
+        while_cut(cluster, &node, &[Net::Underlay], || ko(cluster, "diagnose subnet apart"))?;
     ensure!(!success && text.contains("failed: TCP to a pod on n2"));
-    nothing_is_left(&cluster)
+    nothing_is_left(cluster)
 }
 
-#[test]
-fn captures_checks_and_measurements() -> Result<()> {
-    let cluster = Cluster::open()?;
-    let namespace = two_pods(&cluster, "tools")?;
+#[apply(cluster_test)]
+fn captures_checks_and_measurements(cluster: &Cluster) -> Result<()> {
+    let namespace = two_pods(cluster, "tools")?;
     let pods = views(&namespace)?;
     let captured = std::thread::scope(|scope| {
         let capture = scope.spawn(|| {
             succeeds(
-                &cluster,
+                cluster,
                 &format!("tcpdump -n tools {} -c 1 host {}", pods[0].name, pods[1].addresses[0]),
             )
         });
@@ -83,14 +81,14 @@ fn captures_checks_and_measurements() -> Result<()> {
         capture.join().unwrap()
     })?;
     ensure!(captured.contains(&pods[1].addresses[0].to_string()));
-    ensure!(succeeds(&cluster, "dpctl n1 -s show")?.contains("RX packets"));
-    ensure!(succeeds(&cluster, "env-check")?.contains("== node n2"));
-    let measured: Value = serde_json::from_str(&succeeds(&cluster, "perf --seconds 1 -o json")?)?;
+    ensure!(succeeds(cluster, "dpctl n1 -s show")?.contains("RX packets"));
+    ensure!(succeeds(cluster, "env-check")?.contains("== node n2"));
+    let measured: Value = serde_json::from_str(&succeeds(cluster, "perf --seconds 1 -o json")?)?;
     ensure!((0..3).all(|path| measured[path]["tcpMbitPerSecond"].as_f64() > Some(0.0)));
-    nothing_is_left(&cluster)?;
+    nothing_is_left(cluster)?;
 
     let folder = tempfile::tempdir()?;
-    succeeds(&cluster, &format!("log all --directory {}", folder.path().display()))?;
+    succeeds(cluster, &format!("log all --directory {}", folder.path().display()))?;
     let read = |name: &str| fs::read_to_string(folder.path().join(name));
     ensure!(
         read("n2/ovs.ovs-vsctl_show.txt")?.contains("br-int")
@@ -103,11 +101,10 @@ fn captures_checks_and_measurements() -> Result<()> {
     namespace.delete_pods(true)
 }
 
-#[test]
-fn reload_replaces_every_pod() -> Result<()> {
-    let cluster = Cluster::open()?;
+#[apply(cluster_test)]
+fn reload_replaces_every_pod(cluster: &Cluster) -> Result<()> {
     let before = cluster.restarts()?;
-    succeeds(&cluster, "reload --pause 0")?;
+    succeeds(cluster, "reload --pause 0")?;
     for app in ["ovn-central", "ovs", "kube-ovn-controller", "kube-ovn-cni"] {
         for pod in cluster.system_pods(app)? {
             ensure!(
@@ -116,13 +113,12 @@ fn reload_replaces_every_pod() -> Result<()> {
             );
         }
     }
-    succeeds(&cluster, "diagnose node n1").map(drop)
+    succeeds(cluster, "diagnose node n1").map(drop)
 }
 
-#[test]
-fn status_explain_and_plan_name_the_problem() -> Result<()> {
-    let cluster = Cluster::open()?;
-    let healthy = succeeds(&cluster, "status --wait --timeout 120")?;
+#[apply(cluster_test)]
+fn status_explain_and_plan_name_the_problem(cluster: &Cluster) -> Result<()> {
+    let healthy = succeeds(cluster, "status --wait --timeout 120")?;
     ensure!(healthy.starts_with("Weir is healthy") && healthy.lines().count() <= 24);
 
     let family = cluster.lab.plan.family;
@@ -132,19 +128,19 @@ fn status_explain_and_plan_name_the_problem() -> Result<()> {
     let plan = |name: &str| {
         let subnet = json!({"apiVersion": "kubeovn.io/v1", "kind": "Subnet", "metadata": {"name": name}, "spec": spec});
         fs::write(&file, subnet.to_string())?;
-        ko(&cluster, &format!("plan -f {}", file.path().display()))
+        ko(cluster, &format!("plan -f {}", file.path().display()))
     };
     ensure!(matches!(plan("empty")?, (true, text) if text.contains("add Logical_Switch empty")));
     ensure!(cluster.kubectl(&["get", "subnet", "empty"]).is_err(), "the preview created the subnet");
-    let mut made = Made::new(&cluster);
+    let mut made = Made::new(cluster);
     made.subnet("empty", spec.clone())?;
     ensure!(
         matches!(plan("twin")?, (false, text) if text.starts_with("rejected: Subnet twin") && text.contains("empty"))
     );
     let example = lab::workspace_folder().join("examples/network-policy.yaml");
-    ensure!(succeeds(&cluster, &format!("plan -f {}", example.display()))?.contains("add Port_Group"));
+    ensure!(succeeds(cluster, &format!("plan -f {}", example.display()))?.contains("add Port_Group"));
 
-    let namespace = two_pods(&cluster, "health")?;
+    let namespace = two_pods(cluster, "health")?;
     let running = views(&namespace)?.remove(0);
     e2e::servers::policy(&namespace, "none", json!({}))?;
     cluster.kubectl(&["-n", "health", "label", "pod", &running.name, "app=none"])?;
@@ -155,28 +151,28 @@ fn status_explain_and_plan_name_the_problem() -> Result<()> {
         &json!({"ovn.kubernetes.io/logical_switch": "empty"}),
     )])?;
     eventually("status to name the pod", || {
-        let (success, text) = ko(&cluster, "status --wait --timeout 0")?;
+        let (success, text) = ko(cluster, "status --wait --timeout 0")?;
         ensure!(!success && text.contains("Pod health/starved") && text.contains("Subnet empty: 0 "));
         Ok(())
     })?;
     ensure!(
-        succeeds(&cluster, "explain po starved -n health")?
+        succeeds(cluster, "explain po starved -n health")?
             .lines()
             .next()
             .is_some_and(|it| it.contains("NoAvailableAddress"))
     );
-    let text = succeeds(&cluster, &format!("explain pod health/{}", running.name))?;
+    let text = succeeds(cluster, &format!("explain pod health/{}", running.name))?;
     ensure!(
         text.contains(&running.addresses[0].to_string())
             && text.contains("none (Ingress)")
             && text.lines().count() < 10
     );
     ensure!(
-        succeeds(&cluster, &format!("explain pod health/{} --node {}", running.name, running.node))?
+        succeeds(cluster, &format!("explain pod health/{} --node {}", running.name, running.node))?
             .contains("OpenFlow port")
     );
-    ensure!(succeeds(&cluster, "explain subnet ovn-default")?.contains(" free"));
-    let status: Value = serde_json::from_str(&succeeds(&cluster, "status --json")?)?;
+    ensure!(succeeds(cluster, "explain subnet ovn-default")?.contains(" free"));
+    let status: Value = serde_json::from_str(&succeeds(cluster, "status --json")?)?;
     ensure!(
         status["leadership"]["writing"] == true && status["failing_objects"][0]["name"] == "health/starved"
     );

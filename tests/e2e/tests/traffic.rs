@@ -8,6 +8,7 @@ use e2e::drops::Drops;
 use e2e::flow::{Flow, Loss};
 use e2e::network::{two_pods, views};
 use e2e::workload::Namespace;
+use e2e::{apply, cluster_test};
 use lab::checks::probe;
 use lab::progress::say;
 
@@ -49,19 +50,18 @@ fn no_outage(cluster: &Cluster, running: Running, what: &str) -> Result<()> {
     Ok(())
 }
 
-#[test]
-fn traffic_continues_while_weir_restarts() -> Result<()> {
-    let cluster = Cluster::open()?;
+#[apply(cluster_test)]
+fn traffic_continues_while_weir_restarts(cluster: &Cluster) -> Result<()> {
     let nodes = cluster.nodes()?;
-    let namespace = two_pods(&cluster, "calm")?;
+    let namespace = two_pods(cluster, "calm")?;
     for (app, count) in [("kube-ovn-cni", nodes.len()), ("kube-ovn-controller", 1), ("ovn-central", 1)] {
-        let running = start(&cluster, &namespace)?;
+        let running = start(cluster, &namespace)?;
         std::thread::sleep(Duration::from_secs(1));
         let selector = format!("app={app}");
         cluster.kubectl(&["-n", SYSTEM, "delete", "pod", "-l", &selector, "--grace-period=5"])?;
         let back = cluster.wait_system(app, count);
         std::thread::sleep(Duration::from_secs(2));
-        no_outage(&cluster, running, &format!("{app} restarted"))?;
+        no_outage(cluster, running, &format!("{app} restarted"))?;
         back?;
     }
     namespace.delete_pods(true)

@@ -5,18 +5,18 @@ use e2e::cluster::Cluster;
 use e2e::network::Made;
 use e2e::servers;
 use e2e::workload::Namespace;
+use e2e::{apply, cluster_test};
 use lab::run::{check, command};
 use lab::{packages, workspace_folder};
 use serde_json::json;
 
-#[test]
-fn the_page_in_a_browser() -> Result<()> {
+#[apply(cluster_test)]
+fn the_page_in_a_browser(cluster: &Cluster) -> Result<()> {
     packages::ensure_programs(&[("chromium", "chromium"), ("fc-list", "fontconfig")])?;
     check(command("make", ["-s", "ui-tools"]).current_dir(workspace_folder()))?;
-    let cluster = Cluster::open()?;
     let cidr =
         |n: u8| cluster.lab.plan.family.join(&format!("10.24.{n}.0/28"), &format!("fd00:24:{n}::/112"));
-    let mut made = Made::new(&cluster);
+    let mut made = Made::new(cluster);
     made.subnet("data", json!({"cidrBlock": cidr(1), "gatewayType": "centralized", "gatewayNode": "n2"}))?;
     made.vpc("tenant", json!({}))?;
     made.subnet("tenant-apps", json!({"cidrBlock": cidr(2), "vpc": "tenant"}))?;
@@ -29,11 +29,11 @@ fn the_page_in_a_browser() -> Result<()> {
     made.object("Vlan", "vlans", "office", json!({"id": 120, "provider": "campus"}))?;
     made.object("Subnet", "subnets", "printers", json!({"cidrBlock": cidr(3), "vlan": "office"}))?;
     made.object("Subnet", "subnets", "overlapping", json!({"cidrBlock": cidr(1)}))?;
-    let namespace = Namespace::create(&cluster, "store")?;
+    let namespace = Namespace::create(cluster, "store")?;
     servers::policy(&namespace, "db", json!({"policyTypes": ["Ingress"]}))?;
     let data = json!({"ovn.kubernetes.io/logical_switch": "data"});
     servers::start(&namespace, [("web", "n1", json!({})), ("db", "n2", data)])?;
-    servers::service(&cluster, &namespace, "db", json!({}))?;
+    servers::service(cluster, &namespace, "db", json!({}))?;
 
     let screenshots = workspace_folder().join("target/screenshots");
     std::fs::create_dir_all(&screenshots)?;

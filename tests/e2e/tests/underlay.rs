@@ -7,6 +7,7 @@ use e2e::cluster::Cluster;
 use e2e::network::{Made, shell_pod};
 use e2e::servers::{PORT, blocked, eventually, policy, reachable, service, shell, start};
 use e2e::workload::Namespace;
+use e2e::{apply, cluster_test};
 use lab::checks::probe::{self, PodView, Source};
 use lab::vlan::Vlan;
 use lab::{api, capture};
@@ -83,47 +84,45 @@ fn connected_to_nodes(cluster: &Cluster, pod: &PodView) -> Result<()> {
     Ok(())
 }
 
-#[test]
-fn physical_gateway() -> Result<()> {
-    let cluster = Cluster::open()?;
-    let _made = lan(&cluster, json!({}))?;
-    let namespace = Namespace::create(&cluster, "physical")?;
+#[apply(cluster_test)]
+fn physical_gateway(cluster: &Cluster) -> Result<()> {
+    let _made = lan(cluster, json!({}))?;
+    let namespace = Namespace::create(cluster, "physical")?;
     let mut internal = on_lan();
     internal["ovn.kubernetes.io/pod_nic_type"] = json!("internal-port");
     let [a, b, c] = start(&namespace, [("a", "n1", on_lan()), ("b", "n2", internal), ("c", "n1", on_lan())])?;
     for other in [&a, &b, &c] {
-        connected(&cluster, &namespace, &a, other)?;
+        connected(cluster, &namespace, &a, other)?;
     }
-    connected_to_hosts(&cluster, &b, &Vlan::ALL)?;
-    connected_to_nodes(&cluster, &a)?;
+    connected_to_hosts(cluster, &b, &Vlan::ALL)?;
+    connected_to_nodes(cluster, &a)?;
 
     policy(&namespace, "a", json!({ "ingress": [{ "from": [{ "podSelector": {} }] }] }))?;
-    blocked(&cluster, &HOST, &a.addresses, PORT)?;
-    connected(&cluster, &namespace, &a, &b)?;
-    reachable(&cluster, &Source::Node("n1".into()), &a.addresses, PORT)?;
+    blocked(cluster, &HOST, &a.addresses, PORT)?;
+    connected(cluster, &namespace, &a, &b)?;
+    reachable(cluster, &Source::Node("n1".into()), &a.addresses, PORT)?;
 
     cluster.kubectl(&["-n", "physical", "annotate", "pod", "c", "ovn.kubernetes.io/egress_rate=5"])?;
-    eventually("the rate limit", || shell(&cluster, &c, "tc qdisc show dev eth0 | grep 'rate 5Mbit'"))?;
+    eventually("the rate limit", || shell(cluster, &c, "tc qdisc show dev eth0 | grep 'rate 5Mbit'"))?;
 
     for (id, tags) in [(200, &[200][..]), (0, &[]), (100, &[100])] {
-        patch(&cluster, "vlans/lan", json!({ "id": id }))?;
+        patch(cluster, "vlans/lan", json!({ "id": id }))?;
         eventually(&format!("frames with tags {tags:?}"), || {
             let mut frames = capture::trunk(&cluster.lab, &cluster.master()?, || {
-                reachable(&cluster, &b.source(), &c.addresses, PORT)
+                reachable(cluster, &b.source(), &c.addresses, PORT)
             })?;
             frames.retain(|frame| c.addresses.contains(&frame.source));
             ensure!(!frames.is_empty() && frames.iter().all(|frame| frame.tags == tags), "{frames:?}");
             Ok(())
         })?;
     }
-    reachable(&cluster, &HOST, &c.addresses, PORT)
+    reachable(cluster, &HOST, &c.addresses, PORT)
 }
 
-#[test]
-fn u2o_interconnection() -> Result<()> {
-    let cluster = Cluster::open()?;
-    let _made = lan(&cluster, json!({ "u2oInterconnection": true }))?;
-    let namespace = Namespace::create(&cluster, "u2o")?;
+#[apply(cluster_test)]
+fn u2o_interconnection(cluster: &Cluster) -> Result<()> {
+    let _made = lan(cluster, json!({ "u2oInterconnection": true }))?;
+    let namespace = Namespace::create(cluster, "u2o")?;
     let [a, b, overlay] =
         start(&namespace, [("a", "n1", on_lan()), ("b", "n2", on_lan()), ("overlay", "n2", json!({}))])?;
     for spec in [
@@ -132,55 +131,52 @@ fn u2o_interconnection() -> Result<()> {
         json!({ "u2oFeatures": null, "enableLb": false }),
     ] {
         lab::progress::say(format!("u2o with {spec}"));
-        patch(&cluster, "subnets/lan", spec)?;
-        connected(&cluster, &namespace, &a, &b)?;
+        patch(cluster, "subnets/lan", spec)?;
+        connected(cluster, &namespace, &a, &b)?;
         for pod in [&a, &b] {
-            connected(&cluster, &namespace, pod, &overlay)?;
-            connected_to_hosts(&cluster, pod, &Vlan::ALL)?;
+            connected(cluster, &namespace, pod, &overlay)?;
+            connected_to_hosts(cluster, pod, &Vlan::ALL)?;
         }
-        connected_to_nodes(&cluster, &a)?;
+        connected_to_nodes(cluster, &a)?;
         eventually("DNS", || a.source().shell(&cluster.lab, "nslookup overlay.u2o.svc.cluster.local"))?;
     }
     Ok(())
 }
 
-#[test]
-fn u2o_in_a_custom_vpc() -> Result<()> {
-    let cluster = Cluster::open()?;
-    let mut made = Made::new(&cluster);
+#[apply(cluster_test)]
+fn u2o_in_a_custom_vpc(cluster: &Cluster) -> Result<()> {
+    let mut made = Made::new(cluster);
     made.vpc("site", json!({}))?;
     let cidr = cluster.lab.plan.family.join("10.75.0.0/16", "fd00:75::/48");
     made.subnet("site-pods", json!({ "vpc": "site", "cidrBlock": cidr, "namespaces": ["site"] }))?;
-    let _lan = lan(&cluster, json!({ "vpc": "site", "u2oInterconnection": true }))?;
-    let namespace = Namespace::create(&cluster, "site")?;
+    let _lan = lan(cluster, json!({ "vpc": "site", "u2oInterconnection": true }))?;
+    let namespace = Namespace::create(cluster, "site")?;
     let [a, overlay] = start(&namespace, [("a", "n1", on_lan()), ("overlay", "n2", json!({}))])?;
-    connected(&cluster, &namespace, &a, &overlay)?;
-    connected_to_hosts(&cluster, &a, &Vlan::ALL)
+    connected(cluster, &namespace, &a, &overlay)?;
+    connected_to_hosts(cluster, &a, &Vlan::ALL)
 }
 
-#[test]
-fn logical_gateway() -> Result<()> {
-    let cluster = Cluster::open()?;
-    let gateway = per_family(&cluster, |v4| Vlan::V100.address(v4, 9).to_string()).join(",");
-    let _made = lan(&cluster, json!({ "logicalGateway": true, "gateway": gateway, "natOutgoing": true }))?;
-    let namespace = Namespace::create(&cluster, "logical")?;
+#[apply(cluster_test)]
+fn logical_gateway(cluster: &Cluster) -> Result<()> {
+    let gateway = per_family(cluster, |v4| Vlan::V100.address(v4, 9).to_string()).join(",");
+    let _made = lan(cluster, json!({ "logicalGateway": true, "gateway": gateway, "natOutgoing": true }))?;
+    let namespace = Namespace::create(cluster, "logical")?;
     let [a, b, overlay] =
         start(&namespace, [("a", "n1", on_lan()), ("b", "n2", on_lan()), ("overlay", "n2", json!({}))])?;
-    connected(&cluster, &namespace, &a, &b)?;
-    connected(&cluster, &namespace, &a, &overlay)?;
-    connected_to_hosts(&cluster, &a, &[Vlan::V100])?;
-    connected_to_nodes(&cluster, &a)?;
-    a.addresses.iter().try_for_each(|ip| {
-        e2e::network::wait_seen_as(&cluster, &a.source(), ip.is_ipv4(), &cluster.master()?)
-    })
+    connected(cluster, &namespace, &a, &b)?;
+    connected(cluster, &namespace, &a, &overlay)?;
+    connected_to_hosts(cluster, &a, &[Vlan::V100])?;
+    connected_to_nodes(cluster, &a)?;
+    a.addresses
+        .iter()
+        .try_for_each(|ip| e2e::network::wait_seen_as(cluster, &a.source(), ip.is_ipv4(), &cluster.master()?))
 }
 
-#[test]
-fn an_address_of_another_host_is_refused() -> Result<()> {
-    let cluster = Cluster::open()?;
-    let _made = lan(&cluster, json!({}))?;
-    let namespace = Namespace::create(&cluster, "duplicate")?;
-    for (index, ip) in per_family(&cluster, |v4| Vlan::V100.host(v4)).into_iter().enumerate() {
+#[apply(cluster_test)]
+fn an_address_of_another_host_is_refused(cluster: &Cluster) -> Result<()> {
+    let _made = lan(cluster, json!({}))?;
+    let namespace = Namespace::create(cluster, "duplicate")?;
+    for (index, ip) in per_family(cluster, |v4| Vlan::V100.host(v4)).into_iter().enumerate() {
         let mut annotations = on_lan();
         annotations["ovn.kubernetes.io/ip_address"] = json!(ip);
         namespace.apply(&[shell_pod(&namespace, &format!("p{index}"), "", &annotations)])?;
@@ -194,14 +190,13 @@ fn an_address_of_another_host_is_refused() -> Result<()> {
     Ok(())
 }
 
-#[test]
-fn second_interfaces_with_allocated_and_dhcp_addresses() -> Result<()> {
-    let cluster = Cluster::open()?;
+#[apply(cluster_test)]
+fn second_interfaces_with_allocated_and_dhcp_addresses(cluster: &Cluster) -> Result<()> {
     let _networks = lab::secondary::enable(&cluster.lab)?;
-    let mut made = lan(&cluster, json!({ "provider": "lan.second.ovn" }))?;
+    let mut made = lan(cluster, json!({ "provider": "lan.second.ovn" }))?;
     made.object("Vlan", "vlans", "dhcp", json!({ "id": 200, "provider": "trunk" }))?;
     made.subnet("dhcp", json!({ "vlan": "dhcp", "provider": "dhcp.second.ovn" }))?;
-    let namespace = Namespace::create(&cluster, "second")?;
+    let namespace = Namespace::create(cluster, "second")?;
     let config = |network: &str| {
         json!({
             "cniVersion": "1.0.0", "name": network, "type": "kube-ovn", "provider": format!("{network}.second.ovn"),
@@ -216,7 +211,7 @@ fn second_interfaces_with_allocated_and_dhcp_addresses() -> Result<()> {
     let object = namespace.pods()?.remove(0);
     let allocated = api::text(&object, "/metadata/annotations/lan.second.ovn.kubernetes.io~1ip_address");
     let allocated: Vec<IpAddr> = allocated.split(',').map(str::parse).collect::<Result<_, _>>()?;
-    reachable(&cluster, &HOST, &allocated, PORT)?;
+    reachable(cluster, &HOST, &allocated, PORT)?;
 
     if cluster.lab.plan.family.v4() {
         let (server, offered) = (Source::Vlan(Vlan::V200), Vlan::V200.address(true, 77));
@@ -225,10 +220,10 @@ fn second_interfaces_with_allocated_and_dhcp_addresses() -> Result<()> {
              | timeout 12 busybox udhcpd -f -a 100 /dev/stdin >/dev/null 2>&1 &"
         );
         server.shell(&cluster.lab, &serve)?;
-        let lease = shell(&cluster, &pod, "busybox udhcpc -i net2 -n -q -t 10 -T 1 -s /bin/true 2>&1")?;
+        let lease = shell(cluster, &pod, "busybox udhcpc -i net2 -n -q -t 10 -T 1 -s /bin/true 2>&1")?;
         ensure!(lease.contains(&format!("lease of {offered} obtained")), "{lease}");
-        shell(&cluster, &pod, &format!("ip address add {offered}/24 dev net2"))?;
-        reachable(&cluster, &server, &[offered], PORT)?;
+        shell(cluster, &pod, &format!("ip address add {offered}/24 dev net2"))?;
+        reachable(cluster, &server, &[offered], PORT)?;
     }
     namespace.delete_pods(true)
 }

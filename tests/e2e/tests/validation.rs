@@ -5,6 +5,7 @@ use e2e::cluster::{Cluster, SYSTEM};
 use e2e::network::{Made, reaches, seen_as, shell_pod, view, views, wait_condition};
 use e2e::servers::{PORT, blocked, eventually, reachable, start};
 use e2e::workload::Namespace;
+use e2e::{apply, cluster_test};
 use lab::checks::probe::Source;
 use lab::{api, install, outside};
 use serde_json::{Value, json};
@@ -27,12 +28,11 @@ fn restart(cluster: &Cluster) -> Result<()> {
         .try_for_each(|(kind, name)| install::wait_rollout(&cluster.lab, kind, name))
 }
 
-#[test]
-fn rejected_specs_and_copied_annotations_have_no_effect_across_restarts() -> Result<()> {
-    let cluster = Cluster::open()?;
-    let mut made = Made::new(&cluster);
-    made.subnet("edited", json!({ "cidrBlock": cidr(&cluster, 160), "natOutgoing": true }))?;
-    made.subnet("no-nat", json!({ "cidrBlock": cidr(&cluster, 161) }))?;
+#[apply(cluster_test)]
+fn rejected_specs_and_copied_annotations_have_no_effect_across_restarts(cluster: &Cluster) -> Result<()> {
+    let mut made = Made::new(cluster);
+    made.subnet("edited", json!({ "cidrBlock": cidr(cluster, 160), "natOutgoing": true }))?;
+    made.subnet("no-nat", json!({ "cidrBlock": cidr(cluster, 161) }))?;
     cluster.kubectl(&[
         "wait",
         "--for=condition=Ready",
@@ -40,47 +40,46 @@ fn rejected_specs_and_copied_annotations_have_no_effect_across_restarts() -> Res
         "subnet/edited",
         "vpc/ovn-cluster",
     ])?;
-    let namespace = Namespace::create(&cluster, "mistakes")?;
+    let namespace = Namespace::create(cluster, "mistakes")?;
     let [edited, no_nat] =
         start(&namespace, [("edited", "n1", on("edited")), ("no-nat", "n1", on("no-nat"))])?;
 
-    let overlapping = json!({ "spec": { "cidrBlock": cidr(&cluster, 161), "gateway": "" } }).to_string();
+    let overlapping = json!({ "spec": { "cidrBlock": cidr(cluster, 161), "gateway": "" } }).to_string();
     cluster.kubectl(&["patch", "subnet", "edited", "--type=merge", "-p", &overlapping])?;
     made.object(
         "Subnet",
         "subnets",
         "duplicate",
-        json!({ "cidrBlock": cidr(&cluster, 161), "natOutgoing": true }),
+        json!({ "cidrBlock": cidr(cluster, 161), "natOutgoing": true }),
     )?;
     for name in ["edited", "duplicate"] {
-        wait_condition(&cluster, "subnets", name, "Validated", "False")?;
+        wait_condition(cluster, "subnets", name, "Validated", "False")?;
     }
     let pod = |name: &str| api::get(&cluster.lab, &format!("/api/v1/namespaces/mistakes/pods/{name}"));
     let mut annotations = pod("edited")?["metadata"]["annotations"].clone();
     annotations["kubectl.kubernetes.io/last-applied-configuration"] = "".into();
     namespace.apply(&[shell_pod(&namespace, "a-copy", "n2", &annotations)])?;
-    restart(&cluster)?;
+    restart(cluster)?;
 
     namespace.apply(&[shell_pod(&namespace, "later", "n2", &on("edited"))])?;
     cluster.kubectl(&["-n", "mistakes", "wait", "--for=condition=Ready", "--timeout=90s", "pod/later"])?;
-    reachable(&cluster, &view(&views(&namespace)?, "later")?.source(), &edited.addresses, PORT)?;
+    reachable(cluster, &view(&views(&namespace)?, "later")?.source(), &edited.addresses, PORT)?;
     for ip in &edited.addresses {
-        ensure!(reaches(&cluster, &Source::Node("n2".into()), *ip)?, "the node lost its route to {ip}");
-        seen_as(&cluster, &edited.source(), ip.is_ipv4())?;
+        ensure!(reaches(cluster, &Source::Node("n2".into()), *ip)?, "the node lost its route to {ip}");
+        seen_as(cluster, &edited.source(), ip.is_ipv4())?;
     }
-    blocked(&cluster, &no_nat.source(), &outside::addresses(&cluster.lab), 80)?;
+    blocked(cluster, &no_nat.source(), &outside::addresses(&cluster.lab), 80)?;
     ensure!(pod("a-copy")?["status"]["podIP"].is_null(), "the copy got an address");
     let events = cluster.kubectl(&["-n", "mistakes", "events", "--for", "pod/a-copy"])?;
     ensure!(events.contains("AddressConflict"), "{events}");
     Ok(())
 }
 
-#[test]
-fn a_stateful_set_gets_the_addresses_that_its_template_asks_for() -> Result<()> {
-    let cluster = Cluster::open()?;
-    let mut made = Made::new(&cluster);
-    made.subnet("stateful", json!({ "cidrBlock": cidr(&cluster, 162) }))?;
-    let namespace = Namespace::create(&cluster, "stateful")?;
+#[apply(cluster_test)]
+fn a_stateful_set_gets_the_addresses_that_its_template_asks_for(cluster: &Cluster) -> Result<()> {
+    let mut made = Made::new(cluster);
+    made.subnet("stateful", json!({ "cidrBlock": cidr(cluster, 162) }))?;
+    let namespace = Namespace::create(cluster, "stateful")?;
     for hosts in [[50, 51], [60, 61]] {
         let wanted = hosts.map(|host| {
             cluster.lab.plan.family.join(&format!("10.162.0.{host}"), &format!("fd00:10:162::{host}"))

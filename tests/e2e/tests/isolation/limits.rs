@@ -11,6 +11,7 @@ use e2e::load::start_pod;
 use e2e::network::Made;
 use e2e::servers::{self, PORT, blocked, eventually, policy, reachable, service, start};
 use e2e::workload::Namespace;
+use e2e::{apply, cluster_test};
 use lab::progress::say;
 use lab::{api, install};
 use serde_json::{Value, json};
@@ -40,15 +41,14 @@ fn set_resources(cluster: &Cluster, resources: &Value) -> Result<()> {
     cluster.wait_system(CONTROLLER, 1).map(drop)
 }
 
-#[test]
-fn a_costly_policy_stalls_no_other_tenant() -> Result<()> {
-    let cluster = Cluster::open()?;
+#[apply(cluster_test)]
+fn a_costly_policy_stalls_no_other_tenant(cluster: &Cluster) -> Result<()> {
     let deployment =
         api::get(&cluster.lab, &format!("/apis/apps/v1/namespaces/{SYSTEM}/deployments/{CONTROLLER}"))?;
     let usual = deployment.pointer(RESOURCES).context("no resources")?;
     let limited = json!({ "limits": { "memory": "256Mi" } });
-    let checked = set_resources(&cluster, &limited).and_then(|()| costly_policies(&cluster));
-    checked.and(set_resources(&cluster, usual))
+    let checked = set_resources(cluster, &limited).and_then(|()| costly_policies(cluster));
+    checked.and(set_resources(cluster, usual))
 }
 
 fn costly_policies(cluster: &Cluster) -> Result<()> {
@@ -89,16 +89,15 @@ fn costly_policies(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-#[test]
-fn a_flood_meets_its_meter_and_its_conntrack_limit() -> Result<()> {
-    let cluster = Cluster::open()?;
-    let (namespace, node) = (Namespace::create(&cluster, "flood")?, cluster.lab.node("n2")?);
+#[apply(cluster_test)]
+fn a_flood_meets_its_meter_and_its_conntrack_limit(cluster: &Cluster) -> Result<()> {
+    let (namespace, node) = (Namespace::create(cluster, "flood")?, cluster.lab.node("n2")?);
     let closed =
-        service(&cluster, &namespace, "none", json!({ "ports": [{ "port": 9, "protocol": "UDP" }] }))?;
+        service(cluster, &namespace, "none", json!({ "ports": [{ "port": 9, "protocol": "UDP" }] }))?;
     let [noisy, quiet, web] =
         start(&namespace, ["noisy", "quiet", "web"].map(|name| (name, "n2", json!({}))))?;
     let any = if closed[0].is_ipv4() { "0.0.0.0:0" } else { "[::]:0" };
-    let socket = servers::inside(&cluster, &noisy, || Ok(UdpSocket::bind(any)?))?;
+    let socket = servers::inside(cluster, &noisy, || Ok(UdpSocket::bind(any)?))?;
     let dropped = || {
         let stats = cluster.in_switch(&node, &["ovs-ofctl", "-OOpenFlow15", "meter-stats", "br-int"])?;
         let counts =
@@ -124,7 +123,7 @@ fn a_flood_meets_its_meter_and_its_conntrack_limit() -> Result<()> {
         ensure!(limits.contains("limit=20,count=20"), "{limits}");
         Ok(())
     })?;
-    reachable(&cluster, &quiet.source(), &web.addresses, PORT)?;
+    reachable(cluster, &quiet.source(), &web.addresses, PORT)?;
     cluster.kubectl(&["-n", "flood", "annotate", "pod", "noisy", "ovn.kubernetes.io/conntrack_limit-"])?;
     eventually("the limit to go", || {
         let limits = cluster.in_switch(&node, &["ovs-appctl", "dpctl/ct-get-limits"])?;
@@ -133,12 +132,11 @@ fn a_flood_meets_its_meter_and_its_conntrack_limit() -> Result<()> {
     })
 }
 
-#[test]
-fn a_forbidden_kind_stays_in_force() -> Result<()> {
-    let cluster = Cluster::open()?;
-    let mut made = Made::new(&cluster);
+#[apply(cluster_test)]
+fn a_forbidden_kind_stays_in_force(cluster: &Cluster) -> Result<()> {
+    let mut made = Made::new(cluster);
     made.object("SecurityGroup", "security-groups", "unread", json!({ "allowSameGroupTraffic": true }))?;
-    let namespace = Namespace::create(&cluster, "unread")?;
+    let namespace = Namespace::create(cluster, "unread")?;
     let member = || json!({ "ovn.kubernetes.io/security_groups": "unread" });
     let [web, peer] = start(&namespace, [("web", "n1", member()), ("peer", "n2", member())])?;
 
@@ -150,17 +148,17 @@ fn a_forbidden_kind_stays_in_force() -> Result<()> {
         .iter_mut()
         .filter(|rule| rule["resources"] == json!(["*"]))
         .for_each(|rule| rule["resources"] = json!(others));
-    patch(&cluster, "clusterrole/system:ovn", &json!({ "rules": rules }))?;
+    patch(cluster, "clusterrole/system:ovn", &json!({ "rules": rules }))?;
     let checked = (|| {
         cluster.kubectl(&["-n", SYSTEM, "delete", "pod", "-l", &format!("app={CONTROLLER}")])?;
         let [outsider] = start(&namespace, [("outsider", "n2", json!({}))])?;
         cluster.settle_flows()?;
-        reachable(&cluster, &peer.source(), &web.addresses, PORT)?;
-        blocked(&cluster, &outsider.source(), &web.addresses, PORT)?;
-        let status = ko(&cluster, "status")?;
+        reachable(cluster, &peer.source(), &web.addresses, PORT)?;
+        blocked(cluster, &outsider.source(), &web.addresses, PORT)?;
+        let status = ko(cluster, "status")?;
         ensure!(status.contains("cannot list security-groups"), "{status}");
         cluster.kubectl(&["delete", "security-groups", "unread"]).map(drop)
     })();
-    checked.and(patch(&cluster, "clusterrole/system:ovn", &json!({ "rules": role["rules"] })))?;
-    blocked(&cluster, &peer.source(), &web.addresses, PORT)
+    checked.and(patch(cluster, "clusterrole/system:ovn", &json!({ "rules": role["rules"] })))?;
+    blocked(cluster, &peer.source(), &web.addresses, PORT)
 }
