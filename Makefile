@@ -7,10 +7,12 @@ CARGO ?= cargo
 LAB := target/debug/lab
 # A separate lab, so that tests can run beside `make lab`.
 E2E_LAB ?= e2e
-# The end-to-end tests that `make test` has time for; `make conformance SUITE=dual` runs all.
-E2E_FILES ?= admin_policies admission bgp::a_router churn databases drops examples faults kube_proxy::the_replacement monitoring networks node policies probes restart routing security services::cluster_ips \
-  isolation::paths::a_restricted isolation::paths::a_vpc isolation::paths::its_own_node \
-  tools::captures tools::diagnose tools::status tenants trace traffic ui underlay::physical validation
+# One selection of packages gives dependencies one set of features, so that each is compiled once.
+NEXTEST := scripts/nextest.sh run --workspace
+# What `make e2e` runs: modules, MODULE::PREFIX, or @PART of tests/e2e/plan.txt.
+E2E_FILES ?= @test
+# The parts of `make test-extended`. Each is a target test-PART.
+PARTS ?= features faults ipv4 ipv6 ha upgrade migrate package kernel
 # The default SUITEs are those of docs/conformance.md; dual, ipv4 and ipv6 are Weir's, on a lab of that family.
 SUITE ?= network netpol services networking cyclonus1 cyclonus2 anp cnp
 # The daemon tests that depend on the datapath, for `make test-kernel`.
@@ -30,17 +32,20 @@ NODE_CRATES := -p daemon -p gateway
 LIFECYCLE := test-ha test-upgrade test-migrate test-package
 export CARGO_TERM_COLOR ?= never
 
-.PHONY: $(LIFECYCLE) image help lab lab-down check test lint unit e2e test-kernel conformance bench bench-controller bench-scale bench-cni bench-proxy bench-gateway bench-ovsdb soak soak-e2e soak-isolation fuzz tools shim shim-arm64 generate clean bootstrap ui-tools
+.PHONY: $(LIFECYCLE) test-extended test-features test-faults test-ipv4 test-ipv6 build check-unit doctests
+.PHONY: image help lab lab-down check test lint unit e2e test-kernel conformance bench bench-controller bench-scale bench-cni bench-proxy bench-gateway bench-ovsdb soak soak-e2e soak-isolation fuzz tools shim shim-arm64 generate clean bootstrap ui-tools
 
 help: ## List the tasks
-	@grep -hE '^([a-z0-9-]+|[$$].LIFECYCLE.):.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/; s/^[$$].LIFECYCLE./test-NAME/' | expand -t 20
+	@grep -hE '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 20
 
 bootstrap:
 	@scripts/bootstrap.sh
+	@scripts/dependency-cache.sh restore
 
 $(LAB): bootstrap
+	@scripts/bootstrap.sh lab
 	@echo "== building the lab program"
-	@$(CARGO) build -q -p lab
+	@$(CARGO) build -q --workspace --bin lab
 
 # buildah 1.28 skips a stage that only an argument's default selects, so PROGRAMS is passed.
 image: ## Build the image with buildah or docker (IMAGE, PLATFORM); see docs/install.md
@@ -57,12 +62,25 @@ lab-down: $(LAB) ## Stop that cluster
 tools: $(LAB) ## Install and build what tests need (cached for all clones)
 	@$(LAB) tools
 
-check: lint ## The fast loop: lints and the unit tests that need neither OVS nor a lab
-	@$(CARGO) test -q --workspace --exclude e2e --lib -- --skip real::
+check: ## The fast loop, without root: lints, unit tests, and the interfaces of the last release
+	@scripts/stages.sh lint check-unit
 
-test: ## All tests: lints, unit, integration, end to end
-	@for stage in lint unit e2e; do \
-	  SECONDS=0; $(MAKE) --no-print-directory $$stage || exit; echo "== $$SECONDS s: $$stage"; done
+test: ## What CI runs: lints, unit and integration tests, and every feature once on a lab
+	@scripts/stages.sh lint build tools unit doctests e2e
+
+test-extended: ## All other tests, in parts of under 45 minutes (PARTS)
+	@scripts/stages.sh --keep-going $(addprefix test-,$(PARTS))
+
+build: bootstrap ## Build all programs and tests; target/cargo-timings has the time of each
+	@$(CARGO) build --workspace --bins --tests --timings
+	@scripts/dependency-cache.sh save
+
+check-unit: bootstrap
+	@$(CARGO) build -q --workspace --bins
+	@$(NEXTEST) --profile check --lib --bins --test names
+
+doctests: bootstrap
+	@$(CARGO) test -q --workspace --doc
 
 ui-tools: bootstrap
 	@cd cli/ui && { [ node_modules/.package-lock.json -nt package-lock.json ] || npm ci --silent --no-audit --no-fund; }
@@ -74,6 +92,7 @@ lint: bootstrap ui-tools ## Format, clippy, dependency policy, generated files
 	@$(CARGO) clippy -q --workspace --all-targets -- -D warnings
 	@echo "== shellcheck"
 	@shellcheck scripts/flags-doc.sh scripts/figures.sh scripts/e2e.sh scripts/bootstrap.sh scripts/check-deps.sh cli/src/uninstall/switch.sh \
+	  scripts/e2e-tests.sh scripts/nextest.sh scripts/dependency-cache.sh scripts/stages.sh \
 	  deploy/scripts/southbound.sh deploy/scripts/watchdog.sh deploy/scripts/healthcheck.sh \
 	  cli/src/migrate/node.sh tests/e2e/lifecycle/migrate/stand-in.sh
 	@echo "== eslint, types, and whether cli/ui/dist is current"
@@ -83,24 +102,31 @@ lint: bootstrap ui-tools ## Format, clippy, dependency policy, generated files
 	@echo "== dependency policy"
 	@scripts/check-deps.sh
 
-unit: $(LAB) tools ## Unit, property, golden and integration tests (real daemons, real namespaces)
+unit: $(LAB) tools ## Unit, property, golden and integration tests with real OVS and OVN (TEST_FLAGS, for nextest)
 	@echo "== unit and integration tests"
+	@$(CARGO) build -q --workspace --bins
 	@WEIR_OVS_ROOT="$$($(LAB) ovs-root)" WEIR_CNI_TOOLS="$$($(LAB) cni-tools)" WEIR_HELM="$$($(LAB) helm-path)" \
-	  $(CARGO) test --workspace --exclude e2e --no-fail-fast
+	  $(NEXTEST) --tests $(TEST_FLAGS)
 
 e2e: $(LAB) tools ## End-to-end tests on a separate lab
 	@echo "== end-to-end tests"
 	@scripts/e2e.sh $(LAB) $(E2E_LAB) dual $(E2E_FILES)
 
-$(LIFECYCLE): test-%: $(LAB) tools ## Tests that create their own labs: test-ha, test-upgrade, test-migrate, test-package
-	@$(CARGO) build -q -p e2e --bins
-	@$(CARGO) test -p e2e --test lifecycle -- --test-threads=1 --nocapture $*::
+test-features test-faults: test-%: $(LAB) tools
+	@scripts/e2e.sh $(LAB) $(E2E_LAB) dual @$*
 
-test-kernel: $(LAB) ## Daemon tests on Debian's kernel in QEMU: kernel datapath, VLANs, bonds, netem, NetworkManager
-	@WEIR_OVS_ROOT="$$($(LAB) ovs-root)" WEIR_NM_ROOT="$$($(LAB) nm-root)" WEIR_DATAPATH=system \
-	  $(CARGO) test --config 'target."cfg(unix)".runner = ["$(abspath $(LAB))", "guest", "--"]' \
-	  --workspace --exclude e2e --no-fail-fast --test integration \
-	  -- --include-ignored --skip soak_ --skip measure_ $(addsuffix ::,$(KERNEL_FILES))
+test-ipv4 test-ipv6: test-%: $(LAB) tools
+	@scripts/e2e.sh $(LAB) $(E2E_LAB)-$* $* @family
+
+$(LIFECYCLE): test-%: $(LAB) tools
+	@$(NEXTEST) --profile lab --test lifecycle --no-capture $*::
+
+# Not nextest, which would boot a guest for each test.
+test-kernel: $(LAB)
+	@program=$$(scripts/nextest.sh list --workspace --test integration --list-type binaries-only --message-format json | \
+	  python3 -c 'import json, sys; print(json.load(sys.stdin)["rust-binaries"]["daemon::integration"]["binary-path"])') && \
+	  WEIR_OVS_ROOT="$$($(LAB) ovs-root)" WEIR_NM_ROOT="$$($(LAB) nm-root)" WEIR_DATAPATH=system \
+	  $(LAB) guest -- env -C daemon "$$program" --include-ignored --skip soak_ --skip measure_ $(addsuffix ::,$(KERNEL_FILES))
 
 conformance: $(LAB) tools ## Outside suites (SUITE=network, netpol, services, networking, cyclonus1, cyclonus2, anp, cnp) or all of Weir's (SUITE=dual, ipv4, ipv6)
 	@for suite in $(SUITE); do \
@@ -158,7 +184,7 @@ soak-controller: bootstrap ## The simulator with many seeds (WEIR_SIM_SEEDS=1000
 soak-isolation: export WEIR_ISOLATION_SEEDS ?= 300
 soak-isolation: export WEIR_ISOLATION_FIRST ?= $(shell date +%s)
 soak-isolation: $(LAB) tools ## Tenant isolation on random mixes of features (WEIR_ISOLATION_SEEDS=300, from WEIR_ISOLATION_FIRST)
-	@WEIR_OVS_ROOT="$$($(LAB) ovs-root)" $(CARGO) test --workspace --exclude e2e --test integration -- isolation::a_restricted_tenant
+	@WEIR_OVS_ROOT="$$($(LAB) ovs-root)" $(CARGO) test --workspace --test integration -- isolation::a_restricted_tenant
 
 # Needs a nightly toolchain and a C++ compiler.
 fuzz: export FUZZ_SECONDS ?= 3600
@@ -173,8 +199,8 @@ shim-arm64: bootstrap ## Cross-build it for aarch64 and run it under QEMU
 
 generate: ui-tools ## Regenerate the CRDs, docs/flags.md and cli/ui/dist
 	@npm --prefix cli/ui run --silent build
-	@$(CARGO) run -q -p crds --bin crds-gen
-	@$(CARGO) build -q -p controller -p daemon --bins
+	@$(CARGO) build -q --workspace --bins
+	@target/debug/crds-gen
 	@scripts/flags-doc.sh target/debug >docs/flags.md
 
 clean: ## Remove build output (not the cache that clones share)

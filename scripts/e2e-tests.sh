@@ -1,0 +1,49 @@
+#!/usr/bin/env bash
+# Runs end-to-end tests on the lab WEIR_E2E_LAB, in a random order that SEED repeats.
+# usage: e2e-tests.sh [@PART | MODULE | MODULE::PREFIX]...
+#
+# tests/e2e/plan.txt assigns tests to parts. Without arguments, all tests run.
+set -euo pipefail
+cd "$(dirname "$0")/.."
+seed=${SEED:-$RANDOM}
+work=$(mktemp -d)
+trap 'rm -rf "$work"' EXIT
+nextest() { scripts/nextest.sh "$1" --workspace --test integration --profile lab "${@:2}"; }
+
+# Writes "MODE TEST" for each selected test.
+nextest list --message-format oneline | awk -v seed="$seed" -v wanted="$*" '
+  BEGIN { srand(seed); count = split(wanted, want) }
+  NR == FNR { if (NF && !/^#/) { prefix[++rows] = $1; mode[rows] = $2; $1 = $2 = ""; parts[rows] = $0 " " } next }
+  {
+    for (row = 1; row <= rows && index($2, prefix[row]) != 1; row++);
+    if (mode[row] !~ /^(alone|shared)$/ || parts[row] !~ / (test|features|faults) /) {
+      print "e2e: tests/e2e/plan.txt has no valid line for " $2 >"/dev/stderr"; failed = 1
+    }
+    selected = !count
+    for (i in want) {
+      name = want[i] ~ /::/ ? want[i] : want[i] "::"
+      if (want[i] ~ /^@/ ? index(parts[row], " " substr(want[i], 2) " ") : index($2, name) == 1) selected = used[i] = 1
+    }
+    if (selected) print rand(), mode[row], $2
+  }
+  END {
+    for (i in want) if (!used[i]) { print "e2e: no test matches " want[i] >"/dev/stderr"; failed = 1 }
+    exit failed
+  }' tests/e2e/plan.txt - | sort -g | cut -d' ' -f2- >"$work/tests"
+
+echo "e2e: $(wc -l <"$work/tests") tests in the order of SEED=$seed"
+# nextest cannot shuffle, but it starts tests by priority.
+awk '{ printf "[[profile.default.overrides]]\nfilter = \"test(=%s)\"\npriority = %d\n", $2, 100 - NR % 200 }' \
+  "$work/tests" >"$work/order.toml"
+
+status=0
+mapfile -t modes < <(awk '!seen[$1]++ { print $1 }' "$work/tests")
+for mode in "${modes[@]}"; do
+  mapfile -t tests < <(sed -n "s/^$mode //p" "$work/tests")
+  (
+    [ "$mode" = alone ] || export WEIR_E2E_SHARED=1 NEXTEST_TEST_THREADS=5
+    nextest run --tool-config-file "order:$work/order.toml" -- --exact "${tests[@]}"
+  ) || status=$?
+done
+[ $status = 0 ] || echo "e2e: SEED=$seed repeats this order" >&2
+exit $status
