@@ -109,6 +109,7 @@ async fn watches_catch_up_after_a_blackhole() {
     let healed = Instant::now();
     eventually("the missed deletion is done", async || !rig.has_port("goes.shop").await).await;
     rig.routed("comes").await;
+    assert!(healed.elapsed() < Duration::from_secs(10), "{:?}", healed.elapsed());
     eprintln!("caught up {:?} after healing", healed.elapsed());
     assert_eq!(controller.stop().await, Some(0));
 }

@@ -198,7 +198,7 @@ async fn a_silent_api_server_is_noticed() {
     assert_eq!(known(1).await["known"], true, "the packets were not dropped");
     HEAL.iter().for_each(|rule| machine.run_in_underlay("iptables", rule));
     let caught_up = async || known(1).await["known"] != true && known(2).await["known"] != false;
-    assert!(WAIT.until(caught_up).await, "{}", machine.log());
+    assert!(WAIT.within(Duration::from_secs(10)).until(caught_up).await, "{}", machine.log());
 }
 
 /// `strace -f` lines that start a process: any execve, fork or vfork, and a
