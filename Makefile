@@ -31,6 +31,8 @@ BENCH_RESULTS := docs/performance
 NODE_CRATES := -p daemon -p gateway
 LIFECYCLE := test-ha test-upgrade test-migrate test-package
 export CARGO_TERM_COLOR ?= never
+# An error's context says where it arose; a backtrace would bury it.
+export RUST_LIB_BACKTRACE ?= 0
 
 .PHONY: $(LIFECYCLE) test-extended test-features test-faults test-ipv4 test-ipv6 build check-unit doctests
 .PHONY: image help lab lab-down check test lint unit e2e test-kernel conformance bench bench-controller bench-scale bench-cni bench-proxy bench-gateway bench-ovsdb soak soak-e2e soak-isolation fuzz tools shim shim-arm64 generate clean bootstrap ui-tools
