@@ -14,7 +14,7 @@ use daemon::pod::plug::names;
 use daemon::pod::qos::{End, Enforcement, PodEnd, QosReconciler, settle as hold};
 use nix::sys::signal::{Signal, kill};
 use ovsdb::{AtomMap, Operation};
-use test_support::eventually_blocking;
+use test_support::WAIT;
 
 use crate::support::crash::{killed_after, settle};
 use crate::support::drift::run;
@@ -326,9 +326,10 @@ async fn a_limit_that_is_changed_just_after_its_repair_is_repaired_again() {
     let (count, host, port) = (commits.clone(), node.namespace.clone(), name.clone());
     let interfere: FailpointHook = Arc::new(move |step| {
         if step == "commit" && count.fetch_add(1, Ordering::Relaxed) == 1 {
-            eventually_blocking("the rate is repaired", || {
+            let repaired = WAIT.within(crate::support::BEFORE_RESYNC).until_blocking(|| {
                 run(&host, &format!("tc class show dev {port} classid 1:1")).contains("ceil 20Mbit")
             });
+            assert!(repaired, "the rate was not repaired");
             run(
                 &host,
                 &format!("tc class change dev {port} parent 1:fffe classid 1:1 htb rate 1mbit ceil 1mbit"),

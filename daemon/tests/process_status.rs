@@ -76,7 +76,11 @@ async fn a_resolved_finding_is_reported() {
     let _agent = machine.start_daemon();
     let has = |reason: &str| machine.api.reasons().iter().any(|told| told == reason);
     let wait = async |reason: &str| {
-        assert!(WAIT.until(async || has(reason)).await, "{reason}\n{}", machine.log());
+        assert!(
+            WAIT.within(Duration::from_secs(90)).until(async || has(reason)).await,
+            "{reason}\n{}",
+            machine.log()
+        );
     };
     wait("PreflightFinding").await;
     assert!(machine.log().contains("ovn-controller does not answer"));

@@ -165,7 +165,11 @@ impl Fixture {
 
 /// Binds a port that was just closed. A child that another test forks holds the old socket until its exec.
 fn rebind(ip: IpAddr, port: u16) -> UdpSocket {
-    WAIT.until_ok_blocking(|| UdpSocket::bind((ip, port))).unwrap()
+    let bind = || match UdpSocket::bind((ip, port)) {
+        Err(error) if error.kind() == std::io::ErrorKind::AddrInUse => Err(error),
+        result => Ok(result.unwrap()),
+    };
+    WAIT.within(Duration::from_secs(10)).until_ok_blocking(bind).unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

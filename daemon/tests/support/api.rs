@@ -52,7 +52,7 @@ impl FakeApi {
     /// Waits for that many GETs of an object.
     pub async fn wait_asked(&self, plural: &str, name: &str, times: usize) {
         let asked = || self.asked(plural, name);
-        let reached = WAIT.until(async || asked() >= times).await;
+        let reached = WAIT.within(std::time::Duration::from_secs(60)).until(async || asked() >= times).await;
         assert!(reached, "{plural} {name}: {} GETs, expected {times}", asked());
     }
 

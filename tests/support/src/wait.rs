@@ -66,9 +66,3 @@ impl Wait {
 pub async fn eventually(what: &str, condition: impl AsyncFnMut() -> bool) {
     assert!(WAIT.until(condition).await, "not within {TIMEOUT:?}: {what}");
 }
-
-/// Like [`eventually`], without a runtime.
-#[track_caller]
-pub fn eventually_blocking(what: &str, condition: impl FnMut() -> bool) {
-    assert!(WAIT.until_blocking(condition), "not within {TIMEOUT:?}: {what}");
-}
