@@ -70,7 +70,7 @@ check: ## The fast loop, without root: lints, unit tests, and the interfaces of 
 test: ## What CI runs: lints, unit and integration tests, and every feature once on a lab
 	@scripts/stages.sh lint build tools unit doctests e2e
 
-test-extended: ## All other tests, in parts of under 45 minutes (PARTS)
+test-extended: ## All other tests, in parts (PARTS)
 	@scripts/stages.sh --keep-going $(addprefix test-,$(PARTS))
 
 build: bootstrap ## Build all programs and tests; target/cargo-timings has the time of each
