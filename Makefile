@@ -81,8 +81,8 @@ check-unit: bootstrap
 	@$(CARGO) build -q --workspace --bins
 	@$(NEXTEST) --profile check --lib --bins --test names
 
-doctests: bootstrap
-	@$(CARGO) test -q --workspace --doc
+doctests: $(LAB) tools
+	@WEIR_OVS_ROOT="$$($(LAB) ovs-root)" $(CARGO) test -q --workspace --doc
 
 ui-tools: bootstrap
 	@cd cli/ui && { [ node_modules/.package-lock.json -nt package-lock.json ] || npm ci --silent --no-audit --no-fund; }
