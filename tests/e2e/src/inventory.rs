@@ -33,7 +33,8 @@ impl Inventory {
             lines("links", "ip -o link | sed -E 's/^[0-9]+: ([^:@]+).*/\\1/'")?;
             lines("routes", "ip route; ip -6 route | sed 's/ expires.*//'")?;
             lines("namespaces", NAMESPACES)?;
-            lines("sets", "ipset save | grep ovn || true")?;
+            // A set that was rebuilt has another random seed.
+            lines("sets", "ipset save | grep ovn | sed -E 's/ initval [^ ]+//'")?;
             // Ignore kube-proxy's rules, which follow Services and endpoints.
             let rules = "(iptables-save; ip6tables-save) | grep -E 'OVN|ovn' | grep -v KUBE- || true";
             lines("rules", rules)?;
