@@ -92,6 +92,9 @@ fn leave_as_kube_ovn_does(cluster: &Cluster, subnets: &[&str]) -> Result<usize> 
 #[apply(cluster_test)]
 fn taking_over_from_kube_ovn_changes_no_flows(cluster: &Cluster) -> Result<()> {
     let nodes = cluster.nodes()?;
+    // An earlier test may have moved the controller, whose address is in the flows of its own Service.
+    cluster.scale_controller(0)?;
+    cluster.scale_controller(1)?;
     let mut made = Made::new(cluster);
     let family = &cluster.lab.plan.family;
     made.vpc(
