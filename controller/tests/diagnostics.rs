@@ -8,7 +8,6 @@ use controller::api::diagnostics::{self, Source};
 use controller_core::model::facts::{Kind, ObjectRef};
 use futures::future::BoxFuture;
 use serde_json::{Value, json};
-use test_support::TIMEOUT;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::net::UnixStream;
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
@@ -75,7 +74,7 @@ impl Client {
     }
 
     async fn next(&mut self) -> Value {
-        let line = tokio::time::timeout(TIMEOUT, self.lines.next_line()).await;
+        let line = tokio::time::timeout(std::time::Duration::from_secs(20), self.lines.next_line()).await;
         serde_json::from_str(&line.expect("in time").unwrap().expect("a line")).unwrap()
     }
 

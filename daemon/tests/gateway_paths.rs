@@ -10,7 +10,7 @@ use daemon::gateway::{Clamp, Counters, Gateway, Inputs, NatPolicy, SubnetInput, 
 use daemon::host::firewall::Backend;
 use daemon::host::netlink::Netlink;
 use daemon::telemetry::metrics::Metrics;
-use test_support::eventually;
+use test_support::within;
 
 use crate::icmp;
 use crate::topology::{Ns, Topology, inputs, may_run};
@@ -354,11 +354,12 @@ async fn counts(backend: Backend) {
         ..SubnetInput::default()
     });
     gateway.reconcile(&inputs).await.unwrap();
-    eventually("the packets are counted", async || {
-        counters.sample().await;
-        value("egress", "packets") > 0
-    })
-    .await;
+    within(10)
+        .expect("the packets are counted", async || {
+            counters.sample().await;
+            value("egress", "packets") > 0
+        })
+        .await;
     for direction in ["egress", "ingress"] {
         assert_eq!(value(direction, "packets"), 3, "{}", metrics.render());
         assert_eq!(value(direction, "packet_bytes"), 3 * 84);

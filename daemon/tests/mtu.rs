@@ -2,7 +2,6 @@
 //! crosses two real ovs-vswitchds, and one byte more is rejected.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use daemon::base::flags::NetworkType;
 use daemon::host::netlink::{Netlink, Veth};
@@ -10,7 +9,7 @@ use daemon::node::init::tunnel::pod_mtu;
 use daemon::ovs::{BR_INT, BridgeSpec, PortSpec, plan};
 use daemon::pod::plug::NodeNetwork;
 use ovsdb::{AtomMap, Operation};
-use test_support::{TIMEOUT, eventually};
+use test_support::{TIMEOUT, within};
 
 use crate::icmp;
 use crate::icmp::End;
@@ -73,7 +72,7 @@ async fn tunnel(node: &Node, kind: &str, remote: &str) {
 async fn settle(node: &Node) {
     // The end of duplicate address detection adds a local route.
     let tentative = || sh(&node.namespace, "ip -6 address show tentative -dadfailed");
-    eventually("no address is tentative", async || tentative().trim().is_empty()).await;
+    within(30).expect("no address is tentative", async || tentative().trim().is_empty()).await;
     let pid = node.vswitchd.as_ref().unwrap().0.id();
     let socket = node.server.directory().join(format!("ovs-vswitchd.{pid}.ctl"));
     // The first round may have begun before the last change.
@@ -131,14 +130,12 @@ async fn the_largest_packet_of_a_pod_fits_every_tunnel() {
             tokio::join!(settle(&a), settle(&b));
             let (namespace, link, ends) = &pods[0];
             for (from, to) in ends.iter().zip(&pods[1].2) {
-                let ping = |size: u32, timeout| {
-                    icmp::ping_unfragmented(namespace, *link, *from, *to, size as usize, timeout)
-                };
+                let ping = |size: u32| icmp::ping_unfragmented(namespace, *link, *from, *to, size as usize);
                 // The switches learn, and ask for each other's tunnel address.
-                let reachable = async || ping(100, Duration::from_secs(1)).unwrap();
-                eventually(&format!("{kind} over {remotes:?}: {to:?}"), reachable).await;
-                assert!(ping(mtu, TIMEOUT).unwrap(), "{kind} over {remotes:?}: {mtu} bytes to {to:?}");
-                let refused = ping(mtu + 1, TIMEOUT).unwrap_err();
+                let reachable = async || ping(100).unwrap();
+                within(30).expect(&format!("{kind} over {remotes:?}: {to:?}"), reachable).await;
+                assert!(ping(mtu).unwrap(), "{kind} over {remotes:?}: {mtu} bytes to {to:?}");
+                let refused = ping(mtu + 1).unwrap_err();
                 assert_eq!(refused.raw_os_error(), Some(libc::EMSGSIZE), "{kind}: one byte more");
             }
             println!("{kind} over {}: {mtu} bytes pass", remotes[0]);

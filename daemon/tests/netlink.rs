@@ -7,7 +7,6 @@ use daemon::host::hostnet::HostNet;
 use daemon::host::netlink::{Change, Netlink, Route, Rule, Veth};
 use daemon::host::sys::Namespace;
 use nix::sched::{CloneFlags, unshare};
-use test_support::TIMEOUT;
 
 fn new_namespace() -> Namespace {
     std::thread::spawn(|| {
@@ -140,7 +139,7 @@ async fn changes_are_reported() {
     host.netlink.delete_link("host-end").await.unwrap();
     let (mut made, mut addressed) = (false, false);
     loop {
-        let change = tokio::time::timeout(TIMEOUT, monitor.next()).await.unwrap().unwrap();
+        let change = tokio::time::timeout(Duration::from_secs(10), monitor.next()).await.unwrap().unwrap();
         match change {
             Change::LinkChanged(link) if link.name == "host-end" => made = true,
             Change::Address(address) if address.net.to_string() == "10.16.0.1/16" => addressed = true,

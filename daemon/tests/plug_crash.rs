@@ -6,7 +6,7 @@ use daemon::host::sys::Namespace;
 use daemon::kube::{PodView, Projection};
 use daemon::ovs::qos;
 use daemon::pod::plug::orphans::Suspects;
-use test_support::eventually;
+use test_support::within;
 
 use crate::support;
 use crate::support::crash::{killed_after, settle};
@@ -27,12 +27,12 @@ async fn nothing_is_left(node: &Node, namespace: Option<&Namespace>, what: &str)
     assert_eq!(node.pod_ports(), Vec::<String>::new(), "{what}: ports");
     // ovs-vswitchd takes an internal port's device away a moment later, here or in the pod.
     let gone = async || node.pod_links().await.iter().all(|link| !link.ends_with("_c"));
-    eventually(&format!("{what}: the internal port is gone"), gone).await;
+    within(5).expect(&format!("{what}: the internal port is gone"), gone).await;
     assert_eq!(node.pod_links().await, Vec::<String>::new(), "{what}: links");
     if let Some(namespace) = namespace {
         let inside = Netlink::in_namespace(namespace).await.unwrap();
         let gone = async || inside.link("eth0").await.unwrap().is_none();
-        eventually(&format!("{what}: eth0 is gone from the pod"), gone).await;
+        within(5).expect(&format!("{what}: eth0 is gone from the pod"), gone).await;
     }
 }
 
@@ -95,11 +95,12 @@ async fn recover(node: &Node, attempt: Attempt, then: Then, what: &str) {
             drop((namespace, folder));
             // The kernel takes a namespace down in its own time.
             let mut suspects = Suspects::default();
-            eventually(&format!("{what}: no port or link is left"), async || {
-                node.plugger.clean_lost(&mut suspects).await;
-                node.pod_ports().is_empty() && node.pod_links().await.is_empty()
-            })
-            .await;
+            within(5)
+                .expect(&format!("{what}: no port or link is left"), async || {
+                    node.plugger.clean_lost(&mut suspects).await;
+                    node.pod_ports().is_empty() && node.pod_links().await.is_empty()
+                })
+                .await;
             nothing_is_left(node, None, what).await;
         }
     }
@@ -127,11 +128,12 @@ async fn add_dies(nic: &str, ahead: bool) {
                 // Release what the crashed process held.
                 node.plugger.add(&attempt.request).await.unwrap_or_else(|error| panic!("{what}: {error}"));
                 let mut suspects = Suspects::default();
-                eventually(&format!("{what}: one port and one link are left"), async || {
-                    node.plugger.clean_lost(&mut suspects).await;
-                    node.pod_ports().len() == 1 && node.pod_links().await.len() == 1
-                })
-                .await;
+                within(5)
+                    .expect(&format!("{what}: one port and one link are left"), async || {
+                        node.plugger.clean_lost(&mut suspects).await;
+                        node.pod_ports().len() == 1 && node.pod_links().await.len() == 1
+                    })
+                    .await;
             }
             if ahead && then == Then::Delete && died.is_some() {
                 node.plugger.del(&attempt.request).await.unwrap();

@@ -12,7 +12,7 @@ use daemon::ovs::{BR_INT, PortSpec, plan};
 use daemon::pod::plug::orphans::Suspects;
 use daemon::pod::plug::{Stage, names};
 use ovsdb::Operation;
-use test_support::eventually;
+use test_support::within;
 
 use crate::support;
 use crate::support::drift::run_repair_loop;
@@ -105,15 +105,16 @@ async fn an_internal_port_is_the_pods_eth0_and_survives_ovs() {
         let carrier = async || inside.link("eth0").await.unwrap().is_some_and(|link| link.running);
         // The kernel's datapath keeps its devices.
         let dies = support::userspace();
-        eventually("the device is dead without the switch", async || carrier().await != dies).await;
+        within(30).expect("the device is dead without the switch", async || carrier().await != dies).await;
         node.vswitchd = Some(start_vswitchd(&node.namespace, &node.server));
         let begin = Instant::now();
-        eventually("there is a new device", async || {
-            let link = inside.link("eth0").await.unwrap();
-            link.is_some_and(|link| (link.index != old) == dies)
-                && addresses(&namespace, "eth0").await.len() == 2
-        })
-        .await;
+        within(30)
+            .expect("there is a new device", async || {
+                let link = inside.link("eth0").await.unwrap();
+                link.is_some_and(|link| (link.index != old) == dies)
+                    && addresses(&namespace, "eth0").await.len() == 2
+            })
+            .await;
         println!("re-plugged {:?} after the switch's start", begin.elapsed());
         support::underlay::sh(&namespace, "ip neigh flush all");
         assert!(answers(&namespace, "eth0", "10.16.0.1").await);
@@ -123,7 +124,7 @@ async fn an_internal_port_is_the_pods_eth0_and_survives_ovs() {
 
     node.plugger.del(&request).await.unwrap();
     assert!(node.pod_ports().is_empty());
-    eventually("the device goes with its port", async || !has_link(&namespace, "eth0").await).await;
+    within(30).expect("the device goes with its port", async || !has_link(&namespace, "eth0").await).await;
     node.plugger.del(&request).await.unwrap();
 }
 
@@ -188,11 +189,11 @@ async fn a_port_that_has_to_wait_holds_up_no_other() {
         };
         node.vswitchd = None;
         node.vswitchd = Some(start_vswitchd(&node.namespace, &node.server));
-        eventually("the other one has its device", async || mended(1).await).await;
+        within(30).expect("the other one has its device", async || mended(1).await).await;
         assert!(!mended(0).await, "by call {by_call}: this one waits");
         drop(held);
         let _controller = node.play_ovn_controller();
-        eventually("and then this one", async || mended(0).await).await;
+        within(30).expect("and then this one", async || mended(0).await).await;
     }
 }
 
@@ -419,7 +420,7 @@ async fn a_u2o_pod_needs_the_interconnection_and_one_working_family() {
         let mut events = api.events().into_iter();
         events.find(|event| event["reason"] == "PodNetworkGatewaySilent")
     };
-    eventually("the owner is told", async || told().is_some()).await;
+    within(30).expect("the owner is told", async || told().is_some()).await;
     let event = told().unwrap();
     assert!(event["message"].as_str().unwrap().contains("fd00::fe"), "{event}");
     assert_eq!(event["involvedObject"]["name"], "pod-9");

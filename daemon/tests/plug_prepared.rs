@@ -1,12 +1,10 @@
 //! Ports prepared ahead of ADD, against a real ovs-vswitchd.
 
-use std::time::Duration;
-
 use daemon::kube::{PodView, Projection};
 use daemon::pod::plug::orphans::Suspects;
 use daemon::pod::plug::{names, prepared};
 use daemon::pod::qos::QosReconciler;
-use test_support::WAIT;
+use test_support::within;
 use tokio_util::sync::CancellationToken;
 
 use crate::support;
@@ -128,8 +126,7 @@ async fn an_add_that_never_comes_leaves_nothing() {
             && node.pod_links().await.is_empty()
             && node.pod_ports().is_empty()
     };
-    // An unused port expires after 60 s anyway.
-    let gone = WAIT.within(Duration::from_secs(30)).until(gone).await;
+    let gone = within(5).until(gone).await;
     assert!(gone, "left: {:?} {:?} {:?}", node.plugger.prepared, node.pod_ports(), node.pod_links().await);
     cancel.cancel();
     running.await.unwrap();
@@ -148,7 +145,7 @@ async fn prepared_ports_end_with_the_process() {
         node.plugger.clean_lost(&mut suspects).await;
         node.pod_ports().is_empty() && node.pod_links().await.is_empty()
     };
-    assert!(WAIT.until(gone).await, "left: {:?} {:?}", node.pod_ports(), node.pod_links().await);
+    assert!(within(5).until(gone).await, "left: {:?} {:?}", node.pod_ports(), node.pod_links().await);
 }
 
 /// There is no pod end to limit or report on before the ADD.

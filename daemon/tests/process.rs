@@ -6,10 +6,10 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use daemon::host::netlink::MAIN_TABLE;
 use daemon::pod::plug::names;
 use serde_json::{Value, json};
-use test_support::WAIT;
+use test_support::within;
 
 use crate::support;
-use crate::support::process::{TestNode, call, until};
+use crate::support::process::{TestNode, call};
 use crate::support::{
     Process, addresses, answers, new_namespace, request, routed_pod, start_vswitchd, wait_view,
 };
@@ -87,7 +87,7 @@ async fn a_node_comes_up_serves_pods_and_survives_restarts() {
         .await;
     // The conflist is installed just after the daemon becomes ready.
     let conflist = machine.file("net.d/01-kube-ovn.conflist");
-    until(&machine, "the conflist", async || conflist.exists()).await;
+    within(2).expect("the conflist", async || conflist.exists()).await;
 
     let (pod, namespace) = (routed_pod(1), new_namespace());
     machine.route_pod(&pod);
@@ -117,12 +117,12 @@ async fn a_node_comes_up_serves_pods_and_survives_restarts() {
     drop(machine.vswitchd.take());
     lose_devices(&machine).await;
     machine.vswitchd = Some(start_vswitchd(&machine.namespace, &machine.server));
-    until(&machine, "the addresses", async || {
+    let settled = async || {
         let phy = addresses(&machine.namespace, tunnel_link()).await;
         let ovn0 = addresses(&machine.namespace, "ovn0").await;
         phy.len() == 2 && ovn0.len() == 2
-    })
-    .await;
+    };
+    assert!(within(10).until(settled).await, "{}", machine.log());
     machine.wait_ready().await;
     assert_node_is_set_up(&machine).await;
     machine.del(&first).await;
@@ -198,7 +198,7 @@ async fn a_silent_api_server_is_noticed() {
     assert_eq!(known(1).await["known"], true, "the packets were not dropped");
     HEAL.iter().for_each(|rule| machine.run_in_underlay("iptables", rule));
     let caught_up = async || known(1).await["known"] != true && known(2).await["known"] != false;
-    assert!(WAIT.within(Duration::from_secs(10)).until(caught_up).await, "{}", machine.log());
+    assert!(within(10).until(caught_up).await, "{}", machine.log());
 }
 
 /// `strace -f` lines that start a process: any execve, fork or vfork, and a

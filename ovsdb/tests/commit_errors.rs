@@ -202,5 +202,5 @@ async fn a_full_disk_is_reported_and_a_retry_succeeds() {
     println!("{error}");
     assert_eq!((&error.kind, error.retry()), (&TransactErrorKind::Io, Retry::Later), "{error}");
     std::fs::remove_file(filler).unwrap();
-    WAIT.until_ok(async || session.transact(operations()).await).await.unwrap();
+    WAIT.within(support::PATIENCE).until_ok(async || session.transact(operations()).await).await.unwrap();
 }

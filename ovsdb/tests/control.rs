@@ -21,7 +21,7 @@ async fn until<T: std::fmt::Debug, F: Future<Output = Result<T, Error>>>(
         Ok(answer) if wanted(&answer) => Ok(answer),
         other => Err(other),
     };
-    WAIT.until_ok(attempt).await.unwrap()
+    WAIT.within(support::PATIENCE).until_ok(attempt).await.unwrap()
 }
 
 #[tokio::test]

@@ -211,5 +211,5 @@ fn count(replica: &ovsdb::Replica, prefix: &str) -> usize {
 
 /// Repeats an idempotent transaction until it is known to be committed.
 async fn certainly(session: &Session, operations: impl Fn() -> Vec<Operation>) {
-    WAIT.until_ok(async || session.transact(operations()).await).await.unwrap();
+    WAIT.within(support::PATIENCE).until_ok(async || session.transact(operations()).await).await.unwrap();
 }

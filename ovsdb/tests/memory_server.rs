@@ -141,7 +141,7 @@ async fn writers_follow_the_leader_and_leave_members_that_are_cut_off() {
         async move {
             let there =
                 async || session.state().endpoint.as_ref() == Some(&endpoint) && session.state().synced;
-            assert!(WAIT.until(there).await, "{:?}", session.state());
+            assert!(WAIT.within(support::PATIENCE).until(there).await, "{:?}", session.state());
         }
     };
     at(0).await;

@@ -12,7 +12,7 @@ use ovsdb::testing::real::{Place, Root, Server};
 use ovsdb::{Endpoint, Event, EventStream, Operation, Options, Session, TlsFiles};
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, date_time_ymd};
 use support::{disconnected, next, replaced};
-use test_support::{WAIT, eventually};
+use test_support::WAIT;
 
 /// An authority, and a directory with what it issued.
 struct Authority {
@@ -108,7 +108,7 @@ async fn refusal(endpoint: &Endpoint, files: TlsFiles) -> String {
         assert!(!session.state().synced, "it connected");
         session.state().last_error.ok_or("neither error nor connection")
     };
-    WAIT.every(Duration::from_millis(5)).until_ok(error).await.unwrap()
+    WAIT.within(support::PATIENCE).every(Duration::from_millis(5)).until_ok(error).await.unwrap()
 }
 
 async fn connected(events: &mut EventStream) -> Endpoint {
@@ -171,7 +171,7 @@ async fn what_cannot_be_trusted_is_refused_with_the_reason() {
     assert!(text.contains("/nonexistent/cacert") && text.contains("mount it"), "{text}");
     // None given at all.
     let (session, _events) = Session::connect(Options { tls: None, ..options(&endpoint, files.client()) });
-    eventually("an error", async || session.state().last_error.is_some()).await;
+    WAIT.within(support::PATIENCE).expect("an error", async || session.state().last_error.is_some()).await;
     assert!(session.state().last_error.unwrap().contains("Options::tls"));
 }
 

@@ -14,8 +14,7 @@ use ovsdb::testing::real::Server;
 use ovsdb::{Event, Operation, Options, Session, Value as OvsValue};
 use serde_json::{Value, json};
 use test_support::api::FakeApi;
-pub use test_support::eventually;
-use test_support::{TIMEOUT, procfs};
+use test_support::{WAIT, procfs};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream, UnixStream};
 use tokio::process::{Child, Command};
@@ -26,6 +25,13 @@ pub const BINARY: &str = env!("CARGO_BIN_EXE_kube-ovn-controller");
 pub const PODS: &str = "/api/v1/namespaces/shop/pods";
 pub const NODES: &str = "/api/v1/nodes";
 pub const LEASE: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/kube-ovn-controller";
+
+/// How long anything may take before a test gives up.
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+pub async fn eventually(what: &str, condition: impl AsyncFnMut() -> bool) {
+    WAIT.within(TIMEOUT).expect(what, condition).await;
+}
 
 pub struct Rig {
     pub api: FakeApi,

@@ -5,7 +5,7 @@ use hyper::{Request, Response};
 use kube::Client;
 use kube::client::Body;
 use serde_json::{Value, json};
-use test_support::WAIT;
+use test_support::within;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::super::cluster::resource;
@@ -63,7 +63,7 @@ impl Script {
 }
 
 async fn until(mut holds: impl FnMut() -> bool) {
-    assert!(WAIT.every(Duration::from_millis(2)).until(async || holds()).await, "timed out");
+    assert!(within(30).every(Duration::from_millis(2)).until(async || holds()).await, "timed out");
 }
 
 fn names(kind: &Reflector<SubnetView>) -> Vec<String> {

@@ -49,10 +49,10 @@ fn socket(to: IpAddr) -> UdpSocket {
 }
 
 /// Whether the reply arrives before the timeout.
-fn answered(socket: &UdpSocket, ipv6: bool, identifier: u16, sequence: u16, timeout: Duration) -> bool {
+fn answered(socket: &UdpSocket, ipv6: bool, identifier: u16, sequence: u16) -> bool {
     let begin = Instant::now();
     let mut buffer = [0; 4096];
-    while let Some(left) = timeout.checked_sub(begin.elapsed()).filter(|left| !left.is_zero()) {
+    while let Some(left) = TIMEOUT.checked_sub(begin.elapsed()).filter(|left| !left.is_zero()) {
         socket.set_read_timeout(Some(left)).unwrap();
         let Ok(length) = socket.recv(&mut buffer) else { return false };
         let message = if ipv6 { &buffer[..length] } else { &buffer[usize::from(buffer[0] & 15) * 4..length] };
@@ -72,7 +72,7 @@ pub fn ping(from: &Namespace, to: &str, count: u16) -> usize {
         let socket = socket(to);
         let one = |sequence: &u16| {
             let message = request(to.is_ipv6(), identifier, *sequence, 8 + PAYLOAD);
-            socket.send(&message).is_ok() && answered(&socket, to.is_ipv6(), identifier, *sequence, TIMEOUT)
+            socket.send(&message).is_ok() && answered(&socket, to.is_ipv6(), identifier, *sequence)
         };
         (0..count).filter(one).count()
     };
@@ -96,7 +96,6 @@ pub fn ping_unfragmented(
     from: End,
     to: End,
     size: usize,
-    timeout: Duration,
 ) -> std::io::Result<bool> {
     let identifier = IDENTIFIER.fetch_add(1, Ordering::Relaxed);
     let mut frame = [to.mac.0, from.mac.0].concat();
@@ -132,7 +131,7 @@ pub fn ping_unfragmented(
     let run = move || {
         let socket = socket(to.ip);
         PacketSocket::open()?.send(link, &frame)?;
-        Ok(answered(&socket, to.ip.is_ipv6(), identifier, 0, timeout))
+        Ok(answered(&socket, to.ip.is_ipv6(), identifier, 0))
     };
     namespace.run(run).unwrap()
 }

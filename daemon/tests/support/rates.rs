@@ -12,11 +12,13 @@ use daemon::host::sys::Namespace;
 use daemon::kube::{EventSink, PodView, Recorder};
 use daemon::pod::plug::{Locks, Plugger, Timeouts};
 use daemon::pod::qos::{Effect, Enforcement};
-use test_support::{TIMEOUT, WAIT};
+use test_support::WAIT;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::Node;
 use super::api::FakeApi;
+
+const LIMIT: Duration = Duration::from_secs(30);
 
 pub fn annotate(pod: &mut PodView, pairs: &[(&str, &str)]) {
     for (key, value) in pairs {
@@ -108,13 +110,13 @@ pub fn mbits(from: &Namespace, to: &Namespace, address: &str) -> f64 {
     let listener = to.run(move || TcpListener::bind(address).unwrap()).unwrap();
     let sender = from.clone();
     let sending = std::thread::spawn(move || {
-        let mut stream = sender.run(move || TcpStream::connect_timeout(&address, TIMEOUT).unwrap()).unwrap();
+        let mut stream = sender.run(move || TcpStream::connect_timeout(&address, LIMIT).unwrap()).unwrap();
         let block = vec![7; 64 * 1024];
         // Until the other side has seen enough.
         while stream.write_all(&block).is_ok() {}
     });
     let (mut stream, _) = listener.accept().unwrap();
-    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
+    stream.set_read_timeout(Some(LIMIT)).unwrap();
     let mut buffer = vec![0; 64 * 1024];
     let mut count = |time: Duration| {
         let (begin, mut bytes) = (Instant::now(), 0usize);

@@ -8,4 +8,4 @@ pub mod procfs;
 pub mod tls;
 mod wait;
 
-pub use wait::{TIMEOUT, WAIT, Wait, eventually};
+pub use wait::{TIMEOUT, WAIT, Wait, eventually, within};

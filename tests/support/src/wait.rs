@@ -8,6 +8,11 @@ pub const TIMEOUT: Duration = Duration::from_secs(120);
 /// The default wait.
 pub const WAIT: Wait = Wait { timeout: TIMEOUT, interval: Duration::from_millis(20) };
 
+/// A wait of that many seconds.
+pub const fn within(seconds: u64) -> Wait {
+    WAIT.within(Duration::from_secs(seconds))
+}
+
 /// How long and how often to poll.
 #[derive(Clone, Copy, Debug)]
 #[must_use]
@@ -55,6 +60,11 @@ impl Wait {
         self.until_ok(async || condition().await.then_some(()).ok_or(())).await.is_ok()
     }
 
+    /// Waits until a condition holds, and panics after the timeout.
+    pub async fn expect(self, what: &str, condition: impl AsyncFnMut() -> bool) {
+        assert!(self.until(condition).await, "not within {:?}: {what}", self.timeout);
+    }
+
     /// Like [`Self::until`], without a runtime.
     #[must_use]
     pub fn until_blocking(self, mut condition: impl FnMut() -> bool) -> bool {
@@ -64,5 +74,5 @@ impl Wait {
 
 /// Waits until a condition holds, and panics after [`TIMEOUT`].
 pub async fn eventually(what: &str, condition: impl AsyncFnMut() -> bool) {
-    assert!(WAIT.until(condition).await, "not within {TIMEOUT:?}: {what}");
+    WAIT.expect(what, condition).await;
 }
