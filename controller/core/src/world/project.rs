@@ -53,11 +53,8 @@ pub(crate) fn names_networks(meta: &Meta) -> bool {
 /// its address is released even if the node is lost.
 pub(crate) fn alive(pod: &Pod, unix_s: i64) -> bool {
     let expired = pod.meta.deleting_at.is_some_and(|at| unix_s > at);
-    let finished = match &*pod.phase {
-        "Succeeded" => !pod.restart_always,
-        "Failed" => pod.restart_never || &*pod.reason == "Evicted",
-        _ => false,
-    };
+    // Both phases are final, whatever the restart policy.
+    let finished = matches!(&*pod.phase, "Succeeded" | "Failed");
     !expired && !finished
 }
 
@@ -133,11 +130,11 @@ mod tests {
 
     #[rstest]
     #[case("Running", "", true, false, None, true)]
-    #[case("Succeeded", "", true, false, None, true)]
+    #[case("Succeeded", "", true, false, None, false)]
     #[case("Succeeded", "", false, true, None, false)]
     #[case("Succeeded", "", false, false, None, false)]
     #[case("Failed", "", false, true, None, false)]
-    #[case("Failed", "", false, false, None, true)]
+    #[case("Failed", "", false, false, None, false)]
     #[case("Failed", "Evicted", true, false, None, false)]
     #[case("Running", "", true, false, Some(100), true)]
     #[case("Running", "", true, false, Some(99), false)]

@@ -300,6 +300,9 @@ fn a_finished_pod_releases_its_address() {
         ("done", "Never", json!({ "phase": "Succeeded" })),
         ("failed", "Never", json!({ "phase": "Failed" })),
         ("evicted", "Always", json!({ "phase": "Failed", "reason": "Evicted" })),
+        ("shut-down", "Always", json!({ "phase": "Failed", "reason": "Terminated" })),
+        ("rejected", "OnFailure", json!({ "phase": "Failed", "reason": "OutOfcpu" })),
+        ("stopped", "Always", json!({ "phase": "Succeeded" })),
     ] {
         bench.add_pod(name, "n-1");
         bench.api.edit(&pod(name), json!({ "spec": { "restartPolicy": policy } }));
