@@ -10,13 +10,16 @@ use serde_json::Value;
 use crate::kubectl::{Cluster, field, items};
 
 /// An object that does not work.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub(crate) struct Failing {
     pub(crate) kind: String,
     /// `NAME` or `NAMESPACE/NAME`.
     pub(crate) name: String,
     pub(crate) reason: String,
     pub(crate) message: String,
+    /// The failing object that this one waits for, as `KIND NAME`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) caused_by: Option<String>,
 }
 
 /// The addresses of one family in a Subnet or IPPool. IPv6 counts can exceed any integer.
@@ -41,6 +44,7 @@ impl Usage {
 pub(crate) struct Snapshot {
     /// All kubeovn.io objects that have conditions.
     pub(crate) objects: Vec<Value>,
+    pub(crate) nodes: Vec<Value>,
     pub(crate) pending_pods: Vec<Value>,
     pub(crate) warnings: Vec<Value>,
 }
@@ -56,14 +60,14 @@ impl Snapshot {
         } else {
             all(&["events", "--field-selector=type=Warning,involvedObject.kind=Pod"])?
         };
-        Ok(Self { objects: all(&[&kinds.join(",")])?, pending_pods, warnings })
+        Ok(Self { objects: all(&[&kinds.join(",")])?, nodes: all(&["nodes"])?, pending_pods, warnings })
     }
 
     pub(crate) fn of_kind<'a>(&'a self, kind: &'a str) -> impl Iterator<Item = &'a Value> {
         self.objects.iter().filter(move |object| object["kind"] == kind)
     }
 
-    /// Objects with a failed condition, then pods that wait for their network.
+    /// Nodes and objects with a failed condition, and pods that wait for their network. Causes come first.
     pub(crate) fn failing(&self) -> Vec<Failing> {
         let objects = self.objects.iter().filter_map(|object| {
             let mut conditions = items(&object["status"]["conditions"]);
@@ -86,7 +90,14 @@ impl Snapshot {
                     network_warning(pod, events.get(field(pod, "/metadata/uid"))?.iter().copied())?,
                 ))
             });
-        objects.chain(pods).collect()
+        let nodes = self.nodes.iter().filter_map(|node| {
+            let mut conditions = items(&node["status"]["conditions"]);
+            Some(failing(
+                node,
+                conditions.find(|it| it["type"] == "NetworkUnavailable" && it["status"] == "True")?,
+            ))
+        });
+        crate::causes::sorted(nodes.chain(objects).chain(pods).collect())
     }
 
     /// The fullest first.
@@ -155,6 +166,7 @@ fn failing(object: &Value, cause: &Value) -> Failing {
         name: name(object),
         reason: field(cause, "/reason").to_owned(),
         message: node + field(cause, "/message"),
+        caused_by: None,
     }
 }
 
@@ -170,6 +182,7 @@ mod tests {
         let event = |uid: &str, component: &str, reason: &str| json!({"involvedObject": {"uid": uid}, "source": {"component": component}, "reason": reason});
         let snapshot = Snapshot {
             objects: Vec::new(),
+            nodes: Vec::new(),
             pending_pods: vec![
                 pod("starved", json!({})),
                 pod("recovered", json!({keys::IP_ADDRESS: "10.0.0.2"})),

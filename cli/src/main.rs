@@ -5,6 +5,7 @@
 //! pods. `upgrade` and `uninstall` also run in Helm hooks, so they use the API directly.
 
 mod arguments;
+mod causes;
 mod database;
 mod diagnostics;
 mod drops;

@@ -101,6 +101,7 @@ fn summarize(cluster: &Cluster, options: &Status) -> Result<Summary> {
                 name: name.clone(),
                 reason: reason.to_owned(),
                 message: field(message, "").to_owned(),
+                caused_by: None,
             },
         ));
     }
@@ -172,6 +173,7 @@ fn text(summary: &Summary) -> String {
     {
         let names: Vec<_> = group.iter().map(|failing| failing.name.as_str()).collect();
         let _ = write!(text, "\n  {} {}: {}", group[0].kind, some_of(&names), group[0].message);
+        text.extend(group[0].caused_by.iter().map(|cause| format!(" (see {cause} above)")));
     }
     text + &isolation(&summary.controller["core"]["isolation"]) + "\n"
 }

@@ -288,19 +288,33 @@ impl Credentials {
                 }
                 _ => "the server's certificate can't be used: issue it anew".into(),
             },
-            rustls::Error::AlertReceived(AlertDescription::CertificateExpired) => {
-                format!("the server refused our {own}: it has expired, renew it")
-            }
-            rustls::Error::AlertReceived(_) => {
-                format!(
-                    "the server refused our {own}: it has to be signed by the CA that the server was given"
-                )
-            }
+            rustls::Error::AlertReceived(alert) => explain_alert(*alert, &own),
             rustls::Error::InvalidMessage(_) => "the server does not speak TLS here: is it tcp:?".into(),
             _ => return inner.to_string(),
         };
         format!("{remedy} ({inner})")
     }
+}
+
+/// What a server means by an alert. `own` describes the client's certificate.
+fn explain_alert(alert: AlertDescription, own: &str) -> String {
+    use AlertDescription as Alert;
+    let remedy = match alert {
+        Alert::CertificateExpired => "it has expired, renew it",
+        Alert::CertificateRequired => "give one",
+        Alert::UnknownCA | Alert::DecryptError => "it has to be signed by the CA that the server was given",
+        Alert::UnsupportedCertificate => "it must allow client authentication",
+        Alert::BadCertificate | Alert::CertificateUnknown | Alert::CertificateRevoked => {
+            "check the clocks and the server's log"
+        }
+        Alert::ProtocolVersion => return "the server accepts neither TLS 1.2 nor 1.3".into(),
+        Alert::HandshakeFailure | Alert::InsufficientSecurity => {
+            return "the handshake failed: check that both sides have a certificate and share a cipher"
+                .into();
+        }
+        _ => return "the server ended the connection: see its log".into(),
+    };
+    format!("the server refused our {own}: {remedy}")
 }
 
 #[cfg(test)]

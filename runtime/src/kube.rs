@@ -1,5 +1,6 @@
 //! Connections to the Kubernetes API server, and client-side rate limiting.
 
+use std::error::Error;
 use std::time::Duration;
 
 use hyper::body::{Bytes, Incoming};
@@ -57,13 +58,23 @@ where
         .pool_timer(TokioTimer::new())
         .pool_idle_timeout(timeouts.pool_idle)
         .build::<_, Body>(config.rustls_https_connector_with_connector(tcp)?);
-    let service = middleware(Http::new(http.map_err(BoxError::from)));
+    let server = config.cluster_url.authority().map(ToString::to_string).unwrap_or_default();
+    let service = middleware(Http::new(http.map_err(move |error| explain(&server, &error))));
     let builder = ClientBuilder::new(service, config.default_namespace.clone());
     // The last layer is the outermost, so the base URI is set before authentication.
     Ok(match config.auth_layer()? {
         Some(auth) => builder.with_layer(&auth).with_layer(&config.base_uri_layer()).build(),
         None => builder.with_layer(&config.base_uri_layer()).build(),
     })
+}
+
+/// hyper's own text is only "client error (Connect)".
+fn explain(server: &str, error: &hyper_util::client::legacy::Error) -> BoxError {
+    let failure = if error.is_connect() { "failed to connect to" } else { "lost the connection to" };
+    let causes = std::iter::successors(error.source(), |cause| (*cause).source());
+    causes
+        .fold(format!("{failure} the API server at {server}"), |text, cause| format!("{text}: {cause}"))
+        .into()
 }
 
 /// Removes the query, namespace and name from a request path, for use as a metric label.
@@ -111,6 +122,27 @@ impl TokenBucket {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn a_failed_connection_names_the_server_and_the_reason() {
+        // Bound, but not listening.
+        let socket = tokio::net::TcpSocket::new_v4().unwrap();
+        socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        let server = socket.local_addr().unwrap().to_string();
+        let long = Duration::from_secs(60);
+        let timeouts = Timeouts {
+            connect: long,
+            keepalive_idle: long,
+            keepalive_interval: long,
+            keepalive_retries: 1,
+            user_timeout: long,
+            pool_idle: long,
+        };
+        let config = kube::Config::new(format!("http://{server}").parse().unwrap());
+        let client = connect(&config, timeouts, |http| http).unwrap();
+        let error = client.apiserver_version().await.unwrap_err().to_string();
+        assert!(error.contains(&server) && error.contains("Connection refused"), "{error}");
+    }
 
     #[test]
     fn path_templates_omit_names() {

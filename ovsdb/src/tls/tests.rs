@@ -80,3 +80,13 @@ fn other_errors_stay_what_they_are() {
     let plain = rustls::Error::InvalidMessage(rustls::InvalidMessage::InvalidContentType);
     assert!(credentials.explain(&std::io::Error::other(plain)).contains("tcp:"));
 }
+
+#[test]
+fn only_alerts_about_the_issuer_blame_the_ca() {
+    use AlertDescription::{BadCertificate, DecodeError, InternalError, ProtocolVersion, UnknownCA};
+    let alerts = [UnknownCA, BadCertificate, DecodeError, InternalError, ProtocolVersion];
+    assert_eq!(
+        alerts.map(|alert| explain_alert(alert, "").contains("CA")),
+        [true, false, false, false, false]
+    );
+}

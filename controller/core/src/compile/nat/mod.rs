@@ -13,6 +13,7 @@ use ovsdb::Value;
 
 use super::report::{self, Outcome, conflict, found, invalid, pending};
 use super::rows::{self, RULE_OWNER};
+use super::vpc::external;
 use super::{balancer, lb_rule};
 use crate::compile::View;
 use crate::model::facts::{Column, EntryFact, Facts, Kind, MemberFact, RowKey, Table};
@@ -51,18 +52,23 @@ fn vpc_of(view: &dyn View, user: &Object) -> Option<Arc<str>> {
     }
 }
 
+fn has_port(view: &dyn View, vpc: &str, subnet: &str) -> bool {
+    view.ovn_eip(&names::router_port(vpc, subnet)).is_some_and(|port| port.row)
+}
+
 /// Checks that the VPC's router has a port in the external subnet.
 fn connected(view: &dyn View, vpc: &str, subnet: &str) -> Outcome {
-    report::vpc(view, vpc)?;
-    if view.ovn_eip(&names::router_port(vpc, subnet)).is_some_and(|port| port.row) {
+    let found = report::vpc(view, vpc)?;
+    if has_port(view, vpc, subnet) {
         return Ok(());
     }
-    report::problem(
-        "ExternalNetworkNotReady",
-        format!(
-            "Vpc {vpc} is not connected to Subnet {subnet}; set its enableExternal or extraExternalSubnets"
-        ),
-    )
+    let why = match external::wants(view, vpc, &found).get(subnet) {
+        None => "; set its enableExternal or extraExternalSubnets".to_owned(),
+        Some(subnet) => {
+            external::obstacle(view, &vpc.into(), subnet).map_or(" yet".into(), |it| format!(": {it}"))
+        }
+    };
+    report::problem("ExternalNetworkNotReady", format!("Vpc {vpc} is not connected to Subnet {subnet}{why}"))
 }
 
 /// Checks that no older rule forwards this port of the OvnEip.
@@ -148,6 +154,6 @@ fn external_gateway(view: &dyn View, subnet: &str, like: IpAddr) -> Option<IpAdd
 /// take the replies to outside clients for new connections.
 pub(super) fn inner_switches(view: &dyn View, vpc: &str) -> Vec<RowKey> {
     let mut switches = balancer::switches(view, vpc);
-    switches.retain(|switch| connected(view, vpc, &switch.key).is_err());
+    switches.retain(|switch| !has_port(view, vpc, &switch.key));
     switches
 }

@@ -152,6 +152,12 @@ fn connect(
     Ok(problem.map(|problem| format!("Subnet {name}: {problem}")))
 }
 
+/// What keeps the router from getting its port in that network.
+pub(crate) fn obstacle(view: &dyn View, router: &Arc<str>, name: &Arc<str>) -> Option<String> {
+    let no_address = || address(view, name, &names::router_port(router, name)).err().flatten();
+    network(view, name).and(gateways(view, router)).err().or_else(no_address)
+}
+
 /// The Subnet of an external network, or why it cannot be used.
 fn network(view: &dyn View, name: &Arc<str>) -> Result<Arc<SubnetView>, String> {
     let whence =

@@ -63,6 +63,25 @@ fn an_eip_has_one_floating_ip_and_one_vpc() {
 }
 
 #[test]
+fn a_rule_names_what_its_vpc_lacks() {
+    let mut bench = with_eip();
+    for node in ["n-1", "n-2"] {
+        let unlabelled = json!({ "metadata": { "labels": { crds::keys::EXTERNAL_GW_LABEL: null } } });
+        bench.api.edit(&ObjectRef::cluster(Kind::Node, node), unlabelled);
+    }
+    add(&mut bench, &vpc("red"), json!({}));
+    change(&mut bench, &vpc("red"), json!({ "extraExternalSubnets": ["wan"] }));
+    let fip =
+        create(&mut bench, Kind::OvnFip, "f", json!({ "ovnEip": "e", "vpc": "red", "v4Ip": "10.50.0.5" }));
+    assert_problem(
+        &bench,
+        &fip,
+        "ExternalNetworkNotReady",
+        "Vpc red is not connected to Subnet wan: no node has label",
+    );
+}
+
+#[test]
 fn kube_ovns_rows_are_adopted_and_others_stay() {
     let mut bench = with_eip();
     for (number, logical) in [(1, "10.50.0.0/24"), (2, "10.70.0.0/24")] {
