@@ -36,7 +36,7 @@ for p in meta["packages"]:
 if bad:
     sys.exit("check-deps: licences not allowed:\n  " + "\n  ".join(bad))
 may_use = {"ovsdb": set(), "crds": set(), "secure": set(), "ovn-syntax": set(), "runtime": set(), "lab": set(),
-           "central": {"ovsdb"}, "monitor": {"ovsdb"},
+           "central": {"crds", "ovsdb", "runtime"}, "monitor": {"ovsdb"},
            "cni": {"crds"}, "cli": {"crds", "ovsdb"}, "e2e": {"lab", "crds", "ovsdb"},
            "daemon": {"cni", "crds", "ovsdb", "runtime", "secure"},
            "gateway": {"crds", "daemon"}, "speaker": {"crds", "runtime"},

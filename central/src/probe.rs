@@ -52,15 +52,19 @@ impl Readiness {
     }
 }
 
-/// With `live`, only a daemon that hangs fails. One that is not running is restarted by `run`, and restarting
+/// With `live`, only a daemon that neither answers nor works fails. One that is not running is restarted by `run`, and restarting
 /// the container would stop the others too.
 pub(crate) async fn check(paths: &Paths, live: bool) -> Result<()> {
     if live {
-        let servers =
-            Database::ALL.map(|database| (database.name(), Daemon::at(paths.runtime(database, "ctl"))));
-        let northd = Daemon::in_rundir(&paths.run, northd::NAME).map(|daemon| (northd::NAME, daemon));
-        for (name, daemon) in servers.into_iter().chain(northd) {
-            if let Err(error @ Error::Timeout(..)) = daemon.timeout(Duration::from_secs(4)).version().await {
+        let servers = Database::ALL
+            .map(|it| (it.name(), Daemon::at(paths.runtime(it, "ctl")), paths.runtime(it, "pid")));
+        let northd = Daemon::in_rundir(&paths.run, northd::NAME)
+            .map(|daemon| (northd::NAME, daemon, paths.run.join(northd::NAME).with_extension("pid")));
+        for (name, daemon, pid_file) in servers.into_iter().chain(northd) {
+            let pid = fs::read_to_string(pid_file).ok().and_then(|text| text.trim().parse().ok());
+            if let Err(error @ Error::Timeout(..)) = daemon.timeout(Duration::from_secs(10)).version().await
+                && !pid.is_some_and(runtime::process::is_busy)
+            {
                 bail!("{name}: {error}");
             }
         }

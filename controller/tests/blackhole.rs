@@ -115,7 +115,7 @@ async fn watches_catch_up_after_a_blackhole() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_that_cannot_renew_exits_and_leaves_no_late_writes() {
+async fn a_leader_that_cannot_renew_stands_by_and_leaves_no_late_writes() {
     let net = Net::new();
     let rig = Rig::at(net.listen()).await;
     rig.node("n1", "192.0.2.1");
@@ -124,12 +124,16 @@ async fn a_leader_that_cannot_renew_exits_and_leaves_no_late_writes() {
     let cut = Instant::now();
     // Work that it would do if it saw it.
     rig.pod("p", "n1");
-    assert_eq!(controller.ended().await, Some(1));
+    controller.standing_by().await;
     // It stopped before others can take over (15 s).
     assert!(cut.elapsed() < Duration::from_secs(15), "{:?}", cut.elapsed());
+    rig.api.delete(crate::rig::LEASE);
+    rig.foreign_leader();
     rig.api.forget_requests();
     net.heal();
     tokio::time::sleep(Duration::from_secs(5)).await;
-    assert_eq!(rig.api.requests(), Vec::<String>::new(), "no late write from a kernel buffer");
+    let mut writes = rig.api.requests();
+    writes.retain(|request| !request.starts_with("GET "));
+    assert_eq!(writes, Vec::<String>::new(), "no late write from a kernel buffer");
     assert!(!rig.has_port("p.shop").await);
 }

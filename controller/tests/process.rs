@@ -79,31 +79,63 @@ async fn a_killed_controller_of_the_same_pod_leads_again_at_once_and_catches_up(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_whose_lease_is_taken_exits_and_stops_writing() {
+async fn a_leader_whose_lease_is_taken_stands_by_and_leads_again() {
     let rig = Rig::new().await;
     rig.node("n1", "192.0.2.1");
     let controller = rig.start(&["--leader-elect-retry-period=500ms"]).await;
     controller.writing().await;
     controller.quiet().await;
     rig.api.patch(rig::LEASE, json!({"spec": {"holderIdentity": "thief"}}));
-    let code = controller.ended().await;
-    assert_eq!(code, Some(1));
+    controller.standing_by().await;
     rig.api.forget_requests();
-    assert_eq!(rig.holder(), "thief");
+    rig.pod("p", "n1");
+    eventually("the pod is seen", async || {
+        controller.metric(r#"weir_watch_objects{kind="pods"}"#).await == 1.0
+    })
+    .await;
+    assert_eq!((rig.holder().as_str(), rig.api.writes()), ("thief", vec![]));
+    assert!(!rig.has_port("p.shop").await);
+
+    rig.api.patch(rig::LEASE, json!({"spec": {"holderIdentity": ""}}));
+    rig.routed("p").await;
+    assert_eq!(
+        controller.metric(r#"weir_watch_lists_total{kind="pods"}"#).await,
+        1.0,
+        "the caches stayed warm"
+    );
+    assert_eq!(controller.stop().await, Some(0));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_whose_epoch_is_replaced_is_fenced() {
     let rig = Rig::new().await;
     rig.node("n1", "192.0.2.1");
-    let controller = rig.start(&[]).await;
+    let slow = [
+        "--leader-elect-lease-duration=600s",
+        "--leader-elect-renew-deadline=500s",
+        "--leader-elect-retry-period=200s",
+    ];
+    let controller = rig.start(&slow).await;
     controller.writing().await;
     controller.quiet().await;
-    // A new leader replaces the epoch while the old one is paused.
+    // A new leader replaces the epoch before the old one looks at the Lease again.
     rig.steal_epoch().await;
     rig.pod("p", "n1");
-    assert_eq!(controller.ended().await, Some(1));
+    controller.standing_by().await;
     assert!(!rig.has_port("p.shop").await, "the fence kept it out");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_fenced_holder_of_the_lease_starts_a_new_term() {
+    let rig = Rig::new().await;
+    rig.node("n1", "192.0.2.1");
+    let controller = rig.start(&[]).await;
+    for pod in ["a", "b"] {
+        controller.writing().await;
+        rig.steal_epoch().await;
+        rig.pod(pod, "n1");
+        rig.routed(pod).await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -132,7 +164,7 @@ async fn a_leader_paused_during_a_failover_writes_nothing() {
     let transactions = other.transactions().await;
 
     sleeper.signal(Signal::SIGCONT);
-    assert_eq!(sleeper.ended().await, Some(1));
+    sleeper.standing_by().await;
     assert_eq!(rig.api.writes(), Vec::<String>::new());
     assert!(rig.holder().starts_with("controller-b"), "the Lease is left alone: {}", rig.holder());
     other.quiet().await;

@@ -134,8 +134,11 @@ controller:
     requests: {cpu: 100m, memory: 100Mi}
   tolerations:
     - {effect: NoSchedule, operator: Exists}
-    - {effect: NoExecute, operator: Exists}
     - {key: CriticalAddonsOnly, operator: Exists}
+    - {key: node-role.kubernetes.io/etcd, operator: Exists}
+    - {key: node.kubernetes.io/not-ready, effect: NoExecute, operator: Exists, tolerationSeconds: 120}
+    # Matches no taint, but replaces the API server's default. So the pod leaves a dead node, and is never placed on one.
+    - {key: node.kubernetes.io/unreachable, effect: NoExecute, value: never}
   extraArgs: []
   extraEnv: []
 

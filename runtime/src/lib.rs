@@ -1,5 +1,6 @@
-//! Process plumbing shared by the controller and the daemon.
+//! Process plumbing shared by Weir's programs.
 
 pub mod kube;
 pub mod logs;
+pub mod process;
 pub mod rpc;

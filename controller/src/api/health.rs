@@ -22,6 +22,8 @@ use crate::telemetry::metrics::{Metrics, Shared, Statuses};
 
 /// The event loop publishes every few seconds; after this long without a snapshot it is stuck.
 const STUCK: Duration = Duration::from_secs(60);
+/// The same for a loop that computes or waits for a CPU.
+const ENDLESS: Duration = Duration::from_secs(30 * 60);
 
 /// State for the HTTP handlers.
 #[derive(Clone)]
@@ -64,8 +66,9 @@ impl Health {
 
     /// Why the process should be restarted; empty when it should not.
     pub fn dead(&self) -> Vec<String> {
+        let limit = if self.shared.loop_is_busy() { ENDLESS } else { STUCK };
         match self.shared.snapshot().at {
-            Some(at) if at.elapsed() > STUCK => {
+            Some(at) if at.elapsed() > limit => {
                 vec![format!("the event loop has not responded for {:?}", at.elapsed())]
             }
             _ => Vec::new(),

@@ -215,7 +215,7 @@ pub const FLAGS: &[Flag] = &[
     f(LEAD, "leader-elect-lease-duration", SECONDS, "15s", Active,
       "How long followers wait before taking over an unrenewed Lease (Kube-OVN: 30s)"),
     f(LEAD, "leader-elect-renew-deadline", SECONDS, "10s", Active,
-      "How long the leader retries renewing the Lease before it exits (Kube-OVN: 20s)"),
+      "How long the leader retries renewing the Lease before it stands by (Kube-OVN: 20s)"),
     f(LEAD, "leader-elect-retry-period", SECONDS, "2s", Active,
       "Interval between attempts to acquire or renew the Lease (Kube-OVN: 6s)"),
     f(LEAD, "standby", Bool, "false", Active,

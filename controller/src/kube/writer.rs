@@ -87,6 +87,11 @@ impl Writer {
         }
     }
 
+    /// Drops all pending writes, and accepts new ones.
+    pub(crate) fn clear(&mut self) {
+        std::mem::take(&mut self.stop).cancel();
+    }
+
     /// Drops all pending writes.
     pub fn abort(&self) {
         self.tasks.close();

@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
-use tracing::{error, info};
+use tracing::{error, info, warn};
 
 use crate::kube::events::{Held, Recorder};
 use crate::kube::leader_election::{Change, LeaderGuard};
@@ -118,6 +118,8 @@ pub struct Engine {
     elected: bool,
     lag: Duration,
     exit: Option<Exit>,
+    /// The loop outlives a term.
+    stands_by: bool,
     published: Option<Instant>,
     /// An input was handled since the last snapshot.
     unpublished: bool,
@@ -141,17 +143,26 @@ impl Engine {
             elected: false,
             lag: Duration::ZERO,
             exit: None,
+            stands_by: false,
             published: None,
             unpublished: false,
         }
     }
 
+    /// Makes [`Self::run`] continue as a follower when leadership is lost.
+    pub(crate) fn standing_by(self) -> Self {
+        Self { stands_by: true, ..self }
+    }
+
     /// Runs until leadership is lost, the database fences this process, or `stop`. Nothing is written after
     /// it returns.
     pub async fn run(mut self, mut sources: Sources, stop: CancellationToken) -> Exit {
+        self.shared.set_loop_thread();
         let exit = loop {
-            if let Some(exit) = self.exit {
-                break exit;
+            match self.exit.take() {
+                Some(Exit::Deposed(_) | Exit::Fenced) if self.stands_by => self.step_down(),
+                Some(exit) => break exit,
+                None => {}
             }
             if self.publish_in().is_zero() {
                 self.publish();
@@ -175,6 +186,17 @@ impl Engine {
             self.sinks.writer.abort();
         }
         exit
+    }
+
+    fn step_down(&mut self) {
+        // The election and the database may both report the end of one term.
+        if std::mem::take(&mut self.elected) {
+            warn!("no longer the leader; standing by");
+            self.sinks.writer.clear();
+            self.sinks.authority.resign();
+            self.handle(Input::Deposed);
+            self.publish();
+        }
     }
 
     /// Waits for one input, then handles all that are ready.
@@ -291,10 +313,7 @@ impl Engine {
                 self.handle(Input::Elected { epoch });
                 self.publish();
             }
-            Change::Deposed(reason) => {
-                self.elected = false;
-                self.exit = Some(Exit::Deposed(reason));
-            }
+            Change::Deposed(reason) => self.exit = Some(Exit::Deposed(reason)),
         }
     }
 
@@ -384,7 +403,7 @@ impl Engine {
                     self.sinks.session.submit(tag, operations);
                 } else {
                     // A process that resumes after a pause must not write. The core would wait forever for
-                    // this reply, even if the guard were renewed, so exit.
+                    // this reply, even if the guard were renewed, so end the term.
                     self.exit = Some(Exit::Deposed("leadership expired before a transaction"));
                 }
             }

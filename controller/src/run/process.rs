@@ -39,7 +39,7 @@ const WATCH_QUEUE: usize = 1_024;
 /// Timeout for reading the controller's own Pod.
 const POD_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Runs the controller until it is signalled or loses leadership.
+/// Runs the controller until it is signalled.
 ///
 /// # Errors
 /// If a setting is invalid.
@@ -173,7 +173,7 @@ pub async fn run_with(
                 metrics.lease_holder(holder);
                 shared.set_holder(holder);
             };
-            leader_election::run(candidate, stop, leadership_out, note).await;
+            leader_election::campaign(candidate, stop, leadership_out, note).await;
         }
     });
 
@@ -181,7 +181,7 @@ pub async fn run_with(
     let join = settings.core.node_switch.clone();
     tokio::spawn(crate::ovn::gateway_probe::run(shared.clone(), probe_guard, join, silent_out, stop.clone()));
     let core = Core::new(settings.core.clone(), compile).with_isolation(isolation);
-    let engine = Engine::new(core, sinks, shared, metrics, changes);
+    let engine = Engine::new(core, sinks, shared, metrics, changes).standing_by();
     let sources = Sources { watches: watches_in, database, leadership, replies, silent, queries };
     // Use a dedicated thread, so that a long compile delays neither probes nor Lease renewal.
     let runtime = tokio::runtime::Handle::current();
@@ -207,16 +207,8 @@ pub async fn run_with(
             info!("stopped");
             ExitCode::SUCCESS
         }
-        Exit::Deposed(reason) => {
-            error!(reason, "leadership lost; exiting");
-            ExitCode::FAILURE
-        }
-        Exit::Fenced => {
-            error!("another leader has taken over the database; exiting");
-            ExitCode::FAILURE
-        }
-        Exit::Broken(reason) => {
-            error!(reason, "exiting after a fatal error");
+        reason => {
+            error!(?reason, "exiting after a fatal error");
             ExitCode::FAILURE
         }
     })

@@ -349,10 +349,12 @@ impl Controller {
         self.child.kill().await.unwrap();
     }
 
-    /// Waits until it exits by itself and returns the exit code.
-    pub async fn ended(mut self) -> Option<i32> {
-        let status = tokio::time::timeout(TIMEOUT, self.child.wait()).await;
-        status.expect("exits by itself").unwrap().code()
+    /// Waits until it no longer takes itself for the leader.
+    pub async fn standing_by(&self) {
+        eventually("standing by", async || {
+            self.call("status", json!([])).await["leadership"]["elected"] == false
+        })
+        .await;
     }
 
     pub fn running(&mut self) -> bool {

@@ -21,8 +21,8 @@ use crate::base::flags::Flags;
 use crate::gateway::Counters;
 use crate::telemetry::metrics::Metrics;
 
-/// How long the CNI socket may take to answer.
-const CALL_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long the CNI socket may take to answer, on a node that is short of CPU.
+const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The state shared by the handlers.
 #[derive(Clone)]

@@ -190,8 +190,9 @@ spec:
             httpGet: {port: 10665, path: /livez}
             initialDelaySeconds: 30
             periodSeconds: 10
-            failureThreshold: 5
-            timeoutSeconds: 5
+            failureThreshold: 6
+            # A node that is short of CPU answers late.
+            timeoutSeconds: 60
           volumeMounts:
             {{- include "weir.agentMounts" . | nindent 12 }}
       volumes:

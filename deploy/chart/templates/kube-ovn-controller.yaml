@@ -247,8 +247,9 @@ spec:
             httpGet: {port: 10660, path: /livez}
             initialDelaySeconds: 10
             periodSeconds: 10
-            failureThreshold: 5
-            timeoutSeconds: 5
+            failureThreshold: 6
+            # A node that is short of CPU answers late.
+            timeoutSeconds: 60
           volumeMounts:
             # The socket of `weir status`.
             - {name: run, mountPath: /run/kube-ovn}

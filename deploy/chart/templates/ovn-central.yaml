@@ -167,8 +167,9 @@ spec:
           livenessProbe:
             exec: {command: ["/kube-ovn/weir-central", "probe", "--live"]}
             periodSeconds: 15
-            failureThreshold: 5
-            timeoutSeconds: 15
+            failureThreshold: 6
+            # A node that is short of CPU answers late.
+            timeoutSeconds: 60
           volumeMounts:
             - {name: ovn-run, mountPath: /run/ovn}
             - {name: ovn-etc, mountPath: /etc/ovn}

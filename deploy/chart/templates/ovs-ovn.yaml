@@ -58,7 +58,7 @@ spec:
             # A variable, because an older image would reject a new argument.
             exec: {command: ["env", "STARTUP_PROBE=true", "/kube-ovn/healthcheck.sh", "ovs"]}
             periodSeconds: 2
-            failureThreshold: 60
+            failureThreshold: 300
             timeoutSeconds: 15
           readinessProbe:
             exec: {command: ["/kube-ovn/healthcheck.sh", "ovs"]}
@@ -69,7 +69,7 @@ spec:
             periodSeconds: 15
             # A last resort: the start script restarts a process that hangs within about a minute.
             failureThreshold: 20
-            timeoutSeconds: 15
+            timeoutSeconds: 60
           volumeMounts:
             - {name: ovs-run, mountPath: /run/openvswitch}
             - {name: ovn-run, mountPath: /run/ovn}

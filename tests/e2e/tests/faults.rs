@@ -157,8 +157,8 @@ fn a_leader_that_slept_through_a_hand_over_writes_nothing(cluster: &Cluster) -> 
     let epoch = token(cluster);
     cluster.sh(&on, "pkill -CONT -x kube-ovn-contro || pkill -CONT -f '^/kube-ovn/kube-ovn-controller'")?;
     handed_over?;
-    // The old leader resumes, finds that it lost the Lease, and restarts.
-    wait_for("the old leader to restart", PATIENCE, || {
+    // The old leader resumes, finds that it lost the Lease, and stands by.
+    wait_for("the old leader to stand by", PATIENCE, || {
         let pods = cluster.system_pods("kube-ovn-controller")?;
         let woken = pods.iter().find(|pod| pod["metadata"]["name"] == sleeper["metadata"]["name"]);
         let count = |pod: &serde_json::Value| {
@@ -166,7 +166,10 @@ fn a_leader_that_slept_through_a_hand_over_writes_nothing(cluster: &Cluster) -> 
         };
         let (restarts, before) = (woken.and_then(count), count(sleeper));
         let ready = woken.is_some_and(|pod| api::condition(pod, "Ready") == "True");
-        Ok(if restarts > before && ready { Look::Ready(()) } else { Look::NotYet(format!("{restarts:?}")) })
+        let log =
+            cluster.kubectl(&["-n", e2e::cluster::SYSTEM, "logs", api::text(sleeper, "/metadata/name")])?;
+        ensure!(log.contains("standing by"), "it still leads");
+        Ok(if restarts == before && ready { Look::Ready(()) } else { Look::NotYet(format!("{restarts:?}")) })
     })?;
     ensure!(token(cluster)? == epoch?, "the old leader took the epoch back");
     ensure!(!port_exists(cluster, "first.sleeper")?, "the old leader brought its port back");

@@ -344,7 +344,7 @@ mod tests {
         elector.read(2_100, Some(record(OTHER, "9")));
         assert!(matches!(elector.next(2_100), Next::Lost(_)));
         elector.read(2_200, Some(record("", "10")));
-        assert!(matches!(elector.next(2_200), Next::Lost(_)), "the process must exit, not lead again");
+        assert!(matches!(elector.next(2_200), Next::Lost(_)), "a new term needs a new elector");
         assert!(!elector.leading() && elector.deadline().is_none());
     }
 

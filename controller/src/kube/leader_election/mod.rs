@@ -3,8 +3,8 @@
 //! [`elector`] makes the decisions and this module does the I/O. Every writer checks the [`LeaderGuard`]
 //! immediately before it writes.
 //!
-//! A process that loses the Lease exits, so no code has to handle a second term. The database is also fenced
-//! by an epoch token that changes with every term (see docs/architecture.md).
+//! A process that loses the Lease stands by and tries again. The database is also fenced by an epoch token
+//! that changes with every term (see docs/architecture.md).
 
 pub mod elector;
 
@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use serde::Deserialize;
 use serde_json::json;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, info, warn};
@@ -34,7 +34,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
 pub enum Change {
     /// This process became the leader, with this epoch token.
     Elected(Arc<str>),
-    /// This process lost leadership permanently.
+    /// This process lost leadership.
     Deposed(&'static str),
 }
 
@@ -48,6 +48,8 @@ pub struct LeaderGuard {
     until_ms: Arc<AtomicU64>,
     /// Why this process cannot take part in the election.
     obstacle: Arc<Mutex<Option<String>>>,
+    /// The event loop has given up this term.
+    resigned: watch::Sender<bool>,
 }
 
 impl Default for LeaderGuard {
@@ -56,6 +58,7 @@ impl Default for LeaderGuard {
             start: Instant::now(),
             until_ms: Arc::new(AtomicU64::new(0)),
             obstacle: Arc::new(Mutex::new(Some("the Lease has not been read yet".into()))),
+            resigned: watch::Sender::new(false),
         }
     }
 }
@@ -78,6 +81,12 @@ impl LeaderGuard {
 
     pub(crate) fn set_obstacle(&self, obstacle: Option<String>) {
         *self.obstacle.lock().unwrap_or_else(PoisonError::into_inner) = obstacle;
+    }
+
+    /// Ends the term, and lets [`campaign`] try for the next.
+    pub(crate) fn resign(&self) {
+        self.resigned.send_replace(true);
+        self.revoke();
     }
 
     /// Revokes the permission.
@@ -106,6 +115,22 @@ pub struct Candidate {
     pub authority: LeaderGuard,
 }
 
+/// Repeats [`run`] until `stop`. It waits for [`LeaderGuard::resign`] between terms, so that nothing decided in
+/// one term is written in the next.
+pub(crate) async fn campaign(
+    candidate: Candidate,
+    stop: CancellationToken,
+    changes: mpsc::Sender<Change>,
+    holder: impl Fn(&str) + Send + Sync,
+) {
+    let resigned = &candidate.authority.resigned;
+    while !stop.is_cancelled() {
+        resigned.send_replace(false);
+        run(candidate.clone(), stop.clone(), changes.clone(), &holder).await;
+        stop.run_until_cancelled(resigned.subscribe().wait_for(|resigned| *resigned)).await;
+    }
+}
+
 /// Runs the election until leadership is lost or `stop`, and releases the Lease on `stop`. Sends leadership
 /// changes to `changes` and calls `holder` when the Lease holder changes.
 pub async fn run(
@@ -119,7 +144,7 @@ pub async fn run(
     let mut elector = Elector::new(identity.clone(), timing);
     let mut announced = String::new();
     let mut may_write = true;
-    loop {
+    while !*authority.resigned.borrow() {
         let now = authority.now_ms();
         let next = elector.next(now);
         match elector.deadline() {

@@ -1,7 +1,7 @@
 //! State that the event loop shares with probes, metrics, diagnostics and the southbound session.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use tokio::sync::watch;
@@ -52,6 +52,7 @@ pub struct Snapshot {
 #[derive(Clone, Debug, Default)]
 pub struct Shared {
     snapshot: Arc<Mutex<Snapshot>>,
+    loop_thread: Arc<OnceLock<i32>>,
     pub(super) subnets: Arc<Mutex<BTreeMap<Arc<str>, Arc<Subnet>>>>,
     pub(super) ips: Arc<Mutex<BTreeMap<Arc<str>, Arc<Ip>>>>,
     /// The nodes of each NAT or egress gateway with several replicas.
@@ -105,6 +106,15 @@ impl Shared {
     /// Publishes a snapshot.
     pub fn publish(&self, snapshot: Snapshot) {
         *self.snapshot.lock().unwrap_or_else(PoisonError::into_inner) = snapshot;
+    }
+
+    /// Records that the event loop runs on this thread.
+    pub(crate) fn set_loop_thread(&self) {
+        let _ = self.loop_thread.set(nix::unistd::gettid().as_raw());
+    }
+
+    pub(crate) fn loop_is_busy(&self) -> bool {
+        self.loop_thread.get().is_some_and(|thread| runtime::process::is_busy(*thread))
     }
 
     /// The database session.

@@ -29,15 +29,19 @@ impl Election {
         bench.elect(self.leader);
     }
 
-    /// A fenced process exits and is restarted. A suspended one may resume.
+    /// A fenced process stands by, or is restarted. A suspended one may resume.
     fn tend(&mut self, bench: &mut Bench) {
         if bench.processes[self.standby].paused && bench.rng.chance(5) {
             bench.processes[self.standby].paused = false;
         }
         for process in [&mut self.leader, &mut self.standby] {
-            if bench.processes[*process].fenced {
+            if !std::mem::take(&mut bench.processes[*process].fenced) {
+                continue;
+            }
+            if bench.rng.chance(50) {
+                bench.input(*process, Input::Deposed);
+            } else {
                 bench.processes[*process].paused = true;
-                bench.processes[*process].fenced = false;
                 *process = bench.start();
             }
         }
