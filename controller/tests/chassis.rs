@@ -122,3 +122,45 @@ async fn real_one_chassis_per_node_and_foreign_ones_untouched() {
     assert_eq!(status["southbound"]["synced"], true, "{status:#}");
     assert_eq!(controller.stop().await, Some(0));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_tunnel_address_passes_to_the_node_that_has_it() {
+    let (rig, southbound) = (Rig::new().await, Southbound::new());
+    let announce = |node: &str, chassis: &str, host: u8, ready: &str| {
+        let annotations =
+            json!({crds::keys::CHASSIS: chassis, crds::keys::TUNNEL_IPS: format!("198.51.100.{host}")});
+        let status = json!({"conditions": [{"type": "Ready", "status": ready}]});
+        rig.api.patch(
+            &format!("{NODES}/{node}"),
+            json!({"metadata": {"annotations": annotations}, "status": status}),
+        );
+    };
+    for (node, chassis, host) in [("n1", "a", 1), ("n2", "b", 2), ("n3", "c", 3), ("n4", "d", 4)] {
+        rig.node(node, &format!("192.0.2.{host}"));
+        announce(node, chassis, host, "True");
+        southbound.register(chassis, node, &format!("198.51.100.{host}")).await;
+    }
+    southbound.register("gateway", "edge.example", "198.51.100.99").await;
+    let _controller = rig.start(&[&format!("--ovn-sb-addr=unix:{}", southbound.0.socket().display())]).await;
+
+    // n1 is reinstalled. It then gets the addresses of a host that is no node, and of a live node.
+    announce("n1", "new", 1, "True");
+    let others = [("b", "n2"), ("c", "n3"), ("d", "n4"), ("gateway", "")];
+    southbound.becomes(&others).await;
+    for (host, holder) in [(99, "gateway of edge.example"), (2, "b of n2")] {
+        announce("n1", "new", host, "True");
+        let reports = |event: &serde_json::Value| {
+            event["reason"] == "ChassisConflict" && event["message"].to_string().contains(holder)
+        };
+        eventually("the conflict is reported", async || rig.api.all("/api/v1/events").iter().any(reports))
+            .await;
+        southbound.becomes(&others).await;
+    }
+    announce("n2", "b", 2, "Unknown");
+    southbound.becomes(&others[1..]).await;
+
+    // Two nodes swap their addresses.
+    announce("n3", "c", 4, "True");
+    announce("n4", "d", 3, "True");
+    southbound.becomes(&others[3..]).await;
+}

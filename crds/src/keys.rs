@@ -134,6 +134,8 @@ keys! {
     BGP = "bgp";
     /// Node: name of its chassis, written by the daemon.
     CHASSIS = "chassis";
+    /// Node: its comma-separated tunnel addresses, written by the daemon.
+    TUNNEL_IPS = "tunnel_ips";
     /// Node: port on the join switch.
     PORT_NAME = "port_name";
     /// Node: interface that carries tunnels.

@@ -26,17 +26,30 @@ schemas=${OVS_PKGDATADIR:-/usr/share/openvswitch}
 export OVS_RUNDIR="$ovs_rundir" OVN_RUNDIR="$ovn_rundir"
 mkdir -p "$ovs_rundir" "$ovn_rundir" "$etc"
 
+# The files of a cloned or renamed node would claim the other node's chassis and ports.
+forget_other_node() {
+    owner=$(value Open_vSwitch . external_ids:weir-node)
+    [ -n "$owner" ] && [ "$owner" != "$NODE_NAME" ] || return 0
+    say "conf.db belongs to node $owner: starting with a new system ID and an empty br-int"
+    rm -rf "$etc/system-id.conf" "$ovs_rundir/br-int.saved"
+    $vsctl --if-exists del-br br-int \
+        -- remove Open_vSwitch . external_ids ovn-encap-ip ovn-encap-ip-default ovn-chassis-mac-mappings \
+        -- remove Open_vSwitch . other_config "ovn-chassis-idx-$(value Open_vSwitch . external_ids:system-id)"
+}
+
 set_up() {
+    vsctl="ovs-vsctl --db=unix:$ovs_rundir/db.sock --no-wait --timeout=30"
+    $vsctl init
+    forget_other_node
     if [ ! -s "$etc/system-id.conf" ]; then
         cat /proc/sys/kernel/random/uuid > "$etc/system-id.conf"
     fi
-    vsctl="ovs-vsctl --db=unix:$ovs_rundir/db.sock --no-wait --timeout=30"
-    $vsctl init
     version=$(ovs-vswitchd --version | sed -n '1s/.* //p')
     $vsctl set Open_vSwitch . ovs_version="$version" \
         external_ids:system-id="$(cat "$etc/system-id.conf")" \
         external_ids:rundir="$ovs_rundir" \
         external_ids:hostname="$NODE_NAME" \
+        external_ids:weir-node="$NODE_NAME" \
         external_ids:ovn-openflow-probe-interval="${OVN_REMOTE_OPENFLOW_INTERVAL:-180}" \
         external_ids:ovn-match-northd-version=true \
         external_ids:ovn-encap-type="${TUNNEL_TYPE:-geneve}" \

@@ -16,7 +16,7 @@ use crate::upgrade::wait::{self, Progress, say};
 const APP: &str = "weir-cleanup";
 
 /// The Node annotations that Weir writes. Those that users write stay.
-const ANNOTATIONS: [&str; 8] = [
+const ANNOTATIONS: [&str; 9] = [
     keys::ALLOCATED,
     keys::CHASSIS,
     keys::CIDR,
@@ -25,6 +25,7 @@ const ANNOTATIONS: [&str; 8] = [
     keys::LOGICAL_SWITCH,
     keys::MAC_ADDRESS,
     keys::PORT_NAME,
+    keys::TUNNEL_IPS,
 ];
 
 pub(super) fn is_daemon(container: &Container) -> bool {
@@ -192,9 +193,11 @@ pub(super) async fn remove_metadata(client: &Client) -> Result<()> {
     for (name, node) in state::nodes(client).await? {
         let failed = || format!("failed to update node {name}");
         let mut conditions = node.status.iter().flat_map(|status| status.conditions.iter().flatten());
-        if conditions
-            .any(|one| one.reason.as_ref().is_some_and(|reason| reason.starts_with("JoinSubnetGateway")))
-        {
+        if conditions.any(|one| {
+            one.reason.as_ref().is_some_and(|reason| {
+                reason.starts_with("JoinSubnetGateway") || reason == "NodeNetworkNotReady"
+            })
+        }) {
             let patch =
                 json!({"status": {"conditions": [{"type": "NetworkUnavailable", "$patch": "delete"}]}});
             unless_gone(api.patch_status(&name, &params, &Patch::Strategic(patch)).await)

@@ -4,8 +4,10 @@
 //!
 //! A chassis is deleted only when it is certainly stale: its tag names a deleted node, or its tag or hostname
 //! names a node whose current chassis is a different row in the database. Chassis of other zones and vendors,
-//! of hosts that are not nodes, and of nodes without a chassis annotation are kept.
+//! of hosts that are not nodes, and of nodes without a chassis annotation are kept. `addresses` also deletes a
+//! stale chassis that keeps its successor from registering.
 
+mod addresses;
 pub mod session;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -39,7 +41,7 @@ pub struct Removal {
     pub chassis: String,
     /// The node it belonged to.
     pub node: Arc<str>,
-    /// The node's current chassis; `None` if the node was deleted.
+    /// The node's current chassis; `None` if the node was deleted or lost its address.
     pub successor: Option<Arc<str>>,
 }
 
@@ -75,15 +77,24 @@ fn foreign(row: &Row) -> bool {
         || row.map_get("external_ids", "vendor").is_some_and(|vendor| vendor != VENDOR)
 }
 
+/// The node that a chassis names, by its tag or else its hostname.
+fn node_of(row: &Row) -> Option<&str> {
+    let id = |key| row.map_get("external_ids", key);
+    id("vendor").and(id("node")).or(row.str("hostname")).filter(|name| !name.is_empty())
+}
+
 /// Computes the changes needed for all nodes and chassis.
 pub fn plan(nodes: &Nodes, replica: &Replica) -> Plan {
     let mut plan = Plan::default();
     let Some(table) = replica.table(TABLE) else { return plan };
     let rows: BTreeMap<&str, &Row> =
         table.rows().filter_map(|row| Some((row.str("name")?, &**row))).collect();
-    // If several nodes claim one chassis (a cloned disk), the first by name owns it.
+    // If several nodes claim one chassis (a cloned disk), the tagged one keeps it, or else the first by name.
     let mut owners: BTreeMap<&str, &Arc<str>> = BTreeMap::new();
-    for (node, at) in nodes {
+    let tag = |chassis: Option<&str>| rows.get(chassis?)?.map_get("external_ids", "node");
+    let mut claims: Vec<_> = nodes.iter().collect();
+    claims.sort_by_cached_key(|(node, at)| tag(at.chassis.as_deref()) != Some(node));
+    for (node, at) in claims {
         let Some(chassis) = &at.chassis else { continue };
         match owners.get(&**chassis) {
             None => {
@@ -102,9 +113,8 @@ pub fn plan(nodes: &Nodes, replica: &Replica) -> Plan {
             }
             continue;
         }
-        // Identify the node by tag, or else by hostname.
         let tagged = id("vendor").and(id("node"));
-        let Some(name) = tagged.or(row.str("hostname")).filter(|name| !name.is_empty()) else { continue };
+        let Some(name) = node_of(row) else { continue };
         let remove = |node: Arc<str>, successor| Removal { chassis: (*chassis).to_owned(), node, successor };
         match nodes.get_key_value(name) {
             Some((node, at)) => {
@@ -258,6 +268,13 @@ mod tests {
         assert_eq!(found.tags, [("c1".to_owned(), "n1".into())]);
         assert_eq!(found.conflicts, [("c1".into(), "n1".into(), "n2".into())].into());
         assert!(found.removals.is_empty());
+    }
+
+    #[test]
+    fn a_newcomer_does_not_take_a_tagged_chassis() {
+        let found = plan(&nodes(&[("a", "c1"), ("n1", "c1")]), &database(&[("c1", "n1", TAGGED)]).replica());
+        assert!(found.is_empty());
+        assert_eq!(found.conflicts, [("c1".into(), "n1".into(), "a".into())].into());
     }
 
     #[test]

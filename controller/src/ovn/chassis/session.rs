@@ -12,6 +12,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, info, warn};
 
+use super::addresses::{self, Blocked, ENCAP};
 use super::{PRIVATE, Plan, Removal, RemovalBackoff, TABLE, plan};
 use crate::flags::settings::Settings;
 use crate::kube::events::Recorder;
@@ -34,6 +35,7 @@ pub fn options(settings: &Settings) -> Result<Option<Options>, String> {
     let Some(endpoints) = &settings.sb_endpoints else { return Ok(None) };
     let mut options = crate::ovn::session_options(settings, "--ovn-sb-addr", endpoints, DATABASE)?
         .table(TABLE, ["name", "hostname", "external_ids", "other_config"])
+        .table(ENCAP, ["ip", "chassis_name"])
         .table(PRIVATE, ["name"]);
     options.tls = settings.sb_tls.clone();
     Ok(Some(options))
@@ -59,6 +61,7 @@ struct Reconciler {
     backoff: RemovalBackoff,
     in_flight: Option<Plan>,
     reported: BTreeSet<(Arc<str>, Arc<str>, Arc<str>)>,
+    blocked: BTreeSet<Blocked>,
     tag: u64,
     start: Instant,
 }
@@ -66,12 +69,14 @@ struct Reconciler {
 /// Runs until `stop`.
 pub async fn run(options: Options, parts: Parts, stop: CancellationToken) {
     let (session, mut events) = Session::connect(options);
+    let mut tunnels = parts.shared.tunnels.subscribe();
     let mut reconciler = Reconciler {
         parts,
         replica: None,
         backoff: RemovalBackoff::default(),
         in_flight: None,
         reported: BTreeSet::new(),
+        blocked: BTreeSet::new(),
         tag: 0,
         start: Instant::now(),
     };
@@ -90,6 +95,9 @@ pub async fn run(options: Options, parts: Parts, stop: CancellationToken) {
                 if changed.is_err() {
                     return;
                 }
+                next_check.get_or_insert(Instant::now() + DEBOUNCE);
+            }
+            Ok(()) = tunnels.changed() => {
                 next_check.get_or_insert(Instant::now() + DEBOUNCE);
             }
             () = tokio::time::sleep_until(check) => next_check = reconciler.reconcile(&session),
@@ -154,6 +162,16 @@ impl Reconciler {
         let replica = self.replica.as_ref()?;
         let nodes = self.parts.nodes.borrow_and_update().clone()?;
         let mut plan = plan(&nodes, replica);
+        let blocked = addresses::blocked(&nodes, &self.parts.shared.tunnels.borrow(), replica);
+        for it in blocked.iter().filter(|it| it.stale) {
+            if plan.removals.iter().all(|removal| removal.chassis != it.chassis) {
+                plan.removals.push(Removal {
+                    chassis: it.chassis.clone(),
+                    node: it.holder.as_str().into(),
+                    successor: None,
+                });
+            }
+        }
         let now = self.now_ms();
         let later = self.backoff.filter(now, &mut plan);
         let conflicts = plan.conflicts.iter().map(|c| format!("{} of {} and {}", c.0, c.1, c.2)).collect();
@@ -162,9 +180,11 @@ impl Reconciler {
             state.conflicts = conflicts;
         });
         if !self.parts.authority.valid() {
-            return (!plan.is_empty() || !plan.conflicts.is_empty()).then(|| Instant::now() + LEADER_CHECK);
+            let waiting = !plan.is_empty() || !plan.conflicts.is_empty() || !blocked.is_empty();
+            return waiting.then(|| Instant::now() + LEADER_CHECK);
         }
         self.report_conflicts(&nodes, &plan);
+        self.report_blocked(blocked);
         if plan.is_empty() {
             return later.map(|at| self.start + Duration::from_millis(at));
         }
@@ -182,7 +202,7 @@ impl Reconciler {
             self.parts.metrics.chassis_removed();
             self.parts.shared.set_southbound(|state| state.removed += 1);
             match successor {
-                None => info!(chassis, node = &**node, "deleted the chassis of a removed node"),
+                None => info!(chassis, node = &**node, "deleted a stale chassis"),
                 Some(own) => {
                     warn!(chassis, node = &**node, own = &**own, "deleted a duplicate chassis");
                     let message = format!(
@@ -200,7 +220,7 @@ impl Reconciler {
             let (chassis, owner, loser) = conflict;
             warn!(chassis = &**chassis, node = &**owner, other = &**loser, "two nodes use the same chassis");
             let message = format!(
-                "chassis {chassis} is also used by node {owner}, so one of the two is unreachable; specify \
+                "chassis {chassis} is also used by node {owner}, so one of the two is unreachable; give \
                  this node a unique system-id (/etc/openvswitch/system-id.conf) and restart its \
                  ovn-controller"
             );
@@ -209,6 +229,25 @@ impl Reconciler {
             }
         }
         self.reported.clone_from(&plan.conflicts);
+    }
+
+    fn report_blocked(&mut self, blocked: BTreeSet<Blocked>) {
+        for Blocked { node, address, chassis, holder, stale } in blocked.difference(&self.blocked) {
+            let (reason, sequel) = match stale {
+                true => ("DuplicateChassis", "deleting that stale chassis".to_owned()),
+                false => (
+                    "ChassisConflict",
+                    format!(
+                        "change one address or, if that host is gone, run `weir sbctl chassis-del {chassis}`"
+                    ),
+                ),
+            };
+            let message =
+                format!("the tunnel address {address} belongs to chassis {chassis} of {holder}; {sequel}");
+            warn!(node = &**node, "{message}");
+            self.emit_warning(node, reason, message);
+        }
+        self.blocked = blocked;
     }
 
     fn emit_warning(&self, node: &Arc<str>, reason: &str, message: String) {

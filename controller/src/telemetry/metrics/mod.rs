@@ -16,6 +16,7 @@ use prometheus_client::registry::Registry;
 
 use controller_core::model::io::{KubeError, KubeWrite};
 
+pub(crate) use shared::Tunnels;
 pub use shared::{Database, NodeChassis, Nodes, Shared, Snapshot, Southbound};
 pub use watches::{Statuses, WatchStatus};
 

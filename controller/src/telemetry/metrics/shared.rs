@@ -27,6 +27,9 @@ pub struct NodeChassis {
 /// All nodes by name.
 pub type Nodes = BTreeMap<Arc<str>, NodeChassis>;
 
+/// The comma-separated tunnel addresses of each Ready node; `None` if its daemon has announced none.
+pub(crate) type Tunnels = BTreeMap<Arc<str>, Option<Arc<str>>>;
+
 /// What the event loop publishes after a batch.
 #[derive(Clone, Debug, Default)]
 pub struct Snapshot {
@@ -61,6 +64,7 @@ pub struct Shared {
     holder: Arc<Mutex<String>>,
     southbound: Arc<Mutex<Southbound>>,
     nodes: Arc<watch::Sender<Option<Arc<Nodes>>>>,
+    pub(crate) tunnels: watch::Sender<Tunnels>,
 }
 
 /// State of the southbound session.
@@ -197,6 +201,28 @@ impl Shared {
         }
     }
 
+    fn observe_tunnels(&self, input: &Input) {
+        let note = |all: &mut Tunnels, object: &Object| match object {
+            Object::Node(node) if node.ready => {
+                let ips = node.meta.annotations.get(crds::keys::TUNNEL_IPS).cloned();
+                all.insert(node.meta.name.clone(), ips.clone()) != Some(ips)
+            }
+            _ => all.remove(&object.meta().name).is_some(),
+        };
+        self.tunnels.send_if_modified(|all| match input {
+            Input::Applied(object @ Object::Node(_)) => note(all, object),
+            Input::Deleted(object) if object.kind == Kind::Node => all.remove(&object.name).is_some(),
+            Input::Listed(Kind::Node, objects) => {
+                all.clear();
+                for object in objects {
+                    note(all, object);
+                }
+                true
+            }
+            _ => false,
+        });
+    }
+
     /// Updates the cache of IP objects.
     fn observe_ips(&self, input: &Input) {
         let ips = || self.ips.lock().unwrap_or_else(PoisonError::into_inner);
@@ -243,6 +269,7 @@ impl Shared {
 
     /// Updates the caches of subnets, IPs, nodes and gateways.
     pub fn observe(&self, input: &Input) {
+        self.observe_tunnels(input);
         self.observe_nodes(input);
         self.observe_ips(input);
         self.observe_gateways(input);

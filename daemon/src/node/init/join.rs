@@ -1,7 +1,7 @@
-//! Configures `ovn0` and reports the `NetworkUnavailable` condition.
+//! Configures `ovn0` and probes the join gateways.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use super::ovn0::Join;
 use super::run::{Initialiser, host_error};
@@ -9,13 +9,11 @@ use super::tunnel::Tunnel;
 use super::{OVN0, StepError};
 use crate::host::install::loosen_reverse_path;
 use crate::host::netlink::{Link, Pace};
-use crate::kube::{NodeView, set_network_unavailable};
+use crate::kube::NodeView;
 use crate::ovs::{Installed, View, plan};
 
 /// How long the join gateways may take to answer.
 const GATEWAY_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long the gateways may be unreachable before the node is marked unavailable, allowing for startup.
-const SILENCE: Duration = Duration::from_secs(15);
 /// The transmit queue length of `ovn0` in packets, as in Kube-OVN.
 const TX_QUEUE: u32 = 1000;
 
@@ -52,22 +50,7 @@ impl Initialiser {
         } else {
             BTreeMap::new()
         };
-        let silent: Vec<String> = join
-            .gateways
-            .iter()
-            .filter(|gateway| !found.contains_key(gateway))
-            .map(ToString::to_string)
-            .collect();
-        if silent.is_empty() {
-            self.silent_since = None;
-        } else {
-            let since = *self.silent_since.get_or_insert_with(Instant::now);
-            if since.elapsed() < SILENCE {
-                return Ok(false);
-            }
-        }
-        self.condition(node, &join, &silent).await?;
-        Ok(silent.is_empty())
+        Ok(join.gateways.iter().all(|gateway| found.contains_key(gateway)))
     }
 
     async fn ovn0_link(&self, join: &Join, mtu: u32, userspace: bool) -> Result<Link, StepError> {
@@ -114,39 +97,5 @@ impl Initialiser {
             host.add_address(link.index, *net, true).await.map_err(&error)?;
         }
         Ok(link)
-    }
-
-    /// Updates the node's condition if it differs.
-    async fn condition(&self, node: &NodeView, join: &Join, silent: &[String]) -> Result<(), StepError> {
-        let (Some(client), false) = (&self.inputs.client, self.inputs.flags.non_primary_cni_mode) else {
-            return Ok(());
-        };
-        let gateways: Vec<String> = join.gateways.iter().map(ToString::to_string).collect();
-        let (unavailable, reason, message) = if silent.is_empty() {
-            (
-                false,
-                "JoinSubnetGatewayReachable",
-                format!("gateway {} of the join subnet answers", gateways.join(",")),
-            )
-        } else {
-            (
-                true,
-                "JoinSubnetGatewayUnreachable",
-                format!("gateway {} of the join subnet does not answer", silent.join(",")),
-            )
-        };
-        let status = if unavailable { "True" } else { "False" };
-        let said = node.network_unavailable.as_ref();
-        if said.is_some_and(|said| said.status == status && said.reason == reason && said.message == message)
-        {
-            return Ok(());
-        }
-        set_network_unavailable(client, &node.name, unavailable, reason, &message).await.map_err(|error| {
-            StepError::new(
-                "condition",
-                error.to_string(),
-                "the service account must be allowed to patch nodes/status",
-            )
-        })
     }
 }

@@ -7,6 +7,7 @@
 mod bridge;
 mod join;
 mod ovn0;
+mod report;
 mod run;
 pub mod tunnel;
 

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::{broadcast, watch};
 use tokio_util::sync::CancellationToken;
 
+use super::report::CLONED;
 use super::tunnel::{self, HostView, NicSelector, Tunnel};
 use super::{NodeStatus, OVN0, StepError};
 use crate::base::flags::Flags;
@@ -14,7 +15,7 @@ use crate::base::log_dedup::LogDedup;
 use crate::host::hostnet::HostNet;
 use crate::host::netlink::{Change, Link, Reachability};
 use crate::kube::Subscriptions;
-use crate::kube::{Cluster, NodeView, annotate_node};
+use crate::kube::{Cluster, NodeView};
 use crate::node::reconcile::{Pace, Scheduler};
 use crate::node::underlay::Underlay;
 use crate::ovs::{BR_INT, Ovs, OvsError, View, plan};
@@ -44,8 +45,8 @@ pub struct Initialiser {
     pub(super) reach: Reachability,
     network: watch::Sender<Option<NodeNetwork>>,
     pub(super) status: watch::Sender<NodeStatus>,
-    /// Since when the join gateways have been unreachable.
-    pub(super) silent_since: Option<Instant>,
+    /// Since when a step has failed or the join gateways have been unreachable.
+    pub(super) failing_since: Option<Instant>,
     /// What moves the tunnel NIC.
     pub(super) mover: Underlay,
     lines: LogDedup,
@@ -111,7 +112,7 @@ impl Initialiser {
         let reach = inputs.host.reachability().await?;
         let mover = super::bridge::mover(&inputs, status.subscribe());
         let lines = LogDedup::default();
-        Ok((Self { inputs, reach, network, status, silent_since: None, mover, lines }, networks, statuses))
+        Ok((Self { inputs, reach, network, status, failing_since: None, mover, lines }, networks, statuses))
     }
 
     /// Runs until cancelled.
@@ -149,12 +150,21 @@ impl Initialiser {
         links.into_iter().filter(silent).map(|link| link.index).collect()
     }
 
-    fn own_node(&self) -> Option<Arc<NodeView>> {
+    pub(super) fn own_node(&self) -> Option<Arc<NodeView>> {
         self.inputs.cluster.nodes.object(&Arc::from(self.inputs.node.as_str()))
     }
 
     /// Runs all steps, skipping only those that depend on a failed one.
     pub async fn pass(&mut self) {
+        let mut status = self.steps().await;
+        if let Err(missing) = self.condition(&status).await {
+            status.missing.insert(missing.step, missing);
+        }
+        status.ready = status.missing.is_empty();
+        self.publish(status);
+    }
+
+    async fn steps(&mut self) -> NodeStatus {
         let mut status =
             NodeStatus { gateway_reachable: self.status.borrow().gateway_reachable, ..NodeStatus::default() };
         let mut miss = |missing: StepError| {
@@ -167,12 +177,16 @@ impl Initialiser {
                 "no connection to the local OVS database",
                 "is the ovs-ovn pod running here?",
             ));
-            self.publish(status);
-            return;
+            return status;
         }
         let node = self.own_node();
         if let Err(missing) = self.chassis(&view, node.as_deref()).await {
+            let cloned = missing.step == CLONED;
             miss(missing);
+            // With a tunnel address, ovn-controller would take over the other node's chassis.
+            if cloned {
+                return status;
+            }
         }
         // A NIC stays on its userspace bridge until br-int shows another datapath.
         let moved = view.bridge(BR_INT).is_none()
@@ -190,6 +204,9 @@ impl Initialiser {
             }
         };
         if let Some(tunnel) = &tunnel {
+            if let Err(missing) = self.tunnel_ips(node.as_deref()).await {
+                miss(missing);
+            }
             status.tunnel_interface = Some(tunnel.interface.clone());
             status.encap_ip = Some(tunnel.encap_ip.to_string());
             status.mtu = Some(tunnel.mtu);
@@ -201,8 +218,7 @@ impl Initialiser {
                 status.missing.insert(missing.step, missing);
             }
         }
-        status.ready = status.missing.is_empty();
-        self.publish(status);
+        status
     }
 
     fn publish(&self, status: NodeStatus) {
@@ -226,27 +242,6 @@ impl Initialiser {
             *old = status;
             true
         });
-    }
-
-    /// The chassis annotation: OVS's system-id on the Node.
-    async fn chassis(&self, view: &View, node: Option<&NodeView>) -> Result<(), StepError> {
-        let system_id = view.root_external_id("system-id").ok_or_else(|| {
-            StepError::new("chassis", "OVS has no system-id", "ovs-ctl sets it when the ovs-ovn pod starts")
-        })?;
-        let node = node.ok_or_else(|| {
-            StepError::new(
-                "chassis",
-                format!("node {} is not known", self.inputs.node),
-                "check NODE_NAME and the API server",
-            )
-        })?;
-        if node.annotation(crds::keys::CHASSIS) == Some(system_id) {
-            return Ok(());
-        }
-        let Some(client) = &self.inputs.client else { return Ok(()) };
-        annotate_node(client, &node.name, crds::keys::CHASSIS, system_id).await.map_err(|error| {
-            StepError::new("chassis", error.to_string(), "the service account must be allowed to patch nodes")
-        })
     }
 
     pub(super) async fn host_view(&self) -> Result<HostView, StepError> {
