@@ -71,6 +71,7 @@ async fn main() -> ExitCode {
 async fn run(paths: &Paths, settings: &Settings) -> Result<()> {
     let filter = EnvFilter::try_new(&settings.log)?;
     tracing_subscriber::fmt().with_env_filter(filter).with_ansi(false).with_writer(std::io::stderr).init();
+    runtime::process::raise_file_limit();
     let mut terminate = signal(SignalKind::terminate())?;
     std::fs::create_dir_all(&paths.run)?;
     std::fs::create_dir_all(&paths.data)?;

@@ -9,6 +9,7 @@ fn main() -> ExitCode {
     daemon::host::sys::bound_heap();
     let flags = Flags::parse();
     daemon::telemetry::logs::start(&flags);
+    runtime::process::raise_file_limit();
     let check = flags.check;
     let outcome = if flags.install_cni_config {
         daemon::run::prepare_node(&flags)

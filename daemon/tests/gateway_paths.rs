@@ -44,6 +44,24 @@ fn with_egress(distributed: bool, pods: &[&str]) -> Inputs {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_the_tunnels_of_nodes_pass_a_default_drop_firewall() {
+    if !may_run() {
+        return;
+    }
+    let Topology { node, outside, .. } = &Topology::new();
+    node.exec("iptables-nft", &["-P", "INPUT", "DROP"], None);
+    gateway(node, Backend::Nft).await.reconcile(&inputs()).await.unwrap();
+    let bind =
+        |ns: &Ns, at: &'static str| ns.handle().run(move || std::net::UdpSocket::bind(at).unwrap()).unwrap();
+    let tunnel = bind(node, "172.30.0.11:6081");
+    tunnel.set_read_timeout(Some(test_support::TIMEOUT)).unwrap();
+    for source in ["172.30.0.99:9", "172.30.0.12:9"] {
+        bind(outside, source).send_to(b"x", "172.30.0.11:6081").unwrap();
+    }
+    assert_eq!(tunnel.recv_from(&mut [0]).unwrap().1.to_string(), "172.30.0.12:9");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn external_egress_goes_to_its_gateway_untranslated() {
     if !may_run() {
         return;

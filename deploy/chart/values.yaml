@@ -148,6 +148,8 @@ agent:
   probeProxy: false
   # Serve NodePorts, LoadBalancers and the nodes' own clients, so that kube-proxy is not needed. Needs apiServer.host.
   kubeProxyReplacement: false
+  # The name of Weir's file in hostPaths.cniConf; 01-kube-ovn.conflist if empty. The runtime uses the first by name.
+  cniConfName: ""
   resources:
     requests: {cpu: 100m, memory: 100Mi}
   tolerations:

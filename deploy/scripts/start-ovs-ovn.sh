@@ -109,6 +109,10 @@ stop() {
     end "$ovs_rundir/ovsdb-server.pid"
 }
 
+# containerd 2 allows 1,024 open files, and ovs-vswitchd needs several for each CPU.
+files=$(ulimit -H -n)
+ulimit -S -n $((files < 1048576 ? files : 1048576))
+
 if [ "$datapath" = system ]; then
     modprobe -q openvswitch || say "no kernel module openvswitch: bridges will not come up, use OVS_DATAPATH_TYPE=netdev"
 fi

@@ -131,6 +131,19 @@ fn workloads_hold_together() {
 }
 
 #[test]
+fn selinux_lets_every_container_use_its_host_paths() {
+    let values = json!({"ovn": {"members": ["192.0.2.1"]}, "monitoring": {"enabled": true}});
+    let objects = objects(&values, "net").unwrap();
+    let pods = objects.iter().map(|object| &object["spec"]["template"]["spec"]);
+    let pods: Vec<_> = pods.filter(|pod| pod["volumes"].to_string().contains("hostPath")).collect();
+    assert_eq!(pods.len(), 5);
+    for container in pods.iter().flat_map(|pod| pod["containers"].as_array().unwrap()) {
+        let context = &container["securityContext"];
+        assert!(context["privileged"] == true || context["seLinuxOptions"]["type"] == "spc_t", "{container}");
+    }
+}
+
+#[test]
 fn options_arrive() {
     let documents = documents(&[
         "--datapath=netdev",

@@ -284,6 +284,8 @@ fn filter(inputs: &Inputs, family: Family, names: &Names) -> DesiredTable {
         input.push(reject.clone());
         output.push(reject);
     }
+    // For hosts that drop input by default.
+    input.push(rule(&["-p udp -m multiport --dports 4789,6081", &from(&names.other_node_addr), "-j ACCEPT"]));
     input.extend(accepts.clone());
     forward.extend(accepts);
     // The kernel copies the inner packet's mark to the tunnel packet, which would then be masqueraded.

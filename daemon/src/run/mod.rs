@@ -356,7 +356,7 @@ pub async fn check(flags: Flags) -> anyhow::Result<()> {
     let mut facts =
         preflight::gather(&flags.cni_conf_dir, &ovs, &host, kube.as_ref().ok(), tunnel, wants_ipv6).await;
     facts.forbidden = cluster.forbidden();
-    let findings = preflight::check(&facts, &flags);
+    let findings = preflight::findings(facts, &flags);
     cancel.cancel();
     let mut out = std::io::stdout().lock();
     for finding in &findings {

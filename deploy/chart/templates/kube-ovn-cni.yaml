@@ -153,6 +153,9 @@ spec:
             - "--mtu={{ .Values.networking.mtu }}"
             {{- include "weir.networkArgs" . | nindent 12 }}
             {{- include "weir.agentPathArgs" . | nindent 12 }}
+            {{- with .Values.agent.cniConfName }}
+            - {{ print "--cni-conf-name=" . | quote }}
+            {{- end }}
             {{- if .Values.agent.probeProxy }}
             - --enable-tproxy=true
             {{- end }}

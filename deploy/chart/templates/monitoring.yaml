@@ -83,6 +83,7 @@ spec:
           securityContext:
             # The daemons' sockets belong to root.
             runAsUser: 0
+            seLinuxOptions: {type: spc_t}
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             capabilities: {drop: [ALL], add: [DAC_OVERRIDE{{ if $pinger }}, NET_RAW{{ end }}]}

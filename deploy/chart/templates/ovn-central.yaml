@@ -153,6 +153,8 @@ spec:
             {{- end }}
           securityContext:
             runAsUser: 0
+            # Host paths are not relabelled.
+            seLinuxOptions: {type: spc_t}
             privileged: false
             allowPrivilegeEscalation: false
             capabilities:

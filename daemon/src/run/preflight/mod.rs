@@ -4,6 +4,7 @@
 //! stop a start, as everything else can be fixed while the daemon waits.
 
 mod checks;
+mod cni_files;
 mod gather;
 
 pub use checks::{check, contradictions};
@@ -130,8 +131,8 @@ pub struct Sources {
     pub daemons: watch::Receiver<Daemons>,
 }
 
-/// Runs the checks after startup and reports findings in the log and as Node events. Rechecks while any remain, and
-/// reports those that are resolved.
+/// Runs the checks after startup and reports findings in the log and as Node events. Rechecks while any remain or
+/// when the CNI files change, and reports those that are resolved.
 pub async fn tell(mut sources: Sources) {
     let Sources { flags, plugger, client, status, daemons } = &mut sources;
     // Wait for initialisation, the Subnets and ovn-controller, but only for a while: what blocks them may be the
@@ -161,7 +162,8 @@ pub async fn tell(mut sources: Sources) {
         let (folder, host) = (&flags.cni_conf_dir, &plugger.host);
         let mut facts = gather(folder, &plugger.ovs, host, Some(&*client), tunnel, wants_ipv6).await;
         facts.forbidden = plugger.cluster.forbidden();
-        let found = check(&facts, flags);
+        let files = facts.configurations.clone();
+        let found = findings(facts, flags);
         for finding in found.iter().filter(|finding| !reported.iter().any(|old| old.is_same(finding))) {
             let text = finding.to_string();
             if finding.severity == Severity::Fatal {
@@ -179,7 +181,10 @@ pub async fn tell(mut sources: Sources) {
         reported = found;
         // Flags cannot change until a restart.
         if reported.iter().all(|finding| finding.check == "flags") {
-            return;
+            while gather::read_configurations(folder) == files {
+                tokio::time::sleep(TIMEOUT).await;
+            }
+            continue;
         }
         let changed = async {
             tokio::select! {
@@ -193,6 +198,12 @@ pub async fn tell(mut sources: Sources) {
         }
         pause = (pause * 2).min(AGAIN_AT_LAST);
     }
+}
+
+/// Like [`check`], but also looks into the CNI configurations.
+pub(super) fn findings(mut facts: Facts, flags: &Flags) -> Vec<Finding> {
+    let hidden = cni_files::review(&mut facts.configurations, flags);
+    check(&facts, flags).into_iter().chain(hidden).collect()
 }
 
 fn record(plugger: &Plugger, kind: EventType, reason: &'static str, text: String) {
