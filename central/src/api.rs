@@ -1,5 +1,6 @@
 //! Exchanges state with the other members through the Kubernetes API, and maintains the leader labels.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -22,6 +23,10 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 
 fn source_key(database: Database) -> String {
     format!("ovn.kubernetes.io/{}-source", database.short())
+}
+
+fn holders_key(database: Database) -> String {
+    format!("ovn.kubernetes.io/{}-holders", database.short())
 }
 
 fn report_key(database: Database) -> String {
@@ -64,7 +69,10 @@ impl Api {
                 Some(Client { pod, pods, config_maps: kube::Api::namespaced(kube, &settings.namespace) });
         }
         let members = settings.mounted_members().context("invalid member list")?;
-        let view = watch::Sender::new(View { members, shared: None, asked: client.is_none() });
+        // Without the API, a single member's own file is the valid copy.
+        let own = |_| Shared { source: Some(Source::Member(members[0])), ..Shared::default() };
+        let shared = (client.is_none() && members.len() == 1).then(|| Database::ALL.map(own));
+        let view = watch::Sender::new(View { members, shared, asked: client.is_none() });
         Ok(Self { client, view, written: Notify::new() })
     }
 
@@ -75,16 +83,22 @@ impl Api {
     }
 
     /// Records a database's source, unless the ConfigMap has changed since `version`.
-    pub(crate) async fn record(&self, database: Database, source: &Source, version: &str) -> Result<()> {
+    pub(crate) async fn record(
+        &self,
+        database: Database,
+        source: &Source,
+        holders: &BTreeSet<IpAddr>,
+        version: &str,
+    ) -> Result<()> {
         let client = self.client.as_ref().context("the Kubernetes API is not configured")?;
-        let annotations = json!({source_key(database): source.to_string()});
+        let annotations = json!({source_key(database): source.to_string(), holders_key(database): json!(holders).to_string()});
         let patch =
             Patch::Merge(json!({"metadata": {"resourceVersion": version, "annotations": annotations}}));
         let result =
             timeout(TIMEOUT, client.config_maps.patch(CONFIG_MAP, &PatchParams::default(), &patch)).await?;
         self.written.notify_one();
         match result {
-            Ok(_) => info!("{}: the valid copy is now {source}", database.name()),
+            Ok(_) => info!("{}: the valid copy is now {source}, on {holders:?}", database.name()),
             // The next view decides again.
             Err(kube::Error::Api(status)) if status.code == 409 => {}
             Err(error) => return Err(error).context(format!("failed to annotate ConfigMap {CONFIG_MAP}")),
@@ -159,6 +173,9 @@ impl Client {
         let members = parse_members(members.map_or("", String::as_str)).context("invalid member list")?;
         let shared = Database::ALL.map(|database| Shared {
             source: config.annotations().get(&source_key(database)).and_then(|text| Source::parse(text)),
+            holders: (config.annotations().get(&holders_key(database)))
+                .and_then(|text| serde_json::from_str(text).ok())
+                .unwrap_or_default(),
             peers: peers.iter().flat_map(|pod| reports_of(pod, database)).collect(),
             version: config.resource_version().unwrap_or_default(),
         });

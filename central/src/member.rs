@@ -1,11 +1,12 @@
 //! Runs one database's `ovsdb-server` and carries out the decisions of [`crate::plan`].
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail, ensure};
-use ovsdb::unixctl::{self, ClusterStatus, Daemon, Role};
+use ovsdb::unixctl::{self, ClusterServer, ClusterStatus, Daemon, Role};
 use serde_json::{Map, json};
 use tokio::sync::watch;
 use tracing::{info, warn};
@@ -22,6 +23,8 @@ use crate::storage::{self, Files};
 const MAX_STARTS: u32 = 3;
 /// Long enough for a leader's report to mention a server that has just joined.
 const ISOLATION: Duration = Duration::from_secs(15);
+/// How long a server still counts as current after its leader is gone.
+const CURRENT: Duration = Duration::from_secs(10);
 /// How long a disruptive duty must persist, so that it does not rest on a view from before a change.
 const SETTLE: Duration = Duration::from_secs(4);
 
@@ -38,6 +41,10 @@ pub(crate) struct Member<'a> {
     starts: u32,
     /// When the server last knew a leader, or was started.
     connected: Instant,
+    /// When [`plan::is_current`] last held.
+    current: Option<Instant>,
+    /// The end of the log in the previous round.
+    log_end: u64,
     /// The current duty, and when it is due.
     pending: Option<(Duty, Instant)>,
     founded: bool,
@@ -63,6 +70,8 @@ impl<'a> Member<'a> {
             report: Report::default(),
             starts: 0,
             connected: Instant::now(),
+            current: None,
+            log_end: 0,
             pending: None,
             founded: false,
             schema_checked: false,
@@ -111,7 +120,14 @@ impl<'a> Member<'a> {
         let own = self.report.clone();
         let failing = !running && self.starts >= MAX_STARTS;
         let (founded, isolated) = (self.founded, self.connected.elapsed() > ISOLATION);
-        let it = Situation { me, members: &view.members, own: &own, shared, failing, isolated, founded };
+        if let (Ok(Some(status)), Some(shared)) = (&status, shared)
+            && plan::is_current(&own, shared, status)
+        {
+            self.current = Some(Instant::now());
+        }
+        let current = self.current.is_some_and(|at| at.elapsed() < CURRENT);
+        let it =
+            Situation { me, members: &view.members, own: &own, shared, failing, isolated, current, founded };
         let version = shared.map_or("", |shared| &shared.version);
 
         let step = plan::step(&it);
@@ -126,11 +142,17 @@ impl<'a> Member<'a> {
         let status = status?;
         let timer = Duration::from_millis(self.settings.election_timer);
         if let Some(duty) = self.when_due(plan::duty(&it, status.as_ref(), timer))
-            && let Err(error) = self.perform(&duty, version).await
+            && let Err(error) = self.perform(&duty, status.as_ref(), version).await
         {
             warn!("{}: {duty:?} failed: {error:#}", self.database.name());
         }
         let Some(status) = status else { return Ok(()) };
+        ensure!(
+            view.members != [me] || status.has_leader(),
+            "this copy may lack the latest changes; list the former members again, or accept it with \
+             `weir {} restore --from NODE`",
+            self.database.short()
+        );
         ensure!(
             status.status == "cluster member" && status.has_leader(),
             "{}; a majority of the members must be running and connected",
@@ -178,9 +200,17 @@ impl<'a> Member<'a> {
             self.report.storage = Storage::Clustered(own.clone());
         }
         self.report.leader = status.role == Role::Leader;
-        let servers = status.servers.iter().filter(|_| self.report.leader);
-        self.report.servers = servers.map(|server| server.id.clone()).collect();
-        self.report.servers.sort();
+        // Entries from the last round may still be on their way.
+        let end = std::mem::replace(&mut self.log_end, status.log.1);
+        let keeps_up = |server: &ClusterServer| {
+            let responds =
+                server.last_message.zip(status.election_timer).is_some_and(|(age, timer)| age < timer);
+            server.is_self || (responds && server.match_index.is_some_and(|index| index + 1 >= end))
+        };
+        let mut servers: Vec<_> = status.servers.iter().filter(|_| self.report.leader).collect();
+        servers.sort_by_key(|server| &server.id);
+        self.report.servers = servers.iter().map(|server| server.id.clone()).collect();
+        self.report.behind = servers.iter().filter(|it| !keeps_up(it)).map(|it| it.id.clone()).collect();
         Ok(Some(status))
     }
 
@@ -191,7 +221,9 @@ impl<'a> Member<'a> {
         match &step {
             Step::Wait(reason) => bail!("{reason}"),
             Step::Serve => {}
-            Step::Claim => self.api.record(self.database, &Source::Member(me), version).await?,
+            Step::Claim => {
+                self.api.record(self.database, &Source::Member(me), &BTreeSet::new(), version).await?
+            }
             Step::MakeStandalone => files.make_standalone().await?,
             Step::Found => files.found(address, self.settings.election_timer).await?,
             Step::Join { cluster, remotes } => files.join(cluster, address, remotes).await?,
@@ -213,10 +245,12 @@ impl<'a> Member<'a> {
         (due <= now).then_some(duty)
     }
 
-    async fn perform(&self, duty: &Duty, version: &str) -> Result<()> {
+    async fn perform(&self, duty: &Duty, status: Option<&ClusterStatus>, version: &str) -> Result<()> {
         let name = self.database.name();
         match duty {
-            Duty::Record(source) => return self.api.record(self.database, source, version).await,
+            Duty::Record(source) => {
+                return self.api.record(self.database, source, &plan::holders(status), version).await;
+            }
             Duty::Kick(id) => self.control.cluster_kick(name, id).await?,
             Duty::Reconnect => self.control.drop_connections().await?,
             Duty::Leave => self.control.cluster_leave(name).await?,

@@ -1,11 +1,14 @@
 //! Decides what a member does with its copy of a database. No I/O.
 //!
-//! An empty database is created only when no member has data, and a file is set aside only when another
+//! An empty database is created only when no member and no recorded holder has data, and a file is set aside only when another
 //! member has the valid copy.
 
 #[cfg(test)]
+mod model;
+#[cfg(test)]
 mod tests;
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -26,6 +29,8 @@ pub(crate) struct Situation<'a> {
     pub(crate) failing: bool,
     /// The server has had no leader for a while.
     pub(crate) isolated: bool,
+    /// [`is_current`] held moments ago. Shrinking to one member also stops the other pods, and with them the leader.
+    pub(crate) current: bool,
     /// This member has started a new cluster, which is not yet recorded as the source.
     pub(crate) founded: bool,
 }
@@ -62,15 +67,16 @@ pub(crate) fn step(it: &Situation<'_>) -> Step {
     if !it.members.contains(&it.me) {
         return unlisted(it);
     }
-    if it.members.len() == 1 {
-        return single(it);
-    }
     let Some(shared) = it.shared else {
         return match it.own.storage {
             Storage::Clustered(_) | Storage::Joining(_) => Step::Serve,
+            Storage::Standalone if it.members.len() == 1 => Step::Serve,
             _ => wait("waiting for the Kubernetes API, to learn which member has the data"),
         };
     };
+    if it.members.len() == 1 {
+        return single(it, shared);
+    }
     match &shared.source {
         Some(Source::Member(source)) if *source == it.me => match it.own.storage {
             _ if it.founded => Step::Serve,
@@ -80,6 +86,7 @@ pub(crate) fn step(it: &Situation<'_>) -> Step {
         Some(Source::Member(source)) if it.members.contains(source) => {
             Step::Wait(format!("waiting for {source} to start the cluster"))
         }
+        Some(Source::Member(source)) => held_by(*source),
         Some(Source::Cluster(cluster)) => follow(it, shared, cluster),
         _ if it.own.storage.clustered().is_some() => Step::Serve,
         _ => without_source(it, shared),
@@ -93,6 +100,28 @@ fn wait(reason: &str) -> Step {
     Step::Wait(reason.to_owned())
 }
 
+fn held_by(holder: IpAddr) -> Step {
+    Step::Wait(format!(
+        "the valid copy is on {holder}; list it in ovn.members and start its pod, or see \"Recovering\" in \
+         docs/high-availability.md"
+    ))
+}
+
+/// Whether this server leads a majority, or its leader says that it has the whole log.
+pub(crate) fn is_current(own: &Report, shared: &Shared, status: &ClusterStatus) -> bool {
+    let Some(identity) = own.storage.clustered().filter(|_| status.has_leader()) else { return false };
+    let among = |ids: &[String]| ids.iter().any(|id| identity.server.starts_with(id));
+    if own.leader {
+        return own.behind.len() * 2 < own.servers.len();
+    }
+    shared.peers.values().any(|peer| peer.leader && among(&peer.servers) && !among(&peer.behind))
+}
+
+/// The addresses of a cluster's servers.
+pub(crate) fn holders(status: Option<&ClusterStatus>) -> BTreeSet<IpAddr> {
+    status.into_iter().flat_map(|status| &status.servers).filter_map(ip).collect()
+}
+
 /// A removed member keeps voting until it is kicked, so that a mistake in the list cannot cost the quorum.
 fn unlisted(it: &Situation<'_>) -> Step {
     let source = it.shared.and_then(|shared| shared.source.as_ref());
@@ -100,6 +129,7 @@ fn unlisted(it: &Situation<'_>) -> Step {
         Some(own) if !it.failing && source.is_none_or(|s| *s == Source::Cluster(own.cluster.clone())) => {
             Step::Serve
         }
+        _ if source == Some(&Source::Member(it.me)) => held_by(it.me),
         _ => Step::Wait(format!(
             "{} is not in ovn.members; add it, or remove the node's label kube-ovn/role and delete this pod",
             it.me
@@ -107,21 +137,37 @@ fn unlisted(it: &Situation<'_>) -> Step {
     }
 }
 
-fn single(it: &Situation<'_>) -> Step {
-    let own = it.own.storage.clustered().map(|own| Source::Cluster(own.cluster.clone()));
-    let source = it.shared.and_then(|shared| shared.source.as_ref());
-    let elsewhere =
-        source.filter(|source| **source != Source::Member(it.me) && Some(*source) != own.as_ref());
-    match (&it.own.storage, elsewhere) {
-        (Storage::Standalone, _) => Step::Serve,
+/// The only member claims the source before it converts or creates its file.
+fn single(it: &Situation<'_>, shared: &Shared) -> Step {
+    let has_data = |peer: &Report| !peer.storage.is_empty();
+    let holder = shared.peers.iter().find(|(_, peer)| has_data(peer)).map(|(address, _)| *address);
+    match (&it.own.storage, &shared.source) {
         (Storage::Unreadable, _) => wait(UNREADABLE),
-        // The mounted member list may be stale.
-        (Storage::Clustered(_), _) if it.shared.is_none() => Step::Serve,
+        (Storage::Standalone, None) => Step::Serve,
+        // Another address is this node's former one.
+        (Storage::Standalone, Some(Source::Member(source)))
+            if !shared.peers.get(source).is_some_and(has_data) =>
+        {
+            Step::Serve
+        }
+        (_, Some(Source::Member(source))) if *source == it.me => Step::MakeStandalone,
+        (_, Some(Source::Member(source))) => held_by(*source),
+        (Storage::Clustered(_), None) if holder.is_none() => Step::Claim,
+        // The file of a server that was removed or down has the cluster's ID, but not its latest data.
+        (Storage::Clustered(own), source)
+            if source.as_ref().is_none_or(|it| *it == Source::Cluster(own.cluster.clone())) =>
+        {
+            if it.current {
+                Step::Claim
+            } else {
+                Step::Serve
+            }
+        }
+        (_, None) => holder.map_or(Step::Claim, held_by),
         (_, Some(source)) => Step::Wait(format!(
             "this node lacks the valid copy ({source}); list a node that has it, or see \"Recovering\" in \
              docs/high-availability.md"
         )),
-        _ => Step::MakeStandalone,
     }
 }
 
@@ -159,6 +205,10 @@ fn without_source(it: &Situation<'_>, shared: &Shared) -> Step {
     if let Some(silent) = it.members.iter().find(|m| **m != it.me && !shared.peers.contains_key(m)) {
         return Step::Wait(format!("waiting for the ovn-central pod on {silent}"));
     }
+    let mut recorded = shared.holders.iter().filter(|_| shared.source.is_some());
+    if let Some(absent) = recorded.find(|holder| **holder != it.me && !shared.peers.contains_key(holder)) {
+        return held_by(*absent);
+    }
     let files = shared.peers.iter().map(|(address, peer)| (address, &peer.storage));
     let holders: Vec<_> = files.filter(|(_, storage)| !storage.is_empty()).collect();
     let readable = holders.iter().find(|(_, storage)| **storage != Storage::Unreadable);
@@ -180,7 +230,7 @@ fn without_source(it: &Situation<'_>, shared: &Shared) -> Step {
 pub(crate) fn duty(it: &Situation<'_>, status: Option<&ClusterStatus>, timer: Duration) -> Option<Duty> {
     let shared = it.shared?;
     let source = status.map_or(Source::Member(it.me), |status| Source::Cluster(status.cluster_id.clone()));
-    if it.own.leader && shared.source.as_ref() != Some(&source) {
+    if it.own.leader && (shared.source.as_ref() != Some(&source) || shared.holders != holders(status)) {
         // Without a record, a member's standalone file may be newer than this cluster.
         let mut others =
             it.members.iter().filter(|member| **member != it.me).map(|member| shared.peers.get(member));
@@ -206,9 +256,11 @@ pub(crate) fn duty(it: &Situation<'_>, status: Option<&ClusterStatus>, timer: Du
     reconnect.or_else(|| removal(it, shared, status, responds)).or(adjust)
 }
 
-/// A server's address is fixed, so members leave and rejoin: one at a time, and only from a full cluster.
+/// A server's address is fixed, so members leave and rejoin: one at a time, and only while all respond.
 fn may_change_address(it: &Situation<'_>, shared: &Shared, status: &ClusterStatus) -> bool {
-    let complete = status.has_leader() && status.servers.len() >= it.members.len();
+    let all_respond =
+        shared.peers.values().chain([it.own]).all(|report| !report.leader || report.behind.is_empty());
+    let complete = all_respond && status.has_leader() && status.servers.len() >= it.members.len();
     let mut others = it.members.iter().filter(|member| **member != it.me);
     it.own.outdated
         && complete
@@ -255,5 +307,9 @@ fn removal(
     let unwanted = status.servers.iter().filter(|server| replaced(server) || (majority && !listed(server)));
     // Dead servers go first, since each removal needs a quorum of the rest. The leader goes last.
     let first = unwanted.min_by_key(|server| (responds(server), server.is_self, &server.id))?;
+    // In OVS 3.5.0, a cluster may never recover if a server leaves while another is down.
+    if responds(first) && !status.servers.iter().all(&responds) {
+        return None;
+    }
     Some(if first.is_self { Duty::Leave } else { Duty::Kick(first.id.clone()) })
 }

@@ -1,6 +1,6 @@
 //! What members know about themselves and each other.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::IpAddr;
 
@@ -47,6 +47,8 @@ pub(crate) struct Report {
     pub(crate) leader: bool,
     /// The short IDs of the cluster's servers. Only a leader reports them.
     pub(crate) servers: Vec<String>,
+    /// Those of them that do not respond or lack part of the log.
+    pub(crate) behind: Vec<String>,
     /// Its Raft address no longer matches the settings, as after TLS was enabled.
     pub(crate) outdated: bool,
     /// Whether its ovn-northd is active. Only for the southbound database, which has the lock.
@@ -86,6 +88,8 @@ impl fmt::Display for Source {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Shared {
     pub(crate) source: Option<Source>,
+    /// The addresses of the servers that have the source. Unlike reports, this record outlives their pods.
+    pub(crate) holders: BTreeSet<IpAddr>,
     /// The other pods' reports, under each of their addresses.
     pub(crate) peers: BTreeMap<IpAddr, Report>,
     /// The ConfigMap's resource version, which guards writes of `source`.

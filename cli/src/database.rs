@@ -161,7 +161,10 @@ impl Database {
         };
         let members = config(".data.members")?;
         let members: Vec<_> = members.split(',').map(str::trim).collect();
-        ensure!(members.len() >= 3, "a single member has no cluster to rebuild; give a FILE to restore");
+        ensure!(
+            members.len() >= 3 || from.is_some(),
+            "a single member has no cluster to rebuild; give a FILE to restore"
+        );
         let address = |pod: &Value| {
             let mut addresses = pod["status"]["podIPs"].as_array()?.iter().map(|entry| field(entry, "/ip"));
             addresses.find(|ip| members.contains(ip)).map(str::to_owned)
@@ -199,6 +202,9 @@ impl Database {
             "ovn-databases",
             &format!("{key}=member:{address}"),
         ])?;
+        if members.len() < 3 {
+            return Ok(());
+        }
         let deadline = Instant::now() + Duration::from_secs(300);
         while !config(&format!(".metadata.annotations.{}", key.replace('.', "\\.")))?.starts_with("cluster:")
         {

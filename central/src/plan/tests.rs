@@ -2,9 +2,9 @@ use rstest::rstest;
 
 use super::*;
 
-const TIMER: Duration = Duration::from_secs(3);
+pub(super) const TIMER: Duration = Duration::from_secs(3);
 
-fn ip(host: u8) -> IpAddr {
+pub(super) fn ip(host: u8) -> IpAddr {
     IpAddr::from([192, 0, 2, host])
 }
 
@@ -47,8 +47,14 @@ impl Case {
             Ok(host) => Some(Source::Member(ip(host))),
             Err(_) => (!source.is_empty()).then(|| Source::Cluster(source.to_owned())),
         };
-        let shared = Shared { source, peers, version: String::new() };
+        let shared = Shared { source, peers, ..Shared::default() };
         Self { me, members: members.iter().copied().map(ip).collect(), own, shared }
+    }
+
+    /// The duty once the holders are recorded.
+    fn duty(mut self, status: &ClusterStatus, timer: Duration) -> Option<Duty> {
+        self.shared.holders = holders(Some(status));
+        duty(&self.situation(), Some(status), timer)
     }
 
     fn situation(&self) -> Situation<'_> {
@@ -59,6 +65,7 @@ impl Case {
             shared: Some(&self.shared),
             failing: false,
             isolated: false,
+            current: false,
             founded: false,
         }
     }
@@ -87,6 +94,7 @@ fn name(step: &Step) -> String {
 #[case::all_wiped("- jA -", "A", "Claim Wait Wait")]
 #[case::the_last_file_is_unreadable("- x -", "A", "Wait Wait Wait")]
 #[case::restoring("A A A", "3", "Wait Wait Found")]
+#[case::the_only_holder_is_unlisted("- - -", "4", "Wait Wait Wait")]
 fn three_members(#[case] hosts: &str, #[case] source: &str, #[case] expected: &str) {
     let present = (1..).zip(hosts.split(' ')).filter(|(_, word)| *word != "?");
     let steps = present.map(|(me, _)| name(&step(&Case::new(me, &[1, 2, 3], hosts, source).situation())));
@@ -94,15 +102,17 @@ fn three_members(#[case] hosts: &str, #[case] source: &str, #[case] expected: &s
 }
 
 #[rstest]
-#[case(1, "-", "", "MakeStandalone")]
-#[case(1, "s", "A", "Serve")]
-#[case(1, "A A A", "A", "MakeStandalone")]
+#[case(1, "-", "", "Claim")]
+#[case(1, "s", "A", "Wait")]
+#[case(1, "s", "2", "Serve")]
+#[case(1, "A A A", "A", "Serve")]
+#[case(1, "A A A", "1", "MakeStandalone")]
 #[case(1, "x", "1", "Wait")]
 #[case(1, "-", "2", "Wait")]
 #[case(1, "-", "1", "MakeStandalone")]
 #[case(1, "jA", "A", "Wait")]
 #[case(1, "A", "B", "Wait")]
-#[case(1, "A", "", "MakeStandalone")]
+#[case(1, "A", "", "Claim")]
 #[case(2, "s s", "1", "Wait")]
 #[case(2, "A A A", "A", "Serve")]
 #[case(2, "s A A", "1", "Wait")]
@@ -115,6 +125,8 @@ fn only_host_1_is_listed(#[case] me: u8, #[case] hosts: &str, #[case] source: &s
 #[case(&[1, 2, 3], "s", "Wait")]
 #[case(&[1, 2, 3], "-", "Wait")]
 #[case(&[1], "A", "Serve")]
+#[case(&[1], "s", "Serve")]
+#[case(&[1], "-", "Wait")]
 fn without_the_api_no_data_is_converted(#[case] members: &[u8], #[case] own: &str, #[case] expected: &str) {
     let case = Case::new(1, members, own, "");
     assert_eq!(name(&step(&Situation { shared: None, ..case.situation() })), expected);
@@ -165,6 +177,7 @@ fn kick(host: u8) -> Option<Duty> {
 #[case::dead_servers_first(&[1, 2, 3], "A* A A A ?", &[1, 2, 3, 4], &[5], kick(5))]
 #[case::the_leader_last(&[2, 3, 4], "A* A A A A", &[1, 2, 3, 4, 5], &[], kick(5))]
 #[case::the_leader_leaves(&[2, 3, 4], "A* A A A", &[1, 2, 3, 4], &[], Some(Duty::Leave))]
+#[case::nobody_leaves_while_one_is_down(&[2, 3, 4], "A* A A A", &[1, 2, 3], &[4], None)]
 fn membership(
     #[case] members: &[u8],
     #[case] hosts: &str,
@@ -173,14 +186,13 @@ fn membership(
     #[case] expected: Option<Duty>,
 ) {
     let case = Case::new(1, members, hosts, "A");
-    assert_eq!(duty(&case.situation(), Some(&status(alive, dead)), TIMER), expected);
+    assert_eq!(case.duty(&status(alive, dead), TIMER), expected);
 }
 
 #[test]
 fn a_leader_records_its_cluster_and_adjusts_the_timer() {
     let status = status(&[1, 2, 3], &[]);
-    let duty =
-        |source, timer| duty(&Case::new(1, &[1, 2, 3], "A* A A", source).situation(), Some(&status), timer);
+    let duty = |source, timer| Case::new(1, &[1, 2, 3], "A* A A", source).duty(&status, timer);
     assert_eq!(duty("", TIMER), Some(Duty::Record(Source::Cluster("A".into()))));
     assert_eq!(duty("A", TIMER * 5), Some(Duty::SetElectionTimer(TIMER * 2)));
 }
@@ -208,7 +220,7 @@ fn the_lock_of_northd(#[case] holder: Option<u8>, #[case] dead: &[u8], #[case] f
         report.northd = Some(holder.map(ip) == Some(*address));
     }
     let status = status(&[1, 2, 3][..3 - dead.len()], dead);
-    assert_eq!(duty(&case.situation(), Some(&status), TIMER), freed.then_some(Duty::Reconnect));
+    assert_eq!(case.duty(&status, TIMER), freed.then_some(Duty::Reconnect));
 }
 
 #[rstest]

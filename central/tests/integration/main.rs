@@ -75,6 +75,25 @@ fn dead_and_damaged_members_are_replaced() {
 }
 
 #[test]
+fn a_replaced_member_does_not_become_the_only_one() {
+    let mut cluster = Cluster::new(&[1, 2, 3]);
+    cluster.healthy(&[1, 2, 3]);
+    cluster.kill(3);
+    cluster.list(&[1, 2, 4]);
+    cluster.start(4);
+    cluster.healthy(&[1, 2, 4]);
+    let switch = add_switch(&cluster, 1, "newer");
+
+    cluster.list(&[3]);
+    cluster.start(3);
+    cluster
+        .until(|| cluster.probe(3).err().filter(|why| why.contains("may lack")).ok_or("not refused".into()));
+    cluster.list(&[4]);
+    cluster.healthy(&[4]);
+    assert_eq!(uuid(&cluster, 4, "newer"), switch);
+}
+
+#[test]
 fn a_lost_quorum_is_rebuilt_from_the_survivor() {
     let mut cluster = Cluster::new(&[1, 2, 3]);
     cluster.healthy(&[1, 2, 3]);
