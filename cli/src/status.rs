@@ -123,6 +123,10 @@ fn component<'a>(name: &str, workload: Option<&Value>, pods: impl Iterator<Item 
         let nodes = unready.iter().map(|pod| pod["spec"]["nodeName"].as_str().unwrap_or("(unscheduled)"));
         detail += &format!("; not on {}", some_of(&nodes.collect::<Vec<_>>()));
     }
+    let count = |key: &str| workload["status"][key].as_u64().unwrap_or_default();
+    if let outdated @ 1.. = count("currentNumberScheduled").saturating_sub(count("updatedNumberScheduled")) {
+        detail += &format!("; {outdated} outdated, see `weir upgrade`");
+    }
     Line { name: name.to_owned(), healthy: wanted > 0 && ready.len() >= wanted, detail }
 }
 

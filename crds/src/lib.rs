@@ -10,6 +10,7 @@ pub mod keys;
 pub mod kinds;
 pub mod names;
 pub mod net;
+pub mod ovn_release;
 pub mod schema;
 pub mod yaml;
 

@@ -25,6 +25,8 @@ async fn a_mismatch_is_reported_on_the_node_and_to_add() {
     let mut ovn = Ovn::start(&machine).await;
     let (pod, namespace) = (routed_pod(1), new_namespace());
     ovn.add_pod(&pod).await;
+    let (early, early_namespace) = (routed_pod(2), new_namespace());
+    ovn.add_pod(&early).await;
     ovn.nbctl(&["--wait=sb", "sync"]);
     let own = ovn.sbctl(&["get", "SB_Global", ".", OPTION]).trim().trim_matches('"').to_owned();
     publish(&machine, &own);
@@ -35,8 +37,14 @@ async fn a_mismatch_is_reported_on_the_node_and_to_add() {
         events.map(|event| event["message"].as_str().unwrap().to_owned()).collect()
     };
 
-    // What a newer ovn-northd writes. The real one would overwrite it.
+    // The real ovn-northd would overwrite these versions. An older one that OVN supports freezes nothing.
     ovn.stop_northd();
+    let older = "24.03.0-20.33.0-72.6";
+    ovn.sbctl(&["set", "SB_Global", ".", &format!("{OPTION}=\"{older}\"")]);
+    publish(&machine, older);
+    machine.route_pod(&early);
+    machine.add(&request(&early, &early_namespace, 2)).await;
+
     let newer = "99.09.1-21.0.0-90.1";
     ovn.sbctl(&["set", "SB_Global", ".", &format!("{OPTION}=\"{newer}\"")]);
     publish(&machine, newer);

@@ -177,7 +177,11 @@ admissionPolicy:
 hooks:
   # Run `weir upgrade` with every upgrade and rollback, which restarts Open vSwitch node by node if ovs-ovn changed.
   upgrade: true
-  # Run `weir uninstall` when the release is uninstalled, which restores the nodes.
+  # How many nodes it restarts at a time.
+  parallel: 1
+  # Make Helm wait until it has finished.
+  wait: false
+  # Run `weir uninstall` when the release is uninstalled, which restores the nodes unless the release had failed.
   uninstall: true
 
 monitoring:

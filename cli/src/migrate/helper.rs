@@ -28,25 +28,10 @@ pub(super) fn daemon_set(plan: &Plan, folder: &str) -> Result<Value> {
         mounts.push(json!({"name": volume["name"], "mountPath": path}));
         volumes.push(volume);
     }
-    let mut spec = json!({
-        "hostNetwork": true,
-        "automountServiceAccountToken": false,
-        "terminationGracePeriodSeconds": 1,
-        "containers": [{
-            "name": NAME,
-            "image": container(ovs)["image"],
-            "imagePullPolicy": container(ovs)["imagePullPolicy"],
-            "command": ["sleep", "infinity"],
-            "securityContext": {"privileged": true, "runAsUser": 0},
-            "volumeMounts": mounts,
-        }],
-        "volumes": volumes,
-    });
-    for key in ["nodeSelector", "tolerations", "imagePullSecrets", "priorityClassName"] {
-        if let Some(value) = pod_spec(ovs).get(key) {
-            spec[key] = value.clone();
-        }
-    }
+    let mut spec = crate::upgrade::pull::idle_pod(pod_spec(ovs), NAME);
+    spec["containers"][0]["securityContext"] = json!({"privileged": true, "runAsUser": 0});
+    spec["containers"][0]["volumeMounts"] = json!(mounts);
+    spec["volumes"] = json!(volumes);
     Ok(json!({
         "apiVersion": "apps/v1",
         "kind": "DaemonSet",

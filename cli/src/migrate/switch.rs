@@ -246,6 +246,7 @@ impl<'a> Switch<'a> {
     fn remove_own_release(&self) -> Result<()> {
         let (api, release) = (self.api, &self.plan.release);
         api.delete_and_wait(&["secrets", &format!("--selector=owner=helm,name={release}")])?;
+        api.delete_and_wait(&["configmaps", "weir-release-started", "weir-release-finished"])?;
         let mut kinds =
             "jobs.batch,serviceaccounts,roles,rolebindings,clusterroles,clusterrolebindings".to_owned();
         // The plan lacks the policy if a later `helm upgrade` added it.

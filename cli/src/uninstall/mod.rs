@@ -5,6 +5,7 @@
 
 mod nodes;
 mod objects;
+mod release;
 mod workloads;
 
 use std::collections::BTreeMap;
@@ -16,7 +17,7 @@ use kube::Client;
 
 use self::workloads::{Installation, Templates};
 use crate::kubectl::Cluster;
-use crate::upgrade::state::{self, CENTRAL, CONTROLLER, DAEMON, Name, OVS};
+use crate::upgrade::state::{self, CENTRAL, CONTROLLER, DAEMON, Name, OVS, unless_gone};
 use crate::upgrade::wait::{self, say};
 
 /// Options of `uninstall`.
@@ -49,6 +50,9 @@ pub(crate) fn run(cluster: &Cluster, options: &Options) -> Result<ExitCode> {
 
 async fn uninstall(client: &Client, namespace: &str, options: &Options) -> Result<ExitCode> {
     let installation = Installation { client, namespace, timeout: options.timeout };
+    if options.helm_hook && release::has_failed(&installation).await? {
+        return release::keep_network(&installation).await.map(|()| ExitCode::SUCCESS);
+    }
     let templates = installation.templates().await?;
     if !options.yes {
         confirm(namespace, options.purge).await?;
@@ -63,6 +67,7 @@ async fn uninstall(client: &Client, namespace: &str, options: &Options) -> Resul
     nodes::remove_metadata(client).await?;
     objects::remove_finalizers(client).await?;
     installation.delete().await?;
+    release::forget(&installation).await?;
     if !options.helm_hook {
         objects::delete_manifests(client, namespace).await?;
     }
@@ -148,12 +153,4 @@ async fn restore_nodes(
 /// Whether a node exists and its kubelet reports.
 fn is_reachable(nodes: &BTreeMap<String, k8s_openapi::api::core::v1::Node>, name: &str) -> bool {
     nodes.get(name).is_some_and(state::is_reachable)
-}
-
-/// Treats a missing object as success.
-fn unless_gone<T>(result: kube::Result<T>) -> kube::Result<()> {
-    match result {
-        Err(kube::Error::Api(status)) if status.code == 404 => Ok(()),
-        result => result.map(drop),
-    }
 }

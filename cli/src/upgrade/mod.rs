@@ -1,12 +1,16 @@
-//! `weir upgrade`: finishes an upgrade in OVN's fail-safe order.
+//! `weir upgrade`: finishes an upgrade.
 //!
-//! ovn-controller keeps its flows while ovn-northd has another version, so the databases go first and the nodes follow.
+//! ovn-controller keeps its flows while ovn-northd has another version, so the databases go first and the nodes follow,
+//! unless [`order`] has chosen the reverse.
 //! All state is in the API server: the command can be repeated, and two runs can overlap.
 
+mod order;
 mod plan;
+pub(crate) mod pull;
 pub(crate) mod state;
 pub(crate) mod wait;
 
+use std::num::NonZeroUsize;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
@@ -27,6 +31,9 @@ pub(crate) struct Options {
     /// Print what would be restarted, and change nothing
     #[arg(long)]
     dry_run: bool,
+    /// Run this before applying manifests with a newer OVN, so that the nodes go first if OVN supports that
+    #[arg(long, value_name = "OVN_VERSION", conflicts_with = "dry_run")]
+    prepare: Option<Option<String>>,
     #[command(flatten)]
     pace: Pace,
 }
@@ -40,6 +47,9 @@ pub(crate) struct Pace {
     /// How long a restarted node must stay healthy before the next one is restarted
     #[arg(long, value_name = "SECONDS", default_value_t = Pace::default().pause)]
     pub(crate) pause: u32,
+    /// Number of nodes to restart at a time
+    #[arg(long, value_name = "N", default_value_t = Pace::default().parallel)]
+    pub(crate) parallel: NonZeroUsize,
     /// Neither restart nor wait for this node's pods; may be repeated
     #[arg(long, value_name = "NODE")]
     pub(crate) skip_node: Vec<String>,
@@ -48,13 +58,16 @@ pub(crate) struct Pace {
 impl Default for Pace {
     fn default() -> Self {
         // The pause covers three failed readiness probes of the daemon.
-        Self { timeout: 240, pause: 10, skip_node: Vec::new() }
+        Self { timeout: 240, pause: 10, parallel: NonZeroUsize::MIN, skip_node: Vec::new() }
     }
 }
 
 pub(crate) fn run(cluster: &Cluster, options: &Options) -> Result<ExitCode> {
     wait::with_client(async |client| {
         let (namespace, pace) = (cluster.namespace(), &options.pace);
+        if let Some(version) = &options.prepare {
+            return order::prepare(&client, namespace, version.as_deref()).await;
+        }
         let nodes = state::nodes(&client).await?;
         if let Some(unknown) = pace.skip_node.iter().find(|node| !nodes.contains_key(*node)) {
             anyhow::bail!("--skip-node: there is no node {unknown}");
@@ -67,12 +80,22 @@ pub(crate) fn run(cluster: &Cluster, options: &Options) -> Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Waits for ovn-central, restarts Open vSwitch, then waits for the controller and the daemons.
+/// Restarts Open vSwitch before or after ovn-central, then waits for the controller and the daemons.
 pub(crate) async fn finish(client: &Client, namespace: &str, pace: &Pace) -> Result<()> {
     let rollout = Rollout { client, namespace, pace };
-    rollout.wait_rolled_out(CENTRAL).await?;
+    rollout.pull_image().await?;
+    let nodes_first = order::is_held(client, namespace).await?;
+    if !nodes_first {
+        rollout.wait_rolled_out(CENTRAL).await?;
+    }
     rollout.restart(OVS).await?;
     rollout.wait_rolled_out(OVS).await?;
+    // Until now, its pods have kept the kubelets from removing the unused image.
+    pull::stop(client, namespace).await?;
+    if nodes_first {
+        order::hold(client, namespace, false).await?;
+        rollout.wait_rolled_out(CENTRAL).await?;
+    }
     rollout.wait_rolled_out(CONTROLLER).await?;
     // A pod on a node that is down uses up maxUnavailable, which stalls the DaemonSet's own rollout.
     if rollout.read(DAEMON).await?.pods.iter().any(PodState::is_left_out) {
@@ -113,6 +136,15 @@ impl Rollout<'_> {
         Ok(())
     }
 
+    async fn pull_image(&self) -> Result<()> {
+        let look = async || match pull::start(self.client, self.namespace).await? {
+            true => Ok(plan::rolled_out(&self.read(pull::PULL).await?)),
+            false => Ok(Progress::Done(())),
+        };
+        let pulled = wait::until(pull::PULL.name, self.pace.timeout, look).await;
+        pulled.context("failed to pull the image on every node, so Open vSwitch was not restarted")
+    }
+
     async fn wait_rolled_out(&self, name: Name) -> Result<()> {
         let look = async || {
             let workload = self.read(name).await?;
@@ -129,18 +161,21 @@ impl Rollout<'_> {
         Ok(())
     }
 
-    /// Replaces outdated pods one at a time, and stops at the first node that does not recover.
+    /// Replaces outdated pods in batches, and stops at the first node that does not recover.
     async fn restart(&self, name: Name) -> Result<()> {
         loop {
-            let look = async || Ok(plan::next(&self.read(name).await?));
+            let look = async || Ok(plan::next(&self.read(name).await?, self.pace.parallel));
             let step = wait::until(name.name, self.pace.timeout, look).await;
             match step.with_context(|| format!("failed to restart {name}"))? {
-                Step::Restart { pod, left } => {
-                    say(format!("{name}: restarting {pod} ({left} left)"));
-                    self.delete(&pod).await?;
-                    self.wait_recovered(name, &pod.node).await?;
+                Step::Restart { pods, left } => {
+                    for (index, pod) in pods.iter().enumerate() {
+                        say(format!("{name}: restarting {pod} ({} left)", left - index));
+                        self.delete(pod).await?;
+                    }
+                    self.wait_recovered(name, &pods.into_iter().map(|pod| pod.node).collect::<Vec<_>>())
+                        .await?;
                 }
-                Step::Await(node) => self.wait_recovered(name, &node).await?,
+                Step::Await(node) => self.wait_recovered(name, &[node]).await?,
                 // Last, so that a failed rollout does not reach them.
                 Step::Finish(unreachable) => {
                     for pod in unreachable {
@@ -163,26 +198,30 @@ impl Rollout<'_> {
         }
     }
 
-    async fn wait_recovered(&self, name: Name, node: &str) -> Result<()> {
+    async fn wait_recovered(&self, name: Name, nodes: &[String]) -> Result<()> {
         let pause = Duration::from_secs(self.pace.pause.into());
-        let mut healthy_since = None;
+        let (mut healthy_since, mut node) = (None, &nodes[0]);
         let look = async || {
-            if let Some(problem) = plan::node_problem(&self.read(name).await?, node) {
-                healthy_since = None;
+            let workload = self.read(name).await?;
+            if let Some((failing, problem)) =
+                nodes.iter().find_map(|it| Some((it, plan::node_problem(&workload, it)?)))
+            {
+                (healthy_since, node) = (None, failing);
                 return Ok(Progress::pending(problem));
             }
             Ok(match healthy_since.get_or_insert_with(Instant::now).elapsed() >= pause {
                 true => Progress::Done(()),
-                false => Progress::pending(format!("node {node} is healthy; watching it for {pause:?}")),
+                false => {
+                    Progress::pending(format!("healthy on {}; watching for {pause:?}", nodes.join(", ")))
+                }
             })
         };
-        wait::until(name.name, self.pace.timeout.saturating_add(self.pace.pause), look).await.with_context(
-            || {
-                format!(
-                    "node {node} has not recovered, so no further {name} pod was restarted; fix it and run \
+        let recovered = wait::until(name.name, self.pace.timeout.saturating_add(self.pace.pause), look).await;
+        recovered.with_context(|| {
+            format!(
+                "node {node} has not recovered, so no further {name} pod was restarted; fix it and run \
                  `weir upgrade`, or continue without it with `weir upgrade --skip-node {node}`"
-                )
-            },
-        )
+            )
+        })
     }
 }

@@ -1,13 +1,15 @@
 //! Decides from a workload's state what to restart next and when a rollout is complete.
 
+use std::num::NonZeroUsize;
+
 use super::state::{CENTRAL, PodState, Workload};
 use super::wait::Progress;
 
 /// The next step of restarting a DaemonSet's pods.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Step {
-    /// Delete this pod; `left` includes it.
-    Restart { pod: PodState, left: usize },
+    /// Delete these pods; `left` includes them.
+    Restart { pods: Vec<PodState>, left: usize },
     /// This node must recover first.
     Await(String),
     /// Only these pods on unreachable nodes are still outdated.
@@ -31,14 +33,14 @@ pub(super) fn outdated_and_down(workload: &Workload) -> Vec<PodState> {
     workload.pods.iter().filter(|pod| is_outdated(pod) && pod.unreachable).cloned().collect()
 }
 
-pub(super) fn next(workload: &Workload) -> Progress<Step> {
+pub(super) fn next(workload: &Workload, parallel: NonZeroUsize) -> Progress<Step> {
     if !workload.observed {
         return Progress::pending(UNOBSERVED.to_owned());
     }
     let outdated = outdated(workload);
-    let Some(first) = outdated.first() else {
+    if outdated.is_empty() {
         return Progress::Done(Step::Finish(outdated_and_down(workload)));
-    };
+    }
     if workload.pods.len() < workload.desired {
         return Progress::pending(format!("only {} of {} pods exist", workload.pods.len(), workload.desired));
     }
@@ -49,7 +51,10 @@ pub(super) fn next(workload: &Workload) -> Progress<Step> {
     };
     Progress::Done(match workload.pods.iter().filter(|pod| !pod.skipped).find(is_recovering) {
         Some(pod) => Step::Await(pod.node.clone()),
-        None => Step::Restart { pod: (*first).clone(), left: outdated.len() },
+        None => Step::Restart {
+            left: outdated.len(),
+            pods: outdated.into_iter().take(parallel.get()).cloned().collect(),
+        },
     })
 }
 
@@ -146,9 +151,11 @@ mod tests {
     #[case::failure_skipped("new unready skipped, old, old", "restart n2")]
     #[case::skipped_stays("old skipped, old down skipped, new", "finish")]
     fn next_step(#[case] pods: &str, #[case] expected: &str) {
-        let step = match next(&workload(OVS, pods)) {
+        let step = match next(&workload(OVS, pods), NonZeroUsize::MIN) {
             Progress::Pending { .. } => "pending".to_owned(),
-            Progress::Done(Step::Restart { pod, .. }) => format!("restart {}", pod.node),
+            Progress::Done(Step::Restart { pods, .. }) => {
+                pods.iter().fold("restart".to_owned(), |text, pod| text + " " + &pod.node)
+            }
             Progress::Done(Step::Await(node)) => format!("await {node}"),
             Progress::Done(Step::Finish(pods)) => {
                 pods.iter().fold("finish".to_owned(), |text, pod| text + " " + &pod.node)
@@ -158,9 +165,19 @@ mod tests {
     }
 
     #[test]
+    fn a_batch_starts_only_when_the_last_has_recovered() {
+        let (two, old) = (NonZeroUsize::new(2).unwrap(), workload(OVS, "old, old, old"));
+        assert_eq!(next(&old, two), Progress::Done(Step::Restart { pods: old.pods[..2].to_vec(), left: 3 }));
+        assert_eq!(
+            next(&workload(OVS, "new, new unready, old"), two),
+            Progress::Done(Step::Await("n2".into()))
+        );
+    }
+
+    #[test]
     fn nothing_is_decided_from_a_stale_status() {
         let stale = Workload { observed: false, ..workload(OVS, "new, new, new") };
-        assert!(matches!(next(&stale), Progress::Pending { .. }));
+        assert!(matches!(next(&stale, NonZeroUsize::MIN), Progress::Pending { .. }));
         assert!(matches!(rolled_out(&stale), Progress::Pending { .. }));
     }
 

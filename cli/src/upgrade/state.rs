@@ -217,3 +217,11 @@ async fn deployment(client: &Client, namespace: &str, name: &str) -> Result<Spec
         hash: latest.and_then(|latest| latest.labels().get(hash_label).cloned()),
     })
 }
+
+/// Treats a missing object as success.
+pub(crate) fn unless_gone<T>(result: kube::Result<T>) -> kube::Result<()> {
+    match result {
+        Err(kube::Error::Api(status)) if status.code == 404 => Ok(()),
+        result => result.map(drop),
+    }
+}

@@ -3,6 +3,8 @@
 //! With `ovn-match-northd-version`, such an ovn-controller keeps its flows but binds no new port. It says so only in
 //! its log, and its control socket tells only the release, so releases are compared. A mismatch must not make the
 //! daemon unready: every upgrade of OVN passes through one.
+//!
+//! The pin is lifted while ovn-northd is an older release that this ovn-controller supports.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,8 +15,12 @@ use tokio_util::sync::CancellationToken;
 
 use super::daemons::{Daemons, ovn_controller_version};
 use crate::kube::{EventType, NorthdView, ObjectRef, Reflector};
+use crate::ovs::plan;
 use crate::pod::plug::{Plugger, VERSION_REMEDY};
 
+const PIN: &str = "ovn-match-northd-version";
+/// Stands for `true` while the pin is lifted. OVN takes any other word as false.
+const LIFTED: &str = "rolling-upgrade";
 /// The interval between checks without a trigger, which also keeps the event from expiring.
 const RECHECK: Duration = Duration::from_secs(300);
 
@@ -58,12 +64,22 @@ pub(crate) async fn report(
     }
 }
 
+/// Returns whether ovn-controller is pinned. A pin that the operator has turned off stays off.
+async fn update_pin(plugger: &Plugger, rolling: bool) -> bool {
+    plugger.ovs.connected().await;
+    let view = plugger.ovs.view();
+    if !view.root_external_id(PIN).is_some_and(|pin| pin == LIFTED || pin.eq_ignore_ascii_case("true")) {
+        return false;
+    }
+    let ids = [(PIN.to_owned(), if rolling { LIFTED } else { "true" }.to_owned())].into();
+    let written = plugger.ovs.apply(|view| plan::set_root_external_ids(view, &ids)).await;
+    written.inspect_err(|error| tracing::warn!(%error, "failed to set {PIN}")).is_err() || !rolling
+}
+
 async fn check(plugger: &Plugger, northd: &str) {
     // Readiness reports an ovn-controller that is down.
     let Some(controller) = ovn_controller_version().await else { return };
-    let view = plugger.ovs.view();
-    let pinned =
-        view.root_external_id("ovn-match-northd-version").is_some_and(|on| on.eq_ignore_ascii_case("true"));
+    let pinned = update_pin(plugger, crds::ovn_release::is_rolling_upgrade(northd, &controller)).await;
     let now = mismatch(&controller, northd).filter(|_| pinned);
     let before = plugger.version_mismatch.send_replace(now.clone());
     let node = ObjectRef::node(&plugger.node, &plugger.node);

@@ -13,6 +13,11 @@ namespace:
     resources: [daemonsets, deployments]
     resourceNames: [ovn-central, ovs-ovn, kube-ovn-controller, kube-ovn-cni, kube-ovn-pinger]
     verbs: [get, patch, delete]
+  - {apiGroups: [apps], resources: [daemonsets], resourceNames: [weir-pull], verbs: [get, delete]}
+  - apiGroups: [""]
+    resources: [configmaps]
+    resourceNames: [weir-release-started, weir-release-finished, ovn-databases]
+    verbs: [get, delete]
   - {apiGroups: [coordination.k8s.io], resources: [leases], resourceNames: [kube-ovn-controller], verbs: [delete]}
 {{- end }}
 
@@ -20,4 +25,19 @@ namespace:
 {{- $args := list "uninstall" "--yes" "--helm-hook" }}
 {{- $rules := include "weir.uninstallRules" . | fromYaml }}
 {{ include "weir.job" (dict "root" . "name" "weir-uninstall" "hook" "pre-delete" "args" $args "rules" $rules) }}
+{{- /* The first and the last hook of every change. By the time the Job runs, Helm has overwritten the status "failed". */}}
+{{- range $stage, $name := dict "pre" "started" "post" "finished" }}
+---
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: weir-release-{{ $name }}
+  namespace: {{ quote $.Release.Namespace }}
+  annotations:
+    helm.sh/hook: {{ $stage }}-install,{{ $stage }}-upgrade,{{ $stage }}-rollback
+    helm.sh/hook-weight: "{{ if eq $stage "pre" }}-{{ end }}1000"
+    helm.sh/hook-delete-policy: before-hook-creation
+data:
+  revision: {{ quote $.Release.Revision }}
+{{- end }}
 {{- end }}

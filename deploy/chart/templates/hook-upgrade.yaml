@@ -1,9 +1,9 @@
 {{- /*
 Runs `weir upgrade` after an upgrade or rollback.
 
-With --wait, Helm 4 and Flux wait for the OnDelete DaemonSet ovs-ovn to be updated before they run a hook, so a
-hook alone would deadlock. Whenever ovs-ovn already exists, a plain Job therefore runs the same command; the two
-runs cooperate. That Job also covers an install that adopts a running Weir.
+Where Weir already runs, a plain Job does that, which Helm need not wait for. A hook runs the same command with
+hooks.wait, or if there is no such Job; the two runs cooperate. A hook alone would deadlock with --wait, because Helm 4
+and Flux first wait for the OnDelete DaemonSet ovs-ovn to be updated.
 */ -}}
 {{- define "weir.upgradeRules" -}}
 cluster:
@@ -15,12 +15,27 @@ namespace:
     resources: [daemonsets, deployments]
     resourceNames: [ovn-central, ovs-ovn, kube-ovn-controller, kube-ovn-cni]
     verbs: [get]
+  - {apiGroups: [apps], resources: [daemonsets], resourceNames: [weir-pull], verbs: [get, create, patch, delete]}
+  # Pauses and resumes its rollout.
+  - {apiGroups: [apps], resources: [deployments], resourceNames: [ovn-central], verbs: [patch]}
+  - {apiGroups: [""], resources: [configmaps], resourceNames: [ovn-databases], verbs: [get]}
 {{- end }}
 
 {{- if .Values.hooks.upgrade }}
 {{- $job := dict "root" . "args" (list "upgrade") "rules" (include "weir.upgradeRules" . | fromYaml) }}
+{{- if gt (int .Values.hooks.parallel) 1 }}
+{{- $_ := set $job "args" (list "upgrade" (print "--parallel=" (int .Values.hooks.parallel))) }}
+{{- end }}
+{{- $ovs := lookup "apps/v1" "DaemonSet" .Release.Namespace "ovs-ovn" }}
+{{- /* The ConfigMap and the pods of ovs-ovn outlive a failed release. */}}
+{{- $running := or $ovs (lookup "v1" "ConfigMap" .Release.Namespace "ovn-databases") }}
+{{- if not (and $ovs (eq (first $ovs.spec.template.spec.containers).image (include "weir.image" .))) }}
+{{ include "weir.job" (merge (dict "name" "weir-prepare" "hook" "pre-upgrade" "args" (list "upgrade" "--prepare")) $job) }}
+{{- end }}
+{{- if or .Values.hooks.wait (not $running) }}
 {{ include "weir.job" (merge (dict "name" "weir-upgrade" "hook" "post-upgrade,post-rollback") $job) }}
-{{- if lookup "apps/v1" "DaemonSet" .Release.Namespace "ovs-ovn" }}
+{{- end }}
+{{- if $running }}
 {{ include "weir.job" (merge (dict "name" "weir-rollout" "suffix" (print "-" .Release.Revision)) $job) }}
 {{- end }}
 {{- end }}

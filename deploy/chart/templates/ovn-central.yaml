@@ -40,6 +40,11 @@ kind: ConfigMap
 metadata:
   name: ovn-databases
   namespace: {{ quote .Release.Namespace }}
+  {{- if .Values.hooks.uninstall }}
+  annotations:
+    # It names the valid copy of each database. `weir uninstall` deletes it, unless the release had failed.
+    helm.sh/resource-policy: keep
+  {{- end }}
 data:
   members: {{ join "," .Values.ovn.members | quote }}
 ---

@@ -96,6 +96,7 @@ pub fn values(lab: &Lab, options: &Options) -> Result<Value> {
     Ok(json!({
         "apiServer": {"host": plan.primary(Net::Management, HOST_CONTROL), "port": API_PORT},
         "ovn": {"members": members},
+        "hooks": {"wait": true},
         "controller": {"adminPolicies": true},
         "agent": {"probeProxy": true, "kubeProxyReplacement": options.kube_proxy == Mode::None},
         "networking": {

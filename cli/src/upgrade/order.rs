@@ -1,0 +1,49 @@
+//! Chooses between OVN's two upgrade orders. For the rolling one, ovn-central is paused until the nodes are done.
+
+use anyhow::{Context, Result, ensure};
+use crds::ovn_release;
+use k8s_openapi::api::apps::v1::Deployment;
+use k8s_openapi::api::core::v1::ConfigMap;
+use kube::api::{Api, Patch, PatchParams};
+use kube::{Client, ResourceExt};
+use serde_json::json;
+
+use super::state::CENTRAL;
+use super::wait::say;
+
+/// Tells this pause from an operator's own.
+const HELD: &str = "ovn.kubernetes.io/nodes-first";
+
+/// Runs before the new manifests are applied. Without a version, it asks the OVN of this image.
+pub(super) async fn prepare(client: &Client, namespace: &str, version: Option<&str>) -> Result<()> {
+    let new = version.map(str::to_owned).or_else(installed);
+    let new = new
+        .context("failed to run ovn-controller; give the new image's OVN version, as in --prepare=25.03.1")?;
+    ensure!(ovn_release::parse(&new).is_some(), "{new} is not an OVN version, such as 25.03.1");
+    let config = Api::<ConfigMap>::namespaced(client.clone(), namespace).get_opt("ovn-databases").await?;
+    let old = config.and_then(|config| config.annotations().get("ovn.kubernetes.io/northd-version").cloned());
+    let rolling = old.is_some_and(|old| ovn_release::is_rolling_upgrade(&old, &new));
+    say(format!("OVN {new}: the {} are upgraded first", if rolling { "nodes" } else { "databases" }));
+    hold(client, namespace, rolling).await
+}
+
+fn installed() -> Option<String> {
+    let output = std::process::Command::new("ovn-controller").arg("--version").output().ok()?;
+    String::from_utf8(output.stdout).ok()?.split_whitespace().nth(1).map(str::to_owned)
+}
+
+pub(super) async fn is_held(client: &Client, namespace: &str) -> Result<bool> {
+    let central = Api::<Deployment>::namespaced(client.clone(), namespace).get_opt(CENTRAL.name).await?;
+    Ok(central.is_some_and(|central| central.annotations().contains_key(HELD)))
+}
+
+/// Pauses or resumes the rollout of ovn-central.
+pub(super) async fn hold(client: &Client, namespace: &str, held: bool) -> Result<()> {
+    if is_held(client, namespace).await? == held {
+        return Ok(());
+    }
+    let patch = json!({"metadata": {"annotations": {HELD: held.then_some("true")}}, "spec": {"paused": held.then_some(true)}});
+    let api = Api::<Deployment>::namespaced(client.clone(), namespace);
+    let patched = api.patch(CENTRAL.name, &PatchParams::default(), &Patch::Merge(patch)).await;
+    patched.map(drop).with_context(|| format!("failed to pause or resume {CENTRAL}"))
+}

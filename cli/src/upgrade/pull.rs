@@ -1,0 +1,68 @@
+//! A temporary DaemonSet that pulls the new image. A node may need its switch to reach the registry.
+
+use anyhow::{Context, Result};
+use k8s_openapi::api::apps::v1::DaemonSet;
+use k8s_openapi::api::core::v1::{Pod, PodSpec};
+use kube::api::{Api, DeleteParams, ListParams, Patch, PatchParams};
+use kube::{Client, Resource};
+use serde_json::{Value, json};
+
+use super::state::{Name, OVS};
+
+pub(super) const PULL: Name = Name { name: "weir-pull", ..OVS };
+
+/// Creates the DaemonSet, and returns `true`, if any ovs-ovn pod has another image than its template.
+pub(super) async fn start(client: &Client, namespace: &str) -> Result<bool> {
+    let api = Api::<DaemonSet>::namespaced(client.clone(), namespace);
+    let ovs = api.get(OVS.name).await?;
+    let template = ovs.spec.clone().and_then(|spec| spec.template.spec).unwrap_or_default();
+    let image = |pod: &PodSpec| pod.containers.first().and_then(|container| container.image.clone());
+    let pods = Api::<Pod>::namespaced(client.clone(), namespace)
+        .list(&ListParams::default().labels("app=ovs"))
+        .await?;
+    if pods.iter().flat_map(|pod| &pod.spec).all(|pod| image(pod) == image(&template)) {
+        return Ok(false);
+    }
+    let set = json!({
+        "apiVersion": "apps/v1",
+        "kind": "DaemonSet",
+        "metadata": {"name": PULL.name, "ownerReferences": [ovs.owner_ref(&())]},
+        "spec": {
+            "selector": {"matchLabels": {"app": PULL.name}},
+            "updateStrategy": {"rollingUpdate": {"maxUnavailable": "100%"}},
+            "template": {"metadata": {"labels": {"app": PULL.name}}, "spec": idle_pod(&json!(template), PULL.name)},
+        },
+    });
+    let applied = api.patch(PULL.name, &PatchParams::apply("weir").force(), &Patch::Apply(set)).await;
+    applied.map(|_| true).with_context(|| format!("failed to create {PULL}"))
+}
+
+pub(crate) async fn stop(client: &Client, namespace: &str) -> Result<()> {
+    let api = Api::<DaemonSet>::namespaced(client.clone(), namespace);
+    if api.get_metadata_opt(PULL.name).await?.is_some() {
+        super::state::unless_gone(api.delete(PULL.name, &DeleteParams::background()).await)?;
+    }
+    Ok(())
+}
+
+/// A pod that does nothing, with the image and on the nodes of the pod `model`.
+pub(crate) fn idle_pod(model: &Value, name: &str) -> Value {
+    let mut spec = json!({
+        "hostNetwork": true,
+        "automountServiceAccountToken": false,
+        "terminationGracePeriodSeconds": 1,
+        "containers": [{
+            "name": name,
+            "image": model["containers"][0]["image"],
+            "imagePullPolicy": model["containers"][0]["imagePullPolicy"],
+            "command": ["sleep", "infinity"],
+            "securityContext": {"runAsUser": 65534},
+        }],
+    });
+    for key in ["nodeSelector", "tolerations", "imagePullSecrets", "priorityClassName"] {
+        if let Some(value) = model.get(key) {
+            spec[key] = value.clone();
+        }
+    }
+    spec
+}
