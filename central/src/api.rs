@@ -76,6 +76,10 @@ impl Api {
         Ok(Self { client, view, written: Notify::new() })
     }
 
+    pub(crate) fn kube(&self) -> Option<kube::Client> {
+        self.client.as_ref().map(|client| client.pods.clone().into_client())
+    }
+
     /// The latest view. Waits for the first attempt to read the API.
     pub(crate) async fn view(&self) -> View {
         let _ = self.view.subscribe().wait_for(|view| view.asked).await;

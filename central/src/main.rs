@@ -6,6 +6,7 @@
 mod api;
 mod backup;
 mod member;
+mod nodes;
 mod northd;
 mod plan;
 mod probe;
@@ -69,6 +70,10 @@ async fn main() -> ExitCode {
 }
 
 async fn run(paths: &Paths, settings: &Settings) -> Result<()> {
+    anyhow::ensure!(
+        !settings.node_certificates || (settings.tls && settings.pod.is_some()),
+        "--node-certificates needs --tls and --pod"
+    );
     let filter = EnvFilter::try_new(&settings.log)?;
     tracing_subscriber::fmt().with_env_filter(filter).with_ansi(false).with_writer(std::io::stderr).init();
     runtime::process::raise_file_limit();
@@ -82,8 +87,9 @@ async fn run(paths: &Paths, settings: &Settings) -> Result<()> {
     let [mut nb, mut sb] =
         Database::ALL.map(|database| member::Member::new(database, paths, settings, &api, &local));
     let mut northd = northd::Northd::new(paths, settings, &api, &local);
+    let nodes = nodes::run(paths, settings, api.kube());
     tokio::select! {
-        _ = async { tokio::join!(api.run(&local), nb.run(), sb.run(), northd.run()) } => {}
+        _ = async { tokio::join!(api.run(&local), nb.run(), sb.run(), northd.run(), nodes) } => {}
         _ = terminate.recv() => {}
         _ = tokio::signal::ctrl_c() => {}
     }

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail, ensure};
 use ovsdb::unixctl::{self, ClusterServer, ClusterStatus, Daemon, Role};
-use serde_json::{Map, json};
+use serde_json::json;
 use tokio::sync::watch;
 use tracing::{info, warn};
 
@@ -270,12 +270,8 @@ impl<'a> Member<'a> {
             files.drop_damaged_end().await?;
             files.update_schema().await?;
         }
-        let mut remotes = Map::from_iter([(format!("p{}", paths.socket(database)), json!({}))]);
-        for address in &self.settings.addresses {
-            let host = if address.is_ipv6() { format!("[{address}]") } else { address.to_string() };
-            let remote = format!("p{}:{}:{host}", self.settings.scheme(), database.port());
-            remotes.insert(remote, json!({"inactivity-probe": self.settings.probe_interval}));
-        }
+        let mut remotes = self.settings.listeners(database.port());
+        remotes.insert(format!("p{}", paths.socket(database)), json!({}));
         let config = json!({"remotes": remotes, "databases": {paths.file(database): {}}});
         fs::write(paths.runtime(database, "json"), config.to_string())?;
         let mut arguments = self.settings.daemon_arguments();

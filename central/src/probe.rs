@@ -8,13 +8,14 @@ use anyhow::{Result, bail, ensure};
 use ovsdb::unixctl::{Daemon, Error};
 use tracing::{info, warn};
 
-use crate::northd;
 use crate::settings::{Database, Paths};
+use crate::{nodes, northd};
 
 const READY: &str = "ready";
 
-fn files(paths: &Paths) -> [(&'static str, PathBuf); 3] {
-    [Database::Nb.name(), Database::Sb.name(), northd::NAME].map(|part| (part, file(paths, part)))
+fn files(paths: &Paths) -> [(&'static str, PathBuf); 4] {
+    [Database::Nb.name(), Database::Sb.name(), northd::NAME, nodes::NAME]
+        .map(|part| (part, file(paths, part)))
 }
 
 fn file(paths: &Paths, part: &str) -> PathBuf {
@@ -60,7 +61,8 @@ pub(crate) async fn check(paths: &Paths, live: bool) -> Result<()> {
             .map(|it| (it.name(), Daemon::at(paths.runtime(it, "ctl")), paths.runtime(it, "pid")));
         let northd = Daemon::in_rundir(&paths.run, northd::NAME)
             .map(|daemon| (northd::NAME, daemon, paths.run.join(northd::NAME).with_extension("pid")));
-        for (name, daemon, pid_file) in servers.into_iter().chain(northd) {
+        let relay = (nodes::NAME, Daemon::at(nodes::file(paths, "ctl")), nodes::file(paths, "pid"));
+        for (name, daemon, pid_file) in servers.into_iter().chain(northd).chain([relay]) {
             let pid = fs::read_to_string(pid_file).ok().and_then(|text| text.trim().parse().ok());
             if let Err(error @ Error::Timeout(..)) = daemon.timeout(Duration::from_secs(10)).version().await
                 && !pid.is_some_and(runtime::process::is_busy)

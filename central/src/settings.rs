@@ -5,6 +5,9 @@ use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
 use clap::{ArgAction, Args, ValueEnum};
+use serde_json::{Map, Value, json};
+
+pub(crate) const LOGGING: [&str; 3] = ["-vconsole:info", "-vsyslog:off", "-vfile:off"];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Database {
@@ -85,7 +88,10 @@ pub(crate) struct Settings {
     members_file: PathBuf,
     /// Require mutual TLS on the database and Raft ports
     #[arg(long, env = "ENABLE_SSL", default_value_t = false, action = ArgAction::Set)]
-    tls: bool,
+    pub(crate) tls: bool,
+    /// Issue a certificate to each node, and serve the nodes on port 6649 with RBAC; needs TLS and the Kubernetes API
+    #[arg(long, env = "OVN_NODE_CERTIFICATES", default_value_t = false, action = ArgAction::Set)]
+    pub(crate) node_certificates: bool,
     /// Directory with the files cacert, cert and key
     #[arg(long, env = "WEIR_TLS_DIRECTORY", default_value = "/var/run/tls")]
     tls_directory: PathBuf,
@@ -110,13 +116,22 @@ impl Settings {
         format!("{}:{}", self.scheme(), SocketAddr::new(address, port))
     }
 
+    /// The `remotes` of a server's configuration file that listen on this node's addresses.
+    pub(crate) fn listeners(&self, port: u16) -> Map<String, Value> {
+        let listener = |address: &IpAddr| {
+            let host = if address.is_ipv6() { format!("[{address}]") } else { address.to_string() };
+            (format!("p{}:{port}:{host}", self.scheme()), json!({"inactivity-probe": self.probe_interval}))
+        };
+        self.addresses.iter().map(listener).collect()
+    }
+
     pub(crate) fn scheme(&self) -> &'static str {
         if self.tls { "ssl" } else { "tcp" }
     }
 
     /// Options that OVS and OVN daemons share. They reload the certificate files when those change.
     pub(crate) fn daemon_arguments(&self) -> Vec<String> {
-        let mut arguments = ["-vconsole:info", "-vsyslog:off", "-vfile:off"].map(String::from).to_vec();
+        let mut arguments = LOGGING.map(String::from).to_vec();
         if self.tls {
             for (option, file) in [("private-key", "key"), ("certificate", "cert"), ("ca-cert", "cacert")] {
                 arguments.push(format!("--{option}={}", self.tls_directory.join(file).display()));

@@ -42,6 +42,7 @@ struct Summary {
     components: Vec<Line>,
     databases: Vec<Line>,
     nearly_full: Vec<Usage>,
+    expiring_certificates: Vec<String>,
     failing_objects: Vec<Failing>,
 }
 
@@ -107,7 +108,30 @@ fn summarize(cluster: &Cluster, options: &Status) -> Result<Summary> {
     }
     let nearly_full = snapshot.usage().into_iter().filter(|usage| usage.fraction() >= NEARLY_FULL).collect();
     let healthy = failing_objects.is_empty() && components.iter().chain(&databases).all(|line| line.healthy);
-    Ok(Summary { controller, healthy, components, databases: databases.into(), nearly_full, failing_objects })
+    let expiring_certificates = expiring_certificates(cluster, &controller)?;
+    Ok(Summary {
+        expiring_certificates,
+        controller,
+        healthy,
+        components,
+        databases: databases.into(),
+        nearly_full,
+        failing_objects,
+    })
+}
+
+fn expiring_certificates(cluster: &Cluster, controller: &Value) -> Result<Vec<String>> {
+    let own = items(&controller["certificate_warnings"])
+        .map(|it| format!("{}; run `weir tls rotate`", field(it, "")));
+    let events =
+        cluster.list(&["events", "--namespace=default", "--field-selector=reason=CertificateExpiring"])?;
+    let mut nodes = BTreeMap::<_, Vec<_>>::new();
+    for event in &events {
+        nodes.entry(field(event, "/message")).or_default().push(field(event, "/involvedObject/name"));
+    }
+    Ok(own
+        .chain(nodes.iter().map(|(message, names)| format!("Node {}: {message}", some_of(names))))
+        .collect())
 }
 
 fn component<'a>(name: &str, workload: Option<&Value>, pods: impl Iterator<Item = &'a Value>) -> Line {
@@ -161,6 +185,9 @@ fn text(summary: &Summary) -> String {
             let mark = paint(if *healthy { "ok    " } else { "FAILED" }, Some(*healthy));
             let _ = write!(text, "\n  {mark}  {name:20} {detail}");
         }
+    }
+    if !summary.expiring_certificates.is_empty() {
+        let _ = write!(text, "\n\nCertificates\n  {}", summary.expiring_certificates.join("\n  "));
     }
     if !summary.nearly_full.is_empty() {
         text += "\n\nRunning out of addresses";

@@ -16,7 +16,7 @@ use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
 use serde_json::json;
 
 use crate::health::is_ready;
-use crate::kubectl::{Cluster, Container, field};
+use crate::kubectl::{Cluster, Container, field, items};
 use crate::print;
 
 /// The pods that mount the Secret, by `app` label, with their container.
@@ -157,6 +157,10 @@ fn wait_until_mounted(cluster: &Cluster, files: &Files) -> Result<()> {
         let annotation = format!("ovn.kubernetes.io/tls-updated={stamp}");
         cluster.pipe(&["annotate", "--overwrite", "pods", "--selector", &selector, &annotation], b"")?;
         for pod in cluster.pods(&selector)? {
+            // With node certificates, ovs-ovn does not mount it.
+            if app == "ovs" && !items(&pod["spec"]["volumes"]).any(|volume| volume["name"] == "tls") {
+                continue;
+            }
             let container = Container { pod: field(&pod, "/metadata/name").to_owned(), container };
             if !is_ready(&pod) {
                 print(&format!(

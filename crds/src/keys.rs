@@ -5,6 +5,8 @@ pub const DEFAULT_PROVIDER: &str = "ovn";
 
 /// Value of `external_ids:vendor` on rows of Kube-OVN and Weir.
 pub const VENDOR: &str = "kube-ovn";
+/// The signer of CertificateSigningRequests for node certificates.
+pub const CHASSIS_SIGNER: &str = "kubeovn.io/chassis";
 
 /// Finalizer on every object that the controller manages.
 pub const FINALIZER: &str = "kubeovn.io/kube-ovn-controller";

@@ -36,6 +36,9 @@ tls:
     ca: cacert
     cert: cert
     key: key
+  # Give each node its own certificate, with limited rights, instead of that Secret.
+  # null turns this on when Helm installs Weir, and otherwise keeps what the cluster has.
+  nodeCertificates: null
 
 networking:
   # ipv4, ipv6 or dual. Selects the default of each CIDR that is left empty.
@@ -130,6 +133,8 @@ controller:
   controlPlaneRate: null
   # One leads and the others stand by. Defaults to the number of database members.
   replicas: null
+  # With node certificates, controllers run only on the members, unless this is true or there are more replicas.
+  anyNode: false
   resources:
     requests: {cpu: 100m, memory: 100Mi}
   tolerations:
@@ -169,9 +174,9 @@ speaker:
   tolerations:
     - {operator: Exists}
 
-# The ValidatingAdmissionPolicy for namespaces labelled ovn.kubernetes.io/isolation=restricted.
+# The ValidatingAdmissionPolicies for restricted namespaces and for nodes.
 admissionPolicy:
-  # null installs it on Kubernetes 1.30 and newer, which have that kind.
+  # null installs them on Kubernetes 1.30 and newer, which have that kind.
   enabled: null
 
 hooks:

@@ -7,10 +7,11 @@ disconnected=0
 
 # Points ovn-controller at the current members.
 set_remote() {
-    scheme=tcp
+    scheme=tcp port=6642
+    [ "${OVN_NODE_CERTIFICATES:-}" != true ] || port=6649
     [ "${ENABLE_SSL:-}" != true ] || scheme=ssl
     wanted=${OVN_SB_ADDR:-$(tr -d ' \n' < "${OVN_MEMBERS_FILE:-/etc/weir/members}" |
-        sed -E "s/[^,]*:[^,]*/[&]/g; s/[^,]+/$scheme:&:6642/g")}
+        sed -E "s/[^,]*:[^,]*/[&]/g; s/[^,]+/$scheme:&:$port/g")}
     [ -n "$wanted" ] || return
     [ "$wanted" != "$remote" ] || return 0
     # A dead server is noticed after two intervals. That is urgent only if there are others to try.

@@ -5,6 +5,7 @@
 #   NODE_NAME           name of the chassis' host
 #   OVN_SB_ADDR         southbound database, tcp:a:6642,tcp:b:6642; by default the members in /etc/weir/members
 #   ENABLE_SSL          true: mutual TLS with the files in /var/run/tls
+#   OVN_NODE_CERTIFICATES   true: instead with the certificate that kube-ovn-daemon obtains
 #   OVS_DATAPATH_TYPE   system (the kernel's) or netdev (userspace)
 #   TUNNEL_TYPE         geneve, vxlan or stt (removed in OVN 25.09)
 #   HW_OFFLOAD          true or false: sets other_config:hw-offload; unset leaves it alone
@@ -132,7 +133,9 @@ run ovs-vswitchd ovs-vswitchd "unix:$ovs_rundir/db.sock" \
     -vconsole:info -vsyslog:off -vfile:off
 restore_flows
 set --
-if [ "${ENABLE_SSL:-}" = true ]; then
+if [ "${OVN_NODE_CERTIFICATES:-}" = true ]; then
+    set -- --private-key="$ovn_rundir/chassis.pem" --certificate="$ovn_rundir/chassis.pem" --ca-cert="$ovn_rundir/chassis-ca.pem"
+elif [ "${ENABLE_SSL:-}" = true ]; then
     set -- --private-key=/var/run/tls/key --certificate=/var/run/tls/cert --ca-cert=/var/run/tls/cacert
 fi
 run ovn-controller exec_expendable ovn-controller "unix:$ovs_rundir/db.sock" "$@" \

@@ -29,13 +29,15 @@ const TEMPLATES: &[(&str, &str)] = templates![
     "kube-ovn-cni.yaml",
     "kube-ovn-controller.yaml",
     "monitoring.yaml",
+    "node-certificates.yaml",
     "ovn-central.yaml",
     "ovs-ovn.yaml",
     "speaker.yaml"
 ];
 
-/// Stands in for _cluster.tpl, and assumes a current Kubernetes.
-const CLUSTER: &str = r#"{{ define "weir.servesAdmissionPolicies" }}true{{ end }}"#;
+/// Stands in for _cluster.tpl, and assumes a current Kubernetes and an existing installation.
+const CLUSTER: &str = r#"{{ define "weir.servesAdmissionPolicies" }}true{{ end }}
+{{- define "weir.defaultNodeCertificates" }}{{ "" }}{{ end }}"#;
 
 /// A static, since `include` calls back into it.
 static PARSED: LazyLock<gotmpl::Result<Template>> = LazyLock::new(|| {

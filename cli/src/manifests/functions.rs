@@ -10,7 +10,7 @@ const FUNCTIONS: &[(&str, Function)] = &[
         [part, text] => Some(Value::Bool(text.as_str()?.contains(part.as_str()?))),
         _ => None,
     }),
-    ("int", |args| args.first()?.as_int().map(Value::Int)),
+    ("int", |args| args.first()?.as_int().or_else(|| args[0].as_str()?.parse().ok()).map(Value::Int)),
     ("join", |args| match args {
         [separator, Value::List(items)] => {
             Some(string(items.iter().map(Value::to_string).collect::<Vec<_>>().join(separator.as_str()?)))

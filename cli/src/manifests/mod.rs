@@ -18,7 +18,8 @@ pub(crate) use options::Options;
 use options::Part;
 
 /// The templates that hold objects, in the order in which they are applied.
-const FILES: [(Part, &str); 7] = [
+const FILES: [(Part, &str); 8] = [
+    (Part::Ovn, "node-certificates.yaml"),
     (Part::Ovn, "ovn-central.yaml"),
     (Part::Ovn, "ovs-ovn.yaml"),
     (Part::KubeOvn, "kube-ovn-controller.yaml"),

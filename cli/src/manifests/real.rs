@@ -67,6 +67,7 @@ fn by_name(objects: Vec<Value>) -> BTreeMap<String, Value> {
     "controller": {"replicas": 0, "extraArgs": ["--a=\"b\": <c> #d\n{{ e }}"]},
     "agent": {"tolerations": [{"key": "on", "tolerationSeconds": 3_000_000}], "extraArgs": ["--v=5"]},
 }))]
+#[case::node_certificates(json!({"tls": {"nodeCertificates": true}}))]
 #[case::speaker(json!({"speaker": {"enabled": true, "args": ["--cluster-as=1"], "passwordSecret": "bgp"}}))]
 #[case::monitoring(json!({"monitoring": {"enabled": true, "pingerArgs": ["--interval=9"]}}))]
 #[case::isolation(json!({
@@ -104,6 +105,7 @@ fn both_render_the_same_objects(#[case] overrides: Value) {
 #[case(json!({"tls": {"secretName": null}}), "secretName")]
 #[case(json!({"controller": {"vpcNamespaces": "off"}}), "/controller/vpcNamespaces")]
 #[case(json!({"controller": {"flowBudget": -1}}), "/controller/flowBudget")]
+#[case(json!({"tls": {"enabled": false, "nodeCertificates": true}}), "needs tls.enabled")]
 fn both_reject_mistakes(#[case] overrides: Value, #[case] message: &str) {
     let values = with_member(&overrides);
     let ours = objects(&values, "net").unwrap_err().to_string();

@@ -144,6 +144,16 @@ fn selinux_lets_every_container_use_its_host_paths() {
 }
 
 #[test]
+fn with_node_certificates_only_members_get_the_shared_key() {
+    let objects =
+        objects(&json!({"ovn": {"members": ["192.0.2.1"]}, "tls": {"nodeCertificates": true}}), "net")
+            .unwrap();
+    let pods = objects.iter().map(|object| &object["spec"]["template"]["spec"]);
+    let holders = pods.filter(|pod| pod["volumes"].to_string().contains("secret"));
+    assert_eq!(holders.map(|pod| &pod["nodeSelector"]["kube-ovn/role"]).collect::<Vec<_>>(), ["master"; 2]);
+}
+
+#[test]
 fn options_arrive() {
     let documents = documents(&[
         "--datapath=netdev",

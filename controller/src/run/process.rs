@@ -79,7 +79,11 @@ pub async fn run_with(
     let resources = Resource::watched().into_iter().map(|resource| resource.under(&settings.core)).collect();
     let watches = Watches::start(&api, resources, &deliver, &watches_stop);
     drop(deliver);
-    let metrics = Arc::new(Metrics::new().with_state(shared.clone(), watches.statuses.clone()));
+    let files =
+        settings.nb_tls.clone().map(|tls| [Some(tls.ca), tls.identity.map(|(certificate, _)| certificate)]);
+    let certificates = secure::Expiry::of(files.into_iter().flatten().flatten());
+    let metrics = Metrics::new().with_state(shared.clone(), watches.statuses.clone());
+    let metrics = Arc::new(metrics.with_certificates(certificates.clone()));
     let _ = latency.set(metrics.clone());
     let unhonoured = controller_core::compile::unhonoured_options(&settings.core);
     if !unhonoured.is_empty() {
@@ -113,6 +117,7 @@ pub async fn run_with(
         identity: identity.clone(),
         version: settings.core.version.to_string(),
         listening,
+        certificates,
         health: health.clone(),
         changes: changes.clone(),
         queries: queries_out,
@@ -259,6 +264,7 @@ struct Diagnostics {
     version: String,
     /// Addresses of probes and metrics.
     listening: Vec<String>,
+    certificates: secure::Expiry,
     health: Health,
     changes: Changes,
     queries: mpsc::Sender<Query>,
@@ -307,6 +313,7 @@ impl diagnostics::Source for Diagnostics {
                 "version": self.version,
                 "identity": self.identity.get(),
                 "listening": self.listening,
+                "certificate_warnings": self.certificates.warnings(),
                 "uptime_s": self.started.elapsed().as_secs_f64(),
                 "ready": self.health.unready().is_empty(),
                 "unready": self.health.unready(),

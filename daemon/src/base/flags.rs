@@ -164,8 +164,8 @@ pub struct Flags {
     /// Comma-separated IPs of the node-local DNS cache; pod traffic to them is not masqueraded.
     #[arg(long, value_parser = parse_addresses, default_value = "")]
     pub node_local_dns_ip: Addresses,
-    /// Node TCP ports to block for pods, such as `6641-6648,10665`; empty blocks none (Weir only).
-    #[arg(long, value_parser = parse_ports, default_value = "6641-6648,7471")]
+    /// Node TCP ports to block for pods, such as `6641-6649,10665`; empty blocks none (Weir only).
+    #[arg(long, value_parser = parse_ports, default_value = "6641-6649,7471")]
     pub refused_tcp_ports: Ports,
     /// Node UDP ports to block for pods; empty blocks none (Weir only).
     #[arg(long, value_parser = parse_ports, default_value = "4789,6081")]

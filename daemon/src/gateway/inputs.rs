@@ -201,7 +201,7 @@ impl Default for Config {
     fn default() -> Self {
         Self {
             // Northbound, southbound, their raft ports, and the four of the interconnection; STT.
-            refused_tcp: vec![(6641, 6648), (7471, 7471)],
+            refused_tcp: vec![(6641, 6649), (7471, 7471)],
             // VXLAN, Geneve.
             refused_udp: vec![(4789, 4789), (6081, 6081)],
             random_fully: true,

@@ -34,6 +34,7 @@ use crate::host::hostnet::HostNet;
 use crate::host::install;
 use crate::host::netlink::Change;
 use crate::kube::{Cluster, EventSink, PodLookup, WatchScope, client, spawn_watches};
+use crate::node::certificate;
 use crate::node::context::NodeContext;
 use crate::node::daemons;
 use crate::node::external_port::{ExternalPort, NetnsDir};
@@ -77,7 +78,7 @@ pub async fn run(flags: Flags) -> anyhow::Result<()> {
     }
     let cancel = CancellationToken::new();
     let _cancel_on_error = cancel.clone().drop_guard();
-    let metrics = Arc::new(Metrics::new(&node));
+    let metrics = Arc::new(Metrics::new(&node).with_certificates(certificate::expiry()));
     let kube = client(&flags.kubeconfig, metrics.clone())
         .await
         .context("failed to load the API server configuration")?;
@@ -228,6 +229,9 @@ pub async fn run(flags: Flags) -> anyhow::Result<()> {
         status: readiness.node.clone(),
         feed: feed.clone(),
     };
+    if certificate::is_enabled() {
+        tasks.keep("certificate renewal", certificate::run(parts.clone(), kube.clone()));
+    }
     let underlay = Underlay::new(parts.clone(), flags.clone(), Managers::default());
     tasks.keep("provider network loop", underlay.run(changes.subscribe(), cancel.clone()));
     let shortcut = UnderlayLb::new(parts.clone(), ovs_sockets);

@@ -43,6 +43,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A bandwidth limit at {{ $labels.instance }} is not enforced. Run weir env-check."
+      - alert: WeirCertificateExpiring
+        expr: (weir_certificate_expiry_timestamp_seconds - time()) / 86400 < 30
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.file }} at {{ $labels.instance }} expires within 30 days. Run weir status."
       - alert: WeirDatabaseMemberDown
         expr: kube_ovn_ovn_status == 0
         for: 2m

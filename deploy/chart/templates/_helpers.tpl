@@ -23,6 +23,29 @@ imagePullSecrets:
 {{- end }}
 {{- end }}
 
+{{/* These two are "true" or empty. */}}
+{{- define "weir.nodeCertificates" -}}
+{{- if not .Values.tls.enabled }}
+{{- else if kindIs "invalid" .Values.tls.nodeCertificates }}{{ include "weir.defaultNodeCertificates" . }}
+{{- else if .Values.tls.nodeCertificates }}true
+{{- end }}
+{{- end }}
+
+{{- define "weir.admissionPolicies" -}}
+{{- $enabled := include "weir.servesAdmissionPolicies" . }}
+{{- /* The values of an earlier release, kept by --reuse-values, have no admissionPolicy. */}}
+{{- with .Values.admissionPolicy }}
+{{- if not (kindIs "invalid" .enabled) }}{{ $enabled = .enabled }}{{ end }}
+{{- end }}
+{{- if $enabled }}true{{ end }}
+{{- end }}
+
+{{- define "weir.nodeCertificatesEnv" -}}
+{{- if include "weir.nodeCertificates" . -}}
+- {name: OVN_NODE_CERTIFICATES, value: "true"}
+{{- end }}
+{{- end }}
+
 {{- define "weir.tlsMount" -}}
 {{- if .Values.tls.enabled -}}
 - {name: tls, mountPath: /var/run/tls, readOnly: true}

@@ -60,6 +60,10 @@ spec:
       serviceAccountName: {{ .name }}
       nodeSelector:
         kubernetes.io/os: linux
+        {{- if include "weir.nodeCertificates" .root }}
+        # Root on its node can use its token.
+        kube-ovn/role: master
+        {{- end }}
       # Any node but an unreachable one.
       tolerations:
         - {effect: NoSchedule, operator: Exists}

@@ -1,9 +1,4 @@
-{{- /* The values of an earlier release, kept by --reuse-values, have no admissionPolicy. */ -}}
-{{- $enabled := include "weir.servesAdmissionPolicies" . }}
-{{- with .Values.admissionPolicy }}
-{{- if not (kindIs "invalid" .enabled) }}{{ $enabled = .enabled }}{{ end }}
-{{- end }}
-{{- if $enabled }}
+{{- if include "weir.admissionPolicies" . }}
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:

@@ -15,6 +15,10 @@
   {{- fail "apiServer.host is empty: without kube-proxy, Weir's pods need the API server's own address to start" }}
 {{- end }}
 
+{{- if and .Values.tls.nodeCertificates (not .Values.tls.enabled) }}
+  {{- fail "tls.nodeCertificates needs tls.enabled" }}
+{{- end }}
+
 {{- $net := .Values.networking }}
 {{- $pods := include "weir.family" (include "weir.podCIDR" .) }}
 {{- $join := include "weir.family" (include "weir.joinCIDR" .) }}

@@ -175,6 +175,7 @@ spec:
             - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
             - {name: POD_IPS, valueFrom: {fieldRef: {fieldPath: status.podIPs}}}
             - {name: DBUS_SYSTEM_BUS_ADDRESS, value: "unix:path=/run/dbus/system_bus_socket"}
+            {{- include "weir.nodeCertificatesEnv" . | nindent 12 }}
             {{- range .Values.agent.extraEnv }}
             - {{ toJson . }}
             {{- end }}

@@ -153,6 +153,11 @@ spec:
       terminationGracePeriodSeconds: 20
       nodeSelector:
         kubernetes.io/os: linux
+        {{- $fits := le (int (or .Values.controller.replicas 0)) (int (include "weir.memberCount" .)) }}
+        {{- if and (include "weir.nodeCertificates" .) $fits (not .Values.controller.anyNode) }}
+        # Root on its node can read its key.
+        kube-ovn/role: master
+        {{- end }}
       tolerations: {{ toJson .Values.controller.tolerations }}
       {{- include "weir.pullSecrets" . | nindent 6 }}
       affinity:

@@ -47,6 +47,9 @@ metadata:
   {{- end }}
 data:
   members: {{ join "," .Values.ovn.members | quote }}
+  {{- if include "weir.nodeCertificates" . }}
+  nodeCertificates: "true"
+  {{- end }}
 ---
 apiVersion: v1
 kind: Service
@@ -153,6 +156,7 @@ spec:
             - {name: OVN_NORTHD_N_THREADS, value: {{ quote .Values.ovn.northdThreads }}}
             - {name: OVN_ELECTION_TIMER, value: {{ quote .Values.ovn.electionTimer }}}
             - {name: WEIR_LOG, value: {{ quote .Values.logLevel }}}
+            {{- include "weir.nodeCertificatesEnv" . | nindent 12 }}
             {{- range .Values.central.extraEnv }}
             - {{ toJson . }}
             {{- end }}

@@ -46,6 +46,7 @@ spec:
             - {name: ENABLE_SSL, value: {{ quote .Values.tls.enabled }}}
             - {name: OVS_DATAPATH_TYPE, value: {{ .Values.networking.datapath }}}
             - {name: TUNNEL_TYPE, value: {{ .Values.networking.tunnelType }}}
+            {{- include "weir.nodeCertificatesEnv" . | nindent 12 }}
             {{- range .Values.ovs.extraEnv }}
             - {{ toJson . }}
             {{- end }}
@@ -78,7 +79,9 @@ spec:
             - {name: modules, mountPath: /lib/modules, readOnly: true}
             {{- end }}
             - {name: members, mountPath: /etc/weir, readOnly: true}
+            {{- if not (include "weir.nodeCertificates" .) }}
             {{- include "weir.tlsMount" . | nindent 12 }}
+            {{- end }}
       volumes:
         - name: ovs-run
           hostPath: {path: {{ quote .Values.hostPaths.ovsRun }}, type: DirectoryOrCreate}
@@ -92,4 +95,6 @@ spec:
         {{- end }}
         - name: members
           configMap: {name: ovn-databases}
+        {{- if not (include "weir.nodeCertificates" .) }}
         {{- include "weir.tlsVolume" . | nindent 8 }}
+        {{- end }}

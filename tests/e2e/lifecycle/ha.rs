@@ -47,7 +47,7 @@ fn wait_members(cluster: &Cluster, nodes: &[Node]) -> Result<()> {
         for node in nodes {
             let remote =
                 cluster.in_switch(node, &["ovs-vsctl", "get", "open", ".", "external_ids:ovn-remote"])?;
-            ensure!(wanted.iter().all(|ip| remote.contains(&format!("ssl:{ip}:6642"))), "{remote}");
+            ensure!(wanted.iter().all(|ip| remote.contains(&format!("ssl:{ip}:6649"))), "{remote}");
         }
         Ok(Look::Ready(()))
     })

@@ -27,7 +27,7 @@ fn handshakes(cluster: &Cluster, from: &Node, options: &str) -> Result<Vec<Strin
     Ok(cluster.in_switch(from, &["sh", "-c", &script])?.lines().map(str::to_owned).collect())
 }
 
-/// Checks that clients need a certificate, and rotates it under load between two nodes.
+/// Checks that clients need the shared certificate, not a node's, and rotates it under load between two nodes.
 pub fn rotate_certificates(cluster: &Cluster, [a, b]: &[Node; 2]) -> Result<()> {
     // Repeated, because curl may see the closed connection before the alert.
     let refused = |options: &str, alert: &str| {
@@ -41,7 +41,11 @@ pub fn rotate_certificates(cluster: &Cluster, [a, b]: &[Node; 2]) -> Result<()> 
         })
     };
     refused("", "certificate required")?;
-    cluster.in_switch(a, &["cp", "-L", "/var/run/tls/cert", "/var/run/tls/key", "/tmp"])?;
+    refused("--cert /run/ovn/chassis.pem", "unknown ca")?;
+    for file in ["cert", "key"] {
+        let text = cluster.in_central(&["cat", &format!("/var/run/tls/{file}")])?;
+        cluster.in_switch(a, &["sh", "-c", &format!("echo \"$0\" > /tmp/{file}"), &format!("\n{text}")])?;
+    }
     let old = "--cert /tmp/cert --key /tmp/key";
     let answers = handshakes(cluster, a, old)?;
     ensure!(!answers.concat().contains("alert"), "a client with the certificate got {answers:?}");

@@ -10,6 +10,7 @@ tests:
       - {series: 'subnet_used_ip_count{subnet_name="a"}', values: 80x30}
       - {series: 'subnet_available_ip_count{subnet_name="a"}', values: 20x30}
       - {series: 'weir_refused', values: 0x30}
+      - {series: 'weir_certificate_expiry_timestamp_seconds{file="cert",instance="n1"}', values: 2700000x30}
       - {series: 'weir_limited_interfaces{mechanism="missing",instance="n1"}', values: 0x30}
       - {series: 'kube_ovn_ovn_status{component="ovn-northd",hostname="n1"}', values: 2x30}
       - {series: 'pinger_ovs_up{nodeName="n1"}', values: 1x30}
@@ -28,6 +29,7 @@ tests:
       - {series: 'subnet_used_ip_count{subnet_name="a"}', values: 95x30}
       - {series: 'subnet_available_ip_count{subnet_name="a"}', values: 5x30}
       - {series: 'weir_refused', values: 2x30}
+      - {series: 'weir_certificate_expiry_timestamp_seconds{file="cert",instance="n1"}', values: 2500000x30}
       - {series: 'weir_limited_interfaces{mechanism="missing",instance="n1"}', values: 1x30}
       - {series: 'kube_ovn_ovn_status{component="ovn-northd",hostname="n1"}', values: 0x30}
       - {series: 'pinger_ovs_up{nodeName="n1"}', values: 0x30}
@@ -96,3 +98,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, nodeName: n1}
             exp_annotations: {summary: "Pods on n1 cannot resolve cluster names. Run weir diagnose."}
+      - alertname: WeirCertificateExpiring
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, file: cert, instance: n1}
+            exp_annotations: {summary: "cert at n1 expires within 30 days. Run weir status."}

@@ -6,6 +6,7 @@ mod admin_policies;
 mod admission;
 mod adoption;
 mod bgp;
+mod certificates;
 mod churn;
 mod course;
 mod databases;

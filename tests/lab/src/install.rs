@@ -97,7 +97,8 @@ pub fn values(lab: &Lab, options: &Options) -> Result<Value> {
         "apiServer": {"host": plan.primary(Net::Management, HOST_CONTROL), "port": API_PORT},
         "ovn": {"members": members},
         "hooks": {"wait": true},
-        "controller": {"adminPolicies": true},
+        // Tests scale the controller beyond the members.
+        "controller": {"adminPolicies": true, "anyNode": true},
         "agent": {"probeProxy": true, "kubeProxyReplacement": options.kube_proxy == Mode::None},
         "networking": {
             // The kernel may lack openvswitch, and the kubelet needs eth0.

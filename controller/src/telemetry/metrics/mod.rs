@@ -123,6 +123,11 @@ impl Metrics {
         self
     }
 
+    pub(crate) fn with_certificates(mut self, certificates: secure::Expiry) -> Self {
+        self.registry.register_collector(Box::new(certificates));
+        self
+    }
+
     /// The text of `/metrics`.
     ///
     /// # Errors

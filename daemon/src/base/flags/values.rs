@@ -48,7 +48,7 @@ pub(super) fn parse_ports(text: &str) -> Result<Ports, String> {
         let port = |text: &str| text.trim().parse::<u16>().ok().filter(|port| *port > 0);
         match (port(first), port(last)) {
             (Some(first), Some(last)) if first <= last => Ok((first, last)),
-            _ => Err(format!("{part:?} is not a port or port range; example: 6641-6648,10665")),
+            _ => Err(format!("{part:?} is not a port or port range; example: 6641-6649,10665")),
         }
     };
     let parts = text.split(',').map(str::trim).filter(|part| !part.is_empty());

@@ -192,6 +192,11 @@ impl Metrics {
         }
     }
 
+    pub(crate) fn with_certificates(mut self, certificates: secure::Expiry) -> Self {
+        self.registry.register_collector(Box::new(certificates));
+        self
+    }
+
     /// Records a transaction on the local OVS database.
     pub fn ovs_request(&self, success: bool, took: Duration) {
         let code = if success { "0" } else { "1" };

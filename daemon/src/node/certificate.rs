@@ -1,0 +1,117 @@
+//! Obtains and renews ovn-controller's certificate, which is named after the node's chassis.
+//!
+//! The files are in OVN's run directory, so the key reaches neither the API server nor a disk that might be cloned.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail};
+use crds::keys;
+use k8s_openapi::api::certificates::v1::{
+    CertificateSigningRequest as Request, CertificateSigningRequestSpec,
+};
+use kube::api::{Api, ObjectMeta, PostParams};
+use kube::{Client, ResourceExt};
+use rcgen::{CertificateParams, DnType, KeyPair};
+use secure::Expiry;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::context::NodeContext;
+use super::daemons::ovn_folder;
+use crate::host::install::replace;
+use crate::kube::{EventType, ObjectRef};
+
+const RENEWAL: Duration = Duration::from_hours(24);
+/// How long a request may stay unanswered.
+const PATIENCE: Duration = Duration::from_secs(600);
+const RETRY: Duration = Duration::from_secs(15);
+/// Keeps a warning's event from expiring.
+const REMINDER: Duration = Duration::from_secs(1800);
+
+/// The key with its certificate, and the CA.
+fn files() -> [PathBuf; 2] {
+    ["chassis.pem", "chassis-ca.pem"].map(|name| ovn_folder().join(name))
+}
+
+pub(crate) fn expiry() -> Expiry {
+    Expiry::of(files().into_iter().filter(|_| is_enabled()))
+}
+
+pub(crate) fn is_enabled() -> bool {
+    std::env::var_os("OVN_NODE_CERTIFICATES").is_some_and(|value| value == "true")
+}
+
+/// Requests a certificate at startup, every day, and when the chassis changes.
+pub(crate) async fn run(context: NodeContext, client: Client) {
+    let NodeContext { node, cluster, recorder, .. } = context;
+    let chassis =
+        || cluster.nodes.object(&node.as_str().into())?.annotation(keys::CHASSIS).map(str::to_owned);
+    let warn = |reason, message: String| {
+        tracing::warn!("{message}");
+        recorder.record(ObjectRef::node(&node, &node), EventType::Warning, reason, message);
+    };
+    let maintain = async |name: Option<&str>| {
+        let mut due = Instant::now();
+        loop {
+            let mut pause = REMINDER;
+            if let Some(name) = name.filter(|_| due <= Instant::now()) {
+                match renew(&client, name).await {
+                    Ok(()) => due = Instant::now() + RENEWAL,
+                    Err(error) => {
+                        warn("CertificateRequestFailed", format!("failed to get a certificate: {error:#}"));
+                        pause = RETRY;
+                    }
+                }
+            }
+            expiry().warnings().into_iter().for_each(|message| warn("CertificateExpiring", message));
+            sleep(pause).await;
+        }
+    };
+    let mut nodes = cluster.nodes.subscribe();
+    loop {
+        let name = chassis();
+        tokio::select! {
+            () = maintain(name.as_deref()) => {}
+            () = async { while chassis() == name && nodes.changed().await.is_ok() {} } => {}
+        }
+    }
+}
+
+async fn renew(client: &Client, chassis: &str) -> Result<()> {
+    const END: &str = "-----END CERTIFICATE-----\n";
+    let (key, mut parameters) = (KeyPair::generate()?, CertificateParams::default());
+    parameters.distinguished_name.push(DnType::CommonName, chassis);
+    let spec = CertificateSigningRequestSpec {
+        request: k8s_openapi::ByteString(parameters.serialize_request(&key)?.pem()?.into()),
+        signer_name: keys::CHASSIS_SIGNER.into(),
+        usages: Some(vec!["digital signature".into(), "client auth".into()]),
+        ..Default::default()
+    };
+    let metadata = ObjectMeta { generate_name: Some("ovn-chassis-".into()), ..ObjectMeta::default() };
+    let api = Api::<Request>::all(client.clone());
+    let name =
+        api.create(&PostParams::default(), &Request { metadata, spec, status: None }).await?.name_any();
+    let chain = timeout(PATIENCE, answer(&api, &name)).await;
+    let chain = chain.with_context(|| format!("ovn-central has not signed the request {name}"))??;
+    let (own, authority) = chain.split_once(END).context("the answer has no certificate")?;
+    let [own_file, authority_file] = files();
+    replace(&authority_file, authority.as_bytes(), 0o644)?;
+    replace(&own_file, [own, END, &key.serialize_pem()].concat().as_bytes(), 0o600)?;
+    tracing::info!(chassis, "installed a new certificate");
+    Ok(())
+}
+
+/// The certificate, followed by its CA.
+async fn answer(api: &Api<Request>, name: &str) -> Result<String> {
+    let begun = Instant::now();
+    loop {
+        sleep((begun.elapsed() / 8).clamp(Duration::from_millis(250), RETRY)).await;
+        let status = api.get(name).await?.status.unwrap_or_default();
+        if let Some(chain) = status.certificate {
+            return Ok(String::from_utf8(chain.0)?);
+        }
+        if let Some(denial) = status.conditions.into_iter().flatten().find(|it| it.type_ != "Approved") {
+            bail!("the request was denied: {}", denial.message.unwrap_or_default());
+        }
+    }
+}
