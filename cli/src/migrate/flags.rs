@@ -43,6 +43,11 @@ impl Flags {
         value
     }
 
+    pub(super) fn set(&mut self, name: &str, value: &str) {
+        self.take(name);
+        self.0.push((name.to_owned(), Some(value.to_owned())));
+    }
+
     pub(super) fn into_arguments(self) -> Vec<String> {
         let argument = |(name, value)| match value {
             Some(value) => format!("--{name}={value}"),

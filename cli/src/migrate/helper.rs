@@ -19,8 +19,12 @@ const SCRIPT: &str = include_str!("node.sh");
 
 pub(super) fn daemon_set(plan: &Plan, folder: &str) -> Result<Value> {
     let (ovs, agent) = (plan.new_object(OVS)?, plan.new_object(AGENT)?);
-    let paths =
-        [(plan.new_object(CENTRAL)?, "/etc/ovn"), (agent, "/etc/cni/net.d"), (agent, "/run/xtables.lock")];
+    let paths = [
+        (plan.new_object(CENTRAL)?, "/etc/ovn"),
+        (agent, "/etc/cni/net.d"),
+        (agent, "/run/xtables.lock"),
+        (ovs, "/run/openvswitch"),
+    ];
     let (mut volumes, mut mounts) = (Vec::new(), Vec::new());
     for (workload, path) in paths {
         let volume =

@@ -30,6 +30,8 @@ pub(super) struct Installation {
     /// The Secrets or ConfigMaps in which Helm keeps the release.
     pub(super) release_records: Vec<Value>,
     pub(super) serves_admission_policies: bool,
+    /// `br-int` uses the userspace datapath.
+    pub(super) userspace: bool,
 }
 
 /// What the report says about the installation.
@@ -62,6 +64,18 @@ impl Installation {
         Ok(found)
     }
 
+    /// Asks one node for its datapath, which no manifest shows.
+    pub(super) fn read_datapath(&mut self, api: &Api) -> Result<()> {
+        let Some(pod) = self.pods(&self.ovs).find(|pod| is_ready(pod)) else { return Ok(()) };
+        let kind = api.exec(
+            name(pod),
+            "openvswitch",
+            &["ovs-vsctl", "--timeout=30", "get", "Bridge", "br-int", "datapath_type"],
+        )?;
+        self.userspace = kind.trim_ascii() == b"netdev";
+        Ok(())
+    }
+
     /// Finds the four workloads.
     pub(super) fn of(objects: Vec<Value>) -> Result<Self> {
         let workload = |id| find(&objects, id).cloned().with_context(|| format!("{id} does not exist"));
@@ -79,6 +93,7 @@ impl Installation {
             resources: Vec::new(),
             release_records: Vec::new(),
             serves_admission_policies: true,
+            userspace: false,
         })
     }
 

@@ -12,8 +12,10 @@ mod helper;
 mod installation;
 mod object;
 mod plan;
+mod ports;
 mod preview;
 mod report;
+mod rows;
 mod steps;
 mod switch;
 #[cfg(test)]
@@ -129,7 +131,10 @@ fn inspect(api: &Api, options: &Options) -> Result<(Installation, Plan)> {
         let folder = &running["metadata"]["annotations"][helper::FOLDER_ANNOTATION];
         bail!("a migration is in progress; continue with --apply or --rollback, and --backup-dir {folder}");
     }
-    let found = Installation::read(api)?;
+    let mut found = Installation::read(api)?;
+    if !options.no_preview {
+        found.read_datapath(api)?;
+    }
     let derived = values::derive(&found)?;
     let values = options.overridden(&derived)?;
     let mut problems = checks::problems(&found, &derived, &values);
@@ -175,6 +180,7 @@ fn inspect(api: &Api, options: &Options) -> Result<(Installation, Plan)> {
         unsupported,
         refused: names.into_iter().filter(|name| !options.allow.contains(name)).collect(),
         problems,
+        warnings: values::warnings(&found),
         northbound,
         objects: plan.changes(),
         values: plan.values.clone(),
@@ -243,9 +249,11 @@ fn migrate(api: &Api, options: &Options, backup: &Backup) -> Result<()> {
             .context("the migration stopped; resume it with --apply, or undo it with --rollback")?;
     }
     eprintln!(
-        "The cluster runs Weir. Keep {folder} for --rollback. To let Helm manage it, run:\n  \
-         helm install {} CHART --namespace {} --values {folder}/{VALUES}",
-        switch.plan.release, switch.state.namespace
+        "The cluster runs Weir. Keep {folder} for --rollback. To let Helm manage it, install this release's chart:\n  \
+         helm install {} weir-{}.tgz --namespace {} --values {folder}/{VALUES}",
+        switch.plan.release,
+        env!("CARGO_PKG_VERSION"),
+        switch.state.namespace
     );
     Ok(())
 }

@@ -10,6 +10,16 @@ configuration=$3
 saved_configuration=$configuration.${copy##*/}
 cd "$(dirname "$copy")"
 
+vsctl() {
+    ovs-vsctl --timeout=10 --no-wait "$@"
+}
+
+# Kube-OVN's switch starts without flows, so this delay would only prolong the outage.
+drop_wait_before_clear() {
+    ours=$(vsctl --if-exists get Open_vSwitch . external_ids:weir-wait-before-clear) || return
+    [ -z "$ours" ] || vsctl remove Open_vSwitch . external_ids ovn-ofctrl-wait-before-clear="$ours"
+}
+
 case $action in
 save-databases)
     # Whole files keep the Raft log, the schema and the owner.
@@ -37,13 +47,24 @@ restore-node)
     [ ! -e "$saved_configuration" ] || mv "$saved_configuration" "$configuration"
     # Kube-OVN does not know Weir's filter chains, which close the database ports to pods.
     for iptables in iptables-legacy iptables-nft ip6tables-legacy ip6tables-nft; do
-        for chain in INPUT FORWARD OUTPUT; do
+        for chain in INPUT FORWARD OUTPUT SUBNET-EGRESS SUBNET-INGRESS; do
             "$iptables-save" 2> /dev/null | sed -n '/^\*filter/,/^COMMIT/p' | grep -q "^:OVN-$chain " || continue
-            "$iptables" -w -S "$chain" | sed -n "s/^-A \(.* -j OVN-$chain\)\$/-D \1/p" | xargs -r -L 1 "$iptables" -w
+            "$iptables" -w -S | sed -n "s/^-A \(.* -j OVN-$chain\)\$/-D \1/p" | xargs -r -L 1 "$iptables" -w
             "$iptables" -w -F "OVN-$chain"
             "$iptables" -w -X "OVN-$chain"
         done
     done
+    ;;
+prepare-switch)
+    # Weir's switch may be down, and restore-switch repeats this.
+    drop_wait_before_clear || true
+    ;;
+restore-switch)
+    drop_wait_before_clear
+    for key in $(vsctl --bare --columns=external_ids list Open_vSwitch | grep -oE '(^| )weir-[^= ]+'); do
+        vsctl remove Open_vSwitch . external_ids "\"$key\""
+    done
+    rm -rf /run/openvswitch/br-int.saved /run/openvswitch/br-int.saving
     ;;
 *)
     echo "unknown action $action" >&2

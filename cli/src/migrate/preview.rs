@@ -73,11 +73,14 @@ fn query(api: &Api, found: &Installation, plan: &Plan) -> Result<Preview> {
     })?;
     if !started {
         let log = api.run(&["logs", POD, "--tail=5"])?;
-        return Err(anyhow!("Weir's controller exited: {}", String::from_utf8_lossy(&log).trim()));
+        return Err(anyhow!(
+            "Weir's controller exited; its flags are in controller.extraArgs: {}",
+            String::from_utf8_lossy(&log).trim()
+        ));
     }
     let mut preview = Preview { northbound: serde_json::from_value(weir("plan")?)?, ..Preview::default() };
 
-    // Deletions first, since a long list is cut off.
+    // Deletions first.
     preview.northbound.sort_by_key(|row| (!row.starts_with("delete"), row.starts_with("add")));
 
     // The flags are parsed up to `--version`, which then exits.

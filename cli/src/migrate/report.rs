@@ -1,5 +1,6 @@
 //! What `weir migrate` found, as text or JSON.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use serde::Serialize;
@@ -10,7 +11,7 @@ use super::installation::Summary;
 use super::object::abridged;
 use super::plan::Changes;
 
-/// The text report shows this many rows; JSON has all.
+/// The text report shows this many lines of northbound changes; JSON has every row.
 const SHOWN_ROWS: usize = 100;
 
 #[derive(Debug, Serialize)]
@@ -20,6 +21,7 @@ pub(super) struct Report {
     /// The names in `unsupported` that `--allow` does not list.
     pub(super) refused: Vec<String>,
     pub(super) problems: Vec<String>,
+    pub(super) warnings: Vec<String>,
     /// The output of `weir plan`, if the preview ran.
     pub(super) northbound: Option<Vec<String>>,
     pub(super) objects: Changes,
@@ -37,6 +39,33 @@ impl Report {
             format!("refusing to migrate, because unsupported features are in use; to accept that, add --allow {names}")
         })
     }
+
+    /// The same few lines for a cluster of any size.
+    fn summary(&self) -> [String; 4] {
+        let Changes { create, update, recreate, remove } = &self.objects;
+        let northbound = self.northbound.as_ref().map_or("not previewed".to_owned(), |rows| {
+            let ports = rows.iter().filter(|row| row.starts_with("delete Logical_Switch_Port ")).count();
+            let acls = rows.iter().filter(|row| row.split(' ').nth(1) == Some("ACL")).count();
+            format!("{} changes, of which {acls} are to ACLs and {ports} delete a port", rows.len())
+        });
+        [
+            if self.refusal().is_some() { "Not ready to migrate" } else { "Ready to migrate" }.to_owned(),
+            format!(
+                "Problems: {}; unsupported features: {} ({} not allowed); warnings: {}",
+                self.problems.len(),
+                self.unsupported.len(),
+                self.refused.len(),
+                self.warnings.len()
+            ),
+            format!("Northbound database: {northbound}"),
+            format!(
+                "Objects: {} new, {} replaced, {} removed",
+                create.len(),
+                update.len() + recreate.len(),
+                remove.len()
+            ),
+        ]
+    }
 }
 
 impl fmt::Display for Report {
@@ -48,13 +77,15 @@ impl fmt::Display for Report {
         }
         writeln!(f, "\nDatabases on {}, {} TLS", members.join(", "), if *tls { "with" } else { "without" })?;
 
+        section(f, "Summary", self.summary().into_iter())?;
         let unsupported = self.unsupported.iter().map(|Unsupported { name, consequence, objects }| {
             let allowed = if self.refused.contains(name) { "" } else { " (allowed)" };
             format!("{name}{allowed}: {consequence}\n    {}", abridged(objects))
         });
         section(f, "Unsupported features in use", unsupported)?;
         section(f, "Problems", self.problems.iter().cloned())?;
-        match &self.northbound {
+        section(f, "Warnings", self.warnings.iter().cloned())?;
+        match self.northbound.as_deref().map(super::rows::summarize) {
             Some(rows) => {
                 let more = rows.len().checked_sub(SHOWN_ROWS).filter(|more| *more > 0);
                 let more = more.map(|more| format!("and {more} more; --json lists all"));
@@ -67,12 +98,11 @@ impl fmt::Display for Report {
         for (verb, objects) in
             [("create", create), ("update", update), ("recreate", recreate), ("remove", remove)]
         {
-            let (definitions, others): (Vec<_>, Vec<_>) =
-                objects.iter().partition(|id| id.starts_with("CustomResourceDefinition/"));
-            if !definitions.is_empty() {
-                lines.push(format!("{verb} {} CustomResourceDefinitions", definitions.len()));
+            let mut kinds = BTreeMap::<_, Vec<_>>::new();
+            for (kind, name) in objects.iter().filter_map(|id| id.split_once('/')) {
+                kinds.entry(kind).or_default().push(name.to_owned());
             }
-            lines.extend(others.iter().map(|id| format!("{verb} {id}")));
+            lines.extend(kinds.iter().map(|(kind, names)| format!("{verb} {kind} {}", abridged(names))));
         }
         section(f, "Objects", lines.into_iter())?;
         let values = serde_yaml_ng::to_string(&self.values).map_err(|_| fmt::Error)?;

@@ -1,9 +1,8 @@
 //! Carries out the steps of a migration or rollback.
 
-use std::collections::BTreeSet;
 use std::num::NonZeroUsize;
 
-use anyhow::{Context, Result, anyhow, ensure};
+use anyhow::{Result, anyhow, ensure};
 use crds::keys::FINALIZER;
 use serde_json::{Value, json};
 
@@ -12,8 +11,9 @@ use super::backup::{Backup, RESOURCES, STATE, State};
 use super::database;
 use super::helper::{self, Helpers};
 use super::installation::{AGENT, CENTRAL, CONTROLLER, LEASE, OVS};
-use super::object::{abridged, app, is_ready, items, kind, name, readiness, same_program, text};
+use super::object::{abridged, app, is_ready, is_workload, items, kind, name, readiness, same_program};
 use super::plan::Plan;
+use super::ports::Ports;
 use super::steps::{STEPS, Step, Undo, undo};
 use super::workloads::{self, NodePods};
 
@@ -70,7 +70,11 @@ impl<'a> Switch<'a> {
             // Helm deletes a release's objects by name, whoever owns them by then, and its post-delete hook
             // removes finalizers. Without the records, it does neither.
             Step::RemoveRelease => api.delete(&plan.release_records),
-            Step::RemoveLeftovers => api.delete(&plan.leftovers),
+            Step::RemoveLeftovers => {
+                api.delete(&plan.leftovers)?;
+                // Kube-OVN's controller has to see the pingers go, or their ports stay.
+                plan.leftovers.iter().filter(|it| is_workload(it)).try_for_each(|it| workloads::stop(api, it))
+            }
             Step::StopController => self.stop_controller(),
             Step::StopDatabases => {
                 let helpers = self.helpers(&[])?;
@@ -83,8 +87,12 @@ impl<'a> Switch<'a> {
             Step::SwitchNodes => {
                 let daemon_sets = [plan.new_object(OVS)?, plan.new_object(AGENT)?];
                 self.switch_nodes(daemon_sets, &self.helpers(&[])?, |pods, outdated| {
-                    outdated.iter().filter(|pod| app(pod) == "ovs").for_each(|pod| self.save_flows(pod));
-                    pods.delete(outdated)
+                    let (switches, agents): (Vec<_>, Vec<_>) =
+                        outdated.iter().cloned().partition(|pod| app(pod) == "ovs");
+                    switches.iter().for_each(|pod| self.save_flows(pod));
+                    // The switch is slow to stop, and Weir's agent should not set the node up against it.
+                    pods.delete(&switches)?;
+                    pods.delete(&agents)
                 })
             }
             Step::CleanUp => {
@@ -122,6 +130,9 @@ impl<'a> Switch<'a> {
             }
             Undo::StartDatabases => {
                 self.start_databases(plan.old_object(CENTRAL)?)?;
+                if self.state.step >= Step::StartController {
+                    Ports::read(api)?.delete_stale(api, &self.saved_resources()?)?;
+                }
                 self.reset_southbound_clients()
             }
             Undo::StartController => workloads::start(api, plan.old_object(CONTROLLER)?).map(drop),
@@ -133,8 +144,11 @@ impl<'a> Switch<'a> {
                 let helpers = self.helpers(&unreachable)?;
                 let daemon_sets = [plan.old_object(OVS)?, plan.old_object(AGENT)?];
                 self.switch_nodes(daemon_sets, &helpers, |pods, outdated| {
+                    helpers.run(pods.node, "prepare-switch")?;
                     pods.delete(outdated)?;
-                    helpers.run(pods.node, "restore-node")
+                    helpers.run(pods.node, "restore-node")?;
+                    pods.wait_ready()?;
+                    helpers.run(pods.node, "restore-switch")
                 })
             }
             Undo::RestoreLeftovers => api.apply(&plan.leftovers.iter().rev().cloned().collect::<Vec<_>>()),
@@ -286,18 +300,15 @@ impl<'a> Switch<'a> {
         Ok(())
     }
 
+    fn saved_resources(&self) -> Result<Vec<Value>> {
+        Ok(items(&self.backup.load::<Value>(RESOURCES)?["items"]).to_vec())
+    }
+
     fn list_new_pods(&self) -> Result<()> {
         if self.state.step < Step::StartController {
             return Ok(());
         }
-        let saved: Value = self.backup.load(RESOURCES)?;
-        let saved: BTreeSet<_> =
-            items(&saved["items"]).iter().map(|old| text(old, "/metadata/uid")).collect();
-        let addresses = self.api.get(&["ips.kubeovn.io"]).context("failed to list the IP objects")?;
-        let new = addresses.iter().filter(|ip| !saved.contains(text(ip, "/metadata/uid")));
-        let pods = new.map(|ip| (text(ip, "/spec/namespace"), text(ip, "/spec/podName")));
-        let pods = pods.filter(|(namespace, _)| !namespace.is_empty());
-        let new: Vec<_> = pods.map(|(namespace, pod)| format!("{namespace}/{pod}")).collect();
+        let new = Ports::read(self.api)?.missing(&self.saved_resources()?);
         if !new.is_empty() {
             eprintln!(
                 "warning: recreate these pods, whose ports the restored databases lack: {}",

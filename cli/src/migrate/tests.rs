@@ -118,6 +118,17 @@ fn unsupported_settings_are_named(#[case] from: &str, #[case] to: &str, #[case] 
     assert_eq!(unsupported(&installation(&[(from, to)])), [name]);
 }
 
+#[rstest]
+#[case("lax", "lax", 0)]
+#[case(r#""standard""#, "standard", 0)]
+#[case(r#""lax""#, "standard", 1)]
+fn the_enforcement_in_effect_is_kept(#[case] value: &str, #[case] kept: &str, #[case] warnings: usize) {
+    let found = installation(&[("--np-enforcement=standard", &format!("--np-enforcement={value}"))]);
+    let arguments = values::derive(&found).unwrap()["controller"]["extraArgs"].to_string();
+    assert!(arguments.contains(&format!("--np-enforcement={kept}")), "{arguments}");
+    assert_eq!(values::warnings(&found).len(), warnings);
+}
+
 #[test]
 fn the_probe_proxy_stays_on() {
     let found = installation(&[("--enable-tproxy=false", "--enable-tproxy=True")]);
@@ -149,7 +160,7 @@ fn unsupported_objects_are_named() {
 #[rstest]
 #[case("@MEMBERS@", "192.0.2.1, 192.0.2.2, 192.0.2.3", "does not run on each of its members")]
 #[case("hostPath: {path: /etc/origin/ovn-data}", "persistentVolumeClaim: {claimName: a}", "hostPath")]
-#[case("--enable-np=true", "--non-primary-cni-mode=true", "secondary CNI")]
+#[case("--non-primary-cni-mode=false", "--non-primary-cni-mode=true", "secondary CNI")]
 #[case("{name: kube-ovn-pinger}", "{name: ovs-ovn-dpdk}", "DPDK")]
 #[case("OVN_NORTHD_N_THREADS", "NB_PORT", "sets NB_PORT")]
 fn unsuitable_installations_are_refused(#[case] from: &str, #[case] to: &str, #[case] problem: &str) {

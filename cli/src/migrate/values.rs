@@ -19,6 +19,20 @@ const DROPPED_FLAGS: [&str; 6] =
 /// Variables that Weir's `ovs-ovn` reads too.
 const OVS_VARIABLES: [&str; 3] = ["HW_OFFLOAD", "OVN_REMOTE_PROBE_INTERVAL", "OVN_REMOTE_OPENFLOW_INTERVAL"];
 
+const ENFORCEMENT: &str = "np-enforcement";
+
+/// Settings whose effect, which Weir keeps, is not what they seem to say.
+pub(super) fn warnings(found: &Installation) -> Vec<String> {
+    let flags = Flags::of(container(&found.controller));
+    let unclear =
+        flags.get(ENFORCEMENT).filter(|value| *value != "lax" && value.trim_matches('"') != "standard");
+    Vec::from_iter(unclear.map(|value| {
+        format!(
+            "Kube-OVN reads --{ENFORCEMENT}={value} as standard, which Weir keeps; see controller.extraArgs"
+        )
+    }))
+}
+
 /// Flags that have a chart value become that value, and the others `extraArgs`.
 pub(super) fn derive(found: &Installation) -> Result<Value> {
     let mut controller = Flags::of(container(&found.controller));
@@ -33,6 +47,10 @@ pub(super) fn derive(found: &Installation) -> Result<Value> {
     // The chart passes this name. Another one follows it, and so wins.
     if controller.get("default-ls") == Some("ovn-default") {
         controller.take("default-ls");
+    }
+    // Kube-OVN takes any other value for `standard`, and chart v2 puts quotes into it.
+    if controller.get(ENFORCEMENT).is_some_and(|value| value != "lax") {
+        controller.set(ENFORCEMENT, "standard");
     }
     let networking = networking(found, &mut controller, &mut agent)?;
     let kubelet = agent.take("kubelet-dir");
@@ -79,7 +97,7 @@ pub(super) fn derive(found: &Installation) -> Result<Value> {
             "extraEnv": OVS_VARIABLES.into_iter().filter_map(variable).collect::<Vec<_>>(),
         },
         "controller": {
-            "tolerations": pod_spec(&found.controller)["tolerations"],
+            "tolerations": controller_tolerations(found),
             "extraArgs": controller.into_arguments(),
         },
         "agent": {
@@ -121,11 +139,18 @@ fn networking(found: &Installation, controller: &mut Flags, agent: &mut Flags) -
         "excludeIPs": excluded.split(',').filter(|range| !range.is_empty()).collect::<Vec<_>>(),
         "joinCIDR": controller.take("node-switch-cidr"),
         "serviceCIDR": controller.take("service-cluster-ip-range"),
+        "datapath": found.userspace.then_some("netdev"),
         "tunnelType": env(&found.ovs, "TUNNEL_TYPE"),
         "tunnelInterface": agent.take("iface"),
         "tunnelBridge": agent.take("dpdk-tunnel-iface"),
         "mtu": number("--mtu", agent.take("mtu").as_deref())?,
     }))
+}
+
+/// Adds the chart's entry that moves the controller off a dead node.
+fn controller_tolerations(found: &Installation) -> Vec<Value> {
+    let leave = json!({"key": "node.kubernetes.io/unreachable", "effect": "NoExecute", "value": "never"});
+    [items(&pod_spec(&found.controller)["tolerations"]), &[leave]].concat()
 }
 
 /// The charts put them on the ServiceAccounts.

@@ -9,7 +9,7 @@ use super::object::{
 };
 use super::plan::on_delete;
 
-/// Deletes a Deployment and waits until its pods are gone.
+/// Deletes a workload and waits until its pods are gone.
 pub(super) fn stop(api: &Api, deployment: &Value) -> Result<()> {
     api.delete(std::slice::from_ref(deployment))?;
     api.wait(&format!("the pods of {} to stop", id(deployment)), || {

@@ -32,6 +32,10 @@ fn install_script() -> Result<()> {
     run(Shape { installer: Installer::Script, members: 1, tls: true }, |test| {
         test.refuses("install.sh")?;
         let before = test.snapshot()?;
+        // The port of a pinger that the switch deletes. The rollback must not revive it.
+        let port = "ovn-nbctl lsp-add ovn-default pinger.kube-system -- set Logical_Switch_Port pinger.kube-system \
+            external_ids:vendor=kube-ovn external_ids:pod=kube-system/pinger";
+        test.cluster.in_central(&["sh", "-c", port])?;
         test.interrupt(&APPLY, "Stopping ovn-central")?;
         test.interrupt(&APPLY, "(2 of 2)")?;
         test.weir(&APPLY)?;
@@ -90,7 +94,7 @@ fn run(shape: Shape, test: impl FnOnce(&Test) -> Result<()>) -> Result<()> {
         stand_in::install(cluster, shape, &folder)?;
         say("the stand-ins are running");
         let lab = install::values(&cluster.lab, &install::Options::default())?;
-        let values = json!({"apiServer": lab["apiServer"], "networking": {"datapath": "netdev"}});
+        let values = json!({"apiServer": lab["apiServer"]});
         std::fs::write(folder.join("lab.yaml"), values.to_string())?;
         test(&Test { cluster, shape, folder: &folder })
     })
@@ -202,6 +206,12 @@ impl Test<'_> {
         for node in &nodes {
             let configuration =
                 self.cluster.sh(node, &format!("stat -c %u {CNI_CONFIGURATION}; cat {CNI_CONFIGURATION}"))?;
+            let traces = "(iptables-legacy-save; iptables-nft-save; ls /run/openvswitch; ovs-vsctl list Open_vSwitch) | \
+                grep -oE 'OVN-SUBNET|br-int.saved|weir-|wait-before-clear' || true";
+            snapshot.insert(
+                format!("traces on {}", node.name),
+                self.cluster.in_switch(node, &["sh", "-c", traces])?.into(),
+            );
             snapshot
                 .insert(format!("network of {}", node.name), json!([configuration, self.has_chains(node)?]));
         }

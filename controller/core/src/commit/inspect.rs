@@ -8,6 +8,7 @@ use crds::net::DualIps;
 use ipnet::IpNet;
 use ovsdb::Replica;
 
+use super::diff::{self, Change};
 use super::pending::{Item, Phase};
 use super::{Commit, Counters};
 use crate::desired::Desired;
@@ -115,13 +116,34 @@ impl Commit {
         }
     }
 
+    /// Such as ` (options:reject, protocol)`.
+    fn changed_columns(&self, desired: &Desired, key: &RowKey) -> Option<String> {
+        let (fact, find) = (desired.row(key)?, &mut |key: &RowKey| self.resolve_key(desired, key));
+        let mut names = Vec::new();
+        for (column, change) in diff::columns(self.schema.as_ref()?, &fact, self.row(key)?, find) {
+            match change {
+                Change::Keys { set, remove } => {
+                    names.extend(
+                        set.keys()
+                            .chain(remove.iter())
+                            .filter_map(|key| Some(format!("{column}:{}", key.as_str()?))),
+                    );
+                }
+                _ => names.push(column.to_owned()),
+            }
+        }
+        (!names.is_empty()).then(|| format!(" ({})", names.join(", ")))
+    }
+
     /// Describes the pending changes without writing them (`weir plan`).
     pub fn plan(&self, desired: &Desired) -> Vec<String> {
         let mut lines = Vec::new();
         for (group, _) in self.pending.groups() {
             for item in self.pending.items(group) {
                 lines.push(match item {
-                    Item::Row(key) if self.present(&key) => format!("change {key}"),
+                    Item::Row(key) if self.present(&key) => {
+                        format!("change {key}{}", self.changed_columns(desired, &key).unwrap_or_default())
+                    }
                     Item::Row(key) => format!("add {key}"),
                     Item::Member(m) if self.member_present(desired, &m) => {
                         format!("remove {} from {} {}", m.element, m.row, m.column)

@@ -124,6 +124,7 @@
       metadata: {labels: {app: ovs, component: network, type: infra}}
       spec:
         serviceAccountName: ovn-ovs
+        hostPID: true
         nodeSelector: &linux {kubernetes.io/os: linux}
         tolerations: *tolerations
         containers:
@@ -173,6 +174,17 @@
               - --default-interface-name=
               - --default-vlan-id=100
               - --enable-np=true
+              - --np-enforcement=standard
+              - --cluster-router=ovn-cluster
+              - --pod-nic-type=veth-pair
+              - --keep-vm-ip=true
+              - --ls-dnat-mod-dl-dst=true
+              - --ls-ct-skip-dst-lport-ips=true
+              - --enable-live-migration-optimize=true
+              - --skip-conntrack-dst-cidrs=
+              - --non-primary-cni-mode=false
+              - --ovsdb-con-timeout=3
+              - --inspect-interval=20
               - --enable-eip-snat=true
               - --enable-lb-svc=false
               - --enable-ovn-ipsec=false
@@ -234,7 +246,7 @@
         tolerations: *tolerations
         containers: [{name: kube-ovn-monitor, command: [sleep, infinity]}]
 
-# On no node, since the stand-ins provide no pod network.
+# On the host network, since the stand-ins provide no other. The test adds a port for it.
 - apiVersion: apps/v1
   kind: DaemonSet
   metadata: {name: kube-ovn-pinger}
@@ -244,7 +256,8 @@
       metadata: {labels: {app: kube-ovn-pinger}}
       spec:
         serviceAccountName: kube-ovn-app
-        nodeSelector: {kubernetes.io/hostname: none}
+        nodeSelector: *linux
+        tolerations: *tolerations
         containers: [{name: pinger, command: [sleep, infinity]}]
 
 # Its Service does not exist, so the API server sends nothing.

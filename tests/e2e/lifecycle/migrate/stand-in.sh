@@ -30,6 +30,7 @@ start-db.sh)
     [ "$ENABLE_SSL" = false ] || scheme=ssl tls=(-p /var/run/tls/key -c /var/run/tls/cert -C /var/run/tls/cacert)
     database nb OVN_Northbound 6641
     database sb OVN_Southbound 6642
+    chmod 600 /etc/ovn/*
     ovsdb-client wait "unix:$OVN_RUNDIR/ovnnb_db.sock" OVN_Northbound connected
     ovsdb-client wait "unix:$OVN_RUNDIR/ovnsb_db.sock" OVN_Southbound connected
     ovn-northd "${log[@]}" "${tls[@]}" --ovnnb-db="$(remotes 6641)" --ovnsb-db="$(remotes 6642)" &
@@ -39,6 +40,8 @@ start-ovs.sh)
     ovsdb-server /etc/openvswitch/conf.db "${log[@]}" --remote=punix:/var/run/openvswitch/db.sock &
     ovs-vsctl --retry --timeout=60 --no-wait init
     ovs-vswitchd "${log[@]}" --pidfile &
+    # It outlives the agent.
+    linger=2
     ovs-vsctl --may-exist add-br br-int -- set Bridge br-int datapath_type=netdev fail_mode=secure
     until ovs-ofctl add-flow br-int table=200,actions=drop; do sleep 0.2; done
     ovs-vsctl remove Open_vSwitch . external_ids ovn-remote
@@ -52,6 +55,6 @@ install-cni.sh)
 esac
 
 touch /tmp/ready
-trap 'kill $(jobs -p); wait; exit' TERM
+trap 'sleep ${linger:-0}; kill $(jobs -p); wait; exit' TERM
 sleep infinity &
 wait

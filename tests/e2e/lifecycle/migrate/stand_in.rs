@@ -120,7 +120,9 @@ fn definitions() -> Result<Vec<Value>> {
 }
 
 fn objects(shape: Shape, members: &[String]) -> Result<Vec<Value>> {
+    let enforcement = if shape.installer == Installer::ChartV2 { r#"="standard""# } else { "=standard" };
     let yaml = include_str!("kube-ovn.yaml")
+        .replace("=standard", enforcement)
         .replace("@MEMBERS@", &members.join(","))
         .replace("@REPLICAS@", &members.len().to_string())
         .replace("@SSL@", &shape.tls.to_string());
