@@ -20,7 +20,9 @@ KERNEL_FILES ?= kernel cleanup drift_ovs external_port limits limits_drift limit
   plug_bypass plug_crash plug_kinds plug_prepared plug_repair process_traffic underlay underlay_gateway \
   underlay_lb underlay_obstacles underlay_pods underlay_process
 # Settings of `make image`. Those left empty have their defaults in deploy/Dockerfile.
-IMAGE ?= docker.io/weir/weir:v0.1.0
+VERSION := $(shell sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)
+IMAGE ?= docker.io/weir/weir:v$(VERSION)
+RELEASE_DIR ?= target/weir-$(VERSION)
 CONTAINER_TOOL ?= $(if $(shell command -v buildah),buildah,docker)
 IMAGE_ARGS := BASE_IMAGE RUST_IMAGE GO_IMAGE CARGO_PROFILE
 # What `make bench-controller` measures; see docs/performance.md.
@@ -35,7 +37,7 @@ export CARGO_TERM_COLOR ?= never
 export RUST_LIB_BACKTRACE ?= 0
 
 .PHONY: $(LIFECYCLE) test-extended test-features test-faults test-ipv4 test-ipv6 build check-unit doctests
-.PHONY: image help lab lab-down check test lint unit e2e test-kernel conformance bench bench-controller bench-scale bench-cni bench-proxy bench-gateway bench-ovsdb soak soak-e2e soak-isolation fuzz tools shim shim-arm64 generate clean bootstrap ui-tools
+.PHONY: release image help lab lab-down check test lint unit e2e test-kernel conformance bench bench-controller bench-scale bench-cni bench-proxy bench-gateway bench-ovsdb soak soak-e2e soak-isolation fuzz tools shim shim-arm64 generate clean bootstrap ui-tools
 
 help: ## List the tasks
 	@grep -hE '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 20
@@ -54,6 +56,9 @@ image: ## Build the image with buildah or docker (IMAGE, PLATFORM); see docs/ins
 	BUILDAH_LAYERS=true DOCKER_BUILDKIT=1 $(CONTAINER_TOOL) build --file deploy/Dockerfile --tag $(IMAGE) \
 	  $(if $(PLATFORM),--platform $(PLATFORM)) --build-arg PROGRAMS=compiled --build-arg UPDATED=$$(date -u +%F) \
 	  $(foreach name,$(IMAGE_ARGS),$(if $($(name)),--build-arg $(name)=$($(name)))) $(IMAGE_FLAGS) .
+
+release: image ## Write the image, the chart, the static CLI, SBOMs and checksums to RELEASE_DIR
+	@scripts/release.sh $(VERSION) $(RELEASE_DIR) $(IMAGE) $(or $(CARGO_PROFILE),dist) $(CONTAINER_TOOL)
 
 lab: $(LAB) ## Start a two-node cluster with Weir and check it
 	@$(LAB) demo --nodes 2
@@ -94,7 +99,7 @@ lint: bootstrap ui-tools ## Format, clippy, dependency policy, generated files
 	@$(CARGO) clippy -q --workspace --all-targets -- -D warnings
 	@echo "== shellcheck"
 	@shellcheck scripts/flags-doc.sh scripts/figures.sh scripts/e2e.sh scripts/bootstrap.sh scripts/check-deps.sh cli/src/uninstall/switch.sh \
-	  scripts/e2e-tests.sh scripts/nextest.sh scripts/dependency-cache.sh scripts/stages.sh \
+	  scripts/e2e-tests.sh scripts/nextest.sh scripts/dependency-cache.sh scripts/stages.sh scripts/release.sh \
 	  deploy/scripts/southbound.sh deploy/scripts/watchdog.sh deploy/scripts/healthcheck.sh \
 	  cli/src/migrate/node.sh tests/e2e/lifecycle/migrate/stand-in.sh
 	@echo "== eslint, types, and whether cli/ui/dist is current"

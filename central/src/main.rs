@@ -27,7 +27,7 @@ use settings::{Database, Paths, Settings};
 
 /// Runs OVN's databases and ovn-northd, alone or as a Raft cluster.
 #[derive(Parser)]
-#[command(version)]
+#[command(name = "weir-central", version)]
 struct Arguments {
     #[command(flatten)]
     paths: Paths,

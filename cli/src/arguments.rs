@@ -11,6 +11,7 @@ use crate::output::Format;
 /// Installs Weir and inspects a running cluster.
 #[derive(Debug, Parser)]
 #[command(
+    name = "weir",
     version,
     after_help = "Start here:\n  \
         weir status                                    components, databases and failing objects\n  \

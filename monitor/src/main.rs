@@ -22,7 +22,7 @@ use gauges::Gauges;
 
 /// Serves metrics of the pod network, Open vSwitch and OVN.
 #[derive(Parser)]
-#[command(version)]
+#[command(name = "weir-monitor", version)]
 struct Arguments {
     /// The address to listen on
     #[arg(long, env = "POD_IP")]

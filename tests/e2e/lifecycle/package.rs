@@ -1,4 +1,4 @@
-//! Installs what a release would publish: the image from `make image`, the packaged chart and the CLI from
+//! Installs what a release would publish: the image and the chart from `make release`, and the CLI from
 //! `cargo install`. They are built from the commit `WEIR_PACKAGE_REV` (default `HEAD`), not the work tree.
 
 use std::collections::BTreeSet;
@@ -45,9 +45,7 @@ fn artifacts() -> Result<PathBuf> {
         let clone = tempfile::tempdir()?;
         check(command("git", ["clone", "--no-checkout", &url]).arg(clone.path()))?;
         check(command("git", ["checkout", commit]).current_dir(&clone))?;
-        release::make_image(&cache, clone.path(), IMAGE, &draft.join("image.tar"))?;
-        let mut helm = Command::new(programs::helm(&cache)?);
-        check(helm.arg("package").arg(clone.path().join("deploy/chart")).current_dir(draft))?;
+        release::make_release(&cache, clone.path(), IMAGE, draft)?;
         let mut cargo =
             command("nice", ["cargo", "install", "--locked", "--debug", "--git", &url, "--rev", commit]);
         cargo.args(["cli", "--root"]).arg(draft).arg("--target-dir").arg(cache.root().join("package-target"));
@@ -118,6 +116,18 @@ fn artifacts_build_from_a_clean_clone() -> Result<()> {
     let version = capture(Command::new(artifacts.join("bin/weir")).arg("--version"))?;
     assert!(version.contains(env!("CARGO_PKG_VERSION")), "{version}");
     assert!(artifacts.join(CHART).is_file() && artifacts.join("image.tar").is_file());
+    let sums = capture(command("sha256sum", ["--check", "SHA256SUMS"]).current_dir(&artifacts))?;
+    assert_eq!(sums.lines().count(), 5, "{sums}");
+    let name = CHART.trim_end_matches(".tgz");
+    // No library is found there.
+    let cli = format!("/{name}-linux-{}", std::env::consts::ARCH);
+    let version = capture(Command::new("chroot").arg(&artifacts).args([&cli, "--version"]))?;
+    assert_eq!(version.trim(), concat!("weir ", env!("CARGO_PKG_VERSION")));
+    for (part, package) in [("image", "pkg:deb/debian/ovn-host@"), ("crates", "pkg:cargo/rustls@")] {
+        assert!(
+            std::fs::read_to_string(artifacts.join(format!("{name}-{part}.spdx.json")))?.contains(package)
+        );
+    }
     Ok(())
 }
 

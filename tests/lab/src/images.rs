@@ -22,7 +22,7 @@ use crate::{debian, node, seed, source_folder, workspace_folder};
 /// The image that test pods run: busybox with all its applets.
 pub const BUSYBOX: &str = "docker.io/library/busybox:lab";
 /// Weir's image, as the manifests name it.
-pub const WEIR: &str = "docker.io/weir/weir:v0.1.0";
+pub const WEIR: &str = concat!("docker.io/weir/weir:v", env!("CARGO_PKG_VERSION"));
 
 /// Name of the CoreDNS image.
 pub fn coredns_name() -> String {

@@ -17,6 +17,17 @@ const CERTIFICATES: &str = "/etc/ssl/certs/ca-certificates.crt";
 
 /// Builds the image `name` from a checkout, with the lab's cargo profile, and writes it to `archive`.
 pub fn make_image(cache: &Cache, checkout: &Path, name: &str, archive: &Path) -> Result<()> {
+    make(cache, checkout, name, archive, &["image"])
+}
+
+/// Runs `make release` into `folder`, and adds the image in the lab's format as `image.tar`.
+pub fn make_release(cache: &Cache, checkout: &Path, name: &str, folder: &Path) -> Result<()> {
+    let target = format!("CARGO_TARGET_DIR={}", cache.root().join("package-target").display());
+    let arguments = ["release", &format!("RELEASE_DIR={}", folder.display()), &target, "CARGO_INCREMENTAL=0"];
+    make(cache, checkout, name, &folder.join("image.tar"), &arguments)
+}
+
+fn make(cache: &Cache, checkout: &Path, name: &str, archive: &Path, arguments: &[&str]) -> Result<()> {
     let base = debian::base_tarball(cache)?;
     // Its own store, so that labs need not wait for the compiler.
     let buildah = Buildah::open(cache, "buildah-release")?;
@@ -26,7 +37,8 @@ pub fn make_image(cache: &Cache, checkout: &Path, name: &str, archive: &Path) ->
         let _heartbeat = Heartbeat::start(Duration::from_secs(60), |since| {
             format!("  still building the image ({:.0} s)", since.as_secs_f64())
         });
-        let mut make = command("nice", ["make", "image"]);
+        let mut make = command("nice", ["make"]);
+        make.args(arguments).arg(format!("PUSH_FLAGS={}", buildah.policy_flag()));
         make.arg(format!("IMAGE={name}")).arg(format!("CARGO_PROFILE={}", images::profile()));
         make.args([
             format!("BASE_IMAGE={DEBIAN}"),
