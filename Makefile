@@ -12,7 +12,7 @@ NEXTEST := scripts/nextest.sh run --workspace
 # What `make e2e` runs: modules, MODULE::PREFIX, or @PART of tests/e2e/plan.txt.
 E2E_FILES ?= @test
 # The parts of `make test-extended`. Each is a target test-PART.
-PARTS ?= features faults ipv4 ipv6 ha upgrade migrate package kernel
+PARTS ?= features faults ipv4 ipv6 ha nodes overload upgrade migrate package kernel
 # The default SUITEs are those of docs/conformance.md; dual, ipv4 and ipv6 are Weir's, on a lab of that family.
 SUITE ?= network netpol services networking cyclonus1 cyclonus2 anp cnp
 # The daemon tests that depend on the datapath, for `make test-kernel`.
@@ -31,7 +31,7 @@ BENCH_COMMAND ?= target/release/kube-ovn-controller --enable-anp=true
 BENCH_RESULTS := docs/performance
 # Selected together, so that their benchmarks share one build of the dependencies.
 NODE_CRATES := -p daemon -p gateway
-LIFECYCLE := test-ha test-upgrade test-migrate test-package
+LIFECYCLE := test-ha test-nodes test-overload test-upgrade test-migrate test-package
 export CARGO_TERM_COLOR ?= never
 # An error's context says where it arose; a backtrace would bury it.
 export RUST_LIB_BACKTRACE ?= 0

@@ -3,5 +3,7 @@
 
 mod ha;
 mod migrate;
+mod nodes;
+mod overload;
 mod package;
 mod upgrade;

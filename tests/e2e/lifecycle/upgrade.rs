@@ -1,5 +1,6 @@
 //! Upgrades, rollbacks and uninstalls of a three-node cluster.
 
+mod last_release;
 mod snapshot;
 
 use std::mem::ManuallyDrop;
@@ -75,12 +76,17 @@ fn apply_current(cluster: &Cluster, flags: &[&str]) -> Result<()> {
     apply(cluster, &install::manifests(&cluster.lab, &Options { extra, ..Options::default() })?)
 }
 
-fn install_release(cluster: &Cluster, release: &Release) -> Result<()> {
-    let (lab, plan) = (&cluster.lab, &cluster.lab.plan);
+fn import(cluster: &Cluster, release: &Release) -> Result<()> {
+    let lab = &cluster.lab;
     let import = |node| -> Box<dyn FnOnce() -> Result<()> + Send> {
         Box::new(move || images::import_into(lab, &node, std::slice::from_ref(&release.archive)))
     };
-    at_once(cluster.nodes()?.into_iter().map(import).collect())?;
+    at_once(cluster.nodes()?.into_iter().map(import).collect())
+}
+
+fn install_release(cluster: &Cluster, release: &Release) -> Result<()> {
+    let (lab, plan) = (&cluster.lab, &cluster.lab.plan);
+    import(cluster, release)?;
     let mut weir = command(&release.weir.to_string_lossy(), ["manifests", "--image", &release.image]);
     weir.args(["--ovn-db-ips", &plan.primary(Net::Management, cluster.master()?.host()).to_string()]);
     weir.args(["--api-server", &socket(plan.primary(Net::Management, HOST_CONTROL), API_PORT)]);

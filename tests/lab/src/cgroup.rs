@@ -104,6 +104,16 @@ pub fn join(group: &str) -> Result<()> {
     Ok(())
 }
 
+/// Limits the CPU time of a group, or lifts the limit.
+pub fn limit_cpu(group: &str, millicores: Option<u32>) -> Result<()> {
+    let (name, unlimited) =
+        if detect()? == Version::V2 { ("cpu.max", "max") } else { ("cpu.cfs_quota_us", "-1") };
+    let file = folders(group)?.into_iter().map(|folder| folder.join(name)).find(|file| file.exists());
+    // Microseconds in each period of 100 ms.
+    let quota = millicores.map_or(unlimited.to_owned(), |millicores| (millicores * 100).to_string());
+    Ok(fs::write(file.with_context(|| format!("the cgroup {group} has no {name}"))?, quota)?)
+}
+
 /// The processes of a group and of those below it.
 pub fn processes(group: &str) -> Result<Vec<i32>> {
     let mut pids = Vec::new();

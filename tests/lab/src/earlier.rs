@@ -22,6 +22,13 @@ pub struct Release {
     pub weir: PathBuf,
 }
 
+impl Release {
+    /// Its Helm chart, which the first release lacks.
+    pub fn chart(&self) -> PathBuf {
+        self.archive.with_file_name("chart")
+    }
+}
+
 /// Builds a commit of this repository, unless it is cached.
 pub fn release(cache: &Cache, commit: &str) -> Result<Release> {
     let image = format!("docker.io/weir/weir:{commit}");
@@ -29,23 +36,29 @@ pub fn release(cache: &Cache, commit: &str) -> Result<Release> {
         // Kept after a failure, so that the next attempt reuses what was compiled.
         let work = workspace_folder().join("target/earlier");
         step(&format!("build the programs of {commit}"), || compile(commit, &work))?;
-        let context = work.join("src/deploy");
+        // The first release has no chart, fewer programs, and deploy/ as its build context.
+        let chart = work.join("src/deploy/chart");
+        let context = work.join(if chart.exists() { "context" } else { "src/deploy" });
         fs::create_dir_all(context.join("bin"))?;
-        let built = ["kube-ovn-controller", "kube-ovn-daemon", "kube-ovn", "weir"]
-            .map(|name| (work.join("target/debug"), name));
+        fs::create_dir_all(draft)?;
+        if chart.exists() {
+            check(command("cp", ["-r"]).arg(work.join("src/deploy")).arg(&context))?;
+            check(command("cp", ["-rL"]).arg(chart).arg(draft))?;
+        }
+        let built = images::BINARIES.iter().map(|name| (work.join("target/debug"), *name));
+        let built = built.filter(|(folder, name)| folder.join(name).exists());
         let plugins = programs::ensure(cache)?.cni;
-        for (folder, name) in
-            built.into_iter().chain(["portmap", "loopback"].map(|name| (plugins.clone(), name)))
-        {
+        for (folder, name) in built.chain(["portmap", "loopback"].map(|name| (plugins.clone(), name))) {
             fs::copy(folder.join(name), context.join("bin").join(name))?;
         }
-        fs::create_dir_all(draft)?;
         fs::copy(context.join("bin/weir"), draft.join("weir"))?;
         step(&format!("build the image of {commit}"), || {
             let base = debian::base_tarball(cache)?;
             let buildah = Buildah::open(cache, "buildah")?;
             buildah.ensure_base(&base)?;
-            check(buildah.command(["bud", "--layers", "--tag", &image]).args(BUILD_FLAGS).arg(&context))?;
+            let mut bud =
+                buildah.command(["bud", "--layers", "--build-arg=PROGRAMS=prebuilt", "--tag", &image]);
+            check(bud.args(BUILD_FLAGS).arg("--file").arg(work.join("src/deploy/Dockerfile")).arg(&context))?;
             buildah.save(&image, &draft.join("image.tar"))
         })?;
         remove(&work)
@@ -62,7 +75,12 @@ fn compile(commit: &str, work: &Path) -> Result<()> {
         format!("failed to export commit {commit}; a shallow clone needs `git fetch --unshallow`")
     })?;
     check(command("tar", ["-xf"]).arg(&archive).current_dir(&source))?;
-    let programs = "build --quiet --locked --bins -p controller -p daemon -p cli -p cni".split(' ').collect();
+    let crates =
+        ["controller", "daemon", "cli", "cni", "central"].into_iter().filter(|it| source.join(it).exists());
+    let programs = ["build", "--quiet", "--locked", "--bins"]
+        .into_iter()
+        .chain(crates.flat_map(|it| ["-p", it]))
+        .collect();
     for arguments in [programs, [images::SHIM, images::STATIC].concat()] {
         let mut cargo = command("cargo", arguments);
         cargo.env("CARGO_TARGET_DIR", work.join("target")).env("CARGO_PROFILE_DEV_DEBUG", "false");

@@ -1,0 +1,117 @@
+//! Nodes that are reinstalled, renamed, cloned and lost.
+
+use std::fs;
+use std::mem::ManuallyDrop;
+
+use anyhow::{Result, ensure};
+use e2e::cluster::{Cluster, SYSTEM};
+use e2e::databases::ko;
+use e2e::lifecycle::with_lab;
+use e2e::servers::{self, PORT, eventually};
+use e2e::workload::Namespace;
+use lab::images::Binaries;
+use lab::install::Options;
+use lab::plan::Family;
+use lab::progress::step;
+use lab::state::Node;
+use lab::{api, demo, netns, node};
+use serde_json::json;
+
+const FILES: [&str; 2] = ["system-id.conf", "conf.db"];
+
+type Disk = Vec<(&'static str, Vec<u8>)>;
+
+fn folder(cluster: &Cluster, node: &Node) -> std::path::PathBuf {
+    cluster.lab.node_dir(node).join("fs/etc/origin/openvswitch")
+}
+
+fn disk(cluster: &Cluster, node: &Node) -> Result<Disk> {
+    FILES.into_iter().map(|name| Ok((name, fs::read(folder(cluster, node).join(name))?))).collect()
+}
+
+/// Reboots a node with fresh NICs and only these files of Open vSwitch.
+fn boot_with(cluster: &Cluster, node: &Node, files: &[(&str, Vec<u8>)]) -> Result<()> {
+    let (lab, folder) = (&cluster.lab, folder(cluster, node));
+    node::stop(lab, node, true)?;
+    netns::remove_node(&lab.plan, &node.name, node.number)?;
+    netns::add_node(&lab.plan, &node.name, node.number)?;
+    lab::cache::remove(&folder)?;
+    fs::create_dir_all(&folder)?;
+    files.iter().try_for_each(|(name, content)| fs::write(folder.join(name), content))?;
+    node::start(lab, node)
+}
+
+/// New pods on the node and on n1 reach each other.
+fn assert_networks_pods(cluster: &Cluster, node: &Node, name: &str) -> Result<()> {
+    step(&format!("start pods on the {name} node"), || {
+        // Its node may be gone before it is deleted.
+        let namespace = ManuallyDrop::new(Namespace::create(cluster, name)?);
+        let [here, there] =
+            servers::start(&namespace, [("a", &node.name, json!({})), ("b", "n1", json!({}))])?;
+        servers::reachable(cluster, &here.source(), &there.addresses, PORT)?;
+        eventually("NetworkUnavailable to be false", || {
+            let object = api::get(&cluster.lab, &format!("/api/v1/nodes/{}", node.name))?;
+            ensure!(api::condition(&object, "NetworkUnavailable") == "False");
+            Ok(())
+        })
+    })
+}
+
+fn wait_controller_on(cluster: &Cluster, node: &str) -> Result<()> {
+    eventually(&format!("the controller to run on {node}"), || {
+        let pods = cluster.system_pods("kube-ovn-controller")?;
+        ensure!(
+            pods.iter().any(|pod| pod["spec"]["nodeName"] == node && api::condition(pod, "Ready") == "True")
+        );
+        Ok(())
+    })
+}
+
+#[test]
+fn every_incarnation_of_a_node_networks_pods() -> Result<()> {
+    let create = |name: &str| demo::prepare(name, 2, Family::Dual, Binaries::Build, &Options::default());
+    with_lab("nodes", create, |cluster| {
+        let (lab, worker) = (&cluster.lab, cluster.lab.node("n2")?);
+        boot_with(cluster, &worker, &[])?;
+        assert_networks_pods(cluster, &worker, "reinstalled")?;
+
+        cluster.kubectl(&["taint", "node", "n1", "test:NoExecute"])?;
+        wait_controller_on(cluster, "n2")?;
+        cluster.kubectl(&["taint", "node", "n1", "test-"])?;
+
+        // The old Node stays, and the new one gets its addresses.
+        let files = disk(cluster, &worker)?;
+        node::stop(lab, &worker, true)?;
+        netns::remove_node(&lab.plan, &worker.name, worker.number)?;
+        lab::cache::remove(&lab.node_dir(&worker))?;
+        let renamed = node::add(lab, Some("renamed"))?;
+        boot_with(cluster, &renamed, &files)?;
+        wait_controller_on(cluster, "n1")?;
+        assert_networks_pods(cluster, &renamed, "renamed")?;
+
+        let original = || ko(cluster, "sbctl --columns=_uuid,name,encaps find Chassis hostname=n1");
+        let (before, files) = (original()?, disk(cluster, &cluster.master()?)?);
+        boot_with(cluster, &renamed, &files[..1])?;
+        eventually("the clone to say why it has no network", || {
+            let status = ko(cluster, "status")?;
+            ensure!(
+                status.contains("Node renamed") && status.contains("node n1 has the same OVS system ID"),
+                "{status}"
+            );
+            Ok(())
+        })?;
+        boot_with(cluster, &renamed, &files)?;
+        assert_networks_pods(cluster, &renamed, "cloned")?;
+        ensure!(original()? == before, "a clone changed the original's chassis");
+
+        cluster.kubectl(&["-n", SYSTEM, "patch", "secret", "kube-ovn-node-ca", "-p", r#"{"data": null}"#])?;
+        eventually("the old certificates to be refused", || {
+            let status =
+                cluster.in_switch(&renamed, &["ovn-appctl", "-t", "ovn-controller", "connection-status"])?;
+            ensure!(status.trim() == "not connected");
+            Ok(())
+        })?;
+        cluster.kubectl(&["-n", SYSTEM, "delete", "pods", "--selector=app=kube-ovn-cni", "--wait=false"])?;
+        assert_networks_pods(cluster, &renamed, "recertified")
+    })
+}

@@ -1,0 +1,101 @@
+//! From the last release's chart to this one, by way of an upgrade that Helm gives up on.
+
+use e2e::databases::ko;
+
+use super::*;
+
+const LAST: &str = "3d508cd";
+
+fn install_last(cluster: &Cluster, release: &Release) -> Result<()> {
+    let (lab, options) = (&cluster.lab, Options::default());
+    import(cluster, release)?;
+    install::label_members(lab, &options)?;
+    let mut helm = install::helm_command(lab)?;
+    // Its schema lacks the lab's newer values.
+    helm.args(["install", RELEASE, "--skip-schema-validation", &format!("--set-string=image.tag={LAST}")]);
+    capture(helm.arg(release.chart()).arg("--values").arg(install::values_file(lab, &options)?))?;
+    install::apply_dns(lab)?;
+    install::wait_ready(lab)
+}
+
+/// What k3s does when an upgrade outlasts its timeout.
+fn fail_and_reinstall(cluster: &Cluster, kept: &Namespace<'_>) -> Result<()> {
+    ensure!(helm(cluster, "upgrade", "--timeout=25s").is_err(), "the upgrade finished within its timeout");
+    let log = helm(cluster, "uninstall", "--wait")?;
+    ensure!(log.contains("the release had failed"), "{log}");
+    ensure!(ovs_pods(cluster)?.len() >= 2, "Open vSwitch was stopped on more than the node being upgraded");
+    helm(cluster, "install", "--set hooks.parallel=3 --wait --wait-for-jobs")?;
+    let images = cluster.kubectl(&["-n", SYSTEM, "get", "pods", "--output=jsonpath={..spec..image}"])?;
+    ensure!(!images.contains(LAST), "the last release still runs: {images}");
+    assert_connected(cluster, ":6642")?;
+    check_traffic(cluster, kept)
+}
+
+/// The documented steps.
+fn switch_to_node_certificates(cluster: &Cluster) -> Result<()> {
+    let before = ovs_pods(cluster)?;
+    helm(cluster, "upgrade", "--set tls.nodeCertificates=true,hooks.wait=false")?;
+    ensure!(ovs_pods(cluster)?["n3"] == before["n3"], "Helm waited for the nodes");
+    weir(cluster, "upgrade")?;
+    weir(cluster, "tls rotate")?;
+    eventually("the nodes to use the relay", || assert_connected(cluster, ":6649"))
+}
+
+fn no_switch_stops_for_an_image_that_one_node_lacks(cluster: &Cluster) -> Result<()> {
+    const IMAGE: &str = "localhost/weir:partial";
+    for node in &cluster.nodes()?[..2] {
+        cluster.sh(node, &format!("ctr --namespace k8s.io images tag {} {IMAGE}", images::WEIR))?;
+    }
+    let before = ovs_pods(cluster)?;
+    let container = json!({"name": "openvswitch", "image": IMAGE, "imagePullPolicy": "Never"});
+    let patch = json!({"spec": {"template": {"spec": {"containers": [container]}}}}).to_string();
+    cluster.kubectl(&["-n", SYSTEM, "patch", "daemonset/ovs-ovn", "-p", &patch])?;
+    let error = refusal(cluster, "upgrade --timeout=10")?;
+    ensure!(error.contains("node n3") && error.contains("ErrImageNeverPull"), "{error}");
+    ensure!(ovs_pods(cluster)? == before, "a switch was stopped");
+    cluster.kubectl(&["-n", SYSTEM, "rollout", "undo", "daemonset/ovs-ovn"]).map(drop)
+}
+
+fn nodes_go_first_for_a_patch_release(cluster: &Cluster) -> Result<()> {
+    ensure!(weir(cluster, "upgrade --prepare=25.03.99")?.contains("the nodes are upgraded first"));
+    let changes = "ovs.resources.requests.cpu=150m,central.resources.requests.cpu=90m";
+    let started = |app| {
+        anyhow::Ok(
+            cluster
+                .system_pods(app)?
+                .iter()
+                .map(|pod| pod["metadata"]["creationTimestamp"].to_string())
+                .max(),
+        )
+    };
+    let before = started("ovs")?;
+    helm(cluster, "upgrade", &format!("--force-conflicts --set hooks.parallel=3,{changes}"))?;
+    ensure!(
+        before < started("ovs")? && started("ovs")? < started("ovn-central")?,
+        "the databases went first"
+    );
+    eventually("the nodes to keep their certificates", || assert_connected(cluster, ":6649"))
+}
+
+#[test]
+fn through_a_failed_upgrade_to_node_certificates() -> Result<()> {
+    let release = earlier::release(&Cache::open()?, LAST)?;
+    with_lab("last", bare_lab, |cluster| {
+        cluster.kubectl(&["label", "node", "n2", EXTERNAL_GATEWAY])?;
+        install_last(cluster, &release)?;
+        let kept = ManuallyDrop::new(Namespace::create(cluster, "kept")?);
+        connect_vpc(cluster, &kept)?;
+        start_workloads(&kept)?;
+        ko(cluster, "nbctl ls-add by-hand")?;
+        let before = snapshot::workloads(cluster)?;
+
+        fail_and_reinstall(cluster, &kept)?;
+        survive(cluster, &kept, "certificates", || switch_to_node_certificates(cluster))?;
+        no_switch_stops_for_an_image_that_one_node_lacks(cluster)?;
+        nodes_go_first_for_a_patch_release(cluster)?;
+
+        assert_kept(&before, &snapshot::workloads(cluster)?)?;
+        ko(cluster, "nbctl get Logical_Switch by-hand name")?;
+        check_traffic(cluster, &kept)
+    })
+}
