@@ -81,7 +81,7 @@ fn import(cluster: &Cluster, release: &Release) -> Result<()> {
     let import = |node| -> Box<dyn FnOnce() -> Result<()> + Send> {
         Box::new(move || images::import_into(lab, &node, std::slice::from_ref(&release.archive)))
     };
-    at_once(cluster.nodes()?.into_iter().map(import).collect())
+    at_once(cluster.nodes()?.into_iter().map(import).collect()).map(drop)
 }
 
 fn install_release(cluster: &Cluster, release: &Release) -> Result<()> {
