@@ -120,7 +120,9 @@ async fn cycles(count: u32) {
     assert!(after.threads <= before.threads + 2, "{before:?} {after:?}");
     // A leak of one kilobyte a cycle would be seen over a thousand of them.
     let allowed = 1024 + u64::from(count);
-    assert!(after.resident_kb <= before.resident_kb + allowed, "{before:?} {after:?}");
+    // The first sample followed ten quiet seconds, in which the daemon returns its free pages.
+    let returned = async || held(agent.0.id()).resident_kb <= before.resident_kb + allowed;
+    assert!(WAIT.within(Duration::from_secs(15)).until(returned).await, "{before:?} {after:?}");
     assert!(machine.ovs.view().interfaces().all(|interface| !interface.is_pod_port()));
     // The periodic firewall resync is not caused by any call.
     if count < 500 {

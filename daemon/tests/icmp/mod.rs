@@ -190,14 +190,15 @@ pub fn stream(from: &Namespace, to: &str) -> Streaming {
                 }
             }
         };
-        let begin = Instant::now();
+        let mut next = Instant::now();
         while !ended.load(Ordering::Relaxed) && answers.len() < usize::from(u16::MAX) {
             let message = request(to.is_ipv6(), identifier, answers.len() as u16, 8 + PAYLOAD);
             answers.push(0);
             // A refusal is a loss too.
             let _ = socket.send(&message);
             receive(&mut answers);
-            let next = begin + Duration::from_millis(answers.len() as u64);
+            // Catching up on a long stall would overflow the switch's socket.
+            next = (next + Duration::from_millis(1)).max(Instant::now() - Duration::from_millis(50));
             std::thread::sleep(next.saturating_duration_since(Instant::now()));
         }
         let until = Instant::now() + TIMEOUT;
