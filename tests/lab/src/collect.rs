@@ -91,7 +91,7 @@ pub fn collect(lab: &Lab, target: &Path) -> Result<()> {
 
 /// Copies what is readable; `/var/log/pods` has dangling links once pods are gone.
 fn copy(from: &Path, to: &Path) {
-    if let Err(error) = run("cp", [Path::new("-r"), from, to]) {
+    if let Err(error) = run("cp", [Path::new("-rT"), from, to]) {
         say(format!("{}: {error:#}", from.display()));
     }
 }

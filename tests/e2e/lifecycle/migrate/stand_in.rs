@@ -79,6 +79,7 @@ pub(super) fn install(cluster: &Cluster, shape: Shape, scratch: &Path) -> Result
 fn create_certificates(cluster: &Cluster, scratch: &Path) -> Result<()> {
     let script = "ovs-pki -d /tmp/pki -l /tmp/log init && ovs-pki -d /tmp/pki -l /tmp/log req ovn && ovs-pki -d /tmp/pki -l /tmp/log -b sign ovn";
     let overrides = json!({"spec": {"hostNetwork": true, "nodeName": cluster.master()?.name}}).to_string();
+    cluster.kubectl(&["-n", SYSTEM, "wait", "--for=create", "serviceaccount/default", "--timeout=120s"])?;
     let image = format!("--image={IMAGE}");
     cluster.kubectl(&[
         "-n",
