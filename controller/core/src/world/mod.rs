@@ -105,6 +105,8 @@ pub struct World {
     node_names: Arc<BTreeSet<Arc<str>>>,
     /// Nodes whose port group names collide, each with the node that owns the names.
     name_collisions: ByName<Arc<str>>,
+    /// Nodes that are down, each with an address that another node now has.
+    lost_ips: BTreeSet<(Arc<str>, IpAddr)>,
     vpc_subnets: Views<BTreeSet<Arc<str>>>,
     overlays: Arc<Vec<Overlay>>,
     node_gate: Arc<NodeGate>,
@@ -184,6 +186,7 @@ impl World {
             stores: Stores::new(),
             node_names: Arc::default(),
             name_collisions: BTreeMap::new(),
+            lost_ips: BTreeSet::new(),
             vpc_subnets: Tracked::default(),
             overlays: Arc::default(),
             node_gate: Arc::default(),

@@ -10,8 +10,11 @@ use crate::model::objects::Node;
 impl World {
     pub(super) fn set_node(&mut self, node: Arc<Node>) {
         let name = node.meta.name.clone();
-        let view =
+        let mut view =
             project::node(&node, self.silent.contains(&name), self.name_collisions.get(&name).cloned());
+        let lost = |ip: IpAddr| self.lost_ips.contains(&(name.clone(), ip));
+        view.ipv4.take_if(|ip| lost((*ip).into()));
+        view.ipv6.take_if(|ip| lost((*ip).into()));
         let old = self.nodes.get(&name).map(|s| s.view.clone());
         let same = old.as_ref().is_some_and(|old| **old == view);
         let view = match old {
@@ -52,6 +55,7 @@ impl World {
             self.subnets_stale = true;
             self.find_name_collisions();
         }
+        self.find_lost_ips();
         let mut by_ip = BTreeMap::new();
         for (name, stored) in self.nodes.iter().rev() {
             let (v4, v6) = (stored.view.ipv4.map(IpAddr::V4), stored.view.ipv6.map(IpAddr::V6));
@@ -62,6 +66,25 @@ impl World {
             self.nodes_by_ip = by_ip;
             self.subnets_stale = true;
         }
+    }
+
+    /// The Node of a replaced machine may still list its address. It yields to a Ready or a newer one.
+    fn find_lost_ips(&mut self) {
+        let mut nodes: Vec<_> = self.nodes.values().map(|stored| &stored.object).collect();
+        nodes.sort_by_key(|node| std::cmp::Reverse((node.ready, node.meta.created_at)));
+        let (mut taken, mut lost) = (BTreeSet::new(), BTreeSet::new());
+        for node in nodes {
+            let view = project::node(node, false, None);
+            for ip in view.ipv4.map(IpAddr::V4).into_iter().chain(view.ipv6.map(IpAddr::V6)) {
+                if !taken.insert(ip) && !node.ready {
+                    lost.insert((node.meta.name.clone(), ip));
+                }
+            }
+        }
+        let changed = lost.symmetric_difference(&self.lost_ips).filter_map(|(name, _)| self.nodes.get(name));
+        let changed: Vec<_> = changed.map(|stored| stored.object.clone()).collect();
+        self.lost_ips = lost;
+        changed.into_iter().for_each(|node| self.set_node(node));
     }
 
     /// Finds nodes whose port group names collide. The first by name owns them.

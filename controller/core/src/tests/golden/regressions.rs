@@ -336,3 +336,30 @@ fn deployments_that_share_a_pool_reuse_its_addresses() {
         assert_eq!(given(&bench), pool);
     }
 }
+
+#[test]
+fn a_new_node_gets_the_address_of_one_that_is_down() {
+    let mut bench = Bench::cluster(1);
+    let ready = |bench: &mut Bench, node: &str, status: &str| {
+        let patch = json!({ "status": { "conditions": [{ "type": "Ready", "status": status }] } });
+        bench.api.edit(&cluster(Kind::Node, node), patch);
+        bench.settle();
+    };
+    let routed_to = |bench: &Bench| {
+        let replica = bench.db.replica();
+        let mut policies = replica.table("Logical_Router_Policy").unwrap().rows();
+        let policy = policies.find(|row| row.str("match") == Some("ip4.dst == 192.0.2.77")).unwrap();
+        policy.map_get("external_ids", "node").unwrap().to_owned()
+    };
+    bench.add_node("a", "192.0.2.77");
+    ready(&mut bench, "a", "Unknown");
+    assert_eq!(routed_to(&bench), "a");
+    bench.add_node("b", "192.0.2.77");
+    ready(&mut bench, "b", "False");
+    assert!(bench.api.annotation(&cluster(Kind::Node, "b"), IP).is_some(), "it can become Ready");
+    ready(&mut bench, "b", "True");
+    assert_eq!(routed_to(&bench), "b");
+    bench.api.remove(&cluster(Kind::Node, "b"));
+    bench.settle();
+    assert_eq!(routed_to(&bench), "a");
+}
