@@ -89,9 +89,6 @@ impl Signer<'_> {
             Ok(parsed) => parsed,
             invalid => return Ok(invalid),
         };
-        let nodes = Api::<Node>::all(self.client.clone()).list_metadata(&ListParams::default()).await?;
-        let claimants = nodes.iter().filter(|node| node.annotations().get(keys::CHASSIS) == Some(&chassis));
-        let claimants: Vec<_> = claimants.map(ResourceExt::name_any).collect();
         let (database, name) =
             (format!("--db={}", self.paths.socket(Database::Sb)), format!("name=\"{chassis}\""));
         let find = [
@@ -105,6 +102,13 @@ impl Signer<'_> {
             &name,
         ];
         let host = output("ovn-sbctl", &find).await?;
+        // Other nodes' claims matter only for a new chassis.
+        let field_selector = (!host.trim().is_empty()).then(|| format!("metadata.name={node}"));
+        let nodes = Api::<Node>::all(self.client.clone())
+            .list_metadata(&ListParams { field_selector, ..ListParams::default() })
+            .await?;
+        let claimants = nodes.iter().filter(|node| node.annotations().get(keys::CHASSIS) == Some(&chassis));
+        let claimants: Vec<_> = claimants.map(ResourceExt::name_any).collect();
         Ok(check_owner(&node, &claimants, host.trim()).map(|()| (chassis, parsed)))
     }
 

@@ -60,10 +60,11 @@ spec:
       serviceAccountName: {{ .name }}
       nodeSelector:
         kubernetes.io/os: linux
-        {{- if include "weir.nodeCertificates" .root }}
-        # Root on its node can use its token.
-        kube-ovn/role: master
-        {{- end }}
+      # Root on its node can use its token, and the members are trusted anyway.
+      affinity:
+        nodeAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - {weight: 100, preference: {matchExpressions: [{key: kube-ovn/role, operator: In, values: [master]}]}}
       # Any node but an unreachable one.
       tolerations:
         - {effect: NoSchedule, operator: Exists}

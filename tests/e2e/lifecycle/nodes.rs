@@ -1,4 +1,4 @@
-//! Nodes that are reinstalled, renamed, cloned and lost.
+//! Nodes that are reinstalled, renamed, cloned and lost, and their limits and certificates.
 
 use std::fs;
 use std::mem::ManuallyDrop;
@@ -67,11 +67,37 @@ fn wait_controller_on(cluster: &Cluster, node: &str) -> Result<()> {
     })
 }
 
+fn assert_file_limits_are_raised(cluster: &Cluster) -> Result<()> {
+    let script = "for pid in $(pidof ovsdb-server ovs-vswitchd kube-ovn-daemon); do prlimit -p $pid -n --noheadings -o SOFT; done";
+    let limits = cluster.sh(&cluster.master()?, script)?;
+    let raised = limits.split_whitespace().filter(|limit| *limit != "1024");
+    ensure!(raised.count() == 6, "four servers, the switch and the daemon have the limits {limits}");
+    Ok(())
+}
+
+fn assert_expiry_is_reported(cluster: &Cluster) -> Result<()> {
+    ensure!(!ko(cluster, "status")?.contains("Certificates"));
+    let script = "cat /var/run/tls/cacert; openssl req -x509 -newkey ed25519 -noenc -keyout /dev/null -subj /CN=short -days 9";
+    let patch = json!({"stringData": {"cacert": cluster.in_central(&["sh", "-c", script])?}}).to_string();
+    cluster.kubectl(&["-n", SYSTEM, "patch", "secret", "kube-ovn-tls", "-p", &patch])?;
+    // Makes the kubelet update the volume now.
+    cluster.kubectl(&["-n", SYSTEM, "annotate", "pods", "--selector=app=kube-ovn-controller", "test=1"])?;
+    eventually("the warning", || {
+        let status = ko(cluster, "status")?;
+        ensure!(status.contains("/var/run/tls/cacert expires on"), "{status}");
+        Ok(())
+    })
+}
+
 #[test]
 fn every_incarnation_of_a_node_networks_pods() -> Result<()> {
+    // The nodes' containers inherit this, as under containerd 2.
+    lab::run::run("prlimit", ["--nofile=1024:", "--pid", &std::process::id().to_string()])?;
     let create = |name: &str| demo::prepare(name, 2, Family::Dual, Binaries::Build, &Options::default());
     with_lab("nodes", create, |cluster| {
         let (lab, worker) = (&cluster.lab, cluster.lab.node("n2")?);
+        assert_file_limits_are_raised(cluster)?;
+        assert_expiry_is_reported(cluster)?;
         boot_with(cluster, &worker, &[])?;
         assert_networks_pods(cluster, &worker, "reinstalled")?;
 
