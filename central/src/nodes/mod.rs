@@ -39,9 +39,9 @@ pub(crate) async fn run(paths: &Paths, settings: &Settings, client: Option<Clien
     let mut readiness = Readiness::new(paths, NAME);
     let Some(client) = &client.filter(|_| settings.node_certificates) else { return readiness.set(&Ok(())) };
     let relay = async {
-        let (mut process, mut trusted) = (Process::default(), Vec::new());
+        let (mut process, mut basis) = (Process::default(), Basis::default());
         loop {
-            readiness.set(&tick(paths, settings, &mut process, &mut trusted).await);
+            readiness.set(&tick(paths, settings, &mut process, &mut basis).await);
             sleep(TICK).await;
         }
     };
@@ -81,17 +81,21 @@ fn install(paths: &Paths, authority: &Authority) -> Result<()> {
     Ok(())
 }
 
+/// What the relay is restarted for when it changes.
+#[derive(Default, PartialEq)]
+struct Basis {
+    /// Connections under a replaced CA must end.
+    authority: Vec<u8>,
+    /// A restarted source may be a rebuilt cluster, whose lower Raft index the relay would refuse forever.
+    source_pid: Vec<u8>,
+}
+
 /// An error is the reason why the relay is not ready.
-async fn tick(
-    paths: &Paths,
-    settings: &Settings,
-    process: &mut Process,
-    trusted: &mut Vec<u8>,
-) -> Result<()> {
+async fn tick(paths: &Paths, settings: &Settings, process: &mut Process, basis: &mut Basis) -> Result<()> {
     let authority =
         fs::read(file(paths, "ca")).ok().context("waiting for the node CA; see this pod's log")?;
-    // Connections under a replaced CA must end.
-    if std::mem::replace(trusted, authority) != *trusted {
+    let source_pid = fs::read(paths.runtime(Database::Sb, "pid")).unwrap_or_default();
+    if std::mem::replace(basis, Basis { authority, source_pid }) != *basis {
         process.stop(None).await;
     }
     if process.is_running(NAME) {
