@@ -142,7 +142,8 @@ controller:
     - {key: CriticalAddonsOnly, operator: Exists}
     - {key: node-role.kubernetes.io/etcd, operator: Exists}
     - {key: node.kubernetes.io/not-ready, effect: NoExecute, operator: Exists, tolerationSeconds: 120}
-    # Matches no taint, but replaces the API server's default. So the pod leaves a dead node, and is never placed on one.
+    # Matches no taint, but replaces the API server's default. So the pod is never placed on a dead node.
+    # A running controller that finds this entry adds a toleration of 60 s to its own pod.
     - {key: node.kubernetes.io/unreachable, effect: NoExecute, value: never}
   extraArgs: []
   extraEnv: []

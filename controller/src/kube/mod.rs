@@ -3,5 +3,6 @@
 pub mod client;
 pub mod events;
 pub mod leader_election;
+pub(crate) mod toleration;
 pub mod watch;
 pub mod writer;

@@ -154,6 +154,13 @@ pub async fn run_with(
         ),
     }
     tokio::spawn(copp::run(copp::options(&settings)?, authority.clone(), stop.clone()));
+    if !settings.standby {
+        tokio::spawn(crate::kube::toleration::add(
+            api.clone(),
+            settings.namespace.clone(),
+            settings.pod_name.clone(),
+        ));
+    }
     let probe_guard = authority.clone();
     let (leadership_out, leadership) = mpsc::channel(4);
     let election_stop = CancellationToken::new();

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::mem::ManuallyDrop;
+use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use e2e::cluster::{Cluster, SYSTEM};
@@ -12,7 +13,7 @@ use e2e::workload::Namespace;
 use lab::images::Binaries;
 use lab::install::Options;
 use lab::plan::Family;
-use lab::progress::step;
+use lab::progress::{Look, step, wait_for};
 use lab::state::Node;
 use lab::{api, demo, netns, node};
 use serde_json::json;
@@ -58,12 +59,12 @@ fn assert_networks_pods(cluster: &Cluster, node: &Node, name: &str) -> Result<()
 }
 
 fn wait_controller_on(cluster: &Cluster, node: &str) -> Result<()> {
-    eventually(&format!("the controller to run on {node}"), || {
+    // Kubernetes takes up to a minute to notice a dead node, and the pod tolerates it for another.
+    wait_for(&format!("the controller to run on {node}"), Duration::from_secs(150), || {
         let pods = cluster.system_pods("kube-ovn-controller")?;
-        ensure!(
-            pods.iter().any(|pod| pod["spec"]["nodeName"] == node && api::condition(pod, "Ready") == "True")
-        );
-        Ok(())
+        let runs =
+            pods.iter().any(|pod| pod["spec"]["nodeName"] == node && api::condition(pod, "Ready") == "True");
+        Ok(if runs { Look::Ready(()) } else { Look::NotYet("no ready pod there".into()) })
     })
 }
 
