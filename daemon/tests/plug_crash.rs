@@ -4,7 +4,7 @@ use cni::api::{CheckRequest, CniRequest, ExpectedState};
 use daemon::host::netlink::Netlink;
 use daemon::host::sys::Namespace;
 use daemon::kube::{PodView, Projection};
-use daemon::ovs::qos;
+use daemon::ovs::{plan, qos};
 use daemon::pod::plug::orphans::Suspects;
 use test_support::within;
 
@@ -25,7 +25,9 @@ enum Then {
 
 async fn nothing_is_left(node: &Node, namespace: Option<&Namespace>, what: &str) {
     assert_eq!(node.pod_ports(), Vec::<String>::new(), "{what}: ports");
-    // ovs-vswitchd takes an internal port's device away a moment later, here or in the pod.
+    // ovs-vswitchd may still be creating an internal port's device, and takes it away later, here or in the pod.
+    node.ovs.commit(plan::ask_for_applying(&node.ovs.view()).into_iter().collect()).await.unwrap();
+    assert!(node.ovs.applied().await, "{what}: ovs-vswitchd is behind");
     let gone = async || node.pod_links().await.iter().all(|link| !link.ends_with("_c"));
     within(5).expect(&format!("{what}: the internal port is gone"), gone).await;
     assert_eq!(node.pod_links().await, Vec::<String>::new(), "{what}: links");

@@ -257,7 +257,7 @@ impl TestNode {
     pub async fn wait_ready(&self) {
         let ready = async || match call(&self.file("cni.sock"), "GET", "/api/v1/status", &json!({})).await {
             Ok((200, _)) => Ok(()),
-            other => Err(other),
+            other => Err(other.map(|(code, body)| (code, String::from_utf8_lossy(&body).into_owned()))),
         };
         if let Err(last) = WAIT.within(super::BEFORE_RESYNC).until_ok(ready).await {
             panic!("the agent is not ready: {last:?}\n{}", self.log());

@@ -37,10 +37,12 @@ pub(crate) fn wait_for_controller(cluster: &Cluster) -> Result<()> {
 fn has_read(status: &Value, plural: &str, objects: &[Value]) -> bool {
     let entry = |list: &str| status.pointer(list)?.as_array()?.iter().find(|entry| entry["kind"] == plural);
     let Some(watch) = entry("/watches") else { return true };
+    if status["core"]["unreadable"].as_array().is_some_and(|it| it.contains(&json!(plural))) {
+        return true;
+    }
     if watch["absent"] == true {
-        // It is forbidden, or its CRD is not discovered yet.
-        return objects.is_empty()
-            || status["core"]["unreadable"].as_array().is_some_and(|it| it.contains(&json!(plural)));
+        // Its CRD may not be discovered yet.
+        return objects.is_empty();
     }
     let version = |object, pointer| api::text(object, pointer).parse::<u64>().unwrap_or(0);
     watch["objects"] == objects.len()
@@ -51,7 +53,7 @@ fn has_read(status: &Value, plural: &str, objects: &[Value]) -> bool {
 }
 
 /// The leader's diagnostics socket.
-fn leader(cluster: &Cluster) -> Result<PathBuf> {
+pub(crate) fn leader(cluster: &Cluster) -> Result<PathBuf> {
     for on in cluster.nodes()? {
         // The node may be off.
         for pid in cluster.sh(&on, "pidof kube-ovn-controller").unwrap_or_default().split_whitespace() {

@@ -126,6 +126,11 @@ impl Cluster {
         self.wait_system("kube-ovn-controller", replicas).map(drop)
     }
 
+    /// Whether any controller writes.
+    pub fn has_leader(&self) -> bool {
+        crate::barrier::leader(self).is_ok()
+    }
+
     /// A session with the northbound database and its content.
     pub fn northbound(&self) -> Result<Database<'_>> {
         Database::open(self, &self.master()?, "/run/ovn/ovnnb_db.sock", "OVN_Northbound", NORTHBOUND)

@@ -63,7 +63,9 @@ impl Inventory {
         self.0.retain(|place, _| !["SB MAC_Binding", "SB FDB"].contains(&place.as_str()));
         for entries in self.0.values_mut() {
             let all = entries.len();
-            entries.retain(|entry| !entry.ends_with("_h") && !entry.contains("/cni-"));
+            entries.retain(|entry| {
+                !entry.ends_with("_h") && !entry.starts_with("wp") && !entry.contains("/cni-")
+            });
             entries.insert(format!("a count of {} for pods", all - entries.len()));
             entries.retain(|entry| !entry.starts_with("fe80::/64 "));
         }

@@ -41,7 +41,7 @@ struct Follower<'a>(&'a Cluster);
 
 impl Drop for Follower<'_> {
     fn drop(&mut self) {
-        if let Err(error) = give_lease(self.0, "").and_then(|()| self.0.scale_controller(1)) {
+        if let Err(error) = give_lease(self.0, "") {
             eprintln!("failed to restore the controller's leadership: {error:#}");
         }
     }
@@ -79,10 +79,11 @@ fn plan_and_verify_find_nothing_after_churn_and_a_row_altered_by_hand(cluster: &
     say(format!("after churn: {}", verified.trim()));
 
     // Make the controller a standby by giving the Lease to another holder.
-    cluster.scale_controller(0)?;
     give_lease(cluster, "somebody-else")?;
     let follower = Follower(cluster);
-    cluster.scale_controller(1)?;
+    wait_for("the controller to stand by", PATIENCE, || {
+        Ok(if cluster.has_leader() { Look::NotYet("it leads".into()) } else { Look::Ready(()) })
+    })?;
     wait_nothing_planned(cluster)?;
     let northbound = cluster.northbound()?;
     let ports = northbound.by_name("Logical_Switch_Port", "name");

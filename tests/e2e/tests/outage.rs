@@ -12,18 +12,41 @@ use e2e::network::{reaches, shell_pod, two_pods, view, views};
 use e2e::settings::number;
 use e2e::workload::Namespace;
 use e2e::{apply, cluster_test};
-use lab::api;
 use lab::checks::probe;
 use lab::progress::{Look, say, wait_for};
+use lab::state::Node;
+use lab::{api, install, life, node};
 use serde_json::json;
 
 /// How long loss may continue after OVS restarts, while `ovn-controller` reconnects and installs flows.
 /// Generous because the machine is shared; the measured value is printed.
 const FLOW_RESTORE: Duration = Duration::from_secs(10);
 
-/// Allowed losses: one per pod added during the flow. Userspace tunnels can drop a packet whenever a link is
-/// added or removed (docs/nodes.md).
-const PLUGGED: usize = 2;
+/// A node for the new pods, until dropped. A userspace tunnel drops packets whenever its node gains a link
+/// (docs/nodes.md), which would hide what the outage costs.
+struct ThirdNode<'a>(&'a Cluster, Node);
+
+impl<'a> ThirdNode<'a> {
+    fn add(cluster: &'a Cluster) -> Result<Self> {
+        let third = Self(cluster, node::add(&cluster.lab, None)?);
+        life::wait_registered(&cluster.lab, &third.1)?;
+        cluster.wait_system("kube-ovn-cni", cluster.nodes()?.len())?;
+        install::wait_ready(&cluster.lab)?;
+        cluster.settle_flows()?;
+        Ok(third)
+    }
+}
+
+impl Drop for ThirdNode<'_> {
+    fn drop(&mut self) {
+        let selector = format!("--field-selector=spec.nodeName={}", self.1.name);
+        let deleted = node::delete(&self.0.lab, &self.1)
+            .and_then(|()| self.0.kubectl(&["delete", "pods", "--all-namespaces", "--force", &selector]));
+        if let Err(error) = deleted {
+            eprintln!("failed to delete the node: {error:#}");
+        }
+    }
+}
 
 /// Keeps the databases down until dropped.
 struct DatabaseOutage<'a>(&'a Cluster);
@@ -78,15 +101,15 @@ fn end(flows: Vec<Flow>) -> Result<Vec<Loss>> {
 #[apply(cluster_test)]
 fn a_database_outage_delays_only_new_pods(cluster: &Cluster) -> Result<()> {
     let length = Duration::from_secs(number("WEIR_OUTAGE_SECONDS", 30)?.try_into()?);
-    let nodes = cluster.nodes()?;
+    let third = ThirdNode::add(cluster)?;
     let (namespace, flows) = talking(cluster, "outage")?;
     let (beside, drops) = (control(cluster)?, Drops::take(cluster)?);
     let restarts = cluster.restarts()?;
     let away = DatabaseOutage::begin(cluster)?;
     let begun = Instant::now();
     namespace.apply(&[
-        shell_pod(&namespace, "new-0", &nodes[0].name, &json!({})),
-        shell_pod(&namespace, "new-1", &nodes[1].name, &json!({})),
+        shell_pod(&namespace, "new-0", &third.1.name, &json!({})),
+        shell_pod(&namespace, "new-1", &third.1.name, &json!({})),
     ])?;
     while begun.elapsed() < length {
         std::thread::sleep(Duration::from_secs(1));
@@ -111,7 +134,7 @@ fn a_database_outage_delays_only_new_pods(cluster: &Cluster) -> Result<()> {
     for loss in losses {
         say(format!("databases down for {} s: {loss}", length.as_secs()));
         let alone = loss.alone(&beside);
-        if alone.iter().map(|gap| gap.length).sum::<usize>() > PLUGGED {
+        if !alone.is_empty() {
             wrong.push(format!("{loss}; gaps that the control flow did not have: {alone:?}"));
         }
     }
