@@ -44,6 +44,8 @@ set_up() {
     forget_other_node
     if [ ! -s "$etc/system-id.conf" ]; then
         cat /proc/sys/kernel/random/uuid > "$etc/system-id.conf"
+        # It names the old ID.
+        rm -f "$ovn_rundir/chassis.pem"
     fi
     version=$(ovs-vswitchd --version | sed -n '1s/.* //p')
     $vsctl set Open_vSwitch . ovs_version="$version" \

@@ -43,9 +43,12 @@ pub(crate) fn is_enabled() -> bool {
 
 /// Requests a certificate at startup, every day, and when the chassis changes.
 pub(crate) async fn run(context: NodeContext, client: Client) {
-    let NodeContext { node, cluster, recorder, .. } = context;
-    let chassis =
-        || cluster.nodes.object(&node.as_str().into())?.annotation(keys::CHASSIS).map(str::to_owned);
+    let NodeContext { node, cluster, recorder, ovs, .. } = context;
+    // After a reinstall the annotation is outdated at first, and a connection keeps the name that it began with.
+    let chassis = || {
+        let name = cluster.nodes.object(&node.as_str().into())?.annotation(keys::CHASSIS)?.to_owned();
+        (ovs.view().root_external_id("system-id") == Some(&name)).then_some(name)
+    };
     let warn = |reason, message: String| {
         tracing::warn!("{message}");
         recorder.record(ObjectRef::node(&node, &node), EventType::Warning, reason, message);
@@ -67,12 +70,21 @@ pub(crate) async fn run(context: NodeContext, client: Client) {
             sleep(pause).await;
         }
     };
-    let mut nodes = cluster.nodes.subscribe();
+    let (mut nodes, mut views) = (cluster.nodes.subscribe(), ovs.subscribe());
     loop {
         let name = chassis();
+        let changed = async {
+            while chassis() == name {
+                tokio::select! {
+                    Ok(()) = nodes.changed() => {}
+                    Ok(()) = views.changed() => {}
+                    else => std::future::pending().await,
+                }
+            }
+        };
         tokio::select! {
             () = maintain(name.as_deref()) => {}
-            () = async { while chassis() == name && nodes.changed().await.is_ok() {} } => {}
+            () = changed => {}
         }
     }
 }
