@@ -89,7 +89,9 @@ pub fn unhonoured(config: &Config) -> Vec<&'static str> {
 /// An invalid packet keeps its backend's address, and the client's answer resets the connection. But the option
 /// is global, and in an underlay subnet valid packets can look invalid because replies take another path.
 fn drops_invalid(view: &dyn View) -> bool {
-    view.config().drop_invalid && view.stores().list::<Subnet>().all(|subnet| subnet.spec.vlan.is_empty())
+    let is_underlay =
+        |name| view.subnet(name).is_some_and(|it| !it.never_accepted && !it.spec.vlan.is_empty());
+    view.config().drop_invalid && !view.stores().list::<Subnet>().any(|subnet| is_underlay(&subnet.meta.name))
 }
 
 /// The options from the flags. An empty flag removes its option.
@@ -219,6 +221,10 @@ mod tests {
     #[test]
     fn invalid_packets_are_dropped_until_there_is_an_underlay_subnet() {
         let mut bench = started(Config { drop_invalid: true, ..config() }, &[]);
+        assert_eq!(option(&bench, "use_ct_inv_match").as_deref(), Some("true"));
+        let rejected = json!({ "spec": { "cidrBlock": "none", "vlan": "v" } });
+        bench.api.create(&ObjectRef::cluster(Kind::Subnet, "rejected"), rejected).unwrap();
+        bench.settle();
         assert_eq!(option(&bench, "use_ct_inv_match").as_deref(), Some("true"));
         let subnet = json!({ "spec": { "cidrBlock": "172.18.0.0/24", "vlan": "v" } });
         bench.api.create(&ObjectRef::cluster(Kind::Subnet, "wan"), subnet).unwrap();

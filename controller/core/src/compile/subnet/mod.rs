@@ -23,7 +23,7 @@ use crate::model::cost;
 use crate::model::facts::{Facts, Fields, Gate, Kind, ObjectRef, Table};
 use crate::model::validate::subnet::{INVALID, INVALID_ACL};
 use crate::model::validate::{self, accepted};
-use crate::model::view::{SubnetView, Usage};
+use crate::model::view::{AllocationStatus, SubnetView, Usage};
 
 /// Problems found while compiling the rows.
 #[derive(Default)]
@@ -191,6 +191,10 @@ fn conditions(
     }
     if let Some(why) = held.as_deref().map(|held| (status::IN_USE, held)).or(first) {
         return rows::condition(facts, object, uid, Gate::Now, ("Ready", false), why);
+    }
+    // Clients read the router's address from the status as soon as the subnet is ready.
+    if subnet.is_u2o() && !matches!(u2o::allocation(view, &object.name, subnet), AllocationStatus::Held(_)) {
+        return;
     }
     let note = if subnet.spec.private && subnet.is_ovn() { PRIVATE } else { "" };
     rows::normal(facts, object, uid, Gate::Committed, success(subnet), note);

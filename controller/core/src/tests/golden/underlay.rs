@@ -153,3 +153,16 @@ fn network_type_vlan_makes_the_default_subnet_an_underlay() {
     assert_eq!(["logical_switch", "vlan_id"].map(|key| annotation(&bench, "a", key)), ["ovn-default", "100"]);
     assert_eq!(router_address(&bench, "ovn-cluster-ovn-default"), None);
 }
+
+#[test]
+fn a_u2o_subnet_is_not_ready_before_it_shows_the_routers_address() {
+    let mut bench = two_nodes();
+    add(&mut bench, &cluster(Kind::ProviderNetwork, "floor"), json!({ "defaultInterface": "eth2" }));
+    add(&mut bench, &cluster(Kind::Vlan, "floor"), json!({ "id": 100, "provider": "floor" }));
+    let spec = json!({ "vlan": "floor", "cidrBlock": "198.51.100.0/24", "u2oInterconnection": true });
+    bench.api.create(&subnet("floor"), json!({ "spec": spec })).unwrap();
+    while !status(&bench, &subnet("floor"), "Ready").starts_with("True") {
+        assert!(bench.step(), "the subnet never became ready");
+    }
+    assert_eq!(bench.api.get(&subnet("floor")).unwrap()["status"]["u2oInterconnectionIP"], "198.51.100.2");
+}
