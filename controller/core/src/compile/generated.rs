@@ -110,11 +110,11 @@ pub(super) fn check_name(name: &str, longest: usize) -> Outcome {
     Ok(())
 }
 
-/// Parses the `key:value` entries of a selector.
+/// Parses the `key:value` or `key=value` entries of a selector.
 pub(super) fn selector(entries: &[String]) -> Outcome<BTreeMap<&str, &str>> {
-    let pairs = entries.iter().map(|entry| match entry.split_once(':') {
-        Some((key, value)) => Ok((key.trim(), value.trim())),
-        None => invalid(format!("selector: {entry:?} is not of the form key:value")),
+    let pairs = entries.iter().map(|entry| match entry.split([':', '=']).collect::<Vec<_>>()[..] {
+        [key, value] if !key.ends_with('!') => Ok((key.trim(), value.trim())),
+        _ => invalid(format!("selector: {entry:?} is not of the form key:value or key=value")),
     });
     pairs.collect()
 }

@@ -75,7 +75,7 @@ fn rows(view: &dyn View, group: &SecurityGroup, facts: &mut Facts) -> Outcome {
         rows::root(Table::AddressSet, &address_set(name, family).key).ids(&[("sg", name)]).add(facts);
     }
     let tier = DEFAULT_TIER + i64::from(spec.tier == 1);
-    let (mut reason, mut problems) = (None, Vec::new());
+    let (mut reason, mut problems, mut portless) = (None, Vec::new(), Vec::new());
     for (direction, field, rules) in [
         (Direction::Ingress, "ingressRules", &spec.ingress_rules),
         (Direction::Egress, "egressRules", &spec.egress_rules),
@@ -88,13 +88,23 @@ fn rows(view: &dyn View, group: &SecurityGroup, facts: &mut Facts) -> Outcome {
         }
         for (index, rule) in rules.iter().enumerate() {
             let priority = RULES - i64::from(rule.priority.clamp(1, 16384));
-            match parse(view, direction, rule, spec.tier) {
-                Ok((matching, action)) => acls.push((priority, matching, action)),
+            let (matching, action) = (matching(view, direction, rule), action(rule, spec.tier));
+            match action.and_then(|action| Ok((matching.clone()?, action))) {
+                Ok((matching, action)) => {
+                    acls.push((priority, matching, action));
+                    if ignores_ports(rule) {
+                        portless.push(format!("{field}[{index}]"));
+                    }
+                }
                 Err(problem) => {
                     // A missing group has no members to drop. Any other rule that may have been meant to drop does.
-                    let drops = !["allow", "pass"].contains(&&*rule.policy) && &*problem.reason != "NotFound";
-                    acls.extend(drops.then(|| (priority, "ip".to_owned(), "drop")));
-                    let effect = if drops { "it drops all traffic" } else { "it is ignored" };
+                    let (dropped, effect) = match matching {
+                        _ if ["allow", "pass"].contains(&&*rule.policy) => (None, "it is ignored"),
+                        Err(problem) if &*problem.reason == "NotFound" => (None, "it is ignored"),
+                        Err(_) => (Some("ip".to_owned()), "it drops all traffic"),
+                        Ok(matching) => (Some(matching), "it drops what it matches"),
+                    };
+                    acls.extend(dropped.map(|matching| (priority, matching, "drop")));
                     problems.push(format!("{field}[{index}]: {}, so {effect}", problem.message));
                     reason.get_or_insert(problem.reason);
                 }
@@ -106,6 +116,10 @@ fn rows(view: &dyn View, group: &SecurityGroup, facts: &mut Facts) -> Outcome {
             add_acl(&row, direction, (tier, priority), &matching, action, facts);
         }
     }
+    if let Some(rules) = summary(&portless) {
+        let message = format!("{rules}: ports need protocol tcp or udp, so the rule matches every port");
+        rows::warning(facts, &report::reference(group), &group.meta.uid, "IneffectiveValue", &message);
+    }
     reason.zip(summary(&problems)).map_or(Ok(()), |(reason, message)| report::problem(&reason, message))
 }
 
@@ -114,19 +128,26 @@ fn sides(direction: Direction) -> (&'static str, &'static str) {
     if direction == Direction::Ingress { ("src", "dst") } else { ("dst", "src") }
 }
 
-/// The match and action of a rule.
-fn parse(
-    view: &dyn View,
-    direction: Direction,
-    rule: &SecurityGroupRule,
-    tier: i32,
-) -> Outcome<(String, &'static str)> {
-    let action = match &*rule.policy {
-        "allow" => "allow-related",
-        "drop" => "drop",
-        "pass" if tier == 0 => "pass",
-        other => return invalid(format!("policy {other:?} is not allow, drop or, in tier 0, pass")),
-    };
+/// Whether a rule for all protocols lists fewer than all ports. As in Kube-OVN, they do not narrow it.
+fn ignores_ports(rule: &SecurityGroupRule) -> bool {
+    let ranges = [
+        (rule.port_range_min, rule.port_range_max),
+        (rule.source_port_range_min, rule.source_port_range_max),
+    ];
+    matches!(&*rule.protocol, "" | "all")
+        && !ranges.iter().all(|range| matches!(range, (0, 0) | (0 | 1, 65535)))
+}
+
+fn action(rule: &SecurityGroupRule, tier: i32) -> Outcome<&'static str> {
+    match &*rule.policy {
+        "allow" => Ok("allow-related"),
+        "drop" => Ok("drop"),
+        "pass" if tier == 0 => Ok("pass"),
+        other => invalid(format!("policy {other:?} is not allow, deny or, in tier 0, pass")),
+    }
+}
+
+fn matching(view: &dyn View, direction: Direction, rule: &SecurityGroupRule) -> Outcome<String> {
     if rule.priority < 1 {
         return invalid("priority must be between 1 and 16384");
     }
@@ -168,7 +189,7 @@ fn parse(
         }
         other => return invalid(format!("protocol {other:?} is not all, icmp, tcp or udp")),
     }
-    Ok((clauses.join(" && "), action))
+    Ok(clauses.join(" && "))
 }
 
 fn add_group(name: &str, facts: &mut Facts) {

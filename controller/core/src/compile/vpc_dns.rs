@@ -70,11 +70,8 @@ fn generate(view: &dyn View, dns: &VpcDns, facts: &mut Facts) -> Outcome<String>
     let network = format!("{nad_namespace}/{nad}");
     found(stores.get::<Nad>(&nad_namespace.into(), &nad.into()), "NetworkAttachmentDefinition", &network)?;
     let subnets = view.vpc_subnets(&view.config().cluster_router);
-    let Some(subnet) =
-        subnets.iter().find(|name| view.subnet(name).is_some_and(|it| it.spec.provider == provider))
-    else {
-        return problem("NotFound", format!("no Subnet of the default VPC has the provider {provider}"));
-    };
+    let own = subnets.iter().find(|name| view.subnet(name).is_some_and(|it| it.spec.provider == provider));
+    let subnet = own.unwrap_or(&view.config().default_ls);
     let (api, via) = api_route(view, settings, subnet)?;
 
     let name = format!("vpc-dns-{}", dns.meta.name);

@@ -45,9 +45,11 @@ impl<'a> Eip<'a> {
         let (allocation, gateway) = (allocation(view, name)?, &object.spec.nat_gw_dp);
         let gateway = found(view.stores().named::<VpcNatGateway>(gateway), "VpcNatGateway", gateway)?;
         let external = nat::external_subnet(gateway);
-        if *allocation.subnet != *external {
+        let is_overlay =
+            |name| view.subnet(name).is_some_and(|it| it.is_ovn() && !it.external && it.spec.vlan.is_empty());
+        if *allocation.subnet != *external && is_overlay(&allocation.subnet) {
             return invalid(format!(
-                "IptablesEIP {name} is in Subnet {}, but VpcNatGateway {} is attached to {external}",
+                "IptablesEIP {name} is in the overlay Subnet {}, but VpcNatGateway {} is attached to {external}",
                 allocation.subnet, gateway.meta.name
             ));
         }
@@ -138,11 +140,12 @@ impl<'a> Eip<'a> {
 
 /// Adds a gateway's EIPs, their valid rules and the bandwidth limits.
 pub(super) fn configure(view: &dyn View, gateway: &VpcNatGateway, config: &mut Config) {
-    let (stores, nets) = (view.stores(), super::cidrs(view, nat::external_subnet(gateway)));
+    let stores = view.stores();
     let (mut dnats, mut limits) =
         (BTreeMap::<(SocketAddr, gateway::Protocol), Vec<SocketAddr>>::new(), Vec::new());
     for object in stores.linked::<IptablesEip>(Link::Gateway(gateway.meta.name.clone())) {
         let Ok(eip) = Eip::get(view, &object.meta.name) else { continue };
+        let nets = super::cidrs(view, &eip.allocation.subnet);
         let with_prefix = |ip| IpNet::new(ip, nets.iter().find(|net| net.contains(&ip))?.prefix_len()).ok();
         config.eips.extend(eip.allocation.ips().filter_map(with_prefix));
         config.fips.extend(

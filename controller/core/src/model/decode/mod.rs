@@ -9,6 +9,7 @@ mod gateway;
 mod kubevirt;
 mod policy;
 mod service;
+mod spelling;
 #[cfg(test)]
 mod tests;
 mod wire;
@@ -76,7 +77,8 @@ pub(crate) struct Raw<'a> {
 
 impl Raw<'_> {
     fn spec<T: DeserializeOwned + Default>(&self) -> Result<T, BadObject> {
-        self.parse("spec", self.spec.map(RawValue::get))
+        let text = self.spec.map(RawValue::get);
+        self.parse("spec", text.and_then(|text| spelling::corrected(self.kind, text)).as_deref().or(text))
     }
 
     fn status<T: DeserializeOwned + Default>(&self) -> Result<T, BadObject> {

@@ -17,7 +17,7 @@ pub(super) fn config(bench: &Bench, workload: &str) -> Value {
 }
 
 /// Starts a ready pod from a workload's template.
-fn start(bench: &mut Bench, workload: &ObjectRef, name: &str, node: &str) -> ObjectRef {
+pub(super) fn start(bench: &mut Bench, workload: &ObjectRef, name: &str, node: &str) -> ObjectRef {
     bench.pass(1_000);
     let metadata = bench.api.get(workload).expect("the workload")["spec"]["template"]["metadata"].clone();
     let status = json!({ "phase": "Running", "conditions": [{ "type": "Ready", "status": "True" }] });
@@ -112,6 +112,18 @@ fn rules_reach_the_gateways_configuration() {
     );
     delete(&mut bench, &fip);
     assert_eq!((bench.api.get(&eip), bench.api.get(&qos)), (None, None));
+}
+
+#[test]
+fn an_eip_of_another_subnet_has_its_own_prefix() {
+    let mut bench = tenant();
+    nat_gateway(&mut bench);
+    add(&mut bench, &subnet("more"), json!({ "cidrBlock": "172.19.0.0/28", "provider": "more.kube-system" }));
+    create(&mut bench, Kind::IptablesEip, "e", json!({ "natGwDp": "gw", "externalSubnet": "more" }));
+    assert_eq!(config(&bench, "vpc-nat-gw-gw")["eips"], json!(["172.19.0.2/28"]));
+    let inner =
+        create(&mut bench, Kind::IptablesEip, "f", json!({ "natGwDp": "gw", "externalSubnet": "inside" }));
+    assert_problem(&bench, &inner, "InvalidSpec", "overlay Subnet inside");
 }
 
 #[test]

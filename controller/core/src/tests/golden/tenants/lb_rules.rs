@@ -102,3 +102,35 @@ fn a_vpc_has_one_dns() {
         ["slr-vpc-dns-a_tcp 10.96.0.10:53=,10.96.0.10:9153=", "slr-vpc-dns-a_udp 10.96.0.10:53="]
     );
 }
+
+#[test]
+fn dns_uses_the_default_subnet_unless_one_has_its_provider() {
+    let mut bench = tenant();
+    add(&mut bench, &system(Kind::Nad, "dns"), json!({ "config": r#"{"type": "kube-ovn"}"# }));
+    let settings = json!({
+        "coredns-vip": "10.96.0.10", "coredns-image": "coredns", "nad-provider": "dns.kube-system.ovn", "k8s-service-host": "192.0.2.1",
+    });
+    for (name, data) in [("vpc-dns-config", settings), ("vpc-dns-corefile", json!({}))] {
+        bench.api.create(&system(Kind::ConfigMap, name), json!({ "data": data })).unwrap();
+    }
+    create(&mut bench, Kind::VpcDns, "a", json!({ "vpc": "blue", "subnet": "inside" }));
+    let pod = gateways::start(&mut bench, &system(Kind::Deployment, "vpc-dns-a"), "dns", "n-1");
+    let annotation = |key| bench.api.annotation(&pod, &crds::keys::pod_key("dns.kube-system.ovn", key));
+    assert_eq!((annotation("logical_switch"), annotation("routed")), (Some("ovn-default"), Some("true")));
+}
+
+#[test]
+fn a_rule_accepts_kubectls_selector_and_any_case() {
+    let mut bench = tenant();
+    let spec = json!({
+        "vip": "10.60.0.1", "namespace": "web", "selector": ["app=web"], "sessionAffinity": "clientip", "ports": [{ "port": 80 }],
+    });
+    let rule = create(&mut bench, Kind::SwitchLbRule, "a", spec);
+    assert_ready(&bench, &rule);
+    let service = bench.api.get(&ObjectRef::namespaced(Kind::Service, "web", "slr-a")).unwrap();
+    assert_eq!(service["spec"]["selector"], json!({ "app": "web" }));
+    for selector in ["app!=web", "app=web,tier=a", "app"] {
+        change(&mut bench, &rule, json!({ "selector": [selector] }));
+        assert_problem(&bench, &rule, "InvalidSpec", "selector");
+    }
+}

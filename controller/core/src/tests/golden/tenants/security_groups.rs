@@ -89,6 +89,40 @@ fn an_invalid_rule_fails_closed(#[case] fault: Value, #[case] field: &str) {
     assert_eq!(acls(&bench), ["2 18480 drop inport == @ovn.sg.web && ip"]);
 }
 
+#[rstest]
+#[case("deny", "drop", "True")]
+#[case("Allow", "allow-related", "True")]
+#[case("block", "drop", "False")]
+fn a_rule_keeps_its_match_however_it_is_spelled(
+    #[case] policy: &str,
+    #[case] action: &str,
+    #[case] ready: &str,
+) {
+    let mut bench = tenant();
+    let words = json!({ "ipVersion": "IPv4", "remoteType": "Address", "protocol": "ICMP" });
+    let rules = json!([rule(policy, words)]);
+    let group = create(&mut bench, Kind::SecurityGroup, "web", json!({ "ingressRules": rules }));
+    assert_eq!(
+        acls(&bench),
+        [format!("2 18480 {action} outport == @ovn.sg.web && ip4.src == 10.9.0.0/16 && icmp4")]
+    );
+    assert!(status(&bench, &group, "Ready").starts_with(ready));
+    assert_eq!(bench.api.get(&group).unwrap()["spec"]["ingressRules"], rules);
+}
+
+#[rstest]
+#[case("all", 9000, true)]
+#[case("", 9000, true)]
+#[case("all", 65535, false)]
+fn ports_without_a_protocol_get_a_warning(#[case] protocol: &str, #[case] last: u16, #[case] warned: bool) {
+    let mut bench = tenant();
+    let ports = json!({ "protocol": protocol, "portRangeMin": 1, "portRangeMax": last });
+    let group =
+        create(&mut bench, Kind::SecurityGroup, "web", json!({ "ingressRules": [rule("allow", ports)] }));
+    assert_eq!(acls(&bench), ["2 18480 allow-related outport == @ovn.sg.web && ip4.src == 10.9.0.0/16"]);
+    assert_eq!(bench.warned(&group, &["ingressRules[0]", "every port"]), warned);
+}
+
 #[test]
 fn missing_and_colliding_groups_are_named_and_recover() {
     let mut bench = tenant();
