@@ -10,10 +10,12 @@ use crds::{keys, names};
 use ovsdb::Value;
 use serde_json::json;
 
+use super::report::{self, text};
 use super::rows;
 use super::vpc::external;
 use crate::compile::View;
 use crate::model::facts::{Facts, Fields, Gate, Keep, Kind, KubeFact, ObjectRef, RowKey, Table};
+use crate::model::objects::OvnEip;
 use crate::model::view::{Allocation, AllocationStatus, EipType, EipView};
 
 /// Condition reason: the addresses are allocated.
@@ -78,6 +80,10 @@ pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
     if eip.kind == Some(EipType::SwitchPort) {
         port(view, name, allocation, &mut facts);
     }
+    if let Some(stored) = view.stores().named::<OvnEip>(name) {
+        let (spec, v4, v6) = (&stored.spec, text(allocation.v4), text(allocation.v6));
+        report::fill_spec(&mut facts, &**stored, [("v4Ip", &spec.v4_ip, v4), ("v6Ip", &spec.v6_ip, v6)]);
+    }
     fields(&object, &eip, allocation, wanted, &mut facts);
     facts
 }
@@ -141,9 +147,7 @@ fn fields(
     facts: &mut Facts,
 ) {
     let kind = eip.kind.unwrap_or_default();
-    let text = |ip: Option<String>| ip.unwrap_or_default();
-    let (v4, v6) =
-        (text(allocation.v4.map(|ip| ip.to_string())), text(allocation.v6.map(|ip| ip.to_string())));
+    let (v4, v6) = (text(allocation.v4), text(allocation.v6));
     let labels: BTreeMap<Arc<str>, Arc<str>> = BTreeMap::from([
         (keys::SUBNET_LABEL.into(), allocation.subnet.clone()),
         (keys::OVN_EIP_TYPE_LABEL.into(), kind.name().into()),

@@ -146,6 +146,20 @@ pub(super) fn finalizer<T: Typed + Payload>(facts: &mut Facts, object: &T, held:
     rows::kube(facts, &reference(object), &object.meta().uid, Gate::Now, Fields::Finalizer(held));
 }
 
+/// Writes values that Weir chose to the fields of the spec that are empty: each field's name, value and choice.
+pub(super) fn fill_spec<T: Typed + Payload>(
+    facts: &mut Facts,
+    object: &T,
+    fields: [(&str, &str, String); 2],
+) {
+    for (name, _, chosen) in
+        fields.into_iter().filter(|(_, value, chosen)| value.is_empty() && !chosen.is_empty())
+    {
+        let field = Fields::Spec([(name.into(), chosen.into())].into());
+        rows::kube(facts, &reference(object), &object.meta().uid, Gate::Now, field);
+    }
+}
+
 /// An optional value as text.
 pub(super) fn text(value: Option<impl ToString>) -> String {
     value.map(|value| value.to_string()).unwrap_or_default()

@@ -207,6 +207,8 @@ pub(in crate::compile) fn eip(view: &dyn View, object: &IptablesEip, facts: &mut
     let allocated = allocation(view, &meta.name);
     if let Ok(allocation) = &allocated {
         status["ip"] = text(allocation.ips().next()).into();
+        let (v4, v6) = (text(allocation.v4), text(allocation.v6));
+        report::fill_spec(facts, object, [("v4ip", &spec.v4_ip, v4), ("v6ip", &spec.v6_ip, v6)]);
         let labels = [
             (keys::SUBNET_LABEL, allocation.subnet.to_string()),
             (keys::EIP_V4_IP_LABEL, text(allocation.v4)),

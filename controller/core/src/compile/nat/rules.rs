@@ -3,7 +3,7 @@
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
-use crds::net;
+use crds::{keys, net};
 use ipnet::IpNet;
 use serde_json::{Value, json};
 
@@ -12,9 +12,10 @@ use crate::compile::View;
 use crate::compile::lb_rule::{Probes, RuleBalancer};
 use crate::compile::report::{self, Outcome, conflict, found, invalid, pending, text};
 use crate::compile::rows::{self, RULE_OWNER};
-use crate::model::facts::Facts;
+use crate::model::facts::{Facts, Fields, Gate};
+use crate::model::kinds::Typed;
 use crate::model::links::{self, Link};
-use crate::model::objects::{Object, OvnDnatRule, OvnFip, OvnSnatRule, Protocol};
+use crate::model::objects::{Object, OvnDnatRule, OvnFip, OvnSnatRule, Payload, Protocol};
 use crate::model::view::{Allocation, AllocationStatus};
 
 /// The inside of a rule.
@@ -122,6 +123,17 @@ impl Mapping {
     }
 }
 
+/// The labels by which clients find the rules of an address. A rule needs no finalizer.
+fn metadata<T: Typed + Payload>(facts: &mut Facts, rule: &T, outcome: &Outcome<Mapping>) {
+    report::finalizer(facts, rule, false);
+    let Ok(Mapping { eip, .. }) = outcome else { return };
+    let labels = [
+        (keys::EIP_V4_IP_LABEL.into(), text(eip.v4).into()),
+        (keys::EIP_V6_IP_LABEL.into(), keys::label_of_address(&text(eip.v6)).into()),
+    ];
+    rows::kube(facts, &report::reference(rule), &rule.meta().uid, Gate::Now, Fields::Labels(labels.into()));
+}
+
 /// The status fields of all three kinds. `internal` names those of the internal addresses.
 fn status(outcome: &Outcome<Mapping>, internal: [&str; 2]) -> Value {
     let mapping = outcome.as_ref().ok();
@@ -156,7 +168,7 @@ pub(in crate::compile) fn fip(view: &dyn View, rule: &Arc<OvnFip>, facts: &mut F
         mapping.route(view, "", facts);
         Ok(mapping)
     });
-    report::finalizer(facts, &**rule, false);
+    metadata(facts, &**rule, &outcome);
     report::status(facts, &**rule, &outcome, status(&outcome, ["v4Ip", "v6Ip"]));
 }
 
@@ -167,7 +179,7 @@ pub(in crate::compile) fn snat(view: &dyn View, rule: &Arc<OvnSnatRule>, facts: 
         }
         mapping.route(view, "", facts);
     });
-    report::finalizer(facts, &**rule, false);
+    metadata(facts, &**rule, &outcome);
     report::status(facts, &**rule, &outcome, status(&outcome, ["v4IpCidr", "v6IpCidr"]));
 }
 
@@ -208,7 +220,7 @@ pub(in crate::compile) fn dnat(view: &dyn View, rule: &Arc<OvnDnatRule>, facts: 
     ] {
         status[field] = json!(value);
     }
-    report::finalizer(facts, &**rule, false);
+    metadata(facts, &**rule, &outcome);
     report::status(facts, &**rule, &outcome, status);
 }
 

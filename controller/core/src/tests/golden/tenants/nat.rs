@@ -63,6 +63,26 @@ fn an_eip_has_one_floating_ip_and_one_vpc() {
 }
 
 #[test]
+fn chosen_addresses_appear_in_specs_and_labels() {
+    let mut bench = tenant();
+    let ovn = create(&mut bench, Kind::OvnEip, "e", json!({ "externalSubnet": "wan" }));
+    let iptables = create(&mut bench, Kind::IptablesEip, "e", json!({ "externalSubnet": "wan" }));
+    let rule = create(&mut bench, Kind::OvnSnatRule, "s", json!({ "ovnEip": "e", "vpcSubnet": "inside" }));
+    assert_eq!(
+        bench.api.get(&rule).unwrap()["metadata"]["labels"][crds::keys::EIP_V4_IP_LABEL],
+        "172.18.0.2"
+    );
+    for (eip, field, chosen) in [(&ovn, "v4Ip", "172.18.0.2"), (&iptables, "v4ip", "172.18.0.3")] {
+        assert_eq!(bench.api.get(eip).unwrap()["spec"], json!({ "externalSubnet": "wan", field: chosen }));
+        for (written, kept) in [("172.18.0.99", "172.18.0.99"), ("", chosen)] {
+            change(&mut bench, eip, json!({ field: written }));
+            assert_eq!(bench.api.get(eip).unwrap()["spec"][field], kept);
+        }
+    }
+    assert_quiet(&mut bench);
+}
+
+#[test]
 fn a_rule_names_what_its_vpc_lacks() {
     let mut bench = with_eip();
     for node in ["n-1", "n-2"] {
