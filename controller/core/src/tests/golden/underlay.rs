@@ -161,8 +161,16 @@ fn a_u2o_subnet_is_not_ready_before_it_shows_the_routers_address() {
     add(&mut bench, &cluster(Kind::Vlan, "floor"), json!({ "id": 100, "provider": "floor" }));
     let spec = json!({ "vlan": "floor", "cidrBlock": "198.51.100.0/24", "u2oInterconnection": true });
     bench.api.create(&subnet("floor"), json!({ "spec": spec })).unwrap();
-    while !status(&bench, &subnet("floor"), "Ready").starts_with("True") {
-        assert!(bench.step(), "the subnet never became ready");
+    while bench.api.get(&subnet("floor")).unwrap()["metadata"]["finalizers"][0].is_null() {
+        assert!(bench.step());
     }
+    // Nothing is allocated until the watch has shown the finalizer.
+    bench.processes[0].lagging.insert(Kind::Subnet);
+    (0..2000).take_while(|_| bench.step()).for_each(drop);
+    let ready = |bench: &Bench| status(bench, &subnet("floor"), "Ready").starts_with("True");
+    assert!(!ready(&bench));
+    bench.processes[0].lagging.clear();
+    bench.settle();
+    assert!(ready(&bench));
     assert_eq!(bench.api.get(&subnet("floor")).unwrap()["status"]["u2oInterconnectionIP"], "198.51.100.2");
 }
