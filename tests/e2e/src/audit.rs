@@ -32,11 +32,11 @@ pub fn mark(lab: &Lab) -> Result<Mark> {
     Ok(Mark(std::fs::metadata(lab.path("log/audit.json"))?.len()))
 }
 
-/// Weir's writes since `mark`, except Lease renewals.
+/// Weir's writes since `mark`, except Lease renewals and the one patch that gives a new controller its toleration.
 pub fn weir_writes_since(lab: &Lab, mark: &Mark) -> Result<Vec<Write>> {
     let mut file = File::open(lab.path("log/audit.json"))?;
     file.seek(SeekFrom::Start(mark.0))?;
-    let mut writes = Vec::new();
+    let mut writes: Vec<Write> = Vec::new();
     for line in BufReader::new(file).lines() {
         // The last line may be half written.
         let Ok(entry) = serde_json::from_str::<Value>(&line?) else { continue };
@@ -59,6 +59,11 @@ pub fn weir_writes_since(lab: &Lab, mark: &Mark) -> Result<Vec<Write>> {
         if writes_something && !lease && WEIR_USERS.contains(&write.user.as_str()) {
             writes.push(write);
         }
+    }
+    let own = format!("pods/ {}/kube-ovn-controller-", crate::cluster::SYSTEM);
+    if let Some(at) = writes.iter().position(|write| write.verb == "patch" && write.target.starts_with(&own))
+    {
+        writes.remove(at);
     }
     Ok(writes)
 }
