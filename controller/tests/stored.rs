@@ -62,7 +62,12 @@ async fn open(state: &str, flags: &[&str]) -> (Rig, Controller, Vec<Arc<Row>>) {
     for pod in pods.iter().filter(|pod| pod["metadata"]["annotations"]["ovn.kubernetes.io/routed"] == "true")
     {
         let pods = format!("/api/v1/namespaces/{}/pods", pod["metadata"]["namespace"].as_str().unwrap());
-        assert_eq!(now(&pods, pod), *pod);
+        let (found, mut expected) = (now(&pods, pod), pod.clone());
+        if pod["metadata"]["name"] == "vpc-nat-gw-blue-0" {
+            expected["metadata"]["annotations"]["ovn.kubernetes.io/vpc_nat_gw_init"] = "true".into();
+            expected["metadata"]["resourceVersion"] = found["metadata"]["resourceVersion"].clone();
+        }
+        assert_eq!(found, expected);
     }
     let (after, mut deleted) = (northbound(&rig), Vec::new());
     for old in rows(&before) {

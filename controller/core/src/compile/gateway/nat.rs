@@ -15,11 +15,13 @@ use crate::compile::acl::{self, FAMILIES};
 use crate::compile::generated::{self, Generated};
 use crate::compile::report::{self, Outcome, invalid, problem, text};
 use crate::compile::{View, rows};
-use crate::model::facts::{Facts, Kind, ObjectRef};
+use crate::model::facts::{Facts, Fields, Gate, Kind, ObjectRef};
 use crate::model::objects::{ConfigMap, DEFAULT_EXTERNAL_SUBNET, NAT_SETTINGS, NAT_SWITCH, VpcNatGateway};
 
 /// The priority of the policies for `internalSubnets` and `internalCIDRs`.
 const PRIORITY: i64 = 29200;
+/// Pod annotation: `true` once the agent has applied a configuration. Clients wait for it.
+const INITIALIZED: &str = "ovn.kubernetes.io/vpc_nat_gw_init";
 
 fn namespace(view: &dyn View, gateway: &VpcNatGateway) -> Arc<str> {
     match &*gateway.spec.namespace {
@@ -71,6 +73,10 @@ pub(in crate::compile) fn compile(view: &dyn View, gateway: &VpcNatGateway, fact
         spec.bgp_speaker.enabled.then_some("bgpSpeaker is not supported; announce the EIPs from the nodes"),
     );
     notes.extend((spec.external_subnets.len() > 1).then_some("only the first of externalSubnets is used"));
+    for pod in generated::pods(view, &namespace, &gateway.meta).into_iter().filter(|pod| pod.ready) {
+        let mark = Fields::Annotations([(INITIALIZED.into(), Some("true".into()))].into());
+        rows::kube(facts, &report::reference(&**pod), &pod.meta.uid, Gate::Committed, mark);
+    }
     report::finalizer(facts, gateway, false);
     report::status(facts, gateway, &outcome, status);
     report::degraded(facts, gateway, &outcome, &notes);

@@ -260,3 +260,20 @@ fn only_a_gateways_own_program_in_its_namespace_enters_a_closed_vpc() {
         assert_eq!(bench.warned(&object, &["Vpc blue"]), !enters, "{name}");
     }
 }
+
+#[test]
+fn a_gateway_pod_is_marked_once_it_is_ready() {
+    let mut bench = tenant();
+    nat_gateway(&mut bench);
+    let workload = bench.api.get(&system(Kind::StatefulSet, "vpc-nat-gw-gw")).unwrap();
+    let metadata = &workload["spec"]["template"]["metadata"];
+    let body =
+        json!({ "metadata": metadata, "spec": { "nodeName": "n-1" }, "status": { "phase": "Running" } });
+    let pod = system(Kind::Pod, "vpc-nat-gw-gw-0");
+    bench.api.create(&pod, body).unwrap();
+    for (ready, mark) in [("False", None), ("True", Some("true")), ("False", Some("true"))] {
+        set_ready(&mut bench, &pod, ready);
+        assert_eq!(bench.api.annotation(&pod, "ovn.kubernetes.io/vpc_nat_gw_init"), mark);
+    }
+    assert_quiet(&mut bench);
+}
