@@ -9,6 +9,7 @@ const INSTALLED: &[&str] = &[
     "/api/v1/namespaces",
     "/api/v1/events",
     "/api/v1/services",
+    "/api/v1/endpoints",
     "/apis/discovery.k8s.io/v1/endpointslices",
     "/apis/networking.k8s.io/v1/networkpolicies",
     "/apis/networking.k8s.io/v1/servicecidrs",

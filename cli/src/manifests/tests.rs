@@ -314,6 +314,7 @@ const NEEDS: &[(&str, &str, &str, &[&str])] = &[
     ("ovn", "", "pods", &["list", "watch", "patch"]),
     ("ovn", "", "nodes", &["list", "watch", "patch"]),
     ("ovn", "", "namespaces", &["list", "watch", "patch"]),
+    ("ovn", "", "endpoints", &["list", "watch", "create", "patch", "delete"]),
     ("ovn", "apps", "statefulsets", &["list", "watch"]),
     ("ovn", "apps", "deployments", &["list", "watch"]),
     ("ovn", "k8s.cni.cncf.io", "network-attachment-definitions", &["list", "watch"]),

@@ -37,7 +37,7 @@ rules:
     resources: [statefulsets, deployments]
     verbs: [get, list, watch, create, patch, delete]
   - apiGroups: [""]
-    resources: [configmaps, services]
+    resources: [configmaps, services, endpoints]
     verbs: [get, list, watch, create, patch, delete]
   - apiGroups: [kubevirt.io]
     resources: [virtualmachines, virtualmachineinstances, virtualmachineinstancemigrations]

@@ -17,8 +17,15 @@ use crate::model::objects::{AGENT, Meta, Payload, Pod};
 use crate::model::resource::Resource;
 use crate::model::strings::digest;
 
-const KINDS: [Kind; 6] =
-    [Kind::Deployment, Kind::StatefulSet, Kind::ConfigMap, Kind::Service, Kind::Vip, Kind::SwitchLbRule];
+const KINDS: [Kind; 7] = [
+    Kind::Deployment,
+    Kind::StatefulSet,
+    Kind::ConfigMap,
+    Kind::Service,
+    Kind::ENDPOINTS,
+    Kind::Vip,
+    Kind::SwitchLbRule,
+];
 
 /// The objects of one owner.
 pub(super) struct Generated<'a> {
@@ -41,7 +48,9 @@ impl<'a> Generated<'a> {
         }
         if let Some(existing) = self.view.stores().object(&object).map(|existing| existing.meta()) {
             let owned = existing.owners.iter().any(|owner| owner.uid == self.uid);
-            let adoptable = existing.owners.is_empty() && is_generated(existing);
+            // An Endpoints object belongs to the owner of its Service.
+            let adoptable =
+                object.kind == Kind::ENDPOINTS || (existing.owners.is_empty() && is_generated(existing));
             if !owned && !adoptable {
                 return conflict(format!("{object} already exists and does not belong to this object"));
             }

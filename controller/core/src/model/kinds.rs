@@ -48,6 +48,7 @@ macro_rules! kinds {
                 let resource = match kind {
                     $(Kind::$kind => $resource,)*
                     $(Kind::$sharer => $shared_resource,)*
+                    Kind::ENDPOINTS => builtin(CORE, "endpoints", "Endpoints").no_status().optional(),
                     Kind::Other(plural) => Self::custom(crds::KINDS.iter().find(|info| info.plural == plural)?),
                 };
                 Some(Self { kind, ..resource })
@@ -174,6 +175,9 @@ kinds! {
 }
 
 impl Kind {
+    /// The Endpoints objects that Weir generates. They have no variant, since a released enum cannot grow.
+    pub(crate) const ENDPOINTS: Self = Self::Other("endpoints");
+
     /// The kinds of policy.networking.k8s.io.
     pub const ADMIN_POLICIES: [Self; 3] =
         [Self::AdminNetworkPolicy, Self::BaselineAdminNetworkPolicy, Self::ClusterNetworkPolicy];

@@ -115,6 +115,7 @@ impl Resource {
     /// Every kind that the controller watches, including the unimplemented ones of kubeovn.io.
     pub fn watched() -> Vec<Self> {
         let mut all: Vec<Self> = Kind::ALL.iter().filter_map(|kind| Self::of(*kind)).collect();
+        all.extend(Self::of(Kind::ENDPOINTS));
         for info in crds::KINDS.iter() {
             if !all.iter().any(|resource| resource.plural == info.plural) {
                 all.push(Self::custom(info));
@@ -195,7 +196,7 @@ mod tests {
     #[test]
     fn every_kind_of_the_group_is_watched_once() {
         let watched = Resource::watched();
-        assert_eq!(watched.len(), crds::KINDS.len() + 17);
+        assert_eq!(watched.len(), crds::KINDS.len() + 18);
         for resource in &watched {
             assert_eq!(Resource::of(resource.kind).as_ref(), Some(resource));
             assert_eq!(Resource::find(resource.name).as_ref(), Some(resource));

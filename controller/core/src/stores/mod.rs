@@ -45,6 +45,7 @@ pub(crate) struct Stores {
     budgets: Budgets,
     /// The kinds that have never been listed because that is forbidden.
     unreadable: Store<(), Kind, Kind>,
+    endpoints_listed: Store<(), (), ()>,
     objects: BTreeMap<ObjectRef, Object>,
     /// By Service, then by the slice's name.
     slices: Store<Name, Arc<str>, Arc<Endpoints>>,
@@ -70,6 +71,7 @@ impl Stores {
             tenancy: Tenancy::new(),
             budgets: Budgets::new(),
             unreadable: Store::new(|()| StoreKey::derived("unreadable kinds", "")),
+            endpoints_listed: Store::new(|()| StoreKey::derived("endpoints listed", "")),
             host_ports: Index::default(),
             objects: BTreeMap::new(),
             slices: Store::new(StoreKey::Endpoints),
@@ -233,6 +235,10 @@ impl Stores {
         self.unreadable.set((), kind, unreadable.then_some(kind));
     }
 
+    pub(crate) fn set_endpoints_listed(&mut self) {
+        self.endpoints_listed.set((), (), Some(()));
+    }
+
     pub(crate) fn set_in_database(&mut self, row: &RowKey, present: bool) {
         self.in_database.set(row.clone(), (), present.then_some(()));
     }
@@ -241,6 +247,7 @@ impl Stores {
         self.settle_budgets();
         let lists = [
             &mut self.unreadable.changed,
+            &mut self.endpoints_listed.changed,
             &mut self.slices.changed,
             &mut self.any_policy.changed,
             &mut self.port_group_users.changed,

@@ -97,6 +97,11 @@ impl<'a> StoreReader<'a> {
         self.read(&self.stores.slices, (namespace.clone(), name.clone())).collect()
     }
 
+    /// Whether the generated Endpoints objects are known. The controller does not wait for them.
+    pub(crate) fn endpoints_listed(self) -> bool {
+        self.read(&self.stores.endpoints_listed, ()).next().is_some()
+    }
+
     pub(crate) fn any_policy(self) -> bool {
         self.read(&self.stores.any_policy, ()).next().is_some()
     }

@@ -40,7 +40,7 @@ impl World {
             Object::Machine(kind, machine) => self.set_vm(kind, machine),
             Object::Migration(migration) => self.set_migration(migration),
             Object::Workload(kind, workload) => self.set_workload(kind, workload),
-            Object::Other(plural, other) => {
+            Object::Other(plural, other) if Kind::Other(plural) != Kind::ENDPOINTS => {
                 let key = (plural, other.meta.namespace.clone(), other.meta.name.clone());
                 let uid = other.meta.uid.clone();
                 let old = self.others.insert(key.clone(), other);
@@ -113,7 +113,7 @@ impl World {
                 self.remove_vm(kind, &(object.namespace.clone(), name.clone()));
             }
             Kind::Migration => self.remove_migration(&(object.namespace.clone(), name.clone())),
-            Kind::Other(plural) => {
+            Kind::Other(plural) if object.kind != Kind::ENDPOINTS => {
                 self.others.remove(&(plural, object.namespace.clone(), name.clone()));
                 self.changed.insert(ReadKey::Other(plural, object.namespace.clone(), name.clone()));
             }
@@ -138,6 +138,9 @@ impl World {
         self.index_nodes();
         self.judge_subnets();
         self.listed.insert(kind);
+        if kind == Kind::ENDPOINTS {
+            self.stores.set_endpoints_listed();
+        }
         self.stores.set_unreadable(kind, false);
         self.sums.entry(kind).or_default();
     }

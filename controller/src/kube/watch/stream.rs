@@ -147,6 +147,20 @@ impl Watch {
         }
     }
 
+    /// Whether the kind is watched only to maintain the objects that Weir generates.
+    fn only_generated(&self) -> bool {
+        self.resource.plural == "endpoints"
+    }
+
+    /// The query parameter that narrows lists and watches, if any.
+    fn selector(&self) -> String {
+        if self.only_generated() {
+            format!("&labelSelector={}", escape(crds::keys::OWNER_UID_LABEL))
+        } else {
+            String::new()
+        }
+    }
+
     fn recovered(&mut self) {
         self.failures = 0;
         if let Some(since) = self.failing_since.take() {
@@ -232,7 +246,9 @@ impl Watch {
         let forbidden = !error.is_not_found();
         if !self.announced_absent {
             self.announced_absent = true;
-            if forbidden {
+            if forbidden && self.only_generated() {
+                warn!(kind = kind.plural(), %error, "listing this kind is forbidden; its objects are not generated");
+            } else if forbidden {
                 warn!(kind = kind.plural(), %error, "listing this kind is forbidden; its objects get no conditions");
             } else if self.resource.discovery().is_some() {
                 debug!(kind = kind.plural(), "KubeVirt is not installed; will check again");
@@ -245,7 +261,10 @@ impl Watch {
                 self.objects.clear();
                 self.checksum = 0;
             }
-            self.send(Input::Listed(kind, self.objects.values().cloned().collect())).await?;
+            // An empty list would start writes that cannot succeed.
+            if !self.only_generated() {
+                self.send(Input::Listed(kind, self.objects.values().cloned().collect())).await?;
+            }
             self.publish_content();
         }
         self.statuses.with(kind, |status| {
@@ -285,7 +304,7 @@ impl Watch {
         let mut objects: HashMap<Key, Object> = HashMap::new();
         let mut next: Option<String> = None;
         let version = loop {
-            let mut path = format!("{}?limit={PAGE}", self.resource.collection());
+            let mut path = format!("{}?limit={PAGE}{}", self.resource.collection(), self.selector());
             if let Some(token) = &next {
                 path.push_str("&continue=");
                 path.push_str(&escape(token));

@@ -1,7 +1,7 @@
 //! SwitchLBRules and RouterLBRules: a VIP in a VPC, with a load balancer per protocol.
 //!
 //! A rule generates a headless Service, whose EndpointSlices say which of the selected pods are ready, and
-//! a Vip in each backend subnet as the source of health checks.
+//! a Vip in each backend subnet as the source of health checks. Listed backends are published in an Endpoints object.
 
 mod row;
 
@@ -110,6 +110,10 @@ pub(super) fn router_vpc(view: &dyn View, object: &RouterLbRule) -> Outcome<Arc<
     }
 }
 
+fn port_name(entry: &LbRulePort, protocol: Protocol) -> String {
+    if entry.name.is_empty() { format!("{}-{}", protocol.name(), entry.port) } else { entry.name.clone() }
+}
+
 impl Rule<'_> {
     fn service(&self) -> ObjectRef {
         let name = format!("{}-{}", if self.on_router { "rlr" } else { "slr" }, self.meta.name);
@@ -197,6 +201,7 @@ impl Rule<'_> {
             );
         }
         self.generate_service(&mut generated, vips, &ports, facts)?;
+        self.generate_endpoints(&mut generated, &backends, &ports, facts)?;
         let in_vpc = |allocation: &Arc<Allocation>| {
             self.view
                 .subnet(&allocation.subnet)
@@ -249,11 +254,7 @@ impl Rule<'_> {
         let service = self.service();
         generated::check_name(&service.name, 63)?;
         let ports = self.ports.iter().zip(ports).map(|(entry, (protocol, port, target))| {
-            let name = if entry.name.is_empty() {
-                format!("{}-{port}", protocol.name())
-            } else {
-                entry.name.clone()
-            };
+            let name = port_name(entry, *protocol);
             json!({ "name": name, "protocol": protocol, "port": port, "targetPort": target })
         });
         let key = if self.on_router { keys::ROUTER_LB_VIP } else { keys::SWITCH_LB_VIP };
@@ -267,6 +268,31 @@ impl Rule<'_> {
             _ => {}
         }
         generated.apply(facts, service, body)
+    }
+
+    /// Publishes the listed backends. Only clients read them, so the rule works without access to Endpoints.
+    fn generate_endpoints(
+        &self,
+        generated: &mut Generated<'_>,
+        listed: &BTreeSet<IpAddr>,
+        ports: &[Port],
+        facts: &mut Facts,
+    ) -> Outcome {
+        if listed.is_empty() || !self.view.stores().endpoints_listed() {
+            return Ok(());
+        }
+        let addresses: Vec<_> = listed.iter().map(|ip| json!({ "ip": ip })).collect();
+        let ports = self.ports.iter().zip(ports).map(|(entry, (protocol, _, target))| {
+            json!({ "name": port_name(entry, *protocol), "protocol": protocol, "port": target })
+        });
+        // The watch selects by the first label. Kubernetes drops it when it writes the object for a selector, and
+        // copies the second to the mirrored EndpointSlices, so that proxies skip them.
+        let labels = json!({ keys::OWNER_UID_LABEL: self.meta.uid, "service.kubernetes.io/headless": "" });
+        let body = json!({
+            "metadata": { "labels": labels },
+            "subsets": [{ "addresses": addresses, "ports": ports.collect::<Vec<_>>() }],
+        });
+        generated.apply(facts, ObjectRef { kind: Kind::ENDPOINTS, ..self.service() }, body)
     }
 
     /// The backends that can be probed. The rule works without probes while a Vip has no address.

@@ -85,6 +85,7 @@ impl UnitKey {
             Kind::OvnEip => Self::OvnEip(name),
             Kind::Vlan => Self::Vlan(name),
             Kind::EndpointSlice
+            | Kind::ENDPOINTS
             | Kind::ServiceCidr
             | Kind::ConfigMap
             | Kind::StatefulSet

@@ -212,7 +212,9 @@ impl Bench {
     fn steps(&self) -> Vec<Step> {
         let mut steps = Vec::new();
         for (index, process) in self.processes.iter().enumerate().filter(|(_, p)| !p.paused) {
-            for kind in NEEDED.into_iter().filter(|kind| !process.lagging.contains(kind)) {
+            // Endpoints cannot be listed until a test gives them a log.
+            let endpoints = self.api.log.contains_key(&Kind::ENDPOINTS).then_some(Kind::ENDPOINTS);
+            for kind in NEEDED.into_iter().chain(endpoints).filter(|kind| !process.lagging.contains(kind)) {
                 let log = self.api.log.get(&kind).map_or(0, Vec::len);
                 if process.cursors.get(&kind).is_none_or(|at| *at < log) {
                     steps.push(Step::Watch(index, kind));

@@ -24,10 +24,11 @@ impl Watch {
         // Jitter, so that watches do not restart in lockstep.
         let window = WINDOW.mul_f64(rand::random_range(0.7..=1.0));
         let path = format!(
-            "{}?watch=true&allowWatchBookmarks=true&resourceVersion={}&timeoutSeconds={}",
+            "{}?watch=true&allowWatchBookmarks=true&resourceVersion={}&timeoutSeconds={}{}",
             self.resource.collection(),
             escape(&version),
-            window.as_secs()
+            window.as_secs(),
+            self.selector()
         );
         let started = Instant::now();
         let body = self.api.stream(&path, HEAD_TIMEOUT).await?;

@@ -134,3 +134,62 @@ fn a_rule_accepts_kubectls_selector_and_any_case() {
         assert_problem(&bench, &rule, "InvalidSpec", "selector");
     }
 }
+
+fn listing(ip: &str) -> Value {
+    let mut spec = spec();
+    spec["endpoints"] = json!([ip]);
+    spec
+}
+
+fn subsets(ip: &str) -> Value {
+    json!([{ "addresses": [{ "ip": ip }], "ports": [{ "name": "tcp-80", "protocol": "TCP", "port": 8080 }] }])
+}
+
+#[test]
+fn listed_backends_are_published_once_endpoints_can_be_listed() {
+    let mut bench = tenant();
+    let endpoints = ObjectRef::namespaced(Kind::ENDPOINTS, "web", "slr-r");
+    let rule = create(&mut bench, Kind::SwitchLbRule, "r", listing("10.50.0.5"));
+    assert_ready(&bench, &rule);
+    assert_eq!(bench.api.get(&endpoints), None);
+    bench.api.log.insert(Kind::ENDPOINTS, Vec::new());
+    bench.settle();
+    assert_eq!(bench.api.get(&endpoints).unwrap()["subsets"], subsets("10.50.0.5"));
+    assert_quiet(&mut bench);
+
+    let mirrored = json!({
+        "metadata": { "labels": { "kubernetes.io/service-name": "slr-r" } },
+        "endpoints": [{ "addresses": ["10.50.0.5"] }],
+    });
+    bench.api.create(&ObjectRef::namespaced(Kind::EndpointSlice, "web", "s"), mirrored).unwrap();
+    change(&mut bench, &rule, json!({ "endpoints": null }));
+    assert_eq!(bench.api.get(&endpoints), None);
+    assert_eq!(balancers(&bench), ["slr-r_tcp 10.60.0.1:80="]);
+
+    // Kubernetes writes the object for a selector.
+    bench.api.create(&endpoints, json!({ "subsets": subsets("10.50.0.6") })).unwrap();
+    bench.settle();
+    assert_eq!(bench.api.get(&endpoints).unwrap()["subsets"], subsets("10.50.0.6"));
+    change(&mut bench, &rule, listing("10.50.0.7"));
+    assert_eq!(bench.api.get(&endpoints).unwrap()["subsets"], subsets("10.50.0.7"));
+    delete(&mut bench, &rule);
+    assert_eq!(bench.api.get(&endpoints), None);
+}
+
+#[test]
+fn endpoints_are_adopted_only_with_their_service() {
+    let mut bench = tenant();
+    let kube_ovn = json!({ crds::keys::SWITCH_LB_VIP: "10.60.0.1" });
+    for (annotations, ip) in [(json!({}), "10.50.0.5"), (kube_ovn, "10.50.0.6")] {
+        let endpoints = ObjectRef::namespaced(Kind::ENDPOINTS, "web", "slr-r");
+        let body = json!({ "metadata": { "annotations": annotations }, "spec": { "clusterIP": "None" } });
+        bench.api.create(&service("slr-r"), body).unwrap();
+        bench.api.create(&endpoints, json!({ "subsets": subsets("10.50.0.5") })).unwrap();
+        bench.settle();
+        let rule = create(&mut bench, Kind::SwitchLbRule, "r", listing("10.50.0.6"));
+        assert_eq!(bench.api.get(&endpoints).unwrap()["subsets"], subsets(ip));
+        for object in [rule, service("slr-r"), endpoints] {
+            delete(&mut bench, &object);
+        }
+    }
+}
