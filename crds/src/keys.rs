@@ -198,7 +198,7 @@ keys! {
     VPC_EGRESS_GATEWAY_LABEL = "vpc-egress-gateway";
     /// Workload, SwitchLBRule: label, belongs to a VpcDns.
     VPC_DNS_LABEL = "vpc-dns";
-    /// Vpc: `true` while the ConfigMap `ovn-external-gw-config` sets its `enableExternal`.
+    /// Vpc, node: `true` while the ConfigMap `ovn-external-gw-config` sets its `enableExternal` or gateway label.
     EXTERNAL_GW_CONFIG = "external-gw-config";
     /// Node: label, has an external gateway of its own.
     NODE_EXT_GW_LABEL = "node-ext-gw";

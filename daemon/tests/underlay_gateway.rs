@@ -176,3 +176,23 @@ async fn an_interconnected_subnet_has_its_static_mac_entry() {
     let shown = show().await;
     assert!(!shown.contains("static"), "{shown}");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_provider_network_that_carries_the_external_subnet_needs_no_nic() {
+    let node = Node::start().await;
+    let _wire = Wire::plug(&node, "eth1").await;
+    let agent = Reconciler::new(&node);
+    agent.want("net1", "eth1");
+    let mut underlay = agent.start(&node);
+    underlay.pass().await;
+    agent.label(&[EXTERNAL]);
+    assert!(underlay.pass().await, "no NIC is named");
+    let config = ExternalGatewayView { nic: "eth9".into() };
+    agent.cluster.external_gateway.put("ovn-external-gw-config".into(), Some(config));
+    assert!(!underlay.pass().await, "the NIC is missing");
+    agent.cluster.vlans.put("flat".into(), Some(VlanView { id: 0, provider: "net1".into() }));
+    let subnet = SubnetView { name: "external".into(), vlan: "flat".into(), ..SubnetView::default() };
+    agent.cluster.subnets.put("external".into(), Some(subnet));
+    assert!(underlay.pass().await);
+    assert_eq!(mappings(&node), "net1:br-net1");
+}

@@ -16,10 +16,11 @@ use crate::upgrade::wait::{self, Progress, say};
 const APP: &str = "weir-cleanup";
 
 /// The Node annotations that Weir writes. Those that users write stay.
-const ANNOTATIONS: [&str; 9] = [
+const ANNOTATIONS: [&str; 10] = [
     keys::ALLOCATED,
     keys::CHASSIS,
     keys::CIDR,
+    keys::EXTERNAL_GW_CONFIG,
     keys::GATEWAY,
     keys::IP_ADDRESS,
     keys::LOGICAL_SWITCH,

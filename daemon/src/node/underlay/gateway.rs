@@ -2,6 +2,7 @@
 //!
 //! The NIC from the ConfigMap `ovn-external-gw-config` goes into the bridge `br-<switch>`. If it is already in a
 //! provider network's bridge, the mapping points there instead. Bridges created by others are never removed.
+//! The NIC is ignored on a node where a provider network already carries the external subnet.
 
 use std::collections::BTreeMap;
 
@@ -66,6 +67,13 @@ impl Underlay {
         self.change(|view| plan::set_root_external_ids(view, &ids)).await
     }
 
+    /// Whether a provider network on this node has the external subnet's name or its Vlan.
+    fn is_provided(&self, view: &View, switch: &str) -> bool {
+        let (subnets, vlans) = (self.context.cluster.subnets.get(), self.context.cluster.vlans.get());
+        let vlan = subnets.objects.get(switch).and_then(|subnet| vlans.objects.get(subnet.vlan.as_str()));
+        is_network(view, switch) || vlan.is_some_and(|vlan| is_network(view, &vlan.provider))
+    }
+
     async fn external_gateway(&self, on: bool) -> Result<(), StepError> {
         let switch = self.flags.external_gateway_switch.as_str();
         let own = crds::names::provider_bridge(switch);
@@ -77,13 +85,17 @@ impl Underlay {
             return Ok(());
         }
         let nic = config.objects.values().next().map(|config| config.nic.clone()).unwrap_or_default();
+        let view = self.context.ovs.view();
+        // Without a NIC, the label may be meant for a VPC's extra external subnets, on any provider network.
+        if self.is_provided(&view, switch) || (nic.is_empty() && !self.here(&view).is_empty()) {
+            return Ok(());
+        }
         if nic.is_empty() {
             return Err(not_yet(
                 "the node is labelled as external gateway, but no NIC is named",
-                "set key external-gw-nic of ConfigMap ovn-external-gw-config",
+                "add it to a ProviderNetwork, or set key external-gw-nic of ConfigMap ovn-external-gw-config",
             ));
         }
-        let view = self.context.ovs.view();
         let holder =
             view.port(&nic).and_then(|port| view.bridge_of_port(&port.uuid)?.str("name").map(str::to_owned));
         let bridge = match holder {
@@ -112,7 +124,7 @@ impl Underlay {
     /// Creates the bridge with the NIC, which must have no addresses.
     async fn own_bridge(&self, bridge: &str, nic: &str, attached: bool) -> Result<(), StepError> {
         let view = self.context.ovs.view();
-        if is_provider_bridge(&view, bridge) || is_network(&view, &self.flags.external_gateway_switch) {
+        if is_provider_bridge(&view, bridge) {
             return Err(not_yet(
                 format!("bridge {bridge} belongs to the provider network of that name"),
                 "rename the provider network, or set --external-gateway-switch to another name",

@@ -1,8 +1,6 @@
 //! The ConfigMap `ovn-external-gw-config`, translated into the objects that connect the default VPC to an
 //! external network: `enableExternal`, node labels, a Subnet and the router's OvnEip.
 
-use std::collections::BTreeMap;
-
 use crds::{keys, names};
 use ipnet::IpNet;
 use serde_json::json;
@@ -10,8 +8,7 @@ use serde_json::json;
 use crate::compile::report::{self, Outcome, invalid, text};
 use crate::compile::{View, gateway_nodes, rows};
 use crate::model::facts::{Facts, Fields, Gate, Kind, KubeFact, ObjectRef};
-use crate::model::objects::{ConfigMap, EXTERNAL_SETTINGS, Vpc};
-use crate::model::view::Selecting;
+use crate::model::objects::{ConfigMap, EXTERNAL_SETTINGS, Node, Vpc};
 
 fn settings(view: &dyn View) -> Option<&ConfigMap> {
     let config = view.config();
@@ -42,11 +39,14 @@ pub(in crate::compile) fn compile(view: &dyn View, facts: &mut Facts) {
             &problem.message,
         );
     }
+    label_nodes(
+        view,
+        settings.and_then(|settings| settings.get("external-gw-nodes")).unwrap_or_default(),
+        facts,
+    );
     let enabled = settings.is_some();
     if enabled || vpc.meta.annotations.contains_key(keys::EXTERNAL_GW_CONFIG) {
-        let mark =
-            Fields::Annotations([(keys::EXTERNAL_GW_CONFIG.into(), enabled.then(|| "true".into()))].into());
-        for fields in [mark, Fields::Spec([("enableExternal".into(), enabled.into())].into())] {
+        for fields in [mark(enabled), Fields::Spec([("enableExternal".into(), enabled.into())].into())] {
             rows::kube(facts, &report::reference(&**vpc), &vpc.meta.uid, Gate::Now, fields);
         }
     }
@@ -80,22 +80,28 @@ fn objects(view: &dyn View, settings: &ConfigMap, vpc: &Vpc, facts: &mut Facts) 
             create(Kind::OvnEip, &names::router_port(&vpc.meta.name, subnet), eip);
         }
     }
-    let listed = gateway_nodes(settings.get("external-gw-nodes").unwrap_or_default());
-    if listed.is_empty() {
-        return Ok(());
-    }
-    let labelled = view.selected_nodes(&Selecting::External);
-    for name in listed.iter().chain(labelled.iter()) {
-        let Some(node) = view.node(name) else { continue };
-        let label =
-            BTreeMap::from([(keys::EXTERNAL_GW_LABEL.into(), listed.contains(name).to_string().into())]);
-        rows::kube(
-            facts,
-            &ObjectRef::cluster(Kind::Node, name.clone()),
-            &node.uid,
-            Gate::Now,
-            Fields::Labels(label),
-        );
-    }
     Ok(())
+}
+
+/// Makes exactly the listed nodes gateways. An annotation marks the labels that the list caused, and without a list
+/// only those are taken back.
+fn label_nodes(view: &dyn View, list: &str, facts: &mut Facts) {
+    let listed = gateway_nodes(list);
+    for node in view.stores().list::<Node>() {
+        let meta = &node.meta;
+        let wanted = listed.contains(&meta.name);
+        let labelled = meta.labels.get(keys::EXTERNAL_GW_LABEL).is_some_and(|value| &**value == "true");
+        let marked = meta.annotations.contains_key(keys::EXTERNAL_GW_CONFIG);
+        let mut state = |fields| rows::kube(facts, &report::reference(&**node), &meta.uid, Gate::Now, fields);
+        if wanted || (labelled && (marked || !listed.is_empty())) {
+            state(Fields::Labels([(keys::EXTERNAL_GW_LABEL.into(), wanted.to_string().into())].into()));
+        }
+        if marked || (wanted && !labelled) {
+            state(mark(wanted));
+        }
+    }
+}
+
+fn mark(present: bool) -> Fields {
+    Fields::Annotations([(keys::EXTERNAL_GW_CONFIG.into(), present.then(|| "true".into()))].into())
 }

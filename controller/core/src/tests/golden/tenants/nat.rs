@@ -204,3 +204,26 @@ fn a_pod_annotation_takes_no_address_of_a_node_or_of_another_port() {
     delete(&mut bench, &vip);
     assert_eq!(nat(&bench), ["dnat_and_snat 172.18.0.34 10.16.0.3"]);
 }
+
+#[test]
+fn the_config_map_takes_back_only_its_own_labels() {
+    let mut bench = two_nodes();
+    bench.add_namespace("kube-system");
+    label(&mut bench, &["n-1"]);
+    bench.settle();
+    let nodes = ["n-1", "n-2"].map(|name| cluster(Kind::Node, name));
+    let labels = |bench: &Bench| {
+        nodes.each_ref().map(|node| {
+            bench.api.get(node).unwrap()["metadata"]["labels"][crds::keys::EXTERNAL_GW_LABEL].clone()
+        })
+    };
+    let settings = system(Kind::ConfigMap, "ovn-external-gw-config");
+    let data = json!({ "enable-external-gw": "true", "external-gw-nodes": "n-1,n-2" });
+    bench.api.create(&settings, json!({ "data": data })).unwrap();
+    bench.settle();
+    assert_eq!(labels(&bench), ["true", "true"]);
+    assert_quiet(&mut bench);
+    delete(&mut bench, &settings);
+    assert_eq!(labels(&bench), ["true", "false"]);
+    assert_eq!(bench.api.annotation(&nodes[1], crds::keys::EXTERNAL_GW_CONFIG), None);
+}
