@@ -11,10 +11,12 @@ use crate::model::facts::{Facts, Fields, Gate, Kind, ObjectRef};
 use crate::model::isolation::OVER_BUDGET;
 use crate::model::kinds::Typed;
 use crate::model::objects::Payload;
+use crate::model::validate::subnet::MAX_LABEL;
 use crate::model::validate::{excerpt, summary};
 use crate::model::view::{SubnetView, VpcView};
 
 const PENDING: &str = "Pending";
+const VPC_EIP: &str = "ovn.kubernetes.io/vpc_eip";
 
 /// Why an object is not ready.
 #[derive(Clone, Debug)]
@@ -158,6 +160,26 @@ pub(super) fn fill_spec<T: Typed + Payload>(
         let field = Fields::Spec([(name.into(), chosen.into())].into());
         rows::kube(facts, &reference(object), &object.meta().uid, Gate::Now, field);
     }
+}
+
+/// States labels for clients to select by. A value that no label can hold becomes empty, since a refused patch
+/// would hold back the status.
+pub(super) fn labels<T: Typed + Payload>(facts: &mut Facts, object: &T, labels: &[(&str, &str)]) {
+    let fits = |value: &str| {
+        let marks = ['-', '_', '.'];
+        value.len() <= MAX_LABEL
+            && value.trim_matches(marks) == value
+            && value.chars().all(|c| c.is_ascii_alphanumeric() || marks.contains(&c))
+    };
+    let labels =
+        labels.iter().map(|&(key, value)| (Arc::from(key), Arc::from(if fits(value) { value } else { "" })));
+    rows::kube(facts, &reference(object), &object.meta().uid, Gate::Now, Fields::Labels(labels.collect()));
+}
+
+/// Names the EIP of a NAT rule in an annotation.
+pub(super) fn eip_name<T: Typed + Payload>(facts: &mut Facts, rule: &T, eip: &str) {
+    let fields = Fields::Annotations([(VPC_EIP.into(), Some(eip.into()))].into());
+    rows::kube(facts, &reference(rule), &rule.meta().uid, Gate::Now, fields);
 }
 
 /// An optional value as text.

@@ -12,9 +12,11 @@ use crds::keys;
 use ovsdb::Value;
 use serde_json::json;
 
+use super::report;
 use super::rows::{self, NOT_YET};
 use crate::compile::View;
 use crate::model::facts::{Facts, Fields, Gate, Keep, Kind, ObjectRef, RowKey, Table};
+use crate::model::objects::Vip;
 use crate::model::view::{Allocation, AllocationStatus, SubnetView, VipView};
 
 /// Condition reason: the addresses are allocated.
@@ -68,6 +70,10 @@ pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
         return facts;
     };
     ports(view, name, (&vip, allocation), &subnet, &mut facts);
+    if let Some(stored) = view.stores().named::<Vip>(name) {
+        let (spec, v4, v6) = (&stored.spec, report::text(allocation.v4), report::text(allocation.v6));
+        report::fill_spec(&mut facts, &**stored, [("v4ip", &spec.v4_ip, v4), ("v6ip", &spec.v6_ip, v6)]);
+    }
     fields(&object, &vip, allocation, &mut facts);
     facts
 }

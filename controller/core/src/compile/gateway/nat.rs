@@ -77,6 +77,9 @@ pub(in crate::compile) fn compile(view: &dyn View, gateway: &VpcNatGateway, fact
         let mark = Fields::Annotations([(INITIALIZED.into(), Some("true".into()))].into());
         rows::kube(facts, &report::reference(&**pod), &pod.meta.uid, Gate::Committed, mark);
     }
+    let labels =
+        [(keys::VPC, &*spec.vpc), (keys::SUBNET_LABEL, &*spec.subnet), (qos::LABEL, &*spec.qos_policy)];
+    report::labels(facts, gateway, &labels);
     report::finalizer(facts, gateway, false);
     report::status(facts, gateway, &outcome, status);
     report::degraded(facts, gateway, &outcome, &notes);

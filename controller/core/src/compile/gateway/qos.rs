@@ -13,6 +13,9 @@ use crate::model::links::Link;
 use crate::model::objects::{IptablesEip, Meta, Object, QosPolicy, VpcNatGateway};
 use crate::model::view::Allocation;
 
+/// Label of an IptablesEIP or a VpcNatGateway: its QoSPolicy.
+pub(super) const LABEL: &str = "ovn.kubernetes.io/qos";
+
 /// Limits with their priorities; the lowest goes first.
 type Limits = Vec<(i32, Limit)>;
 

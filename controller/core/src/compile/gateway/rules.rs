@@ -13,14 +13,16 @@ use serde_json::{Value, json};
 use super::{nat, qos};
 use crate::compile::report::{self, Outcome, conflict, found, invalid, pending, problem, text};
 use crate::compile::{View, rows};
-use crate::model::facts::{Facts, Fields, Gate, Kind};
+use crate::model::facts::{Facts, Kind};
 use crate::model::kinds::Typed;
 use crate::model::links::{self, Link};
 use crate::model::objects::{
     IptablesDnatRule, IptablesEip, IptablesFipRule, IptablesSnatRule, Meta, Payload, Protocol, VpcNatGateway,
 };
-use crate::model::validate::subnet::MAX_LABEL;
 use crate::model::view::{Allocation, AllocationStatus, nat_port};
+
+/// Label of an IptablesDnatRule: its external port.
+const PORT_LABEL: &str = "ovn.kubernetes.io/vpc_dnat_eport";
 
 /// An IptablesEIP that a gateway can use.
 struct Eip<'a> {
@@ -209,14 +211,16 @@ pub(in crate::compile) fn eip(view: &dyn View, object: &IptablesEip, facts: &mut
         status["ip"] = text(allocation.ips().next()).into();
         let (v4, v6) = (text(allocation.v4), text(allocation.v6));
         report::fill_spec(facts, object, [("v4ip", &spec.v4_ip, v4), ("v6ip", &spec.v6_ip, v6)]);
-        let labels = [
-            (keys::SUBNET_LABEL, allocation.subnet.to_string()),
-            (keys::EIP_V4_IP_LABEL, text(allocation.v4)),
-            (keys::VPC_NAT_GW_NAME_LABEL, spec.nat_gw_dp.clone()),
-        ];
-        let labels = labels.into_iter().filter(|(_, value)| value.len() <= MAX_LABEL);
-        let labels = Fields::Labels(labels.map(|(key, value)| (key.into(), value.into())).collect());
-        rows::kube(facts, &report::reference(object), &meta.uid, Gate::Now, labels);
+        report::labels(
+            facts,
+            object,
+            &[
+                (keys::SUBNET_LABEL, &*allocation.subnet),
+                (keys::EIP_V4_IP_LABEL, &*text(allocation.v4)),
+                (keys::VPC_NAT_GW_NAME_LABEL, &*spec.nat_gw_dp),
+                (qos::LABEL, &*spec.qos_policy),
+            ],
+        );
     }
     match &allocated {
         Err(problem) if problem.is_pending() => {}
@@ -247,6 +251,13 @@ fn rule<T: Typed + Payload, V>(
     status["v4ip"] = text(eip.and_then(|eip| eip.allocation.v4)).into();
     status["v6ip"] = text(eip.and_then(|eip| eip.allocation.v6)).into();
     status["natGwDp"] = text(eip.map(|eip| &eip.gateway.meta.name)).into();
+    let labels = [(keys::EIP_V4_IP_LABEL, "v4ip"), (keys::VPC_NAT_GW_NAME_LABEL, "natGwDp")];
+    report::labels(
+        facts,
+        object,
+        &labels.map(|(key, field)| (key, status[field].as_str().unwrap_or_default())),
+    );
+    report::eip_name(facts, object, name);
     report::finalizer(facts, object, false);
     report::status(facts, object, &outcome, status);
 }
@@ -267,5 +278,6 @@ pub(in crate::compile) fn dnat(view: &dyn View, object: &IptablesDnatRule, facts
         "protocol": spec.protocol, "internalIp": spec.internal_ip, "internalPort": spec.internal_port,
         "externalPort": spec.external_port, "type": spec.r#type,
     });
+    report::labels(facts, object, &[(PORT_LABEL, spec.external_port.trim())]);
     rule(view, object, &spec.eip, |eip| eip.dnats(view, object), status, facts);
 }

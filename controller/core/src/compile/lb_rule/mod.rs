@@ -200,7 +200,7 @@ impl Rule<'_> {
                     .or_else(|_| invalid(format!("endpoints: {text:?} is not an IP address")))?,
             );
         }
-        self.generate_service(&mut generated, vips, &ports, facts)?;
+        self.generate_service(&mut generated, vpc, vips, &ports, facts)?;
         self.generate_endpoints(&mut generated, &backends, &ports, facts)?;
         let in_vpc = |allocation: &Arc<Allocation>| {
             self.view
@@ -247,6 +247,7 @@ impl Rule<'_> {
     fn generate_service(
         &self,
         generated: &mut Generated<'_>,
+        vpc: &str,
         vips: DualIps,
         ports: &[Port],
         facts: &mut Facts,
@@ -259,7 +260,7 @@ impl Rule<'_> {
         });
         let key = if self.on_router { keys::ROUTER_LB_VIP } else { keys::SWITCH_LB_VIP };
         let mut body = json!({
-            "metadata": { "annotations": { key: vips.to_string() } },
+            "metadata": { "annotations": { key: vips.to_string(), keys::VPC: vpc } },
             "spec": { "clusterIP": "None", "ipFamilyPolicy": "PreferDualStack", "ports": ports.collect::<Vec<_>>() },
         });
         match (self.endpoints, self.selector) {

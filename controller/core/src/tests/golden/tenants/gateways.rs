@@ -277,3 +277,24 @@ fn a_gateway_pod_is_marked_once_it_is_ready() {
     }
     assert_quiet(&mut bench);
 }
+
+#[test]
+fn gateways_eips_and_rules_can_be_selected_by_label() {
+    let mut bench = tenant();
+    let gateway = nat_gateway(&mut bench);
+    let spec = json!({ "natGwDp": "gw", "externalSubnet": "wan", "qosPolicy": "q" });
+    let eip = create(&mut bench, Kind::IptablesEip, "e", spec);
+    let rule = create(&mut bench, Kind::IptablesDnatRule, "d", dnat("10.50.0.5", "share"));
+    let value = |bench: &Bench, object: &ObjectRef, key: &str| {
+        bench.api.get(object).unwrap()["metadata"]["labels"][format!("ovn.kubernetes.io/{key}")].clone()
+    };
+    assert_eq!(["vpc", "subnet", "qos"].map(|key| value(&bench, &gateway, key)), ["blue", "inside", ""]);
+    assert_eq!(value(&bench, &eip, "qos"), "q");
+    let of_rule = ["vpc-nat-gw-name", "eip_v4_ip", "vpc_dnat_eport"];
+    assert_eq!(of_rule.map(|key| value(&bench, &rule, key)), ["gw", "172.18.0.2", "80"]);
+    assert_eq!(bench.api.annotation(&rule, "ovn.kubernetes.io/vpc_eip"), Some("e"));
+    assert_quiet(&mut bench);
+
+    change(&mut bench, &rule, json!({ "eip": "missing", "externalPort": "80:90" }));
+    assert_eq!(of_rule.map(|key| value(&bench, &rule, key)), [""; 3]);
+}

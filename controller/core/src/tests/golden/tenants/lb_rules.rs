@@ -78,6 +78,7 @@ fn a_router_rule_and_a_dnat_rule_do_not_share_a_port() {
     assert_ready(&bench, &rule);
     assert_eq!(balancers(&bench), ["rlr-r_tcp 172.18.0.20:80=10.50.0.9:80"]);
     assert_eq!(bench.row("Logical_Router", "blue").unwrap().set("load_balancer").unwrap().len(), 1);
+    assert_eq!(bench.api.annotation(&service("rlr-r"), crds::keys::VPC), Some("blue"));
 }
 
 #[test]
