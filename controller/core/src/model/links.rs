@@ -8,7 +8,7 @@ use std::sync::Arc;
 use crds::{keys, names, net};
 
 use super::facts::Kind;
-use super::objects::{Object, Protocol, ServiceSpec};
+use super::objects::{EXTERNAL_SETTINGS, Object, Protocol, ServiceSpec};
 
 /// Something that an object refers to or claims.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -19,7 +19,7 @@ pub enum Link {
     Eip(Arc<str>),
     /// A port of one.
     EipPort(Arc<str>, Protocol, u16),
-    /// A VpcNatGateway.
+    /// A VpcNatGateway, or the ConfigMap that made a node a gateway.
     Gateway(Arc<str>),
     /// A QoSPolicy.
     Qos(Arc<str>),
@@ -55,6 +55,9 @@ pub(crate) fn of(object: &Object) -> Vec<Link> {
         Object::Pod(_) => {
             links.extend(meta.labels.get(keys::OWNER_UID_LABEL).cloned().map(Link::Owner));
             links.extend(meta.annotations.get(keys::EIP).into_iter().flat_map(|text| addresses(text)));
+        }
+        Object::Node(_) if meta.annotations.contains_key(keys::EXTERNAL_GW_CONFIG) => {
+            links.push(Link::Gateway(EXTERNAL_SETTINGS.into()));
         }
         Object::Service(service) => {
             let spec = &service.spec;

@@ -1,6 +1,8 @@
 //! The ConfigMap `ovn-external-gw-config`, translated into the objects that connect the default VPC to an
 //! external network: `enableExternal`, node labels, a Subnet and the router's OvnEip.
 
+use std::collections::BTreeSet;
+
 use crds::{keys, names};
 use ipnet::IpNet;
 use serde_json::json;
@@ -8,7 +10,9 @@ use serde_json::json;
 use crate::compile::report::{self, Outcome, invalid, text};
 use crate::compile::{View, gateway_nodes, rows};
 use crate::model::facts::{Facts, Fields, Gate, Kind, KubeFact, ObjectRef};
+use crate::model::links::Link;
 use crate::model::objects::{ConfigMap, EXTERNAL_SETTINGS, Node, Vpc};
+use crate::model::view::Selecting;
 
 fn settings(view: &dyn View) -> Option<&ConfigMap> {
     let config = view.config();
@@ -87,13 +91,18 @@ fn objects(view: &dyn View, settings: &ConfigMap, vpc: &Vpc, facts: &mut Facts) 
 /// only those are taken back.
 fn label_nodes(view: &dyn View, list: &str, facts: &mut Facts) {
     let listed = gateway_nodes(list);
-    for node in view.stores().list::<Node>() {
+    let own = view.stores().linked::<Node>(Link::Gateway(EXTERNAL_SETTINGS.into()));
+    let mut nodes: BTreeSet<_> = own.map(|node| node.meta.name.clone()).collect();
+    if !listed.is_empty() {
+        nodes.extend(listed.iter().chain(view.selected_nodes(&Selecting::External).iter()).cloned());
+    }
+    for node in nodes.iter().filter_map(|name| view.stores().named::<Node>(name)) {
         let meta = &node.meta;
         let wanted = listed.contains(&meta.name);
         let labelled = meta.labels.get(keys::EXTERNAL_GW_LABEL).is_some_and(|value| &**value == "true");
         let marked = meta.annotations.contains_key(keys::EXTERNAL_GW_CONFIG);
         let mut state = |fields| rows::kube(facts, &report::reference(&**node), &meta.uid, Gate::Now, fields);
-        if wanted || (labelled && (marked || !listed.is_empty())) {
+        if wanted || labelled {
             state(Fields::Labels([(keys::EXTERNAL_GW_LABEL.into(), wanted.to_string().into())].into()));
         }
         if marked || (wanted && !labelled) {

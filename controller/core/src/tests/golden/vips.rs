@@ -46,7 +46,7 @@ fn an_address_of_its_own(
     bench.settle();
     let told = status(&bench, "v");
     assert_eq!((&told["v4ip"], &told["v6ip"]), (&json!(v4), &json!(v6)));
-    let filled = &bench.api.get(&bench.api.names(Kind::Vip)[0]).unwrap()["spec"];
+    let filled = &bench.api.get(&vip("v")).unwrap()["spec"];
     assert_eq!(["v4ip", "v6ip"].map(|field| filled[field].as_str().unwrap_or_default()), [v4, v6]);
     let object = bench.api.get(&vip("v")).unwrap();
     assert_eq!(object["metadata"]["labels"]["ovn.kubernetes.io/subnet"], "ovn-default");
