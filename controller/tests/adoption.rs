@@ -86,8 +86,21 @@ async fn real_takeover_leaves_the_flows_of_every_node_unchanged() {
             flow.contains("priority=29001,")
                 || (flow.contains("priority=1,") && flow.contains("nw_src=10.16.0.10,"))
         };
-        let before = &before.iter().map(|flow| unmetered(flow)).collect::<Vec<_>>();
-        let after = &after.iter().filter(|flow| !added(flow)).map(|flow| unmetered(flow)).collect::<Vec<_>>();
+        // An ECMP gateway's flow, its group and the flows of two members become one flow for each class of sources.
+        let hashed = |flow: &&String| {
+            (flow.contains("priority=29000,") && flow.contains("nw_src=10.30.0.0/16 "))
+                || flow.contains("bucket_id:1,weight:100,actions=set_field:0x2000000000000/0xffff000000000000->xreg4,resubmit(,26)")
+                || flow.starts_with("table=26, priority=100,reg8=")
+        };
+        let pinned = |flow: &&String| flow.contains("priority=29000,") && flow.contains("/255.255.0.63 ");
+        assert_eq!((before.iter().filter(hashed).count(), after.iter().filter(pinned).count()), (4, 64));
+        let before =
+            &before.iter().filter(|flow| !hashed(flow)).map(|flow| unmetered(flow)).collect::<Vec<_>>();
+        let after = &after
+            .iter()
+            .filter(|flow| !added(flow) && !pinned(flow))
+            .map(|flow| unmetered(flow))
+            .collect::<Vec<_>>();
         let only = |a: &[String], b: &[String]| {
             a.iter().filter(|line| !b.contains(line)).take(20).cloned().collect::<Vec<_>>().join("\n")
         };

@@ -78,7 +78,7 @@ async fn open(state: &str, flags: &[&str]) -> (Rig, Controller, Vec<Arc<Row>>) {
                 }
             }
             Some(_) => {}
-            None if rows(&after).any(|new| narrows(new, old)) => {}
+            None if rows(&after).any(|new| narrows(new, old)) || is_divided(old, &after) => {}
             None => deleted.push(old.clone()),
         }
     }
@@ -183,4 +183,23 @@ async fn storage_format_2_opens_whole() {
     let (_rig, controller, deleted) = open("weir-3d508cd", &flags).await;
     assert!(deleted.is_empty(), "lost {deleted:#?}");
     assert_eq!(controller.call("verify", json!([])).await["differences"], 0);
+}
+
+/// Whether a policy with several next hops has become one for each, and these cover all its sources.
+fn is_divided(old: &Row, after: &Replica) -> bool {
+    let hops = |row: &Row| -> Vec<String> {
+        row.get("nexthops").iter().flat_map(|it| it.set_strings()).map(String::from).collect()
+    };
+    let prefix = format!("{} && ", old.str("match").unwrap_or_default());
+    let (mut found, mut sources) = (Vec::new(), std::collections::BTreeSet::new());
+    for new in rows(after).filter(|new| new.i64("priority") == old.i64("priority")) {
+        if let Some((_, bits)) =
+            new.str("match").and_then(|text| text.strip_prefix(&prefix)?.split_once("[0..5] == {"))
+        {
+            found.extend(hops(new));
+            sources.extend(bits.trim_end_matches('}').split(", "));
+        }
+    }
+    found.sort();
+    found == hops(old) && sources.len() == 64
 }

@@ -238,6 +238,20 @@ async fn a_kind_that_is_not_installed_is_tolerated_and_found_later() {
     assert!(listed(rig.next().await).is_empty(), "removing a kind deletes its objects");
 }
 
+#[tokio::test(start_paused = true)]
+async fn cluster_network_policies_are_read_in_either_version() {
+    let kind = Kind::ClusterNetworkPolicy;
+    for version in ["v1alpha2", "v1beta1"] {
+        let (api, path) =
+            (fake::api(), format!("/apis/policy.networking.k8s.io/{version}/clusternetworkpolicies"));
+        api.install(&path);
+        let spec = json!({"tier": "Admin", "priority": 1, "subject": {"namespaces": {}}});
+        api.create(&path, json!({"metadata": {"name": "p"}, "spec": spec}));
+        let mut rig = Rig::start(api, &[kind]);
+        assert_eq!(listed(rig.next().await), names(&["p"]), "{version}");
+    }
+}
+
 /// KubeVirt is absent, then installed, then removed.
 #[tokio::test(start_paused = true)]
 async fn kubevirt_kinds_are_found_through_discovery() {

@@ -176,6 +176,8 @@ keys! {
     POLICY_FOR = "network_policy_for";
     /// OvnEip: label, its type.
     OVN_EIP_TYPE_LABEL = "ovn_eip_type";
+    /// IP: label, `nat` or `gateway` if an annotation or a selector sends the pod's traffic past its node.
+    REROUTED_LABEL = "rerouted";
     /// OvnEip: label, its IPv4 address.
     EIP_V4_IP_LABEL = "eip_v4_ip";
     /// OvnEip: label, its IPv6 address in the form of [`label_of_address`].

@@ -6,6 +6,7 @@
 #[macro_use]
 mod object;
 pub mod gateway;
+pub mod hints;
 pub mod keys;
 pub mod kinds;
 pub mod names;

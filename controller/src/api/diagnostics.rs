@@ -83,7 +83,9 @@ async fn preview(source: &dyn Source, request: PreviewParams) -> Result<Value, E
     for object in &request.objects {
         let kind = object["kind"].as_str().unwrap_or_default();
         let name = format!("{kind} {}", object["metadata"]["name"].as_str().unwrap_or_default());
-        let Some(resource) = Resource::find(kind).filter(|it| object["apiVersion"] == it.api_version) else {
+        let mut versions =
+            Resource::find(kind).into_iter().flat_map(|it| [Some(it), it.other_version()]).flatten();
+        let Some(resource) = versions.find(|it| object["apiVersion"] == it.api_version) else {
             ignored.push(format!("{name}, which Weir does not read"));
             continue;
         };

@@ -108,11 +108,15 @@ pub async fn send(api: &Api, write: &KubeWrite) -> Result<(), KubeError> {
     let result = match write {
         KubeWrite::Patch { object, uid, status, patch } => {
             let resource = Resource::of(object.kind).ok_or_else(|| unknown(object))?;
-            let mut path = resource.object(object);
-            if *status && resource.status_subresource {
-                path.push_str("/status");
+            let subresource = if *status && resource.status_subresource { "/status" } else { "" };
+            let path = |resource: Resource| resource.object(object) + subresource;
+            let patch = guarded(patch, uid);
+            match (api.merge_patch(&path(resource), &patch, TIMEOUT).await, resource.other_version()) {
+                (Err(error), Some(other)) if error.is_not_found() => {
+                    api.merge_patch(&path(other), &patch, TIMEOUT).await
+                }
+                (result, _) => result,
             }
-            api.merge_patch(&path, &guarded(patch, uid), TIMEOUT).await
         }
         KubeWrite::Create { object, body } => {
             let resource = Resource::of(object.kind).ok_or_else(|| unknown(object))?;

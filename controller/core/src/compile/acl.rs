@@ -87,6 +87,13 @@ impl Direction {
     }
 }
 
+/// `{a, b}` for the CIDRs of one family; `None` if there are none.
+pub(super) fn set_of(nets: &[IpNet], family: Family) -> Option<String> {
+    let nets: Vec<String> =
+        nets.iter().filter(|net| Family::of(&net.addr()) == family).map(ToString::to_string).collect();
+    (!nets.is_empty()).then(|| format!("{{{}}}", nets.join(", ")))
+}
+
 /// A union of address sets, by their common names, and CIDRs.
 #[derive(Clone, Default)]
 pub(super) struct Addresses {

@@ -86,6 +86,7 @@ pub(super) fn compile(view: &dyn View, object: &ObjectRef, policy: &AdminPolicy,
         let rules = ingress.chain(spec.egress.iter().map(|rule| (rule, None)));
         let flows = rules.map(|(rule, subject)| cost::of_rule(&rule.traffic, subject, |_, _| 0).flows);
         report::cost(view, facts, object, &policy.meta.uid, flows.sum());
+        super::policy_gaps::without_load_balancers(view, (object, &policy.meta.uid), None, facts);
         summary(&policy.spec.problems)
             .map_or(Ok(()), |message| report::problem("InvalidNetworkPolicy", message))
     } else {

@@ -8,7 +8,7 @@ use ovsdb::Value;
 use super::acl::{self, Direction, FAMILIES};
 use super::rows;
 use crate::compile::View;
-use crate::model::facts::{CLUSTER_IP_SET, Facts, MemberFact, RowKey, Table};
+use crate::model::facts::{CLUSTER_IP_SET, Column, Facts, MemberFact, RowKey, Table};
 use crate::model::io::Config;
 use crate::model::objects::{Protocol, ServiceSpec};
 use crate::model::strings::digest;
@@ -73,10 +73,6 @@ impl Balancer {
             Some(family) => options.extend([("template", "true"), ("address-family", family)]),
             None => options.extend(timeout.as_deref().map(|seconds| ("affinity_timeout", seconds))),
         }
-        // Moves UDP flows off a removed backend. With affinity it would also end other Services' sessions.
-        if self.protocol == Protocol::Udp && self.affinity.is_none() && !self.retransmits {
-            options.push(("ct_flush", "true"));
-        }
         // A hash of the client would pick the same backend again after a Service's own timeout.
         let hashed = if self.affinity == Some(ServiceSpec::DEFAULT_AFFINITY) {
             client_fields(view)
@@ -86,7 +82,8 @@ impl Balancer {
         rows::root(Table::LoadBalancer, &self.row(view.config()).key)
             .whole("protocol", Value::optional(Some(self.protocol.name())))
             .whole("selection_fields", Value::strings(hashed))
-            .keys("options", options)
+            // The daemons move UDP flows. OVN would also move those of a backend that is draining.
+            .column("options", Column::map_without(options, &["ct_flush"]))
             .ids(if self.is_standard() { &[] } else { &[SERVICES_OWNER] })
             .add(facts);
     }

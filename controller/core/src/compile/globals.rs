@@ -8,7 +8,6 @@ use super::rows::{self, RowBuilder, root, top};
 use crate::compile::View;
 use crate::model::facts::{Column, Facts, Fields, Gate, Kind, KubeFact, ObjectRef, RowKey, Table};
 use crate::model::io::{Config, DefaultUnderlay};
-use crate::model::objects::Subnet;
 
 pub(super) fn compile(view: &dyn View) -> Facts {
     let mut facts = Facts::default();
@@ -89,9 +88,10 @@ pub fn unhonoured(config: &Config) -> Vec<&'static str> {
 /// An invalid packet keeps its backend's address, and the client's answer resets the connection. But the option
 /// is global, and in an underlay subnet valid packets can look invalid because replies take another path.
 fn drops_invalid(view: &dyn View) -> bool {
-    let is_underlay =
-        |name| view.subnet(name).is_some_and(|it| !it.never_accepted && !it.spec.vlan.is_empty());
-    view.config().drop_invalid && !view.stores().list::<Subnet>().any(|subnet| is_underlay(&subnet.meta.name))
+    let is_underlay = |name: &std::sync::Arc<str>| {
+        view.subnet(name).is_some_and(|it| !it.never_accepted && !it.spec.vlan.is_empty())
+    };
+    view.config().drop_invalid && !view.stores().names(Kind::Subnet).any(is_underlay)
 }
 
 /// The options from the flags. An empty flag removes its option.

@@ -49,6 +49,7 @@ mod other;
 mod own_node;
 mod pod;
 pub(crate) mod policy;
+mod policy_gaps;
 mod provider;
 mod report;
 mod restricted;
@@ -57,6 +58,7 @@ pub(crate) mod rows;
 mod security_group;
 mod selected;
 mod service;
+mod steering;
 mod subnet;
 #[cfg(test)]
 pub(crate) mod tests;

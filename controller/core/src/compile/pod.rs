@@ -13,7 +13,7 @@ use ovsdb::Value;
 
 use super::subnet::acls;
 use super::subnet::localnet::{self, Segment};
-use super::{dhcp, nat, restricted, rows, security_group, selected, u2o};
+use super::{dhcp, nat, restricted, rows, security_group, selected, steering, u2o};
 use crate::compile::View;
 use crate::model::facts::{
     Column, EventFact, Facts, Fields, Gate, Gone, Keep, Kind, KubeFact, ObjectRef, RowKey, Table,
@@ -186,15 +186,17 @@ fn interface(
     let nic = &Nic { serving: confined.as_ref().unwrap_or(nic.serving), ..*nic };
     let known = |pod: &PodView| !pod.node.is_empty() && view.node(&pod.node).is_some();
     let (placed, serving) = (known(pod), nic.serving);
+    let (mut rerouted, mut eip) = (false, None);
     if nic.ovn {
         logical_port(view, nic, &subnet, &allocation, facts);
         let grouped = security_group::join(view, object, serving, (&subnet, &allocation), facts);
-        selected::join(view, (object, &pod.uid), nic.provider, &allocation, grouped, facts);
+        rerouted = selected::join(view, (object, &pod.uid), nic.provider, &allocation, grouped, facts);
+        acls::join_vlan(&allocation.subnet, &subnet, &allocation.port, facts);
         if confined.is_some() {
             acls::join_restricted(&allocation.subnet, &subnet, &allocation.port, facts);
         }
         if nic.provider == keys::DEFAULT_PROVIDER {
-            nat::pod::add(view, object, serving, &allocation, facts);
+            eip = nat::pod::add(view, object, serving, &allocation, facts);
         }
         for problem in
             port_options::problem(&pod.requests).into_iter().chain(port_options::warnings(&pod.requests))
@@ -203,7 +205,9 @@ fn interface(
             rows::warning(facts, object, &pod.uid, "ValidatePodNetworkFailed", &problem);
         }
         if known(serving) {
-            let own = north_gateway(view.config(), nic, &subnet, &allocation, facts);
+            let hops = north_gateway(view, nic, &subnet, &allocation, facts);
+            let own = hops > 0 && hops == allocation.ips().count();
+            rerouted |= hops > 0;
             memberships(view.config(), serving, &subnet, &allocation, own, facts);
         }
     }
@@ -215,11 +219,15 @@ fn interface(
         node: &serving.node,
         annotations: &serving.kept,
     };
+    let mut ip_object = rows::ip_object(&allocation, &owner, None);
+    if (rerouted || eip.is_some()) && *subnet.spec.vpc == *view.config().cluster_router {
+        steering::mark(&mut ip_object, eip);
+    }
     facts.kube.push(KubeFact {
         object: ObjectRef::cluster(Kind::Ip, allocation.port.clone()),
         uid: None,
         gate: Gate::Now,
-        fields: Fields::Object(rows::ip_object(&allocation, &owner, None)),
+        fields: Fields::Object(ip_object),
     });
     // The allocation may still be a predecessor's, not yet compared with this pod's request.
     let own = [pod, serving].iter().any(|pod| pod.uid == allocation.owner);
@@ -297,29 +305,25 @@ fn external_ids(config: &Config, subnet: &SubnetView, ids: &[(&str, &str)]) -> C
 }
 
 /// Adds the north gateway policies of a pod's default interface in the default VPC, one next hop per family.
-/// Returns whether every family has one.
+/// Returns their number.
 fn north_gateway(
-    config: &Config,
+    view: &dyn View,
     nic: &Nic<'_>,
     subnet: &SubnetView,
     allocation: &Allocation,
     facts: &mut Facts,
-) -> bool {
+) -> usize {
     let text = nic.serving.requests.get(keys::NORTH_GATEWAY).map_or("", |text| text.trim());
-    let default = nic.provider == keys::DEFAULT_PROVIDER && *subnet.spec.vpc == *config.cluster_router;
-    let Some(hops) = port_options::north_gateway(text).ok().filter(|_| default) else { return false };
-    let mut all = true;
+    let default = nic.provider == keys::DEFAULT_PROVIDER && *subnet.spec.vpc == *view.config().cluster_router;
+    let Some(hops) = port_options::north_gateway(text).ok().filter(|_| default) else { return 0 };
+    let mut count = 0;
     for ip in allocation.ips() {
-        match hops.iter().find(|hop| hop.is_ipv4() == ip.is_ipv4()) {
-            Some(hop) => {
-                let matching = format!("{}.src == {ip}", rows::ip_field(&ip));
-                let ids = [("subnet", &*allocation.subnet), rows::POD_OWNER];
-                rows::policy(facts, &config.cluster_router, rows::NORTH_GATEWAY, &matching, Some(hop), &ids);
-            }
-            None => all = false,
+        if let Some(hop) = hops.iter().find(|hop| hop.is_ipv4() == ip.is_ipv4()) {
+            steering::pod(view, &allocation.subnet, ip, hop, facts);
+            count += 1;
         }
     }
-    all
+    count
 }
 
 /// Adds the port to its node's port groups, which the node unit creates. Nodes route only for the default

@@ -11,8 +11,8 @@ use crds::{keys, names};
 use ovsdb::Value;
 
 use super::acl::{ALL_PORTS, Addresses, Direction, Rule};
-use super::meters;
 use super::rows::{self, DEFAULT_TIER};
+use super::{meters, policy_gaps};
 use crate::compile::View;
 use crate::model::cost;
 use crate::model::facts::{Facts, Kind, ObjectRef, RowKey, Table};
@@ -46,6 +46,11 @@ pub(super) fn compile(view: &dyn View, namespace: &Arc<str>, name: &Arc<str>) ->
     }
     for problem in &spec.problems {
         rows::warning(&mut facts, &object, &spec.uid, "InvalidNetworkPolicy", problem);
+    }
+    if spec.rules().any(|(rule, _)| *rule != PolicyRule::default()) {
+        let mut clients = spec.ingress.iter().flatten().flat_map(PolicyRule::pods);
+        let only = (!clients.any(PodSelector::crosses_namespaces)).then_some(namespace);
+        policy_gaps::without_load_balancers(view, (&object, &spec.uid), only, &mut facts);
     }
     let verdict = view.stores().verdict(parsed);
     let excess = excess(view, namespace, verdict.flows);

@@ -27,9 +27,9 @@ pub(crate) const INTERCONNECTION: i64 = 29500;
 pub(crate) const TO_NODE: i64 = 30000;
 /// Traffic of a pod with its own next hop.
 pub(crate) const NORTH_GATEWAY: i64 = 29250;
-/// Traffic of the default VPC that a NAT rule translates, from one address and from a CIDR.
+/// Traffic that a NAT rule translates, from one address and from a CIDR. Gateway pods rank between them.
 pub(crate) const NAT_ADDRESS: i64 = 29240;
-pub(crate) const NAT_CIDR: i64 = 29230;
+pub(crate) const NAT_CIDR: i64 = 29050;
 /// Pod egress goes through a gateway node.
 pub(crate) const GATEWAY: i64 = 29000;
 
@@ -114,6 +114,9 @@ pub(crate) fn route_key(router: &str, table: &str, policy: &str, prefix: &str, n
 pub(crate) fn nodes_set(v4: bool) -> &'static str {
     if v4 { "weir_nodes_v4" } else { "weir_nodes_v6" }
 }
+
+/// Name prefix of the port group of an underlay subnet's pods.
+pub(crate) const VLAN_GROUP: &str = "weir_vlan_";
 
 /// The external id of per-pod rows. Their owner cannot be derived from the row, so Weir deletes only those
 /// with this id.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::admin_policy::{self, Part};
-use super::{gateway, policy, rows};
+use super::{gateway, policy, policy_gaps, rows, steering};
 use crate::compile::View;
 use crate::model::facts::{Facts, Kind, ObjectRef};
 use crate::model::isolation::OVER_BUDGET;
@@ -11,7 +11,7 @@ use crate::model::selector::PodSelector;
 use crate::model::view::Allocation;
 use crate::stores::SHARED_NUMBERS;
 
-/// Adds the memberships of one interface. `grouped` is as in [`Part`].
+/// Adds the memberships of one interface. `grouped` is as in [`Part`]. Returns whether an egress gateway selects it.
 pub(super) fn join(
     view: &dyn View,
     (pod, uid): (&ObjectRef, &Arc<str>),
@@ -19,7 +19,7 @@ pub(super) fn join(
     allocation: &Allocation,
     grouped: bool,
     facts: &mut Facts,
-) {
+) -> bool {
     let (stores, config, mut gateways) = (view.stores(), view.config(), Vec::new());
     let memberships = stores.memberships(&pod.namespace, &pod.name);
     let mut unshared = None;
@@ -27,6 +27,7 @@ pub(super) fn join(
         match &target.owner {
             Some(owner) if owner.kind == Kind::VpcEgressGateway => gateways.push(owner),
             Some(owner) if owner.kind == Kind::NetworkPolicy && config.enable_np => {
+                policy_gaps::underlay(view, owner, provider, &allocation.subnet, facts);
                 let groups = policy::port_groups(view, owner);
                 facts.members.extend(groups.iter().map(|group| rows::member(&group.key, &allocation.port)));
             }
@@ -56,7 +57,15 @@ pub(super) fn join(
     if let Some(message) = unshared {
         rows::warning(facts, pod, uid, OVER_BUDGET, &message);
     }
-    gateway::egress::join(view, &gateways, allocation, facts);
+    let steered = gateway::egress::join(view, &gateways, allocation, facts);
+    if steered
+        && provider == crds::keys::DEFAULT_PROVIDER
+        && let Err(problem) = steering::check_routed(view, &allocation.subnet)
+    {
+        let message = format!("the egress gateway that selects this pod has no effect: {}", problem.message);
+        rows::warning(facts, pod, uid, rows::NO_EFFECT, &message);
+    }
+    steered
 }
 
 /// Why a selector of several namespaces does not see a pod's named port.

@@ -38,6 +38,9 @@ pub(crate) const OVN_EIP_USERS: [Kind; 4] =
 /// The link of Services with a NodePort outside the default range.
 pub(crate) const UNUSUAL_NODE_PORT: Link = Link::Address(IpAddr::V4(Ipv4Addr::UNSPECIFIED));
 
+/// The link of Subnets that ask for `enableLb: false`.
+pub(crate) const WITHOUT_LOAD_BALANCERS: Link = Link::Address(IpAddr::V4(Ipv4Addr::BROADCAST));
+
 /// Parses a port number.
 pub(crate) fn port(text: &str) -> Option<u16> {
     text.trim().parse().ok().map(NonZeroU16::get)
@@ -67,6 +70,7 @@ pub(crate) fn of(object: &Object) -> Vec<Link> {
                 node_ports.any(|port| !ServiceSpec::NODE_PORTS.contains(&port)).then_some(UNUSUAL_NODE_PORT),
             );
         }
+        Object::Subnet(subnet) if subnet.spec.enable_lb == Some(false) => links.push(WITHOUT_LOAD_BALANCERS),
         Object::SecurityGroup(_) => links.push(Link::DotForm(names::dot_form(&meta.name).into())),
         Object::SwitchLbRule(rule) => links.extend(addresses(&rule.spec.vip)),
         Object::RouterLbRule(rule) => {

@@ -16,6 +16,7 @@ pub(super) const POLICY_ALPHA1: Group =
     ("/apis/policy.networking.k8s.io/v1alpha1", "policy.networking.k8s.io/v1alpha1");
 pub(super) const POLICY_ALPHA2: Group =
     ("/apis/policy.networking.k8s.io/v1alpha2", "policy.networking.k8s.io/v1alpha2");
+const POLICY_BETA1: Group = ("/apis/policy.networking.k8s.io/v1beta1", "policy.networking.k8s.io/v1beta1");
 const KUBE_OVN: Group = ("/apis/kubeovn.io/v1", crds::API_VERSION);
 
 /// Which refusals of the API server count as an empty list.
@@ -99,6 +100,12 @@ impl Resource {
     /// no policies to enforce.
     pub fn under(self, config: &Config) -> Self {
         if config.enable_anp && Kind::ADMIN_POLICIES.contains(&self.kind) { self.if_served() } else { self }
+    }
+
+    /// The same kind in another version with the same schema, which a cluster may serve instead.
+    pub fn other_version(self) -> Option<Self> {
+        let (base, api_version) = if self.base == POLICY_ALPHA2.0 { POLICY_BETA1 } else { POLICY_ALPHA2 };
+        (self.kind == Kind::ClusterNetworkPolicy).then_some(Self { base, api_version, ..self })
     }
 
     /// Whether this HTTP status of a list request means that the cluster has no such objects.

@@ -1,7 +1,8 @@
 //! A pure function from an object and its facts to the writes that it needs.
 
 use crds::keys::{
-    APPLIED_HASH, DEPRECATED_FINALIZER, FINALIZER, IP_RESERVED_LABEL, IP_RETAIN, IP_RETAIN_FOR,
+    APPLIED_HASH, DEPRECATED_FINALIZER, EIP, FINALIZER, IP_RESERVED_LABEL, IP_RETAIN, IP_RETAIN_FOR,
+    REROUTED_LABEL,
 };
 use serde_json::{Value, json};
 
@@ -257,9 +258,9 @@ impl Draft<'_> {
                 self.wants(&path, value.clone());
             }
         }
-        // These annotations are the only record of retention, so remove stale ones.
-        for key in [IP_RETAIN, IP_RETAIN_FOR] {
-            let path = ["metadata", "annotations", key];
+        // Only their presence says that an address is retained or rerouted, so remove stale ones.
+        let annotations = [IP_RETAIN, IP_RETAIN_FOR, EIP].map(|key| ["metadata", "annotations", key]);
+        for path in annotations.into_iter().chain([["metadata", "labels", REROUTED_LABEL]]) {
             if self.at(&path).is_some() && path.iter().try_fold(body, |value, key| value.get(key)).is_none() {
                 self.put(&path, Value::Null);
             }

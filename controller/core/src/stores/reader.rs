@@ -22,6 +22,17 @@ pub struct StoreReader<'a> {
     reads: Option<&'a RefCell<Vec<ReadKey>>>,
 }
 
+/// A stored Subnet or Vpc may hold a rejected spec, so reading one by type fails to compile.
+fn typed<T: Typed>(object: &Object) -> Option<&Arc<T>> {
+    const {
+        assert!(
+            !matches!(T::KIND, Kind::Subnet | Kind::Vpc),
+            "read the accepted spec with View::subnet or View::vpc"
+        )
+    };
+    T::of(object)
+}
+
 impl Stores {
     pub(crate) fn reader(&self) -> StoreReader<'_> {
         StoreReader { stores: self, reads: None }
@@ -61,13 +72,19 @@ impl<'a> StoreReader<'a> {
 
     /// An object by type. The namespace is empty for cluster-scoped kinds.
     pub(crate) fn get<T: Typed>(self, namespace: &Arc<str>, name: &Arc<str>) -> Option<&'a Arc<T>> {
-        self.object(&ObjectRef::namespaced(T::KIND, namespace.clone(), name.clone())).and_then(T::of)
+        self.object(&ObjectRef::namespaced(T::KIND, namespace.clone(), name.clone())).and_then(typed)
     }
 
     /// All objects of a kind. A change to any of them recompiles the reader.
     pub(crate) fn list<T: Typed + 'a>(self) -> impl Iterator<Item = &'a Arc<T>> {
         self.record(StoreKey::List(T::KIND));
-        self.stores.of_kind(T::KIND).filter_map(|(_, object)| T::of(object))
+        self.stores.of_kind(T::KIND).filter_map(|(_, object)| typed(object))
+    }
+
+    /// The names of all objects of a kind, likewise.
+    pub(crate) fn names(self, kind: Kind) -> impl Iterator<Item = &'a Arc<str>> {
+        self.record(StoreKey::List(kind));
+        self.stores.of_kind(kind).map(|(_, object)| &object.meta().name)
     }
 
     /// A cluster-scoped object by type.
@@ -83,7 +100,7 @@ impl<'a> StoreReader<'a> {
 
     /// The same by type.
     pub(crate) fn linked<T: Typed + 'a>(self, link: Link) -> impl Iterator<Item = &'a Arc<T>> {
-        self.linked_objects(T::KIND, link).filter_map(T::of)
+        self.linked_objects(T::KIND, link).filter_map(typed)
     }
 
     /// The names of a namespace's pods, except those on the host network.

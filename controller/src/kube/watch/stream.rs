@@ -119,8 +119,11 @@ impl Watch {
     /// Runs until the input channel is closed.
     pub(super) async fn run(mut self) {
         loop {
-            let result =
-                if self.version.is_none() { self.list().await } else { self.watch_until_relist().await };
+            let result = if self.version.is_none() {
+                self.list_any_version().await
+            } else {
+                self.watch_until_relist().await
+            };
             match result {
                 Ok(()) | Err(Stop::Window) => self.recovered(),
                 Err(Stop::Refresh) => self.version = None,
@@ -294,6 +297,17 @@ impl Watch {
 
     async fn send(&self, input: Input) -> Result<(), Closed> {
         self.inputs.send(Delivery { at: Instant::now(), input }).await.map_err(|_| Closed)
+    }
+
+    /// A kind is missing only if the cluster serves none of its versions.
+    async fn list_any_version(&mut self) -> Result<(), Stop> {
+        match (self.list().await, self.resource.other_version()) {
+            (Err(Stop::Failed(error)), Some(other)) if error.is_not_found() => {
+                self.resource = other;
+                self.list().await
+            }
+            (result, _) => result,
+        }
     }
 
     /// Lists all pages. Only a complete list is sent on, since it implies deletions.

@@ -385,7 +385,9 @@ fn policy(config: &Config, row: &TaggedRow<'_>, parent: Option<&str>) -> bool {
         Some(rows::NORTH_GATEWAY) => {
             // Kube-OVN's policy gets the mark when a pod wants it.
             let (mark, value) = rows::POD_OWNER;
-            let ip = operand.strip_prefix("== ").and_then(|text| text.parse::<IpAddr>().ok());
+            let ip = operand
+                .strip_prefix("== ")
+                .and_then(|text| text.split(" && ").next()?.parse::<IpAddr>().ok());
             parent == Some(&*config.cluster_router)
                 && row.is(mark, value)
                 && row.id("subnet").is_some()

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
 use super::workload::{self, Workload};
-use super::{EGRESS_ID, NO_BFD, Replica, qos};
+use super::{EGRESS_ID, NO_BFD, Replica, Steering, qos};
 use crate::compile::acl;
 use crate::compile::generated::Generated;
 use crate::compile::report::{self, Outcome, conflict, invalid};
@@ -36,13 +36,13 @@ fn port_group(meta: &Meta) -> String {
     Sha256::digest(id(meta)).iter().take(6).fold("VEG.".into(), |name, byte| format!("{name}{byte:02x}"))
 }
 
-/// Puts a port into the port group of the oldest gateway in its VPC that selects the pod.
+/// Puts a port into the port group of the oldest gateway in its VPC that selects the pod. Returns whether there is one.
 pub(in crate::compile) fn join(
     view: &dyn View,
     gateways: &[&ObjectRef],
     allocation: &Allocation,
     facts: &mut Facts,
-) {
+) -> bool {
     let gateways = gateways
         .iter()
         .filter_map(|object| view.stores().get::<VpcEgressGateway>(&object.namespace, &object.name));
@@ -51,6 +51,7 @@ pub(in crate::compile) fn join(
     });
     let oldest = here.min_by_key(|gateway| gateway.meta.age());
     facts.members.extend(oldest.map(|gateway| rows::member(&port_group(&gateway.meta), &allocation.port)));
+    oldest.is_some()
 }
 
 pub(in crate::compile) fn compile(view: &dyn View, gateway: &VpcEgressGateway, facts: &mut Facts) {
@@ -116,6 +117,17 @@ fn sources(view: &dyn View, spec: &VpcEgressGatewaySpec, only_unmasked: bool) ->
         .collect()
 }
 
+fn selected(gateway: &VpcEgressGateway, family: Family) -> Option<String> {
+    (!gateway.spec.selectors.is_empty())
+        .then(|| format!("{{${}_{}}}", port_group(&gateway.meta), acl::ip(family)))
+}
+
+/// The sets of its policies' sources and of its selected pods.
+pub(super) fn source_sets(view: &dyn View, gateway: &VpcEgressGateway, family: Family) -> Vec<String> {
+    let nets: Vec<_> = sources(view, &gateway.spec, false).into_iter().flatten().flatten().collect();
+    acl::set_of(&nets, family).into_iter().chain(selected(gateway, family)).collect()
+}
+
 fn steer(
     view: &dyn View,
     gateway: &VpcEgressGateway,
@@ -143,23 +155,14 @@ fn steer(
     let id = id(&gateway.meta);
     for family in external.iter().map(|net| Family::of(&net.addr())) {
         let ip = acl::ip(family);
-        let selected =
-            (!spec.selectors.is_empty()).then(|| format!("{{${}_{ip}}}", port_group(&gateway.meta)));
-        for (priority, set) in [(CIDRS, super::set_of(&nets, family)), (SELECTED, selected)] {
+        let steering = Steering { view, vpc, family, id: (EGRESS_ID, &id) };
+        for (priority, set) in [(CIDRS, acl::set_of(&nets, family)), (SELECTED, selected(gateway, family))] {
             let Some(set) = set else { continue };
-            super::steer(
-                facts,
-                vpc,
-                priority,
-                &format!("{ip}.src == {set}"),
-                &super::next_hops(replicas, family),
-                (EGRESS_ID, &id),
-            );
+            steering.add(priority, &format!("{ip}.src == {set}"), replicas, facts);
             for node in replicas.iter().map(|replica| &replica.pod.node).filter(|_| is_local(view, spec)) {
-                let hops =
-                    super::next_hops(replicas.iter().filter(|replica| replica.pod.node == *node), family);
+                let local = replicas.iter().filter(|replica| replica.pod.node == *node);
                 let matching = format!("{ip}.src == ${}_{ip} && {ip}.src == {set}", names::node_group(node));
-                super::steer(facts, vpc, priority + 1, &matching, &hops, (EGRESS_ID, &id));
+                steering.add(priority + 1, &matching, local, facts);
             }
         }
     }

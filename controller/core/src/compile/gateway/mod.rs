@@ -10,14 +10,16 @@ mod workload;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use crds::net::{self, Family};
+use crds::net::Family;
 use ipnet::IpNet;
 use ovsdb::Value;
 
 use super::report::{self, Outcome, invalid, pending};
+use super::steering::{self, cidrs};
 use super::{generated, pod, rows};
 use crate::compile::View;
 use crate::model::facts::{Facts, RowKey, Table};
+use crate::model::links::Link;
 use crate::model::objects::{Meta, Pod};
 use crate::model::view::Allocation;
 
@@ -74,15 +76,10 @@ fn is_unicast(ip: &IpAddr) -> bool {
     !(ip.is_unspecified() || ip.is_loopback() || ip.is_multicast())
 }
 
-fn cidrs(view: &dyn View, subnet: &str) -> Vec<IpNet> {
-    let nets = view.subnet(subnet).and_then(|subnet| net::parse_dual_cidrs(&subnet.spec.cidr_block).ok());
-    nets.unwrap_or_default().iter().collect()
-}
-
 /// The CIDRs of subnets and of address blocks, each with its own outcome.
 fn sources(view: &dyn View, vpc: &str, subnets: &[String], blocks: &[String]) -> Vec<Outcome<Vec<IpNet>>> {
     let subnets = subnets.iter().map(|name| match *report::subnet(view, name)?.spec.vpc == *vpc {
-        true => Ok(cidrs(view, name)),
+        true => steering::check_routed(view, name).map(|()| cidrs(view, name)),
         false => invalid(format!("Subnet {name} is not in Vpc {vpc}")),
     });
     let blocks = blocks.iter().map(|text| match rows::parse_net(text) {
@@ -92,30 +89,50 @@ fn sources(view: &dyn View, vpc: &str, subnets: &[String], blocks: &[String]) ->
     subnets.chain(blocks).collect()
 }
 
-/// `{a, b}` for the CIDRs of one family; `None` if there are none.
-fn set_of(nets: &[IpNet], family: Family) -> Option<String> {
-    let nets: Vec<String> =
-        nets.iter().filter(|net| Family::of(&net.addr()) == family).map(ToString::to_string).collect();
-    (!nets.is_empty()).then(|| format!("{{{}}}", nets.join(", ")))
+/// `{a, b}` for the sources that the gateways of a custom VPC take; `None` if there are none.
+pub(super) fn steered(view: &dyn View, vpc: &str, family: Family) -> Option<String> {
+    let link = || Link::Vpc(vpc.into());
+    let nat = view.stores().linked(link()).filter_map(|gateway| nat::source_set(view, gateway, family));
+    let egress = view.stores().linked(link()).flat_map(|gateway| egress::source_sets(view, gateway, family));
+    let sets: Vec<_> = nat.chain(egress).map(|set| set.trim_matches(['{', '}']).to_owned()).collect();
+    (!sets.is_empty()).then(|| format!("{{{}}}", sets.join(", ")))
 }
 
-fn next_hops<'a>(replicas: impl IntoIterator<Item = &'a Replica<'a>>, family: Family) -> Vec<IpAddr> {
-    replicas
-        .into_iter()
-        .flat_map(|replica| replica.internal.ips())
-        .filter(|ip| Family::of(ip) == family)
-        .collect()
+/// Writes the router policies of one gateway and family.
+struct Steering<'a> {
+    view: &'a dyn View,
+    vpc: &'a str,
+    family: Family,
+    id: (&'a str, &'a str),
 }
 
-/// Reroutes traffic to a gateway. Without a next hop it is dropped, so that it does not leave with another
-/// source address.
-fn steer(facts: &mut Facts, vpc: &str, priority: i64, matching: &str, hops: &[IpAddr], id: (&str, &str)) {
-    let router = RowKey::new(Table::LogicalRouter, vpc);
-    rows::child(Table::Policy, &rows::policy_key(vpc, priority, matching), router, "policies")
-        .whole("priority", Value::integer(priority))
-        .whole("match", Value::string(matching))
-        .whole("action", Value::string(if hops.is_empty() { "drop" } else { "reroute" }))
-        .whole("nexthops", Value::strings(hops.iter().map(ToString::to_string)))
-        .ids(&[id])
-        .add(facts);
+impl Steering<'_> {
+    /// Reroutes traffic to the replicas. Without any it is dropped, so that it does not leave with another source
+    /// address.
+    fn add<'r>(
+        &self,
+        priority: i64,
+        matching: &str,
+        replicas: impl IntoIterator<Item = &'r Replica<'r>>,
+        facts: &mut Facts,
+    ) {
+        let hop = |replica: &Replica<'r>| {
+            Some((&*replica.pod.node, replica.internal.ips().find(|ip| Family::of(ip) == self.family)?))
+        };
+        let hops: Vec<_> = replicas.into_iter().filter_map(hop).collect();
+        let matching = steering::outbound(self.view, self.vpc, self.family, matching);
+        for (matching, hop) in steering::spread(&matching, &hops) {
+            rows::policy(facts, self.vpc, priority, &matching, Some(hop), &[self.id]);
+        }
+        if hops.is_empty() {
+            let router = RowKey::new(Table::LogicalRouter, self.vpc);
+            rows::child(Table::Policy, &rows::policy_key(self.vpc, priority, &matching), router, "policies")
+                .whole("priority", Value::integer(priority))
+                .whole("match", Value::string(matching))
+                .whole("action", Value::string("drop"))
+                .whole("nexthops", Value::empty_set())
+                .ids(&[self.id])
+                .add(facts);
+        }
+    }
 }

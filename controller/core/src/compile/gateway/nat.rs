@@ -7,10 +7,11 @@ use std::sync::Arc;
 
 use crds::gateway::Route;
 use crds::keys;
+use crds::net::Family;
 use serde_json::json;
 
 use super::workload::{self, Workload};
-use super::{NAT_ID, NO_BFD, Replica, qos, rules};
+use super::{NAT_ID, NO_BFD, Replica, Steering, qos, rules};
 use crate::compile::acl::{self, FAMILIES};
 use crate::compile::generated::{self, Generated};
 use crate::compile::report::{self, Outcome, invalid, problem, text};
@@ -85,6 +86,12 @@ pub(in crate::compile) fn compile(view: &dyn View, gateway: &VpcNatGateway, fact
     report::degraded(facts, gateway, &outcome, &notes);
 }
 
+pub(super) fn source_set(view: &dyn View, gateway: &VpcNatGateway, family: Family) -> Option<String> {
+    let spec = &gateway.spec;
+    let sources = super::sources(view, &spec.vpc, &spec.internal_subnets, &spec.internal_cidrs);
+    acl::set_of(&sources.into_iter().flatten().flatten().collect::<Vec<_>>(), family)
+}
+
 fn steer(
     view: &dyn View,
     gateway: &VpcNatGateway,
@@ -97,12 +104,10 @@ fn steer(
     if sources.is_empty() && spec.replicas > 1 {
         return invalid("a gateway with several replicas needs internalSubnets or internalCIDRs");
     }
-    let nets: Vec<_> = sources.iter().flatten().flatten().copied().collect();
     for family in FAMILIES {
-        if let Some(set) = super::set_of(&nets, family) {
-            let (matching, hops) =
-                (format!("{}.src == {set}", acl::ip(family)), super::next_hops(active, family));
-            super::steer(facts, &spec.vpc, PRIORITY, &matching, &hops, (NAT_ID, &gateway.meta.name));
+        if let Some(set) = source_set(view, gateway, family) {
+            let steering = Steering { view, vpc: &spec.vpc, family, id: (NAT_ID, &gateway.meta.name) };
+            steering.add(PRIORITY, &format!("{}.src == {set}", acl::ip(family)), active, facts);
         }
     }
     sources.into_iter().try_for_each(|source| source.map(drop))

@@ -62,28 +62,32 @@ pub(super) fn switch(view: &dyn View, object: &SwitchLbRule, facts: &mut Facts) 
         };
         let (vpc, ports) = (rule.vpc()?, rule.ports()?);
         for (vip, port) in vips.iter().flat_map(|vip| ports.iter().map(move |port| (vip, (port.0, port.1)))) {
-            if let Some(older) = serving(view, &vpc, vip, port).filter(|first| **first != object.meta.name) {
+            if let Some(older) =
+                serving(view, &vpc, vip, Some(port)).filter(|first| **first != object.meta.name)
+            {
                 return conflict(format!("SwitchLBRule {older} already uses this VIP and port in Vpc {vpc}"));
             }
         }
-        rule.serve(Generated::new(view, object), &vpc, vips, facts)
+        rule.serve(Generated::new(view, object), &vpc, vips, None, facts)
     };
     let outcome = serve(facts);
     report::status(facts, object, &outcome, rule.status());
 }
 
-/// The oldest SwitchLBRule with this VIP and port in a VPC.
+/// The oldest SwitchLBRule with this VIP in a VPC, and with this port if one is given.
 pub(super) fn serving<'a>(
     view: &'a dyn View,
     vpc: &str,
     vip: IpAddr,
-    port: (Protocol, u16),
+    port: Option<(Protocol, u16)>,
 ) -> Option<&'a Arc<str>> {
     let mut rules =
         view.stores().linked::<SwitchLbRule>(Link::Address(vip)).map(|object| rule!(view, object, false));
     let found = rules.find(|rule| {
         rule.vpc().is_ok_and(|other| *other == *vpc)
-            && rule.ports().is_ok_and(|all| all.iter().any(|other| (other.0, other.1) == port))
+            && rule
+                .ports()
+                .is_ok_and(|all| all.iter().any(|other| port.is_none_or(|port| (other.0, other.1) == port)))
     });
     Some(&found?.meta.name)
 }
@@ -97,7 +101,7 @@ pub(super) fn router(view: &dyn View, object: &RouterLbRule, facts: &mut Facts) 
             nat::check_port(view, &object.meta, &object.spec.ovn_eip, protocol, port)?;
         }
         nat::announce(&vpc, &eip, facts);
-        rule.serve(Generated::new(view, object), &vpc, DualIps { v4: eip.v4, v6: eip.v6 }, facts)
+        rule.serve(Generated::new(view, object), &vpc, DualIps { v4: eip.v4, v6: eip.v6 }, Some(&eip), facts)
     };
     let outcome = serve(facts);
     report::status(facts, object, &outcome, rule.status());
@@ -179,6 +183,7 @@ impl Rule<'_> {
         mut generated: Generated<'_>,
         vpc: &Arc<str>,
         vips: DualIps,
+        eip: Option<&Allocation>,
         facts: &mut Facts,
     ) -> Outcome {
         report::vpc(self.view, vpc)?;
@@ -215,6 +220,15 @@ impl Rule<'_> {
         }
         let (probes, checked) = self.probes(&mut generated, &interfaces, facts);
         generated.prune(facts);
+        if let Some(eip) = eip {
+            // Backends that are no longer ready still finish their connections.
+            let all: BTreeSet<IpAddr> =
+                interfaces.iter().flat_map(|it| it.ips()).chain(backends.iter().copied()).collect();
+            let all: Vec<_> = all.into_iter().map(Into::into).collect();
+            for (protocol, _, target) in &ports {
+                nat::route(self.view, (vpc, eip), &all, Some((*protocol, *target)), facts);
+            }
+        }
         for protocol in ports.iter().map(|port| port.0).collect::<BTreeSet<_>>() {
             let mut all = Vec::new();
             for (vip, (_, port, target)) in vips
@@ -235,6 +249,7 @@ impl Rule<'_> {
                 vpc,
                 protocol,
                 affinity,
+                moves_connections: false,
                 on_router: self.on_router,
                 vips: all,
                 probes: &probes,

@@ -24,6 +24,8 @@ pub(in crate::compile) struct RuleBalancer<'a> {
     pub(in crate::compile) vpc: &'a Arc<str>,
     pub(in crate::compile) protocol: Protocol,
     pub(in crate::compile) affinity: bool,
+    /// Connections to a removed backend end at once, not only UDP flows.
+    pub(in crate::compile) moves_connections: bool,
     /// It also serves clients outside the VPC.
     pub(in crate::compile) on_router: bool,
     pub(in crate::compile) vips: Vec<(SocketAddr, Vec<SocketAddr>)>,
@@ -57,7 +59,8 @@ impl RuleBalancer<'_> {
                     .add(facts);
             }
         }
-        let flush = (self.protocol == Protocol::Udp).then_some(("ct_flush", "true"));
+        let flush =
+            (self.protocol == Protocol::Udp || self.moves_connections).then_some(("ct_flush", "true"));
         let hashed = if self.affinity { balancer::client_fields(view) } else { Vec::new() };
         let none = [] as [(&str, &str); 0];
         rows::root(Table::LoadBalancer, &self.name)

@@ -11,7 +11,7 @@ use crate::compile::report::{self, Outcome, invalid, text};
 use crate::compile::{View, gateway_nodes, rows};
 use crate::model::facts::{Facts, Fields, Gate, Kind, KubeFact, ObjectRef};
 use crate::model::links::Link;
-use crate::model::objects::{ConfigMap, EXTERNAL_SETTINGS, Node, Vpc};
+use crate::model::objects::{ConfigMap, EXTERNAL_SETTINGS, Meta, Node, Object};
 use crate::model::view::Selecting;
 
 fn settings(view: &dyn View) -> Option<&ConfigMap> {
@@ -27,7 +27,8 @@ pub(super) fn is_distributed(view: &dyn View) -> bool {
 }
 
 pub(in crate::compile) fn compile(view: &dyn View, facts: &mut Facts) {
-    let Some(vpc) = view.stores().named::<Vpc>(&view.config().cluster_router) else { return };
+    let object = ObjectRef::cluster(Kind::Vpc, view.config().cluster_router.clone());
+    let Some(vpc) = view.stores().object(&object).map(Object::meta) else { return };
     if report::readable(view, &[Kind::ConfigMap]).is_err() {
         return;
     }
@@ -49,15 +50,24 @@ pub(in crate::compile) fn compile(view: &dyn View, facts: &mut Facts) {
         facts,
     );
     let enabled = settings.is_some();
-    if enabled || vpc.meta.annotations.contains_key(keys::EXTERNAL_GW_CONFIG) {
+    if enabled || vpc.annotations.contains_key(keys::EXTERNAL_GW_CONFIG) {
         for fields in [mark(enabled), Fields::Spec([("enableExternal".into(), enabled.into())].into())] {
-            rows::kube(facts, &report::reference(&**vpc), &vpc.meta.uid, Gate::Now, fields);
+            rows::kube(facts, &object, &vpc.uid, Gate::Now, fields);
         }
     }
 }
 
-fn objects(view: &dyn View, settings: &ConfigMap, vpc: &Vpc, facts: &mut Facts) -> Outcome {
+fn objects(view: &dyn View, settings: &ConfigMap, vpc: &Meta, facts: &mut Facts) -> Outcome {
     let subnet = &view.config().external_gateway_switch;
+    if let Some(other) =
+        settings.get("external-gw-switch").filter(|name| !name.is_empty() && **name != **subnet)
+    {
+        let message = format!(
+            "external-gw-switch has no effect, so Subnet {subnet} is used; start the controller and the daemon with \
+             --external-gateway-switch={other}"
+        );
+        rows::warning(facts, &report::reference(settings), &settings.meta.uid, rows::NO_EFFECT, &message);
+    }
     let mut create = |kind, name: &str, body| {
         let object = ObjectRef::cluster(kind, name);
         facts.kube.push(KubeFact { object, uid: None, gate: Gate::Now, fields: Fields::Created(body) });
@@ -68,10 +78,13 @@ fn objects(view: &dyn View, settings: &ConfigMap, vpc: &Vpc, facts: &mut Facts) 
             return invalid(format!("nic-ip {list:?} is not an address with a prefix length"));
         };
         let cidrs: Vec<String> = nets.iter().map(|net| net.trunc().to_string()).collect();
-        let spec = json!({ "cidrBlock": cidrs.join(","), "gateway": text(settings.get("external-gw-addr")) });
+        let gateways = settings.get("external-gw-addr").unwrap_or_default().split(',');
+        let gateways: Vec<_> = gateways.filter_map(|address| address.trim().split('/').next()).collect();
+        let spec = json!({ "cidrBlock": cidrs.join(","), "gateway": gateways.join(",") });
         create(Kind::Subnet, subnet, json!({ "spec": spec }));
         let address = |v4| text(nets.iter().map(IpNet::addr).find(|ip| ip.is_ipv4() == v4));
-        let owner = json!({ "apiVersion": crds::API_VERSION, "kind": "Vpc", "name": vpc.meta.name, "uid": vpc.meta.uid });
+        let owner =
+            json!({ "apiVersion": crds::API_VERSION, "kind": "Vpc", "name": vpc.name, "uid": vpc.uid });
         let eip = json!({
             "metadata": { "ownerReferences": [owner] },
             "spec": {
@@ -80,8 +93,8 @@ fn objects(view: &dyn View, settings: &ConfigMap, vpc: &Vpc, facts: &mut Facts) 
             },
         });
         // Before the Vpc asks for the port, its OvnEip would be deleted as unused.
-        if vpc.spec.enable_external {
-            create(Kind::OvnEip, &names::router_port(&vpc.meta.name, subnet), eip);
+        if view.vpc(&vpc.name).is_some_and(|vpc| vpc.spec.enable_external) {
+            create(Kind::OvnEip, &names::router_port(&vpc.name, subnet), eip);
         }
     }
     Ok(())

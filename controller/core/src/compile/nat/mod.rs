@@ -7,14 +7,15 @@ pub(super) mod rules;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use crds::{names, net};
+use crds::names;
+use crds::net::{self, Family};
 use ipnet::IpNet;
 use ovsdb::Value;
 
 use super::report::{self, Outcome, conflict, found, invalid, pending};
 use super::rows::{self, RULE_OWNER};
 use super::vpc::external;
-use super::{balancer, lb_rule};
+use super::{acl, balancer, gateway, lb_rule, routes, steering};
 use crate::compile::View;
 use crate::model::facts::{Column, EntryFact, Facts, Kind, MemberFact, RowKey, Table};
 use crate::model::links::{Link, OVN_EIP_USERS};
@@ -96,6 +97,44 @@ pub(super) fn announcements(vpc: &str, subnet: &str, facts: &mut Facts) {
     rows::named(Table::LogicalSwitchPort, &names::switch_port(subnet, vpc), switch, "ports")
         .keys("options", [("nat-addresses", "router")])
         .add(facts);
+}
+
+/// Sends traffic that the router must translate to the EIP's network, where a node or a gateway pod would take it
+/// otherwise. With a `port`, only the replies from that one.
+pub(super) fn route(
+    view: &dyn View,
+    (vpc, eip): (&str, &Allocation),
+    sources: &[IpNet],
+    port: Option<(Protocol, u16)>,
+    facts: &mut Facts,
+) {
+    for hop in eip.ips().filter_map(|ip| external_gateway(view, &eip.subnet, ip)) {
+        let (family, ip) = (Family::of(&hop), rows::ip_field(&hop));
+        let Some(set) = acl::set_of(sources, family) else { continue };
+        let hosts = sources.iter().all(|net| net.prefix_len() == net.max_prefix_len());
+        let mut matching = format!("{ip}.src == {set}");
+        matching.extend(port.map(|(protocol, port)| format!(" && {}.src == {port}", protocol.name())));
+        // Other sources of a custom VPC follow its routes.
+        if *vpc != *view.config().cluster_router {
+            let Some(steered) = hosts.then(|| gateway::steered(view, vpc, family)).flatten() else {
+                continue;
+            };
+            matching += &format!(" && {ip}.src == {steered}");
+        }
+        let priority = if hosts { rows::NAT_ADDRESS } else { rows::NAT_CIDR };
+        let matching = steering::outbound(view, vpc, family, &matching);
+        rows::policy(facts, vpc, priority, &matching, Some(hop), &[RULE_OWNER]);
+        resolve(vpc, &eip.subnet, hop, facts);
+    }
+}
+
+/// OVN solicits a policy's IPv6 next hop at the right multicast address only if some route has it. No port uses this table.
+fn resolve(vpc: &str, subnet: &str, hop: IpAddr, facts: &mut Facts) {
+    if hop.is_ipv6() {
+        routes::base(vpc, &format!("weir_nat_{subnet}"), "dst-ip", "::/0", &hop.to_string())
+            .ids(&[])
+            .add(facts);
+    }
 }
 
 /// Translates the sources in `internal`.

@@ -7,23 +7,23 @@ use crds::{keys, net};
 
 use super::external_config;
 use crate::compile::report::{self, Outcome, conflict, invalid};
-use crate::compile::{View, pod, restricted, rows};
+use crate::compile::{View, pod, restricted, rows, steering};
 use crate::model::facts::{Facts, ObjectRef};
 use crate::model::links::Link;
 use crate::model::objects::{Node, OvnEip, Pod};
 use crate::model::view::{Allocation, EipType, PodView, SharedUnit};
 
 /// Adds the NAT rows of a pod's default interface, and the policies that lead to them. A pod whose annotation
-/// cannot be served gets an event and keeps its usual egress.
-pub(in crate::compile) fn add(
+/// cannot be served gets an event and keeps its usual egress. Returns the annotation if it is served.
+pub(in crate::compile) fn add<'a>(
     view: &dyn View,
     object: &ObjectRef,
-    pod: &PodView,
+    pod: &'a PodView,
     allocation: &Allocation,
     facts: &mut Facts,
-) {
+) -> Option<&'a str> {
     let requested = |key| Some((key, pod.requests.get(key)?.trim())).filter(|(_, text)| !text.is_empty());
-    let Some((key, text)) = requested(keys::EIP).or_else(|| requested(keys::SNAT)) else { return };
+    let (key, text) = requested(keys::EIP).or_else(|| requested(keys::SNAT))?;
     let (router, subnet) = (&view.config().cluster_router, &view.config().external_gateway_switch);
     let external = view.subnet(subnet);
     if let Some(refusal) =
@@ -37,14 +37,15 @@ pub(in crate::compile) fn add(
             facts,
         );
         if refusal.enforced {
-            return;
+            return None;
         }
     }
     let pairs = match check(view, pod, allocation, key, text) {
         Ok(pairs) => pairs,
         Err(problem) => {
             let message = format!("annotation {key}: {}", problem.message);
-            return rows::warning(facts, object, &pod.uid, "PodNetworkUpdateFailed", &message);
+            rows::warning(facts, object, &pod.uid, "PodNetworkUpdateFailed", &message);
+            return None;
         }
     };
     for (external, internal) in pairs {
@@ -54,16 +55,13 @@ pub(in crate::compile) fn add(
         } else {
             super::snat(router, external, internal.into(), facts);
         }
-        let matching = format!("{}.src == {internal}", rows::ip_field(&internal));
-        let (gateway, ids) = (
-            super::external_gateway(view, subnet, internal),
-            [("subnet", &*allocation.subnet), rows::POD_OWNER],
-        );
-        if gateway.is_some() {
-            rows::policy(facts, router, rows::NORTH_GATEWAY, &matching, gateway, &ids);
+        if let Some(gateway) = super::external_gateway(view, subnet, internal) {
+            steering::pod(view, &allocation.subnet, internal, gateway, facts);
+            super::resolve(router, subnet, gateway, facts);
         }
     }
     rows::need(facts, SharedUnit::Announce(router.clone(), subnet.clone()));
+    Some(text)
 }
 
 /// The external and internal address of each family.
@@ -81,6 +79,9 @@ fn check(
     }
     if *report::subnet(view, &allocation.subnet)?.spec.vpc != *config.cluster_router {
         return invalid("it applies only in the default VPC; use an OvnFip or OvnSnatRule");
+    }
+    if !super::has_port(view, &config.cluster_router, &allocation.subnet) {
+        steering::check_routed(view, &allocation.subnet)?;
     }
     super::connected(view, &config.cluster_router, subnet)?;
     let nets = net::parse_dual_cidrs(&report::subnet(view, subnet)?.spec.cidr_block).unwrap_or_default();

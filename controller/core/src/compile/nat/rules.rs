@@ -8,14 +8,15 @@ use ipnet::IpNet;
 use serde_json::{Value, json};
 
 use super::external_config;
-use crate::compile::View;
-use crate::compile::lb_rule::{Probes, RuleBalancer};
+use crate::compile::lb_rule::{self, Probes, RuleBalancer};
 use crate::compile::report::{self, Outcome, conflict, found, invalid, pending, text};
-use crate::compile::rows::{self, RULE_OWNER};
-use crate::model::facts::{Facts, Fields, Gate};
+use crate::compile::{View, rows, steering};
+use crate::model::facts::Facts;
 use crate::model::kinds::Typed;
 use crate::model::links::{self, Link};
-use crate::model::objects::{Object, OvnDnatRule, OvnFip, OvnSnatRule, Payload, Protocol};
+use crate::model::objects::{
+    Object, OvnDnatRule, OvnFip, OvnSnatRule, Parsed, Payload, Protocol, ServiceSpec,
+};
 use crate::model::view::{Allocation, AllocationStatus};
 
 /// The inside of a rule.
@@ -51,7 +52,13 @@ pub(super) fn target(view: &dyn View, rule: &Object) -> Outcome<Target> {
         }
         _ => return invalid("not a NAT rule"),
     };
-    let vpc_of = |subnet: &str| Ok(report::subnet(view, subnet)?.spec.vpc.as_str().into());
+    let vpc_of = |subnet: &str| {
+        let vpc: Arc<str> = report::subnet(view, subnet)?.spec.vpc.as_str().into();
+        match steering::check_routed(view, subnet) {
+            Err(problem) if !super::has_port(view, &vpc, subnet) => Err(problem),
+            _ => Ok(vpc),
+        }
+    };
     let hosts = |allocation: &Allocation| allocation.ips().map(IpNet::from).collect();
     let target = match (vip, &**ip_name) {
         (_, "") if !subnet.is_empty() => {
@@ -109,29 +116,50 @@ fn mapping(view: &dyn View, rule: Object, name: &str) -> Outcome<Mapping> {
 }
 
 impl Mapping {
-    /// Announces the EIP, and routes the traffic of the default VPC, which would leave through a node.
-    fn route(&self, view: &dyn View, only: &str, facts: &mut Facts) {
-        let vpc = &self.target.vpc;
-        super::announce(vpc, &self.eip, facts);
-        for (_, net) in self.pairs.iter().filter(|_| *vpc == view.config().cluster_router) {
-            let Some(gateway) = super::external_gateway(view, &self.eip.subnet, net.addr()) else { continue };
-            let matching = format!("{}.src == {{{net}}}{only}", rows::ip_field(&gateway));
-            let priority =
-                if net.prefix_len() == net.max_prefix_len() { rows::NAT_ADDRESS } else { rows::NAT_CIDR };
-            rows::policy(facts, vpc, priority, &matching, Some(gateway), &[RULE_OWNER]);
+    /// Announces the EIP, and routes the internal addresses' traffic to its network.
+    fn route(&self, view: &dyn View, port: Option<(Protocol, u16)>, facts: &mut Facts) {
+        super::announce(&self.target.vpc, &self.eip, facts);
+        for (_, net) in &self.pairs {
+            super::route(view, (&self.target.vpc, &self.eip), &[*net], port, facts);
         }
+    }
+
+    /// Checks that the internal address is no VIP. Switches balance only what pods send, not what the router does.
+    fn check_not_balanced(&self, view: &dyn View, port: Option<(Protocol, u16)>) -> Outcome {
+        let vpc = &self.target.vpc;
+        let services = net::parse_dual_cidrs(&view.config().service_cluster_ip_range).unwrap_or_default();
+        for ip in self.pairs.iter().map(|(_, net)| net.addr()).filter(|_| self.target.port.is_none()) {
+            let is_cluster_ip = || {
+                let mut all = view.stores().list::<Parsed<ServiceSpec>>();
+                all.any(|service| service.spec.cluster_ips.contains(&ip))
+            };
+            // A custom VPC may use the same range for its pods.
+            let in_subnet = || {
+                view.vpc_subnets(vpc)
+                    .iter()
+                    .flat_map(|name| steering::cidrs(view, name))
+                    .any(|net| net.contains(&ip))
+            };
+            let what = match lb_rule::serving(view, vpc, ip, port) {
+                Some(rule) => format!("the VIP of SwitchLBRule {rule}"),
+                None if services.contains(&ip) && !in_subnet() && is_cluster_ip() => "a ClusterIP".into(),
+                None => continue,
+            };
+            return invalid(format!(
+                "{ip} is {what}, to which the router cannot forward; use a RouterLBRule"
+            ));
+        }
+        Ok(())
     }
 }
 
 /// The labels by which clients find the rules of an address. A rule needs no finalizer.
-fn metadata<T: Typed + Payload>(facts: &mut Facts, rule: &T, outcome: &Outcome<Mapping>) {
+fn metadata<T: Typed + Payload>(facts: &mut Facts, rule: &T, eip: &str, outcome: &Outcome<Mapping>) {
+    report::eip_name(facts, rule, eip);
     report::finalizer(facts, rule, false);
     let Ok(Mapping { eip, .. }) = outcome else { return };
-    let labels = [
-        (keys::EIP_V4_IP_LABEL.into(), text(eip.v4).into()),
-        (keys::EIP_V6_IP_LABEL.into(), keys::label_of_address(&text(eip.v6)).into()),
-    ];
-    rows::kube(facts, &report::reference(rule), &rule.meta().uid, Gate::Now, Fields::Labels(labels.into()));
+    let (v4, v6) = (text(eip.v4), keys::label_of_address(&text(eip.v6)));
+    report::labels(facts, rule, &[(keys::EIP_V4_IP_LABEL, &v4), (keys::EIP_V6_IP_LABEL, &v6)]);
 }
 
 /// The status fields of all three kinds. `internal` names those of the internal addresses.
@@ -161,14 +189,15 @@ pub(in crate::compile) fn fip(view: &dyn View, rule: &Arc<OvnFip>, facts: &mut F
             "centralized" => false,
             other => return invalid(format!("type {other:?} is not centralized or distributed")),
         };
+        mapping.check_not_balanced(view, None)?;
         let port = mapping.target.port.as_deref().filter(|_| distributed);
         for (external, internal) in &mapping.pairs {
             super::floating_ip(&mapping.target.vpc, *external, internal.addr(), port, facts);
         }
-        mapping.route(view, "", facts);
+        mapping.route(view, None, facts);
         Ok(mapping)
     });
-    metadata(facts, &**rule, &outcome);
+    metadata(facts, &**rule, &rule.spec.ovn_eip, &outcome);
     report::status(facts, &**rule, &outcome, status(&outcome, ["v4Ip", "v6Ip"]));
 }
 
@@ -177,9 +206,9 @@ pub(in crate::compile) fn snat(view: &dyn View, rule: &Arc<OvnSnatRule>, facts: 
         for (external, internal) in &mapping.pairs {
             super::snat(&mapping.target.vpc, *external, *internal, facts);
         }
-        mapping.route(view, "", facts);
+        mapping.route(view, None, facts);
     });
-    metadata(facts, &**rule, &outcome);
+    metadata(facts, &**rule, &rule.spec.ovn_eip, &outcome);
     report::status(facts, &**rule, &outcome, status(&outcome, ["v4IpCidr", "v6IpCidr"]));
 }
 
@@ -196,6 +225,7 @@ pub(in crate::compile) fn dnat(view: &dyn View, rule: &Arc<OvnDnatRule>, facts: 
             );
         };
         super::check_port(view, &rule.meta, &spec.ovn_eip, protocol, from)?;
+        mapping.check_not_balanced(view, Some((protocol, to)))?;
         let vip =
             |(ip, net): &(IpAddr, IpNet)| (SocketAddr::new(*ip, from), vec![SocketAddr::new(net.addr(), to)]);
         RuleBalancer {
@@ -203,12 +233,13 @@ pub(in crate::compile) fn dnat(view: &dyn View, rule: &Arc<OvnDnatRule>, facts: 
             vpc: &mapping.target.vpc,
             protocol,
             affinity: false,
+            moves_connections: true,
             on_router: true,
             vips: mapping.pairs.iter().map(vip).collect(),
             probes: &Probes::new(),
         }
         .add(view, facts);
-        mapping.route(view, &format!(" && {}.src == {to}", protocol.name()), facts);
+        mapping.route(view, Some((protocol, to)), facts);
         Ok(mapping)
     });
     let mut status = status(&outcome, ["v4Ip", "v6Ip"]);
@@ -220,7 +251,7 @@ pub(in crate::compile) fn dnat(view: &dyn View, rule: &Arc<OvnDnatRule>, facts: 
     ] {
         status[field] = json!(value);
     }
-    metadata(facts, &**rule, &outcome);
+    metadata(facts, &**rule, &rule.spec.ovn_eip, &outcome);
     report::status(facts, &**rule, &outcome, status);
 }
 

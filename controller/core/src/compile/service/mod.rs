@@ -6,19 +6,21 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
-use crds::net;
+use crds::{hints, net};
 
 use super::{balancer, lb_rule, rows};
 use crate::compile::View;
 use crate::model::cost;
 use crate::model::facts::{EntryFact, Facts, Keep, Kind, ObjectRef, RowKey, Table};
 use crate::model::isolation::{OVER_BUDGET, RESTRICTED};
-use crate::model::objects::{Endpoint, NamedPort, Parsed, ServiceSpec};
+use crate::model::objects::{Endpoint, NamedPort, Node, Parsed, ServiceSpec};
 use crate::model::strings::digest;
 use crate::model::view::{Balancer, SharedUnit};
 
 /// The flows of a VIP without its backends.
 const VIP_FLOWS: u64 = 10;
+/// How many backends in another node's template variable cost as much as one in a flow.
+const BACKENDS_PER_VALUE: usize = 16;
 
 #[derive(Clone, Copy)]
 struct Backend<'a> {
@@ -37,6 +39,8 @@ enum Reach {
     Local,
     /// Those on its node if there are any.
     PreferLocal,
+    /// Those that topology hints assign to its node or zone.
+    Hinted,
 }
 
 struct Service<'a> {
@@ -84,18 +88,14 @@ pub(super) fn compile(view: &dyn View, namespace: &Arc<str>, name: &Arc<str>) ->
         );
     }
     for (vpc, backends) in service.backends() {
-        if restricted && !service.is_harmless(&vpc, backends.len()) {
+        let reach = service.reach(&backends);
+        if restricted && !service.is_harmless(&vpc, reach, backends.len()) {
             continue;
         }
         rows::need(&mut service.facts, SharedUnit::ClusterIps(vpc.clone()));
         for ip in &spec.cluster_ips {
             service.facts.entries.push(rows::address(&balancer::cluster_ip_sets(&vpc), *ip));
-            service.vips(
-                &vpc,
-                *ip,
-                if spec.internal_local { Reach::Local } else { Reach::Cluster },
-                &backends,
-            );
+            service.vips(&vpc, *ip, reach, &backends);
         }
         for ip in spec.ingress_ips.iter().filter(|_| serves_ingress && !spec.source_ranges) {
             service.vips(
@@ -114,10 +114,42 @@ impl Service<'_> {
         rows::warning(&mut self.facts, &self.object, &self.spec.uid, "ServiceDegraded", message);
     }
 
+    /// Which backends the clients of a ClusterIP get.
+    fn reach(&mut self, backends: &[Backend<'_>]) -> Reach {
+        if self.spec.internal_local {
+            return Reach::Local;
+        }
+        if backends.iter().all(|backend| backend.endpoint.hints.is_none()) {
+            return Reach::Cluster;
+        }
+        if self.spec.affinity.is_some() {
+            self.warn("with session affinity, trafficDistribution and topology hints have no effect on pods");
+            return Reach::Cluster;
+        }
+        Reach::Hinted
+    }
+
+    /// The ready backends that are meant for a node.
+    fn hinted<'b>(&self, node: &str, backends: &[Backend<'b>]) -> Vec<Backend<'b>> {
+        let zone =
+            self.view.stores().named::<Node>(node).and_then(|node| node.meta.labels.get(hints::ZONE_LABEL));
+        let mut ready: Vec<_> = backends.iter().filter(|backend| backend.endpoint.ready).copied().collect();
+        hints::retain_closest(
+            &mut ready,
+            |it| it.endpoint.hints.as_deref(),
+            node,
+            zone.map_or("", |zone| zone),
+        );
+        ready
+    }
+
     /// Checks that a restricted namespace's Service is within the budget, and captures no address of a subnet.
-    fn is_harmless(&mut self, vpc: &Arc<str>, backends: usize) -> bool {
+    fn is_harmless(&mut self, vpc: &Arc<str>, reach: Reach, backends: usize) -> bool {
         let (view, spec) = (self.view, self.spec);
-        let nodes = if spec.internal_local { view.node_names().len() } else { 0 };
+        let nodes = if reach == Reach::Cluster { 0 } else { view.node_names().len() };
+        // With hints, every node may get every backend.
+        let nodes =
+            if reach == Reach::Hinted { nodes * backends.div_ceil(BACKENDS_PER_VALUE) } else { nodes };
         let vips = spec.ports.len() * (spec.cluster_ips.len() + spec.ingress_ips.len());
         let flows = vips as u64 * (VIP_FLOWS + cost::VALUE * (backends + nodes) as u64);
         let budget = view.stores().isolation().flow_budget;
@@ -158,7 +190,7 @@ impl Service<'_> {
             None => u16::try_from(seconds).unwrap_or(u16::MAX),
         });
         for port in &self.spec.ports {
-            if let Some(rule) = lb_rule::serving(self.view, vpc, ip, (port.protocol, port.port)) {
+            if let Some(rule) = lb_rule::serving(self.view, vpc, ip, Some((port.protocol, port.port))) {
                 self.warn(&format!(
                     "SwitchLBRule {rule} serves port {} of {ip} in Vpc {vpc} instead",
                     port.port
@@ -216,12 +248,17 @@ impl Service<'_> {
         let [vip_variable, targets_variable] =
             ["vip", "backends"].map(|what| format!("{}{what}_{id}", balancer::VARIABLE));
         let mut by_node: BTreeMap<Arc<str>, Vec<Backend<'_>>> = BTreeMap::new();
-        let fallback = if reach == Reach::PreferLocal { self.targets(port, backends) } else { String::new() };
+        let fallback = if reach == Reach::Local { String::new() } else { self.targets(port, backends) };
         for backend in backends {
             by_node.entry(backend.endpoint.node.clone().unwrap_or_default()).or_default().push(*backend);
         }
         for node in self.view.node_names().iter() {
-            let local = self.targets(port, &by_node.remove(node).unwrap_or_default());
+            let near = if reach == Reach::Hinted {
+                self.hinted(node, backends)
+            } else {
+                by_node.remove(node).unwrap_or_default()
+            };
+            let local = self.targets(port, &near);
             let Some(chassis) = self.view.node(node).and_then(|node| node.chassis.clone()) else { continue };
             let row = RowKey::new(Table::ChassisTemplateVar, chassis.clone());
             self.set(row.clone(), &vip_variable, &ip.to_string());

@@ -17,7 +17,7 @@ use ovsdb::Value;
 use super::super::acl::{self, Direction};
 use super::super::admin_policy::LAST;
 use super::super::meters;
-use super::super::rows::{self, RowBuilder};
+use super::super::rows::{self, RowBuilder, VLAN_GROUP};
 use crate::compile::View;
 use crate::model::facts::{Facts, Keep, RowKey, Table};
 use crate::model::strings::digest;
@@ -28,6 +28,8 @@ use crate::model::view::SubnetView;
 const WITHIN: i64 = 1900;
 /// The drop of a private subnet. What it admits is one higher.
 const PRIVATE_DROP: i64 = 1000;
+/// The tier and priority of the exemptions at the localnet and router ports, ahead of all of the subnet's rules.
+const EXEMPT: (i64, i64) = (rows::DEFAULT_TIER - 1, 1000);
 
 const TO_PORT: &str = "to-lport";
 
@@ -60,6 +62,47 @@ fn has_rules(spec: &SubnetSpec) -> bool {
 pub(in crate::compile) fn join_restricted(name: &str, subnet: &SubnetView, port: &str, facts: &mut Facts) {
     if has_rules(&subnet.spec) && subnet.invalid.is_none() && subnet.is_ovn() {
         facts.members.push(rows::member(&restricted_group(name).key, port));
+    }
+}
+
+/// The port group of all pods of a subnet that has rules and a VLAN.
+fn vlan_group(subnet: &str) -> RowKey {
+    RowKey::new(Table::PortGroup, format!("{VLAN_GROUP}{}", digest(&subnet)))
+}
+
+pub(in crate::compile) fn join_vlan(name: &str, subnet: &SubnetView, port: &str, facts: &mut Facts) {
+    if has_rules(&subnet.spec) && !subnet.spec.vlan.is_empty() && subnet.invalid.is_none() && subnet.is_ovn()
+    {
+        facts.members.push(rows::member(&vlan_group(name).key, port));
+    }
+}
+
+/// Between nodes, a packet also passes the localnet port, where no pod's policy or security group outranks the subnet's
+/// rules. What comes from a pod or goes to one is exempt there, since that pod's own port decides.
+fn exempt_localnet(name: &str, spec: &SubnetSpec, facts: &mut Facts) {
+    let (switch, group) = (RowKey::new(Table::LogicalSwitch, name), vlan_group(name));
+    rows::root(Table::PortGroup, &group.key).ids(&[("subnet", name)]).add(facts);
+    let localnet = names::localnet_port(name);
+    for ip in nets(spec).iter().map(|net| rows::ip_field(&net.addr())) {
+        for (direction, port, side) in [("from-lport", "inport", "src"), (TO_PORT, "outport", "dst")] {
+            let matching = format!("{port} == {localnet:?} && {ip}.{side} == ${}_{ip}", group.key);
+            acl::row(&switch, direction, EXEMPT, &matching, "allow").add(facts);
+        }
+    }
+}
+
+/// A connection through a Service to the client's own subnet leaves for the router and comes back. The backend's port
+/// decides, as it does without the Service.
+fn exempt_router(name: &str, spec: &SubnetSpec, facts: &mut Facts) {
+    let (switch, port) = (RowKey::new(Table::LogicalSwitch, name), names::switch_port(name, &spec.vpc));
+    let gateways = net::parse_dual_ips(&spec.gateway).unwrap_or_default();
+    for (net, gateway) in nets(spec).into_iter().zip(gateways.iter()) {
+        let Some(pods) = acl::set_of(&net::subtract(net, &[gateway.into()]), net::Family::of(&gateway))
+        else {
+            continue;
+        };
+        let matching = format!("outport == {port:?} && {}.dst == {pods}", rows::ip_field(&gateway));
+        acl::row(&switch, TO_PORT, EXEMPT, &matching, "allow").add(facts);
     }
 }
 
@@ -107,6 +150,12 @@ pub(super) fn rows(view: &dyn View, name: &str, spec: &SubnetSpec, facts: &mut F
         make_private(view, spec, &mut acls);
     }
     add(view, name, spec, &acls, facts);
+    if acls.iter().any(|acl| acl.of_spec && acl.direction == TO_PORT && acl.drops()) {
+        exempt_router(name, spec, facts);
+    }
+    if has_rules(spec) && !spec.vlan.is_empty() {
+        exempt_localnet(name, spec, facts);
+    }
     inert
 }
 

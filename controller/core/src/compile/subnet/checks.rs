@@ -15,7 +15,13 @@ pub(super) fn warnings(spec: &SubnetSpec) -> Option<String> {
              NetworkAttachmentDefinition"
         ));
     }
+    warnings.extend(unused_gateway(spec).map(String::from));
     validate::summary(&warnings)
+}
+
+pub(super) fn unused_gateway(spec: &SubnetSpec) -> Option<&'static str> {
+    (spec.gateway_type == "centralized" && !spec.vlan.is_empty() && !spec.logical_gateway)
+        .then_some("gatewayType has no effect, since the pods use the physical gateway; set logicalGateway")
 }
 
 /// Reports a virtual IP that is already allocated to a port.

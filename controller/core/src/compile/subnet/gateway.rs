@@ -1,5 +1,5 @@
-//! The gateway of a centralized subnet: one policy per family that reroutes egress to the join addresses of
-//! the gateway nodes. The node units create the policies of distributed subnets.
+//! The gateway of a centralized subnet: a policy for each family and gateway node in use, which reroutes egress to the
+//! node's join address. The node units create the policies of distributed subnets.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use std::sync::Arc;
 use crds::{names, net};
 use ovsdb::Value;
 
-use super::super::rows;
+use super::super::{rows, steering};
 use crate::compile::View;
 use crate::model::facts::{Column, Facts, Gone, Keep, RowKey, Table};
 use crate::model::validate;
@@ -65,14 +65,20 @@ pub(super) fn rows(view: &dyn View, name: &Arc<str>, subnet: &SubnetView, facts:
         return Gateway { active: None, problem: Some(problem(name, &named)) };
     }
     for net in net::parse_dual_cidrs(&subnet.spec.cidr_block).unwrap_or_default().iter() {
-        let of_family = |gateway: &&Ready| -> Option<(Arc<str>, String)> {
-            let ip = gateway.addresses.iter().find(|ip| ip.is_ipv4() == net.addr().is_ipv4())?;
-            Some((gateway.node.clone(), ip.to_string()))
-        };
-        let hops: Vec<(Arc<str>, String)> = used.iter().filter_map(of_family).collect();
-        if !hops.is_empty() {
-            let matching = format!("{}.src == {net}", rows::ip_field(&net.addr()));
-            policy(&config.cluster_router, name, &matching, &hops, facts);
+        let hops = used.iter().filter_map(|gateway| {
+            Some((&*gateway.node, *gateway.addresses.iter().find(|ip| ip.is_ipv4() == net.addr().is_ipv4())?))
+        });
+        let (router, matching) =
+            (&config.cluster_router, format!("{}.src == {net}", rows::ip_field(&net.addr())));
+        match &hops.collect::<Vec<_>>()[..] {
+            [only] => policy(router, name, &matching, *only, facts),
+            hops => {
+                // With this owner, earlier releases delete the rows after a rollback.
+                let ids = [("subnet", &**name), rows::RULE_OWNER];
+                for (matching, hop) in steering::spread(&matching, hops) {
+                    rows::policy(facts, router, rows::GATEWAY, &matching, Some(hop), &ids);
+                }
+            }
         }
     }
     let problem = validate::summary(&invalid_entries(view, &subnet.spec.gateway_node));
@@ -100,17 +106,16 @@ fn invalid_entries(view: &dyn View, text: &str) -> Vec<String> {
     invalid_entries
 }
 
-/// The next hops of a policy are replaced atomically, so there is always one.
-fn policy(router: &str, subnet: &str, matching: &str, hops: &[(Arc<str>, String)], facts: &mut Facts) {
-    let key = rows::policy_key(router, rows::GATEWAY, matching);
-    let marks = [("vendor", crds::keys::VENDOR), ("subnet", subnet)];
-    let marks = marks.into_iter().chain(hops.iter().map(|(node, ip)| (&**node, &**ip)));
+/// The next hop is replaced atomically, so there is always one.
+fn policy(router: &str, subnet: &str, matching: &str, (node, hop): (&str, IpAddr), facts: &mut Facts) {
+    let (key, hop) = (rows::policy_key(router, rows::GATEWAY, matching), hop.to_string());
+    let marks = [("vendor", crds::keys::VENDOR), ("subnet", subnet), (node, &hop)];
     let marks = Column::map(marks, [] as [(&str, &str); 0], Gone::Others);
     rows::child(Table::Policy, &key, RowKey::new(Table::LogicalRouter, router), "policies")
         .whole("priority", Value::integer(rows::GATEWAY))
         .whole("match", Value::string(matching))
         .whole("action", Value::string("reroute"))
-        .whole("nexthops", Value::strings(hops.iter().map(|(_, ip)| ip.as_str())))
+        .whole("nexthops", Value::strings([hop]))
         .column("external_ids", marks)
         .add(facts);
 }

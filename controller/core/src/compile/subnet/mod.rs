@@ -198,7 +198,8 @@ fn conditions(
     }
     let note = if subnet.spec.private && subnet.is_ovn() { PRIVATE } else { "" };
     rows::normal(facts, object, uid, Gate::Committed, success(subnet), note);
-    rows::condition(facts, object, uid, Gate::Committed, ("Ready", true), (success(subnet), ""));
+    let unused = checks::unused_gateway(&subnet.spec).unwrap_or_default();
+    rows::condition(facts, object, uid, Gate::Committed, ("Ready", true), (success(subnet), unused));
 }
 
 const PRIVATE: &str = "pods of this private subnet reach DNS and the API server only if allowSubnets covers the \

@@ -6,11 +6,11 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use crds::names;
-use crds::net::{self, DualIps};
+use crds::net::{self, DualIps, Family};
 use ipnet::IpNet;
 use ovsdb::Value;
 
-use super::super::{balancer, routes, rows};
+use super::super::{balancer, routes, rows, steering};
 use super::{querier, topology};
 use crate::compile::View;
 use crate::model::facts::{Facts, Fields, Gate, Keep, ObjectRef, RowKey, Table};
@@ -136,6 +136,7 @@ pub(crate) fn routing(view: &dyn View, name: &Arc<str>, facts: &mut Facts) {
             let default = if gateway.is_ipv4() { "0.0.0.0/0" } else { "::/0" };
             routes::base(router, &table, "dst-ip", default, &gateway.to_string()).ids(&ids).add(facts);
         }
+        let outbound = steering::outbound(view, router, Family::of(&gateway), &from);
         if spec.u2o_features.overlay_only_routing {
             let set = identifier(&format!("{router}.u2o_overlay_cidrs.{ip}"));
             let cidrs = overlay_cidrs(view, router)
@@ -143,11 +144,11 @@ pub(crate) fn routing(view: &dyn View, name: &Arc<str>, facts: &mut Facts) {
                 .filter(|net| net.addr().is_ipv4() == gateway.is_ipv4());
             address_set(&set, cidrs, &[("vpc", router), (OVERLAY_CIDRS, "true")], facts);
             rows::policy(facts, router, SAME_SUBNET, &format!("{from} && {to}"), None, &ids);
-            rows::policy(facts, router, PHYSICAL_ONLY, &from, Some(gateway), &ids);
+            rows::policy(facts, router, PHYSICAL_ONLY, &outbound, Some(gateway), &ids);
             rows::policy(facts, router, TO_UNDERLAY, &format!("{ip}.src == ${set} && {to}"), None, &ids);
         } else {
             rows::policy(facts, router, TO_UNDERLAY, &to, None, &ids);
-            rows::policy(facts, router, rows::GATEWAY, &from, Some(gateway), &ids);
+            rows::policy(facts, router, rows::GATEWAY, &outbound, Some(gateway), &ids);
         }
     }
     if uses_kube_proxy(config, name, &subnet) {

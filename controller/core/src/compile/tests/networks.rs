@@ -84,7 +84,9 @@ fn an_invalid_acl_is_reported_and_the_others_stay(#[case] wrong: Value, #[case] 
     }
     edit(&mut cluster, "ovn-default", json!({ "acls": [good, acl] }));
     let facts = subnet(&cluster, "ovn-default");
-    assert_eq!(facts.rows.iter().filter(|row| row.row.table == Table::Acl).count(), 1);
+    let acls = facts.rows.iter().filter(|row| row.row.table == Table::Acl);
+    let acls: Vec<_> = acls.filter_map(|row| row.row.key.rsplit('|').next()?.split(" && ").next()).collect();
+    assert_eq!(acls, ["ip6", r#"outport == "ovn-default-ovn-cluster""#]);
     let text = said(&facts);
     assert!(text.contains("acls[1]") && text.contains(named), "{text}");
     assert!(text.contains("Ready=false SetLogicalSwitchAclsFailed"), "{text}");
@@ -185,10 +187,10 @@ fn ecmp_uses_all_ready_nodes() {
     let mut cluster = nodes(Families::V4);
     let fields = json!({ "gatewayType": "centralized", "gatewayNode": "n-1,n-2,n-3", "enableEcmp": true });
     edit(&mut cluster, "ovn-default", fields);
-    assert_eq!(hops(&subnet(&cluster, "ovn-default")), ["100.64.0.2 100.64.0.3 100.64.0.4"]);
+    assert_eq!(hops(&subnet(&cluster, "ovn-default")), ["100.64.0.2", "100.64.0.3", "100.64.0.4"]);
     cluster.node_mut("n-2").ready = false;
     let facts = subnet(&cluster, "ovn-default");
-    assert_eq!(hops(&facts), ["100.64.0.2 100.64.0.4"]);
+    assert_eq!(hops(&facts), ["100.64.0.2", "100.64.0.4"]);
     assert!(render(&facts).contains(r#"activateGateway="""#), "no single one is active");
 }
 

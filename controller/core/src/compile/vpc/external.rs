@@ -77,7 +77,12 @@ pub(super) fn rows(view: &dyn View, router: &Arc<str>, vpc: &VpcView, facts: &mu
             Err(problem) => {
                 kept = true;
                 keep(router, name, facts);
-                outcome.missing.extend(problem);
+                // Kube-OVN needs `enableExternal` for the extra subnets too, and then not the default one.
+                let extra = &vpc.spec.extra_external_subnets;
+                let optional = !extra.is_empty()
+                    && extra.iter().all(|it| view.subnet(it).is_some())
+                    && view.subnet(name).is_none();
+                if optional { &mut outcome.notes } else { &mut outcome.missing }.extend(problem);
             }
         }
     }
@@ -274,10 +279,17 @@ fn sessions(view: &dyn View, router: &Arc<str>, name: &Arc<str>, facts: &mut Fac
         subnet.supported && subnet.has_logical_gateway() && subnet.invalid.is_none() && subnet.is_ovn()
     };
     let blocks = |subnet: &SubnetView| net::parse_dual_cidrs(&subnet.spec.cidr_block).unwrap_or_default();
-    for view in all.iter().filter(|view| served(view)) {
-        if !view.spec.enable_ecmp && !config.enable_ecmp {
-            continue;
-        }
+    let (shared, plain): (Vec<_>, Vec<_>) =
+        all.iter().filter(|view| served(view)).partition(|view| view.spec.enable_ecmp || config.enable_ecmp);
+    if shared.is_empty() {
+        return outcome.notes.push("enableBfd: no Subnet has enableEcmp, so the static routes apply".into());
+    }
+    if !plain.is_empty() {
+        outcome
+            .notes
+            .push("enableBfd replaces the default route, so Subnets without enableEcmp have none".into());
+    }
+    for view in shared {
         for block in blocks(view).iter() {
             for (ip, session) in next.iter().filter(|(ip, _)| ip.is_ipv4() == block.addr().is_ipv4()) {
                 outcome.routes.push(Route {

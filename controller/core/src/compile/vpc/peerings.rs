@@ -6,7 +6,7 @@ use crds::{VpcSpec, names};
 use ipnet::IpNet;
 use ovsdb::Value;
 
-use super::super::rows;
+use super::super::{rows, steering};
 use super::routes::Route;
 use super::topology::{Kind, Topology};
 use crate::compile::View;
@@ -14,8 +14,8 @@ use crate::ipam::mac;
 use crate::model::facts::{Facts, RowKey, Table};
 use crate::model::validate;
 
-/// Adds this VPC's ports. Reports invalid entries in `problems`, and returns the peerings that lack their
-/// other side.
+/// Adds this VPC's ports. Reports invalid entries in `problems`, and returns notes on what the peerings
+/// do not connect.
 pub(super) fn rows(
     view: &dyn View,
     router: &str,
@@ -52,6 +52,14 @@ pub(super) fn rows(
             .initial("mac", Value::string(mac))
             .ids(&[("lr", router)])
             .add(facts);
+    }
+    if !spec.vpc_peerings.is_empty() {
+        let unrouted = view.vpc_subnets(router);
+        let unrouted = unrouted.iter().filter_map(|name| steering::check_routed(view, name).err());
+        let unrouted: Vec<_> = unrouted.map(|problem| problem.message).collect();
+        waiting.extend(
+            validate::summary(&unrouted).map(|why| format!("peers cannot reach every subnet: {why}")),
+        );
     }
     waiting
 }

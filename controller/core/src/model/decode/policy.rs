@@ -46,6 +46,15 @@ fn policy(meta: &Meta, spec: NetworkPolicySpec) -> PolicySpec {
     });
     let log_rate = parser
         .annotation(keys::ACL_LOG_METER_RATE, "a number of packets per second", |text| text.parse().ok());
+    // Kube-OVN's guide has these names, but its controller does not read them either.
+    for (misspelled, key) in [
+        ("ovn.kubernetes.io/enforcement", keys::POLICY_ENFORCEMENT),
+        ("ovn.kubernetes.io/policy-for", keys::POLICY_FOR),
+    ] {
+        if meta.annotations.contains_key(misspelled) {
+            parser.problems.push(format!("annotation {misspelled} has no effect; use {key}"));
+        }
+    }
 
     let (ingress, egress) = (spec.ingress.unwrap_or_default(), spec.egress.unwrap_or_default());
     let types = spec.policy_types.unwrap_or_default();

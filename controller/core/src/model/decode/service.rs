@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 
+use crds::hints::Hints;
 use crds::keys;
 use ipnet::IpNet;
 use k8s_openapi::api::core::v1 as core;
@@ -117,6 +118,7 @@ impl Decoder {
                 ready: conditions.ready != Some(false),
                 draining: conditions.terminating == Some(true) && conditions.serving != Some(false),
                 node: endpoint.node_name.map(|node| self.share(&node)),
+                hints: endpoint.hints.and_then(|hints| Hints::of(&serde_json::json!(hints))),
                 pod: pod.and_then(|pod| pod.name).map(Into::into),
             })
         });

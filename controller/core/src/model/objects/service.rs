@@ -4,6 +4,7 @@ use std::net::IpAddr;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+use crds::hints::Hints;
 use serde::{Deserialize, Serialize};
 
 /// A transport protocol.
@@ -95,6 +96,7 @@ pub(crate) struct Endpoint {
     /// Terminating and still serving.
     pub(crate) draining: bool,
     pub(crate) node: Option<Arc<str>>,
+    pub(crate) hints: Option<Box<Hints>>,
     /// A pod in the slice's namespace.
     pub(crate) pod: Option<Arc<str>>,
 }

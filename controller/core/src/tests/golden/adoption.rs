@@ -308,16 +308,23 @@ fn kube_ovn_state_is_adopted_unchanged() {
             }
         }
     }
-    // An egress gateway's BFD session and two source routes, which do not work on stock OVN, are removed.
-    let prefixes: BTreeSet<_> = gone.iter().map(|row| (&**row.table(), row.str("ip_prefix"))).collect();
+    // An egress gateway's BFD session, two source routes and an ECMP policy do not work on stock OVN.
+    let prefixes: BTreeSet<_> =
+        gone.iter().map(|row| (&**row.table(), row.str("ip_prefix").or(row.str("match")))).collect();
+    let ecmp = "ip4.src == 10.30.0.0/16";
     let route = |prefix| ("Logical_Router_Static_Route", Some(prefix));
-    assert_eq!(prefixes, [("BFD", None), route("10.16.0.10"), route("10.50.0.0/24")].into());
+    assert_eq!(
+        prefixes,
+        [("BFD", None), ("Logical_Router_Policy", Some(ecmp)), route("10.16.0.10"), route("10.50.0.0/24")]
+            .into()
+    );
     found.retain(|difference| {
         !["static_routes", "policies"]
             .iter()
             .any(|column| difference.starts_with(&format!("Logical_Router.{column}")))
     });
     let listed = [
+        "Load_Balancer.options:ct_flush",
         "Load_Balancer.options:reject",
         "Logical_Switch_Port.external_ids:provider",
         "Logical_Switch_Port.external_ids:vip",
@@ -327,7 +334,7 @@ fn kube_ovn_state_is_adopted_unchanged() {
         "NB_Global.options:northd-backoff-interval-ms",
     ];
     assert_eq!(found.iter().map(String::as_str).collect::<Vec<_>>(), listed);
-    // Policies for the default VPC's peering, and for a source route that would hide the join subnet.
+    // Policies for the default VPC's peering, a source route that would hide the join subnet, and each ECMP node.
     let new = after
         .tables()
         .flat_map(|table| table.rows().filter(|row| before.row(table.name(), &row.uuid).is_none()));
@@ -335,7 +342,7 @@ fn kube_ovn_state_is_adopted_unchanged() {
         new.map(|row| row.str("match").and_then(|text| text.split(" && ").next())).collect();
     assert_eq!(
         new,
-        ["ip4.dst == 169.254.0.0/30", "ip4.dst == 172.30.0.0/16", "ip4.src == {10.16.0.10/32}"]
+        ["ip4.dst == 169.254.0.0/30", "ip4.dst == 172.30.0.0/16", "ip4.src == {10.16.0.10/32}", ecmp]
             .map(Some)
             .into(),
         "made without need"

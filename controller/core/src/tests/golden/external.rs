@@ -541,3 +541,23 @@ fn an_edited_localnet_port_is_repaired() {
     assert!(all_rows(&bench).contains("tag = "), "the Vlan's new id");
     assert_ne!(all_rows(&bench), before);
 }
+
+#[test]
+fn bfd_replaces_the_default_route_only_for_ecmp() {
+    let mut bench = made();
+    let route = json!({ "cidr": "0.0.0.0/0", "nextHopIP": "172.18.0.1" });
+    bench.api.edit(&vpc("blue"), json!({ "spec": { "staticRoutes": [route] } }));
+    for ecmp in [true, false] {
+        super::edit(&mut bench, &subnet("b-1"), json!({ "spec": { "enableEcmp": ecmp } }));
+        let routes = bench.rows("Logical_Router_Static_Route");
+        assert_eq!(routes.iter().any(|route| route.str("nexthop") == Some("172.18.0.1")), !ecmp);
+    }
+}
+
+#[test]
+fn extra_subnets_need_no_default_one() {
+    let mut bench = made();
+    super::edit(&mut bench, &vpc("blue"), json!({ "spec": { "enableExternal": true } }));
+    let ready = status(&bench, &vpc("blue"), "Ready");
+    assert!(ready.starts_with("True") && ready.contains("external"), "{ready}");
+}

@@ -280,9 +280,9 @@ fn distributed_subnets_have_a_group_and_a_policy_on_every_node() {
 fn gateway_hops(bench: &Bench, matching: &str) -> Vec<String> {
     let replica = bench.db.replica();
     let rows = replica.table("Logical_Router_Policy").unwrap().rows();
-    let row = rows.into_iter().find(|row| row.str("match") == Some(matching));
+    let shares = rows.filter(|row| row.str("match").unwrap().split(" && ip4.src[").next() == Some(matching));
     let mut hops: Vec<String> =
-        row.iter().flat_map(|row| row.get("nexthops").unwrap().set_strings()).map(str::to_owned).collect();
+        shares.flat_map(|row| row.get("nexthops").unwrap().set_strings()).map(str::to_owned).collect();
     hops.sort();
     hops
 }

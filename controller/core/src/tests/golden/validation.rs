@@ -136,7 +136,9 @@ fn what_an_earlier_release_served_is_reported_and_stays() {
     edit(&mut bench, "udp");
     edit(&mut bench, "udp and tcp");
     assert_false(&bench, &object, "Validated", "acls[0]");
-    assert_eq!(matches(&bench, "ACL"), ["udp"]);
+    let acls = matches(&bench, "ACL");
+    let acls: Vec<_> = acls.iter().filter_map(|text| text.split(" && ").next()).collect();
+    assert_eq!(acls, [&*format!("outport == \"{name}-ovn-cluster\""), "udp"]);
 }
 
 #[test]

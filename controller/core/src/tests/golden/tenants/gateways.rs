@@ -175,18 +175,27 @@ fn egress_follows_the_live_replicas_and_fails_closed() {
     let mut bench = tenant();
     let gateway = egress(&mut bench, "out", json!([{ "ipBlocks": ["10.50.0.128/25"] }]));
     let hops = |bench: &Bench| {
-        policies(bench)[0].strip_prefix("29100 ip4.src == {10.50.0.128/25} ").unwrap().to_owned()
+        let all = policies(bench);
+        let shares =
+            all.iter().map(|policy| policy.strip_prefix("29100 ip4.src == {10.50.0.128/25} ").unwrap());
+        shares.filter_map(|share| share.rsplit("} ").next()).collect::<Vec<_>>().join(", ")
     };
     assert_eq!(hops(&bench), "drop");
     assert_eq!(config(&bench, "out")["egress"], json!({ "noSnat": ["10.50.0.128/25"] }));
     let workload = ObjectRef::namespaced(Kind::Deployment, "web", "out");
     let [a, b] = [("a", "n-1"), ("b", "n-2")].map(|(name, node)| start(&mut bench, &workload, name, node));
     assert_ready(&bench, &gateway);
-    assert_eq!(hops(&bench), "reroute 10.50.0.2,10.50.0.3");
+    assert_eq!(hops(&bench), "reroute 10.50.0.2, reroute 10.50.0.3");
     assert_quiet(&mut bench);
 
+    let sent = bench.processes.last().unwrap().transactions.len();
     set_ready(&mut bench, &a, "False");
     assert_eq!(hops(&bench), "reroute 10.50.0.3");
+    assert_eq!(
+        bench.processes.last().unwrap().transactions.len(),
+        sent + 1,
+        "no source is ever without a policy"
+    );
     bench.input(bench.processes.len() - 1, Input::Silent(std::sync::Arc::new(["n-2".into()].into())));
     bench.settle();
     assert_eq!(hops(&bench), "reroute 10.50.0.2", "a restarting container still forwards");

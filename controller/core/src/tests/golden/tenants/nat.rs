@@ -143,7 +143,8 @@ fn pod_annotations_use_the_network_of_the_config_map() {
     assert!(bench.warned(&pod("z"), &["Vpc ovn-cluster is not connected to Subnet external"]));
     let settings = system(Kind::ConfigMap, "ovn-external-gw-config");
     let data = json!({
-        "enable-external-gw": "true", "external-gw-nodes": "n-2", "external-gw-addr": "172.18.0.1", "nic-ip": "172.18.0.9/24",
+        "enable-external-gw": "true", "external-gw-nodes": "n-2", "external-gw-addr": "172.18.0.1/24", "nic-ip": "172.18.0.9/24",
+        "external-gw-switch": "other",
     });
     bench.api.create(&settings, json!({ "data": data })).unwrap();
     for (name, key, ip) in [
@@ -154,6 +155,7 @@ fn pod_annotations_use_the_network_of_the_config_map() {
     ] {
         add_pod(&mut bench, name, key, ip);
     }
+    assert!(bench.warned(&settings, &["--external-gateway-switch=other"]));
     assert_eq!(columns(&bench, "Gateway_Chassis", &["chassis_name"]), ["chassis-n-2"]);
     assert_eq!(nat(&bench), ["dnat_and_snat 172.18.0.50 10.16.0.2", "snat 172.18.0.9 10.16.0.4"]);
     let policies = columns(&bench, "Logical_Router_Policy", &["priority", "match", "nexthops"]);
