@@ -374,6 +374,27 @@ async fn a_duplicate_address_on_the_physical_network_is_detected() {
     }
 }
 
+/// The switch starts to forward while the probes still wait for the gateway, or only after they gave up.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_slow_switch_does_not_hide_a_duplicate_address() {
+    for silence in [900, 3000] {
+        let (node, _controller, request, _namespace) = with_rival("10.16.0.16/16", true).await;
+        let ignore_arp = |value| {
+            support::services::sh(
+                &node.gateway,
+                &format!("echo {value} >/proc/sys/net/ipv4/conf/gw/arp_ignore"),
+            )
+        };
+        ignore_arp(8);
+        let (added, _) = tokio::join!(node.plugger.add(&request), async {
+            tokio::time::sleep(Duration::from_millis(silence)).await;
+            ignore_arp(0)
+        });
+        let error = added.unwrap_err();
+        assert!(error.message.contains("10.16.0.16 has already been used"), "{error}");
+    }
+}
+
 /// The flag affects only IPv4; IPv6 always uses the kernel's detection on underlay subnets.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_ipv6_duplicate_is_detected_regardless_of_the_flag() {

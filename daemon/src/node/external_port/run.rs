@@ -301,7 +301,7 @@ impl ExternalPort {
         let new: Vec<IpAddr> = new.map(ipnet::IpNet::addr).collect();
         if !new.is_empty() {
             let link = container.bring_up(&interface, false).await.map_err(plug)?;
-            probe(namespace, &link, desired.mac, &new).await.map_err(|error| {
+            probe(namespace, &link, desired.mac, &new, &[]).await.map_err(|error| {
                 let text = format!("{}: {}", OVNEXT0, error.message);
                 StepError::new(
                     STEP,

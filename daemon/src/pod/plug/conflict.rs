@@ -1,9 +1,7 @@
 //! Duplicate address detection for underlay subnets, whose physical network has other users.
 //!
-//! IPv4 uses ARP probes (RFC 5227
-//!
-//! # Errors
-//! 2.1) with short intervals, since a neighbour answers within milliseconds. IPv6 uses the kernel's own detection.
+//! IPv4 uses ARP probes (RFC 5227 §2.1) with short intervals, since a neighbour answers within milliseconds. A slow
+//! switch is silent too, so each round also probes the gateway. IPv6 uses the kernel's own detection.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
@@ -19,8 +17,10 @@ use crate::host::sys::{ArpMessage, ArpSocket, Namespace, arp_probe};
 /// Probes per address, and the pause after each.
 const PROBES: u32 = 3;
 const PAUSE: Duration = Duration::from_millis(150);
+/// Probes while the gateway is silent. Some routers ignore them, so this ends.
+const UNANSWERED: u32 = 10;
 
-/// Probes the IPv4 addresses, which must not be on the link yet.
+/// Probes the IPv4 addresses, and returns whether an answer of the gateway showed that an owner would have been heard.
 ///
 /// # Errors
 /// If one is in use; the message names its owner's MAC.
@@ -29,14 +29,13 @@ pub(crate) async fn probe(
     link: &Link,
     mac: Mac,
     addresses: &[IpAddr],
-) -> Result<(), PlugError> {
-    let v4 = addresses.iter().filter_map(|ip| match ip {
-        IpAddr::V4(ip) => Some(*ip),
-        IpAddr::V6(_) => None,
-    });
-    let addresses: &[Ipv4Addr] = &v4.collect::<Vec<_>>();
+    gateways: &[IpAddr],
+) -> Result<bool, PlugError> {
+    let v4 = |ip: &IpAddr| if let IpAddr::V4(ip) = ip { Some(*ip) } else { None };
+    let (addresses, gateway) =
+        (addresses.iter().filter_map(v4).collect::<Vec<_>>(), gateways.iter().find_map(v4));
     if addresses.is_empty() {
-        return Ok(());
+        return Ok(true);
     }
     let index = link.index;
     let socket = namespace
@@ -44,32 +43,33 @@ pub(crate) async fn probe(
         .await
         .and_then(|socket| socket?.watched())
         .map_err(|error| failed(format!("listen for ARP in the pod: {error}")))?;
-    for _ in 0..PROBES {
-        for address in addresses {
+    let (mut left, mut answered) = (if gateway.is_some() { UNANSWERED } else { PROBES }, false);
+    while left > 0 {
+        for address in addresses.iter().chain(gateway.iter().filter(|_| !answered)) {
             let frame = arp_probe(mac.0, *address);
             socket.get_ref().send(&frame).map_err(|error| failed(format!("send an ARP probe: {error}")))?;
         }
-        match tokio::time::timeout(PAUSE, owner(&socket, mac, addresses)).await {
-            Err(_) => {}
-            Ok(Err(error)) => return Err(failed(format!("listen for ARP in the pod: {error}"))),
-            Ok(Ok((address, owner))) => return Err(taken(address.into(), &format!(" with MAC {owner}"))),
+        let end = tokio::time::Instant::now() + PAUSE;
+        while let Ok(message) = tokio::time::timeout_at(end, receive(&socket)).await {
+            let message = message.map_err(|error| failed(format!("listen for ARP in the pod: {error}")))?;
+            if let Some((address, owner)) = conflict(&message, mac, &addresses) {
+                return Err(taken(address.into(), &format!(" with MAC {owner}")));
+            }
+            if !answered && Some(message.sender_ip) == gateway && message.target_ip.is_unspecified() {
+                (left, answered) = (PROBES, true);
+            }
         }
+        left -= 1;
     }
-    Ok(())
+    Ok(answered)
 }
 
-/// Waits for an ARP message from another host that has or is probing one of the addresses.
-async fn owner(
-    socket: &AsyncFd<ArpSocket>,
-    mac: Mac,
-    addresses: &[Ipv4Addr],
-) -> std::io::Result<(Ipv4Addr, Mac)> {
+async fn receive(socket: &AsyncFd<ArpSocket>) -> std::io::Result<ArpMessage> {
     loop {
         let mut guard = socket.readable().await?;
         let Ok(frame) = guard.try_io(|socket| socket.get_ref().receive()) else { continue };
-        let Some(message) = ArpMessage::parse(&frame?) else { continue };
-        if let Some(found) = conflict(&message, mac, addresses) {
-            return Ok(found);
+        if let Some(message) = ArpMessage::parse(&frame?) {
+            return Ok(message);
         }
     }
 }

@@ -50,16 +50,19 @@ impl Plugger {
             self.wait_localnet(patch, self.patience.for_switch(phase.begun.elapsed())).await?;
             phase.done("localnet");
         }
+        let all: Vec<IpAddr> = addresses.iter().map(ipnet::IpNet::addr).collect();
+        let unique =
+            !target.detect || conflict::probe(namespace, link, mac, &all, &target.wanted.gateways).await?;
         if target.late {
-            let all: Vec<IpAddr> = addresses.iter().map(ipnet::IpNet::addr).collect();
-            if target.detect {
-                conflict::probe(namespace, link, mac, &all).await?;
-            }
             *link = container.configure(&target.interface).await?;
             conflict::wait_preferred(namespace, container, link, &all, self.patience.unique).await?;
             phase.done("unique");
         }
         self.check_gateways(target, container, link, phase.begun).await?;
+        if !unique {
+            // Only now is the path known to carry replies.
+            conflict::probe(namespace, link, mac, &all, &[]).await?;
+        }
         phase.done("gateway");
         if let Some(announcement) = container.announcement(link, mac, addresses) {
             self.announce(announcement);
