@@ -66,6 +66,14 @@ impl Plugger {
             // The subnets are not listed yet; the IP object decides.
             return Ok(());
         }
+        // A pod may name any Subnet for an OVN attachment.
+        let pod = self.cluster.pods.object(&PodView::key(&request.pod_namespace, &request.pod_name));
+        let key = crds::keys::pod_key(&request.provider, "logical_switch");
+        if crate::kube::is_ovn_provider(&request.provider)
+            && pod.is_none_or(|pod| pod.annotations.contains_key(&key))
+        {
+            return Ok(());
+        }
         check_provider(request, subnets.objects.values().map(|subnet| &**subnet)).map(drop)
     }
 
