@@ -327,7 +327,14 @@ impl Plugger {
         let host = &self.host.netlink;
         let settled = async {
             let link = host.link(name).await?;
-            let effect = settle(host, link.as_ref(), End::Pod(end), userspace, wanted).await?;
+            let mut effect = settle(host, link.as_ref(), End::Pod(end), userspace, wanted).await?;
+            // ovs-vswitchd removes and reinstalls the policing filter when the link changes, as it just did.
+            if !userspace && link.is_some() && effect.egress == super::Enforcement::PodShaper {
+                let barrier = crate::ovs::plan::ask_for_applying(&self.ovs.view());
+                if self.ovs.commit(barrier.into_iter().collect()).await.is_ok() && self.ovs.applied().await {
+                    effect = settle(host, link.as_ref(), End::Pod(end), userspace, wanted).await?;
+                }
+            }
             Ok::<_, crate::host::netlink::Error>((link.is_some(), effect))
         };
         match settled.await {
