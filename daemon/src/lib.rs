@@ -13,6 +13,7 @@
 //! | [`pod`] | CNI commands, QoS and mirroring |
 //! | [`node`] | reconcile loops: initialisation, underlay, external port, host state |
 //! | [`api`] | the CNI socket, health checks and diagnostics |
+//! | `flows` | moves long-lived flows when a translation changes |
 //! | [`proxy`] | the kube-proxy replacement |
 //! | [`run`] | startup, `--check` and `--cleanup` |
 //!
@@ -37,6 +38,8 @@ pub mod pod;
 pub mod node;
 
 pub mod api;
+
+mod flows;
 
 pub mod proxy;
 

@@ -2,12 +2,21 @@
 
 use std::process::ExitCode;
 
-use clap::Parser;
-use daemon::base::flags::Flags;
+use clap::{CommandFactory, Parser};
+use daemon::base::flags::{Flags, ProxyFlags};
+
+#[derive(Parser)]
+#[command(name = "kube-ovn-daemon", about = Flags::command().get_about().cloned().unwrap_or_default())]
+struct Arguments {
+    #[command(flatten)]
+    flags: Flags,
+    #[command(flatten)]
+    proxy: ProxyFlags,
+}
 
 fn main() -> ExitCode {
     daemon::host::sys::bound_heap();
-    let flags = Flags::parse();
+    let Arguments { flags, proxy } = Arguments::parse();
     daemon::telemetry::logs::start(&flags);
     runtime::process::raise_file_limit();
     let check = flags.check;
@@ -26,7 +35,7 @@ fn main() -> ExitCode {
                 if check {
                     runtime.block_on(daemon::run::check(flags))
                 } else {
-                    runtime.block_on(daemon::run::run(flags))
+                    runtime.block_on(daemon::run::run_with(flags, proxy))
                 }
             })
     };

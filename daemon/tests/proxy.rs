@@ -282,7 +282,59 @@ async fn a_udp_flow_moves_when_its_backend_goes() {
             })
             .await;
         }
+        let mut draining = endpoint(family.local, "n1");
+        draining["conditions"] = json!({"ready": false, "serving": true, "terminating": true});
+        family.endpoints(&machine, &[draining, endpoint(family.remote, "n1")]);
+        wait_backends(&machine, &machine.underlay, to, &[family.remote]).await;
+        client.set_read_timeout(Some(Duration::from_secs(5))).unwrap();
+        for _ in 0..10 {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+            let mut answer = [0; 64];
+            client.send_to(b"?", to).unwrap();
+            let length = client.recv(&mut answer).unwrap();
+            assert_eq!(&answer[..length], family.local.as_bytes(), "a draining backend keeps its flow");
+        }
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn topology_hints_follow_the_zone_of_the_node() {
+    let ((machine, _daemon), family) = (start().await, &FAMILIES[0]);
+    let hinted = [(family.local, "a"), (family.remote, "b")].map(|(ip, zone)| {
+        let mut endpoint = endpoint(ip, "n2");
+        endpoint["hints"] = json!({"forZones": [{"name": zone}]});
+        endpoint
+    });
+    family.endpoints(&machine, &hinted);
+    for (zone, expected) in
+        [("a", &[family.local][..]), ("b", &[family.remote]), ("c", &[family.local, family.remote])]
+    {
+        machine.api.edit(
+            "nodes",
+            "",
+            "n1",
+            &json!({"metadata": {"labels": {crds::hints::ZONE_LABEL: zone}}}),
+        );
+        wait_backends(&machine, &machine.underlay, (family.node, 30080), expected).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn node_port_addresses_and_conntrack_timeouts_follow_their_flags() {
+    let ((machine, daemon), family) = (start().await, &FAMILIES[0]);
+    let timeout =
+        || sh(&machine.namespace, "cat /proc/sys/net/netfilter/nf_conntrack_tcp_timeout_established");
+    until(&machine, "kube-proxy's timeout", async || timeout() == "86400\n").await;
+    drop(daemon);
+    let _daemon = machine.start_daemon_with(&[
+        FLAG,
+        "--nodeport-addresses=10.9.0.128/25",
+        "--conntrack-tcp-timeout-established=2h0m0s",
+    ]);
+    wait_error(&machine, &machine.underlay, (family.node, 30080), ConnectionRefused).await;
+    sh(&machine.namespace, "ip address add 10.9.0.200/32 dev lo");
+    wait_backends(&machine, &machine.underlay, ("10.9.0.200", 30080), &[family.local, family.remote]).await;
+    assert_eq!(timeout(), "7200\n");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -3,6 +3,7 @@
 //! Every Kube-OVN and klog flag is accepted, in Go syntax (`--flag=value`, `--flag value`, `--bool`,
 //! `--bool=false`). [`Flags::without_effect`] reports flags that are set but not implemented.
 
+mod proxy;
 mod values;
 
 use std::net::IpAddr;
@@ -10,6 +11,7 @@ use std::path::PathBuf;
 
 use clap::Parser;
 
+pub use proxy::ProxyFlags;
 pub use values::{Addresses, NetworkType, Ports};
 use values::{go_bool, parse_addresses, parse_ports};
 

@@ -18,7 +18,7 @@ use crate::kube::{Acceptance, Pinning, SubnetView};
 const VERDICT: Duration = Duration::from_secs(600);
 
 /// Whether a Subnet is an OVN subnet in the default VPC (`cluster_router`), by its pinning or else its spec.
-pub(super) fn is_here(subnet: &SubnetView, cluster_router: &str) -> bool {
+pub(crate) fn is_here(subnet: &SubnetView, cluster_router: &str) -> bool {
     match subnet.kept {
         _ if !subnet.in_force() => false,
         Some(kept) => kept == Pinning::InDefaultVpc,

@@ -49,6 +49,8 @@ pub struct Gateway {
     tables: BTreeSet<u32>,
     /// Manage routes only, not the firewall.
     routes_only: bool,
+    /// The pods whose traffic leaves through a gateway pod or the router's NAT.
+    pub(crate) rerouted: BTreeSet<ipnet::IpNet>,
 }
 
 const BOTH: [Family; 2] = [Family::V4, Family::V6];
@@ -79,6 +81,7 @@ impl Gateway {
             proxy_sets: BTreeSet::new(),
             tables: BTreeSet::new(),
             routes_only: false,
+            rerouted: BTreeSet::new(),
         }
     }
 
@@ -96,7 +99,7 @@ impl Gateway {
     }
 
     fn wanted(&self, inputs: &Inputs, observed: &Observed) -> HostState {
-        let wanted = HostState::wanted(inputs);
+        let wanted = HostState::with_rerouted(inputs, &self.rerouted);
         // Rules cannot be written without their ipsets.
         if self.routes_only || observed.sets_unread { wanted.without_firewall() } else { wanted }
     }

@@ -224,7 +224,7 @@ fn prefix(text: &str) -> Option<IpNet> {
 
 /// This node's address in `gatewayNode` (`n1:ip,n2:[v6],n1:v6`): everything behind the first colon of an entry that
 /// names the node. (Kube-OVN splits at every colon and so never finds an IPv6 address.)
-pub(super) fn designated(gateway_node: &str, node: &str) -> Vec<IpAddr> {
+pub(crate) fn designated(gateway_node: &str, node: &str) -> Vec<IpAddr> {
     gateway_node
         .split(',')
         .filter_map(|entry| {

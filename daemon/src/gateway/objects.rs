@@ -388,7 +388,7 @@ mod tests {
             let widened = rules.iter().any(|rule| rule.sources.is_empty()) && list.contains(['§', '1']);
             proptest::prop_assert!(!widened);
             let sets = super::super::sets::wanted(&inputs);
-            let all = format!("{:?} {sets:?}", super::super::rules::wanted(&inputs, Family::V4));
+            let all = format!("{:?} {sets:?}", super::super::rules::wanted(&inputs, &BTreeSet::new(), Family::V4));
             proptest::prop_assert!(!all.contains('§') && !all.contains("\\n"), "{}", all);
             proptest::prop_assert!(sets.keys().all(|name| name.len() <= 31));
         }

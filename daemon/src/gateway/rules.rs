@@ -11,13 +11,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
+use ipnet::IpNet;
+
 use super::inputs::{Inputs, SubnetInput};
 use super::matches::{
     CLEAR, COUNTER, FORWARD, LOCAL_ONLY, MASQUERADE, NAT, Names, accepts, from, marked, no_end_points,
     not_from, not_to, reject, rule, set_mark, to,
 };
 use super::sets::{overlay, policy_sets};
-use super::{KUBELET_PORT, obsolete, probes};
+use super::{KUBELET_PORT, obsolete, probes, replies};
 use crate::host::firewall::{DesiredTable, Family, Jump, Rule, Table};
 
 /// `-m multiport` takes fifteen ports; a range counts twice.
@@ -46,10 +48,14 @@ pub(super) const INGRESS_COUNTERS: &str = "OVN-SUBNET-INGRESS";
 const COMMENT: usize = 255;
 
 /// All tables of a family.
-pub(super) fn wanted(inputs: &Inputs, family: Family) -> BTreeMap<Table, DesiredTable> {
+pub(super) fn wanted(
+    inputs: &Inputs,
+    rerouted: &BTreeSet<IpNet>,
+    family: Family,
+) -> BTreeMap<Table, DesiredTable> {
     let names = Names::new(family);
     let mut tables = BTreeMap::from([
-        (Table::Nat, nat(inputs, family, &names)),
+        (Table::Nat, nat(inputs, rerouted, family, &names)),
         (Table::Filter, filter(inputs, family, &names)),
         (Table::Mangle, mangle(inputs, family, &names)),
     ]);
@@ -79,12 +85,12 @@ fn comment(begin: &str, subnet: &str) -> String {
     begin.chars().chain(subnet.chars()).take(COMMENT).collect()
 }
 
-fn nat(inputs: &Inputs, family: Family, names: &Names) -> DesiredTable {
+fn nat(inputs: &Inputs, rerouted: &BTreeSet<IpNet>, family: Family, names: &Names) -> DesiredTable {
     let random = if inputs.config.random_fully { " --random-fully" } else { "" };
     let mut chains = BTreeMap::from([
         ("OVN-PREROUTING".to_owned(), nat_prerouting(inputs, family, names)),
         ("OVN-OUTPUT".to_owned(), untranslated(inputs, names)),
-        ("OVN-POSTROUTING".to_owned(), nat_postrouting(inputs, family, names, random)),
+        ("OVN-POSTROUTING".to_owned(), nat_postrouting(inputs, rerouted, family, names, random)),
         ("OVN-MASQUERADE".to_owned(), vec![Rule::new(CLEAR), Rule::new(format!("-j MASQUERADE{random}"))]),
     ]);
     nat_policy(inputs, family, &mut chains);
@@ -145,7 +151,13 @@ fn untranslated(inputs: &Inputs, names: &Names) -> Vec<Rule> {
     rules
 }
 
-fn nat_postrouting(inputs: &Inputs, family: Family, names: &Names, random: &str) -> Vec<Rule> {
+fn nat_postrouting(
+    inputs: &Inputs,
+    rerouted: &BTreeSet<IpNet>,
+    family: Family,
+    names: &Names,
+    random: &str,
+) -> Vec<Rule> {
     let masquerade = "-j OVN-MASQUERADE";
     let mut rules = Vec::new();
     if let Some(ip) = inputs.node_ip(family) {
@@ -159,7 +171,7 @@ fn nat_postrouting(inputs: &Inputs, family: Family, names: &Names, random: &str)
         // route the reply straight to that node, past the DNAT here.
         rule(&[&from(&names.other_node), &to(&names.subnets), "-m conntrack --ctstate DNAT", masquerade]),
     ]);
-    rules.extend(replies_to_this_node(inputs, family));
+    rules.extend(replies::rules(inputs, rerouted, family, names));
     rules.extend([
         rule(&[&marked(LOCAL_ONLY), &to(&names.distributed), "-j RETURN"]),
         rule(&[&marked(LOCAL_ONLY), masquerade]),
@@ -175,28 +187,6 @@ fn nat_postrouting(inputs: &Inputs, family: Family, names: &Names, random: &str)
         rules.push(rule(&[&format!("-s {cidr}"), &not_to(&names.subnets), &snat]));
     }
     rules.push(rule(&[&from(&names.nat), &not_to(&names.subnets), masquerade]));
-    rules
-}
-
-/// Masquerades DNATed connections to subnets whose gateway is another node, or the reply would leave there and miss the
-/// reverse DNAT. OVN routes replies to this node's own addresses here anyway.
-///
-/// A private subnet admits the join address, so only clients that it allows are given that address.
-fn replies_to_this_node(inputs: &Inputs, family: Family) -> Vec<Rule> {
-    let dnat = "-m addrtype ! --src-type LOCAL -m conntrack --ctstate DNAT -j OVN-MASQUERADE";
-    let mut rules = Vec::new();
-    for subnet in overlay(inputs).filter(|subnet| subnet.remote_gateway) {
-        let Some(cidr) = cidr_of(subnet, family) else { continue };
-        let allowed: Option<BTreeSet<_>> = subnet
-            .private_allows
-            .as_ref()
-            .map(|nets| nets.iter().filter(|net| Family::of(&net.addr()) == family).collect());
-        // iptables-save prints no source for a /0.
-        match allowed.filter(|nets| nets.iter().all(|net| net.prefix_len() > 0)) {
-            Some(nets) => rules.extend(nets.iter().map(|net| rule(&[&format!("-s {net} -d {cidr}"), dnat]))),
-            None => rules.push(rule(&[&format!("-d {cidr}"), dnat])),
-        }
-    }
     rules
 }
 
@@ -227,7 +217,7 @@ fn nat_policy(inputs: &Inputs, family: Family, chains: &mut BTreeMap<String, Vec
         dispatch.push(rule(&[&format!("-s {cidr}"), jump.as_str()]));
         let mut rules = Vec::new();
         for policy in &subnet.nat_policy {
-            let of_family = |nets: &[ipnet::IpNet]| nets.iter().any(|net| Family::of(&net.addr()) == family);
+            let of_family = |nets: &[IpNet]| nets.iter().any(|net| Family::of(&net.addr()) == family);
             let (sources, destinations) = policy_sets(family, &policy.id);
             let mut matches = Vec::new();
             for (nets, expression) in

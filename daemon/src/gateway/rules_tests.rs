@@ -78,7 +78,8 @@ fn golden(name: &str, text: &str) {
 #[test]
 fn rules_of_a_dual_stack_node() {
     for (family, name) in [(Family::V4, "rules-v4.txt"), (Family::V6, "rules-v6.txt")] {
-        let changes = diff(&wanted(&example(), family), &Saved::default(), &Learned::default());
+        let changes =
+            diff(&wanted(&example(), &BTreeSet::new(), family), &Saved::default(), &Learned::default());
         golden(name, &render(&changes));
     }
 }
@@ -94,9 +95,11 @@ fn rules_with_kube_proxy_in_ipvs_mode() {
     let mut inputs = Inputs { subnets: example().subnets.into_iter().take(2).collect(), ..example() };
     inputs.proxy_sets =
         ["KUBE-CLUSTER-IP", "KUBE-NODE-PORT-LOCAL-TCP"].iter().map(ToString::to_string).collect();
-    let changes = diff(&wanted(&inputs, Family::V4), &Saved::default(), &Learned::default());
+    let changes =
+        diff(&wanted(&inputs, &BTreeSet::new(), Family::V4), &Saved::default(), &Learned::default());
     golden("rules-v4-ipvs.txt", &render(&changes));
-    let v6 = render(&diff(&wanted(&inputs, Family::V6), &Saved::default(), &Learned::default()));
+    let v6 =
+        render(&diff(&wanted(&inputs, &BTreeSet::new(), Family::V6), &Saved::default(), &Learned::default()));
     assert!(!v6.contains("KUBE-6"));
 }
 
@@ -104,7 +107,7 @@ fn rules_with_kube_proxy_in_ipvs_mode() {
 fn mss_is_clamped_only_when_enabled() {
     let mut inputs = example();
     let clamp = |inputs: &Inputs, family| {
-        let mangle = &wanted(inputs, family)[&Table::Mangle];
+        let mangle = &wanted(inputs, &BTreeSet::new(), family)[&Table::Mangle];
         let rules = mangle.chains["OVN-POSTROUTING"].iter().filter(|rule| rule.as_str().contains("TCPMSS"));
         rules.map(ToString::to_string).collect::<Vec<_>>()
     };
@@ -121,11 +124,11 @@ fn counters_end_with_their_subnet_and_can_be_off() {
     let long = "x".repeat(253);
     let policy = example().subnets[3].clone();
     inputs.subnets.push(SubnetInput { name: long.clone(), ..policy });
-    let nat = &wanted(&inputs, Family::V4)[&Table::Nat].chains["OVN-NAT-POLICY"];
+    let nat = &wanted(&inputs, &BTreeSet::new(), Family::V4)[&Table::Nat].chains["OVN-NAT-POLICY"];
     assert!(nat.iter().all(|rule| rule.as_str().split(' ').nth(5).unwrap().len() <= 255), "{nat:?}");
     inputs.subnets.pop();
     inputs.subnets.push(subnet(&long, &["10.40.0.0/16"]));
-    let filter = |inputs: &Inputs| wanted(inputs, Family::V4)[&Table::Filter].clone();
+    let filter = |inputs: &Inputs| wanted(inputs, &BTreeSet::new(), Family::V4)[&Table::Filter].clone();
     let table = filter(&inputs);
     let counters = &table.chains[EGRESS_COUNTERS];
     assert_eq!(counters.len(), 6, "one for each overlay subnet, the leaving one too");
@@ -144,7 +147,7 @@ fn every_set_that_a_rule_names_is_wanted() {
     let inputs = example();
     let sets = sets::wanted(&inputs);
     for family in [Family::V4, Family::V6] {
-        for table in wanted(&inputs, family).values() {
+        for table in wanted(&inputs, &BTreeSet::new(), family).values() {
             for rule in table.chains.values().flatten() {
                 let words: Vec<&str> = rule.as_str().split(' ').collect();
                 for pair in words.windows(2).filter(|pair| pair[0] == "--match-set") {
@@ -159,7 +162,7 @@ fn every_set_that_a_rule_names_is_wanted() {
 #[test]
 fn rejects_precede_accepts() {
     for family in [Family::V4, Family::V6] {
-        let filter = &wanted(&example(), family)[&Table::Filter];
+        let filter = &wanted(&example(), &BTreeSet::new(), family)[&Table::Filter];
         for chain in ["OVN-INPUT", "OVN-FORWARD"] {
             let rules = &filter.chains[chain];
             let last_refusal = rules.iter().rposition(|rule| rule.as_str().contains("-j REJECT")).unwrap();
@@ -175,7 +178,7 @@ fn kube_ovn_filter_rules_are_replaced() {
         "*filter\n:INPUT ACCEPT [0:0]\n-A INPUT -m set --match-set ovn40subnets src -j ACCEPT\n\
          -A INPUT -j KUBE-FIREWALL\n-A INPUT -s 10.0.0.0/8 -j ACCEPT\nCOMMIT\n",
     );
-    let batch = render(&diff(&wanted(&example(), Family::V4), &saved, &Learned::default()));
+    let batch = render(&diff(&wanted(&example(), &BTreeSet::new(), Family::V4), &saved, &Learned::default()));
     assert!(batch.contains("\n-D INPUT -m set --match-set ovn40subnets src -j ACCEPT\n"));
     assert_eq!(batch.matches("\n-D ").count(), 1);
 }
@@ -201,7 +204,7 @@ fn kube_ovn_rejects_and_counters_are_removed() {
         let mut text = "*filter\n:INPUT ACCEPT [0:0]\n-A FORWARD -j KUBE-FORWARD\n".to_owned();
         old.iter().for_each(|rule| text.push_str(&format!("-A {rule}\n")));
         text.push_str("-A FORWARD -s 10.16.0.0/16 -m comment --comment mine\nCOMMIT\n");
-        for wanted in [wanted(&example(), family), unwanted(family)] {
+        for wanted in [wanted(&example(), &BTreeSet::new(), family), unwanted(family)] {
             let batch = render(&diff(&wanted, &parse_rules(&text), &Learned::default()));
             for rule in &old {
                 assert!(batch.contains(&format!("\n-D {rule}\n")), "{rule}: {batch}");
@@ -215,7 +218,7 @@ fn kube_ovn_rejects_and_counters_are_removed() {
 fn policies_count_only_where_sources_are_translated() {
     let mut inputs = example();
     let policy = |inputs: &Inputs| {
-        let chains = wanted(inputs, Family::V4)[&Table::Nat].chains.clone();
+        let chains = wanted(inputs, &BTreeSet::new(), Family::V4)[&Table::Nat].chains.clone();
         let set = sets::wanted(inputs)["ovn40subnets-nat-policy"].entries.len();
         (chains["OVN-NAT-POLICY"].len(), chains.len(), set)
     };

@@ -37,10 +37,15 @@ pub struct HostState {
 impl HostState {
     /// The state that follows from the inputs.
     pub fn wanted(inputs: &Inputs) -> Self {
+        Self::with_rerouted(inputs, &BTreeSet::new())
+    }
+
+    /// The same if the traffic of these pods does not leave through a node.
+    pub(super) fn with_rerouted(inputs: &Inputs, rerouted: &BTreeSet<IpNet>) -> Self {
         Self {
             sets: sets::wanted(inputs),
-            ipv4: inputs.ipv4.then(|| rules::wanted(inputs, Family::V4)),
-            ipv6: inputs.ipv6.then(|| rules::wanted(inputs, Family::V6)),
+            ipv4: inputs.ipv4.then(|| rules::wanted(inputs, rerouted, Family::V4)),
+            ipv6: inputs.ipv6.then(|| rules::wanted(inputs, rerouted, Family::V6)),
             routes: routes::wanted(inputs),
             link: inputs.join.as_ref().map(|join| join.link),
             policies: policy::wanted(inputs),

@@ -14,6 +14,7 @@ mod probes;
 mod projection;
 mod reflect;
 mod refusal;
+pub(crate) mod rules;
 pub(crate) mod services;
 mod subscriptions;
 mod underlay;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use serde_json::Value;
 
 use super::northd::NorthdView;
+use super::rules::Rule;
 use super::services::{EndpointSlice, ProxiedService, ProxyNode};
 use super::underlay::{
     ExternalGatewayView, OvnEipView, OwnNodeView, ProviderNetworkView, ServiceView, VlanView,
@@ -69,4 +70,4 @@ macro_rules! namespaced_fact {
     )*};
 }
 
-namespaced_fact!(PodView, ServiceView, ProxiedService, EndpointSlice);
+namespaced_fact!(PodView, ServiceView, ProxiedService, EndpointSlice, Rule);

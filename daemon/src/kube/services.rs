@@ -1,7 +1,8 @@
-//! The objects that the Service proxy watches. They are not in [`super::Cluster`], since no other loop needs them.
+//! Services and their endpoints, for the Service proxy and for moving UDP flows.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 
+use crds::hints::{Hints, ZONE_LABEL};
 use ipnet::IpNet;
 use kube::runtime::watcher::Config;
 use kube::{Api, Client};
@@ -60,6 +61,7 @@ pub(crate) struct Endpoint {
     pub(crate) ip: IpAddr,
     pub(crate) ready: bool,
     pub(crate) node: Box<str>,
+    pub(crate) hints: Option<Box<Hints>>,
 }
 
 /// An EndpointSlice.
@@ -76,6 +78,7 @@ pub(crate) struct EndpointSlice {
 pub(crate) struct ProxyNode {
     /// Its InternalIPs and ExternalIPs.
     pub(crate) addresses: Vec<IpAddr>,
+    pub(crate) zone: String,
     /// It is about to be deleted, so load balancers should drain it.
     pub(crate) draining: bool,
 }
@@ -128,6 +131,18 @@ impl ProxiedService {
 }
 
 impl EndpointSlice {
+    /// The endpoints of a Service's port in the family of `like`, each with its address and port.
+    pub(crate) fn backends(
+        &self,
+        port: &Port,
+        like: IpAddr,
+    ) -> impl Iterator<Item = (&Endpoint, SocketAddr)> {
+        let target =
+            self.ports.iter().find(|other| other.name == port.name && other.protocol == port.protocol);
+        let endpoints = self.endpoints.iter().filter(move |endpoint| endpoint.ip.is_ipv4() == like.is_ipv4());
+        endpoints.filter_map(move |endpoint| Some((endpoint, SocketAddr::new(endpoint.ip, target?.number))))
+    }
+
     pub(super) fn project(value: &Value) -> Result<Self, String> {
         named(value)?;
         // A name can look like an address, even one that the API server forbids as an endpoint.
@@ -137,7 +152,12 @@ impl EndpointSlice {
             let ready = conditions["ready"] != false;
             let usable = ready || (conditions["serving"] != false && conditions["terminating"] == true);
             let ip = text(endpoint, "/addresses/0").parse().ok().filter(|_| has_ips && usable)?;
-            Some(Endpoint { ip, ready, node: text(endpoint, "/nodeName").into() })
+            Some(Endpoint {
+                ip,
+                ready,
+                node: text(endpoint, "/nodeName").into(),
+                hints: Hints::of(&endpoint["hints"]),
+            })
         };
         Ok(Self {
             service: text(value, "/metadata/labels/kubernetes.io~1service-name").into(),
@@ -155,6 +175,7 @@ impl ProxyNode {
         let mut taints = list(value, "/spec/taints").iter();
         Ok(Self {
             addresses: parsed(addresses.map(|one| &one["address"])).into(),
+            zone: value["metadata"]["labels"][ZONE_LABEL].as_str().unwrap_or_default().into(),
             draining: value.pointer("/metadata/deletionTimestamp").is_some()
                 || taints.any(|taint| taint["key"] == "ToBeDeletedByClusterAutoscaler"),
         })
@@ -175,6 +196,16 @@ impl ProxyWatches {
             slices: Reflector::new("endpointslices"),
             node: Reflector::new("own-node"),
         }
+    }
+
+    /// Keeps only what concerns UDP, for a node that does not serve Services itself.
+    pub(crate) fn only_udp(self) -> Self {
+        let slices = self.slices.optional().edited(|slice| {
+            if slice.ports.iter().all(|port| port.protocol != Protocol::Udp) {
+                (slice.service, slice.ports, slice.endpoints) = Default::default();
+            }
+        });
+        Self { services: self.services.optional(), slices, ..self }
     }
 
     /// Follows the watches until cancelled.

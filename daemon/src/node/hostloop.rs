@@ -58,6 +58,9 @@ pub struct HostLoop {
     pub home: DefaultVpcTracker,
 }
 
+/// What [`super::rerouted`] publishes.
+type Rerouted = watch::Receiver<Option<BTreeSet<ipnet::IpNet>>>;
+
 /// Subscriptions to the objects that the inputs depend on.
 struct Watched {
     /// Kinds whose changes always wake the loop. Unchanged inputs cause no pass.
@@ -68,17 +71,24 @@ struct Watched {
     ips: watch::Receiver<Snapshot<IpView>>,
     /// Pods or IP objects are not listed yet.
     awaits_pods: bool,
+    rerouted: Rerouted,
 }
 
 impl Watched {
-    fn of(cluster: &Cluster) -> Self {
+    fn of(cluster: &Cluster, rerouted: Rerouted) -> Self {
         let any = crate::kube::Subscriptions::default()
             .and(cluster.nodes.subscribe())
             .and(cluster.subnets.subscribe())
             .and(cluster.service_cidrs.subscribe())
             .and(cluster.fetched_ips.subscribe())
             .and(cluster.own_node.subscribe());
-        Self { any, pods: cluster.pods.subscribe(), ips: cluster.ips.subscribe(), awaits_pods: true }
+        Self {
+            any,
+            pods: cluster.pods.subscribe(),
+            ips: cluster.ips.subscribe(),
+            awaits_pods: true,
+            rerouted,
+        }
     }
 
     fn mark_unchanged(&mut self) {
@@ -91,6 +101,7 @@ impl Watched {
     async fn changed(&mut self, by_pod: bool) -> bool {
         tokio::select! {
             watched = self.any.changed() => watched,
+            Ok(()) = self.rerouted.changed() => true,
             changed = self.pods.changed(), if by_pod => changed.is_ok(),
             changed = self.ips.changed(), if by_pod => changed.is_ok(),
         }
@@ -99,7 +110,12 @@ impl Watched {
 
 impl HostLoop {
     /// Runs until cancelled.
-    pub async fn run(mut self, cancel: CancellationToken) {
+    pub async fn run(self, cancel: CancellationToken) {
+        self.run_with(watch::channel(Some(BTreeSet::new())).1, cancel).await;
+    }
+
+    /// Like [`Self::run`], but also brings back the replies of rerouted pods.
+    pub(crate) async fn run_with(mut self, rerouted: Rerouted, cancel: CancellationToken) {
         let mut gateway = loop {
             match Gateway::new(Tools::system(), Some(self.plugger.host.netlink.clone())).await {
                 Ok(gateway) => break gateway,
@@ -114,16 +130,16 @@ impl HostLoop {
         };
         if self.flags.non_primary_cni_mode {
             self.leave_firewall(&mut gateway, &cancel).await;
-            return self.keep(gateway, cancel).await;
+            return self.keep(gateway, rerouted, cancel).await;
         }
         let host = self.plugger.host.clone();
         let look = drift::look(host, gateway.backend(), self.reports.clone(), cancel.clone());
-        supervise::beside(look, self.keep(gateway, cancel)).await;
+        supervise::beside(look, self.keep(gateway, rerouted, cancel)).await;
     }
 
-    async fn keep(&mut self, mut gateway: Gateway, cancel: CancellationToken) {
+    async fn keep(&mut self, mut gateway: Gateway, rerouted: Rerouted, cancel: CancellationToken) {
         let cluster = self.plugger.cluster.clone();
-        let mut objects = Watched::of(&cluster);
+        let mut objects = Watched::of(&cluster, rerouted);
         let mut last: Option<Inputs> = None;
         let mut failing = false;
         let mut verified = Instant::now();
@@ -132,7 +148,12 @@ impl HostLoop {
             objects.mark_unchanged();
             // Without them, the policy rules of all local pods would look stale.
             objects.awaits_pods = !(cluster.pods.synced() && cluster.ips.synced());
-            let ready = cluster.nodes.synced()
+            let rerouted = objects.rerouted.borrow_and_update().clone();
+            if let Some(nets) = rerouted.as_ref().filter(|nets| **nets != gateway.rerouted) {
+                (gateway.rerouted, last) = (nets.clone(), None);
+            }
+            let ready = rerouted.is_some()
+                && cluster.nodes.synced()
                 && cluster.subnets.synced()
                 && cluster.service_cidrs.get().settled()
                 && !objects.awaits_pods;

@@ -8,6 +8,7 @@ pub mod hostloop;
 pub mod init;
 pub mod mtu;
 pub mod reconcile;
+pub(crate) mod rerouted;
 pub mod underlay;
 pub mod underlay_lb;
 pub(crate) mod version;

@@ -1,4 +1,4 @@
-//! Deletes the conntrack entries of UDP flows whose backend is gone.
+//! Deletes the conntrack entries of UDP flows whose backend no longer serves.
 //!
 //! An entry lives for as long as its client keeps sending, so such a flow would never reach a new backend.
 
@@ -26,11 +26,8 @@ pub(super) fn changed(before: &Before, state: &State) -> Backends {
     for (address, old) in before.frontends.iter().filter(|(address, _)| address.protocol == Protocol::Udp) {
         let new = state.frontend(address);
         if new != old.as_ref() {
-            let lists = new.into_iter().flat_map(|new| [Some(&new.backends), new.local_backends.as_ref()]);
-            changed.insert(
-                SocketAddr::new(address.ip, address.port),
-                lists.flatten().flatten().copied().collect(),
-            );
+            let serving = new.into_iter().flat_map(|new| &new.serving);
+            changed.insert(SocketAddr::new(address.ip, address.port), serving.copied().collect());
         }
     }
     changed

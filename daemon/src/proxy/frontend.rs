@@ -5,6 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use std::sync::Arc;
 
+use crds::hints;
 use ipnet::IpNet;
 
 use crate::kube::NodeView;
@@ -14,8 +15,11 @@ use crate::kube::services::{EndpointSlice, Port, Protocol, ProxiedService};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Node {
     pub(super) name: String,
-    /// The addresses that have NodePorts. Only their families are served.
+    pub(super) zone: String,
+    /// The addresses in its status. Only their families are served.
     pub(super) addresses: Vec<IpAddr>,
+    /// The addresses that have NodePorts.
+    pub(super) node_ports: Vec<IpAddr>,
 }
 
 /// What clients connect to.
@@ -49,6 +53,8 @@ pub(super) struct Frontend {
     pub(super) backends: Box<[SocketAddr]>,
     /// With `externalTrafficPolicy: Local`, the backends of external clients, which keep their address.
     pub(super) local_backends: Option<Box<[SocketAddr]>>,
+    /// For UDP, every endpoint that still serves, and so keeps its flows.
+    pub(super) serving: Box<[SocketAddr]>,
     /// The allowed clients, if they are restricted.
     pub(super) sources: Option<Box<[IpNet]>>,
     /// The affinity timeout in seconds.
@@ -62,7 +68,7 @@ pub(super) fn addresses<'a>(service: &'a ProxiedService, node: &Node) -> Vec<(Ad
     for port in &service.ports {
         for (kind, ips, number) in [
             (Kind::ClusterIp, &*service.cluster_ips, Some(port.number)),
-            (Kind::NodePort, &*node.addresses, port.node_port),
+            (Kind::NodePort, &*node.node_ports, port.node_port),
             (Kind::LoadBalancer, &*service.ingress_ips, Some(port.number)),
             (Kind::ExternalIp, &*service.external_ips, Some(port.number)),
         ] {
@@ -85,8 +91,9 @@ pub(super) fn frontends(
     node: &Node,
 ) -> Vec<(Address, Frontend)> {
     let frontend = |(address, kind, port): (Address, Kind, &Port)| {
-        let (all, internal) = (backends(slices, port, address.ip, None), kind == Kind::ClusterIp);
-        let local = || backends(slices, port, address.ip, Some(&node.name));
+        let (all, internal) =
+            (backends(slices, port, address.ip, Scope::Near(node)), kind == Kind::ClusterIp);
+        let local = || backends(slices, port, address.ip, Scope::On(&node.name));
         let ranges = service.source_ranges.as_deref().filter(|_| kind == Kind::LoadBalancer);
         let frontend = Frontend {
             kind,
@@ -94,6 +101,7 @@ pub(super) fn frontends(
             has_endpoints: !all.is_empty(),
             backends: if internal && service.internal_local { local() } else { all },
             local_backends: (!internal && service.external_local).then(local),
+            serving: serving(slices, port, address.ip),
             sources: ranges.map(|ranges| sources(ranges, address.ip, node)),
             affinity: service.affinity,
         };
@@ -120,10 +128,11 @@ pub(super) fn peer_frontends(
         endpoints.map(|endpoint| &*endpoint.node).filter(|name| *name != node.name).collect();
     let mut found = Vec::new();
     for peer in names.into_iter().filter_map(|name| peers.get(name)) {
-        for (own, _, port) in
-            addresses(service, node).into_iter().filter(|(_, kind, _)| *kind == Kind::NodePort)
+        for (own, _, port) in addresses(service, node)
+            .into_iter()
+            .filter(|(own, kind, _)| *kind == Kind::NodePort && node.addresses.contains(&own.ip))
         {
-            let backends = backends(slices, port, own.ip, Some(&peer.name));
+            let backends = backends(slices, port, own.ip, Scope::On(&peer.name));
             // An endpoint on the host network replies through its own node.
             if backends.iter().all(|backend| peer.internal_ips.contains(&backend.ip())) {
                 continue;
@@ -134,6 +143,7 @@ pub(super) fn peer_frontends(
                 has_endpoints: true,
                 backends,
                 local_backends: None,
+                serving: serving(slices, port, own.ip),
                 sources: None,
                 affinity: service.affinity,
             };
@@ -144,21 +154,30 @@ pub(super) fn peer_frontends(
     found
 }
 
-/// The ready endpoints of a port in the family of `like`, or else the terminating ones, on one node or on all.
-fn backends(slices: &[&EndpointSlice], port: &Port, like: IpAddr, node: Option<&str>) -> Box<[SocketAddr]> {
-    let (mut ready, mut terminating) = (BTreeSet::new(), BTreeSet::new());
-    for slice in slices {
-        let target =
-            slice.ports.iter().find(|other| other.name == port.name && other.protocol == port.protocol);
-        let Some(target) = target else { continue };
-        for endpoint in &slice.endpoints {
-            if endpoint.ip.is_ipv4() == like.is_ipv4() && node.is_none_or(|node| *endpoint.node == *node) {
-                let set = if endpoint.ready { &mut ready } else { &mut terminating };
-                set.insert(SocketAddr::new(endpoint.ip, target.number));
-            }
-        }
+/// Which endpoints are used.
+#[derive(Clone, Copy)]
+enum Scope<'a> {
+    /// Those on a node.
+    On(&'a str),
+    /// All, or those that topology hints assign to a node.
+    Near(&'a Node),
+}
+
+/// The ready endpoints of a port in the family of `like`, or else the terminating ones.
+fn backends(slices: &[&EndpointSlice], port: &Port, like: IpAddr, scope: Scope<'_>) -> Box<[SocketAddr]> {
+    let all = slices.iter().flat_map(|slice| slice.backends(port, like));
+    let all = all.filter(|(endpoint, _)| !matches!(scope, Scope::On(node) if *endpoint.node != *node));
+    let (mut ready, terminating): (Vec<_>, Vec<_>) = all.partition(|(endpoint, _)| endpoint.ready);
+    if let Scope::Near(node) = scope {
+        hints::retain_closest(&mut ready, |(endpoint, _)| endpoint.hints.as_deref(), &node.name, &node.zone);
     }
-    if ready.is_empty() { terminating } else { ready }.into_iter().collect()
+    let chosen = if ready.is_empty() { terminating } else { ready };
+    chosen.into_iter().map(|(_, address)| address).collect::<BTreeSet<_>>().into_iter().collect()
+}
+
+fn serving(slices: &[&EndpointSlice], port: &Port, like: IpAddr) -> Box<[SocketAddr]> {
+    let slices = slices.iter().filter(|_| port.protocol == Protocol::Udp);
+    slices.flat_map(|slice| slice.backends(port, like)).map(|(_, address)| address).collect()
 }
 
 /// The source ranges of one load balancer address, without overlaps.

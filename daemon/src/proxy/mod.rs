@@ -3,15 +3,17 @@
 //! [`state`] follows Services and EndpointSlices, [`ruleset`] turns its changes into nftables transactions, and this
 //! file applies them. The rules stay in place while the daemon is down.
 
+mod conntrack;
 mod flows;
 mod frontend;
 mod health;
+pub(crate) mod node_ports;
 mod reserved;
 mod ruleset;
 mod state;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,7 +26,7 @@ use self::health::Health;
 use self::reserved::Reserved;
 use self::ruleset::{Ruleset, TABLE};
 use self::state::State;
-use crate::base::flags::Flags;
+use crate::base::flags::{Flags, ProxyFlags};
 use crate::host::firewall::{Result, Tools};
 use crate::host::sys::trim_heap;
 use crate::kube::services::ProxyWatches;
@@ -47,25 +49,45 @@ pub async fn run(
     recorder: Recorder,
     cancel: CancellationToken,
 ) {
-    run_with(flags, client, cluster, None, recorder, cancel).await;
+    let (watches, node) = (Arc::new(ProxyWatches::new()), flags.node_name());
+    let node_ports = watch::channel(None).1;
+    let sources =
+        Sources { settings: ProxyFlags::default(), watches: watches.clone(), ovs: None, node_ports };
+    tokio::select! {
+        () = watches.follow(&client, &node, &cancel), if flags.kube_proxy_replacement => {}
+        () = run_with(flags.clone(), cluster, sources, recorder, cancel.clone()) => {}
+    }
 }
 
-/// Like [`run`], but also reserves ports on the tunnel addresses that `ovs` knows.
+/// What the caller of [`run_with`] follows.
+pub(crate) struct Sources {
+    pub(crate) settings: ProxyFlags,
+    pub(crate) watches: Arc<ProxyWatches>,
+    /// Knows the tunnel addresses, on which ports are reserved.
+    pub(crate) ovs: Option<Ovs>,
+    /// What [`node_ports`] publishes, if the settings name CIDRs.
+    pub(crate) node_ports: watch::Receiver<Option<Vec<IpAddr>>>,
+}
+
 pub(crate) async fn run_with(
     flags: Arc<Flags>,
-    client: kube::Client,
     cluster: Arc<Cluster>,
-    ovs: Option<Ovs>,
+    Sources { settings, watches, ovs, node_ports }: Sources,
     recorder: Recorder,
     cancel: CancellationToken,
 ) {
     if !flags.kube_proxy_replacement {
+        if settings != ProxyFlags::default() {
+            tracing::warn!(
+                "--nodeport-addresses and the conntrack flags have no effect; add --kube-proxy-replacement"
+            );
+        }
         if let Err(error) = remove().await {
             tracing::warn!(%error, "failed to remove the rules of the kube-proxy replacement");
         }
         return cancel.cancelled().await;
     }
-    let (node, watches) = (flags.node_name(), ProxyWatches::new());
+    let node = flags.node_name();
     let ((health, reported), (flows, changed_flows)) =
         (watch::channel(Health::default()), mpsc::unbounded_channel());
     let proxy = Proxy {
@@ -79,8 +101,8 @@ pub(crate) async fn run_with(
         flows,
     };
     tokio::select! {
-        () = watches.follow(&client, &node, &cancel) => {}
-        () = proxy.run() => {}
+        () = cancel.cancelled() => {}
+        () = proxy.run(&settings, node_ports) => {}
         () = health::serve(flags.proxy_healthz_port, reported, &node, &recorder) => {}
         () = flows::delete_stale(changed_flows) => {}
     }
@@ -132,7 +154,7 @@ struct Proxy<'a> {
 }
 
 impl Proxy<'_> {
-    async fn run(&self) {
+    async fn run(&self, settings: &ProxyFlags, mut selected: watch::Receiver<Option<Vec<IpAddr>>>) {
         let ProxyWatches { services, slices, node } = self.watches;
         let mut objects = Subscriptions::default()
             .and(services.subscribe())
@@ -140,13 +162,21 @@ impl Proxy<'_> {
             .and(node.subscribe())
             .and(self.cluster.nodes.subscribe());
         let (mut applied, mut failing) = (None::<Applied>, false);
-        let mut refused = BTreeMap::new();
+        let (mut refused, mut sized) = (BTreeMap::new(), false);
         loop {
             objects.mark_unchanged();
+            let node_ports = selected.borrow_and_update().clone();
             // A partial list would remove Services that an earlier run still serves.
             if let Some(own) = node.object(&self.node.into()).filter(|_| services.synced() && slices.synced())
+                && let Some(node_ports) = node_ports
+                    .or_else(|| settings.nodeport_addresses.is_empty().then(|| own.addresses.clone()))
             {
-                let node = Node { name: self.node.to_owned(), addresses: own.addresses.clone() };
+                let node = Node {
+                    name: self.node.to_owned(),
+                    zone: own.zone.clone(),
+                    addresses: own.addresses.clone(),
+                    node_ports,
+                };
                 let result = self.sync(applied.take(), node).await;
                 self.health.send_if_modified(|health| {
                     let ports =
@@ -162,6 +192,9 @@ impl Proxy<'_> {
                             }
                         }
                         refused.clone_from(&new.state.refused);
+                        if !std::mem::replace(&mut sized, true) {
+                            conntrack::configure(settings);
+                        }
                         (applied, failing) = (Some(new), false);
                     }
                     Err(error) => {
@@ -177,6 +210,7 @@ impl Proxy<'_> {
             let check = applied.as_ref().map(|applied| applied.checked + CHECK).filter(|check| *check > now);
             tokio::select! {
                 _ = objects.changed() => {}
+                Ok(()) = selected.changed() => {}
                 () = sleep_until(check.unwrap_or(now + CHECK)) => {}
             }
         }
@@ -261,7 +295,7 @@ async fn is_intact(applied: &mut Applied, families: &BTreeSet<&str>) -> bool {
 async fn rewrite(families: &BTreeSet<&str>, node: &Node, content: String) -> Result<()> {
     let (mut script, mut affinity) = (FAMILIES.map(ruleset::delete_table).concat(), String::new());
     for family in families {
-        script += &ruleset::empty_table(family, &node.addresses);
+        script += &ruleset::empty_table(family, &[&*node.addresses, &node.node_ports].concat());
         affinity += &list("set", family, "affinity").await;
     }
     script += &content;

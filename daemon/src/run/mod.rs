@@ -4,6 +4,7 @@
 
 pub mod cleanup;
 pub mod preflight;
+mod services;
 
 use std::io::Write as _;
 use std::sync::Arc;
@@ -24,7 +25,7 @@ use crate::api::health;
 use crate::api::readiness::Readiness;
 use crate::api::server;
 use crate::base::changes::Changes;
-use crate::base::flags::Flags;
+use crate::base::flags::{Flags, ProxyFlags};
 use crate::base::socket;
 use crate::base::supervise::{Tasks, until_end};
 use crate::gateway::{Counters, DefaultVpcTracker};
@@ -50,7 +51,6 @@ use crate::pod::plug::{Locks, Plugger, Timeouts};
 use crate::pod::portloop;
 use crate::pod::probes;
 use crate::pod::trim;
-use crate::proxy;
 use crate::telemetry::metrics::Metrics;
 
 /// How many host changes a slow subscriber may lag behind.
@@ -66,6 +66,14 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// For failures that waiting cannot fix: no API server configuration, missing privileges, or a socket that cannot be
 /// bound.
 pub async fn run(flags: Flags) -> anyhow::Result<()> {
+    run_with(flags, ProxyFlags::default()).await
+}
+
+/// Like [`run`], with settings for the kube-proxy replacement.
+///
+/// # Errors
+/// The same.
+pub async fn run_with(flags: Flags, proxy: ProxyFlags) -> anyhow::Result<()> {
     let flags = Arc::new(flags);
     let node = flags.node_name();
     tracing::info!(version = env!("CARGO_PKG_VERSION"), node, "kube-ovn-daemon is starting");
@@ -117,17 +125,17 @@ pub async fn run(flags: Flags) -> anyhow::Result<()> {
     tasks.keep("netlink driver", host.netlink.ended());
     tasks.keep("netlink monitor", monitor(host.clone(), changes.clone()));
     tasks.keep("drift listener", drift::listen(host.clone(), changes.clone()));
-    tasks.keep(
-        "Service proxy",
-        proxy::run_with(
-            flags.clone(),
-            kube.clone(),
-            cluster.clone(),
-            Some(ovs.clone()),
-            recorder.clone(),
-            cancel.clone(),
-        ),
-    );
+    let services = services::Services {
+        flags: flags.clone(),
+        settings: proxy,
+        client: kube.clone(),
+        cluster: cluster.clone(),
+        ovs: ovs.clone(),
+        netlink: host.netlink.clone(),
+        changes: changes.subscribe(),
+        recorder: recorder.clone(),
+    };
+    let rerouted = services.start(&mut tasks, &cancel);
 
     let inputs = Inputs {
         flags: flags.clone(),
@@ -270,7 +278,7 @@ pub async fn run(flags: Flags) -> anyhow::Result<()> {
         counters,
         home: DefaultVpcTracker::new(std::time::Instant::now()),
     };
-    tasks.keep("host network loop", host_loop.run(cancel.clone()));
+    tasks.keep("host network loop", host_loop.run_with(rerouted, cancel.clone()));
     let ports = portloop::keep_ports(plugger.clone(), flags.clone(), changes.subscribe(), cancel.clone());
     tasks.keep("port settings loop", ports);
     tasks.keep("probe proxy", probes::run(plugger.clone(), flags.clone(), cancel.clone()));

@@ -12,6 +12,10 @@ rules:
   - apiGroups: [kubeovn.io]
     resources: [subnets, ips, vlans, provider-networks, ovn-eips]
     verbs: [get, list, watch]
+  # To move long-lived flows, and to bring back the replies of rerouted pods.
+  - apiGroups: [kubeovn.io]
+    resources: [ovn-fips, ovn-snat-rules, ovn-dnat-rules, switch-lb-rules, vpc-nat-gateways, vpc-egress-gateways]
+    verbs: [list, watch]
   # Reports that the node's external port is ready.
   - apiGroups: [kubeovn.io]
     resources: [ovn-eips/status]
@@ -25,7 +29,7 @@ rules:
   - apiGroups: [networking.k8s.io]
     resources: [servicecidrs]
     verbs: [get, list, watch]
-  # For the kube-proxy replacement.
+  # For UDP flows and the kube-proxy replacement.
   - apiGroups: [discovery.k8s.io]
     resources: [endpointslices]
     verbs: [list, watch]

@@ -1,0 +1,58 @@
+//! The translations that the cluster's objects call for.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+
+use super::Flows;
+use super::stale::Set;
+use crate::gateway::{designated, is_here, prefixes};
+use crate::kube::rules::Translation;
+use crate::kube::services::{Port, Protocol, ProxiedService};
+
+#[derive(Default)]
+pub(super) struct Current {
+    pub(super) all: Set,
+    /// The VIPs that have no backends but those in `all`. A rule may serve a ClusterIP in another VPC.
+    pub(super) complete: BTreeSet<SocketAddr>,
+}
+
+fn udp_ports(service: &ProxiedService) -> impl Iterator<Item = &Port> {
+    service.ports.iter().filter(|port| port.protocol == Protocol::Udp)
+}
+
+/// `None` until all objects are listed.
+pub(super) fn read(flows: &Flows) -> Option<Current> {
+    let (services, slices) = (flows.services.services.get(), flows.services.slices.get());
+    let subnets = flows.cluster.subnets.get();
+    let rules = flows.rules.get().filter(|_| services.settled() && slices.settled() && subnets.synced)?;
+    let mut all: Set = rules.iter().flat_map(|rule| rule.translations.iter().copied()).collect();
+    let mut complete = BTreeSet::new();
+    for service in services.objects.values().filter(|_| slices.synced) {
+        for port in udp_ports(service) {
+            let vips = service.cluster_ips.iter().map(|ip| SocketAddr::new(*ip, port.number));
+            complete.extend(vips.filter(|vip| all.insert(Translation::Vip(*vip))));
+        }
+    }
+    for ((namespace, _), slice) in slices.objects.iter() {
+        let has_udp = slice.ports.iter().any(|port| port.protocol == Protocol::Udp);
+        let service = has_udp.then(|| services.objects.get(&(namespace.clone(), (*slice.service).into())));
+        let Some(service) = service.flatten() else { continue };
+        for port in udp_ports(service) {
+            for ip in service.cluster_ips.iter().chain(&service.ingress_ips) {
+                let vip = SocketAddr::new(*ip, port.number);
+                all.extend(slice.backends(port, *ip).map(|(_, backend)| Translation::Backend(vip, backend)));
+            }
+        }
+    }
+    for subnet in subnets.objects.values().filter(|it| it.nat_outgoing && is_here(it, &flows.cluster_router))
+    {
+        let own = designated(&subnet.gateway_node, &flows.node);
+        for net in prefixes(&subnet.cidr_block) {
+            let own = own
+                .iter()
+                .find(|ip| subnet.gateway_type == "centralized" && ip.is_ipv4() == net.addr().is_ipv4());
+            all.insert(own.map_or(Translation::Masquerade(net), |ip| Translation::Source(*ip, net)));
+        }
+    }
+    Some(Current { all, complete })
+}

@@ -1,0 +1,68 @@
+//! Starts the tasks that follow Services, NAT rules and gateways.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use ipnet::IpNet;
+use tokio::sync::{broadcast, watch};
+use tokio_util::sync::CancellationToken;
+
+use crate::base::flags::{Flags, ProxyFlags};
+use crate::base::supervise::Tasks;
+use crate::flows::Flows;
+use crate::host::netlink::{Change, Netlink};
+use crate::kube::rules::RuleWatches;
+use crate::kube::services::ProxyWatches;
+use crate::kube::{Cluster, Recorder};
+use crate::node::{daemons, rerouted};
+use crate::ovs::Ovs;
+use crate::proxy;
+
+pub(super) struct Services {
+    pub(super) flags: Arc<Flags>,
+    pub(super) settings: ProxyFlags,
+    pub(super) client: kube::Client,
+    pub(super) cluster: Arc<Cluster>,
+    pub(super) ovs: Ovs,
+    pub(super) netlink: Netlink,
+    pub(super) changes: broadcast::Receiver<Change>,
+    pub(super) recorder: Recorder,
+}
+
+impl Services {
+    /// Returns the rerouted pods, for the host's firewall.
+    pub(super) fn start(
+        self,
+        tasks: &mut Tasks,
+        cancel: &CancellationToken,
+    ) -> watch::Receiver<Option<BTreeSet<IpNet>>> {
+        let Self { flags, settings, client, cluster, ovs, netlink, changes, recorder } = self;
+        let watches = ProxyWatches::new();
+        let watches = Arc::new(if flags.kube_proxy_replacement { watches } else { watches.only_udp() });
+        let rules = Arc::new(RuleWatches::new());
+        let flows = Flows {
+            node: flags.node_name(),
+            cluster_router: flags.cluster_router.clone(),
+            cluster: cluster.clone(),
+            services: watches.clone(),
+            rules: rules.clone(),
+            ovs: ovs.clone(),
+            folder: daemons::ovs_folder(&flags),
+        };
+        tasks.keep("stale flow loop", flows.run());
+        let (publish, rerouted) = watch::channel(None);
+        let router = flags.cluster_router.clone();
+        tasks.keep("rerouted pod loop", rerouted::follow(cluster.clone(), rules.clone(), router, publish));
+        let ((publish, node_ports), cidrs) = (watch::channel(None), settings.nodeport_addresses.clone());
+        if !cidrs.is_empty() {
+            tasks.keep("NodePort address loop", proxy::node_ports::follow(cidrs, netlink, changes, publish));
+        }
+        let sources = proxy::Sources { settings, watches: watches.clone(), ovs: Some(ovs), node_ports };
+        let (node, cancel) = (flags.node_name(), cancel.clone());
+        tasks.keep("Service proxy", proxy::run_with(flags, cluster, sources, recorder, cancel.clone()));
+        tasks.keep("Service and rule watch", async move {
+            tokio::join!(watches.follow(&client, &node, &cancel), rules.follow(&client, &node, &cancel));
+        });
+        rerouted
+    }
+}
