@@ -3,10 +3,12 @@
 //! This process becomes `kubectl`, so that signals, terminal and exit code are
 //! those of the program in the pod.
 
+use std::collections::btree_map::{BTreeMap, Entry};
 use std::ffi::OsString;
 use std::io::{IsTerminal, Seek, Write};
 use std::os::unix::process::CommandExt;
 use std::process::{Command, ExitCode};
+use std::sync::Mutex;
 
 use anyhow::{Context, Result, bail};
 use serde_json::Value;
@@ -20,6 +22,8 @@ pub(crate) struct Cluster {
     namespace: String,
     /// The namespace of objects that are named without one; the context's by default.
     objects: Option<String>,
+    /// The results of [`Self::pod`], if they are remembered.
+    found: Option<Mutex<BTreeMap<String, String>>>,
 }
 
 /// A container to run something in.
@@ -33,7 +37,18 @@ pub(crate) struct Container {
 
 impl Cluster {
     pub(crate) fn new(kubectl: String, namespace: String) -> Self {
-        Self { kubectl, namespace, objects: None }
+        Self { kubectl, namespace, objects: None, found: None }
+    }
+
+    /// A copy that looks up each of Weir's pods once, for a short task that runs many programs in them.
+    pub(crate) fn remembering(&self) -> Self {
+        let found = Some(Mutex::default());
+        Self {
+            kubectl: self.kubectl.clone(),
+            namespace: self.namespace.clone(),
+            objects: self.objects.clone(),
+            found,
+        }
     }
 
     /// For commands that name a user's object. There, `-n` is the object's namespace, and also Weir's if the
@@ -139,6 +154,16 @@ impl Cluster {
 
     /// The first running pod that has these labels (and is on that node).
     pub(crate) fn pod(&self, labels: &str, node: Option<&str>) -> Result<String> {
+        let Some(Ok(mut found)) = self.found.as_ref().map(Mutex::lock) else {
+            return self.look_up(labels, node);
+        };
+        Ok(match found.entry(format!("{labels} {node:?}")) {
+            Entry::Occupied(entry) => entry.get().clone(),
+            Entry::Vacant(entry) => entry.insert(self.look_up(labels, node)?).clone(),
+        })
+    }
+
+    fn look_up(&self, labels: &str, node: Option<&str>) -> Result<String> {
         let mut fields = "status.phase=Running".to_owned();
         if let Some(node) = node {
             fields.push_str(",spec.nodeName=");

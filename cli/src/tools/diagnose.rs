@@ -141,9 +141,12 @@ pub(crate) fn run(cluster: &Cluster, options: &Options) -> Result<ExitCode> {
                 .iter()
                 .map(|(probe, checks)| threads.spawn(|| perform(&probes, probe, checks)))
                 .collect();
-            outcomes.extend(
-                running.into_iter().filter_map(|thread| thread.join().ok()).map(|it| report(options, it)),
-            );
+            for ((probe, _), thread) in batch.iter().zip(running) {
+                let failed = vec!["the checks ended with an internal error".to_owned()];
+                let outcome =
+                    thread.join().unwrap_or_else(|_| Outcome { node: probe.node.clone(), passed: 0, failed });
+                outcomes.push(report(options, outcome));
+            }
         });
         probes.go_on()?;
     }

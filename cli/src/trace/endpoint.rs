@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 
 use anyhow::{Context, Result, ensure};
+use crds::hints::{self, Hints};
 use crds::keys;
 use serde_json::Value;
 
@@ -157,8 +158,8 @@ impl Destination {
         transport(self.service.as_ref()?.pointer("/spec/ports/0")?)
     }
 
-    /// ovn-trace cannot expand the per-node backends of a Service with `internalTrafficPolicy: Local`, so this
-    /// replaces the destination with a backend on the source's node, or with none.
+    /// ovn-trace cannot expand the per-node backends of a Service with `internalTrafficPolicy: Local` or topology
+    /// hints, so this replaces the destination with a backend for the source's node, or with none.
     pub(super) fn resolve_local_service(
         &mut self,
         cluster: &Cluster,
@@ -167,7 +168,8 @@ impl Destination {
     ) -> Result<Option<Hop>> {
         let (Some(service), Some(name)) = (&self.service, self.service_name()) else { return Ok(None) };
         let port = items(&service["spec"]["ports"]).find(|port| transport(port) == Some(*protocol));
-        let Some(port) = port.filter(|_| service["spec"]["internalTrafficPolicy"] == "Local") else {
+        let local = service["spec"]["internalTrafficPolicy"] == "Local";
+        let Some(port) = port.filter(|_| local || service["spec"]["sessionAffinity"] != "ClientIP") else {
             return Ok(None);
         };
         let selector = format!("--selector=kubernetes.io/service-name={}", field(service, "/metadata/name"));
@@ -178,19 +180,34 @@ impl Destination {
             &selector,
         ])?;
         let ipv6 = self.ip()?.is_ipv6();
-        let backend = slices.iter().find_map(|slice| {
-            let target =
-                items(&slice["ports"]).find(|target| field(target, "/name") == field(port, "/name"))?;
-            let mut local = items(&slice["endpoints"]).filter(|endpoint| endpoint["nodeName"] == source.node);
-            let endpoint = local.find(|endpoint| endpoint["conditions"]["ready"] != false)?;
-            let address: IpAddr = field(endpoint, "/addresses/0").parse().ok()?;
-            (address.is_ipv6() == ipv6).then_some((address, transport(target)?))
-        });
+        let mut ready = Vec::new();
+        for slice in &slices {
+            let target = items(&slice["ports"]).find(|target| field(target, "/name") == field(port, "/name"));
+            let usable = |endpoint: &&Value| {
+                endpoint["conditions"]["ready"] != false && (!local || endpoint["nodeName"] == source.node)
+            };
+            ready.extend(items(&slice["endpoints"]).filter(usable).filter_map(|endpoint| {
+                let address = field(endpoint, "/addresses/0")
+                    .parse()
+                    .ok()
+                    .filter(|ip: &IpAddr| ip.is_ipv6() == ipv6)?;
+                Some(((address, transport(target?)?), Hints::of(&endpoint["hints"])))
+            }));
+        }
+        if !local {
+            if ready.iter().all(|(_, hints)| hints.is_none()) {
+                return Ok(None);
+            }
+            let node = Port::node(cluster, &source.node)?.object;
+            let zone = node["metadata"]["labels"][hints::ZONE_LABEL].as_str().unwrap_or_default();
+            hints::retain_closest(&mut ready, |(_, hints)| hints.as_deref(), &source.node, zone);
+        }
+        let backend = ready.first().map(|(backend, _)| *backend);
         *self = Self { address: backend.map(|(address, _)| address), ..Self::default() };
         let detail = match backend {
             Some((address, target)) => {
                 *protocol = target;
-                format!("local backend {address}")
+                format!("{} backend {address}", if local { "local" } else { "closest" })
             }
             None => format!("internalTrafficPolicy is Local, and node {} has no ready endpoint", source.node),
         };

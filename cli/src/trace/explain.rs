@@ -63,15 +63,15 @@ impl<'a> Context<'a> {
     }
 
     /// Follows the steps up to the first verdict. Later ones belong to packets that OVN sends in response.
-    pub(super) fn explain(&self, steps: &[Step]) -> Result<Outcome<'a>> {
+    pub(super) fn explain(&self, packet: &Packet<'a>, steps: &[Step]) -> Result<Outcome<'a>> {
         let mut outcome = Outcome {
             verdict: Verdict::Unknown,
             summary: "unknown: the trace ends without a verdict".to_owned(),
             hops: Vec::new(),
             target: None,
-            received: self.packet.clone(),
+            received: packet.clone(),
         };
-        let mut datapath = "";
+        let (mut datapath, mut outport) = ("", "");
         for step in steps {
             if step.datapath != datapath {
                 datapath = &step.datapath;
@@ -83,7 +83,10 @@ impl<'a> Context<'a> {
                     spec.filter(|_| kind == "Subnet").unwrap_or_default(),
                 ));
             }
-            let end = if step.stage.starts_with("lr_") {
+            outport = between(&step.actions, "outport = \"", "\"").unwrap_or(outport);
+            let end = if step.stage == "lr_in_arp_request" && step.priority > 0 {
+                Some(self.unresolved(datapath, outport, &mut outcome)?)
+            } else if step.stage.starts_with("lr_") {
                 self.rule_on_router(step, &mut outcome)?.or_else(|| router(step, &mut outcome))
             } else {
                 self.switch(step, &mut outcome)?
@@ -96,10 +99,34 @@ impl<'a> Context<'a> {
         Ok(outcome)
     }
 
+    /// The router has to resolve the next hop first, and ovn-trace follows that request instead of the packet.
+    fn unresolved(&self, vpc: &str, outport: &str, outcome: &mut Outcome<'_>) -> Result<(Verdict, String)> {
+        let Packet { from, to, .. } = outcome.received;
+        // A port with a gateway chassis appears as its redirect port.
+        let prefixes = [format!("cr-{vpc}-"), format!("{vpc}-")];
+        let subnet = prefixes.iter().find_map(|prefix| outport.strip_prefix(prefix)).unwrap_or_default();
+        let localnet = format!("name={}", Value::from(crds::names::localnet_port(subnet)));
+        if tenants::query(self.cluster, "name", &["find", "Logical_Switch_Port", &localnet])?
+            .trim()
+            .is_empty()
+        {
+            let summary = format!("unknown: no neighbour has answered Vpc {vpc} for the next hop to {to}");
+            return Ok((Verdict::Unknown, summary));
+        }
+        let cidrs = self.subnets.get(subnet).map_or("", |spec| field(spec, "/cidrBlock"));
+        if let Some((eip, (kind, name))) = tenants::source_rule(self.cluster, vpc, cidrs, from)? {
+            outcome.hops.push(Hop::new(kind, &name, format!("translates {from}")));
+            outcome.hops.push(Hop::new("Vpc", vpc, format!("SNAT to {eip}")));
+        }
+        outcome.hops.push(Hop::new("Subnet", subnet, "the next hop is not resolved yet"));
+        Ok((Verdict::Delivered, leaves(subnet)))
+    }
+
     /// Names the gateway that a router policy drops for, and the rule behind a source NAT.
     fn rule_on_router(&self, step: &Step, outcome: &mut Outcome<'_>) -> Result<End> {
-        if let Some(eip) = between(&step.actions, "ct_snat(", ")").and_then(|ip| ip.parse().ok())
-            && let Some((kind, name)) = tenants::nat_rule(self.cluster, eip, Some(outcome.received.from))?
+        if let Some(eip) = between(&step.actions, "ct_snat(", ")")
+            && let Some((_, (kind, name))) =
+                tenants::source_rule(self.cluster, &step.datapath, eip, outcome.received.from)?
         {
             outcome.hops.push(Hop::new(kind, &name, format!("translates {}", outcome.received.from)));
         }
@@ -123,7 +150,9 @@ impl<'a> Context<'a> {
             return Ok(self.output(step, port, outcome));
         }
         let backends = backends(&step.actions);
-        if !backends.is_empty() || (stage == "ls_in_lb" && step.actions.contains("reject")) {
+        // A backend of a Service with affinity is mapped to itself.
+        let translated = !backends.is_empty() && backends != [outcome.received.destination()];
+        if translated || (stage == "ls_in_lb" && step.actions.contains("reject")) {
             let (kind, name) = match &self.service {
                 Some(service) => ("Service", service.clone()),
                 None => tenants::balancer(self.cluster, subnet, &outcome.received)?
@@ -214,9 +243,7 @@ impl<'a> Context<'a> {
         let to = outcome.received.to;
         let summary = match between(&step.actions, "type \"", "\"")? {
             "patch" | "l3gateway" | "chassisredirect" => return None,
-            "localnet" => {
-                format!("leaves Subnet {} for the physical network, which is not traced", step.datapath)
-            }
+            "localnet" => leaves(&step.datapath),
             _ => {
                 outcome.target = Some(port.to_owned());
                 let own = self.subnets.get(self.packet.subnet()).unwrap_or(&Value::Null);
@@ -272,12 +299,6 @@ fn router(step: &Step, outcome: &mut Outcome<'_>) -> End {
         "lr_in_ip_input" if step.actions.contains("<->") => {
             return Some((Verdict::Delivered, format!("answered by the router of Vpc {vpc}")));
         }
-        "lr_in_arp_request" if step.priority > 0 => {
-            return Some((
-                Verdict::Unknown,
-                format!("unknown: no neighbour has answered Vpc {vpc} for the next hop to {to}"),
-            ));
-        }
         "lr_in_ip_routing" => {
             format!("route {}{next_hop}", step.matching.rsplit(" && ").next().unwrap_or_default())
         }
@@ -295,6 +316,10 @@ fn router(step: &Step, outcome: &mut Outcome<'_>) -> End {
         None => outcome.hops.push(Hop::new("Vpc", vpc, detail)),
     }
     None
+}
+
+fn leaves(subnet: &str) -> String {
+    format!("leaves Subnet {subnet} for the physical network, which is not traced")
 }
 
 fn other_drop(step: &Step) -> End {

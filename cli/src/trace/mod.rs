@@ -94,6 +94,7 @@ pub(crate) fn run(cluster: &Cluster, options: &Options, on_nodes: bool) -> Resul
 }
 
 pub(crate) fn trace(cluster: &Cluster, options: &Options, on_nodes: bool) -> Result<Report> {
+    let cluster = &cluster.remembering();
     let request = Request::parse(&options.packet)?;
     let source = Port::named(cluster, &options.source)?;
     let mut destination = Destination::find(cluster, &options.destination, &source, options.ipv6)?;
@@ -115,19 +116,33 @@ pub(crate) fn trace(cluster: &Cluster, options: &Options, on_nodes: bool) -> Res
 
     let packet = Packet::new(cluster, &source, destination.ip()?, protocol, request.mac)?;
     let wanted = destination.port.as_ref().filter(|port| port.kind == "Pod");
-    if packet.from == packet.to && wanted.is_none_or(|port| port.logical == source.logical) {
+    if packet.from == packet.to {
         let summary = format!("delivered to {} {} itself", source.kind, source.name);
-        return Ok(Report { verdict: Verdict::Delivered, summary, hops, ..Report::default() });
+        let mut report = Report { verdict: Verdict::Delivered, summary, hops, ..Report::default() };
+        if let Some(wanted) = wanted.filter(|port| port.logical != source.logical) {
+            miss(&mut report, &source, wanted);
+        }
+        return Ok(report);
     }
     if destination.service_name().is_none()
         && let Some(summary) = nodes::bypasses_ovn(cluster, &packet)
     {
         return Ok(Report { verdict: Verdict::Unknown, summary, hops, ..Report::default() });
     }
-    let ovn_trace = logical::run(cluster, &packet, "new")?;
+    let mut ovn_trace = logical::run(cluster, &packet, "new")?;
     let context = explain::Context::load(cluster, &packet, destination.service_name())?;
-    let Outcome { verdict, summary, hops: path, target, received } =
-        context.explain(&logical::parse(&ovn_trace))?;
+    let mut outcome = context.explain(&packet, &logical::parse(&ovn_trace))?;
+    if outcome.verdict == Verdict::Delivered
+        && outcome.target.is_none()
+        && let Some(returned) = outcome.received.returned(cluster)?
+    {
+        let rest = logical::run(cluster, &returned, "new")?;
+        hops.append(&mut outcome.hops);
+        hops.push(Hop::new("Subnet", packet.subnet(), "its physical gateway has to send the packet back"));
+        outcome = context.explain(&returned, &logical::parse(&rest))?;
+        ovn_trace += &rest;
+    }
+    let Outcome { verdict, summary, hops: path, target, received } = outcome;
     hops.extend(path);
     let mut report = Report { verdict, summary, hops, ovn_trace, ..Report::default() };
 
@@ -147,20 +162,22 @@ pub(crate) fn trace(cluster: &Cluster, options: &Options, on_nodes: bool) -> Res
 
 /// Corrects a report whose packet goes somewhere else than to the pod that was named.
 fn miss(report: &mut Report, source: &Port, wanted: &Port) {
-    if report.verdict != Verdict::Delivered {
+    if report.verdict == Verdict::Dropped {
         return;
     }
+    // A node has no such annotation, and neither has a pod whose gateway is physical.
     let [from, to] = [source, wanted].map(|port| port.annotation(crds::keys::LOGICAL_ROUTER));
     let on_vlan = !wanted.annotation(crds::keys::PROVIDER_NETWORK).is_empty();
-    let (name, instead) = (&wanted.name, &report.summary);
-    (report.verdict, report.summary) = if from != to && !on_vlan {
-        (
-            Verdict::Dropped,
-            format!("Pod {name} is in Vpc {to}, to which this address does not lead: {instead}"),
-        )
-    } else {
-        (Verdict::Unknown, format!("unknown whether it reaches Pod {name}: {instead}"))
-    };
+    let (name, instead) = (&wanted.name, report.summary.trim_start_matches("unknown: "));
+    (report.verdict, report.summary) =
+        if from != to && (!from.is_empty() || source.kind == "Node") && !on_vlan {
+            (
+                Verdict::Dropped,
+                format!("Pod {name} is in Vpc {to}, to which this address does not lead: {instead}"),
+            )
+        } else {
+            (Verdict::Unknown, format!("unknown whether it reaches Pod {name}: {instead}"))
+        };
 }
 
 /// Completes a report whose packet reaches a pod or a node, and follows a pod's reply.
@@ -184,7 +201,7 @@ fn arrive(cluster: &Cluster, report: &mut Report, received: &Packet<'_>, target:
         (report.verdict, report.summary) = (Verdict::Dropped, problem);
     } else if let Some(reply) = received.reply(cluster, target)? {
         let steps = logical::parse(&logical::run(cluster, &reply, "est,rpl")?);
-        let back = explain::Context::load(cluster, &reply, None)?.explain(&steps)?;
+        let back = explain::Context::load(cluster, &reply, None)?.explain(&reply, &steps)?;
         if back.verdict == Verdict::Dropped {
             report.verdict = Verdict::Dropped;
             report.summary = format!("reaches Pod {}, but the reply is {}", target.name, back.summary);

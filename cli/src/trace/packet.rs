@@ -87,6 +87,8 @@ pub(super) struct Packet<'a> {
     pub(super) next_mac: String,
     /// The source port if this is a reply.
     pub(super) replying: Option<u16>,
+    /// It comes back from the physical gateway.
+    returning: bool,
 }
 
 impl<'a> Packet<'a> {
@@ -109,7 +111,7 @@ impl<'a> Packet<'a> {
             (None, Protocol::Arp(1)) => BROADCAST.to_owned(),
             _ => next_mac(cluster, source, to)?,
         };
-        Ok(Self { source, from, to, protocol, next_mac, replying: None })
+        Ok(Self { source, from, to, protocol, next_mac, replying: None, returning: false })
     }
 
     pub(super) fn reply<'b>(&self, cluster: &Cluster, from: &'b Port) -> Result<Option<Packet<'b>>> {
@@ -120,6 +122,16 @@ impl<'a> Packet<'a> {
             Protocol::Transport(name, port) => (Protocol::Transport(name, SOURCE_PORT), port),
         };
         Ok(Some(Packet { replying: Some(port), ..Packet::new(cluster, from, self.from, protocol, None)? }))
+    }
+
+    /// The packet as the physical gateway sends it back, if it went there and a load balancer has addressed it to a pod
+    /// of the source's own subnet.
+    pub(super) fn returned(&self, cluster: &Cluster) -> Result<Option<Self>> {
+        if self.next_mac != UNKNOWN_MAC {
+            return Ok(None);
+        }
+        let next_mac = next_mac(cluster, self.source, self.to)?;
+        Ok((next_mac != UNKNOWN_MAC).then(|| Self { next_mac, returning: true, ..self.clone() }))
     }
 
     pub(super) fn subnet(&self) -> &str {
@@ -156,7 +168,11 @@ impl<'a> Packet<'a> {
                 format!("arp.op == {op} && arp.sha == {mac} && arp.spa == {from} && arp.tpa == {to}")
             }
         };
-        let port = serde_json::Value::from(&*self.source.logical);
+        let (port, mac) = match self.returning {
+            true => (crds::names::localnet_port(self.subnet()), UNKNOWN_MAC),
+            false => (self.source.logical.clone(), mac),
+        };
+        let port = serde_json::Value::from(port);
         format!("inport == {port} && eth.src == {mac} && eth.dst == {next_mac} && {rest}")
     }
 
@@ -181,6 +197,15 @@ fn next_mac(cluster: &Cluster, source: &Port, to: IpAddr) -> Result<String> {
     let subnet = source.annotation(keys::LOGICAL_SWITCH);
     let on_link =
         crds::net::parse_dual_cidrs(source.annotation(keys::CIDR)).is_ok_and(|nets| nets.contains(&to));
+    // With u2oInterconnection, the annotation names the physical gateway, but the default route the router.
+    if !on_link
+        && [keys::PROVIDER_NETWORK, keys::LOGICAL_ROUTER].iter().all(|key| !source.annotation(key).is_empty())
+        && let Some(object) = cluster.find("subnets.kubeovn.io", "", subnet)?
+        && let mac = field(&object, "/status/u2oInterconnectionMAC")
+        && is_mac(mac)
+    {
+        return Ok(mac.to_owned());
+    }
     let next = source.address(keys::GATEWAY, to.is_ipv6()).filter(|_| !on_link).unwrap_or(to);
     let is_next = |text: &str| text.split('/').next().and_then(|text| text.parse().ok()) == Some(next);
 

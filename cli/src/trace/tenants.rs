@@ -13,7 +13,7 @@ use super::{Hop, Verdict};
 use crate::database::NORTHBOUND;
 use crate::kubectl::{Cluster, field};
 
-fn query(cluster: &Cluster, columns: &str, command: &[&str]) -> Result<String> {
+pub(super) fn query(cluster: &Cluster, columns: &str, command: &[&str]) -> Result<String> {
     let columns = format!("--columns={columns}");
     NORTHBOUND
         .query(cluster, &[&["--format=csv", "--data=bare", "--no-headings", &columns], command].concat())
@@ -54,25 +54,37 @@ pub(super) fn balancer(
     if !rows.any(|row| has(row, &packet.to.to_string())) {
         return Ok(None);
     }
-    Ok(Some(nat_rule(cluster, packet.to, None)?.unwrap_or(("Pod", format!("with the EIP {}", packet.to)))))
+    let rules = cluster.list(&["ovn-fips.kubeovn.io"])?;
+    let rule = rules.iter().find(|rule| eip(rule, packet.to) == Some(packet.to));
+    Ok(Some(rule.map_or_else(|| ("Pod", format!("with the EIP {}", packet.to)), nat_rule)))
 }
 
-/// The OvnFip or OvnSnatRule that has this EIP, and translates this source if one is given.
-pub(super) fn nat_rule(
+/// A rule's EIP in the family of `like`.
+fn eip(rule: &Value, like: IpAddr) -> Option<IpAddr> {
+    field(rule, if like.is_ipv4() { "/status/v4Eip" } else { "/status/v6Eip" }).parse().ok()
+}
+
+fn nat_rule(rule: &Value) -> (&'static str, String) {
+    (
+        if rule["kind"] == "OvnFip" { "OvnFip" } else { "OvnSnatRule" },
+        field(rule, "/metadata/name").to_owned(),
+    )
+}
+
+/// The EIP among these addresses and CIDRs that a source gets, and its OvnFip or OvnSnatRule.
+pub(super) fn source_rule(
     cluster: &Cluster,
-    eip: IpAddr,
-    source: Option<IpAddr>,
-) -> Result<Option<(&'static str, String)>> {
-    let rules = cluster.list(&["ovn-fips.kubeovn.io,ovn-snat-rules.kubeovn.io"])?;
-    let has_eip = |rule: &&Value| {
-        ["/status/v4Eip", "/status/v6Eip"].iter().any(|at| field(rule, at).parse() == Ok(eip))
-    };
+    vpc: &str,
+    external: &str,
+    source: IpAddr,
+) -> Result<Option<(IpAddr, (&'static str, String))>> {
+    let rules = cluster.list(&["ovn-snat-rules.kubeovn.io,ovn-fips.kubeovn.io"])?;
     let inside = ["/status/v4Ip", "/status/v6Ip", "/status/v4IpCidr", "/status/v6IpCidr"];
-    let mut rules = rules.iter().filter(has_eip);
-    let rule = rules
-        .find(|rule| source.is_none_or(|ip| inside.iter().any(|at| prefix(field(rule, at), ip).is_some())));
-    let kind = |rule: &Value| if rule["kind"] == "OvnFip" { "OvnFip" } else { "OvnSnatRule" };
-    Ok(rule.map(|rule| (kind(rule), field(rule, "/metadata/name").to_owned())))
+    let matching = rules.iter().filter(|rule| rule["status"]["vpc"] == vpc).filter_map(|rule| {
+        let eip = eip(rule, source).filter(|eip| prefix(external, *eip).is_some())?;
+        Some((inside.iter().find_map(|at| prefix(field(rule, at), source))?, eip, rule))
+    });
+    Ok(matching.max_by_key(|(length, ..)| *length).map(|(_, eip, rule)| (eip, nat_rule(rule))))
 }
 
 /// The length of the prefix that contains the address, in a list of addresses and CIDRs.
