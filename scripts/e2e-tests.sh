@@ -16,7 +16,7 @@ nextest list --message-format oneline | awk -v seed="$seed" -v wanted="$*" '
   NR == FNR { if (NF && !/^#/) { prefix[++rows] = $1; mode[rows] = $2; $1 = $2 = ""; parts[rows] = $0 " " } next }
   {
     for (row = 1; row <= rows && index($2, prefix[row]) != 1; row++);
-    if (mode[row] !~ /^(alone|shared)$/ || parts[row] !~ / (test|features|faults) /) {
+    if (mode[row] !~ /^(alone|shared)$/ || parts[row] !~ / (test|features|combined|faults) /) {
       print "e2e: tests/e2e/plan.txt has no valid line for " $2 >"/dev/stderr"; failed = 1
     }
     selected = !count

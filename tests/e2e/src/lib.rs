@@ -20,10 +20,12 @@ pub mod lifecycle;
 pub mod load;
 pub mod loss;
 pub mod machines;
+pub mod manifest;
 pub mod network;
 pub mod proxy;
 pub mod servers;
 pub mod settings;
+pub mod sockets;
 pub mod workload;
 
 pub use macro_rules_attribute::apply;

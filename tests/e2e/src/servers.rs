@@ -5,9 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Result, anyhow, ensure};
 use lab::checks::probe::{self, PodView, Source};
-use lab::node;
 use lab::progress::{Look, wait_for};
-use nix::sched::{CloneFlags, setns};
 use serde_json::{Value, json};
 
 use crate::cluster::{Cluster, PATIENCE};
@@ -102,14 +100,7 @@ pub fn inside<T: Send>(
     pod: &PodView,
     run: impl FnOnce() -> Result<T> + Send,
 ) -> Result<T> {
-    let on = cluster.lab.node(&pod.node)?;
-    let path = crate::flow::netns(cluster, &on, pod)?.replace("/var/run/", "/run/");
-    let netns = std::fs::File::open(node::path_in(&cluster.lab, &on, &path)?)?;
-    let entered = || {
-        setns(netns, CloneFlags::CLONE_NEWNET)?;
-        run()
-    };
-    std::thread::scope(|scope| scope.spawn(entered).join()).map_err(|_| anyhow!("panic in {}", pod.name))?
+    crate::sockets::Host::pod(cluster, pod)?.run(run)
 }
 
 /// Runs a script with the machine's programs in a pod's network namespace.

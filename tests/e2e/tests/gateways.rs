@@ -136,8 +136,8 @@ fn wait_members(cluster: &Cluster, count: usize) -> Result<()> {
     wait_for(&format!("{count} members of the gateway"), PATIENCE, || {
         let text = cluster.in_central(&args)?;
         let policies: Vec<&str> = text.lines().filter(|line| !line.trim().is_empty()).collect();
-        let well = policies.len() == families(cluster).len()
-            && policies.iter().all(|hops| hops.split_whitespace().count() == count);
+        let well = policies.len() == families(cluster).len() * count
+            && policies.iter().all(|hops| hops.split_whitespace().count() == 1);
         Ok(if well { Look::Ready(()) } else { Look::NotYet(text) })
     })
 }

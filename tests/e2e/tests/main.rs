@@ -8,6 +8,7 @@ mod adoption;
 mod bgp;
 mod certificates;
 mod churn;
+mod combined;
 mod course;
 mod databases;
 mod diagnostics;

@@ -78,7 +78,8 @@ fn pods_of_the_default_vpc_get_external_addresses(cluster: &Cluster) -> Result<(
         &json!({ "cniVersion": "1.0.0", "type": "kube-ovn", "server_socket": SOCKET, "provider": "wan.nat.ovn" }),
     )?;
     let mut check = || {
-        let data = json!({ "enable-external-gw": "true", "external-gw-nodes": "n1" });
+        let data =
+            json!({ "enable-external-gw": "true", "external-gw-nodes": "n1", "external-gw-nic": "eth1" });
         let metadata = json!({ "name": "ovn-external-gw-config", "namespace": SYSTEM });
         api::apply(
             &cluster.lab,
@@ -120,10 +121,19 @@ fn pods_of_the_default_vpc_get_external_addresses(cluster: &Cluster) -> Result<(
         for (host, port) in [(50, PORT), (120, PORT), (121, 8000)] {
             reachable(cluster, &Source::Outside, &addresses(cluster, host), port)?;
         }
+        let events =
+            cluster.kubectl(&["get", "events", "-A", "--field-selector=reason=ExternalGatewayFailed"])?;
+        ensure!(!events.contains("eth1"), "the ProviderNetwork makes external-gw-nic unnecessary: {events}");
         Ok(())
     };
     let checked = check();
     cluster.kubectl(&["-n", SYSTEM, "delete", "configmap", "ovn-external-gw-config"])?;
+    eventually("the ConfigMap's labels to be taken back", || {
+        let left =
+            cluster.kubectl(&["get", "nodes", "-l", "ovn.kubernetes.io/external-gw=true", "-o", "name"])?;
+        ensure!(left.is_empty(), "{left}");
+        Ok(())
+    })?;
     cluster.kubectl(&["label", "nodes", "--all", "ovn.kubernetes.io/external-gw-"])?;
     checked
 }

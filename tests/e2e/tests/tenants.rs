@@ -317,10 +317,11 @@ impl Example<'_> {
         let namespace = Namespace::create(cluster, "tenant-client")?;
         let [master, other] = [0, 1].map(|index| cluster.nodes().map(|nodes| nodes[index].clone()));
         let (master, other) = (master?, other?);
-        let [client] = servers::start(
-            &namespace,
-            [("client", &master.name, json!({ "ovn.kubernetes.io/logical_switch": "red-net" }))],
-        )?;
+        // The last bits of these addresses choose the replica on the other node.
+        let annotations = json!({
+            "ovn.kubernetes.io/logical_switch": "red-net", "ovn.kubernetes.io/ip_address": "10.220.0.84,fd00:10:220::54",
+        });
+        let [client] = servers::start(&namespace, [("client", &master.name, annotations)])?;
         cluster.kubectl(&["-n", &namespace.name, "label", "pod", "client", "egress=gateway"])?;
         for v4 in lab.plan.family.select(true, false) {
             self.expect_source(&client, v4, &[120, 121])?;
@@ -334,7 +335,6 @@ impl Example<'_> {
                 Ok(())
             })
         };
-        // Each flow uses one replica, so there are several.
         let measure = |what: &str, fault: &dyn Fn() -> Result<()>| {
             replicas(2)?;
             let hosts =

@@ -1,0 +1,127 @@
+//! The test's own sockets in pods and on the lab's hosts. They start no process, so hundreds can be tried at once.
+
+use std::fs::File;
+use std::io::{Read, Write};
+use std::net::{IpAddr, Ipv6Addr, SocketAddr, TcpListener, TcpStream, UdpSocket};
+use std::time::Duration;
+
+use anyhow::{Result, anyhow, ensure};
+use lab::checks::probe::PodView;
+use lab::{netns, node};
+use nix::sched::{CloneFlags, setns};
+
+use crate::cluster::Cluster;
+use crate::servers::eventually;
+
+/// Long enough for one retransmission.
+const CONNECT: Duration = Duration::from_millis(1800);
+
+/// A network namespace.
+pub struct Host {
+    /// What its servers answer with.
+    pub name: String,
+    netns: File,
+}
+
+impl Host {
+    /// That of a pod.
+    pub fn pod(cluster: &Cluster, pod: &PodView) -> Result<Self> {
+        let on = cluster.lab.node(&pod.node)?;
+        let path = crate::flow::netns(cluster, &on, pod)?.replace("/var/run/", "/run/");
+        Ok(Self { name: pod.name.clone(), netns: File::open(node::path_in(&cluster.lab, &on, &path)?)? })
+    }
+
+    /// That of `out`, `vlan100` or `vlan200`.
+    pub fn lab(cluster: &Cluster, name: &str) -> Result<Self> {
+        Ok(Self { name: name.into(), netns: File::open(netns::path(&cluster.lab.plan.netns(name)))? })
+    }
+
+    /// Runs a function there. Sockets that it opens stay there.
+    pub fn run<T: Send>(&self, run: impl FnOnce() -> Result<T> + Send) -> Result<T> {
+        let entered = || {
+            setns(&self.netns, CloneFlags::CLONE_NEWNET)?;
+            run()
+        };
+        std::thread::scope(|scope| scope.spawn(entered).join())
+            .map_err(|_| anyhow!("panic in {}", self.name))?
+    }
+
+    /// Answers TCP and UDP on these ports with `NAME CLIENT-IP`, until the test's process ends.
+    pub fn serving(self, ports: &[u16]) -> Result<Self> {
+        for port in ports {
+            let address = (Ipv6Addr::UNSPECIFIED, *port);
+            let (tcp, udp) = self.run(|| Ok((TcpListener::bind(address)?, UdpSocket::bind(address)?)))?;
+            let name = self.name.clone();
+            let answer = move |client: SocketAddr| format!("{name} {}", client.ip().to_canonical());
+            let again = answer.clone();
+            std::thread::spawn(move || {
+                while let Ok((mut stream, client)) = tcp.accept() {
+                    let _ = stream.write_all(answer(client).as_bytes());
+                }
+            });
+            std::thread::spawn(move || {
+                while let Ok((_, client)) = udp.recv_from(&mut [0]) {
+                    let _ = udp.send_to(again(client).as_bytes(), client);
+                }
+            });
+        }
+        Ok(self)
+    }
+
+    /// The answer to a new TCP connection.
+    pub fn ask(&self, to: impl Into<SocketAddr>) -> Result<String> {
+        let (to, mut answer) = (to.into(), String::new());
+        let mut stream = self.run(|| Ok(TcpStream::connect_timeout(&to, CONNECT)?))?;
+        stream.set_read_timeout(Some(CONNECT))?;
+        stream.read_to_string(&mut answer)?;
+        Ok(answer)
+    }
+
+    /// Waits until new connections get an answer that [`agrees`].
+    pub fn expect(&self, to: (IpAddr, u16), expected: Option<&str>) -> Result<()> {
+        wait(&format!("{} to get {expected:?} from {to:?}", self.name), expected, || self.ask(to))
+    }
+
+    /// Opens a UDP flow.
+    pub fn stream(&self, to: (IpAddr, u16)) -> Result<Stream> {
+        let socket =
+            self.run(|| Ok(UdpSocket::bind(if to.0.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" })?))?;
+        socket.connect(to)?;
+        socket.set_read_timeout(Some(Duration::from_millis(500)))?;
+        Ok(Stream(socket))
+    }
+}
+
+/// Whether an answer begins with the expected words, or there is neither.
+pub fn agrees(answer: &Result<String>, expected: Option<&str>) -> bool {
+    match (answer, expected) {
+        (Ok(answer), Some(words)) => format!("{answer} ").starts_with(&format!("{words} ")),
+        (answer, expected) => answer.is_err() && expected.is_none(),
+    }
+}
+
+fn wait(what: &str, expected: Option<&str>, ask: impl Fn() -> Result<String>) -> Result<()> {
+    eventually(what, || {
+        let answer = ask();
+        ensure!(agrees(&answer, expected), "got {answer:?}");
+        Ok(())
+    })
+}
+
+/// One UDP flow, whose conntrack entries outlive a change of the configuration.
+pub struct Stream(UdpSocket);
+
+impl Stream {
+    /// The answer to one datagram.
+    pub fn ask(&self) -> Result<String> {
+        let mut answer = [0; 128];
+        self.0.send(b"?")?;
+        let length = self.0.recv(&mut answer)?;
+        Ok(String::from_utf8_lossy(&answer[..length]).into())
+    }
+
+    /// Keeps sending until the answer [`agrees`].
+    pub fn expect(&self, expected: Option<&str>) -> Result<()> {
+        wait(&format!("the flow to {} to get {expected:?}", self.0.peer_addr()?), expected, || self.ask())
+    }
+}
