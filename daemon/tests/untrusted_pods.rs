@@ -67,7 +67,9 @@ async fn ip_objects_are_watched_by_node_and_fetched_only_if_the_watch_lacks_them
     let machine = TestNode::boot().await;
     let _agent = machine.start_daemon();
     machine.wait_ready().await;
-    assert!(machine.api.queries("ips").iter().all(|query| query.contains("node-name%3Dn1")));
+    // Of other nodes, it needs only the few that have an EIP.
+    let selects = |query: &String| query.contains("node-name%3Dn1") || query.contains("rerouted%3Dnat&");
+    assert!(machine.api.queries("ips").iter().all(selects));
     let (pod, namespace) = (routed_pod(1), new_namespace());
     machine.route_pod(&pod);
     machine.add(&request(&pod, &namespace, 1)).await;

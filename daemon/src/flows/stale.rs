@@ -39,7 +39,9 @@ impl Changes {
             self.unchecked = complete;
             return true;
         };
-        let added = all.difference(&before).filter(|it| !matches!(it, Translation::Backend(..)));
+        let added = all
+            .difference(&before)
+            .filter(|it| !matches!(it, Translation::Backend(..) | Translation::TargetPort(..)));
         let changed: Vec<_> = before.difference(&all).chain(added).collect();
         self.recent.extend(changed.iter().map(|translation| (**translation, now)));
         !changed.is_empty()
@@ -58,7 +60,7 @@ impl Changes {
                 Translation::Vip(vip) => pass.new_targets.extend([(vip.ip(), Some(vip.port()))]),
                 Translation::Floating(eip, _) => pass.new_targets.extend([(eip, None)]),
                 Translation::Source(_, net) | Translation::Masquerade(net) => pass.new_sources.extend([net]),
-                Translation::Backend(..) => {}
+                Translation::Backend(..) | Translation::TargetPort(..) => {}
             }
         }
         pass
@@ -67,7 +69,13 @@ impl Changes {
     /// Records a complete pass.
     pub(super) fn passed(&mut self, in_use: Set, now: Instant) {
         self.unchecked.clear();
-        self.recent.extend(in_use.into_iter().map(|translation| (translation, now)));
+        // A rule may serve the same VIP and target port in another VPC, for good.
+        self.recent.extend(
+            in_use
+                .into_iter()
+                .filter(|it| !matches!(it, Translation::TargetPort(..)))
+                .map(|translation| (translation, now)),
+        );
         self.recent.retain(|_, since| now - *since < FOLLOW);
     }
 }
@@ -88,19 +96,11 @@ fn supernets(ip: IpAddr) -> impl Iterator<Item = IpNet> {
     std::iter::successors(Some(IpNet::from(ip)), IpNet::supernet)
 }
 
-/// The member of a set that gives a flow the addresses it has.
-fn cause(set: &Set, flow: &Flow) -> Option<Translation> {
-    let (target, backend, udp) = (flow.original.destination, flow.reply.source, flow.protocol == UDP);
-    if backend != target {
-        let candidates = [
-            udp.then_some(Translation::Backend(target, backend)),
-            (target.port() == backend.port()).then(|| Translation::Floating(target.ip(), backend.ip())),
-        ];
-        // The node's own entries belong to kube-proxy or its replacement.
-        return candidates.into_iter().flatten().find(|it| flow.zone != HOST && set.contains(it));
-    }
+/// The member of a set that gives a flow its source address.
+fn source(set: &Set, flow: &Flow) -> Option<Translation> {
     // Masqueraded connections keep working, and end by themselves.
-    let masqueraded = |net| (udp && flow.zone == HOST).then_some(Translation::Masquerade(net));
+    let masqueraded =
+        |net| (flow.protocol == UDP && flow.zone == HOST).then_some(Translation::Masquerade(net));
     let candidates = |net| [Some(Translation::Source(flow.reply.destination.ip(), net)), masqueraded(net)];
     supernets(flow.original.source.ip()).flat_map(candidates).flatten().find(|it| set.contains(it))
 }
@@ -119,10 +119,21 @@ impl Pass {
                         .any(|port| self.new_targets.contains(&(target.ip(), *port))),
                 };
         }
-        let unchecked = udp && flow.zone != HOST && backend != target && self.unchecked.contains(&target);
-        let suspect =
-            if unchecked { Some(Translation::Backend(target, backend)) } else { cause(&self.removed, flow) };
-        let gone = suspect.filter(|_| cause(&self.current, flow).is_none());
+        let gone = if backend == target {
+            source(&self.removed, flow).filter(|_| source(&self.current, flow).is_none())
+        } else {
+            let unchecked = self.unchecked.contains(&target);
+            let is_gone =
+                |it: &Translation| self.removed.contains(it) || (unchecked && !self.current.contains(it));
+            let balanced = [
+                Translation::Backend(target.ip(), backend.ip()),
+                Translation::TargetPort(target, backend.port()),
+            ];
+            let floating = self.removed.get(&Translation::Floating(target.ip(), backend.ip()));
+            let floating = floating.copied().filter(|_| target.port() == backend.port());
+            // The node's own entries belong to kube-proxy or its replacement.
+            balanced.into_iter().find(|it| udp && is_gone(it)).or(floating).filter(|_| flow.zone != HOST)
+        };
         self.in_use.extend(gone);
         gone.is_some()
     }
@@ -143,7 +154,12 @@ mod tests {
     }
 
     fn backend(address: &str) -> Translation {
-        Translation::Backend(VIP.parse().unwrap(), address.parse().unwrap())
+        let ip = |text: &str| text.parse::<SocketAddr>().unwrap().ip();
+        Translation::Backend(ip(VIP), ip(address))
+    }
+
+    fn port(number: u16) -> Translation {
+        Translation::TargetPort(VIP.parse().unwrap(), number)
     }
 
     fn change(before: &[Translation], after: &[Translation]) -> Changes {
@@ -171,6 +187,7 @@ mod tests {
             (backend(first), backend(second), flow(5, VIP, "10.220.0.2:53", CLIENT), false),
             (backend(first), backend(second), flow(HOST, VIP, first, CLIENT), false),
             (backend(first), backend(second), Flow { protocol: 6, ..flow(5, VIP, first, CLIENT) }, false),
+            (port(53), port(54), flow(5, VIP, first, CLIENT), true),
             (old, source("192.0.2.8", "10.16.0.0/24"), outbound(5), true),
             (old, source("192.0.2.7", "10.16.0.0/16"), outbound(5), false),
             (old, vip, flow(5, VIP, VIP, CLIENT), true),
@@ -191,7 +208,10 @@ mod tests {
     fn a_new_daemon_catches_up_and_follows_a_backend_until_ovn_drops_it() {
         let (mut changes, start) = (Changes::default(), Instant::now());
         changes.update(
-            Current { all: [backend("10.16.0.3:53")].into(), complete: [VIP.parse().unwrap()].into() },
+            Current {
+                all: [backend("10.16.0.3:53"), port(53)].into(),
+                complete: [VIP.parse().unwrap()].into(),
+            },
             start,
         );
         for round in 1..4 {

@@ -1,13 +1,13 @@
 //! The translations that the cluster's objects call for.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
 use super::Flows;
 use super::stale::Set;
 use crate::gateway::{designated, is_here, prefixes};
 use crate::kube::rules::Translation;
-use crate::kube::services::{Port, Protocol, ProxiedService};
+use crate::kube::services::{Port, Protocol};
 
 #[derive(Default)]
 pub(super) struct Current {
@@ -16,8 +16,8 @@ pub(super) struct Current {
     pub(super) complete: BTreeSet<SocketAddr>,
 }
 
-fn udp_ports(service: &ProxiedService) -> impl Iterator<Item = &Port> {
-    service.ports.iter().filter(|port| port.protocol == Protocol::Udp)
+fn udp(ports: &[Port]) -> impl Iterator<Item = &Port> {
+    ports.iter().filter(|port| port.protocol == Protocol::Udp)
 }
 
 /// `None` until all objects are listed.
@@ -28,20 +28,22 @@ pub(super) fn read(flows: &Flows) -> Option<Current> {
     let mut all: Set = rules.iter().flat_map(|rule| rule.translations.iter().copied()).collect();
     let mut complete = BTreeSet::new();
     for service in services.objects.values().filter(|_| slices.synced) {
-        for port in udp_ports(service) {
+        for port in udp(&service.ports) {
             let vips = service.cluster_ips.iter().map(|ip| SocketAddr::new(*ip, port.number));
             complete.extend(vips.filter(|vip| all.insert(Translation::Vip(*vip))));
         }
     }
     for ((namespace, _), slice) in slices.objects.iter() {
-        let has_udp = slice.ports.iter().any(|port| port.protocol == Protocol::Udp);
+        let has_udp = udp(&slice.ports).next().is_some();
         let service = has_udp.then(|| services.objects.get(&(namespace.clone(), (*slice.service).into())));
         let Some(service) = service.flatten() else { continue };
-        for port in udp_ports(service) {
-            for ip in service.cluster_ips.iter().chain(&service.ingress_ips) {
-                let vip = SocketAddr::new(*ip, port.number);
-                all.extend(slice.backends(port, *ip).map(|(_, backend)| Translation::Backend(vip, backend)));
-            }
+        let targets: BTreeMap<_, _> = udp(&slice.ports).map(|port| (&port.name, port.number)).collect();
+        for ip in service.cluster_ips.iter().chain(&service.ingress_ips) {
+            let backends = slice.endpoints.iter().filter(|endpoint| endpoint.ip.is_ipv4() == ip.is_ipv4());
+            all.extend(backends.map(|endpoint| Translation::Backend(*ip, endpoint.ip)));
+            all.extend(udp(&service.ports).filter_map(|port| {
+                Some(Translation::TargetPort(SocketAddr::new(*ip, port.number), *targets.get(&port.name)?))
+            }));
         }
     }
     for subnet in subnets.objects.values().filter(|it| it.nat_outgoing && is_here(it, &flows.cluster_router))

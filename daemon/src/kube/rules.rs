@@ -36,8 +36,10 @@ const LABEL: usize = 63;
 pub(crate) enum Translation {
     /// OVN balances UDP to this address.
     Vip(SocketAddr),
-    /// A UDP VIP, and a backend that still serves it.
-    Backend(SocketAddr, SocketAddr),
+    /// The address of a UDP Service, and that of a backend that still serves it.
+    Backend(IpAddr, IpAddr),
+    /// A UDP VIP and a port of its backends. Apart from their addresses, a Service costs the sum and not the product.
+    TargetPort(SocketAddr, u16),
     /// An external address that leads to an internal one.
     Floating(IpAddr, IpAddr),
     /// An external address that these sources get.

@@ -208,8 +208,8 @@ impl ProxyWatches {
         Self { services: self.services.optional(), slices, ..self }
     }
 
-    /// Follows the watches until cancelled.
-    pub(crate) async fn follow(&self, client: &Client, node: &str, cancel: &CancellationToken) {
+    /// Follows the watches until cancelled. Only the proxy needs a node.
+    pub(crate) async fn follow(&self, client: &Client, node: Option<&str>, cancel: &CancellationToken) {
         let services = Api::all_with(client.clone(), &resource("", "v1", "Service", "services"));
         let slices = resource("discovery.k8s.io", "v1", "EndpointSlice", "endpointslices");
         let slices = Api::all_with(client.clone(), &slices);
@@ -218,11 +218,12 @@ impl ProxyWatches {
         tokio::join!(
             self.services.follow(services, proxied.clone(), cancel.clone()),
             self.slices.follow(slices, proxied, cancel.clone()),
-            self.node.follow(
-                nodes,
-                Config::default().fields(&format!("metadata.name={node}")),
-                cancel.clone()
-            ),
+            async {
+                if let Some(node) = node {
+                    let own = Config::default().fields(&format!("metadata.name={node}"));
+                    self.node.follow(nodes, own, cancel.clone()).await;
+                }
+            },
         );
     }
 }

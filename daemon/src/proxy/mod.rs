@@ -54,7 +54,7 @@ pub async fn run(
     let sources =
         Sources { settings: ProxyFlags::default(), watches: watches.clone(), ovs: None, node_ports };
     tokio::select! {
-        () = watches.follow(&client, &node, &cancel), if flags.kube_proxy_replacement => {}
+        () = watches.follow(&client, Some(&node), &cancel), if flags.kube_proxy_replacement => {}
         () = run_with(flags.clone(), cluster, sources, recorder, cancel.clone()) => {}
     }
 }

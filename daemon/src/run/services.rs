@@ -58,10 +58,11 @@ impl Services {
             tasks.keep("NodePort address loop", proxy::node_ports::follow(cidrs, netlink, changes, publish));
         }
         let sources = proxy::Sources { settings, watches: watches.clone(), ovs: Some(ovs), node_ports };
-        let (node, cancel) = (flags.node_name(), cancel.clone());
+        let (node, proxies, cancel) = (flags.node_name(), flags.kube_proxy_replacement, cancel.clone());
         tasks.keep("Service proxy", proxy::run_with(flags, cluster, sources, recorder, cancel.clone()));
         tasks.keep("Service and rule watch", async move {
-            tokio::join!(watches.follow(&client, &node, &cancel), rules.follow(&client, &node, &cancel));
+            let own = proxies.then_some(&*node);
+            tokio::join!(watches.follow(&client, own, &cancel), rules.follow(&client, &node, &cancel));
         });
         rerouted
     }

@@ -177,7 +177,7 @@ fn egress_follows_the_live_replicas_and_fails_closed() {
     let hops = |bench: &Bench| {
         let all = policies(bench);
         let shares =
-            all.iter().map(|policy| policy.strip_prefix("29100 ip4.src == {10.50.0.128/25} ").unwrap());
+            all.iter().filter_map(|policy| policy.strip_prefix("29100 ip4.src == {10.50.0.128/25} "));
         shares.filter_map(|share| share.rsplit("} ").next()).collect::<Vec<_>>().join(", ")
     };
     assert_eq!(hops(&bench), "drop");
