@@ -4,6 +4,7 @@
 //! relay, the only server that trusts their CA.
 
 mod authority;
+mod bfd;
 mod signer;
 
 use std::fs;
@@ -53,6 +54,7 @@ pub(crate) async fn run(paths: &Paths, settings: &Settings, client: Option<Clien
     tokio::join!(
         relay,
         repeat("load the node CA", refresh),
+        repeat("assign BFD sessions to their nodes", async || bfd::assign(paths).await),
         repeat("sign node certificates", async || signer.run().await)
     );
 }

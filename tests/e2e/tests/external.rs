@@ -193,7 +193,8 @@ fn vpc_egress_uses_the_nodes_that_answer_bfd(cluster: &Cluster) -> Result<()> {
     let nodes = cluster.nodes()?;
     let restored = Restored { cluster, nodes: nodes.clone() };
     let namespace = Namespace::create(cluster, "e2e-external")?;
-    let made = build(cluster, &nodes, &namespace)?;
+    // In this order, so that after a failure the pods go before their subnet.
+    let (made, namespace) = (build(cluster, &nodes, &namespace)?, namespace);
     namespace.wait_ready(nodes.len(), PATIENCE)?;
     let pods = views(&namespace)?;
 
