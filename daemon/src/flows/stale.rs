@@ -14,7 +14,7 @@ use super::translations::Current;
 use crate::host::netlink::Flow;
 use crate::kube::rules::Translation;
 
-/// How long passes look for the flows of a change. For a removal, it begins anew whenever they find one.
+/// How long passes look for the flows of a change. For a removal, it restarts whenever they find one.
 const FOLLOW: Duration = Duration::from_secs(15);
 const UDP: u8 = 17;
 /// The conntrack zone of the node's own rules. OVN has the others.
