@@ -13,7 +13,7 @@ NEXTEST := scripts/nextest.sh run --workspace
 E2E_FILES ?= @test
 # The parts of `make test-extended`. Each is a target test-PART.
 PARTS ?= features combined faults ipv4 ipv6 ha nodes overload upgrade migrate package kernel
-# The default SUITEs are those of docs/conformance.md; dual, ipv4 and ipv6 are Weir's, on a lab of that family.
+# The default SUITEs are those of docs/reference/conformance.md; dual, ipv4 and ipv6 are Weir's, on a lab of that family.
 SUITE ?= network netpol services networking cyclonus1 cyclonus2 anp cnp
 # The daemon tests that depend on the datapath, for `make test-kernel`.
 KERNEL_FILES ?= kernel cleanup drift_ovs external_port limits limits_drift limits_node mtu ovn plug \
@@ -25,10 +25,10 @@ IMAGE ?= docker.io/weir/weir:v$(VERSION)
 RELEASE_DIR ?= target/weir-$(VERSION)
 CONTAINER_TOOL ?= $(if $(shell command -v buildah),buildah,docker)
 IMAGE_ARGS := BASE_IMAGE RUST_IMAGE GO_IMAGE CARGO_PROFILE
-# What `make bench-controller` measures; see docs/performance.md.
+# What `make bench-controller` measures; see docs/reference/performance.md.
 BENCH_NAME ?= Weir
 BENCH_COMMAND ?= target/release/kube-ovn-controller --enable-anp=true
-BENCH_RESULTS := docs/performance
+BENCH_RESULTS := docs/reference/performance
 # Selected together, so that their benchmarks share one build of the dependencies.
 NODE_CRATES := -p daemon -p gateway
 LIFECYCLE := test-ha test-nodes test-overload test-upgrade test-migrate test-package
@@ -52,7 +52,7 @@ $(LAB): bootstrap
 	@$(CARGO) build -q --workspace --bin lab
 
 # buildah 1.28 skips a stage that only an argument's default selects, so PROGRAMS is passed.
-image: ## Build the image with buildah or docker (IMAGE, PLATFORM); see docs/install.md
+image: ## Build the image with buildah or docker (IMAGE, PLATFORM); see docs/start/install.md
 	BUILDAH_LAYERS=true DOCKER_BUILDKIT=1 $(CONTAINER_TOOL) build --file deploy/Dockerfile --tag $(IMAGE) \
 	  $(if $(PLATFORM),--platform $(PLATFORM)) --build-arg PROGRAMS=compiled --build-arg UPDATED=$$(date -u +%F) \
 	  $(foreach name,$(IMAGE_ARGS),$(if $($(name)),--build-arg $(name)=$($(name)))) $(IMAGE_FLAGS) .
@@ -139,7 +139,7 @@ conformance: $(LAB) tools ## Outside suites (SUITE=network, netpol, services, ne
 	@for suite in $(SUITE); do \
 	  echo "== end-to-end tests, $$suite"; scripts/e2e.sh $(LAB) $(E2E_LAB)-$$suite $$suite || exit 1; done
 
-bench: bench-controller bench-scale bench-cni bench-proxy bench-gateway bench-ovsdb ## All benchmarks; rewrites the tables and plots of docs/performance.md
+bench: bench-controller bench-scale bench-cni bench-proxy bench-gateway bench-ovsdb ## All benchmarks; rewrites the tables and plots of docs/reference/performance.md
 
 bench-controller: $(LAB) tools ## A controller beside a null writer, on a real API server and OVN (BENCH_NAME, BENCH_COMMAND, BENCH_FLAGS)
 	@$(CARGO) build -q --release -p controller -p controller-bench
@@ -162,7 +162,7 @@ bench-proxy: $(LAB) tools ## The kube-proxy replacement beside kube-proxy, at 1,
 bench-gateway: $(LAB) tools ## Time and memory of the gateway agent with 100 and 1,000 NAT rules
 	@scripts/figures.sh gateway $(CARGO) bench -q $(NODE_CRATES) --bench apply
 
-bench-ovsdb: $(LAB) tools ## Compare the OVSDB client with ovn-nbctl and Python; see docs/ovsdb.md
+bench-ovsdb: $(LAB) tools ## Compare the OVSDB client with ovn-nbctl and Python; see docs/design/ovsdb.md
 	@scripts/bench-ovsdb.sh
 
 soak: soak-ovsdb soak-cni soak-controller soak-isolation soak-e2e shim-arm64 ## All long-running tests, and the arm64 build
@@ -204,11 +204,11 @@ shim: ## Build the static CNI executable
 shim-arm64: bootstrap ## Cross-build it for aarch64 and run it under QEMU
 	@cni/build-arm64.sh
 
-generate: ui-tools ## Regenerate the CRDs, docs/flags.md and cli/ui/dist
+generate: ui-tools ## Regenerate the CRDs, docs/reference/flags.md and cli/ui/dist
 	@npm --prefix cli/ui run --silent build
 	@$(CARGO) build -q --workspace --bins
 	@target/debug/crds-gen
-	@scripts/flags-doc.sh target/debug >docs/flags.md
+	@scripts/flags-doc.sh target/debug >docs/reference/flags.md
 
 clean: ## Remove build output (not the cache that clones share)
 	@$(CARGO) clean

@@ -2,7 +2,7 @@
 #
 #   kubectl apply -f examples/bgp.yaml
 #
-# The speakers must be running: see docs/bgp.md.
+# The speakers must be running: see docs/tasks/bgp.md.
 # Outside the lab, replace the image busybox:lab with busybox.
 # On a single-stack cluster, remove the addresses of the other family.
 apiVersion: kubeovn.io/v1

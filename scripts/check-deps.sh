@@ -4,7 +4,7 @@
 # - permissive licences only;
 # - everything from the registry, nothing from git;
 # - the same features with and without tests;
-# - crates, and the folders within a crate, depend in one direction (docs/architecture.md).
+# - crates, and the folders within a crate, depend in one direction (docs/design/architecture.md).
 set -euo pipefail
 cd "$(dirname "$0")/.."
 fail() { echo "check-deps: $*" >&2; exit 1; }

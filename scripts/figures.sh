@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
-# Runs a benchmark and puts the Markdown tables that it prints into docs/performance.md, between the lines
+# Runs a benchmark and puts the Markdown tables that it prints into docs/reference/performance.md, between the lines
 # <!-- NAME --> and <!-- /NAME -->. If the benchmark fails, the page stays as it was.
 # usage: figures.sh NAME COMMAND...
 set -euo pipefail
 cd "$(dirname "$0")/.."
-name=$1 page=docs/performance.md
+name=$1 page=docs/reference/performance.md
 grep -qx "<!-- $name -->" $page || { echo "figures: $page has no section $name" >&2; exit 1; }
 output=$(mktemp)
 trap 'rm -f "$output"' EXIT

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Prints docs/flags.md from the --help output of both programs.
+# Prints docs/reference/flags.md from the --help output of both programs.
 # usage: flags-doc.sh BIN-DIR
 set -euo pipefail
 
@@ -9,7 +9,7 @@ cat <<'END'
 <!-- Generated from --help by `make generate`. Do not edit. -->
 
 Both programs accept all flags of their Kube-OVN counterparts. Setting a flag that has no effect in Weir logs a warning.
-Pass flags in the chart values `controller.extraArgs` and `agent.extraArgs`; see [installing](install.md).
+Pass flags in the chart values `controller.extraArgs` and `agent.extraArgs`; see [installing](../start/install.md).
 END
 
 for program in kube-ovn-controller kube-ovn-daemon; do

@@ -1,4 +1,4 @@
-//! `weir-central`: the main process of an `ovn-central` pod. See `docs/high-availability.md`.
+//! `weir-central`: the main process of an `ovn-central` pod. See `docs/operations/high-availability.md`.
 //!
 //! One [`member`] loop per database runs its `ovsdb-server` and does what [`plan`] decides. Members learn about
 //! each other through the Kubernetes API ([`api`]), but one with an intact file also starts without it.

@@ -94,7 +94,7 @@ pub(crate) fn step(it: &Situation<'_>) -> Step {
 }
 
 pub(crate) const UNREADABLE: &str = "the database file is unreadable and no other member has a copy; \
-    see \"Recovering\" in docs/high-availability.md";
+    see \"Recovering\" in docs/operations/high-availability.md";
 
 fn wait(reason: &str) -> Step {
     Step::Wait(reason.to_owned())
@@ -103,7 +103,7 @@ fn wait(reason: &str) -> Step {
 fn held_by(holder: IpAddr) -> Step {
     Step::Wait(format!(
         "the valid copy is on {holder}; list it in ovn.members and start its pod, or see \"Recovering\" in \
-         docs/high-availability.md"
+         docs/operations/high-availability.md"
     ))
 }
 
@@ -166,7 +166,7 @@ fn single(it: &Situation<'_>, shared: &Shared) -> Step {
         (_, None) => holder.map_or(Step::Claim, held_by),
         (_, Some(source)) => Step::Wait(format!(
             "this node lacks the valid copy ({source}); list a node that has it, or see \"Recovering\" in \
-             docs/high-availability.md"
+             docs/operations/high-availability.md"
         )),
     }
 }

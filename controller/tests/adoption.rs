@@ -46,7 +46,7 @@ async fn cluster() -> Rig {
     );
     tokio::spawn(async move { while events.next().await.is_some() {} });
     assert!(session.synced().await);
-    // Omit the rows that Weir removes on takeover (see docs/compatibility.md).
+    // Omit the rows that Weir removes on takeover (see docs/reference/compatibility.md).
     session.transact(kube_ovn::rows(false)).await.unwrap();
     rig
 }

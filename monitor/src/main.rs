@@ -1,4 +1,4 @@
-//! `weir-monitor`: serves the metrics of Kube-OVN's pinger and monitor. See `docs/monitoring.md`.
+//! `weir-monitor`: serves the metrics of Kube-OVN's pinger and monitor. See `docs/operations/monitoring.md`.
 
 mod gauges;
 mod ovn;

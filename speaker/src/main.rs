@@ -1,4 +1,4 @@
-//! `kube-ovn-speaker`: announces annotated subnets, pods, Services and EIPs through GoBGP. See `docs/bgp.md`.
+//! `kube-ovn-speaker`: announces annotated subnets, pods, Services and EIPs through GoBGP. See `docs/tasks/bgp.md`.
 
 mod config;
 mod flags;

@@ -1,4 +1,4 @@
-//! `weir migrate`: switches a running Kube-OVN to Weir, and back. See docs/migration.md.
+//! `weir migrate`: switches a running Kube-OVN to Weir, and back. See docs/operations/migration.md.
 //!
 //! [`installation`] takes a snapshot of the cluster. [`checks`], [`values`], [`plan`] and [`steps`] decide
 //! from it without further access, and [`switch`] carries the plan out.

@@ -1,7 +1,7 @@
 //! The controller without its I/O: Kubernetes objects in, OVN rows and Kubernetes writes out.
 //!
 //! [`pipeline::Core`] takes one input at a time, with the time as an argument. A module imports only
-//! those declared before it; `docs/architecture.md` explains the stages.
+//! those declared before it; `docs/design/architecture.md` explains the stages.
 
 pub mod model;
 

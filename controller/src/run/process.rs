@@ -87,7 +87,7 @@ pub async fn run_with(
     let _ = latency.set(metrics.clone());
     let unhonoured = controller_core::compile::unhonoured_options(&settings.core);
     if !unhonoured.is_empty() {
-        warn!(options = ?unhonoured, "stock OVN does not honour these options; they need Kube-OVN's patched OVN, see docs/compatibility.md");
+        warn!(options = ?unhonoured, "stock OVN does not honour these options; they need Kube-OVN's patched OVN, see docs/reference/compatibility.md");
         metrics.patched_options(&unhonoured);
     }
 

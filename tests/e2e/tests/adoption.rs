@@ -17,7 +17,7 @@ use serde_json::json;
 
 /// The finalizer of versions before 1.13, which Kube-OVN's own next version replaces.
 const OLD_FINALIZER: &str = "kube-ovn-controller";
-/// `external_ids` keys that only Weir writes (docs/upgrade.md).
+/// `external_ids` keys that only Weir writes (docs/operations/upgrade.md).
 const MARKS: [(&str, &str, &[&str]); 5] = [
     ("NB_Global", "external_ids", &["weir-epoch"]),
     ("NB_Global", "options", &["northd-backoff-interval-ms"]),

@@ -1,4 +1,4 @@
-//! External networks (`docs/external.md`): a VPC's traffic leaves through the nodes that answer BFD, and
+//! External networks (`docs/tasks/external.md`): a VPC's traffic leaves through the nodes that answer BFD, and
 //! avoids a node while its physical link is down.
 
 use std::collections::BTreeMap;

@@ -20,9 +20,9 @@ use serde_json::json;
 const NIC: usize = 1500;
 /// The bridge that has the tunnel's NIC (userspace datapath).
 const BRIDGE: &str = "br-phy";
-/// The daemon's record of the tunnel NIC (docs/nodes.md).
+/// The daemon's record of the tunnel NIC (docs/operations/nodes.md).
 const RECORD: &str = "weir-tunnel-nic";
-/// IPv6 is disabled on a NIC whose addresses moved to its bridge (docs/nodes.md).
+/// IPv6 is disabled on a NIC whose addresses moved to its bridge (docs/operations/nodes.md).
 const IPV6_ON: &str = "sysctl -qw net.ipv6.conf.eth1.disable_ipv6=0";
 const CONTROLLER: (&str, &str) = ("deployment", "kube-ovn-controller");
 const AGENTS: (&str, &str) = ("daemonset", "kube-ovn-cni");

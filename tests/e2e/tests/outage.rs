@@ -23,7 +23,7 @@ use serde_json::json;
 const FLOW_RESTORE: Duration = Duration::from_secs(10);
 
 /// A node for the new pods, until dropped. A userspace tunnel drops packets whenever its node gains a link
-/// (docs/nodes.md), which would hide what the outage costs.
+/// (docs/operations/nodes.md), which would hide what the outage costs.
 struct ThirdNode<'a>(&'a Cluster, Node);
 
 impl<'a> ThirdNode<'a> {

@@ -1,4 +1,4 @@
-//! Provider networks (`docs/nodes.md`): a NIC moves into its bridge and back under traffic, and the status
+//! Provider networks (`docs/operations/nodes.md`): a NIC moves into its bridge and back under traffic, and the status
 //! reports it.
 
 use std::collections::BTreeMap;

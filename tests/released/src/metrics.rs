@@ -10,12 +10,12 @@ use regex::Regex;
 
 use crate::{Entries, children, read};
 
-/// Where the metrics of docs/metrics.md are defined.
+/// Where the metrics of docs/reference/metrics.md are defined.
 const DIRECTORIES: [&str; 3] = ["controller/src/telemetry", "daemon/src/telemetry", "runtime/src"];
 
-/// The entries for the first column of the tables in docs/metrics.md.
+/// The entries for the first column of the tables in docs/reference/metrics.md.
 pub fn documented(source: &Path) -> Result<Entries> {
-    let page = read(&source.join("docs/metrics.md"))?;
+    let page = read(&source.join("docs/reference/metrics.md"))?;
     let cells = page.lines().filter_map(|line| line.split('|').nth(1));
     let names =
         cells.flat_map(|cell| cell.split('`').skip(1).step_by(2)).filter_map(|it| it.split('{').next());

@@ -1,5 +1,5 @@
 //! What all router policies that steer traffic by its source have in common: they leave peered VPCs alone, and give
-//! each source one next hop. `docs/routing.md` has their order.
+//! each source one next hop. `docs/reference/routing.md` has their order.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;

@@ -1,4 +1,4 @@
-//! Addresses that outlive their pod; see `docs/addresses.md`.
+//! Addresses that outlive their pod; see `docs/tasks/addresses.md`.
 //!
 //! The IP object records the workload for which an address is retained. A new pod of a Deployment takes over
 //! one of its retained ports. Where evidence is missing, such as a StatefulSet's UID after a restart, the

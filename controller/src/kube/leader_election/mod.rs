@@ -4,7 +4,7 @@
 //! immediately before it writes.
 //!
 //! A process that loses the Lease stands by and tries again. The database is also fenced by an epoch token
-//! that changes with every term (see docs/architecture.md).
+//! that changes with every term (see docs/design/architecture.md).
 
 pub mod elector;
 

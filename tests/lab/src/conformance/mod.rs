@@ -1,4 +1,4 @@
-//! Runs the unmodified Kubernetes e2e suite against a running lab (`docs/conformance.md`).
+//! Runs the unmodified Kubernetes e2e suite against a running lab (`docs/reference/conformance.md`).
 
 mod images;
 mod policy;

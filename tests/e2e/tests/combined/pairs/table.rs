@@ -1,4 +1,4 @@
-//! The combinations of features, and the results that `docs/routing.md` promises for them.
+//! The combinations of features, and the results that `docs/reference/routing.md` promises for them.
 
 use Feature::*;
 
