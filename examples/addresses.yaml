@@ -4,7 +4,6 @@
 #   kubectl -n example-addresses get pods -o wide
 #   kubectl -n example-addresses delete pod db-0   # comes back with the same address
 #
-# Outside the lab, replace the image busybox:lab with busybox.
 # On a single-stack cluster, remove the addresses of the other family.
 apiVersion: kubeovn.io/v1
 kind: Subnet
@@ -45,7 +44,7 @@ spec:
       terminationGracePeriodSeconds: 1
       containers:
       - name: db
-        image: busybox:lab
+        image: busybox:1.37
         command: [tail, -f, /dev/null]
 ---
 apiVersion: apps/v1
@@ -68,5 +67,5 @@ spec:
       terminationGracePeriodSeconds: 1
       containers:
       - name: static
-        image: busybox:lab
+        image: busybox:1.37
         command: [tail, -f, /dev/null]

@@ -3,7 +3,6 @@
 #   kubectl apply -f examples/bgp.yaml
 #
 # The speakers must be running: see docs/tasks/bgp.md.
-# Outside the lab, replace the image busybox:lab with busybox.
 # On a single-stack cluster, remove the addresses of the other family.
 apiVersion: kubeovn.io/v1
 kind: Subnet
@@ -38,7 +37,7 @@ spec:
       terminationGracePeriodSeconds: 1
       containers:
       - name: web
-        image: busybox:lab
+        image: busybox:1.37
         command:
         - sh
         - -c

@@ -3,8 +3,7 @@
 #   kubectl apply -f examples/gateways.yaml
 #   kubectl get subnet example-gateways -o jsonpath='{.status.activateGateway}'
 #
-# The node names are the lab's: set your own on another cluster.
-# Outside the lab, replace the image busybox:lab with busybox.
+# Replace n1 and n2 with two of your nodes.
 # On a single-stack cluster, remove the addresses of the other family.
 apiVersion: kubeovn.io/v1
 kind: Subnet
@@ -13,6 +12,7 @@ metadata:
 spec:
   cidrBlock: 10.216.0.0/24,fd00:10:216::/112
   gatewayType: centralized
+  # Adapt: the node that traffic leaves through.
   gatewayNode: n1
   natOutgoing: true
 ---
@@ -35,9 +35,10 @@ spec:
       annotations:
         ovn.kubernetes.io/logical_switch: example-gateways
     spec:
+      # Adapt: another node, so that the gateway makes a difference.
       nodeSelector: {kubernetes.io/hostname: n2}
       terminationGracePeriodSeconds: 1
       containers:
       - name: client
-        image: busybox:lab
+        image: busybox:1.37
         command: [tail, -f, /dev/null]

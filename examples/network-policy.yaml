@@ -3,8 +3,6 @@
 #
 #   kubectl apply -f examples/network-policy.yaml
 #   kubectl -n example-policy exec deploy/client -- timeout 3 wget -qO- http://web   # times out
-#
-# Outside the lab, replace the image busybox:lab with busybox.
 apiVersion: v1
 kind: Namespace
 metadata:
@@ -45,7 +43,7 @@ spec:
       terminationGracePeriodSeconds: 1
       containers:
       - name: web
-        image: busybox:lab
+        image: busybox:1.37
         command:
         - sh
         - -c
@@ -77,7 +75,7 @@ spec:
       terminationGracePeriodSeconds: 1
       containers:
       - name: client
-        image: busybox:lab
+        image: busybox:1.37
         command: [tail, -f, /dev/null]
 ---
 apiVersion: apps/v1
@@ -96,5 +94,5 @@ spec:
       terminationGracePeriodSeconds: 1
       containers:
       - name: other
-        image: busybox:lab
+        image: busybox:1.37
         command: [tail, -f, /dev/null]

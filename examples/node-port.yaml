@@ -3,8 +3,6 @@
 #   kubectl apply -f examples/node-port.yaml
 #   kubectl -n example-node-port get pods -o wide
 #   curl http://ADDRESS-OF-THE-PODS-NODE:30080/cgi-bin/client
-#
-# Outside the lab, replace the image busybox:lab with busybox.
 apiVersion: v1
 kind: Namespace
 metadata:
@@ -25,7 +23,7 @@ spec:
       terminationGracePeriodSeconds: 1
       containers:
       - name: web
-        image: docker.io/library/busybox:lab
+        image: busybox:1.37
         command:
         - sh
         - -c

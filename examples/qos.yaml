@@ -1,8 +1,6 @@
 # A pod that receives at most 20 Mbit/s and sends at most 10 Mbit/s.
 #
 #   kubectl apply -f examples/qos.yaml
-#
-# Outside the lab, replace the image busybox:lab with busybox.
 apiVersion: v1
 kind: Namespace
 metadata:
@@ -26,5 +24,5 @@ spec:
       terminationGracePeriodSeconds: 1
       containers:
       - name: limited
-        image: busybox:lab
+        image: busybox:1.37
         command: [tail, -f, /dev/null]

@@ -5,7 +5,6 @@
 #   kubectl -n example-services get service web
 #   kubectl -n example-services exec deploy/client -- wget -qO- http://CLUSTER-IP
 #
-# Outside the lab, replace the image busybox:lab with busybox.
 # On a single-stack cluster, remove the other family from the Subnet.
 apiVersion: kubeovn.io/v1
 kind: Vpc
@@ -58,7 +57,7 @@ spec:
       terminationGracePeriodSeconds: 1
       containers:
       - name: web
-        image: busybox:lab
+        image: busybox:1.37
         command:
         - sh
         - -c
@@ -70,7 +69,7 @@ spec:
           exec httpd -f -p 8080
         ports:
         - {name: http, containerPort: 8080}
-        # No HTTP or TCP probe: the kubelet cannot reach pods in a custom VPC.
+        # No HTTP or TCP probe: in a custom VPC, those need the chart value agent.probeProxy.
 ---
 apiVersion: apps/v1
 kind: Deployment
@@ -90,5 +89,5 @@ spec:
       terminationGracePeriodSeconds: 1
       containers:
       - name: client
-        image: busybox:lab
+        image: busybox:1.37
         command: [tail, -f, /dev/null]

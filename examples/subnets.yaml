@@ -3,7 +3,6 @@
 #   kubectl apply -f examples/subnets.yaml
 #   kubectl -n example-subnets get pods -o wide
 #
-# Outside the lab, replace the image busybox:lab with busybox.
 # On a single-stack cluster, remove the addresses of the other family.
 apiVersion: kubeovn.io/v1
 kind: Subnet
@@ -37,5 +36,5 @@ spec:
       terminationGracePeriodSeconds: 1
       containers:
       - name: client
-        image: busybox:lab
+        image: busybox:1.37
         command: [tail, -f, /dev/null]

@@ -2,17 +2,17 @@
 #
 #   kubectl apply -f examples/underlay.yaml
 #   kubectl -n example-underlay get pods -o wide
-#   lab exec vlan100 -- curl http://POD-IP:8080
+#   curl http://POD-IP:8080   # from another host on the VLAN
 #
-# The interface, VLAN id and addresses are the lab's: set your own on another cluster.
+# Set the values marked "Adapt" to those of your network first.
 # The interface must be on a trunk port, and nodes need a route to the subnet for probes.
-# Outside the lab, replace the image busybox:lab with busybox.
 # On a single-stack cluster, remove the other family from the Subnet.
 apiVersion: kubeovn.io/v1
 kind: ProviderNetwork
 metadata:
   name: example
 spec:
+  # Adapt: the nodes' NIC on the physical network. It moves into an OVS bridge.
   defaultInterface: eth2
 ---
 apiVersion: kubeovn.io/v1
@@ -20,6 +20,7 @@ kind: Vlan
 metadata:
   name: example-vlan100
 spec:
+  # Adapt: 0 is untagged.
   id: 100
   provider: example
 ---
@@ -29,9 +30,10 @@ metadata:
   name: example-underlay
 spec:
   vlan: example-vlan100
+  # Adapt: the VLAN's CIDR and router.
   cidrBlock: 192.0.2.0/24,2001:db8:100::/64
   gateway: 192.0.2.1,2001:db8:100::1
-  # The gateway and the other hosts on the VLAN.
+  # Adapt: the gateway and the other hosts on the VLAN.
   excludeIps: ["192.0.2.1..192.0.2.9", "2001:db8:100::1..2001:db8:100::9"]
   namespaces: [example-underlay]
 ---
@@ -58,7 +60,7 @@ spec:
       terminationGracePeriodSeconds: 1
       containers:
       - name: web
-        image: busybox:lab
+        image: busybox:1.37
         command:
         - sh
         - -c

@@ -4,7 +4,6 @@
 #   kubectl -n example-vpcs get pods -o wide
 #   kubectl -n example-vpcs exec deploy/red -- ping -c 1 GREEN-POD-IP
 #
-# Outside the lab, replace the image busybox:lab with busybox.
 # On a single-stack cluster, remove the addresses of the other family.
 apiVersion: kubeovn.io/v1
 kind: Vpc
@@ -68,7 +67,7 @@ spec:
       terminationGracePeriodSeconds: 1
       containers:
       - name: red
-        image: busybox:lab
+        image: busybox:1.37
         command: [tail, -f, /dev/null]
 ---
 apiVersion: apps/v1
@@ -88,5 +87,5 @@ spec:
       terminationGracePeriodSeconds: 1
       containers:
       - name: green
-        image: busybox:lab
+        image: busybox:1.37
         command: [tail, -f, /dev/null]

@@ -5,7 +5,7 @@ metadata:
   name: vpc-dns-config
   namespace: kube-system
 data:
-  # The cluster's DNS address, which pods already have in resolv.conf.
+  # Adapt: the cluster's DNS address, which pods already have in resolv.conf.
   coredns-vip: 10.96.0.10
   nad-provider: vpc-dns.kube-system.ovn
 ---

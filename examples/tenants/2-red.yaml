@@ -71,7 +71,7 @@ spec:
       terminationGracePeriodSeconds: 1
       containers:
       - name: web
-        image: busybox:lab
+        image: busybox:1.37
         command:
         - sh
         - -c
@@ -105,7 +105,7 @@ spec:
       terminationGracePeriodSeconds: 1
       containers:
       - name: db
-        image: busybox:lab
+        image: busybox:1.37
         command:
         - sh
         - -c

@@ -70,7 +70,7 @@ spec:
       terminationGracePeriodSeconds: 1
       containers:
       - name: web
-        image: busybox:lab
+        image: busybox:1.37
         command:
         - sh
         - -c
@@ -104,7 +104,7 @@ spec:
       terminationGracePeriodSeconds: 1
       containers:
       - name: db
-        image: busybox:lab
+        image: busybox:1.37
         command:
         - sh
         - -c
