@@ -37,9 +37,9 @@ if bad:
     sys.exit("check-deps: licences not allowed:\n  " + "\n  ".join(bad))
 may_use = {"ovsdb": set(), "crds": set(), "secure": set(), "ovn-syntax": set(), "runtime": set(), "lab": set(),
            "central": {"crds", "ovsdb", "runtime"}, "monitor": {"ovsdb"},
-           "cni": {"crds"}, "cli": {"crds", "ovsdb"}, "e2e": {"lab", "crds", "ovsdb"},
-           "daemon": {"cni", "crds", "ovsdb", "runtime", "secure"},
-           "gateway": {"crds", "daemon"}, "speaker": {"crds", "runtime"},
+           "cni": {"crds"}, "host": {"crds"}, "cli": {"crds", "ovsdb"}, "e2e": {"lab", "crds", "ovsdb"},
+           "daemon": {"cni", "crds", "host", "ovsdb", "runtime", "secure"},
+           "gateway": {"crds", "host"}, "speaker": {"crds", "runtime"},
            "controller-core": {"crds", "ovn-syntax", "ovsdb"},
            "controller": {"controller-core", "crds", "ovsdb", "runtime", "secure"}}
 for p in meta["packages"]:

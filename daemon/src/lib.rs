@@ -5,7 +5,7 @@
 //! | Module | Contents |
 //! |---|---|
 //! | [`base`] | flags, task supervision, Unix sockets, failpoints |
-//! | [`host`] | system calls, netlink, iptables, ipset, installed files, drift detection |
+//! | [`host`] | installed files, drift detection, and the `host` crate: system calls, netlink, iptables, ipset |
 //! | [`telemetry`] | metrics and logs |
 //! | [`kube`] | watches of Kubernetes objects, patches and events |
 //! | [`ovs`] | the local OVS database and OpenFlow |
@@ -19,7 +19,7 @@
 //!
 //! Nothing polls for the controller's annotations, `ovn-installed` or links: all waits are on watch channels.
 //! Desired state is computed by pure functions and applied in small idempotent steps, so any step can be
-//! repeated after a crash. CNI commands start no subprocess. Only [`host::sys`] uses `unsafe`.
+//! repeated after a crash. CNI commands start no subprocess.
 
 pub mod base;
 

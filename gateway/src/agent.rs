@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use crds::gateway::{CONFIG_KEY, Config};
-use daemon::host::netlink::{Netfilter, Netlink};
-use daemon::host::sys::{FolderWatch, PacketSocket};
+use host::netlink::{Netfilter, Netlink};
+use host::sys::{FolderWatch, PacketSocket};
 use tokio::time::{Instant, sleep_until};
 
 use crate::flows::Mappings;

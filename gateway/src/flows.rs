@@ -6,7 +6,7 @@ use std::collections::{HashMap, HashSet};
 use std::net::{IpAddr, SocketAddr};
 
 use crds::gateway::{Config, Protocol};
-use daemon::host::netlink::Flow;
+use host::netlink::Flow;
 use ipnet::IpNet;
 
 pub(crate) struct Mappings<'a> {

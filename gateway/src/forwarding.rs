@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result, ensure};
 use crds::gateway::{Config, EXTERNAL_INTERFACE, INTERNAL_INTERFACE};
-use daemon::host::sys::{read_sysctl, write_sysctl};
+use host::sys::{read_sysctl, write_sysctl};
 use ipnet::IpNet;
 
 const IPV4: &str = "ipv4/ip_forward";

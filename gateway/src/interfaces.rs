@@ -8,8 +8,8 @@ use std::net::IpAddr;
 
 use anyhow::{Context, Result, ensure};
 use crds::gateway::{Config, EXTERNAL_INTERFACE, INTERNAL_INTERFACE};
-use daemon::host::netlink::{Link, Netlink};
-use daemon::host::sys::{PacketSocket, gratuitous_arp, unsolicited_neighbour_advertisement};
+use host::netlink::{Link, Netlink};
+use host::sys::{PacketSocket, gratuitous_arp, unsolicited_neighbour_advertisement};
 use ipnet::IpNet;
 
 use crate::forwarding::Forwarding;

@@ -8,7 +8,7 @@ use std::net::IpAddr;
 
 use anyhow::Result;
 use crds::gateway::Config;
-use daemon::host::netlink::{MAIN_TABLE, Netlink, Route, Rule, Scope};
+use host::netlink::{MAIN_TABLE, Netlink, Route, Rule, Scope};
 use ipnet::IpNet;
 
 use crate::interfaces::Interfaces;

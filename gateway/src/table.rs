@@ -2,8 +2,8 @@
 
 use anyhow::{Context, Result};
 use crds::gateway::Config;
-use daemon::host::firewall::Tools;
-use daemon::host::netlink::Netfilter;
+use host::firewall::Tools;
+use host::netlink::Netfilter;
 
 use crate::ruleset::{FORWARD_HOOK, TABLE, render};
 

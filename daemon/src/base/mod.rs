@@ -1,8 +1,9 @@
 //! Building blocks that know nothing of Kubernetes, OVS or the host network.
 
 pub mod changes;
-pub mod failpoint;
 pub mod flags;
 pub mod log_dedup;
 pub mod socket;
 pub mod supervise;
+
+pub use ::host::failpoint;

@@ -1,7 +1,7 @@
 use super::*;
 use crate::gateway::inputs::{JoinInput, NatPolicy, SubnetInput};
 use crate::gateway::policy::ExternalEgress;
-use crate::host::firewall::model::{Tables, restore_sets};
+use ::host::testing::{Tables, restore_sets};
 use proptest::prelude::*;
 
 /// A model of the host state that the gateway manages.

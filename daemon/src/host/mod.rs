@@ -1,8 +1,9 @@
-//! Access to the host: system calls, netlink, iptables and ipset, and the files installed on the node.
+//! Access to the host: its network namespace, drift detection, and the files installed on the node.
+//!
+//! System calls, netlink, iptables and ipset are in the `host` crate.
 
 pub mod drift;
-pub mod firewall;
 pub mod hostnet;
 pub mod install;
-pub mod netlink;
-pub mod sys;
+
+pub use ::host::{firewall, netlink, sys};

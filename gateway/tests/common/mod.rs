@@ -13,7 +13,7 @@ use std::process::{Child, Command, Output};
 use std::time::Duration;
 use std::{fs, io, thread};
 
-use daemon::host::sys::Namespace;
+use host::sys::Namespace;
 use serde_json::{Value, json};
 use socket2::{Domain, Socket, Type};
 use test_support::WAIT;

@@ -1,5 +1,5 @@
 use super::*;
-use crate::host::netlink::exact::tests::carried;
+use ::host::testing::carried;
 
 const NIC: u32 = 7;
 const BOOT: &str = "today";

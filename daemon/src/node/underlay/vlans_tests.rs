@@ -29,7 +29,7 @@ fn names_encode_parent_and_id() {
 
 #[test]
 fn a_recreated_link_replaces_the_journal() {
-    use crate::host::netlink::exact::tests::carried;
+    use ::host::testing::carried;
     let load = |addresses: &[&str]| Load::of(&carried(addresses, &[]), 7);
     let nets = |load: &Load| load.addresses.iter().map(ToString::to_string).collect::<Vec<_>>();
     let mut sub = SubInterface { name: "eth0.5".into(), ..SubInterface::default() };

@@ -1,7 +1,7 @@
-use super::super::model::Tables;
 use super::super::ruleset::parse_rules;
 use super::*;
-use crate::host::firewall::Obsolete;
+use crate::firewall::Obsolete;
+use crate::testing::Tables;
 use proptest::prelude::*;
 use std::collections::BTreeSet;
 

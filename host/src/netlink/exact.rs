@@ -342,9 +342,9 @@ impl ExactRoute {
 /// A snapshot of all addresses and routes in a namespace.
 #[derive(Clone, Debug, Default)]
 pub struct Carried {
-    pub(super) addresses: Vec<AddressMessage>,
-    pub(super) routes: Vec<RouteMessage>,
-    pub(super) names: BTreeMap<u32, String>,
+    pub(crate) addresses: Vec<AddressMessage>,
+    pub(crate) routes: Vec<RouteMessage>,
+    pub(crate) names: BTreeMap<u32, String>,
 }
 
 impl Carried {
@@ -377,4 +377,4 @@ impl Carried {
 
 #[cfg(test)]
 #[path = "exact_tests.rs"]
-pub(crate) mod tests;
+mod tests;

@@ -8,7 +8,7 @@ use rtnetlink::packet_route::address::{
 };
 
 use super::{Error, Netlink, Result};
-use crate::base::failpoint;
+use crate::failpoint;
 
 /// An address of a link.
 #[derive(Clone, Debug, PartialEq, Eq)]

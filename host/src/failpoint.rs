@@ -2,7 +2,7 @@
 //!
 //! In production [`done`] only reads an unset task-local. A test runs a call under [`dying`] to stop it permanently
 //! after any step, as if the process were killed: no destructor rolls back. The failpoints are in
-//! [`crate::host::netlink`] and [`crate::ovs`], so their callers need none.
+//! [`crate::netlink`] and the daemon's OVS client, so their callers need none.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ pub async fn dying<T>(death: FailpointHook, work: impl Future<Output = T>) -> T 
 }
 
 /// Wraps `work` so that a spawned task inherits the current task's failpoint hook.
-pub(crate) fn inherited<T>(work: impl Future<Output = T>) -> impl Future<Output = T> {
+pub fn inherited<T>(work: impl Future<Output = T>) -> impl Future<Output = T> {
     let death = DEATH.try_with(Clone::clone).ok();
     async move {
         match death {
@@ -30,7 +30,7 @@ pub(crate) fn inherited<T>(work: impl Future<Output = T>) -> impl Future<Output 
 }
 
 /// Marks a step as completed.
-pub(crate) async fn done(step: &str) {
+pub async fn done(step: &str) {
     if DEATH.try_with(|death| death(step)).unwrap_or(false) {
         std::future::pending::<()>().await;
     }

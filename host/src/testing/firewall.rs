@@ -1,19 +1,17 @@
 //! An in-memory model of iptables and ipset for tests. It rejects the batches that the real tools would.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)] // tests fail by panicking
 
 use std::collections::BTreeMap;
 
-use super::diff::TableChange;
-use super::ipset::{SavedSets, parse_save};
-use super::ruleset::{Saved, Table, parse_rules};
+use crate::firewall::{Saved, SavedSets, Table, TableChange, parse_rules, parse_save};
 
 /// The tables of one family.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Tables(BTreeMap<Table, BTreeMap<String, Vec<String>>>);
+#[non_exhaustive]
+pub struct Tables(BTreeMap<Table, BTreeMap<String, Vec<String>>>);
 
 impl Tables {
     /// With these rules in the nat table.
-    pub(crate) fn with_nat(rules: &[(&str, &str)]) -> Self {
+    pub fn with_nat(rules: &[(&str, &str)]) -> Self {
         let mut tables = Self(BTreeMap::new());
         for table in [Table::Nat, Table::Filter, Table::Mangle] {
             for chain in ["PREROUTING", "INPUT", "FORWARD", "OUTPUT", "POSTROUTING"] {
@@ -26,6 +24,7 @@ impl Tables {
         tables
     }
 
+    #[cfg(test)]
     pub(crate) fn nat(&self) -> &BTreeMap<String, Vec<String>> {
         &self.0[&Table::Nat]
     }
@@ -35,7 +34,7 @@ impl Tables {
     }
 
     /// As `iptables-save` prints them, read back.
-    pub(crate) fn saved(&self) -> Saved {
+    pub fn saved(&self) -> Saved {
         let mut text = String::new();
         for (table, chains) in &self.0 {
             text.push_str(&format!("*{}\n", table.as_str()));
@@ -53,7 +52,7 @@ impl Tables {
     }
 
     /// Carries out a batch.
-    pub(crate) fn restore(&mut self, changes: &[TableChange]) {
+    pub fn restore(&mut self, changes: &[TableChange]) {
         for change in changes {
             let chains = self.0.get_mut(&change.table).unwrap();
             for line in &change.lines {
@@ -63,7 +62,7 @@ impl Tables {
     }
 
     /// The unmanaged rules, as text.
-    pub(crate) fn foreign(&self) -> Vec<(String, String)> {
+    pub fn foreign(&self) -> Vec<(String, String)> {
         let ours = |rule: &String| rule.contains("-j OVN-") || rule.contains("obsolete");
         self.0
             .values()
@@ -114,7 +113,7 @@ fn one_line(chains: &mut BTreeMap<String, Vec<String>>, line: &str) {
 }
 
 /// Applies the subset of `ipset restore` syntax that the daemon uses.
-pub(crate) fn restore_sets(sets: &mut SavedSets, script: &str) {
+pub fn restore_sets(sets: &mut SavedSets, script: &str) {
     for line in script.lines() {
         let words: Vec<&str> = line.split_ascii_whitespace().collect();
         match words.as_slice() {

@@ -7,7 +7,7 @@ use rtnetlink::packet_route::link::LinkAttribute;
 use rtnetlink::packet_route::nsid::{NsidAttribute, NsidMessage};
 
 use super::{Error, Link, Netlink, Result};
-use crate::host::sys::Namespace;
+use crate::sys::Namespace;
 
 impl Netlink {
     /// The peer of `link` if it is in the namespace `there`, whose socket is `inside`. The index alone is not

@@ -7,7 +7,7 @@ use rtnetlink::packet_route::link::{
 use rtnetlink::{LinkUnspec, LinkVlan};
 
 use super::{Error, Mac, Netlink, Result};
-use crate::base::failpoint;
+use crate::failpoint;
 
 /// The link group of a VLAN link whose alias is not set yet. The kernel ignores an alias in the creating request but
 /// not a group, so the group identifies the link as Weir's after a crash between the two requests.

@@ -5,7 +5,7 @@
 
 mod addr;
 mod error;
-pub(crate) mod exact;
+mod exact;
 mod hints;
 mod kinds;
 mod link;
@@ -31,7 +31,7 @@ pub use link::{Link, Veth};
 pub use monitor::{Change, Monitor, waiting};
 pub use neigh::{Pace, Reachability};
 pub use netfilter::{Flow, Netfilter, Tuple};
-pub(crate) use queue::Queue;
+pub use queue::Queue;
 pub use route::{MAIN_TABLE, Route, RouteKind, Scope, protocol};
 pub use rule::Rule;
 pub use tc::{Netem, Qdisc, Tbf};
@@ -44,7 +44,7 @@ use netlink_packet_core::{NLM_F_ACK, NLM_F_REQUEST, NetlinkMessage, NetlinkPaylo
 use rtnetlink::packet_route::RouteNetlinkMessage;
 use tokio_util::sync::CancellationToken;
 
-use crate::host::sys::Namespace;
+use crate::sys::Namespace;
 
 /// A netlink socket of one namespace. Cheap to clone; requests run in parallel.
 #[derive(Clone, Debug)]

@@ -10,7 +10,7 @@ use rtnetlink::packet_route::route::{
 use rtnetlink::{RouteMessageBuilder, RouteNextHopBuilder};
 
 use super::{Error, Netlink, Result};
-use crate::base::failpoint;
+use crate::failpoint;
 
 /// The main routing table.
 pub const MAIN_TABLE: u32 = 254;

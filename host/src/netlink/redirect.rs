@@ -14,7 +14,7 @@ use rtnetlink::{LinkMessageBuilder, LinkUnspec};
 
 use super::tc::{RATE_AT, attribute, kind_of, long, option, signed, word};
 use super::{Error, Netlink, Result};
-use crate::base::failpoint;
+use crate::failpoint;
 
 /// The priority that identifies Weir's filter.
 const PRIORITY: u16 = 0x5745;

@@ -9,8 +9,6 @@ mod command;
 mod counts;
 mod diff;
 mod ipset;
-#[cfg(test)]
-pub(crate) mod model;
 mod probe;
 mod ruleset;
 

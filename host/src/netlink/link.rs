@@ -8,8 +8,8 @@ use rtnetlink::packet_route::link::{
 use rtnetlink::{LinkMessageBuilder, LinkUnspec, LinkVeth};
 
 use super::{Error, Mac, Netlink, Result};
-use crate::base::failpoint;
-use crate::host::sys::Namespace;
+use crate::failpoint;
+use crate::sys::Namespace;
 
 /// The link group used for batch deletion.
 const DOOMED: u32 = 0x7765_6972;

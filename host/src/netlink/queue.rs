@@ -32,14 +32,15 @@ const COPY_HEADERS: [u8; 5] = [0, 0, 0, 128, 2];
 const ACCEPT: u32 = 1;
 
 /// A bound queue. Dropping it drops the packets that it holds.
-pub(crate) struct Queue {
+#[non_exhaustive]
+pub struct Queue {
     socket: TokioSocket,
     number: u16,
 }
 
 impl Queue {
     /// Binds a queue in the calling thread's namespace.
-    pub(crate) async fn bind(number: u16) -> io::Result<Self> {
+    pub async fn bind(number: u16) -> io::Result<Self> {
         let mut socket = TokioSocket::new(NETLINK_NETFILTER)?;
         socket.socket_mut().bind_auto()?;
         // An overflow only drops packets, which their senders repeat.
@@ -58,7 +59,7 @@ impl Queue {
     }
 
     /// The ID and the first bytes of the next packet. Cancel safe.
-    pub(crate) async fn next(&self) -> io::Result<(u32, Vec<u8>)> {
+    pub async fn next(&self) -> io::Result<(u32, Vec<u8>)> {
         loop {
             if let Some(packet) = packet(&self.receive().await?) {
                 return Ok(packet);
@@ -67,7 +68,7 @@ impl Queue {
     }
 
     /// Lets a packet go on, with a new mark if one is given.
-    pub(crate) fn accept(&self, id: u32, mark: Option<u32>) -> io::Result<()> {
+    pub fn accept(&self, id: u32, mark: Option<u32>) -> io::Result<()> {
         let (header, mark) = ([ACCEPT.to_be_bytes(), id.to_be_bytes()].concat(), mark.map(u32::to_be_bytes));
         let mut values = vec![(VERDICT_HDR, header.as_slice())];
         values.extend(mark.as_ref().map(|mark| (MARK, mark.as_slice())));

@@ -111,7 +111,7 @@ impl Netlink {
         rule.fill(request.message_mut());
         match request.execute().await {
             Ok(()) => {
-                crate::base::failpoint::done("add rule").await;
+                crate::failpoint::done("add rule").await;
                 Ok(())
             }
             Err(error) => {
@@ -130,7 +130,7 @@ impl Netlink {
         rule.fill(&mut message);
         match self.handle.rule().del(message).execute().await {
             Ok(()) => {
-                crate::base::failpoint::done("delete rule").await;
+                crate::failpoint::done("delete rule").await;
                 Ok(())
             }
             Err(error) => {

@@ -11,8 +11,8 @@ use rtnetlink::sys::Socket;
 use rtnetlink::sys::protocols::NETLINK_NETFILTER;
 
 use super::ipset::is_managed;
-use crate::host::netlink::wire::{DONE, ERROR, attributes, messages, put_attribute, put_message};
-use crate::host::sys::TablesSocket;
+use crate::netlink::wire::{DONE, ERROR, attributes, messages, put_attribute, put_message};
+use crate::sys::TablesSocket;
 
 /// `NFNL_SUBSYS_IPSET << 8 | IPSET_CMD_LIST`.
 const LIST: u16 = (6 << 8) | 7;

@@ -5,7 +5,7 @@ use rtnetlink::packet_route::RouteNetlinkMessage;
 use rtnetlink::packet_route::address::AddressMessage;
 
 use super::{Carried, Error, ExactAddress, ExactRoute, Netlink, Placed, Result};
-use crate::base::failpoint;
+use crate::failpoint;
 
 impl Netlink {
     /// Takes a snapshot of all addresses and routes.

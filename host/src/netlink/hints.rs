@@ -3,7 +3,7 @@
 //!
 //! The resulting [`Change`]s only say what to recheck. Only the start of each message is parsed, with constants from
 //! `linux/netfilter/nfnetlink.h`, `nf_tables.h`, `rtnetlink.h` and `netconf.h`. `iptables-legacy` and `ipset` send
-//! no notifications; [`crate::host::drift`] polls them.
+//! no notifications; the daemon polls them.
 
 use std::io;
 
@@ -66,7 +66,8 @@ impl Hints {
         let traffic = open(NETLINK_ROUTE, &[TC])?;
         // Without the privilege, only the host's qdiscs are reported.
         if let Err(error) = traffic.socket_ref().set_listen_all_namespaces(true) {
-            tracing::debug!(%error, "failed to subscribe to qdisc changes in pods");
+            // The daemon's `-v` and its users' filters select by this target.
+            tracing::debug!(target: "daemon::host::netlink::hints", %error, "failed to subscribe to qdisc changes in pods");
         }
         Ok(Self {
             filter: open(NETLINK_NETFILTER, &[NFTABLES])?,
@@ -138,7 +139,7 @@ fn filter(message: &Message<'_>) -> Option<Change> {
     }
     let ours = match chain {
         None => true,
-        Some(chain) => crate::host::firewall::is_kept(text(chain)?),
+        Some(chain) => crate::firewall::is_kept(text(chain)?),
     };
     ours.then_some(Change::Filter)
 }

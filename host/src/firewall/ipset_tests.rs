@@ -1,5 +1,5 @@
-use super::super::model::restore_sets;
 use super::*;
+use crate::testing::restore_sets;
 use proptest::prelude::*;
 
 fn nets(entries: &[&str]) -> SetSpec {

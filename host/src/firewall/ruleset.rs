@@ -181,7 +181,8 @@ pub struct DesiredTable {
 }
 
 impl DesiredTable {
-    pub(crate) fn is_retired(&self, chain: &str) -> bool {
+    /// Whether the chain is to be deleted.
+    pub fn is_retired(&self, chain: &str) -> bool {
         !self.chains.contains_key(chain)
             && self.retired.iter().any(|pattern| match pattern.strip_suffix('*') {
                 Some(prefix) => chain.starts_with(prefix),
