@@ -1,6 +1,11 @@
 //! Former paths and names of public items. Code in this crate must not use them.
 #![allow(missing_docs)]
 
+use std::time::Duration;
+
+use crate::flags::Flags;
+use crate::flags::syntax::{Type, parse_bool, parse_duration};
+
 pub use controller_core::commit::claims;
 pub use controller_core::model::{facts, io, strings, verify};
 pub use controller_core::{commit, compile, desired, engine, ipam, pipeline as core, publish};
@@ -69,4 +74,32 @@ pub mod watch {
 pub mod world {
     pub use controller_core::model::keys::ReadKey;
     pub use controller_core::world::{PendingEvent as News, *};
+}
+
+#[doc(hidden)]
+#[allow(deprecated)]
+impl Flags {
+    #[deprecated = "a misspelt name reads as empty; use `Settings`"]
+    pub fn text(&self, name: &str) -> &str {
+        self.texts.iter().find(|(flag, _)| flag.name == name).map_or("", |(_, text)| text)
+    }
+
+    #[deprecated = "a misspelt name reads as false; use `Settings`"]
+    pub fn bool(&self, name: &str) -> bool {
+        parse_bool(self.text(name)).unwrap_or(false)
+    }
+
+    #[deprecated = "a misspelt name reads as zero; use `Settings`"]
+    pub fn number(&self, name: &str) -> u64 {
+        self.text(name).parse().unwrap_or(0)
+    }
+
+    #[deprecated = "a misspelt name reads as zero; use `Settings`"]
+    pub fn duration(&self, name: &str) -> Duration {
+        let unit = match crate::flags::table::find(name).map(|flag| flag.ty) {
+            Some(Type::Duration(unit)) => unit,
+            _ => 1_000,
+        };
+        parse_duration(self.text(name), unit).unwrap_or_default()
+    }
 }

@@ -35,13 +35,12 @@ fn main() -> ExitCode {
 fn start(flags: &Flags) -> Result<ExitCode, String> {
     let env = |name: &str| std::env::var(name).ok();
     let set = |name: &str| env(name).filter(|value| !value.is_empty());
-    let format = match set("WEIR_LOG_FORMAT").unwrap_or_else(|| flags.text("log-format").to_owned()).as_str()
-    {
+    let format = match set("WEIR_LOG_FORMAT").unwrap_or_else(|| flags.log_format().to_owned()).as_str() {
         "text" => logs::Format::Text,
         "json" => logs::Format::Json,
         other => return Err(format!("--log-format: `{other}` is unknown; use text or json")),
     };
-    logs::start(format, set("WEIR_LOG").as_deref(), flags.number("v"))?;
+    logs::start(format, set("WEIR_LOG").as_deref(), flags.verbosity())?;
     for warning in flags.warnings() {
         tracing::warn!("{warning}");
     }

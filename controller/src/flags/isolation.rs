@@ -11,22 +11,22 @@ impl Flags {
     /// # Errors
     /// The first invalid flag.
     pub fn isolation(&self) -> Result<Isolation, SettingError> {
-        let limit = |name: &str| {
-            let value = self.number(name);
-            i32::try_from(value).map(i32::unsigned_abs).map_err(|_| {
-                invalid(&format!("--{name}"), format!("{value} is too large"), "use 0 for no limit")
-            })
+        let limit = |flag: &str, value: u64| {
+            i32::try_from(value)
+                .map(i32::unsigned_abs)
+                .map_err(|_| invalid(flag, format!("{value} is too large"), "use 0 for no limit"))
         };
         let mut isolation = Isolation::default();
-        let mode = self.text("vpc-namespaces");
+        let mode = &self.values.vpc_namespaces;
         isolation.vpc_namespaces = VpcMode::parse(mode);
         if isolation.vpc_namespaces.is_none() && !mode.is_empty() {
             return Err(invalid("--vpc-namespaces", format!("`{mode}` is unknown"), "use enforce or warn"));
         }
-        isolation.flow_budget = limit("flow-budget")?.into();
-        isolation.namespace_flow_budget = limit("namespace-flow-budget")?.into();
-        isolation.conntrack_limit = limit("pod-conntrack-limit")?;
-        isolation.control_plane_rate = limit("control-plane-rate")?;
+        isolation.flow_budget = limit("--flow-budget", self.values.flow_budget)?.into();
+        isolation.namespace_flow_budget =
+            limit("--namespace-flow-budget", self.values.namespace_flow_budget)?.into();
+        isolation.conntrack_limit = limit("--pod-conntrack-limit", self.values.pod_conntrack_limit)?;
+        isolation.control_plane_rate = limit("--control-plane-rate", self.values.control_plane_rate)?;
         Ok(isolation)
     }
 }

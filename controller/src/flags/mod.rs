@@ -7,24 +7,25 @@ mod addresses;
 mod database;
 mod isolation;
 pub mod settings;
+pub(crate) mod syntax;
 pub mod table;
 
-use std::collections::BTreeMap;
-use std::time::Duration;
+use clap::{Arg, Args, Command, FromArgMatches};
 
-use clap::{Arg, ArgAction, Command};
-
-use table::{Effect, FLAGS, Flag, Type};
+use syntax::{parse_bool, parse_duration};
+use table::{Effect, FLAGS, Flag, Type, Values};
 
 /// Parsed flag values.
 #[derive(Clone, Debug)]
 pub struct Flags {
-    values: BTreeMap<&'static str, String>,
+    values: Values,
+    /// Each value as it was written, for warnings.
+    pub(crate) texts: Vec<(&'static Flag, String)>,
 }
 
 /// Builds the command line from the flag table.
 pub fn command() -> Command {
-    let mut command = Command::new("kube-ovn-controller")
+    Values::augment_args(Command::new("kube-ovn-controller"))
         .version(env!("CARGO_PKG_VERSION"))
         .about("Weir's cluster controller. Reconciles Kubernetes objects into the OVN northbound database.")
         .after_help(
@@ -38,18 +39,16 @@ pub fn command() -> Command {
              KUBERNETES_SERVICE_HOST, KUBERNETES_SERVICE_PORT, WEIR_LOG, WEIR_LOG_FORMAT, \
              WEIR_DIAGNOSTICS_SOCKET.\n\nDiagnostics: `curl localhost:10660/metrics`, `weir status`.",
         )
-        .args_override_self(true);
-    for flag in FLAGS {
-        command = command.arg(argument(flag));
-    }
-    command
+        .args_override_self(true)
+        .mut_args(|arg| match FLAGS.iter().find(|flag| arg.get_id() == flag.name) {
+            Some(flag) => describe(arg, flag),
+            None => arg,
+        })
 }
 
-fn argument(flag: &'static Flag) -> Arg {
-    let mut arg = Arg::new(flag.name)
-        .long(flag.name)
-        .action(ArgAction::Set)
-        .default_value(flag.default)
+/// Adds a flag's help text and its Go-style forms.
+fn describe(mut arg: Arg, flag: &Flag) -> Arg {
+    arg = arg
         .help(match flag.effect {
             Effect::Active => flag.help.to_owned(),
             Effect::None(..) => format!("{} (no effect)", flag.help),
@@ -61,22 +60,12 @@ fn argument(flag: &'static Flag) -> Arg {
         arg = arg.short('v');
     }
     match flag.ty {
-        Type::Bool => arg
-            .num_args(0..=1)
-            .require_equals(true)
-            .default_missing_value("true")
-            .value_name("true|false")
-            .value_parser(|text: &str| parse_bool(text).map(|_| text.to_owned())),
-        Type::Text => arg
-            .allow_hyphen_values(true)
-            .value_name("TEXT")
-            .value_parser(|text: &str| Ok::<_, String>(text.to_owned())),
-        Type::Number => arg.value_name("N").value_parser(|text: &str| {
-            text.parse::<u64>().map(|_| text.to_owned()).map_err(|_| "expected a non-negative integer")
-        }),
-        Type::Duration(unit) => arg
-            .value_name("DURATION")
-            .value_parser(move |text: &str| parse_duration(text, unit).map(|_| text.to_owned())),
+        Type::Bool => {
+            arg.num_args(0..=1).require_equals(true).default_missing_value("true").value_name("true|false")
+        }
+        Type::Text => arg.allow_hyphen_values(true).value_name("TEXT"),
+        Type::Number => arg.value_name("N"),
+        Type::Duration(_) => arg.value_name("DURATION"),
     }
 }
 
@@ -91,52 +80,38 @@ impl Flags {
         T: Into<std::ffi::OsString> + Clone,
     {
         let matches = command().try_get_matches_from(arguments)?;
-        let values = FLAGS
-            .iter()
-            .map(|flag| (flag.name, matches.get_one::<String>(flag.name).cloned().unwrap_or_default()))
-            .collect();
-        Ok(Self { values })
+        let text = |flag: &Flag| Some(matches.get_raw(flag.name)?.next()?.to_str()?.to_owned());
+        let texts = FLAGS.iter().map(|flag| (flag, text(flag).unwrap_or_default())).collect();
+        Ok(Self { values: Values::from_arg_matches(&matches)?, texts })
     }
 
-    /// The raw value of a flag; empty for an unknown name.
-    pub fn text(&self, name: &str) -> &str {
-        self.values.get(name).map_or("", String::as_str)
+    /// The value of `-v`.
+    pub fn verbosity(&self) -> u64 {
+        self.values.verbosity
     }
 
-    /// The value of a boolean flag.
-    pub fn bool(&self, name: &str) -> bool {
-        parse_bool(self.text(name)).unwrap_or(false)
-    }
-
-    /// The value of a number flag.
-    pub fn number(&self, name: &str) -> u64 {
-        self.text(name).parse().unwrap_or(0)
-    }
-
-    /// The value of a duration flag.
-    pub fn duration(&self, name: &str) -> Duration {
-        let unit = match table::find(name).map(|flag| flag.ty) {
-            Some(Type::Duration(unit)) => unit,
-            _ => 1_000,
-        };
-        parse_duration(self.text(name), unit).unwrap_or_default()
+    /// The value of `--log-format`.
+    pub fn log_format(&self) -> &str {
+        &self.values.log_format
     }
 
     /// Warnings for flags that have no effect but were set to a value that would change behaviour.
     pub fn warnings(&self) -> Vec<String> {
-        let terms: Vec<String> = ["tls-min-version", "tls-max-version", "tls-cipher-suites"]
+        let terms = [
+            ("--tls-min-version", &self.values.tls_min_version),
+            ("--tls-max-version", &self.values.tls_max_version),
+            ("--tls-cipher-suites", &self.values.tls_cipher_suites),
+        ];
+        let terms = terms
             .into_iter()
-            .filter(|name| !self.text(name).is_empty() && !self.bool("secure-serving"))
-            .map(|name| {
+            .filter(|(_, value)| !value.is_empty() && !self.values.secure_serving)
+            .map(|(flag, value)| {
                 format!(
-                    "flag --{name}={} has no effect: metrics are served without TLS; add --secure-serving",
-                    self.text(name)
+                    "flag {flag}={value} has no effect: metrics are served without TLS; add --secure-serving"
                 )
-            })
-            .collect();
-        let inert = FLAGS.iter().filter_map(|flag| {
+            });
+        let inert = self.texts.iter().filter_map(|(flag, value)| {
             let Effect::None(harmless, remedy) = flag.effect else { return None };
-            let value = self.text(flag.name);
             let same = |other: &str| match flag.ty {
                 Type::Bool => parse_bool(value) == parse_bool(other),
                 Type::Duration(unit) => parse_duration(value, unit) == parse_duration(other, unit),
@@ -150,57 +125,19 @@ impl Flags {
 
     /// The klog flags that were set and are ignored.
     pub fn tolerated(&self) -> Vec<&'static str> {
-        FLAGS
+        self.texts
             .iter()
-            .filter(|flag| flag.effect == Effect::Klog && self.text(flag.name) != flag.default)
-            .map(|flag| flag.name)
+            .filter(|(flag, value)| flag.effect == Effect::Klog && value != flag.default)
+            .map(|(flag, _)| flag.name)
             .collect()
     }
-}
-
-/// Parses a boolean like Go's `strconv.ParseBool`.
-fn parse_bool(text: &str) -> Result<bool, String> {
-    match text {
-        "1" | "t" | "T" | "true" | "TRUE" | "True" => Ok(true),
-        "0" | "f" | "F" | "false" | "FALSE" | "False" => Ok(false),
-        _ => Err("expected true or false".to_owned()),
-    }
-}
-
-/// Parses a Go duration (`300ms`, `1m30s`), or a bare number of `unit` milliseconds, since some Kube-OVN
-/// flags are plain integers.
-fn parse_duration(text: &str, unit: u64) -> Result<Duration, String> {
-    let invalid = || "expected a duration such as 15s or 1m30s".to_owned();
-    if let Ok(number) = text.parse::<u64>() {
-        return number.checked_mul(unit).map(Duration::from_millis).ok_or_else(invalid);
-    }
-    let mut rest = text;
-    let mut total = Duration::ZERO;
-    while !rest.is_empty() {
-        let digits = rest.find(|c: char| !c.is_ascii_digit() && c != '.').ok_or_else(invalid)?;
-        let (number, tail) = rest.split_at(digits);
-        let number: f64 = number.parse().map_err(|_| invalid())?;
-        let letters = tail.find(|c: char| c.is_ascii_digit()).unwrap_or(tail.len());
-        let (name, tail) = tail.split_at(letters);
-        let seconds = match name {
-            "ns" => 1e-9,
-            "us" | "µs" => 1e-6,
-            "ms" => 1e-3,
-            "s" => 1.0,
-            "m" => 60.0,
-            "h" => 3600.0,
-            _ => return Err(invalid()),
-        };
-        total += Duration::try_from_secs_f64(number * seconds).map_err(|_| invalid())?;
-        rest = tail;
-    }
-    if text.is_empty() { Err(invalid()) } else { Ok(total) }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use rstest::rstest;
+    use std::time::Duration;
 
     fn parse(arguments: &[&str]) -> Flags {
         Flags::parse_from(std::iter::once("kube-ovn-controller").chain(arguments.iter().copied())).unwrap()
@@ -224,7 +161,7 @@ mod tests {
     #[case(&["--enable-lb=true", "--enable-lb=false"], false)]
     #[case(&["--enable-lb=false", "--enable-lb"], true)]
     fn booleans_parse_as_in_go(#[case] arguments: &[&str], #[case] expected: bool) {
-        assert_eq!(parse(arguments).bool("enable-lb"), expected);
+        assert_eq!(parse(arguments).values.enable_lb, expected);
     }
 
     #[rstest]
@@ -232,7 +169,7 @@ mod tests {
     #[case(&["--default-cidr", "10.1.0.0/16"])]
     #[case(&["--default-cidr=x", "--default-cidr=10.1.0.0/16"])]
     fn strings_accept_both_forms_and_the_last_wins(#[case] arguments: &[&str]) {
-        assert_eq!(parse(arguments).text("default-cidr"), "10.1.0.0/16");
+        assert_eq!(parse(arguments).values.default_cidr, "10.1.0.0/16");
     }
 
     #[rstest]
@@ -244,7 +181,7 @@ mod tests {
     #[case("1h0m0s", 3_600_000)]
     fn durations_parse_as_in_go(#[case] text: &str, #[case] milliseconds: u64) {
         let flags = parse(&[&format!("--leader-elect-lease-duration={text}")]);
-        assert_eq!(flags.duration("leader-elect-lease-duration"), Duration::from_millis(milliseconds));
+        assert_eq!(flags.values.leader_elect_lease_duration, Duration::from_millis(milliseconds));
     }
 
     #[rstest]
@@ -278,6 +215,16 @@ mod tests {
             let name = argument.split('=').next().unwrap();
             assert!(warning.contains(name) && warning.contains(": "), "{warning}");
         }
+    }
+
+    #[test]
+    #[allow(deprecated)]
+    fn released_lookups_by_name_still_work() {
+        let flags = parse(&["--enable-anp", "--default-ls=x", "--default-ls=y", "-v=3"]);
+        assert!(flags.bool("enable-anp") && flags.bool("enable-lb") && !flags.bool("standby"));
+        assert_eq!((flags.text("default-ls"), flags.text("no-such-flag")), ("y", ""));
+        assert_eq!(flags.number("v"), 3);
+        assert_eq!(flags.duration("nodepg-probe-time"), Duration::from_secs(60));
     }
 
     #[test]
@@ -315,7 +262,7 @@ mod tests {
             "-v=3",
             "--image=registry/kube-ovn:v1",
         ]);
-        assert_eq!(flags.number("v"), 3);
+        assert_eq!(flags.verbosity(), 3);
         assert_eq!(flags.tolerated().len(), 5);
         assert_eq!(flags.warnings(), [""; 0]);
     }

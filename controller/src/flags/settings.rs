@@ -10,6 +10,7 @@ use std::time::Duration;
 use thiserror::Error;
 
 use super::addresses::{DualCidr, excludes, gateway};
+use super::table::Values;
 use super::{Flags, database};
 use crate::kube::leader_election::Timing;
 use controller_core::model::io::{Config, DefaultUnderlay};
@@ -77,6 +78,7 @@ impl Settings {
     /// # Errors
     /// The first invalid setting.
     pub fn new(flags: &Flags, env: impl Fn(&str) -> Option<String>) -> Result<Self, SettingError> {
+        let flags = &flags.values;
         let env = |name: &str| env(name).map(|v| v.trim().to_owned()).filter(|v| !v.is_empty());
         let truthy =
             |name: &str| env(name).is_some_and(|v| matches!(v.as_str(), "true" | "1" | "True" | "TRUE"));
@@ -84,37 +86,37 @@ impl Settings {
             env("POD_NAME").or_else(|| env("HOSTNAME")).unwrap_or_else(|| "kube-ovn-controller".to_owned());
         let namespace = env("POD_NAMESPACE").unwrap_or_else(|| "kube-system".to_owned());
         let ssl = truthy("ENABLE_SSL");
-        let nb_endpoints = database::nb_endpoints(flags.text("ovn-nb-addr"), &env, ssl)?;
-        let sb_endpoints = database::sb_endpoints(flags.text("ovn-sb-addr"), &env, ssl)?;
+        let nb_endpoints = database::nb_endpoints(&flags.ovn_nb_addr, &env, ssl)?;
+        let sb_endpoints = database::sb_endpoints(&flags.ovn_sb_addr, &env, ssl)?;
         Ok(Self {
             core: core_config(flags, &namespace)?,
             nb_tls: database::tls(&nb_endpoints, &env),
             nb_endpoints,
             sb_tls: sb_endpoints.as_deref().and_then(|endpoints| database::tls(endpoints, &env)),
             sb_endpoints,
-            nb_connect_timeout: positive(flags, "ovsdb-con-timeout")?,
-            nb_request_timeout: positive(flags, "ovn-timeout")?,
+            nb_connect_timeout: positive("--ovsdb-con-timeout", flags.ovsdb_con_timeout)?,
+            nb_request_timeout: positive("--ovn-timeout", flags.ovn_timeout)?,
             nb_probe_interval: probe_interval(flags)?,
-            kubeconfig: Some(flags.text("kubeconfig")).filter(|path| !path.is_empty()).map(PathBuf::from),
+            kubeconfig: Some(&flags.kubeconfig).filter(|path| !path.is_empty()).map(PathBuf::from),
             namespace,
             pod_name: pod_name.clone(),
             pod_uid: env("POD_UID"),
             lease: timing(flags)?,
-            standby: flags.bool("standby"),
+            standby: flags.standby,
             listen: listen(flags, &env, truthy("ENABLE_BIND_LOCAL_IP"))?,
-            metrics: flags.bool("enable-metrics"),
+            metrics: flags.enable_metrics,
             secure: tls_config(flags, &pod_name)?,
             diagnostics_socket: env("WEIR_DIAGNOSTICS_SOCKET")
-                .unwrap_or_else(|| flags.text("diagnostics-socket").to_owned())
+                .unwrap_or_else(|| flags.diagnostics_socket.clone())
                 .into(),
         })
     }
 }
 
-fn core_config(flags: &Flags, namespace: &str) -> Result<Config, SettingError> {
-    let default = DualCidr::parse("--default-cidr", flags.text("default-cidr"))?;
-    let join = DualCidr::parse("--node-switch-cidr", flags.text("node-switch-cidr"))?;
-    let service = DualCidr::parse("--service-cluster-ip-range", flags.text("service-cluster-ip-range"))?;
+fn core_config(flags: &Values, namespace: &str) -> Result<Config, SettingError> {
+    let default = DualCidr::parse("--default-cidr", &flags.default_cidr)?;
+    let join = DualCidr::parse("--node-switch-cidr", &flags.node_switch_cidr)?;
+    let service = DualCidr::parse("--service-cluster-ip-range", &flags.service_cluster_ip_range)?;
     let named = [
         ("--default-cidr", &default),
         ("--node-switch-cidr", &join),
@@ -133,7 +135,7 @@ fn core_config(flags: &Flags, namespace: &str) -> Result<Config, SettingError> {
         let problem = format!("{join} does not match the IP families of --default-cidr={default}");
         return Err(invalid("--node-switch-cidr", problem, "specify one CIDR per IP family in both flags"));
     }
-    let network_type = flags.text("network-type");
+    let network_type = flags.network_type.as_str();
     match network_type {
         "geneve" | "vxlan" | "stt" | "vlan" => {}
         other => {
@@ -144,44 +146,46 @@ fn core_config(flags: &Flags, namespace: &str) -> Result<Config, SettingError> {
             ));
         }
     }
-    let pod_nic_type = flags.text("pod-nic-type");
+    let pod_nic_type = flags.pod_nic_type.as_str();
     if !matches!(pod_nic_type, "veth-pair" | "internal-port") {
         let problem = format!("`{pod_nic_type}` is not supported");
         return Err(invalid("--pod-nic-type", problem, "use veth-pair or internal-port"));
     }
-    let underlay_names =
-        if network_type == "vlan" { &["default-provider-name", "default-vlan-name"][..] } else { &[] };
-    for name in ["default-ls", "node-switch", "cluster-router"].iter().chain(underlay_names) {
-        let value = flags.text(name);
+    let mut names = vec![
+        ("--default-ls", &flags.default_ls),
+        ("--node-switch", &flags.node_switch),
+        ("--cluster-router", &flags.cluster_router),
+    ];
+    if network_type == "vlan" {
+        names.push(("--default-provider-name", &flags.default_provider_name));
+        names.push(("--default-vlan-name", &flags.default_vlan_name));
+    }
+    for (flag, value) in names {
         let valid =
             !value.is_empty() && value.chars().all(|c| matches!(c, 'a'..='z' | '0'..='9' | '-' | '.'));
         if !valid {
             let problem = format!("`{value}` is not a valid object name");
-            return Err(invalid(
-                &format!("--{name}"),
-                problem,
-                "use lower-case letters, digits, `-` and `.`",
-            ));
+            return Err(invalid(flag, problem, "use lower-case letters, digits, `-` and `.`"));
         }
     }
-    if flags.text("default-ls") == flags.text("node-switch") {
+    if flags.default_ls == flags.node_switch {
         let remedy = "use a different name for the join subnet (default: join)";
         return Err(invalid("--node-switch", "is the same as --default-ls", remedy));
     }
-    excludes("--default-exclude-ips", flags.text("default-exclude-ips"))?;
-    for part in flags.text("node-local-dns-ip").split(',').filter(|part| !part.is_empty()) {
+    excludes("--default-exclude-ips", &flags.default_exclude_ips)?;
+    for part in flags.node_local_dns_ip.split(',').filter(|part| !part.is_empty()) {
         if part.trim().parse::<IpAddr>().is_err() {
             let problem = format!("`{part}` is not an IP address");
             return Err(invalid("--node-local-dns-ip", problem, "specify IP addresses separated by commas"));
         }
     }
-    for part in flags.text("skip-conntrack-dst-cidrs").split(',').filter(|part| !part.is_empty()) {
+    for part in flags.skip_conntrack_dst_cidrs.split(',').filter(|part| !part.is_empty()) {
         if part.trim().parse::<ipnet::IpNet>().is_err() {
             let problem = format!("`{part}` is not a CIDR");
             return Err(invalid("--skip-conntrack-dst-cidrs", problem, "specify CIDRs separated by commas"));
         }
     }
-    let backoff = flags.number("northd-backoff-interval-ms");
+    let backoff = flags.northd_backoff_interval_ms;
     let northd_backoff_ms = u32::try_from(backoff).ok().filter(|ms| *ms <= 10_000).ok_or_else(|| {
         invalid(
             "--northd-backoff-interval-ms",
@@ -189,7 +193,7 @@ fn core_config(flags: &Flags, namespace: &str) -> Result<Config, SettingError> {
             "use 0 to 10000 (default: 100)",
         )
     })?;
-    let enforcement = flags.text("np-enforcement");
+    let enforcement = flags.np_enforcement.as_str();
     if !matches!(enforcement, "standard" | "lax") {
         return Err(invalid(
             "--np-enforcement",
@@ -197,75 +201,82 @@ fn core_config(flags: &Flags, namespace: &str) -> Result<Config, SettingError> {
             "use standard or lax",
         ));
     }
-    let bfd = |name: &str, max: u32| {
-        let value = flags.number(name);
-        u32::try_from(value).ok().filter(|value| (1..=max).contains(value)).ok_or_else(|| {
-            invalid(&format!("--{name}"), format!("{value} is out of range"), format!("use 1 to {max}"))
-        })
+    let bfd = |flag: &str, value: u64, max: u32| {
+        u32::try_from(value)
+            .ok()
+            .filter(|value| (1..=max).contains(value))
+            .ok_or_else(|| invalid(flag, format!("{value} is out of range"), format!("use 1 to {max}")))
     };
-    let text = |name: &str| -> Arc<str> { flags.text(name).into() };
     Ok(Config {
-        cluster_router: text("cluster-router"),
-        node_switch: text("node-switch"),
+        cluster_router: flags.cluster_router.as_str().into(),
+        node_switch: flags.node_switch.as_str().into(),
         node_switch_cidr: join.to_string().into(),
-        node_switch_gateway: gateway("--node-switch-gateway", flags.text("node-switch-gateway"), &join)?
-            .into(),
-        default_ls: text("default-ls"),
+        node_switch_gateway: gateway("--node-switch-gateway", &flags.node_switch_gateway, &join)?.into(),
+        default_ls: flags.default_ls.as_str().into(),
         default_cidr: default.to_string().into(),
-        default_gateway: gateway("--default-gateway", flags.text("default-gateway"), &default)?.into(),
-        default_exclude_ips: text("default-exclude-ips"),
-        default_gateway_check: flags.bool("default-gateway-check"),
-        external_gateway_switch: text("external-gateway-switch"),
-        external_gateway_net: text("external-gateway-net"),
-        external_gateway_vlan: vlan_id(flags, "external-gateway-vlanid")?,
-        external_gateway_config_ns: text("external-gateway-config-ns"),
-        enable_eip_snat: flags.bool("enable-eip-snat"),
+        default_gateway: gateway("--default-gateway", &flags.default_gateway, &default)?.into(),
+        default_exclude_ips: flags.default_exclude_ips.as_str().into(),
+        default_gateway_check: flags.default_gateway_check,
+        external_gateway_switch: flags.external_gateway_switch.as_str().into(),
+        external_gateway_net: flags.external_gateway_net.as_str().into(),
+        external_gateway_vlan: vlan_id("--external-gateway-vlanid", flags.external_gateway_vlanid)?,
+        external_gateway_config_ns: flags.external_gateway_config_ns.as_str().into(),
+        enable_eip_snat: flags.enable_eip_snat,
         namespace: namespace.into(),
-        image: text("image"),
-        bfd_min_tx: bfd("bfd-min-tx", 60_000)?,
-        bfd_min_rx: bfd("bfd-min-rx", 60_000)?,
-        bfd_detect_mult: bfd("detect-mult", 255)?,
+        image: flags.image.as_str().into(),
+        bfd_min_tx: bfd("--bfd-min-tx", flags.bfd_min_tx, 60_000)?,
+        bfd_min_rx: bfd("--bfd-min-rx", flags.bfd_min_rx, 60_000)?,
+        bfd_detect_mult: bfd("--detect-mult", flags.detect_mult, 255)?,
         service_cluster_ip_range: service.to_string().into(),
-        network_type: text("network-type"),
-        pod_nic_type: text("pod-nic-type"),
-        enable_lb: flags.bool("enable-lb"),
-        cluster_load_balancers: ["", "-session"].map(|session| {
-            ["tcp", "udp", "sctp"].map(|protocol| text(&format!("cluster-{protocol}{session}-loadbalancer")))
-        }),
-        lb_prefer_local: flags.bool("enable-ovn-lb-prefer-local"),
-        drop_invalid: flags.bool("drop-invalid-packets"),
-        enable_np: flags.bool("enable-np"),
-        enable_anp: flags.bool("enable-anp"),
+        network_type: flags.network_type.as_str().into(),
+        pod_nic_type: flags.pod_nic_type.as_str().into(),
+        enable_lb: flags.enable_lb,
+        cluster_load_balancers: [
+            [
+                &flags.cluster_tcp_loadbalancer,
+                &flags.cluster_udp_loadbalancer,
+                &flags.cluster_sctp_loadbalancer,
+            ],
+            [
+                &flags.cluster_tcp_session_loadbalancer,
+                &flags.cluster_udp_session_loadbalancer,
+                &flags.cluster_sctp_session_loadbalancer,
+            ],
+        ]
+        .map(|names| names.map(|name| name.as_str().into())),
+        lb_prefer_local: flags.enable_ovn_lb_prefer_local,
+        drop_invalid: flags.drop_invalid_packets,
+        enable_np: flags.enable_np,
+        enable_anp: flags.enable_anp,
         np_lax: enforcement == "lax",
         underlay: default_underlay(flags)?,
-        enable_ecmp: flags.bool("enable-ecmp"),
-        keep_vm_ip: flags.bool("keep-vm-ip"),
-        live_migration: flags.bool("enable-live-migration-optimize"),
-        port_security: flags.bool("enable-port-security"),
-        ls_dnat_mod_dl_dst: flags.bool("ls-dnat-mod-dl-dst"),
-        ls_ct_skip_dst_lport_ips: flags.bool("ls-ct-skip-dst-lport-ips"),
-        node_local_dns_ip: text("node-local-dns-ip"),
-        skip_conntrack_dst_cidrs: text("skip-conntrack-dst-cidrs"),
+        enable_ecmp: flags.enable_ecmp,
+        keep_vm_ip: flags.keep_vm_ip,
+        live_migration: flags.enable_live_migration_optimize,
+        port_security: flags.enable_port_security,
+        ls_dnat_mod_dl_dst: flags.ls_dnat_mod_dl_dst,
+        ls_ct_skip_dst_lport_ips: flags.ls_ct_skip_dst_lport_ips,
+        node_local_dns_ip: flags.node_local_dns_ip.as_str().into(),
+        skip_conntrack_dst_cidrs: flags.skip_conntrack_dst_cidrs.as_str().into(),
         northd_backoff_ms,
         seed: rand::random(),
         version: format!("v{}", env!("CARGO_PKG_VERSION")).into(),
     })
 }
 
-fn vlan_id(flags: &Flags, name: &str) -> Result<u16, SettingError> {
-    let id = flags.number(name);
-    u16::try_from(id).ok().filter(|id| *id <= 4095).ok_or_else(|| {
-        invalid(&format!("--{name}"), format!("{id} is not a VLAN ID"), "use 0 (untagged) to 4095")
-    })
+fn vlan_id(flag: &str, id: u64) -> Result<u16, SettingError> {
+    u16::try_from(id)
+        .ok()
+        .filter(|id| *id <= 4095)
+        .ok_or_else(|| invalid(flag, format!("{id} is not a VLAN ID"), "use 0 (untagged) to 4095"))
 }
 
-fn default_underlay(flags: &Flags) -> Result<DefaultUnderlay, SettingError> {
-    let provider = flags.text("default-provider-name").into();
-    if flags.text("network-type") != "vlan" {
+fn default_underlay(flags: &Values) -> Result<DefaultUnderlay, SettingError> {
+    let provider = flags.default_provider_name.as_str().into();
+    if flags.network_type != "vlan" {
         return Ok(DefaultUnderlay { provider, ..DefaultUnderlay::default() });
     }
-    let (logical_gateway, u2o) =
-        (flags.bool("default-logical-gateway"), flags.bool("default-u2o-interconnection"));
+    let (logical_gateway, u2o) = (flags.default_logical_gateway, flags.default_u2o_interconnection);
     if logical_gateway && u2o {
         return Err(invalid(
             "--default-logical-gateway",
@@ -273,7 +284,7 @@ fn default_underlay(flags: &Flags) -> Result<DefaultUnderlay, SettingError> {
             "set only one of them",
         ));
     }
-    let interface = flags.text("default-interface-name");
+    let interface = flags.default_interface_name.as_str();
     if interface.is_empty() {
         return Err(invalid(
             "--network-type",
@@ -284,25 +295,24 @@ fn default_underlay(flags: &Flags) -> Result<DefaultUnderlay, SettingError> {
     Ok(DefaultUnderlay {
         provider,
         interface: interface.into(),
-        exchange_link_name: flags.bool("default-exchange-link-name"),
-        vlan: flags.text("default-vlan-name").into(),
-        vlan_id: vlan_id(flags, "default-vlan-id")?,
+        exchange_link_name: flags.default_exchange_link_name,
+        vlan: flags.default_vlan_name.as_str().into(),
+        vlan_id: vlan_id("--default-vlan-id", flags.default_vlan_id)?,
         logical_gateway,
         u2o,
     })
 }
 
-fn positive(flags: &Flags, name: &str) -> Result<Duration, SettingError> {
-    let value = flags.duration(name);
+fn positive(flag: &str, value: Duration) -> Result<Duration, SettingError> {
     if value.is_zero() {
-        return Err(invalid(&format!("--{name}"), "zero is no time limit", "must not be zero"));
+        return Err(invalid(flag, "zero is no time limit", "must not be zero"));
     }
     Ok(value)
 }
 
-fn probe_interval(flags: &Flags) -> Result<Duration, SettingError> {
-    let probe = positive(flags, "ovsdb-inactivity-timeout")?;
-    let connect = positive(flags, "ovsdb-con-timeout")?;
+fn probe_interval(flags: &Values) -> Result<Duration, SettingError> {
+    let probe = positive("--ovsdb-inactivity-timeout", flags.ovsdb_inactivity_timeout)?;
+    let connect = positive("--ovsdb-con-timeout", flags.ovsdb_con_timeout)?;
     if probe <= connect {
         let problem = format!("{probe:?} does not exceed --ovsdb-con-timeout={connect:?}");
         return Err(invalid(
@@ -314,10 +324,10 @@ fn probe_interval(flags: &Flags) -> Result<Duration, SettingError> {
     Ok(probe)
 }
 
-fn timing(flags: &Flags) -> Result<Timing, SettingError> {
-    let lease = positive(flags, "leader-elect-lease-duration")?;
-    let renew = positive(flags, "leader-elect-renew-deadline")?;
-    let retry = positive(flags, "leader-elect-retry-period")?;
+fn timing(flags: &Values) -> Result<Timing, SettingError> {
+    let lease = positive("--leader-elect-lease-duration", flags.leader_elect_lease_duration)?;
+    let renew = positive("--leader-elect-renew-deadline", flags.leader_elect_renew_deadline)?;
+    let retry = positive("--leader-elect-retry-period", flags.leader_elect_retry_period)?;
     if lease <= renew {
         let problem = format!("{renew:?} is not shorter than --leader-elect-lease-duration={lease:?}");
         let remedy = "lower it so that a leader stops before another takes over (defaults: 15s, 10s, 2s)";
@@ -335,14 +345,14 @@ fn timing(flags: &Flags) -> Result<Timing, SettingError> {
     Ok(Timing { lease, renew, retry })
 }
 
-fn tls_config(flags: &Flags, pod_name: &str) -> Result<Option<Arc<rustls::ServerConfig>>, SettingError> {
-    let suites: Vec<String> = flags.text("tls-cipher-suites").split(',').map(str::to_owned).collect();
+fn tls_config(flags: &Values, pod_name: &str) -> Result<Option<Arc<rustls::ServerConfig>>, SettingError> {
+    let suites: Vec<String> = flags.tls_cipher_suites.split(',').map(str::to_owned).collect();
     let terms = secure::Terms {
-        min_version: flags.text("tls-min-version"),
-        max_version: flags.text("tls-max-version"),
+        min_version: &flags.tls_min_version,
+        max_version: &flags.tls_max_version,
         cipher_suites: &suites,
     };
-    let wanted = flags.bool("secure-serving").then(|| secure::server_config(terms, pod_name));
+    let wanted = flags.secure_serving.then(|| secure::server_config(terms, pod_name));
     wanted.transpose().map_err(|error| {
         let remedy = "fix the --tls-* flags, or remove them to use TLS 1.2 and 1.3 with default ciphers";
         invalid("--secure-serving", error.to_string(), remedy)
@@ -350,11 +360,11 @@ fn tls_config(flags: &Flags, pod_name: &str) -> Result<Option<Arc<rustls::Server
 }
 
 fn listen(
-    flags: &Flags,
+    flags: &Values,
     env: &impl Fn(&str) -> Option<String>,
     local: bool,
 ) -> Result<Vec<SocketAddr>, SettingError> {
-    let port = u16::try_from(flags.number("pprof-port"))
+    let port = u16::try_from(flags.pprof_port)
         .map_err(|_| invalid("--pprof-port", "is not a valid port", "use 0 to 65535 (default: 10660)"))?;
     let ips = env("POD_IPS").or_else(|| env("POD_IP"));
     match ips.filter(|_| local) {
