@@ -36,12 +36,12 @@ for p in meta["packages"]:
 if bad:
     sys.exit("check-deps: licences not allowed:\n  " + "\n  ".join(bad))
 may_use = {"ovsdb": set(), "crds": set(), "secure": set(), "ovn-syntax": set(), "runtime": set(), "lab": set(),
-           "central": {"crds", "ovsdb", "runtime"}, "monitor": {"ovsdb"},
+           "logging": set(), "central": {"crds", "logging", "ovsdb", "runtime"}, "monitor": {"logging", "ovsdb"},
            "cni": {"crds"}, "host": {"crds"}, "cli": {"crds", "ovsdb"}, "e2e": {"lab", "crds", "ovsdb"},
-           "daemon": {"cni", "crds", "host", "ovsdb", "runtime", "secure"},
-           "gateway": {"crds", "host"}, "speaker": {"crds", "runtime"},
+           "daemon": {"cni", "crds", "host", "logging", "ovsdb", "runtime", "secure"},
+           "gateway": {"crds", "host", "logging"}, "speaker": {"crds", "logging", "runtime"},
            "controller-core": {"crds", "ovn-syntax", "ovsdb"},
-           "controller": {"controller-core", "crds", "ovsdb", "runtime", "secure"}}
+           "controller": {"controller-core", "crds", "logging", "ovsdb", "runtime", "secure"}}
 for p in meta["packages"]:
     if p["source"] is None and p["name"] in may_use:
         deps = {d["name"] for d in p["dependencies"] if d["kind"] in (None, "normal")}

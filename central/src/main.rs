@@ -21,7 +21,6 @@ use anyhow::Result;
 use clap::{Parser, Subcommand};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
-use tracing_subscriber::EnvFilter;
 
 use settings::{Database, Paths, Settings};
 
@@ -74,8 +73,7 @@ async fn run(paths: &Paths, settings: &Settings) -> Result<()> {
         !settings.node_certificates || (settings.tls && settings.pod.is_some()),
         "--node-certificates needs --tls and --pod"
     );
-    let filter = EnvFilter::try_new(&settings.log)?;
-    tracing_subscriber::fmt().with_env_filter(filter).with_ansi(false).with_writer(std::io::stderr).init();
+    logging::start(logging::Format::Text, logging::Filter::try_new(&settings.log)?, std::io::stderr)?;
     runtime::process::raise_file_limit();
     let mut terminate = signal(SignalKind::terminate())?;
     std::fs::create_dir_all(&paths.run)?;

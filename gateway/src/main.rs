@@ -62,7 +62,7 @@ fn forward(families: Forwarding) -> Result<()> {
 }
 
 fn run(directory: &Path) -> Result<()> {
-    tracing_subscriber::fmt().with_ansi(false).with_target(false).with_writer(std::io::stderr).init();
+    logging::start(logging::Format::TextWithoutTarget, logging::Filter::new("info"), std::io::stderr)?;
     tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
         let mut terminate = signal(SignalKind::terminate())?;
         tokio::select! {

@@ -70,7 +70,7 @@ pub(crate) async fn select(socket: &str, database: &str, table: &str, columns: &
             serde_json::from_slice::<Value>(&output.stdout)?[0]["rows"].take(),
         )?)
     };
-    run.await.map_err(|error| eprintln!("failed to read {table}: {error:#}")).ok()
+    run.await.map_err(|error| tracing::warn!("failed to read {table}: {error:#}")).ok()
 }
 
 /// A string or UUID. An empty optional value gives "".

@@ -48,6 +48,7 @@ const POLL: Duration = Duration::from_secs(15);
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<()> {
     let Arguments { address, node, role } = Arguments::parse();
+    logging::start(logging::Format::Message, logging::Filter::new("weir_monitor=info"), std::io::stderr)?;
     let mut registry = Registry::default();
     let (port, pinger) = match role {
         Role::Pinger(options) => {

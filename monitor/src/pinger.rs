@@ -169,7 +169,7 @@ impl Pinger {
                         }
                         targets = new;
                     }
-                    Err(error) => eprintln!("failed to list the other pingers: {error:#}"),
+                    Err(error) => tracing::warn!("failed to list the other pingers: {error:#}"),
                 }
                 // Sooner at first, while the other pods of a rollout start.
                 relist = Instant::now() + started.elapsed().min(RELIST);

@@ -29,8 +29,8 @@ const POLL: Duration = Duration::from_secs(4);
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<()> {
     let (flags, warnings) = Flags::read(std::env::args_os()).unwrap_or_else(|error| error.exit());
-    let log = tracing_subscriber::fmt().with_env_filter("warn,kube_ovn_speaker=info");
-    log.with_ansi(false).with_target(false).with_writer(std::io::stderr).init();
+    let filter = logging::Filter::new("warn,kube_ovn_speaker=info");
+    logging::start(logging::Format::TextWithoutTarget, filter, std::io::stderr)?;
     warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
     let metrics = Metrics::default();
     let mut terminate = signal(SignalKind::terminate())?;

@@ -7,17 +7,14 @@ mod file;
 
 use std::sync::{Mutex, OnceLock, PoisonError};
 
-use tracing_subscriber::EnvFilter;
+use logging::{Filter, FilterHandle, Format};
 
 pub use file::LogFile;
 
 use crate::base::flags::Flags;
 
-/// Applies a filter.
-type Set = Box<dyn Fn(EnvFilter) -> Result<(), String> + Send + Sync>;
-
 struct Switch {
-    set: Set,
+    handle: FilterHandle,
     /// The initial filter.
     default: String,
     current: Mutex<String>,
@@ -28,7 +25,7 @@ static SWITCH: OnceLock<Switch> = OnceLock::new();
 /// The filter selected by the environment or the flags.
 fn default_filter(flags: &Flags) -> String {
     let from_environment = std::env::var("WEIR_LOG").or_else(|_| std::env::var("RUST_LOG"));
-    if let Some(text) = from_environment.ok().filter(|text| EnvFilter::try_new(text).is_ok()) {
+    if let Some(text) = from_environment.ok().filter(|text| Filter::try_new(text).is_ok()) {
         return text;
     }
     runtime::logs::verbosity_filter("daemon", flags.klog.verbosity.into())
@@ -49,24 +46,13 @@ pub fn start(flags: &Flags) {
 
 fn install(flags: &Flags) {
     let default = default_filter(flags);
-    let filter = EnvFilter::try_new(&default).unwrap_or_else(|_| EnvFilter::new("info"));
-    let logs = tracing_subscriber::fmt()
-        .with_env_filter(filter)
-        .with_writer(crate::telemetry::metrics::CountingWriter)
-        .with_ansi(false);
-    let set: Set = if std::env::var("WEIR_LOG_FORMAT").as_deref() == Ok("json") {
-        let logs = logs.json().flatten_event(true).with_filter_reloading();
-        let handle = logs.reload_handle();
-        logs.init();
-        Box::new(move |filter| handle.reload(filter).map_err(|error| error.to_string()))
-    } else {
-        let logs = logs.with_filter_reloading();
-        let handle = logs.reload_handle();
-        logs.init();
-        Box::new(move |filter| handle.reload(filter).map_err(|error| error.to_string()))
-    };
-    // A second start would have failed in `init`.
-    let _ = SWITCH.set(Switch { set, current: Mutex::new(default.clone()), default });
+    let filter = Filter::try_new(&default).unwrap_or_else(|_| Filter::new("info"));
+    let json = std::env::var("WEIR_LOG_FORMAT").as_deref() == Ok("json");
+    let format = if json { Format::JsonWithSpan } else { Format::Text };
+    // Only the first call has an effect.
+    if let Ok(handle) = logging::start(format, filter, crate::telemetry::metrics::CountingWriter) {
+        let _ = SWITCH.set(Switch { handle, current: Mutex::new(default.clone()), default });
+    }
 }
 
 /// The current filter; empty before [`start`].
@@ -84,9 +70,9 @@ pub fn filter() -> String {
 pub fn set_filter(text: &str) -> Result<String, String> {
     let Some(switch) = SWITCH.get() else { return Err("logging has not been started".into()) };
     let text = if text.is_empty() { switch.default.as_str() } else { text };
-    let filter = EnvFilter::try_new(text)
+    let filter = Filter::try_new(text)
         .map_err(|error| format!("invalid filter {text:?} ({error}); example: info,daemon=debug"))?;
-    (switch.set)(filter)?;
+    switch.handle.reload(filter).map_err(|error| error.to_string())?;
     text.clone_into(&mut switch.current.lock().unwrap_or_else(PoisonError::into_inner));
     tracing::info!(filter = text, "log filter changed");
     Ok(text.to_owned())
