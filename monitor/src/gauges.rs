@@ -1,14 +1,11 @@
-//! One poll's gauges, and the OVSDB queries that they come from.
+//! One poll's gauges.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
 
-use anyhow::{Result, ensure};
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
-use serde_json::{Value, json};
-use tokio::process::Command;
 
 pub(crate) type Labels = Vec<(&'static str, String)>;
 
@@ -54,36 +51,4 @@ impl Gauges {
         }
         registry
     }
-}
-
-/// Selects columns of a table. A failure is logged and gives `None`.
-pub(crate) async fn select(socket: &str, database: &str, table: &str, columns: &str) -> Option<Vec<Value>> {
-    let columns: Vec<_> = columns.split(' ').collect();
-    let query =
-        json!([database, {"op": "select", "table": table, "where": [], "columns": columns}]).to_string();
-    let run = async {
-        let mut client = Command::new("ovsdb-client");
-        let output =
-            client.args(["--timeout=10", "--no-leader-only", "query", socket, &query]).output().await?;
-        ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr).trim());
-        Result::<_>::Ok(serde_json::from_value(
-            serde_json::from_slice::<Value>(&output.stdout)?[0]["rows"].take(),
-        )?)
-    };
-    run.await.map_err(|error| tracing::warn!("failed to read {table}: {error:#}")).ok()
-}
-
-/// A string or UUID. An empty optional value gives "".
-pub(crate) fn text(value: &Value) -> &str {
-    value.as_str().or(value[1].as_str()).unwrap_or_default()
-}
-
-/// The value of a key in an OVSDB map.
-pub(crate) fn entry<'a>(map: &'a Value, key: &str) -> &'a Value {
-    map[1].as_array().into_iter().flatten().find(|pair| pair[0] == key).map_or(&Value::Null, |pair| &pair[1])
-}
-
-/// The elements of an OVSDB set, which is written as the element itself if there is one.
-pub(crate) fn elements(set: &Value) -> &[Value] {
-    set[1].as_array().filter(|_| set[0] == "set").map_or(std::slice::from_ref(set), Vec::as_slice)
 }

@@ -1,5 +1,6 @@
 //! `weir-monitor`: serves the metrics of Kube-OVN's pinger and monitor. See `docs/operations/monitoring.md`.
 
+mod database;
 mod gauges;
 mod ovn;
 mod ovs;

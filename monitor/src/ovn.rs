@@ -1,13 +1,16 @@
 //! Metrics of a node's OVN databases and ovn-northd.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
+use ovsdb::AtomSet;
 use ovsdb::unixctl::{ClusterStatus, Daemon, Role};
 
-use crate::gauges::{Gauges, elements, entry, select, text};
+use crate::database::{external_id, local, rows, snapshot, text};
+use crate::gauges::Gauges;
 
-const NORTHBOUND: (&str, &str) = ("unix:/run/ovn/ovnnb_db.sock", "OVN_Northbound");
-const SOUTHBOUND: (&str, &str) = ("unix:/run/ovn/ovnsb_db.sock", "OVN_Southbound");
+const NORTHBOUND: (&str, &str) = ("/run/ovn/ovnnb_db.sock", "OVN_Northbound");
+const SOUTHBOUND: (&str, &str) = ("/run/ovn/ovnsb_db.sock", "OVN_Southbound");
 
 /// The value of `ovn_status`: 0 is down, 1 the leader or active, and 2 a follower or standby.
 fn status(up: bool, leading: bool) -> u8 {
@@ -39,30 +42,34 @@ pub(crate) async fn collect(gauges: &mut Gauges) {
         status(northd.is_some(), northd.as_deref() == Some("active")),
     );
 
-    let encaps = select(SOUTHBOUND.0, SOUTHBOUND.1, "Encap", "_uuid ip").await.unwrap_or_default();
-    for chassis in
-        select(SOUTHBOUND.0, SOUTHBOUND.1, "Chassis", "_uuid name hostname encaps").await.unwrap_or_default()
-    {
-        let encap = encaps.iter().find(|encap| elements(&chassis["encaps"]).contains(&encap["_uuid"]));
-        let mut labels = [("hostname", "hostname"), ("uuid", "_uuid"), ("name", "name")]
-            .map(|(it, column)| (it, text(&chassis[column])))
-            .to_vec();
-        labels.push(("ip", encap.map_or("", |encap| text(&encap["ip"]))));
+    let southbound = local(SOUTHBOUND.0, SOUTHBOUND.1)
+        .table("Chassis", ["name", "hostname", "encaps"])
+        .table("Encap", ["ip"])
+        .table("Datapath_Binding", ["tunnel_key", "external_ids"]);
+    let northbound = local(NORTHBOUND.0, NORTHBOUND.1).table("Logical_Switch", ["name", "ports"]);
+    let (southbound, northbound) = (snapshot(southbound).await, snapshot(northbound).await);
+    for chassis in rows(&southbound, "Chassis") {
+        let encap = chassis.get("encaps").and_then(|encaps| encaps.set_uuids().next());
+        let encap = encap.and_then(|uuid| southbound.as_ref()?.row("Encap", &uuid));
+        let uuid = chassis.uuid.to_string();
+        let labels = [
+            ("hostname", text(chassis, "hostname")),
+            ("uuid", uuid.as_str()),
+            ("name", text(chassis, "name")),
+            ("ip", encap.map_or("", |encap| text(encap, "ip"))),
+        ];
         gauges.set("chassis_info", &labels, 1);
     }
-    let datapaths = select(SOUTHBOUND.0, SOUTHBOUND.1, "Datapath_Binding", "tunnel_key external_ids")
-        .await
-        .unwrap_or_default();
-    for switch in
-        select(NORTHBOUND.0, NORTHBOUND.1, "Logical_Switch", "_uuid name ports").await.unwrap_or_default()
-    {
-        let (uuid, name) = (("uuid", text(&switch["_uuid"])), text(&switch["name"]));
-        gauges.set("logical_switch_info", &[uuid, ("name", name)], 1);
-        let labels = [uuid, ("logical_switch_name", name)];
-        gauges.set("logical_switch_ports_num", &labels, elements(&switch["ports"]).len() as f64);
-        let datapath = datapaths.iter().find(|it| entry(&it["external_ids"], "logical-switch") == uuid.1);
-        if let Some(key) = datapath.and_then(|it| it["tunnel_key"].as_f64()) {
-            gauges.set("logical_switch_tunnel_key", &labels, key);
+    let tunnel_keys: BTreeMap<_, _> = rows(&southbound, "Datapath_Binding")
+        .filter_map(|datapath| external_id(datapath, "logical-switch").zip(datapath.i64("tunnel_key")))
+        .collect();
+    for switch in rows(&northbound, "Logical_Switch") {
+        let (uuid, name) = (switch.uuid.to_string(), text(switch, "name"));
+        gauges.set("logical_switch_info", &[("uuid", &uuid), ("name", name)], 1);
+        let labels = [("uuid", uuid.as_str()), ("logical_switch_name", name)];
+        gauges.set("logical_switch_ports_num", &labels, switch.set("ports").map_or(0, AtomSet::len) as f64);
+        if let Some(key) = tunnel_keys.get(uuid.as_str()) {
+            gauges.set("logical_switch_tunnel_key", &labels, *key as f64);
         }
     }
 }

@@ -3,72 +3,72 @@
 use std::path::Path;
 
 use ovsdb::unixctl::Daemon;
-use serde_json::Value;
+use ovsdb::{Atom, Row};
 
-use crate::gauges::{Gauges, entry, select, text};
+use crate::database::{external_id, local, rows, snapshot, text};
+use crate::gauges::Gauges;
 
-const SOCKET: &str = "unix:/run/openvswitch/db.sock";
+const SOCKET: &str = "/run/openvswitch/db.sock";
 const DATABASE: &str = "Open_vSwitch";
+/// Columns that become labels of `ovs_info`.
+const VERSIONS: [&str; 4] = ["ovs_version", "db_version", "system_type", "system_version"];
 
 async fn ask(directory: &str, daemon: &str, command: &str) -> Option<String> {
     Daemon::in_rundir(Path::new(directory), daemon).ok()?.call(command, &[]).await.ok()
 }
 
 pub(crate) async fn collect(gauges: &mut Gauges) {
-    let columns = "_uuid name admin_state link_state mac_in_use mtu ofport ifindex statistics external_ids";
-    let interfaces = select(SOCKET, DATABASE, "Interface", columns).await;
+    let columns = "name admin_state link_state mac_in_use mtu ofport ifindex statistics external_ids";
+    let options = local(SOCKET, DATABASE).table("Interface", columns.split(' ')).table(DATABASE, VERSIONS);
+    let replica = snapshot(options.table(DATABASE, ["external_ids"])).await;
     let datapaths = ask("/run/openvswitch", "ovs-vswitchd", "dpctl/show").await;
     let controller = ask("/run/ovn", "ovn-controller", "connection-status").await;
-    for (component, up) in [("ovsdb-server", interfaces.is_some()), ("ovs-vswitchd", datapaths.is_some())] {
+    for (component, up) in [("ovsdb-server", replica.is_some()), ("ovs-vswitchd", datapaths.is_some())] {
         gauges.set("ovs_status", &[("component", component)], up);
     }
     let connected = controller.is_some_and(|status| status.trim() == "connected");
-    for (name, up) in [("ovs", interfaces.is_some() && datapaths.is_some()), ("ovn_controller", connected)] {
+    for (name, up) in [("ovs", replica.is_some() && datapaths.is_some()), ("ovn_controller", connected)] {
         gauges.set_pinger(&format!("{name}_up"), up);
         gauges.set_pinger(&format!("{name}_down"), !up);
     }
-    let columns = "external_ids ovs_version db_version system_type system_version";
-    for row in select(SOCKET, DATABASE, DATABASE, columns).await.unwrap_or_default() {
-        let mut labels = ["ovs_version", "db_version", "system_type", "system_version"]
-            .map(|it| (it, text(&row[it])))
-            .to_vec();
+    for row in rows(&replica, DATABASE) {
+        let mut labels = VERSIONS.map(|column| (column, text(row, column))).to_vec();
         labels.extend(
             [("system_id", "system-id"), ("rundir", "rundir")]
-                .map(|(label, key)| (label, text(entry(&row["external_ids"], key)))),
+                .map(|(label, key)| (label, external_id(row, key).unwrap_or_default())),
         );
         gauges.set("ovs_info", &labels, 1);
     }
     gauges.file_size(DATABASE, "/etc/openvswitch/conf.db");
     datapath(gauges, &datapaths.unwrap_or_default());
-    let interfaces = interfaces.unwrap_or_default();
-    let unbound = interfaces.iter().map(|row| &row["external_ids"]);
-    let unbound =
-        unbound.filter(|ids| entry(ids, "iface-id").is_string() && entry(ids, "ovn-installed") != "true");
+    let unbound = rows(&replica, "Interface").filter(|row| {
+        external_id(row, "iface-id").is_some() && external_id(row, "ovn-installed") != Some("true")
+    });
     gauges.set_pinger("inconsistent_port_binding", unbound.count() as f64);
-    interfaces.iter().for_each(|row| interface(gauges, row));
+    rows(&replica, "Interface").for_each(|row| interface(gauges, row));
 }
 
-fn interface(gauges: &mut Gauges, row: &Value) {
-    let name = ("interfaceName", text(&row["name"]));
-    gauges.set("interface", &[("uuid", text(&row["_uuid"])), name], 1);
-    gauges.set("interface_mac_in_use", &[name, ("mac_address", text(&row["mac_in_use"]))], 1);
+fn interface(gauges: &mut Gauges, row: &Row) {
+    let name = ("interfaceName", text(row, "name"));
+    gauges.set("interface", &[("uuid", &row.uuid.to_string()), name], 1);
+    gauges.set("interface_mac_in_use", &[name, ("mac_address", text(row, "mac_in_use"))], 1);
     for column in ["admin_state", "link_state"] {
-        let state = ["down", "up"].iter().position(|state| row[column] == *state).unwrap_or(2);
+        let state = ["down", "up"].iter().position(|state| text(row, column) == *state).unwrap_or(2);
         gauges.set(&format!("interface_{column}"), &[name], state as f64);
     }
     for (metric, column) in [("mtu", "mtu"), ("of_port", "ofport"), ("if_index", "ifindex")] {
-        gauges.set(&format!("interface_{metric}"), &[name], row[column].as_f64().unwrap_or_default());
+        gauges.set(&format!("interface_{metric}"), &[name], row.i64(column).unwrap_or_default() as f64);
     }
     let [pod, namespace] =
-        ["pod_name", "pod_namespace"].map(|key| (key, text(entry(&row["external_ids"], key))));
+        ["pod_name", "pod_namespace"].map(|key| (key, external_id(row, key).unwrap_or_default()));
     let counters = "rx_packets rx_bytes rx_dropped rx_errors rx_crc_err rx_frame_err rx_over_err rx_missed_errors \
         tx_packets tx_bytes tx_dropped tx_errors collisions rx_multicast_packets";
     for counter in counters.split(' ') {
-        if let Some(value) = entry(&row["statistics"], counter).as_f64() {
+        if let Some(value) = row.map("statistics").and_then(|map| map.get(&Atom::from(counter))?.as_i64()) {
             gauges.set(
                 &format!("interface_{}", counter.replace("missed_errors", "missed_err")),
                 &[name, pod, namespace],
-                value,
+                value as f64,
             );
         }
     }
