@@ -135,7 +135,7 @@ fn world(objects: Vec<Object>) -> World {
 
 fn held(world: &World, port: &str) -> Option<Arc<Allocation>> {
     match world.lease(port) {
-        AllocationStatus::Held(lease) => Some(lease),
+        AllocationStatus::Held(allocation) => Some(allocation),
         _ => None,
     }
 }
@@ -357,4 +357,15 @@ fn every_needed_kind_is_watched() {
     for kind in super::NEEDED {
         assert!(watched.iter().any(|resource| resource.kind == kind), "{kind:?}");
     }
+}
+
+#[test]
+fn the_world_gets_no_new_fields() {
+    let lines = include_str!("mod.rs").lines().skip_while(|line| *line != "pub struct World {");
+    let body = lines.take_while(|line| *line != "}");
+    let fields = body.filter(|line| line.ends_with(',') && !line.trim_start().starts_with("//")).count();
+    assert_eq!(
+        fields, 57,
+        "keep new state in `stores`, not in `World`; lower this number if a field is gone"
+    );
 }
