@@ -14,15 +14,15 @@ use std::hint::black_box;
 use controller_core::ipam::{Ipam, Request};
 use criterion::{Criterion, criterion_group, criterion_main};
 
-fn ipam(cidr: &str, leases: u32, scattered: bool) -> Ipam {
+fn ipam(cidr: &str, allocations: u32, scattered: bool) -> Ipam {
     let mut ipam = Ipam::new(1);
     let spec = crds::SubnetSpec { cidr_block: cidr.into(), ..Default::default() };
     ipam.set_subnet("s", &spec).expect("a subnet");
-    for n in 0..leases * if scattered { 2 } else { 1 } {
+    for n in 0..allocations * if scattered { 2 } else { 1 } {
         ipam.allocate(&Request::new(format!("port-{n}.web"), "uid", "s")).expect("an address");
     }
     // Release every second address, for maximum fragmentation.
-    for n in (0..if scattered { leases * 2 } else { 0 }).step_by(2) {
+    for n in (0..if scattered { allocations * 2 } else { 0 }).step_by(2) {
         ipam.release(&format!("port-{n}.web"));
     }
     ipam
@@ -30,14 +30,14 @@ fn ipam(cidr: &str, leases: u32, scattered: bool) -> Ipam {
 
 fn one_more(c: &mut Criterion) {
     let mut group = c.benchmark_group("allocate and release one");
-    for (name, cidr, leases, scattered) in [
-        ("10.0.0.0/8 with 150,000 leases", "10.0.0.0/8", 150_000, false),
-        ("10.0.0.0/8 with 150,000 scattered leases", "10.0.0.0/8", 150_000, true),
-        ("fd00::/64 with 150,000 leases", "fd00::/64", 150_000, false),
-        ("10.0.0.0/24 with 100 leases", "10.0.0.0/24", 100, false),
-        ("fd00::/64 with 100 leases", "fd00::/64", 100, false),
+    for (name, cidr, allocations, scattered) in [
+        ("10.0.0.0/8 with 150,000 allocations", "10.0.0.0/8", 150_000, false),
+        ("10.0.0.0/8 with 150,000 scattered allocations", "10.0.0.0/8", 150_000, true),
+        ("fd00::/64 with 150,000 allocations", "fd00::/64", 150_000, false),
+        ("10.0.0.0/24 with 100 allocations", "10.0.0.0/24", 100, false),
+        ("fd00::/64 with 100 allocations", "fd00::/64", 100, false),
     ] {
-        let mut ipam = ipam(cidr, leases, scattered);
+        let mut ipam = ipam(cidr, allocations, scattered);
         let request = Request::new("one-more.web", "uid", "s");
         group.bench_function(name, |b| {
             b.iter_custom(|times| {

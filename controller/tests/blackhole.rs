@@ -61,7 +61,7 @@ impl Net {
         ip(&format!("-n {}s link set dev port-b nomaster", self.name));
     }
 
-    fn heal(&self) {
+    fn reconnect(&self) {
         ip(&format!("-n {}s link set dev port-b master br0", self.name));
     }
 
@@ -105,12 +105,12 @@ async fn watches_catch_up_after_a_blackhole() {
     assert!(pods["problem"].is_string(), "noticed: {pods}");
     assert!(rig.has_port("goes.shop").await);
 
-    net.heal();
-    let healed = Instant::now();
+    net.reconnect();
+    let reconnected = Instant::now();
     eventually("the missed deletion is done", async || !rig.has_port("goes.shop").await).await;
     rig.routed("comes").await;
-    assert!(healed.elapsed() < Duration::from_secs(10), "{:?}", healed.elapsed());
-    eprintln!("caught up {:?} after healing", healed.elapsed());
+    assert!(reconnected.elapsed() < Duration::from_secs(10), "{:?}", reconnected.elapsed());
+    eprintln!("caught up {:?} after reconnecting", reconnected.elapsed());
     assert_eq!(controller.stop().await, Some(0));
 }
 
@@ -130,7 +130,7 @@ async fn a_leader_that_cannot_renew_stands_by_and_leaves_no_late_writes() {
     rig.api.delete(crate::rig::LEASE);
     rig.foreign_leader();
     rig.api.forget_requests();
-    net.heal();
+    net.reconnect();
     tokio::time::sleep(Duration::from_secs(5)).await;
     let mut writes = rig.api.requests();
     writes.retain(|request| !request.starts_with("GET "));

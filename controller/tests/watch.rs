@@ -165,12 +165,12 @@ async fn a_dead_connection_is_detected_and_missed_events_arrive_after_recovery()
     assert!(status.problem.is_some(), "noticed: {status:?}");
     assert!(status.proof.unwrap().elapsed() >= Duration::from_secs(60 - 1), "silence is no proof of life");
     rig.api.faults(Faults::default());
-    let healed = tokio::time::Instant::now();
+    let restored = tokio::time::Instant::now();
     match rig.next().await {
         Input::Deleted(gone) => assert_eq!(&*gone.name, "goes"),
         other => assert_eq!(listed(other), names(&["stays"])),
     }
-    assert!(healed.elapsed() < Duration::from_secs(10), "{:?}", healed.elapsed());
+    assert!(restored.elapsed() < Duration::from_secs(10), "{:?}", restored.elapsed());
     assert!(rig.status(Kind::Pod).problem.is_none());
 }
 
@@ -184,9 +184,9 @@ async fn a_short_silence_is_survived_within_one_window() {
     rig.api.delete(&format!("{PODS}/p"));
     tokio::time::sleep(Duration::from_secs(2)).await;
     rig.api.faults(Faults::default());
-    let healed = tokio::time::Instant::now();
+    let restored = tokio::time::Instant::now();
     assert!(matches!(rig.next().await, Input::Deleted(_)));
-    assert!(healed.elapsed() <= WINDOW + WINDOW_GRACE, "even when the sockets noticed nothing");
+    assert!(restored.elapsed() <= WINDOW + WINDOW_GRACE, "even when the sockets noticed nothing");
 }
 
 #[tokio::test(start_paused = true)]
@@ -211,7 +211,10 @@ async fn bad_objects_are_skipped_counted_and_keep_their_last_good_version() {
     assert_eq!(listed(rig.next().await), names(&["good", "turns-bad"]));
 
     rig.api.patch(&format!("{SUBNETS}/bad"), json!({"spec": {"cidrBlock": "10.9.0.0/16"}}));
-    assert!(matches!(rig.next().await, Input::Applied(object) if &*object.meta().name == "bad"), "it heals");
+    assert!(
+        matches!(rig.next().await, Input::Applied(object) if &*object.meta().name == "bad"),
+        "it recovers"
+    );
     rig.api.delete(&format!("{SUBNETS}/turns-bad"));
     assert!(
         matches!(rig.next().await, Input::Deleted(gone) if &*gone.name == "turns-bad"),
@@ -278,12 +281,12 @@ async fn kubevirt_kinds_are_found_through_discovery() {
     rig.api.faults(Faults::default());
     rig.api
         .create("/apis/kubevirt.io/v1/namespaces/web/virtualmachines", json!({"metadata": {"name": "vm"}}));
-    let healed = tokio::time::Instant::now();
+    let restored = tokio::time::Instant::now();
     // The VM may arrive in the list or as an event.
     while rig.status(kind).objects == 0 {
         rig.next().await;
     }
-    assert!(healed.elapsed() <= Duration::from_secs(10));
+    assert!(restored.elapsed() <= Duration::from_secs(10));
     assert!(!rig.status(kind).absent && rig.status(kind).problem.is_none());
     // A kind that is briefly missing, as during an API server restart, keeps its objects.
     rig.api.uninstall(machines);

@@ -113,7 +113,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_port_tells_its_provider() {
+    fn a_port_name_gives_its_provider() {
         for provider in ["net.web", "net.web.ovn"] {
             assert_eq!(provider_in(&pod_port("a", "web", provider), "a", "web"), Some(provider));
         }

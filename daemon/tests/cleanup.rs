@@ -48,7 +48,7 @@ async fn a_node_is_checked_served_and_cleaned_up() {
     let added = request(&pod, &namespace, 1);
     machine.add(&added).await;
     assert!(answers(&namespace, "eth0", "10.16.0.1").await);
-    until("rules of ours", async || on_node(&machine, FIREWALL).contains("OVN-")).await;
+    until("Weir's rules", async || on_node(&machine, FIREWALL).contains("OVN-")).await;
 
     // Deleted files are restored and calls keep working.
     let (socket, conflist) = (machine.file("cni.sock"), machine.file("net.d/01-kube-ovn.conflist"));
@@ -63,8 +63,8 @@ async fn a_node_is_checked_served_and_cleaned_up() {
     assert!(machine.get("/livez").await.contains("200 OK"));
 
     // The level changes while it runs.
-    let told = machine.ask("log", json!({"filter": "info,daemon=trace"})).await;
-    assert_eq!(told["filter"], "info,daemon=trace");
+    let reply = machine.ask("log", json!({"filter": "info,daemon=trace"})).await;
+    assert_eq!(reply["filter"], "info,daemon=trace");
     assert_eq!(machine.ask("log", json!({})).await["filter"], "info,daemon=trace");
     assert_eq!(machine.ask("log", json!({"filter": ""})).await["filter"], "info,daemon=debug");
 
@@ -82,23 +82,23 @@ async fn a_node_is_checked_served_and_cleaned_up() {
     for plugin in ["kube-ovn", "portmap"] {
         std::fs::write(machine.file("bin").join(plugin), "x").unwrap();
     }
-    let (left, told) = machine.run_daemon("--cleanup");
-    assert!(left, "{told}");
-    assert_eq!(told.contains("eth1 has its addresses and routes back"), support::userspace(), "{told}");
+    let (left, output) = machine.run_daemon("--cleanup");
+    assert!(left, "{output}");
+    assert_eq!(output.contains("eth1 has its addresses and routes back"), support::userspace(), "{output}");
     assert_eq!(on_node(&machine, FIREWALL), before, "others' rules and sets are as they were");
     assert_eq!(addresses(&machine.namespace, "eth1").await, ["10.9.0.11/24", "fd09::11/64"]);
     assert_eq!(on_node(&machine, ROUTES), routes);
-    until("bridges and links of ours are gone", async || {
+    until("Weir's bridges and links are gone", async || {
         let links = on_node(&machine, "ip -o link");
         !links.contains("br-phy") && !links.contains("ovn0") && !links.contains("_h@")
     })
     .await;
     let view = machine.ovs.view();
     assert!(view.interface("ovn0").is_none() && view.root_external_id("ovn-encap-ip").is_none());
-    assert_eq!(view.root_external_id("system-id"), Some("chassis-1"), "not ours");
+    assert_eq!(view.root_external_id("system-id"), Some("chassis-1"), "not managed by Weir");
     let notes = view.root_external_ids().filter(|(key, _)| key.starts_with("weir-port-")).count();
-    assert_eq!(notes, 0, "{told}");
-    assert!(view.interface("gw-port").is_some(), "not ours");
+    assert_eq!(notes, 0, "{output}");
+    assert!(view.interface("gw-port").is_some(), "not managed by Weir");
     assert!(!conflist.exists() && !socket.exists() && !machine.file("bin/kube-ovn").exists());
     assert!(machine.file("bin/portmap").exists(), "the node's");
     // A foreign port with the mirror's name, on a foreign bridge.
@@ -111,9 +111,9 @@ async fn a_node_is_checked_served_and_cleaned_up() {
         ..PortSpec::default()
     };
     machine.ovs.apply(|view| plan::ensure_port(view, &port)).await.unwrap();
-    let (left, told) = machine.run_daemon("--cleanup");
-    assert!(left && told.contains("nothing to clean up on this node"), "{told}");
-    assert!(machine.ovs.view().port_names("br-site").contains("mirror0"), "not ours");
+    let (left, output) = machine.run_daemon("--cleanup");
+    assert!(left && output.contains("nothing to clean up on this node"), "{output}");
+    assert!(machine.ovs.view().port_names("br-site").contains("mirror0"), "not managed by Weir");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -126,8 +126,8 @@ async fn cleanup_removes_stray_pairs_and_keeps_foreign_ones() {
         done
         ip link add theirs type bridge; ip link set 5566778899aa_h master theirs",
     );
-    let (left, told) = machine.run_daemon("--cleanup");
-    assert!(left, "{told}");
+    let (left, output) = machine.run_daemon("--cleanup");
+    assert!(left, "{output}");
     let links = machine.host.netlink.links().await.unwrap().into_iter().map(|link| link.name);
     let staying: Vec<String> = links.filter(|name| name.ends_with("_h")).collect();
     assert_eq!(staying, ["storage-link_h", "facade_h", "5566778899aa_h"]);

@@ -189,11 +189,11 @@ async fn every_version_of_the_specification_as_libcni_calls_it() {
 
 /// The result reports the host end without a sandbox, and the addresses refer to the pod's end.
 async fn host_end(machine: &TestNode, result: &Value) -> daemon::host::netlink::Link {
-    let told = &result["interfaces"][1];
-    let name = told["name"].as_str().expect("the host's end has a name");
+    let interface = &result["interfaces"][1];
+    let name = interface["name"].as_str().expect("the host's end has a name");
     let link = machine.host.netlink.require_link(name).await.unwrap();
-    assert_eq!(told["mac"], link.mac.unwrap().to_string(), "{result}");
-    assert_eq!(told.get("sandbox"), None, "{result}");
+    assert_eq!(interface["mac"], link.mac.unwrap().to_string(), "{result}");
+    assert_eq!(interface.get("sandbox"), None, "{result}");
     for ip in result["ips"].as_array().unwrap() {
         assert_eq!(ip["interface"], 0, "{result}");
     }
@@ -256,13 +256,13 @@ async fn tamper(runtime: &Runtime<'_>, network: &str, pod: &PodView, namespace: 
             continue;
         }
         assert!(!outcome.success, "{what} was changed and CHECK is content");
-        let told = match what {
+        let expected = match what {
             "default route" => "10.16.0.1",
             "address" => address.as_str(),
             "MAC" => "0a:00:00:00:00:77",
             _ => "no interface eth0",
         };
-        assert!(outcome.text.contains(told), "{what}: {}", outcome.text);
+        assert!(outcome.text.contains(expected), "{what}: {}", outcome.text);
         runtime.must("add", network, pod, namespace);
         runtime.must("check", network, pod, namespace);
     }

@@ -12,7 +12,7 @@ use crate::support::drift::{is_restored, node, node_after, plugged, run};
 use crate::support::process::TestNode;
 use crate::support::{Process, addresses, answers};
 
-async fn rules_heal(machine: &TestNode, kind: &str) {
+async fn rules_are_repaired(machine: &TestNode, kind: &str) {
     let saved = || {
         let text = run(&machine.namespace, &format!("iptables-{kind}-save"));
         let mut rules: Vec<String> = text
@@ -51,7 +51,7 @@ async fn rules_heal(machine: &TestNode, kind: &str) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rules_and_chains_are_restored_nft() {
     let (machine, _agent) = node().await;
-    rules_heal(&machine, "nft").await;
+    rules_are_repaired(&machine, "nft").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -61,7 +61,7 @@ async fn rules_and_chains_are_restored_legacy() {
         run(&machine.namespace, "iptables-legacy -w 30 -t mangle -N KUBE-KUBELET-CANARY");
     })
     .await;
-    rules_heal(&machine, "legacy").await;
+    rules_are_repaired(&machine, "legacy").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -97,7 +97,7 @@ async fn a_pod_veth_is_restored() {
     .await;
     let broken = machine.ovs.view().interfaces().filter(|row| row.ofport() == Some(-1)).count();
     assert_eq!(broken, 0);
-    is_restored(&machine, "and it is told", async || {
+    is_restored(&machine, "and it is reported", async || {
         machine.api.reasons().contains(&"PodNetworkRestored".into())
     })
     .await;
@@ -133,7 +133,7 @@ async fn a_pod_with_wrong_annotations_keeps_its_network() {
             pod.annotations.insert(crds::keys::pod_key("ovn", key), value.into());
         }
         machine.route_pod(&pod);
-        is_restored(&machine, "its owner is told", async || {
+        is_restored(&machine, "its owner is notified", async || {
             machine.api.events().iter().any(|event| {
                 event["reason"] == "ValidatePodNetworkFailed" && event["involvedObject"]["name"] == pod.name
             })

@@ -217,7 +217,7 @@ async fn a_router_monitors_the_node_and_a_vpc_egresses_through_it() {
     // The gateway fails. The local router still reaches the node, but BFD goes down.
     sh(&outside, "ip addr del 172.18.0.1/24 dev eth0");
     wait("down");
-    until(&machine, "the silent gateway is told", async || {
+    until(&machine, "the silent gateway is reported", async || {
         machine.api.events().iter().any(|event| {
             let text = event["message"].as_str().unwrap_or_default();
             event["reason"] == "ExternalPortFailed" && text.contains("gateway 172.18.0.1")
@@ -253,7 +253,7 @@ async fn drift_is_repaired() {
     let flags = [netns_flag(&machine)];
     let flags: Vec<&str> = flags.iter().map(String::as_str).collect();
     let _agent = machine.start_daemon_with(&flags);
-    until(&machine, "the conflict is told", async || {
+    until(&machine, "the conflict is reported", async || {
         machine.api.events().iter().any(|event| {
             let text = event["message"].as_str().unwrap_or_default();
             event["reason"] == "ExternalPortFailed" && text.contains(NODE_IP)
@@ -308,7 +308,7 @@ async fn drift_is_repaired() {
 }
 
 fn start(node: &Node, cluster: &Arc<Cluster>, place: &NetnsDir) -> ExternalPort {
-    let (_told, status) =
+    let (_sender, status) =
         tokio::sync::watch::channel(NodeStatus { userspace: support::userspace(), ..NodeStatus::default() });
     let alone = NodeContext::alone("n1".into(), node.ovs.clone(), node.host.clone(), status);
     ExternalPort::new(NodeContext { cluster: cluster.clone(), ..alone }, place.clone())

@@ -19,7 +19,7 @@ use test_support::WAIT;
 use crate::support::crash::{killed_after, settle};
 use crate::support::drift::run;
 use crate::support::rates::{
-    annotate, effect, egress_word, keep_with_feed, restarted, root_qdisc, told, until,
+    annotate, effect, egress_word, events_of, keep_with_feed, restarted, root_qdisc, until,
 };
 use crate::support::{Node, new_namespace, path_of, request, routed_pod, wait_view};
 
@@ -87,7 +87,7 @@ async fn a_hanging_ovs_is_waited_for_and_the_change_reported_once() {
     let name = names::host_nic(&request.container_id, "eth0");
     node.plugger.add(&request).await.unwrap();
     let vswitchd = nix::unistd::Pid::from_raw(node.vswitchd.as_ref().unwrap().0.id().cast_signed());
-    let told = told(&node, async |plugger| {
+    let events = events_of(&node, async |plugger| {
         let mut keeper = QosReconciler::new(plugger.clone());
         assert!(!keeper.pass(true).await.again);
         assert_eq!(plugger.limits.get(&name).unwrap().effect.ingress, Enforcement::Htb);
@@ -115,8 +115,8 @@ async fn a_hanging_ovs_is_waited_for_and_the_change_reported_once() {
     })
     .await;
     let about = |(reason, _): &&(String, String)| reason.contains("QoS");
-    let about: Vec<_> = told.iter().filter(about).collect();
-    assert!(matches!(about[..], [(reason, _)] if reason == "PodQoSUpdated"), "{told:?}");
+    let about: Vec<_> = events.iter().filter(about).collect();
+    assert!(matches!(about[..], [(reason, _)] if reason == "PodQoSUpdated"), "{events:?}");
 }
 
 /// The limits stay enforced, even by a daemon that never saw the valid annotation.
@@ -136,14 +136,14 @@ async fn limits_stay_while_an_annotation_is_invalid() {
     let inside = Netlink::in_namespace(&namespace).await.unwrap();
     let index = inside.require_link("eth0").await.unwrap().index;
     inside.delete_root_qdisc(index, 0x5745).await.unwrap();
-    let told = told(&node, async |plugger| {
+    let events = events_of(&node, async |plugger| {
         assert!(!QosReconciler::new(plugger.clone()).pass(true).await.again);
         assert_eq!(plugger.limits.get(&name), Some(held));
     })
     .await;
     assert_eq!(root_qdisc(&namespace).await.as_deref(), Some("tbf"));
-    let told: Vec<&str> = told.iter().map(|(reason, _)| reason.as_str()).collect();
-    assert_eq!(told, ["ValidatePodNetworkFailed"]);
+    let events: Vec<&str> = events.iter().map(|(reason, _)| reason.as_str()).collect();
+    assert_eq!(events, ["ValidatePodNetworkFailed"]);
 }
 
 async fn note_namespace(node: &Node, port: &str, path: &str, identity: &str) {

@@ -231,7 +231,7 @@ async fn repair_dies_after_every_step() {
                 node.plugger.add(&attempt.request).await.unwrap();
                 support::delete_device(&node.namespace, &attempt.namespace, "eth0").await;
                 let died = killed_after(steps, node.plugger.replug(true)).await;
-                let what = format!("{nic}, mending died after step {steps} ({died:?}), then {then:?}");
+                let what = format!("{nic}, the repair died after step {steps} ({died:?}), then {then:?}");
                 settle(&node).await;
                 noted += notes(&node);
                 node.restart_daemon();
@@ -275,7 +275,7 @@ async fn limits_survive_a_crashed_repair_with_invalid_annotations() {
             node.route_pod(&attempt.pod);
             support::delete_device(&node.namespace, &attempt.namespace, "eth0").await;
             let died = killed_after(steps, node.plugger.replug(true)).await;
-            let what = format!("{nic}, mending died after step {steps} ({died:?})");
+            let what = format!("{nic}, the repair died after step {steps} ({died:?})");
             settle(&node).await;
             node.restart_daemon();
             let result = node.plugger.replug(true).await;

@@ -92,7 +92,7 @@ async fn an_internal_port_is_the_pods_eth0_and_survives_ovs() {
         assert_eq!(node.plugger.clean_lost(&mut suspects).await, (vec![], false));
     }
 
-    let _mending = run_repair_loop(&node).await;
+    let _repair_loop = run_repair_loop(&node).await;
     let inside = Netlink::in_namespace(&namespace).await.unwrap();
     for ends in [false, true] {
         if ends {
@@ -136,7 +136,7 @@ async fn an_internal_port_whose_device_was_deleted_is_recreated() {
     node.route_pod(&pod);
     let request = request(&pod, &namespace, 1);
     let answer = node.plugger.add(&request).await.unwrap();
-    assert!(node.plugger.replug(true).await.done.is_empty(), "nothing to mend");
+    assert!(node.plugger.replug(true).await.done.is_empty(), "nothing to repair");
     support::delete_device(&node.namespace, &namespace, "eth0").await;
     assert_eq!(node.plugger.replug(true).await.done, [internal_port(&request)]);
     node.plugger.check(&expectation(&request, &answer)).await.unwrap();
@@ -157,7 +157,7 @@ async fn a_port_that_has_to_wait_holds_up_no_other() {
             requests.push(request(pod, namespace, 1));
             node.plugger.add(requests.last().unwrap()).await.unwrap();
         }
-        let _mending = run_repair_loop(&node).await;
+        let _repair_loop = run_repair_loop(&node).await;
         drop(controller);
         let held = match by_call {
             true => Some(node.plugger.locks.lock(&requests[0].container_id).await),
@@ -171,7 +171,7 @@ async fn a_port_that_has_to_wait_holds_up_no_other() {
             .build();
         node.ovs.commit(vec![touched]).await.unwrap();
         if !by_call {
-            wait_view(&node.ovs, "its mending has begun", |view| {
+            wait_view(&node.ovs, "its repair has begun", |view| {
                 view.interface(&internal_port(&requests[0])).unwrap().external_id("pod_netns").is_some()
             })
             .await;
@@ -182,18 +182,18 @@ async fn a_port_that_has_to_wait_holds_up_no_other() {
             let old = netlink.require_link("eth0").await.unwrap().index;
             inside.push((netlink, old));
         }
-        let mended = async |n: usize| {
+        let repaired = async |n: usize| {
             let (netlink, old): &(Netlink, u32) = &inside[n];
             let link = netlink.link("eth0").await.unwrap();
             link.is_some_and(|link| link.index != *old && link.running)
         };
         node.vswitchd = None;
         node.vswitchd = Some(start_vswitchd(&node.namespace, &node.server));
-        within(30).expect("the other one has its device", async || mended(1).await).await;
-        assert!(!mended(0).await, "by call {by_call}: this one waits");
+        within(30).expect("the other one has its device", async || repaired(1).await).await;
+        assert!(!repaired(0).await, "by call {by_call}: this one waits");
         drop(held);
         let _controller = node.play_ovn_controller();
-        within(30).expect("and then this one", async || mended(0).await).await;
+        within(30).expect("and then this one", async || repaired(0).await).await;
     }
 }
 
@@ -358,14 +358,14 @@ async fn with_rival(rival: &str, detect: bool) -> (Node, support::Controller, Cn
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_duplicate_address_on_the_physical_network_is_detected() {
-    for (rival, told) in [("10.16.0.16/16", "10.16.0.16"), ("fd00::16/112", "fd00::16")] {
+    for (rival, address) in [("10.16.0.16/16", "10.16.0.16"), ("fd00::16/112", "fd00::16")] {
         let (node, _controller, request, namespace) = with_rival(rival, true).await;
         let error = node.plugger.add(&request).await.unwrap_err();
         assert!(
-            error.message.contains(&format!("IP address {told} has already been used by host")),
+            error.message.contains(&format!("IP address {address} has already been used by host")),
             "{error}"
         );
-        if !told.contains(':') {
+        if !address.contains(':') {
             assert!(error.message.contains("MAC 0a:00:00:00:00:01"), "{error}");
         }
         assert!(!error.remedy.is_empty());
@@ -437,12 +437,12 @@ async fn a_u2o_pod_needs_the_interconnection_and_one_working_family() {
     let link = inside.require_link("gw").await.unwrap();
     inside.add_address(link.index, "10.16.0.254/16".parse().unwrap(), true).await.unwrap();
     node.plugger.add(&request).await.unwrap();
-    let told = || {
+    let reported = || {
         let mut events = api.events().into_iter();
         events.find(|event| event["reason"] == "PodNetworkGatewaySilent")
     };
-    within(30).expect("the owner is told", async || told().is_some()).await;
-    let event = told().unwrap();
+    within(30).expect("the owner is notified", async || reported().is_some()).await;
+    let event = reported().unwrap();
     assert!(event["message"].as_str().unwrap().contains("fd00::fe"), "{event}");
     assert_eq!(event["involvedObject"]["name"], "pod-9");
 }

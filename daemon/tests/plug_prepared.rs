@@ -8,7 +8,7 @@ use test_support::within;
 use tokio_util::sync::CancellationToken;
 
 use crate::support;
-use crate::support::rates::{annotate, told};
+use crate::support::rates::{annotate, events_of};
 use crate::support::{Node, addresses, answers, new_namespace, request, routed_pod, wait_view};
 
 async fn made_ready(node: &Node, n: u8) -> (PodView, String) {
@@ -156,7 +156,7 @@ async fn limits_of_a_prepared_port_are_checked_at_add() {
     let mut pod = routed_pod(14);
     annotate(&mut pod, &[("egress_rate", "10")]);
     node.route_pod(&pod);
-    let told = told(&node, async |plugger| {
+    let events = events_of(&node, async |plugger| {
         plugger.prepare().await;
         let port = names::prepared_nic(&pod.uid, "eth0");
         wait_view(&node.ovs, "the limit's row", |view| {
@@ -178,7 +178,7 @@ async fn limits_of_a_prepared_port_are_checked_at_add() {
         assert_eq!(plugger.limits.get(&port).unwrap().effect.egress, support::rates::egress_enforcement());
     })
     .await;
-    assert!(told.iter().all(|(reason, _)| !reason.contains("QoS")), "{told:?}");
+    assert!(events.iter().all(|(reason, _)| !reason.contains("QoS")), "{events:?}");
 }
 
 /// The settings changed after the port was prepared.

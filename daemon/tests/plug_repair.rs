@@ -122,8 +122,8 @@ async fn a_reused_namespace_path_is_left_alone() {
         let theirs = anothers();
         running.lead_to(&theirs);
         node.restart_daemon();
-        let mended = node.plugger.replug(true).await;
-        assert!(mended.done.is_empty() && mended.failed.is_empty(), "{what}: {mended:?}");
+        let repaired = node.plugger.replug(true).await;
+        assert!(repaired.done.is_empty() && repaired.failed.is_empty(), "{what}: {repaired:?}");
         let inside = Netlink::in_namespace(&theirs).await.unwrap();
         assert!(inside.link("eth0").await.unwrap().is_none(), "{what}");
         for (key, value) in SETTINGS {
@@ -203,8 +203,8 @@ async fn a_pod_that_is_deleted_keeps_its_network_until_its_grace_is_over() {
             if nic == NICS[0] && !node.pod_links().await.is_empty() {
                 running.lose_device(&node).await;
             }
-            let mended = node.plugger.replug(true).await;
-            assert!(mended.done.is_empty() && mended.failed.is_empty(), "{nic}: {mended:?}");
+            let repaired = node.plugger.replug(true).await;
+            assert!(repaired.done.is_empty() && repaired.failed.is_empty(), "{nic}: {repaired:?}");
         }
         clean_up(&node).await;
         if nic == NICS[0] {

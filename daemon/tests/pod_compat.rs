@@ -195,5 +195,5 @@ async fn default_routes_make_way_for_a_delegating_plugin() {
     let answer = node.plugger.add(&call).await.unwrap();
     assert_eq!((answer.routes[0].dst.as_str(), answer.routes[0].gw.as_str()), ("", "10.18.0.1"));
     assert_eq!(defaults(&namespace).await, (false, true), "of their family alone");
-    assert!(node.pod_ports().is_empty() && node.pod_links().await.is_empty(), "nothing of ours is made");
+    assert!(node.pod_ports().is_empty() && node.pod_links().await.is_empty(), "Weir creates nothing");
 }

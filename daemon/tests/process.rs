@@ -178,7 +178,7 @@ async fn a_silent_api_server_is_noticed() {
         &["-w", "-I", "INPUT", "-i", "peer0", "-j", "DROP"],
         &["-w", "-I", "OUTPUT", "-o", "peer0", "-j", "DROP"],
     ];
-    const HEAL: [&[&str]; 2] = [
+    const RECONNECT: [&[&str]; 2] = [
         &["-w", "-D", "INPUT", "-i", "peer0", "-j", "DROP"],
         &["-w", "-D", "OUTPUT", "-o", "peer0", "-j", "DROP"],
     ];
@@ -196,7 +196,7 @@ async fn a_silent_api_server_is_noticed() {
     machine.route_pod(&late);
     tokio::time::sleep(Duration::from_secs(20)).await;
     assert_eq!(known(1).await["known"], true, "the packets were not dropped");
-    HEAL.iter().for_each(|rule| machine.run_in_underlay("iptables", rule));
+    RECONNECT.iter().for_each(|rule| machine.run_in_underlay("iptables", rule));
     let caught_up = async || known(1).await["known"] != true && known(2).await["known"] != false;
     assert!(within(10).until(caught_up).await, "{}", machine.log());
 }

@@ -144,8 +144,8 @@ async fn events_name_pod_and_node_and_nothing_of_the_sandbox() {
     assert!(code >= 400);
     let reasons = ["PodNetworkConfigured", "PodNetworkRemoved", "PodNetworkConfigureFailed"];
     until(&machine, "the events", async || {
-        let told = machine.api.reasons();
-        reasons.iter().all(|reason| told.iter().any(|other| other == reason))
+        let emitted = machine.api.reasons();
+        reasons.iter().all(|reason| emitted.iter().any(|other| other == reason))
     })
     .await;
     for event in machine.api.events() {

@@ -65,10 +65,10 @@ async fn every_call_has_a_status_a_message_and_a_log_line() {
         assert_eq!(ask(&machine, path, &json!("no object")).await.0, 400, "{path}");
     }
     // Every failed ADD emits an event, even for a pod that the watch has not delivered.
-    support::drift::is_restored(&machine, "failures are told", async || {
-        let told = machine.api.events();
+    support::drift::is_restored(&machine, "failures are reported", async || {
+        let events = machine.api.events();
         ["validate-request", "provider", "get-pod"].iter().all(|stage| {
-            told.iter().any(|event| {
+            events.iter().any(|event| {
                 event["reason"] == "PodNetworkConfigureFailed"
                     && event["involvedObject"]["name"] == "pod-2"
                     && event["message"].as_str().unwrap().starts_with(&format!("stage={stage} "))
@@ -78,8 +78,8 @@ async fn every_call_has_a_status_a_message_and_a_log_line() {
     .await;
     let log = machine.log();
     for path in [add, del, check, gc] {
-        let told = |line: &&str| line.contains(&format!("call=\"{path}\" status=400 took_ms="));
-        assert!(log.lines().any(|line| told(&line)), "{path}\n{log}");
+        let logged = |line: &&str| line.contains(&format!("call=\"{path}\" status=400 took_ms="));
+        assert!(log.lines().any(|line| logged(&line)), "{path}\n{log}");
     }
     for (path, code) in [(add, 200), (add, 500), (check, 204), (del, 204)] {
         let line = log.lines().find(|line| line.contains(path) && line.contains(&format!("status={code}")));

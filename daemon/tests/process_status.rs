@@ -29,7 +29,7 @@ async fn names_dead(machine: &TestNode, words: &str) {
     let body = body.unwrap_or_else(|last| panic!("{last}\n{}", machine.log()));
     assert_eq!(body["limited"], true, "{body}");
     assert!(body["remedy"].as_str().is_some_and(|remedy| !remedy.is_empty()), "{body}");
-    println!("{words}: told after {:?}", begin.elapsed());
+    println!("{words}: reported after {:?}", begin.elapsed());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -74,7 +74,7 @@ async fn a_resolved_finding_is_reported() {
     let machine = TestNode::boot().await;
     std::fs::create_dir_all(machine.file("ovn-run")).unwrap();
     let _agent = machine.start_daemon();
-    let has = |reason: &str| machine.api.reasons().iter().any(|told| told == reason);
+    let has = |reason: &str| machine.api.reasons().iter().any(|emitted| emitted == reason);
     let wait = async |reason: &str| {
         assert!(
             WAIT.within(Duration::from_secs(90)).until(async || has(reason)).await,

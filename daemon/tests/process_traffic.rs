@@ -49,8 +49,8 @@ async fn annotations_limit_a_running_pod_and_invalid_ones_are_reported() {
 
     annotate(&mut pod, "egress_rate", "abc");
     machine.route_pod(&pod);
-    let told = async || machine.api.reasons().contains(&"ValidatePodNetworkFailed".into());
-    until(&machine, "the complaint", told).await;
+    let reported = async || machine.api.reasons().contains(&"ValidatePodNetworkFailed".into());
+    until(&machine, "the complaint", reported).await;
     let still = limits(&machine, &pod).await;
     assert_eq!(still["wanted"]["policing_rate"], 10_000, "the old limits stay");
     // A new pod with the same annotation must not start without its limit.

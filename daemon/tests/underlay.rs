@@ -117,7 +117,7 @@ async fn ovs_never_removes_addresses_from_the_bridge() {
         agent.want("net1", "eth1");
         assert!(agent.start(&node).pass().await, "round {round}");
         node.host.netlink.set_tx_queue_len(marker.index, 500 + round).await.unwrap();
-        let (mut states, mut addresses, mut told) = (Vec::new(), 0, false);
+        let (mut states, mut addresses, mut marker_seen) = (Vec::new(), 0, false);
         let mut bridge = 0;
         loop {
             let next = tokio::time::timeout(std::time::Duration::from_secs(60), monitor.next());
@@ -131,11 +131,11 @@ async fn ovs_never_removes_addresses_from_the_bridge() {
                 Change::Address(address) if address.index == bridge => {
                     addresses += usize::from(!address.link_scope);
                 }
-                Change::LinkChanged(link) if link.tx_queue_len == 500 + round => told = true,
+                Change::LinkChanged(link) if link.tx_queue_len == 500 + round => marker_seen = true,
                 _ => {}
             }
             // The kernel reports IPv6 addresses asynchronously.
-            if told && addresses >= 5 {
+            if marker_seen && addresses >= 5 {
                 break;
             }
         }
@@ -157,11 +157,11 @@ async fn a_mapping_edit_is_replanned_after_a_concurrent_write() {
         let new = old.map_or_else(|| "net1:br-net1".to_owned(), |old| format!("{old},net1:br-net1"));
         vec![("ovn-bridge-mappings".to_owned(), Some(new))]
     };
-    let wish = |view: &daemon::ovs::View| {
+    let change = |view: &daemon::ovs::View| {
         let first = planned.fetch_add(1, std::sync::atomic::Ordering::Relaxed) == 0;
         plan::edit_root_external_ids(if first { &stale } else { view }, edit)
     };
-    node.ovs.apply(wish).await.unwrap();
+    node.ovs.apply(change).await.unwrap();
     assert_eq!(planned.into_inner(), 2);
     assert_eq!(mappings(&node), "physnet1:br-ex,net1:br-net1", "nobody's entry is lost");
 }
@@ -240,21 +240,24 @@ async fn foreign_bridges_and_nics_are_rejected_and_left_alone() {
     let mut underlay = agent.start(&node);
     agent.want("net1", "eth1");
     assert!(!underlay.pass().await);
-    let wish = daemon::node::underlay::member::DesiredNetwork {
+    let desired = daemon::node::underlay::member::DesiredNetwork {
         network: "net1".into(),
         nic: "eth1".into(),
         ..daemon::node::underlay::member::DesiredNetwork::default()
     };
-    let error = underlay.ensure(&wish).await.unwrap_err();
+    let error = underlay.ensure(&desired).await.unwrap_err();
     assert!(error.to_string().contains("eth1 is a port of bridge br-ex"), "{error}");
     assert_eq!(carried(&node.namespace, "eth1"), before);
     // A bridge of that name that someone else made.
     let taken = support::bridge("br-net2");
     node.ovs.apply(|view| plan::ensure_bridge(view, &taken)).await.unwrap();
     let _other = Wire::bare(&node, "eth2").await;
-    let wish =
-        daemon::node::underlay::member::DesiredNetwork { network: "net2".into(), nic: "eth2".into(), ..wish };
-    let error = underlay.ensure(&wish).await.unwrap_err();
+    let desired = daemon::node::underlay::member::DesiredNetwork {
+        network: "net2".into(),
+        nic: "eth2".into(),
+        ..desired
+    };
+    let error = underlay.ensure(&desired).await.unwrap_err();
     assert!(error.to_string().contains("br-net2 is not managed by Weir"), "{error}");
     agent.drop("net1");
     assert!(underlay.pass().await);
@@ -316,7 +319,7 @@ async fn drift_is_repaired_and_a_late_nic_is_picked_up() {
         &node.namespace,
         "ip addr add 10.9.0.99/24 dev eth1 && ip route add 10.79.0.0/16 via 10.9.0.1 dev eth1",
     );
-    let reads_anew = || {
+    let reads_again = || {
         let now = carried(&ns, "br-net1");
         now.contains("10.9.0.99/24")
             && now.contains("10.79.0.0/16")
@@ -325,7 +328,7 @@ async fn drift_is_repaired_and_a_late_nic_is_picked_up() {
             && now.contains("default via 10.9.0.1")
             && carried(&ns, "eth1").is_empty()
     };
-    until_shown("the new address is on the bridge, the old ones are not", reads_anew, shown).await;
+    until_shown("the new address is on the bridge, the old ones are not", reads_again, shown).await;
     cancel.cancel();
     loop_.await.unwrap();
 }

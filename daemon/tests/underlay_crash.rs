@@ -88,9 +88,10 @@ async fn crash_after_every_step_of_a_repeated_nic_move() {
         assert!(agent.start(&node).pass().await, "before step {steps}");
         let record = node.ovs.view().root_external_id(RECORD).unwrap().to_owned();
         assert!(record.contains(r#""moved":true"#), "{record}");
-        let anew = "sysctl -qw net.ipv6.conf.eth1.disable_ipv6=0; ip addr flush dev br-net1 scope global
+        let reconfigure =
+            "sysctl -qw net.ipv6.conf.eth1.disable_ipv6=0; ip addr flush dev br-net1 scope global
             ip -6 route flush dev br-net1; ip -6 route flush table 100";
-        sh(&node.namespace, anew);
+        sh(&node.namespace, reconfigure);
         sh(&node.namespace, &CONFIGURE.replace("NIC", "eth1"));
         let mut underlay = agent.start(&node);
         let died = killed_after(steps, underlay.pass()).await;

@@ -69,7 +69,7 @@ async fn the_external_gateway_is_added_and_removed_without_touching_foreign_stat
     let theirs = support::bridge("br-external");
     node.ovs.apply(|view| plan::ensure_bridge(view, &theirs)).await.unwrap();
     assert!(underlay.pass().await);
-    assert!(node.ovs.view().bridge("br-external").is_some(), "nothing says that it is ours");
+    assert!(node.ovs.view().bridge("br-external").is_some(), "nothing says that Weir manages it");
     set_mappings(&node, "external:br-external").await;
     assert!(underlay.pass().await);
     assert!(node.ovs.view().bridge("br-external").is_none());

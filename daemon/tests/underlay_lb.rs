@@ -86,8 +86,8 @@ impl Fixture {
         let mac = sh(&wire.namespace, "ip -o link show wire | sed 's/.*ether //; s/ .*//'");
         sh(&node.gateway, &format!("ip neigh add fd09::1 lladdr {} dev gw", mac.trim()));
         let cancel = CancellationToken::new();
-        let shortcut = UnderlayLb::new(agent.parts(&node), node.server.directory().to_owned());
-        tokio::spawn(shortcut.run(changes(&node).await.subscribe(), cancel.clone()));
+        let underlay_lb = UnderlayLb::new(agent.parts(&node), node.server.directory().to_owned());
+        tokio::spawn(underlay_lb.run(changes(&node).await.subscribe(), cancel.clone()));
         Self { node, wire, agent, cancel }
     }
 
@@ -317,8 +317,11 @@ async fn a_service_is_reached_in_its_own_vlan_alone() {
         }
         // The flows read back as written, so nothing is rewritten.
         let mut session = Session::open(bed.node.server.directory(), BRIDGE).await.unwrap();
-        let told = session.flows(0x1000, !1).await.unwrap();
-        assert!(told.iter().all(|seen| seen.flow.as_ref().is_some_and(|flow| flow.vlan == vlan)), "{told:?}");
+        let dumped = session.flows(0x1000, !1).await.unwrap();
+        assert!(
+            dumped.iter().all(|seen| seen.flow.as_ref().is_some_and(|flow| flow.vlan == vlan)),
+            "{dumped:?}"
+        );
         bed.serve("web", None);
         bed.until_flows(0).await;
     }
@@ -340,7 +343,10 @@ async fn service_flows_are_restored() {
     // A stale managed flow.
     bed.ofctl(&["add-flow", "cookie=0x1001,table=2,priority=7,icmp6,actions=drop"]);
     until("only what is wanted", || bed.flows(true) == flows).await;
-    assert!(bed.flows(false).is_empty(), "the bridge's own flow was deleted by the test, and is not ours");
+    assert!(
+        bed.flows(false).is_empty(),
+        "the bridge's own flow was deleted by the test, and is not managed by Weir"
+    );
     // A restarted OVS has no flows.
     bed.node.vswitchd = None;
     wait_view(&bed.node.ovs, "the database", daemon::ovs::View::is_connected).await;
@@ -397,12 +403,12 @@ async fn flows_of_older_versions_go_at_the_start_and_only_then() {
     let older = ["add-flow", "cookie=0x0,priority=10001,udp,nw_dst=10.9.0.50,actions=drop"];
     bed.ofctl(&older);
     let before = bed.flows(false);
-    let mut shortcut = UnderlayLb::new(bed.agent.parts(&bed.node), bed.node.server.directory().to_owned());
-    assert!(shortcut.pass().await);
+    let mut underlay_lb = UnderlayLb::new(bed.agent.parts(&bed.node), bed.node.server.directory().to_owned());
+    assert!(underlay_lb.pass().await);
     let after = bed.flows(false);
     assert_eq!((before.len(), after.len()), (2, 1), "{after:?}");
     bed.ofctl(&older);
-    assert!(shortcut.pass().await);
+    assert!(underlay_lb.pass().await);
     assert_eq!(bed.flows(false), before, "who adds one now is somebody else");
 }
 
@@ -416,10 +422,10 @@ async fn an_unsupported_port_is_reported_once() {
         let client = kube::Client::try_from(kube::Config::new(url.parse().unwrap())).unwrap();
         let (sink, recorder) = EventSink::new(client, node);
         let parts = NodeContext { recorder, ..bed.agent.parts(&bed.node) };
-        let mut shortcut = UnderlayLb::new(parts, bed.node.server.directory().to_owned());
+        let mut underlay_lb = UnderlayLb::new(parts, bed.node.server.directory().to_owned());
         // In addition to the fixture's loop, which writes the same flows.
         shortcut.pass().await;
-        drop(shortcut);
+        drop(underlay_lb);
         // The sink ends once its last recorder is dropped and all events are sent.
         sink.run().await;
     };
@@ -427,9 +433,9 @@ async fn an_unsupported_port_is_reported_once() {
     for node in ["n1", "n2", "n1"] {
         pass(node).await;
     }
-    let told = api.events();
-    assert_eq!(told.len(), 1, "{told:?}");
-    let event = &told[0];
+    let events = api.events();
+    assert_eq!(events.len(), 1, "{events:?}");
+    let event = &events[0];
     assert_eq!((&event["reason"], &event["type"]), (&"UnderlayServiceFlowFailed".into(), &"Warning".into()));
     assert_eq!(event["involvedObject"]["kind"], "Service");
     assert_eq!(

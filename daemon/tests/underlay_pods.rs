@@ -34,13 +34,13 @@ async fn pods_of_a_vlan_subnet_are_on_the_physical_network() {
     agent.want("net1", "eth1");
     let mut underlay = agent.start(&node);
     assert!(underlay.pass().await);
-    let wish = daemon::node::underlay::member::DesiredNetwork {
+    let desired = daemon::node::underlay::member::DesiredNetwork {
         network: "net1".into(),
         nic: "eth1".into(),
         trunks: [0].into(),
         ..daemon::node::underlay::member::DesiredNetwork::default()
     };
-    let ready = underlay.ensure(&wish).await.unwrap();
+    let ready = underlay.ensure(&desired).await.unwrap();
     assert_eq!(ready.mtu, 1450);
     patch(&node, "br-net1", "patch-localnet.lan-to-br-int", "br-int", "patch-br-int-to-localnet.lan").await;
     let label = crds::keys::provider_network_key("net1", "mtu");

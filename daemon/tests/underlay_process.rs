@@ -33,7 +33,7 @@ async fn the_node_reports_its_networks_and_is_cleaned_up() {
     machine.wait_ready().await;
     // The NIC is not there.
     let failed = || machine.api.reasons().iter().any(|reason| reason == "InitOVSBridgeFailed");
-    until("the failure is told", failed).await;
+    until("the failure is reported", failed).await;
     assert!(machine.log().contains("this node has no interface eth2"), "{}", machine.log());
     // It appears, with only a netlink event to show it.
     let _wire = Wire::plug_at_once(&machine.namespace, &machine.host, "eth2").await;
@@ -42,7 +42,7 @@ async fn the_node_reports_its_networks_and_is_cleaned_up() {
     let ns = machine.namespace.clone();
     until("what it carries is on the bridge", || carried(&ns, "br-net1").lines().count() >= 14).await;
     let succeeded = || machine.api.reasons().iter().any(|reason| reason == "InitOVSBridgeSucceeded");
-    until("the success is told", succeeded).await;
+    until("the success is reported", succeeded).await;
 
     // Excluded by list, member again, excluded by selector.
     machine
@@ -72,31 +72,31 @@ async fn the_node_reports_its_networks_and_is_cleaned_up() {
     let mappings = || machine.ovs.view().root_external_id("ovn-bridge-mappings").map(str::to_owned);
     until("mapped", || mappings().as_deref() == Some("net1:br-net1")).await;
     // A restart repeats no event of success.
-    let told = |word: &str| machine.log().matches(word).count();
+    let logged = |word: &str| machine.log().matches(word).count();
     let succeeded = || {
         let reasons = machine.api.reasons();
         reasons.iter().filter(|reason| *reason == "InitOVSBridgeSucceeded").count()
     };
-    let (works, events) = (told("provider network is ready"), succeeded());
+    let (works, events) = (logged("provider network is ready"), succeeded());
     drop(agent);
     let agent = machine.start_daemon();
-    until("the next process finds it well", || told("provider network is ready") > works).await;
+    until("the next process finds it well", || logged("provider network is ready") > works).await;
     // Wait for a later event, so that a repeated one would have arrived.
     machine.api.delete("provider-networks", "", "net1");
     machine.api.wait_node("gone", |node| labels(node).is_empty()).await;
     assert_eq!(succeeded(), events);
     machine.api.put("provider-networks", network(json!({"defaultInterface": "eth2"})));
     machine.api.wait_node("ready", |node| labels(node) == ready).await;
-    until("the success is told", || succeeded() > events).await;
+    until("the success is reported", || succeeded() > events).await;
     until("moved", || carried(&ns, "eth2").is_empty()).await;
     drop(agent);
-    let (left, told) = machine.run_daemon("--cleanup");
-    assert!(left && told.contains("provider network net1 has its addresses and routes back"), "{told}");
+    let (left, output) = machine.run_daemon("--cleanup");
+    assert!(left && output.contains("provider network net1 has its addresses and routes back"), "{output}");
     assert_eq!(carried(&machine.namespace, "eth2"), before, "byte for byte");
     let view = machine.ovs.view();
     assert!(view.bridge("br-net1").is_none() && mappings().is_none());
     assert!(view.root_external_id("ovn-is-interconn").is_none());
     assert!(view.root_external_ids().all(|(key, _)| !key.starts_with("weir-")));
-    let (left, told) = machine.run_daemon("--cleanup");
-    assert!(left && told.contains("nothing to clean up on this node"), "{told}");
+    let (left, output) = machine.run_daemon("--cleanup");
+    assert!(left && output.contains("nothing to clean up on this node"), "{output}");
 }

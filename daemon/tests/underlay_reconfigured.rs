@@ -182,17 +182,17 @@ async fn later_vlan_changes_reach_ovs() {
     let underlay = Reconciler::new(&node).start(&node);
     for trunks in [&[0][..], &[0, 5], &[0, 7], &[0, 5, 7], &[0]] {
         let trunks = trunks.iter().copied().collect();
-        let wish = DesiredNetwork {
+        let desired = DesiredNetwork {
             network: "net1".into(),
             nic: "eth1".into(),
             trunks,
             ..DesiredNetwork::default()
         };
-        underlay.ensure(&wish).await.unwrap();
+        underlay.ensure(&desired).await.unwrap();
         assert!(node.ovs.applied().await);
         let trace = ["ofproto/trace", "br-net1", "in_port=eth1,dl_vlan=5"];
         let trace = node.server.root().run("usr/bin/ovs-appctl", node.server.directory(), &trace).unwrap();
-        assert_eq!(trace.contains("actions: drop"), !wish.trunks.contains(&5), "{wish:?}: {trace}");
+        assert_eq!(trace.contains("actions: drop"), !desired.trunks.contains(&5), "{desired:?}: {trace}");
     }
 }
 
@@ -201,13 +201,13 @@ async fn a_network_is_repaired_from_its_journal_without_an_api_server() {
     let node = Node::start().await;
     let _wire = Wire::plug(&node, "eth1").await;
     let before = plain(&carried(&node.namespace, "eth1"));
-    let wish = DesiredNetwork {
+    let desired = DesiredNetwork {
         network: "net1".into(),
         nic: "eth1".into(),
         trunks: [0, 7].into(),
         ..DesiredNetwork::default()
     };
-    Reconciler::new(&node).start(&node).ensure(&wish).await.unwrap();
+    Reconciler::new(&node).start(&node).ensure(&desired).await.unwrap();
     sh(&node.namespace, "ip addr flush dev br-net1 scope global");
     assert!(Reconciler::cut_off().start(&node).pass().await);
     assert_eq!(plain(&carried(&node.namespace, "br-net1")), before);

@@ -53,12 +53,12 @@ async fn a_lost_interface_comes_back_with_its_own_addresses_after_an_edit() {
     for annotations in [routed_pod(2).annotations, copied, [].into()] {
         node.write_pod(&PodView { annotations, ..pod.clone() });
         delete_device(&node.namespace, &namespace, "eth0").await;
-        let mended = node.plugger.replug(true).await;
-        assert_eq!(mended.done.len(), 1, "{mended:?}");
+        let repaired = node.plugger.replug(true).await;
+        assert_eq!(repaired.done.len(), 1, "{repaired:?}");
         assert_eq!(addresses(&namespace, "eth0").await, ["10.16.0.11/16", "fd00::11/112"]);
         let link = Netlink::in_namespace(&namespace).await.unwrap().require_link("eth0").await.unwrap();
         assert_eq!(link.mac.unwrap().to_string(), "0a:58:0a:10:00:0b");
-        assert_eq!(node.interface(&mended.done[0]).unwrap().external_id("iface-id"), Some("pod-1.web"));
+        assert_eq!(node.interface(&repaired.done[0]).unwrap().external_id("iface-id"), Some("pod-1.web"));
     }
 }
 

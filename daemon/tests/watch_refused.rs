@@ -95,7 +95,7 @@ async fn refused_watches_remove_nothing_from_the_node() {
     .await;
     // After a while the daemon stops waiting and emits a Node event.
     machine.wait_ready().await;
-    until(&machine, "told", async || {
+    until(&machine, "reported", async || {
         machine.api.events().iter().any(|event| {
             let text = event["message"].as_str().unwrap_or_default();
             text.contains("forbids the daemon to watch provider-networks, vlans, ovn-eips")

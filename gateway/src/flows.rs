@@ -1,6 +1,6 @@
 //! Finds the conntrack entries that the configuration does not account for.
 //!
-//! Entries are judged against the present configuration alone, so changes made while the agent was down count too.
+//! Entries are checked against the present configuration alone, so changes made while the agent was down count too.
 
 use std::collections::{HashMap, HashSet};
 use std::net::{IpAddr, SocketAddr};

@@ -1,6 +1,6 @@
 //! The pod's two interfaces: their settings, the EIPs, and announcements.
 //!
-//! EIPs are added as /32 and /128, with a route to their subnet. That tells them from the pod's own addresses after a
+//! EIPs are added as /32 and /128, with a route to their subnet. That separates them from the pod's addresses after a
 //! restart, and removing one never takes others with it, as removing a primary IPv4 address would.
 
 use std::collections::{BTreeSet, HashSet};
@@ -89,7 +89,7 @@ impl Interfaces {
         Ok(())
     }
 
-    /// Tells the external network about the selected addresses, by gratuitous ARP or neighbour advertisement.
+    /// Announces the selected addresses to the external network, by gratuitous ARP or neighbour advertisement.
     pub(crate) fn announce(&self, socket: &PacketSocket, selected: impl Fn(IpAddr) -> bool) {
         let Some(mac) = self.external.mac else { return };
         let all = self.external_addresses.iter().chain(&self.eips).map(IpNet::addr);

@@ -52,7 +52,7 @@ pub(crate) fn render(config: &Config) -> String {
     chain(
         "output",
         "type route hook output priority -150",
-        // A redirect would tell a hairpin client to bypass the NAT.
+        // A redirect would make a hairpin client bypass the NAT.
         &["icmp type redirect drop".into(), "icmpv6 type nd-redirect drop".into(), reply],
     );
     chain("source-nat", "type nat hook postrouting priority 100", &source_nat(config));

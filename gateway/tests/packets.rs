@@ -80,7 +80,7 @@ fn hairpins_and_answers_for_itself() {
 fn path_mtu_discovery_works_in_both_directions() {
     for narrow in ["eth0", "net1"] {
         let network = Network::with(&config(nat));
-        // The peer keeps its MTU, so only the gateway can tell the sender.
+        // The peer keeps its MTU, so only the gateway can notify the sender.
         network.gateway.sh(&format!("ip link set {narrow} mtu 1300"));
         let (sender, from, to) = match narrow {
             "eth0" => (&network.outside, INTERNET, "192.0.2.10"),

@@ -199,7 +199,7 @@ mod tests {
 
     proptest! {
         /// Rows come, change and go; after each update the replica, its index and
-        /// the changes told are what a model says.
+        /// the reported changes are what a model says.
         #[test]
         fn updates_match_a_model((ty, steps) in steps()) {
             let mut replica = replica(&ty);

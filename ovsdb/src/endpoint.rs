@@ -91,7 +91,7 @@ impl Endpoint {
 
     /// Opens a connection. The kernel gives up a TCP connection whose peer has not
     /// acknowledged what was sent for `patience` (zero: the system's default, a
-    /// quarter of an hour): so a network that drops packets silently is told
+    /// quarter of an hour): so a network that drops packets silently is distinguished
     /// from a server that is busy, whose kernel does acknowledge.
     pub(crate) async fn connect(
         &self,

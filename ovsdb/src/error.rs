@@ -108,12 +108,12 @@ pub enum Retry {
     /// nothing was committed.
     Later,
     /// It may have been committed. Wait for content of the database that is newer
-    /// than the failure ([`Event::Replaced`](crate::Event::Replaced)), look, then decide.
+    /// than the failure ([`Event::Replaced`](crate::Event::Replaced)), check it, then decide.
     Reread,
     /// The content that the transaction was made from is not the server's: rows that
-    /// it relies on changed, went or came. Make it anew from the newest content.
+    /// it relies on changed, went or came. Build it again from the newest content.
     Recompute,
-    /// Once the lock is ours again.
+    /// Once the lock is held again.
     Relock,
     /// Never: it is wrong in itself, or the server will not have it from us.
     Never,
@@ -178,7 +178,7 @@ impl TransactError {
     }
 
     /// Whether the same transaction may succeed later without being changed, for a
-    /// caller that looks at the content again before it decides: the server or its
+    /// caller that checks the content again before it decides: the server or its
     /// cluster was in a passing state. Not after a disconnect, whose
     /// consequences come as events.
     pub fn retryable(&self) -> bool {

@@ -31,7 +31,7 @@ pub struct TlsFiles {
     /// The name that the server's certificate has to carry; `None` for certificates of
     /// OVS, which carry none.
     pub server_name: Option<String>,
-    /// How often to look whether the files changed, to connect anew with the new ones.
+    /// How often to check whether the files changed, to reconnect with the new ones.
     /// `None` leaves connections alone; new connections use new files in any case.
     pub reconnect_when_changed: Option<Duration>,
 }
@@ -51,7 +51,7 @@ impl TlsFiles {
         self.server_name = Some(name.into());
         self
     }
-    /// Connects anew when the files change; looks so often.
+    /// Reconnects when the files change, checking at this interval.
     pub fn reconnect_when_changed(mut self, every: Duration) -> Self {
         self.reconnect_when_changed = Some(every);
         self
@@ -83,7 +83,7 @@ pub enum TlsError {
     },
     /// A certificate and a key that do not belong together.
     #[error(
-        "certificate {} and key {}: {problem}; write both anew from one issue",
+        "certificate {} and key {}: {problem}; replace both with a matching pair",
         certificate.display(), key.display()
     )]
     Identity {
@@ -112,7 +112,7 @@ pub(crate) struct Credentials {
     used: Option<(Bytes, Connector)>,
     /// What was last complained about, to do so once.
     complaint: Option<TlsError>,
-    next_look: Option<Instant>,
+    next_check: Option<Instant>,
 }
 
 /// Makes TLS connections.
@@ -160,7 +160,7 @@ const KEY: &str = "client key";
 
 impl Credentials {
     pub(crate) fn new(files: TlsFiles) -> Self {
-        Self { files, used: None, complaint: None, next_look: None }
+        Self { files, used: None, complaint: None, next_check: None }
     }
 
     fn read(&self) -> Result<Bytes, TlsError> {
@@ -174,7 +174,7 @@ impl Credentials {
     /// A connector made of what the files hold now. They are small and local: reading
     /// them does not hold up the task.
     pub(crate) fn load(&mut self) -> Result<Connector, TlsError> {
-        self.next_look = self.files.reconnect_when_changed.map(|every| Instant::now() + every);
+        self.next_check = self.files.reconnect_when_changed.map(|every| Instant::now() + every);
         let bytes = self.read()?;
         if let Some((used, connector)) = &self.used
             && *used == bytes
@@ -232,18 +232,18 @@ impl Credentials {
     }
 
     /// When [`Self::changed`] wants to be called.
-    pub(crate) fn next_look(&self) -> Option<Instant> {
-        self.next_look
+    pub(crate) fn next_check(&self) -> Option<Instant> {
+        self.next_check
     }
 
     /// Whether the files hold something else now that can be used. Half of a rotation
-    /// (a new certificate with the old key) can't be, and is looked at again.
+    /// (a new certificate with the old key) can't be, and is checked again.
     pub(crate) fn changed(&mut self, now: Instant) -> bool {
         let Some(every) = self.files.reconnect_when_changed else { return false };
-        if self.next_look.is_some_and(|at| at > now) {
+        if self.next_check.is_some_and(|at| at > now) {
             return false;
         }
-        self.next_look = Some(now + every);
+        self.next_check = Some(now + every);
         let made = self.read().and_then(|bytes| match &self.used {
             Some((used, _)) if *used == bytes => Ok(false),
             _ => self.make(&bytes).map(|_| true),
@@ -286,7 +286,7 @@ impl Credentials {
                         "the server's certificate does not carry the name {name}: issue it for that name, or ask for none"
                     )
                 }
-                _ => "the server's certificate can't be used: issue it anew".into(),
+                _ => "the server's certificate can't be used: reissue it".into(),
             },
             rustls::Error::AlertReceived(alert) => explain_alert(*alert, &own),
             rustls::Error::InvalidMessage(_) => "the server does not speak TLS here: is it tcp:?".into(),

@@ -73,7 +73,7 @@ pub enum Atom {
     /// A reference to a row, or a plain UUID.
     Uuid(Uuid),
     /// A reference to the row that an `insert` of the same transaction gives this
-    /// `uuid-name`. Only in requests: a server stores and tells UUIDs.
+    /// `uuid-name`. Only in requests: a server stores and returns UUIDs.
     Named(Arc<str>),
 }
 

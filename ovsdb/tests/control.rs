@@ -107,7 +107,7 @@ fn run(mut command: Command) -> Running {
 }
 
 #[tokio::test]
-async fn northd_and_a_controller_tell_their_connections() {
+async fn northd_and_a_controller_report_their_connections() {
     let root = Root::from_env().unwrap();
     let northbound = Server::northbound().unwrap();
     let southbound = Server::start(&root.file("usr/share/ovn/ovn-sb.ovsschema").unwrap()).unwrap();

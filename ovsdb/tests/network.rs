@@ -60,7 +60,7 @@ fn dropped_packets_are_noticed_busy_or_idle_and_healed_quickly() {
             session.transact(vec![switch("before")]).await.unwrap();
             run(&format!("iptables -I INPUT -p tcp --dport {PORT} -j DROP"));
             if busy {
-                // Its own bound is far away: the kernel must tell that nobody acknowledges.
+                // Its own bound is far away: the kernel must report that nobody acknowledges.
                 session.submit(1, vec![switch("unknown")]);
                 let outcome = loop {
                     if let Event::Reply { result, .. } = next(&mut events).await {

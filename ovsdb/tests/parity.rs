@@ -377,7 +377,7 @@ fn waits_block_alike() {
     let ids = [waiter.real.send("transact", &wait(3, None)), waiter.ours.send("transact", &wait(3, None))];
     waiter.real.notify(&json!({"id": null, "method": "cancel", "params": [ids[0]]}));
     waiter.ours.notify(&json!({"id": null, "method": "cancel", "params": [ids[1]]}));
-    // A notification has no reply: something that has one tells that it was read.
+    // A notification has no reply: something that has one shows that it was read.
     let before = (waiter.real.sync(), waiter.ours.sync());
     assert!(before.0.is_empty() && before.1.is_empty(), "{before:?}");
     writer.agree(&names, "transact", &insert(3));

@@ -358,10 +358,10 @@ async fn columns_come_and_go_with_conversions_on_one_connection() {
                 schema["tables"][SWITCH]["columns"]["colour"] = json!({"type": "string"});
             }
         });
-        let mut told = None;
+        let mut reported = None;
         let replica = loop {
             match next(&mut events).await {
-                Event::SchemaChanged { present, absent, .. } => told = Some((present, absent)),
+                Event::SchemaChanged { present, absent, .. } => reported = Some((present, absent)),
                 Event::Disconnected { reason } => panic!("disconnected: {reason}"),
                 Event::Updated { changes, .. } => model.apply(&changes),
                 Event::Replaced { replica, changes } => {
@@ -372,7 +372,7 @@ async fn columns_come_and_go_with_conversions_on_one_connection() {
             }
         };
         let one = vec![colour.clone()];
-        assert_eq!(told, Some(if adding { (one, vec![]) } else { (vec![], one) }));
+        assert_eq!(reported, Some(if adding { (one, vec![]) } else { (vec![], one) }));
         model.assert_matches(&replica);
         let row = replica.table(SWITCH).unwrap().rows().next().unwrap().clone();
         assert_eq!(row.get("colour").is_some(), adding);
@@ -448,7 +448,7 @@ async fn a_server_that_knows_only_rfc_7047_will_do() {
     let Event::Updated { replica, changes } = next(&mut events).await else { panic!("no update") };
     model.apply(&changes);
     model.assert_matches(&replica);
-    // Conditions can't be told to it: every row comes, and that is said to be done.
+    // It takes no conditions: every row comes, and that is said to be done.
     session.change(Change::new().filter("T", Filter::equals("name", "z"))).await.unwrap();
     // Other columns can.
     let change = session.change(Change::new().table("T", ["name"]));

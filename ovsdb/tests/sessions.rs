@@ -305,14 +305,14 @@ async fn a_conversion_reaches_the_clients_of_every_member() {
     let (remote, file) = (format!("unix:{}", member.socket().display()), file.display().to_string());
     member.root().run("usr/bin/ovsdb-client", member.directory(), &["convert", &remote, &file]).unwrap();
     for (_, events) in &mut sessions {
-        let mut told = false;
+        let mut reported = false;
         loop {
             match next(events).await {
                 Event::SchemaChanged { present, .. } => {
                     assert_eq!(present, [("Logical_Switch".to_owned(), "colour".to_owned())]);
-                    told = true;
+                    reported = true;
                 }
-                Event::Replaced { replica, .. } if told => {
+                Event::Replaced { replica, .. } if reported => {
                     let row = replica.table("Logical_Switch").unwrap().rows().next().unwrap().clone();
                     assert_eq!((row.str("name"), row.str("colour")), (Some("before"), Some("")));
                     break;

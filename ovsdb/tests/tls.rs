@@ -217,7 +217,7 @@ async fn certificates_are_rotated_without_a_restart() {
     let (session, mut events) = Session::connect(options(&endpoint, watched));
     replaced(&mut events).await;
     session.transact(vec![switch("before")]).await.unwrap();
-    // A new certificate of the same authority: the connection is made anew with it.
+    // A new certificate of the same authority: the connection is made again with it.
     client_files.write(&old, &old.issue(false, None));
     let reason = disconnected(&mut events).await;
     assert!(reason.contains("certificate files changed"), "{reason}");
@@ -230,7 +230,7 @@ async fn certificates_are_rotated_without_a_restart() {
     tokio::time::sleep(Duration::from_millis(300)).await;
     assert!(session.state().synced);
     session.transact(vec![switch("meanwhile")]).await.unwrap();
-    // Another authority, on both sides. The server is told by its own means.
+    // Another authority, on both sides. The server is reconfigured by its own means.
     server_files.write(&new, &new.issue(false, None));
     client_files.write(&new, &pair);
     server.resume().unwrap();

@@ -68,9 +68,9 @@ mod tests {
     #[tokio::test]
     async fn who_says_nothing_is_hung_up_on_and_who_asked_gets_an_answer_at_the_end() {
         let (come, go) = (Arc::new(Notify::new()), Arc::new(Notify::new()));
-        let (told, wait) = (come.clone(), go.clone());
+        let (arrived, wait) = (come.clone(), go.clone());
         let slow = get(|| async move {
-            told.notify_one();
+            arrived.notify_one();
             wait.notified().await;
             "x"
         });

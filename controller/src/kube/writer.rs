@@ -16,7 +16,7 @@ use controller_core::model::facts::ObjectRef;
 use controller_core::model::io::{KubeError, KubeWrite};
 use controller_core::model::resource::Resource;
 
-/// Maximum concurrent writes. More would only queue in the API server and crowd out other clients.
+/// Maximum concurrent writes. More would only queue in the API server and delay other clients.
 const IN_FLIGHT: usize = 64;
 
 /// How long one write may take.

@@ -20,7 +20,7 @@ object! {
         pub reason: String,
         /// Human-readable message.
         pub message: String,
-        /// Generation of the spec that was looked at.
+        /// Generation of the spec that was observed.
         pub observed_generation: i64,
         /// When any field changed last.
         pub last_update_time: String,
@@ -145,7 +145,7 @@ mod tests {
     use crate::{Subnet, SubnetStatus, Vpc};
 
     /// What the API server makes of a number: 64 bits signed, or a double, printed
-    /// with as few digits as tell it apart and zeros behind (seen on 1.34:
+    /// with as few digits as identify it, padded with zeros (seen on 1.34:
     /// 18446744073709551613 comes back as 18446744073709552000).
     fn through_api_server(value: &serde_json::Value) -> serde_json::Value {
         match value.as_i64() {

@@ -147,7 +147,7 @@ object! {
 }
 
 object! {
-    /// What to tell about tracked connections.
+    /// What to report about tracked connections.
     pub struct EgressConntrack {
         /// Counters.
         pub metrics: Enabled,

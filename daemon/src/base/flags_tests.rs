@@ -120,7 +120,7 @@ fn every_kube_ovn_flag_is_accepted_with_its_default() {
 /// No flag is silently ignored.
 #[test]
 fn flags_without_effect_are_reported() {
-    let told = |arguments: &[&str]| -> Vec<&str> {
+    let ineffective = |arguments: &[&str]| -> Vec<&str> {
         parse(arguments).without_effect().iter().map(|flag| flag.flag).collect()
     };
     for (name, value) in [
@@ -142,15 +142,15 @@ fn flags_without_effect_are_reported() {
         ("log-perm", "600"),
         ("proxy-healthz-port", "1"),
     ] {
-        let found = told(&[&format!("--{name}={value}")]);
+        let found = ineffective(&[&format!("--{name}={value}")]);
         assert!(found.len() == 1 && found[0].split(", ").any(|flag| flag == name), "--{name}: {found:?}");
     }
     assert_eq!(
-        told(&["--secure-serving", "--tls-min-version=TLS13", "--tls-cipher-suites=a"]),
+        ineffective(&["--secure-serving", "--tls-min-version=TLS13", "--tls-cipher-suites=a"]),
         Vec::<&str>::new()
     );
-    assert_eq!(told(&["--enable-verbose-conn-check", "--tcp-conn-check-port=1"]), Vec::<&str>::new());
-    assert_eq!(told(&["--log_file=/x", "--logtostderr=false", "--log-perm=600"]), Vec::<&str>::new());
+    assert_eq!(ineffective(&["--enable-verbose-conn-check", "--tcp-conn-check-port=1"]), Vec::<&str>::new());
+    assert_eq!(ineffective(&["--log_file=/x", "--logtostderr=false", "--log-perm=600"]), Vec::<&str>::new());
 }
 
 /// The environment of Kube-OVN's kube-ovn-cni pod.

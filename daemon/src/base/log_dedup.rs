@@ -11,10 +11,10 @@ impl LogDedup {
     /// Records `lines` as the complete current set for `what` and returns those that were not in the previous set.
     pub fn news(&self, what: &str, lines: impl IntoIterator<Item = String>) -> Vec<String> {
         let lines: BTreeSet<String> = lines.into_iter().collect();
-        let mut told = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut logged = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let before = match lines.is_empty() {
-            true => told.remove(what),
-            false => told.insert(what.to_owned(), lines.clone()),
+            true => logged.remove(what),
+            false => logged.insert(what.to_owned(), lines.clone()),
         };
         lines.difference(&before.unwrap_or_default()).cloned().collect()
     }
@@ -26,8 +26,8 @@ mod tests {
 
     #[test]
     fn a_line_is_logged_once_until_it_changes() {
-        let told = LogDedup::default();
-        let say = |what: &str, lines: &[&str]| told.news(what, lines.iter().map(|line| (*line).to_owned()));
+        let dedup = LogDedup::default();
+        let say = |what: &str, lines: &[&str]| dedup.news(what, lines.iter().map(|line| (*line).to_owned()));
         assert_eq!(say("a", &["x", "y"]), ["x", "y"]);
         assert_eq!(say("a", &["x", "z"]), ["z"]);
         assert_eq!(say("b", &["x"]), ["x"], "another matter");

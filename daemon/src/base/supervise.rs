@@ -75,15 +75,15 @@ pub async fn until_end(
     }
 }
 
-/// Runs a loop (`work`) and its trigger (`look`) as one task, so that a panic in either ends both. Returns when the
+/// Runs a loop (`work`) and its trigger (`trigger`) as one task, so that a panic in either ends both. Returns when the
 /// loop does.
-pub async fn beside(look: impl Future<Output = ()>, work: impl Future<Output = ()>) {
-    let look = async {
-        look.await;
+pub async fn beside(trigger: impl Future<Output = ()>, work: impl Future<Output = ()>) {
+    let trigger = async {
+        trigger.await;
         std::future::pending().await
     };
     tokio::select! {
-        () = look => {}
+        () = trigger => {}
         () = work => {}
     }
 }

@@ -195,7 +195,7 @@ mod tests {
         };
         assert_eq!(sum(Some((100, 1000))), Some((0, 0)));
         assert_eq!(sum(Some((103, 1300))), Some((3, 300)));
-        assert_eq!(sum(Some((2, 200))), Some((5, 500)), "the chain was made anew");
+        assert_eq!(sum(Some((2, 200))), Some((5, 500)), "the chain was recreated");
         assert_eq!(sum(None), None, "the subnet is gone");
     }
 }

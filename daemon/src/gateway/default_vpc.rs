@@ -46,7 +46,7 @@ impl DefaultVpcTracker {
         let doubtful = |subnet: &SubnetView| {
             !self.known.contains(&subnet.uid) && (self.is_early(now) || !subnet.validated)
         };
-        unjudged(subnets, cluster_router).any(doubtful)
+        unvalidated(subnets, cluster_router).any(doubtful)
     }
 
     fn is_early(&self, now: Instant) -> bool {
@@ -71,7 +71,7 @@ impl DefaultVpcTracker {
             there && (self.is_early(now) || !subnet.validated)
         };
         let (known, others): (Vec<_>, Vec<_>) =
-            unjudged(subnets, cluster_router).partition(|subnet| self.known.contains(&subnet.uid));
+            unvalidated(subnets, cluster_router).partition(|subnet| self.known.contains(&subnet.uid));
         let uid = |subnet: &SubnetView| subnet.uid.clone();
         let staying = known.iter().copied().chain(others.into_iter().filter(found)).map(uid).collect();
         // Once a Subnet is pinned, the controller's condition decides.
@@ -82,10 +82,10 @@ impl DefaultVpcTracker {
 }
 
 /// Subnets in use whose spec points elsewhere and that the controller has not pinned.
-fn unjudged<'a>(subnets: &[&'a SubnetView], cluster_router: &str) -> impl Iterator<Item = &'a SubnetView> {
+fn unvalidated<'a>(subnets: &[&'a SubnetView], cluster_router: &str) -> impl Iterator<Item = &'a SubnetView> {
     let elsewhere = |subnet: &&SubnetView| {
-        let judged = subnet.acceptance != Acceptance::Unrecorded || subnet.kept.is_some();
-        subnet.in_use && !judged && !is_here(subnet, cluster_router)
+        let validated = subnet.acceptance != Acceptance::Unrecorded || subnet.kept.is_some();
+        subnet.in_use && !validated && !is_here(subnet, cluster_router)
     };
     subnets.iter().copied().filter(elsewhere)
 }

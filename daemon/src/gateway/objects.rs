@@ -73,9 +73,9 @@ impl Inputs {
             .flat_map(|cidr| cidr.cidrs.iter().flat_map(|text| prefixes(text)))
             .collect();
         // Fall back per family: a cluster migrating to dual stack may have a ServiceCIDR for only one.
-        let told: BTreeSet<Family> = ready.iter().map(|cidr| Family::of(&cidr.addr())).collect();
+        let covered: BTreeSet<Family> = ready.iter().map(|cidr| Family::of(&cidr.addr())).collect();
         let flag = prefixes(objects.service_cluster_ip_range);
-        let flag = flag.into_iter().filter(|cidr| !told.contains(&Family::of(&cidr.addr())));
+        let flag = flag.into_iter().filter(|cidr| !covered.contains(&Family::of(&cidr.addr())));
         let services = ready.iter().copied().chain(flag).collect();
         let others: Vec<_> = objects.nodes.iter().filter(|node| node.name != objects.node.name).collect();
         let other_node_ips: BTreeSet<IpAddr> =

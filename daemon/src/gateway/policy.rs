@@ -221,23 +221,24 @@ pub(super) fn diff(
         .chain(changes.delete_rules.iter().map(|rule| rule.table))
         .collect();
     // A default route with another protocol is not managed.
-    let ours = |route: &Route| match route.protocol {
+    let managed = |route: &Route| match route.protocol {
         PROTOCOL => true,
         protocol::STATIC => tables.contains(&route.table),
         _ => false,
     };
-    let ours: Vec<&Route> = routes
+    let managed: Vec<&Route> = routes
         .iter()
         .filter(|route| !SYSTEM_TABLES.contains(&route.table))
-        .filter(|route| route.is_default() && route.gateway.is_some() && ours(route))
+        .filter(|route| route.is_default() && route.gateway.is_some() && managed(route))
         .collect();
     let is =
         |have: &Route, route: &PolicyRoute| have.table == route.table && have.gateway == Some(route.gateway);
-    let marked = |route: &PolicyRoute| ours.iter().any(|have| have.protocol == PROTOCOL && is(have, route));
+    let marked =
+        |route: &PolicyRoute| managed.iter().any(|have| have.protocol == PROTOCOL && is(have, route));
     changes.add_routes = wanted.routes.iter().filter(|route| !marked(route)).cloned().collect();
     // A route that differs only in its protocol is replaced in place.
     let goes = |have: &&&Route| !wanted.routes.iter().any(|route| is(have, route));
-    changes.delete_routes = ours.iter().filter(goes).map(|route| (*route).clone()).collect();
+    changes.delete_routes = managed.iter().filter(goes).map(|route| (*route).clone()).collect();
     changes
 }
 

@@ -46,7 +46,7 @@ fn one_rule_per_pod_or_one_for_the_cidr() {
         "an address outside the subnet has no rule, and this node is no gateway of the other"
     );
     assert_eq!(shown(&elsewhere).1, ["1000 172.30.0.9", "1000 fd00::9"], "nor does it need the way there");
-    assert!(elsewhere.prefixes.iter().any(|(table, _, _)| *table == 1001), "but judges Kube-OVN's rules");
+    assert!(elsewhere.prefixes.iter().any(|(table, _, _)| *table == 1001), "but checks Kube-OVN's rules");
     central.external_egress.as_mut().unwrap().gateway_here = true;
     let here = wanted(&inputs(vec![central, distributed]));
     assert!(shown(&here).0.contains(&"900 10.18.0.0/16 1001".to_owned()));
@@ -111,14 +111,14 @@ fn only_managed_rules_and_routes_are_deleted() {
         route(MAIN_TABLE, "172.30.0.2", PROTOCOL),
     ];
     let changes = diff(&want, &rules, &routes, &BTreeSet::from([MAIN_TABLE]));
-    assert_eq!(changes.add_rules.len(), 1, "Kube-OVN's rule gets a successor of ours");
+    assert_eq!(changes.add_rules.len(), 1, "Kube-OVN's rule gets a successor managed by Weir");
     assert_eq!(changes.delete_rules, [of_kube_ovn, orphan]);
     assert_eq!(changes.add_routes.len(), 1);
     let gone: Vec<String> = changes.delete_routes.iter().map(|r| r.gateway.unwrap().to_string()).collect();
     assert_eq!(
         gone,
         ["172.30.0.7", "172.30.0.5", "172.30.0.3"],
-        "what has no number of ours is not ours in a table that no rule of ours ever named"
+        "a route without Weir's protocol is foreign in a table that no rule of Weir's ever named"
     );
     // A correct route of Kube-OVN or an older version gets Weir's protocol number in place.
     let right = diff(&want, &[], &[route(1001, "172.30.0.8", STATIC)], &BTreeSet::new());

@@ -5,7 +5,7 @@
 //! - Filter rules live in dedicated chains (`OVN-INPUT`, `OVN-FORWARD`, `OVN-OUTPUT`), so they are ordered, updated
 //!   atomically and removed cleanly.
 //! - Pods cannot reach the database and tunnel ports of any node. A pod's own node blocks this in FORWARD, because
-//!   after masquerading the remote node cannot tell that a pod sent the packet.
+//!   after masquerading the remote node cannot see that a pod sent the packet.
 //! - NAT policies are first-match, as documented: a matching rule returns from its chain.
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -119,22 +119,22 @@ pub async fn recompute(folder: PathBuf, every: Duration, cancel: CancellationTok
 }
 
 fn report(known: &mut Alive, now: Alive) -> bool {
-    let news = *known != now;
+    let changed = *known != now;
     *known = now;
-    news
+    changed
 }
 
 async fn follow_one(folder: &Path, name: &str, report: impl Fn(Alive)) {
     let mut lived = None;
     loop {
         let reason = if folder.is_dir() {
-            let tell_alive = || {
+            let report_alive = || {
                 if lived.replace(true) != Some(true) {
                     tracing::info!(program = name, "process is responding");
                 }
                 report(Alive::Yes);
             };
-            Some(hold(folder, name, ANSWER, tell_alive).await)
+            Some(hold(folder, name, ANSWER, report_alive).await)
         } else {
             None
         };

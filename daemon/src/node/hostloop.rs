@@ -133,8 +133,8 @@ impl HostLoop {
             return self.keep(gateway, rerouted, cancel).await;
         }
         let host = self.plugger.host.clone();
-        let look = drift::look(host, gateway.backend(), self.reports.clone(), cancel.clone());
-        supervise::beside(look, self.keep(gateway, rerouted, cancel)).await;
+        let poll = drift::look(host, gateway.backend(), self.reports.clone(), cancel.clone());
+        supervise::beside(poll, self.keep(gateway, rerouted, cancel)).await;
     }
 
     async fn keep(&mut self, mut gateway: Gateway, rerouted: Rerouted, cancel: CancellationToken) {
@@ -202,7 +202,7 @@ impl HostLoop {
         };
         let by_pod = objects.awaits_pods || last.as_ref().is_some_and(of_pods);
         let known = last.as_ref().map(|inputs| inputs.other_node_addresses.clone());
-        let is_news = |view: &crate::ovs::View| {
+        let has_changed = |view: &crate::ovs::View| {
             known.as_ref().is_some_and(|known| !view.tunnel_peers().is_subset(known))
         };
         loop {
@@ -210,7 +210,7 @@ impl HostLoop {
                 () = cancel.cancelled() => return false,
                 () = &mut sleep => return true,
                 // Every ADD changes the database; only new tunnels matter here.
-                changed = views.wait_for(is_news) => { if changed.is_err() { return false } break }
+                changed = views.wait_for(has_changed) => { if changed.is_err() { return false } break }
                 watched = objects.changed(by_pod) => { if !watched { return false } break }
                 change = self.changes.recv() => {
                     let link = last.as_ref().and_then(|inputs| inputs.join.as_ref()).map(|join| join.link);
@@ -477,19 +477,20 @@ mod tests {
     #[test]
     fn lost_events_trigger_a_pass() {
         let (sender, mut changes) = broadcast::channel(2);
-        let ours = |change: &Change| concerns(change, Some(7), &BTreeSet::new());
-        let drain = |changes: &mut _, ours: fn(&Change) -> bool| waiting(changes).filter(ours).count() > 0;
-        assert!(!drain(&mut changes, ours));
+        let relevant = |change: &Change| concerns(change, Some(7), &BTreeSet::new());
+        let drain =
+            |changes: &mut _, relevant: fn(&Change) -> bool| waiting(changes).filter(relevant).count() > 0;
+        assert!(!drain(&mut changes, relevant));
         sender.send(Change::Traffic).unwrap();
-        assert!(!drain(&mut changes, ours));
+        assert!(!drain(&mut changes, relevant));
         for change in [Change::Traffic, Change::Filter] {
             sender.send(change).unwrap();
         }
-        assert!(drain(&mut changes, ours));
+        assert!(drain(&mut changes, relevant));
         for _ in 0..3 {
             sender.send(Change::Traffic).unwrap();
         }
-        assert!(drain(&mut changes, ours), "one of three was lost");
-        assert!(!drain(&mut changes, ours));
+        assert!(drain(&mut changes, relevant), "one of three was lost");
+        assert!(!drain(&mut changes, relevant));
     }
 }

@@ -8,7 +8,7 @@ use crate::node::init::NodeStatus;
 use crate::ovs::OVN0;
 
 /// The event message, if the pod MTU differs from `before`.
-fn news(before: Option<u32>, now: u32, tunnel: &str) -> Option<String> {
+fn change_message(before: Option<u32>, now: u32, tunnel: &str) -> Option<String> {
     let before = before.filter(|before| *before != now)?;
     Some(format!(
         "the pod MTU changed from {before} to {now} because of {tunnel}; running pods keep the old MTU \
@@ -34,7 +34,7 @@ pub async fn tell(
             (now.mtu, now.tunnel_interface.clone().unwrap_or_default())
         };
         if let Some(mtu) = mtu {
-            if let Some(text) = news(known, mtu, &tunnel) {
+            if let Some(text) = change_message(known, mtu, &tunnel) {
                 tracing::info!(mtu, before = known, "the MTU of pods changed");
                 recorder.record(ObjectRef::node(&node, &node), EventType::Normal, "PodMtuChanged", text);
             }
@@ -52,9 +52,9 @@ mod tests {
 
     #[test]
     fn an_mtu_change_is_reported_once() {
-        assert_eq!(news(None, 1400, "eth1"), None, "the first start");
-        assert_eq!(news(Some(1400), 1400, "eth1"), None);
-        let text = news(Some(1400), 8900, "br-phy").unwrap();
+        assert_eq!(change_message(None, 1400, "eth1"), None, "the first start");
+        assert_eq!(change_message(Some(1400), 1400, "eth1"), None);
+        let text = change_message(Some(1400), 8900, "br-phy").unwrap();
         for word in ["8900", "1400", "br-phy", "running pods keep"] {
             assert!(text.contains(word), "{text}");
         }

@@ -72,17 +72,17 @@ impl Scheduler {
         self.views.borrow().clone()
     }
 
-    /// Waits for the next trigger: an object change, a view that `is_news`, a host change that `concerns` the loop,
+    /// Waits for the next trigger: an object change, a view that `has_changed`, a host change that `concerns` the loop,
     /// `other`, or the timer. Returns `false` on shutdown.
     pub async fn wait(
         &mut self,
         ok: bool,
-        is_news: impl Fn(&View) -> bool,
+        has_changed: impl Fn(&View) -> bool,
         concerns: impl Fn(&Change) -> bool,
         other: impl Future<Output = ()>,
     ) -> bool {
         // The database may have changed during the pass.
-        if is_news(&self.views.borrow_and_update()) {
+        if has_changed(&self.views.borrow_and_update()) {
             return true;
         }
         let pause = tokio::time::sleep(self.pace.after(ok));
@@ -95,7 +95,7 @@ impl Scheduler {
                 watched = self.objects.changed() => return watched,
                 changed = self.views.changed() => {
                     if changed.is_err() { return false }
-                    if is_news(&self.views.borrow_and_update()) { return true }
+                    if has_changed(&self.views.borrow_and_update()) { return true }
                 }
                 change = self.changes.recv() => match change {
                     Ok(change) if concerns(&change) => return true,

@@ -1,7 +1,7 @@
 //! Reports a version mismatch between this node's ovn-controller and ovn-northd.
 //!
 //! With `ovn-match-northd-version`, such an ovn-controller keeps its flows but binds no new port. It says so only in
-//! its log, and its control socket tells only the release, so releases are compared. A mismatch must not make the
+//! its log, and its control socket reports only the release, so releases are compared. A mismatch must not make the
 //! daemon unready: every upgrade of OVN passes through one.
 //!
 //! The pin is lifted while ovn-northd is an older release that this ovn-controller supports.

@@ -77,10 +77,10 @@ pub fn ensure(
         let present: BTreeSet<Uuid> =
             mirror.get("select_dst_port").into_iter().flat_map(Value::set_uuids).collect();
         let wanted: BTreeSet<Uuid> = members.iter().filter_map(uuid_of).collect();
-        let ours: BTreeSet<Uuid> = managed.iter().filter_map(uuid_of).collect();
+        let own: BTreeSet<Uuid> = managed.iter().filter_map(uuid_of).collect();
         let come: Vec<Uuid> = wanted.difference(&present).copied().collect();
         let go: Vec<Uuid> =
-            present.iter().filter(|uuid| ours.contains(uuid) && !wanted.contains(uuid)).copied().collect();
+            present.iter().filter(|uuid| own.contains(uuid) && !wanted.contains(uuid)).copied().collect();
         let row = Operation::mutate("Mirror").by_uuid(mirror.uuid);
         if !come.is_empty() {
             operations.push(row.clone().insert_set("select_dst_port", Value::uuids(come)).build());
@@ -97,7 +97,7 @@ pub fn remove(view: &View, bridge: &str, output: &str) -> Vec<Operation> {
     let (Some(row), Some(output)) = (view.bridge(bridge), view.port(output).map(|port| port.uuid)) else {
         return Vec::new();
     };
-    let ours: Vec<Uuid> = row
+    let own: Vec<Uuid> = row
         .get("mirrors")
         .into_iter()
         .flat_map(Value::set_uuids)
@@ -108,10 +108,10 @@ pub fn remove(view: &View, bridge: &str, output: &str) -> Vec<Operation> {
             })
         })
         .collect();
-    if ours.is_empty() {
+    if own.is_empty() {
         return Vec::new();
     }
-    vec![Operation::mutate("Bridge").by_uuid(row.uuid).delete_set("mirrors", Value::uuids(ours)).build()]
+    vec![Operation::mutate("Bridge").by_uuid(row.uuid).delete_set("mirrors", Value::uuids(own)).build()]
 }
 
 #[cfg(test)]

@@ -324,8 +324,11 @@ fn strip(view: &View, qos: &Row, operations: &mut Vec<Operation>) -> bool {
     if qos.str("type") == Some(NETEM) {
         return false;
     }
-    let foreign = |row: &Row, ours: &[&str]| {
-        row.get("other_config").into_iter().flat_map(Value::map_strings).any(|(key, _)| !ours.contains(&key))
+    let foreign = |row: &Row, managed_keys: &[&str]| {
+        row.get("other_config")
+            .into_iter()
+            .flat_map(Value::map_strings)
+            .any(|(key, _)| !managed_keys.contains(&key))
     };
     let queues = view.queues_of(&qos.uuid);
     let in_queues =
@@ -374,11 +377,11 @@ fn set_keys(
     table: &str,
     row: &Row,
     config: &BTreeMap<String, String>,
-    ours: &[&str],
+    managed_keys: &[&str],
     owner_ids: &BTreeMap<String, String>,
     operations: &mut Vec<Operation>,
 ) {
-    let stale: Vec<&str> = ours
+    let stale: Vec<&str> = managed_keys
         .iter()
         .copied()
         .filter(|key| !config.contains_key(*key) && row.map_get("other_config", key).is_some())

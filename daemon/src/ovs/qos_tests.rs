@@ -196,7 +196,7 @@ fn a_foreign_qos_is_detached_but_kept() {
     assert_eq!(rows(&database).0.unwrap().uuid, theirs, "nothing is wanted: theirs stays in use");
     carry_out(&mut database, |view| Ok(set(view, "a_h", &shaped(HTB_2M))));
     assert_ne!(rows(&database).0.unwrap().uuid, theirs);
-    assert!(view(&database).qos(&theirs).is_some(), "it is not ours to delete");
+    assert!(view(&database).qos(&theirs).is_some(), "it is not managed by Weir");
 }
 
 #[test]

@@ -50,7 +50,7 @@ pub async fn keep_ports(
     let mut keeper = QosReconciler::new(plugger.clone());
     let (mut pods, mut nodes) = (plugger.cluster.pods.subscribe(), plugger.cluster.nodes.subscribe());
     let (mut views, mut network) = (plugger.ovs.subscribe(), plugger.network.clone());
-    let (mut verified, mut told) = (None, None::<String>);
+    let (mut verified, mut mirror_error) = (None, None::<String>);
     // A qdisc changed.
     let mut touched = false;
     // The isolation sysctls are known to be in place.
@@ -64,14 +64,14 @@ pub async fn keep_ports(
             std::mem::take(&mut touched) || verified.is_none_or(|at: Instant| at.elapsed() >= RESYNC);
         let passed = keeper.pass(verify).await;
         let mirrored = mirror::pass(&plugger, &flags).await.map_err(|error| error.to_string()).err();
-        if let Some(problem) = mirrored.as_ref().filter(|problem| told.as_ref() != Some(problem)) {
+        if let Some(problem) = mirrored.as_ref().filter(|problem| mirror_error.as_ref() != Some(problem)) {
             tracing::warn!(problem, "failed to set up the mirror; retrying");
         }
-        told = mirrored;
+        mirror_error = mirrored;
         if verify || !silent {
             silent = silence(&plugger, &flags).await;
         }
-        let again = told.is_some() || passed.again || !silent;
+        let again = mirror_error.is_some() || passed.again || !silent;
         match (verify, passed.again) {
             (true, false) => verified = Some(Instant::now()),
             // The retry must verify the kernel state again.

@@ -278,7 +278,7 @@ impl Proxy<'_> {
     }
 }
 
-/// Whether the tables still have their rules. It looks at most once per [`CHECK`].
+/// Whether the tables still have their rules. It checks at most once per [`CHECK`].
 async fn is_intact(applied: &mut Applied, families: &BTreeSet<&str>) -> bool {
     if applied.checked.elapsed() >= CHECK {
         applied.checked = Instant::now();

@@ -141,7 +141,7 @@ async fn switch(
     // An interrupted cleanup may have left only the namespace.
     let place = NetnsDir::of(&flags.netns_dir);
     if ovs.view().interface(OVNEXT0).is_some() || place.is_taken(OVNEXT) {
-        let (_told, status) = tokio::sync::watch::channel(crate::node::init::NodeStatus::default());
+        let (_sender, status) = tokio::sync::watch::channel(crate::node::init::NodeStatus::default());
         let parts = NodeContext::alone(flags.node_name(), ovs.clone(), host.clone(), status);
         let mut exit = ExternalPort::new(parts, place);
         match exit.clean_up().await {

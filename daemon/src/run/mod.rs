@@ -163,12 +163,12 @@ pub async fn run_with(flags: Flags, proxy: ProxyFlags) -> anyhow::Result<()> {
     plugger.probe_proxy = flags.enable_tproxy.then(|| flags.clone());
     let plugger = Arc::new(plugger);
     let (applied_sender, host_applied) = watch::channel(false);
-    let (daemons_told, daemons) = watch::channel(daemons::Daemons::default());
+    let (daemons_sender, daemons) = watch::channel(daemons::Daemons::default());
     let (ovs_folder, ovn_folder) = (daemons::ovs_folder(&flags), daemons::ovn_folder());
     let ovs_sockets = ovs_folder.clone();
     let recompute = daemons::recompute(ovn_folder.clone(), daemons::RECOMPUTE, cancel.clone());
     tasks.keep("ovn-controller recompute", recompute);
-    let follow = daemons::follow(ovs_folder, ovn_folder, daemons_told, cancel.clone());
+    let follow = daemons::follow(ovs_folder, ovn_folder, daemons_sender, cancel.clone());
     tasks.keep("OVS and OVN liveness monitor", follow);
     let readiness = Readiness { cluster, ovs, node: status, daemons, host_applied };
 
@@ -242,13 +242,13 @@ pub async fn run_with(flags: Flags, proxy: ProxyFlags) -> anyhow::Result<()> {
     }
     let underlay = Underlay::new(parts.clone(), flags.clone(), Managers::default());
     tasks.keep("provider network loop", underlay.run(changes.subscribe(), cancel.clone()));
-    let shortcut = UnderlayLb::new(parts.clone(), ovs_sockets);
-    tasks.keep("underlay Service flow loop", shortcut.run(changes.subscribe(), cancel.clone()));
+    let underlay_lb = UnderlayLb::new(parts.clone(), ovs_sockets);
+    tasks.keep("underlay Service flow loop", underlay_lb.run(changes.subscribe(), cancel.clone()));
     let exit = ExternalPort::new(parts, NetnsDir::of(&flags.netns_dir));
     // Awaited at shutdown, so that it can close its BFD sessions.
     let mut last = Tasks::default();
     last.keep("external port loop", exit.run(changes.subscribe(), cancel.clone()));
-    let (stop, look) = (
+    let (stop, sources) = (
         cancel.clone(),
         preflight::Sources {
             flags: flags.clone(),
@@ -259,10 +259,10 @@ pub async fn run_with(flags: Flags, proxy: ProxyFlags) -> anyhow::Result<()> {
         },
     );
     tasks.once("preflight check", async move {
-        stop.run_until_cancelled(preflight::tell(look)).await;
+        stop.run_until_cancelled(preflight::tell(sources)).await;
     });
-    let (told, recorder) = (readiness.node.clone(), plugger.recorder.clone());
-    tasks.once("MTU monitor", mtu::tell(told, mtu_before, recorder, plugger.node.clone()));
+    let (node_status, recorder) = (readiness.node.clone(), plugger.recorder.clone());
+    tasks.once("MTU monitor", mtu::tell(node_status, mtu_before, recorder, plugger.node.clone()));
     let namespace = flags.env.pod_namespace.clone().unwrap_or_else(|| "kube-system".to_owned());
     let versions =
         version::report(plugger.clone(), kube.clone(), namespace, readiness.daemons.clone(), cancel.clone());

@@ -29,7 +29,7 @@ async fn delays_and_losses_reach_the_kernel_change_and_end() {
     assert_eq!(ping(&namespace, "10.16.0.1", 3), 3);
     assert!(begin.elapsed() >= Duration::from_millis(600));
 
-    for (wish, words, hold) in [
+    for (annotations, words, hold) in [
         (
             &[("latency", "30"), ("jitter", "5"), ("limit", "77")][..],
             "limit 77 delay 30ms  5ms",
@@ -42,11 +42,11 @@ async fn delays_and_losses_reach_the_kernel_change_and_end() {
     ] {
         let before = node.plugger.limits.get(&name).unwrap().wanted;
         let mut pod = routed_pod(1);
-        annotate(&mut pod, wish);
+        annotate(&mut pod, annotations);
         node.route_pod(&pod);
         until(words, async || node.plugger.limits.get(&name).is_some_and(|now| now.wanted != before)).await;
         assert_eq!(held(), Some(hold), "{}", shown());
-        assert!(shown().contains(words), "{wish:?}: {}", shown());
+        assert!(shown().contains(words), "{annotations:?}: {}", shown());
     }
     assert_eq!(ping(&namespace, "10.16.0.1", 1), 0);
 

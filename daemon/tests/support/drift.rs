@@ -21,9 +21,9 @@ use super::{Node, Process, new_namespace, request, routed_pod};
 pub const LIMIT: Duration = Duration::from_secs(25);
 
 /// Polls: the daemon is another process.
-pub async fn is_restored(machine: &TestNode, what: &str, healed: impl AsyncFn() -> bool) {
+pub async fn is_restored(machine: &TestNode, what: &str, repaired: impl AsyncFn() -> bool) {
     let begin = Instant::now();
-    assert!(WAIT.within(LIMIT).until(healed).await, "not healed: {what}\n{}", machine.log());
+    assert!(WAIT.within(LIMIT).until(repaired).await, "not repaired: {what}\n{}", machine.log());
     println!("{what}: back after {:?}", begin.elapsed());
 }
 

@@ -47,7 +47,7 @@ fn restarted_with_events(node: &Node, recorder: Recorder) -> Arc<Plugger> {
 }
 
 /// The reasons and messages of all events that `work` emits on a fresh daemon.
-pub async fn told(node: &Node, work: impl AsyncFnOnce(Arc<Plugger>)) -> Vec<(String, String)> {
+pub async fn events_of(node: &Node, work: impl AsyncFnOnce(Arc<Plugger>)) -> Vec<(String, String)> {
     let (api, url) = FakeApi::start(&Namespace::current().unwrap(), "127.0.0.1");
     let client = kube::Client::try_from(kube::Config::new(url.parse().unwrap())).unwrap();
     let (sink, recorder) = EventSink::new(client, "n1");

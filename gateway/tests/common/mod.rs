@@ -118,7 +118,7 @@ impl Host {
         self.sh(&FAMILIES.map(|f| format!("ip route add {} via {}", f.net(cidr), f.ip(via))).join(";"));
     }
 
-    /// Tells each client both addresses of its connection, then echoes.
+    /// Sends each client both addresses of its connection, then echoes.
     fn serve(&self) {
         let listener = self.0.run(|| TcpListener::bind("[::]:80")).unwrap().unwrap();
         thread::spawn(move || {

@@ -9,7 +9,7 @@ static CALLS: AtomicU64 = AtomicU64::new(0);
 static ERRORS: AtomicU64 = AtomicU64::new(0);
 static LINES: AtomicU64 = AtomicU64::new(0);
 static SETS: AtomicU64 = AtomicU64::new(0);
-static OURS: [AtomicU64; 2] = [const { AtomicU64::new(0) }; 2];
+static MANAGED: [AtomicU64; 2] = [const { AtomicU64::new(0) }; 2];
 
 /// A snapshot of the counters.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -34,7 +34,7 @@ pub fn ipset_counts() -> IpsetCounts {
         errors: get(&ERRORS),
         lines: get(&LINES),
         sets: get(&SETS),
-        ours: OURS.each_ref().map(get),
+        ours: MANAGED.each_ref().map(get),
     }
 }
 
@@ -53,7 +53,7 @@ pub(super) fn ran<T>(program: &str, input: Option<&str>, result: &Result<T>) {
 pub(super) fn read(saved: &SavedSets) {
     let count = |number: usize| u64::try_from(number).unwrap_or(u64::MAX);
     SETS.store(count(saved.ours.len() + saved.others.len()), Ordering::Relaxed);
-    for (counter, family) in OURS.iter().zip(["inet", "inet6"]) {
+    for (counter, family) in MANAGED.iter().zip(["inet", "inet6"]) {
         let ours = saved.ours.values().filter(|set| set.family == family).count();
         counter.store(count(ours), Ordering::Relaxed);
     }

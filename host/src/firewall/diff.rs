@@ -141,7 +141,7 @@ fn in_place(chain: &str, wanted: &[Rule], printed: &[Rule]) -> Option<Vec<String
 
 /// Ensures that there is exactly one jump, ahead of its anchor.
 fn place(jump: &Jump, rules: &[Rule], lines: &mut Vec<String>) {
-    let ours: Vec<usize> = rules
+    let managed: Vec<usize> = rules
         .iter()
         .enumerate()
         .filter(|(_, rule)| rule.is_plain_jump_to(&jump.to))
@@ -149,7 +149,7 @@ fn place(jump: &Jump, rules: &[Rule], lines: &mut Vec<String>) {
         .collect();
     let anchor =
         jump.before.as_deref().and_then(|target| rules.iter().position(|rule| rule.target() == Some(target)));
-    let position = match (ours.as_slice(), anchor) {
+    let position = match (managed.as_slice(), anchor) {
         ([only], None) if rules.get(*only).is_some() => return,
         ([only], Some(anchor)) if *only < anchor => return,
         ([], _) => 0,
@@ -157,7 +157,7 @@ fn place(jump: &Jump, rules: &[Rule], lines: &mut Vec<String>) {
         ([first, ..], Some(anchor)) => (*first).min(anchor),
         ([first, ..], None) => *first,
     };
-    for at in &ours {
+    for at in &managed {
         if let Some(rule) = rules.get(*at) {
             lines.push(format!("-D {} {rule}", jump.from));
         }

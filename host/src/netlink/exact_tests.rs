@@ -28,7 +28,7 @@ fn a_route_is_independent_of_its_link() {
     let all =
         carried(&[], &[("0.0.0.0/0", Some("10.9.0.1"), 4), ("fd99::/64", None, 2), ("fe80::/64", None, 2)]);
     let routes = all.routes(NIC);
-    assert_eq!(routes.len(), 2, "the link's own prefix is no route of ours");
+    assert_eq!(routes.len(), 2, "the link's own prefix is not a route that Weir moves");
     assert!(all.routes(8).is_empty());
     for route in &routes {
         assert_eq!(&written(route), route);

@@ -137,11 +137,11 @@ fn filter(message: &Message<'_>) -> Option<Change> {
     if !matches!(text(table)?, "filter" | "nat" | "mangle") {
         return None;
     }
-    let ours = match chain {
+    let managed = match chain {
         None => true,
         Some(chain) => crate::firewall::is_kept(text(chain)?),
     };
-    ours.then_some(Change::Filter)
+    managed.then_some(Change::Filter)
 }
 
 fn setting(message: &Message<'_>) -> Option<Change> {
@@ -161,7 +161,7 @@ mod tests {
     use super::super::wire::{put_attribute, put_message};
     use super::*;
 
-    fn told(kind: u16, attributes: &[(u16, &str)]) -> Option<Change> {
+    fn change_of(kind: u16, attributes: &[(u16, &str)]) -> Option<Change> {
         let mut body = vec![2, 0, 0, 0];
         for (kind, text) in attributes {
             put_attribute(&mut body, *kind, format!("{text}\0").as_bytes());
@@ -174,14 +174,14 @@ mod tests {
     #[test]
     fn only_managed_and_built_in_chains_are_reported() {
         for chain in ["OVN-POSTROUTING", "PREROUTING", "FORWARD"] {
-            assert_eq!(told(8, &[(1, "nat"), (2, chain)]), Some(Change::Filter), "{chain}");
-            assert_eq!(told(5, &[(1, "nat"), (3, chain)]), Some(Change::Filter), "{chain}");
+            assert_eq!(change_of(8, &[(1, "nat"), (2, chain)]), Some(Change::Filter), "{chain}");
+            assert_eq!(change_of(5, &[(1, "nat"), (3, chain)]), Some(Change::Filter), "{chain}");
         }
-        assert_eq!(told(2, &[(1, "mangle")]), Some(Change::Filter), "the whole table");
-        assert_eq!(told(6, &[(1, "nat"), (2, "KUBE-SERVICES")]), None);
-        assert_eq!(told(6, &[(1, "kube-proxy"), (2, "FORWARD")]), None);
-        assert_eq!(told(15, &[(1, "nat")]), None, "a new generation says nothing by itself");
-        assert_eq!(told(6, &[]), None);
+        assert_eq!(change_of(2, &[(1, "mangle")]), Some(Change::Filter), "the whole table");
+        assert_eq!(change_of(6, &[(1, "nat"), (2, "KUBE-SERVICES")]), None);
+        assert_eq!(change_of(6, &[(1, "kube-proxy"), (2, "FORWARD")]), None);
+        assert_eq!(change_of(15, &[(1, "nat")]), None, "a new generation says nothing by itself");
+        assert_eq!(change_of(6, &[]), None);
     }
 
     #[test]

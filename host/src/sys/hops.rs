@@ -45,7 +45,7 @@ pub fn receive_with_hops(socket: &impl AsRawFd, buffer: &mut [u8]) -> io::Result
         Some(&mut control),
         MsgFlags::MSG_DONTWAIT,
     )?;
-    let hops = message.cmsgs()?.find_map(|told| match told {
+    let hops = message.cmsgs()?.find_map(|item| match item {
         ControlMessageOwned::Ipv4Ttl(hops) | ControlMessageOwned::Ipv6HopLimit(hops) => {
             u32::try_from(hops).ok()
         }

@@ -63,12 +63,14 @@ impl Tables {
 
     /// The unmanaged rules, as text.
     pub fn foreign(&self) -> Vec<(String, String)> {
-        let ours = |rule: &String| rule.contains("-j OVN-") || rule.contains("obsolete");
+        let managed = |rule: &String| rule.contains("-j OVN-") || rule.contains("obsolete");
         self.0
             .values()
             .flatten()
             .filter(|(chain, _)| !chain.starts_with("OVN-"))
-            .flat_map(|(chain, rules)| rules.iter().filter(|r| !ours(r)).map(|r| (chain.clone(), r.clone())))
+            .flat_map(|(chain, rules)| {
+                rules.iter().filter(|r| !managed(r)).map(|r| (chain.clone(), r.clone()))
+            })
             .collect()
     }
 }

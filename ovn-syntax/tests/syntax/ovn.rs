@@ -1,4 +1,4 @@
-//! The real OVN as a judge: ovn-trace warns of every logical flow that it cannot parse.
+//! The real OVN as the reference: ovn-trace warns of every logical flow that it cannot parse.
 
 use std::process::Stdio;
 

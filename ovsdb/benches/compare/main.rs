@@ -108,7 +108,7 @@ async fn batches(batch: usize) {
     let total = 10_000;
     let ours = ours::batches(&Filled::standalone(0).await, total, batch).await;
     // One command of the tools for each batch, and each looks at every port there is:
-    // the first ones tell a pace that gets slower.
+    // the first ones show a pace that only gets slower.
     let most = (50 * batch).min(2_000);
     let forked = nbctl::batches(&Filled::standalone(0).await, most, batch);
     let daemon = Filled::standalone(0).await;

@@ -90,7 +90,7 @@ impl<'a> Daemon<'a> {
         let mut command = command(filled);
         command.arg(database(filled)).arg(format!("--unixctl={socket}"));
         // Without `--detach` it would want a command; `--no-detach` is not there, so
-        // it is told to detach and found by its pid file.
+        // it detaches and is found by its pid file.
         let pidfile = filled.server.directory().join("nbctl.pid");
         command.arg("--detach").arg(format!("--pidfile={}", pidfile.display()));
         let child = command.spawn().unwrap();

@@ -161,7 +161,7 @@ fn good(input: &mut Input<'_>, plain: bool, replica: &mut Replica, model: &mut M
     assert_eq!(followed, *model, "after {text}");
     compare(replica, model);
     find(replica, model, touched.iter());
-    // What is told is what differs. (Both are in the order of tables and UUIDs.)
+    // The reported changes are the difference. (Both are in the order of tables and UUIDs.)
     assert_eq!(replica.changes_since(&snapshot), changes, "after {text}");
 }
 

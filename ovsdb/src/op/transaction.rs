@@ -77,7 +77,7 @@ impl TransactionBuilder {
         self.push(operation);
         chosen
     }
-    /// Adds an insert whose UUID the server chooses (its result tells); the name by
+    /// Adds an insert whose UUID the server chooses (and returns in the result); the name by
     /// which other operations refer to the row. For servers before 2.14.
     pub fn insert_named(&mut self, name: &str, insert: InsertBuilder) -> Atom {
         let name: Arc<str> = name.into();
@@ -134,7 +134,7 @@ impl TransactionBuilder {
         Selection { index: self.push(select.columns(columns)), rows: PhantomData }
     }
 
-    /// Checks everything that a schema tells about.
+    /// Checks everything that a schema specifies.
     pub fn check(&self, schema: &Schema) -> Result<(), CheckError> {
         check(&self.operations, schema)
     }

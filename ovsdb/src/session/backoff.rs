@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn a_served_connection_begins_anew() {
+    fn a_served_connection_resets_the_backoff() {
         let mut backoff = Backoff::new(Some(1), MAX);
         for _ in 0..20 {
             backoff.failed();

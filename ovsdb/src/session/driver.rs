@@ -51,7 +51,7 @@ enum End {
     SessionDropped,
     /// The connection failed; how long it had been in sync.
     Failed { reason: Failure, synced_for: Duration },
-    /// We ended it ourselves, to begin anew at once.
+    /// We ended it ourselves, to reconnect at once.
     Left { reason: Failure },
 }
 
@@ -184,8 +184,8 @@ impl Driver {
             None => error.to_string(),
         };
         let ended: Result<(), Ending> = loop {
-            let look = credentials.as_ref().and_then(|c| c.next_look());
-            let timers = [protocol.next_timer(), parked.next_deadline(), look];
+            let tls_check = credentials.as_ref().and_then(|c| c.next_check());
+            let timers = [protocol.next_timer(), parked.next_deadline(), tls_check];
             let wake = timers.into_iter().flatten().min().unwrap_or_else(|| Instant::now() + FOREVER);
             let room = protocol.out.len() < MAX_OUT;
             let step = tokio::select! {

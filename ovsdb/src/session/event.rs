@@ -9,7 +9,7 @@ use crate::error::{OperationResult, TransactError};
 use crate::replica::{Replica, RowChange};
 use crate::schema::Schema;
 
-/// What a session tells its consumer, in order.
+/// What a session reports to its consumer, in order.
 #[derive(Clone, Debug)]
 pub enum Event {
     /// A server was found and its schema read. [`Event::Replaced`] follows.

@@ -59,7 +59,7 @@ struct Entry {
 #[derive(Debug, Default)]
 pub(super) struct Locks {
     entries: BTreeMap<Arc<str>, Entry>,
-    /// Unlocks not yet answered: what is told of the name until then concerns the
+    /// Unlocks not yet answered: until then, a notification for the name concerns the
     /// lock given back.
     unlocking: BTreeMap<Arc<str>, usize>,
     connected: bool,

@@ -81,7 +81,7 @@ pub struct Session {
 }
 
 /// A transaction under way, made by [`Session::begin`].
-#[must_use = "its outcome tells whether it was committed"]
+#[must_use = "its outcome shows whether it was committed"]
 pub struct Transaction {
     number: u64,
     commands: mpsc::UnboundedSender<Command>,
@@ -89,7 +89,7 @@ pub struct Transaction {
 }
 
 impl Transaction {
-    /// Asks to give it up (RFC 7047 §4.1.4). [`Self::outcome`] tells whether that came in
+    /// Asks to give it up (RFC 7047 §4.1.4). [`Self::outcome`] shows whether that came in
     /// time: then it is `Canceled`.
     pub fn cancel(&self) {
         // A session that ended has answered everything.
@@ -106,7 +106,7 @@ impl Transaction {
 }
 
 impl Session {
-    /// Starts a session. Never fails: what goes wrong is told by events and
+    /// Starts a session. Never fails: what goes wrong is reported by events and
     /// tried again.
     pub fn connect(options: Options) -> (Session, EventStream) {
         let (commands, incoming) = mpsc::unbounded_channel();
@@ -151,7 +151,7 @@ impl Session {
         Ok(self.begin(operations)?.outcome().await?.results)
     }
 
-    /// Like [`Self::transact`], and tells where in the change stream the transaction is.
+    /// Like [`Self::transact`], and returns where in the change stream the transaction is.
     ///
     /// # Errors
     /// Why it was not committed, or is not known to be.
@@ -179,7 +179,7 @@ impl Session {
         self.events.acknowledged().reached(position).await
     }
 
-    /// Position of the newest content told, taken or not.
+    /// Position of the newest content queued, taken or not.
     pub fn position(&self) -> Position {
         self.events.newest()
     }
@@ -204,12 +204,12 @@ impl Session {
     /// A filter does not fit the schema, or the server refused it: then all is as before.
     pub async fn change(&self, change: Change) -> Result<Changed, CallError> {
         let (respond, answer) = oneshot::channel();
-        self.tell(Command::Change(ChangeRequest { change, respond }))?;
+        self.send_command(Command::Change(ChangeRequest { change, respond }))?;
         answer.await.unwrap_or(Err(CallError::Ended))
     }
 
     /// Wants a lock (RFC 7047 §4.1.8), now and after every reconnect, until
-    /// [`Self::unlock`]. [`Event::Lock`] tells when it is held. **Locks are per server**:
+    /// [`Self::unlock`]. [`Event::Lock`] reports when it is held. **Locks are per server**:
     /// clients of two members of a cluster hold "the same" lock at the same time.
     ///
     /// # Errors
@@ -244,7 +244,7 @@ impl Session {
         let _ = self.commands.send(Command::Endpoints(endpoints));
     }
 
-    /// Leaves the connection in use and connects anew, to the same server if it answers.
+    /// Leaves the connection in use and connects again, to the same server if it answers.
     pub fn reconnect(&self, reason: &str) {
         let _ = self.commands.send(Command::Reconnect(reason.to_owned()));
     }
@@ -294,7 +294,7 @@ impl Session {
     ) -> Result<T, CallError> {
         let (respond, answer) = oneshot::channel();
         let deadline = Instant::now() + self.call_patience;
-        self.tell(Command::Call(Call { method, params, respond, deadline }))?;
+        self.send_command(Command::Call(Call { method, params, respond, deadline }))?;
         let json = answer.await.unwrap_or(Err(CallError::Ended))?;
         serde_json::from_str(json.get()).map_err(|e| CallError::Unreadable { method, problem: e.to_string() })
     }
@@ -311,7 +311,7 @@ impl Session {
         self.state.clone().wait_for(|s| s.synced).await.is_ok()
     }
 
-    fn tell(&self, command: Command) -> Result<(), CallError> {
+    fn send_command(&self, command: Command) -> Result<(), CallError> {
         self.commands.send(command).map_err(|_| CallError::Ended)
     }
 

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use tokio::sync::Notify;
 
 /// The place of a content in the change stream of one session: later contents have
-/// greater positions, across reconnects too. Nothing has been told at the first.
+/// greater positions, across reconnects too. The first precedes all content.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Position(u64);
 

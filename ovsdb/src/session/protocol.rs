@@ -54,7 +54,7 @@ pub(super) struct Content {
     pub(super) changes: VecDeque<ChangeRequest>,
     /// Who waits for changes that the next load will show.
     changing: Vec<ChangeWaiter>,
-    /// The last schema told.
+    /// The last schema reported.
     schema: Option<Arc<Schema>>,
     pub(super) locks: Locks,
     interner: Interner,
@@ -186,7 +186,7 @@ pub(super) struct Protocol<'a> {
     load_began: Instant,
     /// Twice the time of the initial load.
     patience: Duration,
-    /// Whether `Connected` was told.
+    /// Whether `Connected` was emitted.
     pub(super) announced: bool,
     /// Since when the connection is in sync, for back-off.
     pub(super) synced_at: Option<Instant>,

@@ -56,7 +56,7 @@ enum Item {
     Event(Event),
     /// A content with its position.
     Content(Event, Position),
-    /// The contents of one connection in one; told by `Resync`, then `Replaced`.
+    /// The contents of one connection in one; reported by `Resync`, then `Replaced`.
     Collapsed {
         announced: bool,
         replica: Replica,
@@ -218,7 +218,7 @@ impl State {
         let mut kept: VecDeque<Item> = VecDeque::new();
         let mut content: Option<usize> = None;
         for item in self.items.drain(..) {
-            let (newer, told, at) = match item {
+            let (newer, was_announced, at) = match item {
                 Item::Content(Event::Updated { replica, .. } | Event::Replaced { replica, .. }, at) => {
                     (replica, false, at)
                 }
@@ -239,7 +239,11 @@ impl State {
                 }
                 _ => {
                     content = Some(kept.len());
-                    kept.push_back(Item::Collapsed { announced: told, replica: newer, position: at });
+                    kept.push_back(Item::Collapsed {
+                        announced: was_announced,
+                        replica: newer,
+                        position: at,
+                    });
                 }
             }
         }

@@ -64,7 +64,7 @@ impl Plan {
         let mut targets = Vec::new();
         let Some(row) = row else { return targets };
         for reference in self.tables[table].references.iter().filter(|r| r.strong == strong) {
-            // A server does not count references of a row to itself, and tells "itself"
+            // A server does not count references of a row to itself, and recognises "itself"
             // by the UUID alone.
             let other = |u: &Uuid| !strong || *u != row.uuid;
             let mut add =

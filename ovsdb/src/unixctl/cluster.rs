@@ -60,9 +60,9 @@ pub struct ClusterServer {
     pub address: String,
     /// Whether it is the one that was asked.
     pub is_self: bool,
-    /// The next entry to send to it; told by a leader.
+    /// The next entry to send to it; only a leader reports it.
     pub next_index: Option<u64>,
-    /// The last entry that it is known to have; told by a leader.
+    /// The last entry that it is known to have; only a leader reports it.
     pub match_index: Option<u64>,
     /// How long ago it was last heard of, by a leader that has heard of it.
     pub last_message: Option<Duration>,

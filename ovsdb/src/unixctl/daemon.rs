@@ -118,7 +118,7 @@ impl Daemon {
     pub async fn cluster_status(&self, database: &str) -> Result<ClusterStatus, Error> {
         ClusterStatus::parse(&self.call("cluster/status", &[database]).await?)
     }
-    /// `cluster/leave`: the member starts to leave; [`Self::cluster_status`] tells
+    /// `cluster/leave`: the member starts to leave; [`Self::cluster_status`] shows
     /// when it has.
     pub async fn cluster_leave(&self, database: &str) -> Result<(), Error> {
         self.act("cluster/leave", &[database]).await

@@ -182,10 +182,10 @@ impl Mirror {
                 self.model.apply(&changes);
                 self.model.assert_matches(&replica);
                 self.check(&replica);
-                for (number, told) in std::mem::take(&mut self.unknown) {
+                for (number, was_missing) in std::mem::take(&mut self.unknown) {
                     if has(&replica, number) {
                         self.counts.unknown_committed += 1;
-                        self.counts.came_late += u64::from(told);
+                        self.counts.came_late += u64::from(was_missing);
                         self.acknowledged.insert(number);
                     } else {
                         self.unknown.insert(number, true);
@@ -203,9 +203,9 @@ impl Mirror {
                 for change in changes.iter().filter(|c| &*c.table == "Address_Set") {
                     let row = change.new.as_ref().expect("nobody deletes from the ledger");
                     let number = row.str("name").unwrap()[1..].parse().unwrap();
-                    if let Some(told) = self.unknown.remove(&number) {
+                    if let Some(was_missing) = self.unknown.remove(&number) {
                         self.counts.unknown_committed += 1;
-                        self.counts.came_late += u64::from(told);
+                        self.counts.came_late += u64::from(was_missing);
                         self.acknowledged.insert(number);
                     }
                 }

@@ -100,7 +100,7 @@ pub fn schema() -> Json {
     }}}})
 }
 
-/// Passes connections on to a server until told to swallow everything: no byte
+/// Passes connections on to a server until it is set to swallow everything: no byte
 /// passes and nothing is closed, as when packets are dropped on the way.
 pub struct Proxy {
     path: PathBuf,

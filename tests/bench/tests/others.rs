@@ -22,13 +22,13 @@ fn tools() -> PathBuf {
     std::env::var_os("WEIR_CNI_TOOLS").expect("WEIR_CNI_TOOLS names the folder of `lab cni-tools`").into()
 }
 
-/// A node's configuration of `ptp`; leases are kept in `folder`.
+/// A node's configuration of `ptp`; allocations are kept in `folder`.
 fn configuration(folder: &Path) -> PathBuf {
     let list = json!({
         "cniVersion": "1.0.0", "name": "other", "plugins": [{
             "type": "ptp",
             "ipam": {
-                "type": "host-local", "dataDir": folder.join("leases"),
+                "type": "host-local", "dataDir": folder.join("allocations"),
                 "ranges": [[{"subnet": "10.77.0.0/24", "gateway": "10.77.0.1"}]],
                 "routes": [{"dst": "0.0.0.0/0"}],
             },
@@ -53,8 +53,8 @@ fn arguments(folder: &Path, more: &[&str]) -> Vec<String> {
 }
 
 /// Addresses that the plugin has allocated and not released.
-fn leases(folder: &Path) -> Vec<String> {
-    let Ok(files) = std::fs::read_dir(folder.join("leases/other")) else { return Vec::new() };
+fn allocations(folder: &Path) -> Vec<String> {
+    let Ok(files) = std::fs::read_dir(folder.join("allocations/other")) else { return Vec::new() };
     let names = files.map(|file| file.unwrap().file_name().into_string().unwrap());
     names.filter(|name| name.parse::<std::net::IpAddr>().is_ok()).collect()
 }
@@ -81,7 +81,7 @@ fn other_plugins_are_measured_one_by_one_and_at_once() {
             // Starting a process and creating a veth pair takes more than 0.1 ms.
             assert!(fields[1] > 0.1, "{text}");
         }
-        assert!(leases(folder.path()).is_empty(), "DEL released all addresses");
+        assert!(allocations(folder.path()).is_empty(), "DEL released all addresses");
     }
 }
 
@@ -92,7 +92,7 @@ fn keep_skips_del() {
     let text = String::from_utf8_lossy(&output.stdout);
     assert!(output.status.success(), "{text}{}", String::from_utf8_lossy(&output.stderr));
     assert!(!text.contains("| DEL |"), "{text}");
-    assert_eq!(leases(folder.path()).len(), 2);
+    assert_eq!(allocations(folder.path()).len(), 2);
 }
 
 #[test]
@@ -104,5 +104,5 @@ fn a_ping_without_an_answer_is_a_failure() {
     assert!(!output.status.success(), "{text}");
     assert_eq!(line(&text, "ADD one by one").last(), Some(&1.0), "{text}");
     assert!(errors.contains("10.77.0.250"), "{errors}");
-    assert!(leases(folder.path()).is_empty(), "it is deleted all the same");
+    assert!(allocations(folder.path()).is_empty(), "it is deleted all the same");
 }

@@ -115,7 +115,7 @@ fn add_database(all: &mut BTreeMap<String, BTreeSet<String>>, place: &str, datab
 
 /// A row's columns, without counters and timestamps.
 fn content(row: &ovsdb::Row) -> String {
-    let telling = ["ip_prefix", "nexthop", "priority", "match", "action", "type", "external_ids"];
-    let columns = row.columns().filter(|(name, _)| telling.contains(&&***name));
+    let identifying = ["ip_prefix", "nexthop", "priority", "match", "action", "type", "external_ids"];
+    let columns = row.columns().filter(|(name, _)| identifying.contains(&&***name));
     columns.map(|(name, value)| format!("{name}={value:?} ")).collect()
 }

@@ -107,8 +107,8 @@ fn plan_and_verify_find_nothing_after_churn_and_a_row_altered_by_hand(cluster: &
     drop(follower);
     wait_for("the altered row to be repaired", PATIENCE, || {
         let rows = cluster.northbound()?.by_name("Logical_Switch_Port", "name");
-        let healed = rows.get("r2-0.plans").and_then(|now| now.get("addresses").cloned());
-        Ok(if healed == row.get("addresses").cloned() {
+        let repaired = rows.get("r2-0.plans").and_then(|now| now.get("addresses").cloned());
+        Ok(if repaired == row.get("addresses").cloned() {
             Look::Ready(())
         } else {
             Look::NotYet("altered".into())

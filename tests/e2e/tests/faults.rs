@@ -49,7 +49,7 @@ fn deletions_missed_in_a_silent_minute_are_delivered(cluster: &Cluster) -> Resul
         ensure!(before == ports()?, "a controller without the API server wrote to the database");
         Ok(())
     })?;
-    let healed = Instant::now();
+    let reconnected = Instant::now();
     wait_for("the port of the pod deleted meanwhile to be gone", RECOVERY, || {
         Ok(if port_exists(cluster, "victim.darkness")? {
             Look::NotYet("still there".into())
@@ -57,7 +57,7 @@ fn deletions_missed_in_a_silent_minute_are_delivered(cluster: &Cluster) -> Resul
             Look::Ready(())
         })
     })?;
-    say(format!("missed deletion applied {} ms after reconnecting", healed.elapsed().as_millis()));
+    say(format!("missed deletion applied {} ms after reconnecting", reconnected.elapsed().as_millis()));
     cluster.wait_system("kube-ovn-controller", 1)?;
     namespace.delete_pods(true)
 }
@@ -98,7 +98,7 @@ fn a_silent_database_connection_is_noticed(cluster: &Cluster) -> Result<()> {
         Ok(())
     })();
     rule("-D")?;
-    let healed = Instant::now();
+    let reconnected = Instant::now();
     altered?;
     wait_for("the row deleted meanwhile to be back", RECOVERY, || {
         Ok(if port_exists(cluster, "p.silence")? {
@@ -107,7 +107,7 @@ fn a_silent_database_connection_is_noticed(cluster: &Cluster) -> Result<()> {
             Look::NotYet("still gone".into())
         })
     })?;
-    say(format!("repaired {} ms after reconnecting", healed.elapsed().as_millis()));
+    say(format!("repaired {} ms after reconnecting", reconnected.elapsed().as_millis()));
     namespace.delete_pods(true)
 }
 

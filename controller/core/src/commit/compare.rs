@@ -157,8 +157,8 @@ impl Commit {
 
     fn is_managed(&self, desired: &Desired, member: &MemberFact) -> bool {
         let key = &member.element;
-        let ours = |uuid: &Uuid| self.index.claimed(uuid) && !self.kept(desired, key, uuid);
-        desired.owner(&member.row).is_some() && self.index.find(key).any(|uuid| ours(&uuid))
+        let managed = |uuid: &Uuid| self.index.claimed(uuid) && !self.kept(desired, key, uuid);
+        desired.owner(&member.row).is_some() && self.index.find(key).any(|uuid| managed(&uuid))
     }
 
     fn record_comparison(&mut self, item: Item, clean: bool, group: Group, retires: bool) {

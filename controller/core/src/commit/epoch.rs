@@ -61,9 +61,9 @@ fn holds(where_: Vec<Condition>) -> Operation {
 /// The transaction that writes the token, provided that the database still matches the replica.
 pub(super) fn take_over(row: Option<&Arc<Row>>, token_: &str, fresh: Uuid) -> Vec<Operation> {
     let table = Table::NbGlobal.name();
-    let ours = Value::string_map([(EPOCH_KEY, token_)]);
+    let own_epoch = Value::string_map([(EPOCH_KEY, token_)]);
     let Some(row) = row else {
-        return vec![Operation::insert(table).uuid(fresh).column(COLUMN, ours).build()];
+        return vec![Operation::insert(table).uuid(fresh).column(COLUMN, own_epoch).build()];
     };
     let unchanged = match token(Some(row)) {
         Some(old) => holds(vec![Condition::uuid(row.uuid), includes(old)]),
@@ -76,6 +76,6 @@ pub(super) fn take_over(row: Option<&Arc<Row>>, token_: &str, fresh: Uuid) -> Ve
     let write = Operation::mutate(table)
         .by_uuid(row.uuid)
         .mutation(COLUMN, Mutator::Delete, Value::strings([EPOCH_KEY]))
-        .insert_map(COLUMN, ours);
+        .insert_map(COLUMN, own_epoch);
     vec![unchanged, write.build()]
 }

@@ -101,7 +101,7 @@ pub(super) fn compile(view: &dyn View, namespace: &Arc<str>, name: &Arc<str>) ->
     let Some(pod) = view.pod(namespace, name).filter(|pod| pod.wants_network) else { return facts };
     let object = ObjectRef::namespaced(Kind::Pod, namespace.clone(), name.clone());
     let interfaces = if pod.networks { view.interfaces(namespace, name) } else { None };
-    let mut told = Vec::new();
+    let mut published = Vec::new();
     // It has one interface less.
     let updated = interfaces.as_ref().is_some_and(|interfaces| !interfaces.stale.is_empty());
     let machine = SharedVm::of(view, namespace, name, &pod);
@@ -112,7 +112,7 @@ pub(super) fn compile(view: &dyn View, namespace: &Arc<str>, name: &Arc<str>) ->
         let serving = machine.map_or(&*pod, |machine| &*machine.pod);
         let provider = keys::DEFAULT_PROVIDER;
         let nic = Nic { namespace, name, pod: &pod, serving, machine, provider, ovn: true };
-        told.extend(interface(view, &object, &nic, &port, &mut facts));
+        published.extend(interface(view, &object, &nic, &port, &mut facts));
     }
     if let Some(interfaces) = &interfaces {
         if let Some(problem) = &interfaces.problem {
@@ -124,21 +124,21 @@ pub(super) fn compile(view: &dyn View, namespace: &Arc<str>, name: &Arc<str>) ->
             let shared = machine.map(|machine| machine.serving(provider, &pod));
             let serving = shared.as_ref().unwrap_or(&pod);
             let nic = Nic { namespace, name, pod: &pod, serving, machine, provider, ovn: *ovn };
-            told.extend(interface(view, &object, &nic, port, &mut facts));
+            published.extend(interface(view, &object, &nic, port, &mut facts));
         }
         if !interfaces.stale.is_empty() {
             let gone = interfaces.stale.iter().map(|key| (key.clone(), None)).collect();
             rows::kube(&mut facts, &object, &pod.uid, Gate::Committed, Fields::Annotations(gone));
         }
     }
-    if !told.is_empty() {
+    if !published.is_empty() {
         // The publish stage emits this only for pods that it patches, so a restart does not repeat it.
         facts.events.push(EventFact {
             object,
             uid: Some(pod.uid.clone()),
             warning: false,
             reason: if updated { "PodNetworkUpdated" } else { "PodNetworkAllocated" }.into(),
-            message: told.join("; ").into(),
+            message: published.join("; ").into(),
             gate: Gate::Committed,
         });
     }

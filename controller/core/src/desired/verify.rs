@@ -16,8 +16,8 @@ impl Desired {
             })
             .collect()
         };
-        let (kept, anew) = (stated(self), stated(fresh));
-        found.maps("row", kept.iter().map(|(k, v)| (k, v)), anew.iter().map(|(k, v)| (k, v)));
+        let (incremental, recomputed) = (stated(self), stated(fresh));
+        found.maps("row", incremental.iter().map(|(k, v)| (k, v)), recomputed.iter().map(|(k, v)| (k, v)));
         found.maps("memberships in", &self.members, &fresh.members);
         found.maps("entries of", &self.entries.0, &fresh.entries.0);
         found.maps("needs of", &self.needs, &fresh.needs);

@@ -119,7 +119,7 @@ impl View for Recorder<'_> {
     fn lease(&self, port: &str) -> AllocationStatus {
         let state = self.world.lease(port);
         let port = match &state {
-            AllocationStatus::Held(lease) => lease.port.clone(),
+            AllocationStatus::Held(allocation) => allocation.port.clone(),
             _ => port.into(),
         };
         self.note(|| ReadKey::Lease(port));

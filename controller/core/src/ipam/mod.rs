@@ -163,7 +163,7 @@ impl Ipam {
 
     /// Whether a port holds the subnet's configured gateway address.
     pub fn gateway_contested(&self, subnet: &str) -> bool {
-        self.subnets.get(subnet).is_some_and(SubnetPool::gateway_contested)
+        self.subnets.get(subnet).is_some_and(SubnetPool::has_gateway_conflict)
     }
 
     /// Reserves the interim gateways that serve while a port holds the configured one, until the next change

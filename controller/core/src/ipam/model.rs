@@ -65,8 +65,8 @@ impl Model {
     }
 
     fn release(&mut self, port: u8) {
-        if let Some(lease) = self.allocations.remove(&port) {
-            for (f, address) in lease.addresses.into_iter().enumerate() {
+        if let Some(allocation) = self.allocations.remove(&port) {
+            for (f, address) in allocation.addresses.into_iter().enumerate() {
                 let pools = &self.pools;
                 let family = &mut self.families[f];
                 if let Some(a) = address
@@ -83,8 +83,8 @@ impl Model {
         if self.allocations.contains_key(&to) {
             return false;
         }
-        let Some(lease) = self.allocations.remove(&from) else { return false };
-        self.allocations.insert(to, ModelAllocation { owner, ..lease });
+        let Some(allocation) = self.allocations.remove(&from) else { return false };
+        self.allocations.insert(to, ModelAllocation { owner, ..allocation });
         true
     }
 
@@ -333,12 +333,12 @@ proptest! {
         let mut again = Ipam::new(2);
         again.set_subnet("s", &spec(&fields_now.0, &fields_now.1)).unwrap();
         again.set_pools("s", pools_now);
-        for lease in ipam.leases() {
-            again.restore(lease).unwrap();
+        for allocation in ipam.leases() {
+            again.restore(allocation).unwrap();
         }
         prop_assert_eq!(again.usage("s"), ipam.usage("s"));
-        for lease in ipam.leases() {
-            prop_assert_eq!(again.lease(&lease.port), Some(lease));
+        for allocation in ipam.leases() {
+            prop_assert_eq!(again.lease(&allocation.port), Some(allocation));
         }
     }
 }
@@ -347,11 +347,11 @@ fn check(ipam: &Ipam, model: &Model) -> Result<(), TestCaseError> {
     let mut macs = BTreeSet::new();
     prop_assert_eq!(ipam.leases().count(), model.allocations.len());
     for (port, wanted) in &model.allocations {
-        let lease = ipam.lease(&format!("p{port}")).expect("the model has an allocation");
-        let v4 = lease.v4.map(|a| Family::number(a.into()).1);
-        let v6 = lease.v6.map(|a| Family::number(a.into()).1);
+        let allocation = ipam.lease(&format!("p{port}")).expect("the model has an allocation");
+        let v4 = allocation.v4.map(|a| Family::number(a.into()).1);
+        let v6 = allocation.v6.map(|a| Family::number(a.into()).1);
         prop_assert_eq!([v4, v6], wanted.addresses, "p{}", port);
-        prop_assert!(macs.insert(lease.mac.clone()), "MAC twice");
+        prop_assert!(macs.insert(allocation.mac.clone()), "MAC twice");
     }
     let usage = ipam.usage("s");
     for (f, (text, wanted)) in
@@ -369,7 +369,7 @@ fn check(ipam: &Ipam, model: &Model) -> Result<(), TestCaseError> {
         }
         let using = [usage.v4_using, usage.v6_using];
         for (f, using) in using.into_iter().enumerate() {
-            let wanted = model.allocations.values().filter_map(|lease| lease.addresses[f]);
+            let wanted = model.allocations.values().filter_map(|allocation| allocation.addresses[f]);
             prop_assert_eq!(using, wanted.filter(|a| pool_of(&model.pools, f, *a) == pool).count() as u128);
         }
     }

@@ -242,13 +242,13 @@ impl Pool {
     }
 
     /// Addresses in `vips` that a port already had, each with the port.
-    pub(crate) fn contested(&self) -> impl Iterator<Item = (IpAddr, Arc<str>)> + '_ {
+    pub(crate) fn conflicting_vips(&self) -> impl Iterator<Item = (IpAddr, Arc<str>)> + '_ {
         let vips = self.layout.vips.spans().flat_map(|(first, last)| first..=last);
         vips.filter_map(|vip| Some((self.text(vip), self.holders.get(&vip)?.clone())))
     }
 
     /// The gateway address and its port, if a port had it first.
-    pub(crate) fn contested_gateway(&self) -> Option<(IpAddr, Arc<str>)> {
+    pub(crate) fn conflicting_gateway(&self) -> Option<(IpAddr, Arc<str>)> {
         let gateway = self.layout.gateway?;
         Some((self.text(gateway), self.holders.get(&gateway)?.clone()))
     }

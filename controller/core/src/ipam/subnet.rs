@@ -112,8 +112,8 @@ impl SubnetPool {
     }
 
     /// Whether a port holds the configured gateway address.
-    pub(crate) fn gateway_contested(&self) -> bool {
-        [&self.v4, &self.v6].into_iter().flatten().any(|pool| pool.contested_gateway().is_some())
+    pub(crate) fn has_gateway_conflict(&self) -> bool {
+        [&self.v4, &self.v6].into_iter().flatten().any(|pool| pool.conflicting_gateway().is_some())
     }
 
     /// Sets the interim gateways, and returns whether they changed.

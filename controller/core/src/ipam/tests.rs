@@ -24,9 +24,9 @@ fn dynamic(ipam: &mut Ipam, port: &str) -> String {
     text(&ipam.allocate(&Request::new(port, "u", "s")).unwrap())
 }
 
-fn text(lease: &Allocation) -> String {
-    let v4 = lease.v4.map(|a| a.to_string());
-    let v6 = lease.v6.map(|a| a.to_string());
+fn text(allocation: &Allocation) -> String {
+    let v4 = allocation.v4.map(|a| a.to_string());
+    let v6 = allocation.v6.map(|a| a.to_string());
     [v4, v6].into_iter().flatten().collect::<Vec<_>>().join(",")
 }
 
@@ -85,8 +85,8 @@ fn requests_by_address() {
     let mut ipam = ipam("10.16.0.0/24", "10.16.0.1", &["10.16.0.100..10.16.0.110"]);
     let ask =
         |port: &str, address: &str| Request::new(port, "u", "s").with_annotations(Some(address), None, None);
-    let lease = ipam.allocate(&ask("a", "10.16.0.105").unwrap()).unwrap();
-    assert_eq!(text(&lease), "10.16.0.105", "an excluded address may be asked for");
+    let allocation = ipam.allocate(&ask("a", "10.16.0.105").unwrap()).unwrap();
+    assert_eq!(text(&allocation), "10.16.0.105", "an excluded address may be asked for");
     assert_eq!(ipam.usage("s").v4_using, 0, "and does not count as used");
     assert_eq!(ipam.usage("s").v4_using_range, "10.16.0.105");
     for (address, needle) in [
@@ -137,13 +137,17 @@ fn macs() {
     assert!(ipam.allocate(&ask("b", "02:00:00:00:00:01")).unwrap_err().to_string().contains("router port"));
     let drawn = mac::draw(42, &["s", "c", "u"], 0);
     ipam.allocate(&ask("b", &mac::format(drawn))).unwrap();
-    let lease = ipam.allocate(&Request::new("c", "u", "s")).unwrap();
-    assert_eq!(&*lease.mac, mac::format(mac::draw(42, &["s", "c", "u"], 1)), "a taken one is drawn again");
+    let allocation = ipam.allocate(&Request::new("c", "u", "s")).unwrap();
+    assert_eq!(
+        &*allocation.mac,
+        mac::format(mac::draw(42, &["s", "c", "u"], 1)),
+        "a taken one is drawn again"
+    );
 }
 
 #[test]
 fn a_shared_mac_is_released_with_its_last_user() {
-    let lease = |port: &str, v4: &str| Allocation {
+    let allocation = |port: &str, v4: &str| Allocation {
         port: port.into(),
         subnet: "s".into(),
         v4: v4.parse().ok(),
@@ -151,12 +155,12 @@ fn a_shared_mac_is_released_with_its_last_user() {
         mac: "02:00:00:00:00:0a".into(),
         owner: "u".into(),
     };
-    let held = [lease("a", "10.16.0.2"), lease("b", "10.16.0.3"), lease("c", "10.16.0.4")];
+    let held = [allocation("a", "10.16.0.2"), allocation("b", "10.16.0.3"), allocation("c", "10.16.0.4")];
     for order in
         [["a", "b", "c"], ["a", "c", "b"], ["b", "a", "c"], ["b", "c", "a"], ["c", "a", "b"], ["c", "b", "a"]]
     {
         let mut ipam = ipam("10.16.0.0/24", "10.16.0.1", &[]);
-        held.iter().for_each(|lease| ipam.restore(lease).unwrap());
+        held.iter().for_each(|allocation| ipam.restore(allocation).unwrap());
         let ask =
             || Request::new("d", "u", "s").with_annotations(None, Some("02:00:00:00:00:0a"), None).unwrap();
         for (gone, port) in order.iter().enumerate() {
@@ -201,10 +205,10 @@ fn a_successor_inherits() {
 fn a_running_port_keeps_its_subnet_and_families() {
     let mut ipam = ipam("10.16.0.0/24", "10.16.0.1", &[]);
     ipam.set_subnet("t", &spec("10.18.0.0/24", "10.18.0.1", &[])).unwrap();
-    let lease = ipam.allocate(&Request::new("a", "u", "s")).unwrap();
-    assert_eq!(ipam.allocate(&Request::new("a", "u", "t")).unwrap(), lease);
+    let allocation = ipam.allocate(&Request::new("a", "u", "s")).unwrap();
+    assert_eq!(ipam.allocate(&Request::new("a", "u", "t")).unwrap(), allocation);
     ipam.set_subnet("s", &spec("10.16.0.0/24,fd00::/64", "10.16.0.1,fd00::1", &[])).unwrap();
-    assert_eq!(ipam.allocate(&Request::new("a", "u", "s")).unwrap(), lease);
+    assert_eq!(ipam.allocate(&Request::new("a", "u", "s")).unwrap(), allocation);
     assert_eq!(text(&ipam.allocate(&Request::new("a", "v", "s")).unwrap()), "10.16.0.2,fd00::2");
     assert_eq!(text(&ipam.allocate(&Request::new("a", "w", "t")).unwrap()), "10.18.0.2");
     assert_eq!(ipam.usage("s").v4_using, 0, "moving to another subnet frees the old address");
@@ -256,7 +260,7 @@ fn prefixes_without_network_and_broadcast() {
 #[test]
 fn restore() {
     let mut ipam = ipam("10.16.0.0/24", "10.16.0.1", &[]);
-    let lease = Allocation {
+    let allocation = Allocation {
         port: "a".into(),
         subnet: "s".into(),
         v4: Some("10.16.0.9".parse().unwrap()),
@@ -264,18 +268,21 @@ fn restore() {
         mac: "02:00:00:00:00:0A".into(),
         owner: "".into(),
     };
-    ipam.restore(&lease).unwrap();
-    ipam.restore(&lease).unwrap();
+    ipam.restore(&allocation).unwrap();
+    ipam.restore(&allocation).unwrap();
     let held = ipam.allocate(&Request::new("a", "u", "s")).unwrap();
     assert_eq!((text(&held), &*held.mac, &*held.owner), ("10.16.0.9".into(), "02:00:00:00:00:0a", "u"));
-    let other = Allocation { port: "b".into(), ..lease.clone() };
+    let other = Allocation { port: "b".into(), ..allocation.clone() };
     let before = ipam.clone();
     assert!(matches!(ipam.restore(&other), Err(Error::Conflict { .. })));
     assert!(matches!(
-        ipam.restore(&Allocation { subnet: "x".into(), ..lease.clone() }),
+        ipam.restore(&Allocation { subnet: "x".into(), ..allocation.clone() }),
         Err(Error::NoSubnet(_))
     ));
-    assert!(matches!(ipam.restore(&Allocation { mac: "".into(), ..lease }), Err(Error::InvalidRequest(_))));
+    assert!(matches!(
+        ipam.restore(&Allocation { mac: "".into(), ..allocation }),
+        Err(Error::InvalidRequest(_))
+    ));
     assert_eq!(before, ipam);
     let outside = Allocation {
         port: "old".into(),

@@ -59,7 +59,7 @@ impl Core {
         let (compiled, compiled_unchanged) = self.engine.compiled();
         let (units, reads, edges) = self.engine.size();
         let (rows, members) = self.desired.size();
-        let (leases, refused, _) = self.world.lease_counts();
+        let (allocations, refused, _) = self.world.lease_counts();
         let (commit_groups, _, commit_in_flight, commit_failing) = self.commit.backlog();
         let (publish_backlog, publish_in_flight, drift) = self.publish.backlog();
         Counters {
@@ -72,7 +72,7 @@ impl Core {
             rows,
             members,
             conflicts: self.desired.conflicts().values().map(BTreeSet::len).sum(),
-            leases,
+            leases: allocations,
             refused,
             commit_groups,
             commit_in_flight,
@@ -172,7 +172,7 @@ impl Core {
             _ => return Value::Null,
         };
         match self.world.lease(&port) {
-            crate::model::view::AllocationStatus::Held(lease) => json!({ "held": *lease }),
+            crate::model::view::AllocationStatus::Held(allocation) => json!({ "held": *allocation }),
             crate::model::view::AllocationStatus::Refused(reason, message) => {
                 json!({ "refused": { "reason": reason, "message": message } })
             }

@@ -1,6 +1,6 @@
 //! Keeps the rows of objects that cannot be listed.
 //!
-//! A NAT rule needs its EIP, a route its gateway and a router port its Vlan, so a row does not tell which kinds it
+//! A NAT rule needs its EIP, a route its gateway and a router port its Vlan, so a row does not show which kinds it
 //! depends on. All rows that a new leader finds without an owner therefore stay until every kind is readable,
 //! except those of kinds without which the controller does not start.
 

@@ -47,7 +47,7 @@ enum Session {
 #[derive(Default)]
 struct Port {
     sessions: ByName<Session>,
-    standing: FailoverState,
+    state: FailoverState,
     /// The first gateway that the state belongs to; `None` while that is ambiguous.
     of: Option<Arc<str>>,
     /// When the first gateway gets the port back, and whether a session was up when that was decided.
@@ -82,7 +82,7 @@ impl Port {
 
     /// The port moves.
     fn pass_on(&mut self, to: FailoverState, now: u64) {
-        (self.standing, self.raise, self.heard, self.moved_at) = (to, None, false, Some(now));
+        (self.state, self.raise, self.heard, self.moved_at) = (to, None, false, Some(now));
     }
 
     /// `others` are the remaining gateways in order. `cut` means that the peer on the first gateway's own
@@ -92,7 +92,7 @@ impl Port {
         let down = self.all_down();
         self.heard |= up;
         // A removed gateway loses its turn.
-        if matches!(self.standing, FailoverState::Turn(_)) && self.place(others).is_none() {
+        if matches!(self.state, FailoverState::Turn(_)) && self.place(others).is_none() {
             self.pass_on(FailoverState::Down, now);
         }
         if down && self.has_had_its_time(now) {
@@ -101,8 +101,8 @@ impl Port {
         if up {
             (self.worked, self.tried) = (true, 0);
         }
-        match self.standing {
-            FailoverState::Unknown if up => self.standing = FailoverState::Up,
+        match self.state {
+            FailoverState::Unknown if up => self.state = FailoverState::Up,
             FailoverState::Down | FailoverState::Turn(_) if (up && !cut) || (down && !others.is_empty()) => {
                 // The gateway that worked until now has failed too.
                 let over = down && self.worked && self.has_had_its_time(now);
@@ -114,7 +114,7 @@ impl Port {
                 let decided = self.raise.filter(|(at, was_up)| *was_up == up && *at <= now + pause);
                 let (at, _) = *self.raise.insert(decided.unwrap_or((now + pause, up)));
                 if now >= at {
-                    self.well = up.then(|| self.standing.clone());
+                    self.well = up.then(|| self.state.clone());
                     self.pass_on(FailoverState::Up, now);
                     (self.raised_at, self.heard) = (Some(now), up);
                 }
@@ -122,7 +122,7 @@ impl Port {
             FailoverState::Down | FailoverState::Turn(_) => self.raise = None,
             FailoverState::Unknown | FailoverState::Up => {}
         }
-        let ends = match self.standing {
+        let ends = match self.state {
             FailoverState::Unknown => false,
             FailoverState::Up => true,
             FailoverState::Down | FailoverState::Turn(_) => self.worked || self.tried + 1 < others.len(),
@@ -133,7 +133,7 @@ impl Port {
 
     /// The active gateway reaches no peer: moves the port to the next one, if any.
     fn give_up(&mut self, now: u64, others: &[Arc<str>]) {
-        if self.standing == FailoverState::Up {
+        if self.state == FailoverState::Up {
             let soon = self.raised_at.is_some_and(|at| now < at + self.pause());
             self.failures = if soon { self.failures + 1 } else { 0 };
             let well = self.well.take().filter(|_| soon);
@@ -141,7 +141,7 @@ impl Port {
             (self.worked, self.tried) = (false, 0);
             // The gateway that worked may have been removed.
             if self.place(others).is_none() {
-                self.standing = FailoverState::Down;
+                self.state = FailoverState::Down;
             }
         } else if let Some(place) = self.place(others)
             && self.tried + 1 < others.len()
@@ -160,7 +160,7 @@ impl Port {
 
     /// The index in `others` of the active gateway.
     fn place(&self, others: &[Arc<str>]) -> Option<usize> {
-        match &self.standing {
+        match &self.state {
             FailoverState::Turn(turn) => others.iter().position(|other| other == turn),
             FailoverState::Down => Some(0),
             FailoverState::Unknown | FailoverState::Up => None,
@@ -195,13 +195,13 @@ pub(super) struct BfdSessions {
 }
 
 impl BfdSessions {
-    pub(super) fn standing(&self, port: &str, chassis: &str) -> FailoverState {
+    pub(super) fn state(&self, port: &str, chassis: &str) -> FailoverState {
         let Some(known) = self.ports.get(port) else { return FailoverState::Unknown };
         let same = match &known.of {
             Some(of) => **of == *chassis,
             None => self.priority(port, chassis) == Some(LOWERED),
         };
-        if same { known.standing.clone() } else { FailoverState::Unknown }
+        if same { known.state.clone() } else { FailoverState::Unknown }
     }
 
     fn priority(&self, port: &str, chassis: &str) -> Option<i64> {
@@ -215,19 +215,18 @@ impl BfdSessions {
         let with = |wanted: i64| {
             gateways.iter().filter(move |(_, priority)| **priority == wanted).map(|(chassis, _)| chassis)
         };
-        for (priority, standing) in [(RAISED, FailoverState::Up), (FIRST, FailoverState::Unknown)] {
+        for (priority, state) in [(RAISED, FailoverState::Up), (FIRST, FailoverState::Unknown)] {
             if let Some(chassis) = with(priority).next() {
-                return (Some(chassis.clone()), standing);
+                return (Some(chassis.clone()), state);
             }
         }
-        let standing =
-            with(TURN).next().map_or(FailoverState::Down, |turn| FailoverState::Turn(turn.clone()));
+        let state = with(TURN).next().map_or(FailoverState::Down, |turn| FailoverState::Turn(turn.clone()));
         let known = self.ports.get(port).and_then(|port| port.of.as_ref());
         let mut lowered = with(LOWERED);
         match (lowered.next(), lowered.next()) {
             (None, _) => (None, FailoverState::Unknown),
-            (Some(only), None) => (Some(only.clone()), standing),
-            _ => (known.filter(|of| gateways.get(*of) == Some(&LOWERED)).cloned(), standing),
+            (Some(only), None) => (Some(only.clone()), state),
+            _ => (known.filter(|of| gateways.get(*of) == Some(&LOWERED)).cloned(), state),
         }
     }
 
@@ -319,7 +318,7 @@ impl World {
             return;
         }
         let port = self.sessions.ports.entry(name.clone()).or_default();
-        if port.of == of && port.standing != FailoverState::Unknown {
+        if port.of == of && port.state != FailoverState::Unknown {
             return;
         }
         if port.of != of {
@@ -328,7 +327,7 @@ impl World {
         }
         // Another controller moved it at an unknown time.
         port.moved_at = matches!(published, FailoverState::Down | FailoverState::Turn(_)).then_some(now);
-        (port.of, port.standing) = (of, published);
+        (port.of, port.state) = (of, published);
     }
 
     /// The node of a port's first gateway is itself a peer, and none of its sessions is up.
@@ -351,7 +350,7 @@ impl World {
         let due = |port: &Port| port.wake_at().is_some_and(|at| at <= now_ms);
         ports.extend(self.sessions.ports.iter().filter(|(_, port)| due(port)).map(|(name, _)| name.clone()));
         for name in ports {
-            let said = |port: Option<&Port>| port.map(|port| (port.of.clone(), port.standing.clone()));
+            let said = |port: Option<&Port>| port.map(|port| (port.of.clone(), port.state.clone()));
             let before = said(self.sessions.ports.get(&name));
             self.follow_rows(&name, now_ms);
             let others = self.sessions.others(&name);

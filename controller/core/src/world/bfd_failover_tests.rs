@@ -21,7 +21,7 @@ impl Port {
 fn the_primary_is_retried_with_a_growing_back_off() {
     let mut port = port(&[Session::Other, Session::Down]);
     port.evaluate(0, &others(1), false);
-    assert_eq!(port.standing, FailoverState::Unknown, "what never was up is no reason to move");
+    assert_eq!(port.state, FailoverState::Unknown, "what never was up is no reason to move");
     let set = |port: &mut Port, session| port.sessions.values_mut().for_each(|s| *s = session);
     let mut now = 0;
     let mut pauses = Vec::new();
@@ -29,17 +29,17 @@ fn the_primary_is_retried_with_a_growing_back_off() {
         set(&mut port, Session::Up);
         port.evaluate(now, &others(1), false);
         if let Some(at) = port.raise_at() {
-            assert_eq!(port.standing, FailoverState::Down);
+            assert_eq!(port.state, FailoverState::Down);
             port.evaluate(at - 1, &others(1), false);
-            assert_eq!(port.standing, FailoverState::Down, "not before its time");
+            assert_eq!(port.state, FailoverState::Down, "not before its time");
             pauses.push(at - now);
             now = at;
             port.evaluate(now, &others(1), false);
         }
-        assert_eq!(port.standing, FailoverState::Up);
+        assert_eq!(port.state, FailoverState::Up);
         set(&mut port, Session::Down);
         port.evaluate(now + 1, &others(1), false);
-        assert_eq!(port.standing, FailoverState::Down, "at once");
+        assert_eq!(port.state, FailoverState::Down, "at once");
     }
     assert_eq!(pauses, [30, 60, 120, 240, 480, 960, 960].map(|s| s * 1000));
     // After a long healthy period, the back-off is reset.
@@ -61,11 +61,11 @@ fn one_peer_that_answers_is_enough() {
     port.evaluate(0, &others(1), false);
     *port.sessions.values_mut().next().unwrap() = Session::Down;
     port.evaluate(1, &others(1), false);
-    assert_eq!(port.standing, FailoverState::Up);
+    assert_eq!(port.state, FailoverState::Up);
     // A session that is coming up is not a failure.
     port.sessions.values_mut().for_each(|session| *session = Session::Other);
     port.evaluate(2, &others(1), false);
-    assert_eq!(port.standing, FailoverState::Up);
+    assert_eq!(port.state, FailoverState::Up);
 }
 
 /// When the second gateway fails too, the primary is retried at once and then with a growing back-off, which
@@ -77,33 +77,33 @@ fn a_second_gateway_that_fails_gives_the_port_back() {
     port.evaluate(0, &others(1), false);
     set(&mut port, Session::Down);
     port.evaluate(1_000, &others(1), false);
-    assert_eq!(port.standing, FailoverState::Down);
+    assert_eq!(port.state, FailoverState::Down);
     port.evaluate(2_000, &others(1), false);
-    assert_eq!(port.standing, FailoverState::Down, "they are on their way up on the second one");
+    assert_eq!(port.state, FailoverState::Down, "they are on their way up on the second one");
     set(&mut port, Session::Up);
     port.evaluate(3_000, &others(1), false);
     set(&mut port, Session::Down);
     port.evaluate(9_000, &others(1), false);
-    assert_eq!(port.standing, FailoverState::Up, "at once");
+    assert_eq!(port.state, FailoverState::Up, "at once");
     port.evaluate(9_000 + GRACE_MS - 1, &others(1), false);
-    assert_eq!(port.standing, FailoverState::Up, "they may take a while");
+    assert_eq!(port.state, FailoverState::Up, "they may take a while");
     assert_eq!(port.wake_at(), Some(9_000 + GRACE_MS));
     let mut now = 9_000 + GRACE_MS;
     let mut pauses = Vec::new();
     for _ in 0..3 {
         port.evaluate(now, &others(1), false);
-        assert_eq!(port.standing, FailoverState::Down, "neither of them");
+        assert_eq!(port.state, FailoverState::Down, "neither of them");
         port.evaluate(now, &others(1), false);
         let at = port.wake_at().unwrap();
         pauses.push(at - now);
         port.evaluate(at, &others(1), false);
-        assert_eq!(port.standing, FailoverState::Up);
+        assert_eq!(port.state, FailoverState::Up);
         now = at + GRACE_MS;
     }
     assert_eq!(pauses, [10, 20, 40].map(|s| s * 1000));
     port.evaluate(now, &[], false);
     port.evaluate(now, &[], false);
-    assert_eq!((&port.standing, port.wake_at()), (&FailoverState::Down, None));
+    assert_eq!((&port.state, port.wake_at()), (&FailoverState::Down, None));
 }
 
 /// The index of the active gateway according to the rows. The primary is 0.
@@ -151,7 +151,7 @@ fn the_only_healthy_gateway_gets_the_port() {
             // That uplink fails and another recovers: the move does not wait for the back-off.
             for other in (0..count).filter(|other| *other != whole) {
                 let mut again = Port { sessions: port.sessions.clone(), ..Port::default() };
-                (again.standing, again.heard, again.worked) = (port.standing.clone(), true, whole > 0);
+                (again.state, again.heard, again.worked) = (port.state.clone(), true, whole > 0);
                 let from = now;
                 let path = walk(&mut again, &others, &[other], &mut now.clone(), from + 600_000);
                 assert_eq!(path.last(), Some(&other), "{path:?}");
@@ -172,15 +172,15 @@ fn a_disconnected_gateway_does_not_take_a_healthy_port() {
     port.evaluate(1, &others(1), true);
     *port.sessions.values_mut().next().unwrap() = Session::Up;
     port.evaluate(2, &others(1), true);
-    assert_eq!((&port.standing, port.wake_at()), (&FailoverState::Down, None));
+    assert_eq!((&port.state, port.wake_at()), (&FailoverState::Down, None));
     port.evaluate(10_000_000, &others(1), true);
-    assert_eq!(port.standing, FailoverState::Down);
+    assert_eq!(port.state, FailoverState::Down);
     set(&mut port, Session::Up);
     port.evaluate(10_000_001, &others(1), false);
     assert_eq!(port.wake_at(), Some(10_000_001 + PAUSE_MS), "from when it is back");
     set(&mut port, Session::Down);
     port.evaluate(10_000_002, &others(1), true);
-    assert_eq!(port.standing, FailoverState::Up, "nobody else is left");
+    assert_eq!(port.state, FailoverState::Up, "nobody else is left");
 }
 
 /// A failed retry of the primary returns to the healthy gateway, not to a broken one.
@@ -205,7 +205,7 @@ fn a_failed_retry_returns_to_the_healthy_gateway() {
     }
     // A removed gateway is no longer tried.
     port.evaluate(now, &others[..1], false);
-    assert_eq!(port.standing, FailoverState::Down);
+    assert_eq!(port.state, FailoverState::Down);
 }
 
 /// A new controller recovers the primary, the active gateway and the next candidate from the rows.
@@ -215,12 +215,12 @@ fn failover_state_is_recovered_from_rows() {
         let rows = rows.iter().map(|(chassis, priority)| (Arc::from(*chassis), *priority)).collect();
         let mut sessions =
             BfdSessions { gateways: BTreeMap::from([("p".into(), rows)]), ..BfdSessions::default() };
-        let (of, standing) = sessions.published("p");
+        let (of, state) = sessions.published("p");
         sessions.ports.insert("p".into(), Port { of: of.clone(), ..Port::default() });
         let others = sessions.others("p");
         (
             of.as_deref().map(str::to_owned),
-            standing,
+            state,
             others.iter().map(|one| one.to_string()).collect::<Vec<_>>(),
         )
     };
@@ -233,12 +233,12 @@ fn failover_state_is_recovered_from_rows() {
     assert_eq!(three([95, 99, 98]), (first.clone(), FailoverState::Down, order.clone()));
     assert_eq!(three([95, 99, 102]), (first.clone(), turn("b"), order.clone()));
     assert_eq!(three([95, 102, 98]), (first.clone(), turn("c"), order));
-    let (of, standing, others) = known(&[("a", 95), ("b", 99), ("c", 102), ("d", 97)]);
-    assert_eq!((of, standing), (first, turn("c")));
+    let (of, state, others) = known(&[("a", 95), ("b", 99), ("c", 102), ("d", 97)]);
+    assert_eq!((of, state), (first, turn("c")));
     assert_eq!(others, ["b", "c", "d"]);
     // The sixth one looks like the first one.
-    let (of, standing, others) = known(&[("a", 95), ("b", 99), ("c", 102), ("d", 97), ("e", 96), ("f", 95)]);
-    assert_eq!((of, standing), (None, turn("c")));
+    let (of, state, others) = known(&[("a", 95), ("b", 99), ("c", 102), ("d", 97), ("e", 96), ("f", 95)]);
+    assert_eq!((of, state), (None, turn("c")));
     assert_eq!(others, ["b", "c", "d", "e"]);
 }
 
@@ -267,16 +267,16 @@ proptest! {
         let mut now = 0;
         for (pass, peer, state) in steps {
             now += pass;
-            let before = port.standing.clone();
+            let before = port.state.clone();
             let state = [Session::Up, Session::Down, Session::Other][state];
             *port.sessions.values_mut().nth(peer).unwrap() = state;
             port.evaluate(now, &others, false);
-            let after = (port.standing.clone(), port.raise_at());
-            if before == FailoverState::Up && port.standing != FailoverState::Up {
+            let after = (port.state.clone(), port.raise_at());
+            if before == FailoverState::Up && port.state != FailoverState::Up {
                 prop_assert!(port.sessions.values().all(|session| *session == Session::Down));
             }
             port.evaluate(now, &others, false);
-            prop_assert_eq!(after, (port.standing.clone(), port.raise_at()));
+            prop_assert_eq!(after, (port.state.clone(), port.raise_at()));
             prop_assert!(port.wake_at().is_none_or(|at| at > now), "it would never sleep");
         }
     }

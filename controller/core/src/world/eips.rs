@@ -238,12 +238,15 @@ impl World {
         let (name, port) = (&eip.meta.name, allocation_name(eip));
         let kind = kind_of(eip);
         let owner = self.allocations.wanted.get(&port);
-        let ours = owner == Some(&Owner::Eip(name.clone()));
+        let owns_port = owner == Some(&Owner::Eip(name.clone()));
         // Ignore the allocation of the port name's previous owner.
-        let held =
-            self.ipam.lease(&port).filter(|allocation| ours && allocation.owner == eip.meta.uid).cloned();
+        let held = self
+            .ipam
+            .lease(&port)
+            .filter(|allocation| owns_port && allocation.owner == eip.meta.uid)
+            .cloned();
         // It yields the port name to a pod, whichever came first.
-        let published = || self.eip_in_status(eip).filter(|_| ours || owner.is_none()).map(Arc::new);
+        let published = || self.eip_in_status(eip).filter(|_| owns_port || owner.is_none()).map(Arc::new);
         let subnet =
             held.as_ref().map_or_else(|| self.subnet_of_eip(eip), |allocation| allocation.subnet.clone());
         let vpc = match kind {

@@ -42,7 +42,7 @@ fn security(pod: &Pod) -> impl Iterator<Item = (&Arc<str>, &Arc<str>)> {
 }
 
 impl World {
-    fn tell(&mut self, object: ObjectRef, uid: &Arc<str>, reason: &str, message: String) {
+    fn emit(&mut self, object: ObjectRef, uid: &Arc<str>, reason: &str, message: String) {
         let Some(unit) = UnitKey::of(&object) else { return };
         let event = EventFact {
             object,
@@ -82,7 +82,7 @@ impl World {
             published.push(("ChangeToDistributedGw", String::new()));
         }
         for (reason, message) in published {
-            self.tell(
+            self.emit(
                 ObjectRef::cluster(Kind::Subnet, new.meta.name.clone()),
                 &new.meta.uid,
                 reason,
@@ -113,7 +113,7 @@ impl World {
             .collect();
         if !published.is_empty() {
             let object = ObjectRef::namespaced(Kind::Pod, namespace.clone(), name.clone());
-            self.tell(object, &pod.meta.uid, SECURITY_UPDATED, published.join("; "));
+            self.emit(object, &pod.meta.uid, SECURITY_UPDATED, published.join("; "));
         }
     }
 
@@ -123,6 +123,6 @@ impl World {
             return;
         };
         let object = ObjectRef::namespaced(Kind::Pod, namespace, name);
-        self.tell(object, &allocation.owner, "PodNetworkReleased", details(&provider, allocation));
+        self.emit(object, &allocation.owner, "PodNetworkReleased", details(&provider, allocation));
     }
 }

@@ -89,8 +89,8 @@ impl World {
         };
         let ask = if let RequestState::Demand(demand) = ask { self.admit(owner, demand) } else { ask };
         // The controller is about to create these subnets.
-        let ours = [&self.config.node_switch, &self.config.default_ls];
-        let coming = |s: &Arc<str>| ours.contains(&s) && !self.subnet_views.contains_key(s);
+        let built_in = [&self.config.node_switch, &self.config.default_ls];
+        let coming = |s: &Arc<str>| built_in.contains(&s) && !self.subnet_views.contains_key(s);
         match ask {
             RequestState::Demand(demand) if demand.request.subnets.iter().all(coming) => RequestState::Wait,
             // A published address stays, whatever happens to the subnet.
@@ -358,9 +358,9 @@ impl World {
     fn out_of_service(&self, name: &Arc<str>) -> Option<String> {
         let Some(subnet) = self.subnet_views.get(name) else {
             // The controller is about to create these subnets.
-            let ours = [&self.config.node_switch, &self.config.default_ls];
+            let built_in = [&self.config.node_switch, &self.config.default_ls];
             let missing = format!("subnet {name} does not exist; create it or use another");
-            return (!ours.contains(&name)).then_some(missing);
+            return (!built_in.contains(&name)).then_some(missing);
         };
         if let Some((_, message)) = &subnet.invalid {
             return Some(format!("subnet {name} cannot be used: {message}"));

@@ -231,7 +231,7 @@ impl World {
             ("pods", Box::new(pods)),
             ("IP objects", Box::new(ips)),
             ("allocation state", Box::new(allocations)),
-            ("leases", Box::new(ipam)),
+            ("IPAM", Box::new(ipam)),
         ]
     }
 

@@ -84,7 +84,7 @@ impl World {
 
     /// The pool that owns this address set name, in which dashes become dots: a ready one first, then the
     /// first by name.
-    fn namesake(&self, pool: &IpPool) -> Option<Arc<str>> {
+    fn colliding_pool(&self, pool: &IpPool) -> Option<Arc<str>> {
         let set = names::dot_form(&pool.meta.name);
         let rank = |pool: &IpPool| (!is_ready(pool), pool.meta.name.clone());
         let others = self.pools.objects.values().filter(|other| {
@@ -205,7 +205,7 @@ impl World {
         if let Some((_, message)) = &view.invalid {
             return Err(format!("its subnet cannot be used: {message}"));
         }
-        if let Some(other) = self.namesake(pool).filter(|_| spec.enable_address_set) {
+        if let Some(other) = self.colliding_pool(pool).filter(|_| spec.enable_address_set) {
             return Err(format!(
                 "enableAddressSet: the address set name collides with that of IPPool {other} ({}); rename \
                  the pool or disable enableAddressSet",

@@ -200,8 +200,8 @@ pub(super) fn annotations(meta: &Meta, keep_vm_ip: bool) -> StringMap {
 
 /// Only users create IP objects without both Weir's finalizer and its label.
 pub(super) fn made_by_user(ip: &Ip) -> bool {
-    let ours = |f: &Arc<str>| matches!(&**f, keys::FINALIZER | keys::DEPRECATED_FINALIZER);
-    !ip.meta.finalizers.iter().any(ours) && !ip.meta.labels.contains_key(keys::IP_RESERVED_LABEL)
+    let managed = |f: &Arc<str>| matches!(&**f, keys::FINALIZER | keys::DEPRECATED_FINALIZER);
+    !ip.meta.finalizers.iter().any(managed) && !ip.meta.labels.contains_key(keys::IP_RESERVED_LABEL)
 }
 
 /// Whether a user has reserved the address.
@@ -296,7 +296,7 @@ impl World {
 
     pub(super) fn forget(&mut self, port: &Arc<str>) {
         let Some(record) = self.retention.records.remove(port) else { return };
-        let gone = PortState { leased: false, idle: false, busy: false };
+        let gone = PortState { allocated: false, idle: false, busy: false };
         self.retention.workload_ports.put((&record.workload, &record.provider), port, gone);
     }
 
@@ -304,12 +304,12 @@ impl World {
     pub(super) fn update_retention(&mut self, port: &Arc<str>, wanted: bool) -> bool {
         let kept = if wanted { None } else { self.keep(port) };
         let is_kept = kept.is_some();
-        let leased = self.ipam.lease(port).is_some();
+        let allocated = self.ipam.lease(port).is_some();
         if let Some(record) = self.retention.records.get(port) {
-            let standing = PortState { leased, idle: leased && is_kept, busy: leased && wanted };
+            let state = PortState { allocated, idle: allocated && is_kept, busy: allocated && wanted };
             let ports_of = (&record.workload, &record.provider);
             // The workload may now exceed its limit, so re-evaluate its last idle port.
-            let more = self.retention.workload_ports.put(ports_of, port, standing);
+            let more = self.retention.workload_ports.put(ports_of, port, state);
             let ports_of = self.retention.workload_ports.of(ports_of.0, ports_of.1).filter(|_| more);
             let last = ports_of.and_then(|ports_of| ports_of.idle().next_back()).filter(|last| *last != port);
             if let Some(last) = last.cloned() {

@@ -47,17 +47,17 @@ impl World {
             return None;
         }
         let before = self.subnet_views.get(name).filter(|view| view.uid == subnet.meta.uid);
-        let ours = before.filter(|view| view.is_ovn());
+        let managed = before.filter(|view| view.is_ovn());
         // Views from before the database was loaded know nothing of switches.
         let seen = before.is_some() && self.allocations.started;
-        if ours.is_none() && (seen || !self.switches.contains(name)) {
+        if managed.is_none() && (seen || !self.switches.contains(name)) {
             return None;
         }
         let used = self.ips.values().filter(|ip| *ip.spec.subnet == **name).map(|ip| provider_of(ip));
         // An attachment may use a subnet of the default provider but not the reverse, so prefer the default.
         let own = |provider: &&str| *provider != keys::DEFAULT_PROVIDER;
         let provider = used.filter(|provider| is_ovn_provider(provider)).min_by_key(own)?;
-        Some(ours.map_or(provider, |view| &view.spec.provider).into())
+        Some(managed.map_or(provider, |view| &view.spec.provider).into())
     }
 
     /// Records the creation or deletion of a logical switch.

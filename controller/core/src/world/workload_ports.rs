@@ -20,7 +20,7 @@ pub(super) struct WorkloadPorts {
 /// A port's state within its workload.
 #[derive(Clone, Copy)]
 pub(super) struct PortState {
-    pub(super) leased: bool,
+    pub(super) allocated: bool,
     pub(super) idle: bool,
     pub(super) busy: bool,
 }
@@ -39,7 +39,7 @@ impl WorkloadPorts {
         others < left || self.idle.range::<Arc<str>, _>(..port).take(left).count() < left
     }
 
-    fn put(&mut self, port: &Arc<str>, standing: PortState) -> bool {
+    fn put(&mut self, port: &Arc<str>, state: PortState) -> bool {
         let put = |ports: &mut BTreeSet<Arc<str>>, inside: bool| {
             if inside {
                 ports.insert(port.clone())
@@ -48,9 +48,9 @@ impl WorkloadPorts {
                 false
             }
         };
-        let joined = put(&mut self.members, standing.leased);
-        let idles = put(&mut self.idle, standing.idle);
-        put(&mut self.busy, standing.busy);
+        let joined = put(&mut self.members, state.allocated);
+        let idles = put(&mut self.idle, state.idle);
+        put(&mut self.busy, state.busy);
         joined || idles
     }
 }
@@ -75,11 +75,11 @@ impl WorkloadPortIndex {
         &mut self,
         (workload, provider): (&WorkloadKey, &Arc<str>),
         port: &Arc<str>,
-        standing: PortState,
+        state: PortState,
     ) -> bool {
         let networks = self.0.entry(workload.clone()).or_default();
         let ports_of = networks.entry(provider.clone()).or_default();
-        let more = ports_of.put(port, standing);
+        let more = ports_of.put(port, state);
         if ports_of.members.is_empty() && ports_of.idle.is_empty() && ports_of.busy.is_empty() {
             networks.remove(provider);
             if networks.is_empty() {
@@ -103,9 +103,9 @@ mod tests {
         workload_ports: &mut WorkloadPortIndex,
         provider: &str,
         port: &str,
-        [leased, idle, busy]: [bool; 3],
+        [allocated, idle, busy]: [bool; 3],
     ) -> bool {
-        workload_ports.put((&key(), &provider.into()), &port.into(), PortState { leased, idle, busy })
+        workload_ports.put((&key(), &provider.into()), &port.into(), PortState { allocated, idle, busy })
     }
 
     const IDLE: [bool; 3] = [true, true, false];

@@ -101,7 +101,7 @@ impl Elector {
         }
     }
 
-    /// Whether this candidate believes it is the leader.
+    /// Whether this candidate considers itself the leader.
     pub fn leading(&self) -> bool {
         self.renewed_at.is_some() && self.lost.is_none()
     }

@@ -7,7 +7,7 @@ use std::path::Path;
 use super::atomic::{Outcome, replace};
 
 /// Replaced with every version.
-const OURS: &str = "kube-ovn";
+const WEIR_PLUGIN: &str = "kube-ovn";
 
 /// Installed only into a directory mounted from the node.
 const KUBECTL: &str = "kubectl-ko";
@@ -48,14 +48,15 @@ pub fn install_plugins(source: &Path, target: &Path) -> io::Result<Vec<Installed
         };
         done.push(Installed { name, what });
     }
-    let content = fs::read(source.join(OURS))
-        .map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", source.join(OURS).display())))?;
-    let what = match replace(&target.join(OURS), &content, 0o755)? {
+    let content = fs::read(source.join(WEIR_PLUGIN)).map_err(|error| {
+        io::Error::new(error.kind(), format!("{}: {error}", source.join(WEIR_PLUGIN).display()))
+    })?;
+    let what = match replace(&target.join(WEIR_PLUGIN), &content, 0o755)? {
         Outcome::Unchanged => "up to date",
         Outcome::ModeSet => "made executable",
         Outcome::Written => "installed",
     };
-    done.push(Installed { name: OURS, what });
+    done.push(Installed { name: WEIR_PLUGIN, what });
     Ok(done)
 }
 

@@ -45,7 +45,7 @@ pub struct ExternalPort {
     /// Netlink events in the namespace.
     monitor: Option<(Namespace, Monitor)>,
     /// The last error reported.
-    told: Option<String>,
+    last_error: Option<String>,
 }
 
 fn failed(what: &str, error: impl std::fmt::Display) -> StepError {
@@ -95,7 +95,7 @@ fn silence(gateway: &IpAddr) -> StepError {
 impl ExternalPort {
     /// Creates the reconciler.
     pub fn new(context: NodeContext, place: NetnsDir) -> Self {
-        Self { context, place, responder: None, watch: None, monitor: None, told: None }
+        Self { context, place, responder: None, watch: None, monitor: None, last_error: None }
     }
 
     /// The state of the BFD session with each peer.
@@ -152,7 +152,7 @@ impl ExternalPort {
             Err(reason) => Err(reason),
         };
         let said = result.as_ref().err().map(ToString::to_string);
-        if said != self.told {
+        if said != self.last_error {
             match &said {
                 Some(message) => {
                     tracing::warn!(message, "failed to configure the external port");
@@ -163,7 +163,7 @@ impl ExternalPort {
                 None => tracing::info!("the external port is up to date"),
             }
             self.context.feed.say("external-port", json!({ "error": said }));
-            self.told = said;
+            self.last_error = said;
         }
         result.is_ok()
     }
@@ -280,10 +280,10 @@ impl ExternalPort {
         let routes = container.netlink.routes().await.map_err(netlink)?;
         let device = container.netlink.require_link(OVNEXT0).await.map_err(netlink)?.index;
         let leads = |gateway: &IpAddr| {
-            let ours = |route: &Route| {
+            let managed = |route: &Route| {
                 route.is_default() && route.gateway == Some(*gateway) && route.link == Some(device)
             };
-            routes.iter().any(ours)
+            routes.iter().any(managed)
         };
         let missing = desired.gateways.iter().copied().filter(|gateway| !leads(gateway));
         let interface = Interface {
@@ -326,8 +326,8 @@ impl ExternalPort {
         if desired.told {
             return Ok(());
         }
-        let told = ovn_eip_ready(client, &self.context.node, &desired.uid).await;
-        told.map_err(|error| failed("the OvnEip's status", error))
+        let written = ovn_eip_ready(client, &self.context.node, &desired.uid).await;
+        written.map_err(|error| failed("the OvnEip's status", error))
     }
 
     async fn label(&self, on: bool) -> Result<(), StepError> {
@@ -337,8 +337,8 @@ impl ExternalPort {
             return Ok(());
         }
         let labels = BTreeMap::from([(key.to_owned(), Some(value.to_owned()))]);
-        let told = label_node(client, &self.context.node, &labels).await;
-        told.map_err(|error| failed("the node's label", error))
+        let written = label_node(client, &self.context.node, &labels).await;
+        written.map_err(|error| failed("the node's label", error))
     }
 
     /// Whether the node's label has that value; `None` while the node is not known.

@@ -124,7 +124,7 @@ fn closing_notifies_the_peer() {
     assert_eq!(peer.state, State::Down);
     session.receive(&peer.says(), now);
     assert_eq!(session.state(), State::AdminDown, "it stays ended");
-    assert_eq!(Session::new(5, Timers::default()).close(), None, "nobody is there to be told");
+    assert_eq!(Session::new(5, Timers::default()).close(), None, "there is no peer to notify");
 }
 
 fn packets() -> impl Strategy<Value = Packet> {

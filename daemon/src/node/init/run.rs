@@ -135,8 +135,8 @@ impl Initialiser {
             let silent = self.silent_links().await;
             // Ignore other nodes.
             let own_node = async { while self.own_node() == node && nodes.changed().await.is_ok() {} };
-            let is_news = |view: &View| relevant(view, &bridge) != seen;
-            if !scheduler.wait(ok, is_news, |change| concerns(change, &silent), own_node).await {
+            let has_changed = |view: &View| relevant(view, &bridge) != seen;
+            if !scheduler.wait(ok, has_changed, |change| concerns(change, &silent), own_node).await {
                 return;
             }
             tokio::time::sleep(DEBOUNCE).await;

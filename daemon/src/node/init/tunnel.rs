@@ -78,14 +78,14 @@ pub fn selector(flags: &Flags, host: &HostView, node: Option<&NodeView>) -> Resu
     if !flags.iface.is_empty() {
         return Ok(NicSelector::Named(flags.iface.clone()));
     }
-    let told = flags.pod_ip();
+    let pod_ip = flags.pod_ip();
     let listed = |ip: &IpAddr| node.is_some_and(|node| node.internal_ips.contains(ip));
     let internal = || {
         let ips = &node?.internal_ips;
-        let ipv6 = told.is_some_and(|ip| ip.is_ipv6());
+        let ipv6 = pod_ip.is_some_and(|ip| ip.is_ipv6());
         ips.iter().find(|ip| ip.is_ipv6() == ipv6).or_else(|| ips.first()).copied()
     };
-    let own = told.filter(|ip| host.link_with(*ip).is_some() || listed(ip)).or_else(internal).or(told);
+    let own = pod_ip.filter(|ip| host.link_with(*ip).is_some() || listed(ip)).or_else(internal).or(pod_ip);
     own.map(NicSelector::OwnerOf).ok_or_else(|| {
         StepError::new("tunnel", "neither --iface nor the node's address is known", "set --iface or POD_IP")
     })
@@ -102,8 +102,9 @@ pub(super) fn never_carries_tunnels(link: &Link) -> bool {
     const NAMES: [&str; 7] =
         ["ovn0", "ovnext0", "mirror0", "kube-ipvs0", "nodelocaldns", "genev_sys_6081", "vxlan_sys_4789"];
     // Pod veths and OVS's own devices.
-    let ours = link.name.ends_with("_h") || link.name.starts_with("ovs-") || link.name == crate::ovs::BR_INT;
-    NAMES.contains(&link.name.as_str()) || ours
+    let managed =
+        link.name.ends_with("_h") || link.name.starts_with("ovs-") || link.name == crate::ovs::BR_INT;
+    NAMES.contains(&link.name.as_str()) || managed
 }
 
 /// The selected link: an exact name, else the first non-loopback link in kernel order that a pattern matches.

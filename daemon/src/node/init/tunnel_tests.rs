@@ -131,11 +131,11 @@ fn a_link_that_flaps_does_not_change_the_tunnels_family() {
     let mut node =
         NodeView { internal_ips: ips(&["172.30.0.11", "fd09::10", "fd09::11"]), ..NodeView::default() };
     let owner = |host: &HostView, node: &NodeView| selector(&f, host, Some(node)).unwrap();
-    let told = NicSelector::OwnerOf("fd09::11".parse().unwrap());
-    assert_eq!(owner(&host, &node), told);
+    let expected = NicSelector::OwnerOf("fd09::11".parse().unwrap());
+    assert_eq!(owner(&host, &node), expected);
     host.addresses.retain(|address| address.net.addr().is_ipv4());
-    assert_eq!(owner(&host, &node), told, "the node's still, says the Node");
-    assert_eq!(find_link(&host, &told), None, "and what there is stays until it is back");
+    assert_eq!(owner(&host, &node), expected, "the node's still, says the Node");
+    assert_eq!(find_link(&host, &expected), None, "and what there is stays until it is back");
     node.internal_ips = ips(&["172.30.0.11", "fd09::12"]);
     assert_eq!(owner(&host, &node), NicSelector::OwnerOf("fd09::12".parse().unwrap()), "of its family first");
     node.internal_ips = ips(&["172.30.0.11"]);

@@ -131,8 +131,8 @@ impl Underlay {
             ));
         }
         let switch = self.flags.external_gateway_switch.as_str();
-        let ours = is_marked(&view, bridge) || is_kube_ovn_bridge(&view, switch, bridge);
-        if view.bridge(bridge).is_some() && !ours {
+        let managed = is_marked(&view, bridge) || is_kube_ovn_bridge(&view, switch, bridge);
+        if view.bridge(bridge).is_some() && !managed {
             return Err(not_yet(
                 format!("bridge {bridge} is not managed by Weir"),
                 "rename that bridge, or set --external-gateway-switch to another name",
@@ -186,7 +186,7 @@ impl Underlay {
         let list = view.root_external_id(BRIDGES).unwrap_or_default();
         let mapped = mappings::get(list, switch).map(str::to_owned);
         // A provider network may have OVS's name.
-        let ours = mapped.as_deref().filter(|_| !is_network(&view, switch)).is_some_and(|bridge| {
+        let managed = mapped.as_deref().filter(|_| !is_network(&view, switch)).is_some_and(|bridge| {
             is_marked(&view, bridge)
                 || is_kube_ovn_bridge(&view, switch, bridge)
                 || (is_provider_bridge(&view, bridge) && bridge != own)
@@ -199,7 +199,7 @@ impl Underlay {
                 vec![(BRIDGES.to_owned(), mappings::without(&list, switch))]
             };
             let mut operations = Vec::new();
-            if ours {
+            if managed {
                 operations.extend(plan::edit_root_external_ids(view, edit)?);
             }
             if drop {

@@ -69,7 +69,7 @@ impl Managers {
         if self.off {
             return None;
         }
-        let look = async {
+        let check = async {
             let bus = match &self.bus {
                 Some(bus) => bus.clone(),
                 None => Connection::system().await.ok()?,
@@ -84,14 +84,14 @@ impl Managers {
             let runs: bool = message.await.ok()?.body().deserialize().ok()?;
             runs.then_some(bus)
         };
-        tokio::time::timeout(TIMEOUT, look).await.ok().flatten()
+        tokio::time::timeout(TIMEOUT, check).await.ok().flatten()
     }
 
     /// Whether NetworkManager manages a NIC and can release it. Errors count as no.
     pub(super) async fn manages(&self, nic: &str) -> bool {
         let Some(bus) = self.bus().await else { return false };
-        let look = must_let_go(&bus, nic);
-        match tokio::time::timeout(CHANGE, look).await {
+        let check = must_let_go(&bus, nic);
+        match tokio::time::timeout(CHANGE, check).await {
             Ok(Ok(Ok(()))) => true,
             Ok(Ok(Err(why))) => {
                 tracing::debug!(nic, why, "NetworkManager keeps the interface");
@@ -130,7 +130,7 @@ impl Managers {
             Ok(result) => result.map_err(|error| failed(&error))?,
             Err(_) => return Err(not_yet("NetworkManager does not answer", "check its log")),
         }
-        crate::base::failpoint::done("tell NetworkManager").await;
+        crate::base::failpoint::done("notify NetworkManager").await;
         Ok(())
     }
 }

@@ -24,18 +24,18 @@ pub fn all(list: &str) -> Vec<(&str, &str)> {
 
 /// The list with `name:value`, once.
 pub fn with(list: &str, name: &str, value: &str) -> String {
-    let ours = format!("{name}:{value}");
+    let wanted = format!("{name}:{value}");
     let mut placed = false;
     let mut parts: Vec<&str> = Vec::new();
     for part in list.split(',').filter(|_| !list.is_empty()) {
         if entry(part, name).is_none() {
             parts.push(part);
         } else if !std::mem::replace(&mut placed, true) {
-            parts.push(if entry(part, name) == Some(value) { part } else { &ours });
+            parts.push(if entry(part, name) == Some(value) { part } else { &wanted });
         }
     }
     if !placed {
-        parts.push(&ours);
+        parts.push(&wanted);
     }
     parts.join(",")
 }

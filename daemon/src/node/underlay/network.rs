@@ -347,9 +347,9 @@ impl Underlay {
     ) -> Result<(), StepError> {
         let view = self.context.ovs.view();
         let is_other_nic = |name: &String| {
-            let ours = view.port(name).and_then(|port| port.map_get("external_ids", "vendor"));
+            let vendor = view.port(name).and_then(|port| port.map_get("external_ids", "vendor"));
             *name != nic.name
-                && ours == Some(crds::keys::VENDOR)
+                && vendor == Some(crds::keys::VENDOR)
                 && view.interface(name).is_some_and(|interface| interface.kind().is_empty())
         };
         for other in view.port_names(&desired.bridge()).into_iter().filter(is_other_nic) {

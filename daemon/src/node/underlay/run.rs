@@ -135,9 +135,9 @@ impl Underlay {
             // Ignore the pass's own writes.
             let seen = relevant(&scheduler.view());
             let concern = self.concern().await;
-            let is_news = |view: &View| relevant(view) != seen;
+            let has_changed = |view: &View| relevant(view) != seen;
             let concerns = |change: &Change| concern.concerns(change);
-            if !scheduler.wait(ok, is_news, concerns, std::future::pending()).await {
+            if !scheduler.wait(ok, has_changed, concerns, std::future::pending()).await {
                 return;
             }
             tokio::time::sleep(DEBOUNCE).await;

@@ -32,10 +32,10 @@ impl Underlay {
         }
         let exchange = bridge != usual;
         let is_nic = |name: &String| {
-            let ours = |port: &std::sync::Arc<ovsdb::Row>| {
+            let managed = |port: &std::sync::Arc<ovsdb::Row>| {
                 port.map_get("external_ids", "vendor") == Some(crds::keys::VENDOR)
             };
-            view.port(name).is_some_and(ours)
+            view.port(name).is_some_and(managed)
                 && view.interface(name).is_some_and(|interface| interface.kind().is_empty())
         };
         // Of several NICs prefer the desired one, then one that exists.

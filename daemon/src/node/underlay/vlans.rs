@@ -284,10 +284,10 @@ impl Underlay {
     /// Checks that an existing port of this name replaces this link.
     fn check_vlan_port(&self, view: &View, port: &str, name: &str) -> Result<(), StepError> {
         let Some(row) = view.port(port) else { return Ok(()) };
-        let ours = row.map_get("external_ids", "vendor") == Some(crds::keys::VENDOR);
+        let managed = row.map_get("external_ids", "vendor") == Some(crds::keys::VENDOR);
         match row.map_get("external_ids", SOURCE) {
-            Some(source) if ours && source == name => Ok(()),
-            None if ours => Ok(()),
+            Some(source) if managed && source == name => Ok(()),
+            None if managed => Ok(()),
             source => Err(not_yet(
                 format!("port {port} is already in use by {}", source.unwrap_or("another program")),
                 format!("remove it (ovs-vsctl del-port {port})"),
@@ -373,10 +373,10 @@ impl Underlay {
     ) -> Result<BTreeMap<u16, SubInterface>, StepError> {
         let mut found = BTreeMap::new();
         for name in view.port_names(bridge) {
-            let ours = |row: &&std::sync::Arc<ovsdb::Row>| {
+            let managed = |row: &&std::sync::Arc<ovsdb::Row>| {
                 row.map_get("external_ids", "vendor") == Some(crds::keys::VENDOR)
             };
-            let Some(row) = view.port(&name).filter(ours) else { continue };
+            let Some(row) = view.port(&name).filter(managed) else { continue };
             let tag = row.get("tag").and_then(ovsdb::Value::single).and_then(ovsdb::Atom::as_i64);
             let (Some(source), Some(id)) = (row.map_get("external_ids", SOURCE), tag) else { continue };
             let Some(id) = u16::try_from(id).ok().filter(|id| !recorded.contains_key(id)) else { continue };

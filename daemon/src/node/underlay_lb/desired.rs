@@ -58,9 +58,9 @@ fn number(view: &View, port: &str) -> Option<u32> {
 fn nic(view: &View, bridge: &str) -> Option<u32> {
     view.port_names(bridge).into_iter().find_map(|name| {
         let port = view.port(&name)?;
-        let ours = port.map_get("external_ids", "vendor") == Some(crds::keys::VENDOR);
+        let managed = port.map_get("external_ids", "vendor") == Some(crds::keys::VENDOR);
         let kind = view.interface(&name)?;
-        (ours && !matches!(kind.kind(), "internal" | "patch")).then(|| number(view, &name)).flatten()
+        (managed && !matches!(kind.kind(), "internal" | "patch")).then(|| number(view, &name)).flatten()
     })
 }
 
@@ -193,8 +193,8 @@ mod tests {
     fn switch(ports: &[&str]) -> View {
         let mut database = crate::ovs::test_database();
         let text = |text: &str| text.to_owned();
-        let ours = BTreeMap::from([(text("vendor"), text("kube-ovn"))]);
-        let mut ids = ours.clone();
+        let managed = BTreeMap::from([(text("vendor"), text("kube-ovn"))]);
+        let mut ids = managed.clone();
         ids.insert(text("exchange-link-name"), text("false"));
         let bridge = BridgeSpec { name: "br-net1".into(), external_ids: ids, ..BridgeSpec::default() };
         let mappings = BTreeMap::from([(text(BRIDGES), text("net1:br-net1"))]);
@@ -209,7 +209,7 @@ mod tests {
                 bridge: "br-net1".into(),
                 name: (*name).into(),
                 kind: if name.starts_with("patch-") { "patch".into() } else { String::new() },
-                port_external_ids: ours.clone(),
+                port_external_ids: managed.clone(),
                 ..PortSpec::default()
             };
             act(&|view| plan::ensure_port(view, &port));
@@ -252,7 +252,7 @@ mod tests {
                 BTreeMap::from([("br-net1".to_owned(), BTreeSet::new())]),
                 "{ports:?}"
             );
-            assert!(wanted.problems.is_empty(), "nobody is told of what nobody could reach anyway");
+            assert!(wanted.problems.is_empty(), "what is unreachable anyway is not reported");
         }
         let wanted = desired_flows(&switch(&["eth1", patch]), objects);
         let flows = &wanted.bridges["br-net1"];

@@ -85,7 +85,7 @@ impl UnderlayLb {
             let Some(ok) = scheduler.pass(self.pass()).await else { return };
             // Ports of pods come and go without waking the loop.
             let (context, carried) = (&self.context, &self.carried);
-            let is_news = |view: &View| {
+            let has_changed = |view: &View| {
                 carried.as_ref().is_some_and(|(connected, desired_flows)| {
                     *connected != view.is_connected() || *desired_flows != wanted(context, view)
                 })
@@ -94,7 +94,7 @@ impl UnderlayLb {
             let other = async {
                 let _ = flows.recv().await;
             };
-            if !scheduler.wait(ok, is_news, |_| false, other).await {
+            if !scheduler.wait(ok, has_changed, |_| false, other).await {
                 return;
             }
             tokio::time::sleep(DEBOUNCE).await;

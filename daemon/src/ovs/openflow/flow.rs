@@ -307,7 +307,7 @@ mod tests {
     }
 
     /// Encodes a flow as OVS reports it in a statistics reply.
-    fn told(flow: &Flow, timeout: u16) -> Vec<u8> {
+    fn stats_reply(flow: &Flow, timeout: u16) -> Vec<u8> {
         let added = flow.add();
         let rest = &added[40..];
         let mut out = Writer::default();
@@ -324,10 +324,10 @@ mod tests {
     proptest! {
         #[test]
         fn what_is_written_is_read_back(flow in flow()) {
-            let seen = Seen::read_all(&told(&flow, 0)).unwrap();
+            let seen = Seen::read_all(&stats_reply(&flow, 0)).unwrap();
             prop_assert_eq!(seen.len(), 1);
             prop_assert_eq!(seen[0].flow.as_ref(), Some(&flow));
-            prop_assert_eq!(Seen::read_all(&told(&flow, 9)).unwrap()[0].flow.clone(), None, "it would end by itself");
+            prop_assert_eq!(Seen::read_all(&stats_reply(&flow, 9)).unwrap()[0].flow.clone(), None, "it would end by itself");
         }
 
         #[test]
@@ -337,7 +337,7 @@ mod tests {
 
         #[test]
         fn a_changed_byte_is_another_flow_or_none(flow in flow(), at in 48_usize..128, bit in 0_u8..8) {
-            let mut bytes = told(&flow, 0);
+            let mut bytes = stats_reply(&flow, 0);
             let at = at.min(bytes.len() - 1);
             bytes[at] ^= 1 << bit;
             // Padding may be anything; all else counts.
@@ -364,7 +364,7 @@ mod tests {
                 mac: Mac([2; 6]),
                 output: 2,
             };
-            let bytes = told(&flow, 0);
+            let bytes = stats_reply(&flow, 0);
             let is_vlan = |at: &usize| {
                 bytes[at - 2..*at] == OPENFLOW_BASIC.to_be_bytes() && bytes[*at] >> 1 == field::VLAN_VID
             };
@@ -388,7 +388,7 @@ mod tests {
             mac: Mac([2; 6]),
             output: 2,
         };
-        let seen = |flow: &Flow| Seen::read_all(&told(flow, 0)).unwrap().remove(0);
+        let seen = |flow: &Flow| Seen::read_all(&stats_reply(flow, 0)).unwrap().remove(0);
         let have = [seen(&flow(80)), seen(&flow(81))];
         let wanted = BTreeSet::from([flow(80), flow(82)]);
         assert_eq!(difference(&have, &wanted), (vec![&have[1]], vec![&flow(82)]));

@@ -27,10 +27,10 @@ pub(super) fn validate(request: &CniRequest) -> Result<(), PlugError> {
     {
         return invalid("if_name is not a valid interface name");
     }
-    let ours = request.cni_type == PLUGIN_TYPE || request.cni_type.is_empty();
+    let managed = request.cni_type == PLUGIN_TYPE || request.cni_type.is_empty();
     match hardware(request) {
         // Hardware fields are fine if another plugin creates the interface.
-        Some(what) if ours => Err(PlugError::new(
+        Some(what) if managed => Err(PlugError::new(
             Stage::ValidateRequest,
             format!("{what} are not supported by this version of Weir"),
         )

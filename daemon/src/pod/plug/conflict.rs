@@ -113,11 +113,11 @@ pub(super) async fn wait_preferred(
     let wait = async {
         loop {
             let present = container.netlink.addresses(Some(link.index)).await.map_err(failed)?;
-            let ours = || present.iter().filter(|address| addresses.contains(&address.net.addr()));
-            if let Some(duplicate) = ours().find(|address| address.duplicate) {
+            let own = || present.iter().filter(|address| addresses.contains(&address.net.addr()));
+            if let Some(duplicate) = own().find(|address| address.duplicate) {
                 return Err(taken(duplicate.net.addr(), " on the physical network"));
             }
-            if !ours().any(|address| address.tentative) {
+            if !own().any(|address| address.tentative) {
                 return Ok(());
             }
             if changes.next().await.is_none() {

@@ -247,8 +247,8 @@ impl Container {
     pub async fn delete_default_routes(&self, ipv6: bool) -> Result<(), PlugError> {
         let error = |error: netlink::Error| PlugError::new(Stage::RemoveDefaultRoute, error.to_string());
         for route in self.netlink.routes().await.map_err(error)? {
-            let ours = route.table == MAIN_TABLE && route.destination.addr().is_ipv6() == ipv6;
-            if ours && route.is_default() {
+            let managed = route.table == MAIN_TABLE && route.destination.addr().is_ipv6() == ipv6;
+            if managed && route.is_default() {
                 self.netlink.delete_route(&route).await.map_err(error)?;
             }
         }

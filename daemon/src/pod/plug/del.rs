@@ -68,18 +68,19 @@ impl Plugger {
     async fn unplug_all(&self, find: impl Fn(&View) -> Vec<String>) -> (Vec<String>, Result<(), PlugError>) {
         let error = |error: &dyn std::fmt::Display| PlugError::new(Stage::DeleteNic, error.to_string());
         let all = Mutex::new(BTreeSet::new());
-        let look = |view: &View| {
+        let find_ports = |view: &View| {
             let ports = find(view);
             ports.iter().for_each(|port| self.own.removes(port));
             all.lock().unwrap_or_else(PoisonError::into_inner).extend(ports.iter().cloned());
             ports
         };
         // Links can exist without ports, and OVS may be down.
-        look(&self.ovs.view());
+        find_ports(&self.ovs.view());
         // Remove the port first, as Kube-OVN does, so ovn-controller releases the logical port while the link
         // exists.
-        let planner =
-            |view: &View| Ok(look(view).iter().flat_map(|port| without_port(view, port)).collect::<Vec<_>>());
+        let planner = |view: &View| {
+            Ok(find_ports(view).iter().flat_map(|port| without_port(view, port)).collect::<Vec<_>>())
+        };
         let begin = Instant::now();
         let mut result = self.ovs.apply(planner).await.map_err(|e| error(&e));
         let ports: Vec<String> =

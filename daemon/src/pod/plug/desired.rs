@@ -300,8 +300,8 @@ fn obeys_runtime(request: &CniRequest, addresses: &[IpNet], mac: Mac) -> Result<
         }
     }
     // Weir does not set the MAC of another plugin's interface.
-    let ours = request.cni_type.is_empty() || request.cni_type == PLUGIN_TYPE;
-    let asked = Some(request.runtime_mac.as_str()).filter(|asked| ours && !asked.is_empty());
+    let managed = request.cni_type.is_empty() || request.cni_type == PLUGIN_TYPE;
+    let asked = Some(request.runtime_mac.as_str()).filter(|asked| managed && !asked.is_empty());
     match asked {
         Some(asked) if asked.parse().ok() != Some(mac) => Err(refused("mac", asked, mac.to_string())),
         _ => Ok(()),

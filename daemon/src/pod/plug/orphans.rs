@@ -215,7 +215,7 @@ mod tests {
     use ovsdb::testing::{Database, SchemaBuilder, string};
     use ovsdb::{Operation, Value};
 
-    fn interface(kind: &str, ours: bool, external_ids: &[(&str, &str)]) -> Interface {
+    fn interface(kind: &str, managed: bool, external_ids: &[(&str, &str)]) -> Interface {
         let schema = SchemaBuilder::new("Open_vSwitch", "8.8.0")
             .table("Interface", |t| {
                 t.root()
@@ -227,7 +227,7 @@ mod tests {
             })
             .build();
         let mut database = Database::new(schema);
-        let vendor = if ours { "kube-ovn" } else { "another" };
+        let vendor = if managed { "kube-ovn" } else { "another" };
         let ids = [("vendor", vendor), ("pod_name", "a"), ("pod_namespace", "web"), (POD_UID, "u-1")];
         let row = Operation::insert("Interface").column("name", "a_h").column("type", kind);
         let ids = Value::string_map(ids.into_iter().chain(external_ids.iter().copied()));
@@ -252,25 +252,33 @@ mod tests {
 
     #[test]
     fn only_unusable_interfaces_are_orphans() {
-        let judge = |kind, pods: &Snapshot<PodView>, link, namespace| {
+        let verdict_for = |kind, pods: &Snapshot<PodView>, link, namespace| {
             verdict(&interface(kind, true, &[]), pods, seen(link, namespace))
         };
         let (alive, gone, unknown) = (pods(Some("u-1"), true), pods(None, true), pods(None, false));
-        assert_eq!(judge("", &alive, false, true), Verdict::LinkGone, "nobody knows how to make it again");
-        assert_eq!(judge("", &alive, true, true), Verdict::Keep, "whatever else the switch complains about");
-        assert_eq!(judge("", &gone, true, false), Verdict::PodGone);
-        assert_eq!(judge("", &pods(Some("u-2"), true), true, false), Verdict::PodGone, "its successor");
-        assert_eq!(judge("", &gone, true, true), Verdict::Keep, "somebody is still in there");
+        assert_eq!(
+            verdict_for("", &alive, false, true),
+            Verdict::LinkGone,
+            "nobody knows how to make it again"
+        );
+        assert_eq!(
+            verdict_for("", &alive, true, true),
+            Verdict::Keep,
+            "whatever else the switch complains about"
+        );
+        assert_eq!(verdict_for("", &gone, true, false), Verdict::PodGone);
+        assert_eq!(verdict_for("", &pods(Some("u-2"), true), true, false), Verdict::PodGone, "its successor");
+        assert_eq!(verdict_for("", &gone, true, true), Verdict::Keep, "somebody is still in there");
         for (link, namespace) in [(true, false), (false, false), (false, true)] {
             for kind in ["", "internal"] {
-                let verdict = judge(kind, &unknown, link, namespace);
+                let verdict = verdict_for(kind, &unknown, link, namespace);
                 assert_eq!(verdict, Verdict::Keep, "nobody is gone before the list is complete");
             }
         }
-        assert_eq!(judge("internal", &alive, false, true), Verdict::Keep, "its device is in the pod");
-        assert_eq!(judge("internal", &alive, false, false), Verdict::LinkGone);
+        assert_eq!(verdict_for("internal", &alive, false, true), Verdict::Keep, "its device is in the pod");
+        assert_eq!(verdict_for("internal", &alive, false, false), Verdict::LinkGone);
         for kind in ["geneve", "patch", "dpdkvhostuserclient"] {
-            assert_eq!(judge(kind, &gone, false, false), Verdict::Keep, "{kind}");
+            assert_eq!(verdict_for(kind, &gone, false, false), Verdict::Keep, "{kind}");
         }
         let others = interface("", false, &[]);
         assert_eq!(verdict(&others, &gone, seen(false, false)), Verdict::Keep, "another's");
@@ -292,7 +300,7 @@ mod tests {
         let mut pod = PodView::clone(going.objects.values().next().unwrap());
         pod.deleting = true;
         going.objects = Arc::new(BTreeMap::from([(PodView::key("web", "a"), Arc::new(pod))]));
-        assert_eq!(verdict(&row, &going, seen(false, true)), Verdict::LinkGone, "nobody mends it");
+        assert_eq!(verdict(&row, &going, seen(false, true)), Verdict::LinkGone, "nothing repairs it");
         let hour = jiff::SignedDuration::from_hours(1);
         for (end, left) in [
             (jiff::Timestamp::now() + hour, Verdict::Keep),

@@ -163,13 +163,13 @@ impl Plugger {
         &self,
         port: &str,
         patience: Duration,
-        look: impl Fn(&View) -> Progress,
+        check: impl Fn(&View) -> Progress,
     ) -> Result<(), PlugError> {
         let mut views = self.ovs.subscribe();
         let mut why = String::new();
         let wait = async {
             loop {
-                match look(&views.borrow_and_update()) {
+                match check(&views.borrow_and_update()) {
                     Progress::Done => return Ok(()),
                     Progress::Never(reason) => return Err(failed(reason)),
                     Progress::NotYet(reason) => why = reason,

@@ -1,4 +1,4 @@
-//! Whether the probes of two pods with the same address can be told apart.
+//! Whether the probes of two pods with the same address can be distinguished.
 
 use crate::kube::{Probe, ProbeRequest};
 

@@ -1,7 +1,7 @@
 //! Which of the node's pods a connection of the kubelet is meant for.
 //!
 //! Pods of different VPCs can have the same address. The port, the protocol, and an HTTP request's path and headers
-//! tell their probes apart. What they do not tell apart belongs to the pod that was attached first.
+//! distinguish their probes. What they do not distinguish belongs to the pod that was attached first.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;

@@ -206,9 +206,9 @@ async fn egress(
 /// Adds, updates or removes the shaper on a pod's end.
 async fn shape_pod(end: PodEnd<'_>, wanted: &PortQos) -> Result<Enforcement> {
     let root = end.netlink.qdiscs(end.index).await?.into_iter().find(|qdisc| qdisc.root);
-    let ours = root.as_ref().filter(|qdisc| qdisc.major == MAJOR);
+    let managed = root.as_ref().filter(|qdisc| qdisc.major == MAJOR);
     if wanted.policing_rate == 0 {
-        if ours.is_some() {
+        if managed.is_some() {
             end.netlink.delete_root_qdisc(end.index, MAJOR).await?;
         }
         return Ok(Enforcement::Unlimited);
@@ -220,7 +220,7 @@ async fn shape_pod(end: PodEnd<'_>, wanted: &PortQos) -> Result<Enforcement> {
         )));
     }
     let shaper = shaper(wanted, end.mtu);
-    if ours.and_then(|qdisc| qdisc.tbf).is_some_and(|shown| shaper.is_shown_as(&shown)) {
+    if managed.and_then(|qdisc| qdisc.tbf).is_some_and(|shown| shaper.is_shown_as(&shown)) {
         return Ok(Enforcement::PodShaper);
     }
     match end.netlink.set_tbf(end.index, MAJOR, &shaper).await {
@@ -240,12 +240,12 @@ async fn node_egress(
     policed: bool,
 ) -> Result<Enforcement> {
     let there = host.link(NODE_SHAPER).await?;
-    let ours = there.as_ref().filter(|link| link.alias.as_deref() == Some(NODE_SHAPER_ALIAS));
+    let managed = there.as_ref().filter(|link| link.alias.as_deref() == Some(NODE_SHAPER_ALIAS));
     if !limited || policed {
-        if let Some(port) = port.filter(|_| ours.is_some()) {
+        if let Some(port) = port.filter(|_| managed.is_some()) {
             host.end_lead(port.index).await?;
         }
-        if ours.is_some() {
+        if managed.is_some() {
             host.delete_link(NODE_SHAPER).await?;
         }
         return Ok(if policed { Enforcement::Police } else { Enforcement::Unlimited });
@@ -255,10 +255,10 @@ async fn node_egress(
             "the node's port has no device; is ovs-vswitchd running?".to_owned(),
         ));
     };
-    if there.is_some() && ours.is_none() {
+    if there.is_some() && managed.is_none() {
         return Ok(Enforcement::Missing(format!("link {NODE_SHAPER} is not managed by Weir; rename it")));
     }
-    match redirect_to_shaper(host, port, ours, wanted).await {
+    match redirect_to_shaper(host, port, managed, wanted).await {
         Ok(()) => Ok(Enforcement::NodeShaper),
         Err(error) => Ok(Enforcement::Missing(format!(
             "this kernel has no policing filter (cls_basic or cls_matchall, act_police), and the ifb \
@@ -272,10 +272,10 @@ async fn node_egress(
 async fn redirect_to_shaper(
     host: &Netlink,
     port: &Link,
-    ours: Option<&Link>,
+    managed: Option<&Link>,
     wanted: &PortQos,
 ) -> Result<()> {
-    let shaping = match ours {
+    let shaping = match managed {
         Some(link) => link.clone(),
         None => {
             host.add_ifb(NODE_SHAPER, NODE_SHAPER_ALIAS).await?;

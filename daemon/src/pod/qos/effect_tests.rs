@@ -80,7 +80,7 @@ fn a_netem_with_other_values_counts_as_missing() {
             (|ingress| Effect { egress: Enforcement::Unlimited, ingress }, Enforcement::Netem);
         let wanted = PortQos { discipline: Some(wanted), ..PortQos::default() };
         let first = effect(hold.clone()).without_lost(Some(&effect(held)), &wanted);
-        assert_eq!(first, PortQos::default(), "it is set up anew");
+        assert_eq!(first, PortQos::default(), "it is set up again");
         assert_eq!(effect(hold.clone()).without_lost(Some(&effect(hold)), &wanted), wanted, "once");
     }
     let all = Discipline::Netem { latency: 0, jitter: 0, limit: 7, loss: 100.0 };

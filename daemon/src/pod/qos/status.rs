@@ -34,9 +34,9 @@ impl QosStatus {
             return entries.remove(name).is_some();
         }
         let entry = Entry { wanted: wanted.clone(), effect };
-        let news = entries.get(name) != Some(&entry);
+        let changed = entries.get(name) != Some(&entry);
         entries.insert(name.to_owned(), entry);
-        news
+        changed
     }
 
     /// Forgets a port. Returns whether it was known.

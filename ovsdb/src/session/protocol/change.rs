@@ -137,7 +137,7 @@ impl Protocol<'_> {
         self.begin_changes(now);
     }
 
-    /// The connection has to load anew: with what was being changed to.
+    /// The connection has to load again: with what was being changed to.
     pub(super) fn abandon_switch(&mut self) {
         if let Some(switch) = self.switch.take() {
             self.content.wanted = switch.wanted;

@@ -38,7 +38,7 @@ impl Protocol<'_> {
                 self.update(now, id, None, updates.get(), Replica::apply_plain_updates)
             }
             // The database's schema was converted, or the server is about to exit: begin
-            // anew with the schema that it has. The last transaction is not forgotten:
+            // again with the schema that it has. The last transaction is not forgotten:
             // another member knows it still, and after a conversion no server does.
             "monitor_canceled" => {
                 let (id,): (serde_json::Value,) = serde_json::from_str(text).map_err(unreadable)?;

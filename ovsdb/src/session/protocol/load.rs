@@ -227,7 +227,7 @@ impl Protocol<'_> {
         self.begin_changes(now);
     }
 
-    /// What to tell those who changed what is followed, now that it is.
+    /// The answer for the callers of `Session::change`, once their change is in effect.
     pub(super) fn changed(&self) -> Changed {
         let missing = self.schema.as_ref().map(|schema| self.content.wanted.missing(schema));
         Changed { position: self.events.newest(), missing: missing.unwrap_or_default() }

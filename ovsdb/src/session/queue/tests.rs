@@ -176,10 +176,10 @@ fn a_consumer_that_sleeps_through_everything_costs_a_bounded_queue() {
     // Contents, connections and losses; replies are bounded by their places.
     assert!(most < 5 * MAX_LOSSES, "{most} waiting events");
     let rows = source.0.replica().row_count();
-    let told = drain(&mut consumer);
+    let delivered = drain(&mut consumer);
     let (mut connected, mut seen, mut replies) = (true, 0, 0);
     let mut unresolved = false;
-    for event in told.split(' ') {
+    for event in delivered.split(' ') {
         match event.split_at(1) {
             ("C", _) => connected = true,
             ("D", _) => connected = false,

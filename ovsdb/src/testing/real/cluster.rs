@@ -8,7 +8,7 @@ use super::{RealError, Root, io};
 use crate::endpoint::Endpoint;
 use crate::replica::Replica;
 
-/// Pause between looks at something that is to come.
+/// Pause between checks of an awaited condition.
 const GLANCE: Duration = Duration::from_millis(10);
 
 /// A clustered database: one ovsdb-server per member, each with directory, sockets
@@ -204,7 +204,7 @@ impl Cluster {
     }
 
     /// Takes a member away for good: its process, its database, its address. The
-    /// others are told nothing ([`Self::kick`]). Those after it move up.
+    /// others are not notified ([`Self::kick`]). Those after it move up.
     pub fn lose(&mut self, index: usize) -> Lost {
         let member = self.members.remove(index);
         Lost { address: member.raft_address() }
@@ -238,10 +238,10 @@ impl Cluster {
         self.members[index].dump(&self.database)
     }
 
-    fn wait<T>(&mut self, what: &str, mut look: impl FnMut(&mut Self) -> Option<T>) -> Result<T, RealError> {
+    fn wait<T>(&mut self, what: &str, mut check: impl FnMut(&mut Self) -> Option<T>) -> Result<T, RealError> {
         let begin = Instant::now();
         loop {
-            if let Some(found) = look(self) {
+            if let Some(found) = check(self) {
                 return Ok(found);
             }
             if begin.elapsed() > PATIENCE {

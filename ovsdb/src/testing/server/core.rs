@@ -17,7 +17,7 @@ use super::{Model, Traffic, schema};
 use crate::replica::RowChange;
 use crate::testing::database::Database;
 
-/// Name of the database in which a server tells about itself.
+/// Name of the database in which a server describes itself.
 pub(super) const SERVER: &str = "_Server";
 
 /// What the writer of a connection is to do.
@@ -145,7 +145,7 @@ impl Core {
             frozen: false,
             next_connection: 0,
         };
-        core.tell_all();
+        core.update_catalogues();
         core
     }
 
@@ -261,7 +261,7 @@ impl Core {
         self.databases.get_mut(name)
     }
 
-    /// A transaction was committed: everybody who follows it is told.
+    /// A transaction was committed: everybody who follows it is notified.
     pub(super) fn committed(&mut self, name: &str, changes: &[RowChange]) {
         if changes.is_empty() {
             return;
@@ -274,7 +274,7 @@ impl Core {
             broadcast(connection, name, &last, changes);
         }
         if self.model == Model::Clustered {
-            self.tell_all();
+            self.update_catalogues();
         }
     }
 
@@ -292,11 +292,11 @@ impl Core {
     /// Makes a member the leader.
     pub(super) fn lead(&mut self, member: usize) {
         self.leader = member.min(self.members.len() - 1);
-        self.tell_all();
+        self.update_catalogues();
     }
 
     /// Brings the catalogue of every member up to date.
-    pub(super) fn tell_all(&mut self) {
+    pub(super) fn update_catalogues(&mut self) {
         let standalone = self.model == Model::Standalone;
         for (index, member) in self.members.iter_mut().enumerate() {
             let mut entries: Vec<Entry<'_>> = self

@@ -36,7 +36,7 @@ impl Hosted {
     pub(super) fn committed(&mut self, changes: &[RowChange]) {
         self.index += 1;
         if self.model == Model::Clustered {
-            // The history tells what came after each id, so it begins with the id before.
+            // The history records what came after each id, so it begins with the id before.
             let before = std::mem::replace(&mut self.last, Uuid::new_v4());
             self.history.push_back((before, changes.to_vec()));
             while self.history.len() > self.limit {

@@ -266,7 +266,7 @@ impl Core {
         let at = connection.monitors.iter().position(|m| m.id == *old).ok_or_else(unknown)?;
         let monitor = connection.monitors.get_mut(at).ok_or_else(unknown)?;
         let update = monitor.change_conditions(requests, &replica)?;
-        // What comes into sight by it is told under the new id, before the reply.
+        // What comes into sight by it is reported under the new id, before the reply.
         monitor.id = new.clone();
         let update = update.map(|update| monitor.notification(&last, &update));
         if let Some(update) = update {
@@ -335,7 +335,7 @@ impl Core {
         }
         let Some(at) = lock.queue.iter().position(|(n, _)| *n == number) else { return false };
         lock.queue.remove(at);
-        // The owner is told even if it was the owner before (measured, 3.5).
+        // The owner is notified even if it was the owner before (measured, 3.5).
         if let Some((next, _)) = lock.queue.front().copied() {
             self.notify(next, "locked", name);
         }
@@ -379,7 +379,7 @@ impl Core {
                 connection.close();
             }
         }
-        self.tell_all();
+        self.update_catalogues();
         Ok(())
     }
 }

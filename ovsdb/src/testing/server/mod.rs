@@ -181,7 +181,7 @@ impl Shared {
         self.core.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Does something with the core, then tells who waits for what came of it.
+    /// Does something with the core, then wakes those who wait for the result.
     fn with<T>(&self, work: impl FnOnce(&mut Core) -> T) -> T {
         let mut core = self.lock();
         let result = work(&mut core);
@@ -275,7 +275,7 @@ impl MemoryServer {
     }
 
     /// Runs a transaction as another client would; everybody who follows the
-    /// database is told.
+    /// database is notified.
     ///
     /// # Errors
     /// Those of [`Database::execute`], and `unknown database`.
@@ -364,7 +364,7 @@ impl MemoryServer {
             if let Some(member) = core.members.get_mut(member) {
                 member.connected = connected;
             }
-            core.tell_all();
+            core.update_catalogues();
             core.retry(Instant::now());
         });
     }

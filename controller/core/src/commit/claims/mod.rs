@@ -152,8 +152,8 @@ pub fn governor(table: Table, row: &Row, holder: Option<Holder<'_>>) -> Option<G
     match table {
         Table::GatewayChassis => {
             let port = holder?.name;
-            let ours = row.name() == rows::gateway_chassis_key(port, row.text("chassis_name"));
-            (ours && row.only(&[])).then(|| Governor::Gateways(port.into()))
+            let managed = row.name() == rows::gateway_chassis_key(port, row.text("chassis_name"));
+            (managed && row.only(&[])).then(|| Governor::Gateways(port.into()))
         }
         // Kube-OVN records the demoted gateway there.
         Table::Bfd => row
@@ -161,8 +161,8 @@ pub fn governor(table: Table, row: &Row, holder: Option<Holder<'_>>) -> Option<G
             .then(|| Governor::Gateways(row.text("logical_port").into())),
         Table::LogicalSwitchPort => {
             let switch = holder?.name;
-            let ours = row.vendor() && row.is("ls", switch) && row.only(&["vendor", "ls"]);
-            (ours && row.text("type").is_empty()).then(|| Governor::External(switch.into()))
+            let managed = row.vendor() && row.is("ls", switch) && row.only(&["vendor", "ls"]);
+            (managed && row.text("type").is_empty()).then(|| Governor::External(switch.into()))
         }
         _ => None,
     }
@@ -361,23 +361,24 @@ fn policy(config: &Config, row: &TaggedRow<'_>, parent: Option<&str>) -> bool {
     }
     match priority {
         Some(rows::TO_SUBNET) => {
-            let ours = row.id("subnet").is_some();
-            ours && row.only(&["vendor", "subnet"]) && action == "allow" && to_net(field, operand)
+            let managed = row.id("subnet").is_some();
+            managed && row.only(&["vendor", "subnet"]) && action == "allow" && to_net(field, operand)
         }
         Some(rows::TO_NODE) => {
-            let ours = row.id("node").is_some() && row.id("address-family").is_some();
+            let managed = row.id("node").is_some() && row.id("address-family").is_some();
             if row.is(rows::LOCAL_DNS, "true") {
                 let cache = matching.rsplit_once(" == ").and_then(|(_, ip)| ip.parse::<IpAddr>().ok());
                 let form = row.id("node").zip(cache).is_some_and(|(node, cache)| {
                     matching == rows::local_dns_match(&names::node_group(node), &cache)
                 });
-                return ours
+                return managed
                     && form
                     && action == "reroute"
                     && parent == Some(&*config.cluster_router)
                     && row.only(&["vendor", "node", "address-family", rows::LOCAL_DNS]);
             }
-            ours && parent == Some(&*config.cluster_router)
+            managed
+                && parent == Some(&*config.cluster_router)
                 && row.only(&["vendor", "node", "address-family"])
                 && action == "reroute"
                 && to_address(field, operand)

@@ -106,7 +106,7 @@ pub(crate) struct Cluster {
     pub(crate) vpcs: BTreeMap<Arc<str>, Arc<VpcView>>,
     pub(crate) namespaces: BTreeMap<Arc<str>, Arc<str>>,
     pub(crate) bindings: BTreeMap<Arc<str>, Arc<Vec<Arc<str>>>>,
-    pub(crate) leases: BTreeMap<Arc<str>, AllocationStatus>,
+    pub(crate) allocations: BTreeMap<Arc<str>, AllocationStatus>,
     pub(crate) usage: BTreeMap<Arc<str>, Arc<Usage>>,
     pub(crate) interfaces: Option<Arc<Interfaces>>,
     pub(crate) machines: BTreeMap<Arc<str>, Arc<VmView>>,
@@ -115,7 +115,7 @@ pub(crate) struct Cluster {
     pub(crate) eips: BTreeMap<Arc<str>, Arc<EipView>>,
     pub(crate) peers: Arc<Vec<Arc<Allocation>>>,
     pub(crate) vlans: BTreeMap<Arc<str>, Arc<VlanView>>,
-    pub(crate) standing: FailoverState,
+    pub(crate) failover: FailoverState,
     pub(crate) kept: BTreeMap<Arc<str>, Arc<RetainedView>>,
     pub(crate) orphans: BTreeMap<Arc<str>, Arc<str>>,
     pub(crate) others: BTreeMap<&'static str, Arc<str>>,
@@ -134,7 +134,7 @@ impl Cluster {
             vpcs: BTreeMap::new(),
             namespaces: [("web".into(), "ns-uid".into())].into(),
             bindings: [("web".into(), Arc::new(vec!["ovn-default".into()]))].into(),
-            leases: BTreeMap::new(),
+            allocations: BTreeMap::new(),
             usage: BTreeMap::new(),
             interfaces: None,
             machines: BTreeMap::new(),
@@ -143,7 +143,7 @@ impl Cluster {
             eips: BTreeMap::new(),
             peers: Arc::default(),
             vlans: BTreeMap::new(),
-            standing: FailoverState::Unknown,
+            failover: FailoverState::Unknown,
             kept: BTreeMap::new(),
             orphans: BTreeMap::new(),
             others: [("vlans", "vlan-uid".into()), ("bgp-confs", "bgp-uid".into())].into(),
@@ -217,11 +217,11 @@ impl Cluster {
         view.spec = Arc::new(serde_json::from_value(spec).expect("a spec"));
     }
 
-    fn add_subnet(&mut self, name: &str, cidr: &str, gateway: &str, vpc: &str, ours: bool) {
+    fn add_subnet(&mut self, name: &str, cidr: &str, gateway: &str, vpc: &str, is_ovn: bool) {
         let join = name == "join";
         let spec = crds::SubnetSpec {
             vpc: vpc.into(),
-            default: ours && !join,
+            default: is_ovn && !join,
             protocol: crds::net::parse_dual_cidrs(cidr).unwrap().protocol().into(),
             cidr_block: cidr.into(),
             gateway: gateway.into(),
@@ -257,7 +257,7 @@ impl Cluster {
         v6: Option<std::net::Ipv6Addr>,
         mac: u8,
     ) {
-        let lease = Allocation {
+        let allocation = Allocation {
             port: port.into(),
             subnet: subnet.into(),
             v4,
@@ -265,7 +265,7 @@ impl Cluster {
             mac: format!("02:00:00:00:00:{mac:02x}").into(),
             owner: "pod-uid".into(),
         };
-        self.leases.insert(port.into(), AllocationStatus::Held(Arc::new(lease)));
+        self.allocations.insert(port.into(), AllocationStatus::Held(Arc::new(allocation)));
     }
 
     /// Every unit of the cluster.
@@ -350,7 +350,7 @@ impl View for Cluster {
         self.namespaces.get(name).cloned()
     }
     fn lease(&self, port: &str) -> AllocationStatus {
-        self.leases.get(port).cloned().unwrap_or(AllocationStatus::None)
+        self.allocations.get(port).cloned().unwrap_or(AllocationStatus::None)
     }
     fn usage(&self, subnet: &str) -> Arc<Usage> {
         self.usage.get(subnet).cloned().unwrap_or_default()
@@ -398,7 +398,7 @@ impl View for Cluster {
         self.vlans.get(name).cloned()
     }
     fn standing(&self, _: &str, _: &str) -> FailoverState {
-        self.standing.clone()
+        self.failover.clone()
     }
     fn router_gateways(&self, _: &str) -> Option<Arc<str>> {
         None

@@ -92,7 +92,7 @@ fn a_terminating_pod_keeps_its_port_and_is_not_patched() {
 fn a_failed_allocation_is_reported() {
     let mut cluster = Cluster::worked_example(Families::V4);
     let refused = AllocationStatus::Refused("AcquireAddressFailed".into(), "subnet is full; do this".into());
-    cluster.leases.insert("a-0.web".into(), refused);
+    cluster.allocations.insert("a-0.web".into(), refused);
     let facts = compile(&cluster, &pod());
     assert_eq!((facts.rows.len(), facts.members.len(), facts.kube.len(), facts.keeps.len()), (0, 0, 0, 0));
     assert_eq!(facts.events.len(), 1);
@@ -247,9 +247,9 @@ fn a_tolerated_problem_is_reported_and_removes_nothing() {
 #[test]
 fn a_pod_on_the_join_subnet_is_in_its_nodes_group_only() {
     let mut cluster = Cluster::worked_example(Families::V4);
-    let AllocationStatus::Held(lease) = cluster.leases["a-0.web"].clone() else { panic!("held") };
-    let lease = crate::model::view::Allocation { subnet: "join".into(), ..(*lease).clone() };
-    cluster.leases.insert("a-0.web".into(), AllocationStatus::Held(Arc::new(lease)));
+    let AllocationStatus::Held(allocation) = cluster.allocations["a-0.web"].clone() else { panic!("held") };
+    let allocation = crate::model::view::Allocation { subnet: "join".into(), ..(*allocation).clone() };
+    cluster.allocations.insert("a-0.web".into(), AllocationStatus::Held(Arc::new(allocation)));
     let facts = compile(&cluster, &pod());
     assert_eq!(facts.members, [super::rows::member("node.n.1", "a-0.web")]);
 }
@@ -267,7 +267,7 @@ fn a_node_inside_a_pod_cidr_is_reported() {
 #[test]
 fn a_node_without_an_allocation_keeps_its_rows() {
     let mut cluster = Cluster::worked_example(Families::V4);
-    cluster.leases.remove("node-n-1");
+    cluster.allocations.remove("node-n-1");
     let facts = compile(&cluster, &UnitKey::Node("n-1".into()));
     assert_eq!(facts.rows.len(), 2, "its groups: pods do not wait for its join port");
     assert_eq!(facts.keeps.len(), 3, "port, router policies, ACLs");

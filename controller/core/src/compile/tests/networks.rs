@@ -161,7 +161,7 @@ fn a_gateway_fails_over_and_stays_where_it_is() {
     edit(&mut cluster, "ovn-default", json!({ "gatewayNode": "n-3" }));
     assert_eq!(hops(&subnet(&cluster, "ovn-default")), ["100.64.0.4"]);
     // A node without an address on the join switch can't be used.
-    cluster.leases.remove("node-n-3");
+    cluster.allocations.remove("node-n-3");
     let facts = subnet(&cluster, "ovn-default");
     assert!(hops(&facts).is_empty());
     assert!(

@@ -133,11 +133,11 @@ fn connect(
         .keys("options", [("router-port", &*port)])
         .ids(&of_switch.iter().map(|(k, v)| (*k, &**v)).collect::<Vec<_>>())
         .add(facts);
-    let standing = view.standing(&port, first);
+    let failover = view.standing(&port, first);
     for (index, chassis) in hosts.iter().enumerate() {
         let key = rows::gateway_chassis_key(&port, chassis);
         let place = i64::try_from(index).unwrap_or(FIRST);
-        let priority = match &standing {
+        let priority = match &failover {
             FailoverState::Up if index == 0 => RAISED,
             FailoverState::Down | FailoverState::Turn(_) if index == 0 => LOWERED,
             FailoverState::Turn(turn) if turn == chassis => TURN,

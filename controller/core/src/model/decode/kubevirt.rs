@@ -136,8 +136,8 @@ mod tests {
         let body = json!({ "spec": { "vmiName": "vm-1" },
             "status": { "phase": "Running", "migrationState": { "sourceNode": "n-1" } } });
         let Object::Migration(migration) = decode(Kind::Migration, body) else { panic!() };
-        let told = (&*migration.instance, &*migration.phase, &*migration.source);
-        assert_eq!(told, ("vm-1", "Running", "n-1"));
+        let decoded = (&*migration.instance, &*migration.phase, &*migration.source);
+        assert_eq!(decoded, ("vm-1", "Running", "n-1"));
         // A new migration has no status.
         let Object::Migration(fresh) = decode(Kind::Migration, json!({ "spec": {} })) else { panic!() };
         assert_eq!(&*fresh.phase, "");

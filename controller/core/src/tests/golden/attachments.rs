@@ -269,7 +269,7 @@ fn another_network_may_replace_the_default_one() {
 }
 
 /// The published address of an interface of another CNI.
-fn told() -> serde_json::Value {
+fn published() -> serde_json::Value {
     json!({
         NETWORKS: "vlan",
         "vlan.web.kubernetes.io/allocated": "true",
@@ -284,12 +284,12 @@ fn told() -> serde_json::Value {
 #[test]
 fn another_cnis_address_is_restored_without_its_ip_object() {
     let mut bench = ready();
-    let mut told = told();
-    told["vlan.web.kubernetes.io/mac_address"] = "02:00:00:00:00:77".into();
+    let mut published = published();
+    published["vlan.web.kubernetes.io/mac_address"] = "02:00:00:00:00:77".into();
     bench.processes.last_mut().unwrap().paused = true;
     // Its name sorts first, so it is processed first.
     bench.add_pod_with("a-0", "n-1", json!({ NETWORKS: "vlan" }));
-    bench.add_pod_with("b-0", "n-1", told);
+    bench.add_pod_with("b-0", "n-1", published);
     lead(&mut bench, Families::V4);
     bench.pass(2_000);
     let given = |name: &str| annotation(&bench, name, "vlan.web.kubernetes.io/ip_address");
@@ -303,10 +303,10 @@ fn another_cnis_address_is_restored_without_its_ip_object() {
 #[test]
 fn another_cnis_address_is_restored_without_a_mac() {
     let mut bench = ready();
-    let told = told();
+    let published = published();
     bench.processes.last_mut().unwrap().paused = true;
     bench.add_pod_with("a-0", "n-1", json!({ NETWORKS: "vlan" }));
-    bench.add_pod_with("b-0", "n-1", told);
+    bench.add_pod_with("b-0", "n-1", published);
     // Of a StatefulSet, without a pod at the moment.
     let set = ObjectRef::namespaced(Kind::StatefulSet, "web", "db");
     bench.api.create(&set, json!({ "spec": { "replicas": 1 } })).unwrap();

@@ -141,12 +141,12 @@ fn node_port_group_collisions_are_reported() {
     let mut bench = two_nodes();
     super::add_node(&mut bench, Families::V4, "n.1", 13);
     bench.settle();
-    let told = |bench: &crate::tests::sim::Bench| -> Vec<(String, String)> {
+    let reported = |bench: &crate::tests::sim::Bench| -> Vec<(String, String)> {
         let events = bench.processes.iter().flat_map(|process| &process.events);
         let events = events.filter(|event| &*event.reason == "NodeNameConflict");
         events.map(|event| (event.object.name.to_string(), event.message.to_string())).collect()
     };
-    let said = told(&bench);
+    let said = reported(&bench);
     assert_eq!(said.len(), 1, "{said:?}");
     assert!(said[0].0 == "n.1" && said[0].1.contains("node n-1 (node.n.1)"), "{said:?}");
     // The first node's rows are unchanged, in every order.

@@ -9,23 +9,23 @@ use crate::model::facts::{Kind, ObjectRef};
 use crate::tests::sim::Bench;
 
 /// The reasons and messages of an object's events, from all processes.
-fn told(bench: &Bench, object: &ObjectRef) -> Vec<(String, String)> {
+fn emitted(bench: &Bench, object: &ObjectRef) -> Vec<(String, String)> {
     let events = bench.processes.iter().flat_map(|process| &process.events);
     let about = events.filter(|event| event.object == *object);
     about.map(|event| (event.reason.to_string(), event.message.to_string())).collect()
 }
 
 fn reasons(bench: &Bench, object: &ObjectRef) -> Vec<String> {
-    told(bench, object).into_iter().map(|(reason, _)| reason).collect()
+    emitted(bench, object).into_iter().map(|(reason, _)| reason).collect()
 }
 
 /// The events of an object from now on.
 fn during(bench: &mut Bench, object: &ObjectRef, change: impl FnOnce(&mut Bench)) -> Vec<(String, String)> {
-    let before = told(bench, object).len();
+    let before = emitted(bench, object).len();
     change(bench);
     bench.settle();
     bench.pass(2_000);
-    told(bench, object).split_off(before)
+    emitted(bench, object).split_off(before)
 }
 
 fn edit(object: &ObjectRef, spec: Value) -> impl FnOnce(&mut Bench) + use<> {
@@ -160,10 +160,10 @@ fn commit_failures_use_the_reason_of_their_kind() {
     let new = during(&mut bench, &pod("x-y"), |bench| bench.add_pod("x-y", "n-1"));
     assert_eq!(names(&new), ["CreateOVNPortFailed"]);
     assert_eq!(bench.api.annotation(&pod("x-y"), "ovn.kubernetes.io/routed"), None, "its port is a router's");
-    let healed = during(&mut bench, &pod("x-y"), |bench| {
+    let repaired = during(&mut bench, &pod("x-y"), |bench| {
         bench.api.edit(&vpc("y.web"), json!({ "spec": { "extraExternalSubnets": [] } }));
     });
-    assert_eq!(names(&healed), ["PodNetworkAllocated"]);
+    assert_eq!(names(&repaired), ["PodNetworkAllocated"]);
     // A router port of a subnet with the name of one in an external network.
     add(&mut bench, &subnet("b-c"), json!({ "cidrBlock": "172.18.0.0/24", "vlan": "v-7" }));
     add(&mut bench, &vpc("a"), json!({ "extraExternalSubnets": ["b-c"] }));

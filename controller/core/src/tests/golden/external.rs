@@ -70,7 +70,7 @@ pub(super) fn priorities(bench: &Bench) -> BTreeMap<String, i64> {
     rows.map(|row| (row.str("chassis_name").unwrap().to_owned(), row.i64("priority").unwrap())).collect()
 }
 
-fn tell(bench: &mut Bench, peers: &[(&str, &str)]) {
+fn set_bfd_status(bench: &mut Bench, peers: &[(&str, &str)]) {
     for (peer, status) in peers {
         let update = Operation::update("BFD").by("dst_ip", *peer);
         bench.transact(&[update.column("status", Column::optional(Some(*status))).build()]);
@@ -236,19 +236,19 @@ fn priorities_follow_the_bfd_sessions() {
         assert_eq!(priorities(bench), all);
     };
     is(&bench, 100);
-    tell(&mut bench, &[("172.18.0.11", "down"), ("172.18.0.12", "down")]);
+    set_bfd_status(&mut bench, &[("172.18.0.11", "down"), ("172.18.0.12", "down")]);
     is(&bench, 100);
-    tell(&mut bench, &[("172.18.0.11", "up")]);
+    set_bfd_status(&mut bench, &[("172.18.0.11", "up")]);
     is(&bench, 101);
-    tell(&mut bench, &[("172.18.0.12", "up")]);
-    tell(&mut bench, &[("172.18.0.11", "down")]);
+    set_bfd_status(&mut bench, &[("172.18.0.12", "up")]);
+    set_bfd_status(&mut bench, &[("172.18.0.11", "down")]);
     is(&bench, 101);
-    tell(&mut bench, &[("172.18.0.12", "down")]);
+    set_bfd_status(&mut bench, &[("172.18.0.12", "down")]);
     is(&bench, 95);
     restart(&mut bench, Families::V4);
     is(&bench, 95);
     // The sessions are up on the other gateway, so the primary is not retried at once.
-    tell(&mut bench, &[("172.18.0.11", "up")]);
+    set_bfd_status(&mut bench, &[("172.18.0.11", "up")]);
     is(&bench, 95);
     // The retries failed meanwhile, so the back-off is at its maximum.
     bench.pass(961_000);
@@ -275,9 +275,9 @@ fn the_localnet_port_changes_with_every_gateway_move() {
     let at_first = mark(&bench);
     assert!(at_first.is_some());
     // Sessions that come up there cause no move.
-    tell(&mut bench, &[("172.18.0.11", "up")]);
+    set_bfd_status(&mut bench, &[("172.18.0.11", "up")]);
     assert_eq!((priorities(&bench)["chassis-n-1"], mark(&bench)), (101, at_first.clone()));
-    tell(&mut bench, &[("172.18.0.11", "down"), ("172.18.0.12", "down")]);
+    set_bfd_status(&mut bench, &[("172.18.0.11", "down"), ("172.18.0.12", "down")]);
     assert_eq!(priorities(&bench)["chassis-n-1"], 95);
     let moved = mark(&bench);
     assert_ne!(moved, at_first);
@@ -307,8 +307,8 @@ fn a_new_primary_gateway_inherits_nothing() {
     let both = |status: &'static str| [("172.18.0.11", status), ("172.18.0.12", status)];
     for again in [false, true] {
         let mut bench = made();
-        tell(&mut bench, &both("up"));
-        tell(&mut bench, &both("down"));
+        set_bfd_status(&mut bench, &both("up"));
+        set_bfd_status(&mut bench, &both("down"));
         is(&bench, &[("n-1", 95), ("n-2", 99)]);
         gateway(&mut bench, "n-1", "false");
         is(&bench, &[("n-2", 100)]);
@@ -317,17 +317,17 @@ fn a_new_primary_gateway_inherits_nothing() {
             is(&bench, &[("n-2", 100)]);
         }
         // It reaches a peer and then loses it, which counts against it.
-        tell(&mut bench, &both("up"));
+        set_bfd_status(&mut bench, &both("up"));
         is(&bench, &[("n-2", 101)]);
-        tell(&mut bench, &both("down"));
+        set_bfd_status(&mut bench, &both("down"));
         is(&bench, &[("n-2", 95)]);
         // The other gateway is primary again, without demotion or back-off.
         gateway(&mut bench, "n-1", "true");
         is(&bench, &[("n-1", 100), ("n-2", 99)]);
-        tell(&mut bench, &both("up"));
+        set_bfd_status(&mut bench, &both("up"));
         is(&bench, &[("n-1", 101), ("n-2", 99)]);
         // A healthy primary does not pass its priority 101 on.
-        tell(&mut bench, &[("172.18.0.11", "init"), ("172.18.0.12", "init")]);
+        set_bfd_status(&mut bench, &[("172.18.0.11", "init"), ("172.18.0.12", "init")]);
         gateway(&mut bench, "n-1", "false");
         is(&bench, &[("n-2", 100)]);
         bench.verify();
@@ -365,13 +365,13 @@ fn the_sixth_gateway_is_not_a_demoted_primary() {
     restart(&mut bench, Families::V4);
     assert_eq!(first(&bench, 100), before);
     let both = |status: &'static str| [("172.18.0.11", status), ("172.18.0.12", status)];
-    tell(&mut bench, &both("up"));
+    set_bfd_status(&mut bench, &both("up"));
     first(&bench, 101);
-    tell(&mut bench, &both("down"));
+    set_bfd_status(&mut bench, &both("down"));
     let lowered = first(&bench, 95);
     restart(&mut bench, Families::V4);
     assert_eq!(first(&bench, 95), lowered);
-    tell(&mut bench, &both("up"));
+    set_bfd_status(&mut bench, &both("up"));
     bench.pass(961_000);
     let raised = first(&bench, 101);
     assert_eq!(raised.last().map(|(_, name)| name), before.last().map(|(_, name)| name));
@@ -386,15 +386,15 @@ fn a_disconnected_gateway_is_not_tried_while_another_serves() {
         let all = [("chassis-n-1".to_owned(), priority), ("chassis-n-2".to_owned(), 99)];
         assert_eq!(priorities(bench), BTreeMap::from(all));
     };
-    tell(&mut bench, &[("172.18.0.11", "up"), ("172.18.0.12", "up")]);
+    set_bfd_status(&mut bench, &[("172.18.0.11", "up"), ("172.18.0.12", "up")]);
     is(&bench, 101);
-    tell(&mut bench, &[("172.18.0.11", "down"), ("172.18.0.12", "down")]);
-    tell(&mut bench, &[("172.18.0.12", "up")]);
+    set_bfd_status(&mut bench, &[("172.18.0.11", "down"), ("172.18.0.12", "down")]);
+    set_bfd_status(&mut bench, &[("172.18.0.12", "up")]);
     for _ in 0..40 {
         bench.later(60_000);
         is(&bench, 95);
     }
-    tell(&mut bench, &[("172.18.0.11", "up")]);
+    set_bfd_status(&mut bench, &[("172.18.0.11", "up")]);
     bench.later(29_000);
     is(&bench, 95);
     bench.later(1_500);
@@ -419,9 +419,9 @@ fn the_third_gateway_is_tried_when_only_uplinks_fail() {
     };
     let both = |status: &'static str| [("172.18.0.11", status), ("172.18.0.12", status)];
     is(&bench, [100, 99, 98]);
-    tell(&mut bench, &both("up"));
+    set_bfd_status(&mut bench, &both("up"));
     is(&bench, [101, 99, 98]);
-    tell(&mut bench, &both("down"));
+    set_bfd_status(&mut bench, &both("down"));
     is(&bench, [95, 99, 98]);
     let sent = bench.processes[0].transactions.len();
     bench.later(5_000);
@@ -433,21 +433,21 @@ fn the_third_gateway_is_tried_when_only_uplinks_fail() {
         })
         .sum();
     assert!(operations <= 2, "{operations}");
-    tell(&mut bench, &both("up"));
+    set_bfd_status(&mut bench, &both("up"));
     is(&bench, [95, 99, 102]);
     // The primary is retried on schedule, and the port comes back.
     bench.later(30_000);
     is(&bench, [101, 99, 98]);
-    tell(&mut bench, &both("down"));
+    set_bfd_status(&mut bench, &both("down"));
     is(&bench, [95, 99, 102]);
     // It fails as well, and the second gateway is healthy by now.
-    tell(&mut bench, &both("up"));
-    tell(&mut bench, &both("down"));
+    set_bfd_status(&mut bench, &both("up"));
+    set_bfd_status(&mut bench, &both("down"));
     is(&bench, [95, 99, 98]);
-    tell(&mut bench, &both("up"));
+    set_bfd_status(&mut bench, &both("up"));
     is(&bench, [95, 99, 98]);
     // A node that is no longer a gateway is not tried.
-    tell(&mut bench, &both("down"));
+    set_bfd_status(&mut bench, &both("down"));
     is(&bench, [95, 99, 102]);
     let node = order[2].trim_start_matches("chassis-").to_owned();
     let off = json!({ "metadata": { "labels": { "ovn.kubernetes.io/external-gw": "false" } } });

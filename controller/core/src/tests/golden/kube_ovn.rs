@@ -670,7 +670,7 @@ fn workloads(all: &mut Vec<Thing>) {
 }
 
 /// What the controller has written about a port, for one provider.
-fn told(annotations: &mut Json, provider: &str, port: &Port) {
+fn add_port_annotations(annotations: &mut Json, provider: &str, port: &Port) {
     let (_, _, switch, end, ip) = *port;
     let (_, block, gateway, vpc, _) = SUBNETS.into_iter().find(|(name, ..)| *name == switch).unwrap();
     for (key, value) in [
@@ -700,10 +700,10 @@ fn pods(all: &mut Vec<Thing>) {
         let mut annotations = json!({});
         for known in &PORTS {
             match known.0.strip_prefix(port) {
-                Some("") => told(&mut annotations, "ovn", known),
+                Some("") => add_port_annotations(&mut annotations, "ovn", known),
                 Some(".net.web.ovn") => {
                     annotations["k8s.v1.cni.cncf.io/networks"] = "web/net".into();
-                    told(&mut annotations, "net.web.ovn", known);
+                    add_port_annotations(&mut annotations, "net.web.ovn", known);
                 }
                 _ => {}
             }

@@ -394,8 +394,8 @@ fn a_migration_keeps_the_address_and_moves_the_port(
     let record = bench.api.get(&cluster(Kind::Ip, PORT)).unwrap()["spec"].clone();
     assert_eq!(record["v4IpAddress"], first.0.as_str());
     // Both pods have the same annotations.
-    let told = |key: &str| bench.api.annotation(&pod(last), key).map(str::to_owned);
-    assert!(told("a.web.ovn.kubernetes.io/ip_address").is_some());
+    let published = |key: &str| bench.api.annotation(&pod(last), key).map(str::to_owned);
+    assert!(published("a.web.ovn.kubernetes.io/ip_address").is_some());
     // The next start may be anywhere.
     bench.api.remove(&pod(last));
     bench.api.remove(&vmi());

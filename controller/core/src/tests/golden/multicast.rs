@@ -45,12 +45,12 @@ fn multicast_querier_lifecycle(#[case] families: Families) {
     };
     switch(&mut bench, true);
     assert!(status(&bench, &subnet("s"), "Ready").starts_with("True"));
-    let told = |bench: &Bench| {
+    let published = |bench: &Bench| {
         let status = bench.api.get(&subnet("s")).unwrap()["status"].clone();
         let text = |key: &str| status[key].as_str().unwrap_or_default().to_owned();
         (text("mcastQuerierIP"), text("mcastQuerierMAC"))
     };
-    let (ip, mac) = told(&bench);
+    let (ip, mac) = published(&bench);
     assert_eq!(ip, families.pick("10.60.0.2", "fd00:60::2"));
     let config: std::collections::BTreeMap<_, _> = switch_config(&bench).into_iter().collect();
     let get = |key: &str| config.get(key).map(String::as_str);
@@ -72,7 +72,7 @@ fn multicast_querier_lifecycle(#[case] families: Families) {
     bench.api.writes.clear();
     restart(&mut bench, families);
     bench.pass(5_000);
-    assert_eq!((all_rows(&bench), told(&bench)), (rows, (ip.clone(), mac.clone())));
+    assert_eq!((all_rows(&bench), published(&bench)), (rows, (ip.clone(), mac.clone())));
     assert_eq!(bench.api.writes, Vec::<String>::new());
     // A deleted port or setting is restored.
     let replica = bench.db.replica();
@@ -84,7 +84,7 @@ fn multicast_querier_lifecycle(#[case] families: Families) {
     bench.settle();
     assert_eq!(switch_config(&bench).len(), config.len());
     switch(&mut bench, false);
-    assert_eq!((switch_config(&bench), port(&bench), told(&bench)), (vec![], false, Default::default()));
+    assert_eq!((switch_config(&bench), port(&bench), published(&bench)), (vec![], false, Default::default()));
     assert!(bench.api.get(&cluster(Kind::Ip, QUERIER)).is_none());
     assert_eq!(all_rows(&bench), before);
     // Manual settings are left alone while it is disabled.
@@ -100,7 +100,7 @@ fn multicast_querier_lifecycle(#[case] families: Families) {
     bench.api.edit(&subnet("s"), json!({ "spec": { "enableMulticastSnoop": false } }));
     lead(&mut bench, families);
     bench.pass(5_000);
-    assert_eq!((switch_config(&bench), port(&bench), told(&bench)), (vec![], false, Default::default()));
+    assert_eq!((switch_config(&bench), port(&bench), published(&bench)), (vec![], false, Default::default()));
     switch(&mut bench, true);
     assert!(port(&bench));
     bench.api.delete(&subnet("s"), 0);
@@ -138,8 +138,9 @@ fn a_kube_ovn_querier_is_adopted() {
     add(&mut bench, &subnet("s"), json!({ "cidrBlock": "10.60.0.0/24,fd00:60::/64" }));
     bench.processes.last_mut().unwrap().paused = true;
     let spec = json!({ "enableMulticastSnoop": true });
-    let told = json!({ "mcastQuerierIP": "10.60.0.77,fd00:60::77", "mcastQuerierMAC": "02:00:00:00:00:77" });
-    bench.api.edit(&subnet("s"), json!({ "spec": spec, "status": told }));
+    let published =
+        json!({ "mcastQuerierIP": "10.60.0.77,fd00:60::77", "mcastQuerierMAC": "02:00:00:00:00:77" });
+    bench.api.edit(&subnet("s"), json!({ "spec": spec, "status": published }));
     let labels =
         json!({ "ovn.kubernetes.io/subnet": "s", "ovn.kubernetes.io/ip_reserved": "false", "s": "" });
     let owner = json!([{ "apiVersion": "kubeovn.io/v1", "kind": "Subnet", "name": "s",
@@ -190,5 +191,5 @@ fn a_kube_ovn_querier_is_adopted() {
     assert_eq!(config["mcast_ip6_src"], "fe80::ff:fe00:77");
     let about = bench.api.writes.iter().filter(|write| write.contains(" IP "));
     assert_eq!(about.count(), 0, "{:#?}", bench.api.writes);
-    assert_eq!(bench.api.get(&subnet("s")).unwrap()["status"]["mcastQuerierIP"], told["mcastQuerierIP"]);
+    assert_eq!(bench.api.get(&subnet("s")).unwrap()["status"]["mcastQuerierIP"], published["mcastQuerierIP"]);
 }

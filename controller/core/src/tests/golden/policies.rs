@@ -118,7 +118,7 @@ fn an_edit_of_selector_and_rules_is_one_transaction() {
 }
 
 #[test]
-fn names_that_ovn_cannot_tell_apart_get_their_own_port_groups() {
+fn names_that_collide_in_ovn_get_their_own_port_groups() {
     let mut bench = with_pods();
     let long = "x".repeat(253);
     let policies = [

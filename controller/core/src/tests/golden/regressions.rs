@@ -128,12 +128,12 @@ fn no_pod_can_claim_the_gateway() {
     };
     assert!(said(&bench, &record).contains("its gateway"), "{}", said(&bench, &record));
     bench.processes.last_mut().unwrap().paused = true;
-    let told = json!({
+    let published = json!({
         "ovn.kubernetes.io/allocated": "true", "ovn.kubernetes.io/routed": "true",
         IP: "10.16.0.1", "ovn.kubernetes.io/mac_address": "02:00:00:00:00:42",
         "ovn.kubernetes.io/logical_switch": "ovn-default",
     });
-    bench.add_pod_with("a", "n-1", told);
+    bench.add_pod_with("a", "n-1", published);
     bench.add_pod("b", "n-1");
     lead(&mut bench, Families::V4);
     bench.settle();
@@ -144,9 +144,9 @@ fn no_pod_can_claim_the_gateway() {
     // Nor can a pod that has another address, by annotation or by IP object.
     for edited in [pod("b"), record] {
         bench.processes.last_mut().unwrap().paused = true;
-        let told = json!({ "metadata": { "annotations": { IP: "10.16.0.1" } } });
+        let published = json!({ "metadata": { "annotations": { IP: "10.16.0.1" } } });
         let recorded = json!({ "spec": { "ipAddress": "10.16.0.1", "v4IpAddress": "10.16.0.1" } });
-        bench.api.edit(&edited, if edited.kind == Kind::Pod { told } else { recorded });
+        bench.api.edit(&edited, if edited.kind == Kind::Pod { published } else { recorded });
         lead(&mut bench, Families::V4);
         bench.pass(2_000);
         assert_eq!(ports_with(&bench, " 10.16.0.1"), 0, "{edited:?}");

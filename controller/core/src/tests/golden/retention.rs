@@ -411,14 +411,14 @@ fn a_pod_deleted_during_allocation_releases_its_address() {
 #[test]
 fn a_running_pods_address_is_adopted_without_an_ip_object() {
     let mut bench = super::bench(Families::V4);
-    let told = json!({
+    let published = json!({
         "ovn.kubernetes.io/allocated": "true", "ovn.kubernetes.io/routed": "true",
         IP: "10.16.0.2", MAC: "02:00:00:00:00:42", "ovn.kubernetes.io/logical_switch": "ovn-default",
         "ovn.kubernetes.io/cidr": "10.16.0.0/16", "ovn.kubernetes.io/gateway": "10.16.0.1",
         "ovn.kubernetes.io/logical_router": "ovn-cluster", "ovn.kubernetes.io/pod_nic_type": "veth-pair",
     });
-    bench.add_pod_with("old", "n-1", told.clone());
-    bench.add_pod_with("twin", "n-1", told);
+    bench.add_pod_with("old", "n-1", published.clone());
+    bench.add_pod_with("twin", "n-1", published);
     bench.add_pod("new", "n-1");
     lead(&mut bench, Families::V4);
     bench.settle();
@@ -535,10 +535,10 @@ fn a_deployment_retains_the_addresses_of_all_its_interfaces() {
     let keep = json!({ RETAIN: "immutable", NETWORKS: "vlan" });
     let of = |bench: &Bench, names: &[&str]| -> Vec<String> {
         let key = "vlan.web.kubernetes.io/ip_address";
-        let told = |name: &&str| {
+        let published = |name: &&str| {
             [address(bench, name).0, bench.api.annotation(&pod(name), key).unwrap_or_default().to_owned()]
         };
-        let mut all: Vec<String> = names.iter().flat_map(told).collect();
+        let mut all: Vec<String> = names.iter().flat_map(published).collect();
         all.sort();
         all
     };

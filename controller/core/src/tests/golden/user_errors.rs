@@ -157,7 +157,7 @@ fn ports_do_not_wait_for_rows_of_an_invalid_subnet() {
     bench.transact(&[damage.build()]);
     bench.settle();
     assert_eq!(port(&bench), before);
-    // Healed, it has all of it.
+    // Repaired, it has all of it.
     let good = json!({ "cidrBlock": "10.60.0.0/24", "gateway": "10.60.0.1", "excludeIps": [] });
     bench.api.edit(&object, json!({ "spec": good }));
     bench.settle();
@@ -178,7 +178,7 @@ fn a_gateway_that_is_moved_onto_a_pods_address_waits_for_it() {
         let row = ports.find_one("name", &ovsdb::Value::string("ovn-cluster-ovn-default")).unwrap();
         row.get("networks").unwrap().set_strings().map(str::to_owned).collect()
     };
-    let told = |bench: &Bench| -> Vec<String> {
+    let published = |bench: &Bench| -> Vec<String> {
         let replica = bench.db.replica();
         let rows = replica.table("DHCP_Options").unwrap().rows();
         rows.map(|row| row.map_get("options", "router").unwrap().to_owned()).collect()
@@ -213,7 +213,7 @@ fn a_gateway_that_is_moved_onto_a_pods_address_waits_for_it() {
         bench.add_pod_with(&thief, "n-1", json!({ "ovn.kubernetes.io/ip_address": "10.16.0.1" }));
         bench.settle();
         assert_eq!((&*gateway(&bench, &plain), &*gateway(&bench, &own)), ("10.16.0.1", "10.16.0.1"));
-        assert_eq!(told(&bench), vec!["10.16.0.1"; if restarted { 3 } else { 2 }]);
+        assert_eq!(published(&bench), vec!["10.16.0.1"; if restarted { 3 } else { 2 }]);
         assert_eq!(gateway(&bench, &thief), "", "no other pod gets it");
         assert!(message.contains("new pods get gateway 10.16.0.1"), "{message}");
         assert!(!rows(&bench).contains("ovn-default-vip-"), "nor does a virtual address take it");
@@ -228,7 +228,7 @@ fn a_gateway_that_is_moved_onto_a_pods_address_waits_for_it() {
     bench.add_pod("last", "n-1");
     bench.settle();
     assert_eq!(gateway(&bench, "last"), ip);
-    assert_eq!(told(&bench), vec![ip.clone(); 3]);
+    assert_eq!(published(&bench), vec![ip.clone(); 3]);
     assert_eq!(gateway(&bench, "t-false"), ip, "what was the gateway is an address like others");
     assert!(bench.core().quiet(), "{}", bench.core().status());
     bench.verify();
@@ -322,14 +322,14 @@ fn an_attachments_subnet_in_use_does_not_become_another_cnis() {
         bench.api.create(&pod("db-0"), body).unwrap();
         bench.settle();
     };
-    let told = |bench: &Bench, name: &str| {
+    let published = |bench: &Bench, name: &str| {
         bench.api.annotation(&pod(name), "net.web.ovn.kubernetes.io/ip_address").map(str::to_owned)
     };
     let vip = json!({ "spec": { "subnet": "s", "namespace": "web" } });
     bench.api.create(&cluster(Kind::Vip, "v"), vip).unwrap();
     of_set(&mut bench);
     bench.pass(2_000);
-    let kept = told(&bench, "db-0").unwrap();
+    let kept = published(&bench, "db-0").unwrap();
     // The only address in the subnet is retained for the StatefulSet's next pod.
     bench.api.remove(&pod("db-0"));
     bench.pass(2_000);
@@ -348,10 +348,10 @@ fn an_attachments_subnet_in_use_does_not_become_another_cnis() {
         assert!(message.contains("restore net.web.ovn"), "{message}");
     }
     of_set(&mut bench);
-    assert_eq!(told(&bench, "db-0"), Some(kept));
+    assert_eq!(published(&bench, "db-0"), Some(kept));
     bench.add_pod_with("later", "n-1", json!({ "k8s.v1.cni.cncf.io/networks": "net" }));
     bench.settle();
-    assert!(told(&bench, "later").is_some());
+    assert!(published(&bench, "later").is_some());
     assert!(bench.core().quiet(), "{}", bench.core().status());
     bench.verify();
 }

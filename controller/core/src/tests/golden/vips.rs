@@ -44,8 +44,8 @@ fn an_address_of_its_own(
     lead(&mut bench, families);
     add(&mut bench, "v", spec);
     bench.settle();
-    let told = status(&bench, "v");
-    assert_eq!((&told["v4ip"], &told["v6ip"]), (&json!(v4), &json!(v6)));
+    let published = status(&bench, "v");
+    assert_eq!((&published["v4ip"], &published["v6ip"]), (&json!(v4), &json!(v6)));
     let filled = &bench.api.get(&vip("v")).unwrap()["spec"];
     assert_eq!(["v4ip", "v6ip"].map(|field| filled[field].as_str().unwrap_or_default()), [v4, v6]);
     let object = bench.api.get(&vip("v")).unwrap();
@@ -55,7 +55,7 @@ fn an_address_of_its_own(
     bench.add_pod("a-0", "n-1");
     restart(&mut bench, families);
     bench.pass(5_000);
-    assert_eq!(status(&bench, "v"), told, "it stays over a restart");
+    assert_eq!(status(&bench, "v"), published, "it stays over a restart");
     assert_ne!(bench.api.annotation(&pod("a-0"), IP).map(|ip| ip.contains(v4)), Some(true));
     let used = &bench.api.get(&cluster(Kind::Subnet, "ovn-default")).unwrap()["status"]["v4usingIPs"];
     assert_eq!(used, 2);
@@ -130,7 +130,7 @@ fn a_pod_carries_a_vip_and_gives_it_back() {
     lead(&mut bench, Families::V4);
     add(&mut bench, "v", json!({ "namespace": "web" }));
     bench.settle();
-    let told = status(&bench, "v");
+    let published = status(&bench, "v");
     let label = |bench: &Bench| {
         bench.api.get(&vip("v")).unwrap()["metadata"]["labels"]["ovn.kubernetes.io/ip_reserved"].clone()
     };
@@ -138,8 +138,11 @@ fn a_pod_carries_a_vip_and_gives_it_back() {
         let name = format!("a-{round}");
         bench.add_pod_with(&name, "n-1", json!({ "ovn.kubernetes.io/vip": "v" }));
         bench.settle();
-        assert_eq!(bench.api.annotation(&pod(&name), IP), told["v4ip"].as_str());
-        assert_eq!(bench.api.annotation(&pod(&name), "ovn.kubernetes.io/mac_address"), told["mac"].as_str());
+        assert_eq!(bench.api.annotation(&pod(&name), IP), published["v4ip"].as_str());
+        assert_eq!(
+            bench.api.annotation(&pod(&name), "ovn.kubernetes.io/mac_address"),
+            published["mac"].as_str()
+        );
         assert_eq!(label(&bench), format!("{name}.web"));
         // A second pod must wait, and reports the holder.
         bench.add_pod_with("second", "n-1", json!({ "ovn.kubernetes.io/vip": "v" }));
@@ -153,10 +156,10 @@ fn a_pod_carries_a_vip_and_gives_it_back() {
         bench.api.remove(&pod(&name));
         bench.settle();
         assert_eq!(label(&bench), "", "round {round}");
-        assert_eq!(status(&bench, "v"), told);
+        assert_eq!(status(&bench, "v"), published);
     }
     // It is not allocated meanwhile.
-    bench.add_pod_with("thief", "n-1", json!({ IP: told["v4ip"] }));
+    bench.add_pod_with("thief", "n-1", json!({ IP: published["v4ip"] }));
     bench.settle();
     assert_eq!(bench.api.annotation(&pod("thief"), "ovn.kubernetes.io/allocated"), None);
     assert!(bench.core().quiet());
@@ -204,8 +207,8 @@ fn addresses_are_immutable(#[case] change: Value, #[case] said: &str) {
     bench.api.create(&cluster(Kind::Subnet, "other"), other).unwrap();
     add(&mut bench, "v", json!({ "namespace": "web", "type": "kube_host_vm_vip" }));
     bench.settle();
-    let (told, row) = (status(&bench, "v"), port(&bench, "v.web"));
-    let addresses = |told: &Value| ["v4ip", "v6ip", "mac"].map(|key| told[key].clone());
+    let (published, row) = (status(&bench, "v"), port(&bench, "v.web"));
+    let addresses = |published: &Value| ["v4ip", "v6ip", "mac"].map(|key| published[key].clone());
     bench.api.edit(&vip("v"), json!({ "spec": change }));
     bench.settle();
     for _ in 0..2 {
@@ -215,12 +218,13 @@ fn addresses_are_immutable(#[case] change: Value, #[case] said: &str) {
         assert_eq!(super::condition(&bench, &vip("v"), "Ready").unwrap().0, "True", "it works");
         let events = bench.processes.iter().flat_map(|p| &p.events);
         assert!(events.into_iter().any(|e| e.object == vip("v") && &*e.reason == "AddressImmutable"));
-        assert_eq!(addresses(&status(&bench, "v")), addresses(&told));
+        assert_eq!(addresses(&status(&bench, "v")), addresses(&published));
         assert_eq!(port(&bench, "v.web"), row);
         restart(&mut bench, Families::V4);
         bench.pass(2_000);
     }
-    let back = json!({ "v4ip": told["v4ip"], "v6ip": null, "macAddress": null, "subnet": "ovn-default" });
+    let back =
+        json!({ "v4ip": published["v4ip"], "v6ip": null, "macAddress": null, "subnet": "ovn-default" });
     bench.api.edit(&vip("v"), json!({ "spec": back }));
     bench.settle();
     assert_eq!(super::condition(&bench, &vip("v"), "Error").unwrap().0, "False");

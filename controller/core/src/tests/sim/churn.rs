@@ -161,7 +161,7 @@ fn a_conflicting_request_is_reported_and_recovers() {
     assert!(warnings[0].message.contains("a-0.web"), "{}", warnings[0].message);
     bench.api.remove(&pod("web", "a-0"));
     bench.settle();
-    check_pods(&bench, "healed");
+    check_pods(&bench, "repaired");
 }
 
 #[test]
@@ -280,11 +280,11 @@ fn a_subnet_deleted_right_after_creation_strands_no_pod() {
         // The finalizer may be late. Delete at a random moment, or as soon as the pod's address is
         // published.
         bench.faults = Faults { write: 40, ..Faults::default() };
-        let told =
+        let published =
             |bench: &Bench| bench.api.annotation(&pod("web", "a-0"), "ovn.kubernetes.io/routed").is_some();
         let steps = if seed % 3 == 0 { bench.rng.below(40) } else { 400 };
         for _ in 0..steps {
-            if told(&bench) || !bench.step() {
+            if published(&bench) || !bench.step() {
                 break;
             }
         }
@@ -293,11 +293,11 @@ fn a_subnet_deleted_right_after_creation_strands_no_pod() {
         bench.settle();
         let context = format!("seed {seed}");
         check_pods(&bench, &context);
-        let told = bench.api.annotation(&pod("web", "a-0"), "ovn.kubernetes.io/logical_switch").unwrap();
-        let here = bench.api.get(&ObjectRef::cluster(Kind::Subnet, told)).is_some();
-        assert!(here, "{context}: {told} is gone");
+        let published = bench.api.annotation(&pod("web", "a-0"), "ovn.kubernetes.io/logical_switch").unwrap();
+        let here = bench.api.get(&ObjectRef::cluster(Kind::Subnet, published)).is_some();
+        assert!(here, "{context}: {published} is gone");
         assert!(bench.core().quiet(), "{context}: {}", bench.core().status());
-        outcomes.insert(told.to_owned());
+        outcomes.insert(published.to_owned());
     }
     assert_eq!(outcomes.len(), 2, "{outcomes:?}: before the pod had an address, and after");
 }

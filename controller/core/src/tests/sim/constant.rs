@@ -112,7 +112,7 @@ fn a_relabelled_namespace_is_one_unit_whatever_lives_in_it() {
 }
 
 /// Ten thousand pods with their addresses, as a follower sees them after a start.
-fn crowd() -> Core {
+fn large_cluster() -> Core {
     let mut core = Core::new(super::bench::config(), crate::compile::compile);
     let subnet = |name: &str, spec: serde_json::Value| {
         json!({ "metadata": { "name": name, "uid": format!("uid-{name}") }, "spec": spec }).to_string()
@@ -151,7 +151,7 @@ fn crowd() -> Core {
 /// Relabelling a namespace with 10,000 pods touches none of the pods' rows or objects.
 #[test]
 fn relabelling_a_namespace_compiles_none_of_its_ten_thousand_pods() {
-    let mut core = crowd();
+    let mut core = large_cluster();
     let before = core.counters();
     assert!(before.leases >= 10_000 && before.rows >= 10_000, "{before:?}");
     let plan = core.plan();

@@ -228,7 +228,7 @@ fn one_conflicting_request_wins_in_every_order_and_the_other_recovers() {
         subnet("s-a", "10.30.0.0/24", json!({})),
         subnet("s-b", "10.30.0.0/24", json!({})),
     ];
-    let mut healed: Option<BTreeMap<String, String>> = None;
+    let mut repaired: Option<BTreeMap<String, String>> = None;
     for (seed, order) in permutations(set.len()).into_iter().enumerate() {
         let mut full = vec![node("n-1", 1, true)];
         full.extend(order.iter().map(|place| set[*place].clone()));
@@ -239,8 +239,8 @@ fn one_conflicting_request_wins_in_every_order_and_the_other_recovers() {
         };
         let (winner, loser) = if routed(&bench, "a") { ("a", "b") } else { ("b", "a") };
         assert!(routed(&bench, winner) && !routed(&bench, loser), "order {order:?}");
-        let told = bench.warned(&pod("web", loser), &[&format!("{winner}.web"), "10.16.0.77"]);
-        assert!(told, "order {order:?}: {loser} reports {winner}");
+        let warned = bench.warned(&pod("web", loser), &[&format!("{winner}.web"), "10.16.0.77"]);
+        assert!(warned, "order {order:?}: {loser} reports {winner}");
         let (valid, invalid) =
             if condition(&bench, "s-a", "Validated").0 == "True" { ("s-a", "s-b") } else { ("s-b", "s-a") };
         assert_eq!(condition(&bench, valid, "Validated").0, "True", "order {order:?}");
@@ -262,7 +262,7 @@ fn one_conflicting_request_wins_in_every_order_and_the_other_recovers() {
             .filter(|(name, _)| !name.starts_with("Subnet s-") && !name.starts_with("IP "))
             .map(|(name, text)| (blind(name), blind(text)))
             .collect();
-        let expected = healed.get_or_insert_with(|| left.clone());
+        let expected = repaired.get_or_insert_with(|| left.clone());
         let differences = canon::differences(expected, &left);
         assert!(differences.is_empty(), "order {order:?}:\n{}", differences.join("\n"));
     }

@@ -186,8 +186,8 @@ fn incremental_state_equals_a_full_recompute() {
         // after a restart.
         let extra = ObjectRef::cluster(Kind::Subnet, "extra");
         if bench.api.get(&extra).is_some() {
-            let healed = json!({ "cidrBlock": "10.20.0.0/24", "gateway": "10.20.0.1", "excludeIps": [] });
-            bench.api.edit(&extra, json!({ "spec": healed }));
+            let repaired = json!({ "cidrBlock": "10.20.0.0/24", "gateway": "10.20.0.1", "excludeIps": [] });
+            bench.api.edit(&extra, json!({ "spec": repaired }));
         }
         bench.faults = Faults::default();
         bench.settle();

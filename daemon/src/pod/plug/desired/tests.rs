@@ -142,7 +142,7 @@ fn routes_come_from_the_request_and_the_annotation() {
     let wanted = ready(readiness(&request, &pod("ovn", &annotations)));
     assert_eq!(wanted.routes.len(), 2);
     assert_eq!(wanted.routes[1].0, None);
-    assert_eq!(wanted.bad_routes, [r#"dst="bad" gw="10.16.0.7""#], "their owner is told");
+    assert_eq!(wanted.bad_routes, [r#"dst="bad" gw="10.16.0.7""#], "their owner is notified");
     let bad = pod("ovn", &with("routes", "{"));
     assert!(
         matches!(readiness(&request, &bad), Readiness::Failed(error) if error.stage == Stage::ParseRoutes)
