@@ -424,7 +424,7 @@ async fn an_unsupported_port_is_reported_once() {
         let parts = NodeContext { recorder, ..bed.agent.parts(&bed.node) };
         let mut underlay_lb = UnderlayLb::new(parts, bed.node.server.directory().to_owned());
         // In addition to the fixture's loop, which writes the same flows.
-        shortcut.pass().await;
+        underlay_lb.pass().await;
         drop(underlay_lb);
         // The sink ends once its last recorder is dropped and all events are sent.
         sink.run().await;

@@ -171,7 +171,7 @@ impl World {
     }
     /// See [`crate::compile::View::standing`].
     pub fn standing(&self, port: &str, chassis: &str) -> FailoverState {
-        self.sessions.standing(port, chassis)
+        self.sessions.state(port, chassis)
     }
     /// See [`crate::compile::View::router_gateways`].
     pub fn router_gateways(&self, subnet: &str) -> Option<Arc<str>> {
