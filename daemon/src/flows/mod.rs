@@ -6,6 +6,7 @@
 mod stale;
 mod translations;
 mod userspace;
+mod zones;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -15,9 +16,9 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use self::stale::Changes;
 use crate::host::netlink::Netfilter;
-use crate::kube::Cluster;
 use crate::kube::rules::RuleWatches;
 use crate::kube::services::ProxyWatches;
+use crate::kube::{Cluster, SubnetView};
 use crate::ovs::Ovs;
 
 /// The pauses between passes double from the first to the second. OVN may apply a change after this node has seen it,
@@ -70,9 +71,13 @@ impl Flows {
         }
     }
 
+    fn vpc_of<'a>(&'a self, subnet: &'a SubnetView) -> &'a str {
+        if subnet.vpc.is_empty() { &self.cluster_router } else { &subnet.vpc }
+    }
+
     /// Returns the removed translations that flows still had.
     async fn delete_stale(&self, changes: &Changes) -> anyhow::Result<stale::Set> {
-        let mut pass = changes.pass();
+        let mut pass = changes.pass(zones::read(self));
         if self.ovs.view().is_userspace() {
             userspace::delete_flows(&self.folder, |flow| pass.is_stale(flow)).await?;
         }

@@ -1,6 +1,7 @@
 //! Decides which conntrack entries a change of translations has made stale.
 //!
-//! Only changes count, so the flows of NAT rows and load balancers that were added by hand are safe.
+//! Only changes count, so the flows of NAT rows and load balancers that were added by hand are safe. A namespace
+//! user chooses a Service's ClusterIP and endpoints, so its changes spare flows to which that address means something else.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -10,7 +11,8 @@ use std::time::Duration;
 use ipnet::IpNet;
 use tokio::time::Instant;
 
-use super::translations::Current;
+use super::translations::{Current, Tenants};
+use super::zones::Zones;
 use crate::host::netlink::Flow;
 use crate::kube::rules::Translation;
 
@@ -25,6 +27,7 @@ pub(super) type Set = BTreeSet<Translation>;
 #[derive(Default)]
 pub(super) struct Changes {
     current: Option<Arc<Set>>,
+    tenants: Arc<Tenants>,
     /// The translations that came or went, and when.
     recent: BTreeMap<Translation, Instant>,
     /// The VIPs whose backends may have changed while the daemon was down.
@@ -33,7 +36,8 @@ pub(super) struct Changes {
 
 impl Changes {
     /// Returns whether anything changed that can make a flow stale.
-    pub(super) fn update(&mut self, Current { all, complete }: Current, now: Instant) -> bool {
+    pub(super) fn update(&mut self, Current { all, complete, tenants }: Current, now: Instant) -> bool {
+        self.tenants = Arc::new(tenants);
         let all = Arc::new(all);
         let Some(before) = self.current.replace(all.clone()) else {
             self.unchecked = complete;
@@ -43,7 +47,7 @@ impl Changes {
             .difference(&before)
             .filter(|it| !matches!(it, Translation::Backend(..) | Translation::TargetPort(..)));
         let changed: Vec<_> = before.difference(&all).chain(added).collect();
-        self.recent.extend(changed.iter().map(|translation| (**translation, now)));
+        self.recent.extend(changed.iter().map(|translation| ((*translation).clone(), now)));
         !changed.is_empty()
     }
 
@@ -51,13 +55,15 @@ impl Changes {
         !self.recent.is_empty() || !self.unchecked.is_empty()
     }
 
-    pub(super) fn pass(&self) -> Pass {
+    pub(super) fn pass(&self, zones: Zones) -> Pass {
         let current = self.current.clone().unwrap_or_default();
-        let (added, removed): (Set, Set) = self.recent.keys().partition(|it| current.contains(it));
-        let mut pass = Pass { current, removed, unchecked: self.unchecked.clone(), ..Pass::default() };
+        let (added, removed): (Set, Set) = self.recent.keys().cloned().partition(|it| current.contains(it));
+        let (unchecked, tenants) = (self.unchecked.clone(), self.tenants.clone());
+        let mut pass = Pass { current, removed, unchecked, tenants, zones, ..Pass::default() };
         for translation in added {
             match translation {
                 Translation::Vip(vip) => pass.new_targets.extend([(vip.ip(), Some(vip.port()))]),
+                Translation::RuleVip(vip, vpc) => pass.new_rules.extend([(vip, vpc)]),
                 Translation::Floating(eip, _) => pass.new_targets.extend([(eip, None)]),
                 Translation::Source(_, net) | Translation::Masquerade(net) => pass.new_sources.extend([net]),
                 Translation::Backend(..) | Translation::TargetPort(..) => {}
@@ -69,7 +75,7 @@ impl Changes {
     /// Records a complete pass.
     pub(super) fn passed(&mut self, in_use: Set, now: Instant) {
         self.unchecked.clear();
-        // A rule may serve the same VIP and target port in another VPC, for good.
+        // A load balancer that was added by hand may serve the same VIP and target port for good.
         self.recent.extend(
             in_use
                 .into_iter()
@@ -86,7 +92,10 @@ pub(super) struct Pass {
     removed: Set,
     unchecked: BTreeSet<SocketAddr>,
     new_targets: BTreeSet<(IpAddr, Option<u16>)>,
+    new_rules: BTreeSet<(SocketAddr, Arc<str>)>,
     new_sources: BTreeSet<IpNet>,
+    tenants: Arc<Tenants>,
+    zones: Zones,
     /// The removed translations that flows still had.
     pub(super) in_use: Set,
 }
@@ -114,9 +123,7 @@ impl Pass {
             return udp
                 && match flow.zone {
                     HOST => supernets(client).any(|net| self.new_sources.contains(&net)),
-                    _ => [Some(target.port()), None]
-                        .iter()
-                        .any(|port| self.new_targets.contains(&(target.ip(), *port))),
+                    _ => self.has_new_target(flow),
                 };
         }
         let gone = if backend == target {
@@ -130,12 +137,34 @@ impl Pass {
                 Translation::TargetPort(target, backend.port()),
             ];
             let floating = self.removed.get(&Translation::Floating(target.ip(), backend.ip()));
-            let floating = floating.copied().filter(|_| target.port() == backend.port());
+            let floating = floating.cloned().filter(|_| target.port() == backend.port());
+            let balanced = balanced.into_iter().find(|it| udp && is_gone(it) && !self.is_to_rule(flow));
             // The node's own entries belong to kube-proxy or its replacement.
-            balanced.into_iter().find(|it| udp && is_gone(it)).or(floating).filter(|_| flow.zone != HOST)
+            balanced.or(floating).filter(|_| flow.zone != HOST)
         };
+        let stale = gone.is_some();
         self.in_use.extend(gone);
-        gone.is_some()
+        stale
+    }
+
+    /// Whether a translation has appeared at the destination of an untranslated flow.
+    fn has_new_target(&self, flow: &Flow) -> bool {
+        let (target, vpc) = (flow.original.destination, self.zones.get(&flow.zone));
+        // The subnets of any custom VPC count, since it may be a peer.
+        let is_to_tenant = || {
+            vpc != Some(&self.tenants.default_vpc)
+                && supernets(target.ip()).any(|net| self.tenants.cidrs.contains(&net))
+        };
+        let is_new = |port| self.new_targets.contains(&(target.ip(), port));
+        vpc.is_some_and(|vpc| self.new_rules.contains(&(target, vpc.clone())))
+            || ((is_new(Some(target.port())) || is_new(None)) && !is_to_tenant())
+    }
+
+    /// Whether a SwitchLBRule may serve the flow. A rule wins over a Service in its VPC.
+    fn is_to_rule(&self, flow: &Flow) -> bool {
+        self.tenants.rules.get(&flow.original.destination).is_some_and(|vpcs| {
+            vpcs.contains("") || self.zones.get(&flow.zone).is_none_or(|vpc| vpcs.contains(vpc))
+        })
     }
 }
 
@@ -146,6 +175,7 @@ mod tests {
 
     const CLIENT: &str = "10.16.0.9:4000";
     const VIP: &str = "10.96.0.10:53";
+    const RED_RULE: &str = "10.96.0.11:53";
 
     fn flow(zone: u16, target: &str, backend: &str, seen_as: &str) -> Flow {
         let tuple =
@@ -165,10 +195,38 @@ mod tests {
     fn change(before: &[Translation], after: &[Translation]) -> Changes {
         let mut changes = Changes::default();
         for all in [before, after] {
-            changes
-                .update(Current { all: all.iter().copied().collect(), ..Current::default() }, Instant::now());
+            let tenants = Tenants {
+                default_vpc: "ovn-cluster".into(),
+                cidrs: ["10.96.1.0/24".parse().unwrap()].into(),
+                rules: [(RED_RULE.parse().unwrap(), ["red".into()].into())].into(),
+            };
+            let all = all.iter().cloned().collect();
+            changes.update(Current { all, tenants, ..Current::default() }, Instant::now());
         }
         changes
+    }
+
+    fn zones() -> Zones {
+        [(5, "ovn-cluster".into()), (6, "red".into()), (7, "blue".into())].into()
+    }
+
+    #[test]
+    fn a_change_spares_the_flows_of_other_vpcs() {
+        let (rule, pod, server) = (RED_RULE.parse::<SocketAddr>().unwrap(), "10.96.1.2:53", "10.16.0.2:53");
+        let backend = Translation::Backend(rule.ip(), "10.16.0.2".parse().unwrap());
+        let (balanced, direct) = ((RED_RULE, server), (pod, pod));
+        let at_pod = pod.parse().unwrap();
+        for (before, after, (target, backend), stale) in [
+            (vec![backend], vec![], balanced, vec![5, 7]),
+            (vec![Translation::TargetPort(rule, 53)], vec![], balanced, vec![5, 7]),
+            (vec![], vec![Translation::Vip(at_pod)], direct, vec![5]),
+            (vec![], vec![Translation::RuleVip(at_pod, "blue".into())], direct, vec![7]),
+            (vec![], vec![Translation::RuleVip(at_pod, "".into())], direct, vec![]),
+        ] {
+            let mut pass = change(&before, &after).pass(zones());
+            let found = (5..9).filter(|zone| pass.is_stale(&flow(*zone, target, backend, CLIENT)));
+            assert_eq!(found.collect::<Vec<_>>(), stale, "{before:?} to {after:?}");
+        }
     }
 
     #[test]
@@ -188,16 +246,17 @@ mod tests {
             (backend(first), backend(second), flow(HOST, VIP, first, CLIENT), false),
             (backend(first), backend(second), Flow { protocol: 6, ..flow(5, VIP, first, CLIENT) }, false),
             (port(53), port(54), flow(5, VIP, first, CLIENT), true),
-            (old, source("192.0.2.8", "10.16.0.0/24"), outbound(5), true),
-            (old, source("192.0.2.7", "10.16.0.0/16"), outbound(5), false),
-            (old, vip, flow(5, VIP, VIP, CLIENT), true),
-            (old, vip, flow(5, outside, outside, CLIENT), false),
-            (vip, masquerade, flow(HOST, outside, outside, CLIENT), true),
-            (masquerade, vip, outbound(HOST), true),
-            (masquerade, vip, outbound(5), false),
+            (old.clone(), source("192.0.2.8", "10.16.0.0/24"), outbound(5), true),
+            (old.clone(), source("192.0.2.7", "10.16.0.0/16"), outbound(5), false),
+            (old.clone(), vip.clone(), flow(5, VIP, VIP, CLIENT), true),
+            (old.clone(), vip.clone(), flow(5, outside, outside, CLIENT), false),
+            (vip.clone(), masquerade.clone(), flow(HOST, outside, outside, CLIENT), true),
+            (masquerade.clone(), vip.clone(), outbound(HOST), true),
+            (masquerade.clone(), vip.clone(), outbound(5), false),
         ] {
+            let (before, after) = ([before], [after]);
             assert_eq!(
-                change(&[before], &[after]).pass().is_stale(&flow),
+                change(&before, &after).pass(zones()).is_stale(&flow),
                 stale,
                 "{before:?} to {after:?}: {flow:?}"
             );
@@ -211,11 +270,12 @@ mod tests {
             Current {
                 all: [backend("10.16.0.3:53"), port(53)].into(),
                 complete: [VIP.parse().unwrap()].into(),
+                ..Current::default()
             },
             start,
         );
         for round in 1..4 {
-            let mut pass = changes.pass();
+            let mut pass = changes.pass(zones());
             assert!(pass.is_stale(&flow(5, VIP, "10.16.0.2:53", CLIENT)));
             assert!(!pass.is_stale(&flow(5, VIP, "10.16.0.3:53", CLIENT)));
             changes.passed(pass.in_use, start + FOLLOW * round);

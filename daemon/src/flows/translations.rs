@@ -2,6 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
+use std::sync::Arc;
+
+use ipnet::IpNet;
 
 use super::Flows;
 use super::stale::Set;
@@ -12,8 +15,19 @@ use crate::kube::services::{Port, Protocol};
 #[derive(Default)]
 pub(super) struct Current {
     pub(super) all: Set,
-    /// The VIPs that have no backends but those in `all`. A rule may serve a ClusterIP in another VPC.
+    /// The VIPs that have no backends but those in `all`.
     pub(super) complete: BTreeSet<SocketAddr>,
+    pub(super) tenants: Tenants,
+}
+
+/// The addresses that may mean something else within a VPC than in the rest of the cluster.
+#[derive(Default)]
+pub(super) struct Tenants {
+    pub(super) default_vpc: Arc<str>,
+    /// The CIDRs of custom VPCs.
+    pub(super) cidrs: BTreeSet<IpNet>,
+    /// The UDP VIPs of SwitchLBRules and their VPCs, which are empty until the controller has named them.
+    pub(super) rules: BTreeMap<SocketAddr, BTreeSet<Arc<str>>>,
 }
 
 fn udp(ports: &[Port]) -> impl Iterator<Item = &Port> {
@@ -25,7 +39,15 @@ pub(super) fn read(flows: &Flows) -> Option<Current> {
     let (services, slices) = (flows.services.services.get(), flows.services.slices.get());
     let subnets = flows.cluster.subnets.get();
     let rules = flows.rules.get().filter(|_| services.settled() && slices.settled() && subnets.synced)?;
-    let mut all: Set = rules.iter().flat_map(|rule| rule.translations.iter().copied()).collect();
+    let mut all: Set = rules.iter().flat_map(|rule| rule.translations.iter().cloned()).collect();
+    let mut tenants = Tenants { default_vpc: flows.cluster_router.as_str().into(), ..Tenants::default() };
+    for translation in &all {
+        if let Translation::RuleVip(vip, vpc) = translation {
+            tenants.rules.entry(*vip).or_default().insert(vpc.clone());
+        }
+    }
+    let custom = subnets.objects.values().filter(|subnet| !subnet.in_default_vpc(&flows.cluster_router));
+    tenants.cidrs.extend(custom.flat_map(|subnet| prefixes(&subnet.cidr_block)));
     let mut complete = BTreeSet::new();
     for service in services.objects.values().filter(|_| slices.synced) {
         for port in udp(&service.ports) {
@@ -56,5 +78,5 @@ pub(super) fn read(flows: &Flows) -> Option<Current> {
             all.insert(own.map_or(Translation::Masquerade(net), |ip| Translation::Source(*ip, net)));
         }
     }
-    Some(Current { all, complete })
+    Some(Current { all, complete, tenants })
 }

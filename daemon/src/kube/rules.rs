@@ -32,10 +32,12 @@ const KINDS: [(&str, &str, &str); 8] = [
 const LABEL: usize = 63;
 
 /// Something that decides a flow's addresses at its first packet.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Translation {
     /// OVN balances UDP to this address.
     Vip(SocketAddr),
+    /// The same, but only within this VPC.
+    RuleVip(SocketAddr, Arc<str>),
     /// The address of a UDP Service, and that of a backend that still serves it.
     Backend(IpAddr, IpAddr),
     /// A UDP VIP and a port of its backends. Apart from their addresses, a Service costs the sum and not the product.
@@ -81,8 +83,10 @@ impl Rule {
                 rule.translate(&nets([&value["metadata"]["annotations"][keys::EIP]]), true);
             }
             "SwitchLBRule" => {
+                let vpc = value["metadata"]["annotations"][keys::VPC].as_str().unwrap_or_default();
                 for port in list(spec, "/ports").iter().filter(|port| is_udp(port)) {
-                    rule.balance(&nets([&spec["vip"]]), &port["port"].to_string());
+                    let in_vpc = |vip| Translation::RuleVip(vip, vpc.into());
+                    rule.balance(&nets([&spec["vip"]]), &port["port"].to_string(), in_vpc);
                 }
             }
             "VpcNatGateway" => rule.steer(list(status, "/internalSubnets"), list(status, "/internalCIDRs")),
@@ -100,7 +104,7 @@ impl Rule {
                 if kind != "OvnDnatRule" {
                     rule.translate(&external, kind == "OvnFip");
                 } else if is_udp(status) {
-                    rule.balance(&external, &text(status, "/externalPort"));
+                    rule.balance(&external, &text(status, "/externalPort"), Translation::Vip);
                 }
             }
             _ => {}
@@ -113,9 +117,9 @@ impl Rule {
         self.sources.extend(nets(blocks));
     }
 
-    fn balance(&mut self, vips: &[IpNet], port: &str) {
+    fn balance(&mut self, vips: &[IpNet], port: &str, translation: impl Fn(SocketAddr) -> Translation) {
         let Ok(port) = port.trim().parse() else { return };
-        self.translations.extend(vips.iter().map(|vip| Translation::Vip(SocketAddr::new(vip.addr(), port))));
+        self.translations.extend(vips.iter().map(|vip| translation(SocketAddr::new(vip.addr(), port))));
     }
 
     fn translate(&mut self, external: &[IpNet], floating: bool) {

@@ -176,10 +176,15 @@ pub(super) fn labels<T: Typed + Payload>(facts: &mut Facts, object: &T, labels: 
     rows::kube(facts, &reference(object), &object.meta().uid, Gate::Now, Fields::Labels(labels.collect()));
 }
 
+/// Sets an annotation.
+pub(super) fn annotation<T: Typed + Payload>(facts: &mut Facts, object: &T, key: &str, value: &str) {
+    let fields = Fields::Annotations([(key.into(), Some(value.into()))].into());
+    rows::kube(facts, &reference(object), &object.meta().uid, Gate::Now, fields);
+}
+
 /// Names the EIP of a NAT rule in an annotation.
 pub(super) fn eip_name<T: Typed + Payload>(facts: &mut Facts, rule: &T, eip: &str) {
-    let fields = Fields::Annotations([(VPC_EIP.into(), Some(eip.into()))].into());
-    rows::kube(facts, &reference(rule), &rule.meta().uid, Gate::Now, fields);
+    annotation(facts, rule, VPC_EIP, eip);
 }
 
 /// An optional value as text.

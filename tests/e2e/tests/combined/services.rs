@@ -1,13 +1,16 @@
 //! Services whose endpoints change under a flow, or differ by node.
 
+use std::net::IpAddr;
+
 use anyhow::{Result, ensure};
 use e2e::cluster::Cluster;
-use e2e::servers::{eventually, service};
+use e2e::servers::{eventually, policy, service};
+use e2e::sockets::Stream;
 use e2e::workload::Namespace;
 use e2e::{apply, cluster_test};
 use serde_json::{Value, json};
 
-use super::{PORT, Pod, Undo, kubectl, start};
+use super::{PORT, Pod, Undo, create, kubectl, start};
 
 const PODS: [(&str, &str, &str); 3] =
     [("client", "n2", "ovn-default"), ("web-1", "n1", "ovn-default"), ("web-2", "n2", "ovn-default")];
@@ -80,4 +83,62 @@ fn traffic_distribution_prefers_close_backends(cluster: &Cluster) -> Result<()> 
         ensure!(summary.contains(&format!("delivered to Pod close/{closest}")), "{summary}");
     }
     Ok(())
+}
+
+#[apply(cluster_test)]
+fn a_service_or_rule_spares_the_flows_of_another_vpc(cluster: &Cluster) -> Result<()> {
+    let _vpc = create(cluster, "Vpc", "victim", json!({}))?.ready()?;
+    let subnet = json!({ "vpc": "victim", "cidrBlock": "10.206.3.0/24" });
+    let _subnet = create(cluster, "Subnet", "victim", subnet)?.ready()?;
+    let (victim, intruder) = (Namespace::create(cluster, "victim")?, Namespace::create(cluster, "intruder")?);
+    let [client, server] = start(cluster, &victim, [("client", "n2", "victim"), ("server", "n1", "victim")])?;
+    let [witness, backend] =
+        start(cluster, &intruder, [("witness", "n2", "ovn-default"), ("backend", "n1", "ovn-default")])?;
+    // From now on, a reply reaches the client only through its conntrack entry.
+    policy(&victim, "client", json!({}))?;
+    let (pod, backend, vip) = (server.ip(true), backend.ip(true), "10.96.0.250".parse()?);
+    let ports = json!([{ "name": "udp", "port": PORT, "protocol": "UDP" }]);
+    let rule = |name: &str, vip: IpAddr, endpoint: IpAddr| {
+        let spec = json!({ "vip": vip, "namespace": name, "endpoints": [endpoint], "ports": ports });
+        create(cluster, "SwitchLBRule", name, spec)?.ready()
+    };
+    let _rule = rule("victim", vip, pod)?;
+    cluster.settle_flows()?;
+
+    // The intruder's changes do move the flow of its own witness, which shows when the daemon has acted.
+    let spares = |address: IpAddr, changes: &dyn Fn(&Stream) -> Result<()>| {
+        let entries = || -> Result<usize> {
+            let table =
+                cluster.in_switch(&cluster.lab.node("n2")?, &["ovs-appctl", "dpctl/dump-conntrack"])?;
+            Ok(table.matches(&format!("udp,orig=(src={},dst={address},", client.ip(true))).count())
+        };
+        let (flow, moved) = (client.host.stream((address, PORT))?, witness.host.stream((address, PORT))?);
+        moved.expect(None)?;
+        flow.expect(Some("server"))?;
+        let before = entries()?;
+        changes(&moved)?;
+        let after = entries()?;
+        ensure!(before > 0 && after >= before, "the flow to {address} had {before} entries and has {after}");
+        flow.expect(Some("server"))
+    };
+    spares(pod, &|moved| {
+        let _rule = rule("intruder", pod, backend)?;
+        moved.expect(Some("backend"))
+    })?;
+    spares(vip, &|moved| {
+        let labels = json!({ "kubernetes.io/service-name": "twin" });
+        let metadata = json!({ "name": "twin", "namespace": "intruder", "labels": labels });
+        let spec = json!({ "clusterIP": vip, "ports": ports });
+        intruder
+            .apply(&[json!({ "apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": spec })])?;
+        for (endpoint, answer) in [(backend, Some("backend")), (pod, None), (backend, Some("backend"))] {
+            intruder.apply(&[json!({
+                "apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "metadata": metadata,
+                "addressType": "IPv4", "ports": ports, "endpoints": [{ "addresses": [endpoint] }],
+            })])?;
+            cluster.settle_flows()?;
+            moved.expect(answer)?;
+        }
+        Ok(())
+    })
 }

@@ -1,0 +1,39 @@
+//! The VPC of each of OVN's conntrack zones. VPCs may use the same addresses, so a flow's addresses alone do not say
+//! whose it is.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use crds::names;
+use ovsdb::Value;
+
+use super::Flows;
+use crate::ovs::BR_INT;
+
+/// Zones whose VPC is unknown are left out.
+pub(super) type Zones = BTreeMap<u16, Arc<str>>;
+
+/// ovn-controller lists its zones in the bridge's `external_ids`: one per local port, and two per switch and router.
+pub(super) fn read(flows: &Flows) -> Zones {
+    let (cluster, view) = (&flows.cluster, flows.ovs.view());
+    let subnets = cluster.subnets.get();
+    let mut owners = BTreeMap::<String, Arc<str>>::new();
+    let mut by_subnet = BTreeMap::new();
+    for subnet in subnets.objects.values() {
+        let vpc: Arc<str> = flows.vpc_of(subnet).into();
+        let nat = [&*subnet.name, &*vpc].map(|name| [format!("{name}_dnat"), format!("{name}_snat")]);
+        let ports = [names::switch_port(&subnet.name, &vpc), names::localnet_port(&subnet.name)];
+        owners.extend(nat.into_iter().flatten().chain(ports).map(|name| (name, vpc.clone())));
+        by_subnet.insert(&*subnet.name, vpc);
+    }
+    let of_port = |name: &str| {
+        let ip = cluster.ips.object(&name.into()).or_else(|| cluster.fetched_ips.object(&name.into()))?;
+        by_subnet.get(&*ip.subnet)
+    };
+    let ids = view.bridge(BR_INT).and_then(|bridge| bridge.get("external_ids"));
+    let zone = |(key, id): (&str, &str)| {
+        let name = key.strip_prefix("ct-zone-")?;
+        Some((id.parse().ok()?, of_port(name).or_else(|| owners.get(name))?.clone()))
+    };
+    ids.into_iter().flat_map(Value::map_strings).filter_map(zone).collect()
+}
