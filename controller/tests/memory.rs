@@ -8,6 +8,8 @@ mod cluster;
 mod cpu;
 #[path = "../benches/scale/pipeline.rs"]
 mod pipeline;
+#[path = "../benches/scale/units.rs"]
+mod units;
 
 use stats_alloc::{INSTRUMENTED_SYSTEM, StatsAlloc};
 

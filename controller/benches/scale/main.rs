@@ -6,6 +6,7 @@ mod cluster;
 mod cpu;
 mod pipeline;
 mod traffic;
+mod units;
 
 use stats_alloc::{INSTRUMENTED_SYSTEM, StatsAlloc};
 

@@ -15,7 +15,7 @@ use stats_alloc::Region;
 
 use crate::ALLOCATOR;
 use crate::cluster::{self, Size};
-use crate::cpu;
+use crate::{cpu, units};
 
 fn config() -> Config {
     let flags = controller::flags::Flags::parse_from([
@@ -193,12 +193,12 @@ impl Line {
     fn report(&mut self, what: &str, before: &controller_core::pipeline::Counters) {
         let now = self.core.counters();
         println!(
-            "| {what} | {:.2?} | {:.2?} | {} | {} | {} |",
-            self.spent,
-            self.longest,
-            self.allocations,
-            now.compiled - before.compiled,
-            now.commit.operations - before.commit.operations,
+            "| {what} | {} | {} | {} | {} | {} |",
+            units::time(self.spent),
+            units::time(self.longest),
+            units::count(self.allocations),
+            units::count(now.compiled - before.compiled),
+            units::count(now.commit.operations - before.commit.operations),
         );
         (self.spent, self.longest, self.allocations) = (Duration::ZERO, Duration::ZERO, 0);
     }
@@ -218,7 +218,9 @@ fn pod(index: usize, size: Size) -> (ObjectRef, Value) {
 pub fn run(size: Size) -> u64 {
     let Size { pods, nodes, subnets, .. } = size;
     println!(
-        "\n| {pods} pods, {nodes} nodes, {subnets} subnets | CPU time | longest input | allocations | units compiled | row operations |"
+        "\n| {} pods, {} nodes, {subnets} subnets | CPU time | longest input | allocations | units compiled | row operations |",
+        units::count(pods),
+        units::count(nodes)
     );
     println!("|---|---|---|---|---|---|");
     let (mut api, mut db) = (Api::default(), Database::new(northbound()));
@@ -305,7 +307,7 @@ pub fn run(size: Size) -> u64 {
     assert_eq!(line.core.counters().commit.transactions, 1, "a restart writes nothing but its token");
     let start = cpu::spent();
     assert_eq!(line.core.verify().total, 0);
-    println!("| `weir verify` | {:.2?} | | | | |", cpu::spent() - start);
+    println!("| `weir verify` | {} | | | | |", units::time(cpu::spent() - start));
     let kept = weigh("a restart", line, size.pods);
     println!("| Heap per pod, without the replica: {:.1} KiB | | | | | |", kept / 1024.0);
     // Memory left over from a burst would be held for months.

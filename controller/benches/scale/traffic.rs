@@ -11,6 +11,7 @@ use stats_alloc::Region;
 use crate::ALLOCATOR;
 use crate::cluster;
 use crate::pipeline::{Api, Line, add};
+use crate::units;
 
 const NODES: usize = 100;
 const NAMESPACES: usize = 100;
@@ -152,14 +153,16 @@ fn measure(what: &str, replicas: usize, load: &[Patch], changes: &[(&str, Patch)
             costs.sort();
             let median = costs[CHANGES / 2].0;
             let (units, rows) = costs.iter().map(|(_, units, rows)| (*units, *rows)).max().unwrap();
-            cells.push(format!("{change}: {median:.0?}, {units}, {rows}"));
+            cells.push(format!("{change}: {}, {units}, {rows}", units::time(median)));
             assert!(rows > 0, "the change reaches OVN");
             work.push((units, rows));
         }
         cluster.api.writes.clear();
         let bytes = (cluster.restart("fourth") - without) / apps;
         let (kib, changes, restart) = (bytes as f64 / 1024.0, cells.join("; "), cluster.line.spent);
-        println!("| {apps} {what} | {time:.2?} | {kib:.1} KiB | {stored} B | {changes} | {restart:.2?} |");
+        let ([apps, stored], [time, restart]) =
+            ([apps, stored].map(units::count), [time, restart].map(units::time));
+        println!("| {apps} {what} | {time} | {kib:.1} KiB | {stored} B | {changes} | {restart} |");
         assert!(cluster.api.writes.is_empty(), "a restart writes nothing: {:?}", cluster.api.writes);
         assert_eq!(cluster.line.core.counters().commit.transactions, 1, "a restart writes only its token");
         work

@@ -41,6 +41,8 @@ enum Action {
     },
     /// Print tables of all JSON results in a folder, and write plots there
     Report { folder: PathBuf },
+    /// Print the main figures of all JSON results in a folder, side by side
+    Summary { folder: PathBuf },
     #[command(hide = true)]
     Null {
         #[arg(long)]
@@ -73,6 +75,10 @@ fn main() -> Result<()> {
             let runs = read_runs(&folder)?;
             print!("{}", report::tables(&runs));
             plot::write(&runs, &folder)
+        }
+        Action::Summary { folder } => {
+            print!("{}", report::headline(&read_runs(&folder)?));
+            Ok(())
         }
         Action::Null { kubeconfig, ovn_nb_addr } => {
             nix::sys::prctl::set_thp_disable(true)?;

@@ -34,6 +34,10 @@ impl Rounds<'_> {
         Some(low.midpoint(*high))
     }
 
+    fn count(&self) -> usize {
+        self.samples.iter().filter(|sample| !sample.null).count()
+    }
+
     /// The controller's figure, with the null writer's in parentheses.
     fn cell(&self, figure: Figure) -> String {
         let [own, null] = [false, true].map(|null| self.median(null, figure).map(number));
@@ -41,7 +45,7 @@ impl Rounds<'_> {
     }
 }
 
-/// Groups the samples by step.
+/// Groups the samples by step. Controllers that ran the same step keep the same number of rounds, the first ones.
 pub(crate) fn rounds(runs: &[Run]) -> Vec<Rounds<'_>> {
     let mut groups = BTreeMap::new();
     for (index, run) in runs.iter().enumerate() {
@@ -56,7 +60,18 @@ pub(crate) fn rounds(runs: &[Run]) -> Vec<Rounds<'_>> {
             groups.entry(key).or_insert_with(new).samples.push(sample);
         }
     }
-    groups.into_values().collect()
+    let mut groups: Vec<_> = groups.into_values().collect();
+    for same_step in groups.chunk_by_mut(|a, b| a.title == b.title) {
+        let fewest = same_step.iter().map(Rounds::count).min().unwrap_or_default();
+        for rounds in same_step {
+            let mut seen = [0, 0];
+            rounds.samples.retain(|sample| {
+                seen[usize::from(sample.null)] += 1;
+                seen[usize::from(sample.null)] <= fewest
+            });
+        }
+    }
+    groups
 }
 
 fn title(sample: &Sample) -> String {
@@ -102,13 +117,40 @@ pub(crate) fn summary(sample: &Sample) -> String {
     )
 }
 
+fn line(cells: Vec<String>) -> String {
+    format!("| {} |\n", cells.join(" | "))
+}
+
+/// The few figures that a user wants, for the steps that all controllers ran.
+pub fn headline(runs: &[Run]) -> String {
+    let figures: [(Step, &str, &str, Figure); 6] = [
+        (Step::Create, "pods networked per second", "", RATE),
+        (Step::Create, "median wait of a pod", " s", |sample| sample.p50_ms / 1000.0),
+        (Step::Create, "controller's CPU time per pod", " ms", CPU_EACH),
+        (Step::Create, "controller's peak memory", " MiB", |sample| sample.peak_kib / 1024.0),
+        (Step::OnePod, "median wait of a pod", " ms", |sample| sample.p50_ms),
+        (Step::Restart, "wait of the first new pod", " s", |sample| sample.p50_ms / 1000.0),
+    ];
+    let names = ["step", "figure"].into_iter().chain(runs.iter().map(|run| &*run.name));
+    let mut text = line(names.map(str::to_owned).collect()) + &"|---".repeat(runs.len() + 2) + "|\n";
+    let rounds = rounds(runs);
+    for (step, name, unit, figure) in figures {
+        let mut steps = rounds.chunk_by(|a, b| a.title == b.title);
+        let Some(all) = steps.find(|all| all[0].step == step && all.len() == runs.len()) else { continue };
+        let cells =
+            all.iter().map(|rounds| rounds.median(false, figure).map(number).unwrap_or_default() + unit);
+        text += &line([all[0].title.clone(), name.into()].into_iter().chain(cells).collect());
+    }
+    text
+}
+
 fn table(rounds: &[Rounds<'_>], steps: &[Step], columns: &[(&str, Figure)]) -> String {
-    let line = |cells: Vec<String>| format!("| {} |\n", cells.join(" | "));
-    let names = ["step", "controller"].into_iter().chain(columns.iter().map(|(name, _)| *name));
-    let mut text = line(names.map(str::to_owned).collect()) + &"|---".repeat(columns.len() + 2) + "|\n";
+    let names = ["step", "controller", "rounds"].into_iter().chain(columns.iter().map(|(name, _)| *name));
+    let mut text = line(names.map(str::to_owned).collect()) + &"|---".repeat(columns.len() + 3) + "|\n";
     for rounds in rounds.iter().filter(|rounds| steps.contains(&rounds.step)) {
         let busy = if rounds.samples.iter().any(|sample| sample.still_busy) { ", still busy" } else { "" };
-        let names = [rounds.title.clone(), format!("{}{busy}", rounds.controller)];
+        let names =
+            [rounds.title.clone(), format!("{}{busy}", rounds.controller), rounds.count().to_string()];
         text +=
             &line(names.into_iter().chain(columns.iter().map(|(_, figure)| rounds.cell(*figure))).collect());
     }
@@ -152,6 +194,20 @@ pub fn tables(runs: &[Run]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn controllers_are_compared_over_the_same_number_of_rounds() {
+        let recorded: Run =
+            lab::state::read_json(&lab::workspace_folder().join("docs/reference/performance/weir.json"))
+                .unwrap();
+        let run = |name: &str, seconds: &[f64]| {
+            let sample =
+                |seconds: &f64| Sample { objects: 100, seconds: *seconds, ..recorded.samples[0].clone() };
+            Run { name: name.into(), machine: String::new(), samples: seconds.iter().map(sample).collect() }
+        };
+        assert!(headline(&[run("a", &[10.0]), run("b", &[5.0, 1.0, 1.0])]).contains("second | 10 | 20 |"));
+        assert!(headline(&[run("b", &[5.0, 1.0, 1.0])]).contains("second | 100 |"));
+    }
 
     #[test]
     fn numbers_keep_two_digits_and_group_thousands() {
