@@ -96,7 +96,8 @@ pub fn run(cluster: &Cluster, step: &Step) -> Result<()> {
     let shell = ["bash", "-euo", "pipefail", "-c", &step.script];
     let mut process = if step.host == "admin" {
         let mut process = command(shell[0], &shell[1..]);
-        // The path to kubectl and its plugins, and the kubeconfig.
+        process.current_dir(lab::workspace_folder());
+        // The path to kubectl and weir, and the kubeconfig.
         for (name, value) in api::kubectl_command(&cluster.lab).get_envs() {
             if let Some(value) = value {
                 process.env(name, value);

@@ -21,6 +21,8 @@ use crate::{debian, node, seed, source_folder, workspace_folder};
 
 /// The image that test pods run: busybox with all its applets.
 pub const BUSYBOX: &str = "docker.io/library/busybox:lab";
+/// The public name by which the examples and the manual ask for it.
+const PUBLIC_BUSYBOX: &str = "docker.io/library/busybox:1.37";
 /// Weir's image, as the manifests name it.
 pub const WEIR: &str = concat!("docker.io/weir/weir:v", env!("CARGO_PKG_VERSION"));
 
@@ -46,11 +48,16 @@ pub fn base_archives(cache: &Cache, programs: &Programs) -> Result<Vec<PathBuf>>
         let image = Image { names: &names, entrypoint: &["/pause"], user: "65535:65535", ..Image::default() };
         write_archive(draft, root.path(), &image)
     })?;
-    let busybox_key = Key::default().text("recipe", RECIPE).file("busybox", &busybox)?.finish();
+    let busybox_key = Key::default()
+        .text("recipe", RECIPE)
+        .text("name", PUBLIC_BUSYBOX)
+        .file("busybox", &busybox)?
+        .finish();
     let busybox = cache.get("image-busybox", &format!("{busybox_key}.tar"), |draft| {
         let root = tempfile::tempdir()?;
         busybox_root(root.path(), &busybox)?;
-        write_archive(draft, root.path(), &Image { names: &[BUSYBOX], command: &["sh"], ..Image::default() })
+        let names = [BUSYBOX, PUBLIC_BUSYBOX];
+        write_archive(draft, root.path(), &Image { names: &names, command: &["sh"], ..Image::default() })
     })?;
     let program = programs.coredns.join("coredns");
     let coredns_key = Key::default().text("recipe", RECIPE).file("coredns", &program)?.finish();

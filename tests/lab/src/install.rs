@@ -210,15 +210,15 @@ fn upgrade_release(lab: &Lab, options: &Options) -> Result<()> {
     capture(helm.args(options.set.iter().map(|value| format!("--set={value}")))).map(drop)
 }
 
-/// Puts `weir` beside the lab's own program, by the name that makes it kubectl's
-/// plugin `ko` (`lab kubectl ko nbctl show`).
+/// Puts `weir` into the lab's `bin`, also by the name that makes it kubectl's plugin `ko`.
 pub(crate) fn install_plugin(lab: &Lab) -> Result<()> {
     let target = lab.path("bin/kubectl-ko");
     // A running executable cannot be overwritten, but can be removed.
     cache::remove(&target)?;
     let weir = images::program_folder().join("weir");
     fs::copy(&weir, &target).with_context(|| format!("cannot copy {}", weir.display()))?;
-    Ok(())
+    cache::remove(&lab.path("bin/weir"))?;
+    Ok(fs::hard_link(&target, lab.path("bin/weir"))?)
 }
 
 /// Hashes of the installed programs and image.

@@ -84,6 +84,8 @@ enum Action {
         #[arg(last = true, required = true)]
         command: Vec<String>,
     },
+    /// Print the shell commands that select this lab's kubectl, weir and kubeconfig
+    Env,
     /// Run kubectl as the cluster's administrator
     #[command(disable_help_flag = true)]
     Kubectl {
@@ -283,6 +285,12 @@ fn act(arguments: Arguments) -> Result<ExitCode> {
         Action::Status => return status(name),
         Action::Node(action) => act_on_node(name, action)?,
         Action::Exec { host, command } => exec(&Lab::existing(name)?, &host, &command)?,
+        Action::Env => {
+            for (variable, value) in api::kubectl_command(&Lab::existing(name)?).get_envs() {
+                let value = value.unwrap_or_default().to_string_lossy().replace('\'', r"'\''");
+                println!("export {}='{value}'", variable.display());
+            }
+        }
         Action::Kubectl { args } => {
             let error = api::kubectl_command(&Lab::existing(name)?).args(args).exec();
             bail!("cannot run kubectl: {error}");
@@ -348,7 +356,7 @@ fn show(lab: &Lab) -> Result<ExitCode> {
     println!("{}", checks::table(&outcomes));
     let good = outcomes.iter().all(|outcome| outcome.good);
     if good {
-        println!("to use the cluster: export KUBECONFIG={}", lab.kubeconfig().display());
+        println!("to use the cluster: eval \"$(target/debug/lab --name {} env)\"", lab.plan.name);
     }
     Ok(if good { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
