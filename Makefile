@@ -12,7 +12,7 @@ NEXTEST := scripts/nextest.sh run --workspace
 # What `make e2e` runs: modules, MODULE::PREFIX, or @PART of tests/e2e/plan.txt.
 E2E_FILES ?= @test
 # The parts of `make test-extended`. Each is a target test-PART.
-PARTS ?= features combined faults ipv4 ipv6 ha nodes overload upgrade migrate package kernel
+PARTS ?= features combined faults ipv4 ipv6 start ha nodes overload upgrade migrate package kernel
 # The default SUITEs are those of docs/reference/conformance.md; dual, ipv4 and ipv6 are Weir's, on a lab of that family.
 SUITE ?= network netpol services networking cyclonus1 cyclonus2 anp cnp
 # The daemon tests that depend on the datapath, for `make test-kernel`.
@@ -31,12 +31,12 @@ BENCH_COMMAND ?= target/release/kube-ovn-controller --enable-anp=true
 BENCH_RESULTS := docs/reference/performance
 # Selected together, so that their benchmarks share one build of the dependencies.
 NODE_CRATES := -p daemon -p gateway
-LIFECYCLE := test-ha test-nodes test-overload test-upgrade test-migrate test-package
+LIFECYCLE := test-start test-ha test-nodes test-overload test-upgrade test-migrate test-package
 export CARGO_TERM_COLOR ?= never
 # An error's context says where it arose; a backtrace would bury it.
 export RUST_LIB_BACKTRACE ?= 0
 
-.PHONY: $(LIFECYCLE) test-extended test-features test-combined test-faults test-ipv4 test-ipv6 build check-unit doctests
+.PHONY: $(LIFECYCLE) test-extended test-features test-combined test-faults test-ipv4 test-ipv6 build check-unit doctests site
 .PHONY: release image help lab lab-down check test lint unit e2e test-kernel conformance bench bench-controller bench-scale bench-cni bench-proxy bench-gateway bench-ovsdb soak soak-e2e soak-isolation fuzz tools shim shim-arm64 generate clean bootstrap ui-tools
 
 help: ## List the tasks
@@ -84,7 +84,7 @@ build: bootstrap ## Build all programs and tests; target/cargo-timings has the t
 
 check-unit: bootstrap
 	@$(CARGO) build -q --workspace --bins
-	@$(NEXTEST) --profile check --lib --bins --test names
+	@$(NEXTEST) --profile check --lib --bins --test names --test pages
 
 doctests: $(LAB) tools
 	@WEIR_OVS_ROOT="$$($(LAB) ovs-root)" $(CARGO) test -q --workspace --doc
@@ -92,16 +92,21 @@ doctests: $(LAB) tools
 ui-tools: bootstrap
 	@cd cli/ui && { [ node_modules/.package-lock.json -nt package-lock.json ] || npm ci --silent --no-audit --no-fund; }
 
-lint: bootstrap ui-tools ## Format, clippy, dependency policy, generated files
+site: bootstrap ## Build the manual into target/site/html, and check its links
+	@echo "== the manual"
+	@scripts/site.sh
+
+lint: bootstrap ui-tools site ## Format, clippy, dependency policy, generated files, the manual's links
 	@echo "== format"
 	@$(CARGO) fmt --all --check
 	@echo "== clippy"
 	@$(CARGO) clippy -q --workspace --all-targets -- -D warnings
 	@echo "== shellcheck"
-	@shellcheck scripts/flags-doc.sh scripts/figures.sh scripts/e2e.sh scripts/bootstrap.sh scripts/check-deps.sh cli/src/uninstall/switch.sh \
+	@shellcheck scripts/figures.sh scripts/e2e.sh scripts/bootstrap.sh scripts/check-deps.sh cli/src/commands/uninstall/switch.sh \
 	  scripts/e2e-tests.sh scripts/nextest.sh scripts/dependency-cache.sh scripts/stages.sh scripts/release.sh \
+	  scripts/site.sh scripts/tool.sh \
 	  deploy/scripts/southbound.sh deploy/scripts/watchdog.sh deploy/scripts/healthcheck.sh \
-	  cli/src/migrate/node.sh tests/e2e/lifecycle/migrate/stand-in.sh
+	  cli/src/commands/migrate/node.sh tests/e2e/lifecycle/migrate/stand-in.sh
 	@echo "== eslint, types, and whether cli/ui/dist is current"
 	@npm --prefix cli/ui run --silent lint
 	@echo "== documentation of the OVSDB client"
@@ -145,6 +150,7 @@ bench-controller: $(LAB) tools ## A controller beside a null writer, on a real A
 	@$(CARGO) build -q --release -p controller -p controller-bench
 	@WEIR_OVS_ROOT="$$($(LAB) ovs-root)" WEIR_LAB_PROGRAM=$(LAB) target/release/controller-bench run $(BENCH_FLAGS) \
 	  --name '$(BENCH_NAME)' --output '$(BENCH_RESULTS)/$(shell tr 'A-Z ' a-z- <<<'$(BENCH_NAME)').json' -- $(BENCH_COMMAND)
+	@scripts/figures.sh summary target/release/controller-bench summary $(BENCH_RESULTS)
 	@scripts/figures.sh controller target/release/controller-bench report $(BENCH_RESULTS)
 
 bench-scale: bootstrap ## The controller's core in memory: 150,000 pods, 10,000 Services and policies; IPAM
@@ -204,11 +210,11 @@ shim: ## Build the static CNI executable
 shim-arm64: bootstrap ## Cross-build it for aarch64 and run it under QEMU
 	@cni/build-arm64.sh
 
-generate: ui-tools ## Regenerate the CRDs, docs/reference/flags.md and cli/ui/dist
+generate: ui-tools ## Regenerate the CRDs, the manual's reference pages and cli/ui/dist
 	@npm --prefix cli/ui run --silent build
 	@$(CARGO) build -q --workspace --bins
 	@target/debug/crds-gen
-	@scripts/flags-doc.sh target/debug >docs/reference/flags.md
+	@target/debug/manual-gen
 
 clean: ## Remove build output (not the cache that clones share)
 	@$(CARGO) clean

@@ -6,4 +6,5 @@ mod migrate;
 mod nodes;
 mod overload;
 mod package;
+mod start;
 mod upgrade;
