@@ -29,8 +29,8 @@ pub fn command() -> Command {
         .version(env!("CARGO_PKG_VERSION"))
         .about("Weir's cluster controller. Reconciles Kubernetes objects into the OVN northbound database.")
         .after_help(
-            "Flags have Kube-OVN's names and defaults, so `weir migrate` carries them over when it switches a \
-             cluster. Flags marked \
+            "Flags have Kube-OVN's names, so `weir migrate` carries them over when it switches a cluster. \
+             The defaults are Kube-OVN's too, except where a flag says otherwise. Flags marked \
              (no effect) are accepted, and log a warning if their value would have changed behaviour.\
              \n\nEnvironment: POD_NAME, POD_NAMESPACE, POD_UID, NODE_NAME, POD_IP, POD_IPS, \
              ENABLE_BIND_LOCAL_IP, OVN_DB_IPS, KUBE_OVN_NB_PORT, KUBE_OVN_SB_PORT, \

@@ -61,7 +61,7 @@ pub(super) fn switch(view: &dyn View, object: &SwitchLbRule, facts: &mut Facts) 
             _ => return invalid(format!("vip {:?} is not one IP address per family", object.spec.vip)),
         };
         let (vpc, ports) = (rule.vpc()?, rule.ports()?);
-        // The daemons tell the rule's flows from those of other VPCs by it.
+        // The daemons need it to distinguish the rule's flows from those of other VPCs.
         report::annotation(facts, object, keys::VPC, &vpc);
         for (vip, port) in vips.iter().flat_map(|vip| ports.iter().map(move |port| (vip, (port.0, port.1)))) {
             if let Some(older) =
