@@ -52,24 +52,40 @@ for p in meta["packages"]:
             sys.exit(f'check-deps: {p["name"]} may not depend on {sorted(forbidden)}')
 P
 
-# A top-level module imports only those that lib.rs declares before it. Tests and comments are exempt.
-python3 - controller/core/src controller/src daemon/src <<'P'
+# In each of these files, a module imports only those that the file declares before it. Tests and comments are exempt.
+python3 - {controller/core,controller,daemon}/src/lib.rs cli/src/{main,commands/mod}.rs <<'P'
 import pathlib, re, sys
-bad = []
-for src in map(pathlib.Path, sys.argv[1:]):
-    order = re.findall(r"^(?:pub(?:\(crate\))? )?mod (\w+);", (src / "lib.rs").read_text(), re.M)
-    for path in sorted(src.rglob("*.rs")):
-        parts = path.relative_to(src).with_suffix("").parts
-        if parts[0] not in order or parts[0] == "compat" or any(part.endswith("tests") for part in parts):
+
+def paths(code):
+    """The paths in the code that start with crate or super, with the groups in `use` items expanded."""
+    pending = [re.sub(r"\s+as\s+\w+|\s", "", tree) for tree in re.findall(r"\buse ((?:crate|super)::[^;]*\{[^;]*);", code)]
+    while pending:
+        tree = pending.pop()
+        if group := re.search(r"\{([^{}]*)\}", tree):
+            pending += {tree[: group.start()] + item + tree[group.end() :] for item in group[1].split(",") if item}
+        else:
+            yield tree
+    yield from re.findall(r"(?<![\w:])(?:crate|super)(?:::\w+)+", code)
+
+bad = set()
+for root in map(pathlib.Path, sys.argv[1:]):
+    order = re.findall(r"^(?:pub(?:\(crate\))? )?mod (\w+);", root.read_text(), re.M)
+    src = next(folder for folder in root.parents if folder.name == "src")
+    base = list(root.parent.relative_to(src).parts)
+    for path in root.parent.rglob("*.rs"):
+        module = [part for part in path.relative_to(src).with_suffix("").parts if part != "mod"]
+        own = "".join(module[len(base) :][:1])
+        if own not in order or own == "compat" or any(part.endswith("tests") for part in module):
             continue
         code = re.split(r"^#\[cfg\(test\)\]\n(?:pub\S* )?mod \w+ \{", path.read_text(), flags=re.M)[0]
-        code = re.sub(r"^\s*//.*", "", code, flags=re.M)
-        root = "::".join(["super"] * (len(parts) - (parts[-1] == "mod")))
-        used = set(re.findall(rf"(?<![\w:])(?:crate|{root})::(\w+)", code))
-        for group in re.findall(r"\buse crate::\{([^;]*)\};", code):
-            used |= set(re.findall(r"(?:^|,)\s*(\w+)", re.sub(r"\{[^{}]*\}", "", group)))
-        bad += [f"{path} imports {name}" for name in sorted(used - {"compat", *order[: order.index(parts[0]) + 1]})]
+        for used in paths(re.sub(r"^\s*//.*", "", code, flags=re.M)):
+            target = list(module)
+            for part in used.split("::"):
+                target = [] if part == "crate" else target[:-1] if part == "super" else [*target, part]
+            name = "".join(target[len(base) :][:1])
+            if target[: len(base)] == base and name not in {"", "compat", *order[: order.index(own) + 1]}:
+                bad.add(f"{path} imports {name}, which {root} does not declare before {own}")
 if bad:
-    sys.exit("check-deps: imports against the order of lib.rs:\n  " + "\n  ".join(bad))
+    sys.exit("check-deps: imports against the order of the modules:\n  " + "\n  ".join(sorted(bad)))
 P
 echo "check-deps: fine"

@@ -1,12 +1,15 @@
 //! The command line.
 
-use std::ffi::OsString;
 use std::path::PathBuf;
 
-use clap::{Args, Parser, Subcommand};
+use clap::{Parser, Subcommand};
 
-use crate::manifests::Options;
-use crate::output::Format;
+use crate::commands::passthrough::{Pass, PassNode};
+use crate::commands::recipient::Controller;
+use crate::commands::{
+    bundle, database, diagnose, drops, explain, manifests, migrate, perf, status, tls, trace, ui, uninstall,
+    upgrade, watch,
+};
 
 /// Installs Weir and inspects a running cluster.
 #[derive(Debug, Parser)]
@@ -40,22 +43,22 @@ pub(crate) struct Arguments {
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     /// Print the manifests that install Weir, ready for kubectl apply
-    Manifests(Box<Options>),
+    Manifests(Box<manifests::Options>),
     /// Switch a running Kube-OVN to Weir; only reports unless --apply is given
-    Migrate(crate::migrate::Options),
+    Migrate(migrate::Options),
     /// Finish an upgrade: wait for the databases, then restart Open vSwitch node by node
-    Upgrade(crate::upgrade::Options),
+    Upgrade(upgrade::Options),
     /// Remove Weir and restore the nodes' networking
-    Uninstall(crate::uninstall::Options),
+    Uninstall(uninstall::Options),
     /// Inspect, back up or restore the northbound database
     #[command(subcommand)]
-    Nb(crate::database::Action),
+    Nb(database::Action),
     /// Inspect, back up or restore the southbound database
     #[command(subcommand)]
-    Sb(crate::database::Action),
+    Sb(database::Action),
     /// Create or rotate the certificates of the database connections
     #[command(subcommand)]
-    Tls(crate::tls::Action),
+    Tls(tls::Action),
     /// Run ovn-nbctl against the northbound database
     #[command(disable_help_flag = true)]
     Nbctl(Pass),
@@ -75,11 +78,11 @@ pub(crate) enum Command {
     #[command(disable_help_flag = true)]
     Appctl(PassNode),
     /// Follow a packet and say whether it arrives, or what drops it
-    Trace(crate::trace::Options),
+    Trace(trace::Options),
     /// Like trace, but only in the logical network, without checking the nodes
-    OvnTrace(crate::trace::Options),
+    OvnTrace(trace::Options),
     /// Follow the packets that policies deny, with the names of pods, policies and rules
-    Drops(crate::drops::Options),
+    Drops(drops::Options),
     /// Capture a pod's packets
     Tcpdump {
         /// [NAMESPACE/]POD, then tcpdump's own arguments
@@ -87,21 +90,21 @@ pub(crate) enum Command {
         arguments: Vec<String>,
     },
     /// Test connectivity with a temporary pod on every node
-    Diagnose(crate::tools::diagnose::Options),
+    Diagnose(diagnose::Options),
     /// Measure latency and bandwidth between two nodes
-    Perf(crate::tools::perf::Options),
+    Perf(perf::Options),
     /// Collect logs and state for a bug report, without secrets
-    Log(crate::tools::bundle::Options),
+    Log(bundle::Options),
     /// Run the preflight checks on every node
     EnvCheck,
     /// Restart all of Weir, with Open vSwitch node by node
-    Reload(crate::upgrade::Pace),
+    Reload(upgrade::Pace),
     /// Serve a read-only page with the topology, address usage, failing objects and traces
-    Ui(crate::ui::Options),
+    Ui(ui::Options),
     /// Show the health of components, databases and objects
-    Status(Status),
+    Status(status::Options),
     /// Show an object's state, and why it fails
-    Explain(Explain),
+    Explain(explain::Options),
     /// Show the pending changes to the northbound database, or what a manifest would change
     #[command(
         after_help = "Prints one line per row or membership. A standby controller shows what it would change as \
@@ -122,7 +125,7 @@ pub(crate) enum Command {
     )]
     Verify(Controller),
     /// Print changes as they happen, one per line
-    Watch(Watch),
+    Watch(watch::Options),
     /// Print a shell completion script
     Completion {
         /// The shell
@@ -137,97 +140,10 @@ pub(crate) enum Command {
     },
 }
 
-/// Arguments for a program in a pod.
-#[derive(Debug, Args)]
-pub(crate) struct Pass {
-    /// Arguments to pass through
-    #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
-    pub(crate) arguments: Vec<OsString>,
-}
-
-/// Arguments for a program on a node.
-#[derive(Debug, Args)]
-pub(crate) struct PassNode {
-    /// The node to run on
-    pub(crate) node: String,
-    /// Arguments to pass through
-    #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
-    pub(crate) arguments: Vec<OsString>,
-}
-
-/// The process to query.
-#[derive(Debug, Args)]
-pub(crate) struct Recipient {
-    /// Query this node's daemon instead of the leading controller
-    #[arg(long, value_name = "NODE")]
-    pub(crate) node: Option<String>,
-    /// Query this Unix socket instead of the cluster
-    #[arg(long, value_name = "PATH", conflicts_with = "node")]
-    pub(crate) socket: Option<PathBuf>,
-    #[command(flatten)]
-    pub(crate) format: Format,
-}
-
-/// The controller to query.
-#[derive(Debug, Args)]
-pub(crate) struct Controller {
-    /// Query this Unix socket instead of the cluster
-    #[arg(long, value_name = "PATH")]
-    pub(crate) socket: Option<PathBuf>,
-    #[command(flatten)]
-    pub(crate) format: Format,
-}
-
-impl Controller {
-    /// The leading controller, or the one at the socket.
-    pub(crate) fn recipient(&self) -> Recipient {
-        Recipient { node: None, socket: self.socket.clone(), format: self.format.clone() }
-    }
-}
-
-/// Options of `status`.
-#[derive(Debug, Args)]
-pub(crate) struct Status {
-    /// Show the controller's watches, counters and connections instead of the summary
-    #[arg(short, long)]
-    pub(crate) verbose: bool,
-    /// Wait until the cluster is healthy, and exit with 1 if it does not become so
-    #[arg(long, conflicts_with_all = ["verbose", "node", "socket"])]
-    pub(crate) wait: bool,
-    /// How long to wait
-    #[arg(long, value_name = "SECONDS", default_value_t = 300, requires = "wait")]
-    pub(crate) timeout: u64,
-    #[command(flatten)]
-    pub(crate) recipient: Recipient,
-}
-
-/// Options of `explain`.
-#[derive(Debug, Args)]
-#[command(
-    after_help = "Examples:\n  weir explain pod web/a-0\n  weir explain subnet ovn-default\n  weir explain node n1"
-)]
-pub(crate) struct Explain {
-    /// Kind, as kubectl knows it: pod, svc, subnets, Vpc, …
-    pub(crate) kind: String,
-    /// Name, or NAMESPACE/NAME for a namespaced kind
-    #[arg(value_name = "[NAMESPACE/]NAME")]
-    pub(crate) name: String,
-    /// Show every row and field that Weir computes for the object, and what it read
-    #[arg(short, long)]
-    pub(crate) verbose: bool,
-    #[command(flatten)]
-    pub(crate) recipient: Recipient,
-}
-
-/// Options of `watch`.
-#[derive(Debug, Args)]
-pub(crate) struct Watch {
-    #[command(flatten)]
-    pub(crate) recipient: Recipient,
-}
-
 #[cfg(test)]
 mod tests {
+    use std::ffi::OsString;
+
     use clap::CommandFactory;
     use rstest::rstest;
 

@@ -1,38 +1,34 @@
 //! `weir`: installs Weir and inspects a running cluster. As `kubectl-ko`, it replaces Kube-OVN's kubectl
 //! plugin.
 //!
-//! It reaches the cluster through `kubectl`, and the controller and the daemons by running itself in their
-//! pods. `upgrade` and `uninstall` also run in Helm hooks, so they use the API directly.
+//! A module imports only those that are declared before it; `scripts/check-deps.sh` checks that.
 
-mod arguments;
-mod causes;
-mod database;
-mod diagnostics;
-mod drops;
-mod explain;
-mod health;
-mod kubectl;
+// Text, JSON and standard output.
+mod util;
+
+// The Helm chart, compiled in.
 mod manifests;
-mod migrate;
-mod output;
-mod preview;
-mod rpc;
-mod status;
-mod target;
-mod text;
-mod tls;
-mod tools;
-mod trace;
-mod ui;
-mod uninstall;
-mod upgrade;
 
-use std::io::Write;
+// Access to the cluster.
+mod cluster;
+
+// What the cluster's objects say about its health.
+mod health;
+
+// One module per command.
+mod commands;
+
+// The command line.
+mod arguments;
+
 use std::process::ExitCode;
 
 use clap::{CommandFactory, Parser};
 
 use arguments::{Arguments, Command};
+use cluster::Cluster;
+use cluster::database::{NORTHBOUND, SOUTHBOUND};
+use commands::passthrough;
 
 fn main() -> ExitCode {
     // `kubectl ko nbctl …` starts `kubectl-ko nbctl …`: the same commands.
@@ -50,7 +46,7 @@ fn main() -> ExitCode {
 fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     let default = std::env::var("KUBE_OVN_NS").unwrap_or_else(|_| "kube-system".to_owned());
     let namespace = arguments.namespace.clone().unwrap_or_else(|| default.clone());
-    let mut cluster = kubectl::Cluster::new(arguments.kubectl, namespace);
+    let mut cluster = Cluster::new(arguments.kubectl, namespace);
     if let Command::Trace(_)
     | Command::OvnTrace(_)
     | Command::Tcpdump { .. }
@@ -60,63 +56,44 @@ fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
         cluster = cluster.for_objects(arguments.namespace, default);
     }
     match arguments.command {
-        Command::Manifests(options) => {
-            print(&manifests::render(&options, cluster.namespace())?)?;
-            Ok(ExitCode::SUCCESS)
+        Command::Manifests(options) => commands::manifests::run(&cluster, &options),
+        Command::Migrate(options) => commands::migrate::run(&cluster, &options),
+        Command::Upgrade(options) => commands::upgrade::run(&cluster, &options),
+        Command::Uninstall(options) => commands::uninstall::run(&cluster, &options),
+        Command::Nb(action) => commands::database::run(&cluster, NORTHBOUND, &action),
+        Command::Sb(action) => commands::database::run(&cluster, SOUTHBOUND, &action),
+        Command::Tls(action) => commands::tls::run(&cluster, &action),
+        Command::Nbctl(pass) => passthrough::ovn(&cluster, NORTHBOUND, &pass),
+        Command::Sbctl(pass) => passthrough::ovn(&cluster, SOUTHBOUND, &pass),
+        Command::Vsctl(pass) => passthrough::ovs(&cluster, "ovs-vsctl", &pass),
+        Command::Ofctl(pass) => passthrough::ovs(&cluster, "ovs-ofctl", &pass),
+        Command::Dpctl(pass) => passthrough::dpctl(&cluster, &pass),
+        Command::Appctl(pass) => passthrough::ovs(&cluster, "ovs-appctl", &pass),
+        Command::Trace(options) => commands::trace::run(&cluster, &options, true),
+        Command::OvnTrace(options) => commands::trace::run(&cluster, &options, false),
+        Command::Drops(options) => commands::drops::run(&cluster, &options),
+        Command::Tcpdump { arguments } => commands::tcpdump::run(&cluster, &arguments),
+        Command::Diagnose(options) => commands::diagnose::run(&cluster, &options),
+        Command::Perf(options) => commands::perf::run(&cluster, &options),
+        Command::Log(options) => commands::bundle::run(&cluster, &options),
+        Command::EnvCheck => commands::env_check::run(&cluster),
+        Command::Reload(pace) => commands::reload::run(&cluster, &pace),
+        Command::Ui(options) => commands::ui::run(cluster, &options),
+        Command::Status(options) => commands::status::run(&cluster, &options),
+        Command::Explain(options) => commands::explain::run(&cluster, &options),
+        Command::Plan { filename, controller } => {
+            commands::plan::run(&cluster, &controller, filename.as_deref())
         }
-        Command::Migrate(options) => migrate::run(&cluster, &options),
-        Command::Upgrade(options) => upgrade::run(&cluster, &options),
-        Command::Uninstall(options) => uninstall::run(&cluster, &options),
-        Command::Nb(action) => database::NORTHBOUND.run(&cluster, &action),
-        Command::Sb(action) => database::SOUTHBOUND.run(&cluster, &action),
-        Command::Tls(action) => tls::run(&cluster, &action),
-        Command::Nbctl(pass) => database::NORTHBOUND.ctl(&cluster, &pass.arguments),
-        Command::Sbctl(pass) => database::SOUTHBOUND.ctl(&cluster, &pass.arguments),
-        Command::Vsctl(pass) => kubectl::switch(&cluster, "ovs-vsctl", &pass),
-        Command::Ofctl(pass) => kubectl::switch(&cluster, "ovs-ofctl", &pass),
-        Command::Dpctl(pass) => tools::dpctl(&cluster, &pass),
-        Command::Appctl(pass) => kubectl::switch(&cluster, "ovs-appctl", &pass),
-        Command::Trace(options) => trace::run(&cluster, &options, true),
-        Command::OvnTrace(options) => trace::run(&cluster, &options, false),
-        Command::Drops(options) => drops::run(&cluster, &options),
-        Command::Tcpdump { arguments } => tools::tcpdump(&cluster, &arguments),
-        Command::Diagnose(options) => tools::diagnose::run(&cluster, &options),
-        Command::Perf(options) => tools::perf::run(&cluster, &options),
-        Command::Log(options) => tools::bundle::run(&cluster, &options),
-        Command::EnvCheck => tools::env_check(&cluster),
-        Command::Reload(pace) => tools::reload(&cluster, &pace),
-        Command::Ui(options) => ui::run(cluster, &options),
-        Command::Status(options) => {
-            let one_process = options.recipient.node.is_some() || target::is_local(&options.recipient);
-            let full = !options.wait && (options.verbose || one_process);
-            if full { diagnostics::status(&cluster, &options) } else { status::run(&cluster, &options) }
-        }
-        Command::Explain(options) => {
-            let full =
-                options.verbose || options.recipient.format.is_json() || target::is_local(&options.recipient);
-            if full { diagnostics::explain(&cluster, &options) } else { explain::run(&cluster, &options) }
-        }
-        Command::Plan { filename: Some(file), controller } => {
-            preview::run(&cluster, &controller.recipient(), &file)
-        }
-        Command::Plan { filename: None, controller } => diagnostics::plan(&cluster, &controller),
-        Command::Rpc { method, controller } => diagnostics::relay(&cluster, &method, &controller),
+        Command::Verify(controller) => commands::verify::run(&cluster, &controller),
+        Command::Watch(options) => commands::watch::run(&cluster, &options),
+        Command::Rpc { method, controller } => commands::relay::run(&cluster, &controller, &method),
         Command::Completion { shell } => {
             let mut script = Vec::new();
             clap_complete::generate(shell, &mut Arguments::command(), "weir", &mut script);
-            print(&String::from_utf8(script)?)?;
+            util::output::print(&String::from_utf8(script)?)?;
             Ok(ExitCode::SUCCESS)
         }
-        Command::Verify(options) => diagnostics::verify(&cluster, &options),
-        Command::Watch(options) => diagnostics::watch(&cluster, &options),
     }
-}
-
-/// Writes to standard output. Unlike `print!`, returns an error if the pipe is closed.
-fn print(text: &str) -> std::io::Result<()> {
-    let mut out = std::io::stdout().lock();
-    out.write_all(text.as_bytes())?;
-    out.flush()
 }
 
 fn is_broken_pipe(error: &anyhow::Error) -> bool {

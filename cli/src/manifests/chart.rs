@@ -57,18 +57,18 @@ fn execute(name: &str, data: &gotmpl::Value) -> gotmpl::Result<String> {
 }
 
 /// The chart's default values.
-pub(super) fn defaults() -> Result<Value> {
+pub(crate) fn defaults() -> Result<Value> {
     Ok(serde_yaml_ng::from_str(chart_file!("values.yaml"))?)
 }
 
 /// The chart with valid values and a namespace.
-pub(super) struct Release {
+pub(crate) struct Release {
     data: gotmpl::Value,
 }
 
 impl Release {
     /// Checks a complete set of values against the schema and the chart's own rules.
-    pub(super) fn new(values: &Value, namespace: &str) -> Result<Self> {
+    pub(crate) fn new(values: &Value, namespace: &str) -> Result<Self> {
         validate(values)?;
         ensure!(
             values["monitoring"]["prometheusOperator"] != true && values["monitoring"]["dashboard"] != true,
@@ -81,7 +81,7 @@ impl Release {
     }
 
     /// Renders a file or a named template.
-    pub(super) fn render(&self, name: &str) -> Result<String> {
+    pub(crate) fn render(&self, name: &str) -> Result<String> {
         execute(name, &self.data).map_err(|error| match error {
             TemplateError::Exec(message) => anyhow!(message),
             other => anyhow!("failed to render {name}: {other}"),

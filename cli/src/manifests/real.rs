@@ -76,15 +76,15 @@ fn by_name(objects: Vec<Value>) -> BTreeMap<String, Value> {
 }))]
 fn both_render_the_same_objects(#[case] overrides: Value) {
     let values = with_member(&overrides);
-    let mut theirs = by_name(parse(&helm(&["template", "--no-hooks"], &values).unwrap()).unwrap());
-    for object in theirs.values_mut().filter(|object| object["kind"] == "CustomResourceDefinition") {
+    let mut from_helm = by_name(parse(&helm(&["template", "--no-hooks"], &values).unwrap()).unwrap());
+    for object in from_helm.values_mut().filter(|object| object["kind"] == "CustomResourceDefinition") {
         let annotations = object["metadata"].as_object_mut().unwrap().remove("annotations");
         assert_eq!(annotations, Some(json!({"helm.sh/resource-policy": "keep"})));
     }
-    let ours = by_name(objects(&values, "net").unwrap());
-    assert_eq!(ours.keys().collect::<Vec<_>>(), theirs.keys().collect::<Vec<_>>());
-    for (name, object) in &ours {
-        assert_eq!(object, &theirs[name], "{name}");
+    let built_in = by_name(objects(&values, "net").unwrap());
+    assert_eq!(built_in.keys().collect::<Vec<_>>(), from_helm.keys().collect::<Vec<_>>());
+    for (name, object) in &built_in {
+        assert_eq!(object, &from_helm[name], "{name}");
     }
 }
 
@@ -108,8 +108,8 @@ fn both_render_the_same_objects(#[case] overrides: Value) {
 #[case(json!({"tls": {"enabled": false, "nodeCertificates": true}}), "needs tls.enabled")]
 fn both_reject_mistakes(#[case] overrides: Value, #[case] message: &str) {
     let values = with_member(&overrides);
-    let ours = objects(&values, "net").unwrap_err().to_string();
-    for error in [ours, helm(&["template"], &values).unwrap_err()] {
+    let built_in = objects(&values, "net").unwrap_err().to_string();
+    for error in [built_in, helm(&["template"], &values).unwrap_err()] {
         assert!(error.contains(message), "{error}");
     }
 }

@@ -1,0 +1,42 @@
+//! Reaches OVN's databases in the `ovn-central` pods.
+
+use anyhow::{Context, Result};
+
+use super::{Cluster, Container};
+
+/// One of OVN's databases.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Database {
+    /// `nb` or `sb`.
+    pub(crate) short: &'static str,
+    pub(crate) name: &'static str,
+}
+
+pub(crate) const NORTHBOUND: Database = Database { short: "nb", name: "OVN_Northbound" };
+pub(crate) const SOUTHBOUND: Database = Database { short: "sb", name: "OVN_Southbound" };
+
+/// The container of `ovn-central` that runs the databases.
+pub(crate) const CONTAINER: &str = "ovn-central";
+
+impl Database {
+    /// Runs `ovn-nbctl` or `ovn-sbctl` on the leader and returns its output.
+    pub(crate) fn query(self, cluster: &Cluster, arguments: &[&str]) -> Result<String> {
+        let program = format!("ovn-{}ctl", self.short);
+        let line = [&[program.as_str(), "--timeout=60"], arguments].concat();
+        Ok(String::from_utf8(cluster.run_in(&self.leader(cluster)?, &line, b"")?)?)
+    }
+
+    pub(crate) fn leader(self, cluster: &Cluster) -> Result<Container> {
+        let pod = cluster.pod(&format!("app=ovn-central,ovn-{}-leader=true", self.short), None);
+        let pod =
+            pod.with_context(|| format!("{} has no leader; see `weir {} dbstatus`", self.name, self.short))?;
+        Ok(Container { pod, container: CONTAINER })
+    }
+
+    /// Sends a command to a member's `ovsdb-server`.
+    pub(crate) fn control(self, cluster: &Cluster, member: &Container, command: &[&str]) -> Result<String> {
+        let socket = format!("--target=/var/run/ovn/ovn{}_db.ctl", self.short);
+        let line = [&["ovs-appctl", "--timeout=10", &socket, "--"], command].concat();
+        Ok(String::from_utf8(cluster.run_in(member, &line, b"")?)?)
+    }
+}

@@ -1,0 +1,69 @@
+//! Finds Weir's pods.
+
+use std::collections::btree_map::Entry;
+use std::sync::Mutex;
+
+use anyhow::{Result, bail, ensure};
+use k8s_openapi::api::core::v1::Pod;
+
+use super::{Cluster, Container};
+
+impl Cluster {
+    /// The pods with these labels.
+    pub(crate) fn pods(&self, labels: &str) -> Result<Vec<Pod>> {
+        self.list(&["--selector", labels])
+    }
+
+    /// The daemons' pods, of which there is at least one.
+    pub(crate) fn daemons(&self) -> Result<Vec<Pod>> {
+        let pods = self.pods("app=kube-ovn-cni")?;
+        ensure!(!pods.is_empty(), "namespace {} has no kube-ovn-cni pod", self.namespace);
+        Ok(pods)
+    }
+
+    /// The first running pod that has these labels (and is on that node).
+    pub(super) fn pod(&self, labels: &str, node: Option<&str>) -> Result<String> {
+        let Some(Ok(mut found)) = self.found.as_ref().map(Mutex::lock) else {
+            return self.look_up(labels, node);
+        };
+        Ok(match found.entry(format!("{labels} {node:?}")) {
+            Entry::Occupied(entry) => entry.get().clone(),
+            Entry::Vacant(entry) => entry.insert(self.look_up(labels, node)?).clone(),
+        })
+    }
+
+    fn look_up(&self, labels: &str, node: Option<&str>) -> Result<String> {
+        let mut fields = "status.phase=Running".to_owned();
+        if let Some(node) = node {
+            fields.push_str(",spec.nodeName=");
+            fields.push_str(node);
+        }
+        let names = self.output(&[
+            "get",
+            "pods",
+            "--selector",
+            labels,
+            "--field-selector",
+            &fields,
+            "--output",
+            "jsonpath={.items[*].metadata.name}",
+        ])?;
+        match (names.split_whitespace().next(), node) {
+            (Some(name), _) => Ok(name.to_owned()),
+            (None, Some(node)) => {
+                bail!("no running pod with label {labels} on node {node} in namespace {}", self.namespace)
+            }
+            (None, None) => bail!("no running pod with label {labels} in namespace {}", self.namespace),
+        }
+    }
+
+    /// The container that runs Open vSwitch on a node.
+    pub(crate) fn ovs(&self, node: &str) -> Result<Container> {
+        Ok(Container { pod: self.pod("app=ovs", Some(node))?, container: "openvswitch" })
+    }
+
+    /// The daemon's container on a node. It has the node's network and can enter that of pods.
+    pub(crate) fn daemon(&self, node: &str) -> Result<Container> {
+        Ok(Container { pod: self.pod("app=kube-ovn-cni", Some(node))?, container: "cni-server" })
+    }
+}

@@ -1,0 +1,67 @@
+//! A temporary DaemonSet that pulls the new image. A node may need its switch to reach the registry.
+
+use anyhow::{Context, Result};
+use k8s_openapi::api::apps::v1::DaemonSet;
+use k8s_openapi::api::core::v1::{Pod, PodSpec};
+use kube::Resource;
+use kube::api::{DeleteParams, ListParams, Patch, PatchParams};
+use serde_json::{Value, json};
+
+use super::workloads::{Name, OVS};
+use super::{Connection, unless_gone};
+
+pub(crate) const PULL: Name = Name { name: "weir-pull", ..OVS };
+
+/// Creates the DaemonSet, and returns `true`, if any ovs-ovn pod has another image than its template.
+pub(crate) async fn start(connection: &Connection<'_>) -> Result<bool> {
+    let api = connection.api::<DaemonSet>();
+    let ovs = api.get(OVS.name).await?;
+    let template = ovs.spec.clone().and_then(|spec| spec.template.spec).unwrap_or_default();
+    let image = |pod: &PodSpec| pod.containers.first().and_then(|container| container.image.clone());
+    let pods = connection.api::<Pod>().list(&ListParams::default().labels("app=ovs")).await?;
+    if pods.iter().flat_map(|pod| &pod.spec).all(|pod| image(pod) == image(&template)) {
+        return Ok(false);
+    }
+    let set = json!({
+        "apiVersion": "apps/v1",
+        "kind": "DaemonSet",
+        "metadata": {"name": PULL.name, "ownerReferences": [ovs.owner_ref(&())]},
+        "spec": {
+            "selector": {"matchLabels": {"app": PULL.name}},
+            "updateStrategy": {"rollingUpdate": {"maxUnavailable": "100%"}},
+            "template": {"metadata": {"labels": {"app": PULL.name}}, "spec": idle_pod(&json!(template), PULL.name)},
+        },
+    });
+    let applied = api.patch(PULL.name, &PatchParams::apply("weir").force(), &Patch::Apply(set)).await;
+    applied.map(|_| true).with_context(|| format!("failed to create {PULL}"))
+}
+
+pub(crate) async fn stop(connection: &Connection<'_>) -> Result<()> {
+    let api = connection.api::<DaemonSet>();
+    if api.get_metadata_opt(PULL.name).await?.is_some() {
+        unless_gone(api.delete(PULL.name, &DeleteParams::background()).await)?;
+    }
+    Ok(())
+}
+
+/// A pod that does nothing, with the image and on the nodes of the pod `model`.
+pub(crate) fn idle_pod(model: &Value, name: &str) -> Value {
+    let mut spec = json!({
+        "hostNetwork": true,
+        "automountServiceAccountToken": false,
+        "terminationGracePeriodSeconds": 1,
+        "containers": [{
+            "name": name,
+            "image": model["containers"][0]["image"],
+            "imagePullPolicy": model["containers"][0]["imagePullPolicy"],
+            "command": ["sleep", "infinity"],
+            "securityContext": {"runAsUser": 65534},
+        }],
+    });
+    for key in ["nodeSelector", "tolerations", "imagePullSecrets", "priorityClassName"] {
+        if let Some(value) = model.get(key) {
+            spec[key] = value.clone();
+        }
+    }
+    spec
+}

@@ -1,0 +1,265 @@
+//! `weir explain`: an object's state in a few lines.
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+use std::process::ExitCode;
+
+use anyhow::{Context, Result};
+use crds::keys;
+use k8s_openapi::api::core::v1::{Event, Pod};
+use k8s_openapi::api::networking::v1::NetworkPolicy;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use serde_json::{Value, json};
+
+use super::recipient::Recipient;
+use crate::cluster::{Cluster, EventExt, MetaExt, Object, PodExt, rpc};
+use crate::health::{Snapshot, network_warning};
+use crate::util::json::{decode, field, items};
+use crate::util::output::{paint, print};
+use crate::util::text::render;
+
+/// Short name, kind and plural of the built-in kinds that have a short name, and whether they are namespaced.
+const BUILT_IN: [(&str, &str, &str, bool); 10] = [
+    ("po", "pod", "pods", true),
+    ("no", "node", "nodes", false),
+    ("ns", "namespace", "namespaces", false),
+    ("svc", "service", "services", true),
+    ("netpol", "networkpolicy", "networkpolicies", true),
+    ("anp", "adminnetworkpolicy", "adminnetworkpolicies", false),
+    ("banp", "baselineadminnetworkpolicy", "baselineadminnetworkpolicies", false),
+    ("cnp", "clusternetworkpolicy", "clusternetworkpolicies", false),
+    ("sts", "statefulset", "statefulsets", true),
+    ("deploy", "deployment", "deployments", true),
+];
+
+/// Options of `explain`.
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "Examples:\n  weir explain pod web/a-0\n  weir explain subnet ovn-default\n  weir explain node n1"
+)]
+pub(crate) struct Options {
+    /// Kind, as kubectl knows it: pod, svc, subnets, Vpc, …
+    kind: String,
+    /// Name, or NAMESPACE/NAME for a namespaced kind
+    #[arg(value_name = "[NAMESPACE/]NAME")]
+    name: String,
+    /// Show every row and field that Weir computes for the object, and what it read
+    #[arg(short, long)]
+    verbose: bool,
+    #[command(flatten)]
+    recipient: Recipient,
+}
+
+/// The object that a command line names.
+struct Subject {
+    /// As the controller knows it.
+    kind: String,
+    /// As kubectl knows it.
+    resource: String,
+    namespace: String,
+    name: String,
+}
+
+impl Subject {
+    fn new(cluster: &Cluster, options: &Options) -> Self {
+        let word = options.kind.to_lowercase();
+        let built_in =
+            BUILT_IN.iter().find(|(short, kind, plural, _)| [short, kind, plural].contains(&&&*word));
+        let custom = crds::KINDS.iter().find(|it| {
+            [it.singular, it.plural].contains(&&*word)
+                || it.kind.eq_ignore_ascii_case(&word)
+                || it.short_names.contains(&&*word)
+        });
+        let (kind, resource, namespaced) = match (built_in, custom) {
+            (Some((_, kind, plural, namespaced)), _) => (*kind, (*plural).to_owned(), *namespaced),
+            (_, Some(it)) => {
+                (it.kind, format!("{}.kubeovn.io", it.plural), it.scope == crds::Scope::Namespaced)
+            }
+            _ => (&*word, word.clone(), true),
+        };
+        let (namespace, name) =
+            if namespaced { cluster.qualify(&options.name) } else { (String::new(), &*options.name) };
+        Self { kind: kind.to_owned(), resource, namespace, name: name.to_owned() }
+    }
+
+    fn parameters(&self) -> Value {
+        json!({"kind": self.kind, "namespace": self.namespace, "name": self.name})
+    }
+
+    fn path(&self) -> String {
+        if self.namespace.is_empty() {
+            self.name.clone()
+        } else {
+            format!("{}/{}", self.namespace, self.name)
+        }
+    }
+}
+
+pub(crate) fn run(cluster: &Cluster, options: &Options) -> Result<ExitCode> {
+    let subject = Subject::new(cluster, options);
+    let recipient = &options.recipient;
+    if !(options.verbose || recipient.format.is_json() || recipient.is_local()) {
+        return summarize(cluster, recipient, &subject);
+    }
+    recipient.run(cluster, &["explain", &subject.kind, &subject.path()], async |client| {
+        let answer = rpc::request(client, "explain", subject.parameters()).await?;
+        recipient.format.print(&answer, || render(&answer))?;
+        Ok(ExitCode::SUCCESS)
+    })
+}
+
+fn summarize(cluster: &Cluster, recipient: &Recipient, subject: &Subject) -> Result<ExitCode> {
+    let object = cluster.find_any(&subject.resource, &subject.namespace, &subject.name)?;
+    let object = object.with_context(|| {
+        format!(
+            "{} {} not found; --verbose shows what the controller still has",
+            subject.kind,
+            subject.path()
+        )
+    })?;
+    let (metadata, pod) = (decode::<ObjectMeta>(&object.0["metadata"]), object.downcast::<Pod>());
+    let mut warnings = cluster.warnings(&metadata, "--all-namespaces")?;
+    warnings.sort_by(|a, b| a.last_timestamp.cmp(&b.last_timestamp));
+
+    let mut lines = Vec::new();
+    let snapshot = Snapshot { objects: vec![object.clone()], ..Snapshot::default() };
+    let mut problem = snapshot.failing().pop().map(|failing| failing.message);
+    if pod.as_ref().is_some_and(|pod| !pod.has_ip()) {
+        let cause =
+            network_warning(&metadata, warnings.iter()).map_or("it is not running yet", Event::message);
+        problem = Some(format!("no network: {cause}"));
+    }
+    describe(&object, &mut lines);
+    addresses(&metadata, &mut lines);
+    lines.extend(
+        snapshot
+            .usage()
+            .iter()
+            .map(|it| ("Addresses", format!("{}: {} used, {} free", it.family, it.used, it.available))),
+    );
+    // The summary is still useful while the controller is down.
+    match recipient.call(cluster, "explain", subject.parameters()) {
+        Ok(answer) if recipient.node.is_some() => interfaces(&answer, &mut lines),
+        Ok(answer) => {
+            if pod.is_some() {
+                lines.extend(policies(cluster, metadata.namespace(), &answer)?);
+            }
+            lines.push(("OVN rows", rows(&answer)));
+            problem = problem.or_else(|| {
+                items(&answer["units"]).find_map(|unit| Some(unit["error"].as_str()?.to_owned()))
+            });
+            // A NetworkPolicy has no conditions to report a problem in.
+            if object.kind() == "NetworkPolicy" {
+                let mut events = items(&answer["units"]).flat_map(|unit| items(&unit["events"]));
+                problem = problem
+                    .or_else(|| Some(field(events.find(|it| it["warning"] == true)?, "/message").to_owned()));
+            }
+        }
+        Err(error) => lines.push(("OVN rows", format!("unknown: {error:#}"))),
+    }
+    let recent =
+        warnings.iter().rev().filter(|it| problem.as_ref().is_none_or(|shown| !shown.contains(it.message())));
+    lines.extend(recent.take(3).map(|it| {
+        let time = it.last_timestamp.as_ref().map(|time| time.0.to_string()).unwrap_or_default();
+        ("Warning", format!("{time} {}", it.message()))
+    }));
+
+    let state = paint(problem.as_deref().unwrap_or("ok"), Some(problem.is_none()));
+    let mut text = format!("{} {}: {state}\n", object.kind(), subject.path());
+    for (label, value) in lines.iter().filter(|(_, value)| !value.is_empty()) {
+        let _ = writeln!(text, "  {label:10} {value}");
+    }
+    print(&text)?;
+    Ok(ExitCode::SUCCESS)
+}
+
+type Lines = Vec<(&'static str, String)>;
+
+/// The main fields, in whichever kind has them.
+fn describe(object: &Object, lines: &mut Lines) {
+    let fields = [
+        ("Node", "/spec/nodeName"),
+        ("VPC", "/spec/vpc"),
+        ("Subnet", "/spec/subnet"),
+        ("CIDR", "/spec/cidrBlock"),
+        ("Gateway", "/spec/gateway"),
+        ("Egress", "/spec/gatewayType"),
+        ("VLAN", "/spec/vlan"),
+        ("ClusterIP", "/spec/clusterIP"),
+        ("Groups", "/metadata/annotations/ovn.kubernetes.io~1security_groups"),
+        ("VIP", "/spec/vip"),
+        ("Ports", "/status/ports"),
+        ("OvnEip", "/spec/ovnEip"),
+        ("EIP", "/spec/eip"),
+        ("Address", "/status/ip"),
+        ("Gateway", "/spec/natGwDp"),
+        ("Gateway", "/status/natGwDp"),
+        ("Workload", "/status/workload/name"),
+    ];
+    lines.extend(fields.map(|(label, pointer)| (label, field(&object.0, pointer).to_owned())));
+}
+
+/// One line per interface.
+fn addresses(metadata: &ObjectMeta, lines: &mut Lines) {
+    for (key, addresses) in metadata.annotations.iter().flatten() {
+        if let Some(prefix) =
+            key.strip_suffix("ip_address").filter(|prefix| prefix.ends_with(".kubernetes.io/"))
+        {
+            let value = |name: &str| metadata.annotation(&format!("{prefix}{name}")).unwrap_or("-");
+            let (subnet, vpc) = (value("logical_switch"), value("logical_router"));
+            let vpc = if vpc == "-" { String::new() } else { format!(" of Vpc {vpc}") };
+            let label = if key == keys::IP_ADDRESS { "Address" } else { "Secondary" };
+            lines.push((label, format!("{addresses} in Subnet {subnet}{vpc}, MAC {}", value("mac_address"))));
+        }
+    }
+}
+
+/// The policies whose port groups a pod is in.
+fn policies(cluster: &Cluster, namespace: &str, answer: &Value) -> Result<Lines> {
+    let memberships = items(&answer["units"]).flat_map(|unit| items(&unit["memberships"]));
+    let groups: Vec<_> = memberships.map(|member| field(member, "/row/key")).collect();
+    let policies = cluster.list::<NetworkPolicy>(&["--namespace", namespace])?;
+    let selecting = policies.iter().filter(|policy| {
+        let group = crds::names::policy_group(namespace, policy.metadata.name());
+        // A hash follows if two policies would share the name.
+        groups
+            .iter()
+            .any(|it| it.strip_prefix(&group).is_some_and(|rest| rest.is_empty() || rest.starts_with('_')))
+    });
+    let lines = selecting.map(|policy| {
+        let types = policy.spec.as_ref().and_then(|spec| spec.policy_types.as_deref()).unwrap_or_default();
+        ("Policy", format!("{} ({})", policy.metadata.name(), types.join(", ")))
+    });
+    let cluster_wide = groups.iter().filter_map(|group| crds::names::admin_policy(group));
+    Ok(lines.chain(cluster_wide.map(|(kind, name)| ("Policy", format!("{kind} {name}")))).collect())
+}
+
+/// Counts an object's rows by their state.
+fn rows(answer: &Value) -> String {
+    let mut states = BTreeMap::<_, usize>::new();
+    for row in items(&answer["units"]).flat_map(|unit| items(&unit["rows"])) {
+        *states.entry(field(row, "/state")).or_default() += 1;
+    }
+    let states: Vec<_> = states.iter().map(|(state, count)| format!("{count} {state}")).collect();
+    format!(
+        "{}; details with --verbose",
+        if states.is_empty() { "none of its own".to_owned() } else { states.join(", ") }
+    )
+}
+
+/// What a node's daemon says about a pod.
+fn interfaces(answer: &Value, lines: &mut Lines) {
+    lines.push(("Waiting", [field(answer, "/add/reason"), field(answer, "/add/fails")].concat()));
+    for it in items(&answer["interfaces"]) {
+        let (name, state) = (field(it, "/name"), field(it, "/link_state"));
+        lines.push((
+            "Interface",
+            format!("{name}, {state}, OpenFlow port {} {}", it["ofport"], field(it, "/error")),
+        ));
+    }
+    let limits =
+        items(&answer["interfaces"]).chain([answer]).map(|it| &it["limits"]).filter(|it| it.is_object());
+    lines.extend(
+        limits.map(|limits| ("Limits", render(limits).split_whitespace().collect::<Vec<_>>().join(" "))),
+    );
+}

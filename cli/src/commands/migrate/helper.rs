@@ -1,0 +1,98 @@
+//! A temporary DaemonSet that pulls Weir's image to every node, and saves and restores the nodes' files.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Context, Result};
+use k8s_openapi::api::apps::v1::DaemonSet;
+use serde_json::{Value, json};
+
+use super::api::Api;
+use super::flags::Flags;
+use super::installation::{AGENT, CENTRAL, OVS};
+use super::object::{abridged, container, describe, is_ready, name, node_of, pod_spec, volume};
+use super::plan::Plan;
+use super::values::CNI_CONFIGURATION;
+use crate::cluster::pull::idle_pod;
+use crate::cluster::wait::Progress;
+
+pub(super) const NAME: &str = "weir-migrate";
+/// The DaemonSet's annotation that shows another user where the migration's state is.
+pub(super) const FOLDER_ANNOTATION: &str = "ovn.kubernetes.io/migration-backup-dir";
+const SCRIPT: &str = include_str!("node.sh");
+
+pub(super) fn daemon_set(plan: &Plan, folder: &str) -> Result<Value> {
+    let (ovs, agent) = (plan.new_object(OVS)?, plan.new_object(AGENT)?);
+    let paths = [
+        (plan.new_object(CENTRAL)?, "/etc/ovn"),
+        (agent, "/etc/cni/net.d"),
+        (agent, "/run/xtables.lock"),
+        (ovs, "/run/openvswitch"),
+    ];
+    let (mut volumes, mut mounts) = (Vec::new(), Vec::new());
+    for (workload, path) in paths {
+        let volume =
+            volume(workload, path).with_context(|| format!("{} does not mount {path}", name(workload)))?;
+        mounts.push(json!({"name": volume["name"], "mountPath": path}));
+        volumes.push(volume);
+    }
+    let mut spec = idle_pod(pod_spec(ovs), NAME);
+    spec["containers"][0]["securityContext"] = json!({"privileged": true, "runAsUser": 0});
+    spec["containers"][0]["volumeMounts"] = json!(mounts);
+    spec["volumes"] = json!(volumes);
+    Ok(json!({
+        "apiVersion": "apps/v1",
+        "kind": "DaemonSet",
+        "metadata": {"name": NAME, "annotations": {FOLDER_ANNOTATION: folder}},
+        "spec": {
+            "selector": {"matchLabels": {"app": NAME}},
+            "template": {"metadata": {"labels": {"app": NAME}}, "spec": spec},
+        },
+    }))
+}
+
+/// The running helpers.
+pub(super) struct Helpers<'a> {
+    api: &'a Api<'a>,
+    /// Pod names by node.
+    pods: BTreeMap<String, String>,
+    /// The script's arguments after the action.
+    arguments: [String; 2],
+}
+
+impl<'a> Helpers<'a> {
+    /// Waits for the pods, except on the nodes in `skipped`. `copy` names the directory for saved files.
+    pub(super) fn wait(api: &'a Api, plan: &Plan, copy: &str, skipped: &[String]) -> Result<Self> {
+        let pods = api.wait(&format!("DaemonSet {NAME}"), || {
+            let daemon_set = api.cluster.find::<DaemonSet>(api.cluster.namespace(), NAME)?;
+            let wanted = daemon_set
+                .and_then(|it| usize::try_from(it.status?.desired_number_scheduled).ok())
+                .unwrap_or_default();
+            let mut pods = api.pods(NAME)?;
+            if wanted == 0 || pods.len() < wanted {
+                return Ok(Progress::pending(format!("it has {} of {wanted} pods", pods.len())));
+            }
+            pods.retain(|pod| !skipped.iter().any(|node| node == node_of(pod)));
+            let unready: Vec<_> = pods.iter().filter(|pod| !is_ready(pod)).map(describe).collect();
+            Ok(if unready.is_empty() { Progress::Done(pods) } else { Progress::pending(abridged(&unready)) })
+        })?;
+        let flags = Flags::of(container(plan.new_object(AGENT)?));
+        let configuration = flags.get("cni-conf-name").unwrap_or(CNI_CONFIGURATION);
+        Ok(Self {
+            api,
+            pods: pods.iter().map(|pod| (node_of(pod).to_owned(), name(pod).to_owned())).collect(),
+            arguments: [format!("/etc/ovn/{copy}"), format!("/etc/cni/net.d/{configuration}")],
+        })
+    }
+
+    pub(super) fn nodes(&self) -> Vec<&str> {
+        self.pods.keys().map(String::as_str).collect()
+    }
+
+    /// Runs an action of `node.sh`.
+    pub(super) fn run(&self, node: &str, action: &str) -> Result<()> {
+        let pod = self.pods.get(node).with_context(|| format!("node {node} is missing or unreachable"))?;
+        let [copy, configuration] = &self.arguments;
+        let output = self.api.exec(pod, NAME, &["sh", "-c", SCRIPT, "node.sh", action, copy, configuration]);
+        output.map(drop).with_context(|| format!("{action} failed on node {node}"))
+    }
+}

@@ -1,0 +1,99 @@
+//! Runs Weir's controller as a standby in a temporary pod, to learn what it would change.
+
+use anyhow::{Context, Result, anyhow};
+use serde_json::{Value, json};
+
+use super::api::Api;
+use super::checks::compare_schemas;
+use super::database::{self, DATABASES};
+use super::installation::{AGENT, CONTROLLER, Installation};
+use super::object::{container, describe, items, pod_spec, words};
+use super::plan::Plan;
+use crate::cluster::wait::Progress;
+
+pub(super) const POD: &str = "weir-migrate-preview";
+const CONTAINER: &str = "kube-ovn-controller";
+
+#[derive(Debug, Default)]
+pub(super) struct Preview {
+    /// The output of `weir plan`.
+    pub(super) northbound: Vec<String>,
+    /// Columns of the running databases that Weir's OVN does not have.
+    pub(super) unknown_columns: Vec<String>,
+}
+
+/// Also proves that the image can be pulled, accepts the flags and can connect to the database.
+pub(super) fn run(api: &Api, found: &Installation, plan: &Plan) -> Result<Preview> {
+    let pod = pod(plan.new_object(CONTROLLER)?, found, api.timeout.as_secs());
+    api.delete_and_wait(&["pod", POD])?;
+    let preview = api.apply(&[pod]).and_then(|()| query(api, found, plan));
+    let deleted = api.delete_and_wait(&["pod", POD]).with_context(|| format!("failed to delete pod {POD}"));
+    preview.and_then(|preview| deleted.map(|()| preview))
+}
+
+/// The controller's pod with Kube-OVN's permissions, on a free port, and without the labels that Services
+/// and anti-affinity rules select.
+pub(super) fn pod(controller: &Value, found: &Installation, timeout: u64) -> Value {
+    let mut spec = pod_spec(controller).clone();
+    spec["serviceAccountName"] = pod_spec(&found.controller)["serviceAccountName"].clone();
+    spec["automountServiceAccountToken"] = true.into();
+    spec["restartPolicy"] = "Never".into();
+    // Ends the pod if this command is killed.
+    spec["activeDeadlineSeconds"] = (2 * timeout).into();
+    // A node that is known to work, since the pod tolerates the taints of one that does not.
+    spec["nodeName"] = found.member_nodes().first().cloned().into();
+    let main = &mut spec["containers"][0];
+    main["args"] = [items(&main["args"]), &[json!("--standby"), json!("--pprof-port=0")]].concat().into();
+    if let Some(main) = main.as_object_mut() {
+        // Without requests, the kubelet admits it even to a full node.
+        main.retain(|key, _| {
+            !["ports", "readinessProbe", "livenessProbe", "resources"].contains(&key.as_str())
+        });
+    }
+    if let Some(spec) = spec.as_object_mut() {
+        spec.remove("affinity");
+    }
+    json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": POD}, "spec": spec})
+}
+
+fn query(api: &Api, found: &Installation, plan: &Plan) -> Result<Preview> {
+    let weir = |command| -> Result<Value> {
+        let program = ["/kube-ovn/weir", command, "--json", "--socket=/run/kube-ovn/controller.sock"];
+        Ok(serde_json::from_slice(&api.exec(POD, CONTAINER, &program)?)?)
+    };
+    let started = api.wait("Weir's controller to load the cluster", || {
+        let pod = api.cluster.export(&["pod", POD])?.pop().unwrap_or_default();
+        match pod["status"]["phase"].as_str() {
+            Some("Running") => {}
+            Some("Failed" | "Succeeded") => return Ok(Progress::Done(false)),
+            _ => return Ok(Progress::pending(describe(&pod))),
+        }
+        let status = weir("status")?;
+        let loaded = status["ready"] == true && status["core"]["ready"] == true;
+        Ok(if loaded { Progress::Done(true) } else { Progress::pending(status["unready"].to_string()) })
+    })?;
+    if !started {
+        let log = api.run(&["logs", POD, "--tail=5"])?;
+        return Err(anyhow!(
+            "Weir's controller exited; its flags are in controller.extraArgs: {}",
+            String::from_utf8_lossy(&log).trim()
+        ));
+    }
+    let mut preview = Preview { northbound: serde_json::from_value(weir("plan")?)?, ..Preview::default() };
+
+    // Deletions first.
+    preview.northbound.sort_by_key(|row| (!row.starts_with("delete"), row.starts_with("add")));
+
+    // The flags are parsed up to `--version`, which then exits.
+    let agent: Vec<_> = words(container(plan.new_object(AGENT)?)).chain(["--version"]).collect();
+    api.exec(POD, CONTAINER, &agent).context("Weir's node agent rejects its flags; set agent.extraArgs")?;
+
+    for database in DATABASES {
+        let file = format!("/usr/share/ovn/ovn-{}.ovsschema", database.short);
+        let new = serde_json::from_slice(&api.exec(POD, CONTAINER, &["cat", &file])?)?;
+        let running = database::schema(api, found.database_pod()?, database)?;
+        let unknown = compare_schemas(&running, &new, plan.member_nodes.len() > 1);
+        preview.unknown_columns.extend(unknown.map_err(|problem| anyhow!(problem))?);
+    }
+    Ok(preview)
+}

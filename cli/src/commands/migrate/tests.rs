@@ -1,0 +1,326 @@
+//! The migration's decisions, on the stand-in installation of the end-to-end test.
+
+use controller_core::model::facts::Kind;
+use controller_core::model::resource::Resource;
+use rstest::rstest;
+use serde_json::{Value, json};
+
+use super::flags::Flags;
+use super::installation::{AGENT, CENTRAL, CONTROLLER, Installation, OVS};
+use super::object::{container, id, words};
+use super::plan::Plan;
+use super::steps::{STEPS, Step, Undo, undo};
+use super::{checks, database, preview, values};
+
+const STAND_INS: &str = include_str!("../../../../tests/e2e/lifecycle/migrate/kube-ovn.yaml");
+
+/// A healthy installation on one node, after replacing text in its manifests.
+fn installation(edits: &[(&str, &str)]) -> Installation {
+    let defaults = [("@MEMBERS@", "192.0.2.1"), ("@REPLICAS@", "1"), ("@SSL@", "true")];
+    let yaml =
+        edits.iter().chain(&defaults).fold(STAND_INS.to_owned(), |yaml, (from, to)| yaml.replace(from, to));
+    let mut objects: Vec<Value> = serde_yaml_ng::from_str(&yaml).unwrap();
+    objects.push(json!({
+        "kind": "Node",
+        "metadata": {"name": "n1", "labels": {"kubernetes.io/os": "linux", "kube-ovn/role": "master"}},
+        "status": {"addresses": [{"address": "192.0.2.1"}]},
+    }));
+    objects.extend(["ovn-central", "ovs", "kube-ovn-controller", "kube-ovn-cni"].map(|app| {
+        json!({
+            "kind": "Pod",
+            "metadata": {"name": app, "labels": {"app": app}},
+            "spec": {"nodeName": "n1"},
+            "status": {"phase": "Running", "podIP": "192.0.2.1", "conditions": [{"type": "Ready", "status": "True"}]},
+        })
+    }));
+    let mut found = Installation::of(objects).unwrap();
+    set_image(&mut found, "registry:5000/kubeovn/kube-ovn:v1.16.2@sha256:00");
+    found
+}
+
+fn set_image(found: &mut Installation, image: &str) {
+    found.controller["spec"]["template"]["spec"]["containers"][0]["image"] = image.into();
+}
+
+fn object<'a>(found: &'a mut Installation, wanted: &str) -> &'a mut Value {
+    found.objects.iter_mut().find(|object| id(object) == wanted).unwrap()
+}
+
+fn plan(found: &Installation) -> Plan {
+    Plan::new(found, values::derive(found).unwrap(), "kube-system", "weir").unwrap()
+}
+
+fn unsupported(found: &Installation) -> Vec<String> {
+    checks::unsupported(found).into_iter().map(|feature| feature.name).collect()
+}
+
+fn problems(found: &Installation) -> String {
+    let values = values::derive(found).unwrap();
+    checks::problems(found, &values, &values).join("\n")
+}
+
+#[test]
+fn a_default_installation_passes() {
+    let found = installation(&[]);
+    assert_eq!((unsupported(&found), problems(&found)), (vec![], String::new()));
+}
+
+#[test]
+fn the_served_kinds_are_the_controllers() {
+    let implemented =
+        Resource::watched().into_iter().filter(|resource| !matches!(resource.kind, Kind::Other(_)));
+    let mut kinds: Vec<_> =
+        implemented.filter(|r| r.api_version == "kubeovn.io/v1").map(|r| r.name).collect();
+    kinds.sort_unstable();
+    assert_eq!(checks::SERVED_KINDS, kinds);
+}
+
+#[test]
+fn the_installer_is_recognized() {
+    let mut found = installation(&[]);
+    assert_eq!(found.summary().method, "install.sh");
+    found.controller["metadata"]["annotations"] =
+        json!({"meta.helm.sh/release-name": "ko", "meta.helm.sh/release-namespace": "default"});
+    assert_eq!((found.summary().method, found.release()), ("chart v1", Some(("ko", "default"))));
+    found.central["spec"]["selector"]["matchLabels"] = json!({"app.kubernetes.io/name": "ovn-central"});
+    assert_eq!(found.summary().method, "chart v2");
+}
+
+#[test]
+fn weir_is_not_mistaken_for_kube_ovn() {
+    let error = Installation::of(plan(&installation(&[])).wanted).unwrap_err();
+    assert!(error.to_string().contains("may already run Weir"), "{error}");
+}
+
+#[rstest]
+#[case("kubeovn/kube-ovn:v1.14.0", true)]
+#[case("kubeovn/kube-ovn:v1.15.3-arm", true)]
+#[case("kubeovn/kube-ovn:v1.13.15", false)]
+#[case("kubeovn/kube-ovn:v1.17.0", false)]
+#[case("registry:1.14/kube-ovn", false)]
+fn versions(#[case] image: &str, #[case] supported: bool) {
+    let mut found = installation(&[]);
+    set_image(&mut found, image);
+    assert_eq!(unsupported(&found).is_empty(), supported);
+}
+
+#[rstest]
+#[case("--enable-ovn-ipsec=false", "--enable-ovn-ipsec", "enable-ovn-ipsec")]
+#[case("--node-local-dns-ip=", "--node-local-dns-ip=169.254.20.10", "node-local-dns-ip")]
+#[case(r#"HW_OFFLOAD, value: "false""#, r#"HW_OFFLOAD, value: "true""#, "hardware-offload")]
+#[case("{name: kube-ovn-pinger}", "{name: kube-ovn-speaker}", "kube-ovn-speaker")]
+#[case(
+    "{name: kube-ovn-controller}",
+    "{name: kube-ovn-controller, labels: {helm.toolkit.fluxcd.io/name: a}}",
+    "managed"
+)]
+fn unsupported_settings_are_named(#[case] from: &str, #[case] to: &str, #[case] name: &str) {
+    assert_eq!(unsupported(&installation(&[(from, to)])), [name]);
+}
+
+#[rstest]
+#[case("lax", "lax", 0)]
+#[case(r#""standard""#, "standard", 0)]
+#[case(r#""lax""#, "standard", 1)]
+fn the_enforcement_in_effect_is_kept(#[case] value: &str, #[case] kept: &str, #[case] warnings: usize) {
+    let found = installation(&[("--np-enforcement=standard", &format!("--np-enforcement={value}"))]);
+    let arguments = values::derive(&found).unwrap()["controller"]["extraArgs"].to_string();
+    assert!(arguments.contains(&format!("--np-enforcement={kept}")), "{arguments}");
+    assert_eq!(values::warnings(&found).len(), warnings);
+}
+
+#[test]
+fn the_probe_proxy_stays_on() {
+    let found = installation(&[("--enable-tproxy=false", "--enable-tproxy=True")]);
+    assert!(unsupported(&found).is_empty());
+    assert_eq!(super::values::derive(&found).unwrap()["agent"]["probeProxy"], true);
+}
+
+#[test]
+fn unsupported_objects_are_named() {
+    let mut found = installation(&[]);
+    found.resources = vec![
+        json!({"kind": "Subnet", "metadata": {"name": "a"}}),
+        json!({"kind": "Vpc", "metadata": {"name": "b"}, "spec": {"bfdPort": {"enabled": false}}}),
+        json!({"kind": "Vip", "metadata": {"name": "c"}, "spec": {"attachSubnets": ["a"]}}),
+        json!({"kind": "OfALaterRelease", "metadata": {"name": "d", "namespace": "x"}}),
+        json!({"kind": "SecurityGroup", "metadata": {"name": "e"}}),
+        json!({"kind": "VpcNatGateway", "metadata": {"name": "f"}, "spec": {"bfd": {"enabled": true}}}),
+    ];
+    let named: Vec<_> = checks::unsupported(&found).iter().map(|f| json!([f.name, f.objects])).collect();
+    let expected = json!([
+        ["OfALaterRelease", ["OfALaterRelease/x/d"]],
+        ["attachSubnets", ["Vip/c"]],
+        ["bfd", ["VpcNatGateway/f"]],
+        ["gateway-restart", ["VpcNatGateway/f"]],
+    ]);
+    assert_eq!(json!(named), expected);
+}
+
+#[rstest]
+#[case("@MEMBERS@", "192.0.2.1, 192.0.2.2, 192.0.2.3", "does not run on each of its members")]
+#[case("hostPath: {path: /etc/origin/ovn-data}", "persistentVolumeClaim: {claimName: a}", "hostPath")]
+#[case("--non-primary-cni-mode=false", "--non-primary-cni-mode=true", "secondary CNI")]
+#[case("{name: kube-ovn-pinger}", "{name: ovs-ovn-dpdk}", "DPDK")]
+#[case("OVN_NORTHD_N_THREADS", "NB_PORT", "sets NB_PORT")]
+fn unsuitable_installations_are_refused(#[case] from: &str, #[case] to: &str, #[case] problem: &str) {
+    let problems = problems(&installation(&[(from, to)]));
+    assert!(problems.contains(problem), "{problems}");
+}
+
+#[test]
+fn unready_pods_and_missing_labels_are_problems() {
+    let mut found = installation(&[]);
+    object(&mut found, "Pod/ovs")["status"]["conditions"] = json!([]);
+    object(&mut found, "Node/n1")["metadata"]["labels"] = json!({});
+    let problems = problems(&found);
+    assert!(problems.contains("pod ovs is not ready"), "{problems}");
+    assert!(problems.contains("kubectl label node n1 kube-ovn/role=master"), "{problems}");
+}
+
+#[test]
+fn overrides_cannot_move_the_databases() {
+    let found = installation(&[]);
+    let derived = values::derive(&found).unwrap();
+    let mut values = derived.clone();
+    values["tls"]["enabled"] = false.into();
+    let problems = checks::problems(&found, &derived, &values);
+    assert_eq!(problems, ["--values changes tls.enabled; change it after the migration"]);
+}
+
+#[test]
+fn values_follow_the_installation() {
+    let mut found = installation(&[("@MEMBERS@", "")]);
+    object(&mut found, "ServiceAccount/ovn")["imagePullSecrets"] = json!([{"name": "registry"}]);
+    let values = values::derive(&found).unwrap();
+    assert_eq!(values["ovn"], json!({"members": ["192.0.2.1"], "northdThreads": 2}));
+    assert_eq!(values["tls"], json!({"enabled": true, "secretName": "kube-ovn-tls"}));
+    assert_eq!(values["image"], json!({"pullSecrets": ["registry"]}));
+    assert_eq!(values["hostPaths"]["ovnData"], "/etc/origin/ovn-data");
+    assert_eq!(values["ovs"]["extraEnv"][1], json!({"name": "OVN_REMOTE_PROBE_INTERVAL", "value": "20000"}));
+}
+
+/// Weir's programs get each of Kube-OVN's flags once and with its value, except those for logs and the image.
+#[rstest]
+#[case(&[])]
+#[case(&[("--default-exclude-ips=", "--default-exclude-ips=10.16.0.1,10.16.0.5..10.16.0.9"), ("--encap-checksum=true", "--mtu=1300")])]
+#[case(&[("--network-type=geneve", "--network-type=vlan"), ("--default-interface-name=", "--default-interface-name=eth2")])]
+#[case(&[("10.16.0.0/16", "10.16.0.0/16,fd00:1::/112"), ("100.64.0.0/16", "100.64.0.0/16,fd00:2::/112")])]
+fn flags_are_carried_over(#[case] edits: &[(&str, &str)]) {
+    let found = installation(edits);
+    let plan = plan(&found);
+    for (old, workload) in [(&found.controller, CONTROLLER), (&found.agent, AGENT)] {
+        let new: Vec<_> = words(container(plan.new_object(workload).unwrap())).collect();
+        let image =
+            format!("--image={}", container(plan.new_object(workload).unwrap())["image"].as_str().unwrap());
+        for flag in words(container(old)).filter(|word| word.starts_with("--") && !word.ends_with('=')) {
+            let name = flag.split_inclusive('=').next().unwrap();
+            let carried: Vec<_> = new.iter().copied().filter(|word| word.starts_with(name)).collect();
+            let expected = match name {
+                "--image=" => vec![&*image],
+                // The chart passes the proxy's flag only when it is on.
+                _ if name.starts_with("--log") || flag == "--enable-tproxy=false" => vec![],
+                _ => vec![flag],
+            };
+            assert_eq!(carried, expected);
+        }
+    }
+}
+
+#[test]
+fn flags_are_read_in_every_spelling() {
+    let flags = Flags::of(
+        &json!({"command": ["bash", "start.sh", "--a", "1"], "args": ["-b=2", "--c", "--b=3", "--d="]}),
+    );
+    assert!(flags.is_on("c") && !flags.is_on("d"));
+    assert_eq!(flags.into_arguments(), ["--a=1", "--c", "--b=3", "--d="]);
+}
+
+#[test]
+fn the_plan_recreates_what_is_immutable() {
+    let plan = plan(&installation(&[]));
+    let changes = plan.changes();
+    let has = |list: &[String], id: &str| list.iter().any(|entry| entry == id);
+    for id in [CENTRAL, CONTROLLER, OVS, AGENT, "RoleBinding/ovn", "RoleBinding/kube-ovn-cni"] {
+        assert!(has(&changes.recreate, id), "{id}");
+    }
+    // Deleting it would invalidate the tokens of running pods.
+    assert!(has(&changes.update, "ServiceAccount/ovn"));
+    assert_eq!(changes.remove[0], "ValidatingWebhookConfiguration/kube-ovn-webhook");
+    assert!(has(&changes.remove, "ClusterRoleBinding/kube-ovn-app"));
+    let added: Vec<_> = plan.added().iter().map(id).collect();
+    assert!(
+        has(&added, "ConfigMap/ovn-databases") && !added.iter().any(|id| id.starts_with("Custom")),
+        "{added:?}"
+    );
+}
+
+#[rstest]
+#[case(true, 2)]
+#[case(false, 0)]
+fn the_admission_policy_is_added_and_rolled_back_where_served(#[case] served: bool, #[case] objects: usize) {
+    let plan = plan(&Installation { serves_admission_policies: served, ..installation(&[]) });
+    for list in [&plan.wanted, &plan.added()] {
+        assert_eq!(
+            list.iter().map(id).filter(|id| id.starts_with("ValidatingAdmissionPolicy")).count(),
+            objects
+        );
+    }
+    assert!(plan.values["admissionPolicy"].is_null());
+}
+
+#[test]
+fn a_speaker_keeps_running_with_its_permissions() {
+    let removed =
+        plan(&installation(&[("{name: kube-ovn-pinger}", "{name: kube-ovn-speaker}")])).changes().remove;
+    assert!(!removed.iter().any(|id| id.ends_with("kube-ovn-app") || id.ends_with("speaker")), "{removed:?}");
+}
+
+#[test]
+fn the_preview_neither_leads_nor_joins_a_service() {
+    let found = installation(&[]);
+    let pod = preview::pod(plan(&found).new_object(CONTROLLER).unwrap(), &found, 300);
+    assert!(Flags::of(container(&pod)).is_on("standby"));
+    assert!(pod["metadata"]["labels"].is_null() && container(&pod)["ports"].is_null());
+}
+
+#[test]
+fn a_rollback_undoes_only_what_has_begun() {
+    let steps = |reached| undo(reached).into_iter().map(|(step, _)| step).collect::<Vec<_>>();
+    assert_eq!(steps(Step::PrepareNodes), [Undo::CleanUp]);
+    // The copies may be incomplete, but the files are still untouched.
+    assert_eq!(
+        steps(Step::StopDatabases),
+        [
+            Undo::StartDatabases,
+            Undo::StartController,
+            Undo::RestoreLeftovers,
+            Undo::RestoreRelease,
+            Undo::CleanUp
+        ]
+    );
+    assert!(steps(Step::StartDatabases).contains(&Undo::RestoreDatabases));
+    // Resuming compares steps.
+    assert!(STEPS.is_sorted() && steps(Step::CleanUp).is_sorted());
+}
+
+#[test]
+fn schemas_are_compared_by_column() {
+    let schema = |version: &str, columns: Value| json!({"name": "DB", "version": version, "tables": {"T": {"columns": columns}}});
+    let stock = schema("7.11.0", json!({"a": {}, "b": {}}));
+    let compare = |running, clustered| checks::compare_schemas(&running, &stock, clustered);
+    assert_eq!(
+        compare(schema("7.11.0", json!({"a": {}, "b": {}, "c": {}})), true),
+        Ok(vec!["DB/T.c".into()])
+    );
+    assert_eq!(compare(schema("7.3.0", json!({"a": {}})), true), Ok(vec![]));
+    assert_eq!(compare(schema("7.11.0", json!({"a": {}})), false), Ok(vec![]));
+    assert!(compare(schema("7.11.0", json!({"a": {}})), true).unwrap_err().contains("lacks DB/T.b"));
+}
+
+#[test]
+fn a_truncated_backup_is_rejected() {
+    let file = b"OVSDB JSON 3 aa\n{}\nOVSDB JSON 8 bb\n{\"T\":1}\n";
+    database::check_backup(file).unwrap();
+    assert!((0..file.len()).all(|length| database::check_backup(&file[..length]).is_err()));
+}

@@ -1,0 +1,85 @@
+//! `weir plan -f`: what a manifest would change, or why it would be rejected.
+
+use std::fmt::Write as _;
+use std::io::Read;
+use std::path::Path;
+use std::process::ExitCode;
+
+use anyhow::{Context, Result};
+use k8s_openapi::api::core::v1::Namespace;
+use serde_json::{Value, json};
+
+use crate::cluster::{Cluster, MetaExt};
+use crate::commands::recipient::Recipient;
+use crate::util::json::{field, items};
+use crate::util::output::paint;
+
+pub(super) fn run(cluster: &Cluster, recipient: &Recipient, file: &Path) -> Result<ExitCode> {
+    let mut manifest = Vec::new();
+    if file == Path::new("-") {
+        std::io::stdin().read_to_end(&mut manifest)?;
+    } else {
+        manifest = std::fs::read(file).with_context(|| format!("failed to read {}", file.display()))?;
+    }
+    let objects = dry_run(cluster, &manifest)?;
+    let answer = recipient.call(cluster, "preview", json!({"objects": objects}))?;
+    recipient.format.print(&answer, || text(&answer))?;
+    let rejected = items(&answer["problems"]).any(|problem| problem["rejected"] == true);
+    Ok(if rejected { ExitCode::FAILURE } else { ExitCode::SUCCESS })
+}
+
+/// The objects as the API server would store them: validated, defaulted, and merged with existing ones.
+fn dry_run(cluster: &Cluster, manifest: &[u8]) -> Result<Vec<Value>> {
+    let mut objects = Vec::new();
+    for document in serde_yaml_ng::Deserializer::from_slice(manifest) {
+        match serde::Deserialize::deserialize(document).context("invalid YAML")? {
+            Value::Null => {}
+            list if list["kind"] == "List" => objects.extend(items(&list["items"]).cloned()),
+            object => objects.push(object),
+        }
+    }
+    let namespaces = cluster.list::<Namespace>(&[])?;
+    let declared =
+        objects.iter().filter(|object| object["kind"] == "Namespace").map(|it| field(it, "/metadata/name"));
+    let new: Vec<_> =
+        declared.filter(|name| !namespaces.iter().any(|it| it.metadata.name() == *name)).collect();
+    let default = cluster.qualify("").0;
+    let apply = |object: &Value| {
+        let wanted = object["metadata"]["namespace"].as_str().unwrap_or(&default);
+        // A dry run needs the namespace to exist.
+        let used = if new.contains(&wanted) { "default" } else { wanted };
+        let mut sent = object.clone();
+        sent["metadata"]["namespace"] = used.into();
+        let line = ["apply", "--dry-run=server", "--output=json", "--filename=-", "--namespace", used];
+        let mut stored: Value = serde_json::from_slice(&cluster.pipe(&line, sent.to_string().as_bytes())?)?;
+        if stored["metadata"]["namespace"].is_string() {
+            stored["metadata"]["namespace"] = wanted.into();
+        }
+        anyhow::Ok(stored)
+    };
+    let rejected =
+        |it: &Value| format!("the API server rejects {} {}", field(it, "/kind"), field(it, "/metadata/name"));
+    anyhow::ensure!(objects.iter().all(|it| it["metadata"].is_object()), "every document needs metadata");
+    objects.iter().map(|object| apply(object).with_context(|| rejected(object))).collect()
+}
+
+fn text(answer: &Value) -> String {
+    let mut text = String::new();
+    for problem in items(&answer["problems"]) {
+        let (word, good) =
+            if problem["rejected"] == true { ("rejected", Some(false)) } else { ("warning", None) };
+        let _ = writeln!(
+            text,
+            "{}: {}: {}",
+            paint(word, good),
+            field(problem, "/object"),
+            field(problem, "/message")
+        );
+    }
+    let changes: Vec<_> = items(&answer["changes"]).filter_map(Value::as_str).collect();
+    text += &if changes.is_empty() { "nothing would change in OVN".to_owned() } else { changes.join("\n") };
+    for object in items(&answer["ignored"]).filter_map(Value::as_str) {
+        let _ = write!(text, "\nnot previewed: {object}");
+    }
+    text + "\n"
+}

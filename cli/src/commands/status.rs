@@ -1,0 +1,279 @@
+//! `weir status`: the cluster's health on one screen.
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use jsonrpsee::core::client::ClientT;
+use jsonrpsee::rpc_params;
+use k8s_openapi::api::apps::v1::{DaemonSet, Deployment};
+use k8s_openapi::api::core::v1::{Event, Pod};
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use super::recipient::Recipient;
+use crate::cluster::wait::Wait;
+use crate::cluster::workloads::{CENTRAL, CONTROLLER, DAEMON, Name, OVS};
+use crate::cluster::{Cluster, EventExt, MetaExt, Object, PodExt, of_kind, resource};
+use crate::health::{Failing, Snapshot, Usage};
+use crate::util::json::{field, items};
+use crate::util::output::{first_few, paint};
+use crate::util::text::render;
+
+/// Workloads that every installation has.
+const COMPONENTS: [Name; 4] = [CENTRAL, OVS, CONTROLLER, DAEMON];
+/// Subnets and pools are listed from this share of addresses in use.
+const NEARLY_FULL: f64 = 0.9;
+
+/// Options of `status`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Options {
+    /// Show the controller's watches, counters and connections instead of the summary
+    #[arg(short, long)]
+    verbose: bool,
+    /// Wait until the cluster is healthy, and exit with 1 if it does not become so
+    #[arg(long, conflicts_with_all = ["verbose", "node", "socket"])]
+    wait: bool,
+    /// How long to wait
+    #[arg(long, value_name = "SECONDS", default_value_t = 300, requires = "wait")]
+    timeout: u64,
+    #[command(flatten)]
+    recipient: Recipient,
+}
+
+#[derive(Serialize)]
+struct Line {
+    name: String,
+    healthy: bool,
+    detail: String,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "snake_case")]
+struct Summary {
+    /// The leading controller's own status.
+    #[serde(flatten)]
+    controller: Value,
+    healthy: bool,
+    components: Vec<Line>,
+    databases: Vec<Line>,
+    nearly_full: Vec<Usage>,
+    expiring_certificates: Vec<String>,
+    failing_objects: Vec<Failing>,
+}
+
+pub(crate) fn run(cluster: &Cluster, options: &Options) -> Result<ExitCode> {
+    let one_process = options.recipient.node.is_some() || options.recipient.is_local();
+    if !options.wait && (options.verbose || one_process) {
+        return run_verbose(cluster, &options.recipient);
+    }
+    let wait = Wait::new(Duration::from_secs(options.timeout)).every(Duration::from_secs(2));
+    let is_final = |summary: &Result<Summary>| !options.wait || summary.as_ref().is_ok_and(|it| it.healthy);
+    let summary = wait.poll(|| summarize(cluster, &options.recipient), is_final)?;
+    options.recipient.format.print(&summary, || text(&summary))?;
+    let answered = summary.controller["core"].is_object();
+    Ok(if summary.healthy || (answered && !options.wait) { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+/// The status of one process, in full.
+fn run_verbose(cluster: &Cluster, recipient: &Recipient) -> Result<ExitCode> {
+    recipient.run(cluster, &["status"], async |client| {
+        let answer: Value = client.request("status", rpc_params![]).await?;
+        recipient.format.print(&answer, || render(&answer))?;
+        Ok(ExitCode::SUCCESS)
+    })
+}
+
+fn summarize(cluster: &Cluster, recipient: &Recipient) -> Result<Summary> {
+    let replicas = replicas(&cluster.list_any(&[resource::<Deployment>(), resource::<DaemonSet>()], &[])?);
+    let pods = cluster.pods("app in (ovn-central,ovs,kube-ovn-controller,kube-ovn-cni)")?;
+    let workloads = COMPONENTS.map(|component| replicas.iter().find(|it| it.workload == component.name));
+    ensure!(
+        workloads.iter().any(Option::is_some),
+        "Weir is not installed in namespace {}",
+        cluster.namespace()
+    );
+    let components = COMPONENTS.iter().zip(workloads).map(|(name, workload)| {
+        component(
+            name.name,
+            workload,
+            pods.iter().filter(|pod| pod.metadata.label("app") == Some(name.app())),
+        )
+    });
+    let mut components: Vec<_> = components.collect();
+
+    let controller = recipient.call(cluster, "status", Value::Null);
+    components.push(match &controller {
+        Ok(status) => leader(status),
+        Err(error) => Line { name: "leader".into(), healthy: false, detail: format!("{error:#}") },
+    });
+    let controller = controller.unwrap_or_else(|_| json!({}));
+    let databases =
+        [("nb", "northbound"), ("sb", "southbound"), ("northd", "ovn-northd")].map(|(role, name)| {
+            let leader = pods.iter().find(|pod| {
+                pod.metadata.label(&format!("ovn-{role}-leader")) == Some("true") && pod.is_ready()
+            });
+            let detail =
+                leader.map_or("no ready leader".to_owned(), |pod| format!("on node {}", pod.node_name()));
+            Line { name: name.to_owned(), healthy: leader.is_some(), detail }
+        });
+
+    let snapshot = Snapshot::load(cluster)?;
+    let mut failing_objects = snapshot.failing();
+    for (key, kind, reason) in
+        [("failing", "OVN rows of", "TransactionFailed"), ("refused", "Update of", "Rejected")]
+    {
+        let entries = controller["core"][key].as_object().into_iter().flatten();
+        failing_objects.extend(
+            entries.map(|(name, message)| Failing::new(kind, name.clone(), reason, field(message, ""))),
+        );
+    }
+    let nearly_full = snapshot.usage().into_iter().filter(|usage| usage.fraction() >= NEARLY_FULL).collect();
+    let healthy = failing_objects.is_empty() && components.iter().chain(&databases).all(|line| line.healthy);
+    let expiring_certificates = expiring_certificates(cluster, &controller)?;
+    Ok(Summary {
+        expiring_certificates,
+        controller,
+        healthy,
+        components,
+        databases: databases.into(),
+        nearly_full,
+        failing_objects,
+    })
+}
+
+fn expiring_certificates(cluster: &Cluster, controller: &Value) -> Result<Vec<String>> {
+    let own = items(&controller["certificate_warnings"])
+        .map(|it| format!("{}; run `weir tls rotate`", field(it, "")));
+    let events =
+        cluster.list::<Event>(&["--namespace=default", "--field-selector=reason=CertificateExpiring"])?;
+    let mut nodes = BTreeMap::<_, Vec<_>>::new();
+    for event in &events {
+        nodes
+            .entry(event.message())
+            .or_default()
+            .push(event.involved_object.name.as_deref().unwrap_or_default());
+    }
+    Ok(own
+        .chain(nodes.iter().map(|(message, names)| format!("Node {}: {message}", some_of(names))))
+        .collect())
+}
+
+/// How many pods a Deployment or DaemonSet should have.
+struct Replicas {
+    workload: String,
+    wanted: usize,
+    /// Only counted for a DaemonSet.
+    outdated: usize,
+}
+
+fn replicas(workloads: &[Object]) -> Vec<Replicas> {
+    let count = |number: i32| usize::try_from(number).unwrap_or_default();
+    let deployments = of_kind(workloads).into_iter().map(|Deployment { metadata, spec, .. }| Replicas {
+        workload: metadata.name().to_owned(),
+        wanted: spec.and_then(|spec| spec.replicas).map_or(0, count),
+        outdated: 0,
+    });
+    let daemon_sets = of_kind(workloads).into_iter().map(|DaemonSet { metadata, status, .. }| {
+        let status = status.unwrap_or_default();
+        Replicas {
+            workload: metadata.name().to_owned(),
+            wanted: count(status.desired_number_scheduled),
+            outdated: count(
+                status.current_number_scheduled - status.updated_number_scheduled.unwrap_or_default(),
+            ),
+        }
+    });
+    deployments.chain(daemon_sets).collect()
+}
+
+fn component<'a>(name: &str, replicas: Option<&Replicas>, pods: impl Iterator<Item = &'a Pod>) -> Line {
+    let Some(&Replicas { wanted, outdated, .. }) = replicas else {
+        return Line { name: name.to_owned(), healthy: false, detail: "missing".to_owned() };
+    };
+    let (ready, unready): (Vec<_>, Vec<_>) = pods.partition(|pod| pod.is_ready());
+    let mut detail = format!("{}/{wanted} ready", ready.len());
+    if !unready.is_empty() {
+        let nodes = unready
+            .iter()
+            .map(|pod| pod.node_name())
+            .map(|node| if node.is_empty() { "(unscheduled)" } else { node });
+        detail += &format!("; not on {}", some_of(&nodes.collect::<Vec<_>>()));
+    }
+    if outdated > 0 {
+        detail += &format!("; {outdated} outdated, see `weir upgrade`");
+    }
+    Line { name: name.to_owned(), healthy: wanted > 0 && ready.len() >= wanted, detail }
+}
+
+fn leader(status: &Value) -> Line {
+    let mut problems: Vec<_> = items(&status["unready"]).filter_map(Value::as_str).collect();
+    if problems.is_empty() && status["leadership"]["writing"] != true {
+        problems.push("no controller is writing to the database");
+    }
+    let unreadable: Vec<_> = items(&status["core"]["unreadable"]).filter_map(Value::as_str).collect();
+    let forbidden =
+        format!("cannot list {}, whose rows stay as they are; check its ClusterRole", unreadable.join(", "));
+    problems.extend((!unreadable.is_empty()).then_some(&*forbidden));
+    let pod = field(status, "/identity").split('_').next().unwrap_or_default();
+    let detail = if problems.is_empty() {
+        format!("{pod}, version {}", field(status, "/version"))
+    } else {
+        problems.join("; ")
+    };
+    Line { name: "leader".to_owned(), healthy: problems.is_empty(), detail }
+}
+
+fn some_of(names: &[&str]) -> String {
+    first_few(names, 3)
+}
+
+fn text(summary: &Summary) -> String {
+    let mut text =
+        paint(if summary.healthy { "Weir is healthy" } else { "Weir is not healthy" }, Some(summary.healthy));
+    for (title, lines) in [("Components", &summary.components), ("Databases", &summary.databases)] {
+        let _ = write!(text, "\n\n{title}");
+        for Line { name, healthy, detail } in lines {
+            let mark = paint(if *healthy { "ok    " } else { "FAILED" }, Some(*healthy));
+            let _ = write!(text, "\n  {mark}  {name:20} {detail}");
+        }
+    }
+    if !summary.expiring_certificates.is_empty() {
+        let _ = write!(text, "\n\nCertificates\n  {}", summary.expiring_certificates.join("\n  "));
+    }
+    if !summary.nearly_full.is_empty() {
+        text += "\n\nRunning out of addresses";
+    }
+    for Usage { kind, name, family, used, available } in &summary.nearly_full {
+        let _ = write!(text, "\n  {kind} {name}: {available} {family} addresses free, {used} used");
+    }
+    let _ =
+        write!(text, "\n\nFailing objects{}", if summary.failing_objects.is_empty() { ": none" } else { "" });
+    // One line for the pods of a Deployment that all fail alike.
+    for group in summary
+        .failing_objects
+        .chunk_by(|a, b| a.kind == "Pod" && (&a.kind, &a.message) == (&b.kind, &b.message))
+    {
+        let names: Vec<_> = group.iter().map(|failing| failing.name.as_str()).collect();
+        let _ = write!(text, "\n  {} {}: {}", group[0].kind, some_of(&names), group[0].message);
+        text.extend(group[0].caused_by.iter().map(|cause| format!(" (see {cause} above)")));
+    }
+    text + &isolation(&summary.controller["core"]["isolation"]) + "\n"
+}
+
+/// The controller's warnings about tenants. They leave Weir healthy, since any tenant can cause one.
+fn isolation(status: &Value) -> String {
+    let mut objects = BTreeMap::<_, Vec<_>>::new();
+    for warning in items(&status["warnings"]) {
+        objects.entry(field(warning, "/message")).or_default().push(field(warning, "/object"));
+    }
+    let mode = field(status, "/vpc_namespaces");
+    if objects.is_empty() && mode != "warn" {
+        return String::new();
+    }
+    let none = if objects.is_empty() { ": nothing would be refused" } else { "" };
+    let lines = objects.iter().map(|(message, names)| format!("\n  {}: {message}", some_of(names)));
+    format!("\n\nTenant isolation (--vpc-namespaces={mode}){none}{}", lines.collect::<String>())
+}

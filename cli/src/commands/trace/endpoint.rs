@@ -1,0 +1,241 @@
+//! Resolves the two ends of a trace from Kubernetes objects.
+
+use std::net::IpAddr;
+
+use anyhow::{Context, Result, ensure};
+use crds::hints::{self, Hints};
+use crds::keys;
+use k8s_openapi::api::core::v1::{Node, Pod, Service, ServicePort};
+use k8s_openapi::api::discovery::v1::{Endpoint, EndpointSlice};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use serde_json::json;
+
+use super::Hop;
+use super::packet::Protocol;
+use crate::cluster::{Cluster, MetaExt, PodExt};
+
+/// A pod's default interface, or a node's `ovn0`.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Port {
+    /// `Pod` or `Node`.
+    pub(super) kind: &'static str,
+    pub(super) name: String,
+    /// Empty for a pod that is not scheduled.
+    pub(super) node: String,
+    /// The logical switch port.
+    pub(super) logical: String,
+    pub(super) metadata: ObjectMeta,
+    /// A pod's `status.phase`.
+    pub(super) phase: String,
+    /// Whether a pod's status has an address.
+    pub(super) has_ip: bool,
+    /// A node's own addresses.
+    internal_ips: Vec<IpAddr>,
+}
+
+impl Port {
+    /// `[NAMESPACE/]POD` or `node//NODE`. A host-network pod stands for its node.
+    pub(super) fn named(cluster: &Cluster, text: &str) -> Result<Self> {
+        if let Some(node) = text.strip_prefix("node//") {
+            return Self::node(cluster, node);
+        }
+        let (namespace, name) = cluster.qualify(text);
+        let pod = cluster.find(&namespace, name)?;
+        Self::pod(cluster, pod.with_context(|| format!("pod {name} not found in namespace {namespace}"))?)
+    }
+
+    fn node(cluster: &Cluster, name: &str) -> Result<Self> {
+        let node = cluster.find::<Node>("", name)?.with_context(|| format!("node {name} not found"))?;
+        let addresses = node.status.and_then(|status| status.addresses).unwrap_or_default();
+        let internal = addresses.iter().filter(|it| it.type_ == "InternalIP");
+        Ok(Self {
+            kind: "Node",
+            name: name.into(),
+            node: name.into(),
+            logical: crds::names::node_port(name),
+            metadata: node.metadata,
+            internal_ips: internal.filter_map(|it| it.address.parse().ok()).collect(),
+            ..Self::default()
+        })
+    }
+
+    fn pod(cluster: &Cluster, pod: Pod) -> Result<Self> {
+        let node = pod.node_name().to_owned();
+        if pod.is_host_network() && !node.is_empty() {
+            return Self::node(cluster, &node);
+        }
+        let owner = pod.metadata.annotation(keys::VIRTUAL_MACHINE).unwrap_or(pod.metadata.name());
+        Ok(Self {
+            kind: "Pod",
+            name: pod.metadata.full_name(),
+            node,
+            logical: crds::names::pod_port(owner, pod.metadata.namespace(), keys::DEFAULT_PROVIDER),
+            has_ip: pod.has_ip(),
+            phase: pod.status.and_then(|status| status.phase).unwrap_or_default(),
+            metadata: pod.metadata,
+            internal_ips: Vec::new(),
+        })
+    }
+
+    /// The pod or node behind a logical switch port, if it is a default interface.
+    pub(super) fn behind(cluster: &Cluster, logical: &str, source: &Self) -> Result<Option<Self>> {
+        if logical == source.logical {
+            return Ok(Some(source.clone()));
+        }
+        let Some(ip) = cluster.find::<crds::Ip>("", logical)? else { return Ok(None) };
+        let (namespace, name) = (&ip.spec.namespace, &ip.spec.pod_name);
+        if namespace.is_empty() {
+            return logical.strip_prefix("node-").map(|node| Self::node(cluster, node)).transpose();
+        }
+        let port = cluster.find(namespace, name)?.map(|pod| Self::pod(cluster, pod)).transpose()?;
+        Ok(port.filter(|port| port.logical == logical))
+    }
+
+    pub(super) fn annotation(&self, key: &str) -> &str {
+        self.metadata.annotation(key).unwrap_or_default()
+    }
+
+    /// The address of that family in an annotation such as `ip_address` or `gateway`.
+    pub(super) fn address(&self, key: &str, ipv6: bool) -> Option<IpAddr> {
+        let mut addresses = self.annotation(key).split(',').filter_map(|text| text.parse::<IpAddr>().ok());
+        addresses.find(|address| address.is_ipv6() == ipv6)
+    }
+
+    /// Its address in the family of `peer`, and its node.
+    pub(super) fn place(&self, peer: IpAddr) -> String {
+        let address = self.address(keys::IP_ADDRESS, peer.is_ipv6());
+        let address = address.map(|address| address.to_string()).unwrap_or_default();
+        if self.kind == "Node" {
+            format!("{address} on ovn0")
+        } else {
+            format!("{address} on node {}", self.node)
+        }
+    }
+}
+
+/// Where the packet is sent.
+#[derive(Debug, Default)]
+pub(super) struct Destination {
+    pub(super) address: Option<IpAddr>,
+    pub(super) port: Option<Port>,
+    service: Option<Service>,
+}
+
+impl Destination {
+    pub(super) fn find(cluster: &Cluster, text: &str, source: &Port, ipv6: bool) -> Result<Self> {
+        let ipv6 = ipv6 || source.address(keys::IP_ADDRESS, false).is_none();
+        if let Ok(address) = text.parse::<IpAddr>() {
+            let has = |service: &Service| cluster_ips(service).any(|ip| ip == address);
+            let service = cluster.list(&["--all-namespaces"])?.into_iter().find(has);
+            return Ok(Self { address: Some(address), port: None, service });
+        }
+        let Some(service) = text.strip_prefix("svc/").or_else(|| text.strip_prefix("service/")) else {
+            let port = Port::named(cluster, text);
+            // A name that is no pod's may be a Service's.
+            let Ok(port) = port else {
+                return Self::service(cluster, text, ipv6).or(port.map(|_| Self::default()));
+            };
+            if port.kind == "Node" && !text.starts_with("node//") {
+                // A host-network pod has its node's own address, not that of ovn0.
+                let address = port.internal_ips.into_iter().max_by_key(|ip| ip.is_ipv6() == ipv6);
+                return Ok(Self { address, ..Self::default() });
+            }
+            return Ok(Self {
+                address: port.address(keys::IP_ADDRESS, ipv6),
+                port: Some(port),
+                service: None,
+            });
+        };
+        Self::service(cluster, service, ipv6)
+    }
+
+    fn service(cluster: &Cluster, text: &str, ipv6: bool) -> Result<Self> {
+        let (namespace, name) = cluster.qualify(text);
+        let service = cluster.find(&namespace, name)?;
+        let service =
+            service.with_context(|| format!("Service {name} not found in namespace {namespace}"))?;
+        let address = cluster_ips(&service).max_by_key(|ip| ip.is_ipv6() == ipv6);
+        ensure!(address.is_some(), "Service {namespace}/{name} has no ClusterIP; trace to one of its pods");
+        Ok(Self { address, port: None, service: Some(service) })
+    }
+
+    pub(super) fn ip(&self) -> Result<IpAddr> {
+        self.address.context("the destination has no address of that family")
+    }
+
+    pub(super) fn service_name(&self) -> Option<String> {
+        Some(self.service.as_ref()?.metadata.full_name())
+    }
+
+    pub(super) fn default_protocol(&self) -> Option<Protocol> {
+        service_transport(self.service.as_ref()?.spec.as_ref()?.ports.as_ref()?.first()?)
+    }
+
+    /// ovn-trace cannot expand the per-node backends of a Service with `internalTrafficPolicy: Local` or topology
+    /// hints, so this replaces the destination with a backend for the source's node, or with none.
+    pub(super) fn resolve_local_service(
+        &mut self,
+        cluster: &Cluster,
+        source: &Port,
+        protocol: &mut Protocol,
+    ) -> Result<Option<Hop>> {
+        let Some(Service { metadata, spec: Some(spec), .. }) = &self.service else { return Ok(None) };
+        let name = metadata.full_name();
+        let port = spec.ports.iter().flatten().find(|port| service_transport(port) == Some(*protocol));
+        let local = spec.internal_traffic_policy.as_deref() == Some("Local");
+        let Some(port) = port.filter(|_| local || spec.session_affinity.as_deref() != Some("ClientIP"))
+        else {
+            return Ok(None);
+        };
+        let port_name = port.name.as_deref().unwrap_or_default();
+        let selector = format!("--selector=kubernetes.io/service-name={}", metadata.name());
+        let slices = cluster.list::<EndpointSlice>(&["--namespace", metadata.namespace(), &selector])?;
+        let ipv6 = self.ip()?.is_ipv6();
+        let mut ready = Vec::new();
+        for slice in &slices {
+            let target =
+                slice.ports.iter().flatten().find(|it| it.name.as_deref().unwrap_or_default() == port_name);
+            let target = target.and_then(|target| transport(target.protocol.as_deref()?, target.port?));
+            let usable = |endpoint: &&Endpoint| {
+                endpoint.conditions.as_ref().and_then(|conditions| conditions.ready) != Some(false)
+                    && (!local || endpoint.node_name.as_ref() == Some(&source.node))
+            };
+            ready.extend(slice.endpoints.iter().filter(usable).filter_map(|endpoint| {
+                let address =
+                    endpoint.addresses.first()?.parse().ok().filter(|ip: &IpAddr| ip.is_ipv6() == ipv6)?;
+                Some(((address, target?), Hints::of(&json!(endpoint.hints))))
+            }));
+        }
+        if !local {
+            if ready.iter().all(|(_, hints)| hints.is_none()) {
+                return Ok(None);
+            }
+            let node = Port::node(cluster, &source.node)?.metadata;
+            let zone = node.label(hints::ZONE_LABEL).unwrap_or_default();
+            hints::retain_closest(&mut ready, |(_, hints)| hints.as_deref(), &source.node, zone);
+        }
+        let backend = ready.first().map(|(backend, _)| *backend);
+        *self = Self { address: backend.map(|(address, _)| address), ..Self::default() };
+        let detail = match backend {
+            Some((address, target)) => {
+                *protocol = target;
+                format!("{} backend {address}", if local { "local" } else { "closest" })
+            }
+            None => format!("internalTrafficPolicy is Local, and node {} has no ready endpoint", source.node),
+        };
+        Ok(Some(Hop::new("Service", &name, detail)))
+    }
+}
+
+fn cluster_ips(service: &Service) -> impl Iterator<Item = IpAddr> {
+    service.spec.iter().flat_map(|spec| spec.cluster_ips.iter().flatten()).filter_map(|ip| ip.parse().ok())
+}
+
+fn service_transport(port: &ServicePort) -> Option<Protocol> {
+    transport(port.protocol.as_deref()?, port.port)
+}
+
+/// From the protocol and number of a Service's or EndpointSlice's port.
+fn transport(protocol: &str, port: i32) -> Option<Protocol> {
+    Protocol::transport(&protocol.to_lowercase(), u16::try_from(port).ok()?)
+}

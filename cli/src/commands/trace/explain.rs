@@ -1,0 +1,337 @@
+//! Maps the logical flows of a trace to the Kubernetes objects that caused them.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+
+use anyhow::Result;
+use crds::{Acl, Subnet, SubnetSpec};
+use serde_json::Value;
+
+use super::logical::{Step, backends, between};
+use super::packet::{Packet, Protocol};
+use super::{Hop, Verdict, tenants};
+use crate::cluster::database::NORTHBOUND;
+use crate::cluster::{Cluster, MetaExt};
+
+/// northd adds this to an ACL's priority.
+const ACL_OFFSET: u32 = 1000;
+
+/// The end of a trace, if a step decides it.
+type End = Option<(Verdict, String)>;
+
+pub(super) struct Context<'a> {
+    cluster: &'a Cluster,
+    packet: &'a Packet<'a>,
+    /// The Service whose ClusterIP the packet is sent to.
+    service: Option<String>,
+    subnets: BTreeMap<String, SubnetSpec>,
+    /// The kind and name of the NetworkPolicy or SecurityGroup behind each port group.
+    policies: BTreeMap<String, (&'static str, String)>,
+}
+
+pub(super) struct Outcome<'a> {
+    pub(super) verdict: Verdict,
+    pub(super) summary: String,
+    pub(super) hops: Vec<Hop>,
+    /// The logical switch port that the packet is delivered to.
+    pub(super) target: Option<String>,
+    /// The packet after load balancing.
+    pub(super) received: Packet<'a>,
+}
+
+impl<'a> Context<'a> {
+    pub(super) fn load(
+        cluster: &'a Cluster,
+        packet: &'a Packet<'a>,
+        service: Option<String>,
+    ) -> Result<Self> {
+        let subnets = cluster.list::<Subnet>(&[])?.into_iter();
+        let subnets = subnets.map(|subnet| (subnet.metadata.name().to_owned(), subnet.spec));
+        let groups = ["--format=csv", "--data=bare", "--no-headings", "--columns=name,external_ids"];
+        let groups = NORTHBOUND.query(cluster, &[&groups[..], &["list", "Port_Group"]].concat())?;
+        // Groups of nodes have the key `np` too.
+        let policies = groups.lines().filter(|line| !line.contains("node=")).filter_map(|line| {
+            let (group, ids) = line.split_once(',')?;
+            let owner = ids.split(' ').find_map(|id| match id.split_once('=')? {
+                ("np", name) => Some(("NetworkPolicy", name.to_owned())),
+                ("sg", name) => Some(("SecurityGroup", name.to_owned())),
+                _ => None,
+            });
+            Some((group.to_owned(), owner.or_else(|| crds::names::admin_policy(group))?))
+        });
+        Ok(Self { cluster, packet, service, subnets: subnets.collect(), policies: policies.collect() })
+    }
+
+    /// Follows the steps up to the first verdict. Later ones belong to packets that OVN sends in response.
+    pub(super) fn explain(&self, packet: &Packet<'a>, steps: &[Step]) -> Result<Outcome<'a>> {
+        let mut outcome = Outcome {
+            verdict: Verdict::Unknown,
+            summary: "unknown: the trace ends without a verdict".to_owned(),
+            hops: Vec::new(),
+            target: None,
+            received: packet.clone(),
+        };
+        let (mut datapath, mut outport) = ("", "");
+        for step in steps {
+            if step.datapath != datapath {
+                datapath = &step.datapath;
+                let spec = self.subnets.get(datapath).map(|spec| spec.cidr_block.as_str());
+                let kind = if step.stage.starts_with("lr_") { "Vpc" } else { "Subnet" };
+                outcome.hops.push(Hop::new(
+                    kind,
+                    datapath,
+                    spec.filter(|_| kind == "Subnet").unwrap_or_default(),
+                ));
+            }
+            outport = between(&step.actions, "outport = \"", "\"").unwrap_or(outport);
+            let end = if step.stage == "lr_in_arp_request" && step.priority > 0 {
+                Some(self.unresolved(datapath, outport, &mut outcome)?)
+            } else if step.stage.starts_with("lr_") {
+                self.rule_on_router(step, &mut outcome)?.or_else(|| router(step, &mut outcome))
+            } else {
+                self.switch(step, &mut outcome)?
+            };
+            if let Some(end) = end.or_else(|| other_drop(step)) {
+                (outcome.verdict, outcome.summary) = end;
+                break;
+            }
+        }
+        Ok(outcome)
+    }
+
+    /// The router has to resolve the next hop first, and ovn-trace follows that request instead of the packet.
+    fn unresolved(&self, vpc: &str, outport: &str, outcome: &mut Outcome<'_>) -> Result<(Verdict, String)> {
+        let Packet { from, to, .. } = outcome.received;
+        // A port with a gateway chassis appears as its redirect port.
+        let prefixes = [format!("cr-{vpc}-"), format!("{vpc}-")];
+        let subnet = prefixes.iter().find_map(|prefix| outport.strip_prefix(prefix)).unwrap_or_default();
+        let localnet = format!("name={}", Value::from(crds::names::localnet_port(subnet)));
+        if tenants::query(self.cluster, "name", &["find", "Logical_Switch_Port", &localnet])?
+            .trim()
+            .is_empty()
+        {
+            let summary = format!("unknown: no neighbour has answered Vpc {vpc} for the next hop to {to}");
+            return Ok((Verdict::Unknown, summary));
+        }
+        let cidrs = self.subnets.get(subnet).map_or("", |spec| spec.cidr_block.as_str());
+        if let Some((eip, (kind, name))) = tenants::source_rule(self.cluster, vpc, cidrs, from)? {
+            outcome.hops.push(Hop::new(kind, &name, format!("translates {from}")));
+            outcome.hops.push(Hop::new("Vpc", vpc, format!("SNAT to {eip}")));
+        }
+        outcome.hops.push(Hop::new("Subnet", subnet, "the next hop is not resolved yet"));
+        Ok((Verdict::Delivered, leaves(subnet)))
+    }
+
+    /// Names the gateway that a router policy drops for, and the rule behind a source NAT.
+    fn rule_on_router(&self, step: &Step, outcome: &mut Outcome<'_>) -> Result<End> {
+        if let Some(eip) = between(&step.actions, "ct_snat(", ")")
+            && let Some((_, (kind, name))) =
+                tenants::source_rule(self.cluster, &step.datapath, eip, outcome.received.from)?
+        {
+            outcome.hops.push(Hop::new(kind, &name, format!("translates {}", outcome.received.from)));
+        }
+        if step.stage == "lr_in_policy"
+            && drops(step)
+            && let Some((kind, name)) =
+                tenants::gateway_of_policy(self.cluster, step.priority, &step.matching)?
+        {
+            outcome.hops.push(Hop::new(kind, &name, "no running pod"));
+            return Ok(dropped(format!("dropped by {kind} {name}: it has no running pod")));
+        }
+        Ok(None)
+    }
+
+    fn switch(&self, step: &Step, outcome: &mut Outcome<'_>) -> Result<End> {
+        let (stage, subnet) = (step.stage.as_str(), &step.datapath);
+        if stage.ends_with("_acl_eval") || stage.ends_with("_acl_after_lb_eval") {
+            return self.acl(step, outcome);
+        }
+        if let Some(port) = between(&step.actions, "/* output to \"", "\"") {
+            return Ok(self.output(step, port, outcome));
+        }
+        let backends = backends(&step.actions);
+        // A backend of a Service with affinity is mapped to itself.
+        let translated = !backends.is_empty() && backends != [outcome.received.destination()];
+        if translated || (stage == "ls_in_lb" && step.actions.contains("reject")) {
+            let (kind, name) = match &self.service {
+                Some(service) => ("Service", service.clone()),
+                None => tenants::balancer(self.cluster, subnet, &outcome.received)?
+                    .unwrap_or(("Service", "(by another address)".into())),
+            };
+            let Some(first) = backends.first() else {
+                outcome.hops.push(Hop::new(kind, &name, "no backend"));
+                return Ok(dropped(format!("rejected by {kind} {name}: it has no ready endpoints")));
+            };
+            let received = &mut outcome.received;
+            match (first.parse::<SocketAddr>(), received.protocol) {
+                (Ok(backend), Protocol::Transport(name, _)) => {
+                    (received.to, received.protocol) =
+                        (backend.ip(), Protocol::Transport(name, backend.port()));
+                }
+                _ => received.to = first.parse().unwrap_or(received.to),
+            }
+            let others =
+                if backends.len() > 1 { format!(", one of {}", backends.len()) } else { String::new() };
+            outcome.hops.push(Hop::new(kind, &name, format!("backend {first}{others}")));
+        }
+        Ok(match stage {
+            "ls_in_arp_rsp" if step.actions.contains("arp.op = 2") => {
+                Some((Verdict::Delivered, format!("answered by OVN in Subnet {subnet}")))
+            }
+            "ls_in_l2_unknown" if drops(step) => dropped(format!(
+                "dropped in Subnet {subnet}: nothing has the address {}",
+                outcome.received.to
+            )),
+            _ if stage.ends_with("_port_sec") && drops(step) => {
+                dropped(format!("dropped by port security in Subnet {subnet}"))
+            }
+            _ => None,
+        })
+    }
+
+    fn acl(&self, step: &Step, outcome: &mut Outcome<'_>) -> Result<End> {
+        let Some((matching, priority, action)) = acl_of(step) else { return Ok(None) };
+        let (direction, side) =
+            if step.stage.starts_with("ls_in") { ("egress", "from-lport") } else { ("ingress", "to-lport") };
+        let (subnet, received) = (step.datapath.as_str(), &outcome.received);
+        let spec = self.subnets.get(subnet);
+
+        let group = between(matching, "port == @", " ").unwrap_or_default();
+        // This group repeats the subnet's ACLs in parentheses.
+        let repeated = matching.split_once('(').filter(|_| group.starts_with(crds::names::RESTRICTED_GROUP));
+        let matching = repeated.and_then(|(_, rest)| rest.strip_suffix(')')).unwrap_or(matching);
+        let squeezed = |text: &str| text.replace([' ', '(', ')'], "");
+        let same_rank =
+            |(_, acl): &(usize, &Acl)| u32::try_from(acl.priority) == Ok(priority) && acl.direction == side;
+        let mut of_spec = spec.into_iter().flat_map(|spec| &spec.acls).enumerate().filter(same_rank);
+        let of_spec = of_spec.find(|(_, acl)| squeezed(&acl.r#match) == squeezed(matching));
+        let hop = if let Some((index, _)) = of_spec {
+            Hop::new("Subnet", subnet, format!("spec.acls[{index}] matches {matching}"))
+        } else if let Some((kind, name)) = self.policies.get(group) {
+            let (name, rule, verb) = match (&**name, action) {
+                ("kubeovn_deny_all", "allowed") => return Ok(None),
+                ("kubeovn_deny_all", _) => {
+                    (tenants::security_groups(self.cluster, &step.port, self.packet.source)?, "no", "allows")
+                }
+                // The ACL that ends the last tier is no rule.
+                (_, "allowed") if priority == 0 => return Ok(None),
+                (_, "allowed") => (name.clone(), "an", "allows"),
+                _ if *kind == "NetworkPolicy" => (name.clone(), "no", "allows"),
+                _ => (name.clone(), "an", "denies"),
+            };
+            Hop::new(kind, &name, format!("{rule} {direction} rule {verb} {}", received.protocol))
+        } else if action == "allowed" {
+            return Ok(None);
+        } else if let Some(namespace) = between(group, crds::names::REFUSED_GROUP, "_") {
+            let detail = "a NetworkPolicy beyond its flow budget allows nothing";
+            Hop::new("Namespace", &namespace.replace('.', "-"), detail.to_owned())
+        } else if spec.is_some_and(|spec| spec.private) && matching == "ip" {
+            let other = if subnet == self.packet.subnet() { received.to } else { received.from };
+            Hop::new("Subnet", subnet, format!("it is private, and allowSubnets does not include {other}"))
+        } else if let Some(service) =
+            self.service.as_ref().filter(|_| action == "rejected" && matching.contains(".dst == $"))
+        {
+            Hop::new("Service", service, format!("it has no port for {}", received.protocol))
+        } else {
+            Hop::new("Subnet", subnet, format!("an ACL with priority {priority} matches {matching}"))
+        };
+        let summary = format!("{action} by {} {}: {}", hop.kind, hop.name, hop.detail);
+        outcome.hops.push(hop);
+        Ok(dropped(summary).filter(|_| action != "allowed"))
+    }
+
+    fn output(&self, step: &Step, port: &str, outcome: &mut Outcome<'_>) -> End {
+        let to = outcome.received.to;
+        let summary = match between(&step.actions, "type \"", "\"")? {
+            "patch" | "l3gateway" | "chassisredirect" => return None,
+            "localnet" => leaves(&step.datapath),
+            _ => {
+                outcome.target = Some(port.to_owned());
+                let own = self.subnets.get(self.packet.subnet());
+                let join = self.subnets.get(&step.datapath).map_or("", |spec| spec.cidr_block.as_str());
+                match port
+                    .strip_prefix("node-")
+                    .filter(|node| !node.contains('.') || step.datapath != self.packet.subnet())
+                {
+                    None => format!("delivered to port {port}"),
+                    Some(node) if crds::net::parse_dual_cidrs(join).is_ok_and(|join| join.contains(&to)) => {
+                        format!("delivered to Node {node} ({to})")
+                    }
+                    Some(node) => {
+                        let nat = if own.is_some_and(|spec| spec.nat_outgoing) {
+                            "on"
+                        } else {
+                            "off, so the destination needs a route back"
+                        };
+                        outcome.hops.push(Hop::new("Node", node, format!("gateway; natOutgoing is {nat}")));
+                        format!("leaves OVN through Node {node}, whose routes and firewall are not traced")
+                    }
+                }
+            }
+        };
+        Some((Verdict::Delivered, summary))
+    }
+}
+
+/// The match, priority and verdict of the ACL behind a flow.
+fn acl_of(step: &Step) -> Option<(&str, u32, &'static str)> {
+    // The flow's match is `CONDITIONS && (MATCH)`, and its action sets one verdict bit.
+    let matching = step.matching.split_once(" && (")?.1.strip_suffix(')')?;
+    let priority = step.priority.checked_sub(ACL_OFFSET).filter(|priority| *priority <= 32767)?;
+    let action = [("reg8[16] = 1", "allowed"), ("reg8[17] = 1", "dropped"), ("reg8[18] = 1", "rejected")];
+    Some((matching, priority, action.into_iter().find(|(bit, _)| step.actions.contains(bit))?.1))
+}
+
+fn router(step: &Step, outcome: &mut Outcome<'_>) -> End {
+    let (vpc, to) = (&step.datapath, outcome.received.to);
+    let next_hop = ["reg0 = ", "xxreg0 = "].iter().find_map(|start| between(&step.actions, start, ";"));
+    let next_hop =
+        next_hop.filter(|hop| !hop.ends_with(".dst")).map(|hop| format!(" via {hop}")).unwrap_or_default();
+    let detail = match step.stage.as_str() {
+        "lr_in_ip_routing" if drops(step) => {
+            return dropped(format!("dropped by Vpc {vpc}: it has no route to {to}"));
+        }
+        "lr_in_policy" if drops(step) => {
+            let (priority, matching) = (step.priority, &step.matching);
+            return dropped(format!(
+                "dropped by Vpc {vpc}: the policy route with priority {priority} matches {matching}"
+            ));
+        }
+        "lr_in_ip_input" if step.actions.contains("<->") => {
+            return Some((Verdict::Delivered, format!("answered by the router of Vpc {vpc}")));
+        }
+        "lr_in_ip_routing" => {
+            format!("route {}{next_hop}", step.matching.rsplit(" && ").next().unwrap_or_default())
+        }
+        "lr_in_policy" if !next_hop.is_empty() => format!("policy route {}{next_hop}", step.matching),
+        _ => {
+            let nat = |kind: &str| between(&step.actions, &format!("ct_{kind}("), ")");
+            nat("snat")
+                .map(|ip| format!("SNAT to {ip}"))
+                .or_else(|| nat("dnat").map(|ip| format!("DNAT to {ip}")))?
+        }
+    };
+    // A policy route overrides the route before it.
+    match outcome.hops.last_mut().filter(|hop| hop.kind == "Vpc" && !detail.contains("NAT to")) {
+        Some(hop) => hop.detail = detail,
+        None => outcome.hops.push(Hop::new("Vpc", vpc, detail)),
+    }
+    None
+}
+
+fn leaves(subnet: &str) -> String {
+    format!("leaves Subnet {subnet} for the physical network, which is not traced")
+}
+
+fn other_drop(step: &Step) -> End {
+    let Step { datapath, stage, matching, .. } = step;
+    dropped(format!("dropped by {datapath} in OVN's stage {stage}: {matching}")).filter(|_| drops(step))
+}
+
+fn drops(step: &Step) -> bool {
+    step.actions.lines().any(|line| line == "drop;")
+}
+
+fn dropped(summary: String) -> End {
+    Some((Verdict::Dropped, summary))
+}

@@ -1,0 +1,232 @@
+//! `weir trace` and `weir ovn-trace`: follow one packet with OVN's and OVS's own tracers, and explain the
+//! result in Kubernetes terms.
+
+mod endpoint;
+mod explain;
+mod logical;
+mod nodes;
+mod packet;
+mod tenants;
+
+use std::fmt::Write as _;
+use std::process::ExitCode;
+
+use anyhow::Result;
+use serde::Serialize;
+
+use crate::cluster::Cluster;
+use crate::util::output::{Format, paint};
+use endpoint::{Destination, Port};
+use explain::Outcome;
+use packet::{Packet, Protocol, Request};
+
+/// What to trace.
+#[derive(Debug, Default, clap::Args)]
+#[command(after_help = "Examples:\n  \
+    weir trace shop/web shop/db tcp 5432\n  \
+    weir trace web svc/db -n shop\n  \
+    weir trace shop/web 192.0.2.7 icmp\n  \
+    weir trace node//n1 10.16.0.9 udp 53\n  \
+    weir trace shop/web 10.16.0.1 arp request")]
+pub(crate) struct Options {
+    /// [NAMESPACE/]POD or node//NODE
+    pub(crate) source: String,
+    /// An IP address, [NAMESPACE/]POD, svc/[NAMESPACE/]SERVICE or node//NODE
+    pub(crate) destination: String,
+    /// [MAC] icmp | tcp PORT | udp PORT | sctp PORT | arp request|reply [default: a Service's first port, or icmp]
+    #[arg(value_name = "PACKET")]
+    pub(crate) packet: Vec<String>,
+    /// Use the IPv6 address of a dual-stack destination
+    #[arg(short = '6', long)]
+    pub(crate) ipv6: bool,
+    /// Leave out the raw traces
+    #[arg(long)]
+    pub(crate) brief: bool,
+    #[command(flatten)]
+    pub(crate) format: Format,
+}
+
+/// What happens to the packet.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Verdict {
+    Delivered,
+    Dropped,
+    #[default]
+    Unknown,
+}
+
+/// An object that the packet passes.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub(crate) struct Hop {
+    /// A Kubernetes kind.
+    pub(crate) kind: &'static str,
+    /// `NAME` or `NAMESPACE/NAME`.
+    pub(crate) name: String,
+    pub(crate) detail: String,
+}
+
+impl Hop {
+    fn new(kind: &'static str, name: &str, detail: impl Into<String>) -> Self {
+        Self { kind, name: name.to_owned(), detail: detail.into() }
+    }
+}
+
+/// The result of a trace.
+#[derive(Debug, Default, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Report {
+    pub(crate) verdict: Verdict,
+    pub(crate) summary: String,
+    pub(crate) hops: Vec<Hop>,
+    pub(crate) warnings: Vec<String>,
+    pub(crate) ovn_trace: String,
+    pub(crate) ofproto_trace: String,
+}
+
+/// Prints a trace. Without `on_nodes`, only the logical network is consulted.
+pub(crate) fn run(cluster: &Cluster, options: &Options, on_nodes: bool) -> Result<ExitCode> {
+    let mut report = trace(cluster, options, on_nodes)?;
+    if options.brief {
+        (report.ovn_trace, report.ofproto_trace) = Default::default();
+    }
+    options.format.print(&report, || text(&report))?;
+    Ok(ExitCode::SUCCESS)
+}
+
+pub(crate) fn trace(cluster: &Cluster, options: &Options, on_nodes: bool) -> Result<Report> {
+    let cluster = &cluster.remembering();
+    let request = Request::parse(&options.packet)?;
+    let source = Port::named(cluster, &options.source)?;
+    let mut destination = Destination::find(cluster, &options.destination, &source, options.ipv6)?;
+    for port in [Some(&source), destination.port.as_ref()].into_iter().flatten() {
+        if let Some(problem) = nodes::without_network(cluster, port) {
+            let hops = vec![Hop::new(port.kind, &port.name, "has no network")];
+            return Ok(Report { verdict: Verdict::Dropped, summary: problem, hops, ..Report::default() });
+        }
+    }
+    let mut protocol = request.protocol.or_else(|| destination.default_protocol()).unwrap_or(Protocol::Icmp);
+    let mut hops = vec![Hop::new(source.kind, &source.name, source.place(destination.ip()?))];
+    if let Some(hop) = destination.resolve_local_service(cluster, &source, &mut protocol)? {
+        hops.push(hop);
+        if destination.address.is_none() {
+            let summary = format!("rejected by Service {}: {}", hops[1].name, hops[1].detail);
+            return Ok(Report { verdict: Verdict::Dropped, summary, hops, ..Report::default() });
+        }
+    }
+
+    let packet = Packet::new(cluster, &source, destination.ip()?, protocol, request.mac)?;
+    let wanted = destination.port.as_ref().filter(|port| port.kind == "Pod");
+    if packet.from == packet.to {
+        let summary = format!("delivered to {} {} itself", source.kind, source.name);
+        let mut report = Report { verdict: Verdict::Delivered, summary, hops, ..Report::default() };
+        if let Some(wanted) = wanted.filter(|port| port.logical != source.logical) {
+            miss(&mut report, &source, wanted);
+        }
+        return Ok(report);
+    }
+    if destination.service_name().is_none()
+        && let Some(summary) = nodes::bypasses_ovn(cluster, &packet)
+    {
+        return Ok(Report { verdict: Verdict::Unknown, summary, hops, ..Report::default() });
+    }
+    let mut ovn_trace = logical::run(cluster, &packet, "new")?;
+    let context = explain::Context::load(cluster, &packet, destination.service_name())?;
+    let mut outcome = context.explain(&packet, &logical::parse(&ovn_trace))?;
+    if outcome.verdict == Verdict::Delivered
+        && outcome.target.is_none()
+        && let Some(returned) = outcome.received.returned(cluster)?
+    {
+        let rest = logical::run(cluster, &returned, "new")?;
+        hops.append(&mut outcome.hops);
+        hops.push(Hop::new("Subnet", packet.subnet(), "its physical gateway has to send the packet back"));
+        outcome = context.explain(&returned, &logical::parse(&rest))?;
+        ovn_trace += &rest;
+    }
+    let Outcome { verdict, summary, hops: path, target, received } = outcome;
+    hops.extend(path);
+    let mut report = Report { verdict, summary, hops, ovn_trace, ..Report::default() };
+
+    let target = target.map(|port| Port::behind(cluster, &port, &source)).transpose()?.flatten();
+    if let Some(target) = &target {
+        arrive(cluster, &mut report, &received, target)?;
+    }
+    let missed = |wanted: &&Port| target.as_ref().is_none_or(|target| target.logical != wanted.logical);
+    if let Some(wanted) = wanted.filter(missed).filter(|_| !matches!(protocol, Protocol::Arp(_))) {
+        miss(&mut report, &source, wanted);
+    }
+    if on_nodes {
+        nodes::check(cluster, &mut report, &packet, target.as_ref());
+    }
+    Ok(report)
+}
+
+/// Corrects a report whose packet goes somewhere else than to the pod that was named.
+fn miss(report: &mut Report, source: &Port, wanted: &Port) {
+    if report.verdict == Verdict::Dropped {
+        return;
+    }
+    // A node has no such annotation, and neither has a pod whose gateway is physical.
+    let [from, to] = [source, wanted].map(|port| port.annotation(crds::keys::LOGICAL_ROUTER));
+    let on_vlan = !wanted.annotation(crds::keys::PROVIDER_NETWORK).is_empty();
+    let (name, instead) = (&wanted.name, report.summary.trim_start_matches("unknown: "));
+    (report.verdict, report.summary) =
+        if from != to && (!from.is_empty() || source.kind == "Node") && !on_vlan {
+            (
+                Verdict::Dropped,
+                format!("Pod {name} is in Vpc {to}, to which this address does not lead: {instead}"),
+            )
+        } else {
+            (Verdict::Unknown, format!("unknown whether it reaches Pod {name}: {instead}"))
+        };
+}
+
+/// Completes a report whose packet reaches a pod or a node, and follows a pod's reply.
+fn arrive(cluster: &Cluster, report: &mut Report, received: &Packet<'_>, target: &Port) -> Result<()> {
+    let source = received.source;
+    if target.node != source.node {
+        report.hops.push(Hop::new("Node", &target.node, format!("reached from node {}", source.node)));
+    }
+    if target.kind == "Node" {
+        return Ok(());
+    }
+    if target.address(crds::keys::IP_ADDRESS, received.to.is_ipv6()) != Some(received.to)
+        && let Some(end) = tenants::through_gateway(cluster, target, received, &mut report.hops)?
+    {
+        (report.verdict, report.summary) = end;
+        return Ok(());
+    }
+    report.hops.push(Hop::new(target.kind, &target.name, target.place(received.to)));
+    report.summary = format!("delivered to Pod {} ({})", target.name, received.destination());
+    if let Some(problem) = nodes::without_network(cluster, target) {
+        (report.verdict, report.summary) = (Verdict::Dropped, problem);
+    } else if let Some(reply) = received.reply(cluster, target)? {
+        let steps = logical::parse(&logical::run(cluster, &reply, "est,rpl")?);
+        let back = explain::Context::load(cluster, &reply, None)?.explain(&reply, &steps)?;
+        if back.verdict == Verdict::Dropped {
+            report.verdict = Verdict::Dropped;
+            report.summary = format!("reaches Pod {}, but the reply is {}", target.name, back.summary);
+        }
+    }
+    Ok(())
+}
+
+fn text(report: &Report) -> String {
+    let good = (report.verdict != Verdict::Unknown).then_some(report.verdict == Verdict::Delivered);
+    let mut text = format!("{}\n", paint(&report.summary, good));
+    for warning in &report.warnings {
+        let _ = writeln!(text, "warning: {warning}");
+    }
+    text.push('\n');
+    let names: Vec<_> = report.hops.iter().map(|hop| format!("{} {}", hop.kind, hop.name)).collect();
+    let width = names.iter().map(String::len).max().unwrap_or_default();
+    for (name, hop) in names.iter().zip(&report.hops) {
+        let _ = writeln!(text, "{}", format!("  {name:width$}  {}", hop.detail).trim_end());
+    }
+    for (title, raw) in [("ovn-trace", &report.ovn_trace), ("ofproto/trace", &report.ofproto_trace)] {
+        if !raw.is_empty() {
+            let _ = write!(text, "\n== {title}\n{raw}");
+        }
+    }
+    text
+}

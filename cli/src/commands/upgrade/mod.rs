@@ -1,0 +1,226 @@
+//! `weir upgrade`: finishes an upgrade.
+//!
+//! ovn-controller keeps its flows while ovn-northd has another version, so the databases go first and the nodes follow,
+//! unless [`order`] has chosen the reverse.
+//! All state is in the API server: the command can be repeated, and two runs can overlap.
+
+mod order;
+mod plan;
+mod state;
+
+use std::num::NonZeroUsize;
+use std::process::ExitCode;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result};
+use k8s_openapi::api::core::v1::Pod;
+use kube::api::{DeleteParams, Preconditions};
+
+use self::plan::Step;
+use self::state::{PodState, Workload};
+use crate::cluster::wait::{self, Progress};
+use crate::cluster::workloads::{CENTRAL, CONTROLLER, DAEMON, Name, OVS};
+use crate::cluster::{Cluster, Connection, pull};
+use crate::util::output::say;
+
+/// Options of `upgrade`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Apply the new manifests first. The chart runs this command after `helm upgrade`.")]
+pub(crate) struct Options {
+    /// Print what would be restarted, and change nothing
+    #[arg(long)]
+    dry_run: bool,
+    /// Run this before applying manifests with a newer OVN, so that the nodes go first if OVN supports that
+    #[arg(long, value_name = "OVN_VERSION", conflicts_with = "dry_run")]
+    prepare: Option<Option<String>>,
+    #[command(flatten)]
+    pace: Pace,
+}
+
+/// How a rollout proceeds.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Pace {
+    /// How long to wait for a node or a rollout that makes no progress
+    #[arg(long, value_name = "SECONDS", default_value_t = Pace::default().timeout)]
+    pub(crate) timeout: u32,
+    /// How long a restarted node must stay healthy before the next one is restarted
+    #[arg(long, value_name = "SECONDS", default_value_t = Pace::default().pause)]
+    pub(crate) pause: u32,
+    /// Number of nodes to restart at a time
+    #[arg(long, value_name = "N", default_value_t = Pace::default().parallel)]
+    pub(crate) parallel: NonZeroUsize,
+    /// Neither restart nor wait for this node's pods; may be repeated
+    #[arg(long, value_name = "NODE")]
+    pub(crate) skip_node: Vec<String>,
+}
+
+impl Default for Pace {
+    fn default() -> Self {
+        // The pause covers three failed readiness probes of the daemon.
+        Self { timeout: 240, pause: 10, parallel: NonZeroUsize::MIN, skip_node: Vec::new() }
+    }
+}
+
+pub(crate) fn run(cluster: &Cluster, options: &Options) -> Result<ExitCode> {
+    cluster.connect(async |connection| {
+        let pace = &options.pace;
+        if let Some(version) = &options.prepare {
+            return order::prepare(connection, version.as_deref()).await;
+        }
+        let nodes = connection.nodes().await?;
+        if let Some(unknown) = pace.skip_node.iter().find(|node| !nodes.contains_key(*node)) {
+            anyhow::bail!("--skip-node: there is no node {unknown}");
+        }
+        match options.dry_run {
+            true => Rollout { connection, pace }.preview().await,
+            false => finish(connection, pace).await,
+        }
+    })?;
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Restarts Open vSwitch before or after ovn-central, then waits for the controller and the daemons.
+pub(crate) async fn finish(connection: &Connection<'_>, pace: &Pace) -> Result<()> {
+    let rollout = Rollout { connection, pace };
+    rollout.pull_image().await?;
+    let nodes_first = order::is_held(connection).await?;
+    if !nodes_first {
+        rollout.wait_rolled_out(CENTRAL).await?;
+    }
+    rollout.restart(OVS).await?;
+    rollout.wait_rolled_out(OVS).await?;
+    // Until now, its pods have kept the kubelets from removing the unused image.
+    pull::stop(connection).await?;
+    if nodes_first {
+        order::hold(connection, false).await?;
+        rollout.wait_rolled_out(CENTRAL).await?;
+    }
+    rollout.wait_rolled_out(CONTROLLER).await?;
+    // A pod on a node that is down uses up maxUnavailable, which stalls the DaemonSet's own rollout.
+    if rollout.read(DAEMON).await?.pods.iter().any(PodState::is_left_out) {
+        rollout.restart(DAEMON).await?;
+    }
+    rollout.wait_rolled_out(DAEMON).await?;
+    say("the upgrade is complete");
+    Ok(())
+}
+
+struct Rollout<'a> {
+    connection: &'a Connection<'a>,
+    pace: &'a Pace,
+}
+
+impl Rollout<'_> {
+    async fn read(&self, name: Name) -> Result<Workload> {
+        state::workload(self.connection, name, &self.pace.skip_node).await
+    }
+
+    async fn preview(&self) -> Result<()> {
+        for name in [CENTRAL, OVS, CONTROLLER, DAEMON] {
+            let workload = self.read(name).await?;
+            if name == OVS {
+                for pod in plan::outdated(&workload) {
+                    say(format!("{name}: would restart {pod}"));
+                }
+                for pod in plan::outdated_and_down(&workload) {
+                    say(format!("{name}: would delete {pod}, which is unreachable"));
+                }
+            }
+            match plan::rolled_out(&workload) {
+                Progress::Done(()) => say(format!("{name}: up to date")),
+                Progress::Pending { reason, .. } => say(format!("{name}: would wait: {reason}")),
+            }
+        }
+        Ok(())
+    }
+
+    async fn pull_image(&self) -> Result<()> {
+        let check = async || match pull::start(self.connection).await? {
+            true => Ok(plan::rolled_out(&self.read(pull::PULL).await?)),
+            false => Ok(Progress::Done(())),
+        };
+        let pulled = wait::until(pull::PULL.name, self.pace.timeout, check).await;
+        pulled.context("failed to pull the image on every node, so Open vSwitch was not restarted")
+    }
+
+    async fn wait_rolled_out(&self, name: Name) -> Result<()> {
+        let check = async || {
+            let workload = self.read(name).await?;
+            Ok(plan::rolled_out(&workload).map(|()| workload))
+        };
+        let workload = wait::until(name.name, self.pace.timeout, check)
+            .await
+            .with_context(|| format!("{name} is not rolled out; fix the cause and run `weir upgrade`"))?;
+        for pod in workload.pods.iter().filter(|pod| pod.is_left_out()) {
+            let reason = if pod.skipped { "skipped" } else { "unreachable" };
+            say(format!("{name}: not waiting for {pod}, which is {reason}"));
+        }
+        say(format!("{name}: up to date"));
+        Ok(())
+    }
+
+    /// Replaces outdated pods in batches, and stops at the first node that does not recover.
+    async fn restart(&self, name: Name) -> Result<()> {
+        loop {
+            let check = async || Ok(plan::next(&self.read(name).await?, self.pace.parallel));
+            let step = wait::until(name.name, self.pace.timeout, check).await;
+            match step.with_context(|| format!("failed to restart {name}"))? {
+                Step::Restart { pods, left } => {
+                    for (index, pod) in pods.iter().enumerate() {
+                        say(format!("{name}: restarting {pod} ({} left)", left - index));
+                        self.delete(pod).await?;
+                    }
+                    self.wait_recovered(name, &pods.into_iter().map(|pod| pod.node).collect::<Vec<_>>())
+                        .await?;
+                }
+                Step::Await(node) => self.wait_recovered(name, &[node]).await?,
+                // Last, so that a failed rollout does not reach them.
+                Step::Finish(unreachable) => {
+                    for pod in unreachable {
+                        say(format!("{name}: deleting {pod}, which is updated when it is reachable again"));
+                        self.delete(&pod).await?;
+                    }
+                    return Ok(());
+                }
+            }
+        }
+    }
+
+    async fn delete(&self, pod: &PodState) -> Result<()> {
+        let api = self.connection.api::<Pod>();
+        let uid = Preconditions { uid: Some(pod.uid.clone()), resource_version: None };
+        match api.delete(&pod.name, &DeleteParams::default().preconditions(uid)).await {
+            // Another run was faster.
+            Err(kube::Error::Api(status)) if matches!(status.code, 404 | 409) => Ok(()),
+            deleted => deleted.map(drop).with_context(|| format!("failed to delete {pod}")),
+        }
+    }
+
+    async fn wait_recovered(&self, name: Name, nodes: &[String]) -> Result<()> {
+        let pause = Duration::from_secs(self.pace.pause.into());
+        let (mut healthy_since, mut node) = (None, &nodes[0]);
+        let check = async || {
+            let workload = self.read(name).await?;
+            if let Some((failing, problem)) =
+                nodes.iter().find_map(|it| Some((it, plan::node_problem(&workload, it)?)))
+            {
+                (healthy_since, node) = (None, failing);
+                return Ok(Progress::pending(problem));
+            }
+            Ok(match healthy_since.get_or_insert_with(Instant::now).elapsed() >= pause {
+                true => Progress::Done(()),
+                false => {
+                    Progress::pending(format!("healthy on {}; watching for {pause:?}", nodes.join(", ")))
+                }
+            })
+        };
+        let recovered =
+            wait::until(name.name, self.pace.timeout.saturating_add(self.pace.pause), check).await;
+        recovered.with_context(|| {
+            format!(
+                "node {node} has not recovered, so no further {name} pod was restarted; fix it and run \
+                 `weir upgrade`, or continue without it with `weir upgrade --skip-node {node}`"
+            )
+        })
+    }
+}
