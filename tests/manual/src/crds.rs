@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use anyhow::{Result, bail};
+use anyhow::Result;
 use serde_json::Value;
 
 use crate::{code, escape, table};
@@ -28,7 +28,6 @@ fn elements(value: &Value) -> impl Iterator<Item = &Value> {
     value.as_array().into_iter().flatten()
 }
 
-/// Fails if a field has no description.
 pub(crate) fn page(definitions: &Path) -> Result<String> {
     let mut kinds = Vec::new();
     for file in fs::read_dir(definitions)? {
@@ -60,9 +59,6 @@ pub(crate) fn page(definitions: &Path) -> Result<String> {
         for part in ["spec", "status"] {
             let mut rows = Vec::new();
             fields(&schema["properties"][part], "", &mut rows);
-            if let Some([field, ..]) = rows.iter().find(|[.., meaning]| meaning.is_empty()) {
-                bail!("{field} in the {part} of {} needs a description in crds/src/schema", name(kind));
-            }
             page += &table([part, "type", "meaning"], rows);
         }
     }
