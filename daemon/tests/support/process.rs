@@ -259,7 +259,9 @@ impl TestNode {
             Ok((200, _)) => Ok(()),
             other => Err(other.map(|(code, body)| (code, String::from_utf8_lossy(&body).into_owned()))),
         };
-        if let Err(last) = WAIT.within(super::BEFORE_RESYNC).until_ok(ready).await {
+        // The kernel datapath runs under emulation, where a start alone can take 30 s. This is still before a resync.
+        let limit = if super::userspace() { super::BEFORE_RESYNC } else { Duration::from_secs(55) };
+        if let Err(last) = WAIT.within(limit).until_ok(ready).await {
             panic!("the agent is not ready: {last:?}\n{}", self.log());
         }
     }
