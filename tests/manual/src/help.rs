@@ -33,9 +33,15 @@ impl Entry {
         let split = || {
             let (before, rest) = self.text.split_once("[default: ")?;
             let (value, after) = rest.split_once(']')?;
-            Some((value.trim_matches('"'), format!("{before}{after}")))
+            Some((value.trim_matches('"'), format!("{}{after}", before.trim_end())))
         };
-        split().unwrap_or_else(|| ("", self.text.clone()))
+        let (default, meaning) = split().unwrap_or_else(|| ("", self.text.clone()));
+        match meaning.split_once(" Possible values: - ") {
+            Some((about, values)) => {
+                (default, format!("{about}. Values are {}", values.replace(" - ", "; ")))
+            }
+            None => (default, meaning),
+        }
     }
 }
 
@@ -53,7 +59,12 @@ impl Help {
         let usage = usage.lines().map(str::trim).collect::<Vec<_>>().join("\n");
         let mut help = Self { about: about.trim().into(), usage, ..Self::default() };
         let mut lines = rest.lines().peekable();
-        while let Some(heading) = lines.next_if(|line| line.ends_with(':') && *line != "Examples:") {
+        // The footer may begin with a heading too, but lists no flags.
+        let has_entries = |heading: &str| {
+            let flags = ["  -", "      -"].map(|start| format!("{heading}\n{start}"));
+            ["Commands:", "Arguments:"].contains(&heading) || flags.iter().any(|start| rest.contains(start))
+        };
+        while let Some(heading) = lines.next_if(|line| line.ends_with(':') && has_entries(line)) {
             let mut entries: Vec<Entry> = Vec::new();
             while let Some(line) = lines.next_if(|line| line.is_empty() || line.starts_with(' ')) {
                 let words = line.trim_start();

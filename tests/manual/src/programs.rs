@@ -55,7 +55,7 @@ fn command(weir: &Path, path: &[&str], page: &mut String) -> Result<()> {
         [format!("[`{}`](#{anchor})", entry.term), entry.default_and_meaning().1]
     };
     *page += &table(["command", "what it does"], commands().map(link));
-    if !path.is_empty() && !help.footer.is_empty() {
+    if !help.footer.is_empty() {
         *page += &format!("\n```text\n{}\n```\n", help.footer);
     }
     commands().try_for_each(|entry| command(weir, &[path, &[&entry.term]].concat(), page))
