@@ -32,24 +32,27 @@ pub(super) fn vpc_nat_gateway() -> Definition {
         ("enableGracefulRestart", flag()),
         ("extraArgs", texts()),
     ]);
-    let route = object([("cidr", text()), ("nextHopIP", text().about("Address, or the word gateway."))]);
+    let route = object([
+        ("cidr", text().about("Destination.")),
+        ("nextHopIP", text().about("Address, or the word gateway.")),
+    ]);
     let spec = object([
         ("namespace", text().about("Namespace of the workload.")),
-        ("vpc", text()),
-        ("subnet", text()),
-        ("externalSubnets", texts()),
+        ("vpc", text().about("VPC that it serves.")),
+        ("subnet", text().about("Subnet of lanIp.")),
+        ("externalSubnets", texts().about("Subnet on the external network.")),
         ("lanIp", text().about("Inner address; needed with one replica.")),
-        ("replicas", int32().default(1).at_least(1)),
+        ("replicas", int32().default(1).at_least(1).about("Pods. One has the EIPs and the others stand by.")),
         ("selector", texts().about("key:value pairs that select nodes.")),
-        ("tolerations", tolerations()),
+        ("tolerations", tolerations().about("As in a pod's spec.")),
         ("affinity", foreign_object().about("As in a pod's spec.")),
-        ("qosPolicy", text()),
-        ("bgpSpeaker", speaker),
-        ("bfd", bfd(255)),
-        ("internalSubnets", texts()),
-        ("internalCIDRs", texts()),
-        ("routes", list(route)),
-        ("noDefaultEIP", flag()),
+        ("qosPolicy", text().about("QoSPolicy that limits its bandwidth.")),
+        ("bgpSpeaker", speaker.about("Not supported.")),
+        ("bfd", bfd(255).about("Not supported.")),
+        ("internalSubnets", texts().about("Subnets whose outbound traffic takes the gateway.")),
+        ("internalCIDRs", texts().about("Sources whose outbound traffic takes the gateway.")),
+        ("routes", list(route).about("Routes within its pods.")),
+        ("noDefaultEIP", flag().about("Its pods take no external address of their own.")),
         ("annotations", text_map().about("Annotations of the pods.")),
     ]);
     let status = object([
@@ -88,13 +91,13 @@ pub(super) fn vpc_egress_gateway() -> Definition {
         )
     };
     let selector = object([
-        ("namespaceSelector", some_selector("namespaceSelector")),
-        ("podSelector", some_selector("podSelector")),
+        ("namespaceSelector", some_selector("namespaceSelector").about("Namespaces; all by default.")),
+        ("podSelector", some_selector("podSelector").about("Pods in them.")),
     ]);
     let policy = object([
         ("snat", flag().default(false).about("Translate the source address.")),
-        ("ipBlocks", texts().set()),
-        ("subnets", texts().set()),
+        ("ipBlocks", texts().set().about("Source addresses and CIDRs.")),
+        ("subnets", texts().set().about("Source subnets.")),
     ])
     .rule("size(self.ipBlocks) != 0 || size(self.subnets) != 0", "A policy needs ipBlocks or subnets.");
     let nodes = object([
@@ -104,28 +107,44 @@ pub(super) fn vpc_egress_gateway() -> Definition {
     ]);
     let rate = || int_or_text().pattern(RATE).about("Mbit/s, or a quantity in bit/s with M, Mi, G or Gi.");
     let spec = object([
-        ("vpc", text()),
-        ("replicas", int32().default(1).range(0, 10)),
+        ("vpc", text().about("VPC that it serves; the default VPC by default.")),
+        ("replicas", int32().default(1).range(0, 10).about("Pods.")),
         ("prefix", text().pattern(PREFIX).about("Prefix of the workload's name.").immutable()),
-        ("image", text()),
-        ("internalSubnet", text()),
-        ("externalSubnet", text()),
-        ("internalIPs", texts().set()),
-        ("externalIPs", texts().set()),
-        ("internalIPPool", text()),
-        ("externalIPPool", text()),
+        ("image", text().about("Ignored: the pods run Weir's image.")),
+        ("internalSubnet", text().about("Subnet of the pods; the VPC's default subnet by default.")),
+        ("externalSubnet", text().about("Subnet on the external network.")),
+        ("internalIPs", texts().set().about("Addresses in internalSubnet, at least one per replica.")),
+        ("externalIPs", texts().set().about("Addresses in externalSubnet, at least one per replica.")),
+        ("internalIPPool", text().about("IPPool, instead of internalIPs.")),
+        ("externalIPPool", text().about("IPPool, instead of externalIPs.")),
         ("selectors", list(selector).about("Pods whose traffic takes the gateway.")),
         ("policies", list(policy).about("Sources whose traffic takes the gateway.")),
-        ("trafficPolicy", text().one_of(&["Cluster", "Local"]).default("Cluster")),
-        ("podAntiAffinity", text().one_of(&["Required", "Preferred"]).default("Required")),
-        ("bfd", bfd(HOUR_MS)),
-        ("bgpConf", text()),
-        ("evpnConf", text()),
-        ("nodeSelector", list(nodes)),
-        ("tolerations", tolerations()),
+        (
+            "trafficPolicy",
+            text()
+                .one_of(&["Cluster", "Local"])
+                .default("Cluster")
+                .about("Local prefers a replica on the client's node, in the default VPC."),
+        ),
+        (
+            "podAntiAffinity",
+            text()
+                .one_of(&["Required", "Preferred"])
+                .default("Required")
+                .about("Whether replicas must be on different nodes."),
+        ),
+        ("bfd", bfd(HOUR_MS).about("Not supported.")),
+        ("bgpConf", text().about("Not supported.")),
+        ("evpnConf", text().about("Not supported.")),
+        (
+            "nodeSelector",
+            list(nodes)
+                .about("Nodes that may run the pods, by matchLabels, matchExpressions or matchFields."),
+        ),
+        ("tolerations", tolerations().about("As in a pod's spec.")),
         ("resources", foreign_object().about("As in a container.")),
-        ("bandwidth", object([("ingress", rate()), ("egress", rate())])),
-        ("observability", observability()),
+        ("bandwidth", object([("ingress", rate()), ("egress", rate())]).about("Limits of each replica.")),
+        ("observability", observability().about("Not supported.")),
     ])
     .required(&["externalSubnet"])
     .rule(

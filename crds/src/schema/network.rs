@@ -24,44 +24,74 @@ pub(super) fn subnet() -> Definition {
         ("gatewayNodeSelectors", list(label_selector()).about("Used when gatewayNode is empty.")),
         ("natOutgoing", flag().about("Nodes translate the source of traffic that leaves the cluster.")),
         ("externalEgressGateway", text().about("Next hop(s) of leaving traffic, instead of natOutgoing.")),
-        ("policyRoutingPriority", int().range(1, 32765)),
+        (
+            "policyRoutingPriority",
+            int().range(1, 32765).about("Priority of the nodes' ip rule for externalEgressGateway."),
+        ),
         // 252 to 255 are the kernel's own tables.
-        ("policyRoutingTableID", int().range(1, 2_147_483_647).none_of(json!([252, 253, 254, 255]))),
+        (
+            "policyRoutingTableID",
+            int()
+                .range(1, 2_147_483_647)
+                .none_of(json!([252, 253, 254, 255]))
+                .about("Routing table for externalEgressGateway."),
+        ),
         ("mtu", int().range(68, 65535).about("MTU of pods, derived by default.")),
         ("private", flag().about("Exchange no traffic with other subnets or the outside.")),
         ("allowSubnets", texts().about("CIDRs that a private subnet may exchange traffic with.")),
         ("vlan", text().about("Vlan; makes it an underlay subnet.")),
         ("vips", texts().about("Virtual addresses.")),
         ("logicalGateway", flag().about("Underlay subnet whose gateway is a logical router port.")),
-        ("disableGatewayCheck", flag()),
-        ("disableInterConnection", flag()),
-        ("enableDHCP", flag()),
-        ("dhcpV4Options", text()),
-        ("dhcpV6Options", text()),
-        ("enableIPv6RA", flag()),
-        ("ipv6RAConfigs", text()),
+        ("disableGatewayCheck", flag().about("Pods start without waiting for a reply from the gateway.")),
+        ("disableInterConnection", flag().about("Not supported.")),
+        ("enableDHCP", flag().about("OVN answers DHCP.")),
+        ("dhcpV4Options", text().about("DHCPv4 options: name=value, comma separated.")),
+        ("dhcpV6Options", text().about("DHCPv6 options: name=value, comma separated.")),
+        ("enableIPv6RA", flag().about("OVN sends router advertisements.")),
+        ("ipv6RAConfigs", text().about("Settings of router advertisements: name=value, comma separated.")),
         (
             "acls",
             list(object([
-                ("direction", text().one_of(&["from-lport", "to-lport"])),
-                ("priority", int().range(0, 32767)),
-                ("match", text()),
+                (
+                    "direction",
+                    text()
+                        .one_of(&["from-lport", "to-lport"])
+                        .about("from-lport filters what a port sends, to-lport what it receives."),
+                ),
+                ("priority", int().range(0, 32767).about("The highest matching priority decides.")),
+                ("match", text().about("OVN match expression.")),
                 (
                     "action",
-                    text().one_of(&["allow", "allow-related", "allow-stateless", "drop", "reject", "pass"]),
+                    text()
+                        .one_of(&["allow", "allow-related", "allow-stateless", "drop", "reject", "pass"])
+                        .about("What happens to a matching packet."),
                 ),
-            ])),
+            ]))
+            .about("OVN ACLs on the subnet's logical switch."),
         ),
         ("allowEWTraffic", flag().about("With acls: allow traffic within the subnet.")),
-        ("natOutgoingPolicyRules", list(nat_rule([]))),
+        (
+            "natOutgoingPolicyRules",
+            list(nat_rule([])).about("Exceptions to natOutgoing. The first match wins."),
+        ),
         ("u2oInterconnection", flag().about("Route between this underlay subnet and the overlay.")),
-        ("u2oInterconnectionIP", text()),
-        ("u2oFeatures", object([("overlayOnlyRouting", flag())])),
+        (
+            "u2oInterconnectionIP",
+            text().about("The router's address in this underlay subnet; allocated by default."),
+        ),
+        (
+            "u2oFeatures",
+            object([("overlayOnlyRouting", flag().about("OVN routes only to overlay subnets."))])
+                .about("Options of u2oInterconnection."),
+        ),
         ("enableLb", flag().about("Attach the VPC's load balancers.")),
-        ("enableEcmp", flag()),
-        ("enableMulticastSnoop", flag()),
-        ("enableExternalLBAddress", flag()),
-        ("routeTable", text()),
+        ("enableEcmp", flag().about("Spread outbound traffic over all gateway nodes.")),
+        ("enableMulticastSnoop", flag().about("IGMP and MLD snooping. The querier takes one address.")),
+        (
+            "enableExternalLBAddress",
+            flag().about("OVN serves LoadBalancer addresses in this underlay subnet."),
+        ),
+        ("routeTable", text().about("Route table of the subnet's router port.")),
         ("nodeNetwork", text().about("Node network that carries this subnet's tunnels.")),
     ]);
     let status = object([
@@ -114,8 +144,15 @@ fn accepted_spec() -> Schema {
 
 fn nat_rule(more: impl IntoIterator<Item = (&'static str, Schema)>) -> Schema {
     let fields = [
-        ("action", text().one_of(&["nat", "forward"])),
-        ("match", object([("srcIPs", text()), ("dstIPs", text())])),
+        ("action", text().one_of(&["nat", "forward"]).about("nat translates the source, forward keeps it.")),
+        (
+            "match",
+            object([
+                ("srcIPs", text().about("Source addresses and CIDRs, comma separated.")),
+                ("dstIPs", text().about("Destination addresses and CIDRs, comma separated.")),
+            ])
+            .about("Packets that the rule applies to."),
+        ),
     ];
     object(fields.into_iter().chain(more))
 }
@@ -123,17 +160,17 @@ fn nat_rule(more: impl IntoIterator<Item = (&'static str, Schema)>) -> Schema {
 pub(super) fn ip() -> Definition {
     let spec = object([
         ("podName", text().about("Pod or virtual machine; node for a node's port.")),
-        ("namespace", text()),
-        ("subnet", text()),
-        ("attachSubnets", texts()),
-        ("nodeName", text()),
+        ("namespace", text().about("Namespace of the pod.")),
+        ("subnet", text().about("Subnet of the addresses.")),
+        ("attachSubnets", texts().about("Further subnets, as Kube-OVN records them.")),
+        ("nodeName", text().about("Node of the pod.")),
         ("ipAddress", text().about("Both addresses, comma separated.")),
-        ("v4IpAddress", text()),
-        ("v6IpAddress", text()),
-        ("attachIps", texts()),
-        ("macAddress", text()),
-        ("attachMacs", texts()),
-        ("containerID", text()),
+        ("v4IpAddress", text().about("IPv4 address.")),
+        ("v6IpAddress", text().about("IPv6 address.")),
+        ("attachIps", texts().about("Addresses in attachSubnets.")),
+        ("macAddress", text().about("MAC address.")),
+        ("attachMacs", texts().about("MAC addresses in attachSubnets.")),
+        ("containerID", text().about("Unused.")),
         ("podType", text().about("Empty, StatefulSet or VirtualMachine.")),
     ]);
     Definition::new(crate::Ip::INFO, spec).columns([
@@ -186,7 +223,7 @@ pub(super) fn ippool() -> Definition {
 
 pub(super) fn vpc() -> Definition {
     let bfd_port = object([
-        ("enabled", flag().default(false)),
+        ("enabled", flag().default(false).about("Create the port.")),
         ("ip", text().about("One address per family, comma separated.")),
         ("nodeSelector", label_selector().about("Nodes that may host the port; at most three without.")),
     ])
@@ -198,27 +235,39 @@ pub(super) fn vpc() -> Definition {
             "staticRoutes",
             list(object([
                 ("policy", text().about("policyDst (default) or policySrc.")),
-                ("cidr", text()),
-                ("nextHopIP", text()),
-                ("ecmpMode", text()),
-                ("bfdId", text()),
-                ("routeTable", text()),
-            ])),
+                ("cidr", text().about("Destination, or source with policySrc.")),
+                ("nextHopIP", text().about("Next hop.")),
+                ("ecmpMode", text().about("ecmp_symmetric_reply lets several routes share a destination.")),
+                ("bfdId", text().about("UUID of the BFD row that watches the next hop.")),
+                ("routeTable", text().about("Route table; the main one by default.")),
+            ]))
+            .about("Routes of the VPC's router."),
         ),
         (
             "policyRoutes",
             list(object([
-                ("priority", int().range(0, 32767)),
-                ("match", text()),
+                (
+                    "priority",
+                    int().range(0, 32767).about("The highest matching priority decides. Use 2 or more."),
+                ),
+                ("match", text().about("OVN match expression.")),
                 ("action", text().about("allow, drop or reroute.")),
                 ("nextHopIP", text().about("Next hops of reroute, comma separated.")),
-            ])),
+            ]))
+            .about("Router policies, which apply after the routes."),
         ),
-        ("vpcPeerings", list(object([("remoteVpc", text()), ("localConnectIP", text())]))),
+        (
+            "vpcPeerings",
+            list(object([
+                ("remoteVpc", text().about("The other VPC.")),
+                ("localConnectIP", text().about("This side's address on the connection, as a CIDR.")),
+            ]))
+            .about("Connections to other VPCs, which must list this one too."),
+        ),
         ("enableExternal", flag().about("Connect to the default external subnet.")),
-        ("extraExternalSubnets", texts()),
-        ("enableBfd", flag()),
-        ("bfdPort", bfd_port),
+        ("extraExternalSubnets", texts().about("External subnets to connect to.")),
+        ("enableBfd", flag().about("Watch the external gateway nodes with BFD.")),
+        ("bfdPort", bfd_port.about("Kube-OVN's router port for BFD. It has no effect on stock OVN.")),
     ]);
     let status = object([
         ("conditions", conditions()),
@@ -256,13 +305,29 @@ pub(super) fn provider_network() -> Definition {
     let interface = || text().max_length(15).pattern(INTERFACE);
     let spec = object([
         ("defaultInterface", interface().about("NIC on nodes that customInterfaces doesn't name.")),
-        ("customInterfaces", list(object([("interface", interface()), ("nodes", texts())]))),
+        (
+            "customInterfaces",
+            list(object([
+                ("interface", interface().about("NIC.")),
+                ("nodes", texts().about("Nodes that use it.")),
+            ]))
+            .about("NICs of particular nodes."),
+        ),
         ("nodeSelector", label_selector().about("Member nodes; excludeNodes is ignored then.")),
-        ("excludeNodes", texts()),
+        ("excludeNodes", texts().about("Nodes that are not on this network.")),
         ("exchangeLinkName", flag().about("Swap the names of NIC and bridge.")),
-        ("autoCreateVlanSubinterfaces", flag()),
-        ("preserveVlanInterfaces", flag()),
-        ("vlanInterfaces", list(text().pattern(r"^[a-zA-Z0-9_-]+\.[0-9]{1,4}$"))),
+        (
+            "autoCreateVlanSubinterfaces",
+            flag().about("Create a VLAN interface, such as eth1.100, that is named as the NIC but missing."),
+        ),
+        (
+            "preserveVlanInterfaces",
+            flag().about("Move the addresses and routes of the NIC's VLAN interfaces to the bridge."),
+        ),
+        (
+            "vlanInterfaces",
+            list(text().pattern(r"^[a-zA-Z0-9_-]+\.[0-9]{1,4}$")).about("VLAN interfaces to keep working."),
+        ),
     ])
     .required(&["defaultInterface"]);
     let mut per_node = condition_fields();
@@ -302,13 +367,13 @@ pub(super) fn vlan() -> Definition {
 pub(super) fn vip() -> Definition {
     let spec = object([
         ("namespace", text().about("Namespace whose pods may carry it.")),
-        ("subnet", text()),
+        ("subnet", text().about("Subnet of the address.")),
         ("type", text().about("Empty, switch_lb_vip or kube_host_vm_vip.")),
-        ("v4ip", text()),
-        ("v6ip", text()),
-        ("macAddress", text()),
+        ("v4ip", text().about("IPv4 address; allocated by default.")),
+        ("v6ip", text().about("IPv6 address; allocated by default.")),
+        ("macAddress", text().about("MAC address; generated by default.")),
         ("selector", texts().about("key:value pairs that select pods.")),
-        ("attachSubnets", texts()),
+        ("attachSubnets", texts().about("Not supported.")),
     ]);
     let status = object([
         ("type", text()),

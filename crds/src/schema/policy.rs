@@ -16,21 +16,21 @@ pub(super) fn security_group() -> Definition {
             ("protocol", text().about("all, icmp, tcp or udp.")),
             ("priority", int().range(1, 16384).about("1 is strongest.")),
             ("remoteType", text().about("address or securityGroup.")),
-            ("remoteAddress", text()),
-            ("remoteSecurityGroup", text()),
-            ("portRangeMin", port()),
-            ("portRangeMax", port()),
-            ("localAddress", text()),
-            ("sourcePortRangeMin", port()),
-            ("sourcePortRangeMax", port()),
+            ("remoteAddress", text().about("Address or CIDR of the other end.")),
+            ("remoteSecurityGroup", text().about("SecurityGroup of the other end.")),
+            ("portRangeMin", port().about("First destination port.")),
+            ("portRangeMax", port().about("Last destination port.")),
+            ("localAddress", text().about("The member's own address or CIDR.")),
+            ("sourcePortRangeMin", port().about("First source port.")),
+            ("sourcePortRangeMax", port().about("Last source port.")),
             ("policy", text().about("allow, drop or pass.")),
         ]))
     };
     let spec = object([
-        ("ingressRules", rules()),
-        ("egressRules", rules()),
+        ("ingressRules", rules().about("Rules for traffic to members.")),
+        ("egressRules", rules().about("Rules for traffic from members.")),
         ("allowSameGroupTraffic", flag().about("Members may talk to each other.")),
-        ("tier", int().range(0, 1)),
+        ("tier", int().range(0, 1).about("A group of tier 1 sees only what one of tier 0 passes.")),
     ]);
     let status = object([
         ("portGroup", text()),
@@ -47,11 +47,11 @@ pub(super) fn security_group() -> Definition {
 pub(super) fn qos_policy() -> Definition {
     let fields = || {
         let rule = object([
-            ("name", text()),
-            ("interface", text()),
+            ("name", text().about("Name of the rule.")),
+            ("interface", text().about("Interface in the gateway's pod: eth0 or net1.")),
             ("rateMax", text().pattern(DECIMAL).about("Mbit/s.")),
             ("burstMax", text().pattern(DECIMAL).about("Megabytes.")),
-            ("priority", int()),
+            ("priority", int().about("A packet counts against the matching rule with the lowest priority.")),
             ("direction", text().about("ingress or egress.")),
             ("matchType", text().about("ip.")),
             ("matchValue", text().about("src <cidr> or dst <cidr>.")),
@@ -60,7 +60,7 @@ pub(super) fn qos_policy() -> Definition {
         [
             ("shared", flag().about("May be bound more than once.")),
             ("bindingType", text().about("EIP or NATGW.")),
-            ("bandwidthLimitRules", list(rule)),
+            ("bandwidthLimitRules", list(rule).about("Limits.")),
         ]
     };
     let status = object(fields().into_iter().chain([("conditions", conditions())]));

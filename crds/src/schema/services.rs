@@ -13,7 +13,13 @@ fn rule_spec(more: impl IntoIterator<Item = (&'static str, Schema)>) -> Schema {
         ("sessionAffinity", text().about("None or ClientIP.")),
         (
             "ports",
-            list(object([("name", text()), ("port", port()), ("targetPort", port()), ("protocol", text())])),
+            list(object([
+                ("name", text().about("Name of the port.")),
+                ("port", port().about("Port on the VIP.")),
+                ("targetPort", port().about("Port on the backends; the same by default.")),
+                ("protocol", text().about("TCP, UDP or SCTP.")),
+            ]))
+            .about("Ports of the VIP."),
         ),
     ];
     object(fields.into_iter().chain(more))
@@ -24,7 +30,12 @@ fn rule_status() -> Schema {
 }
 
 pub(super) fn switch_lb_rule() -> Definition {
-    Definition::new(crate::SwitchLbRule::INFO, rule_spec([("vip", text())])).status(rule_status()).columns([
+    Definition::new(
+        crate::SwitchLbRule::INFO,
+        rule_spec([("vip", text().about("One address per family, comma separated."))]),
+    )
+    .status(rule_status())
+    .columns([
         column("vip", ".spec.vip"),
         column("port(s)", ".status.ports"),
         column("service", ".status.service"),
@@ -33,21 +44,27 @@ pub(super) fn switch_lb_rule() -> Definition {
 }
 
 pub(super) fn router_lb_rule() -> Definition {
-    Definition::new(crate::RouterLbRule::INFO, rule_spec([("ovnEip", text()), ("vpc", text())]))
-        .status(rule_status())
-        .columns([
-            column("ovnEip", ".spec.ovnEip"),
-            column("vpc", ".spec.vpc"),
-            column("port(s)", ".status.ports"),
-            column("service", ".status.service"),
-            age("age"),
-        ])
+    Definition::new(
+        crate::RouterLbRule::INFO,
+        rule_spec([
+            ("ovnEip", text().about("The OvnEip that is the VIP.")),
+            ("vpc", text().about("VPC that it serves.")),
+        ]),
+    )
+    .status(rule_status())
+    .columns([
+        column("ovnEip", ".spec.ovnEip"),
+        column("vpc", ".spec.vpc"),
+        column("port(s)", ".status.ports"),
+        column("service", ".status.service"),
+        age("age"),
+    ])
 }
 
 pub(super) fn vpc_dns() -> Definition {
     let spec = object([
-        ("vpc", text()),
-        ("subnet", text()),
+        ("vpc", text().about("VPC that it serves.")),
+        ("subnet", text().about("Subnet of its pods.")),
         ("replicas", int32().range(1, 3).about("Unset keeps the template's.")),
         ("corefile", text().default("vpc-dns-corefile").about("ConfigMap with the Corefile.")),
     ]);

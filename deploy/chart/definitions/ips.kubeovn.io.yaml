@@ -37,27 +37,34 @@ spec:
           spec:
             properties:
               attachIps:
+                description: Addresses in attachSubnets.
                 items:
                   type: string
                 type: array
               attachMacs:
+                description: MAC addresses in attachSubnets.
                 items:
                   type: string
                 type: array
               attachSubnets:
+                description: Further subnets, as Kube-OVN records them.
                 items:
                   type: string
                 type: array
               containerID:
+                description: Unused.
                 type: string
               ipAddress:
                 description: Both addresses, comma separated.
                 type: string
               macAddress:
+                description: MAC address.
                 type: string
               namespace:
+                description: Namespace of the pod.
                 type: string
               nodeName:
+                description: Node of the pod.
                 type: string
               podName:
                 description: Pod or virtual machine; node for a node's port.
@@ -66,10 +73,13 @@ spec:
                 description: Empty, StatefulSet or VirtualMachine.
                 type: string
               subnet:
+                description: Subnet of the addresses.
                 type: string
               v4IpAddress:
+                description: IPv4 address.
                 type: string
               v6IpAddress:
+                description: IPv6 address.
                 type: string
             type: object
             x-kubernetes-preserve-unknown-fields: true

@@ -52,12 +52,16 @@ spec:
           spec:
             properties:
               eip:
+                description: The IptablesEIP that is the external address.
                 type: string
               externalPort:
+                description: Port on the external address.
                 type: string
               internalIp:
+                description: Address to forward to.
                 type: string
               internalPort:
+                description: Port to forward to.
                 type: string
               protocol:
                 description: tcp or udp.
@@ -96,10 +100,13 @@ spec:
                   type: object
                 type: array
               externalPort:
+                description: Port on the external address.
                 type: string
               internalIp:
+                description: Address to forward to.
                 type: string
               internalPort:
+                description: Port to forward to.
                 type: string
               natGwDp:
                 type: string

@@ -43,19 +43,25 @@ spec:
           spec:
             properties:
               externalSubnet:
+                description: Subnet of the address.
                 type: string
               macAddress:
+                description: MAC address.
                 type: string
               namespace:
+                description: Namespace of the gateway's pods.
                 type: string
               natGwDp:
                 description: VpcNatGateway.
                 type: string
               qosPolicy:
+                description: QoSPolicy that limits its bandwidth.
                 type: string
               v4ip:
+                description: IPv4 address; allocated by default.
                 type: string
               v6ip:
+                description: IPv6 address; allocated by default.
                 type: string
             type: object
             x-kubernetes-preserve-unknown-fields: true

@@ -40,8 +40,10 @@ spec:
           spec:
             properties:
               eip:
+                description: The IptablesEIP that is the external address.
                 type: string
               internalIp:
+                description: Address in the VPC that it stands for.
                 type: string
             type: object
             x-kubernetes-preserve-unknown-fields: true

@@ -40,8 +40,10 @@ spec:
           spec:
             properties:
               eip:
+                description: The IptablesEIP that is the external address.
                 type: string
               internalCIDR:
+                description: Sources that get it.
                 type: string
             type: object
             x-kubernetes-preserve-unknown-fields: true

@@ -55,24 +55,31 @@ spec:
           spec:
             properties:
               externalPort:
+                description: Port on the external address.
                 type: string
               internalPort:
+                description: Port to forward to.
                 type: string
               ipName:
+                description: IP object or Vip with the internal address.
                 type: string
               ipType:
                 description: vip or ip.
                 type: string
               ovnEip:
+                description: The OvnEip that is the external address.
                 type: string
               protocol:
                 description: tcp or udp.
                 type: string
               v4Ip:
+                description: Internal IPv4 address, instead of ipName.
                 type: string
               v6Ip:
+                description: Internal IPv6 address, instead of ipName.
                 type: string
               vpc:
+                description: VPC, if the internal address is given directly.
                 type: string
             type: object
             x-kubernetes-preserve-unknown-fields: true
@@ -101,10 +108,13 @@ spec:
                   type: object
                 type: array
               externalPort:
+                description: Port on the external address.
                 type: string
               internalPort:
+                description: Port to forward to.
                 type: string
               ipName:
+                description: IP object or Vip with the internal address.
                 type: string
               protocol:
                 description: tcp or udp.
@@ -114,10 +124,12 @@ spec:
               v4Eip:
                 type: string
               v4Ip:
+                description: Internal IPv4 address, instead of ipName.
                 type: string
               v6Eip:
                 type: string
               v6Ip:
+                description: Internal IPv6 address, instead of ipName.
                 type: string
               vpc:
                 type: string

@@ -49,20 +49,25 @@ spec:
           spec:
             properties:
               ipName:
+                description: IP object or Vip with the internal address.
                 type: string
               ipType:
                 description: vip or ip.
                 type: string
               ovnEip:
+                description: The OvnEip that is the external address.
                 type: string
               type:
                 description: distributed or centralized.
                 type: string
               v4Ip:
+                description: Internal IPv4 address, instead of ipName.
                 type: string
               v6Ip:
+                description: Internal IPv6 address, instead of ipName.
                 type: string
               vpc:
+                description: VPC, if the internal address is given directly.
                 type: string
             type: object
             x-kubernetes-preserve-unknown-fields: true

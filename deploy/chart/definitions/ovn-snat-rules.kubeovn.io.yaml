@@ -40,16 +40,22 @@ spec:
           spec:
             properties:
               ipName:
+                description: IP object whose address gets it, instead of vpcSubnet.
                 type: string
               ovnEip:
+                description: The OvnEip that is the external address.
                 type: string
               v4IpCidr:
+                description: IPv4 sources.
                 type: string
               v6IpCidr:
+                description: IPv6 sources.
                 type: string
               vpc:
+                description: VPC, if the sources are given directly.
                 type: string
               vpcSubnet:
+                description: Subnet whose pods get it.
                 type: string
             type: object
             x-kubernetes-preserve-unknown-fields: true

@@ -37,15 +37,19 @@ spec:
           spec:
             properties:
               autoCreateVlanSubinterfaces:
+                description: Create a VLAN interface, such as eth1.100, that is named as the NIC but missing.
                 type: boolean
               customInterfaces:
+                description: NICs of particular nodes.
                 items:
                   properties:
                     interface:
+                      description: NIC.
                       maxLength: 15
                       pattern: ^[^/\s]+$
                       type: string
                     nodes:
+                      description: Nodes that use it.
                       items:
                         type: string
                       type: array
@@ -60,6 +64,7 @@ spec:
                 description: Swap the names of NIC and bridge.
                 type: boolean
               excludeNodes:
+                description: Nodes that are not on this network.
                 items:
                   type: string
                 type: array
@@ -88,8 +93,10 @@ spec:
                     type: object
                 type: object
               preserveVlanInterfaces:
+                description: Move the addresses and routes of the NIC's VLAN interfaces to the bridge.
                 type: boolean
               vlanInterfaces:
+                description: VLAN interfaces to keep working.
                 items:
                   pattern: ^[a-zA-Z0-9_-]+\.[0-9]{1,4}$
                   type: string

@@ -28,6 +28,7 @@ spec:
           spec:
             properties:
               bandwidthLimitRules:
+                description: Limits.
                 items:
                   properties:
                     burstMax:
@@ -38,6 +39,7 @@ spec:
                       description: ingress or egress.
                       type: string
                     interface:
+                      description: 'Interface in the gateway''s pod: eth0 or net1.'
                       type: string
                     matchType:
                       description: ip.
@@ -46,8 +48,10 @@ spec:
                       description: src <cidr> or dst <cidr>.
                       type: string
                     name:
+                      description: Name of the rule.
                       type: string
                     priority:
+                      description: A packet counts against the matching rule with the lowest priority.
                       type: integer
                     rateMax:
                       description: Mbit/s.
@@ -68,6 +72,7 @@ spec:
           status:
             properties:
               bandwidthLimitRules:
+                description: Limits.
                 items:
                   properties:
                     burstMax:
@@ -78,6 +83,7 @@ spec:
                       description: ingress or egress.
                       type: string
                     interface:
+                      description: 'Interface in the gateway''s pod: eth0 or net1.'
                       type: string
                     matchType:
                       description: ip.
@@ -86,8 +92,10 @@ spec:
                       description: src <cidr> or dst <cidr>.
                       type: string
                     name:
+                      description: Name of the rule.
                       type: string
                     priority:
+                      description: A packet counts against the matching rule with the lowest priority.
                       type: integer
                     rateMax:
                       description: Mbit/s.

@@ -45,20 +45,26 @@ spec:
                 description: Namespace of the backends.
                 type: string
               ovnEip:
+                description: The OvnEip that is the VIP.
                 type: string
               ports:
+                description: Ports of the VIP.
                 items:
                   properties:
                     name:
+                      description: Name of the port.
                       type: string
                     port:
+                      description: Port on the VIP.
                       format: int32
                       maximum: 65535
                       minimum: 1
                       type: integer
                     protocol:
+                      description: TCP, UDP or SCTP.
                       type: string
                     targetPort:
+                      description: Port on the backends; the same by default.
                       format: int32
                       maximum: 65535
                       minimum: 1
@@ -74,6 +80,7 @@ spec:
                 description: None or ClientIP.
                 type: string
               vpc:
+                description: VPC that it serves.
                 type: string
             type: object
             x-kubernetes-preserve-unknown-fields: true

@@ -24,21 +24,25 @@ spec:
                 description: Members may talk to each other.
                 type: boolean
               egressRules:
+                description: Rules for traffic from members.
                 items:
                   properties:
                     ipVersion:
                       description: ipv4 or ipv6.
                       type: string
                     localAddress:
+                      description: The member's own address or CIDR.
                       type: string
                     policy:
                       description: allow, drop or pass.
                       type: string
                     portRangeMax:
+                      description: Last destination port.
                       maximum: 65535
                       minimum: 0
                       type: integer
                     portRangeMin:
+                      description: First destination port.
                       maximum: 65535
                       minimum: 0
                       type: integer
@@ -51,38 +55,46 @@ spec:
                       description: all, icmp, tcp or udp.
                       type: string
                     remoteAddress:
+                      description: Address or CIDR of the other end.
                       type: string
                     remoteSecurityGroup:
+                      description: SecurityGroup of the other end.
                       type: string
                     remoteType:
                       description: address or securityGroup.
                       type: string
                     sourcePortRangeMax:
+                      description: Last source port.
                       maximum: 65535
                       minimum: 0
                       type: integer
                     sourcePortRangeMin:
+                      description: First source port.
                       maximum: 65535
                       minimum: 0
                       type: integer
                   type: object
                 type: array
               ingressRules:
+                description: Rules for traffic to members.
                 items:
                   properties:
                     ipVersion:
                       description: ipv4 or ipv6.
                       type: string
                     localAddress:
+                      description: The member's own address or CIDR.
                       type: string
                     policy:
                       description: allow, drop or pass.
                       type: string
                     portRangeMax:
+                      description: Last destination port.
                       maximum: 65535
                       minimum: 0
                       type: integer
                     portRangeMin:
+                      description: First destination port.
                       maximum: 65535
                       minimum: 0
                       type: integer
@@ -95,23 +107,28 @@ spec:
                       description: all, icmp, tcp or udp.
                       type: string
                     remoteAddress:
+                      description: Address or CIDR of the other end.
                       type: string
                     remoteSecurityGroup:
+                      description: SecurityGroup of the other end.
                       type: string
                     remoteType:
                       description: address or securityGroup.
                       type: string
                     sourcePortRangeMax:
+                      description: Last source port.
                       maximum: 65535
                       minimum: 0
                       type: integer
                     sourcePortRangeMin:
+                      description: First source port.
                       maximum: 65535
                       minimum: 0
                       type: integer
                   type: object
                 type: array
               tier:
+                description: A group of tier 1 sees only what one of tier 0 passes.
                 maximum: 1
                 minimum: 0
                 type: integer

@@ -73,9 +73,11 @@ spec:
           spec:
             properties:
               acls:
+                description: OVN ACLs on the subnet's logical switch.
                 items:
                   properties:
                     action:
+                      description: What happens to a matching packet.
                       enum:
                       - allow
                       - allow-related
@@ -85,13 +87,16 @@ spec:
                       - pass
                       type: string
                     direction:
+                      description: from-lport filters what a port sends, to-lport what it receives.
                       enum:
                       - from-lport
                       - to-lport
                       type: string
                     match:
+                      description: OVN match expression.
                       type: string
                     priority:
+                      description: The highest matching priority decides.
                       maximum: 32767
                       minimum: 0
                       type: integer
@@ -112,25 +117,34 @@ spec:
                 description: Subnet of namespaces that have no other.
                 type: boolean
               dhcpV4Options:
+                description: 'DHCPv4 options: name=value, comma separated.'
                 type: string
               dhcpV6Options:
+                description: 'DHCPv6 options: name=value, comma separated.'
                 type: string
               disableGatewayCheck:
+                description: Pods start without waiting for a reply from the gateway.
                 type: boolean
               disableInterConnection:
+                description: Not supported.
                 type: boolean
               enableDHCP:
+                description: OVN answers DHCP.
                 type: boolean
               enableEcmp:
+                description: Spread outbound traffic over all gateway nodes.
                 type: boolean
               enableExternalLBAddress:
+                description: OVN serves LoadBalancer addresses in this underlay subnet.
                 type: boolean
               enableIPv6RA:
+                description: OVN sends router advertisements.
                 type: boolean
               enableLb:
                 description: Attach the VPC's load balancers.
                 type: boolean
               enableMulticastSnoop:
+                description: IGMP and MLD snooping. The querier takes one address.
                 type: boolean
               excludeIps:
                 description: Addresses or ranges a..b that are never chosen dynamically.
@@ -176,6 +190,7 @@ spec:
                 description: distributed or centralized.
                 type: string
               ipv6RAConfigs:
+                description: 'Settings of router advertisements: name=value, comma separated.'
                 type: string
               logicalGateway:
                 description: Underlay subnet whose gateway is a logical router port.
@@ -220,18 +235,23 @@ spec:
                 description: Nodes translate the source of traffic that leaves the cluster.
                 type: boolean
               natOutgoingPolicyRules:
+                description: Exceptions to natOutgoing. The first match wins.
                 items:
                   properties:
                     action:
+                      description: nat translates the source, forward keeps it.
                       enum:
                       - nat
                       - forward
                       type: string
                     match:
+                      description: Packets that the rule applies to.
                       properties:
                         dstIPs:
+                          description: Destination addresses and CIDRs, comma separated.
                           type: string
                         srcIPs:
+                          description: Source addresses and CIDRs, comma separated.
                           type: string
                       type: object
                   type: object
@@ -240,10 +260,12 @@ spec:
                 description: Node network that carries this subnet's tunnels.
                 type: string
               policyRoutingPriority:
+                description: Priority of the nodes' ip rule for externalEgressGateway.
                 maximum: 32765
                 minimum: 1
                 type: integer
               policyRoutingTableID:
+                description: Routing table for externalEgressGateway.
                 maximum: 2147483647
                 minimum: 1
                 not:
@@ -263,16 +285,20 @@ spec:
                 description: Provider, ovn by default.
                 type: string
               routeTable:
+                description: Route table of the subnet's router port.
                 type: string
               u2oFeatures:
+                description: Options of u2oInterconnection.
                 properties:
                   overlayOnlyRouting:
+                    description: OVN routes only to overlay subnets.
                     type: boolean
                 type: object
               u2oInterconnection:
                 description: Route between this underlay subnet and the overlay.
                 type: boolean
               u2oInterconnectionIP:
+                description: The router's address in this underlay subnet; allocated by default.
                 type: string
               vips:
                 description: Virtual addresses.
@@ -329,15 +355,19 @@ spec:
                 items:
                   properties:
                     action:
+                      description: nat translates the source, forward keeps it.
                       enum:
                       - nat
                       - forward
                       type: string
                     match:
+                      description: Packets that the rule applies to.
                       properties:
                         dstIPs:
+                          description: Destination addresses and CIDRs, comma separated.
                           type: string
                         srcIPs:
+                          description: Source addresses and CIDRs, comma separated.
                           type: string
                       type: object
                     ruleID:

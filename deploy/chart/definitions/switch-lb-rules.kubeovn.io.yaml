@@ -42,18 +42,23 @@ spec:
                 description: Namespace of the backends.
                 type: string
               ports:
+                description: Ports of the VIP.
                 items:
                   properties:
                     name:
+                      description: Name of the port.
                       type: string
                     port:
+                      description: Port on the VIP.
                       format: int32
                       maximum: 65535
                       minimum: 1
                       type: integer
                     protocol:
+                      description: TCP, UDP or SCTP.
                       type: string
                     targetPort:
+                      description: Port on the backends; the same by default.
                       format: int32
                       maximum: 65535
                       minimum: 1
@@ -69,6 +74,7 @@ spec:
                 description: None or ClientIP.
                 type: string
               vip:
+                description: One address per family, comma separated.
                 type: string
             type: object
             x-kubernetes-preserve-unknown-fields: true

@@ -44,8 +44,10 @@ spec:
                 minimum: 1
                 type: integer
               subnet:
+                description: Subnet of its pods.
                 type: string
               vpc:
+                description: VPC that it serves.
                 type: string
             type: object
             x-kubernetes-preserve-unknown-fields: true

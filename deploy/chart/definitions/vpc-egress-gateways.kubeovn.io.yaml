@@ -56,6 +56,7 @@ spec:
           spec:
             properties:
               bandwidth:
+                description: Limits of each replica.
                 properties:
                   egress:
                     description: Mbit/s, or a quantity in bit/s with M, Mi, G or Gi.
@@ -67,6 +68,7 @@ spec:
                     x-kubernetes-int-or-string: true
                 type: object
               bfd:
+                description: Not supported.
                 properties:
                   enabled:
                     default: false
@@ -94,30 +96,40 @@ spec:
                     type: integer
                 type: object
               bgpConf:
+                description: Not supported.
                 type: string
               evpnConf:
+                description: Not supported.
                 type: string
               externalIPPool:
+                description: IPPool, instead of externalIPs.
                 type: string
               externalIPs:
+                description: Addresses in externalSubnet, at least one per replica.
                 items:
                   type: string
                 type: array
                 x-kubernetes-list-type: set
               externalSubnet:
+                description: Subnet on the external network.
                 type: string
               image:
+                description: 'Ignored: the pods run Weir''s image.'
                 type: string
               internalIPPool:
+                description: IPPool, instead of internalIPs.
                 type: string
               internalIPs:
+                description: Addresses in internalSubnet, at least one per replica.
                 items:
                   type: string
                 type: array
                 x-kubernetes-list-type: set
               internalSubnet:
+                description: Subnet of the pods; the VPC's default subnet by default.
                 type: string
               nodeSelector:
+                description: Nodes that may run the pods, by matchLabels, matchExpressions or matchFields.
                 items:
                   properties:
                     matchExpressions:
@@ -159,6 +171,7 @@ spec:
                   type: object
                 type: array
               observability:
+                description: Not supported.
                 properties:
                   conntrack:
                     properties:
@@ -215,6 +228,7 @@ spec:
                 type: object
               podAntiAffinity:
                 default: Required
+                description: Whether replicas must be on different nodes.
                 enum:
                 - Required
                 - Preferred
@@ -224,6 +238,7 @@ spec:
                 items:
                   properties:
                     ipBlocks:
+                      description: Source addresses and CIDRs.
                       items:
                         type: string
                       type: array
@@ -233,6 +248,7 @@ spec:
                       description: Translate the source address.
                       type: boolean
                     subnets:
+                      description: Source subnets.
                       items:
                         type: string
                       type: array
@@ -251,6 +267,7 @@ spec:
                   rule: self == oldSelf
               replicas:
                 default: 1
+                description: Pods.
                 format: int32
                 maximum: 10
                 minimum: 0
@@ -264,6 +281,7 @@ spec:
                 items:
                   properties:
                     namespaceSelector:
+                      description: Namespaces; all by default.
                       properties:
                         matchExpressions:
                           items:
@@ -290,6 +308,7 @@ spec:
                       - message: A namespaceSelector needs matchLabels or matchExpressions.
                         rule: size(self.matchLabels) != 0 || size(self.matchExpressions) != 0
                     podSelector:
+                      description: Pods in them.
                       properties:
                         matchExpressions:
                           items:
@@ -318,6 +337,7 @@ spec:
                   type: object
                 type: array
               tolerations:
+                description: As in a pod's spec.
                 items:
                   properties:
                     effect:
@@ -335,11 +355,13 @@ spec:
                 type: array
               trafficPolicy:
                 default: Cluster
+                description: Local prefers a replica on the client's node, in the default VPC.
                 enum:
                 - Cluster
                 - Local
                 type: string
               vpc:
+                description: VPC that it serves; the default VPC by default.
                 type: string
             required:
             - externalSubnet

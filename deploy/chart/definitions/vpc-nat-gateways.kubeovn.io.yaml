@@ -55,6 +55,7 @@ spec:
                 description: Annotations of the pods.
                 type: object
               bfd:
+                description: Not supported.
                 properties:
                   enabled:
                     default: false
@@ -82,6 +83,7 @@ spec:
                     type: integer
                 type: object
               bgpSpeaker:
+                description: Not supported.
                 properties:
                   asn:
                     type: integer
@@ -107,14 +109,17 @@ spec:
                     type: string
                 type: object
               externalSubnets:
+                description: Subnet on the external network.
                 items:
                   type: string
                 type: array
               internalCIDRs:
+                description: Sources whose outbound traffic takes the gateway.
                 items:
                   type: string
                 type: array
               internalSubnets:
+                description: Subnets whose outbound traffic takes the gateway.
                 items:
                   type: string
                 type: array
@@ -125,18 +130,23 @@ spec:
                 description: Namespace of the workload.
                 type: string
               noDefaultEIP:
+                description: Its pods take no external address of their own.
                 type: boolean
               qosPolicy:
+                description: QoSPolicy that limits its bandwidth.
                 type: string
               replicas:
                 default: 1
+                description: Pods. One has the EIPs and the others stand by.
                 format: int32
                 minimum: 1
                 type: integer
               routes:
+                description: Routes within its pods.
                 items:
                   properties:
                     cidr:
+                      description: Destination.
                       type: string
                     nextHopIP:
                       description: Address, or the word gateway.
@@ -149,8 +159,10 @@ spec:
                   type: string
                 type: array
               subnet:
+                description: Subnet of lanIp.
                 type: string
               tolerations:
+                description: As in a pod's spec.
                 items:
                   properties:
                     effect:
@@ -167,6 +179,7 @@ spec:
                   type: object
                 type: array
               vpc:
+                description: VPC that it serves.
                 type: string
             type: object
             x-kubernetes-preserve-unknown-fields: true

@@ -46,9 +46,11 @@ spec:
           spec:
             properties:
               bfdPort:
+                description: Kube-OVN's router port for BFD. It has no effect on stock OVN.
                 properties:
                   enabled:
                     default: false
+                    description: Create the port.
                     type: boolean
                   ip:
                     description: One address per family, comma separated.
@@ -85,11 +87,13 @@ spec:
                 description: Subnet annotated first on the VPC's namespaces.
                 type: string
               enableBfd:
+                description: Watch the external gateway nodes with BFD.
                 type: boolean
               enableExternal:
                 description: Connect to the default external subnet.
                 type: boolean
               extraExternalSubnets:
+                description: External subnets to connect to.
                 items:
                   type: string
                 type: array
@@ -99,46 +103,58 @@ spec:
                   type: string
                 type: array
               policyRoutes:
+                description: Router policies, which apply after the routes.
                 items:
                   properties:
                     action:
                       description: allow, drop or reroute.
                       type: string
                     match:
+                      description: OVN match expression.
                       type: string
                     nextHopIP:
                       description: Next hops of reroute, comma separated.
                       type: string
                     priority:
+                      description: The highest matching priority decides. Use 2 or more.
                       maximum: 32767
                       minimum: 0
                       type: integer
                   type: object
                 type: array
               staticRoutes:
+                description: Routes of the VPC's router.
                 items:
                   properties:
                     bfdId:
+                      description: UUID of the BFD row that watches the next hop.
                       type: string
                     cidr:
+                      description: Destination, or source with policySrc.
                       type: string
                     ecmpMode:
+                      description: ecmp_symmetric_reply lets several routes share a destination.
                       type: string
                     nextHopIP:
+                      description: Next hop.
                       type: string
                     policy:
                       description: policyDst (default) or policySrc.
                       type: string
                     routeTable:
+                      description: Route table; the main one by default.
                       type: string
                   type: object
                 type: array
               vpcPeerings:
+                description: Connections to other VPCs, which must list this one too.
                 items:
                   properties:
                     localConnectIP:
+                      description: This side's address on the connection, as a CIDR.
                       type: string
                     remoteVpc:
+                      description: The other VPC.
                       type: string
                   type: object
                 type: array

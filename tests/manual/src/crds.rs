@@ -3,15 +3,43 @@
 use std::fs;
 use std::path::Path;
 
-use anyhow::Result;
+use anyhow::{Context, Result, bail};
 use serde_json::Value;
 
-use crate::{code, escape, table};
+use crate::{code, table};
+
+/// Each kind with its page in `docs/tasks`, if Weir supports it, and its purpose.
+const KINDS: [(&str, &str, &str); 25] = [
+    ("BgpConf", "", "Not supported."),
+    ("DNSNameResolver", "", "Not supported."),
+    ("EvpnConf", "", "Not supported."),
+    ("IP", "addresses", "Records the addresses of a pod's interface."),
+    ("IPPool", "addresses", "A part of a subnet for certain workloads or namespaces."),
+    ("IptablesDnatRule", "nat-gateway", "A port forward on a NAT gateway."),
+    ("IptablesEIP", "nat-gateway", "An external address of a NAT gateway."),
+    ("IptablesFIPRule", "nat-gateway", "A floating IP on a NAT gateway."),
+    ("IptablesSnatRule", "nat-gateway", "A shared source address on a NAT gateway."),
+    ("OvnDnatRule", "nat", "A port forward on a VPC's router."),
+    ("OvnEip", "nat", "An address on an external network."),
+    ("OvnFip", "nat", "A floating IP on a VPC's router."),
+    ("OvnSnatRule", "nat", "A shared source address on a VPC's router."),
+    ("ProviderNetwork", "underlay", "The nodes' connection to a physical network."),
+    ("QoSPolicy", "nat-gateway", "Bandwidth limits of a NAT gateway or its EIPs."),
+    ("RouterLBRule", "load-balancer-rules", "A load balancer on an external address."),
+    ("SecurityGroup", "security-groups", "Firewall rules that pods name in an annotation."),
+    ("Subnet", "subnets", "A range of pod addresses."),
+    ("SwitchLBRule", "load-balancer-rules", "A load balancer within a VPC."),
+    ("Vip", "addresses", "An address that is reserved without a pod."),
+    ("Vlan", "underlay", "A VLAN of a provider network."),
+    ("Vpc", "vpcs", "A router with an address space of its own."),
+    ("VpcDns", "vpc-dns", "A DNS server in a custom VPC."),
+    ("VpcEgressGateway", "egress-gateway", "Pods through which selected traffic leaves."),
+    ("VpcNatGateway", "nat-gateway", "A pod that does NAT for a custom VPC."),
+];
 
 /// Fields whose structure Kubernetes defines, and which are therefore not taken apart.
-const STANDARD: [&str; 8] = [
+const STANDARD: [&str; 7] = [
     "affinity",
-    "conditions",
     "gatewayNodeSelectors",
     "namespaceSelector",
     "namespaceSelectors",
@@ -28,41 +56,54 @@ fn elements(value: &Value) -> impl Iterator<Item = &Value> {
     value.as_array().into_iter().flatten()
 }
 
+/// Fails if a field of a supported spec has no description.
 pub(crate) fn page(definitions: &Path) -> Result<String> {
     let mut kinds = Vec::new();
     for file in fs::read_dir(definitions)? {
         let mut crd: Value = serde_yaml_ng::from_str(&fs::read_to_string(file?.path())?)?;
-        kinds.push(crd["spec"].take());
+        let name = text(&crd["spec"]["names"]["kind"]);
+        let index = KINDS.iter().position(|(kind, ..)| *kind == name);
+        kinds.push((
+            index.with_context(|| format!("add {name} to KINDS in {}", file!()))?,
+            crd["spec"].take(),
+        ));
     }
-    let name = |kind: &Value| text(&kind["names"]["kind"]).to_owned();
-    kinds.sort_by_key(|kind| name(kind).to_lowercase());
+    kinds.sort_by_key(|(index, _)| *index);
     let mut page = String::from(
-        "All kinds have the `apiVersion` `kubeovn.io/v1`, and `kubectl explain` prints the same descriptions. [Validation](validation.md)\n\
-         explains their conditions, and [compatibility](compatibility.md#features) lists what Weir accepts but does not implement.\n",
+        "All kinds have the `apiVersion` `kubeovn.io/v1`, and `kubectl explain` prints the same descriptions. Weir writes their status;\n\
+         [validation](validation.md) explains its conditions.\n",
     );
-    let schema = |kind: &Value| kind["versions"][0]["schema"]["openAPIV3Schema"].clone();
-    let overview = |kind: &Value| {
-        let link = format!("[{}](#{})", name(kind), name(kind).to_lowercase());
-        [link, text(&schema(kind)["description"]).into()]
-    };
-    page += &table(["kind", "what it is"], kinds.iter().map(overview));
-    for kind in &kinds {
-        let (names, schema) = (&kind["names"], schema(kind));
-        let names: Vec<_> = [&names["plural"]].into_iter().chain(elements(&names["shortNames"])).collect();
-        page += &format!(
-            "\n## {}\n\n{} {}; for kubectl, {}.\n",
-            name(kind),
-            escape(text(&schema["description"])),
-            if kind["scope"] == "Cluster" { "Cluster-scoped" } else { "Namespaced" },
-            names.iter().map(|name| code(text(name))).collect::<Vec<_>>().join(" or ")
-        );
-        for part in ["spec", "status"] {
-            let mut rows = Vec::new();
-            fields(&schema["properties"][part], "", &mut rows);
-            page += &table([part, "type", "meaning"], rows);
-        }
+    let overview =
+        KINDS.map(|(name, _, purpose)| [format!("[{name}](#{})", name.to_lowercase()), purpose.into()]);
+    page += &table(["kind", "what it is"], overview);
+    for (index, kind) in &kinds {
+        page += &section(KINDS[*index], kind)?;
     }
     Ok(page)
+}
+
+fn section((name, task, purpose): (&str, &str, &str), kind: &Value) -> Result<String> {
+    if task.is_empty() {
+        return Ok(format!("\n## {name}\n\nAccepted, but [not supported](compatibility.md#features).\n"));
+    }
+    let (names, schema) = (&kind["names"], &kind["versions"][0]["schema"]["openAPIV3Schema"]["properties"]);
+    let names = [&names["plural"]].into_iter().chain(elements(&names["shortNames"]));
+    let mut section = format!(
+        "\n## {name}\n\n{purpose} See [how to use it](../tasks/{task}.md). {}; for kubectl, {}.\n",
+        if kind["scope"] == "Cluster" { "Cluster-scoped" } else { "Namespaced" },
+        names.map(|name| code(text(name))).collect::<Vec<_>>().join(" or ")
+    );
+    let mut rows = Vec::new();
+    fields(&schema["spec"], "", &mut rows);
+    if let Some([field, ..]) = rows.iter().find(|[.., meaning]| meaning.is_empty()) {
+        bail!("{field} of {name} needs a description in crds/src/schema");
+    }
+    section += &table(["spec", "type", "meaning"], rows);
+    if let Some(status) = schema["status"]["properties"].as_object() {
+        section +=
+            &format!("\nStatus: {}.\n", status.keys().map(|name| code(name)).collect::<Vec<_>>().join(", "));
+    }
+    Ok(section)
 }
 
 fn fields(object: &Value, prefix: &str, rows: &mut Vec<[String; 3]>) {
@@ -75,7 +116,7 @@ fn fields(object: &Value, prefix: &str, rows: &mut Vec<[String; 3]>) {
             kind += &format!(", default {}", code(field["default"].to_string().trim_matches('"')));
         }
         rows.push([code(&format!("{prefix}{name}")), kind, text(&field["description"]).into()]);
-        if !STANDARD.contains(&name.as_str()) {
+        if !STANDARD.contains(&name.as_str()) && field["description"] != "Not supported." {
             fields(field, &format!("{prefix}{name}."), rows);
             fields(&field["items"], &format!("{prefix}{name}[]."), rows);
         }
