@@ -87,8 +87,8 @@ fn traffic_distribution_prefers_close_backends(cluster: &Cluster) -> Result<()> 
 
 #[apply(cluster_test)]
 fn a_service_or_rule_spares_the_flows_of_another_vpc(cluster: &Cluster) -> Result<()> {
-    let _vpc = create(cluster, "Vpc", "victim", json!({}))?.ready()?;
-    let subnet = json!({ "vpc": "victim", "cidrBlock": "10.206.3.0/24" });
+    let _vpc = create(cluster, "Vpc", "victim-vpc", json!({}))?.ready()?;
+    let subnet = json!({ "vpc": "victim-vpc", "cidrBlock": "10.206.3.0/24" });
     let _subnet = create(cluster, "Subnet", "victim", subnet)?.ready()?;
     let (victim, intruder) = (Namespace::create(cluster, "victim")?, Namespace::create(cluster, "intruder")?);
     let [client, server] = start(cluster, &victim, [("client", "n2", "victim"), ("server", "n1", "victim")])?;
