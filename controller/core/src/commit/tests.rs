@@ -1,5 +1,7 @@
 //! Tests of the commit stage alone, with a desired state and an in-memory database.
 
+mod northd;
+
 use std::collections::BTreeMap;
 
 use ovsdb::testing::{Database, northbound};
