@@ -47,7 +47,7 @@ impl<'a> Ovn<'a> {
 
     /// Suspends northd during `changes`, so that it gets them in one pass.
     pub async fn in_one_pass(&self, changes: impl Future<Output = ()>) {
-        let signal = |name| {
+        let signal = |name: &str| {
             let status =
                 std::process::Command::new("kill").args([name, &self.northd.id().to_string()]).status();
             assert!(status.unwrap().success());

@@ -29,7 +29,7 @@ use std::sync::Arc;
 use ovsdb::{Replica, RowChange, Schema, Uuid};
 
 use crate::desired::{Desired, Touched};
-use crate::model::facts::{Facts, Keep, MemberFact, RowKey, Table};
+use crate::model::facts::{Facts, Keep, MemberFact, RowKey};
 use crate::model::io::{Config, Output};
 use crate::model::view::UnitKey;
 

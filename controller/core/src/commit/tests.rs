@@ -9,7 +9,7 @@ use ovsdb::{Row, Value};
 
 use super::*;
 use crate::engine::Recompiled;
-use crate::model::facts::{Column, RowFact};
+use crate::model::facts::{Column, RowFact, Table};
 use crate::tests::sim::config;
 
 struct Bench {
