@@ -52,6 +52,8 @@ impl<'a> Ovn<'a> {
                 std::process::Command::new("kill").args([name, &self.northd.id().to_string()]).status();
             assert!(status.unwrap().success());
         };
+        // The pass after a change gets northd's own southbound writes, which can make it start from scratch.
+        self.sync();
         self.sync();
         signal("-STOP");
         changes.await;
