@@ -52,7 +52,8 @@ async fn a_policy_that_is_deleted_and_created_again_is_enforced() {
 async fn northd_survives_when_one_tenant_replaces_another() {
     let rig = Rig::new().await;
     let ovn = Ovn::start(&rig.database);
-    let controller = rig.start(&[]).await;
+    // northd starts from scratch for a new switch that has its meters already, as it would after this suspension.
+    let controller = rig.start(&["--control-plane-rate=0"]).await;
     let create = |name: &str| {
         let spec = json!({ "vpc": name, "cidrBlock": "10.50.0.0/24" });
         rig.apply(json!({ "kind": "Vpc", "metadata": { "name": name }, "spec": {} }));
