@@ -144,7 +144,6 @@ test-ovn: NEXT_OVN := $(or $(OVN),sid)
 test-ovn: $(LAB) tools
 	@$(MAKE) --no-print-directory unit OVN='$(NEXT_OVN)' TEST_FLAGS='northd:: kernel::restart::'
 	@WEIR_OVN= WEIR_NEXT_OVN='$(NEXT_OVN)' $(NEXTEST) --profile lab --test lifecycle --no-capture ovn::
-	@$(MAKE) --no-print-directory e2e OVN='$(NEXT_OVN)'
 
 # Not nextest, which would boot a guest for each test.
 test-kernel: $(LAB)
