@@ -12,7 +12,6 @@ mod forwarding;
 mod isolation;
 mod leader_election;
 mod networks;
-mod northd;
 mod policies;
 mod process;
 mod rig;

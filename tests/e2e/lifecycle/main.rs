@@ -5,7 +5,6 @@ mod ha;
 mod migrate;
 mod nodes;
 mod overload;
-mod ovn;
 mod package;
 mod start;
 mod upgrade;

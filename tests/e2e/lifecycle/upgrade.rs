@@ -5,7 +5,6 @@ mod snapshot;
 
 use std::mem::ManuallyDrop;
 use std::net::IpAddr;
-use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 use e2e::cluster::{Cluster, PATIENCE, SYSTEM};
@@ -33,9 +32,9 @@ use self::snapshot::{assert_kept, assert_restored, ovs_pods};
 
 /// The first release.
 const FIRST: &str = "381d3c4";
-pub(crate) const EXTERNAL_GATEWAY: &str = "ovn.kubernetes.io/external-gw=true";
+const EXTERNAL_GATEWAY: &str = "ovn.kubernetes.io/external-gw=true";
 
-pub(crate) fn bare_lab(name: &str) -> Result<Lab> {
+fn bare_lab(name: &str) -> Result<Lab> {
     demo::prepare_bare(name, 3, Family::Dual, Binaries::Build)
 }
 
@@ -52,7 +51,7 @@ fn refusal(cluster: &Cluster, line: &str) -> Result<String> {
 }
 
 /// Runs Helm and returns everything that it printed, which includes the hooks' logs.
-pub(crate) fn helm(cluster: &Cluster, verb: &str, options: &str) -> Result<String> {
+fn helm(cluster: &Cluster, verb: &str, options: &str) -> Result<String> {
     let mut helm = install::helm_command(&cluster.lab)?;
     helm.args([verb, RELEASE]);
     if matches!(verb, "install" | "upgrade") {
@@ -77,17 +76,17 @@ fn apply_current(cluster: &Cluster, flags: &[&str]) -> Result<()> {
     apply(cluster, &install::manifests(&cluster.lab, &Options { extra, ..Options::default() })?)
 }
 
-pub(crate) fn import(cluster: &Cluster, archive: &Path) -> Result<()> {
+fn import(cluster: &Cluster, release: &Release) -> Result<()> {
     let lab = &cluster.lab;
     let import = |node| -> Box<dyn FnOnce() -> Result<()> + Send> {
-        Box::new(move || images::import_into(lab, &node, &[archive.to_owned()]))
+        Box::new(move || images::import_into(lab, &node, std::slice::from_ref(&release.archive)))
     };
     at_once(cluster.nodes()?.into_iter().map(import).collect()).map(drop)
 }
 
 fn install_release(cluster: &Cluster, release: &Release) -> Result<()> {
     let (lab, plan) = (&cluster.lab, &cluster.lab.plan);
-    import(cluster, &release.archive)?;
+    import(cluster, release)?;
     let mut weir = command(&release.weir.to_string_lossy(), ["manifests", "--image", &release.image]);
     weir.args(["--ovn-db-ips", &plan.primary(Net::Management, cluster.master()?.host()).to_string()]);
     weir.args(["--api-server", &socket(plan.primary(Net::Management, HOST_CONTROL), API_PORT)]);
@@ -123,7 +122,7 @@ fn vlan_objects(vlan: Vlan) -> [Value; 2] {
 }
 
 /// Connects a VPC to VLAN 100. That is the only use of a provider network in the first release.
-pub(crate) fn connect_vpc(cluster: &Cluster, namespace: &Namespace<'_>) -> Result<()> {
+fn connect_vpc(cluster: &Cluster, namespace: &Namespace<'_>) -> Result<()> {
     const CIDR: &str = "10.199.0.0/24";
     namespace.apply(&[custom("ProviderNetwork", "phys", &json!({"defaultInterface": "eth2"}))])?;
     namespace.apply(&vlan_objects(Vlan::V100))?;
@@ -144,7 +143,7 @@ fn in_subnet(name: &str) -> Value {
 }
 
 /// Starts pods in both VPCs, a StatefulSet, and a Deployment that retains its address.
-pub(crate) fn start_workloads(namespace: &Namespace<'_>) -> Result<()> {
+fn start_workloads(namespace: &Namespace<'_>) -> Result<()> {
     let workload = |kind: &str, name: &str, annotations: Value| {
         let mut spec = servers::server(namespace, name, "", &annotations)["spec"].take();
         spec["terminationGracePeriodSeconds"] = json!(1);
@@ -172,7 +171,7 @@ fn scale_retained(cluster: &Cluster, namespace: &Namespace<'_>, replicas: usize)
 }
 
 /// Every pod answers a host on its VLAN or a pod on n1.
-pub(crate) fn check_traffic(cluster: &Cluster, namespace: &Namespace<'_>) -> Result<()> {
+fn check_traffic(cluster: &Cluster, namespace: &Namespace<'_>) -> Result<()> {
     let pods = views(namespace)?;
     for pod in &pods {
         let client = match pod.name.as_str() {
@@ -186,7 +185,7 @@ pub(crate) fn check_traffic(cluster: &Cluster, namespace: &Namespace<'_>) -> Res
 }
 
 /// Runs a change under load, prints the loss, and checks that all pods and addresses survive.
-pub(crate) fn survive(
+fn survive(
     cluster: &Cluster,
     kept: &Namespace<'_>,
     name: &str,

@@ -13,7 +13,6 @@ use serde::{Deserialize, Serialize};
 use crate::buildah::{BUILD_FLAGS, Buildah};
 use crate::cache::{Cache, Key};
 use crate::oci::{Image, write_archive};
-use crate::ovn::Ovn;
 use crate::programs::Programs;
 use crate::progress::{Heartbeat, at_once, quiet_step, step};
 use crate::run::{capture, check, command, find_program, run};
@@ -200,18 +199,11 @@ fn cargo(arguments: &[&str]) -> Command {
     cargo
 }
 
-/// The archive of Weir's image, built from `deploy/Dockerfile` with programs compiled outside it. `WEIR_OVN`
-/// selects its OVN.
+/// The archive of Weir's image, built from `deploy/Dockerfile` with programs compiled outside it.
 pub fn weir_archive(cache: &Cache, programs: &Programs, binaries: Binaries) -> Result<PathBuf> {
     if binaries == Binaries::Build {
         build_binaries()?;
     }
-    archive_with(cache, programs, Ovn::selected()?.as_ref(), WEIR)
-}
-
-/// The archive of Weir's image with the programs as they are, named `image`, and with this OVN or else the
-/// stable suite's.
-pub fn archive_with(cache: &Cache, programs: &Programs, ovn: Option<&Ovn>, image: &str) -> Result<PathBuf> {
     let deploy = workspace_folder().join("deploy");
     let mut files: Vec<(String, PathBuf)> = Vec::new();
     for name in BINARIES {
@@ -226,8 +218,6 @@ pub fn archive_with(cache: &Cache, programs: &Programs, ovn: Option<&Ovn>, image
     }
     let mut key = Key::default()
         .text("debian", debian::SUITE)
-        .text("image", image)
-        .text("ovn", ovn.map_or("", Ovn::key))
         .file("Dockerfile", &deploy.join("Dockerfile"))?
         .folder("scripts", &deploy.join("scripts"))?;
     for (name, path) in &files {
@@ -248,13 +238,10 @@ pub fn archive_with(cache: &Cache, programs: &Programs, ovn: Option<&Ovn>, image
             let buildah = Buildah::open(cache, "buildah")?;
             buildah.ensure_base(&base)?;
             let mut bud =
-                buildah.command(["bud", "--layers", "--build-arg=PROGRAMS=prebuilt", "--tag", image]);
+                buildah.command(["bud", "--layers", "--build-arg=PROGRAMS=prebuilt", "--tag", WEIR]);
             bud.args(BUILD_FLAGS).arg("--file").arg(deploy.join("Dockerfile")).arg(context.path());
             check(&mut bud)?;
-            if let Some(ovn) = ovn {
-                ovn.install_in_image(&buildah, image)?;
-            }
-            buildah.save(image, draft)?;
+            buildah.save(WEIR, draft)?;
             // Prune the layers of earlier builds; those in use stay cached.
             let _ = buildah.command(["rmi", "--prune"]).output();
             Ok(())

@@ -16,7 +16,6 @@ mod flights;
 mod index;
 mod inspect;
 mod leadership;
-mod northd;
 mod pending;
 mod plan;
 #[cfg(test)]
@@ -29,7 +28,7 @@ use std::sync::Arc;
 use ovsdb::{Replica, RowChange, Schema, Uuid};
 
 use crate::desired::{Desired, Touched};
-use crate::model::facts::{Facts, Keep, MemberFact, RowKey};
+use crate::model::facts::{Facts, Keep, MemberFact, RowKey, Table};
 use crate::model::io::{Config, Output};
 use crate::model::view::UnitKey;
 
@@ -37,7 +36,6 @@ pub use crate::model::facts::{MEMBER_COLUMNS, PARENT_COLUMNS};
 pub use epoch::EPOCH_KEY;
 use epoch::Epoch;
 use index::{Effects, Index};
-use northd::{Northd, global_key};
 use pending::{Group, Item, Pending, Phase};
 
 /// First and longest back-off after a failure, milliseconds.
@@ -79,8 +77,6 @@ struct InFlight {
     groups: Vec<Group>,
     /// Transactions of the same wave that insert rows to which this one refers.
     after: BTreeSet<u64>,
-    /// It writes none of its groups' rows, only the barrier that they wait for.
-    barrier: bool,
 }
 
 /// Numbers since the start.
@@ -109,7 +105,6 @@ pub struct Commit {
     /// Everything is being compared for the first time.
     starting: bool,
     epoch: Epoch,
-    northd: Northd,
     pending: Pending,
     strays: BTreeMap<RowKey, BTreeSet<Uuid>>,
     blocked_on: BTreeMap<RowKey, Blocked>,
@@ -169,7 +164,6 @@ impl Commit {
         changes: &[RowChange],
     ) -> BTreeSet<RowKey> {
         let effects = self.index.apply(config, replica, changes);
-        self.northd.observe(changes);
         if effects.globals {
             self.watch_epoch();
         }
@@ -326,7 +320,7 @@ impl Commit {
         }
         match self.epoch.clone() {
             Epoch::Elected(token) if self.token_refused.as_ref().is_none_or(|b| b.until_ms <= now_ms) => {
-                let fresh = self.fresh_uuid(&global_key());
+                let fresh = self.fresh_uuid(&RowKey::new(Table::NbGlobal, "."));
                 let row = self.global().cloned();
                 let replaced = epoch::token(row.as_ref()).map(Arc::from);
                 let operations = epoch::take_over(row.as_ref(), &token, fresh);

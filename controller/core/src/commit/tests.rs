@@ -1,7 +1,5 @@
 //! Tests of the commit stage alone, with a desired state and an in-memory database.
 
-mod northd;
-
 use std::collections::BTreeMap;
 
 use ovsdb::testing::{Database, northbound};
@@ -9,7 +7,7 @@ use ovsdb::{Row, Value};
 
 use super::*;
 use crate::engine::Recompiled;
-use crate::model::facts::{Column, RowFact, Table};
+use crate::model::facts::{Column, RowFact};
 use crate::tests::sim::config;
 
 struct Bench {
