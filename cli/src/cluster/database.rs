@@ -19,9 +19,14 @@ pub(crate) const SOUTHBOUND: Database = Database { short: "sb", name: "OVN_South
 pub(crate) const CONTAINER: &str = "ovn-central";
 
 impl Database {
+    /// `ovn-nbctl` or `ovn-sbctl`.
+    pub(crate) fn ctl(self) -> String {
+        format!("ovn-{}ctl", self.short)
+    }
+
     /// Runs `ovn-nbctl` or `ovn-sbctl` on the leader and returns its output.
     pub(crate) fn query(self, cluster: &Cluster, arguments: &[&str]) -> Result<String> {
-        let program = format!("ovn-{}ctl", self.short);
+        let program = self.ctl();
         let line = [&[program.as_str(), "--timeout=60"], arguments].concat();
         Ok(String::from_utf8(cluster.run_in(&self.leader(cluster)?, &line, b"")?)?)
     }

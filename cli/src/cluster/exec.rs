@@ -44,7 +44,7 @@ impl Cluster {
         command.arg("exec").args(flags());
         command.arg(&container.pod).args(["--container", container.container, "--"]).args(program);
         let error = command.exec();
-        Err(error).with_context(|| format!("failed to run {}; set its path with --kubectl", self.kubectl))
+        Err(error).with_context(|| self.failed_to_run())
     }
 }
 

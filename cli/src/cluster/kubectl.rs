@@ -15,6 +15,11 @@ impl Cluster {
         command
     }
 
+    /// The context of an error from starting kubectl.
+    pub(super) fn failed_to_run(&self) -> String {
+        format!("failed to run {}; set its path with --kubectl", self.kubectl)
+    }
+
     /// Runs kubectl and returns its standard output. Standard error is inherited.
     pub(crate) fn output(&self, arguments: &[&str]) -> Result<String> {
         let output = self
@@ -22,7 +27,7 @@ impl Cluster {
             .args(arguments)
             .stderr(std::process::Stdio::inherit())
             .output()
-            .with_context(|| format!("failed to run {}; set its path with --kubectl", self.kubectl))?;
+            .with_context(|| self.failed_to_run())?;
         if !output.status.success() {
             bail!("{} {} failed: {}", self.kubectl, arguments.join(" "), output.status);
         }
@@ -36,8 +41,7 @@ impl Cluster {
         stdin.write_all(input)?;
         stdin.rewind()?;
         let output = self.command().args(arguments).stdin(stdin).output();
-        let output =
-            output.with_context(|| format!("failed to run {}; set its path with --kubectl", self.kubectl))?;
+        let output = output.with_context(|| self.failed_to_run())?;
         if !output.status.success() {
             let verb = arguments.first().unwrap_or(&"");
             bail!("kubectl {verb} failed: {}", String::from_utf8_lossy(&output.stderr).trim());

@@ -31,7 +31,7 @@ pub(crate) struct PassNode {
 
 /// Runs `ovn-nbctl` or `ovn-sbctl` on the leader.
 pub(crate) fn ovn(cluster: &Cluster, database: Database, pass: &Pass) -> Result<ExitCode> {
-    cluster.exec(&database.leader(cluster)?, &program(&format!("ovn-{}ctl", database.short), &pass.arguments))
+    cluster.exec(&database.leader(cluster)?, &program(&database.ctl(), &pass.arguments))
 }
 
 /// Runs a program of Open vSwitch on a node.

@@ -10,6 +10,7 @@ use serde_json::Value;
 
 use super::recipient::Controller;
 use crate::cluster::Cluster;
+use crate::util::json::items;
 
 pub(crate) fn run(cluster: &Cluster, options: &Controller) -> Result<ExitCode> {
     options.recipient().run(cluster, &["verify"], async |client| {
@@ -35,7 +36,7 @@ fn verified(answer: &Value) -> String {
          controller clears it.\n",
         answer["differences"]
     );
-    let first = answer["first"].as_array().into_iter().flatten().filter_map(Value::as_str);
+    let first = items(&answer["first"]).filter_map(Value::as_str);
     first.for_each(|line| {
         let _ = writeln!(text, "{line}");
     });

@@ -12,6 +12,7 @@ use serde_json::Value;
 
 use super::recipient::Controller;
 use crate::cluster::Cluster;
+use crate::util::json::items;
 
 pub(crate) fn run(cluster: &Cluster, controller: &Controller, file: Option<&Path>) -> Result<ExitCode> {
     let recipient = controller.recipient();
@@ -27,7 +28,7 @@ pub(crate) fn run(cluster: &Cluster, controller: &Controller, file: Option<&Path
 
 /// Formats the plan, one change per line.
 fn planned(answer: &Value) -> String {
-    let lines: Vec<&str> = answer.as_array().into_iter().flatten().filter_map(Value::as_str).collect();
+    let lines: Vec<&str> = items(answer).filter_map(Value::as_str).collect();
     match lines.as_slice() {
         [] => "nothing to change: the northbound database is up to date\n".to_owned(),
         lines => lines.iter().map(|line| format!("{line}\n")).collect(),
