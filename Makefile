@@ -12,19 +12,24 @@ NEXTEST := scripts/nextest.sh run --workspace
 # What `make e2e` runs: modules, MODULE::PREFIX, or @PART of tests/e2e/plan.txt.
 E2E_FILES ?= @test
 # The parts of `make test-extended`. Each is a target test-PART.
-PARTS ?= features combined faults ipv4 ipv6 start ha nodes overload upgrade migrate package kernel
+PARTS ?= features combined faults ipv4 ipv6 start ha nodes overload upgrade migrate package kernel ovn
 # The default SUITEs are those of docs/reference/conformance.md; dual, ipv4 and ipv6 are Weir's, on a lab of that family.
 SUITE ?= network netpol services networking cyclonus1 cyclonus2 anp cnp
 # The daemon tests that depend on the datapath, for `make test-kernel`.
 KERNEL_FILES ?= kernel cleanup drift_ovs external_port limits limits_drift limits_node mtu ovn plug \
   plug_bypass plug_crash plug_kinds plug_prepared plug_repair process_traffic underlay underlay_gateway \
   underlay_lb underlay_obstacles underlay_pods underlay_process
+# Another OVN for the image, labs and tests: a Debian suite, SUITE=VERSION, or a folder; see docs/start/install.md.
+OVN := $(WEIR_OVN)
+export WEIR_OVN := $(OVN)
 # Settings of `make image`. Those left empty have their defaults in deploy/Dockerfile.
 VERSION := $(shell sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)
 IMAGE ?= docker.io/weir/weir:v$(VERSION)
 RELEASE_DIR ?= target/weir-$(VERSION)
 CONTAINER_TOOL ?= $(if $(shell command -v buildah),buildah,docker)
 IMAGE_ARGS := BASE_IMAGE RUST_IMAGE GO_IMAGE CARGO_PROFILE
+BUILD_IMAGE = BUILDAH_LAYERS=true DOCKER_BUILDKIT=1 $(CONTAINER_TOOL) build $(if $(PLATFORM),--platform $(PLATFORM))
+build_args = $(foreach name,$(1),$(if $($(name)),--build-arg $(name)=$($(name))))
 # What `make bench-controller` measures; see docs/reference/performance.md.
 BENCH_NAME ?= Weir
 BENCH_COMMAND ?= target/release/kube-ovn-controller --enable-anp=true
@@ -36,7 +41,7 @@ export CARGO_TERM_COLOR ?= never
 # An error's context says where it arose; a backtrace would bury it.
 export RUST_LIB_BACKTRACE ?= 0
 
-.PHONY: $(LIFECYCLE) test-extended test-features test-combined test-faults test-ipv4 test-ipv6 build check-unit doctests site
+.PHONY: $(LIFECYCLE) test-extended test-features test-combined test-faults test-ipv4 test-ipv6 test-ovn build check-unit doctests site
 .PHONY: release image help lab lab-down check test lint unit e2e test-kernel conformance bench bench-controller bench-scale bench-cni bench-proxy bench-gateway bench-ovsdb soak soak-e2e soak-isolation fuzz tools shim shim-arm64 generate clean bootstrap ui-tools
 
 help: ## List the tasks
@@ -52,10 +57,12 @@ $(LAB): bootstrap
 	@$(CARGO) build -q --workspace --bin lab
 
 # buildah 1.28 skips a stage that only an argument's default selects, so PROGRAMS is passed.
-image: ## Build the image with buildah or docker (IMAGE, PLATFORM); see docs/start/install.md
-	BUILDAH_LAYERS=true DOCKER_BUILDKIT=1 $(CONTAINER_TOOL) build --file deploy/Dockerfile --tag $(IMAGE) \
-	  $(if $(PLATFORM),--platform $(PLATFORM)) --build-arg PROGRAMS=compiled --build-arg UPDATED=$$(date -u +%F) \
-	  $(foreach name,$(IMAGE_ARGS),$(if $($(name)),--build-arg $(name)=$($(name)))) $(IMAGE_FLAGS) .
+image: ## Build the image with buildah or docker (IMAGE, PLATFORM, OVN); see docs/start/install.md
+	$(if $(OVN),@scripts/ovn.sh '$(OVN)' >/dev/null)
+	$(BUILD_IMAGE) --file deploy/Dockerfile --tag $(IMAGE)$(if $(OVN),-stable) --build-arg PROGRAMS=compiled \
+	  --build-arg UPDATED=$$(date -u +%F) $(call build_args,$(IMAGE_ARGS)) $(IMAGE_FLAGS) .
+	$(if $(OVN),$(BUILD_IMAGE) --file deploy/ovn.Dockerfile --tag $(IMAGE) --build-arg WEIR_IMAGE=$(IMAGE)-stable \
+	  $(call build_args,BASE_IMAGE) $(IMAGE_FLAGS) "$$(scripts/ovn.sh '$(OVN)')")
 
 release: image ## Write the image, the chart, the static CLI, SBOMs and checksums to RELEASE_DIR
 	@scripts/release.sh $(VERSION) $(RELEASE_DIR) $(IMAGE) $(or $(CARGO_PROFILE),dist) $(CONTAINER_TOOL)
@@ -104,7 +111,7 @@ lint: bootstrap ui-tools site ## Format, clippy, dependency policy, generated fi
 	@echo "== shellcheck"
 	@shellcheck scripts/figures.sh scripts/e2e.sh scripts/bootstrap.sh scripts/check-deps.sh cli/src/commands/uninstall/switch.sh \
 	  scripts/e2e-tests.sh scripts/nextest.sh scripts/dependency-cache.sh scripts/stages.sh scripts/release.sh \
-	  scripts/site.sh scripts/tool.sh \
+	  scripts/site.sh scripts/tool.sh scripts/ovn.sh \
 	  deploy/scripts/southbound.sh deploy/scripts/watchdog.sh deploy/scripts/healthcheck.sh \
 	  cli/src/commands/migrate/node.sh tests/e2e/lifecycle/migrate/stand-in.sh
 	@echo "== eslint, types, and whether cli/ui/dist is current"
@@ -132,6 +139,11 @@ test-ipv4 test-ipv6: test-%: $(LAB) tools
 
 $(LIFECYCLE): test-%: $(LAB) tools
 	@$(NEXTEST) --profile lab --test lifecycle --no-capture $*::
+
+test-ovn: NEXT_OVN := $(or $(OVN),sid)
+test-ovn: $(LAB) tools
+	@$(MAKE) --no-print-directory unit OVN='$(NEXT_OVN)' TEST_FLAGS='northd:: kernel::restart::'
+	@WEIR_OVN= WEIR_NEXT_OVN='$(NEXT_OVN)' $(NEXTEST) --profile lab --test lifecycle --no-capture ovn::
 
 # Not nextest, which would boot a guest for each test.
 test-kernel: $(LAB)

@@ -12,6 +12,7 @@ mod forwarding;
 mod isolation;
 mod leader_election;
 mod networks;
+mod northd;
 mod policies;
 mod process;
 mod rig;

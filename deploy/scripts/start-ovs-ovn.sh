@@ -79,6 +79,9 @@ before_restart() {
         rm -f "$ovs_rundir"/ovs-vswitchd.*.ctl
         # The flow tables are empty, so ovn-controller should fill them at once.
         drop_wait_before_clear
+        # ovn-controller 26.03.1 leaves flow-restore-wait set on a gateway node. The new ovs-vswitchd would then
+        # forward nothing on any bridge, which may be the node's path to the database.
+        release_datapath
         ;;
     ovn-controller)
         rm -f "$ovn_rundir"/ovn-controller.*.ctl

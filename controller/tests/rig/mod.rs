@@ -158,7 +158,7 @@ impl Rig {
         self.has_row("Logical_Router_Port", name).await
     }
 
-    async fn has_row(&self, table: &str, name: &str) -> bool {
+    pub async fn has_row(&self, table: &str, name: &str) -> bool {
         let options = Options::new(vec![self.database.endpoint()], "OVN_Northbound").table(table, ["name"]);
         let (_session, mut events) = Session::connect(options);
         loop {

@@ -45,6 +45,29 @@ impl<'a> Ovn<'a> {
         self.root.run("usr/bin/ovn-nbctl", self.southbound.directory(), &arguments).unwrap();
     }
 
+    /// Suspends northd during `changes`, so that it gets them in one pass.
+    pub async fn in_one_pass(&self, changes: impl Future<Output = ()>) {
+        let signal = |name: &str| {
+            let status =
+                std::process::Command::new("kill").args([name, &self.northd.id().to_string()]).status();
+            assert!(status.unwrap().success());
+        };
+        // The pass after a change gets northd's own southbound writes, which can make it start from scratch.
+        self.sync();
+        self.sync();
+        signal("-STOP");
+        changes.await;
+        signal("-CONT");
+    }
+
+    /// Whether a client has incremented `nb_cfg`, and northd has not answered.
+    pub fn is_awaited(&self) -> bool {
+        let database = format!("--db=unix:{}", self.northbound.socket().display());
+        let arguments = [&*database, "get", "NB_Global", ".", "nb_cfg", "sb_cfg"];
+        let both = self.root.run("usr/bin/ovn-nbctl", self.southbound.directory(), &arguments).unwrap();
+        both.lines().next() != both.lines().nth(1)
+    }
+
     /// Waits until a logical port is bound. Until then its chassis may be unknown, and a sync would not wait
     /// for it.
     pub fn wait_up(&self, port: &str) {

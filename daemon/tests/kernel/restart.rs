@@ -192,6 +192,8 @@ async fn a_daemon_that_dies_is_restarted_alone() {
     let signal = |name: &str, signal: &str| a.sh(&format!("kill -s {signal} $(cat $OVS_RUNDIR/{name}.pid)"));
     // The second crash of ovn-controller is followed by a pause.
     for (round, dead) in [0, 0, 1, 2].into_iter().enumerate() {
+        // As ovn-controller 26.03.1 leaves it on a gateway node. Only a starting ovs-vswitchd obeys it.
+        a.sh("ovs-vsctl set Open_vSwitch . other_config:flow-restore-wait=true");
         let (before, stream) = (pids(), icmp::stream(&a.pod, "10.16.0.12"));
         signal(daemons[dead], "KILL");
         assert!(passes("live"), "{}", a.log());

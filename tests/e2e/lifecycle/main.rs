@@ -5,6 +5,7 @@ mod ha;
 mod migrate;
 mod nodes;
 mod overload;
+mod ovn;
 mod package;
 mod start;
 mod upgrade;

@@ -5,6 +5,7 @@ mod snapshot;
 
 use std::mem::ManuallyDrop;
 use std::net::IpAddr;
+use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 use e2e::cluster::{Cluster, PATIENCE, SYSTEM};
@@ -32,9 +33,9 @@ use self::snapshot::{assert_kept, assert_restored, ovs_pods};
 
 /// The first release.
 const FIRST: &str = "381d3c4";
-const EXTERNAL_GATEWAY: &str = "ovn.kubernetes.io/external-gw=true";
+pub(crate) const EXTERNAL_GATEWAY: &str = "ovn.kubernetes.io/external-gw=true";
 
-fn bare_lab(name: &str) -> Result<Lab> {
+pub(crate) fn bare_lab(name: &str) -> Result<Lab> {
     demo::prepare_bare(name, 3, Family::Dual, Binaries::Build)
 }
 
@@ -51,7 +52,7 @@ fn refusal(cluster: &Cluster, line: &str) -> Result<String> {
 }
 
 /// Runs Helm and returns everything that it printed, which includes the hooks' logs.
-fn helm(cluster: &Cluster, verb: &str, options: &str) -> Result<String> {
+pub(crate) fn helm(cluster: &Cluster, verb: &str, options: &str) -> Result<String> {
     let mut helm = install::helm_command(&cluster.lab)?;
     helm.args([verb, RELEASE]);
     if matches!(verb, "install" | "upgrade") {
@@ -76,17 +77,17 @@ fn apply_current(cluster: &Cluster, flags: &[&str]) -> Result<()> {
     apply(cluster, &install::manifests(&cluster.lab, &Options { extra, ..Options::default() })?)
 }
 
-fn import(cluster: &Cluster, release: &Release) -> Result<()> {
+pub(crate) fn import(cluster: &Cluster, archive: &Path) -> Result<()> {
     let lab = &cluster.lab;
     let import = |node| -> Box<dyn FnOnce() -> Result<()> + Send> {
-        Box::new(move || images::import_into(lab, &node, std::slice::from_ref(&release.archive)))
+        Box::new(move || images::import_into(lab, &node, &[archive.to_owned()]))
     };
     at_once(cluster.nodes()?.into_iter().map(import).collect()).map(drop)
 }
 
 fn install_release(cluster: &Cluster, release: &Release) -> Result<()> {
     let (lab, plan) = (&cluster.lab, &cluster.lab.plan);
-    import(cluster, release)?;
+    import(cluster, &release.archive)?;
     let mut weir = command(&release.weir.to_string_lossy(), ["manifests", "--image", &release.image]);
     weir.args(["--ovn-db-ips", &plan.primary(Net::Management, cluster.master()?.host()).to_string()]);
     weir.args(["--api-server", &socket(plan.primary(Net::Management, HOST_CONTROL), API_PORT)]);
@@ -122,7 +123,7 @@ fn vlan_objects(vlan: Vlan) -> [Value; 2] {
 }
 
 /// Connects a VPC to VLAN 100. That is the only use of a provider network in the first release.
-fn connect_vpc(cluster: &Cluster, namespace: &Namespace<'_>) -> Result<()> {
+pub(crate) fn connect_vpc(cluster: &Cluster, namespace: &Namespace<'_>) -> Result<()> {
     const CIDR: &str = "10.199.0.0/24";
     namespace.apply(&[custom("ProviderNetwork", "phys", &json!({"defaultInterface": "eth2"}))])?;
     namespace.apply(&vlan_objects(Vlan::V100))?;
@@ -143,7 +144,7 @@ fn in_subnet(name: &str) -> Value {
 }
 
 /// Starts pods in both VPCs, a StatefulSet, and a Deployment that retains its address.
-fn start_workloads(namespace: &Namespace<'_>) -> Result<()> {
+pub(crate) fn start_workloads(namespace: &Namespace<'_>) -> Result<()> {
     let workload = |kind: &str, name: &str, annotations: Value| {
         let mut spec = servers::server(namespace, name, "", &annotations)["spec"].take();
         spec["terminationGracePeriodSeconds"] = json!(1);
@@ -171,7 +172,7 @@ fn scale_retained(cluster: &Cluster, namespace: &Namespace<'_>, replicas: usize)
 }
 
 /// Every pod answers a host on its VLAN or a pod on n1.
-fn check_traffic(cluster: &Cluster, namespace: &Namespace<'_>) -> Result<()> {
+pub(crate) fn check_traffic(cluster: &Cluster, namespace: &Namespace<'_>) -> Result<()> {
     let pods = views(namespace)?;
     for pod in &pods {
         let client = match pod.name.as_str() {
@@ -185,7 +186,7 @@ fn check_traffic(cluster: &Cluster, namespace: &Namespace<'_>) -> Result<()> {
 }
 
 /// Runs a change under load, prints the loss, and checks that all pods and addresses survive.
-fn survive(
+pub(crate) fn survive(
     cluster: &Cluster,
     kept: &Namespace<'_>,
     name: &str,

@@ -11,6 +11,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 
 use crate::cache::Cache;
+use crate::ovn::Ovn;
 use crate::progress::{Heartbeat, step};
 use crate::run::{check, command};
 
@@ -39,8 +40,15 @@ pub fn base_tarball(cache: &Cache) -> Result<PathBuf> {
 /// A program in it runs as `ROOT/lib64/ld-linux-x86-64.so.2 --library-path
 /// ROOT/usr/lib/x86_64-linux-gnu ROOT/usr/sbin/PROGRAM ...`; tests find the
 /// root by the environment variable `WEIR_OVS_ROOT`.
+///
+/// If `WEIR_OVN` selects other packages of OVN, it has those.
 pub fn ovs_root(cache: &Cache) -> Result<PathBuf> {
-    root_with(cache, "ovs-root", "OVS and OVN", &["openvswitch-switch", "ovn-central", "ovn-host"])
+    let stable =
+        root_with(cache, "ovs-root", "OVS and OVN", &["openvswitch-switch", "ovn-central", "ovn-host"])?;
+    match Ovn::selected()? {
+        Some(ovn) => ovn.root(cache, stable),
+        None => Ok(stable),
+    }
 }
 
 /// A root file system with trixie's NetworkManager and D-Bus; tests find it by `WEIR_NM_ROOT`.

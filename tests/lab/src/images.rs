@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use crate::buildah::{BUILD_FLAGS, Buildah};
 use crate::cache::{Cache, Key};
 use crate::oci::{Image, write_archive};
+use crate::ovn::Ovn;
 use crate::programs::Programs;
 use crate::progress::{Heartbeat, at_once, quiet_step, step};
 use crate::run::{capture, check, command, find_program, run};
@@ -199,11 +200,18 @@ fn cargo(arguments: &[&str]) -> Command {
     cargo
 }
 
-/// The archive of Weir's image, built from `deploy/Dockerfile` with programs compiled outside it.
+/// The archive of Weir's image, built from `deploy/Dockerfile` with programs compiled outside it. `WEIR_OVN`
+/// selects its OVN.
 pub fn weir_archive(cache: &Cache, programs: &Programs, binaries: Binaries) -> Result<PathBuf> {
     if binaries == Binaries::Build {
         build_binaries()?;
     }
+    archive_with(cache, programs, Ovn::selected()?.as_ref(), WEIR)
+}
+
+/// The archive of Weir's image with the programs as they are, named `image`, and with this OVN or else the
+/// stable suite's.
+pub fn archive_with(cache: &Cache, programs: &Programs, ovn: Option<&Ovn>, image: &str) -> Result<PathBuf> {
     let deploy = workspace_folder().join("deploy");
     let mut files: Vec<(String, PathBuf)> = Vec::new();
     for name in BINARIES {
@@ -218,6 +226,8 @@ pub fn weir_archive(cache: &Cache, programs: &Programs, binaries: Binaries) -> R
     }
     let mut key = Key::default()
         .text("debian", debian::SUITE)
+        .text("image", image)
+        .text("ovn", ovn.map_or("", Ovn::key))
         .file("Dockerfile", &deploy.join("Dockerfile"))?
         .folder("scripts", &deploy.join("scripts"))?;
     for (name, path) in &files {
@@ -238,10 +248,13 @@ pub fn weir_archive(cache: &Cache, programs: &Programs, binaries: Binaries) -> R
             let buildah = Buildah::open(cache, "buildah")?;
             buildah.ensure_base(&base)?;
             let mut bud =
-                buildah.command(["bud", "--layers", "--build-arg=PROGRAMS=prebuilt", "--tag", WEIR]);
+                buildah.command(["bud", "--layers", "--build-arg=PROGRAMS=prebuilt", "--tag", image]);
             bud.args(BUILD_FLAGS).arg("--file").arg(deploy.join("Dockerfile")).arg(context.path());
             check(&mut bud)?;
-            buildah.save(WEIR, draft)?;
+            if let Some(ovn) = ovn {
+                ovn.install_in_image(&buildah, image)?;
+            }
+            buildah.save(image, draft)?;
             // Prune the layers of earlier builds; those in use stay cached.
             let _ = buildah.command(["rmi", "--prune"]).output();
             Ok(())

@@ -31,6 +31,7 @@ pub mod node;
 pub mod node_init;
 pub mod oci;
 pub mod outside;
+pub mod ovn;
 pub mod packages;
 pub mod pki;
 pub mod plan;

@@ -43,6 +43,7 @@ impl Commit {
         }
         let Some(flight) = self.flights.remove(&tag) else { return };
         match result {
+            Ok(_) if flight.barrier => self.finish_groups(&flight.groups),
             // It succeeded but had no effect, because a referenced row is missing.
             Ok(_) if flight.after.iter().any(|tag| self.failed.contains(tag)) => {
                 self.failed.insert(tag);

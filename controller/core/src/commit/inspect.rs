@@ -9,7 +9,8 @@ use ipnet::IpNet;
 use ovsdb::Replica;
 
 use super::diff::{self, Change};
-use super::pending::{Item, Phase};
+use super::northd::global_key;
+use super::pending::{Group, Item, Phase};
 use super::{Commit, Counters};
 use crate::desired::Desired;
 use crate::model::facts::{RowKey, Table};
@@ -111,9 +112,16 @@ impl Commit {
             None => "absent",
             Some(Phase::Ready(..)) => "to be written",
             Some(Phase::InFlight) => "being written",
+            Some(Phase::Blocked) if group.is_some_and(|group| self.waits_for_northd(group)) => {
+                "waiting for ovn-northd"
+            }
             Some(Phase::Blocked) => "waiting for a referenced row",
             Some(Phase::BackOff) => "failed, will be retried",
         }
+    }
+
+    fn waits_for_northd(&self, group: &Group) -> bool {
+        self.blocked_on.get(&global_key()).is_some_and(|blocked| blocked.groups.contains(group))
     }
 
     /// Such as ` (options:reject, protocol)`.

@@ -16,6 +16,7 @@ mod flights;
 mod index;
 mod inspect;
 mod leadership;
+mod northd;
 mod pending;
 mod plan;
 #[cfg(test)]
@@ -28,7 +29,7 @@ use std::sync::Arc;
 use ovsdb::{Replica, RowChange, Schema, Uuid};
 
 use crate::desired::{Desired, Touched};
-use crate::model::facts::{Facts, Keep, MemberFact, RowKey, Table};
+use crate::model::facts::{Facts, Keep, MemberFact, RowKey};
 use crate::model::io::{Config, Output};
 use crate::model::view::UnitKey;
 
@@ -36,6 +37,7 @@ pub use crate::model::facts::{MEMBER_COLUMNS, PARENT_COLUMNS};
 pub use epoch::EPOCH_KEY;
 use epoch::Epoch;
 use index::{Effects, Index};
+use northd::{Northd, global_key};
 use pending::{Group, Item, Pending, Phase};
 
 /// First and longest back-off after a failure, milliseconds.
@@ -77,6 +79,8 @@ struct InFlight {
     groups: Vec<Group>,
     /// Transactions of the same wave that insert rows to which this one refers.
     after: BTreeSet<u64>,
+    /// It writes none of its groups' rows, only the barrier that they wait for.
+    barrier: bool,
 }
 
 /// Numbers since the start.
@@ -105,6 +109,7 @@ pub struct Commit {
     /// Everything is being compared for the first time.
     starting: bool,
     epoch: Epoch,
+    northd: Northd,
     pending: Pending,
     strays: BTreeMap<RowKey, BTreeSet<Uuid>>,
     blocked_on: BTreeMap<RowKey, Blocked>,
@@ -164,6 +169,7 @@ impl Commit {
         changes: &[RowChange],
     ) -> BTreeSet<RowKey> {
         let effects = self.index.apply(config, replica, changes);
+        self.northd.observe(changes);
         if effects.globals {
             self.watch_epoch();
         }
@@ -320,7 +326,7 @@ impl Commit {
         }
         match self.epoch.clone() {
             Epoch::Elected(token) if self.token_refused.as_ref().is_none_or(|b| b.until_ms <= now_ms) => {
-                let fresh = self.fresh_uuid(&RowKey::new(Table::NbGlobal, "."));
+                let fresh = self.fresh_uuid(&global_key());
                 let row = self.global().cloned();
                 let replaced = epoch::token(row.as_ref()).map(Arc::from);
                 let operations = epoch::take_over(row.as_ref(), &token, fresh);

@@ -9,6 +9,7 @@ use super::MEMBER_COLUMNS;
 use super::build::Builder;
 use super::diff;
 use super::index::child_column;
+use super::northd::{Change, global_key};
 use super::pending::{Group, Item, Phase};
 use super::{Commit, InFlight, epoch};
 use crate::desired::Desired;
@@ -58,12 +59,16 @@ struct Planner<'a> {
     size: usize,
     /// Groups for which there was nothing to write.
     idle: Vec<Group>,
+    /// Groups that wait for northd.
+    held: BTreeSet<Group>,
 }
 
 impl Commit {
     /// Builds transactions from the ready groups.
     pub(super) fn plan_wave(&mut self, desired: &Desired, token: &str) -> Vec<Output> {
         let Some(schema) = self.schema.clone() else { return Vec::new() };
+        let Some(global) = self.global().cloned() else { return Vec::new() };
+        self.northd.refresh(&global);
         let isolated: Vec<Vec<Group>> = {
             let count = self.isolate.len().min(ISOLATED_PER_WAVE);
             self.isolate.drain(..count).collect()
@@ -80,6 +85,7 @@ impl Commit {
             members: BTreeSet::new(),
             size: 0,
             idle: Vec::new(),
+            held: BTreeSet::new(),
         };
         for groups in isolated {
             for group in groups {
@@ -89,32 +95,38 @@ impl Commit {
         }
         planner.queue();
         planner.cut();
-        let Planner { drafts, idle, .. } = planner;
+        let Planner { drafts, idle, held, .. } = planner;
         // Their difference vanished without a change to their own rows. Compare them again, or they would
         // stay pending forever.
         for group in &idle {
             self.compare_again(desired, group);
         }
-        self.send(drafts, token)
-    }
-
-    fn send(&mut self, drafts: Vec<Draft>, token: &str) -> Vec<Output> {
         let first = self.tag + 1;
         let mut outputs = Vec::new();
         for draft in drafts {
-            self.tag += 1;
-            for group in &draft.groups {
-                self.pending.set_phase(group, Phase::InFlight);
-            }
-            let mut operations: Vec<Operation> = vec![epoch::fence(token)];
-            operations.extend(draft.builder.finish());
-            self.counters.transactions += 1;
-            self.counters.operations += operations.len() as u64 - 1;
             let after = draft.after.iter().map(|place| first + *place as u64).collect();
-            self.flights.insert(self.tag, InFlight { groups: draft.groups, after });
-            outputs.push(Output::Transact { tag: self.tag, operations });
+            let flight = InFlight { groups: draft.groups, after, barrier: false };
+            outputs.push(self.send(flight, draft.builder.finish(), token));
+        }
+        if !held.is_empty()
+            && let Some(increment) = self.northd.start_barrier(&global)
+        {
+            let flight = InFlight { groups: Vec::from_iter(held), after: BTreeSet::new(), barrier: true };
+            outputs.push(self.send(flight, vec![increment], token));
         }
         outputs
+    }
+
+    fn send(&mut self, flight: InFlight, mut operations: Vec<Operation>, token: &str) -> Output {
+        self.tag += 1;
+        for group in &flight.groups {
+            self.pending.set_phase(group, Phase::InFlight);
+        }
+        self.counters.transactions += 1;
+        self.counters.operations += operations.len() as u64;
+        operations.insert(0, epoch::fence(token));
+        self.flights.insert(self.tag, flight);
+        Output::Transact { tag: self.tag, operations }
     }
 }
 
@@ -252,6 +264,10 @@ impl Planner<'_> {
     ) -> Result<(), Vec<(Group, RowKey)>> {
         seen.insert(group.clone());
         let items = self.commit.pending.items(group);
+        if self.waits_for_northd(&items) {
+            self.held.insert(group.clone());
+            return Err(vec![(group.clone(), global_key())]);
+        }
         for key in self.needs(&items) {
             if self.lookup(&key).is_some() {
                 continue;
@@ -273,6 +289,21 @@ impl Planner<'_> {
         }
         together.push(group.clone());
         Ok(())
+    }
+
+    fn waits_for_northd(&mut self, items: &[Item]) -> bool {
+        let commit = &mut *self.commit;
+        commit.northd.is_affected()
+            && items.iter().any(|item| {
+                let change = match item {
+                    Item::Row(key) if !commit.present(key) => Change::creation(key.table, &key.key),
+                    Item::Stray(table, uuid) => {
+                        commit.index.key(uuid).and_then(|key| Change::deletion(*table, &key.key))
+                    }
+                    _ => None,
+                };
+                change.is_some_and(|change| commit.northd.holds(change))
+            })
     }
 
     fn block(&mut self, group: &Group, key: RowKey) {

@@ -1,5 +1,7 @@
 //! Tests of the commit stage alone, with a desired state and an in-memory database.
 
+mod northd;
+
 use std::collections::BTreeMap;
 
 use ovsdb::testing::{Database, northbound};
@@ -7,7 +9,7 @@ use ovsdb::{Row, Value};
 
 use super::*;
 use crate::engine::Recompiled;
-use crate::model::facts::{Column, RowFact};
+use crate::model::facts::{Column, RowFact, Table};
 use crate::tests::sim::config;
 
 struct Bench {

@@ -8,7 +8,7 @@ const LAST: &str = "3d508cd";
 
 fn install_last(cluster: &Cluster, release: &Release) -> Result<()> {
     let (lab, options) = (&cluster.lab, Options::default());
-    import(cluster, release)?;
+    import(cluster, &release.archive)?;
     install::label_members(lab, &options)?;
     let mut helm = install::helm_command(lab)?;
     // Its schema lacks the lab's newer values.

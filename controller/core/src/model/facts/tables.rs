@@ -20,7 +20,7 @@ macro_rules! tables {
             }
 
             /// The monitored columns. Those that change often and affect nothing are left out,
-            /// such as `Logical_Switch_Port.up` and `NB_Global.nb_cfg`.
+            /// such as `Logical_Switch_Port.up` and `NB_Global.hv_cfg`.
             pub fn columns(self) -> &'static [&'static str] {
                 match self {
                     $(Self::$table => &[$(stringify!($column),)* "external_ids"],)*
@@ -32,7 +32,7 @@ macro_rules! tables {
 
 tables! {
     /// Key: `.`.
-    NbGlobal = "NB_Global" [name options ipsec];
+    NbGlobal = "NB_Global" [name options ipsec nb_cfg sb_cfg];
     LogicalRouter = "Logical_Router" [name ports static_routes policies nat load_balancer enabled options];
     LogicalRouterPort = "Logical_Router_Port"
         [name mac networks peer enabled options ipv6_ra_configs ipv6_prefix gateway_chassis ha_chassis_group];

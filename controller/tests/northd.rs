@@ -1,0 +1,75 @@
+//! Changes that reach a real ovn-northd in one pass. `make test-ovn` runs these on a release that mishandles them.
+
+use serde_json::{Value, json};
+
+use crate::rig::ovn::{Ovn, end, packet};
+use crate::rig::{Rig, eventually};
+
+const POLICY: &str = "/apis/networking.k8s.io/v1/namespaces/shop/networkpolicies/closed";
+
+/// Waits until a row exists or is gone, or the controller waits for the suspended northd.
+async fn written(rig: &Rig, ovn: &Ovn<'_>, (table, name): (&str, &str), exists: bool) {
+    let done = async || rig.has_row(table, name).await == exists || ovn.is_awaited();
+    eventually(&format!("{table} {name} is written"), done).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_policy_that_is_deleted_and_created_again_is_enforced() {
+    let rig = Rig::new().await;
+    let ovn = Ovn::start(&rig.database);
+    rig.node("n1", "192.0.2.1");
+    let controller = rig.start(&[]).await;
+    rig.pod("a", "n1");
+    rig.pod("b", "n1");
+    let (a, b) = (end("a.shop", &rig.routed("a").await), end("b.shop", &rig.routed("b").await));
+    let delivered = async || {
+        rig.settled(&controller).await;
+        ovn.sync();
+        ovn.delivers(&packet(&a, &b.mac, &b.ips[0]), &b.port)
+    };
+    let policy = |name: &str, selector: Value| {
+        rig.apply(json!({
+            "kind": "NetworkPolicy", "metadata": { "name": name },
+            "spec": { "podSelector": selector, "policyTypes": ["Ingress"] },
+        }));
+    };
+    // The first policy and the last one change other rows too, which makes northd start from scratch.
+    policy("other", json!({ "matchLabels": { "app": "none" } }));
+    assert!(delivered().await);
+    policy("closed", json!({}));
+    assert!(!delivered().await);
+    ovn.in_one_pass(async {
+        rig.api.delete(POLICY);
+        rig.settled(&controller).await;
+        policy("closed", json!({}));
+        written(&rig, &ovn, ("Port_Group", "closed.shop"), true).await;
+    })
+    .await;
+    assert!(!delivered().await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn northd_survives_when_one_tenant_replaces_another() {
+    let rig = Rig::new().await;
+    let ovn = Ovn::start(&rig.database);
+    // northd starts from scratch for a new switch that has its meters already, as it would after this suspension.
+    let controller = rig.start(&["--control-plane-rate=0"]).await;
+    let create = |name: &str| {
+        let spec = json!({ "vpc": name, "cidrBlock": "10.50.0.0/24" });
+        rig.apply(json!({ "kind": "Vpc", "metadata": { "name": name }, "spec": {} }));
+        rig.apply(json!({ "kind": "Subnet", "metadata": { "name": format!("{name}-pods") }, "spec": spec }));
+    };
+    create("old");
+    rig.settled(&controller).await;
+    ovn.in_one_pass(async {
+        rig.api.delete("/apis/kubeovn.io/v1/subnets/old-pods");
+        rig.api.delete("/apis/kubeovn.io/v1/vpcs/old");
+        written(&rig, &ovn, ("Logical_Router", "old"), false).await;
+        create("new");
+        written(&rig, &ovn, ("Logical_Switch", "new-pods"), true).await;
+    })
+    .await;
+    rig.settled(&controller).await;
+    ovn.sync();
+    assert!(rig.has_router_port("new-new-pods").await && !rig.has_router_port("old-old-pods").await);
+}
