@@ -19,10 +19,7 @@ pub fn gratuitous_arp(mac: [u8; 6], address: Ipv4Addr) -> Vec<u8> {
     frame
 }
 
-/// An ARP probe for `address` (RFC 5227
-///
-/// # Errors
-/// 2.1.1).
+/// An ARP probe for `address` (RFC 5227, section 2.1.1).
 pub fn arp_probe(mac: [u8; 6], address: Ipv4Addr) -> Vec<u8> {
     let mut frame = gratuitous_arp(mac, address);
     // The sender's address.

@@ -78,10 +78,7 @@ const AUTHENTICATED: u8 = 0x04;
 const MULTIPOINT: u8 = 0x01;
 
 impl Packet {
-    /// Parses a packet, applying the session-independent checks of RFC 5880
-    ///
-    /// # Errors
-    /// 6.8.6.
+    /// Parses a packet, applying the session-independent checks of RFC 5880, section 6.8.6.
     pub fn parse(bytes: &[u8]) -> Option<Self> {
         let head: &[u8; LENGTH] = bytes.first_chunk()?;
         let [first, second, detect_mult, length, rest @ ..] = head;

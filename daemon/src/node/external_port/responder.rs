@@ -17,16 +17,10 @@ use super::packet::{LENGTH, Packet, State};
 use super::session::{Session, Timers};
 use crate::host::sys::{Namespace, receive_with_hops, tell_hops};
 
-/// The destination port and the source port range (RFC 5881
-///
-/// # Errors
-/// 4).
+/// The destination port and the source port range (RFC 5881, section 4).
 const PORT: u16 = 3784;
 const SOURCES: std::ops::RangeInclusive<u16> = 49152..=65535;
-/// The required TTL, which shows that a packet was not routed (RFC 5881
-///
-/// # Errors
-/// 5).
+/// The required TTL, which shows that a packet was not routed (RFC 5881, section 5).
 const HOPS: u32 = 255;
 
 /// Answers BFD until dropped. Unless [`Responder::stop`] is called, peers notice only by timeout.

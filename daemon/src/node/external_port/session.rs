@@ -1,7 +1,4 @@
-//! The state machine of one BFD session: asynchronous mode, passive role (RFC 5880
-//!
-//! # Errors
-//! 6).
+//! The state machine of one BFD session: asynchronous mode, passive role (RFC 5880, section 6).
 //!
 //! It sends nothing until the peer has, and stops when the detection time expires.
 
@@ -25,10 +22,7 @@ impl Default for Timers {
     }
 }
 
-/// The minimum transmit interval while a session is not up, in microseconds (RFC 5880
-///
-/// # Errors
-/// 6.8.3).
+/// The minimum transmit interval while a session is not up, in microseconds (RFC 5880, section 6.8.3).
 pub const SLOW: u32 = 1_000_000;
 
 /// A session. Times are microseconds on any monotonic clock.
@@ -124,17 +118,16 @@ impl Session {
         let before = self.desired_min_tx();
         (self.state, self.diagnostic) = (state, diagnostic);
         if self.desired_min_tx() != before {
-            // Start a poll sequence (RFC 5880
-            //
-            // # Errors
-            // 6.8.3).
+            // Start a poll sequence (RFC 5880, section 6.8.3).
             (self.polling, self.announced_tx) = (true, before);
         }
     }
 
     /// Handles a packet and returns the reply to a poll.
     pub fn receive(&mut self, packet: &Packet, now: u64) -> Option<Packet> {
-        if packet.yours != 0 && packet.yours != self.mine {
+        // If an earlier daemon's last packet reaches OVN after the timeout, OVN keeps that discriminator forever.
+        let starts_over = (self.state, packet.state) == (State::Down, State::Down);
+        if packet.yours != 0 && packet.yours != self.mine && !starts_over {
             return None;
         }
         self.yours = packet.mine;
@@ -167,10 +160,7 @@ impl Session {
     }
 
     /// Runs the timers and returns a packet if one is due. `jitter` (0 to 255) shortens the interval by up to a
-    /// quarter (RFC 5880
-    ///
-    /// # Errors
-    /// 6.8.7).
+    /// quarter (RFC 5880, section 6.8.7).
     pub fn tick(&mut self, now: u64, jitter: u8) -> Option<Packet> {
         if self.expires_at().is_some_and(|at| at <= now) {
             if matches!(self.state, State::Init | State::Up) {

@@ -31,6 +31,15 @@ impl Peer {
     }
 }
 
+#[test]
+fn a_peer_that_remembers_an_earlier_daemon_comes_up() {
+    let (mut session, mut peer) = (Session::new(5, Timers::default()), Peer { state: State::Down, yours: 4 });
+    session.receive(&peer.says(), 0);
+    peer.hears(&session.tick(0, 0).unwrap());
+    session.receive(&peer.says(), 1);
+    assert_eq!((session.state(), peer.state), (State::Up, State::Up));
+}
+
 fn met() -> (Session, Peer, u64) {
     let (mut session, mut peer) = (Session::new(5, Timers::default()), Peer { state: State::Down, yours: 0 });
     let mut now = 0;
@@ -161,7 +170,7 @@ proptest! {
         let mut min_rx = 0;
         for (packet, pass, jitter) in steps {
             if let Some(packet) = packet {
-                if packet.yours != 6 {
+                if packet.yours != 6 || (session.state(), packet.state) == (State::Down, State::Down) {
                     (spoken, min_rx) = (true, packet.required_min_rx);
                 }
                 if let Some(answer) = session.receive(&packet, now) {
