@@ -145,6 +145,8 @@ pub struct Stream {
     pub repeated: usize,
     /// The most requests in a row without an answer.
     pub gap: usize,
+    /// The number of the first request without an answer.
+    pub first_lost: Option<usize>,
 }
 
 impl Stream {
@@ -170,6 +172,8 @@ pub fn stream(from: &Namespace, to: &str) -> Streaming {
     let identifier = IDENTIFIER.fetch_add(1, Ordering::Relaxed);
     let socket = from.run(move || socket(to)).unwrap();
     socket.set_nonblocking(true).unwrap();
+    // A switch that has stalled sends its queue at once, and the default buffer holds 256 answers.
+    nix::sys::socket::setsockopt(&socket, nix::sys::socket::sockopt::RcvBufForce, &(16 << 20)).unwrap();
     let end = Arc::new(AtomicBool::new(false));
     let ended = end.clone();
     let run = move || {
@@ -201,8 +205,9 @@ pub fn stream(from: &Namespace, to: &str) -> Streaming {
             next = (next + Duration::from_millis(1)).max(Instant::now() - Duration::from_millis(50));
             std::thread::sleep(next.saturating_duration_since(Instant::now()));
         }
-        let until = Instant::now() + TIMEOUT;
-        while Instant::now() < until && answers.last() == Some(&0) {
+        let until = Instant::now() + 3 * TIMEOUT;
+        // Packets that wait for ovs-vswitchd arrive after later ones that found a datapath flow.
+        while Instant::now() < until && answers.contains(&0) {
             receive(&mut answers);
             std::thread::sleep(Duration::from_millis(1));
         }
@@ -212,6 +217,7 @@ pub fn stream(from: &Namespace, to: &str) -> Streaming {
             answered: answers.iter().filter(|count| **count > 0).count(),
             repeated: answers.iter().map(|count| count.saturating_sub(1)).sum(),
             gap,
+            first_lost: answers.iter().position(|count| *count == 0),
         }
     };
     Streaming(end, std::thread::spawn(run))

@@ -204,7 +204,8 @@ async fn a_daemon_that_dies_is_restarted_alone() {
         // The userspace datapath needs the other two: ovs-vswitchd does not forward while it has no database.
         assert!(
             daemons[dead] != "ovn-controller" || stream.lost() == 0,
-            "round {round}: {stream:?}\n{}",
+            "round {round}: {stream:?}\n{}{}",
+            a.sh("ovs-appctl dpctl/show"),
             a.log()
         );
         assert!(reaches(), "round {round}\n{}", a.log());
