@@ -56,6 +56,7 @@ RUN set -eu; \
     apt-get upgrade -y; \
     apt-get install -y --no-install-recommends \
         openvswitch-switch ovn-central ovn-host \
+        openvswitch-ipsec strongswan-starter strongswan-charon openssl \
         iptables ipset nftables iproute2 kmod procps \
         curl iperf3 iputils-arping iputils-ping netcat-openbsd tcpdump; \
     rm -rf /var/lib/apt/lists/* /var/cache/apt/archives/*.deb /etc/openvswitch/* /var/lib/openvswitch/* /var/lib/ovn/*; \
@@ -64,7 +65,7 @@ RUN set -eu; \
 COPY deploy/scripts/ /kube-ovn/
 
 RUN set -eu; \
-    chmod 0755 /kube-ovn/*.sh; \
+    chmod 0755 /kube-ovn/*.sh /kube-ovn/ipsec/*.sh; \
     for program in weir weir-central kube-ovn-controller kube-ovn-daemon gobgp gobgpd; do \
         ln -s "/kube-ovn/$program" /usr/local/bin/; \
     done; \

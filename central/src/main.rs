@@ -5,6 +5,7 @@
 
 mod api;
 mod backup;
+mod ipsec;
 mod member;
 mod nodes;
 mod northd;
@@ -12,6 +13,7 @@ mod plan;
 mod probe;
 mod process;
 mod settings;
+mod signer;
 mod state;
 mod storage;
 
@@ -73,6 +75,7 @@ async fn run(paths: &Paths, settings: &Settings) -> Result<()> {
         !settings.node_certificates || (settings.tls && settings.pod.is_some()),
         "--node-certificates needs --tls and --pod"
     );
+    anyhow::ensure!(!settings.ipsec || settings.pod.is_some(), "--ipsec needs --pod");
     logging::start(logging::Format::Text, logging::Filter::try_new(&settings.log)?, std::io::stderr)?;
     runtime::process::raise_file_limit();
     let mut terminate = signal(SignalKind::terminate())?;
@@ -86,8 +89,9 @@ async fn run(paths: &Paths, settings: &Settings) -> Result<()> {
         Database::ALL.map(|database| member::Member::new(database, paths, settings, &api, &local));
     let mut northd = northd::Northd::new(paths, settings, &api, &local);
     let nodes = nodes::run(paths, settings, api.kube());
+    let ipsec = ipsec::run(paths, settings, api.kube());
     tokio::select! {
-        _ = async { tokio::join!(api.run(&local), nb.run(), sb.run(), northd.run(), nodes) } => {}
+        _ = async { tokio::join!(api.run(&local), nb.run(), sb.run(), northd.run(), nodes, ipsec) } => {}
         _ = terminate.recv() => {}
         _ = tokio::signal::ctrl_c() => {}
     }

@@ -56,6 +56,22 @@ impl Process {
     }
 }
 
+/// The pause of [`repeat`] after a success.
+pub(crate) const REFRESH: Duration = Duration::from_secs(10);
+
+/// Runs `work` again and again, and logs each new error.
+pub(crate) async fn repeat(what: &str, work: impl AsyncFn() -> Result<()>) {
+    let mut last = None;
+    loop {
+        let error = work().await.err().map(|error| format!("{error:#}"));
+        if let Some(error) = error.as_ref().filter(|_| error != last) {
+            warn!("failed to {what}: {error}");
+        }
+        tokio::time::sleep(if error.is_some() { TICK * 4 } else { REFRESH }).await;
+        last = error;
+    }
+}
+
 /// Runs a tool and returns its standard output.
 pub(crate) async fn output(program: &str, arguments: &[&str]) -> Result<String> {
     let output = Command::new(program).args(arguments).kill_on_drop(true).output().await;

@@ -92,6 +92,12 @@ pub(crate) struct Settings {
     /// Issue a certificate to each node, and serve the nodes on port 6649 with RBAC; needs TLS and the Kubernetes API
     #[arg(long, env = "OVN_NODE_CERTIFICATES", default_value_t = false, action = ArgAction::Set)]
     pub(crate) node_certificates: bool,
+    /// Encrypt the nodes' tunnels, and issue their certificates; needs the Kubernetes API
+    #[arg(long, env = "OVN_IPSEC", default_value_t = false, action = ArgAction::Set)]
+    pub(crate) ipsec: bool,
+    /// Wrap ESP in UDP, for networks that filter it
+    #[arg(long, env = "OVN_IPSEC_FORCE_UDP", default_value_t = false, action = ArgAction::Set)]
+    pub(crate) ipsec_force_udp: bool,
     /// Directory with the files cacert, cert and key
     #[arg(long, env = "WEIR_TLS_DIRECTORY", default_value = "/var/run/tls")]
     tls_directory: PathBuf,

@@ -49,6 +49,7 @@ fn start(flags: &Flags) -> Result<ExitCode, String> {
     }
     let settings = Settings::new(flags, env).map_err(|error| error.to_string())?;
     let isolation = flags.isolation().map_err(|error| error.to_string())?;
+    let datapath = flags.datapath(env).map_err(|error| error.to_string())?;
     // Fails only if a provider is already installed.
     let _ = rustls::crypto::ring::default_provider().install_default();
     // At least two threads, so that Lease renewal never waits behind another task.
@@ -58,7 +59,8 @@ fn start(flags: &Flags) -> Result<ExitCode, String> {
         .enable_all()
         .build()
         .map_err(|error| format!("runtime: {error}"))?;
-    let code = runtime.block_on(controller::run::process::run_with(
+    let code = runtime.block_on(controller::run::process::run_on(
+        datapath,
         settings,
         isolation,
         controller_core::compile::compile,

@@ -138,6 +138,10 @@ keys! {
     CHASSIS = "chassis";
     /// Node: its comma-separated tunnel addresses, written by the daemon.
     TUNNEL_IPS = "tunnel_ips";
+    /// Node: the state of its encrypted tunnels as JSON, written by the daemon.
+    IPSEC = "ipsec";
+    /// Secret `ovn-ipsec-ca`: asks for a new CA.
+    ROTATE = "rotate";
     /// Node: port on the join switch.
     PORT_NAME = "port_name";
     /// Node: interface that carries tunnels.

@@ -7,6 +7,7 @@
 mod object;
 pub mod gateway;
 pub mod hints;
+pub mod ipsec;
 pub mod keys;
 pub mod kinds;
 pub mod names;

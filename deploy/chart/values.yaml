@@ -77,6 +77,12 @@ networking:
   # With netdev, the agent moves the tunnel interface into this bridge.
   tunnelBridge: br-phy
 
+# Encrypt the tunnels between nodes. Needs the kernel datapath, and geneve or vxlan.
+ipsec:
+  enabled: false
+  # Wrap ESP in UDP port 4500, for networks that filter ESP.
+  forceUDP: false
+
 # Paths on the nodes. Talos needs ovnData=/var/lib/ovn and ovsData=/var/lib/openvswitch.
 hostPaths:
   # The OVN databases and the node's OVS database. Both must survive a reboot.

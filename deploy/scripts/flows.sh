@@ -23,6 +23,25 @@ save_flows() {
     mv "$draft" "$ovs_rundir/br-int.saved"
 }
 
+# Only ovs-vswitchd answers ARP for the join gateway. If the host's entry expired meanwhile, everything that
+# the host routes to pods would stop, although the kernel has the flows.
+hold_neighbours() {
+    ip neighbour show dev ovn0 nud reachable nud stale nud delay nud probe |
+        awk '$2 == "lladdr" { print $1, $2, $3 }' >> "$ovs_rundir/ovn0.neighbours"
+    set_neighbours permanent
+}
+
+# Call once ovs-vswitchd forwards again.
+release_neighbours() {
+    [ -e "$ovs_rundir/ovn0.neighbours" ] || return 0
+    set_neighbours stale || true
+    rm "$ovs_rundir/ovn0.neighbours"
+}
+
+set_neighbours() {
+    sed "s/.*/neighbour change & dev ovn0 nud $1/" "$ovs_rundir/ovn0.neighbours" | ip -force -batch - 2> /dev/null
+}
+
 # Call before ovs-vswitchd starts. Also clears a flow-restore-wait left by a killed script.
 hold_datapath() {
     if [ -d "$ovs_rundir/br-int.saved" ]; then

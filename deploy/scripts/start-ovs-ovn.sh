@@ -72,6 +72,12 @@ set_up() {
         -- set Bridge br-int datapath_type="$datapath" fail_mode=secure other_config:disable-in-band=true
 }
 
+# After a reboot, the tunnels of an encrypted cluster return before kube-ovn-daemon does.
+restore_ipsec_guard() {
+    port=$(value Open_vSwitch . external_ids:weir-ipsec)
+    [ -z "$port" ] || nft --define port="$port" --file ipsec/guard.nft
+}
+
 before_restart() {
     case $1 in
     ovsdb-server) rm -f "$ovs_rundir"/ovsdb-server.*.ctl ;;
@@ -110,6 +116,7 @@ stop() {
         ovn-appctl --timeout=5 -t "$ovn_rundir/ovn-controller.$(cat "$ovn_rundir/ovn-controller.pid").ctl" \
             exit --restart || end "$ovn_rundir/ovn-controller.pid" KILL
     fi
+    hold_neighbours || true
     save_flows || say "the flows of br-int could not be saved: after a restart pods wait for ovn-controller"
     end "$ovs_rundir/ovs-vswitchd.pid"
     end "$ovs_rundir/ovsdb-server.pid"
@@ -132,11 +139,13 @@ run ovsdb-server ovsdb-server "$etc/conf.db" \
     -vconsole:info -vsyslog:off -vfile:off
 await "$ovs_rundir/db.sock"
 set_up
+restore_ipsec_guard
 hold_datapath
 run ovs-vswitchd ovs-vswitchd "unix:$ovs_rundir/db.sock" \
     --pidfile="$ovs_rundir/ovs-vswitchd.pid" \
     -vconsole:info -vsyslog:off -vfile:off
 restore_flows
+release_neighbours
 set --
 if [ "${OVN_NODE_CERTIFICATES:-}" = true ]; then
     set -- --private-key="$ovn_rundir/chassis.pem" --certificate="$ovn_rundir/chassis.pem" --ca-cert="$ovn_rundir/chassis-ca.pem"

@@ -5,6 +5,7 @@
 //! startup and kept in memory.
 
 mod access;
+mod certificate;
 mod expiry;
 mod http;
 mod tls;
@@ -24,6 +25,7 @@ use tokio_rustls::server::TlsStream;
 use tokio_util::sync::CancellationToken;
 
 pub use access::{Access, guard};
+pub use certificate::Certificate;
 pub use expiry::Expiry;
 pub use http::http;
 pub use tls::{Terms, server_config};

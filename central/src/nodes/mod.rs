@@ -5,30 +5,25 @@
 
 mod authority;
 mod bfd;
-mod signer;
 
 use std::fs;
 use std::io::Write;
 use std::path::PathBuf;
-use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use kube::{Api, Client};
 use ovsdb::unixctl::Daemon;
 use serde_json::json;
 use tokio::time::{sleep, timeout};
-use tracing::warn;
 
 use self::authority::Authority;
-use self::signer::Signer;
 use crate::probe::Readiness;
-use crate::process::{Process, TICK};
+use crate::process::{Process, REFRESH, TICK, repeat};
 use crate::settings::{Database, LOGGING, Paths, Settings};
+use crate::signer::Signer;
 
 pub(crate) const NAME: &str = "relay";
 const PORT: u16 = 6649;
-/// How often the CA is checked for a change.
-const REFRESH: Duration = Duration::from_secs(10);
 
 /// A runtime file of the relay. Its certificates outlive the container, so that it restarts without the API.
 pub(crate) fn file(paths: &Paths, extension: &str) -> PathBuf {
@@ -46,29 +41,16 @@ pub(crate) async fn run(paths: &Paths, settings: &Settings, client: Option<Clien
             sleep(TICK).await;
         }
     };
-    let signer = Signer { client, namespace: &settings.namespace, paths };
-    let refresh = async || {
-        let secrets = Api::namespaced(client.clone(), &settings.namespace);
-        install(paths, &timeout(REFRESH, Authority::load(&secrets)).await??)
-    };
+    let signer = Signer { name: crds::keys::CHASSIS_SIGNER, client, namespace: &settings.namespace, paths };
+    let secrets = Api::namespaced(client.clone(), &settings.namespace);
+    let refresh = async || install(paths, &timeout(REFRESH, Authority::load(&secrets)).await??);
+    let issue = async |chassis: &str, key: &_, _| Authority::load(&secrets).await?.for_node(chassis, key);
     tokio::join!(
         relay,
         repeat("load the node CA", refresh),
         repeat("assign BFD sessions to their nodes", async || bfd::assign(paths).await),
-        repeat("sign node certificates", async || signer.run().await)
+        repeat("sign node certificates", async || signer.run(&issue).await)
     );
-}
-
-async fn repeat(what: &str, work: impl AsyncFn() -> Result<()>) {
-    let mut last = None;
-    loop {
-        let error = work().await.err().map(|error| format!("{error:#}"));
-        if let Some(error) = error.as_ref().filter(|_| error != last) {
-            warn!("failed to {what}: {error}");
-        }
-        sleep(if error.is_some() { TICK * 4 } else { REFRESH }).await;
-        last = error;
-    }
 }
 
 fn install(paths: &Paths, authority: &Authority) -> Result<()> {

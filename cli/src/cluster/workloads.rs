@@ -13,6 +13,7 @@ pub(crate) const CENTRAL: Name = Name { name: "ovn-central", is_daemon_set: fals
 pub(crate) const OVS: Name = Name { name: "ovs-ovn", is_daemon_set: true };
 pub(crate) const CONTROLLER: Name = Name { name: "kube-ovn-controller", is_daemon_set: false };
 pub(crate) const DAEMON: Name = Name { name: "kube-ovn-cni", is_daemon_set: true };
+pub(crate) const IPSEC: Name = Name { name: "ovn-ipsec", is_daemon_set: true };
 
 impl Name {
     /// The `app` label of its pods.

@@ -9,7 +9,7 @@ use anyhow::{Result, ensure};
 use jsonrpsee::core::client::ClientT;
 use jsonrpsee::rpc_params;
 use k8s_openapi::api::apps::v1::{DaemonSet, Deployment};
-use k8s_openapi::api::core::v1::{Event, Pod};
+use k8s_openapi::api::core::v1::{ConfigMap, Event, Node, Pod};
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -17,7 +17,7 @@ use super::recipient::Recipient;
 use crate::cluster::wait::Wait;
 use crate::cluster::workloads::{CENTRAL, CONTROLLER, DAEMON, Name, OVS};
 use crate::cluster::{Cluster, EventExt, MetaExt, Object, PodExt, of_kind, resource};
-use crate::health::{Failing, Snapshot, Usage};
+use crate::health::{Failing, Snapshot, Usage, ipsec};
 use crate::util::json::{field, items};
 use crate::util::output::{first_few, paint};
 use crate::util::text::render;
@@ -59,6 +59,9 @@ struct Summary {
     healthy: bool,
     components: Vec<Line>,
     databases: Vec<Line>,
+    /// The cluster and each node, if IPsec is enabled.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    encryption: Vec<Line>,
     nearly_full: Vec<Usage>,
     expiring_certificates: Vec<String>,
     failing_objects: Vec<Failing>,
@@ -131,7 +134,9 @@ fn summarize(cluster: &Cluster, recipient: &Recipient) -> Result<Summary> {
         );
     }
     let nearly_full = snapshot.usage().into_iter().filter(|usage| usage.fraction() >= NEARLY_FULL).collect();
-    let healthy = failing_objects.is_empty() && components.iter().chain(&databases).all(|line| line.healthy);
+    let encryption = encryption(cluster)?;
+    let healthy = failing_objects.is_empty()
+        && components.iter().chain(&databases).chain(&encryption).all(|line| line.healthy);
     let expiring_certificates = expiring_certificates(cluster, &controller)?;
     Ok(Summary {
         expiring_certificates,
@@ -139,9 +144,20 @@ fn summarize(cluster: &Cluster, recipient: &Recipient) -> Result<Summary> {
         healthy,
         components,
         databases: databases.into(),
+        encryption,
         nearly_full,
         failing_objects,
     })
+}
+
+fn encryption(cluster: &Cluster) -> Result<Vec<Line>> {
+    let Some(published) = cluster.find::<ConfigMap>(cluster.namespace(), crds::ipsec::CONFIG_MAP)? else {
+        return Ok(Vec::new());
+    };
+    let line = |name: &str, (healthy, detail)| Line { name: name.to_owned(), healthy, detail };
+    let nodes = cluster.list::<Node>(&[])?;
+    let nodes = nodes.iter().filter_map(|node| Some(line(node.metadata.name(), ipsec::of_node(node)?)));
+    Ok([line("IPsec", ipsec::of_cluster(&published))].into_iter().chain(nodes).collect())
 }
 
 fn expiring_certificates(cluster: &Cluster, controller: &Value) -> Result<Vec<String>> {
@@ -233,7 +249,12 @@ fn some_of(names: &[&str]) -> String {
 fn text(summary: &Summary) -> String {
     let mut text =
         paint(if summary.healthy { "Weir is healthy" } else { "Weir is not healthy" }, Some(summary.healthy));
-    for (title, lines) in [("Components", &summary.components), ("Databases", &summary.databases)] {
+    let sections = [
+        ("Components", &summary.components),
+        ("Databases", &summary.databases),
+        ("Encryption", &summary.encryption),
+    ];
+    for (title, lines) in sections.into_iter().filter(|(_, lines)| !lines.is_empty()) {
         let _ = write!(text, "\n\n{title}");
         for Line { name, healthy, detail } in lines {
             let mark = paint(if *healthy { "ok    " } else { "FAILED" }, Some(*healthy));

@@ -1,6 +1,7 @@
 //! Finds failing objects and address usage in the cluster's objects.
 
 mod causes;
+pub(crate) mod ipsec;
 mod usage;
 
 use std::collections::BTreeMap;

@@ -24,10 +24,11 @@ pub(crate) enum Part {
 }
 
 /// The templates that hold objects, in the order in which they are applied.
-pub(crate) const FILES: [(Part, &str); 8] = [
+pub(crate) const FILES: [(Part, &str); 9] = [
     (Part::Ovn, "node-certificates.yaml"),
     (Part::Ovn, "ovn-central.yaml"),
     (Part::Ovn, "ovs-ovn.yaml"),
+    (Part::Ovn, "ipsec.yaml"),
     (Part::KubeOvn, "kube-ovn-controller.yaml"),
     (Part::KubeOvn, "kube-ovn-cni.yaml"),
     (Part::KubeOvn, "monitoring.yaml"),

@@ -28,6 +28,7 @@ use crate::kube::writer::Writer;
 use crate::ovn::{chassis, copp, northbound};
 use crate::telemetry::metrics::{Metrics, Shared, Statuses};
 use controller_core::compile::Compile;
+use controller_core::model::datapath::Datapath;
 use controller_core::model::facts::ObjectRef;
 use controller_core::model::isolation::Isolation;
 use controller_core::model::objects::Object;
@@ -52,6 +53,19 @@ pub async fn run(settings: Settings, compile: Compile) -> Result<ExitCode, Strin
 /// # Errors
 /// If a setting is invalid.
 pub async fn run_with(
+    settings: Settings,
+    isolation: Isolation,
+    compile: Compile,
+) -> Result<ExitCode, String> {
+    run_on(Datapath::default(), settings, isolation, compile).await
+}
+
+/// Like [`run_with`], for nodes whose datapath is known.
+///
+/// # Errors
+/// If a setting is invalid.
+pub async fn run_on(
+    datapath: Datapath,
     settings: Settings,
     isolation: Isolation,
     compile: Compile,
@@ -192,7 +206,7 @@ pub async fn run_with(
     let (silent_out, silent) = mpsc::channel(4);
     let join = settings.core.node_switch.clone();
     tokio::spawn(crate::ovn::gateway_probe::run(shared.clone(), probe_guard, join, silent_out, stop.clone()));
-    let core = Core::new(settings.core.clone(), compile).with_isolation(isolation);
+    let core = Core::new(settings.core.clone(), compile).with_isolation(isolation).with_datapath(datapath);
     let engine = Engine::new(core, sinks, shared, metrics, changes).standing_by();
     let sources = Sources { watches: watches_in, database, leadership, replies, silent, queries };
     // Use a dedicated thread, so that a long compile delays neither probes nor Lease renewal.

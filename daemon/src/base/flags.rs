@@ -141,7 +141,7 @@ pub struct Flags {
     /// Maximum number of concurrent ovs-vsctl processes (no effect).
     #[arg(long, default_value_t = 100)]
     pub ovs_vsctl_concurrency: u32,
-    /// Encrypt tunnels with IPsec (not implemented).
+    /// Take part in the encryption of tunnels with IPsec; the chart's `ipsec.enabled` sets it.
     #[arg(long, value_parser = go_bool, default_value = "false", num_args = 0..=1, require_equals = true, default_missing_value = "true", action = clap::ArgAction::Set)]
     pub enable_ovn_ipsec: bool,
     /// Get IPsec certificates from cert-manager (not implemented).
@@ -373,12 +373,14 @@ impl Flags {
             "the daemon does not run ovs-vsctl; remove the flag",
         );
         check(
-            self.enable_ovn_ipsec
-                || self.cert_manager_ipsec_cert
-                || self.cert_manager_issuer_name != "kube-ovn"
-                || self.ovn_ipsec_cert_duration != 63_072_000,
-            "enable-ovn-ipsec, cert-manager-ipsec-cert, cert-manager-issuer-name, ovn-ipsec-cert-duration",
-            "tunnels are not encrypted yet; encrypt on the underlay (WireGuard, MACsec)",
+            self.cert_manager_ipsec_cert || self.cert_manager_issuer_name != "kube-ovn",
+            "cert-manager-ipsec-cert, cert-manager-issuer-name",
+            "ovn-central signs the certificates; put your own CA into the Secret ovn-ipsec-ca",
+        );
+        check(
+            !self.enable_ovn_ipsec && self.ovn_ipsec_cert_duration != 63_072_000,
+            "ovn-ipsec-cert-duration",
+            "tunnels are not encrypted; set the chart's ipsec.enabled",
         );
         check(
             self.log_perm != "640" && (self.klog.only_stderr() || self.klog.log_file.is_none()),

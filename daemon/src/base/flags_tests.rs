@@ -129,7 +129,6 @@ fn flags_without_effect_are_reported() {
         ("enable-pprof", "true"),
         ("kubelet-dir", "/data/kubelet"),
         ("ovs-vsctl-concurrency", "5"),
-        ("enable-ovn-ipsec", "true"),
         ("cert-manager-ipsec-cert", "true"),
         ("cert-manager-issuer-name", "other"),
         ("ovn-ipsec-cert-duration", "1"),
@@ -149,6 +148,7 @@ fn flags_without_effect_are_reported() {
         ineffective(&["--secure-serving", "--tls-min-version=TLS13", "--tls-cipher-suites=a"]),
         Vec::<&str>::new()
     );
+    assert_eq!(ineffective(&["--enable-ovn-ipsec", "--ovn-ipsec-cert-duration=600"]), Vec::<&str>::new());
     assert_eq!(ineffective(&["--enable-verbose-conn-check", "--tcp-conn-check-port=1"]), Vec::<&str>::new());
     assert_eq!(ineffective(&["--log_file=/x", "--logtostderr=false", "--log-perm=600"]), Vec::<&str>::new());
 }

@@ -6,6 +6,7 @@
 mod client;
 mod cluster;
 mod events;
+pub(crate) mod ipsec;
 mod lookup;
 mod northd;
 mod paced;

@@ -1,11 +1,9 @@
 //! The version of ovn-northd, which weir-central publishes so that nodes need not query the southbound database.
 
-use kube::runtime::watcher;
-use kube::{Api, Client};
+use kube::Client;
 use serde_json::Value;
 use tokio_util::sync::CancellationToken;
 
-use super::cluster::resource;
 use super::reflect::Reflector;
 use super::views::{named, text};
 
@@ -29,8 +27,6 @@ impl NorthdView {
 impl Reflector<NorthdView> {
     /// Watches the ConfigMap in Weir's namespace until cancelled.
     pub async fn watch(&self, client: Client, namespace: &str, cancel: CancellationToken) {
-        let api = Api::all_with(client, &resource("", "v1", "ConfigMap", "configmaps"));
-        let fields = format!("metadata.name=ovn-databases,metadata.namespace={namespace}");
-        self.follow(api, watcher::Config::default().fields(&fields), cancel).await;
+        self.follow_config_map(client, namespace, "ovn-databases", cancel).await;
     }
 }

@@ -260,6 +260,19 @@ impl<T: Projection> Reflector<T> {
         change(&mut self.meter());
     }
 
+    /// Follows one ConfigMap until cancelled.
+    pub(super) async fn follow_config_map(
+        &self,
+        client: kube::Client,
+        namespace: &str,
+        name: &str,
+        cancel: CancellationToken,
+    ) {
+        let api = Api::all_with(client, &super::cluster::resource("", "v1", "ConfigMap", "configmaps"));
+        let fields = format!("metadata.name={name},metadata.namespace={namespace}");
+        self.follow(api, watcher::Config::default().fields(&fields), cancel).await;
+    }
+
     /// Follows the watch until cancelled.
     pub(super) async fn follow(
         &self,
@@ -319,7 +332,10 @@ impl<T: Projection> Reflector<T> {
             let wait = match verdict {
                 Verdict::Retry => {
                     if broken.is_none() {
-                        tracing::warn!(kind = self.kind, error = %error, "watch failed; retrying");
+                        // The outermost error does not say why a connection failed.
+                        let error = anyhow::Error::from(error);
+                        let cause = error.root_cause();
+                        tracing::warn!(kind = self.kind, %error, %cause, "watch failed; retrying");
                     }
                     broken.get_or_insert_with(Instant::now);
                     let most = if status.is_some() { RETRY_REFUSED } else { RETRY_MAX };

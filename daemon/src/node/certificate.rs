@@ -41,17 +41,21 @@ pub(crate) fn is_enabled() -> bool {
     std::env::var_os("OVN_NODE_CERTIFICATES").is_some_and(|value| value == "true")
 }
 
+/// The node's chassis, once its annotation and OVS agree. After a reinstall the annotation is outdated at first,
+/// and a connection keeps the name that it began with.
+pub(super) fn chassis(context: &NodeContext) -> Option<String> {
+    let node = context.cluster.nodes.object(&context.node.as_str().into())?;
+    let name = node.annotation(keys::CHASSIS)?;
+    (context.ovs.view().root_external_id("system-id") == Some(name)).then(|| name.to_owned())
+}
+
 /// Requests a certificate at startup, every day, and when the chassis changes.
 pub(crate) async fn run(context: NodeContext, client: Client) {
-    let NodeContext { node, cluster, recorder, ovs, .. } = context;
-    // After a reinstall the annotation is outdated at first, and a connection keeps the name that it began with.
-    let chassis = || {
-        let name = cluster.nodes.object(&node.as_str().into())?.annotation(keys::CHASSIS)?.to_owned();
-        (ovs.view().root_external_id("system-id") == Some(&name)).then_some(name)
-    };
+    let NodeContext { node, cluster, recorder, ovs, .. } = &context;
+    let chassis = || chassis(&context);
     let warn = |reason, message: String| {
         tracing::warn!("{message}");
-        recorder.record(ObjectRef::node(&node, &node), EventType::Warning, reason, message);
+        recorder.record(ObjectRef::node(node, node), EventType::Warning, reason, message);
     };
     let maintain = async |name: Option<&str>| {
         let mut due = Instant::now();
@@ -91,20 +95,14 @@ pub(crate) async fn run(context: NodeContext, client: Client) {
 
 async fn renew(client: &Client, chassis: &str) -> Result<()> {
     const END: &str = "-----END CERTIFICATE-----\n";
-    let (key, mut parameters) = (KeyPair::generate()?, CertificateParams::default());
-    parameters.distinguished_name.push(DnType::CommonName, chassis);
-    let spec = CertificateSigningRequestSpec {
-        request: k8s_openapi::ByteString(parameters.serialize_request(&key)?.pem()?.into()),
-        signer_name: keys::CHASSIS_SIGNER.into(),
-        usages: Some(vec!["digital signature".into(), "client auth".into()]),
-        ..Default::default()
+    let key = KeyPair::generate()?;
+    let order = Order {
+        prefix: "ovn-chassis-",
+        signer: keys::CHASSIS_SIGNER,
+        usages: &["digital signature", "client auth"],
+        seconds: None,
     };
-    let metadata = ObjectMeta { generate_name: Some("ovn-chassis-".into()), ..ObjectMeta::default() };
-    let api = Api::<Request>::all(client.clone());
-    let name =
-        api.create(&PostParams::default(), &Request { metadata, spec, status: None }).await?.name_any();
-    let chain = timeout(PATIENCE, answer(&api, &name)).await;
-    let chain = chain.with_context(|| format!("ovn-central has not signed the request {name}"))??;
+    let chain = request(client, &order, chassis, &key).await?;
     let (own, authority) = chain.split_once(END).context("the answer has no certificate")?;
     let [own_file, authority_file] = files();
     replace(&authority_file, authority.as_bytes(), 0o644)?;
@@ -113,7 +111,35 @@ async fn renew(client: &Client, chassis: &str) -> Result<()> {
     Ok(())
 }
 
-/// The certificate, followed by its CA.
+/// The kind of certificate to request.
+pub(super) struct Order {
+    /// The start of the request's name.
+    pub(super) prefix: &'static str,
+    pub(super) signer: &'static str,
+    pub(super) usages: &'static [&'static str],
+    /// The lifetime, unless the signer chooses it.
+    pub(super) seconds: Option<i32>,
+}
+
+/// Has ovn-central certify a key. Returns the certificate, followed by its CA.
+pub(super) async fn request(client: &Client, order: &Order, chassis: &str, key: &KeyPair) -> Result<String> {
+    let mut parameters = CertificateParams::default();
+    parameters.distinguished_name.push(DnType::CommonName, chassis);
+    let spec = CertificateSigningRequestSpec {
+        request: k8s_openapi::ByteString(parameters.serialize_request(key)?.pem()?.into()),
+        signer_name: order.signer.into(),
+        usages: Some(order.usages.iter().map(ToString::to_string).collect()),
+        expiration_seconds: order.seconds,
+        ..Default::default()
+    };
+    let metadata = ObjectMeta { generate_name: Some(order.prefix.into()), ..ObjectMeta::default() };
+    let api = Api::<Request>::all(client.clone());
+    let name =
+        api.create(&PostParams::default(), &Request { metadata, spec, status: None }).await?.name_any();
+    let chain = timeout(PATIENCE, answer(&api, &name)).await;
+    chain.with_context(|| format!("ovn-central has not signed the request {name}"))?
+}
+
 async fn answer(api: &Api<Request>, name: &str) -> Result<String> {
     let begun = Instant::now();
     loop {

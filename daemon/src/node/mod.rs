@@ -6,6 +6,7 @@ pub mod daemons;
 pub mod external_port;
 pub mod hostloop;
 pub mod init;
+pub(crate) mod ipsec;
 pub mod mtu;
 pub mod reconcile;
 pub(crate) mod rerouted;

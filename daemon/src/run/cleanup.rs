@@ -24,6 +24,7 @@ use crate::kube::Cluster;
 use crate::node::context::NodeContext;
 use crate::node::external_port::{ExternalPort, NetnsDir, OVNEXT, OVNEXT0};
 use crate::node::init::{Initialiser, Inputs};
+use crate::node::ipsec::guard;
 use crate::node::underlay::Underlay;
 use crate::node::underlay::managers::Managers;
 use crate::ovs::OVN0;
@@ -34,7 +35,8 @@ use crate::pod::qos::{NODE_SHAPER, NODE_SHAPER_ALIAS};
 /// How long OVS's database may take to answer.
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// Keys of `Open_vSwitch:external_ids` that the daemon writes.
-const ROOT_KEYS: [&str; 4] = ["ovn-encap-ip", "ovn-encap-ip-default", "ovn-encap-csum", "ovn-is-interconn"];
+const ROOT_KEYS: [&str; 5] =
+    ["ovn-encap-ip", "ovn-encap-ip-default", "ovn-encap-csum", "ovn-is-interconn", guard::RECORD];
 
 /// Cleans up the node and returns one line per action.
 ///
@@ -57,6 +59,10 @@ pub async fn run(flags: &Flags, host: HostNet) -> anyhow::Result<Vec<String>> {
     match crate::proxy::remove().await {
         Ok(removed) => done.extend(removed.then(|| "removed the nftables rules for Services".to_owned())),
         Err(error) => left.push(format!("the rules for Services: {error}")),
+    }
+    match guard::remove().await {
+        Ok(removed) => done.extend(removed.then(|| "removed the nftables rules for IPsec".to_owned())),
+        Err(error) => left.push(format!("the rules for IPsec: {error}")),
     }
     if left.is_empty() {
         return Ok(done);

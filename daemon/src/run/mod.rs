@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use axum::middleware::from_fn_with_state;
+use futures::FutureExt;
 use ovsdb::Endpoint;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{broadcast, watch};
@@ -41,6 +42,7 @@ use crate::node::daemons;
 use crate::node::external_port::{ExternalPort, NetnsDir};
 use crate::node::hostloop::HostLoop;
 use crate::node::init::{Initialiser, Inputs};
+use crate::node::ipsec::Ipsec;
 use crate::node::mtu;
 use crate::node::underlay::{Underlay, managers::Managers};
 use crate::node::underlay_lb::UnderlayLb;
@@ -226,7 +228,6 @@ pub async fn run_with(flags: Flags, proxy: ProxyFlags) -> anyhow::Result<()> {
         }
     };
 
-    tasks.keep("node initialisation loop", initialiser.run(cancel.clone()));
     let parts = NodeContext {
         node: plugger.node.clone(),
         client: Some(kube.clone()),
@@ -237,6 +238,10 @@ pub async fn run_with(flags: Flags, proxy: ProxyFlags) -> anyhow::Result<()> {
         status: readiness.node.clone(),
         feed: feed.clone(),
     };
+    let ipsec = Ipsec::new(parts.clone(), kube.clone(), flags.clone());
+    let (guarded, initialise) = (ipsec.guarded(), initialiser.run(cancel.clone()));
+    tasks.keep("node initialisation loop", guarded.then(|()| initialise));
+    tasks.keep("IPsec loop", ipsec.run(cancel.clone()));
     if certificate::is_enabled() {
         tasks.keep("certificate renewal", certificate::run(parts.clone(), kube.clone()));
     }

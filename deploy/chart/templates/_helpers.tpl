@@ -23,7 +23,11 @@ imagePullSecrets:
 {{- end }}
 {{- end }}
 
-{{/* These two are "true" or empty. */}}
+{{/* These three are "true" or empty. */}}
+{{- define "weir.ipsec" -}}
+{{- with .Values.ipsec }}{{ if .enabled }}true{{ end }}{{ end }}
+{{- end }}
+
 {{- define "weir.nodeCertificates" -}}
 {{- if not .Values.tls.enabled }}
 {{- else if kindIs "invalid" .Values.tls.nodeCertificates }}{{ include "weir.defaultNodeCertificates" . }}
@@ -101,5 +105,8 @@ imagePullSecrets:
 - {{ print "--default-interface-name=" .Values.networking.underlay.interface | quote }}
 {{- else }}
 - "--network-type={{ .Values.networking.tunnelType }}"
+{{- end }}
+{{- if include "weir.ipsec" . }}
+- "--enable-ovn-ipsec=true"
 {{- end }}
 {{- end }}

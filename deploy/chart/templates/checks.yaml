@@ -20,6 +20,13 @@
 {{- end }}
 
 {{- $net := .Values.networking }}
+{{- if include "weir.ipsec" . }}
+  {{- if ne $net.datapath "system" }}
+    {{- fail "ipsec.enabled needs networking.datapath=system: the tunnels of the userspace datapath bypass the kernel's IPsec" }}
+  {{- else if eq $net.tunnelType "stt" }}
+    {{- fail "ipsec.enabled needs networking.tunnelType geneve or vxlan" }}
+  {{- end }}
+{{- end }}
 {{- $pods := include "weir.family" (include "weir.podCIDR" .) }}
 {{- $join := include "weir.family" (include "weir.joinCIDR" .) }}
 {{- if and (ne $net.family "ipv4") (ne $net.family $pods) }}

@@ -223,6 +223,7 @@ spec:
             {{- include "weir.apiServerEnv" . | nindent 12 }}
             - {name: OVN_DB_IPS, value: {{ join "," .Values.ovn.members | quote }}}
             - {name: ENABLE_SSL, value: {{ quote .Values.tls.enabled }}}
+            - {name: OVS_DATAPATH_TYPE, value: {{ .Values.networking.datapath }}}
             - {name: ENABLE_BIND_LOCAL_IP, value: "true"}
             - {name: WEIR_LOG, value: {{ quote .Values.logLevel }}}
             - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}

@@ -157,6 +157,10 @@ spec:
             - {name: OVN_ELECTION_TIMER, value: {{ quote .Values.ovn.electionTimer }}}
             - {name: WEIR_LOG, value: {{ quote .Values.logLevel }}}
             {{- include "weir.nodeCertificatesEnv" . | nindent 12 }}
+            {{- if include "weir.ipsec" . }}
+            - {name: OVN_IPSEC, value: "true"}
+            - {name: OVN_IPSEC_FORCE_UDP, value: {{ quote (or .Values.ipsec.forceUDP false) }}}
+            {{- end }}
             {{- range .Values.central.extraEnv }}
             - {{ toJson . }}
             {{- end }}

@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod ha;
+mod kernel;
 mod migrate;
 mod nodes;
 mod overload;

@@ -51,6 +51,10 @@ spec:
       dnsPolicy: Default
       # It may wait for the network on a node that is not ready, and nowhere else than on a node.
       tolerations: [{operator: Exists}]
+      affinity:
+        nodeAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            nodeSelectorTerms: [{matchExpressions: [{key: lab/central, operator: DoesNotExist}]}]
       terminationGracePeriodSeconds: 5
       containers:
       - name: coredns

@@ -26,11 +26,23 @@ pub struct Frame {
 
 /// Returns the frames that enter or leave a node's eth2 while `traffic` runs.
 pub fn trunk<T>(lab: &Lab, node: &Node, traffic: impl FnOnce() -> Result<T>) -> Result<Vec<Frame>> {
+    let pcap = on_port(lab, node, Net::Physical, "", traffic)?;
+    parse_pcap(&pcap).context("the capture is truncated")
+}
+
+/// Captures what matches a pcap filter on one of a node's networks while `traffic` runs, in pcap format.
+pub fn on_port<T>(
+    lab: &Lab,
+    node: &Node,
+    net: Net,
+    filter: &str,
+    traffic: impl FnOnce() -> Result<T>,
+) -> Result<Vec<u8>> {
     let folder = tempfile::tempdir()?;
     let (pcap, log) = (folder.path().join("pcap"), folder.path().join("log"));
-    let port = netns::port(&node.member(), Net::Physical);
+    let port = netns::port(&node.member(), net);
     let mut tcpdump = command("ip", ["netns", "exec", &lab.plan.netns("net"), "tcpdump", "-i", &port]);
-    tcpdump.args(["--immediate-mode", "-s", "128", "-w", "-"]);
+    tcpdump.args(["--immediate-mode", "-s", "128", "-w", "-", filter]);
     tcpdump.stdout(File::create(&pcap)?).stderr(File::create(&log)?);
     let mut child = tcpdump.spawn().context("cannot run tcpdump")?;
     let listening = wait_for("tcpdump to listen", Duration::from_secs(20), || {
@@ -43,7 +55,7 @@ pub fn trunk<T>(lab: &Lab, node: &Node, traffic: impl FnOnce() -> Result<T>) -> 
     Process::of(child.id())?.end(Duration::from_secs(5));
     child.wait()?;
     sent?;
-    parse_pcap(&fs::read(&pcap)?).context("the capture is truncated")
+    Ok(fs::read(&pcap)?)
 }
 
 /// A pcap file has a 24-byte header, then a 16-byte header before each frame.

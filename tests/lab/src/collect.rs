@@ -8,7 +8,7 @@ use anyhow::{Context, Result};
 use crate::progress::say;
 use crate::run::{capture, command, run};
 use crate::state::Lab;
-use crate::{api, netns, node};
+use crate::{api, kernel, netns, node};
 
 /// Kinds listed whole.
 const KINDS: &[&str] = &[
@@ -68,11 +68,15 @@ pub fn collect(lab: &Lab, target: &Path) -> Result<()> {
     if netns::path(&switches).exists() {
         write("switches.txt", capture(&mut command("ip", ["-n", &switches, "-d", "link"])));
     }
-    for machine in lab.nodes()? {
+    for machine in lab.nodes()?.into_iter().chain(kernel::central(lab)) {
         let folder = target.join(&machine.name);
         let _ = fs::create_dir_all(&folder);
         copy(&lab.node_dir(&machine).join("log"), &folder.join("services"));
         copy(&lab.node_dir(&machine).join("fs/var/log"), &folder.join("var-log"));
+        if kernel::is_guest(lab, &machine) {
+            let logs = node::exec(lab, &machine, ["sh", "-c", "tail -n 2000 /var/log/pods/*/*/*.log"]);
+            write(&format!("{}/pods.txt", machine.name), logs);
+        }
         for (name, script) in ON_NODES {
             let file = format!("{}/{name}.txt", machine.name);
             write(&file, node::exec(lab, &machine, ["sh", "-c", &format!("({script}) 2>&1")]));

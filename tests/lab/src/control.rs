@@ -14,7 +14,7 @@ use crate::process::{Launch, Process};
 use crate::progress::{Look, quiet_step, wait_for};
 use crate::run::command;
 use crate::state::Lab;
-use crate::{api, cgroup};
+use crate::{api, cgroup, kernel};
 
 /// The components, in start order.
 pub const COMPONENTS: [&str; 4] = ["etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler"];
@@ -195,7 +195,7 @@ fn arguments(lab: &Lab, component: &str) -> Result<Vec<String>> {
             format!("--audit-policy-file={}", pki("audit-policy.json")),
             format!("--audit-log-path={}", lab.path("log/audit.json").display()),
         ],
-        "kube-controller-manager" => vec![
+        "kube-controller-manager" => [
             format!("--kubeconfig={config}"),
             format!("--authentication-kubeconfig={config}"),
             format!("--authorization-kubeconfig={config}"),
@@ -211,7 +211,11 @@ fn arguments(lab: &Lab, component: &str) -> Result<Vec<String>> {
             "--allocate-node-cidrs=false".into(),
             format!("--service-cluster-ip-range={services}"),
             "--controllers=*,bootstrapsigner,tokencleaner".into(),
-        ],
+        ]
+        .into_iter()
+        // A guest renews its Lease by its own, slower clock.
+        .chain(kernel::is_used(lab).then(|| "--node-monitor-grace-period=10m".into()))
+        .collect(),
         "kube-scheduler" => vec![
             format!("--kubeconfig={config}"),
             format!("--authentication-kubeconfig={config}"),

@@ -73,7 +73,7 @@ pub(crate) fn extract_program(package: &str, program: &str, folder: &Path) -> Re
 }
 
 /// The cached root file system `kind`, with `packages`. `what` names them in the progress output.
-fn root_with(cache: &Cache, kind: &str, what: &str, packages: &[&str]) -> Result<PathBuf> {
+pub(crate) fn root_with(cache: &Cache, kind: &str, what: &str, packages: &[&str]) -> Result<PathBuf> {
     cache.get(kind, &format!("{SUITE}-{RECIPE}"), |draft| {
         step(&format!("make a {SUITE} root with {what} (a minute, once per machine)"), || {
             bootstrap(packages, draft)

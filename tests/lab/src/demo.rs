@@ -1,11 +1,12 @@
 //! Creates a cluster with Weir from scratch, for `make lab` and the end-to-end tests. Independent steps run
 //! concurrently.
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 
 use crate::cache::Cache;
 use crate::images::{self, Binaries, Wanted};
 use crate::install::Options;
+use crate::kernel::{self, Datapath};
 use crate::kube_proxy::{self, Mode};
 use crate::plan::Family;
 use crate::programs::Programs;
@@ -42,20 +43,39 @@ fn lab_tools(cache: &Cache) -> Result<Programs> {
 /// Brings a lab up (or takes the one that is up), makes and imports the images
 /// and installs Weir.
 pub fn prepare(name: &str, nodes: u8, family: Family, binaries: Binaries, options: &Options) -> Result<Lab> {
+    prepare_on(Datapath::default(), name, nodes, family, binaries, options)
+}
+
+/// Like [`prepare`], on either datapath.
+pub fn prepare_on(
+    datapath: Datapath,
+    name: &str,
+    nodes: u8,
+    family: Family,
+    binaries: Binaries,
+    options: &Options,
+) -> Result<Lab> {
     if options.has_speaker() {
         programs::gobgp(&Cache::open()?)?;
     }
-    let lab = boot(name, nodes, family, binaries, options.kube_proxy)?;
+    let lab = boot(datapath, name, nodes, family, binaries, options.kube_proxy)?;
     install::install(&lab, options)?;
     Ok(lab)
 }
 
 /// Like [`prepare`], but installs neither Weir nor CoreDNS.
 pub fn prepare_bare(name: &str, nodes: u8, family: Family, binaries: Binaries) -> Result<Lab> {
-    boot(name, nodes, family, binaries, Mode::default())
+    boot(Datapath::default(), name, nodes, family, binaries, Mode::default())
 }
 
-fn boot(name: &str, nodes: u8, family: Family, binaries: Binaries, proxy: Mode) -> Result<Lab> {
+fn boot(
+    datapath: Datapath,
+    name: &str,
+    nodes: u8,
+    family: Family,
+    binaries: Binaries,
+    proxy: Mode,
+) -> Result<Lab> {
     let cache = Cache::open()?;
     // Build first, since the compiler would starve a starting cluster, but during the downloads.
     at_once::<()>(vec![
@@ -82,7 +102,12 @@ fn boot(name: &str, nodes: u8, family: Family, binaries: Binaries, proxy: Mode) 
     let lab = Lab::existing(name)?;
     wanted.context("no images")?.save(&lab)?;
     kube_proxy::set(&lab, proxy)?;
-    life::up(name, nodes, family, &programs, &cache)?;
+    if datapath == Datapath::Kernel {
+        kernel::up(&lab, nodes)?;
+    } else {
+        ensure!(!kernel::is_used(&lab), "lab {name} has the kernel datapath: take it down first");
+        life::up(name, nodes, family, &programs, &cache)?;
+    }
     // Import images first: a kubelet that misses one tries to pull it and then backs off for ten seconds.
     images::import(&lab)?;
     install::install_plugin(&lab)?;

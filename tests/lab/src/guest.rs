@@ -18,13 +18,13 @@ use crate::run::{capture, check, command};
 
 /// Increment this when the build steps change, to invalidate the cache.
 const RECIPE: &str = "1";
-const QEMU: &str = "qemu-system-x86_64";
+pub(crate) const QEMU: &str = "qemu-system-x86_64";
 /// The modules needed to mount the machine's root.
 const ROOT_MODULES: [&str; 4] = ["virtio_pci", "9pnet_virtio", "9p", "overlay"];
 /// Prefixes of the environment variables passed to the command.
 const VARIABLES: [&str; 5] = ["PATH", "HOME", "WEIR_", "CARGO", "RUST"];
 /// A panic stops the guest. The other arguments shorten the emulated boot.
-const KERNEL_ARGUMENTS: &str = "console=ttyS0 quiet panic=-1 mitigations=off init_on_alloc=0 cryptomgr.notests tsc=reliable no_timer_check";
+pub(crate) const KERNEL_ARGUMENTS: &str = "console=ttyS0 quiet panic=-1 mitigations=off init_on_alloc=0 cryptomgr.notests tsc=reliable no_timer_check";
 
 /// Runs a command in a new guest, in the current directory, and returns its exit status. Fails with the
 /// console output if the guest stops first.
@@ -67,12 +67,12 @@ pub fn run(cache: &Cache, suite: &str, words: &[String]) -> Result<u8> {
 }
 
 /// A folder with a release's `vmlinuz`, its `lib/modules`, and in `initial` the initial file system without `init`.
-fn kernel(cache: &Cache, suite: &str) -> Result<PathBuf> {
+pub(crate) fn kernel(cache: &Cache, suite: &str) -> Result<PathBuf> {
     cache.get("guest-kernel", &format!("{suite}-{RECIPE}"), |draft| {
         step(&format!("fetch the kernel of Debian {suite} (once per machine)"), || {
             let unpacked = draft.join("unpacked");
             fs::create_dir_all(draft.join("lib"))?;
-            fs::create_dir_all(draft.join("initial/modules"))?;
+            fs::create_dir_all(draft.join("initial"))?;
             let only = ["--mode=root", "--variant=extract", "--include=linux-image-amd64,busybox-static"];
             check(command("mmdebstrap", only).arg(suite).arg(&unpacked))?;
             // Below usr since trixie.
@@ -89,15 +89,22 @@ fn kernel(cache: &Cache, suite: &str) -> Result<PathBuf> {
             fs::remove_dir_all(&unpacked)?;
 
             check(command("depmod", ["--basedir"]).arg(draft).arg(&version))?;
-            let mut modprobe = command("modprobe", ["--all", "--show-depends", "--dirname"]);
-            let needed = capture(modprobe.arg(draft).arg("--set-version").arg(&version).args(ROOT_MODULES))?;
-            for (position, module) in module_files(&needed).into_iter().enumerate() {
-                let name = module.file_name().unwrap_or_default().display();
-                fs::copy(module, draft.join(format!("initial/modules/{position:02}-{name}")))?;
-            }
-            Ok(())
+            copy_modules(draft, &ROOT_MODULES, &draft.join("initial/modules"))
         })
     })
+}
+
+/// Copies modules and their dependencies into a new folder, named in the order of loading.
+pub(crate) fn copy_modules(kernel: &Path, names: &[&str], folder: &Path) -> Result<()> {
+    fs::create_dir(folder)?;
+    let version = fs::read_dir(kernel.join("lib/modules"))?.next().context("no modules")??.file_name();
+    let mut modprobe = command("modprobe", ["--all", "--show-depends", "--dirname"]);
+    let needed = capture(modprobe.arg(kernel).arg("--set-version").arg(version).args(names))?;
+    for (position, module) in module_files(&needed).into_iter().enumerate() {
+        let name = module.file_name().unwrap_or_default().display();
+        fs::copy(module, folder.join(format!("{position:02}-{name}")))?;
+    }
+    Ok(())
 }
 
 /// The files that `modprobe --show-depends` names, each once, in the order of loading.
@@ -121,9 +128,13 @@ fn initramfs(kernel: &Path, folder: &Path) -> Result<PathBuf> {
     Ok(folder.join("initramfs"))
 }
 
+/// A word for the shell.
+pub(crate) fn quoted(word: &str) -> String {
+    format!("'{}'", word.replace('\'', r"'\''"))
+}
+
 /// The job as a shell script.
 fn script(folder: &Path, variables: impl Iterator<Item = (String, String)>, words: &[String]) -> String {
-    let quoted = |word: &str| format!("'{}'", word.replace('\'', r"'\''"));
     let passed = variables.filter(|(name, _)| VARIABLES.iter().any(|start| name.starts_with(start)));
     let line = passed.map(|(name, value)| format!("{name}={value}")).chain(words.iter().cloned());
     let line: Vec<String> = line.map(|word| quoted(&word)).collect();

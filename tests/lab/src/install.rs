@@ -15,7 +15,7 @@ use crate::plan::{API_PORT, HOST_CONTROL, JOIN_CIDR, Net, POD_CIDR, SERVICE_CIDR
 use crate::progress::{Look, quiet_step, say, wait_for};
 use crate::run::{capture, command};
 use crate::state::{Lab, Node, read_json, write_json};
-use crate::{api, cache, images, life, programs, source_folder, workspace_folder};
+use crate::{api, cache, images, kernel, life, programs, source_folder, workspace_folder};
 
 /// Weir's workloads by kind and name: OVN and OVS first, then the controller and the daemon.
 pub const WORKLOADS: [(&str, &str); 4] = [
@@ -67,6 +67,10 @@ impl Options {
         if !self.member_nodes.is_empty() {
             return self.member_nodes.iter().map(|name| lab.node(name)).collect();
         }
+        if let Some(central) = kernel::central(lab) {
+            ensure!(self.members <= 1, "a lab on the kernel datapath has one database member");
+            return Ok(vec![central]);
+        }
         let (mut nodes, wanted) = (lab.nodes()?, usize::from(self.members.max(1)));
         ensure!(
             nodes.len() >= wanted,
@@ -93,7 +97,7 @@ pub fn values(lab: &Lab, options: &Options) -> Result<Value> {
     let plan = &lab.plan;
     let members: Vec<_> =
         options.nodes(lab)?.iter().map(|node| plan.primary(Net::Management, node.host())).collect();
-    Ok(json!({
+    let mut values = json!({
         "apiServer": {"host": plan.primary(Net::Management, HOST_CONTROL), "port": API_PORT},
         "ovn": {"members": members},
         "hooks": {"wait": true},
@@ -108,7 +112,11 @@ pub fn values(lab: &Lab, options: &Options) -> Result<Value> {
             "joinCIDR": plan.family.join(JOIN_CIDR.0, JOIN_CIDR.1),
             "serviceCIDR": plan.family.join(SERVICE_CIDR.0, SERVICE_CIDR.1),
         },
-    }))
+    });
+    if kernel::is_used(lab) {
+        kernel::adapt_values(&mut values);
+    }
+    Ok(values)
 }
 
 /// Writes [`values`] to a file in the lab's folder.

@@ -1,17 +1,18 @@
 //! The nodes' kube-proxy: its configuration, and changing its mode on a running lab.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::Result;
 use serde::{Deserialize, Serialize};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::node_init::INSIDE;
 use crate::plan::POD_CIDR;
 use crate::process::Process;
 use crate::run::{capture, command};
 use crate::state::{Lab, Node, read_json, write_json};
-use crate::{cache, node};
+use crate::{cache, kernel, node};
 
 /// How the nodes run kube-proxy.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
@@ -42,13 +43,24 @@ pub fn set(lab: &Lab, new: Mode) -> Result<()> {
     write_json(&lab.path(RECORD), &Mode::None)?;
     for node in lab.nodes()? {
         configure(lab, &node, Mode::None)?;
-        if let Some(running) = process(lab, &node) {
+        if kernel::is_guest(lab, &node) {
+            node::exec(lab, &node, ["sh", "-c", "while pkill --exact kube-proxy; do sleep 1; done"])?;
+        } else if let Some(running) = process(lab, &node) {
             running.end(Duration::from_secs(5));
         }
         node::exec(lab, &node, ["kube-proxy", "--cleanup"])?;
         configure(lab, &node, new)?;
     }
     write_json(&lab.path(RECORD), &new)
+}
+
+/// Runs kube-proxy in IPVS mode on the present nodes, which must be guests. For [`set`], that counts as iptables.
+pub fn use_ipvs(lab: &Lab) -> Result<()> {
+    set(lab, Mode::None)?;
+    for node in lab.nodes()? {
+        write_json(&file(lab, &node), &configuration(lab, &node, "ipvs"))?;
+    }
+    write_json(&lab.path(RECORD), &Mode::Iptables)
 }
 
 /// The running kube-proxy of a node.
@@ -60,11 +72,18 @@ pub fn process(lab: &Lab, node: &Node) -> Option<Process> {
 
 /// Writes or removes the configuration. The node runs kube-proxy only while it exists.
 pub(crate) fn configure(lab: &Lab, node: &Node, mode: Mode) -> Result<()> {
-    let file = lab.node_dir(node).join("etc/kube-proxy.json");
     if mode == Mode::None {
-        return cache::remove(&file);
+        return cache::remove(&file(lab, node));
     }
-    let config = json!({
+    write_json(&file(lab, node), &configuration(lab, node, mode))
+}
+
+fn file(lab: &Lab, node: &Node) -> PathBuf {
+    lab.node_dir(node).join("etc/kube-proxy.json")
+}
+
+fn configuration(lab: &Lab, node: &Node, mode: impl Serialize) -> Value {
+    json!({
         "apiVersion": "kubeproxy.config.k8s.io/v1alpha1",
         "kind": "KubeProxyConfiguration",
         "mode": mode,
@@ -76,6 +95,5 @@ pub(crate) fn configure(lab: &Lab, node: &Node, mode: Mode) -> Result<()> {
         "conntrack": {
             "maxPerCore": 0, "min": 0, "tcpEstablishedTimeout": "0s", "tcpCloseWaitTimeout": "0s",
         },
-    });
-    write_json(&file, &config)
+    })
 }

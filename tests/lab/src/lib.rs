@@ -23,6 +23,7 @@ pub mod earlier;
 pub mod guest;
 pub mod images;
 pub mod install;
+pub mod kernel;
 pub mod kube_proxy;
 pub mod life;
 pub mod machine;

@@ -10,6 +10,7 @@ use clap::{Parser, Subcommand};
 use lab::cache::Cache;
 use lab::conformance::{self, Suite};
 use lab::images::{self, Binaries, Wanted};
+use lab::kernel::{self, Datapath};
 use lab::plan::{Family, Net};
 use lab::progress::{begin, quiet_step};
 use lab::state::{DEFAULT_NAME, Lab, lock, names};
@@ -129,6 +130,9 @@ enum Action {
         /// Use the programs already in the target directory
         #[arg(long)]
         no_build: bool,
+        /// With kernel, the nodes are QEMU guests
+        #[arg(long, value_enum, default_value_t, conflicts_with = "bare")]
+        datapath: Datapath,
         /// Stop after importing the images
         #[arg(long, conflicts_with_all = ["members", "member_nodes", "set", "namespace", "kube_proxy", "extra"])]
         bare: bool,
@@ -319,10 +323,10 @@ fn act(arguments: Arguments) -> Result<ExitCode> {
             kube_proxy::set(&Lab::existing(name)?, mode)?;
         }
         Action::Show => return show(&Lab::existing(name)?),
-        Action::Demo { nodes, family, no_build, bare, options } => {
+        Action::Demo { nodes, family, no_build, datapath, bare, options } => {
             let binaries = if no_build { Binaries::AsTheyAre } else { Binaries::Build };
             if !bare {
-                return show(&demo::prepare(name, nodes, family, binaries, &options)?);
+                return show(&demo::prepare_on(datapath, name, nodes, family, binaries, &options)?);
             }
             demo::prepare_bare(name, nodes, family, binaries)?;
         }
@@ -421,6 +425,9 @@ fn exec(lab: &Lab, host: &str, command: &[String]) -> Result<()> {
         return process::become_placed(None, Some(&lab.plan.netns(netns)), command);
     }
     let node = lab.node(host)?;
+    if kernel::is_guest(lab, &node) {
+        return kernel::become_shell(lab, &node, command);
+    }
     let mut inside = node::command_in(lab, &node)?;
     node::join_cgroup(lab, &node)?;
     let error = inside.args(command).exec();

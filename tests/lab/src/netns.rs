@@ -19,6 +19,7 @@ use nix::sched::{CloneFlags, setns};
 
 use crate::plan::{HOST_CONTROL, HOST_MACHINE, HOST_OUTSIDE, Net, Plan};
 use crate::run::{capture, capture_with_input, command, run, succeeds};
+use crate::state::Node;
 use crate::vlan;
 
 /// Where `ip netns` keeps its names.
@@ -106,35 +107,50 @@ pub(crate) fn port(member: &str, net: Net) -> String {
     format!("{member}-{}", net.number())
 }
 
-/// Gives a namespace its NICs and addresses. The default gateway is the outside host, so that no packet
-/// reaches a real network.
+/// Gives a namespace its NICs and addresses.
 fn attach(plan: &Plan, what: &str, member: &str, host: u8, nets: &[Net]) -> Result<()> {
     let (switches, netns) = (plan.netns("net"), plan.netns(what));
     let mut outer = Vec::new();
-    let mut inner = vec!["link set lo up".to_owned()];
     for &net in nets {
         let (port, nic) = (port(member, net), format!("eth{}", net.number()));
         outer.push(format!("link add {port} type veth peer name {nic} netns {netns}"));
         outer.push(format!("link set {port} master br{} up", net.number()));
-        for prefix in plan.prefixes(net, host) {
-            inner.push(format!("address add {prefix} dev {nic}{}", nodad(&prefix)));
-        }
-        inner.push(format!("link set {nic} up"));
     }
     batch(Some(&switches), &outer)?;
     for &net in nets.iter().filter(|net| **net != Net::Management) {
         disable_tx_checksum(&netns, &format!("eth{}", net.number()))?;
         disable_tx_checksum(&switches, &port(member, net))?;
     }
-    inner.extend(vlan::routes(plan));
-    batch(Some(&netns), &inner)?;
-    if what != "out" {
-        let gateways = plan.addresses(Net::Management, HOST_OUTSIDE);
-        let lines: Vec<_> =
-            gateways.iter().map(|gateway| format!("route add default via {gateway}")).collect();
-        batch(Some(&netns), &lines)?;
+    batch(Some(&netns), &host_commands(plan, host, nets))
+}
+
+/// The `ip` commands that give a host its addresses and routes. The default gateway is the outside host, so that
+/// no packet reaches a real network.
+fn host_commands(plan: &Plan, host: u8, nets: &[Net]) -> Vec<String> {
+    let mut lines = vec!["link set lo up".to_owned()];
+    for &net in nets {
+        let nic = format!("eth{}", net.number());
+        for prefix in plan.prefixes(net, host) {
+            lines.push(format!("address add {prefix} dev {nic}{}", nodad(&prefix)));
+        }
+        lines.push(format!("link set {nic} up"));
     }
-    Ok(())
+    lines.extend(vlan::routes(plan));
+    if host != HOST_OUTSIDE {
+        let gateways = plan.addresses(Net::Management, HOST_OUTSIDE);
+        lines.extend(gateways.iter().map(|gateway| format!("route add default via {gateway}")));
+    }
+    lines
+}
+
+/// Adds a guest's taps, named like a node's ports. Returns the `ip` commands for the guest itself.
+pub(crate) fn add_guest(plan: &Plan, node: &Node) -> Result<Vec<String>> {
+    let lines = Net::ALL.map(|net| {
+        let port = port(&node.member(), net);
+        [format!("tuntap add {port} mode tap"), format!("link set {port} master br{} up", net.number())]
+    });
+    batch(Some(&plan.netns("net")), lines.as_flattened())?;
+    Ok(host_commands(plan, node.host(), &Net::ALL))
 }
 
 /// A veth leaves checksums unfinished, and the userspace datapath forwards them that way.

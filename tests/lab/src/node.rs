@@ -17,13 +17,16 @@ use crate::process::{Launch, Process};
 use crate::progress::{Look, wait_for};
 use crate::run::command;
 use crate::state::{Lab, Node, check_name, write_json};
-use crate::{api, cache, images, kube_proxy, netns, vlan};
+use crate::{api, cache, images, kernel, kube_proxy, netns, vlan};
 
 /// The pause image's name in containerd's configuration.
 pub const PAUSE_IMAGE: &str = "registry.k8s.io/pause:3.10.1";
 
 /// Adds a node to a lab (its name or the next `nN`) and starts it.
 pub fn add(lab: &Lab, name: Option<&str>) -> Result<Node> {
+    if kernel::central(lab).is_some() {
+        bail!("a lab on the kernel datapath keeps the nodes that it began with");
+    }
     let number = lab.free_number()?;
     let name = name.map_or_else(|| format!("n{number}"), str::to_owned);
     check_name(&name)?;
@@ -47,7 +50,7 @@ pub fn add(lab: &Lab, name: Option<&str>) -> Result<Node> {
 }
 
 /// Writes everything a node reads at its start.
-fn configure(lab: &Lab, node: &Node) -> Result<()> {
+pub(crate) fn configure(lab: &Lab, node: &Node) -> Result<()> {
     let dir = lab.node_dir(node);
     for folder in ["etc", "log", "fs", "upper/etc", "work", "root"] {
         fs::create_dir_all(dir.join(folder))?;
@@ -177,6 +180,9 @@ pub fn start(lab: &Lab, node: &Node) -> Result<()> {
     if init(lab, node).is_some() {
         return Ok(());
     }
+    if kernel::is_guest(lab, node) {
+        return kernel::boot(lab, node);
+    }
     let dir = lab.node_dir(node);
     let group = lab.plan.cgroup(&node.name);
     // Start without old processes or pod cgroups; cAdvisor spends seconds on each of those.
@@ -212,6 +218,9 @@ pub fn start(lab: &Lab, node: &Node) -> Result<()> {
 /// Stops a node. With `power`, kills it as a power failure would; otherwise shuts its services down first.
 pub fn stop(lab: &Lab, node: &Node, power: bool) -> Result<()> {
     if let Some(init) = init(lab, node) {
+        if kernel::is_guest(lab, node) {
+            kernel::shut_down(lab, node, power);
+        }
         if power {
             init.signal(Signal::SIGKILL);
         }
@@ -238,6 +247,12 @@ pub fn delete(lab: &Lab, node: &Node) -> Result<()> {
 /// A command that runs in all of a node's namespaces, with the lab's Kubernetes programs first in `PATH`.
 pub fn command_in(lab: &Lab, node: &Node) -> Result<Command> {
     let init = init(lab, node).with_context(|| format!("node {} is off", node.name))?;
+    if kernel::is_guest(lab, node) {
+        return Ok(command(
+            &lab.program().to_string_lossy(),
+            ["--name", &lab.plan.name, "exec", &node.name, "--"],
+        ));
+    }
     let mut enter = command("nsenter", ["--target", &init.pid.to_string()]);
     enter.args(["--mount", "--uts", "--ipc", "--net", "--pid", "--cgroup", "--"]);
     enter.env("PATH", crate::node_init::path_variable());
@@ -262,11 +277,17 @@ pub fn join_cgroup(lab: &Lab, node: &Node) -> Result<()> {
 /// it can be connected to from the machine).
 pub fn path_in(lab: &Lab, node: &Node, path: &str) -> Result<PathBuf> {
     let init = init(lab, node).with_context(|| format!("node {} is off", node.name))?;
+    if kernel::is_guest(lab, node) {
+        bail!("the files of guest {} are out of reach", node.name);
+    }
     Ok(Path::new("/proc").join(init.pid.to_string()).join("root").join(path.trim_start_matches('/')))
 }
 
 /// Waits until a node's containerd answers.
 pub fn wait_containerd(lab: &Lab, node: &Node) -> Result<PathBuf> {
+    if kernel::is_guest(lab, node) {
+        bail!("guest {} cannot import images; take the lab down first", node.name);
+    }
     wait_for(&format!("containerd of {}", node.name), Duration::from_secs(60), || {
         let socket = path_in(lab, node, "/run/containerd/containerd.sock")?;
         let up = std::os::unix::net::UnixStream::connect(&socket);

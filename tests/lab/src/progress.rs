@@ -1,7 +1,7 @@
 //! Progress output, and waiting with a timeout. Progress goes to standard error, with the elapsed time.
 
 use std::io::Write;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -76,6 +76,18 @@ pub enum Look<T> {
     NotYet(String),
 }
 
+static SLOWNESS: AtomicU32 = AtomicU32::new(1);
+
+/// Multiplies this process's time limits and polling intervals.
+pub(crate) fn slow_down(factor: u32) {
+    SLOWNESS.store(factor, Ordering::Relaxed);
+}
+
+/// A time limit or an interval, extended if the lab's nodes are slow.
+pub fn scaled(time: Duration) -> Duration {
+    time * SLOWNESS.load(Ordering::Relaxed)
+}
+
 /// The polling interval.
 const POLL: Duration = Duration::from_millis(150);
 /// How often to print what is still being waited for.
@@ -87,7 +99,7 @@ const REMIND: Duration = Duration::from_secs(5);
 /// last one.
 pub fn wait_for<T>(what: &str, limit: Duration, mut look: impl FnMut() -> Result<Look<T>>) -> Result<T> {
     let begun = Instant::now();
-    let mut reminded = begun;
+    let (mut reminded, limit) = (begun, scaled(limit));
     loop {
         let state = match look() {
             Ok(Look::Ready(value)) => return Ok(value),
@@ -97,12 +109,12 @@ pub fn wait_for<T>(what: &str, limit: Duration, mut look: impl FnMut() -> Result
         if begun.elapsed() >= limit {
             bail!("waited {:.0} s for {what}; last seen: {state}", limit.as_secs_f64());
         }
-        if reminded.elapsed() >= REMIND {
+        if reminded.elapsed() >= scaled(REMIND) {
             reminded = Instant::now();
             let short: String = state.replace('\n', " ").chars().take(200).collect();
             say(format!("  waiting for {what}: {short}"));
         }
-        thread::sleep(POLL);
+        thread::sleep(scaled(POLL));
     }
 }
 

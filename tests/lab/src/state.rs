@@ -19,10 +19,10 @@ use nix::fcntl::{Flock, FlockArg};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::cache::Cache;
-use crate::netns;
 use crate::plan::{Family, HOST_NODES, MAX_NODE, Plan};
 use crate::programs::Programs;
 use crate::progress::say;
+use crate::{kernel, netns};
 
 /// The default lab's name.
 pub const DEFAULT_NAME: &str = "weir";
@@ -122,7 +122,9 @@ impl Lab {
             return Ok(None);
         }
         let record: Record = read_json(&dir.join("lab.json"))?;
-        Ok(Some(Self { plan: record.plan, dir, cache: Cache::open()?, kube: record.kube }))
+        let lab = Self { plan: record.plan, dir, cache: Cache::open()?, kube: record.kube };
+        kernel::adapt_limits(&lab);
+        Ok(Some(lab))
     }
 
     /// Opens a lab, or fails with instructions for creating it.
@@ -188,7 +190,7 @@ impl Lab {
     pub fn node(&self, name: &str) -> Result<Node> {
         let nodes = self.nodes()?;
         let names: Vec<_> = nodes.iter().map(|node| node.name.clone()).collect();
-        let found = nodes.into_iter().find(|node| node.name == name);
+        let found = nodes.into_iter().chain(kernel::central(self)).find(|node| node.name == name);
         found
             .with_context(|| format!("lab {} has no node {name}; it has {}", self.plan.name, names.join(" ")))
     }

@@ -51,10 +51,10 @@ const FEATURE: &str = "not served: the feature is no longer maintained";
 const PATCHED: &str = "needs Kube-OVN's patched OVN; stock OVN ignores it";
 
 const FLAGS: [(&str, &str); 6] = [
+    ("cert-manager-ipsec-cert", "not served: the Secret ovn-ipsec-ca needs the CA's key as `cakey`"),
     ("enable-dns-name-resolver", FEATURE),
     ("enable-external-vpc", FEATURE),
     ("enable-lb-svc", FEATURE),
-    ("enable-ovn-ipsec", "not served: Weir runs no IPsec daemon, so tunnels fail or lose their encryption"),
     ("node-local-dns-ip", PATCHED),
     ("skip-conntrack-dst-cidrs", PATCHED),
 ];
@@ -215,8 +215,14 @@ pub(super) fn problems(found: &Installation, derived: &Value, values: &Value) ->
     }
     // Both sides of the switch must find the same data and reach the same servers. Weir's pinger has the
     // name of the one that is removed.
-    for pointer in ["/ovn/members", "/tls/enabled", "/hostPaths/ovnData", "/hostPaths/ovsData", "/monitoring"]
-    {
+    for pointer in [
+        "/ovn/members",
+        "/tls/enabled",
+        "/ipsec/enabled",
+        "/hostPaths/ovnData",
+        "/hostPaths/ovsData",
+        "/monitoring",
+    ] {
         if derived.pointer(pointer) != values.pointer(pointer) {
             let key = pointer[1..].replace('/', ".");
             problems.push(format!("--values changes {key}; change it after the migration"));

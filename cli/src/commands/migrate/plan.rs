@@ -104,16 +104,26 @@ impl Plan {
         find(&self.wanted, id).with_context(|| format!("the plan lacks Weir's {id}"))
     }
 
+    /// The DaemonSet `ovn-ipsec`, if tunnels are encrypted.
+    pub(super) fn ipsec(&self) -> Option<&Value> {
+        find(&self.wanted, &format!("DaemonSet/{}", crate::cluster::workloads::IPSEC))
+    }
+
     /// One of Kube-OVN's objects.
     pub(super) fn old_object(&self, id: &str) -> Result<&Value> {
         find(&self.replaced, id).with_context(|| format!("the plan lacks Kube-OVN's {id}"))
     }
 
-    /// Weir's objects that a rollback deletes. CRDs stay, because deleting one deletes its objects.
+    /// Weir's objects that a rollback deletes. CRDs stay, because deleting one deletes its objects. So does
+    /// the IPsec CA, which is Kube-OVN's.
     pub(super) fn added(&self) -> Vec<Value> {
         let is_new = |object: &&Value| find(&self.replaced, &id(object)).is_none();
         let added = self.wanted.iter().filter(is_new);
-        added.filter(|object| kind(object) != "CustomResourceDefinition").cloned().collect()
+        let stays = |object: &Value| {
+            kind(object) == "CustomResourceDefinition"
+                || id(object) == format!("Secret/{}", crds::ipsec::SECRET)
+        };
+        added.filter(|object| !stays(object)).cloned().collect()
     }
 
     pub(super) fn changes(&self) -> Changes {

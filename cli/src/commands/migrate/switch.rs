@@ -88,6 +88,8 @@ impl<'a> Switch<'a> {
             Step::StartDatabases => self.start_databases(plan.new_object(CENTRAL)?),
             Step::StartController => workloads::start(api, plan.new_object(CONTROLLER)?).map(drop),
             Step::SwitchNodes => {
+                // On each node it waits for Weir's agent, and so for the end of Kube-OVN's IKE daemon.
+                api.apply(&Vec::from_iter(plan.ipsec().cloned()))?;
                 let daemon_sets = [plan.new_object(OVS)?, plan.new_object(AGENT)?];
                 self.switch_nodes(daemon_sets, &self.helpers(&[])?, |pods, outdated| {
                     let (switches, agents): (Vec<_>, Vec<_>) =
@@ -145,6 +147,8 @@ impl<'a> Switch<'a> {
                     eprintln!("warning: skipping unreachable nodes: {}", unreachable.join(", "));
                 }
                 let helpers = self.helpers(&unreachable)?;
+                // Kube-OVN's agents run their own IKE daemons.
+                api.delete(&Vec::from_iter(plan.ipsec().cloned()))?;
                 let daemon_sets = [plan.old_object(OVS)?, plan.old_object(AGENT)?];
                 self.switch_nodes(daemon_sets, &helpers, |pods, outdated| {
                     helpers.run(pods.node, "prepare-switch")?;

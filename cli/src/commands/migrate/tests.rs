@@ -105,7 +105,7 @@ fn versions(#[case] image: &str, #[case] supported: bool) {
 }
 
 #[rstest]
-#[case("--enable-ovn-ipsec=false", "--enable-ovn-ipsec", "enable-ovn-ipsec")]
+#[case("--enable-ovn-ipsec=false", "--cert-manager-ipsec-cert", "cert-manager-ipsec-cert")]
 #[case("--node-local-dns-ip=", "--node-local-dns-ip=169.254.20.10", "node-local-dns-ip")]
 #[case(r#"HW_OFFLOAD, value: "false""#, r#"HW_OFFLOAD, value: "true""#, "hardware-offload")]
 #[case("{name: kube-ovn-pinger}", "{name: kube-ovn-speaker}", "kube-ovn-speaker")]
@@ -116,6 +116,16 @@ fn versions(#[case] image: &str, #[case] supported: bool) {
 )]
 fn unsupported_settings_are_named(#[case] from: &str, #[case] to: &str, #[case] name: &str) {
     assert_eq!(unsupported(&installation(&[(from, to)])), [name]);
+}
+
+#[test]
+fn an_encrypted_cluster_stays_encrypted_and_keeps_its_ca() {
+    let found = installation(&[("--enable-ovn-ipsec=false", "--enable-ovn-ipsec=true")]);
+    assert!(unsupported(&found).is_empty());
+    let plan = plan(&found);
+    assert!(plan.ipsec().is_some() && !plan.values.to_string().contains("enable-ovn-ipsec"));
+    let secret = plan.new_object("Secret/ovn-ipsec-ca").unwrap();
+    assert!(secret["data"].is_null() && !plan.added().contains(secret));
 }
 
 #[rstest]

@@ -53,6 +53,9 @@ pub(super) fn derive(found: &Installation) -> Result<Value> {
         controller.set(ENFORCEMENT, "standard");
     }
     let networking = networking(found, &mut controller, &mut agent)?;
+    let ipsec = [&controller, &agent].iter().any(|flags| flags.is_on("enable-ovn-ipsec")).then_some(true);
+    controller.take("enable-ovn-ipsec");
+    agent.take("enable-ovn-ipsec");
     let kubelet = agent.take("kubelet-dir");
     let probe_proxy = agent.is_on("enable-tproxy").then_some(true);
     agent.take("enable-tproxy");
@@ -74,6 +77,7 @@ pub(super) fn derive(found: &Installation) -> Result<Value> {
         },
         "tls": {"enabled": found.tls(), "secretName": secret},
         "networking": networking,
+        "ipsec": {"enabled": ipsec},
         "hostPaths": {
             "ovnData": host_path(&found.central, "/etc/ovn"),
             "ovsData": host_path(&found.ovs, "/etc/openvswitch"),

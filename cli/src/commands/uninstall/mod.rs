@@ -13,9 +13,10 @@ use std::io::{IsTerminal, Write};
 use std::process::ExitCode;
 
 use anyhow::{Result, bail, ensure};
+use k8s_openapi::api::apps::v1::DaemonSet;
 
 use self::workloads::{Installation, Templates};
-use crate::cluster::workloads::{CENTRAL, CONTROLLER, DAEMON, Name, OVS};
+use crate::cluster::workloads::{CENTRAL, CONTROLLER, DAEMON, IPSEC, Name, OVS};
 use crate::cluster::{Cluster, Connection, NodeExt, Nodes};
 use crate::util::output::say;
 
@@ -61,6 +62,9 @@ async fn uninstall(connection: &Connection<'_>, options: &Options) -> Result<Exi
     installation.stop(Name { name: "kube-ovn-pinger", ..DAEMON }, options.force).await?;
     installation.stop(CONTROLLER, options.force).await?;
     installation.stop(DAEMON, options.force).await?;
+    if connection.api::<DaemonSet>().get_opt(IPSEC.name).await?.is_some() {
+        installation.stop(IPSEC, options.force).await?;
+    }
     // By now, a node that has just gone down is known to be unreachable.
     let (reachable, unreachable) = installation.nodes().await?;
     let failures = restore_nodes(&installation, &templates, &reachable, options).await?;

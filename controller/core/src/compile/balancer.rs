@@ -67,23 +67,26 @@ impl Balancer {
     }
 
     pub(super) fn add(&self, view: &dyn View, facts: &mut Facts) {
-        let timeout = self.affinity.map(|seconds| seconds.to_string());
+        let learns = learns_clients(view);
+        let timeout = self.affinity.filter(|_| learns).map(|seconds| seconds.to_string());
         let mut options = vec![("reject", "true")];
         match self.template {
             Some(family) => options.extend([("template", "true"), ("address-family", family)]),
             None => options.extend(timeout.as_deref().map(|seconds| ("affinity_timeout", seconds))),
         }
         // A hash of the client would pick the same backend again after a Service's own timeout.
-        let hashed = if self.affinity == Some(ServiceSpec::DEFAULT_AFFINITY) {
-            client_fields(view)
-        } else {
-            Vec::new()
-        };
+        let hashed =
+            if self.affinity.is_some_and(|seconds| !learns || seconds == ServiceSpec::DEFAULT_AFFINITY) {
+                client_fields(view)
+            } else {
+                Vec::new()
+            };
+        // The daemons move UDP flows. OVN would also move those of a backend that is draining.
+        let unset: &[_] = if learns { &["ct_flush"] } else { &["affinity_timeout", "ct_flush"] };
         rows::root(Table::LoadBalancer, &self.row(view.config()).key)
             .whole("protocol", Value::optional(Some(self.protocol.name())))
             .whole("selection_fields", Value::strings(hashed))
-            // The daemons move UDP flows. OVN would also move those of a backend that is draining.
-            .column("options", Column::map_without(options, &["ct_flush"]))
+            .column("options", Column::map_without(options, unset))
             .ids(if self.is_standard() { &[] } else { &[SERVICES_OWNER] })
             .add(facts);
     }
@@ -91,6 +94,13 @@ impl Balancer {
     fn attach(&self, config: &Config, switch: RowKey) -> MemberFact {
         MemberFact { row: switch, column: "load_balancer", element: self.row(config) }
     }
+}
+
+/// Whether OVN can remember each client's backend. With OVN 26.03, whose schema has this column, the userspace
+/// datapath drops every packet of the connection that it learns from.
+pub(super) fn learns_clients(view: &dyn View) -> bool {
+    view.stores().datapath().userspace != Some(true)
+        || !view.has_column("Logical_Switch_Port", "health_checks")
 }
 
 /// The `selection_fields` that give each client one backend.

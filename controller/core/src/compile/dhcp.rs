@@ -11,7 +11,6 @@ use super::{rows, u2o};
 use crate::compile::View;
 use crate::ipam::mac;
 use crate::model::facts::{Column, Facts, Gone, RowKey, Table};
-use crate::model::io::Config;
 use crate::model::view::{Allocation, AllocationStatus, PodView, SubnetView};
 
 /// The server identifier in replies: an address that no host has.
@@ -30,9 +29,10 @@ fn options(v4: bool, text: &str) -> BTreeMap<String, String> {
 }
 
 /// The MTU of the subnet's hosts: by default 1,500 bytes minus the tunnel overhead.
-fn mtu(config: &Config, spec: &SubnetSpec) -> u32 {
-    let tunnel = match &*config.network_type {
+fn mtu(view: &dyn View, spec: &SubnetSpec) -> u32 {
+    let tunnel = match &*view.config().network_type {
         _ if !spec.vlan.is_empty() && !spec.logical_gateway && !spec.u2o_interconnection => 0,
+        "vxlan" if view.stores().datapath().encrypted => 1500 - crds::ipsec::largest_mtu(1500, true, false),
         "vxlan" => 50,
         "stt" => 72,
         _ => 100,
@@ -81,7 +81,7 @@ fn row(
             ("lease_time", Some("3600".to_owned())),
             ("router", gateway.map(|ip| ip.to_string())),
             ("server_id", Some(SERVER.to_owned())),
-            ("mtu", Some(mtu(config, spec).to_string())),
+            ("mtu", Some(mtu(view, spec).to_string())),
         ];
         for (key, value) in defaults {
             if let Some(value) = value {

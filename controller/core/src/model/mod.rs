@@ -1,6 +1,7 @@
 //! The data that the stages exchange: objects, views, facts, and the pipeline's inputs and outputs.
 
 pub(crate) mod cost;
+pub mod datapath;
 pub mod decode;
 pub mod facts;
 pub mod io;

@@ -16,6 +16,7 @@ use crate::commit::{self, Commit};
 use crate::compile::{Compile, policy};
 use crate::desired::Desired;
 use crate::engine::{Engine, SchemaFacts};
+use crate::model::datapath::Datapath;
 use crate::model::facts::{EventFact, Keep, Kind, RowKey, Table};
 use crate::model::io::{Config, Input, Output};
 use crate::model::isolation::{Isolation, NOT_ADMITTED, OVER_BUDGET, RESTRICTED};
@@ -122,6 +123,13 @@ impl Core {
     #[must_use]
     pub fn with_isolation(mut self, isolation: Isolation) -> Self {
         self.world.stores_mut().isolation = isolation;
+        self
+    }
+
+    /// Describes the nodes' datapath, before the first input.
+    #[must_use]
+    pub fn with_datapath(mut self, datapath: Datapath) -> Self {
+        self.world.stores_mut().datapath = datapath;
         self
     }
 

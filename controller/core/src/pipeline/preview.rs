@@ -6,6 +6,7 @@ use serde::Serialize;
 
 use super::Core;
 use crate::compile::Compile;
+use crate::model::datapath::Datapath;
 use crate::model::facts::Fields;
 use crate::model::io::{Config, Input};
 use crate::model::isolation::Isolation;
@@ -16,6 +17,7 @@ use crate::model::view::UnitKey;
 pub struct Fork {
     config: Config,
     isolation: Isolation,
+    datapath: Datapath,
     compile: Compile,
     inputs: Vec<Input>,
     unix_s: i64,
@@ -53,6 +55,7 @@ impl Core {
         Some(Fork {
             config,
             isolation: *self.world.stores().isolation(),
+            datapath: self.world.stores().datapath(),
             compile,
             inputs,
             unix_s: self.unix_s,
@@ -69,7 +72,8 @@ impl Core {
 impl Fork {
     /// Takes as long as a startup without the lists.
     pub fn preview(self, objects: Vec<Object>) -> Preview {
-        let mut core = Core::new(self.config, self.compile).with_isolation(self.isolation);
+        let mut core =
+            Core::new(self.config, self.compile).with_isolation(self.isolation).with_datapath(self.datapath);
         for input in self.inputs {
             core.handle(0, self.unix_s, input);
         }

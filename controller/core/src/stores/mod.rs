@@ -15,6 +15,7 @@ use std::sync::Arc;
 
 use crds::names;
 
+use crate::model::datapath::Datapath;
 use crate::model::facts::{Kind, ObjectRef, RowKey};
 use crate::model::isolation::{Isolation, Profile};
 use crate::model::keys::{Name, PortName, ReadKey, StoreKey};
@@ -41,6 +42,7 @@ type Age = (i64, Arc<str>, Arc<str>);
 
 pub(crate) struct Stores {
     pub(crate) isolation: Isolation,
+    pub(crate) datapath: Datapath,
     pub(crate) tenancy: Tenancy,
     budgets: Budgets,
     /// The kinds that have never been listed because that is forbidden.
@@ -68,6 +70,7 @@ impl Stores {
     pub(crate) fn new() -> Self {
         Self {
             isolation: Isolation::default(),
+            datapath: Datapath::default(),
             tenancy: Tenancy::new(),
             budgets: Budgets::new(),
             unreadable: Store::new(|()| StoreKey::derived("unreadable kinds", "")),
@@ -270,6 +273,7 @@ impl Stores {
     pub(crate) fn verify(&self, fresh: &mut Self, found: &mut Differences) {
         // These come from the flags and the database.
         fresh.isolation = self.isolation;
+        fresh.datapath = self.datapath;
         fresh.budgets.in_force = self.budgets.in_force.clone();
         fresh.port_group_users = self.port_group_users.clone();
         fresh.settle_budgets();

@@ -5,6 +5,7 @@ use std::fmt::Debug;
 use std::sync::{Arc, LazyLock};
 
 use super::{Store, StoreKey, Stores};
+use crate::model::datapath::Datapath;
 use crate::model::facts::{Kind, ObjectRef, RowKey, Table};
 use crate::model::isolation::Isolation;
 use crate::model::keys::{PortName, ReadKey};
@@ -126,6 +127,11 @@ impl<'a> StoreReader<'a> {
     /// Constant for the process, not recorded.
     pub(crate) fn isolation(self) -> &'a Isolation {
         &self.stores.isolation
+    }
+
+    /// Constant for the process, not recorded.
+    pub(crate) fn datapath(self) -> Datapath {
+        self.stores.datapath
     }
 
     /// The kinds whose objects are unknown, because listing them is forbidden.

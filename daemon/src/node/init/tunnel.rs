@@ -173,11 +173,12 @@ pub fn choose(
             "give it an address that is not a /32 or /128, or set --host-tunnel-src",
         )
     })?;
-    Ok(Tunnel {
-        interface: link.name.clone(),
-        encap_ip,
-        mtu: pod_mtu(flags.mtu, flags.network_type, link.mtu, encap_ip),
-    })
+    let mut mtu = pod_mtu(flags.mtu, flags.network_type, link.mtu, encap_ip);
+    if flags.enable_ovn_ipsec && flags.mtu == 0 {
+        let vxlan = flags.network_type == NetworkType::Vxlan;
+        mtu = mtu.min(crds::ipsec::largest_mtu(link.mtu, vxlan, encap_ip.is_ipv6()));
+    }
+    Ok(Tunnel { interface: link.name.clone(), encap_ip, mtu })
 }
 
 /// The keys of `Open_vSwitch:external_ids` that the daemon owns here.

@@ -8,7 +8,7 @@ use anyhow::{Context, Result};
 use super::probe::{self, PodView};
 use super::{Outcome, policy, services, underlay};
 use crate::plan::Family;
-use crate::progress::{Look, at_once, wait_for};
+use crate::progress::{Look, at_once, scaled, wait_for};
 use crate::run::capture_with_input;
 use crate::state::Lab;
 use crate::{api, life, workspace_folder};
@@ -58,7 +58,8 @@ pub fn delete(lab: &Lab, file: &str) -> Result<()> {
     let mut result = Ok(());
     for object in read(file, lab.plan.family)?.rsplit("\n---\n") {
         let mut kubectl = api::kubectl_command(lab);
-        kubectl.args(["delete", "--ignore-not-found", "--timeout=90s", "-f", "-"]);
+        let timeout = format!("--timeout={}s", scaled(Duration::from_secs(90)).as_secs());
+        kubectl.args(["delete", "--ignore-not-found", &timeout, "-f", "-"]);
         result = result.and(capture_with_input(&mut kubectl, object.as_bytes()).map(drop));
     }
     result

@@ -15,6 +15,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 
+use crate::progress::scaled;
+
 /// A check, whose output appears in the table.
 pub struct Check<'a> {
     /// What is checked.
@@ -87,8 +89,10 @@ pub fn ask(check: &Check<'_>) -> Outcome {
         match (check.ask)() {
             Ok(seen) if asked == 1 => return outcome(true, seen),
             Ok(seen) => return outcome(true, format!("{seen} (asked {asked} times)")),
-            Err(error) if begun.elapsed() >= check.within => return outcome(false, format!("{error:#}")),
-            Err(_) => std::thread::sleep(Duration::from_millis(250)),
+            Err(error) if begun.elapsed() >= scaled(check.within) => {
+                return outcome(false, format!("{error:#}"));
+            }
+            Err(_) => std::thread::sleep(scaled(Duration::from_millis(250))),
         }
     }
 }

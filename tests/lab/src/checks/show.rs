@@ -11,7 +11,7 @@ use super::probe::{self, PodView, Source};
 use super::{Check, Outcome, ask_all};
 use crate::progress::{Look, quiet_step, wait_for};
 use crate::state::{Lab, Node};
-use crate::{api, life, outside, source_folder};
+use crate::{api, kernel, life, outside, source_folder};
 
 /// The namespace of the smoke test's objects.
 pub const NAMESPACE: &str = "show";
@@ -253,7 +253,7 @@ fn guards<'a>(stage: &'a Stage<'_>, v4: bool, checks: &mut Vec<Check<'a>>) {
         }
     }
     // Confirm that the ports closed to pods are in fact listening.
-    let Some(master) = stage.nodes.first() else { return };
+    let Some(master) = &kernel::central(lab).or(stage.nodes.first().cloned()) else { return };
     if (lab.plan.primary(crate::plan::Net::Management, master.host())).is_ipv4() == v4 {
         for node in &stage.nodes {
             let (from, to) = (Source::Node(node.name.clone()), probe::node_address(lab, master, v4));

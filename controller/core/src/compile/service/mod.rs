@@ -76,6 +76,10 @@ pub(super) fn compile(view: &dyn View, namespace: &Arc<str>, name: &Arc<str>) ->
             "with internalTrafficPolicy Local, session affinity is a hash of the client IP: it has no \
              timeout, and clients may move when the node's endpoints change",
         ),
+        Some(_) if !balancer::learns_clients(view) => service.warn(
+            "with this OVN on the userspace datapath, session affinity is a hash of the client IP: it has no \
+             timeout, and clients may move when the endpoints change",
+        ),
         Some(seconds) if seconds > u16::MAX.into() => {
             service.warn("the session affinity timeout is limited to 65535 seconds, OVN's maximum")
         }
@@ -209,7 +213,12 @@ impl Service<'_> {
                 _ => self.per_node(vpc, ip, port, reach, &backends),
             };
             self.set(balancer.row(self.view.config()), &vip, &targets);
-            if affinity.is_some() && template.is_none() {
+            let maybe_userspace = self.view.stores().datapath().userspace != Some(false);
+            if affinity.is_some()
+                && template.is_none()
+                && maybe_userspace
+                && balancer::learns_clients(self.view)
+            {
                 self.pass_retransmits(&balancer, &targets, &backends);
             }
             if !balancer.is_standard() {

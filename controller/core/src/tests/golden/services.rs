@@ -5,7 +5,9 @@ use serde_json::{Value, json};
 
 use super::networks::{add, all_rows, names, subnet, two_nodes, vpc};
 use super::{edit, restart_with};
+use crate::model::datapath::Datapath;
 use crate::model::facts::{Kind, ObjectRef};
+use crate::pipeline::Core;
 use crate::tests::sim::Bench;
 
 const TCP: &str = "cluster-tcp-loadbalancer";
@@ -59,6 +61,23 @@ fn vips(bench: &Bench) -> Vec<String> {
 
 fn attached(bench: &Bench, switch: &str) -> usize {
     bench.row("Logical_Switch", switch).unwrap().set("load_balancer").unwrap().len()
+}
+
+#[test]
+fn the_kernel_datapath_loses_the_rows_for_retransmissions() {
+    let mut bench = with_service();
+    add_backend(&mut bench, "ovn-default", "10.16.0.5");
+    edit(&mut bench, &service(), json!({ "spec": { "sessionAffinity": "ClientIP" } }));
+    let workaround = format!("{TCP}-retransmits");
+    assert!(bench.row("Load_Balancer", &workaround).is_some());
+
+    bench.processes.iter_mut().for_each(|process| process.paused = true);
+    let core = Core::new(super::config(super::Families::V4), crate::compile::compile);
+    let process = bench.start_with(core.with_datapath(Datapath { userspace: Some(false), encrypted: false }));
+    bench.elect(process);
+    bench.settle();
+    assert!(bench.row("Load_Balancer", &workaround).is_none());
+    assert_eq!(vips(&bench), ["cluster-tcp-session-loadbalancer 10.96.0.9:80=10.16.0.5:8080"]);
 }
 
 #[test]

@@ -8,24 +8,35 @@ use k8s_openapi::api::core::v1::{Node, Pod};
 use kube::api::{Api, ListParams, Patch, PatchParams};
 use kube::runtime::{WatchStreamExt, watcher};
 use kube::{Client, ResourceExt};
-use rcgen::{CertificateSigningRequestParams, DnType, DnValue};
+use rcgen::{CertificateSigningRequestParams, DnType, DnValue, PublicKey};
 use serde_json::json;
 use tracing::{info, warn};
 
-use super::authority::Authority;
 use crate::process::output;
 use crate::settings::{Database, Paths};
 
-pub(super) struct Signer<'a> {
-    pub(super) client: &'a Client,
-    pub(super) namespace: &'a str,
-    pub(super) paths: &'a Paths,
+pub(crate) struct Signer<'a> {
+    /// The `signerName` of its requests.
+    pub(crate) name: &'static str,
+    pub(crate) client: &'a Client,
+    pub(crate) namespace: &'a str,
+    pub(crate) paths: &'a Paths,
+}
+
+/// Returns a certificate chain for a chassis, a key and the requested lifetime in seconds.
+pub(crate) trait Issue: AsyncFn(&str, &PublicKey, Option<i32>) -> Result<String> {}
+
+impl<F: AsyncFn(&str, &PublicKey, Option<i32>) -> Result<String>> Issue for F {}
+
+/// Whether another member wrote first.
+pub(crate) fn is_conflict(error: &anyhow::Error) -> bool {
+    matches!(error.downcast_ref(), Some(kube::Error::Api(status)) if status.code == 409)
 }
 
 impl Signer<'_> {
     /// Runs until an error. The next run sees the unanswered requests again.
-    pub(super) async fn run(&self) -> Result<()> {
-        let config = watcher::Config::default().fields(&format!("spec.signerName={}", keys::CHASSIS_SIGNER));
+    pub(crate) async fn run(&self, issue: &impl Issue) -> Result<()> {
+        let config = watcher::Config::default().fields(&format!("spec.signerName={}", self.name));
         let requests = watcher(Api::<Request>::all(self.client.clone()), config).applied_objects();
         let mut requests = std::pin::pin!(requests);
         while let Some(request) = requests.try_next().await? {
@@ -33,8 +44,8 @@ impl Signer<'_> {
             let open = status.certificate.is_none()
                 && status.conditions.iter().flatten().all(|it| it.type_ == "Approved");
             if open
-                && let Err(error) = self.answer(&request, status.conditions.is_some()).await
-                && !matches!(error.downcast_ref(), Some(kube::Error::Api(status)) if status.code == 409)
+                && let Err(error) = self.answer(&request, status.conditions.is_some(), issue).await
+                && !is_conflict(&error)
             {
                 return Err(error);
             }
@@ -43,7 +54,7 @@ impl Signer<'_> {
     }
 
     /// Approves a request and, when the watch shows that, signs it. Someone else's approval replaces no check.
-    async fn answer(&self, request: &Request, approved: bool) -> Result<()> {
+    async fn answer(&self, request: &Request, approved: bool, issue: &impl Issue) -> Result<()> {
         let (api, name, params) =
             (Api::<Request>::all(self.client.clone()), request.name_any(), PatchParams::default());
         let patch = |status| {
@@ -58,11 +69,10 @@ impl Signer<'_> {
         };
         match (self.review(request).await?, approved) {
             (Ok((chassis, parsed)), true) => {
-                let authority =
-                    Authority::load(&Api::namespaced(self.client.clone(), self.namespace)).await?;
-                let chain = k8s_openapi::ByteString(authority.for_node(&chassis, &parsed.public_key)?.into());
+                let chain = issue(&chassis, &parsed.public_key, request.spec.expiration_seconds).await?;
+                let chain = k8s_openapi::ByteString(chain.into());
                 api.patch_status(&name, &params, &patch(json!({"certificate": chain}))).await?;
-                info!("issued a certificate for chassis {chassis}");
+                info!("issued a certificate of {} for chassis {chassis}", self.name);
             }
             (Ok((chassis, _)), false) => {
                 api.patch_approval(

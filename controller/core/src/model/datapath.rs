@@ -1,0 +1,11 @@
+//! How the nodes forward packets, as far as OVN's rows depend on it.
+
+/// The controller's settings.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Datapath {
+    /// `OVS_DATAPATH_TYPE`: whether it is OVS's userspace one. `None` selects rows that suit both.
+    pub userspace: Option<bool>,
+    /// `--enable-ovn-ipsec`.
+    pub encrypted: bool,
+}

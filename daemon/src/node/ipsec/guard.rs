@@ -1,0 +1,63 @@
+//! Drops unencrypted tunnel packets in both directions, whatever the IKE daemon does.
+//!
+//! The guarded port is recorded in the OVS database, so that `ovs-ovn` restores the rules after a reboot, before
+//! any tunnel exists.
+
+use anyhow::Result;
+use crds::ipsec::ClusterState;
+
+use super::tunnels;
+use crate::host::firewall::Tools;
+use crate::ovs::{Ovs, View, plan};
+
+const RULES: &str = include_str!("../../../../deploy/scripts/ipsec/guard.nft");
+const TABLE: &str = "weir-ipsec";
+/// The key in `Open_vSwitch:external_ids`.
+pub(crate) const RECORD: &str = "weir-ipsec";
+
+pub(super) fn is_recorded(view: &View) -> bool {
+    view.root_external_id(RECORD).is_some()
+}
+
+/// The UDP port to guard, if any. `synced` says whether `cluster` is known yet.
+pub(super) fn wanted(cluster: Option<&ClusterState>, synced: bool, view: &View) -> Option<&'static str> {
+    let encrypted = || !tunnels::peers(view).is_empty();
+    let guarded = match cluster {
+        Some(cluster) => cluster.is_on() || encrypted(),
+        // IPsec is being turned off, which OVN does last.
+        None => is_recorded(view) && (!synced || encrypted()),
+    };
+    guarded.then(|| if view.root_external_id("ovn-encap-type") == Some("vxlan") { "4789" } else { "6081" })
+}
+
+/// Installs or removes the rules, and their record.
+pub(super) async fn ensure(ovs: &Ovs, port: Option<&str>) -> Result<()> {
+    let Some(port) = port else {
+        if is_recorded(&ovs.view()) {
+            remove().await?;
+            ovs.apply(|view| plan::delete_root_external_ids(view, &[RECORD])).await?;
+            tracing::info!("unencrypted tunnel packets pass again");
+        }
+        return Ok(());
+    };
+    let listed =
+        Tools::system().run("nft", &["list", "table", "inet", TABLE], None).await.unwrap_or_default();
+    if listed.matches(&format!("udp dport {port} ")).count() != 2 {
+        Tools::system().run("nft", &["-f", "-"], Some(&RULES.replace("$port", port))).await?;
+        tracing::info!(port, "dropping unencrypted tunnel packets");
+    }
+    let record = [(RECORD.to_owned(), port.to_owned())].into();
+    ovs.apply(|view| plan::set_root_external_ids(view, &record)).await?;
+    Ok(())
+}
+
+/// Deletes the rules, and returns whether there were any.
+pub(crate) async fn remove() -> Result<bool> {
+    // A node on which nft does not work has none.
+    let tables = Tools::system().run("nft", &["list", "tables"], None).await.unwrap_or_default();
+    let exist = tables.lines().any(|line| line.ends_with(TABLE));
+    if exist {
+        Tools::system().run("nft", &["delete", "table", "inet", TABLE], None).await?;
+    }
+    Ok(exist)
+}

@@ -1,0 +1,42 @@
+//! The chart's defaults on nodes with their own kernel.
+
+mod datapath;
+mod ipsec;
+mod pings;
+
+use anyhow::{Result, ensure};
+use e2e::cluster::Cluster;
+use lab::checks::probe::PodView;
+use lab::images::Binaries;
+use lab::install::Options;
+use lab::kernel::Datapath;
+use lab::plan::Family;
+use lab::state::Lab;
+use lab::{demo, node};
+
+/// The name of both tests' lab, so that one can continue on what the other left with `KEEP=1`.
+const LAB: &str = "kernel";
+
+fn create(name: &str) -> Result<Lab> {
+    demo::prepare_on(Datapath::Kernel, name, 2, Family::Dual, Binaries::Build, &Options::default())
+}
+
+/// Runs a script with the node's programs in a pod's network namespace.
+fn in_pod(cluster: &Cluster, pod: &PodView, script: &str) -> Result<String> {
+    const ENTER: &str = r#"for netns in /run/netns/*; do
+        ! nsenter --net="$netns" busybox grep -qwF "$0" /proc/net/fib_trie || exec nsenter --net="$netns" sh -ec "$1"
+    done; echo "no namespace has $0" >&2; exit 1"#;
+    let address = pod.address(true)?.to_string();
+    node::exec(&cluster.lab, &cluster.lab.node(&pod.node)?, ["sh", "-c", ENTER, &address, script])
+}
+
+/// Starts a command in a pod's network namespace, and leaves it running.
+fn start_in_pod(cluster: &Cluster, pod: &PodView, command: &str) -> Result<()> {
+    in_pod(cluster, pod, &format!("setsid {command} > /dev/null 2>&1 < /dev/null &")).map(drop)
+}
+
+fn ensure_no_restarts(cluster: &Cluster) -> Result<()> {
+    let restarts = cluster.restarts()?;
+    ensure!(restarts.iter().all(|(pod, count)| *count == 0 || pod.starts_with("coredns")), "{restarts:?}");
+    Ok(())
+}
