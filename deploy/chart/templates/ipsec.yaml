@@ -105,7 +105,7 @@ spec:
           resources:
             requests: {cpu: 10m, memory: 50Mi}
           readinessProbe:
-            exec: {command: ["sh", "-c", "test -s /run/ovs-monitor-ipsec.pid && /usr/lib/ipsec/stroke status-nb"]}
+            exec: {command: ["sh", "-c", "test -s /run/ovs-monitor-ipsec.pid && /usr/lib/ipsec/stroke status"]}
             periodSeconds: 15
             timeoutSeconds: 15
           volumeMounts:

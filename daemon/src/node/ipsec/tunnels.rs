@@ -1,7 +1,7 @@
-//! Asks strongSwan which tunnels are established, and starts the others.
+//! Asks strongSwan which tunnels are established, starts the others, and closes outdated associations.
 //!
-//! By itself, strongSwan negotiates only for outgoing packets. A node that has lost its security associations
-//! would then not tell a peer that only sends to it.
+//! By itself, strongSwan negotiates only for outgoing packets that have no security association. A node that has
+//! lost its associations would not tell a peer that only sends to it, and a new certificate would not be used.
 
 use std::collections::BTreeMap;
 
@@ -10,6 +10,9 @@ use ovsdb::Value;
 
 use crate::host::firewall::Tools;
 use crate::ovs::View;
+
+/// For how many passes outdated associations carry traffic while their successors are missing.
+const GRACE: u32 = 20;
 
 /// The chassis at the other end of each interface that OVN wants encrypted.
 pub(super) fn peers(view: &View) -> BTreeMap<String, String> {
@@ -35,6 +38,8 @@ pub(super) async fn stroke(arguments: &[&str]) -> Result<String> {
 struct Connections<'a> {
     configured: Vec<&'a str>,
     installed: Vec<&'a str>,
+    /// Each IKE SA's connection, and its label for `stroke`.
+    sessions: Vec<(&'a str, &'a str)>,
     connecting: bool,
 }
 
@@ -51,7 +56,10 @@ impl<'a> Connections<'a> {
             match text.trim().split([',', ' ']).next() {
                 Some("ROUTED") => connections.configured.push(name),
                 Some("INSTALLED" | "REKEYING") => connections.installed.push(name),
-                Some("CONNECTING") => connections.connecting = true,
+                Some(state @ ("CONNECTING" | "ESTABLISHED")) => {
+                    connections.sessions.push((name, label.trim()));
+                    connections.connecting |= state == "CONNECTING";
+                }
                 _ => {}
             }
         }
@@ -61,12 +69,21 @@ impl<'a> Connections<'a> {
     fn missing(&self) -> impl Iterator<Item = &'a str> {
         self.configured.iter().copied().filter(|name| !self.installed.contains(name))
     }
+
+    fn is_established(&self) -> bool {
+        !self.configured.is_empty() && self.missing().next().is_none()
+    }
+
+    /// The IKE SAs of an earlier certificate or of a removed tunnel.
+    fn outdated(&self) -> impl Iterator<Item = &'a str> {
+        self.sessions.iter().filter(|(name, _)| !self.configured.contains(name)).map(|(_, label)| *label)
+    }
 }
 
 #[derive(Default)]
 pub(super) struct Tunnels {
-    /// In how many passes in a row each interface was incomplete and idle.
-    idle: BTreeMap<String, u32>,
+    /// In how many passes in a row each interface was not established.
+    incomplete: BTreeMap<String, u32>,
 }
 
 impl Tunnels {
@@ -77,25 +94,39 @@ impl Tunnels {
         peers: &BTreeMap<String, String>,
     ) -> Result<usize> {
         let status = stroke(&["status"]).await?;
-        let (all, before) = (Connections::parse(&status), std::mem::take(&mut self.idle));
-        let mut established = 0;
-        for (interface, peer) in peers {
-            let Some(connections) = all.get(&**interface).filter(|it| !it.configured.is_empty()) else {
-                continue;
-            };
-            let Some(missing) = connections.missing().next() else {
-                established += 1;
-                continue;
-            };
-            let passes = if connections.connecting { 0 } else { before.get(interface).unwrap_or(&0) + 1 };
-            // Traffic gets the first chance, and then one end before the other.
-            if passes >= if chassis < &**peer { 2 } else { 5 } {
-                stroke(&["up-nb", missing]).await?;
-            } else {
-                self.idle.insert(interface.clone(), passes);
-            }
+        let (commands, established) = self.plan(&status, chassis, peers);
+        for command in commands {
+            stroke(&command).await?;
         }
         Ok(established)
+    }
+
+    fn plan<'a>(
+        &mut self,
+        status: &'a str,
+        chassis: &str,
+        peers: &BTreeMap<String, String>,
+    ) -> (Vec<[&'a str; 2]>, usize) {
+        let before = std::mem::take(&mut self.incomplete);
+        let (mut commands, mut established) = (Vec::new(), 0);
+        for (interface, connections) in Connections::parse(status) {
+            let mut close = true;
+            match peers.get(interface) {
+                None => {}
+                Some(_) if connections.is_established() => established += 1,
+                Some(peer) => {
+                    let passes = before.get(interface).unwrap_or(&0) + 1;
+                    self.incomplete.insert(interface.to_owned(), passes);
+                    close = passes > GRACE;
+                    // Traffic gets the first chance, and then one end before the other.
+                    let period = if chassis < &**peer { 2 } else { 5 };
+                    let missing = connections.missing().next().filter(|_| !connections.connecting);
+                    commands.extend(missing.filter(|_| passes % period == 0).map(|name| ["up-nb", name]));
+                }
+            }
+            commands.extend(connections.outdated().filter(|_| close).map(|label| ["down-nb", label]));
+        }
+        (commands, established)
     }
 }
 
@@ -103,23 +134,39 @@ impl Tunnels {
 mod tests {
     use super::*;
 
+    /// A tunnel whose certificate has just been replaced.
+    const RENEWED: &str = "Routed Connections:
+ovn-b-0-out-2{4}:  ROUTED, TRANSPORT, reqid 2
+ovn-b-0-out-2{4}:   fd00::1/128[udp] === fd00::2/128[udp/6081]
+ ovn-b-0-in-2{3}:  ROUTED, TRANSPORT, reqid 1
+Security Associations (1 up, 0 connecting):
+ ovn-b-0-in-1[1]: ESTABLISHED 3 seconds ago, fd00::1[a]...fd00::2[b]
+ ovn-b-0-in-1{5}:  INSTALLED, TRANSPORT, reqid 1, ESP SPIs: c1_i c2_o
+ovn-b-0-out-1{6}:  INSTALLED, TRANSPORT, reqid 2, ESP SPIs: c3_i c4_o
+";
+    const CLOSE: [&str; 2] = ["down-nb", "ovn-b-0-in-1[1]"];
+
+    fn peer() -> BTreeMap<String, String> {
+        [("ovn-b-0".to_owned(), "b".to_owned())].into()
+    }
+
     #[test]
-    fn an_outdated_association_does_not_count() {
-        let status = "Routed Connections:
-ovn-a-0-out-2{4}:  ROUTED, TRANSPORT, reqid 2
-ovn-a-0-out-2{4}:   fd00::1/128[udp] === fd00::2/128[udp/6081]
- ovn-a-0-in-2{3}:  ROUTED, TRANSPORT, reqid 1
- ovn-b-0-in-1{5}:  ROUTED, TRANSPORT, reqid 3
-Security Associations (1 up, 1 connecting):
- ovn-a-0-in-2[1]: ESTABLISHED 3 seconds ago, fd00::1[c]...fd00::2[a]
- ovn-a-0-in-2{7}:  INSTALLED, TRANSPORT, reqid 1, ESP SPIs: c1_i c2_o
-ovn-a-0-out-1{6}:  INSTALLED, TRANSPORT, reqid 2, ESP SPIs: c3_i c4_o
- ovn-b-0-in-1[2]: CONNECTING, fd00::1[%any]...fd00::3[%any]";
-        let all = Connections::parse(status);
-        let seen = all.iter().map(|(name, it)| (*name, it.missing().collect(), it.connecting));
-        assert_eq!(
-            seen.collect::<Vec<(_, Vec<_>, _)>>(),
-            [("ovn-a-0", vec!["ovn-a-0-out-2"], false), ("ovn-b-0", vec!["ovn-b-0-in-1"], true)]
+    fn old_associations_stay_until_they_are_replaced() {
+        let mut tunnels = Tunnels::default();
+        assert_eq!(tunnels.plan(RENEWED, "a", &peer()), (vec![], 0));
+        assert_eq!(tunnels.plan(RENEWED, "a", &peer()), (vec![["up-nb", "ovn-b-0-out-2"]], 0));
+        let replaced = format!(
+            "{RENEWED}ovn-b-0-in-2[2]: ESTABLISHED\novn-b-0-in-2{{7}}: INSTALLED\novn-b-0-out-2{{8}}: INSTALLED"
         );
+        assert_eq!(tunnels.plan(&replaced, "a", &peer()), (vec![CLOSE], 1));
+    }
+
+    #[test]
+    fn a_peer_that_is_gone_or_cannot_renew_loses_its_associations() {
+        let (mut tunnels, status) =
+            (Tunnels::default(), format!("{RENEWED}ovn-b-0-in-2[2]: CONNECTING, fd00::1[%any]"));
+        assert_eq!(tunnels.plan(&status, "a", &BTreeMap::new()), (vec![CLOSE], 0));
+        assert!((0..GRACE).all(|_| tunnels.plan(&status, "a", &peer()).0.is_empty()));
+        assert_eq!(tunnels.plan(&status, "a", &peer()), (vec![CLOSE], 0));
     }
 }

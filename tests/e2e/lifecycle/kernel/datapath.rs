@@ -260,6 +260,7 @@ impl<'a> Stage<'a> {
 #[test]
 fn the_charts_defaults_work() -> Result<()> {
     with_lab(LAB, create, |cluster| {
+        let restarts = cluster.restarts()?;
         let outcomes = show::run(&cluster.lab)?;
         println!("{}", table(&outcomes));
         ensure!(outcomes.iter().all(|outcome| outcome.good), "a check of `lab show` failed");
@@ -276,7 +277,7 @@ fn the_charts_defaults_work() -> Result<()> {
         step("a provider network on the only NIC", || stage.provider_on_the_only_nic())?;
         step("kube-proxy with IPVS", || stage.ipvs())?;
         step("the kube-proxy replacement", || stage.replacement())?;
-        ensure_no_restarts(cluster)?;
+        ensure_no_restarts(cluster, &restarts)?;
         step("a reboot", || stage.reboot())
     })
 }

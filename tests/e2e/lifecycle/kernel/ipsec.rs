@@ -89,6 +89,16 @@ impl Stage<'_> {
         Ok(result)
     }
 
+    fn create_ca(&self) -> Result<()> {
+        let read = |file: &str| self.cluster.in_central(&["cat", &format!("/tmp/pki/switchca/{file}")]);
+        self.cluster.in_central(&["ovs-pki", "init", "--force", "--dir=/tmp/pki", "--log=/tmp/pki.log"])?;
+        let secret = json!({
+            "apiVersion": "v1", "kind": "Secret", "metadata": {"name": SECRET, "namespace": SYSTEM},
+            "stringData": {"cacert": read("cacert.pem")?, "cakey": read("private/cakey.pem")?},
+        });
+        api::apply(&self.cluster.lab, &secret.to_string())
+    }
+
     fn turn_on(&self) -> Result<String> {
         let clear = self.capture(|| self.exchange())?;
         ensure!(clear.esp == 0 && clear.others.iter().any(|line| line.contains("Geneve")), "{clear:?}");
@@ -97,10 +107,26 @@ impl Stage<'_> {
             install::install(&self.cluster.lab, &options)?;
             self.wait_encrypted("")
         })?;
+        let certificate = self
+            .cluster
+            .sh(&self.cluster.lab.node("n1")?, "openssl x509 -noout -issuer -in /run/ovn/ipsec/*.crt")?;
+        ensure!(certificate.contains("OVS switchca"), "{certificate}");
         self.ensure_only_esp(|| self.exchange())?;
         let status = self.cluster.kubectl(&["ko", "status"])?;
         ensure!(status.matches("1/1 tunnels established").count() == 2, "{status}");
         Ok(issuer)
+    }
+
+    /// Whether n1 has an association of an earlier certificate.
+    fn has_outdated_associations(&self) -> Result<bool> {
+        let status = probe::in_workload(&self.cluster.lab, "ovn-ipsec", Some("n1"), &["ipsec", "status"])?;
+        let names = |state: &'static str| {
+            status
+                .lines()
+                .filter(move |line| line.contains(state))
+                .filter_map(|line| line.trim().split('{').next())
+        };
+        Ok(names("INSTALLED").any(|name| names("ROUTED").all(|configured| configured != name)))
     }
 
     fn rotate(&self, old: &str) -> Result<()> {
@@ -114,7 +140,11 @@ impl Stage<'_> {
                     SECRET,
                     &format!("{}=now", crds::keys::ROTATE),
                 ])?;
-                self.wait_encrypted(old)
+                self.wait_encrypted(old)?;
+                eventually("the associations of the old CA to end", || {
+                    ensure!(!self.has_outdated_associations()?);
+                    Ok(())
+                })
             })?;
             self.exchange()
         })
@@ -147,10 +177,11 @@ impl Stage<'_> {
         })
     }
 
-    /// Gives n2 a certificate with the right name that the CA has not signed.
+    /// Gives n2 another key, and a certificate with the right name that the CA has not signed.
     fn foreign_certificate(&self) -> Result<()> {
         const REPLACE: &str = r#"cd /run/ovn/ipsec; file=$(echo *.crt); id=$(cat /etc/origin/openvswitch/system-id.conf)
-            openssl req -x509 -days 700 -key "${file%crt}key" -subj "/O=kubeovn/CN=$id" -addext "subjectAltName=DNS:$id" -out new
+            openssl req -x509 -days 700 -newkey rsa:2048 -noenc -keyout "${file%crt}key" \
+                -subj "/O=kubeovn/CN=$id" -addext "subjectAltName=DNS:$id" -out new
             mv new "$file""#;
         let (cluster, node) = (self.cluster, self.cluster.lab.node("n2")?);
         let file = cluster.sh(&node, &format!("{REPLACE}; echo $file"))?;
@@ -194,13 +225,14 @@ fn nothing_crosses_in_clear_text() -> Result<()> {
     with_lab(LAB, create, |cluster| {
         let namespace = Namespace::create(cluster, "encrypted")?;
         let [a, b] = start(&namespace, [("a", "n1", json!({})), ("b", "n2", json!({}))])?;
-        let stage = Stage { cluster, a, b };
+        let (stage, restarts) = (Stage { cluster, a, b }, cluster.restarts()?);
+        step("a CA as Kube-OVN makes it", || stage.create_ca())?;
         let issuer = step("turn encryption on", || stage.turn_on())?;
         step("clear text from outside", || stage.clear_text_is_dropped())?;
         step("rotate the CA", || stage.rotate(&issuer))?;
         step("restart the IKE daemon", || stage.restart())?;
         step("a foreign certificate", || stage.foreign_certificate())?;
         step("turn encryption off", || stage.turn_off())?;
-        ensure_no_restarts(cluster)
+        ensure_no_restarts(cluster, &restarts)
     })
 }

@@ -4,6 +4,8 @@ mod datapath;
 mod ipsec;
 mod pings;
 
+use std::collections::BTreeMap;
+
 use anyhow::{Result, ensure};
 use e2e::cluster::Cluster;
 use lab::checks::probe::PodView;
@@ -35,8 +37,9 @@ fn start_in_pod(cluster: &Cluster, pod: &PodView, command: &str) -> Result<()> {
     in_pod(cluster, pod, &format!("setsid {command} > /dev/null 2>&1 < /dev/null &")).map(drop)
 }
 
-fn ensure_no_restarts(cluster: &Cluster) -> Result<()> {
+/// `before` is an earlier result of [`Cluster::restarts`].
+fn ensure_no_restarts(cluster: &Cluster, before: &BTreeMap<String, u64>) -> Result<()> {
     let restarts = cluster.restarts()?;
-    ensure!(restarts.iter().all(|(pod, count)| *count == 0 || pod.starts_with("coredns")), "{restarts:?}");
+    ensure!(restarts.iter().all(|(pod, count)| count == before.get(pod).unwrap_or(&0)), "{restarts:?}");
     Ok(())
 }

@@ -30,8 +30,10 @@ impl fmt::Display for Loss {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "lost {} of {} pings, longest gap {:.1?} of the node's time",
-            self.lost, self.sent, self.longest_gap
+            "lost {} of {} pings, longest gap {:.1} s of the node's time",
+            self.lost,
+            self.sent,
+            self.longest_gap.as_secs_f64()
         )
     }
 }
