@@ -270,7 +270,12 @@ impl HostLoop {
             node_switch: &self.flags.node_switch,
             join,
             tunnel_peers: self.plugger.ovs.view().tunnel_peers(),
-            proxy_sets: gateway.proxy_sets().clone(),
+            // A rule that names one of those sets would keep `kube-proxy --cleanup` from deleting it.
+            proxy_sets: if self.flags.kube_proxy_replacement {
+                Default::default()
+            } else {
+                gateway.proxy_sets().clone()
+            },
             pods: pods.objects.values().map(|pod| &**pod).collect(),
             ips,
             node_labels: labels,

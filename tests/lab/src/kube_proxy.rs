@@ -48,7 +48,8 @@ pub fn set(lab: &Lab, new: Mode) -> Result<()> {
         } else if let Some(running) = process(lab, &node) {
             running.end(Duration::from_secs(5));
         }
-        node::exec(lab, &node, ["kube-proxy", "--cleanup"])?;
+        // After IPVS mode, the first run fails on chains that it empties only later.
+        node::exec(lab, &node, ["sh", "-c", "kube-proxy --cleanup || kube-proxy --cleanup"])?;
         configure(lab, &node, new)?;
     }
     write_json(&lab.path(RECORD), &new)

@@ -192,9 +192,12 @@ impl<'a> Stage<'a> {
     }
 
     fn replacement(&self) -> Result<()> {
-        install::install(&self.cluster.lab, &Options { kube_proxy: Mode::None, ..Options::default() })?;
+        // In the order of the manual.
+        let set = vec!["agent.kubeProxyReplacement=true".into()];
+        install::install(&self.cluster.lab, &Options { set, ..Options::default() })?;
+        kube_proxy::set(&self.cluster.lab, Mode::None)?;
         for node in self.cluster.nodes()? {
-            self.cluster.sh(&node, "! pgrep --exact kube-proxy && ! ipvsadm -Ln | grep TCP")?;
+            self.cluster.sh(&node, "! pgrep --exact kube-proxy && ! ipvsadm -Ln | grep TCP && ! ipset list -n | grep KUBE-CLUSTER-IP")?;
         }
         self.check_nodes()
     }
@@ -264,7 +267,8 @@ fn the_charts_defaults_work() -> Result<()> {
         let outcomes = show::run(&cluster.lab)?;
         println!("{}", table(&outcomes));
         ensure!(outcomes.iter().all(|outcome| outcome.good), "a check of `lab show` failed");
-        // Its probes would keep the guests busy.
+        // The kubelet's probes would keep the guests busy, and confirm the entry that `restart_ovs` lets expire.
+        cluster.kubectl(&["-n", SYSTEM, "scale", "deployment/coredns", "--replicas=0"])?;
         cluster.kubectl(&["delete", "namespace", show::NAMESPACE, "--wait=false"])?;
 
         let namespace = Namespace::create(cluster, "datapath")?;
