@@ -67,6 +67,7 @@ fn by_name(objects: Vec<Value>) -> BTreeMap<String, Value> {
     "controller": {"replicas": 0, "extraArgs": ["--a=\"b\": <c> #d\n{{ e }}"]},
     "agent": {"tolerations": [{"key": "on", "tolerationSeconds": 3_000_000}], "extraArgs": ["--v=5"]},
 }))]
+#[case::ipsec(json!({"ipsec": {"enabled": true, "forceUDP": true}}))]
 #[case::node_certificates(json!({"tls": {"nodeCertificates": true}}))]
 #[case::speaker(json!({"speaker": {"enabled": true, "args": ["--cluster-as=1"], "passwordSecret": "bgp"}}))]
 #[case::monitoring(json!({"monitoring": {"enabled": true, "pingerArgs": ["--interval=9"]}}))]

@@ -51,6 +51,15 @@ fn args(container: &Value) -> Vec<&str> {
 }
 
 #[test]
+fn ipsec_needs_the_kernel_datapath() {
+    let values = |datapath| json!({"ovn": {"members": ["192.0.2.1"]}, "ipsec": {"enabled": true}, "networking": {"datapath": datapath}});
+    let error = objects(&values("netdev"), "net").unwrap_err().to_string();
+    assert!(error.contains("ipsec.enabled needs networking.datapath=system"), "{error}");
+    let rendered = json!(objects(&values("system"), "net").unwrap()).to_string();
+    assert_eq!(rendered.matches("--enable-ovn-ipsec=true").count(), 2);
+}
+
+#[test]
 fn everything_is_there_once() {
     let documents = documents(&[]);
     let names: Vec<_> = documents

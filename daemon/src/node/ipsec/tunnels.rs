@@ -121,7 +121,9 @@ impl Tunnels {
                     // Traffic gets the first chance, and then one end before the other.
                     let period = if chassis < &**peer { 2 } else { 5 };
                     let missing = connections.missing().next().filter(|_| !connections.connecting);
-                    commands.extend(missing.filter(|_| passes % period == 0).map(|name| ["up-nb", name]));
+                    commands.extend(
+                        missing.filter(|_| passes.is_multiple_of(period)).map(|name| ["up-nb", name]),
+                    );
                 }
             }
             commands.extend(connections.outdated().filter(|_| close).map(|label| ["down-nb", label]));
