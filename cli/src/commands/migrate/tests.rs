@@ -228,8 +228,9 @@ fn flags_are_carried_over(#[case] edits: &[(&str, &str)]) {
             let carried: Vec<_> = new.iter().copied().filter(|word| word.starts_with(name)).collect();
             let expected = match name {
                 "--image=" => vec![&*image],
-                // The chart passes the proxy's flag only when it is on.
-                _ if name.starts_with("--log") || flag == "--enable-tproxy=false" => vec![],
+                _ if name.starts_with("--log") => vec![],
+                // The chart passes these only when they are on. In `extraArgs` they would override its values.
+                _ if ["--enable-tproxy=false", "--enable-ovn-ipsec=false"].contains(&flag) => vec![],
                 _ => vec![flag],
             };
             assert_eq!(carried, expected);
