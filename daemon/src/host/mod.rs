@@ -5,5 +5,6 @@
 pub mod drift;
 pub mod hostnet;
 pub mod install;
+pub(crate) mod nft;
 
 pub use ::host::{firewall, netlink, sys};

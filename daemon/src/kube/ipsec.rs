@@ -1,29 +1,22 @@
 //! The state of IPsec in the cluster, which weir-central publishes.
 
-use std::sync::Arc;
-
 use crds::ipsec::{CONFIG_MAP, ClusterState};
 use kube::Client;
 use serde::Deserialize;
 use serde_json::Value;
 use tokio_util::sync::CancellationToken;
 
-use super::{Projection, Reflector};
+use super::Reflector;
 
 /// The ConfigMap `ovn-ipsec`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct IpsecView(pub(crate) ClusterState);
 
-impl Projection for IpsecView {
-    type Key = Arc<str>;
-
-    fn decode(value: &Value) -> Result<Self, String> {
+impl IpsecView {
+    /// Decodes the JSON object.
+    pub(super) fn project(value: &Value) -> Result<Self, String> {
         let data = Option::<ClusterState>::deserialize(&value["data"]).map_err(|error| error.to_string())?;
         Ok(Self(data.unwrap_or_default()))
-    }
-
-    fn key(_: &str, name: &str) -> Arc<str> {
-        name.into()
     }
 }
 

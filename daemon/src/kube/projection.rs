@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use serde_json::Value;
 
+use super::ipsec::IpsecView;
 use super::northd::NorthdView;
 use super::rules::Rule;
 use super::services::{EndpointSlice, ProxiedService, ProxyNode};
@@ -52,6 +53,7 @@ cluster_fact!(
     OwnNodeView,
     ExternalGatewayView,
     NorthdView,
+    IpsecView,
     OvnEipView,
     ProxyNode
 );

@@ -19,7 +19,6 @@ use tokio::time::{Instant, sleep, timeout};
 use super::context::NodeContext;
 use super::daemons::ovn_folder;
 use crate::host::install::replace;
-use crate::kube::{EventType, ObjectRef};
 
 const RENEWAL: Duration = Duration::from_hours(24);
 /// How long a request may stay unanswered.
@@ -51,12 +50,8 @@ pub(super) fn chassis(context: &NodeContext) -> Option<String> {
 
 /// Requests a certificate at startup, every day, and when the chassis changes.
 pub(crate) async fn run(context: NodeContext, client: Client) {
-    let NodeContext { node, cluster, recorder, ovs, .. } = &context;
+    let NodeContext { cluster, ovs, .. } = &context;
     let chassis = || chassis(&context);
-    let warn = |reason, message: String| {
-        tracing::warn!("{message}");
-        recorder.record(ObjectRef::node(node, node), EventType::Warning, reason, message);
-    };
     let maintain = async |name: Option<&str>| {
         let mut due = Instant::now();
         loop {
@@ -65,12 +60,15 @@ pub(crate) async fn run(context: NodeContext, client: Client) {
                 match renew(&client, name).await {
                     Ok(()) => due = Instant::now() + RENEWAL,
                     Err(error) => {
-                        warn("CertificateRequestFailed", format!("failed to get a certificate: {error:#}"));
+                        context.warn(
+                            "CertificateRequestFailed",
+                            format!("failed to get a certificate: {error:#}"),
+                        );
                         pause = RETRY;
                     }
                 }
             }
-            expiry().warnings().into_iter().for_each(|message| warn("CertificateExpiring", message));
+            expiry().warnings().into_iter().for_each(|message| context.warn("CertificateExpiring", message));
             sleep(pause).await;
         }
     };

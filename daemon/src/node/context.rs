@@ -6,7 +6,7 @@ use tokio::sync::watch;
 
 use crate::base::changes::Changes;
 use crate::host::hostnet::HostNet;
-use crate::kube::{Cluster, Recorder};
+use crate::kube::{Cluster, EventType, ObjectRef, Recorder};
 use crate::node::init::NodeStatus;
 use crate::ovs::Ovs;
 
@@ -32,6 +32,12 @@ pub struct NodeContext {
 }
 
 impl NodeContext {
+    /// Logs a warning, and records it as an event of this node.
+    pub(super) fn warn(&self, reason: &'static str, message: String) {
+        tracing::warn!("{message}");
+        self.recorder.record(ObjectRef::node(&self.node, &self.node), EventType::Warning, reason, message);
+    }
+
     /// A context without an API server: no objects, patches or events.
     pub fn alone(node: String, ovs: Ovs, host: HostNet, status: watch::Receiver<NodeStatus>) -> Self {
         Self {

@@ -27,7 +27,8 @@ use self::reserved::Reserved;
 use self::ruleset::{Ruleset, TABLE};
 use self::state::State;
 use crate::base::flags::{Flags, ProxyFlags};
-use crate::host::firewall::{Result, Tools};
+use crate::host::firewall::Result;
+use crate::host::nft::{self, apply, has_table};
 use crate::host::sys::trim_heap;
 use crate::kube::services::ProxyWatches;
 use crate::kube::{Cluster, EventType, ObjectRef, Recorder, Subscriptions};
@@ -113,25 +114,15 @@ pub(crate) async fn run_with(
 /// # Errors
 /// If they exist and cannot be deleted.
 pub async fn remove() -> Result<bool> {
-    // A node on which nft does not work has none.
-    let tables = Tools::system().run("nft", &["list", "tables"], None).await.unwrap_or_default();
-    let exist = tables.lines().any(|line| line.ends_with(TABLE));
+    let exist = has_table(TABLE).await;
     if exist {
         apply(&FAMILIES.map(ruleset::delete_table).concat()).await?;
     }
     Ok(exist)
 }
 
-/// Runs a script as one transaction.
-async fn apply(script: &str) -> Result<()> {
-    if !script.is_empty() {
-        Tools::system().run("nft", &["-f", "-"], Some(script)).await?;
-    }
-    Ok(())
-}
-
 async fn list(kind: &str, family: &str, name: &str) -> String {
-    Tools::system().run("nft", &["list", kind, family, TABLE, name], None).await.unwrap_or_default()
+    nft::list(&[kind, family, TABLE, name]).await
 }
 
 /// What the kernel's tables hold.

@@ -7,7 +7,7 @@ use anyhow::Result;
 use crds::ipsec::ClusterState;
 
 use super::tunnels;
-use crate::host::firewall::Tools;
+use crate::host::nft;
 use crate::ovs::{Ovs, View, plan};
 
 const RULES: &str = include_str!("../../../../deploy/scripts/ipsec/guard.nft");
@@ -40,10 +40,9 @@ pub(super) async fn ensure(ovs: &Ovs, port: Option<&str>) -> Result<()> {
         }
         return Ok(());
     };
-    let listed =
-        Tools::system().run("nft", &["list", "table", "inet", TABLE], None).await.unwrap_or_default();
+    let listed = nft::list(&["table", "inet", TABLE]).await;
     if listed.matches(&format!("udp dport {port} ")).count() != 2 {
-        Tools::system().run("nft", &["-f", "-"], Some(&RULES.replace("$port", port))).await?;
+        nft::apply(&RULES.replace("$port", port)).await?;
         tracing::info!(port, "dropping unencrypted tunnel packets");
     }
     let record = [(RECORD.to_owned(), port.to_owned())].into();
@@ -53,11 +52,9 @@ pub(super) async fn ensure(ovs: &Ovs, port: Option<&str>) -> Result<()> {
 
 /// Deletes the rules, and returns whether there were any.
 pub(crate) async fn remove() -> Result<bool> {
-    // A node on which nft does not work has none.
-    let tables = Tools::system().run("nft", &["list", "tables"], None).await.unwrap_or_default();
-    let exist = tables.lines().any(|line| line.ends_with(TABLE));
+    let exist = nft::has_table(TABLE).await;
     if exist {
-        Tools::system().run("nft", &["delete", "table", "inet", TABLE], None).await?;
+        nft::apply(&format!("delete table inet {TABLE}\n")).await?;
     }
     Ok(exist)
 }

@@ -64,7 +64,7 @@ impl Keys {
         Self { folder, loaded: Vec::new(), failure: None }
     }
 
-    /// The certificate that the monitor is told to use, unless it is someone else's.
+    /// The monitor's configured certificate, if it is in this folder.
     fn configured<'a>(&self, view: &'a View) -> Option<&'a Path> {
         let file = Path::new(view.root()?.map_get("other_config", "certificate")?);
         file.starts_with(&self.folder).then_some(file)

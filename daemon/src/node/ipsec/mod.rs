@@ -7,6 +7,7 @@ pub(crate) mod guard;
 mod keys;
 mod tunnels;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,7 +24,7 @@ use super::context::NodeContext;
 use super::daemons::ovn_folder;
 use crate::base::flags::Flags;
 use crate::kube::ipsec::IpsecView;
-use crate::kube::{EventType, ObjectRef, Reflector, Snapshot, annotate_node};
+use crate::kube::{Reflector, Snapshot, annotate_node};
 
 /// The pause between passes while something is missing, and otherwise.
 const RETRY: Duration = Duration::from_secs(1);
@@ -127,7 +128,7 @@ impl Ipsec {
             let mut report = NodeState::default();
             let cluster = self.state(&snapshot);
             let outcome = match cluster {
-                Some(cluster) => self.pass(cluster, &mut keys, &mut tunnels, &mut report).await,
+                Some(cluster) => self.pass(cluster, &peers, &mut keys, &mut tunnels, &mut report).await,
                 None => keys.remove(&self.context.ovs).await,
             };
             report.problem = outcome.err().map(|error| format!("{error:#}")).unwrap_or_default();
@@ -148,13 +149,13 @@ impl Ipsec {
     async fn pass(
         &self,
         cluster: &ClusterState,
+        peers: &BTreeMap<String, String>,
         keys: &mut Keys,
         tunnels: &mut Tunnels,
         report: &mut NodeState,
     ) -> Result<()> {
         let view = self.context.ovs.view();
         ensure!(!view.is_userspace(), "it needs the kernel datapath, and this node has the userspace one");
-        let peers = tunnels::peers(&view);
         report.tunnels = peers.len();
         let trusted = Certificate::all(&cluster.cacert);
         ensure!(!trusted.is_empty(), "ovn-central has not published a CA; see its log");
@@ -168,7 +169,7 @@ impl Ipsec {
         report.issuer = keys.issuer(&self.context.ovs.view()).unwrap_or_default();
         let established = async {
             loaded?;
-            let established = tunnels.establish(&chassis, &peers).await?;
+            let established = tunnels.establish(&chassis, peers).await?;
             report.trusts = trusted.into_iter().map(|authority| authority.fingerprint).collect();
             report.established = established;
             anyhow::Ok(())
@@ -189,8 +190,6 @@ impl Ipsec {
     }
 
     fn warn(&self, message: String) {
-        tracing::warn!("{message}");
-        let node = ObjectRef::node(&self.context.node, &self.context.node);
-        self.context.recorder.record(node, EventType::Warning, "IPsecNotReady", message);
+        self.context.warn("IPsecNotReady", message);
     }
 }
