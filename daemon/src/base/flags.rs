@@ -320,6 +320,12 @@ impl Flags {
         }
     }
 
+    /// The nodes' UDP ports that pods may neither reach nor take over. With IPsec, they include those of IKE.
+    pub(crate) fn refused_udp(&self) -> Vec<(u16, u16)> {
+        let ike: &[_] = if self.enable_ovn_ipsec { &[(500, 500), (4500, 4500)] } else { &[] };
+        [&self.refused_udp_ports.0, ike].concat()
+    }
+
     /// `POD_IP` as an address.
     pub fn pod_ip(&self) -> Option<IpAddr> {
         self.env.pod_ip.as_deref()?.parse().ok()

@@ -181,7 +181,9 @@ fn a_bare_path_is_a_unix_endpoint() {
 fn refused_ports_are_ranges_and_can_be_none() {
     let flags = parse(&["--refused-tcp-ports=1-3, 80", "--refused-udp-ports="]);
     assert_eq!(flags.refused_tcp_ports.0, [(1, 3), (80, 80)]);
-    assert_eq!(flags.refused_udp_ports.0, []);
+    assert_eq!(flags.refused_udp(), []);
+    let encrypted = parse(&["--enable-ovn-ipsec", "--refused-udp-ports=6081"]);
+    assert_eq!(encrypted.refused_udp(), [(6081, 6081), (500, 500), (4500, 4500)]);
     let default = crate::gateway::Config::default();
     let flags = parse(&[]);
     assert_eq!(

@@ -311,7 +311,7 @@ impl HostLoop {
         };
         Config {
             refused_tcp: self.flags.refused_tcp_ports.0.clone(),
-            refused_udp: self.flags.refused_udp_ports.0.clone(),
+            refused_udp: self.flags.refused_udp(),
             node_local_dns: self.flags.node_local_dns_ip.0.clone(),
             clamp,
             counters: self.flags.enable_metrics,

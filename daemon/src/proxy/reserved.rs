@@ -50,7 +50,7 @@ impl Reserved {
         Self {
             nodes: nodes.into_iter().collect(),
             tcp: [flags.refused_tcp_ports.0.as_slice(), &KUBERNETES].concat(),
-            udp: flags.refused_udp_ports.0.clone(),
+            udp: flags.refused_udp(),
             api_servers,
         }
     }

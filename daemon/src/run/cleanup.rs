@@ -24,7 +24,7 @@ use crate::kube::Cluster;
 use crate::node::context::NodeContext;
 use crate::node::external_port::{ExternalPort, NetnsDir, OVNEXT, OVNEXT0};
 use crate::node::init::{Initialiser, Inputs};
-use crate::node::ipsec::guard;
+use crate::node::ipsec::{guard, remove_keys};
 use crate::node::underlay::Underlay;
 use crate::node::underlay::managers::Managers;
 use crate::ovs::OVN0;
@@ -127,6 +127,10 @@ async fn switch(
         );
     }
     note(mirror(flags, &ovs, done).await, "the mirror", left);
+    match remove_keys(&ovs).await {
+        Ok(removed) => done.extend(removed.then(|| "removed the key and certificates for IPsec".to_owned())),
+        Err(error) => left.push(format!("the key for IPsec: {error:#}")),
+    }
     let view = ovs.view();
     let rows = view.interfaces().filter(is_managed).map(|interface| interface.name().to_owned());
     // An interrupted repair leaves a journal entry and possibly a veth pair without a row.

@@ -210,15 +210,19 @@ impl Commit {
             self.touch_row(desired, key);
             self.touch_memberships(desired, key);
             if self.index.find(key).next().is_some() {
-                for group in self.blocked_on.remove(key).into_iter().flat_map(|blocked| blocked.groups) {
-                    if self.pending.phase(&group) == Some(Phase::Blocked) {
-                        self.pending.set_ready(&group);
-                    }
-                }
+                self.unblock(key);
             }
         }
         for (row, column, element) in &effects.members {
             self.touch_member(desired, MemberFact { row: row.clone(), column, element: element.clone() });
+        }
+    }
+
+    fn unblock(&mut self, key: &RowKey) {
+        for group in self.blocked_on.remove(key).into_iter().flat_map(|blocked| blocked.groups) {
+            if self.pending.phase(&group) == Some(Phase::Blocked) {
+                self.pending.set_ready(&group);
+            }
         }
     }
 
@@ -321,6 +325,9 @@ impl Commit {
                 self.pending.set_ready(&group);
             }
         }
+        if self.northd.resumes(now_ms) {
+            self.unblock(&global_key());
+        }
         if !self.connected {
             return outputs;
         }
@@ -336,7 +343,7 @@ impl Commit {
                 outputs.push(Output::Transact { tag: self.tag, operations });
             }
             Epoch::Held(token) if self.can_send() && self.gather_until().is_none_or(|at| at <= now_ms) => {
-                outputs.extend(self.plan_wave(desired, &token));
+                outputs.extend(self.plan_wave(now_ms, desired, &token));
                 if !self.flights.is_empty() {
                     self.wave_at_ms = now_ms;
                 }
@@ -370,7 +377,7 @@ impl Commit {
             Epoch::Held(_) if self.can_send() => self.gather_until(),
             _ => None,
         };
-        self.due.first().map(|(until, _)| *until).into_iter().chain(send).min()
+        self.due.first().map(|(until, _)| *until).into_iter().chain(send).chain(self.northd.wake_at()).min()
     }
 
     /// A UUID that was never used: v5 of the row's identity, the epoch and a counter. A deleted row must not

@@ -6,7 +6,7 @@
 //!
 //! The second change of such a pair waits behind a barrier: an increment of `NB_Global.nb_cfg`, which northd
 //! copies to `sb_cfg` when it has processed everything before it. Every node answers an increment with a write,
-//! so there is one only while a change waits.
+//! so there is one only while a change waits, and at most one in [`PAUSE_MS`].
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -22,6 +22,8 @@ use crate::model::facts::{RowKey, Table};
 const AFFECTED: Range<[u32; 3]> = [25, 9, 0]..[26, 3, 2];
 /// Beyond this many deleted port groups, their names are forgotten and any creation waits.
 const MAX_CHANGES: usize = 1024;
+/// The least time between two barriers. It bounds the writes that a tenant can cause on all nodes.
+pub(super) const PAUSE_MS: u64 = 1000;
 
 /// The row that waiting groups are blocked on, so that a new `sb_cfg` wakes them.
 pub(super) fn global_key() -> RowKey {
@@ -106,6 +108,9 @@ pub(super) struct Northd {
     /// Changes since the last barrier.
     recent: Changes,
     barrier: Option<Barrier>,
+    /// When the next barrier may start, and whether a change waits for that.
+    pause_ends_ms: u64,
+    postponed: bool,
 }
 
 impl Northd {
@@ -161,14 +166,29 @@ impl Northd {
         }
     }
 
-    /// The operation that starts a barrier, unless one is under way.
-    pub(super) fn start_barrier(&mut self, global: &Row) -> Option<Operation> {
+    /// The operation that starts a barrier, unless one is under way or it is too early for another.
+    pub(super) fn start_barrier(&mut self, now_ms: u64, global: &Row) -> Option<Operation> {
         if self.barrier.is_some() {
             return None;
         }
+        self.postponed = now_ms < self.pause_ends_ms;
+        if self.postponed {
+            return None;
+        }
+        self.pause_ends_ms = now_ms + PAUSE_MS;
         let cfg = global.i64("nb_cfg").unwrap_or_default().saturating_add(1);
         self.barrier = Some(Barrier { cfg, changes: std::mem::replace(&mut self.recent, Changes::empty()) });
         let mutate = Operation::mutate(Table::NbGlobal.name()).by_uuid(global.uuid);
         Some(mutate.mutation("nb_cfg", Mutator::Add, 1i64).build())
+    }
+
+    /// When a postponed barrier may start.
+    pub(super) fn wake_at(&self) -> Option<u64> {
+        self.postponed.then_some(self.pause_ends_ms)
+    }
+
+    /// Whether that time has come since the last call.
+    pub(super) fn resumes(&mut self, now_ms: u64) -> bool {
+        now_ms >= self.pause_ends_ms && std::mem::take(&mut self.postponed)
     }
 }

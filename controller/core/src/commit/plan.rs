@@ -65,7 +65,7 @@ struct Planner<'a> {
 
 impl Commit {
     /// Builds transactions from the ready groups.
-    pub(super) fn plan_wave(&mut self, desired: &Desired, token: &str) -> Vec<Output> {
+    pub(super) fn plan_wave(&mut self, now_ms: u64, desired: &Desired, token: &str) -> Vec<Output> {
         let Some(schema) = self.schema.clone() else { return Vec::new() };
         let Some(global) = self.global().cloned() else { return Vec::new() };
         self.northd.refresh(&global);
@@ -109,7 +109,7 @@ impl Commit {
             outputs.push(self.send(flight, draft.builder.finish(), token));
         }
         if !held.is_empty()
-            && let Some(increment) = self.northd.start_barrier(&global)
+            && let Some(increment) = self.northd.start_barrier(now_ms, &global)
         {
             let flight = InFlight { groups: Vec::from_iter(held), after: BTreeSet::new(), barrier: true };
             outputs.push(self.send(flight, vec![increment], token));

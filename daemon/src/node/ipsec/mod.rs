@@ -25,6 +25,7 @@ use super::daemons::ovn_folder;
 use crate::base::flags::Flags;
 use crate::kube::ipsec::IpsecView;
 use crate::kube::{Reflector, Snapshot, annotate_node};
+use crate::ovs::Ovs;
 
 /// The pause between passes while something is missing, and otherwise.
 const RETRY: Duration = Duration::from_secs(1);
@@ -41,6 +42,17 @@ pub(crate) struct Ipsec {
 /// Waits for a value, without holding its lock afterwards. False if the sender is gone.
 async fn until<T>(values: &mut watch::Receiver<T>, holds: impl FnMut(&T) -> bool) -> bool {
     values.wait_for(holds).await.is_ok()
+}
+
+fn keys() -> Keys {
+    Keys::in_folder(ovn_folder().join("ipsec"))
+}
+
+/// Removes the node's key and certificates. Returns whether it had any.
+pub(crate) async fn remove_keys(ovs: &Ovs) -> Result<bool> {
+    let mut keys = keys();
+    let configured = keys.is_configured(&ovs.view());
+    keys.remove(ovs).await.map(|()| configured)
 }
 
 impl Ipsec {
@@ -65,7 +77,7 @@ impl Ipsec {
     pub(crate) async fn run(self, cancel: CancellationToken) {
         self.context.ovs.connected().await;
         let view = self.context.ovs.view();
-        if !self.flags.enable_ovn_ipsec && !guard::is_recorded(&view) && !self.keys().is_configured(&view) {
+        if !self.flags.enable_ovn_ipsec && !guard::is_recorded(&view) && !keys().is_configured(&view) {
             return cancel.cancelled().await;
         }
         let namespace = self.flags.env.pod_namespace.as_deref().unwrap_or("kube-system");
@@ -79,10 +91,6 @@ impl Ipsec {
     /// The cluster's state, if IPsec is enabled both there and here.
     fn state<'a>(&self, snapshot: &'a Snapshot<IpsecView>) -> Option<&'a ClusterState> {
         snapshot.objects.values().next().map(|view| &view.0).filter(|_| self.flags.enable_ovn_ipsec)
-    }
-
-    fn keys(&self) -> Keys {
-        Keys::in_folder(ovn_folder().join("ipsec"))
     }
 
     /// Apart from [`Self::keep_keys`], which may wait minutes for a certificate.
@@ -114,7 +122,7 @@ impl Ipsec {
 
     async fn keep_keys(&self) {
         let (mut published, mut views) = (self.published.subscribe(), self.context.ovs.subscribe());
-        let (mut keys, mut tunnels, mut last_problem) = (self.keys(), Tunnels::default(), String::new());
+        let (mut keys, mut tunnels, mut last_problem) = (keys(), Tunnels::default(), String::new());
         let absent =
             published.wait_for(|snapshot| snapshot.synced).await.is_ok_and(|it| it.objects.is_empty());
         if absent && self.flags.enable_ovn_ipsec {

@@ -112,6 +112,11 @@ impl Stage<'_> {
             .sh(&self.cluster.lab.node("n1")?, "openssl x509 -noout -issuer -in /run/ovn/ipsec/*.crt")?;
         ensure!(certificate.contains("OVS switchca"), "{certificate}");
         self.ensure_only_esp(|| self.exchange())?;
+        let rules = self.cluster.sh(&self.cluster.lab.node("n1")?, "iptables-save")?;
+        for verdict in ["-j ACCEPT", "-j REJECT"] {
+            let covers_ike = |rule: &str| rule.contains(",500,4500 ") && rule.contains(verdict);
+            ensure!(rules.lines().any(covers_ike), "pods can take or reach the ports of IKE: {rules}");
+        }
         let status = self.cluster.kubectl(&["ko", "status"])?;
         ensure!(status.matches("1/1 tunnels established").count() == 2, "{status}");
         Ok(issuer)

@@ -3,6 +3,7 @@
 use ovsdb::Operation;
 
 use super::*;
+use crate::commit::northd::PAUSE_MS;
 
 const AFFECTED: &str = "26.03.1-21.8.0-84.12";
 
@@ -14,6 +15,7 @@ impl Bench {
         bench.switch("a", true);
         bench.group("web", true);
         while bench.confirm() {}
+        bench.now_ms += PAUSE_MS;
         bench
     }
 
@@ -26,8 +28,14 @@ impl Bench {
         self.commit.global().unwrap().i64(column).unwrap()
     }
 
-    /// Lets northd catch up. Returns whether the controller was waiting for that.
+    /// Lets a pause pass and northd catch up. Returns whether the controller was waiting for that.
     fn confirm(&mut self) -> bool {
+        self.now_ms += PAUSE_MS;
+        self.run();
+        self.answer()
+    }
+
+    fn answer(&mut self) -> bool {
         let (wanted, reached) = (self.cfg("nb_cfg"), self.cfg("sb_cfg"));
         self.outside(&[Operation::update("NB_Global").column("sb_cfg", wanted).build()]);
         self.run();
@@ -141,6 +149,23 @@ fn a_barrier_that_was_lost_is_sent_again() {
     bench.run();
     assert!(!bench.has_group("web"));
     assert!(bench.confirm() && bench.has_group("web"));
+}
+
+#[test]
+fn churn_causes_one_barrier_per_pause_and_the_last_change_arrives() {
+    let mut bench = Bench::with_northd(AFFECTED);
+    let (before, start) = (bench.cfg("nb_cfg"), bench.now_ms);
+    for _ in 0..300 {
+        bench.group("web", false);
+        bench.group("web", true);
+        bench.answer();
+        bench.now_ms += PAUSE_MS / 100;
+    }
+    assert_eq!(bench.cfg("nb_cfg") - before, 3);
+    assert_eq!((bench.has_group("web"), bench.commit.wake_at()), (false, Some(start + 3 * PAUSE_MS)));
+    bench.run();
+    assert!(bench.answer() && bench.has_group("web"));
+    assert_eq!(bench.commit.wake_at(), None);
 }
 
 #[test]
