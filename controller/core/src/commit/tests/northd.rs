@@ -142,7 +142,7 @@ fn a_barrier_that_was_lost_is_sent_again() {
     let mut bench = Bench::with_northd(AFFECTED);
     bench.group("web", false);
     bench.state_group("web", true);
-    assert_eq!(bench.commit.outputs(0, &bench.desired).len(), 1);
+    assert_eq!(bench.commit.outputs(bench.now_ms, &bench.desired).len(), 1);
     bench.commit.lost();
     let schema = bench.db.schema().clone();
     bench.commit.loaded(&config(), &bench.desired, bench.db.replica(), &[], schema);
