@@ -8,6 +8,9 @@ use crate::version::{self, Version};
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 
+/// The message of the error for a configuration without `server_socket`, as Kube-OVN words it.
+pub(crate) const NO_SOCKET: &str = "Invalid Configuration";
+
 /// A configuration, checked.
 #[derive(Clone, Debug, PartialEq)]
 pub struct NetConf {
@@ -189,7 +192,7 @@ pub fn parse(stdin: &[u8]) -> Result<NetConf, CniError> {
     };
     if server.server_socket.trim().is_empty() {
         let place = if raw.plugin == PLUGIN_TYPE { "server_socket" } else { "ipam.server_socket" };
-        return Err(CniError::new(code::INVALID_CONFIG, "Invalid Configuration")
+        return Err(CniError::new(code::INVALID_CONFIG, NO_SOCKET)
             .details(format!("{place} is missing"))
             .remedy("set it to the node agent's socket, usually /run/openvswitch/kube-ovn-daemon.sock"));
     }

@@ -72,7 +72,12 @@ fn answer(environment: &Environment, stdin: &[u8]) -> Result<Option<Value>, CniE
             "supportedVersions": version::SUPPORTED,
         })));
     }
-    let conf = conf::parse(stdin)?;
+    let conf = match conf::parse(stdin) {
+        // After an ADD that failed early, Multus passes DEL a configuration without the plugin's own keys. An error
+        // would keep the sandbox forever. The agent removes the ports of sandboxes that are gone.
+        Err(error) if verb == Verb::Del && error.msg == conf::NO_SOCKET => return Ok(None),
+        conf => conf?,
+    };
     let since = match verb {
         Verb::Check => Version::V040,
         Verb::Gc | Verb::Status => Version::V110,
