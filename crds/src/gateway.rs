@@ -12,6 +12,10 @@ pub const CONFIG_KEY: &str = "config.json";
 pub const CONFIG_DIRECTORY: &str = "/etc/weir-gateway";
 /// The pod's interface in the VPC.
 pub const INTERNAL_INTERFACE: &str = "eth0";
+/// That interface if the variable [`SECONDARY_VARIABLE`] is set, since `eth0` is then another plugin's.
+pub const ATTACHED_INTERFACE: &str = "net2";
+/// Set in a gateway's containers if Weir is a secondary CNI.
+pub const SECONDARY_VARIABLE: &str = "WEIR_SECONDARY_CNI";
 /// The pod's interface on the external network.
 pub const EXTERNAL_INTERFACE: &str = "net1";
 

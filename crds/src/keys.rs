@@ -38,8 +38,12 @@ pub fn provider_network_key(network: &str, name: &str) -> String {
 pub const NETWORKS: &str = "k8s.v1.cni.cncf.io/networks";
 /// Pod: the network that replaces the default one (Multus).
 pub const DEFAULT_NETWORK: &str = "v1.multus-cni.io/default-network";
+/// Pod: the interfaces that Multus has set up, as JSON.
+pub const NETWORK_STATUS: &str = "k8s.v1.cni.cncf.io/network-status";
 /// Pod: the migration (KubeVirt) whose target it is.
 pub const MIGRATION_JOB: &str = "kubevirt.io/migrationJobName";
+/// Pod label: the UID of that migration, whose name may be reused.
+pub const MIGRATION_JOB_UID: &str = "kubevirt.io/migrationJobUID";
 
 macro_rules! keys {
     ($($(#[$meta:meta])* $name:ident = $key:literal;)*) => {
@@ -56,6 +60,8 @@ keys! {
     ROUTED = "routed";
     /// Pod, node: `v4`, `v6` or `v4,v6`; preset on a pod is a static request.
     IP_ADDRESS = "ip_address";
+    /// Pod of a VM, per provider: which of several interfaces on one network has the provider without a suffix.
+    INTERFACE = "interface";
     /// Pod: asks for `ipv4` or `ipv6` only.
     IP_FAMILY = "ip_family";
     /// Namespace label: any value but `privileged` makes it restricted.

@@ -4,7 +4,12 @@ use std::collections::HashSet;
 use std::net::IpAddr;
 
 use anyhow::{Context, Result, ensure};
-use crds::gateway::{Config, EXTERNAL_INTERFACE, INTERNAL_INTERFACE};
+use crds::gateway::{ATTACHED_INTERFACE, Config, EXTERNAL_INTERFACE, INTERNAL_INTERFACE, SECONDARY_VARIABLE};
+
+/// The pod's interface in the VPC. Limits always call it [`INTERNAL_INTERFACE`].
+pub(crate) fn internal_interface() -> &'static str {
+    if std::env::var_os(SECONDARY_VARIABLE).is_some() { ATTACHED_INTERFACE } else { INTERNAL_INTERFACE }
+}
 
 /// The result has no host bits in its CIDRs, and only the first of several entries with one key.
 pub(crate) fn parse(json: &[u8]) -> Result<Config> {

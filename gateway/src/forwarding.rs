@@ -1,9 +1,11 @@
 //! The pod's sysctls. A privileged init container writes them, and the agent checks them.
 
 use anyhow::{Context, Result, ensure};
-use crds::gateway::{Config, EXTERNAL_INTERFACE, INTERNAL_INTERFACE};
+use crds::gateway::{Config, EXTERNAL_INTERFACE};
 use host::sys::{read_sysctl, write_sysctl};
 use ipnet::IpNet;
+
+use crate::config::internal_interface;
 
 const IPV4: &str = "ipv4/ip_forward";
 const IPV6: &str = "ipv6/conf/all/forwarding";
@@ -40,7 +42,7 @@ impl Forwarding {
             return vec![(IPV4.into(), "0"), (IPV6.into(), "0")];
         }
         let mut settings = vec![(IPV4.to_owned(), "1")];
-        for link in ["all", INTERNAL_INTERFACE, EXTERNAL_INTERFACE] {
+        for link in ["all", internal_interface(), EXTERNAL_INTERFACE] {
             // The way back to a VPC source is known only to marked packets.
             settings.push((format!("ipv4/conf/{link}/rp_filter"), "0"));
         }

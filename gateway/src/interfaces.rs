@@ -7,11 +7,12 @@ use std::collections::{BTreeSet, HashSet};
 use std::net::IpAddr;
 
 use anyhow::{Context, Result, ensure};
-use crds::gateway::{Config, EXTERNAL_INTERFACE, INTERNAL_INTERFACE};
+use crds::gateway::{Config, EXTERNAL_INTERFACE};
 use host::netlink::{Link, Netlink};
 use host::sys::{PacketSocket, gratuitous_arp, unsolicited_neighbour_advertisement};
 use ipnet::IpNet;
 
+use crate::config;
 use crate::forwarding::Forwarding;
 
 pub(crate) struct Interfaces {
@@ -29,7 +30,8 @@ impl Interfaces {
         let link = async |name| {
             netlink.link(name).await?.with_context(|| format!("the pod has no interface {name}"))
         };
-        let (internal, external) = (link(INTERNAL_INTERFACE).await?, link(EXTERNAL_INTERFACE).await?);
+        let (internal, external) =
+            (link(config::internal_interface()).await?, link(EXTERNAL_INTERFACE).await?);
         let addresses = netlink.addresses(None).await?;
         let of = |index| addresses.iter().filter(move |a| a.index == index && !a.link_scope).map(|a| a.net);
         let is_eip = |net: &IpNet| net.prefix_len() == net.max_prefix_len();

@@ -5,10 +5,10 @@
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
-use crds::gateway::{
-    Config, Direction, EXTERNAL_INTERFACE as EXTERNAL, INTERNAL_INTERFACE as INTERNAL, Limit, Protocol,
-};
+use crds::gateway::{Config, Direction, EXTERNAL_INTERFACE as EXTERNAL, INTERNAL_INTERFACE, Limit, Protocol};
 use ipnet::IpNet;
+
+use crate::config::internal_interface;
 
 pub(crate) const TABLE: &str = "inet weir-gateway";
 pub(crate) const FORWARD_HOOK: &str = "type filter hook forward priority 0; policy drop";
@@ -23,6 +23,7 @@ const HIGHEST_RATE: u64 = 12_500_000_000;
 
 /// A script that replaces the table in one transaction.
 pub(crate) fn render(config: &Config) -> String {
+    let internal = internal_interface();
     let mut script = format!("table {TABLE}\ndelete table {TABLE}\ntable {TABLE} {{\n");
     let mut chain = |name: &str, hook: &str, rules: &[String]| {
         script += &format!("chain {name} {{\n{hook}\n{}\n}}\n", rules.join("\n"));
@@ -37,7 +38,7 @@ pub(crate) fn render(config: &Config) -> String {
         "steer",
         "type filter hook prerouting priority -90",
         &[
-            format!("iifname {INTERNAL} ct direction original ct mark set {FROM_VPC}"),
+            format!("iifname {internal} ct direction original ct mark set {FROM_VPC}"),
             format!("iifname {EXTERNAL} meta mark set {TO_VPC}"),
             format!("ct mark {FROM_VPC} ct status dnat meta mark set {TO_VPC}"),
         ],
@@ -46,7 +47,9 @@ pub(crate) fn render(config: &Config) -> String {
         "input",
         "type filter hook input priority 0",
         // The pod's address in the VPC is private too.
-        &[format!("iifname {EXTERNAL} fib daddr . iif type != {{ local, broadcast, multicast }} drop")],
+        &[format!(
+            "iifname != {{ lo, {internal} }} fib daddr . iif type != {{ local, broadcast, multicast }} drop"
+        )],
     );
     chain("forward", FORWARD_HOOK, &forward(config));
     chain(
@@ -126,17 +129,20 @@ fn no_snat(config: &Config) -> Vec<(&'static str, String)> {
 }
 
 fn forward(config: &Config) -> Vec<String> {
-    let outbound = format!("iifname {INTERNAL} oifname {EXTERNAL}");
+    let internal = internal_interface();
+    let outbound = format!("iifname {internal} oifname {EXTERNAL}");
     let mut rules = vec![
+        // Nothing passes from the primary network of another plugin.
+        format!("iifname != {{ {internal}, {EXTERNAL} }} drop"),
         "ct state established,related accept".to_owned(),
-        format!("oifname {INTERNAL} ct status dnat accept"),
+        format!("oifname {internal} ct status dnat accept"),
         // `source-nat` drops what it does not translate.
         format!("{outbound} ct state new accept"),
     ];
     // Stateless, because the two directions may pass different replicas.
     for (ip, sources) in no_snat(config) {
         rules.push(format!("{outbound} {ip} saddr {sources} accept"));
-        rules.push(format!("iifname {EXTERNAL} oifname {INTERNAL} {ip} daddr {sources} accept"));
+        rules.push(format!("iifname {EXTERNAL} oifname {internal} {ip} daddr {sources} accept"));
     }
     rules
 }
@@ -183,7 +189,8 @@ fn limits(config: &Config, direction: Direction) -> Vec<String> {
 
 fn matched(limit: &Limit) -> String {
     let side = if limit.direction == Direction::Ingress { "iifname" } else { "oifname" };
-    let mut packets = format!("{side} {}", limit.interface);
+    let interface = if limit.interface == INTERNAL_INTERFACE { internal_interface() } else { EXTERNAL };
+    let mut packets = format!("{side} {interface}");
     for (field, net) in [("saddr", limit.source), ("daddr", limit.destination)] {
         if let Some(net) = net {
             packets += &format!(" {} {field} {}", family(net.addr()), net.trunc());

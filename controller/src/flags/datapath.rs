@@ -5,17 +5,23 @@ use controller_core::model::datapath::Datapath;
 use super::Flags;
 use super::settings::{SettingError, invalid};
 
-/// A variable, because the chart may be used with an older image, which would reject a new flag.
+// Variables, because the chart may be used with an older image, which would reject a new flag.
 const TYPE: &str = "OVS_DATAPATH_TYPE";
+const MTU: &str = "OVERLAY_MTU";
 
 impl Flags {
     /// How the nodes forward packets.
     ///
     /// # Errors
-    /// If `OVS_DATAPATH_TYPE` is invalid.
+    /// If `OVS_DATAPATH_TYPE` or `OVERLAY_MTU` is invalid.
     pub fn datapath(&self, env: impl Fn(&str) -> Option<String>) -> Result<Datapath, SettingError> {
         let mut datapath = Datapath::default();
         datapath.encrypted = self.values.enable_ovn_ipsec;
+        datapath.secondary = self.values.non_primary_cni_mode;
+        if let Some(text) = env(MTU).filter(|text| !text.is_empty()) {
+            let error = |_| invalid(MTU, format!("`{text}` is not an MTU"), "give a number of bytes");
+            datapath.mtu = Some(text.parse().map_err(error)?).filter(|mtu| *mtu != 0);
+        }
         datapath.userspace = match &*env(TYPE).unwrap_or_default() {
             "" => None,
             "system" => Some(false),

@@ -34,7 +34,7 @@ pub fn command() -> Command {
              The defaults are Kube-OVN's too, except where a flag says otherwise. Flags marked \
              (no effect) are accepted, and log a warning if their value would have changed behaviour.\
              \n\nEnvironment: POD_NAME, POD_NAMESPACE, POD_UID, NODE_NAME, POD_IP, POD_IPS, \
-             ENABLE_BIND_LOCAL_IP, OVS_DATAPATH_TYPE, OVN_DB_IPS, KUBE_OVN_NB_PORT, KUBE_OVN_SB_PORT, \
+             ENABLE_BIND_LOCAL_IP, OVS_DATAPATH_TYPE, OVERLAY_MTU, OVN_DB_IPS, KUBE_OVN_NB_PORT, KUBE_OVN_SB_PORT, \
              OVN_NB_ADDR, OVN_NB_SERVICE_HOST, OVN_NB_SERVICE_PORT, OVN_SB_ADDR, \
              OVN_SB_SERVICE_HOST, OVN_SB_SERVICE_PORT, ENABLE_SSL, WEIR_TLS_DIRECTORY, \
              KUBERNETES_SERVICE_HOST, KUBERNETES_SERVICE_PORT, WEIR_LOG, WEIR_LOG_FORMAT, \

@@ -28,8 +28,11 @@ fn options(v4: bool, text: &str) -> BTreeMap<String, String> {
     options.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect()
 }
 
-/// The MTU of the subnet's hosts: by default 1,500 bytes minus the tunnel overhead.
+/// The MTU of the subnet's hosts: its own, the cluster's, or 1,500 bytes minus the tunnel overhead.
 fn mtu(view: &dyn View, spec: &SubnetSpec) -> u32 {
+    if let Some(mtu) = view.stores().datapath().mtu.filter(|_| spec.mtu == 0 && spec.vlan.is_empty()) {
+        return mtu.into();
+    }
     let tunnel = match &*view.config().network_type {
         _ if !spec.vlan.is_empty() && !spec.logical_gateway && !spec.u2o_interconnection => 0,
         "vxlan" if view.stores().datapath().encrypted => 1500 - crds::ipsec::largest_mtu(1500, true, false),

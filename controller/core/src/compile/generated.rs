@@ -13,7 +13,7 @@ use crate::compile::View;
 use crate::model::facts::{Facts, Fields, Gate, Kind, KubeFact, ObjectRef};
 use crate::model::kinds::Typed;
 use crate::model::links::Link;
-use crate::model::objects::{AGENT, Meta, Payload, Pod};
+use crate::model::objects::{AGENT, Meta, Nad, Payload, Pod};
 use crate::model::resource::Resource;
 use crate::model::strings::digest;
 
@@ -107,6 +107,20 @@ pub(super) fn forwarding(image: &str, families: &str) -> Value {
         "command": [AGENT, "forward", families],
         "securityContext": { "privileged": true },
     })
+}
+
+/// The NetworkAttachmentDefinition, as `NAMESPACE/NAME`, by which a pod joins an OVN subnet beside another plugin.
+pub(super) fn network_of(view: &dyn View, subnet: &str) -> Outcome<String> {
+    let provider = &report::subnet(view, subnet)?.spec.provider;
+    let [name, namespace, "ovn"] = provider.split('.').collect::<Vec<_>>()[..] else {
+        return invalid(format!(
+            "Weir is a secondary CNI, so Subnet {subnet} needs a provider of the form NAME.NAMESPACE.ovn"
+        ));
+    };
+    let (network, nad) =
+        (format!("{namespace}/{name}"), view.stores().get::<Nad>(&namespace.into(), &name.into()));
+    report::found(nad, "NetworkAttachmentDefinition", &network)?;
+    Ok(network)
 }
 
 /// A workload's name must be a DNS label, with room for the suffix of its pods' labels.

@@ -394,6 +394,9 @@ fn annotations(
     if let Some(machine) = nic.machine {
         values.insert(key(keys::VIRTUAL_MACHINE), machine.name.clone());
     }
+    if let Some(interface) = nic.pod.requests.get(keys::INTERFACE) {
+        values.insert(key(keys::INTERFACE), interface.clone());
+    }
     // An interface of another CNI has no `routed` stage.
     let marker = if placed && nic.ovn { keys::ROUTED } else { keys::ALLOCATED };
     if marker == keys::ROUTED {

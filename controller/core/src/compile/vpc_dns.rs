@@ -1,15 +1,16 @@
 //! A VpcDns: a CoreDNS Deployment in the VPC, and the SwitchLBRule in front of it. The pods reach the API
-//! server through a second interface in the default VPC.
+//! server through a second interface in the default VPC, or through another plugin's primary network.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use crds::{keys, net};
 use ipnet::IpNet;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::generated::{self, Generated};
 use super::report::{self, Outcome, conflict, found, invalid, pending, problem};
+use super::steering;
 use crate::compile::View;
 use crate::model::facts::{Facts, Kind, ObjectRef};
 use crate::model::links::Link;
@@ -61,18 +62,11 @@ fn generate(view: &dyn View, dns: &VpcDns, facts: &mut Facts) -> Outcome<String>
         Some(Object::Workload(_, cluster)) => settings.get("coredns-image").unwrap_or(&cluster.image),
         _ => setting("coredns-image")?,
     };
-    let provider = setting("nad-provider")?;
-    let [nad, nad_namespace, "ovn"] = provider.split('.').collect::<Vec<_>>()[..] else {
-        return invalid(format!(
-            "ConfigMap {namespace}/{DNS_SETTINGS}: nad-provider must be NAME.NAMESPACE.ovn"
-        ));
+    let (mut annotations, env) = match stores.datapath().secondary {
+        true => (attached(view, spec)?, json!([])),
+        false => with_api_interface(view, settings, setting("nad-provider")?, &spec.subnet)?,
     };
-    let network = format!("{nad_namespace}/{nad}");
-    found(stores.get::<Nad>(&nad_namespace.into(), &nad.into()), "NetworkAttachmentDefinition", &network)?;
-    let subnets = view.vpc_subnets(&view.config().cluster_router);
-    let own = subnets.iter().find(|name| view.subnet(name).is_some_and(|it| it.spec.provider == provider));
-    let subnet = own.unwrap_or(&view.config().default_ls);
-    let (api, via) = api_route(view, settings, subnet)?;
+    annotations[keys::DNS_NAMESPACES] = format!("namespaces {}\n", namespaces(view, &spec.vpc)).into();
 
     let name = format!("vpc-dns-{}", dns.meta.name);
     generated::check_name(&name, 59)?;
@@ -92,16 +86,7 @@ fn generate(view: &dyn View, dns: &VpcDns, facts: &mut Facts) -> Outcome<String>
     let mut template = json!({
         "metadata": {
             "labels": { "k8s-app": name, keys::OWNER_UID_LABEL: dns.meta.uid },
-            "annotations": {
-                keys::LOGICAL_SWITCH: spec.subnet,
-                keys::NETWORKS: network,
-                keys::DNS_NAMESPACES: format!("namespaces {}\n", namespaces(view, &spec.vpc)),
-                // Neither port passes what the pod would forward from the other.
-                keys::PORT_SECURITY: "true",
-                keys::pod_key(provider, "port_security"): "true",
-                keys::pod_key(provider, "logical_switch"): subnet,
-                keys::pod_key(provider, "routes"): json!([{ "dst": IpNet::from(api), "gw": via }]).to_string(),
-            },
+            "annotations": annotations,
         },
         "spec": {
             "serviceAccountName": "vpc-dns",
@@ -116,10 +101,7 @@ fn generate(view: &dyn View, dns: &VpcDns, facts: &mut Facts) -> Outcome<String>
                 "image": image,
                 "imagePullPolicy": "IfNotPresent",
                 "args": ["-conf", "/etc/coredns/Corefile"],
-                "env": [
-                    { "name": "KUBERNETES_SERVICE_HOST", "value": api },
-                    { "name": "KUBERNETES_SERVICE_PORT", "value": settings.get("k8s-service-port").unwrap_or("443") },
-                ],
+                "env": env,
                 "ports": ports.map(|(name, port, protocol)| json!({ "name": name, "containerPort": port, "protocol": protocol })),
                 "resources": { "requests": { "cpu": "10m", "memory": "70Mi" } },
                 "securityContext": {
@@ -153,6 +135,64 @@ fn generate(view: &dyn View, dns: &VpcDns, facts: &mut Facts) -> Outcome<String>
     generated.apply(facts, ObjectRef::namespaced(Kind::Deployment, namespace.clone(), &*name), deployment)?;
     generated.prune(facts);
     Ok(name)
+}
+
+/// The annotations and variables of a pod with a second interface, of this provider, for the API server.
+fn with_api_interface(
+    view: &dyn View,
+    settings: &ConfigMap,
+    provider: &str,
+    inside: &str,
+) -> Outcome<(Value, Value)> {
+    let [nad, nad_namespace, "ovn"] = provider.split('.').collect::<Vec<_>>()[..] else {
+        return invalid(format!(
+            "ConfigMap {}/{DNS_SETTINGS}: nad-provider must be NAME.NAMESPACE.ovn",
+            view.config().namespace
+        ));
+    };
+    let network = format!("{nad_namespace}/{nad}");
+    found(
+        view.stores().get::<Nad>(&nad_namespace.into(), &nad.into()),
+        "NetworkAttachmentDefinition",
+        &network,
+    )?;
+    let subnets = view.vpc_subnets(&view.config().cluster_router);
+    let own = subnets.iter().find(|name| view.subnet(name).is_some_and(|it| it.spec.provider == provider));
+    let subnet = own.unwrap_or(&view.config().default_ls);
+    let (api, via) = api_route(view, settings, subnet)?;
+    let annotations = json!({
+        keys::LOGICAL_SWITCH: inside,
+        keys::NETWORKS: network,
+        // Neither port passes what the pod would forward from the other.
+        keys::PORT_SECURITY: "true",
+        keys::pod_key(provider, "port_security"): "true",
+        keys::pod_key(provider, "logical_switch"): subnet,
+        keys::pod_key(provider, "routes"): json!([{ "dst": IpNet::from(api), "gw": via }]).to_string(),
+    });
+    let env = json!([
+        { "name": "KUBERNETES_SERVICE_HOST", "value": api },
+        { "name": "KUBERNETES_SERVICE_PORT", "value": settings.get("k8s-service-port").unwrap_or("443") },
+    ]);
+    Ok((annotations, env))
+}
+
+/// The annotations of a pod that has the VPC as an attachment, with routes to its other subnets.
+fn attached(view: &dyn View, spec: &crds::VpcDnsSpec) -> Outcome<Value> {
+    let subnet = report::subnet(view, &spec.subnet)?;
+    let gateways = net::parse_dual_ips(subnet.gateway()).unwrap_or_default();
+    let subnets = view.vpc_subnets(&spec.vpc);
+    let others =
+        subnets.iter().filter(|name| ***name != *spec.subnet).flat_map(|name| steering::cidrs(view, name));
+    let routes = others.filter_map(|dst| {
+        Some(json!({ "dst": dst, "gw": gateways.iter().find(|via| via.is_ipv4() == dst.addr().is_ipv4())? }))
+    });
+    let key = |name| keys::pod_key(&subnet.spec.provider, name);
+    Ok(json!({
+        keys::NETWORKS: generated::network_of(view, &spec.subnet)?,
+        key("logical_switch"): spec.subnet,
+        key("port_security"): "true",
+        key("routes"): Value::from_iter(routes).to_string(),
+    }))
 }
 
 /// The namespaces that the Vpc or its Subnets list, as words of a Corefile. Without any it is a name that no

@@ -8,4 +8,8 @@ pub struct Datapath {
     pub userspace: Option<bool>,
     /// `--enable-ovn-ipsec`.
     pub encrypted: bool,
+    /// `--non-primary-cni-mode`: another plugin gives pods their default interface.
+    pub secondary: bool,
+    /// `OVERLAY_MTU`: the MTU of overlay pods, unless the nodes derive it.
+    pub mtu: Option<u16>,
 }

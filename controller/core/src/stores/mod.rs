@@ -273,7 +273,6 @@ impl Stores {
     pub(crate) fn verify(&self, fresh: &mut Self, found: &mut Differences) {
         // These come from the flags and the database.
         fresh.isolation = self.isolation;
-        fresh.datapath = self.datapath;
         fresh.budgets.in_force = self.budgets.in_force.clone();
         fresh.port_group_users = self.port_group_users.clone();
         fresh.settle_budgets();

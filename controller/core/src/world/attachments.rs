@@ -7,12 +7,12 @@ use std::sync::Arc;
 use crds::{keys, names};
 use serde::Deserialize;
 
-use super::World;
 use super::allocations::Owner;
+use super::{World, project};
 use crate::model::objects::{Meta, Nad, NadKind, StringMap};
 use crate::model::strings::json_ignoring_case;
 use crate::model::view::{Interface, Interfaces};
-use crate::stores::Tracked;
+use crate::stores::{SYSTEM_NAMESPACE, Tracked};
 
 /// Namespace and name.
 type Name = (Arc<str>, Arc<str>);
@@ -31,12 +31,12 @@ pub(super) struct Attachments {
 /// One element of the annotation `k8s.v1.cni.cncf.io/networks`.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq)]
 #[serde(default)]
-struct Selection {
+pub(super) struct Selection {
     name: String,
     namespace: Option<String>,
-    interface: Option<String>,
+    pub(super) interface: Option<String>,
     ips: Option<Vec<String>>,
-    mac: Option<String>,
+    pub(super) mac: Option<String>,
 }
 
 /// The annotation, as JSON or in its short form `ns/name@interface,…`.
@@ -98,7 +98,8 @@ pub(super) fn published(meta: &Meta, provider: &str) -> bool {
     value.is_some_and(|value| &**value == "true")
 }
 
-fn requests(meta: &Meta, provider: &str, selection: &Selection, base: &str) -> StringMap {
+/// An interface's requests. They may also be written for the provider that it would `usually` have.
+fn requests(meta: &Meta, [provider, usually]: [&str; 2], selection: &Selection, base: &str) -> StringMap {
     let published = published(meta, provider);
     let mut requests = StringMap::new();
     for (name, key) in &REQUESTS {
@@ -106,7 +107,8 @@ fn requests(meta: &Meta, provider: &str, selection: &Selection, base: &str) -> S
         if published && answered {
             continue;
         }
-        if let Some(value) = meta.annotations.get(&keys::pod_key(provider, name)) {
+        let of = |provider| meta.annotations.get(&keys::pod_key(provider, name));
+        if let Some(value) = of(provider).or_else(|| of(usually)) {
             requests.insert((*key).into(), value.clone());
         }
     }
@@ -163,7 +165,7 @@ impl World {
         }
         let mut foreign = all.of_pod.get(&pod)?.iter().filter(|nad| nad.0 != *namespace);
         let (owner, nad) =
-            foreign.find(|nad| all.nads.get(*nad).is_none_or(|it| it.kind == NadKind::Other))?;
+            foreign.find(|nad| all.nads.get(*nad).is_some_and(|it| it.kind == NadKind::Other))?;
         Some(format!(
             "NetworkAttachmentDefinition {owner}/{nad} is not granted to the restricted namespace {namespace}"
         ))
@@ -196,10 +198,15 @@ impl World {
             self.attachments.of_pod.insert(pod.clone(), nads);
         }
         let old = self.attachments.pods.get(&pod).cloned();
+        let toggled =
+            old.as_ref().zip(interfaces.as_ref()).is_some_and(|(old, new)| old.default != new.default);
         if self.attachments.pods.set(&pod, interfaces.map(Arc::new)) {
             self.ports_changed(namespace, name);
         }
         self.want_interfaces(namespace, name, old.as_deref());
+        if toggled {
+            self.want_pod(namespace, name);
+        }
     }
 
     fn interfaces_of(&self, meta: &Meta) -> (Option<Interfaces>, BTreeSet<Name>) {
@@ -207,41 +214,50 @@ impl World {
         let mut nads = BTreeSet::new();
         let owner = self.base_name(&meta.namespace, &meta.name);
         let text = |key: &str| meta.annotations.get(key).map_or("", |value| value.trim());
-        let mut all: Vec<(Selection, bool)> = Vec::new();
-        for (key, default) in [(keys::DEFAULT_NETWORK, true), (keys::NETWORKS, false)] {
+        let mut all: Vec<(Selection, &str)> = Vec::new();
+        for key in [keys::DEFAULT_NETWORK, keys::NETWORKS] {
             match selections(text(key)) {
-                Ok(list) => all.extend(list.into_iter().map(|selection| (selection, default))),
+                Ok(list) => all.extend(list.into_iter().map(|selection| (selection, key))),
                 Err(error) => {
                     let problem = format!("annotation {key}: {error}");
                     interfaces.problem.get_or_insert_with(|| problem.into());
                 }
             }
         }
-        interfaces.default = !all.iter().any(|(_, default)| *default);
+        // A pod that got its default interface from Weir keeps it.
+        interfaces.default = !self.stores.datapath.secondary || project::allocated(meta);
+        for (selection, _) in all.iter_mut().filter(|(_, key)| *key == keys::DEFAULT_NETWORK) {
+            interfaces.default = false;
+            nads.extend(self.qualify_default(meta, selection));
+            selection.mac = selection.mac.take().or_else(|| Some(self.guest_mac(meta)?.to_string()));
+        }
         let target = |selection: &Selection| -> Name {
             let namespace =
                 selection.namespace.as_deref().filter(|name| !name.is_empty()).unwrap_or(&meta.namespace);
             (namespace.into(), selection.name.as_str().into())
         };
-        for (selection, _) in &all {
+        for (selection, key) in &all {
             let nad = target(selection);
-            let twice = all.iter().filter(|(other, _)| target(other) == nad).count() > 1;
-            let suffix = selection.interface.as_ref().filter(|_| twice);
+            let same: Vec<_> =
+                all.iter().map(|(other, _)| other).filter(|other| target(other) == nad).collect();
             let base = format!("{}.{}", nad.1, nad.0);
-            let of = |kind: NadKind| match (kind, suffix) {
-                (NadKind::Ovn, Some(interface)) => Some((format!("{base}.ovn.{interface}"), true)),
-                (NadKind::Ovn, None) => Some((format!("{base}.ovn"), true)),
-                (NadKind::Ipam, _) => Some((base.clone(), false)),
-                (NadKind::Other, _) => None,
+            let plain = format!("{base}.ovn");
+            let of_ovn = |suffixed| match selection.interface.as_ref().filter(|_| suffixed) {
+                Some(interface) => format!("{plain}.{interface}"),
+                None => plain.clone(),
+            };
+            let suffixed = self.is_suffixed(meta, &plain, selection, &same);
+            let of = |kind: NadKind| match kind {
+                NadKind::Ovn => Some((of_ovn(suffixed), true)),
+                NadKind::Ipam => Some((base.clone(), false)),
+                NadKind::Other => None,
             };
             let found = match self.attachments.nads.get(&nad) {
                 Some(object) => of(object.kind),
                 None => {
                     let problem = format!(
-                        "NetworkAttachmentDefinition {}/{} does not exist; create it, or correct annotation {}",
-                        nad.0,
-                        nad.1,
-                        keys::NETWORKS
+                        "NetworkAttachmentDefinition {}/{} does not exist; create it, or correct annotation {key}",
+                        nad.0, nad.1
                     );
                     interfaces.problem.get_or_insert_with(|| problem.into());
                     // An existing interface stays, whatever happens to its definition.
@@ -256,16 +272,18 @@ impl World {
             if interfaces.list.iter().any(|interface| *interface.provider == *provider) {
                 continue;
             }
+            let usually = if ovn { of_ovn(same.len() > 1) } else { base.clone() };
+            let mut requests = requests(meta, [&provider, &usually], selection, &base);
+            if let Some(interface) =
+                selection.interface.as_ref().filter(|_| provider == plain && usually != plain)
+            {
+                requests.insert(keys::INTERFACE.into(), interface.as_str().into());
+            }
             let port = names::pod_port(&owner, &meta.namespace, &provider);
-            interfaces.list.push(Interface {
-                requests: requests(meta, &provider, selection, &base),
-                provider: provider.into(),
-                port: port.into(),
-                ovn,
-            });
+            interfaces.list.push(Interface { requests, provider: provider.into(), port: port.into(), ovn });
         }
         // Remove the annotations of unplugged interfaces.
-        for provider in super::project::published_providers(meta) {
+        for provider in project::published_providers(meta) {
             if !interfaces.list.iter().any(|interface| *interface.provider == *provider)
                 && interfaces.problem.is_none()
             {
@@ -281,6 +299,23 @@ impl World {
             (interfaces.default, interfaces.problem) = (false, Some(taken.into()));
         }
         (Some(interfaces), nads)
+    }
+
+    /// Multus looks for a default network without a namespace in its own. Kube-OVN's users also have it in the pod's,
+    /// where a running pod's stays. Returns the name in Multus's namespace.
+    fn qualify_default(&self, meta: &Meta, selection: &mut Selection) -> Option<Name> {
+        if selection.namespace.as_ref().is_some_and(|name| !name.is_empty()) {
+            return None;
+        }
+        let shared: Name = (SYSTEM_NAMESPACE.into(), selection.name.as_str().into());
+        let own = format!("{}.{}", selection.name, meta.namespace);
+        if self.attachments.nads.contains_key(&shared)
+            && !published(meta, &own)
+            && !published(meta, &format!("{own}.ovn"))
+        {
+            selection.namespace = Some(SYSTEM_NAMESPACE.into());
+        }
+        Some(shared)
     }
 
     fn want_interfaces(&mut self, namespace: &Arc<str>, name: &Arc<str>, old: Option<&Interfaces>) {

@@ -167,6 +167,16 @@ impl World {
         retain::asked(meta)?;
         request =
             request.with_annotations(None, Some(text(keys::MAC_ADDRESS)), Some(text(keys::IP_FAMILY)))?;
+        if let Some(guest) = self.guest_mac(meta) {
+            let annotated = request.mac;
+            request = request.with_mac("the VM's macAddress", Some(guest))?;
+            if annotated.is_some() && annotated != request.mac {
+                return Err(Error::InvalidRequest(format!(
+                    "annotation {} differs from the VM's macAddress {guest}; remove one of them",
+                    keys::MAC_ADDRESS
+                )));
+            }
+        }
         if !text(keys::VIP).is_empty() {
             return self.vip_user_request(text(keys::VIP), namespace, port, request);
         }

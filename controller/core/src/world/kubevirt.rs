@@ -14,7 +14,7 @@ use super::allocations::Owner;
 use super::retain::WorkloadKey;
 use super::{World, project};
 use crate::model::facts::Kind;
-use crate::model::objects::{Migration, Pod, Vm};
+use crate::model::objects::{GUEST_MAC, Meta, Migration, Pod, Vm};
 use crate::model::view::{Allocation, MACHINE, Placement, VmView};
 use crate::stores::Tracked;
 
@@ -47,6 +47,11 @@ impl Vms {
         }
         self.of_pod.get(&(namespace.into(), pod.into()))
     }
+
+    /// The instance that a pod runs.
+    pub(super) fn instance_of(&self, pod: &Meta) -> Option<&Arc<Vm>> {
+        self.instances.get(&(pod.namespace.clone(), self.of_pod(&pod.namespace, &pod.name)?.clone()))
+    }
 }
 
 fn deleting(machine: &Vm) -> bool {
@@ -76,6 +81,9 @@ impl World {
         if !same {
             self.queue_idle(&key);
         }
+        if old.as_ref().and_then(|old| old.template.get(GUEST_MAC)) != machine.template.get(GUEST_MAC) {
+            self.project_vm_interfaces(&name);
+        }
         if old.is_none_or(|old| old.node != machine.node) {
             self.project_vm(&name);
         }
@@ -90,6 +98,7 @@ impl World {
             self.recreated(&key, &old.meta.uid);
         }
         self.queue_idle(&key);
+        self.project_vm_interfaces(name);
         self.project_vm(name);
     }
 
@@ -216,25 +225,29 @@ impl World {
             (a.meta.created_at, &a.meta.name).cmp(&(b.meta.created_at, &b.meta.name))
         });
         let Some((target, job)) = newest else { return Placement::Free };
+        // Its name may have been reused, also for another VM.
+        let uid = target.meta.labels.get(keys::MIGRATION_JOB_UID);
         let job = self.vms.migrations.get(&(machine.0.clone(), job));
-        let at = self.vms.instances.get(machine).map(|instance| instance.node.clone());
+        let job = job.filter(|job| job.instance == machine.1 && uid.is_none_or(|uid| *uid == job.meta.uid));
+        let at = self.vms.instances.get(machine).map(|it| it.node.clone()).filter(|node| !node.is_empty());
         let to = target.node.clone();
         let elsewhere = |node: &Arc<str>| !node.is_empty() && *node != to;
-        let source = job.map(|job| job.source.clone()).filter(elsewhere);
-        let source = source.or_else(|| at.clone().filter(elsewhere)).or_else(|| {
+        // A migration's own `sourceNode` comes last: up to KubeVirt 1.4.0, it may be that of an earlier one.
+        let source = at.clone().filter(elsewhere).or_else(|| {
             let others = living.iter().filter(|name| **name != target.meta.name);
-            others
-                .filter_map(|name| Some(self.stored_pod(&machine.0, name)?.object.node.clone()))
-                .find(elsewhere)
+            let nodes =
+                others.filter_map(|name| Some(self.stored_pod(&machine.0, name)?.object.node.clone()));
+            nodes.chain(job.map(|job| job.source.clone())).find(elsewhere)
         });
         let fixed = |node: Option<Arc<str>>| node.map_or(Placement::Free, Placement::Fixed);
         let arrived = || Some(to.clone()).filter(|node| !node.is_empty());
         match job.map_or("", |job| &*job.phase) {
-            "Failed" => fixed(source),
+            // The VM may have moved again, or have been restarted.
+            _ if !living.contains(&target.meta.name) => fixed(at.or(source)),
+            "Failed" => fixed(at.or(source)),
             "Succeeded" => fixed(arrived()),
             // The migration object is gone and the VM is on the target, so it succeeded.
             _ if job.is_none() && at.as_ref() == Some(&to) => fixed(arrived()),
-            _ if !living.contains(&target.meta.name) => fixed(source),
             _ => match (source, arrived()) {
                 (Some(from), Some(to)) => Placement::Moving(from, to),
                 _ => Placement::Free,
@@ -300,7 +313,8 @@ impl World {
         }
         let Some(next) = machine.or(instance) else { return false };
         let provider = names::provider_in(port, &name.1, &name.0);
-        provider.is_none_or(|provider| lists(next, provider))
+        let has_own = |network: &str| self.ips.contains_key(&*format!("{port}.{}", interface_of(network)));
+        provider.is_none_or(|provider| lists(next, provider, has_own))
             && self.still_served(&name.0, &next.template, allocation)
     }
 }
@@ -311,8 +325,8 @@ pub(super) fn workload((namespace, name): &Name) -> WorkloadKey {
 }
 
 /// Whether the VM still has the network, which may be hot-unplugged. If it has the network twice, the
-/// interface name identifies the entry.
-fn lists(machine: &Vm, provider: &str) -> bool {
+/// interface name identifies the entry. A provider without one is not that of an entry that `has_own` port.
+fn lists(machine: &Vm, provider: &str, has_own: impl Fn(&str) -> bool) -> bool {
     machine.networks.iter().any(|(name, target)| {
         let Some((namespace, nad)) = target.split_once('/') else { return false };
         let Some(rest) = provider.strip_prefix(&format!("{nad}.{namespace}")) else { return false };
@@ -320,7 +334,7 @@ fn lists(machine: &Vm, provider: &str) -> bool {
             Some(interface) if interface.starts_with("pod") => interface == interface_of(name),
             // Older KubeVirt numbers interfaces (`net1`, …), which cannot be matched to an entry.
             Some(_) => true,
-            None => rest.is_empty() || rest == ".ovn",
+            None => rest.is_empty() || (rest == ".ovn" && !has_own(name)),
         }
     })
 }
@@ -348,9 +362,9 @@ mod tests {
     fn networks_of_a_vm(#[case] provider: &str, #[case] listed: bool) {
         let networks = vec![("blue".into(), "web/net".into())];
         let machine = Vm { networks, ..Vm::default() };
-        assert_eq!(lists(&machine, provider), listed);
+        assert_eq!(lists(&machine, provider, |_| false), listed);
         let own = format!("net.web.ovn.{}", interface_of("blue"));
-        assert!(lists(&machine, &own));
+        assert!(lists(&machine, &own, |_| false));
     }
 
     /// The example of KubeVirt's documentation of its naming scheme.

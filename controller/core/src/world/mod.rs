@@ -39,6 +39,7 @@ mod usage;
 mod verify;
 mod vips;
 mod vlans;
+mod vm_interfaces;
 mod vpcs;
 mod workload_ports;
 

@@ -16,7 +16,8 @@ impl World {
         let name = ip.meta.name.clone();
         self.note_record(&ip);
         self.note_holder(&ip.spec.subnet);
-        self.ips.insert(name.clone(), ip);
+        self.ips.insert(name.clone(), ip.clone());
+        self.note_vm_record(&ip);
         self.allocations.changed(name);
     }
 
@@ -39,6 +40,7 @@ impl World {
     pub(super) fn remove_ip(&mut self, name: &Arc<str>) {
         if let Some(ip) = self.ips.remove(name) {
             self.note_holder(&ip.spec.subnet);
+            self.note_vm_record(&ip);
         }
         if !self.allocations.wanted.contains_key(name) {
             // The IP object is deleted, so nothing is retained any more.

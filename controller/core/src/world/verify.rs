@@ -58,6 +58,7 @@ impl World {
         let mut fresh = World::new(self.config.clone());
         // Probe results are in no object.
         fresh.silent = self.silent.clone();
+        fresh.stores.datapath = self.stores.datapath;
         for (kind, objects) in self.lists() {
             fresh.list(unix_s, kind, objects);
         }

@@ -184,7 +184,12 @@ fn generate(view: &dyn View, gateway: &VpcEgressGateway, object: &ObjectRef, fac
         Workload::new(view, &gateway.meta, object.clone(), vpc, [internal, &spec.external_subnet])?;
     let replicas = spec.replicas.unwrap_or(1);
     for (key, field, ips, pool) in [
-        (keys::IP_POOL.into(), "internalIPs", &spec.internal_ips, &spec.internal_ip_pool),
+        (
+            keys::pod_key(&workload.internal, "ip_pool"),
+            "internalIPs",
+            &spec.internal_ips,
+            &spec.internal_ip_pool,
+        ),
         (
             keys::pod_key(&workload.provider, "ip_pool"),
             "externalIPs",

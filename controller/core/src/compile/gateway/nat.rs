@@ -166,7 +166,7 @@ fn generate(
         if !spec.lan_ip.split(',').all(inside) {
             return invalid(format!("lanIp {:?} is not an address of Subnet {}", spec.lan_ip, spec.subnet));
         }
-        workload.annotate(keys::IP_ADDRESS, &spec.lan_ip);
+        workload.annotate(&keys::pod_key(&workload.internal, "ip_address"), &spec.lan_ip);
     }
     let pod = &mut workload.template["spec"];
     pod["containers"][0]["name"] = "vpc-nat-gw".into();

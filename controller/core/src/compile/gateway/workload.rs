@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use crds::gateway::{CONFIG_DIRECTORY, CONFIG_KEY, Config, Route};
+use crds::gateway::{
+    ATTACHED_INTERFACE, CONFIG_DIRECTORY, CONFIG_KEY, Config, EXTERNAL_INTERFACE, Route, SECONDARY_VARIABLE,
+};
 use crds::{keys, net};
 use serde_json::{Value, json};
 
@@ -20,6 +22,8 @@ pub(super) struct Workload<'a> {
     view: &'a dyn View,
     owner: &'a Meta,
     pub(super) object: ObjectRef,
+    /// The provider of the interface in the VPC.
+    pub(super) internal: String,
     /// The provider of the external interface.
     pub(super) provider: String,
     /// Whether Weir gives that interface an address.
@@ -50,7 +54,13 @@ impl<'a> Workload<'a> {
         if inside.spec.vpc != vpc || !inside.is_ovn() {
             return invalid(format!("Subnet {internal} is not an OVN subnet of Vpc {vpc}"));
         }
-        let (network, provider, kind) = attachment(view, external, &outside.spec.provider)?;
+        let (mut networks, provider, kind) = attachment(view, external, &outside.spec.provider)?;
+        let (secondary, mut own) = (view.stores().datapath().secondary, keys::DEFAULT_PROVIDER.to_owned());
+        if secondary {
+            let network = generated::network_of(view, internal)?;
+            networks = format!("{network}@{ATTACHED_INTERFACE},{networks}@{EXTERNAL_INTERFACE}");
+            own.clone_from(&inside.spec.provider);
+        }
         let image = &view.config().image;
         if image.is_empty() {
             return invalid("kube-ovn-controller runs without --image, so it cannot start gateway pods");
@@ -70,15 +80,15 @@ impl<'a> Workload<'a> {
             }
         }
         let families = if config.external_gateways.iter().any(|ip| ip.is_ipv6()) { "dual" } else { "ipv4" };
-        let template = json!({
+        let mut template = json!({
             "metadata": {
                 "labels": { keys::OWNER_UID_LABEL: owner.uid },
                 "annotations": {
-                    keys::LOGICAL_SWITCH: internal,
-                    keys::NETWORKS: network,
+                    keys::pod_key(&own, "logical_switch"): internal,
+                    keys::NETWORKS: networks,
                     keys::pod_key(&provider, "logical_switch"): external,
                     // It forwards packets with other sources than its own.
-                    keys::PORT_SECURITY: "false",
+                    keys::pod_key(&own, "port_security"): "false",
                     keys::pod_key(&provider, "port_security"): "false",
                 },
             },
@@ -101,7 +111,11 @@ impl<'a> Workload<'a> {
                 "volumes": [{ "name": "config", "configMap": { "name": config_map(&object).name } }],
             },
         });
-        Ok(Self { view, owner, object, provider, addressed: kind != NadKind::Other, config, template })
+        for list in ["containers", "initContainers"].into_iter().filter(|_| secondary) {
+            template["spec"][list][0]["env"] = json!([{ "name": SECONDARY_VARIABLE, "value": "true" }]);
+        }
+        let addressed = kind != NadKind::Other;
+        Ok(Self { view, owner, object, internal: own, provider, addressed, config, template })
     }
 
     pub(super) fn annotate(&mut self, key: &str, value: &str) {

@@ -48,6 +48,10 @@ impl<'a> Service<'a> {
             let vpc = if by_vpc.contains_key(fallback) { fallback } else { vpc };
             let fields = Fields::Annotations([(keys::VPC.into(), Some(vpc.clone()))].into());
             rows::kube(&mut self.facts, &self.object, &spec.uid, Gate::Committed, fields);
+        } else if view.stores().datapath().secondary {
+            // Any other Service belongs to the primary network.
+            let own = annotated.filter(|vpc| **vpc != view.config().cluster_router);
+            by_vpc.extend(own.map(|vpc| (vpc.clone(), Vec::new())));
         } else {
             let vpcs = self.namespace_subnets().into_iter().map(|subnet| subnet.spec.vpc.as_str().into());
             let vpcs = vpcs.chain([fallback.clone()]).filter(|vpc| admits(self, vpc));
@@ -76,13 +80,13 @@ impl<'a> Service<'a> {
         let (mut by_vpc, mut foreign) = (BTreeMap::<_, Vec<_>>::new(), None);
         for slice in view.stores().endpoints(namespace, &self.object.name) {
             for endpoint in &slice.endpoints {
-                let of_pod = of_pod(endpoint);
+                let Some((ip, of_pod)) = self.locate(endpoint, of_pod(endpoint)) else { continue };
                 let found =
                     || if endpoint.pod.is_some() { of_pod.clone() } else { self.vpc_around(endpoint.ip) };
                 let vpc = self.spec.router.clone().or_else(found).unwrap_or_else(|| fallback.clone());
                 let own = of_pod.as_ref() == Some(&vpc);
                 if own || !self.restricted {
-                    by_vpc.entry(vpc).or_default().push(Backend { endpoint, ports: &slice.ports, own });
+                    by_vpc.entry(vpc).or_default().push(Backend { endpoint, ip, ports: &slice.ports, own });
                 } else if endpoint
                     .pod
                     .as_ref()
@@ -101,6 +105,23 @@ impl<'a> Service<'a> {
             rows::warning(&mut self.facts, &self.object, &self.spec.uid, RESTRICTED, &message);
         }
         by_vpc
+    }
+
+    /// An endpoint's address in OVN, and the VPC of its pod. Beside another plugin, endpoints have the addresses of the
+    /// primary network, so a pod's attachment stands in: the one in the Service's VPC, or else the first.
+    fn locate(&self, endpoint: &Endpoint, vpc: Option<Arc<str>>) -> Option<(IpAddr, Option<Arc<str>>)> {
+        let spec = self.spec;
+        if vpc.is_some() || !self.view.stores().datapath().secondary {
+            return Some((endpoint.ip, vpc));
+        }
+        let Some(pod) = &endpoint.pod else {
+            return (spec.router.is_some() || self.vpc_around(endpoint.ip).is_some())
+                .then_some((endpoint.ip, None));
+        };
+        let attached = addresses(self.view, &self.object.namespace, pod).into_iter().filter(|(ip, vpc)| {
+            ip.is_ipv4() == endpoint.ip.is_ipv4() && spec.router.as_ref().is_none_or(|router| router == vpc)
+        });
+        attached.min_by_key(|(_, vpc)| spec.vpc.as_ref() != Some(vpc)).map(|(ip, vpc)| (ip, Some(vpc)))
     }
 
     /// Whether a VPC serves the Service. Pods that keep their ports in it also keep their Service.

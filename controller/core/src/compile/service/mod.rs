@@ -25,6 +25,8 @@ const BACKENDS_PER_VALUE: usize = 16;
 #[derive(Clone, Copy)]
 struct Backend<'a> {
     endpoint: &'a Endpoint,
+    /// The endpoint's address, or beside another plugin that of its pod's attachment.
+    ip: IpAddr,
     /// The ports of its slice.
     ports: &'a [NamedPort],
     /// It is known to be a pod of the Service's namespace, in the VPC that serves it.
@@ -183,11 +185,8 @@ impl Service<'_> {
 
     /// Adds the VIPs of one address.
     fn vips(&mut self, vpc: &Arc<str>, ip: IpAddr, reach: Reach, backends: &[Backend<'_>]) {
-        let backends: Vec<_> = backends
-            .iter()
-            .filter(|backend| backend.endpoint.ip.is_ipv4() == ip.is_ipv4())
-            .copied()
-            .collect();
+        let backends: Vec<_> =
+            backends.iter().filter(|backend| backend.ip.is_ipv4() == ip.is_ipv4()).copied().collect();
         let template = (reach != Reach::Cluster).then_some(if ip.is_ipv4() { "ipv4" } else { "ipv6" });
         let affinity = self.spec.affinity.map(|seconds| match template {
             Some(_) => ServiceSpec::DEFAULT_AFFINITY,
@@ -232,7 +231,7 @@ impl Service<'_> {
     /// too. A VIP that maps the backend to itself takes them past that stage. Only the namespace's own pods
     /// get one, since any other address may be someone else's VIP.
     fn pass_retransmits(&mut self, sticky: &Balancer, targets: &str, backends: &[Backend<'_>]) {
-        let own: BTreeSet<IpAddr> = backends.iter().filter(|it| it.own).map(|it| it.endpoint.ip).collect();
+        let own: BTreeSet<IpAddr> = backends.iter().filter(|it| it.own).map(|it| it.ip).collect();
         let is_own =
             |target: &&str| target.parse().is_ok_and(|target: SocketAddr| own.contains(&target.ip()));
         let balancer = Balancer { affinity: None, retransmits: true, ..sticky.clone() };
@@ -280,10 +279,10 @@ impl Service<'_> {
     /// The ready backends of a port or, as in kube-proxy, the draining ones if none is ready.
     fn targets(&self, port: &NamedPort, backends: &[Backend<'_>]) -> String {
         let (mut ready, mut draining) = (BTreeSet::new(), BTreeSet::new());
-        for Backend { endpoint, ports, .. } in backends {
+        for Backend { endpoint, ip, ports, .. } in backends {
             let target =
                 ports.iter().find(|target| (&target.name, target.protocol) == (&port.name, port.protocol));
-            let target = target.map(|target| SocketAddr::new(endpoint.ip, target.port).to_string());
+            let target = target.map(|target| SocketAddr::new(*ip, target.port).to_string());
             if endpoint.ready || self.spec.publish_not_ready {
                 ready.extend(target);
             } else if endpoint.draining {

@@ -3,10 +3,11 @@
 use std::sync::Arc;
 
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 
 use super::{BadObject, Decoder, Raw, WireMeta};
 use crate::model::facts::Kind;
-use crate::model::objects::{Meta, Migration, Vm};
+use crate::model::objects::{GUEST_MAC, Meta, Migration, Vm};
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
@@ -25,6 +26,39 @@ struct WireTemplate {
 #[serde(default)]
 struct WireInstance {
     networks: Option<Vec<WireNetwork>>,
+    domain: Option<WireDomain>,
+}
+
+impl WireInstance {
+    /// The MAC of the NIC on the pod's default network, unless it is behind NAT.
+    fn guest_mac(&self) -> Option<&str> {
+        let is_default =
+            |network: &&WireNetwork| network.multus.as_ref().is_none_or(|it| it.default == Some(true));
+        let network = self.networks.as_ref()?.iter().find(is_default)?;
+        let interfaces = self.domain.as_ref()?.devices.as_ref()?.interfaces.as_ref()?;
+        let interface = interfaces.iter().find(|it| it.name == network.name && it.masquerade.is_none())?;
+        interface.mac_address.as_deref().filter(|mac| !mac.is_empty())
+    }
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct WireDomain {
+    devices: Option<WireDevices>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct WireDevices {
+    interfaces: Option<Vec<WireInterface>>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+struct WireInterface {
+    name: Option<String>,
+    mac_address: Option<String>,
+    masquerade: Option<IgnoredAny>,
 }
 
 #[derive(Default, Deserialize)]
@@ -38,6 +72,7 @@ struct WireNetwork {
 #[serde(rename_all = "camelCase", default)]
 struct WireMultus {
     network_name: Option<String>,
+    default: Option<bool>,
 }
 
 #[derive(Default, Deserialize)]
@@ -75,7 +110,11 @@ impl Decoder {
         } else {
             let spec: WireInstance = raw.spec()?;
             let status: WireInstanceStatus = raw.status()?;
-            (spec, meta.annotations.clone(), status.node_name)
+            let mut template = meta.annotations.clone();
+            if let Some(mac) = spec.guest_mac() {
+                template.insert(GUEST_MAC.into(), mac.into());
+            }
+            (spec, template, status.node_name)
         };
         let networks = instance.networks.unwrap_or_default().into_iter().filter_map(|network| {
             let target = network.multus?.network_name.filter(|name| !name.is_empty())?;

@@ -316,6 +316,9 @@ pub struct Nad {
     pub kind: NadKind,
 }
 
+/// The key in an instance's [`Vm::template`] of the `macAddress` that its guest has on the pod's default network.
+pub(crate) const GUEST_MAC: &str = "macAddress";
+
 /// A VirtualMachine or VirtualMachineInstance of KubeVirt.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Vm {

@@ -370,3 +370,23 @@ fn another_cnis_subnet_that_names_a_vpc_stays_another_cnis() {
     }
     bench.verify();
 }
+
+#[test]
+fn a_default_network_without_a_namespace_is_that_of_multus() {
+    let mut bench = ready();
+    let on = json!({
+        "v1.multus-cni.io/default-network": "ovs",
+        "ovs.web.ovn.kubernetes.io/logical_switch": "ovn-default",
+        "ovs.kube-system.ovn.kubernetes.io/logical_switch": "ovn-default",
+    });
+    bench.add_pod_with("early", "n-1", on.clone());
+    bench.settle();
+    let config = json!({ "type": "kube-ovn" }).to_string();
+    let shared = ObjectRef::namespaced(Kind::Nad, "kube-system", "ovs");
+    bench.api.create(&shared, json!({ "spec": { "config": config } })).unwrap();
+    bench.settle();
+    bench.add_pod_with("late", "n-1", on);
+    bench.settle();
+    assert_eq!(records(&bench, "early"), ["early.web.ovs.web.ovn"]);
+    assert_eq!(records(&bench, "late"), ["late.web.ovs.kube-system.ovn"]);
+}

@@ -467,3 +467,85 @@ fn without_live_migration_the_ports_are_not_pinned() {
     assert_eq!(placement(&bench, PORT), (String::new(), String::new()));
     assert_eq!(address(&bench, "launcher-1"), address(&bench, "launcher-2"));
 }
+
+#[test]
+fn a_reused_name_or_a_stale_source_does_not_move_a_port() {
+    let mut bench = running(&[]);
+    let migration = of(Kind::Migration, "move");
+    bench.api.create(&migration, json!({ "spec": { "vmiName": "vm-1" } })).unwrap();
+    add_launcher(&mut bench, "launcher-2", "n-2", json!({ JOB: "move" }));
+    let uid = bench.api.get(&migration).unwrap()["metadata"]["uid"].clone();
+    let stale = json!({ "status": { "phase": "Failed", "migrationState": { "sourceNode": "n-3" } } });
+    bench.api.edit(
+        &pod("launcher-2"),
+        json!({ "metadata": { "labels": { "kubevirt.io/migrationJobUID": uid } } }),
+    );
+    bench.api.edit(&migration, stale.clone());
+    bench.settle();
+    assert_eq!(placement(&bench, PORT).0, "n-1");
+
+    arrive(&mut bench);
+    end(&mut bench, "launcher-1", "Succeeded");
+    for machine in ["vm-2", "vm-1"] {
+        bench.api.remove(&migration);
+        bench.api.create(&migration, json!({ "spec": { "vmiName": machine } })).unwrap();
+        bench.api.edit(&migration, stale.clone());
+        restart(&mut bench, Families::V4);
+        assert_eq!(placement(&bench, PORT), ("n-2".into(), String::new()), "{machine}");
+    }
+}
+
+#[test]
+fn a_nic_keeps_its_port_when_another_joins_or_leaves_its_network() {
+    const FIRST: &str = "a.web.ovn";
+    const SECOND: &str = "a.web.ovn.pod16477688c0e";
+    let value = |bench: &Bench, name: &str, provider, key| {
+        annotation(bench, name, &crds::keys::pod_key(provider, key))
+    };
+    let relaunch = |bench: &mut Bench, [old, new]: [&str; 2], nics: &[(&str, &str, &str)]| {
+        bench.api.remove(&pod(old));
+        let networks =
+            nics.iter().map(|(name, ..)| json!({ "name": name, "multus": { "networkName": "a" } }));
+        bench.api.edit(
+            &vm(),
+            json!({ "spec": { "template": { "spec": { "networks": Value::from_iter(networks) } } } }),
+        );
+        let elements =
+            nics.iter().map(|(_, interface, mac)| json!({ "name": "a", "interface": interface, "mac": mac }));
+        let mut on = json!({ NETWORKS: Value::from_iter(elements).to_string() });
+        for provider in [FIRST, SECOND] {
+            on[crds::keys::pod_key(provider, "logical_switch")] = "ovn-default".into();
+        }
+        add_launcher(bench, new, "n-1", on);
+        restart(bench, Families::V4);
+        bench.pass(5_000);
+    };
+    let mut bench = running(&["a"]);
+    let [first, mac] = ["ip_address", "mac_address"].map(|key| value(&bench, "launcher-1", FIRST, key));
+    let blue = ("blue", "pod16477688c0e", "02:00:00:00:00:02");
+    relaunch(&mut bench, ["launcher-1", "launcher-2"], &[blue, ("a", "podca978112ca1", &mac)]);
+    assert_eq!(value(&bench, "launcher-2", FIRST, "ip_address"), first);
+    assert_eq!(value(&bench, "launcher-2", FIRST, "interface"), "podca978112ca1");
+    let second = value(&bench, "launcher-2", SECOND, "ip_address");
+    assert!(!second.is_empty() && ports(&bench).len() == 3, "{:?}", ports(&bench));
+
+    relaunch(&mut bench, ["launcher-2", "launcher-3"], &[blue]);
+    assert_eq!(value(&bench, "launcher-3", SECOND, "ip_address"), second);
+    assert_eq!(records(&bench), [PORT.to_owned(), format!("{PORT}.{SECOND}")]);
+}
+
+#[rstest]
+#[case("bridge", true)]
+#[case("masquerade", false)]
+fn a_guests_mac_is_a_request_unless_it_is_behind_nat(#[case] binding: &str, #[case] requested: bool) {
+    let mut bench = ready();
+    add_instance(&mut bench, false, "n-1");
+    let interfaces = json!([{ "name": "default", binding: {}, "macAddress": "02:00:00:00:00:07" }]);
+    let spec = json!({ "networks": [{ "name": "default", "pod": {} }], "domain": { "devices": { "interfaces": interfaces } } });
+    bench.api.edit(&vmi(), json!({ "spec": spec }));
+    bench.settle();
+    add_launcher(&mut bench, "launcher-1", "n-1", json!({}));
+    bench.settle();
+    assert_eq!(annotation(&bench, "launcher-1", ROUTED), "true");
+    assert_eq!(address(&bench, "launcher-1").1 == "02:00:00:00:00:07", requested);
+}

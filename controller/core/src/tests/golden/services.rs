@@ -73,7 +73,8 @@ fn the_kernel_datapath_loses_the_rows_for_retransmissions() {
 
     bench.processes.iter_mut().for_each(|process| process.paused = true);
     let core = Core::new(super::config(super::Families::V4), crate::compile::compile);
-    let process = bench.start_with(core.with_datapath(Datapath { userspace: Some(false), encrypted: false }));
+    let process =
+        bench.start_with(core.with_datapath(Datapath { userspace: Some(false), ..Datapath::default() }));
     bench.elect(process);
     bench.settle();
     assert!(bench.row("Load_Balancer", &workaround).is_none());
@@ -336,4 +337,37 @@ fn host_names_source_ranges_and_the_vip_of_a_rule_are_not_served() {
         bench.warned(&service(), &["loadBalancerSourceRanges"])
             && bench.warned(&service(), &["SwitchLBRule dns"])
     );
+}
+
+#[test]
+fn beside_another_plugin_only_attachments_are_served() {
+    let mut bench = with_service();
+    bench.processes.iter_mut().for_each(|process| process.paused = true);
+    let core = Core::new(super::config(super::Families::V4), crate::compile::compile);
+    let process = bench.start_with(core.with_datapath(Datapath { secondary: true, ..Datapath::default() }));
+    bench.elect(process);
+    for (name, cidr) in [("red", "10.1.0.0/24"), ("blue", "10.2.0.0/24")] {
+        add(&mut bench, &vpc(name), json!({}));
+        add(
+            &mut bench,
+            &subnet(&format!("{name}-lan")),
+            json!({ "vpc": name, "cidrBlock": cidr, "provider": format!("{name}.web.ovn") }),
+        );
+        let config = json!({ "type": "kube-ovn" }).to_string();
+        add(&mut bench, &ObjectRef::namespaced(Kind::Nad, "web", name), json!({ "config": config }));
+    }
+    bench.add_pod_with("plain", "n-1", json!({}));
+    bench.add_pod_with("both", "n-1", json!({ "k8s.v1.cni.cncf.io/networks": "red,blue" }));
+    let endpoints = [("plain", "10.244.0.2"), ("both", "10.244.0.3")]
+        .map(|(name, ip)| json!({ "addresses": [ip], "targetRef": { "kind": "Pod", "namespace": "web", "name": name } }));
+    edit(&mut bench, &slice("a"), json!({ "endpoints": endpoints }));
+    let ips: Vec<_> = bench.api.names(Kind::Ip).iter().map(|ip| ip.name.to_string()).collect();
+    assert_eq!(ips, ["both.web.blue.web.ovn", "both.web.red.web.ovn", "node-n-1", "node-n-2"]);
+    assert_eq!(vips(&bench), ["vpc-red-tcp-load 10.96.0.9:80=10.1.0.2:8080"]);
+    edit(
+        &mut bench,
+        &service(),
+        json!({ "metadata": { "annotations": { "ovn.kubernetes.io/vpc": "blue" } } }),
+    );
+    assert_eq!(vips(&bench), ["vpc-blue-tcp-load 10.96.0.9:80=10.2.0.2:8080"]);
 }

@@ -1,0 +1,66 @@
+//! What a VM's interfaces get from its instance and from its earlier pods.
+//!
+//! The provider of an interface ends in the interface's name only if the pod names its network more than once. Adding
+//! or removing a NIC would thus rename the port of another, so a VM's interface keeps the name of its IP object.
+
+use std::sync::Arc;
+
+use crds::{keys, names};
+
+use super::World;
+use super::attachments::{Selection, published};
+use crate::ipam::mac;
+use crate::model::objects::{GUEST_MAC, Ip, Meta};
+use crate::model::view::MACHINE;
+
+impl World {
+    /// The `macAddress` of the guest's NIC on the default network of a VM's pod.
+    pub(super) fn guest_mac(&self, pod: &Meta) -> Option<&Arc<str>> {
+        self.vms.instance_of(pod)?.template.get(GUEST_MAC)
+    }
+
+    /// Whether the provider of `own` is `plain` with the interface's name. `same` are the pod's interfaces on
+    /// that network.
+    pub(super) fn is_suffixed(&self, pod: &Meta, plain: &str, own: &Selection, same: &[&Selection]) -> bool {
+        let Some(machine) = self.vms.of_pod(&pod.namespace, &pod.name) else { return same.len() > 1 };
+        let record = |provider: &str| self.ips.get(&*names::pod_port(machine, &pod.namespace, provider));
+        let has_own = |selection: &Selection| {
+            selection.interface.as_ref().is_some_and(|interface| {
+                let provider = format!("{plain}.{interface}");
+                record(&provider).is_some()
+                    || pod.annotations.contains_key(&keys::pod_key(&provider, "ip_address"))
+            })
+        };
+        if has_own(own) || same.len() == 1 {
+            return has_own(own);
+        }
+        if let Some(holder) = pod.annotations.get(&keys::pod_key(plain, "interface")) {
+            return own.interface.as_deref() != Some(holder);
+        }
+        let record = record(plain);
+        if record.is_none() && !published(pod, plain) {
+            return true;
+        }
+        // The oldest NIC is the one with the recorded MAC, or else the first: KubeVirt appends a new one.
+        let recorded = record.and_then(|ip| mac::parse(&ip.spec.mac_address));
+        let rank = |selection: &Selection| match selection.mac.as_deref().and_then(mac::parse) {
+            Some(mac) if Some(mac) == recorded => 0,
+            None => 1,
+            Some(_) => 2,
+        };
+        same.iter().copied().filter(|other| !has_own(other)).min_by_key(|other| rank(other)) != Some(own)
+    }
+
+    /// Follows the creation or deletion of an IP object.
+    pub(super) fn note_vm_record(&mut self, ip: &Ip) {
+        if &*ip.spec.pod_type == MACHINE {
+            self.project_vm_interfaces(&(ip.spec.namespace.clone(), ip.spec.pod_name.clone()));
+        }
+    }
+
+    pub(super) fn project_vm_interfaces(&mut self, machine: &(Arc<str>, Arc<str>)) {
+        for pod in self.pods_of_vm(machine) {
+            self.project_interfaces(&machine.0, &pod);
+        }
+    }
+}
