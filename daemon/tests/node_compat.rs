@@ -39,6 +39,7 @@ async fn beside_another_plugin_there_are_routes_and_no_rules() {
     sh(&machine.namespace, "ip route del 10.16.0.0/16 dev ovn0");
     until(&machine, "the route is back", async || routes().contains(route)).await;
     assert!(!rules().contains("OVN-"), "a pass makes none");
+    assert!(run(&machine.namespace, "nft list tables").contains("weir-tunnels"));
     let node = machine.api.get("nodes", "", "n1").unwrap();
     assert_eq!(node["status"]["conditions"][0]["reason"], "OtherPluginIsUp", "{node}");
 }

@@ -76,6 +76,9 @@ networking:
   datapath: system
   # With netdev, the agent moves the tunnel interface into this bridge.
   tunnelBridge: br-phy
+  # Leave pods' default interface to another plugin, and serve only the interfaces that Multus asks for.
+  # podCIDR and joinCIDR must then lie outside that plugin's ranges.
+  secondary: false
 
 # Encrypt the tunnels between nodes. Needs the kernel datapath, and geneve or vxlan.
 ipsec:
@@ -162,6 +165,14 @@ agent:
   kubeProxyReplacement: false
   # The name of Weir's file in hostPaths.cniConf; 01-kube-ovn.conflist if empty. The runtime uses the first by name.
   cniConfName: ""
+  # The content of that file.
+  cniChain:
+    # Its name and cniVersion; kube-ovn and 0.3.1 if empty.
+    name: ""
+    version: ""
+    # The plugins that run after Weir. If empty, that is {type: portmap, capabilities: {portMappings: true}},
+    # which serves host ports; list it yourself beside others.
+    plugins: []
   resources:
     requests: {cpu: 100m, memory: 100Mi}
   tolerations:

@@ -104,6 +104,13 @@ pub async fn serve(
 
 /// Installs the CNI configuration once the daemon is ready, since that makes the node Ready, and keeps it in place.
 pub async fn conflist(flags: Arc<Flags>, readiness: Readiness, cancel: CancellationToken) {
+    if flags.non_primary_cni_mode {
+        // With it, the runtime or Multus could take Weir for the primary network.
+        if let Err(error) = install::conflist::remove(&flags.cni_conf_dir, &flags.cni_conf_name) {
+            tracing::warn!(error = %error, "failed to remove Weir's CNI configuration");
+        }
+        return cancel.cancelled().await;
+    }
     tokio::select! {
         () = cancel.cancelled() => return,
         // A task has failed and the process is exiting.

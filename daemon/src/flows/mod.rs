@@ -28,6 +28,8 @@ const PAUSES: (Duration, Duration) = (Duration::from_millis(250), Duration::from
 pub(crate) struct Flows {
     pub(crate) node: String,
     pub(crate) cluster_router: String,
+    /// Weir is a secondary CNI.
+    pub(crate) secondary: bool,
     pub(crate) cluster: Arc<Cluster>,
     pub(crate) services: Arc<ProxyWatches>,
     pub(crate) rules: Arc<RuleWatches>,

@@ -126,6 +126,9 @@ impl Pass {
                     _ => self.has_new_target(flow),
                 };
         }
+        if self.tenants.attached && udp && flow.zone != HOST && self.lost_a_backend(flow) {
+            return true;
+        }
         let gone = if backend == target {
             source(&self.removed, flow).filter(|_| source(&self.current, flow).is_none())
         } else {
@@ -145,6 +148,13 @@ impl Pass {
         let stale = gone.is_some();
         self.in_use.extend(gone);
         stale
+    }
+
+    /// Whether any backend of the flow's Service was removed.
+    fn lost_a_backend(&self, flow: &Flow) -> bool {
+        let vip = flow.original.destination.ip();
+        let next = self.removed.range(Translation::Backend(vip, IpAddr::from([0; 4]))..).next();
+        matches!(next, Some(Translation::Backend(of, _)) if *of == vip) && !self.is_to_rule(flow)
     }
 
     /// Whether a translation has appeared at the destination of an untranslated flow.
@@ -199,6 +209,7 @@ mod tests {
                 default_vpc: "ovn-cluster".into(),
                 cidrs: ["10.96.1.0/24".parse().unwrap()].into(),
                 rules: [(RED_RULE.parse().unwrap(), ["red".into()].into())].into(),
+                attached: false,
             };
             let all = all.iter().cloned().collect();
             changes.update(Current { all, tenants, ..Current::default() }, Instant::now());
@@ -208,6 +219,15 @@ mod tests {
 
     fn zones() -> Zones {
         [(5, "ovn-cluster".into()), (6, "red".into()), (7, "blue".into())].into()
+    }
+
+    #[test]
+    fn the_flows_to_attachments_follow_any_removed_endpoint() {
+        for (after, stale) in [(vec![], true), (vec![backend("10.244.0.2:53")], false)] {
+            let mut changes = change(&[backend("10.244.0.2:53")], &after);
+            changes.tenants = Arc::new(Tenants { attached: true, ..Tenants::default() });
+            assert_eq!(changes.pass(zones()).is_stale(&flow(6, VIP, "10.220.0.2:53", CLIENT)), stale);
+        }
     }
 
     #[test]

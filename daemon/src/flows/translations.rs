@@ -28,6 +28,8 @@ pub(super) struct Tenants {
     pub(super) cidrs: BTreeSet<IpNet>,
     /// The UDP VIPs of SwitchLBRules and their VPCs, which are empty until the controller has named them.
     pub(super) rules: BTreeMap<SocketAddr, BTreeSet<Arc<str>>>,
+    /// Backends are the attachments of pods, whose endpoints have the addresses of another plugin.
+    pub(super) attached: bool,
 }
 
 fn udp(ports: &[Port]) -> impl Iterator<Item = &Port> {
@@ -41,6 +43,7 @@ pub(super) fn read(flows: &Flows) -> Option<Current> {
     let rules = flows.rules.get().filter(|_| services.settled() && slices.settled() && subnets.synced)?;
     let mut all: Set = rules.iter().flat_map(|rule| rule.translations.iter().cloned()).collect();
     let mut tenants = Tenants { default_vpc: flows.cluster_router.as_str().into(), ..Tenants::default() };
+    tenants.attached = flows.secondary;
     for translation in &all {
         if let Translation::RuleVip(vip, vpc) = translation {
             tenants.rules.entry(*vip).or_default().insert(vpc.clone());
@@ -52,7 +55,7 @@ pub(super) fn read(flows: &Flows) -> Option<Current> {
     for service in services.objects.values().filter(|_| slices.synced) {
         for port in udp(&service.ports) {
             let vips = service.cluster_ips.iter().map(|ip| SocketAddr::new(*ip, port.number));
-            complete.extend(vips.filter(|vip| all.insert(Translation::Vip(*vip))));
+            complete.extend(vips.filter(|vip| all.insert(Translation::Vip(*vip)) && !flows.secondary));
         }
     }
     for ((namespace, _), slice) in slices.objects.iter() {

@@ -19,3 +19,12 @@ pub(crate) async fn list(what: &[&str]) -> String {
 pub(crate) async fn has_table(name: &str) -> bool {
     list(&["tables"]).await.lines().any(|line| line.ends_with(name))
 }
+
+/// Deletes a table of the family `inet`, and returns whether it existed.
+pub(crate) async fn delete_table(name: &str) -> Result<bool> {
+    let exists = has_table(name).await;
+    if exists {
+        apply(&format!("delete table inet {name}\n")).await?;
+    }
+    Ok(exists)
+}

@@ -21,6 +21,7 @@ use crate::host::netlink::{self, ALL_LINKS, Change, MAIN_TABLE, Route, waiting};
 use crate::host::sys::SysctlOutcome;
 use crate::kube::{Cluster, EventType, IpView, NodeView, ObjectRef, PodView, Snapshot, SubnetView};
 use crate::node::init::{Join, NodeStatus};
+use crate::node::tunnel_guard;
 use crate::ovs::OVN0;
 use crate::pod::plug::Plugger;
 
@@ -131,6 +132,9 @@ impl HostLoop {
         if self.flags.non_primary_cni_mode {
             self.leave_firewall(&mut gateway, &cancel).await;
             return self.keep(gateway, rerouted, cancel).await;
+        }
+        if let Err(error) = tunnel_guard::remove().await {
+            tracing::warn!(error = %error, "failed to remove the rules of the secondary CNI mode");
         }
         let host = self.plugger.host.clone();
         let poll = drift::look(host, gateway.backend(), self.reports.clone(), cancel.clone());
@@ -363,7 +367,11 @@ impl HostLoop {
         {
             inputs = now;
         }
-        let report = gateway.apply(&observed, &inputs).await;
+        let mut report = gateway.apply(&observed, &inputs).await;
+        if let Err(error) = self.guard_tunnels(&inputs).await {
+            report.problems.push(format!("failed to close the tunnel port to pods: {error}"));
+            report.retry = true;
+        }
         if !report.changes.is_empty() {
             tracing::debug!(changes = ?report.changes);
             tracing::info!("updated the host's routes and firewall");
@@ -384,6 +392,15 @@ impl HostLoop {
             self.applied.send_if_modified(|applied| !std::mem::replace(applied, true));
         }
         ok.then_some(inputs)
+    }
+
+    async fn guard_tunnels(&self, inputs: &Inputs) -> crate::host::firewall::Result<()> {
+        if !self.flags.non_primary_cni_mode {
+            return Ok(());
+        }
+        let vxlan = self.plugger.ovs.view().root_external_id("ovn-encap-type") == Some("vxlan");
+        let nodes = &inputs.other_node_ips | &inputs.other_node_addresses;
+        tunnel_guard::ensure(if vxlan { 4789 } else { 6081 }, &nodes).await
     }
 
     /// Reports that the host state could not be read.

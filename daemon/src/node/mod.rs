@@ -10,6 +10,7 @@ pub(crate) mod ipsec;
 pub mod mtu;
 pub mod reconcile;
 pub(crate) mod rerouted;
+pub(crate) mod tunnel_guard;
 pub mod underlay;
 pub mod underlay_lb;
 pub(crate) mod version;

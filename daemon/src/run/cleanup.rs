@@ -25,6 +25,7 @@ use crate::node::context::NodeContext;
 use crate::node::external_port::{ExternalPort, NetnsDir, OVNEXT, OVNEXT0};
 use crate::node::init::{Initialiser, Inputs};
 use crate::node::ipsec::{guard, remove_keys};
+use crate::node::tunnel_guard;
 use crate::node::underlay::Underlay;
 use crate::node::underlay::managers::Managers;
 use crate::ovs::OVN0;
@@ -63,6 +64,12 @@ pub async fn run(flags: &Flags, host: HostNet) -> anyhow::Result<Vec<String>> {
     match guard::remove().await {
         Ok(removed) => done.extend(removed.then(|| "removed the nftables rules for IPsec".to_owned())),
         Err(error) => left.push(format!("the rules for IPsec: {error}")),
+    }
+    match tunnel_guard::remove().await {
+        Ok(removed) => {
+            done.extend(removed.then(|| "removed the nftables rules for the tunnel port".to_owned()))
+        }
+        Err(error) => left.push(format!("the rules for the tunnel port: {error}")),
     }
     if left.is_empty() {
         return Ok(done);

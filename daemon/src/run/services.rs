@@ -43,6 +43,7 @@ impl Services {
         let flows = Flows {
             node: flags.node_name(),
             cluster_router: flags.cluster_router.clone(),
+            secondary: flags.non_primary_cni_mode,
             cluster: cluster.clone(),
             services: watches.clone(),
             rules: rules.clone(),

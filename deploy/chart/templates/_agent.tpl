@@ -13,6 +13,15 @@ plugin the agent's socket, by their paths on the host, so both must have the sam
 {{- end }}
 {{- end }}
 
+{{/* The CNI configuration as JSON; empty for the agent's built-in one. */}}
+{{- define "weir.cniConfiguration" -}}
+{{- $socket := print .Values.hostPaths.ovsRun "/kube-ovn-daemon.sock" -}}
+{{- with .Values.agent.cniChain }}{{ if or .name .version .plugins -}}
+{"name": {{ toJson (or .name "kube-ovn") }}, "cniVersion": {{ toJson (or .version "0.3.1") }}, "plugins": [{"type": "kube-ovn", "server_socket": {{ toJson $socket }}}
+{{- range .plugins }}, {{ toJson . }}{{ else }}, {"type": "portmap", "capabilities": {"portMappings": true}}{{ end }}]}
+{{- end }}{{ end }}
+{{- end }}
+
 {{- define "weir.agentMounts" -}}
 - {name: ovs-run, mountPath: /run/openvswitch}
 {{- if ne .Values.hostPaths.ovsRun "/run/openvswitch" }}

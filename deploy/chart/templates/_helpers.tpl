@@ -109,4 +109,7 @@ imagePullSecrets:
 {{- if include "weir.ipsec" . }}
 - "--enable-ovn-ipsec=true"
 {{- end }}
+{{- if .Values.networking.secondary }}
+- "--non-primary-cni-mode=true"
+{{- end }}
 {{- end }}

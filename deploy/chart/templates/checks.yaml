@@ -20,6 +20,15 @@
 {{- end }}
 
 {{- $net := .Values.networking }}
+{{- if $net.secondary }}
+  {{- if .Values.agent.kubeProxyReplacement }}
+    {{- fail "agent.kubeProxyReplacement does not work with networking.secondary: Services on the nodes belong to the primary plugin" }}
+  {{- else if .Values.agent.probeProxy }}
+    {{- fail "agent.probeProxy does not work with networking.secondary: the kubelet probes pods over the primary network" }}
+  {{- else if include "weir.cniConfiguration" . }}
+    {{- fail "agent.cniChain does not work with networking.secondary: chain plugins in a NetworkAttachmentDefinition" }}
+  {{- end }}
+{{- end }}
 {{- if include "weir.ipsec" . }}
   {{- if ne $net.datapath "system" }}
     {{- fail "ipsec.enabled needs networking.datapath=system: the tunnels of the userspace datapath bypass the kernel's IPsec" }}

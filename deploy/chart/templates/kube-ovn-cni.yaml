@@ -115,6 +115,10 @@ spec:
         app: kube-ovn-cni
         component: network
         type: infra
+      {{- with include "weir.cniConfiguration" . }}
+      annotations:
+        ovn.kubernetes.io/cni-configuration: {{ quote . }}
+      {{- end }}
     spec:
       hostNetwork: true
       hostPID: true
@@ -160,6 +164,9 @@ spec:
             {{- with .Values.agent.cniConfName }}
             - {{ print "--cni-conf-name=" . | quote }}
             {{- end }}
+            {{- if include "weir.cniConfiguration" . }}
+            - --cni-conf-file=/etc/weir-cni/conflist
+            {{- end }}
             {{- if .Values.agent.probeProxy }}
             - --enable-tproxy=true
             {{- end }}
@@ -203,5 +210,14 @@ spec:
             timeoutSeconds: 60
           volumeMounts:
             {{- include "weir.agentMounts" . | nindent 12 }}
+            {{- if include "weir.cniConfiguration" . }}
+            - {name: cni-chain, mountPath: /etc/weir-cni, readOnly: true}
+            {{- end }}
       volumes:
         {{- include "weir.agentVolumes" . | nindent 8 }}
+        {{- if include "weir.cniConfiguration" . }}
+        - name: cni-chain
+          downwardAPI:
+            items:
+              - {path: conflist, fieldRef: {fieldPath: "metadata.annotations['ovn.kubernetes.io/cni-configuration']"}}
+        {{- end }}

@@ -224,6 +224,9 @@ spec:
             - {name: OVN_DB_IPS, value: {{ join "," .Values.ovn.members | quote }}}
             - {name: ENABLE_SSL, value: {{ quote .Values.tls.enabled }}}
             - {name: OVS_DATAPATH_TYPE, value: {{ .Values.networking.datapath }}}
+            {{- with .Values.networking.mtu }}
+            - {name: OVERLAY_MTU, value: "{{ . }}"}
+            {{- end }}
             - {name: ENABLE_BIND_LOCAL_IP, value: "true"}
             - {name: WEIR_LOG, value: {{ quote .Values.logLevel }}}
             - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}

@@ -52,9 +52,5 @@ pub(super) async fn ensure(ovs: &Ovs, port: Option<&str>) -> Result<()> {
 
 /// Deletes the rules, and returns whether there were any.
 pub(crate) async fn remove() -> Result<bool> {
-    let exist = nft::has_table(TABLE).await;
-    if exist {
-        nft::apply(&format!("delete table inet {TABLE}\n")).await?;
-    }
-    Ok(exist)
+    Ok(nft::delete_table(TABLE).await?)
 }

@@ -154,8 +154,11 @@ fn read(request: &CniRequest, pod: &PodView, as_before: Option<PortQos>) -> Resu
     let provider = if append { with_name.as_str() } else { base };
     let get = |key| pod.annotation(provider, key);
 
-    let ip = get("ip_address").unwrap_or_default();
+    // Of a VM's interfaces on one network, the oldest may have the provider without a suffix.
+    let of_another = get("interface").is_some_and(|holder| holder != if_name);
+    let ip = get("ip_address").filter(|_| !of_another).unwrap_or_default();
     let mac_only = ip.is_empty()
+        && !of_another
         && get("allocated") == Some("true")
         && get("mac_address").is_some()
         && get("cidr").is_none();

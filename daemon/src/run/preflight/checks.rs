@@ -97,6 +97,12 @@ pub fn contradictions(flags: &Flags) -> Vec<Finding> {
             "use two different paths",
         );
     }
+    if flags.non_primary_cni_mode && flags.kube_proxy_replacement {
+        fatal(
+            "--kube-proxy-replacement would take over the primary network's Services".into(),
+            "remove it or --non-primary-cni-mode",
+        );
+    }
     let mut warn = |problem: String, remedy: &str| {
         findings.push(finding("flags", Severity::Warning, problem, remedy));
     };
