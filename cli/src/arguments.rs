@@ -83,9 +83,9 @@ pub(crate) enum Command {
     OvnTrace(trace::Options),
     /// Follow the packets that policies deny, with the names of pods, policies and rules
     Drops(drops::Options),
-    /// Capture a pod's packets
+    /// Capture the packets of a pod or VM
     Tcpdump {
-        /// [NAMESPACE/]POD, then tcpdump's own arguments
+        /// [NAMESPACE/]POD[@INTERFACE] or vm/[NAMESPACE/]VM[@NETWORK], then tcpdump's own arguments
         #[arg(required = true, trailing_var_arg = true, value_name = "POD [ARGUMENTS]")]
         arguments: Vec<String>,
     },

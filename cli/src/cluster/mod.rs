@@ -13,6 +13,7 @@ mod pods;
 pub(crate) mod pull;
 mod read;
 pub(crate) mod rpc;
+mod target;
 pub(crate) mod wait;
 pub(crate) mod workloads;
 
@@ -27,6 +28,7 @@ pub(crate) use exec::{Container, program};
 pub(crate) use fields::{EventExt, MetaExt, NodeExt, PodExt};
 pub(crate) use object::{Object, Typed, of_kind};
 pub(crate) use read::resource;
+pub(crate) use target::{Nic, Target, split_interface};
 
 /// How to reach the cluster.
 #[derive(Debug)]

@@ -12,7 +12,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde_json::{Value, json};
 
 use super::recipient::Recipient;
-use crate::cluster::{Cluster, EventExt, MetaExt, Object, PodExt, rpc};
+use crate::cluster::{Cluster, EventExt, MetaExt, Nic, Object, PodExt, Target, rpc, split_interface};
 use crate::health::{Snapshot, network_warning};
 use crate::util::json::{decode, field, items};
 use crate::util::output::{paint, print};
@@ -32,15 +32,18 @@ const BUILT_IN: [(&str, &str, &str, bool); 10] = [
     ("deploy", "deployment", "deployments", true),
 ];
 
+/// The words for a KubeVirt VM, which is explained by the pod that it runs in.
+const VM: [&str; 6] = ["vm", "vms", "vmi", "virtualmachine", "virtualmachines", "virtualmachineinstance"];
+
 /// Options of `explain`.
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Examples:\n  weir explain pod web/a-0\n  weir explain subnet ovn-default\n  weir explain node n1"
+    after_help = "Examples:\n  weir explain pod web/a-0\n  weir explain vm web/erp@backup\n  weir explain subnet ovn-default\n  weir explain node n1"
 )]
 pub(crate) struct Options {
-    /// Kind, as kubectl knows it: pod, svc, subnets, Vpc, …
+    /// Kind, as kubectl knows it: pod, vm, svc, subnets, Vpc, …
     kind: String,
-    /// Name, or NAMESPACE/NAME for a namespaced kind
+    /// Name, or NAMESPACE/NAME for a namespaced kind; for a pod or VM, @INTERFACE selects one
     #[arg(value_name = "[NAMESPACE/]NAME")]
     name: String,
     /// Show every row and field that Weir computes for the object, and what it read
@@ -58,6 +61,8 @@ struct Subject {
     resource: String,
     namespace: String,
     name: String,
+    /// The interface of a pod, if the user named one.
+    nic: Option<Nic>,
 }
 
 impl Subject {
@@ -79,7 +84,32 @@ impl Subject {
         };
         let (namespace, name) =
             if namespaced { cluster.qualify(&options.name) } else { (String::new(), &*options.name) };
-        Self { kind: kind.to_owned(), resource, namespace, name: name.to_owned() }
+        Self { kind: kind.to_owned(), resource, namespace, name: name.to_owned(), nic: None }
+    }
+
+    /// Replaces a running VM with its pod, and resolves a named interface.
+    fn resolve(self, cluster: &Cluster) -> Result<Self> {
+        let (name, interface) = split_interface(&self.name);
+        let Target { pod, nic } = if VM.contains(&&*self.kind) {
+            match cluster.vm(&self.namespace, name, interface)? {
+                Some(target) => target,
+                None => {
+                    let (kind, resource) = ("virtualmachine".into(), "virtualmachines.kubevirt.io".into());
+                    return Ok(Self { kind, resource, name: name.into(), ..self });
+                }
+            }
+        } else if self.kind == "pod" && interface.is_some() {
+            cluster.target(&self.path())?
+        } else {
+            return Ok(self);
+        };
+        Ok(Self {
+            kind: "pod".into(),
+            resource: "pods".into(),
+            name: pod.metadata.name().into(),
+            nic,
+            ..self
+        })
     }
 
     fn parameters(&self) -> Value {
@@ -96,8 +126,8 @@ impl Subject {
 }
 
 pub(crate) fn run(cluster: &Cluster, options: &Options) -> Result<ExitCode> {
-    let subject = Subject::new(cluster, options);
-    let recipient = &options.recipient;
+    let (subject, recipient) = (Subject::new(cluster, options), &options.recipient);
+    let subject = if recipient.is_local() { subject } else { subject.resolve(cluster)? };
     if !(options.verbose || recipient.format.is_json() || recipient.is_local()) {
         return summarize(cluster, recipient, &subject);
     }
@@ -130,7 +160,11 @@ fn summarize(cluster: &Cluster, recipient: &Recipient, subject: &Subject) -> Res
         problem = Some(format!("no network: {cause}"));
     }
     describe(&object, &mut lines);
-    addresses(&metadata, &mut lines);
+    match &pod {
+        Some(pod) => interfaces_of(pod, subject.nic.as_ref(), &mut lines),
+        None if object.kind() == "VirtualMachine" => retained(cluster, &metadata, &mut lines)?,
+        None => lines.extend(address(&metadata, keys::DEFAULT_PROVIDER).map(|text| ("Address", text))),
+    }
     lines.extend(
         snapshot
             .usage()
@@ -199,19 +233,47 @@ fn describe(object: &Object, lines: &mut Lines) {
     lines.extend(fields.map(|(label, pointer)| (label, field(&object.0, pointer).to_owned())));
 }
 
-/// One line per interface.
-fn addresses(metadata: &ObjectMeta, lines: &mut Lines) {
-    for (key, addresses) in metadata.annotations.iter().flatten() {
-        if let Some(prefix) =
-            key.strip_suffix("ip_address").filter(|prefix| prefix.ends_with(".kubernetes.io/"))
-        {
-            let value = |name: &str| metadata.annotation(&format!("{prefix}{name}")).unwrap_or("-");
-            let (subnet, vpc) = (value("logical_switch"), value("logical_router"));
-            let vpc = if vpc == "-" { String::new() } else { format!(" of Vpc {vpc}") };
-            let label = if key == keys::IP_ADDRESS { "Address" } else { "Secondary" };
-            lines.push((label, format!("{addresses} in Subnet {subnet}{vpc}, MAC {}", value("mac_address"))));
+fn address(metadata: &ObjectMeta, provider: &str) -> Option<String> {
+    let value = |name| metadata.annotation(&keys::pod_key(provider, name));
+    let [subnet, mac] = ["logical_switch", "mac_address"].map(|name| value(name).unwrap_or("-"));
+    let vpc = value("logical_router").map(|vpc| format!(" of Vpc {vpc}")).unwrap_or_default();
+    Some(format!("{} in Subnet {subnet}{vpc}, MAC {mac}", value("ip_address")?))
+}
+
+/// One line per interface of a pod, or for `only` one.
+fn interfaces_of(pod: &Pod, only: Option<&Nic>, lines: &mut Lines) {
+    let mut owners = pod.metadata.owner_references.iter().flatten();
+    lines.extend(owners.find(|it| it.kind == "VirtualMachineInstance").map(|it| ("VM", it.name.clone())));
+    for nic in only.map_or_else(|| Nic::all(pod), |nic| vec![nic.clone()]) {
+        match address(&pod.metadata, &nic.provider) {
+            Some(text) if nic.provider == keys::DEFAULT_PROVIDER => lines.push(("Address", text)),
+            Some(text) => {
+                let name =
+                    if nic.name.is_empty() { String::new() } else { format!(", interface {}", nic.name) };
+                lines.push(("Secondary", format!("{text}{name}, provider {}", nic.provider)));
+            }
+            None if only.is_some() => {
+                lines.push(("Interface", format!("{} has no address from Weir", nic.name)))
+            }
+            None => {}
         }
     }
+}
+
+/// The addresses of a stopped VM.
+fn retained(cluster: &Cluster, vm: &ObjectMeta, lines: &mut Lines) -> Result<()> {
+    lines.push(("State", "not running".into()));
+    for crds::Ip { spec, .. } in cluster.list(&[])? {
+        if (&*spec.pod_type, &*spec.namespace, &*spec.pod_name)
+            == ("VirtualMachine", vm.namespace(), vm.name())
+        {
+            lines.push((
+                "Retained",
+                format!("{} in Subnet {}, MAC {}", spec.ip_address, spec.subnet, spec.mac_address),
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// The policies whose port groups a pod is in.

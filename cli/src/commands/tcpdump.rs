@@ -1,4 +1,4 @@
-//! `weir tcpdump`: captures a pod's packets from the daemon on its node.
+//! `weir tcpdump`: captures the packets of a pod or VM from the daemon on its node.
 
 use std::ffi::OsString;
 use std::process::ExitCode;
@@ -7,30 +7,41 @@ use anyhow::{Context, Result, ensure};
 use k8s_openapi::api::core::v1::Pod;
 use serde_json::Value;
 
-use crate::cluster::{Cluster, PodExt};
+use crate::cluster::{Cluster, MetaExt, Nic, PodExt, Target};
 
-/// Captures on a pod's `eth0`. The first argument is the pod, and the rest are tcpdump's.
+/// The first argument is the pod or VM, and the rest are tcpdump's.
 pub(crate) fn run(cluster: &Cluster, arguments: &[String]) -> Result<ExitCode> {
     let (name, arguments) = arguments.split_first().context("give a pod as [NAMESPACE/]POD")?;
-    let (namespace, name) = cluster.qualify(name);
-    let pod = cluster.find::<Pod>(&namespace, name)?;
-    let pod = pod.with_context(|| format!("pod {name} not found in namespace {namespace}"))?;
+    let Target { pod, nic } = cluster.target(name)?;
     let node = pod.node_name();
-    ensure!(!node.is_empty(), "pod {namespace}/{name} is not scheduled");
+    ensure!(!node.is_empty(), "pod {} is not scheduled", pod.metadata.full_name());
+    let daemon = cluster.daemon(node)?;
     let mut program = vec!["tcpdump".to_owned(), "-nn".to_owned()];
     if !pod.is_host_network() {
-        let switch = cluster.ovs(node)?;
-        let owner = [("pod_namespace", &*namespace), ("pod_name", name)];
-        let [namespace, name] =
-            owner.map(|(key, value)| format!("external_ids:{key}={}", Value::from(value)));
-        let find = ["ovs-vsctl", "--bare", "--columns=external_ids", "find", "Interface", &namespace, &name];
-        let ids = String::from_utf8(cluster.run_in(&switch, &find, b"")?)?;
-        let netns = ids.split_whitespace().find_map(|id| id.strip_prefix("pod_netns="));
-        let netns = netns
-            .with_context(|| format!("the pod has no interface on node {node}; see `weir explain pod`"))?;
-        program.splice(..0, ["nsenter".to_owned(), format!("--net={netns}")]);
-        program.push("--interface=eth0".to_owned());
+        let enter = format!("--net={}", netns(cluster, &pod)?);
+        let nic = nic.or_else(|| Nic::all(&pod).into_iter().find(Nic::is_ovn));
+        let name = nic.map_or_else(|| "eth0".to_owned(), |nic| nic.name);
+        ensure!(!name.is_empty(), "Multus has not reported the pod's interfaces yet");
+        // KubeVirt renames an interface that it bridges to the guest, and leaves a dummy in its place.
+        let renamed = format!("{}-nic", name.trim_start_matches("pod"));
+        let is_bridged = pod.metadata.label("kubevirt.io") == Some("virt-launcher")
+            && cluster
+                .run_in(&daemon, &["nsenter", &enter, "ip", "link", "show", "dev", &renamed], b"")
+                .is_ok();
+        program.splice(..0, ["nsenter".to_owned(), enter]);
+        program.push(format!("--interface={}", if is_bridged { renamed } else { name }));
     }
-    let daemon = cluster.daemon(node)?;
     cluster.exec(&daemon, &program.iter().chain(arguments).map(OsString::from).collect::<Vec<_>>())
+}
+
+/// The path of a pod's network namespace, which any of its OVS interfaces records.
+fn netns(cluster: &Cluster, pod: &Pod) -> Result<String> {
+    let owner = [("pod_namespace", pod.metadata.namespace()), ("pod_name", pod.metadata.name())];
+    let [namespace, name] = owner.map(|(key, value)| format!("external_ids:{key}={}", Value::from(value)));
+    let find = ["ovs-vsctl", "--bare", "--columns=external_ids", "find", "Interface", &namespace, &name];
+    let ids = String::from_utf8(cluster.run_in(&cluster.ovs(pod.node_name())?, &find, b"")?)?;
+    let netns = ids.split_whitespace().find_map(|id| id.strip_prefix("pod_netns=")).map(str::to_owned);
+    netns.with_context(|| {
+        format!("the pod has no interface on node {}; see `weir explain pod`", pod.node_name())
+    })
 }

@@ -207,9 +207,6 @@ pub(super) fn problems(found: &Installation, derived: &Value, values: &Value) ->
             problems.push(format!("ovn-central sets {variable}, but Weir always uses port {port}"));
         }
     }
-    if Flags::of(container(&found.controller)).is_on("non-primary-cni-mode") {
-        problems.push("Kube-OVN is a secondary CNI here, but Weir runs only as the primary one".to_owned());
-    }
     if find(&found.objects, "DaemonSet/ovs-ovn-dpdk").is_some() {
         problems.push("DaemonSet/ovs-ovn-dpdk exists, but Weir does not support DPDK".to_owned());
     }
@@ -219,6 +216,7 @@ pub(super) fn problems(found: &Installation, derived: &Value, values: &Value) ->
         "/ovn/members",
         "/tls/enabled",
         "/ipsec/enabled",
+        "/networking/secondary",
         "/hostPaths/ovnData",
         "/hostPaths/ovsData",
         "/monitoring",

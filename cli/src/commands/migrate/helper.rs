@@ -7,11 +7,10 @@ use k8s_openapi::api::apps::v1::DaemonSet;
 use serde_json::{Value, json};
 
 use super::api::Api;
-use super::flags::Flags;
+use super::chain;
 use super::installation::{AGENT, CENTRAL, OVS};
-use super::object::{abridged, container, describe, is_ready, name, node_of, pod_spec, volume};
+use super::object::{abridged, describe, is_ready, name, node_of, pod_spec, volume};
 use super::plan::Plan;
-use super::values::CNI_CONFIGURATION;
 use crate::cluster::pull::idle_pod;
 use crate::cluster::wait::Progress;
 
@@ -75,12 +74,10 @@ impl<'a> Helpers<'a> {
             let unready: Vec<_> = pods.iter().filter(|pod| !is_ready(pod)).map(describe).collect();
             Ok(if unready.is_empty() { Progress::Done(pods) } else { Progress::pending(abridged(&unready)) })
         })?;
-        let flags = Flags::of(container(plan.new_object(AGENT)?));
-        let configuration = flags.get("cni-conf-name").unwrap_or(CNI_CONFIGURATION);
         Ok(Self {
             api,
             pods: pods.iter().map(|pod| (node_of(pod).to_owned(), name(pod).to_owned())).collect(),
-            arguments: [format!("/etc/ovn/{copy}"), format!("/etc/cni/net.d/{configuration}")],
+            arguments: [format!("/etc/ovn/{copy}"), chain::file(plan)?],
         })
     }
 
@@ -90,9 +87,14 @@ impl<'a> Helpers<'a> {
 
     /// Runs an action of `node.sh`.
     pub(super) fn run(&self, node: &str, action: &str) -> Result<()> {
+        self.output(node, action).map(drop)
+    }
+
+    /// The same, and returns what it printed.
+    pub(super) fn output(&self, node: &str, action: &str) -> Result<Vec<u8>> {
         let pod = self.pods.get(node).with_context(|| format!("node {node} is missing or unreachable"))?;
         let [copy, configuration] = &self.arguments;
         let output = self.api.exec(pod, NAME, &["sh", "-c", SCRIPT, "node.sh", action, copy, configuration]);
-        output.map(drop).with_context(|| format!("{action} failed on node {node}"))
+        output.with_context(|| format!("{action} failed on node {node}"))
     }
 }

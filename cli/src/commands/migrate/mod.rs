@@ -5,6 +5,7 @@
 
 mod api;
 mod backup;
+mod chain;
 mod checks;
 mod database;
 mod flags;
@@ -137,11 +138,11 @@ fn inspect(api: &Api, options: &Options) -> Result<(Installation, Plan)> {
     if !options.no_preview {
         found.read_datapath(api)?;
     }
-    let derived = values::derive(&found)?;
+    let mut derived = values::derive(&found)?;
     let values = options.overridden(&derived)?;
     let mut problems = checks::problems(&found, &derived, &values);
     let mut unsupported = checks::unsupported(&found);
-    let plan = Plan::new(&found, values, api.cluster.namespace(), &options.release)?;
+    let mut plan = Plan::new(&found, values, api.cluster.namespace(), &options.release)?;
     if found.release().is_some() && plan.release_records.is_empty() {
         unsupported.push(Unsupported {
             name: "release".to_owned(),
@@ -162,6 +163,12 @@ fn inspect(api: &Api, options: &Options) -> Result<(Installation, Plan)> {
         match previewed {
             Ok(preview) => {
                 northbound = Some(preview.northbound);
+                unsupported.extend(preview.chain.unsupported());
+                if let Some(chain) = preview.chain.value() {
+                    derived["agent"]["cniChain"] = chain;
+                    let values = options.overridden(&derived)?;
+                    plan = Plan::new(&found, values, api.cluster.namespace(), &options.release)?;
+                }
                 if !preview.unknown_columns.is_empty() {
                     unsupported.push(Unsupported {
                         name: "schema".to_owned(),

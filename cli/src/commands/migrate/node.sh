@@ -40,7 +40,7 @@ restore-databases)
     done
     ;;
 save-node)
-    [ ! -e "$configuration" ] || cp -p "$configuration" "$saved_configuration"
+    [ ! -e "$configuration" ] || { cp -p "$configuration" "$saved_configuration"; cat "$configuration"; }
     ;;
 restore-node)
     # Kube-OVN does not overwrite an existing CNI configuration.

@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 
 use super::api::Api;
 use super::backup::{Backup, RESOURCES, STATE, State};
+use super::chain::Chain;
 use super::database;
 use super::helper::{self, Helpers};
 use super::installation::{AGENT, CENTRAL, CONTROLLER, LEASE, OVS};
@@ -68,7 +69,13 @@ impl<'a> Switch<'a> {
         match step {
             Step::PrepareNodes => {
                 let helpers = self.helpers(&[])?;
-                helpers.nodes().into_iter().try_for_each(|node| helpers.run(node, "save-node"))
+                for node in helpers.nodes() {
+                    let chain = Chain::parse(&helpers.output(node, "save-node")?).unwrap_or_default();
+                    for plugin in chain.missing_from(&plan.values) {
+                        eprintln!("warning: node {node} chains {plugin}, which agent.cniChain.plugins lacks");
+                    }
+                }
+                Ok(())
             }
             // Helm deletes a release's objects by name, whoever owns them by then, and its post-delete hook
             // removes finalizers. Without the records, it does neither.

@@ -140,6 +140,16 @@ fn the_enforcement_in_effect_is_kept(#[case] value: &str, #[case] kept: &str, #[
 }
 
 #[test]
+fn a_secondary_cni_stays_secondary() {
+    let found = installation(&[("--non-primary-cni-mode=false", "--non-primary-cni-mode=true")]);
+    assert_eq!((unsupported(&found), problems(&found)), (vec![], String::new()));
+    let plan = plan(&found);
+    for workload in [CONTROLLER, AGENT] {
+        assert!(Flags::of(container(plan.new_object(workload).unwrap())).is_on("non-primary-cni-mode"));
+    }
+}
+
+#[test]
 fn the_probe_proxy_stays_on() {
     let found = installation(&[("--enable-tproxy=false", "--enable-tproxy=True")]);
     assert!(unsupported(&found).is_empty());
@@ -170,7 +180,6 @@ fn unsupported_objects_are_named() {
 #[rstest]
 #[case("@MEMBERS@", "192.0.2.1, 192.0.2.2, 192.0.2.3", "does not run on each of its members")]
 #[case("hostPath: {path: /etc/origin/ovn-data}", "persistentVolumeClaim: {claimName: a}", "hostPath")]
-#[case("--non-primary-cni-mode=false", "--non-primary-cni-mode=true", "secondary CNI")]
 #[case("{name: kube-ovn-pinger}", "{name: ovs-ovn-dpdk}", "DPDK")]
 #[case("OVN_NORTHD_N_THREADS", "NB_PORT", "sets NB_PORT")]
 fn unsuitable_installations_are_refused(#[case] from: &str, #[case] to: &str, #[case] problem: &str) {
@@ -230,7 +239,15 @@ fn flags_are_carried_over(#[case] edits: &[(&str, &str)]) {
                 "--image=" => vec![&*image],
                 _ if name.starts_with("--log") => vec![],
                 // The chart passes these only when they are on. In `extraArgs` they would override its values.
-                _ if ["--enable-tproxy=false", "--enable-ovn-ipsec=false"].contains(&flag) => vec![],
+                _ if [
+                    "--enable-tproxy=false",
+                    "--enable-ovn-ipsec=false",
+                    "--non-primary-cni-mode=false",
+                ]
+                .contains(&flag) =>
+                {
+                    vec![]
+                }
                 _ => vec![flag],
             };
             assert_eq!(carried, expected);

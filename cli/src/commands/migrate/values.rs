@@ -53,12 +53,12 @@ pub(super) fn derive(found: &Installation) -> Result<Value> {
         controller.set(ENFORCEMENT, "standard");
     }
     let networking = networking(found, &mut controller, &mut agent)?;
-    let ipsec = [&controller, &agent].iter().any(|flags| flags.is_on("enable-ovn-ipsec")).then_some(true);
-    controller.take("enable-ovn-ipsec");
-    agent.take("enable-ovn-ipsec");
+    let ipsec = take_switch("enable-ovn-ipsec", [&mut controller, &mut agent]);
     let kubelet = agent.take("kubelet-dir");
-    let probe_proxy = agent.is_on("enable-tproxy").then_some(true);
-    agent.take("enable-tproxy");
+    let probe_proxy =
+        take_switch("enable-tproxy", [&mut agent]).filter(|_| networking["secondary"].is_null());
+    // The chart supplies that file.
+    agent.take("cni-conf-file");
     let mut agent = agent.into_arguments();
     if let Some(name) = installer.get("cni-conf-name").filter(|name| *name != CNI_CONFIGURATION) {
         agent.push(format!("--cni-conf-name={name}"));
@@ -114,6 +114,13 @@ pub(super) fn derive(found: &Installation) -> Result<Value> {
     Ok(values)
 }
 
+/// Removes a Boolean flag that a chart value replaces. `None` if it is off.
+fn take_switch<const N: usize>(name: &str, mut all: [&mut Flags; N]) -> Option<bool> {
+    let on = all.iter().any(|flags| flags.is_on(name));
+    all.iter_mut().for_each(|flags| drop(flags.take(name)));
+    on.then_some(true)
+}
+
 fn networking(found: &Installation, controller: &mut Flags, agent: &mut Flags) -> Result<Value> {
     // Without an interface there is no default provider network, which the chart's underlay mode needs.
     let is_vlan = controller.get("network-type") == Some("vlan");
@@ -145,6 +152,7 @@ fn networking(found: &Installation, controller: &mut Flags, agent: &mut Flags) -
         "serviceCIDR": controller.take("service-cluster-ip-range"),
         "datapath": found.userspace.then_some("netdev"),
         "tunnelType": env(&found.ovs, "TUNNEL_TYPE"),
+        "secondary": take_switch("non-primary-cni-mode", [&mut *controller, &mut *agent]),
         "tunnelInterface": agent.take("iface"),
         "tunnelBridge": agent.take("dpdk-tunnel-iface"),
         "mtu": number("--mtu", agent.take("mtu").as_deref())?,

@@ -12,9 +12,9 @@ use serde_json::json;
 
 use super::Hop;
 use super::packet::Protocol;
-use crate::cluster::{Cluster, MetaExt, PodExt};
+use crate::cluster::{Cluster, MetaExt, Nic, PodExt, Target};
 
-/// A pod's default interface, or a node's `ovn0`.
+/// A pod's interface, or a node's `ovn0`.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Port {
     /// `Pod` or `Node`.
@@ -24,6 +24,7 @@ pub(super) struct Port {
     pub(super) node: String,
     /// The logical switch port.
     pub(super) logical: String,
+    /// An attachment's annotations are under the keys of the default interface.
     pub(super) metadata: ObjectMeta,
     /// A pod's `status.phase`.
     pub(super) phase: String,
@@ -34,14 +35,30 @@ pub(super) struct Port {
 }
 
 impl Port {
-    /// `[NAMESPACE/]POD` or `node//NODE`. A host-network pod stands for its node.
+    /// `node//NODE`, or as for [`Cluster::target`]. A host-network pod stands for its node.
     pub(super) fn named(cluster: &Cluster, text: &str) -> Result<Self> {
+        Self::named_from(cluster, text, None)
+    }
+
+    /// Without a named interface, this selects the first one in the VPC of `source`, or else the first.
+    fn named_from(cluster: &Cluster, text: &str, source: Option<&Self>) -> Result<Self> {
         if let Some(node) = text.strip_prefix("node//") {
             return Self::node(cluster, node);
         }
-        let (namespace, name) = cluster.qualify(text);
-        let pod = cluster.find(&namespace, name)?;
-        Self::pod(cluster, pod.with_context(|| format!("pod {name} not found in namespace {namespace}"))?)
+        let Target { pod, nic } = cluster.target(text)?;
+        ensure!(
+            nic.as_ref().is_none_or(Nic::is_ovn),
+            "{text} is another plugin's interface, which OVN does not see"
+        );
+        let is_near = |nic: &Nic| {
+            let vpc =
+                pod.metadata.annotation(&keys::pod_key(&nic.provider, "logical_router")).unwrap_or_default();
+            source
+                .is_none_or(|source| source.kind == "Node" || source.annotation(keys::LOGICAL_ROUTER) == vpc)
+        };
+        let nic =
+            nic.or_else(|| Nic::all(&pod).into_iter().filter(Nic::is_ovn).min_by_key(|nic| !is_near(nic)));
+        Self::pod(cluster, pod, nic.as_ref().map_or(keys::DEFAULT_PROVIDER, |nic| &nic.provider))
     }
 
     fn node(cluster: &Cluster, name: &str) -> Result<Self> {
@@ -59,17 +76,26 @@ impl Port {
         })
     }
 
-    fn pod(cluster: &Cluster, pod: Pod) -> Result<Self> {
+    fn pod(cluster: &Cluster, mut pod: Pod, provider: &str) -> Result<Self> {
         let node = pod.node_name().to_owned();
         if pod.is_host_network() && !node.is_empty() {
             return Self::node(cluster, &node);
+        }
+        if provider != keys::DEFAULT_PROVIDER {
+            let (own, all) =
+                (keys::pod_key(provider, ""), pod.metadata.annotations.take().unwrap_or_default());
+            let renamed = all.into_iter().filter_map(|(key, value)| match key.strip_prefix(&own) {
+                Some(name) => Some((keys::pod_key(keys::DEFAULT_PROVIDER, name), value)),
+                None => (key == keys::VPC_NAT_GW).then_some((key, value)),
+            });
+            pod.metadata.annotations = Some(renamed.collect());
         }
         let owner = pod.metadata.annotation(keys::VIRTUAL_MACHINE).unwrap_or(pod.metadata.name());
         Ok(Self {
             kind: "Pod",
             name: pod.metadata.full_name(),
             node,
-            logical: crds::names::pod_port(owner, pod.metadata.namespace(), keys::DEFAULT_PROVIDER),
+            logical: crds::names::pod_port(owner, pod.metadata.namespace(), provider),
             has_ip: pod.has_ip(),
             phase: pod.status.and_then(|status| status.phase).unwrap_or_default(),
             metadata: pod.metadata,
@@ -77,7 +103,7 @@ impl Port {
         })
     }
 
-    /// The pod or node behind a logical switch port, if it is a default interface.
+    /// The pod or node behind a logical switch port, unless that is the external one of a gateway.
     pub(super) fn behind(cluster: &Cluster, logical: &str, source: &Self) -> Result<Option<Self>> {
         if logical == source.logical {
             return Ok(Some(source.clone()));
@@ -87,7 +113,19 @@ impl Port {
         if namespace.is_empty() {
             return logical.strip_prefix("node-").map(|node| Self::node(cluster, node)).transpose();
         }
-        let port = cluster.find(namespace, name)?.map(|pod| Self::pod(cluster, pod)).transpose()?;
+        let pod = match &*ip.spec.pod_type {
+            "VirtualMachine" => cluster.vm(namespace, name, None)?.map(|target| target.pod),
+            _ => cluster.find::<Pod>(namespace, name)?,
+        };
+        let provider = crds::names::provider_in(logical, name, namespace).unwrap_or(keys::DEFAULT_PROVIDER);
+        let is_external = |pod: &Pod| {
+            let is_it = |nic: &Nic| nic.provider == provider && nic.name == crds::gateway::EXTERNAL_INTERFACE;
+            let of_gateway =
+                [keys::VPC_NAT_GW_LABEL, keys::VPC_EGRESS_GATEWAY_LABEL].map(|key| pod.metadata.label(key));
+            of_gateway != [None; 2] && Nic::all(pod).iter().any(is_it)
+        };
+        let port =
+            pod.filter(|pod| !is_external(pod)).map(|pod| Self::pod(cluster, pod, provider)).transpose()?;
         Ok(port.filter(|port| port.logical == logical))
     }
 
@@ -130,7 +168,7 @@ impl Destination {
             return Ok(Self { address: Some(address), port: None, service });
         }
         let Some(service) = text.strip_prefix("svc/").or_else(|| text.strip_prefix("service/")) else {
-            let port = Port::named(cluster, text);
+            let port = Port::named_from(cluster, text, Some(source));
             // A name that is no pod's may be a Service's.
             let Ok(port) = port else {
                 return Self::service(cluster, text, ipv6).or(port.map(|_| Self::default()));

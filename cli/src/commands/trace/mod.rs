@@ -26,12 +26,13 @@ use packet::{Packet, Protocol, Request};
     weir trace shop/web shop/db tcp 5432\n  \
     weir trace web svc/db -n shop\n  \
     weir trace shop/web 192.0.2.7 icmp\n  \
+    weir trace shop/web@net1 vm/shop/erp tcp 22\n  \
     weir trace node//n1 10.16.0.9 udp 53\n  \
     weir trace shop/web 10.16.0.1 arp request")]
 pub(crate) struct Options {
-    /// [NAMESPACE/]POD or node//NODE
+    /// [NAMESPACE/]POD[@INTERFACE], vm/[NAMESPACE/]VM[@NETWORK] or node//NODE
     pub(crate) source: String,
-    /// An IP address, [NAMESPACE/]POD, svc/[NAMESPACE/]SERVICE or node//NODE
+    /// Any of those, an IP address, or svc/[NAMESPACE/]SERVICE
     pub(crate) destination: String,
     /// [MAC] icmp | tcp PORT | udp PORT | sctp PORT | arp request|reply [default: a Service's first port, or icmp]
     #[arg(value_name = "PACKET")]
