@@ -12,7 +12,7 @@ NEXTEST := scripts/nextest.sh run --workspace
 # What `make e2e` runs: modules, MODULE::PREFIX, or @PART of tests/e2e/plan.txt.
 E2E_FILES ?= @test
 # The parts of `make test-extended`. Each is a target test-PART.
-PARTS ?= features combined faults ipv4 ipv6 start ha nodes overload upgrade migrate package kernel datapath ipsec ovn
+PARTS ?= features combined faults ipv4 ipv6 start ha nodes overload upgrade migrate package kernel datapath ipsec ovn secondary kubevirt
 # The default SUITEs are those of docs/reference/conformance.md; dual, ipv4 and ipv6 are Weir's, on a lab of that family.
 SUITE ?= network netpol services networking cyclonus1 cyclonus2 anp cnp
 # The daemon tests that depend on the datapath, for `make test-kernel`.
@@ -36,7 +36,7 @@ BENCH_COMMAND ?= target/release/kube-ovn-controller --enable-anp=true
 BENCH_RESULTS := docs/reference/performance
 # Selected together, so that their benchmarks share one build of the dependencies.
 NODE_CRATES := -p daemon -p gateway
-LIFECYCLE := test-start test-ha test-nodes test-overload test-upgrade test-migrate test-package
+LIFECYCLE := test-start test-ha test-nodes test-overload test-upgrade test-migrate test-package test-secondary test-kubevirt
 export CARGO_TERM_COLOR ?= never
 # An error's context says where it arose; a backtrace would bury it.
 export RUST_LIB_BACKTRACE ?= 0
@@ -113,7 +113,7 @@ lint: bootstrap ui-tools site ## Format, clippy, dependency policy, generated fi
 	  scripts/e2e-tests.sh scripts/nextest.sh scripts/dependency-cache.sh scripts/stages.sh scripts/release.sh \
 	  scripts/site.sh scripts/tool.sh scripts/ovn.sh \
 	  deploy/scripts/southbound.sh deploy/scripts/watchdog.sh deploy/scripts/healthcheck.sh \
-	  deploy/scripts/start-ipsec.sh deploy/scripts/supervise.sh deploy/scripts/ipsec/command.sh tests/lab/kernel/*.sh \
+	  deploy/scripts/start-ipsec.sh deploy/scripts/supervise.sh deploy/scripts/ipsec/command.sh tests/lab/kernel/*.sh tests/lab/kubevirt/*.sh \
 	  cli/src/commands/migrate/node.sh tests/e2e/lifecycle/migrate/stand-in.sh
 	@echo "== eslint, types, and whether cli/ui/dist is current"
 	@npm --prefix cli/ui run --silent lint

@@ -3,10 +3,12 @@
 
 mod ha;
 mod kernel;
+mod kubevirt;
 mod migrate;
 mod nodes;
 mod overload;
 mod ovn;
 mod package;
+mod secondary;
 mod start;
 mod upgrade;

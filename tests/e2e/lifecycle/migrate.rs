@@ -269,6 +269,14 @@ impl Test<'_> {
             let log = cluster.kubectl(&["-n", SYSTEM, "logs", text(&pod, "/metadata/name")])?;
             assert!(log.contains("restored 1 flows of br-int"), "{log}");
         }
+        for node in &nodes {
+            let chain: Value = serde_json::from_str(&cluster.sh(node, &format!("cat {CNI_CONFIGURATION}"))?)?;
+            assert!(chain["plugins"][0]["server_socket"].is_string(), "{chain}");
+            assert_eq!(
+                json!([chain["name"], chain["plugins"][1]]),
+                json!(["chained", {"type": "portmap", "snat": false}])
+            );
+        }
         for file in ["ovnnb_db.db", "ovnsb_db.db"] {
             assert!(
                 std::fs::read_to_string(self.folder.join("weir-migration").join(file))?

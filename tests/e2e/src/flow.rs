@@ -141,6 +141,11 @@ impl Flow {
         Self::begin(cluster, &on, Some(&netns), &from.name, to)
     }
 
+    /// Starts pinging from a network namespace of a node, such as that of another plugin's pod.
+    pub fn start_in(cluster: &Cluster, on: &Node, netns: &str, to: IpAddr) -> Result<Self> {
+        Self::begin(cluster, on, Some(netns), netns, to)
+    }
+
     /// Starts pinging from a node. This bypasses the pod network if `to` is on one of the lab's networks.
     pub fn start_on(cluster: &Cluster, from: &Node, to: IpAddr) -> Result<Self> {
         Self::begin(cluster, from, None, &from.name, to)

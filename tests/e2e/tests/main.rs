@@ -5,6 +5,7 @@
 mod admin_policies;
 mod admission;
 mod adoption;
+mod attachments;
 mod bgp;
 mod certificates;
 mod churn;

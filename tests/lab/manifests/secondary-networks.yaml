@@ -13,7 +13,7 @@ spec:
       schema:
         openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}
 ---
-# The delegating plugin reads definitions with the kubelet's credentials.
+# Multus reads definitions with the kubelet's credentials.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:

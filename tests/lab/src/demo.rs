@@ -18,6 +18,7 @@ use crate::{debian, install, life, packages, programs, seed};
 pub fn tools(cache: &Cache) -> Result<Programs> {
     let programs = lab_tools(cache)?;
     programs::gobgp(cache)?;
+    programs::multus(cache)?;
     Ok(programs)
 }
 

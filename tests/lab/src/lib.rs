@@ -25,6 +25,7 @@ pub mod images;
 pub mod install;
 pub mod kernel;
 pub mod kube_proxy;
+pub mod kubevirt;
 pub mod life;
 pub mod machine;
 pub mod netns;

@@ -39,7 +39,11 @@ pub fn architecture() -> &'static str {
 pub fn write_archive(out: &Path, root: &Path, image: &Image<'_>) -> Result<()> {
     let mut layer = Builder::new(Vec::new());
     append_folder(&mut layer, root, Path::new(""))?;
-    let layer = layer.into_inner()?;
+    write_layer(out, &layer.into_inner()?, image)
+}
+
+/// Like [`write_archive`], with the content as a tar archive, which can have owners and file capabilities.
+pub(crate) fn write_layer(out: &Path, layer: &[u8], image: &Image<'_>) -> Result<()> {
     let platform = json!({"architecture": architecture(), "os": "linux"});
     let config = json!({
         "architecture": architecture(),
@@ -51,14 +55,14 @@ pub fn write_archive(out: &Path, root: &Path, image: &Image<'_>) -> Result<()> {
             "User": image.user,
             "WorkingDir": "/",
         },
-        "rootfs": {"type": "layers", "diff_ids": [digest(&layer)]},
+        "rootfs": {"type": "layers", "diff_ids": [digest(layer)]},
     })
     .to_string();
     let manifest = json!({
         "schemaVersion": 2,
         "mediaType": "application/vnd.oci.image.manifest.v1+json",
         "config": descriptor("application/vnd.oci.image.config.v1+json", config.as_bytes()),
-        "layers": [descriptor("application/vnd.oci.image.layer.v1.tar", &layer)],
+        "layers": [descriptor("application/vnd.oci.image.layer.v1.tar", layer)],
     })
     .to_string();
     let named = image.names.iter().map(|name| {
@@ -73,7 +77,7 @@ pub fn write_archive(out: &Path, root: &Path, image: &Image<'_>) -> Result<()> {
     let mut archive = Builder::new(file);
     append_bytes(&mut archive, "oci-layout", br#"{"imageLayoutVersion":"1.0.0"}"#, 0o644)?;
     append_bytes(&mut archive, "index.json", index.as_bytes(), 0o644)?;
-    for blob in [config.as_bytes(), manifest.as_bytes(), &layer] {
+    for blob in [config.as_bytes(), manifest.as_bytes(), layer] {
         let name = format!("blobs/sha256/{}", hex(&Sha256::digest(blob)));
         append_bytes(&mut archive, &name, blob, 0o644)?;
     }

@@ -1,4 +1,4 @@
-//! Builds Kubernetes, etcd, CoreDNS, Helm, GoBGP and the standard CNI plugins from the modules in `tests/lab/go`.
+//! Builds Kubernetes, etcd, CoreDNS, Helm, GoBGP, Multus and the standard CNI plugins from the modules in `tests/lab/go`.
 //! The cache key covers the module's files, the Go version and the build flags.
 //!
 //! Compiling takes long, so if micromamba is installed, Kubernetes, Helm and CoreDNS come from conda-forge, and etcd
@@ -62,7 +62,9 @@ pub fn cni_tools(cache: &Cache) -> Result<PathBuf> {
     let [portmap, macvlan] = [plugin("meta/portmap"), plugin("main/macvlan")];
     let [bandwidth, tuning] = [plugin("meta/bandwidth"), plugin("meta/tuning")];
     let [ptp, host_local] = [plugin("main/ptp"), plugin("ipam/host-local")];
+    let bridge = plugin("main/bridge");
     let outputs = [
+        ("bridge", &*bridge),
         ("cnitool", "github.com/containernetworking/cni/cnitool"),
         ("portmap", &portmap),
         ("bandwidth", &bandwidth),
@@ -72,6 +74,12 @@ pub fn cni_tools(cache: &Cache) -> Result<PathBuf> {
         ("host-local", &host_local),
     ];
     module(cache, "cnitools", "-s -w", &outputs)
+}
+
+/// Builds Multus's thin plugin and returns the executable.
+pub(crate) fn multus(cache: &Cache) -> Result<PathBuf> {
+    let package = "gopkg.in/k8snetworkplumbingwg/multus-cni.v4/cmd/multus";
+    Ok(module(cache, "multus", "-s -w", &[("multus", package)])?.join("multus"))
 }
 
 /// Builds `gobgpd` and `gobgp`.

@@ -1,19 +1,19 @@
-//! Secondary networks without Multus: chains `secondary-networks.sh` to the nodes' CNI configuration.
+//! Secondary networks, with Multus's thin plugin.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
-use serde_json::{Value, json};
+use serde_json::json;
 
-use crate::state::{Lab, Node, read_json};
-use crate::{api, cache};
+use crate::node_init::INSIDE;
+use crate::state::{Lab, Node};
+use crate::{api, cache, programs};
 
-const PLUGIN: &str = "secondary-networks";
+const CONFIGURATIONS: &str = "etc/cni/net.d";
 /// The runtime uses the first configuration in alphabetical order.
-const CHAINED: &str = "etc/cni/net.d/00-secondary-networks.conflist";
-const PLAIN: &str = "etc/cni/net.d/01-kube-ovn.conflist";
+const MULTUS: &str = "etc/cni/net.d/00-multus.conf";
 
 /// Turns secondary networks off when dropped, unless they were on before.
 #[must_use]
@@ -29,31 +29,78 @@ impl Drop for Enabled<'_> {
 
 /// Turns secondary networks on for a test. Delete the test's pods before dropping the result.
 pub fn enable(lab: &Lab) -> Result<Enabled<'_>> {
-    let was_on = lab.nodes()?.iter().any(|node| path(lab, node, CHAINED).exists());
+    let was_on = lab.nodes()?.iter().any(|node| path(lab, node, MULTUS).exists());
     turn_on(lab)?;
     Ok(Enabled((!was_on).then_some(lab)))
 }
 
-/// Installs the NetworkAttachmentDefinition CRD, and the plugin on every node. Weir must be installed.
+/// Installs the NetworkAttachmentDefinition CRD, and Multus on every node. The nodes must have a network.
 pub fn turn_on(lab: &Lab) -> Result<()> {
     api::apply(lab, include_str!("../manifests/secondary-networks.yaml"))?;
     let crd = "crd/network-attachment-definitions.k8s.cni.cncf.io";
     api::kubectl(lab, ["wait", "--for=condition=Established", crd])?;
+    let multus = programs::multus(&lab.cache)?;
     for node in lab.nodes()? {
-        let mut config: Value = read_json(&path(lab, &node, PLAIN))
-            .with_context(|| format!("Weir is not installed on {}; run `lab install`", node.name))?;
-        let plugins = config["plugins"].as_array_mut().context("the CNI configuration has no plugins")?;
-        plugins.push(json!({"type": PLUGIN, "server": lab.plan.api_url()}));
-        let plugin = path(lab, &node, "opt/cni/bin").join(PLUGIN);
-        replace(&plugin, include_str!("../secondary-networks.sh"), 0o755)?;
-        replace(&path(lab, &node, CHAINED), &config.to_string(), 0o600)?;
+        let files = fs::read_dir(path(lab, &node, CONFIGURATIONS))?.flatten();
+        let names = files.filter_map(|file| file.file_name().into_string().ok());
+        let primary = names.filter(|name| name.ends_with(".conflist")).min();
+        let primary = primary.with_context(|| format!("{} has no network; run `lab install`", node.name))?;
+        let config = json!({
+            "cniVersion": "0.3.1", "name": "multus-cni-network", "type": "multus",
+            "capabilities": {"portMappings": true},
+            "kubeconfig": format!("{INSIDE}/etc/kubelet.kubeconfig"),
+            "clusterNetwork": format!("/{CONFIGURATIONS}/{primary}"),
+        });
+        install_plugin(lab, &node, &multus)?;
+        replace(&path(lab, &node, MULTUS), config.to_string().as_bytes(), 0o600)?;
     }
     Ok(())
 }
 
 /// Returns the nodes to the plain CNI configuration. The CRD stays.
 pub fn turn_off(lab: &Lab) -> Result<()> {
-    lab.nodes()?.iter().try_for_each(|node| cache::remove(&path(lab, node, CHAINED)))
+    lab.nodes()?.iter().try_for_each(|node| cache::remove(&path(lab, node, MULTUS)))
+}
+
+/// Puts standard CNI plugins, such as `tuning`, on every node.
+pub fn install_plugins(lab: &Lab, names: &[&str]) -> Result<()> {
+    let folder = programs::cni_tools(&lab.cache)?;
+    for node in lab.nodes()? {
+        names.iter().try_for_each(|name| install_plugin(lab, &node, &folder.join(name)))?;
+    }
+    Ok(())
+}
+
+/// Gives a lab without Weir a primary network of `bridge` and `host-local`: 10.244.N.0/24 on node N, with routes
+/// between the nodes.
+pub fn install_bridge_network(lab: &Lab) -> Result<()> {
+    install_plugins(lab, &["bridge", "host-local"])?;
+    let (nodes, loopback) = (lab.nodes()?, programs::ensure(&lab.cache)?.cni.join("loopback"));
+    let cidr = |node: &Node| format!("10.244.{}.0/24", node.number);
+    for node in &nodes {
+        install_plugin(lab, node, &loopback)?;
+        let ipam = json!({"type": "host-local", "subnet": cidr(node)});
+        let bridge = json!({"type": "bridge", "isDefaultGateway": true, "hairpinMode": true, "ipam": ipam});
+        let config = json!({"cniVersion": "0.3.1", "name": "primary", "plugins": [bridge]});
+        replace(
+            &path(lab, node, CONFIGURATIONS).join("10-primary.conflist"),
+            config.to_string().as_bytes(),
+            0o600,
+        )?;
+        let mut script =
+            "iptables -t nat -A POSTROUTING -s 10.244.0.0/16 ! -d 10.244.0.0/16 -j MASQUERADE".to_owned();
+        for other in nodes.iter().filter(|other| other.name != node.name) {
+            let via = lab.plan.v4(crate::plan::Net::Management, other.host());
+            script += &format!("; ip route replace {} via {via}", cidr(other));
+        }
+        crate::node::exec(lab, node, ["sh", "-ec", &script])?;
+    }
+    Ok(())
+}
+
+fn install_plugin(lab: &Lab, node: &Node, program: &Path) -> Result<()> {
+    let target = path(lab, node, "opt/cni/bin").join(program.file_name().unwrap_or_default());
+    replace(&target, &fs::read(program)?, 0o755)
 }
 
 fn path(lab: &Lab, node: &Node, inside: &str) -> PathBuf {
@@ -61,7 +108,7 @@ fn path(lab: &Lab, node: &Node, inside: &str) -> PathBuf {
 }
 
 /// Writes a file by renaming, since the runtime may read it at any time.
-fn replace(file: &Path, content: &str, mode: u32) -> Result<()> {
+fn replace(file: &Path, content: &[u8], mode: u32) -> Result<()> {
     let draft = file.with_extension("draft");
     fs::write(&draft, content)?;
     fs::set_permissions(&draft, fs::Permissions::from_mode(mode))?;

@@ -49,7 +49,8 @@ start-ovs.sh)
     ;;
 install-cni.sh)
     file=/etc/cni/net.d/05-kube-ovn.conflist
-    [ -e $file ] || echo '{"name": "kube-ovn", "cniVersion": "0.3.1", "plugins": [{"type": "kube-ovn"}]}' > $file
+    [ -e $file ] || echo '{"name": "chained", "cniVersion": "0.3.1",
+        "plugins": [{"type": "kube-ovn"}, {"type": "portmap", "snat": false}]}' > $file
     exit
     ;;
 esac
