@@ -35,7 +35,8 @@ while true; do
         echo 0 > "/proc/sys/net/ipv6/conf/$name/accept_dad"
         ip link set "$name" up
         udhcpc -f -i "$name" -O mtu -T 1 -A 1 -s /init &
-        udhcpc6 -f -i "$name" -T 1 -A 5 -s /init &
+        # It exits while the link has no link-local address.
+        until udhcpc6 -f -i "$name" -T 1 -A 5 -s /init; do sleep 1; done &
     done
     sleep 1
 done

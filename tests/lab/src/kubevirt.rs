@@ -5,14 +5,14 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 
 use crate::cache::{Cache, Key};
 use crate::oci::{self, Image};
 use crate::progress::{Heartbeat, Look, step, wait_for};
-use crate::run::{check, command};
-use crate::state::Lab;
-use crate::{api, debian, guest, images, life, packages, source_folder};
+use crate::run::{capture, check, command};
+use crate::state::{Lab, Node};
+use crate::{api, debian, guest, images, life, node, packages, source_folder};
 
 /// The image with a guest's `/boot/vmlinuz` and `/boot/initrd`, for `kernelBoot`. See `kubevirt/guest.sh`.
 pub const GUEST_IMAGE: &str = "localhost/guest:lab";
@@ -87,11 +87,26 @@ fn write_guest(cache: &Cache, archive: &Path) -> Result<()> {
     oci::write_archive(archive, root.path(), &Image { names: &[GUEST_IMAGE], ..Image::default() })
 }
 
+/// The target pod of a migration asks for the guest's image by its digest.
+fn name_guest_by_digest(lab: &Lab, node: &Node) -> Result<()> {
+    let socket = node::wait_containerd(lab, node)?;
+    let images = |arguments: &[&str]| {
+        capture(
+            command("ctr", ["--namespace", "k8s.io", "--address"]).arg(&socket).arg("images").args(arguments),
+        )
+    };
+    let listed = images(&["list", &format!("name=={GUEST_IMAGE}")])?;
+    let digest = listed.split_whitespace().find(|word| word.starts_with("sha256:"));
+    let name = GUEST_IMAGE.replace(":lab", &format!("@{}", digest.context("the guest's image is missing")?));
+    images(&["tag", "--force", GUEST_IMAGE, &name]).map(drop)
+}
+
 /// Installs KubeVirt with its operator, on a lab that runs Weir.
 pub fn install(lab: &Lab) -> Result<()> {
     let (archives, nodes) = (archives(&lab.cache)?, lab.nodes()?);
     for node in &nodes {
         images::import_into(lab, node, &archives)?;
+        name_guest_by_digest(lab, node)?;
     }
     step("install KubeVirt", || {
         api::apply(lab, r#"{"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "kubevirt"}}"#)?;

@@ -2,8 +2,8 @@
 
 // Package cnitools pins what tests of the CNI executable need: libcni's
 // cnitool, which calls plugins as a runtime does, the standard plugins that
-// ours is chained with (portmap, bandwidth, tuning) or is the IPAM of (macvlan), and one that
-// stands for other networks in the benchmark's test (ptp with host-local).
+// ours is chained with (portmap, bandwidth, tuning) or is the IPAM of (macvlan), and those that
+// stand for other networks (bridge and ptp, with host-local).
 package cnitools
 
 import (
