@@ -8,9 +8,6 @@ use crate::version::{self, Version};
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 
-/// The message of the error for a configuration without `server_socket`, as Kube-OVN words it.
-pub(crate) const NO_SOCKET: &str = "Invalid Configuration";
-
 /// A configuration, checked.
 #[derive(Clone, Debug, PartialEq)]
 pub struct NetConf {
@@ -163,6 +160,11 @@ fn read_json(stdin: &[u8]) -> Result<Value, serde_json::Error> {
 /// # Errors
 /// Code 6 for malformed JSON, 1 for an unsupported version, and 7 for a missing name or socket.
 pub fn parse(stdin: &[u8]) -> Result<NetConf, CniError> {
+    parse_with_socket(stdin, "")
+}
+
+/// The same, with a socket for a configuration that names none.
+pub(crate) fn parse_with_socket(stdin: &[u8], socket: &str) -> Result<NetConf, CniError> {
     let undecodable = |error: serde_json::Error| {
         CniError::new(code::DECODING_FAILURE, "failed to load netconf")
             .details(error.to_string())
@@ -190,9 +192,10 @@ pub fn parse(stdin: &[u8]) -> Result<NetConf, CniError> {
             None => Server::default(),
         }
     };
-    if server.server_socket.trim().is_empty() {
+    let socket = Some(server.server_socket.trim()).filter(|named| !named.is_empty()).unwrap_or(socket);
+    if socket.is_empty() {
         let place = if raw.plugin == PLUGIN_TYPE { "server_socket" } else { "ipam.server_socket" };
-        return Err(CniError::new(code::INVALID_CONFIG, NO_SOCKET)
+        return Err(CniError::new(code::INVALID_CONFIG, "Invalid Configuration")
             .details(format!("{place} is missing"))
             .remedy("set it to the node agent's socket, usually /run/openvswitch/kube-ovn-daemon.sock"));
     }
@@ -216,7 +219,7 @@ pub fn parse(stdin: &[u8]) -> Result<NetConf, CniError> {
         version,
         name: raw.name,
         plugin: raw.plugin,
-        server_socket: server.server_socket.trim().to_owned(),
+        server_socket: socket.to_owned(),
         provider: if provider.is_empty() { DEFAULT_PROVIDER } else { provider }.to_owned(),
         routes,
         warnings,
@@ -268,6 +271,9 @@ mod tests {
         let parse_with = |members: &str| {
             parse(format!(r#"{{"cniVersion":"0.3.1","name":"n","type":"kube-ovn"{members}}}"#).as_bytes())
         };
+        let bare = br#"{"cniVersion":"0.3.1","name":"n","type":"kube-ovn"}"#;
+        assert_eq!(parse_with_socket(bare, "/usual").unwrap().server_socket, "/usual");
+        assert_ne!(parse_with_socket(SHIPPED.as_bytes(), "/usual").unwrap().server_socket, "/usual");
         let error = parse_with("").unwrap_err();
         assert!(error.code == 7 && error.to_json("0.3.1").contains("server_socket is missing"));
         assert_eq!(parse_with(r#","server_socket":"/s","provider":"""#).unwrap().provider, "ovn");

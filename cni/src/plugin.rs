@@ -72,12 +72,8 @@ fn answer(environment: &Environment, stdin: &[u8]) -> Result<Option<Value>, CniE
             "supportedVersions": version::SUPPORTED,
         })));
     }
-    let conf = match conf::parse(stdin) {
-        // After an ADD that failed early, Multus passes DEL a configuration without the plugin's own keys. An error
-        // would keep the sandbox forever. The agent removes the ports of sandboxes that are gone.
-        Err(error) if verb == Verb::Del && error.msg == conf::NO_SOCKET => return Ok(None),
-        conf => conf?,
-    };
+    // Multus 4.3 drops the plugin's own keys in DEL if `clusterNetwork` names a file. An error would keep the sandbox forever.
+    let conf = conf::parse_with_socket(stdin, if verb == Verb::Del { api::DEFAULT_SOCKET } else { "" })?;
     let since = match verb {
         Verb::Check => Version::V040,
         Verb::Gc | Verb::Status => Version::V110,

@@ -187,13 +187,6 @@ fn an_absent_agent_is_try_again_and_for_status_not_available() {
 }
 
 #[test]
-fn only_del_succeeds_without_a_socket() {
-    let conf = bytes(&json!({"cniVersion":"0.3.1","name":"n","type":"kube-ovn"}));
-    assert!(call("DEL", &conf, &[]).status.success());
-    assert_eq!(stdout(&call("ADD", &conf, &[]))["code"], 7);
-}
-
-#[test]
 fn status_of_both_kinds_of_agent() {
     let ready = Agent::answering(200, r#"{"ready":true}"#);
     assert!(call("STATUS", &bytes(&ready.conf("1.1.0")), &[]).status.success());

@@ -50,6 +50,12 @@ fn run(verb: &str, values: Vec<Vec<u8>>, stdin: &[u8]) -> Result<(), TestCaseErr
         .zip(values)
         .map(|(name, value)| (OsString::from(name), OsString::from_vec(value)))
         .chain([("CNI_COMMAND".into(), verb.into())]);
+    // A DEL without a socket would go to this machine's agent.
+    if verb == "DEL"
+        && cni::conf::parse(stdin).is_err_and(|error| error.details.contains("socket is missing"))
+    {
+        return Ok(());
+    }
     let outcome = plugin::run(&Environment::from_vars(vars), stdin);
     if outcome.status != 0 {
         let printed: serde_json::Value = serde_json::from_str(&outcome.stdout).expect("an error object");
