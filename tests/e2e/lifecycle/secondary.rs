@@ -40,7 +40,8 @@ fn example(cluster: &Cluster, verb: &str) -> Result<()> {
 
 /// What the primary network consists of on the nodes.
 fn primary_state(cluster: &Cluster) -> Result<String> {
-    let script = "cd /etc/cni/net.d; md5sum *; ip route | grep -E '^default|10.244'; iptables-save | grep -i ovn || true";
+    let script =
+        "cd /etc/cni/net.d; md5sum *; ip route | grep -E '^default|10.244'; iptables-save | grep OVN || true";
     let mut state = cluster.kubectl(&["get", "nodes", "--output=jsonpath={..conditions[*].type}"])?;
     for node in cluster.nodes()? {
         state += &cluster.sh(&node, script)?;

@@ -14,6 +14,7 @@ use crate::{api, cache, programs};
 const CONFIGURATIONS: &str = "etc/cni/net.d";
 /// The runtime uses the first configuration in alphabetical order.
 const MULTUS: &str = "etc/cni/net.d/00-multus.conf";
+const BRIDGE: &str = "10-primary.conflist";
 
 /// Turns secondary networks off when dropped, unless they were on before.
 #[must_use]
@@ -45,12 +46,19 @@ pub fn turn_on(lab: &Lab) -> Result<()> {
         let names = files.filter_map(|file| file.file_name().into_string().ok());
         let primary = names.filter(|name| name.ends_with(".conflist")).min();
         let primary = primary.with_context(|| format!("{} has no network; run `lab install`", node.name))?;
-        let config = json!({
+        let mut config = json!({
             "cniVersion": "0.3.1", "name": "multus-cni-network", "type": "multus",
             "capabilities": {"portMappings": true},
             "kubeconfig": format!("{INSIDE}/etc/kubelet.kubeconfig"),
-            "clusterNetwork": format!("/{CONFIGURATIONS}/{primary}"),
         });
+        if primary == BRIDGE {
+            // With a file, Multus 4.3 drops the plugins' own keys in DEL, and host-local fails.
+            config["delegates"] = json!([crate::state::read_json::<serde_json::Value>(
+                &path(lab, &node, CONFIGURATIONS).join(primary)
+            )?]);
+        } else {
+            config["clusterNetwork"] = format!("/{CONFIGURATIONS}/{primary}").into();
+        }
         install_plugin(lab, &node, &multus)?;
         replace(&path(lab, &node, MULTUS), config.to_string().as_bytes(), 0o600)?;
     }
@@ -82,11 +90,7 @@ pub fn install_bridge_network(lab: &Lab) -> Result<()> {
         let ipam = json!({"type": "host-local", "subnet": cidr(node)});
         let bridge = json!({"type": "bridge", "isDefaultGateway": true, "hairpinMode": true, "ipam": ipam});
         let config = json!({"cniVersion": "0.3.1", "name": "primary", "plugins": [bridge]});
-        replace(
-            &path(lab, node, CONFIGURATIONS).join("10-primary.conflist"),
-            config.to_string().as_bytes(),
-            0o600,
-        )?;
+        replace(&path(lab, node, CONFIGURATIONS).join(BRIDGE), config.to_string().as_bytes(), 0o600)?;
         let mut script =
             "iptables -t nat -A POSTROUTING -s 10.244.0.0/16 ! -d 10.244.0.0/16 -j MASQUERADE".to_owned();
         for other in nodes.iter().filter(|other| other.name != node.name) {
