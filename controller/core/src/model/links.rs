@@ -25,7 +25,7 @@ pub enum Link {
     Qos(Arc<str>),
     /// The VPC whose egress it steers, or whose DNS it serves; empty for the default VPC.
     Vpc(Arc<str>),
-    /// A VIP, the EIP of a pod, or an external address of a Service.
+    /// The EIP of a pod, or an external address of a Service.
     Address(IpAddr),
     /// A name in OVN, where dashes and dots are the same.
     DotForm(Arc<str>),
@@ -40,6 +40,11 @@ pub(crate) const UNUSUAL_NODE_PORT: Link = Link::Address(IpAddr::V4(Ipv4Addr::UN
 
 /// The link of Subnets that ask for `enableLb: false`.
 pub(crate) const WITHOUT_LOAD_BALANCERS: Link = Link::Address(IpAddr::V4(Ipv4Addr::BROADCAST));
+
+/// The link of the SwitchLBRules that have a VIP in a VPC. Tenants often share VIPs, so it names both.
+pub(crate) fn rule_vip(vpc: &str, vip: IpAddr) -> Link {
+    Link::Vpc(format!("{vpc} {vip}").into())
+}
 
 /// Parses a port number.
 pub(crate) fn port(text: &str) -> Option<u16> {
@@ -72,7 +77,6 @@ pub(crate) fn of(object: &Object) -> Vec<Link> {
         }
         Object::Subnet(subnet) if subnet.spec.enable_lb == Some(false) => links.push(WITHOUT_LOAD_BALANCERS),
         Object::SecurityGroup(_) => links.push(Link::DotForm(names::dot_form(&meta.name).into())),
-        Object::SwitchLbRule(rule) => links.extend(addresses(&rule.spec.vip)),
         Object::RouterLbRule(rule) => {
             links.push(eip(&rule.spec.ovn_eip));
             let ports = rule.spec.ports.iter();

@@ -26,13 +26,13 @@ impl Core {
         self.commit.writing()
     }
 
-    /// Whether no work is left: no database difference, nothing in flight, no delayed usage update and, on
+    /// Whether no work is left: no database difference, nothing in flight, no delayed usage update or retry and, on
     /// the leader, no queued object.
     pub fn quiet(&self) -> bool {
         let (groups, _, flights, _) = self.commit.backlog();
         let (dirty, writes, _) = self.publish.backlog();
         let idle = groups == 0 && flights == 0 && (dirty == 0 || !self.leading) && writes == 0;
-        self.started && idle && self.world.usage_settled()
+        self.started && idle && self.world.usage_settled() && self.world.retry_at().is_none()
     }
 
     /// Splits the core into the named state of each stage, so that a benchmark can drop them one by one and

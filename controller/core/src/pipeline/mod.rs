@@ -17,7 +17,7 @@ use crate::compile::{Compile, policy};
 use crate::desired::Desired;
 use crate::engine::{Engine, SchemaFacts};
 use crate::model::datapath::Datapath;
-use crate::model::facts::{EventFact, Keep, Kind, RowKey, Table};
+use crate::model::facts::{EventFact, Facts, Fields, Keep, Kind, ObjectRef, RowKey, Table};
 use crate::model::io::{Config, Input, Output};
 use crate::model::isolation::{Isolation, NOT_ADMITTED, OVER_BUDGET, RESTRICTED};
 use crate::model::keys::ReadKey;
@@ -252,7 +252,7 @@ impl Core {
         }
         self.leading = writing;
         self.world.end_graces(unix_s);
-        self.world.settle_leases(writing && self.fresh);
+        self.world.settle_leases_at(writing && self.fresh, Some(now_ms));
         self.world.project_usage(now_ms);
         self.world.judge_sessions(now_ms);
         for (port, foreign) in self.world.take_foreign_ports() {
@@ -300,6 +300,9 @@ impl Core {
                 if let Some(statement) = &change.statement {
                     self.publish.unit(&change.unit, statement);
                     self.note_findings(&change.unit, &statement.facts.events);
+                    if let UnitKey::Object(rule @ ObjectRef { kind: Kind::SwitchLbRule, .. }) = &change.unit {
+                        self.world.stores_mut().set_rule_vpc(rule, stated_vpc(rule, &statement.facts));
+                    }
                 }
                 units.insert(change.unit);
             }
@@ -330,4 +333,12 @@ impl Core {
             conflict.column, conflict.row, conflict.winner
         ))
     }
+}
+
+/// The VPC that a unit writes into its object's annotation.
+fn stated_vpc<'a>(object: &ObjectRef, facts: &'a Facts) -> Option<&'a Arc<str>> {
+    facts.kube.iter().filter(|fact| fact.object == *object).find_map(|fact| match &fact.fields {
+        Fields::Annotations(annotations) => annotations.get(crds::keys::VPC)?.as_ref(),
+        _ => None,
+    })
 }

@@ -6,6 +6,7 @@
 
 mod budget;
 mod reader;
+mod relation;
 mod store;
 mod tenancy;
 mod tracked;
@@ -26,6 +27,7 @@ use crate::selection::{Index, Selectable, Selection, Target, targets};
 use budget::Budgets;
 pub(crate) use budget::Verdict;
 pub use reader::StoreReader;
+pub(crate) use relation::Relation;
 use store::Store;
 use tenancy::Tenancy;
 pub(crate) use tenancy::{Domain, Refusal, SYSTEM_NAMESPACE};
@@ -58,6 +60,8 @@ pub(crate) struct Stores {
     in_database: Store<RowKey, (), ()>,
     /// The objects of a kind that have a link, the oldest first.
     linked: BTreeMap<(Kind, Link), BTreeMap<Age, Object>>,
+    /// The VPC of each SwitchLBRule, which only compile can find.
+    pub(crate) rule_vpcs: BTreeMap<Arc<str>, Arc<str>>,
     port_numbers: Index<PortName, u16>,
     /// By node.
     host_ports: Index<Arc<str>, (Protocol, u16)>,
@@ -82,6 +86,7 @@ impl Stores {
             port_group_users: Store::new(StoreKey::PortGroupUsers),
             in_database: Store::new(StoreKey::InDatabase),
             linked: BTreeMap::new(),
+            rule_vpcs: BTreeMap::new(),
             port_numbers: Index::default(),
             selection: Selection::default(),
             changed: Vec::new(),
@@ -208,8 +213,31 @@ impl Stores {
         self.changed.extend(self.selection.count_target(target, add).into_iter().map(StoreKey::Memberships));
     }
 
+    /// Links a SwitchLBRule to its VIPs in this VPC.
+    pub(crate) fn set_rule_vpc(&mut self, rule: &ObjectRef, vpc: Option<&Arc<str>>) {
+        if self.rule_vpcs.get(&rule.name) == vpc {
+            return;
+        }
+        let object = self.find(rule);
+        self.link(object.as_ref(), None, false);
+        self.rule_vpcs.remove(&rule.name);
+        self.rule_vpcs.extend(vpc.map(|vpc| (rule.name.clone(), vpc.clone())));
+        self.link(None, object.as_ref(), false);
+    }
+
+    fn links(&self, object: &Object) -> Vec<Link> {
+        let mut all = links::of(object);
+        if let Object::SwitchLbRule(rule) = object
+            && let Some(vpc) = self.rule_vpcs.get(&rule.meta.name)
+        {
+            let vips = crds::net::parse_dual_ips(&rule.spec.vip).unwrap_or_default();
+            all.extend(vips.iter().map(|vip| links::rule_vip(vpc, vip)));
+        }
+        all
+    }
+
     fn link(&mut self, old: Option<&Object>, new: Option<&Object>, same: bool) {
-        let [before, after] = [old, new].map(|object| object.map(links::of).unwrap_or_default());
+        let [before, after] = [old, new].map(|object| object.map(|it| self.links(it)).unwrap_or_default());
         let changed = !same || before != after;
         for (object, links, add) in [(old, before, false), (new, after, true)] {
             let Some(object) = object else { continue };

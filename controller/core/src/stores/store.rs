@@ -29,14 +29,6 @@ impl<G: Ord + Clone + Debug, K: Ord + Debug, V: PartialEq + Debug> Store<G, K, V
         self.values.extend(value.map(|value| (key, value)));
     }
 
-    /// Replaces all values.
-    pub(super) fn replace(&mut self, values: impl IntoIterator<Item = (G, K, V)>) {
-        let new = values.into_iter().map(|(group, key, value)| ((group, Some(key)), value)).collect();
-        let old = std::mem::replace(&mut self.values, new);
-        let differ = old.keys().chain(self.values.keys()).filter(|key| old.get(key) != self.values.get(key));
-        self.changed.extend(differ.map(|(group, _)| (self.read_key)(group.clone())));
-    }
-
     pub(super) fn group(&self, group: G) -> impl Iterator<Item = &V> {
         let values = self.values.range((group.clone(), None)..);
         values.map_while(move |((other, _), value)| (*other == group).then_some(value))

@@ -82,16 +82,13 @@ impl Tenancy {
         self.recorded_mode.set((), (), Some(mode));
     }
 
-    /// Takes the domain of each subnet, and the pairs of a namespace and a domain that lists it.
-    pub(crate) fn set_domains(
-        &mut self,
-        subnets: Vec<(Arc<str>, Domain)>,
-        listed: Vec<(Arc<str>, Arc<str>)>,
-    ) {
-        let all = subnets.iter().map(|(_, domain)| (Arc::default(), domain.name.clone()));
-        self.namespace_domains
-            .replace(all.chain(listed).map(|(name, domain)| (name, domain.clone(), domain)));
-        self.subnet_domains.replace(subnets.into_iter().map(|(name, domain)| (name, (), domain)));
+    pub(crate) fn set_domain(&mut self, subnet: &Arc<str>, domain: Option<Domain>) {
+        self.subnet_domains.set(subnet.clone(), (), domain);
+    }
+
+    /// Records whether a domain lists a namespace.
+    pub(crate) fn set_listed(&mut self, namespace: Arc<str>, domain: &Arc<str>, listed: bool) {
+        self.namespace_domains.set(namespace, domain.clone(), listed.then(|| domain.clone()));
     }
 
     pub(super) fn changed(&mut self) -> [&mut Vec<StoreKey>; 6] {

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use crds::{keys, names};
 
 use super::ip_requests::{Demand, RequestState};
+use super::retries::Retries;
 use super::{ReadKey, World};
 use crate::ipam::{Choice, Error, Family, Ipam, Request, mac};
 use crate::model::objects::Meta;
@@ -67,8 +68,7 @@ pub(super) struct AllocationState {
     /// Ports that a follower could not serve, for when it becomes the leader.
     deferred: BTreeSet<Arc<str>>,
     pub(super) todo: VecDeque<Arc<str>>,
-    /// The queue must be sorted so that ports with a published address come first.
-    published_first: bool,
+    retries: Retries,
     /// Deleted pods whose addresses are not released yet, by port.
     pub(super) departed: BTreeMap<Arc<str>, Departed>,
     queued: BTreeSet<Arc<str>>,
@@ -107,15 +107,9 @@ impl AllocationState {
         self.wanted.get(port).is_some_and(meant) && self.wanted.remove(port).is_some()
     }
 
-    /// Queues all failed ports again.
+    /// Asks for another try of all failed and waiting ports.
     pub(super) fn retry_refused(&mut self) {
-        for port in std::mem::take(&mut self.waiting) {
-            self.queue(port);
-        }
-        for port in self.refused.keys().cloned().collect::<Vec<_>>() {
-            self.queue(port);
-        }
-        self.published_first = true;
+        self.retries.want();
     }
 
     pub(super) fn retry_in(&mut self, subnet: &Arc<str>) {
@@ -205,6 +199,30 @@ impl World {
     /// Processes the queued ports. Only a leader (`give`) allocates; a follower learns from the leader's IP
     /// objects.
     pub fn settle_leases(&mut self, give: bool) {
+        self.settle_leases_at(give, None);
+    }
+
+    /// When a postponed retry is due.
+    pub(crate) fn retry_at(&self) -> Option<u64> {
+        self.allocations.retries.wake_at()
+    }
+
+    /// Queues the ports to retry, and puts those with a published address first.
+    fn queue_retries(&mut self, now_ms: Option<u64>) {
+        let AllocationState { retries, waiting, refused, .. } = &mut self.allocations;
+        let wanted = retries.take(now_ms, waiting.iter().chain(refused.keys()));
+        let Some(wanted) = wanted else { return };
+        for port in wanted {
+            self.allocations.waiting.remove(&port);
+            self.allocations.queue(port);
+        }
+        let mut todo = std::mem::take(&mut self.allocations.todo);
+        todo.make_contiguous().sort_by_cached_key(|port| !self.published(port));
+        self.allocations.todo = todo;
+    }
+
+    /// The same as [`Self::settle_leases`]. With a time, it may postpone retries.
+    pub(crate) fn settle_leases_at(&mut self, give: bool, now_ms: Option<u64>) {
         if !self.allocations.started {
             return;
         }
@@ -213,18 +231,28 @@ impl World {
                 self.allocations.queue(port);
             }
         }
-        if std::mem::take(&mut self.allocations.published_first) {
-            let mut todo = std::mem::take(&mut self.allocations.todo);
-            todo.make_contiguous().sort_by_cached_key(|port| !self.published(port));
-            self.allocations.todo = todo;
-        }
         self.allocations.exhausted.clear();
+        self.queue_retries(now_ms);
         while let Some(port) = self.allocations.todo.pop_front() {
             self.allocations.queued.remove(&port);
             self.learn(&port, give);
             self.settle_port(&port, give);
             self.update_orphan(&port);
             self.update_protection(&port);
+            self.note_urgency(port);
+            if self.allocations.todo.is_empty() {
+                self.queue_retries(now_ms);
+            }
+        }
+    }
+
+    fn note_urgency(&mut self, port: Arc<str>) {
+        let stuck = self.allocations.waiting.contains(&port) || self.allocations.refused.contains_key(&port);
+        if stuck && (self.published(&port) || self.ips.contains_key(&port) || self.allocations.has_row(&port))
+        {
+            self.allocations.retries.urgent.insert(port);
+        } else {
+            self.allocations.retries.urgent.remove(&port);
         }
     }
 

@@ -188,6 +188,8 @@ impl Port {
 pub(super) struct BfdSessions {
     ports: ByName<Port>,
     stale: BTreeSet<Arc<str>>,
+    /// The ports that have a deadline.
+    deadlines: ByName<u64>,
     /// Port and chassis of a gateway's row, by its name.
     rows: ByName<(Arc<str>, Arc<str>)>,
     /// Priorities in those rows: port, chassis.
@@ -268,7 +270,7 @@ impl BfdSessions {
 
     /// When a port may go back.
     pub(super) fn wake_at(&self) -> Option<u64> {
-        self.ports.values().filter_map(Port::wake_at).min()
+        self.deadlines.values().copied().min()
     }
 }
 
@@ -347,8 +349,9 @@ impl World {
     /// Evaluates the ports whose sessions changed or whose pause has ended.
     pub fn judge_sessions(&mut self, now_ms: u64) {
         let mut ports = std::mem::take(&mut self.sessions.stale);
-        let due = |port: &Port| port.wake_at().is_some_and(|at| at <= now_ms);
-        ports.extend(self.sessions.ports.iter().filter(|(_, port)| due(port)).map(|(name, _)| name.clone()));
+        ports.extend(
+            self.sessions.deadlines.iter().filter(|(_, at)| **at <= now_ms).map(|(name, _)| name.clone()),
+        );
         for name in ports {
             let said = |port: Option<&Port>| port.map(|port| (port.of.clone(), port.state.clone()));
             let before = said(self.sessions.ports.get(&name));
@@ -361,6 +364,9 @@ impl World {
                     self.sessions.ports.remove(&name);
                 }
             }
+            self.sessions.deadlines.remove(&name);
+            let deadline = self.sessions.ports.get(&name).and_then(Port::wake_at);
+            self.sessions.deadlines.extend(deadline.map(|at| (name.clone(), at)));
             if before != said(self.sessions.ports.get(&name)) {
                 self.changed.insert(ReadKey::Standing(name));
             }

@@ -1,62 +1,117 @@
 //! Which subnets the pods of a namespace use.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crds::keys;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 
+use super::{ByName, World};
 use crate::model::io::Config;
 use crate::model::labels::Labels;
 use crate::model::objects::StringMap;
 use crate::model::view::{SubnetView, VpcView};
-use crate::stores::SYSTEM_NAMESPACE;
+use crate::stores::{Relation, SYSTEM_NAMESPACE};
 
-/// The subnets of a namespace: the default subnet of its custom VPC, then those that list or select it, in
-/// name order, or else the cluster's default subnet. Terminating subnets are left out.
-pub(super) fn bound<'a>(
-    config: &Config,
-    views: &BTreeMap<Arc<str>, Arc<SubnetView>>,
-    vpcs: impl Iterator<Item = (&'a Arc<str>, &'a VpcView)>,
-    namespace: &str,
-    labels: &StringMap,
-) -> Vec<Arc<str>> {
-    let binds = |view: &SubnetView| {
-        !view.deleting
-            && view.spec.provider == keys::DEFAULT_PROVIDER
-            && (view.spec.namespaces.iter().any(|n| n == namespace)
-                || view.spec.namespace_selectors.iter().any(|s| matches(s, labels)))
-    };
-    let mut names: Vec<Arc<str>> =
-        views.iter().filter(|(_, view)| binds(view)).map(|(name, _)| name.clone()).collect();
-    if let Some(first) = default_of_vpc(config, views, vpcs, namespace) {
-        names.retain(|name| *name != first);
-        names.insert(0, first);
-    }
-    if names.is_empty() { vec![config.default_ls.clone()] } else { names }
+/// The Subnets and Vpcs that bind namespaces. Terminating subnets are left out.
+#[derive(Default)]
+pub(super) struct Binders {
+    /// The namespaces that each subnet lists.
+    listed: Relation<Arc<str>, Arc<str>>,
+    /// The subnets that select namespaces.
+    selectors: ByName<Vec<Labels>>,
+    /// The namespaces of each custom VPC that has a default subnet.
+    vpcs: Relation<Arc<str>, Arc<str>>,
+    stale: BTreeSet<Arc<str>>,
 }
 
-/// The default subnet of the custom VPC that names the namespace; of several such
-/// VPCs the first by name counts.
-fn default_of_vpc<'a>(
-    config: &Config,
-    views: &BTreeMap<Arc<str>, Arc<SubnetView>>,
-    vpcs: impl Iterator<Item = (&'a Arc<str>, &'a VpcView)>,
-    namespace: &str,
-) -> Option<Arc<str>> {
-    if namespace == SYSTEM_NAMESPACE {
-        return None;
+fn shared(names: &[String]) -> impl Iterator<Item = Arc<str>> {
+    names.iter().map(|name| name.as_str().into())
+}
+
+impl Binders {
+    pub(super) fn note_vpc(
+        &mut self,
+        config: &Config,
+        name: &Arc<str>,
+        old: Option<&VpcView>,
+        new: Option<&VpcView>,
+    ) {
+        let binding = new.filter(|vpc| {
+            *name != config.cluster_router && !vpc.mirrored && !vpc.spec.default_subnet.is_empty()
+        });
+        self.stale
+            .extend(self.vpcs.set(name, binding.into_iter().flat_map(|vpc| shared(&vpc.spec.namespaces))));
+        if old.map(|vpc| &vpc.spec.default_subnet) != new.map(|vpc| &vpc.spec.default_subnet) {
+            self.stale.extend(self.vpcs.keys(name).cloned());
+        }
     }
-    let mut owners = vpcs.filter(|(name, vpc)| {
-        **name != config.cluster_router
-            && !vpc.mirrored
-            && !vpc.spec.default_subnet.is_empty()
-            && vpc.spec.namespaces.iter().any(|n| n == namespace)
-    });
-    let (name, vpc) = owners.next()?;
-    // Ignore a subnet that is missing or in another VPC.
-    let (subnet, view) = views.get_key_value(&*vpc.spec.default_subnet)?;
-    (*view.spec.vpc == **name && !view.deleting).then(|| subnet.clone())
+}
+
+impl World {
+    /// Marks the namespaces that a change of a subnet may bind or release.
+    pub(super) fn note_binding(
+        &mut self,
+        name: &Arc<str>,
+        old: Option<&SubnetView>,
+        new: Option<&SubnetView>,
+    ) {
+        let Binders { listed, selectors, vpcs, stale } = &mut self.binders;
+        let spec = new
+            .filter(|view| !view.deleting && view.spec.provider == keys::DEFAULT_PROVIDER)
+            .map(|view| &view.spec);
+        stale.extend(listed.set(name, spec.into_iter().flat_map(|spec| shared(&spec.namespaces))));
+        let before = selectors.remove(name).unwrap_or_default();
+        let now: Vec<_> =
+            spec.into_iter().flat_map(|spec| &spec.namespace_selectors).map(Labels::from).collect();
+        if before != now {
+            let selected = |labels| before.iter().chain(&now).any(|selector| selector.matches(labels));
+            stale.extend(
+                self.namespaces.iter().filter(|(_, it)| selected(&it.view.1)).map(|(name, _)| name.clone()),
+            );
+        }
+        selectors.extend((!now.is_empty()).then(|| (name.clone(), now)));
+        for vpc in old.into_iter().chain(new).map(|view| &*view.spec.vpc) {
+            if self.vpcs.get(vpc).is_some_and(|vpc| *vpc.view.spec.default_subnet == **name) {
+                stale.extend(vpcs.keys(vpc).cloned());
+            }
+        }
+    }
+
+    pub(super) fn bind_stale(&mut self) {
+        for namespace in std::mem::take(&mut self.binders.stale) {
+            self.bind(&namespace);
+        }
+    }
+
+    pub(super) fn bind(&mut self, namespace: &Arc<str>) {
+        let Some(stored) = self.namespaces.get(namespace) else { return };
+        if self.bindings.set(namespace, Some(Arc::new(self.bound(namespace, &stored.view.1)))) {
+            self.requeue_retained(|kept, _| kept.namespace == *namespace);
+            self.allocations.retry_refused();
+        }
+    }
+
+    /// The subnets of a namespace: the default subnet of its custom VPC, then those that list or select it, in
+    /// name order, or else the cluster's default subnet.
+    fn bound(&self, namespace: &str, labels: &StringMap) -> Vec<Arc<str>> {
+        let selecting =
+            self.binders.selectors.iter().filter(|(_, any)| any.iter().any(|it| it.matches(labels)));
+        let mut others: BTreeSet<_> =
+            selecting.map(|(name, _)| name).chain(self.binders.listed.owners(namespace)).collect();
+        let first = self.default_of_vpc(namespace).inspect(|first| _ = others.remove(first));
+        let names: Vec<_> = first.into_iter().chain(others).cloned().collect();
+        if names.is_empty() { vec![self.config.default_ls.clone()] } else { names }
+    }
+
+    /// The default subnet of the custom VPC that names the namespace; of several such VPCs the first by name counts.
+    fn default_of_vpc(&self, namespace: &str) -> Option<&Arc<str>> {
+        let vpc = self.binders.vpcs.owners(namespace).next().filter(|_| namespace != SYSTEM_NAMESPACE)?;
+        // Ignore a subnet that is missing or in another VPC.
+        let (subnet, view) =
+            self.subnet_views.get_key_value(&*self.vpcs.get(vpc)?.view.spec.default_subnet)?;
+        (*view.spec.vpc == **vpc && !view.deleting).then_some(subnet)
+    }
 }
 
 /// Kubernetes label selector semantics; an empty selector selects everything, an

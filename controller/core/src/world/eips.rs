@@ -101,16 +101,16 @@ impl World {
     /// Counts the references that make a subnet an external network.
     pub(super) fn note_externals(&mut self, old: Vec<Arc<str>>, new: Vec<Arc<str>>) {
         for name in new {
-            let count = self.externals.entry(name).or_default();
+            let count = self.externals.entry(name.clone()).or_default();
             *count += 1;
-            self.subnets_stale |= *count == 1;
+            self.acceptance.stale.extend((*count == 1).then_some(name));
         }
         for name in old {
             if let Some(count) = self.externals.get_mut(&name) {
                 *count = count.saturating_sub(1);
                 if *count == 0 {
                     self.externals.remove(&name);
-                    self.subnets_stale = true;
+                    self.acceptance.stale.insert(name);
                 }
             }
         }

@@ -1,5 +1,5 @@
-//! Applies watch events and lists. State that depends on all objects of a kind is recomputed once per
-//! delivery.
+//! Applies watch events and lists. What depends on several objects is marked stale, and recomputed once
+//! per delivery.
 
 use super::{ReadKey, World};
 use crate::model::facts::{Kind, ObjectRef};
@@ -56,7 +56,7 @@ impl World {
         let restricted = self.stores().any_restricted();
         self.stores.update(old, new);
         if self.stores().any_restricted() != restricted {
-            self.index_domains();
+            self.domains.stale.extend(self.vpcs.keys().cloned());
         }
         let may_admit = match new {
             Some(Object::Namespace(new)) => old.is_some_and(|old| old.meta().labels != new.meta.labels),
@@ -96,7 +96,7 @@ impl World {
             Kind::Subnet => {
                 let old = self.subnets.remove(name);
                 self.subnet_names(old.as_deref(), None);
-                self.subnets_stale = true;
+                self.acceptance.stale.insert(name.clone());
             }
             Kind::Vpc => self.remove_vpc(name),
             Kind::Ip => self.remove_ip(name),
@@ -134,7 +134,9 @@ impl World {
             self.drop_object(&object);
         }
         // Whether a subnet is used decides whether it stays in its VPC.
-        self.subnets_stale |= kind == Kind::Ip;
+        if kind == Kind::Ip {
+            self.acceptance.stale.extend(self.subnets.keys().cloned());
+        }
         self.index_nodes();
         self.judge_subnets();
         self.listed.insert(kind);

@@ -11,6 +11,8 @@ mod domains;
 mod eips;
 mod events;
 mod gateway;
+#[cfg(test)]
+mod incremental_tests;
 mod intake;
 mod ip_requests;
 mod kubevirt;
@@ -18,6 +20,7 @@ mod lookup;
 mod name_collisions;
 mod nat;
 mod networks;
+mod node_selectors;
 mod nodes;
 mod pods;
 mod pools;
@@ -28,9 +31,11 @@ mod querier;
 mod records;
 mod restore;
 mod retain;
+mod retries;
 mod subnet_acceptance;
 mod subnet_conflicts;
 mod subnet_pinning;
+mod subnet_rivals;
 mod subnets;
 #[cfg(test)]
 mod tests;
@@ -54,7 +59,7 @@ use crate::model::facts::{Kind, ObjectRef, RowKey};
 use crate::model::io::Config;
 use crate::model::objects::{Ip, Namespace, Node, Other, Pod, StringMap, Subnet, Vpc};
 use crate::model::view::{NodeGate, NodeView, Overlay, PodView, Selecting, SubnetView, Usage, VpcView};
-use crate::stores::{StoreReader, Stores, Tracked};
+use crate::stores::{Relation, StoreReader, Stores, Tracked};
 
 use crate::model::keys::ReadKey;
 pub(crate) use bfd_failover::{FIRST, LOWERED, RAISED, TURN};
@@ -104,10 +109,9 @@ pub struct World {
     stores: Stores,
 
     node_names: Arc<BTreeSet<Arc<str>>>,
-    /// Nodes whose port group names collide, each with the node that owns the names.
-    name_collisions: ByName<Arc<str>>,
-    /// Nodes that are down, each with an address that another node now has.
-    lost_ips: BTreeSet<(Arc<str>, IpAddr)>,
+    node_index: nodes::NodeIndex,
+    /// The subnets in each Vpc's status.
+    listed_subnets: Relation<Arc<str>, Arc<str>>,
     vpc_subnets: Views<BTreeSet<Arc<str>>>,
     overlays: Arc<Vec<Overlay>>,
     node_gate: Arc<NodeGate>,
@@ -115,15 +119,13 @@ pub struct World {
     node_ips: Arc<BTreeSet<IpAddr>>,
     /// The node of each address; on a duplicate, the first by name.
     nodes_by_ip: BTreeMap<IpAddr, Arc<str>>,
-    /// Nodes or their addresses have changed since they were indexed.
-    nodes_stale: bool,
-    /// Subnets need validating again.
-    subnets_stale: bool,
-    /// Namespaces need binding again.
-    bindings_stale: bool,
+    acceptance: subnet_acceptance::Acceptance,
+    binders: bindings::Binders,
+    domains: domains::Domains,
     /// The nodes that each selector matches.
     selections: Tracked<Selecting, Arc<Vec<Arc<str>>>>,
-    labels_stale: bool,
+    /// Vpcs that need the external gateway nodes.
+    external_vpcs: BTreeSet<Arc<str>>,
     /// Nodes that fail gateway probes.
     silent: crate::model::io::UnreachableNodes,
     /// Switches of the database.
@@ -140,8 +142,8 @@ pub struct World {
     router_macs: ByName<mac::Mac>,
     /// Their addresses there.
     router_ips: ByName<DualIps>,
-    /// The subnet of each router port.
-    router_ports: ByName<Arc<str>>,
+    /// The router port of each subnet.
+    router_ports: Relation<Arc<str>, Arc<str>>,
     orphans: Views<str>,
     foreign_ports: BTreeSet<Arc<str>>,
     foreign_changes: Vec<(Arc<str>, bool)>,
@@ -186,19 +188,19 @@ impl World {
             others: BTreeMap::new(),
             stores: Stores::new(),
             node_names: Arc::default(),
-            name_collisions: BTreeMap::new(),
-            lost_ips: BTreeSet::new(),
+            node_index: nodes::NodeIndex::default(),
+            listed_subnets: Relation::default(),
             vpc_subnets: Tracked::default(),
             overlays: Arc::default(),
             node_gate: Arc::default(),
             bindings: Tracked::default(),
             node_ips: Arc::default(),
             nodes_by_ip: BTreeMap::new(),
-            nodes_stale: false,
-            subnets_stale: false,
-            bindings_stale: false,
+            acceptance: subnet_acceptance::Acceptance::default(),
+            binders: bindings::Binders::default(),
+            domains: domains::Domains::default(),
             selections: Tracked::default(),
-            labels_stale: false,
+            external_vpcs: BTreeSet::new(),
             silent: Arc::default(),
             switches: BTreeSet::new(),
             row_uuids: Tracked::default(),
@@ -207,7 +209,7 @@ impl World {
             allocations: allocations::AllocationState::default(),
             router_macs: BTreeMap::new(),
             router_ips: BTreeMap::new(),
-            router_ports: BTreeMap::new(),
+            router_ports: Relation::default(),
             orphans: Tracked::default(),
             foreign_ports: BTreeSet::new(),
             foreign_changes: Vec::new(),
@@ -308,6 +310,6 @@ impl World {
             now_ms + 1000 * u64::try_from(at.saturating_sub(unix_s).saturating_add(1)).unwrap_or(0)
         });
         let usage = (!self.usage_stale.is_empty()).then(|| self.usage_due(now_ms));
-        grace.into_iter().chain(usage).chain(self.sessions.wake_at()).min()
+        grace.into_iter().chain(usage).chain(self.sessions.wake_at()).chain(self.retry_at()).min()
     }
 }

@@ -5,13 +5,12 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use crds::{keys, names, net};
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 
 use super::subnet_acceptance::{self, Context};
-use super::{ReadKey, Stored, World, bindings, eips, querier, vpcs};
+use super::{ReadKey, Stored, World, eips, querier, vpcs};
 use crate::ipam::mac;
 use crate::model::facts::RowKey;
-use crate::model::objects::{StringMap, Subnet, Vpc};
+use crate::model::objects::{Subnet, Vpc};
 use crate::model::view::{NodeGate, Overlay, Selecting, SubnetView, VpcView};
 
 /// Whether the subnet has Weir's finalizer.
@@ -20,7 +19,7 @@ pub(super) fn has_finalizer(subnet: &Subnet) -> bool {
 }
 
 impl World {
-    /// A status update triggers validation only if it changes whether the subnet was accepted.
+    /// A status update triggers validation only if it changes what is known of the accepted spec.
     pub(super) fn set_subnet(&mut self, subnet: Arc<Subnet>) {
         let name = subnet.meta.name.clone();
         let old = self.subnets.insert(name.clone(), subnet.clone());
@@ -32,7 +31,7 @@ impl World {
             self.changed.insert(ReadKey::ActiveGateway(name.clone()));
         }
         if old.as_ref().is_none_or(|old| querier::has(old) != querier::has(&subnet)) {
-            self.changed.insert(ReadKey::HadQuerier(name));
+            self.changed.insert(ReadKey::HadQuerier(name.clone()));
         }
         if has_finalizer(&subnet) && !old.as_deref().is_some_and(has_finalizer) {
             // Ports wait for that.
@@ -40,131 +39,102 @@ impl World {
         }
         let decides = |subnet: &Subnet| {
             let meta = &subnet.meta;
-            let history = (subnet_acceptance::is_validated(subnet), subnet_acceptance::was_accepted(subnet));
+            let served = (has_finalizer(subnet), subnet.status.conditions.is_empty());
+            let history =
+                (subnet_acceptance::is_validated(subnet), subnet_acceptance::was_accepted(subnet), served);
             (meta.uid.clone(), meta.created_at, meta.deleting_at.is_some(), history)
         };
-        let same = old.is_some_and(|old| decides(&old) == decides(&subnet) && old.spec == subnet.spec);
-        self.subnets_stale |= !same;
+        let same = old.is_some_and(|old| {
+            decides(&old) == decides(&subnet)
+                && (&old.spec, &old.status.accepted_spec) == (&subnet.spec, &subnet.status.accepted_spec)
+        });
+        self.acceptance.stale.extend((!same).then_some(name));
     }
 
     /// Sets the gateway nodes that fail probes.
     pub fn set_silent(&mut self, silent: crate::model::io::UnreachableNodes) {
         let before = std::mem::replace(&mut self.silent, silent);
         let changed: Vec<Arc<str>> = before.symmetric_difference(&self.silent).cloned().collect();
-        for name in changed {
-            if let Some(node) = self.nodes.get(&name).map(|stored| stored.object.clone()) {
-                self.set_node(node);
-            }
-        }
+        changed.iter().for_each(|name| self.refresh_node(name));
         self.index_nodes();
     }
 
     pub(super) fn set_vpc(&mut self, vpc: Arc<Vpc>) {
         let name = vpc.meta.name.clone();
         let view = Arc::new(vpcs::project(&self.config, &vpc, self.vpcs.get(&name).map(|old| &*old.view)));
-        let lists = vpc.status.subnets.clone();
-        let old = self.vpcs.insert(name.clone(), Stored { object: vpc, view: view.clone() });
-        self.note_admitted(&name);
-        self.subnets_stale |= old.as_ref().is_none_or(|old| old.object.status.subnets != lists);
-        let switch = self.config.external_gateway_switch.clone();
-        let before = eips::externals(old.as_ref().map(|old| &*old.view), &switch);
-        self.note_externals(before, eips::externals(Some(&view), &switch));
-        self.select_nodes(&Selecting::Bfd(name.clone()));
-        self.select_nodes(&Selecting::External);
-        let Some(old) = old.filter(|old| old.view.uid == view.uid) else {
-            self.subnets_stale = true;
-            self.changed.insert(ReadKey::Vpc(name));
-            self.bindings_stale = true;
-            return;
-        };
-        if old.view == view {
-            return;
+        if self.vpcs.get(&name).is_none_or(|old| old.object.status.subnets != vpc.status.subnets) {
+            let listed = vpc.status.subnets.iter().map(|subnet| subnet.as_str().into());
+            self.acceptance.stale.extend(self.listed_subnets.set(&name, listed));
         }
-        self.subnets_stale = true;
-        let binds = |view: &VpcView| (view.spec.namespaces.clone(), view.spec.default_subnet.clone());
-        self.bindings_stale |= binds(&old.view) != binds(&view) || old.view.mirrored != view.mirrored;
-        self.changed.insert(ReadKey::Vpc(name));
+        let old = self.vpcs.insert(name.clone(), Stored { object: vpc, view });
+        self.note_vpc(name, old.map(|old| old.view));
     }
 
     pub(super) fn remove_vpc(&mut self, name: &Arc<str>) {
+        self.acceptance.stale.extend(self.listed_subnets.set(name, []));
         let old = self.vpcs.remove(name);
-        self.note_admitted(name);
-        let switch = self.config.external_gateway_switch.clone();
-        let before = eips::externals(old.as_ref().map(|old| &*old.view), &switch);
-        self.note_externals(before, Vec::new());
-        self.select_nodes(&Selecting::Bfd(name.clone()));
-        self.select_nodes(&Selecting::External);
-        self.subnets_stale = true;
-        self.bindings_stale = true;
-        self.changed.insert(ReadKey::Vpc(name.clone()));
+        self.note_vpc(name.clone(), old.map(|old| old.view));
     }
 
-    /// Validates all subnets if an input has changed; their validity depends on each other.
-    pub fn judge_subnets(&mut self) {
-        if std::mem::take(&mut self.labels_stale) {
-            self.providers.stale = true;
-            for who in self.selections.keys().cloned().collect::<Vec<_>>() {
-                self.select_nodes(&who);
-            }
+    fn note_vpc(&mut self, name: Arc<str>, old: Option<Arc<VpcView>>) {
+        self.note_admitted(&name);
+        let new = self.vpc(&name);
+        if old == new {
+            return;
         }
+        let [before, now] =
+            [&old, &new].map(|it| eips::externals(it.as_deref(), &self.config.external_gateway_switch));
+        self.note_externals(before, now);
+        self.select_for_vpc(&name);
+        self.binders.note_vpc(&self.config, &name, old.as_deref(), new.as_deref());
+        self.acceptance.vpc_changed(&name);
+        self.domains.stale.insert(name.clone());
+        self.changed.insert(ReadKey::Vpc(name));
+    }
+
+    /// Recomputes what is stale among subnets and all that depends on them.
+    pub fn judge_subnets(&mut self) {
         self.project_providers();
-        if std::mem::take(&mut self.subnets_stale) {
+        if !self.acceptance.stale.is_empty() {
             // Decisions made before everything was listed may rest on partial data.
-            self.validate_all(self.allocations.started);
+            self.validate(self.allocations.started);
         }
         self.project_vlans();
-        if std::mem::take(&mut self.bindings_stale) {
-            for namespace in self.namespaces.keys().cloned().collect::<Vec<_>>() {
-                self.bind(&namespace);
-            }
-        }
+        self.index_domains();
+        self.bind_stale();
     }
 
-    pub(super) fn validate_all(&mut self, remember: bool) {
-        let vpc = |name: &str| self.vpc(name);
-        let pinned_vpc = |subnet: &Subnet, asked: &str| self.pinned_vpc(subnet, asked);
-        let pinned_provider = |subnet: &Subnet| self.pinned_provider(subnet);
-        let around = Context {
+    /// Validates the stale subnets. With `remember`, the specs that are in effect count as accepted.
+    pub(super) fn validate(&mut self, remember: bool) {
+        let mut acceptance = std::mem::take(&mut self.acceptance);
+        let views = acceptance.project(&Context {
             config: &self.config,
             subnets: &self.subnets,
-            vpc: &vpc,
+            vpc: &|name| self.vpc(name),
             nodes: &self.nodes_by_ip,
             node_names: &self.node_names,
             before: remember.then_some(&*self.subnet_views),
             externals: &self.externals,
-            pinned_vpc: &pinned_vpc,
-            pinned_provider: &pinned_provider,
-        };
-        let views = subnet_acceptance::project(&around);
-        let gone: Vec<_> = self.subnet_views.keys().filter(|n| !views.contains_key(*n)).cloned().collect();
-        let mut rebind = !gone.is_empty();
-        for name in gone {
-            self.forget_subnet(name);
-        }
-        let mut moved = false;
-        for (name, mut view) in views {
-            let old = self.subnet_views.get(&name).cloned();
+            pinned_vpc: &|subnet, asked| self.pinned_vpc(subnet, asked),
+            pinned_provider: &|subnet| self.pinned_provider(subnet),
+        });
+        self.acceptance = acceptance;
+        let mut views = Vec::from_iter(views);
+        // Deleted ones first, which frees their addresses.
+        views.sort_by_key(|(_, view)| view.is_some());
+        let mut changed = Vec::new();
+        for (name, view) in views {
+            let old = self.subnet(&name);
             // The interim gateway follows from allocations, not from objects.
-            view.serving = old.as_ref().filter(|old| old.uid == view.uid).and_then(|old| old.serving.clone());
-            if old.as_ref().is_some_and(|old| **old == view) {
-                continue;
+            let serving = |view: &SubnetView| old.as_ref().filter(|old| old.uid == view.uid)?.serving.clone();
+            match view.map(|view| SubnetView { serving: serving(&view), ..view }) {
+                same if same.as_ref() == old.as_deref() => continue,
+                Some(view) => self.adopt_view(name.clone(), old.as_deref(), view),
+                None => self.forget_subnet(name.clone()),
             }
-            let binds = |view: &SubnetView| {
-                let spec = &view.spec;
-                let by = (spec.namespaces.clone(), spec.namespace_selectors.clone());
-                (by, spec.provider.clone(), spec.vpc.clone(), view.deleting)
-            };
-            rebind |= old.as_ref().is_none_or(|old| binds(old) != binds(&view));
-            moved |= old.as_ref().is_none_or(|old| old.spec.vpc != view.spec.vpc);
-            self.adopt_view(name, old.as_deref(), view);
+            changed.push((name, old));
         }
-        if rebind || moved {
-            self.index_networks();
-        }
-        self.list_overlays();
-        self.index_domains();
-        self.vlans.stale = true;
-        self.bindings_stale |= rebind;
+        self.index_subnets(&changed);
     }
 
     fn forget_subnet(&mut self, name: Arc<str>) {
@@ -227,7 +197,7 @@ impl World {
             self.usage_stale.insert(name.clone());
         }
         // A pinned subnet may now be free to move.
-        self.subnets_stale |= view.stays;
+        self.acceptance.stale.extend(view.stays.then(|| name.clone()));
     }
 
     /// MAC address of a subnet's router port, as the database has it.
@@ -236,72 +206,54 @@ impl World {
         self.router_macs.get(&*names::router_port(&view.spec.vpc, subnet)).copied()
     }
 
-    /// Re-evaluates a node selector.
-    fn select_nodes(&mut self, who: &Selecting) {
-        self.selections.set(who, self.nodes_for(who).map(Arc::new));
-    }
-
-    /// `None` if the object has no node selector.
-    pub(super) fn nodes_for(&self, who: &Selecting) -> Option<Vec<Arc<str>>> {
-        let matching = |selectors: &[LabelSelector]| -> Vec<Arc<str>> {
-            let nodes = self.nodes.iter().filter(|(_, node)| {
-                selectors.iter().any(|selector| bindings::matches(selector, &node.object.meta.labels))
-            });
-            nodes.map(|(name, _)| name.clone()).collect()
-        };
-        match who {
-            Selecting::Gateways(subnet) => {
-                let spec = &self.subnet_views.get(subnet)?.spec;
-                let selecting = spec.gateway_type == "centralized" && !spec.gateway_node_selectors.is_empty();
-                selecting.then(|| matching(&spec.gateway_node_selectors))
-            }
-            Selecting::Bfd(vpc) => {
-                let vpc = &self.vpcs.get(vpc)?.view;
-                let port = vpc.spec.bfd_port.as_ref().filter(|port| port.enabled)?;
-                Some(match &port.node_selector {
-                    Some(selector) => matching(std::slice::from_ref(selector)),
-                    None => self.nodes.keys().cloned().collect(),
-                })
-            }
-            Selecting::External => {
-                let external =
-                    |spec: &crds::VpcSpec| spec.enable_external || !spec.extra_external_subnets.is_empty();
-                self.vpcs.values().any(|vpc| external(&vpc.view.spec)).then(|| {
-                    let gateway = |labels: &StringMap| {
-                        labels.get(keys::EXTERNAL_GW_LABEL).is_some_and(|value| &**value == "true")
-                    };
-                    let nodes = self.nodes.iter().filter(|(_, node)| gateway(&node.object.meta.labels));
-                    nodes.map(|(name, _)| name.clone()).collect()
-                })
-            }
-        }
-    }
-
     /// Records the UUID, or the deletion, of a row that a status names.
     pub fn note_row(&mut self, row: &RowKey, uuid: Option<ovsdb::Uuid>) {
         self.row_uuids.set(row, uuid.map(|uuid| uuid.to_string().into()));
     }
 
-    /// Which subnets a VPC has, and which subnet a router port belongs to.
-    pub(super) fn index_networks(&mut self) {
-        let mut index: BTreeMap<Arc<str>, BTreeSet<Arc<str>>> = BTreeMap::new();
-        self.router_ports.clear();
-        // A subnet of another CNI is on no router, whatever its `vpc` says.
-        for (name, view) in self.subnet_views.iter().filter(|(_, view)| view.is_ovn()) {
-            index.entry(view.spec.vpc.as_str().into()).or_default().insert(name.clone());
-            self.router_ports.insert(names::router_port(&view.spec.vpc, name).into(), name.clone());
+    /// Updates the indexes for subnets whose view has changed, each given with its former view.
+    pub(super) fn index_subnets(&mut self, changed: &[(Arc<str>, Option<Arc<SubnetView>>)]) {
+        let mut members: BTreeMap<Arc<str>, BTreeSet<Arc<str>>> = BTreeMap::new();
+        let mut in_default = false;
+        for (name, old) in changed {
+            let new = self.subnet(name);
+            self.note_binding(name, old.as_deref(), new.as_deref());
+            // A subnet of another CNI is on no router, whatever its `vpc` says.
+            let [left, joined] = [old, &new].map(|it| Some(&*it.as_ref().filter(|it| it.is_ovn())?.spec.vpc));
+            self.router_ports.set(name, joined.map(|vpc| names::router_port(vpc, name).into()));
+            for vpc in [left, joined].into_iter().flatten() {
+                in_default |= *vpc == *self.config.cluster_router;
+                self.domains.stale.insert(vpc.into());
+                if left != joined {
+                    let subnets =
+                        members.entry(vpc.into()).or_insert_with(|| (*self.vpc_subnets(vpc)).clone());
+                    if Some(vpc) == joined {
+                        subnets.insert(name.clone())
+                    } else {
+                        subnets.remove(name)
+                    };
+                }
+            }
+            self.vlans.stale |= old.iter().chain(&new).any(|view| !view.spec.vlan.is_empty());
         }
-        self.vpc_subnets.replace(index);
+        for (vpc, subnets) in members {
+            self.vpc_subnets.set(&vpc, (!subnets.is_empty()).then(|| Arc::new(subnets)));
+        }
+        if in_default {
+            self.list_overlays();
+        }
+    }
+
+    /// The subnets on a VPC's router.
+    pub(super) fn subnets_of(&self, vpc: &str) -> impl Iterator<Item = (&Arc<str>, &Arc<SubnetView>)> {
+        let names = self.vpc_subnets.get(vpc).into_iter().flat_map(|names| names.iter());
+        names.filter_map(|name| self.subnet_views.get_key_value(name))
     }
 
     fn list_overlays(&mut self) {
-        let served = self.subnet_views.iter().filter(|(_, view)| {
-            view.supported
-                && view.has_logical_gateway()
-                && view.invalid.is_none()
-                && view.is_ovn()
-                && *view.spec.vpc == *self.config.cluster_router
-        });
+        let served = self
+            .subnets_of(&self.config.cluster_router)
+            .filter(|(_, view)| view.supported && view.has_logical_gateway() && view.invalid.is_none());
         let list: Vec<Overlay> = served
             .map(|(name, view)| Overlay {
                 name: name.clone(),
@@ -317,14 +269,9 @@ impl World {
     }
 
     /// Recomputes the node addresses that private subnets admit.
-    fn update_admitted_nodes(&mut self) {
-        let private = self.subnet_views.values().filter(|view| {
-            view.spec.private
-                && view.supported
-                && view.invalid.is_none()
-                && view.is_ovn()
-                && *view.spec.vpc == *self.config.cluster_router
-        });
+    pub(super) fn update_admitted_nodes(&mut self) {
+        let subnets = self.subnets_of(&self.config.cluster_router).map(|(_, view)| view);
+        let private = subnets.filter(|view| view.spec.private && view.supported && view.invalid.is_none());
         let (mut v4, mut v6) = (false, false);
         for nets in private.filter_map(|view| net::parse_dual_cidrs(&view.spec.cidr_block).ok()) {
             v4 |= nets.v4.is_some();
@@ -342,16 +289,6 @@ impl World {
         if *self.node_gate != gate {
             self.node_gate = Arc::new(gate);
             self.changed.insert(ReadKey::NodeGate);
-        }
-    }
-
-    pub(super) fn bind(&mut self, namespace: &Arc<str>) {
-        let Some(labels) = self.namespaces.get(namespace).map(|s| s.view.clone()) else { return };
-        let vpcs = self.vpcs.iter().map(|(name, stored)| (name, &*stored.view));
-        let bound = bindings::bound(&self.config, &self.subnet_views, vpcs, namespace, &labels.1);
-        if self.bindings.set(namespace, Some(Arc::new(bound))) {
-            self.requeue_retained(|kept, _| kept.namespace == *namespace);
-            self.allocations.retry_refused();
         }
     }
 }

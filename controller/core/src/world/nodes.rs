@@ -1,18 +1,36 @@
 //! Node views, and the indexes of node names and addresses that subnet validation uses.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 
 use super::{ReadKey, Stored, World, project, providers};
 use crate::model::objects::Node;
+use crate::model::view::NodeGate;
+use crate::stores::Relation;
+
+#[derive(Default)]
+pub(super) struct NodeIndex {
+    /// Nodes that have changed since they were indexed.
+    stale: BTreeSet<Arc<str>>,
+    /// Each node's name as port groups spell it.
+    groups: Relation<Arc<str>, String>,
+    /// The addresses that each Node lists.
+    addresses: Relation<Arc<str>, IpAddr>,
+}
 
 impl World {
     pub(super) fn set_node(&mut self, node: Arc<Node>) {
         let name = node.meta.name.clone();
-        let mut view =
-            project::node(&node, self.silent.contains(&name), self.name_collisions.get(&name).cloned());
-        let lost = |ip: IpAddr| self.lost_ips.contains(&(name.clone(), ip));
+        let namesake = self
+            .node_index
+            .groups
+            .owners(&crds::names::dot_form(&name))
+            .next()
+            .filter(|first| **first < name);
+        let mut view = project::node(&node, self.silent.contains(&name), namesake.cloned());
+        let lost = |ip: IpAddr| self.has_lost(&node, ip);
         view.ipv4.take_if(|ip| lost((*ip).into()));
         view.ipv6.take_if(|ip| lost((*ip).into()));
         let old = self.nodes.get(&name).map(|s| s.view.clone());
@@ -21,91 +39,107 @@ impl World {
             Some(old) if same => old,
             _ => Arc::new(view),
         };
-        let (labels, asks) = (node.meta.labels.clone(), providers::asks(&node.meta));
+        let (labels, ips, asks) =
+            (node.meta.labels.clone(), node.internal_ips.clone(), providers::asks(&node.meta));
         let before = self.nodes.insert(name.clone(), Stored { object: node, view });
         let asked = before.as_ref().map(|before| providers::asks(&before.object.meta)).unwrap_or_default();
-        self.providers.stale |= asked != asks;
-        self.labels_stale |= before.is_none_or(|before| before.object.meta.labels != labels);
+        let differs =
+            before.is_none_or(|it| (&it.object.meta.labels, &it.object.internal_ips) != (&labels, &ips));
+        self.providers.stale |= differs || asked != asks;
+        self.node_index.stale.extend((differs || !same).then(|| name.clone()));
         if !same {
             self.changed.insert(ReadKey::Node(name.clone()));
-            self.nodes_stale = true;
             self.want_node(&name);
         }
     }
 
     pub(super) fn remove_node(&mut self, name: &Arc<str>) {
         self.nodes.remove(name);
-        self.labels_stale = true;
+        self.providers.stale = true;
         self.changed.insert(ReadKey::Node(name.clone()));
-        self.nodes_stale = true;
+        self.node_index.stale.insert(name.clone());
         self.want_node(name);
     }
 
-    /// Linear in the number of nodes, so it runs once per delivery.
+    /// Updates the indexes for the nodes that have changed.
     pub(super) fn index_nodes(&mut self) {
-        if !std::mem::take(&mut self.nodes_stale) {
-            return;
-        }
-        if self.node_names.len() != self.nodes.len()
-            || self.nodes.keys().any(|n| !self.node_names.contains(n))
-        {
-            self.node_names = Arc::new(self.nodes.keys().cloned().collect());
-            self.changed.insert(ReadKey::NodeNames);
-            // Port group names combine subnet and node names.
-            self.subnets_stale = true;
-            self.find_name_collisions();
-        }
-        self.find_lost_ips();
-        let mut by_ip = BTreeMap::new();
-        for (name, stored) in self.nodes.iter().rev() {
-            let (v4, v6) = (stored.view.ipv4.map(IpAddr::V4), stored.view.ipv6.map(IpAddr::V6));
-            by_ip.extend(v4.into_iter().chain(v6).map(|ip| (ip, name.clone())));
-        }
-        if by_ip != self.nodes_by_ip {
-            self.node_ips = Arc::new(by_ip.keys().copied().collect());
-            self.nodes_by_ip = by_ip;
-            self.subnets_stale = true;
-        }
-    }
-
-    /// The Node of a replaced machine may still list its address. It yields to a Ready or a newer one.
-    fn find_lost_ips(&mut self) {
-        let mut nodes: Vec<_> = self.nodes.values().map(|stored| &stored.object).collect();
-        nodes.sort_by_key(|node| std::cmp::Reverse((node.ready, node.meta.created_at)));
-        let (mut taken, mut lost) = (BTreeSet::new(), BTreeSet::new());
-        for node in nodes {
-            let view = project::node(node, false, None);
-            for ip in view.ipv4.map(IpAddr::V4).into_iter().chain(view.ipv6.map(IpAddr::V6)) {
-                if !taken.insert(ip) && !node.ready {
-                    lost.insert((node.meta.name.clone(), ip));
+        // A change can affect the view of a node with the same name or address.
+        while !self.node_index.stale.is_empty() {
+            let stale = std::mem::take(&mut self.node_index.stale);
+            self.reselect(stale.iter());
+            let mut moved = false;
+            for name in &stale {
+                self.index_name(name);
+                let view = self.nodes.get(name).map(|stored| project::node(&stored.object, false, None));
+                let ips =
+                    view.iter().flat_map(|it| [it.ipv4.map(IpAddr::V4), it.ipv6.map(IpAddr::V6)]).flatten();
+                let mut concerned = self.node_index.addresses.set(name, ips);
+                concerned.extend(self.node_index.addresses.keys(name));
+                for ip in concerned {
+                    moved |= self.index_address(ip);
+                }
+            }
+            if moved {
+                self.acceptance.nodes_changed();
+                if *self.node_gate != NodeGate::default() {
+                    self.update_admitted_nodes();
                 }
             }
         }
-        let changed = lost.symmetric_difference(&self.lost_ips).filter_map(|(name, _)| self.nodes.get(name));
-        let changed: Vec<_> = changed.map(|stored| stored.object.clone()).collect();
-        self.lost_ips = lost;
-        changed.into_iter().for_each(|node| self.set_node(node));
     }
 
-    /// Finds nodes whose port group names collide. The first by name owns them.
-    fn find_name_collisions(&mut self) {
-        let mut first: BTreeMap<String, Arc<str>> = BTreeMap::new();
-        let mut found = BTreeMap::new();
-        for name in self.nodes.keys() {
-            let other = first.entry(crds::names::dot_form(name)).or_insert_with(|| name.clone());
-            if other != name {
-                found.insert(name.clone(), other.clone());
-            }
+    /// Of nodes whose port group names collide, the first by name owns them.
+    fn index_name(&mut self, name: &Arc<str>) {
+        let (exists, group) = (self.nodes.contains_key(name), crds::names::dot_form(name));
+        if self.node_index.groups.set(name, exists.then(|| group.clone())).is_empty() {
+            return;
         }
-        let before = std::mem::replace(&mut self.name_collisions, found);
-        let names: BTreeSet<Arc<str>> = before.keys().chain(self.name_collisions.keys()).cloned().collect();
-        for name in names {
-            if before.get(&name) == self.name_collisions.get(&name) {
-                continue;
-            }
-            if let Some(node) = self.nodes.get(&name).map(|stored| stored.object.clone()) {
-                self.set_node(node);
-            }
+        let names = Arc::make_mut(&mut self.node_names);
+        if exists {
+            names.insert(name.clone())
+        } else {
+            names.remove(name)
+        };
+        self.changed.insert(ReadKey::NodeNames);
+        // Port group names combine subnet and node names.
+        self.acceptance.nodes_changed();
+        for other in self.node_index.groups.owners(&group).cloned().collect::<Vec<_>>() {
+            self.refresh_node(&other);
+        }
+    }
+
+    /// Finds the node of an address, and returns whether that is another one now.
+    fn index_address(&mut self, ip: IpAddr) -> bool {
+        let claimants: Vec<_> = self.node_index.addresses.owners(&ip).cloned().collect();
+        claimants.iter().for_each(|name| self.refresh_node(name));
+        let holder = claimants
+            .into_iter()
+            .find(|name| self.nodes.get(name).is_some_and(|it| !self.has_lost(&it.object, ip)));
+        if self.nodes_by_ip.get(&ip) == holder.as_ref() {
+            return false;
+        }
+        let ips = Arc::make_mut(&mut self.node_ips);
+        if holder.is_some() {
+            ips.insert(ip)
+        } else {
+            ips.remove(&ip)
+        };
+        self.nodes_by_ip.remove(&ip);
+        self.nodes_by_ip.extend(holder.map(|name| (ip, name)));
+        true
+    }
+
+    /// The Node of a replaced machine may still list its address. It yields to a Ready or a newer one.
+    fn has_lost(&self, node: &Node, ip: IpAddr) -> bool {
+        let rank = |node: &Node| (node.ready, node.meta.created_at, Reverse(node.meta.name.clone()));
+        let others = self.node_index.addresses.owners(&ip).filter(|name| **name != node.meta.name);
+        !node.ready
+            && others.filter_map(|name| self.nodes.get(name)).any(|other| rank(&other.object) > rank(node))
+    }
+
+    pub(super) fn refresh_node(&mut self, name: &str) {
+        if let Some(node) = self.nodes.get(name).map(|stored| stored.object.clone()) {
+            self.set_node(node);
         }
     }
 }

@@ -13,6 +13,7 @@ use crate::ipam::{PoolSpec, Ranges};
 use crate::model::objects::IpPool;
 use crate::model::validate::accepted;
 use crate::model::view::{IpPoolView, PoolUsage};
+use crate::stores::Relation;
 
 /// Reason of conditions about a pool that can't be used.
 const FAILED: &str = "UpdateIPAMFailed";
@@ -28,6 +29,10 @@ pub(super) struct Pools {
     pub(super) views: Views<IpPoolView>,
     pub(super) usage: Views<PoolUsage>,
     pub(super) by_namespace: Views<Vec<Arc<str>>>,
+    /// Each pool's subnet, the name of its address set, and the namespaces that it binds.
+    subnets: Relation<Arc<str>, Arc<str>>,
+    sets: Relation<Arc<str>, String>,
+    namespaces: Relation<Arc<str>, Arc<str>>,
     /// The valid pools of each subnet, as IPAM has them.
     in_ipam: ByName<BTreeMap<Arc<str>, PoolSpec>>,
     /// The invalid pools of each subnet.
@@ -36,6 +41,24 @@ pub(super) struct Pools {
     pub(super) terminating_subnets: BTreeSet<Arc<str>>,
     /// Subnets with a pool whose preallocation is incomplete.
     pub(super) lacking: BTreeSet<Arc<str>>,
+}
+
+impl Pools {
+    /// The other pools whose address set would have the same name.
+    fn namesakes<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a Arc<IpPool>> {
+        let others = self.sets.owners(&names::dot_form(name)).filter(move |other| ***other != *name);
+        others.filter_map(|other| self.objects.get(other))
+    }
+
+    /// Sets or removes a view, and the pool among those that its namespaces must use.
+    fn set_view(&mut self, name: &Arc<str>, view: Option<IpPoolView>) -> bool {
+        let binding = view.iter().filter(|view| !view.deleting);
+        for namespace in self.namespaces.set(name, binding.flat_map(|view| view.namespaces.iter().cloned())) {
+            let pools: Vec<_> = self.namespaces.owners(&namespace).cloned().collect();
+            self.by_namespace.set(&namespace, (!pools.is_empty()).then(|| Arc::new(pools)));
+        }
+        self.views.set(name, view.map(Arc::new))
+    }
 }
 
 /// `spec.ips` as it has to be.
@@ -62,6 +85,8 @@ impl World {
         if old.as_ref().is_some_and(|old| decides(old) == decides(&pool) && old.spec == pool.spec) {
             return;
         }
+        self.pools.subnets.set(&name, [subnet.clone()]);
+        self.pools.sets.set(&name, [names::dot_form(&name)]);
         let moved = old.map(|old| Arc::<str>::from(&*old.spec.subnet)).filter(|old| *old != subnet);
         for subnet in moved.into_iter().chain([subnet]) {
             self.project_pools(&subnet);
@@ -73,9 +98,7 @@ impl World {
 
     /// Pools of other subnets whose address set would have the same name.
     fn project_colliding_pools(&mut self, name: &str) {
-        let set = names::dot_form(name);
-        let others = self.pools.objects.values().filter(|pool| *pool.meta.name != *name);
-        let others = others.filter(|pool| names::dot_form(&pool.meta.name) == set);
+        let others = self.pools.namesakes(name);
         let subnets: BTreeSet<Arc<str>> = others.map(|pool| Arc::from(&*pool.spec.subnet)).collect();
         for subnet in subnets {
             self.project_pools(&subnet);
@@ -85,19 +108,16 @@ impl World {
     /// The pool that owns this address set name, in which dashes become dots: a ready one first, then the
     /// first by name.
     fn colliding_pool(&self, pool: &IpPool) -> Option<Arc<str>> {
-        let set = names::dot_form(&pool.meta.name);
         let rank = |pool: &IpPool| (!is_ready(pool), pool.meta.name.clone());
-        let others = self.pools.objects.values().filter(|other| {
-            other.spec.enable_address_set
-                && other.meta.name != pool.meta.name
-                && names::dot_form(&other.meta.name) == set
-        });
+        let others = self.pools.namesakes(&pool.meta.name).filter(|other| other.spec.enable_address_set);
         others.filter(|other| rank(other) < rank(pool)).map(|other| other.meta.name.clone()).next()
     }
 
     pub(super) fn remove_pool(&mut self, name: &Arc<str>) {
         let Some(pool) = self.pools.objects.remove(name) else { return };
-        self.pools.views.set(name, None);
+        self.pools.subnets.set(name, []);
+        self.pools.sets.set(name, []);
+        self.pools.set_view(name, None);
         self.pools.usage.set(name, None);
         self.project_pools(&Arc::from(&*pool.spec.subnet));
         self.project_colliding_pools(name);
@@ -105,8 +125,13 @@ impl World {
 
     /// Recomputes all pools of a subnet; their validity depends on each other and on the subnet.
     pub(super) fn project_pools(&mut self, subnet: &Arc<str>) {
-        let mut order: Vec<Arc<IpPool>> =
-            self.pools.objects.values().filter(|pool| *pool.spec.subnet == **subnet).cloned().collect();
+        let mut order: Vec<Arc<IpPool>> = self
+            .pools
+            .subnets
+            .owners(subnet)
+            .filter_map(|name| self.pools.objects.get(name))
+            .cloned()
+            .collect();
         let before = self.pools.in_ipam.remove(subnet).unwrap_or_default();
         let broken_before = self.pools.broken.remove(subnet).unwrap_or_default();
         self.pools.terminating_subnets.remove(subnet);
@@ -166,7 +191,7 @@ impl World {
                 invalid: problem.map(|problem| (FAILED.into(), format!("IPPool {name}: {problem}").into())),
             };
             in_ipam.extend(spec.map(|spec| (name.clone(), spec)));
-            changed |= self.pools.views.set(&name, Some(Arc::new(view)));
+            changed |= self.pools.set_view(&name, Some(view));
         }
         // Also when nothing has changed: the subnet itself may be new to IPAM.
         self.ipam.set_pools(subnet, in_ipam.clone());
@@ -181,7 +206,6 @@ impl World {
             return;
         }
         self.usage_stale.insert(subnet.clone());
-        self.bind_pools();
         self.allocations.retry_refused();
     }
 
@@ -299,17 +323,6 @@ impl World {
             }
             self.project_pools(&subnet);
         }
-    }
-
-    /// The pools that pods of each namespace must use.
-    fn bind_pools(&mut self) {
-        let mut bound: ByName<Vec<Arc<str>>> = BTreeMap::new();
-        for (name, view) in self.pools.views.iter().filter(|(_, view)| !view.deleting) {
-            for namespace in &view.namespaces {
-                bound.entry(namespace.clone()).or_default().push(name.clone());
-            }
-        }
-        self.pools.by_namespace.replace(bound);
     }
 
     /// Updates the usage of a subnet's pools. For an invalid pool, that covers its addresses outside other

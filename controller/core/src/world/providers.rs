@@ -84,20 +84,24 @@ impl World {
         if !std::mem::take(&mut self.providers.stale) {
             return;
         }
+        let mut users: ByName<Vec<Arc<str>>> = BTreeMap::new();
+        for (name, vlan) in &self.vlans.objects {
+            users.entry(vlans::place(vlan).1).or_default().push(name.clone());
+        }
         let now: ByName<ProviderView> = self
             .providers
             .objects
             .iter()
-            .map(|(name, network)| (name.clone(), self.provider(network)))
+            .map(|(name, network)| {
+                (name.clone(), self.provider(network, users.remove(name).unwrap_or_default()))
+            })
             .collect();
         self.providers.views.replace(now);
     }
 
-    pub(super) fn provider(&self, network: &ProviderNetwork) -> ProviderView {
+    fn provider(&self, network: &ProviderNetwork, users: Vec<Arc<str>>) -> ProviderView {
         let name = &network.meta.name;
         let ready = keys::provider_network_key(name, "ready");
-        let users = self.vlans.objects.values().filter(|vlan| vlans::place(vlan).1 == *name);
-        let users = users.map(|vlan| vlan.meta.name.clone()).collect();
         let deleting = network.meta.deleting_at.is_some();
         let fold = if deleting { ProviderFold::default() } else { self.fold(network) };
         let nodes = self.nodes.iter().filter_map(|(node, stored)| {

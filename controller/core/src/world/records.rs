@@ -84,7 +84,7 @@ impl World {
             Some(mac) => self.router_macs.insert(name.into(), mac),
             None => self.router_macs.remove(name),
         };
-        let Some(subnet) = self.router_ports.get(name).cloned() else { return };
+        let Some(subnet) = self.router_ports.owners(name).next_back().cloned() else { return };
         self.ipam.set_router_mac(&subnet, mac);
         self.project_gateway(&subnet);
         let vips = self.vips.objects.iter();

@@ -12,13 +12,15 @@ use std::sync::Arc;
 use crds::SubnetSpec;
 
 use super::networks::has_finalizer;
-use super::subnet_conflicts::{Taken, collision, overlay_of_default};
+use super::subnet_conflicts::{Taken, claims, collision, overlay_of_default};
+use super::subnet_rivals::{Rivals, Seen};
 use super::subnets::{self, Invalid};
 use crate::model::io::Config;
 use crate::model::objects::Subnet;
 use crate::model::validate::subnet::INVALID;
 use crate::model::validate::{self, Problem, accepted};
 use crate::model::view::{SubnetView, VpcView};
+use crate::stores::Relation;
 
 type ByName<T> = BTreeMap<Arc<str>, T>;
 
@@ -72,10 +74,68 @@ struct Candidate<'a> {
     rejected: Option<Invalid>,
 }
 
-/// All subnets' projections.
-pub(super) fn project(around: &Context<'_>) -> ByName<SubnetView> {
-    let mut candidates: Vec<_> =
-        around.subnets.values().map(|subnet| Candidate::new(around, subnet)).collect();
+/// Which subnets need validating, and what they depend on.
+#[derive(Default)]
+pub(super) struct Acceptance {
+    pub(super) stale: BTreeSet<Arc<str>>,
+    rivals: Rivals,
+    /// The Vpcs of each subnet's requested and accepted spec.
+    vpcs: Relation<Arc<str>, Arc<str>>,
+    /// Subnets whose result a node's name or address can change.
+    near_nodes: BTreeSet<Arc<str>>,
+}
+
+impl Acceptance {
+    pub(super) fn vpc_changed(&mut self, vpc: &str) {
+        self.stale.extend(self.vpcs.owners(vpc).cloned());
+    }
+
+    pub(super) fn nodes_changed(&mut self) {
+        self.stale.extend(self.near_nodes.iter().cloned());
+    }
+
+    /// The views of the stale subnets and of their former and present rivals; `None` for a deleted one.
+    pub(super) fn project(&mut self, around: &Context<'_>) -> ByName<Option<SubnetView>> {
+        let (mut views, mut candidates) = (ByName::new(), ByName::new());
+        let (stale, mut seen) = (std::mem::take(&mut self.stale), Seen::default());
+        let mut affected: Vec<_> = stale.iter().flat_map(|name| self.rivals.group(name, &mut seen)).collect();
+        // New claims can bring in further subnets.
+        let groups = loop {
+            for name in &affected {
+                let candidate = around.subnets.get(name).map(|subnet| Candidate::new(around, subnet));
+                let specs = || candidate.iter().flat_map(|it| it.accepted.iter().chain([&it.requested]));
+                self.rivals.set(name, specs().flat_map(|it| claims(around.config, name, &it.spec)));
+                self.vpcs.set(name, specs().map(|it| it.spec.vpc.as_str().into()));
+                self.near_nodes.remove(name);
+                candidates.extend(candidate.map(|candidate| (name.clone(), candidate)));
+                views.insert(name.clone(), None);
+            }
+            let mut seen = Seen::default();
+            let groups: Vec<_> = candidates.keys().map(|name| self.rivals.group(name, &mut seen)).collect();
+            affected = groups.iter().flatten().filter(|name| !views.contains_key(*name)).cloned().collect();
+            if affected.is_empty() {
+                break groups;
+            }
+        };
+        for mut group in groups {
+            group.sort();
+            for (name, view) in
+                decide(around, group.iter().filter_map(|name| candidates.remove(name)).collect())
+            {
+                let refused = view.invalid.is_some() || view.rejected.is_some();
+                // Without `before`, the nodes may not be listed yet.
+                if refused || group.len() > 1 || name.starts_with("node") || around.before.is_none() {
+                    self.near_nodes.insert(name.clone());
+                }
+                views.insert(name, Some(view));
+            }
+        }
+        views
+    }
+}
+
+/// The views of a group of rivals.
+fn decide(around: &Context<'_>, mut candidates: Vec<Candidate<'_>>) -> ByName<SubnetView> {
     candidates.sort_by_key(|Candidate { subnet, .. }| {
         let meta = &subnet.meta;
         (!is_fixed(around.config, &meta.name), !is_validated(subnet), meta.created_at, &meta.uid)

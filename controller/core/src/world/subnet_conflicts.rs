@@ -10,10 +10,8 @@ use crds::net::{self, DualNets};
 use ipnet::IpNet;
 
 use super::subnet_acceptance::Context;
+use super::subnet_rivals::{Claim, Place};
 use crate::model::io::Config;
-
-/// The scope in which CIDRs must not overlap: a VPC and a VLAN.
-type Place = (String, String);
 
 /// What winners hold already.
 #[derive(Default)]
@@ -38,6 +36,18 @@ fn segments(spec: &crds::SubnetSpec) -> impl Iterator<Item = Place> {
 
 pub(super) fn overlay_of_default(config: &Config, spec: &crds::SubnetSpec) -> bool {
     *spec.vpc == *config.cluster_router && (spec.vlan.is_empty() || spec.logical_gateway)
+}
+
+/// All that [`Taken::take`] takes for this spec.
+pub(super) fn claims(config: &Config, name: &str, spec: &crds::SubnetSpec) -> Vec<Claim> {
+    let mut claims = Vec::from_iter(egress_table(spec).map(|(place, table)| Claim::Table(place, table)));
+    if crate::model::view::is_ovn_provider(&spec.provider) {
+        let nets = net::parse_dual_cidrs(&spec.cidr_block).unwrap_or_default();
+        segments(spec).for_each(|place| claims.extend(nets.iter().map(|net| Claim::net(&place, net))));
+        claims.extend(ports(name, spec).map(Claim::Port));
+    }
+    claims.extend(overlay_of_default(config, spec).then(|| Claim::Group(names::dot_form(name))));
+    claims
 }
 
 /// The subnet's first conflict. A `served` subnet is not checked against Services and nodes, since those came

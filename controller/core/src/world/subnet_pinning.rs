@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crds::{keys, names};
 
 use super::World;
-use crate::model::objects::{Ip, Subnet, Vpc};
+use crate::model::objects::{Ip, Subnet};
 use crate::model::view::is_ovn_provider;
 
 /// The provider of an IP object, derived from its name.
@@ -29,11 +29,10 @@ impl World {
             return None;
         }
         let name = &subnet.meta.name;
-        let lists = |vpc: &Vpc| vpc.status.subnets.iter().any(|listed| **listed == **name);
-        if self.vpcs.get(asked).is_some_and(|stored| lists(&stored.object)) {
+        if self.listed_subnets.owners(name).any(|vpc| **vpc == *asked) {
             return None;
         }
-        let (home, _) = self.vpcs.iter().find(|(_, stored)| lists(&stored.object))?;
+        let home = self.listed_subnets.owners(name).next()?;
         let used = self.ips.values().any(|ip| *ip.spec.subnet == **name && !super::records::is_u2o(ip));
         used.then(|| home.clone())
     }
@@ -63,7 +62,8 @@ impl World {
     /// Records the creation or deletion of a logical switch.
     pub fn switch_row(&mut self, name: &Arc<str>, present: bool) {
         let changed = if present { self.switches.insert(name.clone()) } else { self.switches.remove(name) };
-        self.subnets_stale |=
-            changed && self.subnets.get(name).is_some_and(|subnet| names_another_cni(subnet));
+        if changed && self.subnets.get(name).is_some_and(|subnet| names_another_cni(subnet)) {
+            self.acceptance.stale.insert(name.clone());
+        }
     }
 }

@@ -307,7 +307,7 @@ fn a_status_change_does_not_retry_failed_ports() {
     ] {
         let kind = object.kind();
         world.apply(0, object);
-        assert_eq!(world.allocations.todo.contains(&port), looks, "{kind:?}");
+        assert_eq!(world.allocations.todo.contains(&port) || world.retry_at().is_some(), looks, "{kind:?}");
         world.settle_leases(true);
     }
 }

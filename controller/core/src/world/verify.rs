@@ -59,14 +59,18 @@ impl World {
         // Probe results are in no object.
         fresh.silent = self.silent.clone();
         fresh.stores.datapath = self.stores.datapath;
+        fresh.stores.rule_vpcs = self.stores.rule_vpcs.clone();
         for (kind, objects) in self.lists() {
             fresh.list(unix_s, kind, objects);
         }
         // Which of two subnets came first is history until their status records it.
+        let listed: Vec<_> =
+            fresh.subnet_views.iter().map(|(name, it)| (name.clone(), Some(it.clone()))).collect();
         fresh.subnet_views = self.subnet_views.clone();
-        fresh.validate_all(true);
+        fresh.index_subnets(&listed);
+        fresh.acceptance.stale.extend(self.subnet_views.keys().chain(self.subnets.keys()).cloned());
+        fresh.validate(true);
         fresh.judge_subnets();
-        fresh.index_networks();
         // So are preallocated addresses, until the IPPool records them.
         for subnet in &self.pools.lacking {
             let chosen = self.pools.views.iter().filter(|(_, v)| v.subnet == *subnet && v.fill.is_some());
@@ -104,7 +108,7 @@ impl World {
             &self.node_gate,
             &fresh.node_gate,
         );
-        found.maps("subnet of router port", &self.router_ports, &fresh.router_ports);
+        found.same(|| "router ports of subnets".into(), &self.router_ports, &fresh.router_ports);
         found.same(|| "addresses of nodes".into(), &self.node_ips, &fresh.node_ips);
         found.same(|| "checksums".into(), &self.sums, &fresh.sums);
         // Whether a Vip wants its port depends on allocations.

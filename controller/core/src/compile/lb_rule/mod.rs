@@ -18,7 +18,7 @@ use super::report::{self, Outcome, conflict, found, invalid, problem};
 use super::{nat, pod};
 use crate::compile::View;
 use crate::model::facts::{Facts, Kind, ObjectRef};
-use crate::model::links::Link;
+use crate::model::links;
 use crate::model::objects::{Meta, Protocol, RouterLbRule, SwitchLbRule};
 use crate::model::view::Allocation;
 pub(super) use row::{Probes, RuleBalancer};
@@ -61,12 +61,13 @@ pub(super) fn switch(view: &dyn View, object: &SwitchLbRule, facts: &mut Facts) 
             _ => return invalid(format!("vip {:?} is not one IP address per family", object.spec.vip)),
         };
         let (vpc, ports) = (rule.vpc()?, rule.ports()?);
-        // The daemons need it to distinguish the rule's flows from those of other VPCs.
+        // The daemons need it to distinguish the rule's flows from those of other VPCs, and `serving` to find it.
         report::annotation(facts, object, keys::VPC, &vpc);
         for (vip, port) in vips.iter().flat_map(|vip| ports.iter().map(move |port| (vip, (port.0, port.1)))) {
             if let Some(older) =
-                serving(view, &vpc, vip, Some(port)).filter(|first| **first != object.meta.name)
+                serving(view, &vpc, vip, Some(port)).filter(|first| first.age() < object.meta.age())
             {
+                let older = &older.name;
                 return conflict(format!("SwitchLBRule {older} already uses this VIP and port in Vpc {vpc}"));
             }
         }
@@ -82,16 +83,18 @@ pub(super) fn serving<'a>(
     vpc: &str,
     vip: IpAddr,
     port: Option<(Protocol, u16)>,
-) -> Option<&'a Arc<str>> {
-    let mut rules =
-        view.stores().linked::<SwitchLbRule>(Link::Address(vip)).map(|object| rule!(view, object, false));
+) -> Option<&'a Meta> {
+    let mut rules = view
+        .stores()
+        .linked::<SwitchLbRule>(links::rule_vip(vpc, vip))
+        .map(|object| rule!(view, object, false));
     let found = rules.find(|rule| {
         rule.vpc().is_ok_and(|other| *other == *vpc)
             && rule
                 .ports()
                 .is_ok_and(|all| all.iter().any(|other| port.is_none_or(|port| (other.0, other.1) == port)))
     });
-    Some(&found?.meta.name)
+    Some(found?.meta)
 }
 
 pub(super) fn router(view: &dyn View, object: &RouterLbRule, facts: &mut Facts) {

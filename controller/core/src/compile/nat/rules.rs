@@ -141,7 +141,7 @@ impl Mapping {
                     .any(|net| net.contains(&ip))
             };
             let what = match lb_rule::serving(view, vpc, ip, port) {
-                Some(rule) => format!("the VIP of SwitchLBRule {rule}"),
+                Some(rule) => format!("the VIP of SwitchLBRule {}", rule.name),
                 None if services.contains(&ip) && !in_subnet() && is_cluster_ip() => "a ClusterIP".into(),
                 None => continue,
             };

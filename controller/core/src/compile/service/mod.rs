@@ -195,8 +195,8 @@ impl Service<'_> {
         for port in &self.spec.ports {
             if let Some(rule) = lb_rule::serving(self.view, vpc, ip, Some((port.protocol, port.port))) {
                 self.warn(&format!(
-                    "SwitchLBRule {rule} serves port {} of {ip} in Vpc {vpc} instead",
-                    port.port
+                    "SwitchLBRule {} serves port {} of {ip} in Vpc {vpc} instead",
+                    rule.name, port.port
                 ));
                 continue;
             }
