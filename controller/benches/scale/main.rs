@@ -4,6 +4,7 @@
 
 mod cluster;
 mod cpu;
+mod growth;
 mod pipeline;
 mod traffic;
 mod units;
@@ -28,6 +29,9 @@ fn main() {
         pipeline::churn(cluster::Size { pods: 1500, nodes: 20, subnets: 4, ..size }, 10);
         let costs = [100, 10_000].map(pipeline::relabelled);
         assert_eq!(costs[0], costs[1], "relabelling a namespace costs the same regardless of its pods");
+    }
+    if only == "growth" {
+        growth::run();
     }
     if selected("traffic") {
         traffic::run();

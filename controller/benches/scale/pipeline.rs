@@ -22,6 +22,7 @@ fn config() -> Config {
         "controller",
         "--default-cidr=10.0.0.0/12",
         "--service-cluster-ip-range=10.240.0.0/16",
+        "--enable-anp",
     ])
     .unwrap();
     let environment = |name: &str| {
@@ -73,9 +74,13 @@ impl Api {
         };
         *self.writes.entry(format!("{what} {:?}", object.kind)).or_default() += 1;
         match write {
-            KubeWrite::Create { object, body } | KubeWrite::Apply { object, body, .. } => {
-                if self.objects.contains_key(&object) {
-                    return (Err(KubeError::Exists), None);
+            KubeWrite::Create { object, .. } if self.objects.contains_key(&object) => {
+                (Err(KubeError::Exists), None)
+            }
+            KubeWrite::Create { object, mut body } | KubeWrite::Apply { object, mut body, .. } => {
+                if let Some(text) = self.objects.get(&object) {
+                    body["metadata"]["uid"] =
+                        serde_json::from_str::<Value>(text).unwrap()["metadata"]["uid"].take();
                 }
                 let object = self.put(&object, body);
                 (Ok(()), Some(Input::Applied(object)))
@@ -96,18 +101,20 @@ impl Api {
                 let object = self.put(&object, value);
                 (Ok(()), Some(Input::Applied(object)))
             }
-            KubeWrite::Delete { object, .. } => {
-                let Some(text) = self.objects.get(&object) else { return (Err(KubeError::Gone), None) };
-                let mut value: Value = serde_json::from_str(text).unwrap();
-                if value["metadata"]["finalizers"].as_array().is_some_and(|list| !list.is_empty()) {
-                    value["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z".into();
-                    let object = self.put(&object, value);
-                    return (Ok(()), Some(Input::Applied(object)));
-                }
-                self.objects.remove(&object);
-                (Ok(()), Some(Input::Deleted(object)))
-            }
+            KubeWrite::Delete { object, .. } => self.delete(object),
         }
+    }
+
+    fn delete(&mut self, object: ObjectRef) -> (Result<(), KubeError>, Option<Input>) {
+        let Some(text) = self.objects.get(&object) else { return (Err(KubeError::Gone), None) };
+        let mut value: Value = serde_json::from_str(text).unwrap();
+        if value["metadata"]["finalizers"].as_array().is_some_and(|list| !list.is_empty()) {
+            value["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z".into();
+            let object = self.put(&object, value);
+            return (Ok(()), Some(Input::Applied(object)));
+        }
+        self.objects.remove(&object);
+        (Ok(()), Some(Input::Deleted(object)))
     }
 
     fn list(&self, kind: Kind) -> Vec<Object> {
@@ -124,7 +131,7 @@ pub struct Line {
     now_ms: u64,
     pub spent: Duration,
     longest: Duration,
-    allocations: usize,
+    pub allocations: usize,
 }
 
 impl Line {
@@ -187,6 +194,18 @@ impl Line {
                 }
             }
         }
+    }
+
+    /// Lets time pass until nothing is due.
+    pub fn rest(&mut self, api: &mut Api, db: &mut Database) {
+        self.now_ms += 20_000;
+        self.inputs.push_back(Input::Tick);
+        self.run(api, db);
+    }
+
+    /// Deletes an object as a user would. Its finalizers may keep it.
+    pub fn delete(&mut self, api: &mut Api, object: &ObjectRef) {
+        self.inputs.extend(api.delete(object.clone()).1);
     }
 
     /// Prints a step's row of the table, and starts the next step.
@@ -381,9 +400,7 @@ pub fn churn(size: Size, rounds: usize) {
         assert_eq!(left.filter(|object| !object.name.starts_with("node-")).count(), 0, "all are gone");
         // Let write expectations expire.
         for _ in 0..3 {
-            line.now_ms += 20_000;
-            line.inputs.push_back(Input::Tick);
-            line.run(&mut api, &mut db);
+            line.rest(&mut api, &mut db);
         }
         line.inputs.shrink_to_fit();
         figures.push((full, held()));
