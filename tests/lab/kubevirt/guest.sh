@@ -31,7 +31,7 @@ nc -ll -p 23 -e sh &
 while true; do
     for link in /sys/class/net/eth*; do
         name=${link##*/}
-        [ -e "$link" ] && [ "$(cat "$link/flags")" = 0x1002 ] || continue
+        [ "$(cat "$link/flags" 2>/dev/null)" = 0x1002 ] || continue
         echo 0 > "/proc/sys/net/ipv6/conf/$name/accept_dad"
         ip link set "$name" up
         udhcpc -f -i "$name" -O mtu -T 1 -A 1 -s /init &
