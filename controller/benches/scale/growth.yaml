@@ -130,9 +130,10 @@
 
 - name: NetworkPolicy
   each:
-    - *app
+    - *namespace
+    - {kind: Pod, metadata: {name: a$N, namespace: t$N, labels: {app: a$N}}, spec: {nodeName: node-0}}
     - kind: NetworkPolicy
-      metadata: {name: a$N, namespace: default}
+      metadata: {name: a$N, namespace: t$N}
       spec:
         podSelector: &select {matchLabels: {app: a$N}}
         policyTypes: [Ingress]
