@@ -12,6 +12,7 @@ mod northd;
 mod plan;
 mod probe;
 mod process;
+mod relays;
 mod settings;
 mod signer;
 mod state;
@@ -89,9 +90,10 @@ async fn run(paths: &Paths, settings: &Settings) -> Result<()> {
         Database::ALL.map(|database| member::Member::new(database, paths, settings, &api, &local));
     let mut northd = northd::Northd::new(paths, settings, &api, &local);
     let nodes = nodes::run(paths, settings, api.kube());
+    let relays = relays::run(paths, settings);
     let ipsec = ipsec::run(paths, settings, api.kube());
     tokio::select! {
-        _ = async { tokio::join!(api.run(&local), nb.run(), sb.run(), northd.run(), nodes, ipsec) } => {}
+        _ = async { tokio::join!(api.run(&local), nb.run(), sb.run(), northd.run(), nodes, relays, ipsec) } => {}
         _ = terminate.recv() => {}
         _ = tokio::signal::ctrl_c() => {}
     }

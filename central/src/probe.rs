@@ -9,12 +9,12 @@ use ovsdb::unixctl::{Daemon, Error};
 use tracing::{info, warn};
 
 use crate::settings::{Database, Paths};
-use crate::{nodes, northd};
+use crate::{northd, relays};
 
 const READY: &str = "ready";
 
 fn files(paths: &Paths) -> [(&'static str, PathBuf); 4] {
-    [Database::Nb.name(), Database::Sb.name(), northd::NAME, nodes::NAME]
+    [Database::Nb.name(), Database::Sb.name(), northd::NAME, relays::NAME]
         .map(|part| (part, file(paths, part)))
 }
 
@@ -61,8 +61,8 @@ pub(crate) async fn check(paths: &Paths, live: bool) -> Result<()> {
             .map(|it| (it.name(), Daemon::at(paths.runtime(it, "ctl")), paths.runtime(it, "pid")));
         let northd = Daemon::in_rundir(&paths.run, northd::NAME)
             .map(|daemon| (northd::NAME, daemon, paths.run.join(northd::NAME).with_extension("pid")));
-        let relay = (nodes::NAME, Daemon::at(nodes::file(paths, "ctl")), nodes::file(paths, "pid"));
-        for (name, daemon, pid_file) in servers.into_iter().chain(northd).chain([relay]) {
+        let relays = relays::daemons(paths).map(|(daemon, pid_file)| (relays::NAME, daemon, pid_file));
+        for (name, daemon, pid_file) in servers.into_iter().chain(northd).chain(relays) {
             let pid = fs::read_to_string(pid_file).ok().and_then(|text| text.trim().parse().ok());
             if let Err(error @ Error::Timeout(..)) = daemon.timeout(Duration::from_secs(10)).version().await
                 && !pid.is_some_and(runtime::process::is_busy)

@@ -8,6 +8,8 @@ use clap::{ArgAction, Args, ValueEnum};
 use serde_json::{Map, Value, json};
 
 pub(crate) const LOGGING: [&str; 3] = ["-vconsole:info", "-vsyslog:off", "-vfile:off"];
+/// The most relays on one member.
+pub(crate) const MAX_RELAYS: u16 = 8;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Database {
@@ -144,6 +146,16 @@ impl Settings {
             }
         }
         arguments
+    }
+
+    /// The number of southbound relays, from the same ConfigMap.
+    pub(crate) fn relays(&self) -> Result<u16> {
+        Ok(match std::fs::read_to_string(self.members_file.with_file_name("relays")) {
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => 0,
+            text => text?.trim().parse().ok().filter(|count| *count <= MAX_RELAYS).with_context(|| {
+                format!("relays in the ConfigMap ovn-databases must be a number from 0 to {MAX_RELAYS}")
+            })?,
+        })
     }
 
     /// The members according to the mounted ConfigMap.

@@ -24,6 +24,9 @@ ovn:
   # Raft election timer in milliseconds.
   electionTimer: 3000
   northdThreads: 1
+  # Relays of the southbound database on each member, up to 8. They serve the nodes, on ports 6649 and up.
+  # With node certificates there is at least one.
+  relays: 0
 
 # Mutual TLS on the database and Raft ports.
 tls:

@@ -85,6 +85,11 @@ impl Cluster {
         self.api.edit("configmaps", NAMESPACE, CONFIG_MAP, &json!({"data": {"members": members}})).unwrap();
     }
 
+    /// Sets the number of relays.
+    pub(crate) fn relays(&self, count: &str) {
+        fs::write(self.folder.path().join("relays"), count).unwrap();
+    }
+
     pub(crate) fn annotate(&self, key: &str, value: &str) {
         let patch = json!({"metadata": {"annotations": {key: value}}});
         self.api.edit("configmaps", NAMESPACE, CONFIG_MAP, &patch).unwrap();

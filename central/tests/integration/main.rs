@@ -75,6 +75,32 @@ fn dead_and_damaged_members_are_replaced() {
 }
 
 #[test]
+fn relays_follow_their_number_and_forward_writes() {
+    let cluster = Cluster::new(&[1]);
+    cluster.healthy(&[1]);
+    let transact = |port: u16, line: &str| {
+        let server = format!("tcp:{}:{port}", cluster.address(1));
+        let mut command = cluster.command(1, "ovsdb-client");
+        text(command.args(["--timeout=5", "transact", &server, line]).output().unwrap())
+    };
+    let insert =
+        r#"["OVN_Southbound", {"op": "insert", "table": "Address_Set", "row": {"name": "relayed"}}]"#;
+    let select = r#"["OVN_Southbound", {"op": "select", "table": "SB_Global", "where": []}]"#;
+    assert!(transact(6649, select).is_err());
+
+    cluster.relays("2");
+    for port in [6649, 6650] {
+        cluster.until(|| transact(port, select));
+    }
+    assert!(transact(6650, insert).unwrap().contains("uuid"));
+    cluster.relays("1");
+    cluster.until(|| transact(6650, select).err().ok_or("still served".into()));
+    transact(6649, select).unwrap();
+    cluster.relays("9");
+    cluster.until(|| cluster.probe(1).err().filter(|why| why.contains("from 0 to 8")).ok_or("ready".into()));
+}
+
+#[test]
 fn a_replaced_member_does_not_become_the_only_one() {
     let mut cluster = Cluster::new(&[1, 2, 3]);
     cluster.healthy(&[1, 2, 3]);

@@ -69,6 +69,7 @@ fn by_name(objects: Vec<Value>) -> BTreeMap<String, Value> {
 }))]
 #[case::ipsec(json!({"ipsec": {"enabled": true, "forceUDP": true}}))]
 #[case::node_certificates(json!({"tls": {"nodeCertificates": true}}))]
+#[case::relays(json!({"ovn": {"relays": 4}}))]
 #[case::speaker(json!({"speaker": {"enabled": true, "args": ["--cluster-as=1"], "passwordSecret": "bgp"}}))]
 #[case::monitoring(json!({"monitoring": {"enabled": true, "pingerArgs": ["--interval=9"]}}))]
 #[case::isolation(json!({
@@ -95,6 +96,7 @@ fn both_render_the_same_objects(#[case] overrides: Value) {
 #[case(json!({"ovn": {"members": ["192.0.2.1", "192.0.2.2", "fd00::1"]}}), "mixes IPv4 and IPv6")]
 #[case(json!({"ovn": {"members": ["192.0.2.1", "192.0.2.2", "192.0.2.1"]}}), "/ovn/members")]
 #[case(json!({"ovn": {"members": ["node-1"]}}), "/ovn/members/0")]
+#[case(json!({"ovn": {"members": ["192.0.2.1"], "relays": 9}}), "/ovn/relays")]
 #[case(json!({"networking": {"podCidr": "10.0.0.0/16"}}), "podCidr")]
 #[case(json!({"networking": {"family": "dual", "podCIDR": "10.0.0.0/16"}}), "networking.family is dual")]
 #[case(json!({"networking": {"podCIDR": "fd00::/112"}}), "same families")]

@@ -173,6 +173,9 @@ spec:
             {{- if .Values.agent.kubeProxyReplacement }}
             - --kube-proxy-replacement=true
             {{- end }}
+            {{- if gt (int (or .Values.ovn.relays 0)) 1 }}
+            - --refused-tcp-ports=6641-6656,7471
+            {{- end }}
             {{- range .Values.agent.extraArgs }}
             - {{ toJson . }}
             {{- end }}

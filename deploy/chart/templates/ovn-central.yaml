@@ -47,6 +47,9 @@ metadata:
   {{- end }}
 data:
   members: {{ join "," .Values.ovn.members | quote }}
+  {{- with .Values.ovn.relays }}
+  relays: {{ quote . }}
+  {{- end }}
   {{- if include "weir.nodeCertificates" . }}
   nodeCertificates: "true"
   {{- end }}
