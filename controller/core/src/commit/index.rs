@@ -277,17 +277,17 @@ impl Index {
     pub(super) fn ports(&self) -> Vec<PortRow> {
         let first = RowKey::new(Table::LogicalSwitchPort, "");
         let ports = self.by_key.range(first..).take_while(|(key, _)| key.table == Table::LogicalSwitchPort);
-        let rows = ports.filter_map(|(key, uuids)| {
-            let uuid = uuids.first()?;
-            let (table, parent) = self.parent(uuid)?;
-            let switch = self.row(table, &parent)?.str("name")?.into();
-            // Router and localnet ports have no address of their own.
-            let row = self.row(Table::LogicalSwitchPort, uuid)?;
-            row.str("type").filter(|kind| kind.is_empty())?;
-            let addresses = row.get("addresses")?.set_strings().map(Arc::from).collect();
-            Some(PortRow { name: key.key.clone(), switch, addresses })
-        });
-        rows.collect()
+        ports.filter_map(|(key, uuids)| self.port(&key.key, uuids.first()?)).collect()
+    }
+
+    pub(super) fn port(&self, name: &Arc<str>, uuid: &Uuid) -> Option<PortRow> {
+        let (table, parent) = self.parent(uuid)?;
+        let switch = self.row(table, &parent)?.str("name")?.into();
+        // Router and localnet ports have no address of their own.
+        let row = self.row(Table::LogicalSwitchPort, uuid)?;
+        row.str("type").filter(|kind| kind.is_empty())?;
+        let addresses = row.get("addresses")?.set_strings().map(Arc::from).collect();
+        Some(PortRow { name: name.clone(), switch, addresses })
     }
 
     /// Compares with an index rebuilt from the same replica.

@@ -1,6 +1,6 @@
 //! Read-only access to the commit stage, for diagnostics, metrics and allocations.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -36,6 +36,15 @@ impl Commit {
     /// Port rows, for restoring allocations.
     pub fn ports(&self) -> Vec<PortRow> {
         self.index.ports()
+    }
+
+    /// Those of [`Commit::ports`] with these names.
+    pub(crate) fn named_ports(&self, names: &BTreeSet<Arc<str>>) -> Vec<PortRow> {
+        let port = |name: &Arc<str>| {
+            let uuid = self.index.find(&RowKey::new(Table::LogicalSwitchPort, name.clone())).next()?;
+            self.index.port(name, &uuid)
+        };
+        names.iter().filter_map(port).collect()
     }
 
     /// MAC address of a router port, and its own addresses.

@@ -1,6 +1,6 @@
 //! Maps keys to dense ids, for the units and reads of the dependency graph.
 //!
-//! Each key is stored once, next to its value, and the hash table holds only ids. A large cluster has a
+//! Each key is stored once, next to its value, and the hash table holds only ids and hashes. A large cluster has a
 //! million keys, so slots live in fixed blocks: a growing vector could waste as much again.
 
 use std::hash::{BuildHasher, Hash, RandomState};
@@ -14,7 +14,8 @@ const BLOCK: usize = 256;
 pub(super) struct Slots<K, V> {
     blocks: Vec<Vec<Option<(K, V)>>>,
     free: Vec<u32>,
-    table: HashTable<u32>,
+    /// With each id is its key's hash, so that the table grows without reading keys.
+    table: HashTable<(u32, u32)>,
     hasher: RandomState,
 }
 
@@ -24,12 +25,16 @@ impl<K, V> Default for Slots<K, V> {
     }
 }
 
-fn slot<K, V>(blocks: &[Vec<Option<(K, V)>>], id: u32) -> Option<&(K, V)> {
-    let id = id as usize;
-    blocks.get(id / BLOCK)?.get(id % BLOCK)?.as_ref()
+/// The table uses both the lowest and the highest bits.
+fn spread(hash: u32) -> u64 {
+    u64::from(hash) << 32 | u64::from(hash)
 }
 
 impl<K: Eq + Hash, V> Slots<K, V> {
+    fn hash(&self, key: &K) -> u32 {
+        u32::try_from(self.hasher.hash_one(key) >> 32).unwrap_or_default()
+    }
+
     /// Number of keys.
     pub(super) fn len(&self) -> usize {
         self.table.len()
@@ -37,13 +42,15 @@ impl<K: Eq + Hash, V> Slots<K, V> {
 
     /// The number of a key.
     pub(super) fn find(&self, key: &K) -> Option<u32> {
-        let hash = self.hasher.hash_one(key);
-        self.table.find(hash, |id| slot(&self.blocks, *id).is_some_and(|(k, _)| k == key)).copied()
+        let hash = self.hash(key);
+        let same = |(id, other): &(u32, u32)| *other == hash && self.get(*id).is_some_and(|(k, _)| k == key);
+        self.table.find(spread(hash), same).map(|(id, _)| *id)
     }
 
     /// The key and value of an id.
     pub(super) fn get(&self, id: u32) -> Option<&(K, V)> {
-        slot(&self.blocks, id)
+        let id = id as usize;
+        self.blocks.get(id / BLOCK)?.get(id % BLOCK)?.as_ref()
     }
 
     /// The mutable value of an id.
@@ -59,8 +66,8 @@ impl<K: Eq + Hash, V> Slots<K, V> {
 
     /// Assigns an id to a new key.
     pub(super) fn insert(&mut self, key: K, value: V) -> u32 {
-        let Self { blocks, free, table, hasher } = self;
-        let hash = hasher.hash_one(&key);
+        let hash = self.hash(&key);
+        let Self { blocks, free, table, .. } = self;
         let id = free.pop().unwrap_or_else(|| {
             if blocks.last().is_none_or(|block| block.len() == BLOCK) {
                 blocks.push(Vec::with_capacity(BLOCK));
@@ -77,8 +84,7 @@ impl<K: Eq + Hash, V> Slots<K, V> {
         if let Some(empty) = blocks.get_mut(place / BLOCK).and_then(|block| block.get_mut(place % BLOCK)) {
             *empty = Some((key, value));
         }
-        let blocks = &*blocks;
-        table.insert_unique(hash, id, |id| slot(blocks, *id).map_or(0, |(key, _)| hasher.hash_one(key)));
+        table.insert_unique(spread(hash), (id, hash), |(_, hash)| spread(*hash));
         id
     }
 
@@ -86,7 +92,7 @@ impl<K: Eq + Hash, V> Slots<K, V> {
     pub(super) fn remove(&mut self, id: u32) -> Option<(K, V)> {
         let place = id as usize;
         let taken = self.blocks.get_mut(place / BLOCK)?.get_mut(place % BLOCK)?.take()?;
-        if let Ok(entry) = self.table.find_entry(self.hasher.hash_one(&taken.0), |other| *other == id) {
+        if let Ok(entry) = self.table.find_entry(spread(self.hash(&taken.0)), |(other, _)| *other == id) {
             entry.remove();
         }
         self.free.push(id);
@@ -101,9 +107,9 @@ impl<K: Eq + Hash, V> Slots<K, V> {
     /// Memory in bytes, excluding what keys and values point to.
     pub(super) fn bytes(&self) -> usize {
         let slots = self.blocks.len() * BLOCK * size_of::<Option<(K, V)>>();
-        // Each bucket has an id and a control byte, and the load factor is 7/8.
+        // Each bucket has an id, a hash and a control byte, and the load factor is 7/8.
         slots
-            + self.table.capacity() * 8 / 7 * (size_of::<u32>() + 1)
+            + self.table.capacity() * 8 / 7 * (size_of::<(u32, u32)>() + 1)
             + self.free.capacity() * size_of::<u32>()
     }
 }

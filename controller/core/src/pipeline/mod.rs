@@ -246,9 +246,15 @@ impl Core {
         }
         let writing = self.commit.writing();
         let elected = writing && !self.leading;
-        if elected && self.world.leases_stale() {
-            // The previous leader may have made allocations that are visible only as rows.
-            self.world.restore_leases(&self.commit.ports());
+        // The previous leader may have made allocations that are visible only as rows.
+        if self.world.leases_stale() && (elected || (!writing && self.world.restore_is_due())) {
+            match self.world.unconfirmed_ports().cloned() {
+                Some(ports) => {
+                    let rows = self.commit.named_ports(&ports);
+                    self.world.restore_ports(ports, &rows);
+                }
+                None => self.world.restore_leases(&self.commit.ports()),
+            }
         }
         self.leading = writing;
         self.world.end_graces(unix_s);

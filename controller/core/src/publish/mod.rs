@@ -135,13 +135,15 @@ impl Publish {
             return;
         }
         self.active = active;
-        if !active {
-            // Another leader may write now, so the expectations are invalid.
-            self.flights.clear();
-            self.pending_events.clear();
-            self.states.clear();
-            self.due.clear();
+        // A follower has all objects queued already.
+        if active {
+            return;
         }
+        // Another leader may write now, so the expectations are invalid.
+        self.flights.clear();
+        self.pending_events.clear();
+        self.states.clear();
+        self.due.clear();
         // Sort by unit, so that each unit is compiled once for all its objects.
         let mut objects: Vec<_> =
             self.units_of.iter().map(|(object, units)| (units.first(), object)).collect();
@@ -172,9 +174,10 @@ impl Publish {
                 units.insert(at, unit.clone());
             }
         }
-        // Do not queue objects whose facts wait for rows.
-        let now: BTreeSet<&ObjectRef> =
-            facts.kube.iter().filter(|fact| fact.gate == Gate::Now).map(|fact| &fact.object).collect();
+        // A leader does not queue objects whose facts wait for rows. A follower queues all of them together, so
+        // that the unit is compiled once for them.
+        let due = facts.kube.iter().filter(|fact| fact.gate == Gate::Now || !self.active);
+        let now: BTreeSet<&ObjectRef> = due.map(|fact| &fact.object).collect();
         for object in before.difference(&after).chain(&now) {
             self.mark((*object).clone());
         }
@@ -227,6 +230,10 @@ impl Publish {
 
     /// Handles watch events for these objects.
     pub fn touched(&mut self, objects: BTreeSet<ObjectRef>) {
+        // A follower has all objects queued already.
+        if !self.active {
+            return;
+        }
         for object in objects {
             if self.units_of.contains_key(&object) || self.states.contains_key(&object) {
                 self.mark(object);

@@ -13,6 +13,7 @@ use crds::{keys, names};
 
 use super::ip_requests::{Demand, RequestState};
 use super::retries::Retries;
+use super::standby::Unconfirmed;
 use super::{ReadKey, World};
 use crate::ipam::{Choice, Error, Family, Ipam, Request, mac};
 use crate::model::objects::Meta;
@@ -52,6 +53,7 @@ pub(super) struct AllocationState {
     pub(super) started: bool,
     /// A source of the restore has changed since it ran.
     pub(super) stale: bool,
+    pub(super) unconfirmed: Unconfirmed,
     /// Ports that something alive wants.
     pub(super) wanted: BTreeMap<Arc<str>, Owner>,
     /// Names of port rows in the replica.
@@ -97,6 +99,7 @@ impl AllocationState {
     }
 
     pub(super) fn queue(&mut self, port: Arc<str>) {
+        self.unconfirmed.add(&port);
         if self.queued.insert(port.clone()) {
             self.todo.push_back(port);
         }
@@ -227,6 +230,7 @@ impl World {
             return;
         }
         if give {
+            self.allocations.unconfirmed = Unconfirmed::All;
             for port in self.allocations.deferred.iter().cloned().collect::<Vec<_>>() {
                 self.allocations.queue(port);
             }

@@ -32,6 +32,7 @@ mod records;
 mod restore;
 mod retain;
 mod retries;
+mod standby;
 mod subnet_acceptance;
 mod subnet_conflicts;
 mod subnet_pinning;

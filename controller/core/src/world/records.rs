@@ -56,6 +56,9 @@ impl World {
         } else {
             self.allocations.rows.remove(&name)
         };
+        // Its addresses may have changed.
+        self.allocations.stale = true;
+        self.allocations.unconfirmed.add(&name);
         if changed {
             self.project_eip(&name);
             self.allocations.changed(name);

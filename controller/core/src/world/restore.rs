@@ -1,6 +1,6 @@
 //! Restores existing allocations from annotations, port rows and IP objects.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeSet, HashMap};
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 
@@ -8,6 +8,7 @@ use crds::{keys, net};
 
 use super::allocations::Owner;
 use super::ip_requests::{Demand, RequestState};
+use super::standby::Unconfirmed;
 use super::{ReadKey, World, attachments, retain};
 use crate::ipam::{Family, Request, mac};
 use crate::model::objects::{Ip, Meta};
@@ -32,17 +33,27 @@ impl World {
     /// them. Rows come before IP objects, which a deposed leader may have created, and wanted ports before
     /// leftovers. Unconfirmed annotations come last, and are checked like any static request.
     pub fn restore_leases(&mut self, rows: &[PortRow]) {
+        let known = self.allocations.wanted.keys().chain(self.ips.keys());
+        let held = self.ipam.leases().map(|allocation| &allocation.port);
+        self.allocations.at_gateway.clear();
+        self.restore_ports(
+            known.chain(held).chain(rows.iter().map(|row| &row.name)).cloned().collect(),
+            rows,
+        );
+    }
+
+    /// Restores the allocations of these ports, given their rows. The others keep theirs.
+    pub(crate) fn restore_ports(&mut self, ports: BTreeSet<Arc<str>>, rows: &[PortRow]) {
         (self.allocations.started, self.allocations.stale) = (true, false);
         self.choose_vpc_mode(!rows.is_empty());
-        let at_gateway = rows.iter().filter_map(|row| self.of_row(row));
-        let at_gateway = at_gateway.filter(|allocation| !self.ipam.gateways_of(allocation).is_empty());
-        self.allocations.at_gateway =
-            at_gateway.map(|allocation| (allocation.port.clone(), allocation)).collect();
+        let in_rows: Vec<Allocation> = rows.iter().filter_map(|row| self.of_row(row)).collect();
+        let at_gateway = in_rows.iter().filter(|allocation| !self.ipam.gateways_of(allocation).is_empty());
+        self.allocations.at_gateway.retain(|port, _| !ports.contains(port));
+        self.allocations.at_gateway.extend(at_gateway.map(|it| (it.port.clone(), it.clone())));
         self.restore_vips();
-        let wanted = |port: &Arc<str>| self.allocations.wanted.contains_key(port);
         let mut order: Vec<Allocation> = Vec::new();
         let mut annotated = Vec::new();
-        for (port, owner) in &self.allocations.wanted {
+        for (port, owner) in ports.iter().filter_map(|port| self.allocations.wanted.get_key_value(port)) {
             let Some(meta) = self.owner_meta(owner) else { continue };
             let mut of_pod = |provider| {
                 annotated.extend(
@@ -58,17 +69,18 @@ impl World {
             }
         }
         annotated.sort_by_key(|(created_at, _)| *created_at);
-        let by_name: HashMap<&str, &PortRow> = rows.iter().map(|row| (&*row.name, row)).collect();
+        let by_name: HashMap<&str, &Allocation> = in_rows.iter().map(|row| (&*row.port, row)).collect();
         let (mut recorded, mut unconfirmed) = (Vec::new(), Vec::new());
         for (_, allocation) in annotated {
-            let same = |other: Allocation| {
+            let same = |other: &Allocation| {
                 (&other.subnet, other.v4, other.v6) == (&allocation.subnet, allocation.v4, allocation.v6)
                     && (mac::parse(&other.mac) == mac::parse(&allocation.mac)
                         || !self.of_ovn(&allocation.subnet))
             };
-            if by_name.get(&*allocation.port).and_then(|row| self.of_row(row)).is_some_and(same) {
+            if by_name.get(&*allocation.port).copied().is_some_and(same) {
                 order.push(allocation);
-            } else if self.ips.get(&allocation.port).and_then(|ip| self.of_ip(ip)).is_some_and(same) {
+            } else if self.ips.get(&allocation.port).and_then(|ip| self.of_ip(ip)).as_ref().is_some_and(same)
+            {
                 recorded.push(allocation);
             } else {
                 unconfirmed.push(allocation);
@@ -79,47 +91,48 @@ impl World {
             order.extend(self.vip_in_status(vip));
         }
         order.extend(self.eips.objects.values().filter_map(|eip| self.eip_in_status(eip)));
+        let before: Vec<Arc<Allocation>> =
+            ports.iter().filter_map(|port| self.ipam.lease(port)).cloned().collect();
+        for allocation in &before {
+            self.ipam.release(&allocation.port);
+        }
+        let changed_before = std::mem::take(&mut self.changed);
+        order.into_iter().for_each(|allocation| self.restore_unless_lent(allocation));
         for alive in [true, false] {
-            let rows = rows.iter().filter(|row| wanted(&row.name) == alive);
-            order.extend(rows.filter_map(|row| self.of_row(row)));
-            let ips = self.ips.values().filter(|ip| wanted(&ip.meta.name) == alive);
-            order.extend(ips.filter_map(|ip| self.of_ip(ip)));
-        }
-        order.retain(|allocation| {
-            let vip = self.vip_of_port(&allocation.port);
-            vip.is_none_or(|vip| !self.vips.used_by.contains_key(vip))
-        });
-        let before: BTreeMap<Arc<str>, Arc<Allocation>> =
-            self.ipam.leases().map(|allocation| (allocation.port.clone(), allocation.clone())).collect();
-        for port in before.keys() {
-            self.ipam.release(port);
-        }
-        for allocation in order {
-            self.restore(allocation);
+            let lacks = |world: &Self, port: &str| {
+                world.ipam.lease(port).is_none() && world.allocations.wanted.contains_key(port) == alive
+            };
+            for allocation in &in_rows {
+                if lacks(self, &allocation.port) {
+                    self.restore_unless_lent(allocation.clone());
+                }
+            }
+            let ips = ports.iter().filter(|port| lacks(self, port)).filter_map(|port| self.ips.get(port));
+            for allocation in ips.filter_map(|ip| self.of_ip(ip)).collect::<Vec<_>>() {
+                self.restore_unless_lent(allocation);
+            }
         }
         self.restore_nat();
         unconfirmed.iter().for_each(|allocation| self.request_again(allocation));
         self.restore_gateways();
-        for (port, old) in before {
-            if self.ipam.lease(&port) != Some(&old) {
-                self.changed.insert(ReadKey::Lease(port));
+        for old in before {
+            let key = ReadKey::Lease(old.port.clone());
+            if self.ipam.lease(&old.port) == Some(&old) {
+                self.changed.remove(&key);
+            } else {
+                self.changed.insert(key);
             }
         }
-        for port in self.allocations.wanted.keys().cloned().collect::<Vec<_>>() {
-            self.allocations.queue(port);
-        }
+        self.changed.extend(changed_before);
+        self.allocations.unconfirmed = Unconfirmed::All;
         for name in self.eips.objects.keys().cloned().collect::<Vec<_>>() {
             self.project_eip(&name);
         }
         for name in self.vips.used_by.keys().cloned().collect::<Vec<_>>() {
             self.project_vip(&name);
         }
-        for port in self.ips.keys().cloned().collect::<Vec<_>>() {
-            self.allocations.queue(port);
-        }
-        let leftovers: Vec<_> = self.ipam.leases().map(|allocation| allocation.port.clone()).collect();
-        for port in leftovers {
-            self.allocations.queue(port);
+        for port in &ports {
+            self.allocations.queue(port.clone());
         }
         // Sort, since the arrival order differs between runs. Reservations go first, so that no dynamic
         // request takes their addresses.
@@ -130,6 +143,14 @@ impl World {
         });
         self.allocations.todo = todo;
         self.choose_again();
+        self.note_restored(ports);
+    }
+
+    /// The address of a Vip that a pod uses belongs to the pod's port.
+    fn restore_unless_lent(&mut self, allocation: Allocation) {
+        if self.vip_of_port(&allocation.port).is_none_or(|vip| !self.vips.used_by.contains_key(vip)) {
+            self.restore(allocation);
+        }
     }
 
     /// A failure loses nothing: a live port requests its address again and then gets the error.

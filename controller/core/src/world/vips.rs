@@ -159,7 +159,7 @@ impl World {
     /// Restores which pods use Vips, from Vip labels and pod annotations.
     pub(super) fn restore_vips(&mut self) {
         let mut used: ByName<Arc<str>> = BTreeMap::new();
-        for (port, owner) in &self.allocations.wanted {
+        for (port, owner) in self.allocations.wanted.iter().take_while(|_| !self.vips.objects.is_empty()) {
             let Owner::Pod(..) = owner else { continue };
             let Some(meta) = self.owner_meta(owner) else { continue };
             let Some(name) = meta.annotations.get(keys::VIP).map(|text| text.trim()) else { continue };

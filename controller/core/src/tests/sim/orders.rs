@@ -242,15 +242,16 @@ pub(super) fn random_change(bench: &mut Bench) {
         }
         _ => {
             let at = bench.rng.below(5);
-            let ports: Vec<_> = {
-                let replica = bench.db.replica();
-                let table = replica.table("Logical_Switch_Port").unwrap();
-                table.rows().map(|row| row.uuid).collect()
+            let port = bench.db.replica().table("Logical_Switch_Port").unwrap().rows().nth(at).cloned();
+            // Until a pod has its IP object, the row is the only record that a new leader may trust.
+            let repairable = |port: &std::sync::Arc<ovsdb::Row>| {
+                let record = ObjectRef::cluster(Kind::Ip, port.str("name").unwrap());
+                port.map_get("external_ids", "pod").is_none() || bench.api.get(&record).is_some()
             };
-            if let Some(uuid) = ports.get(at) {
+            if let Some(port) = port.filter(repairable) {
                 let wrong = Value::strings(["02:00:00:00:00:99 10.16.200.200"]);
                 bench.transact(&[ovsdb::Operation::update("Logical_Switch_Port")
-                    .by_uuid(*uuid)
+                    .by_uuid(port.uuid)
                     .column("addresses", wrong)
                     .build()]);
             }
