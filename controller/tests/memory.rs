@@ -19,5 +19,5 @@ static ALLOCATOR: &StatsAlloc<std::alloc::System> = &INSTRUMENTED_SYSTEM;
 /// Must be the only test in this binary, since the allocator counts all threads.
 #[test]
 fn memory_does_not_grow_with_churn() {
-    pipeline::churn(cluster::Size { pods: 500, nodes: 20, subnets: 4, distributed: false }, 5);
+    pipeline::churn(cluster::Size { pods: 500, nodes: 20, subnets: 4 }, 5);
 }

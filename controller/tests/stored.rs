@@ -78,7 +78,9 @@ async fn open(state: &str, flags: &[&str]) -> (Rig, Controller, Vec<Arc<Row>>) {
                 }
             }
             Some(_) => {}
-            None if rows(&after).any(|new| narrows(new, old)) || is_divided(old, &after) => {}
+            None if rows(&after).any(|new| narrows(new, old))
+                || is_divided(old, &after)
+                || is_merged(old, &after) => {}
             None => deleted.push(old.clone()),
         }
     }
@@ -202,4 +204,17 @@ fn is_divided(old: &Row, after: &Replica) -> bool {
     }
     found.sort();
     found == hops(old) && sources.len() == 64
+}
+
+/// Whether a distributed subnet's port group or policy for a node has become part of the one that all subnets share.
+fn is_merged(old: &Row, after: &Replica) -> bool {
+    let node =
+        old.map_get("external_ids", "node").filter(|_| old.map_get("external_ids", "subnet").is_some());
+    rows(after).any(|new| {
+        let id = |key| new.map_get("external_ids", key);
+        let holds = |port| new.set("ports").is_some_and(|ports| ports.contains(port));
+        (new.table(), id("subnet"), id("node")) == (old.table(), Some("weir_distributed"), node)
+            && ["priority", "nexthops"].iter().all(|column| new.get(column) == old.get(column))
+            && old.set("ports").into_iter().flatten().all(holds)
+    })
 }

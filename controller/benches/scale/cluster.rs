@@ -8,8 +8,6 @@ pub struct Size {
     pub pods: usize,
     pub nodes: usize,
     pub subnets: usize,
-    /// Subnets are distributed: each has a port group and a policy on every node.
-    pub distributed: bool,
 }
 
 pub fn number(name: &str, usual: usize) -> usize {
@@ -17,14 +15,13 @@ pub fn number(name: &str, usual: usize) -> usize {
 }
 
 impl Size {
-    /// Reads `WEIR_BENCH_PODS`, `_NODES`, `_SUBNETS` and `_DISTRIBUTED`.
+    /// Reads `WEIR_BENCH_PODS`, `_NODES` and `_SUBNETS`.
     pub fn from_env() -> Self {
         let pods = number("WEIR_BENCH_PODS", 150_000);
         Self {
             pods,
             nodes: number("WEIR_BENCH_NODES", (pods / 75).max(10)),
             subnets: number("WEIR_BENCH_SUBNETS", 100),
-            distributed: number("WEIR_BENCH_DISTRIBUTED", 0) > 0,
         }
     }
 }
@@ -46,21 +43,13 @@ pub fn node(index: usize) -> Value {
     })
 }
 
-/// A subnet for one namespace, with 8,190 addresses. Centralized by default, since distributed subnets need a
-/// port group and a policy per node, 100 × 2,000 of each.
-pub fn subnet(index: usize, distributed: bool) -> Value {
+/// A distributed subnet for one namespace, with 8,190 addresses.
+pub fn subnet(index: usize) -> Value {
     let block = format!("10.{}.{}.0/19", 32 + index / 8, index % 8 * 32);
-    if distributed {
-        return json!({
-            "apiVersion": "kubeovn.io/v1", "kind": "Subnet", "metadata": {"name": format!("subnet-{index}")},
-            "spec": {"vpc": "ovn-cluster", "protocol": "IPv4", "cidrBlock": block, "namespaces": [namespace(index)],
-                "gatewayType": "distributed"},
-        });
-    }
     json!({
         "apiVersion": "kubeovn.io/v1", "kind": "Subnet", "metadata": {"name": format!("subnet-{index}")},
         "spec": {"vpc": "ovn-cluster", "protocol": "IPv4", "cidrBlock": block, "namespaces": [namespace(index)],
-            "gatewayType": "centralized", "gatewayNode": node_name(0)},
+            "gatewayType": "distributed"},
     })
 }
 

@@ -31,7 +31,7 @@
   edit: &dhcp {spec: {enableDHCP: true}}
 
 - name: Subnet of the default Vpc
-  grows: The Vpc's status lists its subnets, and each node has rows for each of them.
+  grows: The Vpc's status lists its subnets.
   each:
     - *namespace
     - {kind: Subnet, metadata: {name: s$N}, spec: {namespaces: [t$N], cidrBlock: 11.$H.$L.0/24}}

@@ -17,6 +17,8 @@ use crate::ALLOCATOR;
 use crate::cluster::{self, Size};
 use crate::{cpu, units};
 
+const UNIX_S: i64 = 1_800_000_000;
+
 fn config() -> Config {
     let flags = controller::flags::Flags::parse_from([
         "controller",
@@ -147,13 +149,17 @@ impl Line {
     }
 
     pub fn load(&mut self, api: &Api, db: &Database, epoch: &str) {
+        self.load_standby(api, db);
+        self.inputs.push_back(Input::Elected { epoch: epoch.into() });
+    }
+
+    fn load_standby(&mut self, api: &Api, db: &Database) {
         for kind in NEEDED {
             self.inputs.push_back(Input::Listed(kind, api.list(kind)));
         }
         let (replica, schema) = (db.replica(), db.schema().clone());
         let changes = replica.changes_since(&Database::new(northbound()).replica());
         self.inputs.push_back(Input::NbLoaded { replica, changes, schema });
-        self.inputs.push_back(Input::Elected { epoch: epoch.into() });
     }
 
     pub fn run(&mut self, api: &mut Api, db: &mut Database) {
@@ -168,7 +174,7 @@ impl Line {
                 _ => return,
             };
             let (start, region) = (cpu::spent(), Region::new(ALLOCATOR));
-            let outputs = self.core.handle(self.now_ms, 1_800_000_000, input);
+            let outputs = self.core.handle(self.now_ms, UNIX_S, input);
             let (took, change) = (cpu::spent() - start, region.change());
             self.spent += took;
             self.longest = self.longest.max(took);
@@ -247,10 +253,7 @@ pub fn run(size: Size) -> u64 {
         api.put(&ObjectRef::cluster(Kind::Namespace, cluster::namespace(index)), json!({}));
     }
     for index in 0..size.subnets {
-        api.put(
-            &ObjectRef::cluster(Kind::Subnet, format!("subnet-{index}")),
-            cluster::subnet(index, size.distributed),
-        );
+        api.put(&ObjectRef::cluster(Kind::Subnet, format!("subnet-{index}")), cluster::subnet(index));
     }
     for index in 0..size.nodes {
         api.put(&ObjectRef::cluster(Kind::Node, cluster::node_name(index)), cluster::node(index));
@@ -328,6 +331,7 @@ pub fn run(size: Size) -> u64 {
     assert_eq!(line.core.verify().total, 0);
     println!("| `weir verify` | {} | | | | |", units::time(cpu::spent() - start));
     let kept = weigh("a restart", line, size.pods);
+    take_over(&mut api, &mut db, size);
     println!("| Heap per pod, without the replica: {:.1} KiB | | | | | |", kept / 1024.0);
     // Memory left over from a burst would be held for months.
     assert!(
@@ -335,6 +339,22 @@ pub fn run(size: Size) -> u64 {
         "after the load {kept_after_load:.0} B a pod are kept, after a restart {kept:.0}"
     );
     compiled
+}
+
+/// A standby is elected, with one pod waiting for it.
+fn take_over(api: &mut Api, db: &mut Database, size: Size) {
+    let mut line = Line::new();
+    line.load_standby(api, db);
+    let (object, body) = pod(size.pods + 100, size);
+    add(&mut line, api, object.clone(), body);
+    for input in line.inputs.drain(..) {
+        line.core.handle(0, UNIX_S, input);
+    }
+    let before = line.core.counters();
+    line.inputs.push_back(Input::Elected { epoch: "three".into() });
+    line.run(api, db);
+    assert!(api.objects[&object].contains(crds::keys::ROUTED), "the new leader serves the pod");
+    line.report("A standby takes over", &before);
 }
 
 /// Prints the core's memory per pod, by component. Shared data counts for the component dropped last. The
@@ -371,7 +391,7 @@ pub fn churn(size: Size, rounds: usize) {
     }
     for index in 0..size.subnets {
         let object = ObjectRef::cluster(Kind::Subnet, format!("subnet-{index}"));
-        api.put(&object, cluster::subnet(index, size.distributed));
+        api.put(&object, cluster::subnet(index));
     }
     for index in 0..size.nodes {
         api.put(&ObjectRef::cluster(Kind::Node, cluster::node_name(index)), cluster::node(index));
@@ -426,10 +446,10 @@ pub fn churn(size: Size, rounds: usize) {
 /// Units, rows and API writes needed when a new label binds a namespace full of pods to another subnet.
 pub fn relabelled(pods: usize) -> (u64, u64, BTreeMap<String, u64>) {
     let (mut api, mut db) = (Api::default(), Database::new(northbound()));
-    let size = Size { pods, nodes: 10, subnets: 0, distributed: false };
+    let size = Size { pods, nodes: 10, subnets: 0 };
     let namespace = ObjectRef::cluster(Kind::Namespace, cluster::namespace(0));
     api.put(&namespace, json!({}));
-    let mut bound = cluster::subnet(0, false);
+    let mut bound = cluster::subnet(0);
     bound["spec"]["namespaces"] = json!([]);
     bound["spec"]["namespaceSelectors"] = json!([{"matchLabels": {"team": "a"}}]);
     api.put(&ObjectRef::cluster(Kind::Subnet, cluster::CHANGED.0), bound);

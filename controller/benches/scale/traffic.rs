@@ -41,10 +41,7 @@ impl Cluster {
         let mut api = Api::default();
         for index in 0..NAMESPACES {
             api.put(&ObjectRef::cluster(Kind::Namespace, cluster::namespace(index)), json!({}));
-            api.put(
-                &ObjectRef::cluster(Kind::Subnet, format!("subnet-{index}")),
-                cluster::subnet(index, false),
-            );
+            api.put(&ObjectRef::cluster(Kind::Subnet, format!("subnet-{index}")), cluster::subnet(index));
         }
         for index in 0..NODES {
             api.put(&ObjectRef::cluster(Kind::Node, cluster::node_name(index)), cluster::node(index));

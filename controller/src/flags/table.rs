@@ -118,6 +118,8 @@ flags! {
       "Serve only the interfaces that Multus asks for; the chart's networking.secondary sets it"),
     cluster_tcp_loadbalancer: Text = (LB, "cluster-tcp-loadbalancer", "cluster-tcp-loadbalancer", Active,
       "Name of the TCP load balancer"),
+    service_shards: Number = (LB, "service-shards", "0", Active,
+      "Divide the default VPC's TCP Services among this many load balancers, up to 255, which speeds up OVN with thousands of them (Weir only)"),
     cluster_udp_loadbalancer: Text = (LB, "cluster-udp-loadbalancer", "cluster-udp-loadbalancer", Active,
       "Name of the UDP load balancer"),
     cluster_sctp_loadbalancer: Text = (LB, "cluster-sctp-loadbalancer", "cluster-sctp-loadbalancer", Active,

@@ -12,6 +12,7 @@ use ovsdb::Uuid;
 use super::pending::{Group, Item};
 use super::{Commit, diff};
 use crate::commit::claims::Governor;
+use crate::compile::rows;
 use crate::desired::Desired;
 use crate::model::facts::{MemberFact, RowFact, RowKey, Table};
 
@@ -157,8 +158,19 @@ impl Commit {
 
     fn is_managed(&self, desired: &Desired, member: &MemberFact) -> bool {
         let key = &member.element;
-        let managed = |uuid: &Uuid| self.index.claimed(uuid) && !self.kept(desired, key, uuid);
+        let managed = |uuid: &Uuid| {
+            self.index.claimed(uuid)
+                && !self.kept(desired, key, uuid)
+                && !self.keeps_egress(desired, member, uuid)
+        };
         desired.owner(&member.row).is_some() && self.index.find(key).any(|uuid| managed(&uuid))
+    }
+
+    /// A subnet that keeps its port groups also keeps its ports in the egress groups that all subnets share.
+    fn keeps_egress(&self, desired: &Desired, member: &MemberFact, port: &Uuid) -> bool {
+        let switch = || self.index.row(Table::LogicalSwitchPort, port)?.map_get("external_ids", "ls");
+        member.row.key.starts_with(rows::ALL_DISTRIBUTED)
+            && desired.kept(&member.row, switch().map(|name| ("subnet", name)).into_iter())
     }
 
     fn record_comparison(&mut self, item: Item, clean: bool, group: Group, retires: bool) {

@@ -9,6 +9,7 @@
 mod build;
 pub mod claims;
 mod compare;
+mod datapaths;
 mod diff;
 mod entries;
 mod epoch;
@@ -29,11 +30,12 @@ use std::sync::Arc;
 use ovsdb::{Replica, RowChange, Schema, Uuid};
 
 use crate::desired::{Desired, Touched};
-use crate::model::facts::{Facts, Keep, MemberFact, RowKey};
+use crate::model::facts::{Facts, Keep, MemberFact, RowKey, Table};
 use crate::model::io::{Config, Output};
 use crate::model::view::UnitKey;
 
 pub use crate::model::facts::{MEMBER_COLUMNS, PARENT_COLUMNS};
+use datapaths::NewDatapaths;
 pub use epoch::EPOCH_KEY;
 use epoch::Epoch;
 use index::{Effects, Index};
@@ -110,6 +112,7 @@ pub struct Commit {
     starting: bool,
     epoch: Epoch,
     northd: Northd,
+    datapaths: NewDatapaths,
     pending: Pending,
     strays: BTreeMap<RowKey, BTreeSet<Uuid>>,
     blocked_on: BTreeMap<RowKey, Blocked>,
@@ -267,6 +270,11 @@ impl Commit {
         }
         let keys = match keep {
             Keep::Row(key) => vec![key.clone()],
+            // It also covers the subnet's ports in the egress groups.
+            Keep::Marked(Table::PortGroup, "subnet", subnet) => {
+                let ports = self.index.marked(Table::LogicalSwitchPort, "ls", subnet);
+                [self.index.marked(Table::PortGroup, "subnet", subnet), ports].concat()
+            }
             Keep::Marked(table, name, value) => self.index.marked(*table, name, value),
             Keep::Entry(table, key) => {
                 for row in self.index.with_prefix(*table, "") {
@@ -325,6 +333,7 @@ impl Commit {
                 self.pending.set_ready(&group);
             }
         }
+        self.release_datapaths(now_ms);
         if self.northd.resumes(now_ms) {
             self.unblock(&global_key());
         }
@@ -377,7 +386,8 @@ impl Commit {
             Epoch::Held(_) if self.can_send() => self.gather_until(),
             _ => None,
         };
-        self.due.first().map(|(until, _)| *until).into_iter().chain(send).chain(self.northd.wake_at()).min()
+        let retry = self.due.first().map(|(until, _)| *until);
+        [retry, send, self.northd.wake_at(), self.datapaths.wake_at()].into_iter().flatten().min()
     }
 
     /// A UUID that was never used: v5 of the row's identity, the epoch and a counter. A deleted row must not

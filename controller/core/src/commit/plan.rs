@@ -61,6 +61,9 @@ struct Planner<'a> {
     idle: Vec<Group>,
     /// Groups that wait for northd.
     held: BTreeSet<Group>,
+    now_ms: u64,
+    /// The last closure ended at a new switch or router that must wait.
+    gathering: bool,
 }
 
 impl Commit {
@@ -86,6 +89,8 @@ impl Commit {
             size: 0,
             idle: Vec::new(),
             held: BTreeSet::new(),
+            now_ms,
+            gathering: false,
         };
         for groups in isolated {
             for group in groups {
@@ -96,6 +101,7 @@ impl Commit {
         planner.queue();
         planner.cut();
         let Planner { drafts, idle, held, .. } = planner;
+        self.datapaths.planned(now_ms);
         // Their difference vanished without a change to their own rows. Compare them again, or they would
         // stay pending forever.
         for group in &idle {
@@ -216,7 +222,9 @@ impl Planner<'_> {
         }
         let mut together = Vec::new();
         if let Err(lacking) = self.closure(group, &mut BTreeSet::new(), &mut together) {
+            let gathering = std::mem::take(&mut self.gathering);
             for (group, key) in lacking {
+                self.commit.datapaths.waiting.extend(gathering.then(|| group.clone()));
                 self.block(&group, key);
             }
             return;
@@ -264,6 +272,10 @@ impl Planner<'_> {
     ) -> Result<(), Vec<(Group, RowKey)>> {
         seen.insert(group.clone());
         let items = self.commit.pending.items(group);
+        if self.commit.gathers_datapath(self.now_ms, &items) {
+            self.gathering = true;
+            return Err(vec![(group.clone(), global_key())]);
+        }
         if self.waits_for_northd(&items) {
             self.held.insert(group.clone());
             return Err(vec![(group.clone(), global_key())]);

@@ -9,7 +9,7 @@ use ovsdb::{Row, Value};
 
 use super::*;
 use crate::engine::Recompiled;
-use crate::model::facts::{Column, RowFact, Table};
+use crate::model::facts::{Column, RowFact};
 use crate::tests::sim::config;
 
 struct Bench {
@@ -159,6 +159,30 @@ fn ports_gather_only_while_api_writes_are_backed_up() {
     assert_eq!(add(&mut bench, 1), 0);
     bench.commit.set_gather(false);
     assert_eq!(bench.wave(), 1);
+}
+
+#[test]
+fn among_many_switches_a_new_one_waits_for_its_first_port() {
+    let mut bench = Bench::new();
+    let add =
+        |bench: &mut Bench, name: &str| bench.set(UnitKey::Subnet(name.into()), vec![switch(name)], vec![]);
+    (0..400).for_each(|number| add(&mut bench, &format!("s{number}")));
+    bench.run();
+    for (round, name) in [(1, "first"), (2, "second")] {
+        add(&mut bench, name);
+        assert_eq!(bench.wave(), 0);
+        bench.set(pod(name), vec![port(&format!("{name}.web"), name)], vec![]);
+        let other = format!("other-{name}");
+        bench.set(pod(&other), vec![port(&format!("{other}.web"), "s0")], vec![]);
+        bench.run();
+        assert!(bench.find(Table::LogicalSwitchPort, &format!("{other}.web")).is_some());
+        assert!(bench.find(Table::LogicalSwitch, name).is_none());
+
+        assert_eq!(bench.commit.wake_at(), Some(round * 25));
+        bench.now_ms = round * 25;
+        assert_eq!((bench.wave(), bench.commit.wake_at()), (1, None));
+        assert!(bench.find(Table::LogicalSwitchPort, &format!("{name}.web")).is_some());
+    }
 }
 
 #[test]

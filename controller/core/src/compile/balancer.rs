@@ -1,5 +1,6 @@
 //! The `Load_Balancer` rows of a VPC and their attachment to its switches. Services fill in the VIPs.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use crds::{SubnetSpec, keys};
@@ -31,8 +32,38 @@ impl Balancer {
                 affinity,
                 template: None,
                 retransmits: false,
+                shard: None,
             })
         })
+    }
+
+    /// The load balancers that exist with a VPC: the standard ones, and their shards.
+    pub(super) fn permanent(view: &dyn View, vpc: &str) -> Vec<Self> {
+        let with_shards = |balancer: Self| {
+            let shards = (0..balancer.shards(view)).map(Some);
+            [None].into_iter().chain(shards).map(move |shard| Self { shard, ..balancer.clone() })
+        };
+        Self::standard(vpc).flat_map(with_shards).collect()
+    }
+
+    /// For a change of one VIP, OVN recomputes all VIPs of its row.
+    fn shards(&self, view: &dyn View) -> u8 {
+        let plain = self.is_standard() && self.protocol == Protocol::Tcp && self.affinity.is_none();
+        if plain && self.vpc == view.config().cluster_router {
+            view.stores().datapath().service_shards
+        } else {
+            0
+        }
+    }
+
+    /// The shard that has the VIPs of this address, if there are shards.
+    pub(super) fn shard_of(self, view: &dyn View, ip: IpAddr) -> Self {
+        let number = match ip {
+            IpAddr::V4(ip) => ip.to_bits().into(),
+            IpAddr::V6(ip) => ip.to_bits(),
+        };
+        let shard = number.checked_rem(self.shards(view).into()).and_then(|shard| shard.try_into().ok());
+        Self { shard, ..self }
     }
 
     pub(super) fn is_standard(&self) -> bool {
@@ -54,6 +85,7 @@ impl Balancer {
         name.extend(self.custom_timeout().map(|seconds| format!("-{seconds}s")));
         name.extend(self.template.map(|family| format!("-local-{family}")));
         name.extend(self.retransmits.then_some("-retransmits"));
+        name.extend(self.shard.map(|shard| format!("-shard-{shard}")));
         RowKey::new(Table::LoadBalancer, name)
     }
 
@@ -87,7 +119,7 @@ impl Balancer {
             .whole("protocol", Value::optional(Some(self.protocol.name())))
             .whole("selection_fields", Value::strings(hashed))
             .column("options", Column::map_without(options, unset))
-            .ids(if self.is_standard() { &[] } else { &[SERVICES_OWNER] })
+            .ids(if self.is_standard() && self.shard.is_none() { &[] } else { &[SERVICES_OWNER] })
             .add(facts);
     }
 
@@ -115,14 +147,17 @@ pub(super) fn enabled(config: &Config, name: &str, spec: &SubnetSpec) -> bool {
     config.enable_lb && spec.enable_lb == Some(true) && *name != *config.node_switch
 }
 
-/// Attaches the standard load balancers in the transaction that creates the switch: OVN 25.03.0
+/// Attaches the permanent load balancers in the transaction that creates the switch: OVN 25.03.0
 /// can miss the hairpin flows of one that is attached later.
-pub(super) fn attach_standard(config: &Config, name: &str, spec: &SubnetSpec, facts: &mut Facts) {
+pub(super) fn attach_permanent(view: &dyn View, name: &str, spec: &SubnetSpec, facts: &mut Facts) {
+    let config = view.config();
     if enabled(config, name, spec) {
         let switch = RowKey::new(Table::LogicalSwitch, name);
-        facts
-            .members
-            .extend(Balancer::standard(&spec.vpc).map(|balancer| balancer.attach(config, switch.clone())));
+        facts.members.extend(
+            Balancer::permanent(view, &spec.vpc)
+                .iter()
+                .map(|balancer| balancer.attach(config, switch.clone())),
+        );
     }
 }
 

@@ -26,11 +26,8 @@ pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
     rows::root(Table::PortGroup, &names::node_group(name))
         .ids(&[("node", name), ("np", &format!("node/{name}"))])
         .add(&mut facts);
-    let overlays = view.overlays();
-    for subnet in overlays.iter().filter(|subnet| subnet.distributed) {
-        subnet_group(&subnet.name, name, &mut facts);
-    }
-    conflicts(&overlays, &object, &node, &mut facts);
+    egress_group(name, &mut facts);
+    conflicts(&view.overlays_around(name), &object, &node, &mut facts);
     if let Some(other) = &node.namesake {
         let message = format!(
             "the port group names of node {name} collide with those of node {other} ({}), so its pods' \
@@ -67,17 +64,15 @@ pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
     to_local_dns(config, name, &allocation, &mut facts);
     let sources = DualIps { v4: node.ipv4.or(allocation.v4), v6: node.ipv6.or(allocation.v6) };
     own_node::allow(view, name, sources.iter(), &mut facts);
-    for subnet in overlays.iter().filter(|subnet| subnet.distributed) {
-        pod_egress(&config.cluster_router, subnet, name, &allocation, &mut facts);
-    }
+    pod_egress(&config.cluster_router, name, &allocation, &mut facts);
     object_fields(&object, &node, &join, &allocation, &mut facts);
     facts
 }
 
-/// The port group of the subnet's pods on the node. While a subnet is invalid or being recreated, its own
-/// unit keeps its groups.
-fn subnet_group(subnet: &str, node: &str, facts: &mut Facts) {
-    rows::root(Table::PortGroup, &names::subnet_node_group(subnet, node))
+/// The port group of the node's pods in all distributed subnets.
+fn egress_group(node: &str, facts: &mut Facts) {
+    let subnet = rows::ALL_DISTRIBUTED;
+    rows::root(Table::PortGroup, &rows::egress_group(node))
         .ids(&[("subnet", subnet), ("node", node), ("np", &format!("{subnet}/{node}"))])
         .add(facts);
 }
@@ -135,17 +130,14 @@ fn to_local_dns(config: &Config, name: &str, allocation: &Allocation, facts: &mu
     }
 }
 
-/// Routes the egress of a subnet's pods on the node through its join port.
-fn pod_egress(router: &str, subnet: &Overlay, node: &str, allocation: &Allocation, facts: &mut Facts) {
-    let group = names::subnet_node_group(&subnet.name, node);
+/// Routes the egress of the node's pods in distributed subnets through its join port.
+fn pod_egress(router: &str, node: &str, allocation: &Allocation, facts: &mut Facts) {
+    let group = rows::egress_group(node);
     for nexthop in allocation.ips() {
-        let served = if nexthop.is_ipv4() { subnet.nets.v4.is_some() } else { subnet.nets.v6.is_some() };
-        if served {
-            let field = rows::ip_field(&nexthop);
-            let matching = format!("{field}.src == ${group}_{field}");
-            let ids = [("subnet", &*subnet.name), ("node", node)];
-            rows::policy(facts, router, rows::GATEWAY, &matching, Some(nexthop), &ids);
-        }
+        let field = rows::ip_field(&nexthop);
+        let matching = format!("{field}.src == ${group}_{field}");
+        let ids = [("subnet", rows::ALL_DISTRIBUTED), ("node", node)];
+        rows::policy(facts, router, rows::GATEWAY, &matching, Some(nexthop), &ids);
     }
 }
 

@@ -341,16 +341,15 @@ fn memberships(
     if (!default_vpc && subnet.spec.vlan.is_empty()) || !subnet.is_ovn() {
         return;
     }
-    // The join subnet uses no gateway and has no port groups. An invalid subnet's groups are not desired
-    // either: their members stay and no port waits for them.
-    let distributed =
-        default_vpc && subnet.has_logical_gateway() && subnet.spec.gateway_type != "centralized";
-    let grouped =
-        subnet.invalid.is_none() && (distributed || u2o::uses_kube_proxy(config, &allocation.subnet, subnet));
-    if allocation.subnet != config.node_switch && grouped && !own {
-        facts
-            .members
-            .push(rows::member(&names::subnet_node_group(&allocation.subnet, &pod.node), &allocation.port));
+    // The join subnet uses no gateway. An invalid subnet's unit keeps its pods in the groups that they are in.
+    if allocation.subnet != config.node_switch && subnet.invalid.is_none() && !own {
+        if default_vpc && subnet.has_logical_gateway() && subnet.spec.gateway_type != "centralized" {
+            facts.members.push(rows::member(&rows::egress_group(&pod.node), &allocation.port));
+        }
+        if u2o::uses_kube_proxy(config, &allocation.subnet, subnet) {
+            let group = names::subnet_node_group(&allocation.subnet, &pod.node);
+            facts.members.push(rows::member(&group, &allocation.port));
+        }
     }
     facts.members.push(rows::member(&names::node_group(&pod.node), &allocation.port));
 }

@@ -115,6 +115,16 @@ pub(crate) fn nodes_set(v4: bool) -> &'static str {
     if v4 { "weir_nodes_v4" } else { "weir_nodes_v6" }
 }
 
+/// Stands for all distributed subnets in a node's port group and egress policies. The rows thus have the form
+/// that Kube-OVN and earlier releases give each subnet, and those delete them after a rollback. No Subnet can
+/// have this name.
+pub(crate) const ALL_DISTRIBUTED: &str = "weir_distributed";
+
+/// The port group of the pods whose egress leaves through this node.
+pub(crate) fn egress_group(node: &str) -> String {
+    crds::names::subnet_node_group(ALL_DISTRIBUTED, node)
+}
+
 /// Name prefix of the port group of an underlay subnet's pods.
 pub(crate) const VLAN_GROUP: &str = "weir_vlan_";
 

@@ -27,6 +27,10 @@ pub trait View {
     fn vpc_subnets(&self, vpc: &str) -> Arc<BTreeSet<Arc<str>>>;
     /// The served overlay subnets of the default VPC, by name.
     fn overlays(&self) -> Arc<Vec<Overlay>>;
+    /// At least those of [`View::overlays`] that contain an address of the node.
+    fn overlays_around(&self, _node: &str) -> Arc<Vec<Overlay>> {
+        self.overlays()
+    }
     /// The node addresses that private subnets allow.
     fn node_gate(&self) -> Arc<NodeGate>;
     /// The nodes that a selector chooses, by name; all nodes where a Vpc's BFD port has

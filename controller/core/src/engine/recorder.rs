@@ -88,6 +88,10 @@ impl View for Recorder<'_> {
         self.note(|| ReadKey::Overlays);
         self.world.overlays()
     }
+    fn overlays_around(&self, node: &str) -> Arc<Vec<Overlay>> {
+        self.note(|| ReadKey::Node(node.into()));
+        self.world.overlays()
+    }
     fn node_gate(&self) -> Arc<NodeGate> {
         self.note(|| ReadKey::NodeGate);
         self.world.node_gate()

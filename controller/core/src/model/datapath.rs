@@ -12,4 +12,6 @@ pub struct Datapath {
     pub secondary: bool,
     /// `OVERLAY_MTU`: the MTU of overlay pods, unless the nodes derive it.
     pub mtu: Option<u16>,
+    /// `--service-shards`: how many load balancers share the default VPC's plain TCP Services. 0 is none.
+    pub service_shards: u8,
 }

@@ -234,13 +234,14 @@ impl World {
                     };
                 }
             }
+            self.index_overlay(name);
             self.vlans.stale |= old.iter().chain(&new).any(|view| !view.spec.vlan.is_empty());
         }
         for (vpc, subnets) in members {
             self.vpc_subnets.set(&vpc, (!subnets.is_empty()).then(|| Arc::new(subnets)));
         }
         if in_default {
-            self.list_overlays();
+            self.update_admitted_nodes();
         }
     }
 
@@ -250,22 +251,33 @@ impl World {
         names.filter_map(|name| self.subnet_views.get_key_value(name))
     }
 
-    fn list_overlays(&mut self) {
-        let served = self
-            .subnets_of(&self.config.cluster_router)
-            .filter(|(_, view)| view.supported && view.has_logical_gateway() && view.invalid.is_none());
-        let list: Vec<Overlay> = served
-            .map(|(name, view)| Overlay {
-                name: name.clone(),
-                nets: net::parse_dual_cidrs(&view.spec.cidr_block).unwrap_or_default(),
-                distributed: view.spec.gateway_type != "centralized" && *name != self.config.node_switch,
-            })
-            .collect();
-        if *self.overlays != list {
-            self.overlays = Arc::new(list);
-            self.changed.insert(ReadKey::Overlays);
+    /// Updates a subnet's entry among the overlays, and marks the nodes whose addresses are inside it.
+    fn index_overlay(&mut self, name: &Arc<str>) {
+        let served = self.subnet_views.get(name).filter(|view| {
+            let usable = view.is_ovn() && view.supported && view.invalid.is_none();
+            usable && view.has_logical_gateway() && *view.spec.vpc == *self.config.cluster_router
+        });
+        let new = served.map(|view| Overlay {
+            name: name.clone(),
+            nets: net::parse_dual_cidrs(&view.spec.cidr_block).unwrap_or_default(),
+            distributed: view.spec.gateway_type != "centralized" && *name != self.config.node_switch,
+        });
+        let place = self.overlays.binary_search_by(|overlay| overlay.name.cmp(name));
+        let old = place.ok().map(|at| self.overlays[at].clone());
+        if old == new {
+            return;
         }
-        self.update_admitted_nodes();
+        for net in old.iter().chain(&new).flat_map(|overlay| overlay.nets.iter()) {
+            if self.node_ips.range(net.network()..=net.broadcast()).next().is_some() {
+                let inside = self.nodes.iter().filter(|(_, node)| {
+                    net::DualIps { v4: node.view.ipv4, v6: node.view.ipv6 }.iter().any(|ip| net.contains(&ip))
+                });
+                self.changed.extend(inside.map(|(name, _)| ReadKey::Node(name.clone())));
+            }
+        }
+        let (Ok(at) | Err(at)) = place;
+        Arc::make_mut(&mut self.overlays).splice(at..at + usize::from(old.is_some()), new);
+        self.changed.insert(ReadKey::Overlays);
     }
 
     /// Recomputes the node addresses that private subnets admit.

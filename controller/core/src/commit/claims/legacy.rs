@@ -283,12 +283,12 @@ impl Legacy {
             self.root(class, PG, name, columns);
         };
         let subnet = |node, np| [("subnet", "ovn-default"), ("node", node), ("np", np)];
-        group(Ours, "ovn.default.n.1", &subnet("n-1", "ovn-default/n-1"), &[port, machine]);
+        group(Leftover, "ovn.default.n.1", &subnet("n-1", "ovn-default/n-1"), &[port, machine]);
         group(Ours, "node.n.1", &[("node", "n-1"), ("np", "node/n-1")], &[port, machine, other]);
         group(Leftover, "ovn.default.gone", &subnet("gone", "ovn-default/gone"), &[]);
         group(Leftover, "node.gone", &[("node", "gone"), ("np", "node/gone")], &[]);
         let marks = [("subnet", "sub1"), ("node", "n-1"), ("np", "sub1/n-1")];
-        group(Ours, "sub1.n.1", &marks, &[other]);
+        group(Leftover, "sub1.n.1", &marks, &[other]);
         group(Leftover, "underlay1.n.1", &[("lr", "ovn-cluster"), ("ls", "underlay1"), ("u2o", "true")], &[]);
         group(Leftover, "p.1.web", &[("np", "web/p-1")], &[port]);
         // A policy of a namespace called `node`.

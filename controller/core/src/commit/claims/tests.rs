@@ -99,6 +99,8 @@ fn desired_rows_match_kube_ovn() {
     assert_eq!(
         more,
         [
+            "Logical_Router_Policy ovn-cluster|29000|ip4.src == $weir_distributed.n.1_ip4",
+            "Port_Group weir_distributed.n.1",
             "Address_Set weir_nodes_v4",
             "ACL Logical_Switch:sub1|to-lport|2|1001|ip4.src == $weir_nodes_v4",
             "ACL Logical_Switch:sub1|to-lport|2|1001|ip4.src == 100.64.0.0/16",

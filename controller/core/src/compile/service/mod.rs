@@ -206,7 +206,9 @@ impl Service<'_> {
                 affinity,
                 template,
                 retransmits: false,
-            };
+                shard: None,
+            }
+            .shard_of(self.view, ip);
             let (vip, targets) = match reach {
                 Reach::Cluster => (SocketAddr::new(ip, port.port).to_string(), self.targets(port, &backends)),
                 _ => self.per_node(vpc, ip, port, reach, &backends),

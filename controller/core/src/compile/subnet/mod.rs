@@ -65,7 +65,7 @@ pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
             localnet::rows(view, name, &subnet.spec, &mut facts);
         }
         outcome.u2o = u2o::rows(view, &object, &subnet, &mut facts);
-        balancer::attach_standard(config, name, &subnet.spec, &mut facts);
+        balancer::attach_permanent(view, name, &subnet.spec, &mut facts);
         topology::vips(view, name, &subnet, &usage, &mut facts);
         dhcp::rows(view, name, &subnet, &mut facts);
         outcome.acls = acls::rows(view, name, &subnet.spec, &mut facts);

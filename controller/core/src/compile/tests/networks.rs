@@ -133,9 +133,6 @@ fn centralized_gateways(#[case] families: Families, #[case] name: &str) {
     });
     assert!(render(&facts).contains(r#"activateGateway="n-2""#));
     assert!(said(&facts).contains("Ready=true ReconcileCentralizedGatewaySuccess"));
-    // Nodes have no port groups or policies for it.
-    let node = render(&compile(&cluster, &UnitKey::Node("n-1".into())));
-    assert!(!node.contains("29000") && !node.contains("ovn.default.n.1"), "{node}");
     let pod = compile(&cluster, &UnitKey::Pod("web".into(), "a-0".into()));
     assert_eq!(pod.members.len(), 1, "its node's group only");
 }

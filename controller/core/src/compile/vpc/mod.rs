@@ -61,7 +61,7 @@ pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
     router(view, name, &spec, &mut facts);
     super::meters::control_plane(view, Table::LogicalRouter, name, &mut facts);
     if view.config().enable_lb {
-        Balancer::standard(name).for_each(|balancer| balancer.add(view, &mut facts));
+        Balancer::permanent(view, name).iter().for_each(|balancer| balancer.add(view, &mut facts));
     }
     let outcome = vpc.as_ref().map(|vpc| external::rows(view, name, vpc, &mut facts)).unwrap_or_default();
     let mut found = Findings { missing: outcome.missing.clone(), ..Findings::default() };

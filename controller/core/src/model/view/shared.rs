@@ -38,4 +38,6 @@ pub struct Balancer {
     pub(crate) template: Option<&'static str>,
     /// Maps the backends of Services with affinity to themselves, for retransmitted first packets.
     pub(crate) retransmits: bool,
+    /// One of the rows that divide the VIPs of a standard load balancer among them.
+    pub(crate) shard: Option<u8>,
 }

@@ -154,11 +154,13 @@ fn without(row: &Row, gone: &BTreeSet<ovsdb::Uuid>) -> Vec<(String, Column)> {
     row.columns().map(|(name, value)| (name.to_string(), strip(value))).collect()
 }
 
-/// The rows that Weir adds for a private subnet, as table and name or match.
-const BESIDE: [(&str, &str); 3] = [
+/// The rows that Weir adds for a private subnet and for distributed subnets, as table and name or match.
+const BESIDE: [(&str, &str); 5] = [
     ("ACL", "ip4.src == $weir_nodes_v4"),
     ("ACL", "ip4.src == 100.64.0.0/16"),
     ("Address_Set", "weir_nodes_v4"),
+    ("Logical_Router_Policy", "ip4.src == $weir_distributed.n.1_ip4"),
+    ("Port_Group", "weir_distributed.n.1"),
 ];
 
 /// The rows that Kube-OVN did not make.
@@ -308,6 +310,18 @@ fn kube_ovn_state_is_adopted_unchanged() {
             }
         }
     }
+    // The groups and policies of distributed subnets are merged on each node.
+    let per_node =
+        |row: &Row| ["subnet", "node"].iter().all(|key| row.map_get("external_ids", key).is_some());
+    for old in gone.extract_if(.., |row| per_node(row)) {
+        let rows = after.table(old.table()).unwrap().rows();
+        let mut merged = rows.filter(|row| per_node(row));
+        let new = merged
+            .find(|row| row.map_get("external_ids", "node") == old.map_get("external_ids", "node"))
+            .unwrap();
+        assert_eq!(old.get("nexthops"), new.get("nexthops"));
+        assert!(old.set("ports").into_iter().flatten().all(|port| new.set("ports").unwrap().contains(port)));
+    }
     // An egress gateway's BFD session, two source routes and an ECMP policy do not work on stock OVN.
     let prefixes: BTreeSet<_> =
         gone.iter().map(|row| (&**row.table(), row.str("ip_prefix").or(row.str("match")))).collect();
@@ -338,8 +352,10 @@ fn kube_ovn_state_is_adopted_unchanged() {
     let new = after
         .tables()
         .flat_map(|table| table.rows().filter(|row| before.row(table.name(), &row.uuid).is_none()));
-    let new: BTreeSet<_> =
-        new.map(|row| row.str("match").and_then(|text| text.split(" && ").next())).collect();
+    let new: BTreeSet<_> = new
+        .filter(|row| !per_node(row))
+        .map(|row| row.str("match").and_then(|text| text.split(" && ").next()))
+        .collect();
     assert_eq!(
         new,
         ["ip4.dst == 169.254.0.0/30", "ip4.dst == 172.30.0.0/16", "ip4.src == {10.16.0.10/32}", ecmp]

@@ -160,7 +160,7 @@ fn a_vm_port_is_named_after_it_and_stays_while_it_is_stopped() {
     assert_eq!(address(&bench, "thief").0, first.0, "it asked for it");
     assert_eq!(annotation(&bench, "thief", ROUTED), "");
     assert_eq!(bench.api.get(&cluster(Kind::Ip, PORT)).unwrap()["spec"]["nodeName"], "n-2");
-    assert_eq!(groups(&bench, PORT), ["node.n.2", "ovn.default.n.2"]);
+    assert_eq!(groups(&bench, PORT), ["node.n.2", "weir_distributed.n.2"]);
     assert!(bench.core().quiet(), "{}", bench.core().status());
 }
 
@@ -380,7 +380,7 @@ fn a_migration_keeps_the_address_and_moves_the_port(
             assert_eq!(placement(&bench, port), expected, "{what}, {port}");
             assert_eq!(
                 groups(&bench, port),
-                [format!("node.{node}"), format!("ovn.default.{node}")],
+                [format!("node.{node}"), format!("weir_distributed.{node}")],
                 "{what}"
             );
         }

@@ -241,7 +241,7 @@ fn a_node_added_inside_a_served_subnet_is_only_reported() {
 }
 
 #[test]
-fn distributed_subnets_have_a_group_and_a_policy_on_every_node() {
+fn distributed_subnets_share_a_group_and_a_policy_on_every_node() {
     let mut bench = two_nodes();
     add(&mut bench, &subnet("s"), json!({ "cidrBlock": "10.60.0.0/16", "namespaces": ["web"] }));
     bench.add_pod("a-0", "n-2");
@@ -252,11 +252,12 @@ fn distributed_subnets_have_a_group_and_a_policy_on_every_node() {
     );
     assert!(bench.api.annotation(&pod("a-0"), "ovn.kubernetes.io/ip_address").unwrap().starts_with("10.60."));
     let text = all_rows(&bench);
-    for line in
-        ["s.n.1", "s.n.2", "ip4.src == $s.n.1_ip4", "ip4.src == $s.n.2_ip4", "ip4.dst == 10.60.0.0/16"]
-    {
-        assert!(text.contains(line), "{line}\n{text}");
+    assert!(text.contains("ip4.dst == 10.60.0.0/16"), "{text}");
+    for (node, group) in [("n-1", "weir_distributed.n.1"), ("n-2", "weir_distributed.n.2")] {
+        assert_eq!(gateway_hops(&bench, &format!("ip4.src == ${group}_ip4")), [join_address(&bench, node)]);
     }
+    assert_eq!(names(&bench, "Port_Group").len(), 4, "two for each node, and none for the subnet");
+    assert_eq!([egress_members(&bench, "n.1"), egress_members(&bench, "n.2")], [0, 1]);
     let before = text;
     // All of its rows are restored after a manual deletion.
     let replica = bench.db.replica();
@@ -275,6 +276,11 @@ fn distributed_subnets_have_a_group_and_a_policy_on_every_node() {
     let macs =
         |text: &str| text.lines().filter(|line| !line.contains("mac")).map(str::to_owned).collect::<Vec<_>>();
     assert_eq!(macs(&all_rows(&bench)), macs(&before));
+}
+
+fn egress_members(bench: &Bench, node: &str) -> usize {
+    let (replica, name) = (bench.db.replica(), format!("weir_distributed.{node}"));
+    replica.table("Port_Group").unwrap().find_one("name", &name.into()).unwrap().set("ports").unwrap().len()
 }
 
 fn gateway_hops(bench: &Bench, matching: &str) -> Vec<String> {
@@ -380,6 +386,40 @@ fn places(bench: &Bench, from: usize, texts: &[&str]) -> Vec<Option<usize>> {
     texts.iter().map(|text| sent.iter().position(|transaction| transaction.contains(text))).collect()
 }
 
+/// Kube-OVN and earlier releases have a port group and a policy for each subnet and node.
+#[test]
+fn rows_for_each_subnet_and_node_are_merged_make_before_break() {
+    let mut bench = two_nodes();
+    (0..300).for_each(|at| bench.add_pod(&format!("p-{at}"), "n-1"));
+    bench.settle();
+    let expected = all_rows(&bench);
+    bench.processes[0].paused = true;
+    let replica = bench.db.replica();
+    let merged = replica.tables().flat_map(|table| table.rows());
+    let merged: Vec<_> =
+        merged.filter(|row| row.map_get("external_ids", "subnet") == Some("weir_distributed")).collect();
+    let rename = |row: &&std::sync::Arc<ovsdb::Row>| {
+        let ids = row.get("external_ids").unwrap().map_strings();
+        let ids = ids.map(|(key, value)| (key, value.replace("weir_distributed", "ovn-default")));
+        let column = if row.get("match").is_some() { "match" } else { "name" };
+        Operation::update(&**row.table())
+            .by_uuid(row.uuid)
+            .column(column, row.str(column).unwrap().replace("weir_distributed", "ovn.default"))
+            .column("external_ids", ovsdb::Value::string_map(ids))
+            .build()
+    };
+    bench.transact(&merged.iter().map(rename).collect::<Vec<_>>());
+
+    let process = lead(&mut bench, Families::V4);
+    assert_eq!(all_rows(&bench), expected);
+    let sent: Vec<_> = bench.processes[process].transactions.iter().map(|it| format!("{it:?}")).collect();
+    let last_new =
+        sent.iter().rposition(|text| text.contains("weir_distributed") || text.contains("\"ports\""));
+    let first_old =
+        sent.iter().position(|text| merged.iter().any(|row| text.contains(&row.uuid.to_string())));
+    assert!(merged.len() == 4 && last_new.is_some() && last_new <= first_old, "{last_new:?} {first_old:?}");
+}
+
 #[test]
 fn a_gateway_type_change_is_make_before_break() {
     let mut bench = two_nodes();
@@ -394,17 +434,25 @@ fn a_gateway_type_change_is_make_before_break() {
         let mut rows = replica.table(table).unwrap().rows();
         rows.find(|row| row.str(column) == Some(value)).map(|row| row.uuid.to_string())
     };
-    let group = uuid(&bench, "Port_Group", "name", "s.n.1").unwrap();
-    let old = uuid(&bench, "Logical_Router_Policy", "match", "ip4.src == $s.n.1_ip4").unwrap();
+    let group = uuid(&bench, "Port_Group", "name", "weir_distributed.n.1").unwrap();
+    // Until there is a usable gateway, the pods keep the one they have.
+    bench.api.edit(&subnet("s"), json!({ "spec": { "gatewayType": "centralized", "gatewayNode": "typo" } }));
+    bench.settle();
+    assert_eq!(egress_members(&bench, "n.1"), 150);
+    let from = bench.processes[0].transactions.len();
+    bench.api.edit(&subnet("s"), json!({ "spec": { "gatewayNode": "n-2" } }));
+    bench.settle();
+    let order = places(&bench, from, &["ip4.src == 10.60.0.0/16", &group]);
+    assert!(matches!(order[..], [Some(made), Some(emptied)] if made <= emptied), "{order:?}");
+    bench.api.edit(&subnet("s"), json!({ "spec": { "gatewayType": "distributed" } }));
+    bench.settle();
     let from = bench.processes[0].transactions.len();
     bench.api.edit(&subnet("s"), json!({ "spec": { "gatewayType": "centralized", "gatewayNode": "n-2" } }));
     bench.settle();
     let new = "ip4.src == 10.60.0.0/16";
-    let [Some(made), Some(emptied), Some(broken)] = places(&bench, from, &[new, &group, &old])[..] else {
-        panic!("{:?}", places(&bench, from, &[new, &group, &old]));
-    };
-    assert!(made <= emptied && emptied <= broken, "{made} {emptied} {broken}");
-    assert!(!names(&bench, "Port_Group").contains(&"s.n.1".to_owned()));
+    let order = places(&bench, from, &[new, &group]);
+    assert!(matches!(order[..], [Some(made), Some(emptied)] if made <= emptied), "{order:?}");
+    assert_eq!(egress_members(&bench, "n.1"), 0);
     // And back: every pod is in its port group before the centralized policy is removed.
     let central = uuid(&bench, "Logical_Router_Policy", "match", new).unwrap();
     let from = bench.processes[0].transactions.len();
@@ -414,10 +462,9 @@ fn a_gateway_type_change_is_make_before_break() {
         .iter()
         .rposition(|operations| format!("{operations:?}").contains("\"ports\""))
         .unwrap_or_default();
-    let [Some(made), Some(broken)] = places(&bench, from, &["ip4.src == $s.n.1_ip4", &central])[..] else {
-        panic!("no change");
-    };
-    assert!(made <= broken && last_pod <= broken, "{made} {last_pod} {broken}");
+    let [Some(broken)] = places(&bench, from, &[&central])[..] else { panic!("no change") };
+    assert!(last_pod <= broken, "{last_pod} {broken}");
+    assert_eq!(egress_members(&bench, "n.1"), 150);
     let after = bench.api.writes.iter().filter(|write| write.contains(" Pod ")).count();
     assert_eq!(after, writes, "no pod is written to");
     assert!(bench.api.get(&subnet("s")).unwrap()["spec"]["gatewayNode"].as_str().is_none_or(str::is_empty));

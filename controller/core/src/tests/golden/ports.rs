@@ -49,18 +49,18 @@ fn a_north_gateway_is_added_changed_and_removed() {
     bench.settle();
     let way = |hop: &str| vec![("ip4.src == 10.16.9.9".to_owned(), hop.to_owned())];
     assert_eq!(own_ways(&bench), way("10.16.0.77"));
-    assert_eq!((members(&bench, "ovn.default.n.1"), members(&bench, "node.n.1")), (0, 1));
+    assert_eq!((members(&bench, "weir_distributed.n.1"), members(&bench, "node.n.1")), (0, 1));
     annotate(&mut bench, NORTH, json!("10.16.0.78"));
     assert_eq!(own_ways(&bench), way("10.16.0.78"));
     // With an invalid value, egress uses the node and the pod gets a warning.
     annotate(&mut bench, NORTH, json!("there"));
-    assert_eq!((own_ways(&bench), members(&bench, "ovn.default.n.1")), (vec![], 1));
+    assert_eq!((own_ways(&bench), members(&bench, "weir_distributed.n.1")), (vec![], 1));
     assert!(warnings(&bench, "a-0").iter().any(|(_, message)| message.contains("north_gateway")));
     annotate(&mut bench, NORTH, json!("10.16.0.79"));
     super::restart(&mut bench, Families::V4);
-    assert_eq!((own_ways(&bench), members(&bench, "ovn.default.n.1")), (way("10.16.0.79"), 0));
+    assert_eq!((own_ways(&bench), members(&bench, "weir_distributed.n.1")), (way("10.16.0.79"), 0));
     annotate(&mut bench, NORTH, json!(null));
-    assert_eq!((own_ways(&bench), members(&bench, "ovn.default.n.1")), (vec![], 1));
+    assert_eq!((own_ways(&bench), members(&bench, "weir_distributed.n.1")), (vec![], 1));
     annotate(&mut bench, NORTH, json!("10.16.0.79"));
     bench.api.delete(&pod("a-0"), 0);
     bench.settle();
@@ -94,9 +94,9 @@ fn a_next_hop_of_one_family_of_a_dual_stack_pod() {
     let their_way = ("ip4.src == 10.16.7.7".to_owned(), "172.16.0.1".to_owned());
     let way = ("ip6.src == fd00:10:16::99".to_owned(), "fd00:10:16::77".to_owned());
     assert_eq!(own_ways(&bench), [their_way.clone(), way]);
-    assert_eq!(members(&bench, "ovn.default.n.1"), 1);
+    assert_eq!(members(&bench, "weir_distributed.n.1"), 1);
     annotate(&mut bench, NORTH, json!("10.16.0.77,fd00:10:16::77"));
-    assert_eq!((own_ways(&bench).len(), members(&bench, "ovn.default.n.1")), (3, 0));
+    assert_eq!((own_ways(&bench).len(), members(&bench, "weir_distributed.n.1")), (3, 0));
     bench.api.delete(&pod("a-0"), 0);
     bench.settle();
     super::restart(&mut bench, Families::Dual);

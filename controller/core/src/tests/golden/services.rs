@@ -82,6 +82,51 @@ fn the_kernel_datapath_loses_the_rows_for_retransmissions() {
 }
 
 #[test]
+fn vips_move_between_shards_make_before_break() {
+    let mut bench = with_service();
+    for number in 0..250 {
+        let spec = json!({ "clusterIPs": [format!("10.96.1.{number}")], "ports": [{ "port": 80 }] });
+        bench
+            .api
+            .create(
+                &ObjectRef::namespaced(Kind::Service, "web", format!("s{number}")),
+                json!({ "spec": spec }),
+            )
+            .unwrap();
+    }
+    bench.settle();
+    let unsharded = all_rows(&bench);
+    for (service_shards, row) in
+        [(4, format!("{TCP}-shard-1")), (3, format!("{TCP}-shard-1")), (0, TCP.into())]
+    {
+        bench.processes.iter_mut().for_each(|process| process.paused = true);
+        let core = Core::new(super::config(super::Families::V4), crate::compile::compile);
+        let process =
+            bench.start_with(core.with_datapath(Datapath { service_shards, ..Datapath::default() }));
+        let mut replay = bench.db.clone();
+        bench.elect(process);
+        bench.settle();
+        assert!(vips(&bench).contains(&format!("{row} 10.96.0.9:80=10.16.0.5:8080")), "{:?}", vips(&bench));
+        assert_eq!(
+            (vips(&bench).len(), attached(&bench, "ovn-default")),
+            (251, 6 + usize::from(service_shards))
+        );
+        for operations in &bench.processes[process].transactions {
+            replay.must(operations);
+            let replica = replay.replica();
+            let switch =
+                replica.table("Logical_Switch").unwrap().find_one("name", &"ovn-default".into()).unwrap();
+            let rows = switch.get("load_balancer").unwrap().set_uuids();
+            let rows = rows.map(|uuid| replica.row("Load_Balancer", &uuid).unwrap());
+            let served: std::collections::BTreeSet<_> =
+                rows.flat_map(|row| row.get("vips").unwrap().map_strings().map(|(vip, _)| vip)).collect();
+            assert_eq!(served.len(), 251, "with {service_shards} shards");
+        }
+    }
+    assert_eq!(all_rows(&bench), unsharded);
+}
+
+#[test]
 fn vips_follow_families_affinity_and_deletion() {
     let mut bench = with_service();
     add_slice(&mut bench, "b", 8080, json!([{ "addresses": ["fd00::5"] }]));

@@ -163,8 +163,10 @@ fn ports_do_not_wait_for_rows_of_an_invalid_subnet() {
     bench.settle();
     assert!(bench.core().quiet(), "{:#?}", bench.core().plan());
     assert!(port(&bench).reference("dhcpv4_options").is_some());
-    let text = rows(&bench);
-    assert!(text.contains("Port_Group s.n.1"), "{text}");
+    let replica = bench.db.replica();
+    let group =
+        replica.table("Port_Group").unwrap().find_one("name", &"weir_distributed.n.1".into()).unwrap();
+    assert!(group.set("ports").unwrap().contains(&port(&bench).uuid.into()));
 }
 
 /// The pod had the address first, so the router must not answer for it.

@@ -151,7 +151,7 @@ fn damage_while_down_is_repaired_by_exactly_two_changes() {
     assert_ne!(again.uuid, victim, "a row never comes back under its old UUID");
     assert_eq!(again.get("addresses"), old.get("addresses"));
     // The port groups have it again.
-    for (group, table) in [("ovn.default.n.1", "Port_Group"), ("node.n.1", "Port_Group")] {
+    for (group, table) in [("weir_distributed.n.1", "Port_Group"), ("node.n.1", "Port_Group")] {
         let group = repaired.table(table).unwrap().find_one("name", &Value::string(group)).unwrap();
         assert!(group.set("ports").unwrap().contains(&again.uuid.into()));
     }

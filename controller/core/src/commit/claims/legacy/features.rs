@@ -57,7 +57,7 @@ impl Legacy {
             (Ours, 31000, "ip4.dst == 10.16.0.0/16", "", &[("subnet", "ovn-default")]),
             (Ours, 31000, "ip4.dst == 100.64.0.0/16", "", &[("subnet", "join")]),
             (Ours, 30000, "ip4.dst == 192.0.2.11", join, &node),
-            (Ours, 29000, "ip4.src == $ovn.default.n.1_ip4", join, &default),
+            (Leftover, 29000, "ip4.src == $ovn.default.n.1_ip4", join, &default),
             (Leftover, 31000, "ip4.dst == 10.15.0.0/16", "", &[("subnet", "ovn-default")]),
             (Leftover, 30000, "ip4.dst == 192.0.2.99", "100.64.0.9", &node_gone),
             (Leftover, 29000, "ip4.src == $ovn.default.gone_ip4", "100.64.0.9", &gone),
@@ -96,7 +96,7 @@ impl Legacy {
             ),
             (Leftover, 29100, "ip4.src == $VEG.0123456789ab_ip4", "10.16.0.78", &veg),
             (Leftover, 29090, "ip4.src == $VEG.0123456789ab_ip4", "", &veg),
-            (Ours, 29000, "ip4.src == $sub1.n.1_ip4", join, &[("subnet", "sub1"), ("node", "n-1")]),
+            (Leftover, 29000, "ip4.src == $sub1.n.1_ip4", join, &[("subnet", "sub1"), ("node", "n-1")]),
             (
                 Leftover,
                 29000,
