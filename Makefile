@@ -34,6 +34,7 @@ build_args = $(foreach name,$(1),$(if $($(name)),--build-arg $(name)=$($(name)))
 BENCH_NAME ?= Weir
 BENCH_COMMAND ?= target/release/kube-ovn-controller --enable-anp=true
 BENCH_RESULTS := docs/reference/performance
+RIG = WEIR_OVS_ROOT="$$($(LAB) ovs-root)" WEIR_LAB_PROGRAM=$(LAB)
 # Selected together, so that their benchmarks share one build of the dependencies.
 NODE_CRATES := -p daemon -p gateway
 LIFECYCLE := test-start test-ha test-nodes test-overload test-upgrade test-migrate test-package test-secondary test-kubevirt
@@ -42,7 +43,7 @@ export CARGO_TERM_COLOR ?= never
 export RUST_LIB_BACKTRACE ?= 0
 
 .PHONY: $(LIFECYCLE) test-extended test-features test-combined test-faults test-ipv4 test-ipv6 test-ovn test-datapath test-ipsec build check-unit doctests site
-.PHONY: release image help lab lab-down check test lint unit e2e test-kernel conformance bench bench-controller bench-scale bench-growth bench-cni bench-proxy bench-gateway bench-ovsdb soak soak-e2e soak-isolation fuzz tools shim shim-arm64 generate clean bootstrap ui-tools
+.PHONY: bench-programs release image help lab lab-down check test lint unit e2e test-kernel conformance bench bench-controller bench-tenants bench-last-hop bench-nodes bench-density bench-scale bench-growth bench-cni bench-proxy bench-gateway bench-ovsdb soak soak-e2e soak-isolation fuzz tools shim shim-arm64 generate clean bootstrap ui-tools
 
 help: ## List the tasks
 	@grep -hE '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 20
@@ -161,14 +162,30 @@ conformance: $(LAB) tools ## Outside suites (SUITE=network, netpol, services, ne
 	@for suite in $(SUITE); do \
 	  echo "== end-to-end tests, $$suite"; scripts/e2e.sh $(LAB) $(E2E_LAB)-$$suite $$suite || exit 1; done
 
-bench: bench-controller bench-scale bench-growth bench-cni bench-proxy bench-gateway bench-ovsdb ## All benchmarks; rewrites the tables and plots of docs/reference/performance.md
+bench: bench-controller bench-tenants bench-last-hop bench-nodes bench-density bench-scale bench-growth bench-cni bench-proxy bench-gateway bench-ovsdb ## All benchmarks; rewrites the tables and plots of docs/reference/performance.md
 
-bench-controller: $(LAB) tools ## A controller beside a null writer, on a real API server and OVN (BENCH_NAME, BENCH_COMMAND, BENCH_FLAGS)
-	@$(CARGO) build -q --release -p controller -p controller-bench
-	@WEIR_OVS_ROOT="$$($(LAB) ovs-root)" WEIR_LAB_PROGRAM=$(LAB) target/release/controller-bench run $(BENCH_FLAGS) \
+bench-programs: $(LAB) tools
+	@$(CARGO) build -q --release -p controller -p controller-bench --bins --bench scale
+
+bench-controller: bench-programs ## A controller beside a null writer, on a real API server and OVN (BENCH_NAME, BENCH_COMMAND, BENCH_FLAGS)
+	@$(RIG) target/release/controller-bench run $(BENCH_FLAGS) \
 	  --name '$(BENCH_NAME)' --output '$(BENCH_RESULTS)/$(shell tr 'A-Z ' a-z- <<<'$(BENCH_NAME)').json' -- $(BENCH_COMMAND)
 	@scripts/figures.sh summary target/release/controller-bench summary $(BENCH_RESULTS)
 	@scripts/figures.sh controller target/release/controller-bench report $(BENCH_RESULTS)
+
+bench-tenants: bench-programs ## Up to 5,000 tenants, and then one more, on a real API server and OVN
+	@$(RIG) scripts/figures.sh tenants target/release/controller-bench tenants -- $(BENCH_COMMAND)
+
+bench-last-hop: export WEIR_OVN := $(or $(OVN),sid)
+bench-last-hop: bench-programs ## From a new policy or endpoint to packets, at 10,000 pods and Services (OVN=sid)
+	@$(RIG) scripts/figures.sh last-hop target/release/controller-bench last-hop -- $(BENCH_COMMAND) --service-shards=64
+
+bench-nodes: bench-programs ## 1,000 nodes, with and without southbound relays
+	@$(RIG) scripts/figures.sh nodes target/release/controller-bench nodes -- $(BENCH_COMMAND)
+
+bench-density: export WEIR_LAB_PROFILE ?= release
+bench-density: $(LAB) tools ## Pod starts and new policies on a two-node lab, after kube-burner's workloads
+	@scripts/figures.sh density $(NEXTEST) --profile lab --test lifecycle --no-capture density::
 
 bench-scale: bootstrap ## The controller's core in memory: 150,000 pods, 10,000 Services and policies; IPAM
 	@$(CARGO) bench -q -p controller --bench ipam

@@ -1,7 +1,7 @@
 //! The lower bound of an ADD on this node: single kernel, OVS and OVN steps, timed without a daemon.
 //!
-//! Everything else is done before the clock starts: the pairs exist and are silent, OVN has the logical ports and
-//! OVS is idle.
+//! Everything else is done before the clock starts: OVN has the logical ports, OVS is idle, and unless a step
+//! creates them, the pairs exist and are silent.
 
 use std::time::{Duration, Instant};
 
@@ -30,9 +30,7 @@ impl<'a> Floor<'a> {
     pub(crate) async fn new(machine: &'a TestNode, pods: impl Iterator<Item = PodView>) -> Self {
         let (mut ports, far_ends) = (Vec::new(), new_namespace());
         for PodView { name, namespace, .. } in pods {
-            let veth =
-                Veth { name: &name, peer: &name, peer_mac: None, peer_namespace: Some(&far_ends), mtu: None };
-            machine.host.add_port_veth(&veth, userspace()).await.unwrap();
+            add_pair(machine, &name, &far_ends).await;
             let external_ids = [("iface-id".to_owned(), format!("{name}.{namespace}"))].into();
             ports.push(PortSpec { bridge: BR_INT.into(), name, external_ids, ..PortSpec::default() });
         }
@@ -59,6 +57,23 @@ impl<'a> Floor<'a> {
         series(times)
     }
 
+    /// Like [`Self::one_by_one`], from the creation of each pair. ovs-vswitchd reconfigures itself for a new link too.
+    pub(crate) async fn with_new_pairs(&self) -> Series {
+        let names: Vec<String> = self.ports.iter().map(|port| port.name.clone()).collect();
+        self.machine.host.netlink.delete_links(&names).await.unwrap();
+        let (mut times, far_ends) = (Vec::new(), Netlink::in_namespace(&self.far_ends).await.unwrap());
+        for port in self.ports.chunks(1) {
+            tokio::time::sleep(REST).await;
+            let (begin, name) = (Instant::now(), &port[0].name);
+            add_pair(self.machine, name, &self.far_ends).await;
+            far_ends.set_up(far_ends.require_link(name).await.unwrap().index).await.unwrap();
+            self.install_now(port).await;
+            times.push(begin.elapsed());
+        }
+        self.remove_ports().await;
+        series(times)
+    }
+
     /// Times moving a pod end into another namespace, as a prepared port needs. Consumes the pairs.
     pub(crate) async fn moves(self) -> Series {
         let (here, there) = (Netlink::in_namespace(&self.far_ends).await.unwrap(), new_namespace());
@@ -76,6 +91,10 @@ impl<'a> Floor<'a> {
 
     async fn install(&self, ports: &[PortSpec]) -> Duration {
         tokio::time::sleep(REST).await;
+        self.install_now(ports).await
+    }
+
+    async fn install_now(&self, ports: &[PortSpec]) -> Duration {
         let ovs = &self.machine.ovs;
         let rows = ports.iter().flat_map(|port| plan::ensure_port(&ovs.view(), port).unwrap()).collect();
         let installed = |view: &View| ports.iter().all(|port| view.installed(&port.name) == Installed::Yes);
@@ -94,6 +113,11 @@ impl<'a> Floor<'a> {
         assert!(ovs.applied().await);
         crate::settle().await;
     }
+}
+
+async fn add_pair(machine: &TestNode, name: &str, far_ends: &Namespace) {
+    let veth = Veth { name, peer: name, peer_mac: None, peer_namespace: Some(far_ends), mtu: None };
+    machine.host.add_port_veth(&veth, userspace()).await.unwrap();
 }
 
 fn series(times: Vec<Duration>) -> Series {

@@ -253,6 +253,7 @@ async fn main() {
     let floor = Floor::new(&machine, (self::before()..self::before() + CALLS).map(routed_pod)).await;
     println!("{}", floor.one_by_one().await.row("Floor: one OVS port until `ovn-installed`"));
     println!("{}", floor.at_once().await.row("Floor: 30 OVS ports at once"));
+    println!("{}", floor.with_new_pairs().await.row("Floor: a new veth pair and its OVS port"));
     println!("{}", floor.moves().await.row("Floor: moving a link to another namespace"));
     // Otherwise ports would be prepared for these pods instead of the measured ones.
     for pod in (self::before()..self::before() + 3 * CALLS).map(routed_pod) {

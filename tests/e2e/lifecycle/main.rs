@@ -1,6 +1,7 @@
 //! Tests that install, upgrade, migrate or break a whole cluster. Each creates its own lab.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
+mod density;
 mod ha;
 mod kernel;
 mod kubevirt;

@@ -3,13 +3,20 @@
 
 mod api;
 mod audit;
+mod chassis;
+pub mod last_hop;
+pub mod nodes;
 pub mod null;
 mod objects;
 mod observer;
 mod ovn;
 pub mod plot;
+mod probe;
 mod process;
 pub mod report;
 pub mod rig;
 pub mod sample;
 pub mod scenarios;
+mod simulated;
+pub mod tenants;
+mod usage;

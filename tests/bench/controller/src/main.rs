@@ -8,7 +8,7 @@ use clap::Parser;
 use controller_bench::rig::Program;
 use controller_bench::sample::Run;
 use controller_bench::scenarios::Scenario;
-use controller_bench::{null, plot, report};
+use controller_bench::{last_hop, nodes, null, plot, report, tenants};
 use test_support::procfs;
 
 /// Weir's allocator, for a fair null writer.
@@ -35,6 +35,29 @@ enum Action {
         /// The scenarios to run
         #[arg(long, value_delimiter = ',', default_value = "pods,loaded,leader-change")]
         scenarios: Vec<Scenario>,
+        /// The controller's executable and any extra flags
+        #[arg(last = true, required = true)]
+        command: Vec<String>,
+    },
+    /// Time policies and endpoints until packets follow them, and print tables. Needs root.
+    LastHop {
+        #[command(flatten)]
+        size: last_hop::Size,
+        /// The controller's executable and any extra flags
+        #[arg(last = true, required = true)]
+        command: Vec<String>,
+    },
+    /// Create tenants, each with a Vpc, a Subnet and a pod, and print a table. Needs root.
+    Tenants {
+        /// The numbers of tenants to measure at
+        #[arg(long, value_delimiter = ',', default_value = "200,1000,5000")]
+        sizes: Vec<usize>,
+        /// The controller's executable and any extra flags
+        #[arg(last = true, required = true)]
+        command: Vec<String>,
+    },
+    /// Measure 1,000 nodes, with and without southbound relays, and print tables. Needs root.
+    Nodes {
         /// The controller's executable and any extra flags
         #[arg(last = true, required = true)]
         command: Vec<String>,
@@ -71,6 +94,9 @@ fn main() -> Result<()> {
             }
             Ok(())
         }
+        Action::LastHop { size, command } => last_hop::run(&Program { command, null: false }, size),
+        Action::Tenants { sizes, command } => tenants::run(&Program { command, null: false }, &sizes),
+        Action::Nodes { command } => nodes::run(&Program { command, null: false }),
         Action::Report { folder } => {
             let runs = read_runs(&folder)?;
             print!("{}", report::tables(&runs));

@@ -14,7 +14,7 @@ pub(crate) fn node_name(node: usize) -> String {
 }
 
 pub(crate) fn node_ip(node: usize) -> String {
-    format!("192.0.2.{}", node + 2)
+    format!("172.20.{}.{}", node / 250, node % 250 + 2)
 }
 
 pub(crate) fn node(node: usize) -> Manifest {
@@ -104,12 +104,17 @@ pub(crate) fn service_ip(app: usize) -> String {
 
 /// An app's Service, and an EndpointSlice with its first pod.
 pub(crate) fn service(first: Pod, ip: &str) -> Vec<Manifest> {
-    let (name, namespace) = (app_name(first.app), namespace_of(first.app));
+    numbered_service(first.app, first, ip)
+}
+
+/// One of any number of Services, and an EndpointSlice with one pod. The first ones are those of the apps.
+pub(crate) fn numbered_service(number: usize, first: Pod, ip: &str) -> Vec<Manifest> {
+    let (name, namespace) = (app_name(number), namespace_of(first.app));
     let service = json!({
         "metadata": { "name": name },
         "spec": {
-            "clusterIP": service_ip(first.app),
-            "selector": { "app": name },
+            "clusterIP": service_ip(number),
+            "selector": { "app": app_name(first.app) },
             "ports": [{ "name": "http", "port": 80, "targetPort": 8080 }],
         },
     });

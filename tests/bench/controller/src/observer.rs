@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
 use anyhow::Result;
-use ovsdb::{Endpoint, Event, Options, Row, RowChange, Session};
+use ovsdb::{Endpoint, Event, EventStream, Options, Row, RowChange, Session};
 use tokio::task::JoinSet;
 
 use crate::api::{Api, IPS, PODS};
@@ -21,6 +21,8 @@ pub(crate) enum Mark {
     Vip(String),
     /// A port group with ACLs.
     Policy(String),
+    /// A port in the southbound database.
+    Binding(String),
 }
 
 #[derive(Default)]
@@ -56,6 +58,7 @@ fn marks(row: &Row) -> HashSet<Mark> {
     let name = row.str("name").unwrap_or_default().to_owned();
     match &**row.table() {
         "Logical_Switch_Port" => [Mark::Port(name)].into(),
+        "Port_Binding" => [Mark::Binding(row.str("logical_port").unwrap_or_default().into())].into(),
         "Port_Group" if row.get("acls").is_some_and(|acls| !acls.is_empty()) => [Mark::Policy(name)].into(),
         "Load_Balancer" => {
             let vips = row.get("vips").into_iter().flat_map(ovsdb::Value::map_strings);
@@ -73,6 +76,15 @@ pub(crate) struct Observer {
 
 fn lock(seen: &Mutex<Seen>) -> MutexGuard<'_, Seen> {
     seen.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+async fn record_rows(_session: Session, mut events: EventStream, seen: Arc<Mutex<Seen>>) -> Result<()> {
+    while let Some(event) = events.next().await {
+        if let Event::Replaced { changes, .. } | Event::Updated { changes, .. } = event {
+            changes.iter().for_each(|change| lock(&seen).row(change));
+        }
+    }
+    anyhow::bail!("a database session ended")
 }
 
 impl Observer {
@@ -98,17 +110,16 @@ impl Observer {
             .table("Port_Group", ["name", "acls"])
             .table("Load_Balancer", ["vips"])
             .table("ACL", ["priority", "direction", "match", "action"]);
-        let (session, mut events) = Session::connect(options);
-        let rows = seen.clone();
-        watches.spawn(async move {
-            while let Some(event) = events.next().await {
-                if let Event::Replaced { changes, .. } | Event::Updated { changes, .. } = event {
-                    changes.iter().for_each(|change| lock(&rows).row(change));
-                }
-            }
-            anyhow::bail!("the northbound session ended")
-        });
+        let (session, events) = Session::connect(options);
+        watches.spawn(record_rows(session.clone(), events, seen.clone()));
         Self { seen, watches, session }
+    }
+
+    /// Also records [`Mark::Binding`].
+    pub(crate) fn watch_southbound(&mut self, server: Endpoint) {
+        let options = Options::new(vec![server], "OVN_Southbound").table("Port_Binding", ["logical_port"]);
+        let (session, events) = Session::connect(options);
+        self.watches.spawn(record_rows(session, events, self.seen.clone()));
     }
 
     /// What was seen so far, or the error of a watch.

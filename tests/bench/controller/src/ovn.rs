@@ -1,6 +1,7 @@
 //! OVN's databases and northd. Controllers reach the northbound database through a relay that counts their
 //! transactions, including those that change nothing.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -58,12 +59,7 @@ impl Ovn {
         northd.arg(format!("--ovnsb-db=unix:{}", southbound.socket().display()));
         let northd = Running::start(&mut northd, &folder.join("northd.log"))?;
 
-        let mut chassis = format!("--db={}", southbound.endpoint());
-        for node in 0..objects::NODES {
-            let (name, ip) = (objects::node_name(node), objects::node_ip(node));
-            chassis += &format!(" -- chassis-add {name} geneve {ip} -- set Chassis {name} hostname={name}");
-        }
-        root.run("usr/bin/ovn-sbctl", folder, &chassis.split(' ').collect::<Vec<_>>())?;
+        add_chassis(&southbound, 0..objects::NODES)?;
 
         let transactions = Arc::<AtomicU64>::default();
         let mut relays = Vec::new();
@@ -84,6 +80,11 @@ impl Ovn {
 
     pub(crate) fn endpoints(&self) -> Vec<Endpoint> {
         self.northbound.servers().iter().map(|server| server.endpoint()).collect()
+    }
+
+    /// The process of the first northbound server.
+    pub(crate) fn northbound_pid(&self) -> Option<u32> {
+        self.northbound.servers().first()?.pid()
     }
 
     /// The three-member northbound database.
@@ -114,6 +115,18 @@ impl Ovn {
         let results = Session::connect(options).0.transact(vec![count.build()]).await?;
         Ok(results.first().and_then(|result| result.count).context("no count of flows")?.try_into()?)
     }
+}
+
+/// Registers the chassis of these nodes.
+pub(crate) fn add_chassis(southbound: &Server, nodes: Range<usize>) -> Result<()> {
+    let mut chassis = format!("--db={}", southbound.endpoint());
+    for node in nodes {
+        let (name, ip) = (objects::node_name(node), objects::node_ip(node));
+        chassis += &format!(" -- chassis-add {name} geneve {ip} -- set Chassis {name} hostname={name}");
+    }
+    let arguments: Vec<_> = chassis.split(' ').collect();
+    southbound.root().run("usr/bin/ovn-sbctl", southbound.directory(), &arguments)?;
+    Ok(())
 }
 
 async fn relay(mut client: TcpStream, mut server: UnixStream, transactions: Arc<AtomicU64>) -> Result<()> {

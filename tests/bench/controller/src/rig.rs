@@ -23,6 +23,8 @@ use crate::process::{Running, cpu_seconds, reset_peak_memory};
 use crate::sample::{Sample, Step};
 
 const LAB: &str = "bench";
+/// The gateway of the default subnet.
+pub(crate) const GATEWAY: &str = "10.16.0.1";
 /// The controller's user in the audit log.
 const USER: &str = "controller";
 /// The load generator's concurrent requests.
@@ -51,10 +53,10 @@ pub struct Program {
 pub struct Rig {
     controller: Option<Running>,
     null: bool,
-    lab: Lab,
-    api: Api,
-    ovn: Ovn,
-    observer: Observer,
+    pub(crate) lab: Lab,
+    pub(crate) api: Api,
+    pub(crate) ovn: Ovn,
+    pub(crate) observer: Observer,
     audit: Audit,
     apps: usize,
     pods: usize,
@@ -156,7 +158,7 @@ impl Rig {
                 &format!("--ovn-sb-addr={}", self.ovn.southbound.endpoint()),
                 &format!("--service-cluster-ip-range={}", SERVICE_CIDR.0),
                 "--default-cidr=10.16.0.0/16",
-                "--default-gateway=10.16.0.1",
+                &format!("--default-gateway={GATEWAY}"),
                 "--node-switch-cidr=100.64.0.0/16",
                 "--enable-lb=true",
                 "--enable-np=true",
@@ -237,7 +239,7 @@ impl Rig {
         Ok(spans)
     }
 
-    async fn post(&self, groups: impl IntoIterator<Item = Vec<Manifest>>) -> Result<Vec<Instant>> {
+    pub(crate) async fn post(&self, groups: impl IntoIterator<Item = Vec<Manifest>>) -> Result<Vec<Instant>> {
         self.send("POST", groups).await
     }
 
@@ -260,7 +262,7 @@ impl Rig {
         Ok(sent.into_iter().map(|(_, began)| began).collect())
     }
 
-    async fn wait(
+    pub(crate) async fn wait(
         &mut self,
         sent: Vec<Instant>,
         marks: impl Iterator<Item = Vec<Mark>>,
@@ -302,7 +304,7 @@ impl Rig {
         }
     }
 
-    fn controller_pid(&self) -> Option<u32> {
+    pub(crate) fn controller_pid(&self) -> Option<u32> {
         self.controller.as_ref().map(Running::pid)
     }
 

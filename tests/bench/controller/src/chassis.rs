@@ -1,0 +1,86 @@
+//! The first node as a real chassis: ovs-vswitchd on the userspace datapath, and ovn-controller.
+
+use std::net::Ipv4Addr;
+
+use anyhow::Result;
+use lab::api::text;
+use ovsdb::testing::real::Server;
+
+use crate::objects::{self, Pod};
+use crate::process::Running;
+use crate::rig::Rig;
+
+pub(crate) struct Chassis {
+    pub(crate) controller: Running,
+    pub(crate) switch: Running,
+    database: Server,
+}
+
+/// A pod with a network namespace.
+pub(crate) struct Plugged {
+    pub(crate) pod: Pod,
+    pub(crate) netns: String,
+    pub(crate) ip: Ipv4Addr,
+}
+
+fn vsctl(database: &Server, arguments: &str) -> Result<()> {
+    let line = format!("--db=unix:{} --timeout=120 {arguments}", database.socket().display());
+    let words: Vec<_> = line.split_whitespace().collect();
+    database.root().run("usr/bin/ovs-vsctl", database.directory(), &words)?;
+    Ok(())
+}
+
+impl Chassis {
+    pub(crate) fn start(rig: &Rig) -> Result<Self> {
+        let database = Server::vswitch()?;
+        let name = objects::node_name(0);
+        vsctl(
+            &database,
+            &format!(
+                "--no-wait init -- set Open_vSwitch . external_ids:system-id={name} external_ids:hostname={name} \
+                 external_ids:ovn-remote=unix:{} external_ids:ovn-encap-type=geneve external_ids:ovn-encap-ip={} \
+                 external_ids:ovn-bridge-datapath-type=netdev \
+                 -- add-br br-int -- set Bridge br-int datapath_type=netdev fail_mode=secure",
+                rig.ovn.southbound.socket().display(),
+                objects::node_ip(0),
+            ),
+        )?;
+        let start = |program: &str, log: &str, arguments: &[&str]| {
+            let mut command = database.root().command(program, database.directory())?;
+            command.arg(format!("unix:{}", database.socket().display())).args(arguments);
+            Running::start(&mut command, &rig.lab.path(log))
+        };
+        let options = ["--enable-dummy", "--disable-system"];
+        let switch = start("usr/lib/openvswitch-switch/ovs-vswitchd", "log/ovs-vswitchd.log", &options)?;
+        let controller = start("usr/bin/ovn-controller", "log/ovn-controller.log", &[])?;
+        Ok(Self { controller, switch, database })
+    }
+
+    /// Gives pods interfaces that carry no traffic, so that ovn-controller installs their flows.
+    pub(crate) fn bind(&self, pods: impl Iterator<Item = Pod>) -> Result<()> {
+        vsctl(&self.database, &pods.map(|pod| add_port(pod, "dummy")).collect::<String>())
+    }
+
+    /// Gives a pod an interface in a namespace of the lab.
+    pub(crate) async fn plug(&self, rig: &Rig, pod: Pod) -> Result<Plugged> {
+        let object = rig.api.get(&format!("{}/{}", crate::api::IPS, pod.port())).await?;
+        let (ip, mac) = (text(&object, "/spec/v4IpAddress"), text(&object, "/spec/macAddress"));
+        let (link, netns) = (pod.name(), rig.lab.plan.netns(&pod.name()));
+        vsctl(&self.database, &add_port(pod, "internal"))?;
+        for command in [
+            format!("netns add {netns}"),
+            format!("link set {link} netns {netns}"),
+            format!("-n {netns} link set {link} address {mac} up"),
+            format!("-n {netns} address add {ip}/16 dev {link}"),
+            format!("-n {netns} route add default via {}", crate::rig::GATEWAY),
+        ] {
+            lab::run::run("ip", command.split(' '))?;
+        }
+        Ok(Plugged { pod, netns, ip: ip.parse()? })
+    }
+}
+
+fn add_port(pod: Pod, kind: &str) -> String {
+    let (link, port) = (pod.name(), pod.port());
+    format!(" -- add-port br-int {link} -- set Interface {link} type={kind} external_ids:iface-id={port}")
+}
