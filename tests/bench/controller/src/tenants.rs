@@ -16,6 +16,8 @@ use crate::rig::{self, Program, Rig, Span};
 
 /// How often one more tenant is timed at each size.
 const SINGLE_TENANTS: usize = 5;
+/// Beyond this size it is not, because each pass of northd can take minutes.
+const MOST_FOR_SINGLE: usize = 2000;
 
 /// Creates tenants up to each number in `sizes`, then single ones, and prints a table.
 pub fn run(controller: &Program, sizes: &[usize]) -> Result<()> {
@@ -34,21 +36,29 @@ pub fn run(controller: &Program, sizes: &[usize]) -> Result<()> {
             let [controller, northd] = [0, 1].map(|at| figure((after[at] - before[at]) * 1000.0 / count as f64));
             let rate = figure(count as f64 / duration(&spans)?.as_secs_f64());
 
-            let (mut whole, mut alone) = (Vec::new(), Vec::new());
-            next = size + SINGLE_TENANTS;
-            for number in size..next {
-                whole.push(duration(&create(rig, number..number + 1).await?)?);
-                rig.settle().await?;
-                alone.push(duration(&write_rows(rig, number).await?)?);
-                rig.settle().await?;
-            }
-            let [whole, alone] = [whole, alone].map(|times| Times::new(times).at(50).as_secs_f64());
-            let [size, ratio, whole, alone] = [size as f64, whole / alone, whole, alone].map(figure);
-            println!("| {size} | {rate} | {controller} | {northd} | {whole} | {alone} | {ratio} |");
+            next = size + if size <= MOST_FOR_SINGLE { SINGLE_TENANTS } else { 0 };
+            let single = one_at_a_time(rig, size..next).await?;
+            println!("| {} | {rate} | {controller} | {northd} | {single} |", figure(size as f64));
         }
         Ok(())
     })
     .map(drop)
+}
+
+/// Three cells: the median time of a tenant, that of northd alone, and their ratio.
+async fn one_at_a_time(rig: &mut Rig, numbers: Range<usize>) -> Result<String> {
+    if numbers.is_empty() {
+        return Ok("| |".into());
+    }
+    let (mut whole, mut alone) = (Vec::new(), Vec::new());
+    for number in numbers {
+        whole.push(duration(&create(rig, number..number + 1).await?)?);
+        rig.settle().await?;
+        alone.push(duration(&write_rows(rig, number).await?)?);
+        rig.settle().await?;
+    }
+    let [whole, alone] = [whole, alone].map(|times| Times::new(times).at(50).as_secs_f64());
+    Ok([whole, alone, whole / alone].map(figure).join(" | "))
 }
 
 /// The CPU time of the controller and of northd.
