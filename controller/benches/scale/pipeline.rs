@@ -163,8 +163,12 @@ impl Line {
     }
 
     pub fn run(&mut self, api: &mut Api, db: &mut Database) {
+        self.run_until(api, db, |_| false);
+    }
+
+    fn run_until(&mut self, api: &mut Api, db: &mut Database, done: impl Fn(&Api) -> bool) {
         let mut wake = None;
-        loop {
+        while !done(api) {
             let input = match (self.inputs.pop_front(), wake.take()) {
                 (Some(input), _) => input,
                 (None, Some(at)) if !self.core.quiet() => {
@@ -352,9 +356,13 @@ fn take_over(api: &mut Api, db: &mut Database, size: Size) {
     }
     let before = line.core.counters();
     line.inputs.push_back(Input::Elected { epoch: "three".into() });
-    line.run(api, db);
+    line.run_until(api, db, |api| api.objects[&object].contains(crds::keys::ROUTED));
     assert!(api.objects[&object].contains(crds::keys::ROUTED), "the new leader serves the pod");
-    line.report("A standby takes over", &before);
+    line.report("A standby takes over and serves a pod", &before);
+    let before = line.core.counters();
+    line.inputs.push_back(Input::Tick);
+    line.run(api, db);
+    line.report("It then checks all objects", &before);
 }
 
 /// Prints the core's memory per pod, by component. Shared data counts for the component dropped last. The

@@ -292,13 +292,19 @@ impl Rig {
     /// Waits until the controller is idle and northd has caught up. Returns whether the controller stayed
     /// busy instead.
     pub async fn settle(&mut self) -> Result<bool> {
+        let busy = self.wait_idle().await?;
+        self.ovn.sync()?;
+        Ok(busy)
+    }
+
+    /// The same for the controller alone.
+    pub(crate) async fn wait_idle(&mut self) -> Result<bool> {
         let began = Instant::now();
         loop {
             let before = cpu_seconds(self.controller_pid())?;
             sleep(IDLE).await;
             let busy = cpu_seconds(self.controller_pid())? - before >= 0.05 * IDLE.as_secs_f64();
             if !busy || began.elapsed() > IDLE_PATIENCE {
-                self.ovn.sync()?;
                 return Ok(busy);
             }
         }

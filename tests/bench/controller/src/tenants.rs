@@ -5,6 +5,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use cni_bench::Times;
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 use ovsdb::{Operation, Uuid, Value};
 use serde_json::json;
 use test_support::procfs::thread_cpu_seconds;
@@ -16,8 +18,8 @@ use crate::rig::{self, Program, Rig, Span};
 
 /// How often one more tenant is timed at each size.
 const SINGLE_TENANTS: usize = 5;
-/// Beyond this size it is not, because each pass of northd can take minutes.
-const MOST_FOR_SINGLE: usize = 2000;
+/// Larger sizes measure the controller alone, because each pass of northd would take minutes.
+const MOST_WITH_NORTHD: usize = 2000;
 
 /// Creates tenants up to each number in `sizes`, then single ones, and prints a table.
 pub fn run(controller: &Program, sizes: &[usize]) -> Result<()> {
@@ -29,30 +31,48 @@ pub fn run(controller: &Program, sizes: &[usize]) -> Result<()> {
         );
         let mut next = 0;
         for &size in sizes {
-            let (before, count) = (cpu(rig)?, size.saturating_sub(next));
-            let spans = create(rig, next..size).await?;
-            rig.settle().await?;
-            let after = cpu(rig)?;
-            let [controller, northd] = [0, 1].map(|at| figure((after[at] - before[at]) * 1000.0 / count as f64));
-            let rate = figure(count as f64 / duration(&spans)?.as_secs_f64());
-
-            next = size + if size <= MOST_FOR_SINGLE { SINGLE_TENANTS } else { 0 };
-            let single = one_at_a_time(rig, size..next).await?;
-            println!("| {} | {rate} | {controller} | {northd} | {single} |", figure(size as f64));
+            let cells = if size <= MOST_WITH_NORTHD {
+                with_northd(rig, next..size).await?
+            } else {
+                without_northd(rig, next..size).await?
+            };
+            println!("| {} | {cells} |", figure(size as f64));
+            next = size + SINGLE_TENANTS;
         }
         Ok(())
     })
     .map(drop)
 }
 
+/// Two cells: the tenants per second, and the controller's CPU time for each.
+fn rate_and_cpu(spans: &[Span], cpu_seconds: f64) -> Result<String> {
+    let count = spans.len() as f64;
+    Ok([count / duration(spans)?.as_secs_f64(), cpu_seconds * 1000.0 / count].map(figure).join(" | "))
+}
+
+async fn with_northd(rig: &mut Rig, numbers: Range<usize>) -> Result<String> {
+    let before = cpu(rig)?;
+    let spans = create(rig, numbers.clone(), Mark::Binding).await?;
+    rig.settle().await?;
+    let [controller, northd] = cpu(rig)?;
+    let northd = figure((northd - before[1]) * 1000.0 / spans.len() as f64);
+    let single = one_at_a_time(rig, numbers.end..numbers.end + SINGLE_TENANTS).await?;
+    Ok(format!("{} | {northd} | {single}", rate_and_cpu(&spans, controller - before[0])?))
+}
+
+async fn without_northd(rig: &mut Rig, numbers: Range<usize>) -> Result<String> {
+    kill(Pid::from_raw(rig.ovn.northd.pid().try_into()?), Signal::SIGSTOP)?;
+    let before = cpu(rig)?[0];
+    let spans = create(rig, numbers, Mark::Routed).await?;
+    rig.wait_idle().await?;
+    Ok(format!("{} | | | |", rate_and_cpu(&spans, cpu(rig)?[0] - before)?))
+}
+
 /// Three cells: the median time of a tenant, that of northd alone, and their ratio.
 async fn one_at_a_time(rig: &mut Rig, numbers: Range<usize>) -> Result<String> {
-    if numbers.is_empty() {
-        return Ok("| |".into());
-    }
     let (mut whole, mut alone) = (Vec::new(), Vec::new());
     for number in numbers {
-        whole.push(duration(&create(rig, number..number + 1).await?)?);
+        whole.push(duration(&create(rig, number..number + 1, Mark::Binding).await?)?);
         rig.settle().await?;
         alone.push(duration(&write_rows(rig, number).await?)?);
         rig.settle().await?;
@@ -95,11 +115,10 @@ fn manifests(tenant: usize) -> Vec<Manifest> {
     ]
 }
 
-/// Creates tenants, and waits until their pods' ports are in the southbound database.
-async fn create(rig: &mut Rig, numbers: Range<usize>) -> Result<Vec<Span>> {
+/// Creates tenants, and waits for a mark of each one's pod.
+async fn create(rig: &mut Rig, numbers: Range<usize>, mark: fn(String) -> Mark) -> Result<Vec<Span>> {
     let sent = rig.post(numbers.clone().map(manifests)).await?;
-    let marks = |port: String| vec![Mark::Binding(port)];
-    rig.wait(sent, numbers.map(|tenant| marks(pod(tenant).port())), true).await
+    rig.wait(sent, numbers.map(|tenant| vec![mark(pod(tenant).port())]), true).await
 }
 
 /// Writes a router, a switch and a port in one transaction, and waits for the same.
