@@ -29,6 +29,7 @@ mod requests;
 mod retention;
 mod schema;
 mod services;
+mod subnet_gateways;
 mod successors;
 mod tenants;
 mod underlay;
