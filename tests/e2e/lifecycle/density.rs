@@ -54,14 +54,19 @@ fn start_pods(cluster: &Cluster, name: &str, host_network: bool) -> Result<Times
     pods.iter_mut().for_each(|pod| pod["spec"]["hostNetwork"] = host_network.into());
     let format =
         r#"--output=jsonpath={.metadata.name} {.status.conditions[?(@.type=="Ready")].status}{"\n"}"#;
+    // This pod never starts. Its line shows that kubectl has listed the pods, and watches from there.
+    let mut marker = namespace.pod("marker", "");
+    marker["spec"]["schedulingGates"] = json!([{ "name": "example.com/never" }]);
+    namespace.apply(&[marker])?;
     let mut watch = api::kubectl_command(&cluster.lab)
         .args(["get", "pods", "--watch", "--request-timeout=10m", "--namespace", name, format])
         .stdout(Stdio::piped())
         .spawn()?;
-    let events = BufReader::new(watch.stdout.take().context("kubectl has no output")?);
+    let mut events = BufReader::new(watch.stdout.take().context("kubectl has no output")?).lines();
+    events.next().context("the watch ended early")??;
     let reader = thread::spawn(move || {
         let (mut created, mut ready) = (BTreeMap::new(), BTreeMap::new());
-        for line in events.lines().map_while(Result::ok) {
+        for line in events.map_while(Result::ok) {
             let (pod, status) = line.split_once(' ').unwrap_or_default();
             let began = *created.entry(pod.to_owned()).or_insert_with(Instant::now);
             if status == "True" {
@@ -73,8 +78,6 @@ fn start_pods(cluster: &Cluster, name: &str, host_network: bool) -> Result<Times
         }
         Times::new(ready.into_values().collect())
     });
-    // kubectl does not say when its watch has begun.
-    thread::sleep(Duration::from_secs(2));
     let applied = namespace.apply(&pods).map(|()| reader.join());
     watch.kill()?;
     watch.wait()?;
