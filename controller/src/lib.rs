@@ -12,6 +12,8 @@ pub mod ovn;
 
 pub mod api;
 
+mod webhook;
+
 pub mod run;
 
 mod compat;

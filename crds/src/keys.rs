@@ -8,6 +8,9 @@ pub const VENDOR: &str = "kube-ovn";
 /// The signer of CertificateSigningRequests for node certificates.
 pub const CHASSIS_SIGNER: &str = "kubeovn.io/chassis";
 
+/// The `loadBalancerClass` of Services that only Weir serves.
+pub const LOAD_BALANCER_CLASS: &str = "kubeovn.io/weir";
+
 /// Finalizer on every object that the controller manages.
 pub const FINALIZER: &str = "kubeovn.io/kube-ovn-controller";
 /// Its old spelling, replaced where found.
@@ -66,7 +69,7 @@ keys! {
     IP_FAMILY = "ip_family";
     /// Namespace label: any value but `privileged` makes it restricted.
     ISOLATION_LABEL = "isolation";
-    /// SecurityGroup: the restricted namespaces that may use it.
+    /// SecurityGroup, pool for LoadBalancer Services: the namespaces that may use it.
     GRANTED_NAMESPACES = "namespaces";
     /// The default Vpc: `enforce` or `warn`, unless `--vpc-namespaces` is set.
     VPC_NAMESPACES = "vpc_namespaces";
@@ -216,6 +219,34 @@ keys! {
     NODE_EXT_GW_LABEL = "node-ext-gw";
     /// Node: label, `kernel` or `userspace`.
     OVS_DP_TYPE_LABEL = "ovs_dp_type";
+    /// Subnet, IPPool: `true` stops new allocations.
+    CLOSED = "closed";
+    /// Subnet, IPPool: a label selector for the nodes that may use or announce its addresses.
+    NODE_SELECTOR = "node_selector";
+    /// Subnet, IPPool: makes it a pool for LoadBalancer Services, served by `layer2`, `bgp` or `router`.
+    LOAD_BALANCER = "load_balancer";
+    /// Such a pool: `false` keeps it for the Services that ask for it or for Weir's class.
+    LOAD_BALANCER_AUTO = "load_balancer_auto";
+    /// Such a pool: the interface that answers ARP, on nodes without an address in the subnet.
+    LOAD_BALANCER_INTERFACE = "load_balancer_interface";
+    /// Service: the IPPool or Subnet to allocate from.
+    LOAD_BALANCER_POOL = "load_balancer_pool";
+    /// Service: the addresses that it asks for, one per family.
+    LOAD_BALANCER_IPS = "load_balancer_ips";
+    /// Service: the Vip that holds its addresses, written by the controller.
+    LOAD_BALANCER_VIP = "load_balancer_vip";
+    /// Service: the provider whose Subnets give it an address, with `--enable-lb-svc`.
+    ATTACHMENT_PROVIDER = "attachmentprovider";
+    /// Vip: label, holds the addresses of a Service.
+    LOAD_BALANCER_LABEL = "load-balancer";
+    /// Such a Vip: the nodes that may answer ARP for it, in order of preference.
+    LAYER2_NODES = "layer2_nodes";
+    /// Such a Vip: the nodes whose speakers announce it.
+    BGP_NODES = "bgp_nodes";
+    /// Node: the subnets in which it can answer ARP for Services, written by the daemon.
+    LOAD_BALANCER_SUBNETS = "load_balancer_subnets";
+    /// Generated cluster-scoped object: `KIND/NAMESPACE/NAME/UID` of its namespaced owner.
+    GENERATED_FOR = "generated-for";
 }
 
 /// An address as the value of a label, which may neither hold a colon nor begin or end with

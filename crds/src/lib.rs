@@ -1,4 +1,4 @@
-//! Types and names shared by all of Weir: the 25 kinds of `kubeovn.io/v1` ([`kinds`]), annotation and label
+//! Types and names shared by all of Weir: the kinds of `kubeovn.io/v1` ([`kinds`]), annotation and label
 //! keys, OVN row names, and address parsing. The crate does no I/O.
 //!
 //! [`schema`] defines the CRDs, which `crds-gen` prints as YAML.

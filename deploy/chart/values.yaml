@@ -200,6 +200,12 @@ admissionPolicy:
   # null installs them on Kubernetes 1.30 and newer, which have that kind.
   enabled: null
 
+# The admission webhook, which refuses bad objects and keeps pods on the nodes that have their networks.
+webhook:
+  enabled: false
+  # The API server must reach this port on the controllers' nodes.
+  port: 10662
+
 hooks:
   # Run `weir upgrade` with every upgrade and rollback, which restarts Open vSwitch node by node if ovs-ovn changed.
   upgrade: true

@@ -28,7 +28,7 @@ pub use access::{Access, guard};
 pub use certificate::Certificate;
 pub use expiry::Expiry;
 pub use http::http;
-pub use tls::{Terms, server_config};
+pub use tls::{Terms, pinned_server_config, server_config};
 
 /// The timeout for the first byte, and again for the handshake.
 const HANDSHAKE: Duration = Duration::from_secs(10);

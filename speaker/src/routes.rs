@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use crds::keys::{BGP, VIRTUAL_MACHINE};
+use crds::keys::{BGP, BGP_NODES, VIRTUAL_MACHINE};
 use crds::net::{parse_dual_cidrs, parse_dual_ips};
-use crds::{Ip, IptablesEip, OvnEip, Subnet, SubnetSpec, VpcNatGateway};
+use crds::{Ip, IptablesEip, OvnEip, Subnet, SubnetSpec, Vip, VpcNatGateway};
 use ipnet::IpNet;
 use k8s_openapi::api::core::v1::{Pod, Service};
 use kube::core::PartialObjectMeta;
@@ -28,6 +28,8 @@ pub(crate) struct Objects {
     pub(crate) nat_gateways: Vec<Arc<VpcNatGateway>>,
     pub(crate) iptables_eips: Vec<Arc<IptablesEip>>,
     pub(crate) ovn_eips: Vec<Arc<OvnEip>>,
+    /// Those of LoadBalancer Services.
+    pub(crate) vips: Vec<Arc<Vip>>,
     /// The VPC whose NAT rules use an OvnEip.
     pub(crate) eip_vpcs: HashMap<String, String>,
 }
@@ -67,6 +69,7 @@ pub(crate) fn wanted(flags: &Flags, objects: &Objects) -> Wanted {
     planner.subnets();
     planner.pods();
     planner.services();
+    planner.load_balancers();
     planner.eips();
     planner.wanted
 }
@@ -182,6 +185,17 @@ impl Planner<'_> {
             if self.is_announced(&**service) {
                 let cluster_ips = service.spec.iter().flat_map(|spec| spec.cluster_ips.iter().flatten());
                 addresses(cluster_ips).into_iter().for_each(|address| self.through_node(address.into()));
+            }
+        }
+    }
+
+    /// The controller lists the nodes, by the Service's traffic policy.
+    fn load_balancers(&mut self) {
+        for vip in &self.objects.vips {
+            let nodes = vip.annotations().get(BGP_NODES);
+            if nodes.is_some_and(|nodes| nodes.split(',').any(|node| node == self.flags.node_name)) {
+                let own = addresses([&vip.status.v4_ip, &vip.status.v6_ip]);
+                own.into_iter().for_each(|address| self.through_node(address.into()));
             }
         }
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use crds::keys::{BGP, VIRTUAL_MACHINE};
+use crds::keys::{BGP, BGP_NODES, LOAD_BALANCER_LABEL, VIRTUAL_MACHINE};
 use futures::StreamExt;
 use k8s_openapi::api::core::v1::{Pod, Service};
 use kube::config::Kubeconfig;
@@ -41,6 +41,7 @@ pub(crate) struct Watches {
     fips: Store<crds::OvnFip>,
     snats: Store<crds::OvnSnatRule>,
     dnats: Store<crds::OvnDnatRule>,
+    vips: Store<crds::Vip>,
 }
 
 impl Watches {
@@ -54,7 +55,11 @@ impl Watches {
         };
         let client = runtime::kube::connect(&config, TIMEOUTS, |http| http)?;
         let changed = Arc::new(Notify::new());
+        // A role from before LoadBalancer addresses were announced does not grant these.
+        let vips = follow(&client, watcher::Config::default().labels(LOAD_BALANCER_LABEL), &changed);
+        let _ = tokio::time::timeout(TIMEOUTS.connect, vips.wait_until_ready()).await;
         Ok(Self {
+            vips,
             subnets: watch(&client, &changed).await?,
             ips: watch(&client, &changed).await?,
             pods: watch(&client, &changed).await?,
@@ -87,6 +92,7 @@ impl Watches {
             nat_gateways: self.nat_gateways.state(),
             iptables_eips: self.iptables_eips.state(),
             ovn_eips: self.ovn_eips.state(),
+            vips: self.vips.state(),
             eip_vpcs: uses.into_iter().filter(|(_, vpc)| !vpc.is_empty()).collect(),
         }
     }
@@ -96,8 +102,17 @@ async fn watch<K>(client: &Client, changed: &Arc<Notify>) -> Result<Store<K>>
 where
     K: Resource<DynamicType = ()> + Clone + Debug + DeserializeOwned + Send + Sync + 'static,
 {
+    let store = follow(client, watcher::Config::default(), changed);
+    store.wait_until_ready().await?;
+    Ok(store)
+}
+
+fn follow<K>(client: &Client, config: watcher::Config, changed: &Arc<Notify>) -> Store<K>
+where
+    K: Resource<DynamicType = ()> + Clone + Debug + DeserializeOwned + Send + Sync + 'static,
+{
     let (store, writer) = reflector::store();
-    let events = watcher(Api::<K>::all(client.clone()), watcher::Config::default()).default_backoff();
+    let events = watcher(Api::<K>::all(client.clone()), config).default_backoff();
     let changed = changed.clone();
     tokio::spawn(events.modify(|object| trim(object.meta_mut())).reflect(writer).for_each(move |event| {
         match event {
@@ -106,13 +121,12 @@ where
         }
         std::future::ready(())
     }));
-    store.wait_until_ready().await?;
-    Ok(store)
+    store
 }
 
 fn trim(metadata: &mut ObjectMeta) {
     let ObjectMeta { name, namespace, annotations, .. } = std::mem::take(metadata);
     let kept = annotations.into_iter().flatten();
-    let kept = kept.filter(|(key, _)| [BGP, VIRTUAL_MACHINE].contains(&key.as_str()));
+    let kept = kept.filter(|(key, _)| [BGP, BGP_NODES, VIRTUAL_MACHINE].contains(&key.as_str()));
     *metadata = ObjectMeta { name, namespace, annotations: Some(kept.collect()), ..ObjectMeta::default() };
 }

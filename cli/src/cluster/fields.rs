@@ -11,6 +11,12 @@ pub(crate) trait MetaExt {
     fn full_name(&self) -> String;
     fn label(&self, key: &str) -> Option<&str>;
     fn annotation(&self, key: &str) -> Option<&str>;
+
+    /// The kind and `NAMESPACE/NAME` of the Service or TenantNetwork that the controller created it for.
+    fn generated_for(&self) -> Option<(&str, String)> {
+        let (kind, rest) = self.annotation(crds::keys::GENERATED_FOR)?.split_once('/')?;
+        Some((kind, rest.rsplit_once('/')?.0.to_owned()))
+    }
 }
 
 impl MetaExt for ObjectMeta {

@@ -40,6 +40,22 @@ impl Cluster {
         Ok(serde_json::from_value(serde_json::from_slice::<Value>(&list)?["items"].take())?)
     }
 
+    /// Like [`Self::list_any`], without the kinds that a cluster of an earlier release lacks.
+    pub(crate) fn list_served(&self, kinds: &[String], flags: &[&str]) -> Result<Vec<Object>> {
+        self.list_any(kinds, flags).or_else(|error| {
+            let message = format!("{error:#}");
+            let lacks = |kind: &String| {
+                let plural = kind.split('.').next().unwrap_or_default();
+                message.contains(&format!("doesn't have a resource type {plural:?}"))
+            };
+            match kinds.iter().position(lacks) {
+                // The first kinds are in every release.
+                Some(at @ 1..) => self.list_served(&[&kinds[..at], &kinds[at + 1..]].concat(), flags),
+                _ => Err(error),
+            }
+        })
+    }
+
     /// The objects that these arguments name or select, as they are stored. One that does not exist is left out.
     pub(crate) fn export(&self, arguments: &[&str]) -> Result<Vec<Value>> {
         let output =

@@ -148,7 +148,7 @@ pub(crate) fn run(cluster: &Cluster, options: &Options) -> Result<ExitCode> {
             ("nodes.json", vec!["nodes".into()], "--all-namespaces"),
             ("pods.json", vec!["pods".into()], own),
         ] {
-            let objects = cluster.list_any(&kinds, &[flag]).and_then(|objects| {
+            let objects = cluster.list_served(&kinds, &[flag]).and_then(|objects| {
                 let mut objects: Value = objects.into_iter().map(|object| object.0).collect();
                 redact(&mut objects);
                 Ok(serde_json::to_vec_pretty(&objects)?)

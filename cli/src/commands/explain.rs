@@ -160,6 +160,10 @@ fn summarize(cluster: &Cluster, recipient: &Recipient, subject: &Subject) -> Res
         problem = Some(format!("no network: {cause}"));
     }
     describe(&object, &mut lines);
+    lines.extend(metadata.generated_for().map(|(kind, name)| ("Owner", format!("{kind} {name}"))));
+    if let Some(vip) = metadata.annotation(keys::LOAD_BALANCER_VIP) {
+        load_balancer(cluster, vip, &mut lines)?;
+    }
     match &pod {
         Some(pod) => interfaces_of(pod, subject.nic.as_ref(), &mut lines),
         None if object.kind() == "VirtualMachine" => retained(cluster, &metadata, &mut lines)?,
@@ -182,8 +186,8 @@ fn summarize(cluster: &Cluster, recipient: &Recipient, subject: &Subject) -> Res
             problem = problem.or_else(|| {
                 items(&answer["units"]).find_map(|unit| Some(unit["error"].as_str()?.to_owned()))
             });
-            // A NetworkPolicy has no conditions to report a problem in.
-            if object.kind() == "NetworkPolicy" {
+            // These have no conditions to report a problem in.
+            if object.kind() == "NetworkPolicy" || object.0["spec"]["type"] == "LoadBalancer" {
                 let mut events = items(&answer["units"]).flat_map(|unit| items(&unit["events"]));
                 problem = problem
                     .or_else(|| Some(field(events.find(|it| it["warning"] == true)?, "/message").to_owned()));
@@ -231,6 +235,26 @@ fn describe(object: &Object, lines: &mut Lines) {
         ("Workload", "/status/workload/name"),
     ];
     lines.extend(fields.map(|(label, pointer)| (label, field(&object.0, pointer).to_owned())));
+    if let Some(crds::TenantNetwork { status, .. }) = object.downcast() {
+        lines.extend([("VPC", status.vpc), ("Subnet", status.subnet), ("CIDR", status.cidr)]);
+        lines.extend([("External", status.external_ips), ("Namespaces", status.namespaces.join(", "))]);
+        lines.push(("Peers", status.peers.join(", ")));
+    }
+}
+
+/// The addresses of a LoadBalancer Service, and who announces them.
+fn load_balancer(cluster: &Cluster, vip: &str, lines: &mut Lines) -> Result<()> {
+    let Some(crds::Vip { metadata, spec, status }) = cluster.find("", vip)? else { return Ok(()) };
+    let value = |key| metadata.annotation(key).filter(|text| !text.is_empty());
+    let pool =
+        value(keys::IP_POOL).map_or(format!("Subnet {}", spec.subnet), |pool| format!("IPPool {pool}"));
+    let ips = [status.v4_ip, status.v6_ip].join(" ");
+    lines.push(("External", format!("{} from {pool}, held by Vip {vip}", ips.trim())));
+    lines.extend(
+        value(keys::LAYER2_NODES).map(|nodes| ("ARP", format!("by the first node that is up of {nodes}"))),
+    );
+    lines.extend(value(keys::BGP_NODES).map(|nodes| ("BGP", format!("from {nodes}"))));
+    Ok(())
 }
 
 fn address(metadata: &ObjectMeta, provider: &str) -> Option<String> {

@@ -62,7 +62,7 @@ impl Snapshot {
             cluster.list(&["--field-selector=type=Warning,involvedObject.kind=Pod", ALL])?
         };
         Ok(Self {
-            objects: cluster.list_any(&kinds, &[ALL])?,
+            objects: cluster.list_served(&kinds, &[ALL])?,
             nodes: cluster.list(&[ALL])?,
             pending_pods,
             warnings,

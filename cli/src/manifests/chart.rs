@@ -33,7 +33,9 @@ const TEMPLATES: &[(&str, &str)] = templates![
     "node-certificates.yaml",
     "ovn-central.yaml",
     "ovs-ovn.yaml",
-    "speaker.yaml"
+    "speaker.yaml",
+    "tenant-roles.yaml",
+    "webhook.yaml"
 ];
 
 /// Stands in for _cluster.tpl, and assumes a current Kubernetes and an existing installation.

@@ -24,7 +24,7 @@ pub(crate) enum Part {
 }
 
 /// The templates that hold objects, in the order in which they are applied.
-pub(crate) const FILES: [(Part, &str); 9] = [
+pub(crate) const FILES: [(Part, &str); 11] = [
     (Part::Ovn, "node-certificates.yaml"),
     (Part::Ovn, "ovn-central.yaml"),
     (Part::Ovn, "ovs-ovn.yaml"),
@@ -34,6 +34,8 @@ pub(crate) const FILES: [(Part, &str); 9] = [
     (Part::KubeOvn, "monitoring.yaml"),
     (Part::KubeOvn, "speaker.yaml"),
     (Part::KubeOvn, "admission.yaml"),
+    (Part::KubeOvn, "tenant-roles.yaml"),
+    (Part::KubeOvn, "webhook.yaml"),
 ];
 
 /// The objects of an installation, CRDs first. `values` override the chart's defaults, as in Helm.

@@ -27,6 +27,7 @@ use crate::kube::watch::{Delivery, Refresher};
 use crate::kube::writer::Writer;
 use crate::ovn::northbound::Translator;
 use crate::telemetry::metrics::{Metrics, Shared, Snapshot};
+use crate::webhook::Question;
 use changes::Changes;
 use controller_core::model::facts::ObjectRef;
 use controller_core::model::io::{Input, KubeError, Output};
@@ -120,6 +121,8 @@ pub struct Engine {
     exit: Option<Exit>,
     /// The loop outlives a term.
     stands_by: bool,
+    /// Of the admission webhook.
+    questions: mpsc::Receiver<Question>,
     published: Option<Instant>,
     /// An input was handled since the last snapshot.
     unpublished: bool,
@@ -144,6 +147,7 @@ impl Engine {
             lag: Duration::ZERO,
             exit: None,
             stands_by: false,
+            questions: mpsc::channel(1).1,
             published: None,
             unpublished: false,
         }
@@ -152,6 +156,10 @@ impl Engine {
     /// Makes [`Self::run`] continue as a follower when leadership is lost.
     pub(crate) fn standing_by(self) -> Self {
         Self { stands_by: true, ..self }
+    }
+
+    pub(crate) fn answering(self, questions: mpsc::Receiver<Question>) -> Self {
+        Self { questions, ..self }
     }
 
     /// Runs until leadership is lost, the database fences this process, or `stop`. Nothing is written after
@@ -224,6 +232,7 @@ impl Engine {
                 Some(delivery) => self.watched(delivery),
                 None => return Some(Exit::Broken("the watches ended")),
             },
+            Some(question) = self.questions.recv() => self.answer(question),
             () = tokio::time::sleep(timer) => {}
         }
         let began = Instant::now();
@@ -257,7 +266,18 @@ impl Engine {
             self.watched(delivery);
             any = true;
         }
+        if let Ok(question) = self.questions.try_recv() {
+            self.answer(question);
+            any = true;
+        }
         any
+    }
+
+    fn answer(&self, (old, new, answer): Question) {
+        // The webhook has given up on a late answer.
+        if !answer.is_closed() {
+            let _ = answer.send(self.core.review(old.as_ref(), new.as_ref()));
+        }
     }
 
     /// Stops reading watches and handles replies until nothing is in flight.

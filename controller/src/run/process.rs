@@ -175,6 +175,10 @@ pub async fn run_on(
             settings.pod_name.clone(),
         ));
     }
+    let (ask, questions) = mpsc::channel(256);
+    if !settings.standby {
+        crate::webhook::start(&api, &settings.namespace, authority.clone(), ask, stop.clone()).await?;
+    }
     let probe_guard = authority.clone();
     let (leadership_out, leadership) = mpsc::channel(4);
     let election_stop = CancellationToken::new();
@@ -207,7 +211,9 @@ pub async fn run_on(
     let join = settings.core.node_switch.clone();
     tokio::spawn(crate::ovn::gateway_probe::run(shared.clone(), probe_guard, join, silent_out, stop.clone()));
     let core = Core::new(settings.core.clone(), compile).with_isolation(isolation).with_datapath(datapath);
-    let engine = Engine::new(core, sinks, shared, metrics, changes).standing_by();
+    let engine = Engine::new(core.with_extensions(), sinks, shared, metrics, changes)
+        .standing_by()
+        .answering(questions);
     let sources = Sources { watches: watches_in, database, leadership, replies, silent, queries };
     // Use a dedicated thread, so that a long compile delays neither probes nor Lease renewal.
     let runtime = tokio::runtime::Handle::current();

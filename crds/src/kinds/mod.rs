@@ -15,6 +15,7 @@ mod ovn_nat;
 mod qos;
 mod security_group;
 mod subnet;
+mod tenant_network;
 mod underlay;
 mod vip;
 mod vpc;
@@ -32,6 +33,7 @@ pub use ovn_nat::*;
 pub use qos::*;
 pub use security_group::*;
 pub use subnet::*;
+pub use tenant_network::*;
 pub use underlay::*;
 pub use vip::*;
 pub use vpc::*;
@@ -65,6 +67,8 @@ pub const KINDS: &[KindInfo] = &[
     BgpConf::INFO,
     EvpnConf::INFO,
     DnsNameResolver::INFO,
+    TenantNetwork::INFO,
+    TenantNetworkClass::INFO,
 ];
 
 /// Facts about a kind by its plural name.

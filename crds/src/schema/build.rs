@@ -61,6 +61,11 @@ impl Schema {
         self.with("maxLength", length)
     }
 
+    /// Longest list.
+    pub(crate) fn max_items(self, length: u32) -> Self {
+        self.with("maxItems", length)
+    }
+
     /// Regular expression of a text.
     pub(crate) fn pattern(self, pattern: &str) -> Self {
         self.with("pattern", pattern)

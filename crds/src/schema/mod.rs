@@ -10,6 +10,7 @@ mod nat;
 mod network;
 mod policy;
 mod services;
+mod tenant_network;
 #[cfg(test)]
 mod tests;
 
@@ -31,6 +32,9 @@ pub struct Column {
     /// 0 is always shown, 1 only with `-o wide`.
     pub priority: i32,
 }
+
+/// The path of the `Ready` condition's status.
+const READY: &str = r#".status.conditions[?(@.type=="Ready")].status"#;
 
 /// A text column.
 pub(crate) const fn column(name: &'static str, path: &'static str) -> Column {
@@ -72,7 +76,12 @@ pub struct Definition {
 
 impl Definition {
     pub(crate) fn new(info: KindInfo, spec: Schema) -> Self {
-        Self { info, columns: Vec::new(), metadata: None, spec: spec.open(), status: None, scale: false }
+        Self::strict(info, spec.open())
+    }
+
+    /// For Weir's own kinds, whose unknown fields `kubectl` refuses.
+    pub(crate) fn strict(info: KindInfo, spec: Schema) -> Self {
+        Self { info, columns: Vec::new(), metadata: None, spec, status: None, scale: false }
     }
 
     pub(crate) fn columns(mut self, columns: impl IntoIterator<Item = Column>) -> Self {
@@ -182,5 +191,7 @@ pub fn all() -> Vec<Definition> {
         gateways::bgp_conf(),
         gateways::evpn_conf(),
         policy::dns_name_resolver(),
+        tenant_network::network(),
+        tenant_network::class(),
     ]
 }

@@ -7,6 +7,7 @@ mod client;
 mod cluster;
 mod events;
 pub(crate) mod ipsec;
+pub(crate) mod load_balancers;
 mod lookup;
 mod northd;
 mod paced;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use serde_json::Value;
 
 use super::ipsec::IpsecView;
+use super::load_balancers::Layer2Address;
 use super::northd::NorthdView;
 use super::rules::Rule;
 use super::services::{EndpointSlice, ProxiedService, ProxyNode};
@@ -55,6 +56,7 @@ cluster_fact!(
     NorthdView,
     IpsecView,
     OvnEipView,
+    Layer2Address,
     ProxyNode
 );
 

@@ -7,6 +7,7 @@ pub mod external_port;
 pub mod hostloop;
 pub mod init;
 pub(crate) mod ipsec;
+pub(crate) mod layer2;
 pub mod mtu;
 pub mod reconcile;
 pub(crate) mod rerouted;

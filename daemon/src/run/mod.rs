@@ -43,6 +43,7 @@ use crate::node::external_port::{ExternalPort, NetnsDir};
 use crate::node::hostloop::HostLoop;
 use crate::node::init::{Initialiser, Inputs};
 use crate::node::ipsec::Ipsec;
+use crate::node::layer2::{self, Layer2};
 use crate::node::mtu;
 use crate::node::underlay::{Underlay, managers::Managers};
 use crate::node::underlay_lb::UnderlayLb;
@@ -192,16 +193,17 @@ pub async fn run_with(flags: Flags, proxy: ProxyFlags) -> anyhow::Result<()> {
         cipher_suites: &flags.tls_cipher_suites,
     };
     let tls = flags.secure_serving.then(|| secure::server_config(terms, &plugger.node)).transpose()?;
+    let layer2_health = layer2::Health::default();
     for address in health::addresses(&flags, flags.pprof_port) {
         let listener = health::bind(address).await.with_context(|| format!("bind {address}"))?;
         let stop = cancel.clone();
         if let Some(tls) = &tls {
             let guard = from_fn_with_state(secure::Access::new(kube.clone()), secure::guard);
-            let probes = health::probes(health.clone());
+            let probes = health::probes(health.clone()).merge(layer2_health.router());
             let whole = probes.clone().merge(health::figures(health.clone()).layer(guard));
             servers.spawn(secure::serve(listener, tls.clone(), whole, probes, stop));
         } else {
-            let router = health::router(health.clone());
+            let router = health::router(health.clone()).merge(layer2_health.router());
             servers.spawn(async move {
                 secure::http(listener, router, stop).await;
                 Ok(())
@@ -249,6 +251,13 @@ pub async fn run_with(flags: Flags, proxy: ProxyFlags) -> anyhow::Result<()> {
     tasks.keep("provider network loop", underlay.run(changes.subscribe(), cancel.clone()));
     let underlay_lb = UnderlayLb::new(parts.clone(), ovs_sockets);
     tasks.keep("underlay Service flow loop", underlay_lb.run(changes.subscribe(), cancel.clone()));
+    let layer2 = Layer2 {
+        context: parts.clone(),
+        client: kube.clone(),
+        health: layer2_health,
+        port: flags.pprof_port,
+    };
+    tasks.keep("LoadBalancer address loop", layer2.run(changes.subscribe(), cancel.clone()));
     let exit = ExternalPort::new(parts, NetnsDir::of(&flags.netns_dir));
     // Awaited at shutdown, so that it can close its BFD sessions.
     let mut last = Tasks::default();

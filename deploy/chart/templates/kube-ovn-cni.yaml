@@ -16,6 +16,10 @@ rules:
   - apiGroups: [kubeovn.io]
     resources: [ovn-fips, ovn-snat-rules, ovn-dnat-rules, switch-lb-rules, vpc-nat-gateways, vpc-egress-gateways]
     verbs: [list, watch]
+  # The addresses of LoadBalancer Services.
+  - apiGroups: [kubeovn.io]
+    resources: [vips]
+    verbs: [list, watch]
   # Reports that the node's external port is ready.
   - apiGroups: [kubeovn.io]
     resources: [ovn-eips/status]

@@ -39,17 +39,21 @@ rules:
   - apiGroups: [""]
     resources: [configmaps, services, endpoints]
     verbs: [get, list, watch, create, patch, delete]
+  # The addresses of LoadBalancer Services.
+  - apiGroups: [""]
+    resources: [services/status]
+    verbs: [patch]
   - apiGroups: [kubevirt.io]
     resources: [virtualmachines, virtualmachineinstances, virtualmachineinstancemigrations]
     verbs: [get, list, watch]
   - apiGroups: [k8s.cni.cncf.io]
     resources: [network-attachment-definitions]
-    verbs: [get, list, watch]
+    verbs: [get, list, watch, create, patch]
   - apiGroups: [kubeovn.io]
     resources: ["*"]
     verbs: [get, list, watch, patch, update]
   - apiGroups: [kubeovn.io]
-    resources: [subnets, vpcs, ips, ovn-eips, vips, switch-lb-rules]
+    resources: [subnets, vpcs, ips, ovn-eips, vips, switch-lb-rules, vpc-dnses, ovn-snat-rules]
     verbs: [create, delete]
   # The defaults of --network-type=vlan.
   - apiGroups: [kubeovn.io]
@@ -227,6 +231,9 @@ spec:
             {{- with .Values.networking.mtu }}
             - {name: OVERLAY_MTU, value: "{{ . }}"}
             {{- end }}
+            {{- with .Values.webhook }}{{ if .enabled }}
+            - {name: WEIR_WEBHOOK_PORT, value: "{{ or .port 10662 }}"}
+            {{- end }}{{ end }}
             - {name: ENABLE_BIND_LOCAL_IP, value: "true"}
             - {name: WEIR_LOG, value: {{ quote .Values.logLevel }}}
             - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}

@@ -19,7 +19,7 @@ rules:
     resources: [pods, services]
     verbs: [list, watch]
   - apiGroups: [kubeovn.io]
-    resources: [subnets, ips, vpc-nat-gateways, iptables-eips, ovn-eips, ovn-fips, ovn-snat-rules, ovn-dnat-rules]
+    resources: [subnets, ips, vips, vpc-nat-gateways, iptables-eips, ovn-eips, ovn-fips, ovn-snat-rules, ovn-dnat-rules]
     verbs: [list, watch]
 ---
 apiVersion: rbac.authorization.k8s.io/v1

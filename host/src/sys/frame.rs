@@ -1,8 +1,9 @@
 //! ARP and ND frames for announcing and probing addresses.
 
-use std::net::{Ipv4Addr, Ipv6Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 const BROADCAST: [u8; 6] = [0xff; 6];
+const ALL_NODES: ([u8; 6], Ipv6Addr) = ([0x33, 0x33, 0, 0, 0, 1], Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 1));
 
 /// A gratuitous ARP request (RFC 5227 §1.2): neighbours that cached the
 /// address's former owner learn the new MAC.
@@ -50,23 +51,56 @@ impl ArpMessage {
 /// An unsolicited neighbour advertisement to all nodes with the override flag
 /// (RFC 4861 §7.2.6).
 pub fn unsolicited_neighbour_advertisement(mac: [u8; 6], address: Ipv6Addr) -> Vec<u8> {
-    let all_nodes = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 1);
-    let mut message = vec![136, 0, 0, 0, 0x20, 0, 0, 0];
+    advertisement(mac, address, ALL_NODES)
+}
+
+/// The reply of `mac` to an ARP request or neighbor solicitation, if it asks for an address that is `owned`.
+pub fn neighbor_reply(frame: &[u8], mac: [u8; 6], owned: impl Fn(IpAddr) -> bool) -> Option<Vec<u8>> {
+    if let Some(request) = ArpMessage::parse(frame) {
+        // Another host's announcement is no question.
+        if frame.get(20..22)? != [0, 1]
+            || request.sender_ip == request.target_ip
+            || !owned(request.target_ip.into())
+        {
+            return None;
+        }
+        let mut reply = gratuitous_arp(mac, request.target_ip);
+        reply[..6].copy_from_slice(&request.sender_mac);
+        reply[21] = 2;
+        reply[32..38].copy_from_slice(&request.sender_mac);
+        reply[38..].copy_from_slice(&request.sender_ip.octets());
+        return Some(reply);
+    }
+    let address = |at: usize| Some(Ipv6Addr::from(<[u8; 16]>::try_from(frame.get(at..at + 16)?).ok()?));
+    let (source, target) = (address(22)?, address(62)?);
+    // ICMPv6 from this link, of type 135.
+    if (&frame[12..14], &frame[20..22], frame[54]) != (&[0x86, 0xdd], &[58, 255], 135)
+        || !owned(target.into())
+    {
+        return None;
+    }
+    let asker = if source.is_unspecified() { ALL_NODES } else { (frame[6..12].try_into().ok()?, source) };
+    Some(advertisement(mac, target, asker))
+}
+
+fn advertisement(mac: [u8; 6], address: Ipv6Addr, to: ([u8; 6], Ipv6Addr)) -> Vec<u8> {
+    let solicited = if to == ALL_NODES { 0 } else { 0x40 };
+    let mut message = vec![136, 0, 0, 0, 0x20 | solicited, 0, 0, 0];
     message.extend(address.octets());
     message.extend([2, 1]); // option: target link-layer address, 8 bytes
     message.extend(mac);
-    let sum = icmpv6_checksum(address, all_nodes, &message).to_be_bytes();
+    let sum = icmpv6_checksum(address, to.1, &message).to_be_bytes();
     message[2..4].copy_from_slice(&sum);
 
     let mut frame = Vec::with_capacity(14 + 40 + message.len());
-    frame.extend([0x33, 0x33, 0, 0, 0, 1]);
+    frame.extend(to.0);
     frame.extend(mac);
     frame.extend([0x86, 0xdd]); // EtherType IPv6
     frame.extend([0x60, 0, 0, 0]);
     frame.extend((message.len() as u16).to_be_bytes());
     frame.extend([58, 255]); // ICMPv6, hop limit 255
     frame.extend(address.octets());
-    frame.extend(all_nodes.octets());
+    frame.extend(to.1.octets());
     frame.extend(message);
     frame
 }
@@ -114,6 +148,26 @@ mod tests {
         let frame = gratuitous_arp(mac, address);
         for length in 0..frame.len() {
             assert_eq!(ArpMessage::parse(&frame[..length]), None, "{length}");
+        }
+    }
+
+    #[test]
+    fn only_questions_about_owned_addresses_are_answered() {
+        let (own, other) = ([2, 0, 0, 0, 0, 1], [2, 0, 0, 0, 0, 9]);
+        let (v4, v6) = (Ipv4Addr::new(192, 0, 2, 5), "fd00::5".parse().unwrap());
+        let reply = neighbor_reply(&arp_probe(other, v4), own, |ip| ip == v4).unwrap();
+        assert_eq!((&reply[..6], reply[21]), (&other[..], 2));
+        assert_eq!(ArpMessage::parse(&reply).map(|it| (it.sender_mac, it.sender_ip)), Some((own, v4)));
+        let mut solicitation = unsolicited_neighbour_advertisement(other, v6);
+        for frame in [&reply, &gratuitous_arp(other, v4), &solicitation] {
+            assert_eq!(neighbor_reply(frame, own, |_| true), None);
+        }
+        solicitation[54] = 135;
+        let reply = neighbor_reply(&solicitation, own, |ip| ip == v6).unwrap();
+        assert_eq!((&reply[..6], reply[58], icmpv6_checksum(v6, v6, &reply[54..])), (&other[..], 0x60, 0));
+        assert_eq!(neighbor_reply(&solicitation, own, |_| false), None);
+        for length in 0..78 {
+            assert_eq!(neighbor_reply(&solicitation[..length], own, |_| true), None);
         }
     }
 

@@ -1,9 +1,9 @@
-//! Raw Ethernet frames out of one device, and ARP into one.
+//! Raw Ethernet frames out of one device, and ARP or neighbor solicitations into one.
 
 use std::io;
 use std::os::fd::AsRawFd;
 
-use socket2::{Domain, Protocol, Socket, Type};
+use socket2::{Domain, Protocol, SockFilter, Socket, Type};
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
@@ -73,13 +73,48 @@ impl ArpSocket {
     /// # Errors
     /// As the `socket` and `bind` system calls (needs CAP_NET_RAW).
     pub fn open(index: u32) -> io::Result<Self> {
+        Self::bind(index, libc::ETH_P_ARP, &[])
+    }
+
+    /// Opens one for the ARP requests, or the neighbor solicitations, that the device itself could answer.
+    ///
+    /// # Errors
+    /// As [`Self::open`].
+    pub fn for_requests(index: u32, ipv6: bool) -> io::Result<Self> {
+        // The next header and the ICMPv6 type, or the ARP operation.
+        let (protocol, bytes): (_, &[(u32, u32)]) =
+            if ipv6 { (libc::ETH_P_IPV6, &[(20, 58), (54, 135)]) } else { (libc::ETH_P_ARP, &[(21, 1)]) };
+        let op = |code: u32, skip: (u8, u8), value| SockFilter::new(code as u16, skip.0, skip.1, value);
+        let (jump, accept) = (libc::BPF_JMP | libc::BPF_JEQ, |length| op(libc::BPF_RET, (0, 0), length));
+        // Frames of other VLANs have this packet type too.
+        let packet_type = (libc::SKF_AD_OFF + libc::SKF_AD_PKTTYPE) as u32;
+        let mut filter = vec![
+            op(libc::BPF_LD | libc::BPF_W | libc::BPF_ABS, (0, 0), packet_type),
+            op(jump, (0, 1), libc::PACKET_OTHERHOST.into()),
+            accept(0),
+        ];
+        for (offset, value) in bytes {
+            filter.extend([
+                op(libc::BPF_LD | libc::BPF_B | libc::BPF_ABS, (0, 0), *offset),
+                op(jump, (1, 0), *value),
+                accept(0),
+            ]);
+        }
+        filter.push(accept(u32::MAX));
+        Self::bind(index, protocol, &filter)
+    }
+
+    fn bind(index: u32, protocol: libc::c_int, filter: &[SockFilter]) -> io::Result<Self> {
         // Protocol 0: nothing arrives before the device is chosen.
         let socket = Socket::new(Domain::PACKET, Type::RAW, Some(Protocol::from(0)))?;
         socket.set_nonblocking(true)?;
+        if !filter.is_empty() {
+            socket.attach_filter(filter)?;
+        }
         // SAFETY: `sockaddr_ll` is plain old data; all-zero is a valid value.
         let mut address: libc::sockaddr_ll = unsafe { std::mem::zeroed() };
         address.sll_family = libc::AF_PACKET as u16;
-        address.sll_protocol = (libc::ETH_P_ARP as u16).to_be();
+        address.sll_protocol = (protocol as u16).to_be();
         address.sll_ifindex = i32::try_from(index).map_err(|_| io::Error::from_raw_os_error(libc::EINVAL))?;
         // SAFETY: the address outlives the call, and its length is given.
         let bound = unsafe {

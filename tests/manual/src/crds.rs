@@ -9,7 +9,7 @@ use serde_json::Value;
 use crate::{code, table};
 
 /// Each kind with its page in `docs/tasks`, if Weir supports it, and its purpose.
-const KINDS: [(&str, &str, &str); 25] = [
+const KINDS: [(&str, &str, &str); 27] = [
     ("BgpConf", "", "Not supported."),
     ("DNSNameResolver", "", "Not supported."),
     ("EvpnConf", "", "Not supported."),
@@ -29,6 +29,8 @@ const KINDS: [(&str, &str, &str); 25] = [
     ("SecurityGroup", "security-groups", "Firewall rules that pods name in an annotation."),
     ("Subnet", "subnets", "A range of pod addresses."),
     ("SwitchLBRule", "load-balancer-rules", "A load balancer within a VPC."),
+    ("TenantNetwork", "tenant-networks", "An isolated network that a namespace's user creates."),
+    ("TenantNetworkClass", "tenant-networks", "Who may create TenantNetworks, and within which limits."),
     ("Vip", "addresses", "An address that is reserved without a pod."),
     ("Vlan", "underlay", "A VLAN of a provider network."),
     ("Vpc", "vpcs", "A router with an address space of its own."),

@@ -50,11 +50,14 @@ const KIND: &str = "not served: existing OVN rows stay, but no longer follow obj
 const FEATURE: &str = "not served: the feature is no longer maintained";
 const PATCHED: &str = "needs Kube-OVN's patched OVN; stock OVN ignores it";
 
+const LB_PODS: &str = "the nodes take over from the lb-svc pods, which ends their connections; unless the nodes \
+    have addresses in those Subnets, annotate each with ovn.kubernetes.io/load_balancer_interface";
+
 const FLAGS: [(&str, &str); 6] = [
     ("cert-manager-ipsec-cert", "not served: the Secret ovn-ipsec-ca needs the CA's key as `cakey`"),
     ("enable-dns-name-resolver", FEATURE),
     ("enable-external-vpc", FEATURE),
-    ("enable-lb-svc", FEATURE),
+    ("enable-lb-svc", LB_PODS),
     ("node-local-dns-ip", PATCHED),
     ("skip-conntrack-dst-cidrs", PATCHED),
 ];

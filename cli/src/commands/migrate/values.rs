@@ -78,6 +78,7 @@ pub(super) fn derive(found: &Installation) -> Result<Value> {
         "tls": {"enabled": found.tls(), "secretName": secret},
         "networking": networking,
         "ipsec": {"enabled": ipsec},
+        "webhook": {"enabled": find(&found.objects, "ValidatingWebhookConfiguration/kube-ovn-webhook").map(|_| true)},
         "hostPaths": {
             "ovnData": host_path(&found.central, "/etc/ovn"),
             "ovsData": host_path(&found.ovs, "/etc/openvswitch"),

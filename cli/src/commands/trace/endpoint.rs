@@ -163,7 +163,8 @@ impl Destination {
     pub(super) fn find(cluster: &Cluster, text: &str, source: &Port, ipv6: bool) -> Result<Self> {
         let ipv6 = ipv6 || source.address(keys::IP_ADDRESS, false).is_none();
         if let Ok(address) = text.parse::<IpAddr>() {
-            let has = |service: &Service| cluster_ips(service).any(|ip| ip == address);
+            let has =
+                |service: &Service| cluster_ips(service).chain(ingress_ips(service)).any(|ip| ip == address);
             let service = cluster.list(&["--all-namespaces"])?.into_iter().find(has);
             return Ok(Self { address: Some(address), port: None, service });
         }
@@ -220,6 +221,9 @@ impl Destination {
         let Some(Service { metadata, spec: Some(spec), .. }) = &self.service else { return Ok(None) };
         let name = metadata.full_name();
         let port = spec.ports.iter().flatten().find(|port| service_transport(port) == Some(*protocol));
+        if self.service.iter().flat_map(ingress_ips).any(|ip| Some(ip) == self.address) {
+            return Ok(None);
+        }
         let local = spec.internal_traffic_policy.as_deref() == Some("Local");
         let Some(port) = port.filter(|_| local || spec.session_affinity.as_deref() != Some("ClientIP"))
         else {
@@ -267,6 +271,11 @@ impl Destination {
 
 fn cluster_ips(service: &Service) -> impl Iterator<Item = IpAddr> {
     service.spec.iter().flat_map(|spec| spec.cluster_ips.iter().flatten()).filter_map(|ip| ip.parse().ok())
+}
+
+fn ingress_ips(service: &Service) -> impl Iterator<Item = IpAddr> {
+    let ingress = service.status.iter().filter_map(|status| status.load_balancer.as_ref()?.ingress.as_ref());
+    ingress.flatten().filter_map(|it| it.ip.as_ref()?.parse().ok())
 }
 
 fn service_transport(port: &ServicePort) -> Option<Protocol> {

@@ -22,9 +22,11 @@ type End = Option<(Verdict, String)>;
 pub(super) struct Context<'a> {
     cluster: &'a Cluster,
     packet: &'a Packet<'a>,
-    /// The Service whose ClusterIP the packet is sent to.
+    /// The Service whose ClusterIP or load balancer address the packet is sent to.
     service: Option<String>,
     subnets: BTreeMap<String, SubnetSpec>,
+    /// The TenantNetworks, by the names of their Subnets.
+    networks: BTreeMap<String, String>,
     /// The kind and name of the NetworkPolicy or SecurityGroup behind each port group.
     policies: BTreeMap<String, (&'static str, String)>,
 }
@@ -45,8 +47,10 @@ impl<'a> Context<'a> {
         packet: &'a Packet<'a>,
         service: Option<String>,
     ) -> Result<Self> {
-        let subnets = cluster.list::<Subnet>(&[])?.into_iter();
-        let subnets = subnets.map(|subnet| (subnet.metadata.name().to_owned(), subnet.spec));
+        let subnets = cluster.list::<Subnet>(&[])?;
+        let network = |it: &Subnet| Some((it.metadata.name().to_owned(), it.metadata.generated_for()?.1));
+        let networks = subnets.iter().filter_map(network).collect();
+        let subnets = subnets.into_iter().map(|subnet| (subnet.metadata.name().to_owned(), subnet.spec));
         let groups = ["--format=csv", "--data=bare", "--no-headings", "--columns=name,external_ids"];
         let groups = NORTHBOUND.query(cluster, &[&groups[..], &["list", "Port_Group"]].concat())?;
         // Groups of nodes have the key `np` too.
@@ -59,7 +63,14 @@ impl<'a> Context<'a> {
             });
             Some((group.to_owned(), owner.or_else(|| crds::names::admin_policy(group))?))
         });
-        Ok(Self { cluster, packet, service, subnets: subnets.collect(), policies: policies.collect() })
+        Ok(Self {
+            cluster,
+            packet,
+            service,
+            subnets: subnets.collect(),
+            networks,
+            policies: policies.collect(),
+        })
     }
 
     /// Follows the steps up to the first verdict. Later ones belong to packets that OVN sends in response.
@@ -75,6 +86,9 @@ impl<'a> Context<'a> {
         for step in steps {
             if step.datapath != datapath {
                 datapath = &step.datapath;
+                outcome
+                    .hops
+                    .extend(self.networks.get(datapath).map(|name| Hop::new("TenantNetwork", name, "")));
                 let spec = self.subnets.get(datapath).map(|spec| spec.cidr_block.as_str());
                 let kind = if step.stage.starts_with("lr_") { "Vpc" } else { "Subnet" };
                 outcome.hops.push(Hop::new(
@@ -232,12 +246,32 @@ impl<'a> Context<'a> {
             self.service.as_ref().filter(|_| action == "rejected" && matching.contains(".dst == $"))
         {
             Hop::new("Service", service, format!("it has no port for {}", received.protocol))
+        } else if let Some(service) =
+            self.service.as_ref().filter(|_| matching.contains(&format!(".dst == {} && ", received.to)))
+        {
+            Hop::new(
+                "Service",
+                service,
+                format!("loadBalancerSourceRanges does not include {}", received.from),
+            )
+        } else if let Some(network) = self.network_on_port(subnet, matching) {
+            Hop::new(
+                "TenantNetwork",
+                network,
+                "only translated addresses cross to or from the external network",
+            )
         } else {
             Hop::new("Subnet", subnet, format!("an ACL with priority {priority} matches {matching}"))
         };
         let summary = format!("{action} by {} {}: {}", hop.kind, hop.name, hop.detail);
         outcome.hops.push(hop);
         Ok(dropped(summary).filter(|_| action != "allowed"))
+    }
+
+    /// The TenantNetwork whose port on an external network an ACL names.
+    fn network_on_port(&self, external: &str, matching: &str) -> Option<&String> {
+        let vpc = between(matching, &format!("port == \"{external}-"), "\"")?;
+        self.networks.iter().find(|(subnet, _)| self.subnets[*subnet].vpc == vpc).map(|(_, network)| network)
     }
 
     fn output(&self, step: &Step, port: &str, outcome: &mut Outcome<'_>) -> End {

@@ -44,9 +44,10 @@ pub(super) fn balancer(
     let exact = rows.clone().find(|row| has(row, &vip) && row.split(',').nth(1) == Some(protocol));
     if let Some((name, _)) = exact.and_then(|row| row.split_once(',')) {
         let rule = |prefix| Some(name.strip_prefix(prefix)?.rsplit_once('_')?.0.to_owned());
-        return Ok(Some(match (rule("slr-"), rule("rlr-")) {
-            (Some(name), _) => ("SwitchLBRule", name),
-            (_, Some(name)) => ("RouterLBRule", name),
+        return Ok(Some(match (rule("slr-"), rule("rlr-"), rule("service_")) {
+            (Some(name), ..) => ("SwitchLBRule", name),
+            (_, Some(name), _) => ("RouterLBRule", name),
+            (.., Some(name)) => ("Service", name.replace('_', "/")),
             _ => ("OvnDnatRule", name.trim_start_matches("dnat_").to_owned()),
         }));
     }

@@ -18,7 +18,7 @@
 //! | provider | status of a ProviderNetwork |
 //! | eip | port, labels, status and finalizer of an OvnEip |
 //! | vlan | status of a Vlan |
-//! | service | VIPs |
+//! | service | VIPs; for the type LoadBalancer, its Vip, status and router load balancers |
 //! | policy | port group, ACLs and meters of a NetworkPolicy |
 //! | admin_policy | port group, ACLs and status of a cluster-wide policy |
 //! | security_group | port group, ACLs and address sets |
@@ -26,6 +26,7 @@
 //! | vpc_dns | Deployment and SwitchLBRule |
 //! | nat | NAT rows and load balancers of OvnFip, OvnSnatRule and OvnDnatRule |
 //! | gateway | workload, ConfigMap and policies of a NAT or egress gateway; status of its rules |
+//! | tenant_network | the Vpc, Subnet, DNS and NAT of a TenantNetwork |
 //! | shared | address sets, load balancers and routing that other units need |
 //! | retained | port and IP object of a retained address |
 //! | other | a condition or event on objects of unsupported kinds |
@@ -45,12 +46,15 @@ pub mod meters;
 mod namespace;
 mod nat;
 mod node;
+mod orphans;
 mod other;
 mod own_node;
 mod pod;
 pub(crate) mod policy;
 mod policy_gaps;
+mod pool_settings;
 mod provider;
+mod quota;
 mod report;
 mod restricted;
 mod retained;
@@ -60,6 +64,7 @@ mod selected;
 mod service;
 mod steering;
 mod subnet;
+mod tenant_network;
 #[cfg(test)]
 pub(crate) mod tests;
 mod view;
@@ -74,7 +79,10 @@ pub(crate) use subnet::{querier, u2o};
 pub use view::{Compile, View};
 pub(crate) use vpc::{bfd, routes};
 
-use crate::model::facts::{Facts, Kind, ObjectRef};
+use std::any::Any;
+
+use crate::model::extensions;
+use crate::model::facts::{Facts, Kind};
 use crate::model::objects::Object;
 use crate::model::view::{SharedUnit, UnitKey};
 
@@ -84,11 +92,30 @@ pub fn compile(view: &dyn View, key: &UnitKey) -> Facts {
     // IP objects are written by Weir and not kept in the object store.
     if let Some(object) = key.object().filter(|object| object.kind != Kind::Ip && object.kind.is_custom())
         && let Some(found) = view.stores().object(&object)
-        && let Some(warning) = found.payload().unknown_fields()
     {
-        rows::warning(&mut facts, &object, &found.meta().uid, "UnknownField", warning);
+        unknown_fields(found, &mut facts);
+        pool_settings::check(view, found, &mut facts);
+        orphans::collect(view, found, &mut facts);
     }
     facts
+}
+
+/// The facts of an object that is not stored yet, as far as they do not depend on the world's view of it.
+pub(crate) fn candidate(view: &dyn View, found: &Object) -> Facts {
+    let mut facts = match found {
+        // Its cost is estimated when it is stored.
+        Object::NetworkPolicy(_) => Facts::default(),
+        _ => object(view, found, extensions::unpack(found).as_deref()),
+    };
+    unknown_fields(found, &mut facts);
+    pool_settings::check(view, found, &mut facts);
+    facts
+}
+
+fn unknown_fields(object: &Object, facts: &mut Facts) {
+    if let Some(warning) = object.payload().unknown_fields() {
+        rows::warning(facts, &object.reference(), &object.meta().uid, "UnknownField", warning);
+    }
 }
 
 fn unit(view: &dyn View, key: &UnitKey) -> Facts {
@@ -106,36 +133,46 @@ fn unit(view: &dyn View, key: &UnitKey) -> Facts {
         UnitKey::OvnEip(name) => eip::compile(view, name),
         UnitKey::Vlan(name) => vlan::compile(view, name),
         UnitKey::Kept(port) => retained::compile(view, port),
-        UnitKey::Object(reference) => object(view, reference),
+        UnitKey::Object(reference) => match view.stores().object(reference) {
+            Some(found) => object(view, found, view.stores().decoded(reference)),
+            None => Facts::default(),
+        },
         UnitKey::Shared(unit) => shared(view, unit),
         UnitKey::Other(plural, namespace, name) => other::compile(view, plural, namespace, name),
     }
 }
 
-fn object(view: &dyn View, reference: &ObjectRef) -> Facts {
-    let mut all = Facts::default();
+/// `decoded` is the payload of an extension.
+fn object(view: &dyn View, found: &Object, decoded: Option<&(dyn Any + Send + Sync)>) -> Facts {
+    let (reference, mut all) = (&found.reference(), Facts::default());
     let facts = &mut all;
-    match view.stores().object(reference) {
-        Some(Object::Service(_)) => return service::compile(view, &reference.namespace, &reference.name),
-        Some(Object::NetworkPolicy(_)) => {
+    match found {
+        Object::Service(service) => return service::compile(view, service),
+        Object::NetworkPolicy(_) => {
             return policy::compile(view, &reference.namespace, &reference.name);
         }
-        Some(Object::AdminPolicy(_, policy)) => admin_policy::compile(view, reference, policy, facts),
-        Some(Object::SecurityGroup(group)) => security_group::compile(view, group, facts),
-        Some(Object::SwitchLbRule(rule)) => lb_rule::switch(view, rule, facts),
-        Some(Object::RouterLbRule(rule)) => lb_rule::router(view, rule, facts),
-        Some(Object::VpcDns(dns)) => vpc_dns::compile(view, dns, facts),
-        Some(Object::OvnFip(rule)) => nat::rules::fip(view, rule, facts),
-        Some(Object::OvnSnatRule(rule)) => nat::rules::snat(view, rule, facts),
-        Some(Object::OvnDnatRule(rule)) => nat::rules::dnat(view, rule, facts),
-        Some(Object::VpcNatGateway(object)) => gateway::nat::compile(view, object, facts),
-        Some(Object::IptablesEip(eip)) => gateway::rules::eip(view, eip, facts),
-        Some(Object::IptablesFipRule(rule)) => gateway::rules::fip(view, rule, facts),
-        Some(Object::IptablesDnatRule(rule)) => gateway::rules::dnat(view, rule, facts),
-        Some(Object::IptablesSnatRule(rule)) => gateway::rules::snat(view, rule, facts),
-        Some(Object::QosPolicy(policy)) => gateway::qos::compile(view, policy, facts),
-        Some(Object::VpcEgressGateway(object)) => gateway::egress::compile(view, object, facts),
-        _ => {}
+        Object::AdminPolicy(_, policy) => admin_policy::compile(view, reference, policy, facts),
+        Object::SecurityGroup(group) => security_group::compile(view, group, facts),
+        Object::SwitchLbRule(rule) => lb_rule::switch(view, rule, facts),
+        Object::RouterLbRule(rule) => lb_rule::router(view, rule, facts),
+        Object::VpcDns(dns) => vpc_dns::compile(view, dns, facts),
+        Object::OvnFip(rule) => nat::rules::fip(view, rule, facts),
+        Object::OvnSnatRule(rule) => nat::rules::snat(view, rule, facts),
+        Object::OvnDnatRule(rule) => nat::rules::dnat(view, rule, facts),
+        Object::VpcNatGateway(object) => gateway::nat::compile(view, object, facts),
+        Object::IptablesEip(eip) => gateway::rules::eip(view, eip, facts),
+        Object::IptablesFipRule(rule) => gateway::rules::fip(view, rule, facts),
+        Object::IptablesDnatRule(rule) => gateway::rules::dnat(view, rule, facts),
+        Object::IptablesSnatRule(rule) => gateway::rules::snat(view, rule, facts),
+        Object::QosPolicy(policy) => gateway::qos::compile(view, policy, facts),
+        Object::VpcEgressGateway(object) => gateway::egress::compile(view, object, facts),
+        _ => {
+            if let Some(network) = decoded.and_then(|it| it.downcast_ref()) {
+                tenant_network::compile(view, network, facts);
+            } else if let Some(class) = decoded.and_then(|it| it.downcast_ref()) {
+                tenant_network::class::compile(view, class, facts);
+            }
+        }
     }
     all
 }

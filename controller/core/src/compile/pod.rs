@@ -181,7 +181,9 @@ fn interface(
         facts.keeps.push(Keep::Row(RowKey::new(Table::LogicalSwitchPort, &*allocation.port)));
         return None;
     };
-    restricted::check_admitted(view, (object, &pod.uid), (&allocation.subnet, &subnet), facts);
+    if !restricted::check_admitted(view, (object, &pod.uid), (&allocation.subnet, &subnet), facts) {
+        return None;
+    }
     let confined = restricted::confine(view, object, nic.serving, &allocation, facts);
     let nic = &Nic { serving: confined.as_ref().unwrap_or(nic.serving), ..*nic };
     let known = |pod: &PodView| !pod.node.is_empty() && view.node(&pod.node).is_some();
@@ -250,6 +252,9 @@ fn interface(
             return None;
         }
     };
+    if let Some(segment) = &segment {
+        localnet::check_node(view, segment, (object, pod), facts);
+    }
     let fields = annotations(view, nic, &subnet, segment, &allocation, placed);
     rows::kube(facts, object, &pod.uid, Gate::Committed, fields);
     placed.then(|| details(nic.provider, &allocation))

@@ -9,7 +9,7 @@ use crate::compile::View;
 use crate::model::cost;
 use crate::model::facts::{Facts, Fields, Gate, Kind, ObjectRef};
 use crate::model::isolation::OVER_BUDGET;
-use crate::model::kinds::Typed;
+use crate::model::kinds::HasKind;
 use crate::model::objects::Payload;
 use crate::model::validate::subnet::MAX_LABEL;
 use crate::model::validate::{excerpt, summary};
@@ -77,12 +77,12 @@ pub(super) fn vpc(view: &dyn View, name: &str) -> Outcome<Arc<VpcView>> {
     Ok(vpc)
 }
 
-pub(super) fn reference<T: Typed + Payload>(object: &T) -> ObjectRef {
+pub(super) fn reference<T: HasKind + Payload>(object: &T) -> ObjectRef {
     ObjectRef::namespaced(T::KIND, object.meta().namespace.clone(), object.meta().name.clone())
 }
 
 /// States the `Ready` condition and the fields of `status`. Success waits for the unit's rows.
-pub(super) fn status<T: Typed + Payload, V>(
+pub(super) fn status<T: HasKind + Payload, V>(
     facts: &mut Facts,
     object: &T,
     outcome: &Outcome<V>,
@@ -109,7 +109,7 @@ pub(super) fn ready<V>(facts: &mut Facts, object: &ObjectRef, uid: &Arc<str>, ou
 }
 
 /// States the `Degraded` condition: the parts of the spec that have no effect.
-pub(super) fn degraded<T: Typed + Payload, V>(
+pub(super) fn degraded<T: HasKind + Payload, V>(
     facts: &mut Facts,
     object: &T,
     outcome: &Outcome<V>,
@@ -144,12 +144,12 @@ pub(super) fn readable(view: &dyn View, kinds: &[Kind]) -> Outcome {
 }
 
 /// Whether the object has Weir's finalizer. Rules need none, but Kube-OVN leaves its own on them.
-pub(super) fn finalizer<T: Typed + Payload>(facts: &mut Facts, object: &T, held: bool) {
+pub(super) fn finalizer<T: HasKind + Payload>(facts: &mut Facts, object: &T, held: bool) {
     rows::kube(facts, &reference(object), &object.meta().uid, Gate::Now, Fields::Finalizer(held));
 }
 
 /// Writes values that Weir chose to the fields of the spec that are empty: each field's name, value and choice.
-pub(super) fn fill_spec<T: Typed + Payload>(
+pub(super) fn fill_spec<T: HasKind + Payload>(
     facts: &mut Facts,
     object: &T,
     fields: [(&str, &str, String); 2],
@@ -164,7 +164,7 @@ pub(super) fn fill_spec<T: Typed + Payload>(
 
 /// States labels for clients to select by. A value that no label can hold becomes empty, since a refused patch
 /// would hold back the status.
-pub(super) fn labels<T: Typed + Payload>(facts: &mut Facts, object: &T, labels: &[(&str, &str)]) {
+pub(super) fn labels<T: HasKind + Payload>(facts: &mut Facts, object: &T, labels: &[(&str, &str)]) {
     let fits = |value: &str| {
         let marks = ['-', '_', '.'];
         value.len() <= MAX_LABEL
@@ -177,13 +177,13 @@ pub(super) fn labels<T: Typed + Payload>(facts: &mut Facts, object: &T, labels: 
 }
 
 /// Sets an annotation.
-pub(super) fn annotation<T: Typed + Payload>(facts: &mut Facts, object: &T, key: &str, value: &str) {
+pub(super) fn annotation<T: HasKind + Payload>(facts: &mut Facts, object: &T, key: &str, value: &str) {
     let fields = Fields::Annotations([(key.into(), Some(value.into()))].into());
     rows::kube(facts, &reference(object), &object.meta().uid, Gate::Now, fields);
 }
 
 /// Names the EIP of a NAT rule in an annotation.
-pub(super) fn eip_name<T: Typed + Payload>(facts: &mut Facts, rule: &T, eip: &str) {
+pub(super) fn eip_name<T: HasKind + Payload>(facts: &mut Facts, rule: &T, eip: &str) {
     annotation(facts, rule, VPC_EIP, eip);
 }
 

@@ -8,7 +8,7 @@ use crds::keys;
 
 use super::rows;
 use crate::compile::View;
-use crate::model::facts::{Facts, ObjectRef};
+use crate::model::facts::{Facts, Kind, ObjectRef};
 use crate::model::isolation::{NOT_ADMITTED, POD_SECURITY, RESTRICTED};
 use crate::model::objects::StringMap;
 use crate::model::port_options::{self, PortVip};
@@ -73,17 +73,23 @@ pub(super) fn conntrack_limit(view: &dyn View, namespace: &Arc<str>, pod: &PodVi
         .min()
 }
 
-/// Warns about a port in a subnet that its namespace may not use.
+/// Warns about a port in a subnet that its namespace may not use, and says whether it stays. The owner of a
+/// TenantNetwork cannot delete another namespace's pods, so those lose their ports when it stops sharing.
 pub(super) fn check_admitted(
     view: &dyn View,
     (object, uid): (&ObjectRef, &Arc<str>),
     (name, subnet): (&Arc<str>, &SubnetView),
     facts: &mut Facts,
-) {
+) -> bool {
     let (pod, bound) = ((&object.namespace, &*object.name), || view.namespace_subnets(&object.namespace));
-    if let Some(refusal) = view.stores().pod_refusal(view.config(), pod, (name, &subnet.spec), bound) {
-        report_refusal(object, uid, &refusal, "this pod keeps its port, but a new one gets none", facts);
-    }
+    let Some(refusal) = view.stores().pod_refusal(view.config(), pod, (name, &subnet.spec), bound) else {
+        return true;
+    };
+    let stays = view.stores().tenant_of(Kind::Subnet, name).is_none();
+    let effect =
+        if stays { "this pod keeps its port, but a new one gets none" } else { "this pod is disconnected" };
+    report_refusal(object, uid, &refusal, effect, facts);
+    stays
 }
 
 /// Reports a refusal with the `effect` that it has if it is enforced.

@@ -54,6 +54,10 @@ pub trait View {
     fn holder(&self, _subnet: &str, _ip: std::net::IpAddr) -> Option<Arc<str>> {
         None
     }
+    /// The IPPool that contains an address of a subnet, likewise.
+    fn pool_of(&self, _subnet: &str, _ip: std::net::IpAddr) -> Option<Arc<str>> {
+        None
+    }
     /// Usage of a subnet.
     fn usage(&self, subnet: &str) -> Arc<Usage>;
     /// The names of all nodes. Changes only when a node is added or deleted.

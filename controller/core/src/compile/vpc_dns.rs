@@ -18,14 +18,23 @@ use crate::model::objects::{ConfigMap, DNS_SETTINGS, Nad, Object, Parsed, Servic
 
 pub(super) fn compile(view: &dyn View, dns: &VpcDns, facts: &mut Facts) {
     let active = generate(view, dns, facts);
-    let namespace = &view.config().namespace;
-    let outcome = active.clone().and_then(|name| {
-        if generated::pods(view, namespace, &dns.meta).iter().any(|pod| pod.ready) {
-            return Ok(());
-        }
-        pending(format!("Deployment {namespace}/{name} has no ready pod; see its events, and check that the ServiceAccount vpc-dns exists"))
-    });
+    let outcome = active.clone().and_then(|name| running(view, dns, &name));
     report::status(facts, dns, &outcome, json!({ "active": active.is_ok() }));
+}
+
+/// What its `Ready` condition says.
+pub(super) fn state(view: &dyn View, dns: &VpcDns) -> Outcome {
+    running(view, dns, &generate(view, dns, &mut Facts::default())?)
+}
+
+fn running(view: &dyn View, dns: &VpcDns, name: &str) -> Outcome {
+    let namespace = &view.config().namespace;
+    if generated::pods(view, namespace, &dns.meta).iter().any(|pod| pod.ready) {
+        return Ok(());
+    }
+    pending(format!(
+        "Deployment {namespace}/{name} has no ready pod; see its events, and check that the ServiceAccount vpc-dns exists"
+    ))
 }
 
 /// Returns the name of the Deployment and the rule.

@@ -31,6 +31,7 @@ use fingerprint::Fingerprints;
 pub use fingerprint::event_fingerprint;
 use recorder::Recorder;
 pub use recorder::SchemaFacts;
+pub(crate) use recorder::look;
 use slots::Slots;
 
 /// Units compiled per batch.

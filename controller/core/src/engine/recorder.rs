@@ -84,6 +84,10 @@ impl View for Recorder<'_> {
         self.note(|| ReadKey::Store(StoreKey::holders(subnet)));
         self.world.holder(subnet, ip)
     }
+    fn pool_of(&self, subnet: &str, ip: std::net::IpAddr) -> Option<Arc<str>> {
+        self.note(|| ReadKey::Store(StoreKey::holders(subnet)));
+        self.world.pool_of(subnet, ip)
+    }
     fn overlays(&self) -> Arc<Vec<Overlay>> {
         self.note(|| ReadKey::Overlays);
         self.world.overlays()
@@ -208,4 +212,9 @@ impl View for Recorder<'_> {
         self.note(|| ReadKey::Schema);
         self.schema.0.as_ref().is_some_and(|schema| schema.column(table, column).is_some())
     }
+}
+
+/// Calls a function with a view that records nothing.
+pub(crate) fn look<T>(world: &World, schema: &SchemaFacts, function: impl FnOnce(&dyn View) -> T) -> T {
+    function(&Recorder::unrecorded(world, schema))
 }

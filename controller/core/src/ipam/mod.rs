@@ -220,6 +220,24 @@ impl Ipam {
         if request.choices.is_empty() { self.allocate_one(request) } else { self.choose(request) }
     }
 
+    /// Why [`Ipam::allocate`] would fail for a new port. The request's list of choices is not looked at.
+    pub(crate) fn check(&self, request: &Request) -> Result<(), Error> {
+        let mut error = Error::NoSubnet(request.subnets.join(", "));
+        for pool in request.subnets.iter().filter_map(|name| self.subnets.get(name)) {
+            match pool.plan(request, None, self.seed) {
+                Ok(_) => return Ok(()),
+                Err(e) if e.weight() > error.weight() => error = e,
+                Err(_) => {}
+            }
+        }
+        Err(error)
+    }
+
+    /// The number of allocations in a subnet.
+    pub(crate) fn count(&self, subnet: &str) -> u128 {
+        self.subnets.get(subnet).map_or(0, SubnetPool::allocations)
+    }
+
     /// The list entry that the port already has, or else the first free one.
     fn choose(&mut self, request: &Request) -> Result<Arc<Allocation>, Error> {
         let has = |choice: &&Choice| {

@@ -152,6 +152,10 @@ impl SubnetPool {
         self.v6 = self.v6.take().map(|pool| pool.with_pools(v6));
     }
 
+    pub(crate) fn allocations(&self) -> u128 {
+        self.allocations
+    }
+
     pub(crate) fn name(&self) -> &Arc<str> {
         &self.name
     }

@@ -14,4 +14,6 @@ pub struct Datapath {
     pub mtu: Option<u16>,
     /// `--service-shards`: how many load balancers share the default VPC's plain TCP Services. 0 is none.
     pub service_shards: u8,
+    /// `--enable-lb-svc`: a Service's annotation `attachmentprovider` selects its pool.
+    pub provider_pools: bool,
 }

@@ -17,8 +17,12 @@ use super::resource::{
 };
 
 /// The payload of exactly one kind.
-pub(crate) trait Typed: Sized {
+pub(crate) trait HasKind {
     const KIND: Kind;
+}
+
+/// A payload that a variant of [`Object`] holds.
+pub(crate) trait Typed: HasKind + Sized {
     fn of(object: &Object) -> Option<&Arc<Self>>;
 }
 
@@ -108,8 +112,11 @@ macro_rules! kinds {
             }
         }
 
-        $(impl Typed for $payload {
+        $(impl HasKind for $payload {
             const KIND: Kind = Kind::$kind;
+        }
+
+        impl Typed for $payload {
             fn of(object: &Object) -> Option<&Arc<Self>> {
                 if let Object::$kind(payload) = object { Some(payload) } else { None }
             }
@@ -177,6 +184,11 @@ kinds! {
 impl Kind {
     /// The Endpoints objects that Weir generates. They have no variant, since a released enum cannot grow.
     pub(crate) const ENDPOINTS: Self = Self::Other("endpoints");
+
+    /// Whether Weir only reports that it does not implement this kind.
+    pub(crate) fn is_unsupported(self) -> bool {
+        matches!(self, Self::Other(_)) && self != Self::ENDPOINTS && !Self::EXTENSIONS.contains(&self)
+    }
 
     /// The kinds of policy.networking.k8s.io.
     pub const ADMIN_POLICIES: [Self; 3] =

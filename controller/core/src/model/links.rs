@@ -9,6 +9,7 @@ use crds::{keys, names, net};
 
 use super::facts::Kind;
 use super::objects::{EXTERNAL_SETTINGS, Object, Protocol, ServiceSpec};
+use super::owner::GeneratedFor;
 
 /// Something that an object refers to or claims.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -46,6 +47,31 @@ pub(crate) fn rule_vip(vpc: &str, vip: IpAddr) -> Link {
     Link::Vpc(format!("{vpc} {vip}").into())
 }
 
+/// The link of a namespace's TenantNetworks and LoadBalancer Services, and of what is generated for them.
+pub(crate) fn of_namespace(namespace: &str) -> Link {
+    Link::Owner(format!("namespace {namespace}").into())
+}
+
+/// The link of the Subnets and IPPools that are designated for LoadBalancer Services.
+pub(crate) fn load_balancer_pools() -> Link {
+    Link::Eip("load balancer pools".into())
+}
+
+/// The link of the Subnets of a provider other than the default one.
+pub(crate) fn provider(name: &str) -> Link {
+    Link::Eip(format!("provider {name}").into())
+}
+
+/// The link of the nodes that can answer ARP in a subnet.
+pub(crate) fn layer2_nodes(subnet: &str) -> Link {
+    Link::Gateway(format!("layer2 {subnet}").into())
+}
+
+/// The link of the nodes that are labelled to run a speaker.
+pub(crate) fn bgp_nodes() -> Link {
+    Link::Gateway("BGP speaker".into())
+}
+
 /// Parses a port number.
 pub(crate) fn port(text: &str) -> Option<u16> {
     text.trim().parse().ok().map(NonZeroU16::get)
@@ -64,18 +90,28 @@ pub(crate) fn of(object: &Object) -> Vec<Link> {
             links.extend(meta.labels.get(keys::OWNER_UID_LABEL).cloned().map(Link::Owner));
             links.extend(meta.annotations.get(keys::EIP).into_iter().flat_map(|text| addresses(text)));
         }
-        Object::Node(_) if meta.annotations.contains_key(keys::EXTERNAL_GW_CONFIG) => {
-            links.push(Link::Gateway(EXTERNAL_SETTINGS.into()));
+        Object::Node(_) => {
+            if meta.annotations.contains_key(keys::EXTERNAL_GW_CONFIG) {
+                links.push(Link::Gateway(EXTERNAL_SETTINGS.into()));
+            }
+            let subnets = meta.annotations.get(keys::LOAD_BALANCER_SUBNETS);
+            links.extend(subnets.into_iter().flat_map(|list| list.split_terminator(',')).map(layer2_nodes));
+            links.extend(meta.labels.get(keys::BGP).filter(|value| &***value == "true").map(|_| bgp_nodes()));
         }
         Object::Service(service) => {
             let spec = &service.spec;
+            links.extend(spec.load_balancer.as_ref().map(|_| of_namespace(&meta.namespace)));
             links.extend(spec.external_ips.iter().chain(&spec.ingress_ips).copied().map(Link::Address));
             let mut node_ports = spec.ports.iter().filter_map(|port| port.on_node);
             links.extend(
                 node_ports.any(|port| !ServiceSpec::NODE_PORTS.contains(&port)).then_some(UNUSUAL_NODE_PORT),
             );
         }
-        Object::Subnet(subnet) if subnet.spec.enable_lb == Some(false) => links.push(WITHOUT_LOAD_BALANCERS),
+        Object::Subnet(subnet) => {
+            links.extend((subnet.spec.enable_lb == Some(false)).then_some(WITHOUT_LOAD_BALANCERS));
+            let name = subnet.spec.provider.trim();
+            links.extend((!["", keys::DEFAULT_PROVIDER].contains(&name)).then(|| provider(name)));
+        }
         Object::SecurityGroup(_) => links.push(Link::DotForm(names::dot_form(&meta.name).into())),
         Object::RouterLbRule(rule) => {
             links.push(eip(&rule.spec.ovn_eip));
@@ -108,8 +144,17 @@ pub(crate) fn of(object: &Object) -> Vec<Link> {
             links.extend(eip_port(&rule.spec.eip, &rule.spec.protocol, port(&rule.spec.external_port)));
         }
         Object::VpcEgressGateway(gateway) => links.push(Link::Vpc(gateway.spec.vpc.as_str().into())),
+        Object::Other(..) if object.kind() == Kind::TENANT_NETWORK => {
+            links.push(of_namespace(&meta.namespace))
+        }
         _ => {}
     }
+    if matches!(object, Object::Subnet(_) | Object::IpPool(_))
+        && meta.annotations.contains_key(keys::LOAD_BALANCER)
+    {
+        links.push(load_balancer_pools());
+    }
+    links.extend(GeneratedFor::of(meta).map(|owner| of_namespace(owner.namespace)));
     if meta.annotations.contains_key(keys::APPLIED_HASH) {
         links.extend(meta.owners.iter().map(|owner| Link::Owner(owner.uid.clone())));
     }

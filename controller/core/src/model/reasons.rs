@@ -83,6 +83,14 @@ pub const OWN_REASONS: &[&str] = &[
     // A spec cannot be used, or refers to an object that does not exist.
     "InvalidSpec",
     "NotFound",
+    // A LoadBalancer Service has no address, or nothing serves the address.
+    "LoadBalancerNotAllocated",
+    "LoadBalancerNotAnnounced",
+    // A TenantNetworkClass does not allow a network.
+    "NotAllowed",
+    "QuotaExceeded",
+    // A pod's node lacks the provider network of its subnet.
+    "ProviderNetworkUnavailable",
     // Tenant isolation.
     super::isolation::NOT_ADMITTED,
     super::isolation::RESTRICTED,

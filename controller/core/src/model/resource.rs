@@ -169,7 +169,8 @@ impl Kind {
 
     /// Whether rows or addresses may depend on objects of this kind although it is [`Presence::Optional`].
     pub fn holds_state(self) -> bool {
-        !matches!(self, Self::Other(_) | Self::ServiceCidr) && !Self::ADMIN_POLICIES.contains(&self)
+        Self::EXTENSIONS.contains(&self)
+            || !(matches!(self, Self::Other(_) | Self::ServiceCidr) || Self::ADMIN_POLICIES.contains(&self))
     }
 
     /// Whether the kind belongs to kubeovn.io.

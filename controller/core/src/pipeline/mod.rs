@@ -7,6 +7,7 @@
 
 mod inspect;
 mod preview;
+mod review;
 mod unreadable;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,6 +26,7 @@ use crate::model::view::UnitKey;
 use crate::publish::{self, Publish, Source};
 use crate::world::World;
 pub use preview::{Fork, Preview, Problem};
+pub use review::Review;
 
 /// Numbers for metrics and diagnostics. Cumulative ones count from process start.
 #[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize)]
@@ -130,6 +132,13 @@ impl Core {
     #[must_use]
     pub fn with_datapath(mut self, datapath: Datapath) -> Self {
         self.world.stores_mut().datapath = datapath;
+        self
+    }
+
+    /// Also waits for the lists of [`Kind::EXTENSIONS`] before it starts.
+    #[must_use]
+    pub fn with_extensions(mut self) -> Self {
+        self.world.stores_mut().awaited = Kind::EXTENSIONS;
         self
     }
 

@@ -69,7 +69,7 @@ pub(super) fn still_expected(
         (Expectation::Patched { .. }, None) => false,
         (Expectation::Created { instead_of, .. }, Some(o)) => instead_of.as_ref() == Some(&o.uid),
         (Expectation::Created { .. }, None) => true,
-        (Expectation::Deleted { uid }, Some(o)) => o.uid == *uid,
+        (Expectation::Deleted { uid }, Some(o)) => o.uid == *uid && !o.deleting,
         (Expectation::Deleted { .. }, None) => false,
     };
     *until > now_ms && unseen

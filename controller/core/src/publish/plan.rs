@@ -42,6 +42,11 @@ impl Observed {
         }
         match object {
             Object::ConfigMap(map) => json::set(&mut content, &["data"], json!(map.spec)),
+            Object::Service(service) => {
+                if let Some(balancer) = &service.spec.load_balancer {
+                    json::set(&mut content, &["status", "loadBalancer", "ingress"], json!(balancer.ingress));
+                }
+            }
             Object::Workload(_, workload) => {
                 json::set(&mut content, &["spec", "replicas"], workload.replicas.into())
             }
@@ -123,7 +128,10 @@ pub(super) fn plan<'a>(
         draft.take(fields, now, absent, &mut plan);
     }
     if absent {
-        draft.finalizer = Some(false);
+        // The object's own unit may have reasons to hold it.
+        if !facts.iter().any(|fields| matches!(fields, Fields::Finalizer(true))) {
+            draft.finalizer = Some(false);
+        }
         plan.delete = !observed.deleting;
     }
     draft.finish(kind, &mut plan);

@@ -17,6 +17,7 @@ use std::sync::Arc;
 use crds::names;
 
 use crate::model::datapath::Datapath;
+use crate::model::extensions::{self, Extension};
 use crate::model::facts::{Kind, ObjectRef, RowKey};
 use crate::model::isolation::{Isolation, Profile};
 use crate::model::keys::{Name, PortName, ReadKey, StoreKey};
@@ -39,6 +40,9 @@ const SERVICE_NAME: &str = "kubernetes.io/service-name";
 /// How many numbers of one port name a namespace adds to the policies of other namespaces. Each costs them an ACL.
 pub(crate) const SHARED_NUMBERS: usize = 32;
 
+/// The most TenantNetworks, and the most LoadBalancer Services, that compete for a namespace's quota. Each reads the others.
+pub(crate) const COMPETING: usize = 256;
+
 /// See [`Meta::age`].
 type Age = (i64, Arc<str>, Arc<str>);
 
@@ -50,7 +54,10 @@ pub(crate) struct Stores {
     /// The kinds that have never been listed because that is forbidden.
     unreadable: Store<(), Kind, Kind>,
     endpoints_listed: Store<(), (), ()>,
+    /// The kinds to wait for at startup, beyond those that every caller lists.
+    pub(crate) awaited: &'static [Kind],
     objects: BTreeMap<ObjectRef, Object>,
+    extensions: BTreeMap<ObjectRef, Extension>,
     /// By Service, then by the slice's name.
     slices: Store<Name, Arc<str>, Arc<Endpoints>>,
     any_policy: Store<(), (), ()>,
@@ -80,7 +87,9 @@ impl Stores {
             unreadable: Store::new(|()| StoreKey::derived("unreadable kinds", "")),
             endpoints_listed: Store::new(|()| StoreKey::derived("endpoints listed", "")),
             host_ports: Index::default(),
+            awaited: &[],
             objects: BTreeMap::new(),
+            extensions: BTreeMap::new(),
             slices: Store::new(StoreKey::Endpoints),
             any_policy: Store::new(|()| StoreKey::AnyPolicy),
             port_group_users: Store::new(StoreKey::PortGroupUsers),
@@ -138,6 +147,10 @@ impl Stores {
             self.select(old, new);
             self.changed.extend([StoreKey::List(reference.kind), StoreKey::Object(reference.clone())]);
         }
+        match new.and_then(extensions::unpack) {
+            Some(decoded) => self.extensions.insert(reference.clone(), decoded),
+            None => self.extensions.remove(&reference),
+        };
         match new {
             Some(new) => self.objects.insert(reference, new.clone()),
             None => self.objects.remove(&reference),
@@ -249,6 +262,14 @@ impl Stores {
                     true => objects.insert(object.meta().age(), object.clone()),
                     false => objects.remove(&object.meta().age()),
                 };
+                if changed
+                    && objects.len() >= COMPETING
+                    && key.1 == links::of_namespace(&object.meta().namespace)
+                {
+                    // These may have entered or left the oldest; see `StoreReader::competes`.
+                    let boundary = objects.values().skip(COMPETING - 1).take(2);
+                    self.changed.extend(boundary.map(|object| StoreKey::Object(object.reference())));
+                }
                 if objects.is_empty() {
                     self.linked.remove(&key);
                 }

@@ -1,18 +1,19 @@
 //! Reads of the stores, recorded as dependencies of the unit that is being compiled.
 
+use std::any::Any;
 use std::cell::RefCell;
 use std::fmt::Debug;
 use std::sync::{Arc, LazyLock};
 
-use super::{Store, StoreKey, Stores};
+use super::{COMPETING, Store, StoreKey, Stores};
 use crate::model::datapath::Datapath;
 use crate::model::facts::{Kind, ObjectRef, RowKey, Table};
 use crate::model::isolation::Isolation;
 use crate::model::keys::{PortName, ReadKey};
-use crate::model::kinds::Typed;
+use crate::model::kinds::{HasKind, Typed};
 use crate::model::labels::Labels;
-use crate::model::links::Link;
-use crate::model::objects::{Endpoints, Object, Protocol};
+use crate::model::links::{self, Link};
+use crate::model::objects::{Endpoints, Meta, Object, Protocol};
 use crate::model::selector::{PodSelector, Scope};
 use crate::selection::Membership;
 
@@ -102,6 +103,38 @@ impl<'a> StoreReader<'a> {
     /// The same by type.
     pub(crate) fn linked<T: Typed + 'a>(self, link: Link) -> impl Iterator<Item = &'a Arc<T>> {
         self.linked_objects(T::KIND, link).filter_map(typed)
+    }
+
+    /// An object of one of the [`Kind::EXTENSIONS`].
+    pub(crate) fn extension<T: HasKind + 'static>(self, namespace: &str, name: &str) -> Option<&'a T> {
+        let object = ObjectRef::namespaced(T::KIND, namespace, name);
+        self.record(StoreKey::Object(object.clone()));
+        self.decoded(&object)?.downcast_ref()
+    }
+
+    /// The payload of such an object, which the caller has read already.
+    pub(crate) fn decoded(self, object: &ObjectRef) -> Option<&'a (dyn Any + Send + Sync)> {
+        self.stores.extensions.get(object).map(|decoded| &**decoded)
+    }
+
+    /// All objects of such a kind, or only those of a namespace, the oldest first.
+    pub(crate) fn extensions<T: HasKind + 'static>(self, namespace: Option<&str>) -> Vec<&'a T> {
+        let mut objects: Vec<&Object> = match namespace {
+            Some(name) => self.linked_objects(T::KIND, links::of_namespace(name)).take(COMPETING).collect(),
+            None => {
+                self.record(StoreKey::List(T::KIND));
+                self.stores.of_kind(T::KIND).map(|(_, object)| object).collect()
+            }
+        };
+        objects.sort_by_cached_key(|object| object.meta().age());
+        objects.iter().filter_map(|it| self.decoded(&it.reference())?.downcast_ref()).collect()
+    }
+
+    /// Whether the unit's own object is among the [`COMPETING`] oldest of its kind in its namespace. Unlike a read of
+    /// the others, this does not make every change in a crowded namespace recompile all of them.
+    pub(crate) fn competes(self, kind: Kind, own: &Meta) -> bool {
+        let all = self.stores.linked.get(&(kind, links::of_namespace(&own.namespace)));
+        all.and_then(|all| all.keys().nth(COMPETING - 1)).is_none_or(|last| own.age() <= *last)
     }
 
     /// The names of a namespace's pods, except those on the host network.

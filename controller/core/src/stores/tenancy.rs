@@ -7,11 +7,14 @@ use std::sync::Arc;
 use crds::SubnetSpec;
 
 use super::{Store, StoreKey, StoreReader};
+use crate::model::extensions::{TenantNetwork, TenantNetworkClass};
+use crate::model::facts::{Kind, ObjectRef};
 use crate::model::io::Config;
 use crate::model::isolation::{Profile, VpcMode};
 use crate::model::labels::Labels;
 use crate::model::links::Link;
 use crate::model::objects::{AGENT_IMAGE, DEFAULT_EXTERNAL_SUBNET, Pod, VpcEgressGateway, VpcNatGateway};
+use crate::model::owner::GeneratedFor;
 use crate::model::verify::Differences;
 
 /// Stays in the default VPC, whichever Vpc lists it or does not.
@@ -152,8 +155,42 @@ impl<'a> StoreReader<'a> {
             || (**namespace == *SYSTEM_NAMESPACE && *vpc == *config.cluster_router);
         (!admitted).then(|| Refusal {
             message: format!("namespace {namespace} is not in spec.namespaces of Vpc {vpc}"),
-            enforced: self.is_restricted(namespace) || self.vpc_mode() == VpcMode::Enforce,
+            enforced: self.is_restricted(namespace)
+                || self.vpc_mode() == VpcMode::Enforce
+                || self.tenant_of(Kind::Vpc, vpc).is_some(),
         })
+    }
+
+    /// The TenantNetwork that a Vpc or Subnet was generated for.
+    pub(crate) fn tenant_of(self, kind: Kind, name: &str) -> Option<GeneratedFor<'a>> {
+        GeneratedFor::of(self.object(&ObjectRef::cluster(kind, name))?.meta())
+    }
+
+    /// The oldest class that selects a restricted namespace.
+    pub(crate) fn class(self, namespace: &Arc<str>) -> Option<&'a TenantNetworkClass> {
+        let labels = self.profile(namespace)?.restricted.as_ref()?;
+        let classes = self.extensions::<TenantNetworkClass>(None);
+        classes.into_iter().find(|class| Labels::from(&class.spec.namespace_selector).matches(labels))
+    }
+
+    /// Why a namespace's pods wait for a network of its own instead of using the default subnet.
+    pub(crate) fn awaits_own_network(self, namespace: &Arc<str>) -> Option<String> {
+        if !self.is_restricted(namespace) {
+            return None;
+        }
+        let networks = self.extensions::<TenantNetwork>(Some(namespace));
+        if let Some(primary) = networks.iter().find(|network| network.spec.is_primary()) {
+            let name = &primary.meta.name;
+            return Some(format!("TenantNetwork {namespace}/{name} is not in use yet; see its conditions"));
+        }
+        if self.unreadable().any(|kind| Kind::EXTENSIONS.contains(&kind)) {
+            return Some("the controller cannot list TenantNetworks and their classes".into());
+        }
+        let class = self.class(namespace).filter(|class| !class.spec.allow_default_network)?;
+        Some(format!(
+            "namespace {namespace} has no primary TenantNetwork, which TenantNetworkClass {} requires",
+            class.meta.name
+        ))
     }
 
     /// Why a pod may not have a port in a subnet. `bound` gives the subnets that its namespace uses by default.
@@ -171,8 +208,13 @@ impl<'a> StoreReader<'a> {
         if let Some(refusal) = self.vpc_refusal(config, namespace, &subnet.vpc) {
             return (!self.is_gateway(config, (namespace, pod), (name, subnet))).then_some(refusal);
         }
-        if self.is_granted(namespace, subnet) || bound().contains(name) {
+        if self.is_granted(namespace, subnet) {
             return None;
+        }
+        if bound().contains(name) {
+            return (*name == config.default_ls)
+                .then(|| self.awaits_own_network(namespace))?
+                .and_then(refuse);
         }
         refuse(format!(
             "subnet {name} is not granted to the restricted namespace {namespace} by its spec.namespaces"

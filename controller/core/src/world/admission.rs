@@ -13,6 +13,7 @@ use super::ip_requests::{Demand, RequestState};
 use crate::ipam::{Choice, Error, Request};
 use crate::model::isolation::VpcMode;
 use crate::model::objects::Vip;
+use crate::model::owner::GeneratedFor;
 
 impl World {
     /// Records what a Vpc admits, after any change to it.
@@ -91,6 +92,7 @@ impl World {
     pub(super) fn may_carry(&self, namespace: &Arc<str>, pod: &str, vip: &Vip) -> bool {
         let open = vip.spec.namespace.is_empty() && !self.stores().is_restricted(namespace);
         (open || *vip.spec.namespace == **namespace)
+            && GeneratedFor::of(&vip.meta).is_none()
             && self.refusal(namespace, pod, &super::vips::subnet_of(vip).into()).is_none()
     }
 
@@ -120,7 +122,7 @@ impl World {
             };
             for ip in addresses.iter().filter(|ip| nets.contains(ip)) {
                 let allowed = match self.ipam.pool_of(name, *ip) {
-                    Some(pool) => granted.contains(pool),
+                    Some(pool) => granted.contains(pool) || self.rack_pools(name).any(|rack| rack == pool),
                     None => !request.pools.contains_key(name) && !excluded(ip),
                 };
                 if !allowed || self.node_ips.contains(ip) {

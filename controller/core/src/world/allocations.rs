@@ -16,6 +16,7 @@ use super::retries::Retries;
 use super::standby::Unconfirmed;
 use super::{ReadKey, World};
 use crate::ipam::{Choice, Error, Family, Ipam, Request, mac};
+use crate::model::facts::Kind;
 use crate::model::objects::Meta;
 use crate::model::view::{Allocation, AllocationStatus};
 
@@ -338,7 +339,7 @@ impl World {
             self.allocations.deferred.insert(port.clone());
             return;
         }
-        let asked = self.reservation_request(port);
+        let asked = self.ips.get(port).map(|ip| self.reservation_request(ip));
         if let Some(Ok(request)) = &asked
             && request.subnets.iter().any(|subnet| self.awaits_finalizer(subnet))
         {
@@ -472,6 +473,10 @@ impl World {
         }
         self.allocations.exhausted.retain(|(subnets, _), _| !subnets.contains(&allocation.subnet));
         self.allocations.retry_in(&allocation.subnet);
+        // It counted towards a quota.
+        if self.stores().tenant_of(Kind::Subnet, &allocation.subnet).is_some() {
+            self.allocations.retry_refused();
+        }
     }
 
     fn note_allocation(&mut self, port: &Arc<str>, before: &AllocationStatus) {

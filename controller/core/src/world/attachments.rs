@@ -209,7 +209,7 @@ impl World {
         }
     }
 
-    fn interfaces_of(&self, meta: &Meta) -> (Option<Interfaces>, BTreeSet<Name>) {
+    pub(super) fn interfaces_of(&self, meta: &Meta) -> (Option<Interfaces>, BTreeSet<Name>) {
         let mut interfaces = Interfaces { default: true, ..Interfaces::default() };
         let mut nads = BTreeSet::new();
         let owner = self.base_name(&meta.namespace, &meta.name);

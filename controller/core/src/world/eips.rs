@@ -42,7 +42,7 @@ fn kind_of(eip: &OvnEip) -> Option<EipType> {
 }
 
 /// The allocation name, which is the port name if it has a switch port.
-fn allocation_name(eip: &OvnEip) -> Arc<str> {
+pub(super) fn allocation_name(eip: &OvnEip) -> Arc<str> {
     match kind_of(eip) {
         Some(EipType::SwitchPort) => eip.meta.name.clone(),
         _ => format!("{PREFIX}{}", eip.meta.name).into(),
@@ -285,7 +285,7 @@ impl World {
     }
 
     /// A message if the spec differs from the immutable addresses.
-    fn changed_eip(&self, eip: &OvnEip) -> Option<String> {
+    pub(super) fn changed_eip(&self, eip: &OvnEip) -> Option<String> {
         if !has_addresses(eip) {
             return None;
         }
@@ -317,8 +317,8 @@ impl World {
     }
 
     /// What an OvnEip asks for.
-    pub(super) fn eip_request(&self, name: &str, request: Request) -> Result<Option<Request>, Error> {
-        let Some(eip) = self.eips.objects.get(name) else { return Ok(None) };
+    pub(super) fn eip_request(&self, eip: &OvnEip, request: Request) -> Result<Option<Request>, Error> {
+        let name = &eip.meta.name;
         let refuse = |text: String| Err(Error::InvalidRequest(format!("OvnEip {name}: {text}")));
         // A published address stays.
         if let Some(published) = self.eip_in_status(eip) {
@@ -365,7 +365,7 @@ impl World {
         let Some(subnet) = self.subnet_views.get(name) else {
             return Some(format!("Subnet {name} does not exist; create it or change externalSubnet"));
         };
-        if !subnet.external {
+        if !super::subnets::external(&self.config, name, &subnet.spec) {
             return Some(format!(
                 "Subnet {name} cannot be used as an external network: {EXTERNAL_TAKES}; change \
                  externalSubnet"

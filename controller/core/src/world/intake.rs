@@ -40,7 +40,7 @@ impl World {
             Object::Machine(kind, machine) => self.set_vm(kind, machine),
             Object::Migration(migration) => self.set_migration(migration),
             Object::Workload(kind, workload) => self.set_workload(kind, workload),
-            Object::Other(plural, other) if Kind::Other(plural) != Kind::ENDPOINTS => {
+            Object::Other(plural, other) if Kind::Other(plural).is_unsupported() => {
                 let key = (plural, other.meta.namespace.clone(), other.meta.name.clone());
                 let uid = other.meta.uid.clone();
                 let old = self.others.insert(key.clone(), other);
@@ -59,7 +59,15 @@ impl World {
             self.domains.stale.extend(self.vpcs.keys().cloned());
         }
         let may_admit = match new {
-            Some(Object::Namespace(new)) => old.is_some_and(|old| old.meta().labels != new.meta.labels),
+            _ if new.or(old).is_some_and(|object| Kind::EXTENSIONS.contains(&object.kind())) => {
+                old.zip(new).is_none_or(|(old, new)| !old.same_input(new))
+            }
+            Some(new @ (Object::Namespace(_) | Object::Node(_))) => {
+                old.is_some_and(|old| old.meta().labels != new.meta().labels)
+            }
+            Some(new @ (Object::Subnet(_) | Object::IpPool(_) | Object::Vip(_))) => {
+                old.is_some_and(|old| !old.meta().same_input(new.meta()))
+            }
             Some(new @ (Object::VpcNatGateway(_) | Object::VpcEgressGateway(_))) => {
                 old.is_none_or(|old| !old.same_input(new))
             }
@@ -113,7 +121,7 @@ impl World {
                 self.remove_vm(kind, &(object.namespace.clone(), name.clone()));
             }
             Kind::Migration => self.remove_migration(&(object.namespace.clone(), name.clone())),
-            Kind::Other(plural) if object.kind != Kind::ENDPOINTS => {
+            Kind::Other(plural) if object.kind.is_unsupported() => {
                 self.others.remove(&(plural, object.namespace.clone(), name.clone()));
                 self.changed.insert(ReadKey::Other(plural, object.namespace.clone(), name.clone()));
             }
@@ -144,6 +152,9 @@ impl World {
             self.stores.set_endpoints_listed();
         }
         self.stores.set_unreadable(kind, false);
+        if Kind::EXTENSIONS.contains(&kind) {
+            self.allocations.retry_refused();
+        }
         self.sums.entry(kind).or_default();
     }
 

@@ -9,9 +9,9 @@ use super::allocations::Owner;
 use super::{World, attachments, networks, project, retain};
 use crate::ipam::{Choice, Error, PoolRequest, Request, entry_of, pool_request};
 use crate::model::facts::Kind;
-use crate::model::objects::Meta;
+use crate::model::objects::{Ip, Meta};
 use crate::model::port_options;
-use crate::model::view::PodView;
+use crate::model::view::{Interface, PodView};
 
 /// The longest name of a Kubernetes object.
 const MAX_NAME: usize = 253;
@@ -43,6 +43,11 @@ impl From<Requested> for RequestState {
     }
 }
 
+/// The request of an object that takes over no allocation.
+fn own(asked: Option<Result<Option<Request>, Error>>) -> RequestState {
+    asked.unwrap_or(Ok(None)).map(|request| request.map(|request| (request, None))).into()
+}
+
 impl World {
     pub(super) fn ask(&self, port: &Arc<str>, owner: &Owner, uid: &Arc<str>) -> RequestState {
         let Some(meta) = self.owner_meta(owner) else { return RequestState::Wait };
@@ -67,27 +72,27 @@ impl World {
                 let request = if published { own_answer(meta, request) } else { Ok(request) };
                 request.map(|request| Some((request, None))).into()
             }
-            Owner::Vip(name) => {
-                self.vip_request(name, request).map(|request| request.map(|request| (request, None))).into()
-            }
-            Owner::Eip(name) => {
-                self.eip_request(name, request).map(|request| request.map(|request| (request, None))).into()
-            }
-            Owner::Nat(name) => {
-                self.nat_request(name, request).map(|request| request.map(|request| (request, None))).into()
-            }
+            Owner::Vip(name) => own(self.vips.objects.get(name).map(|vip| self.vip_request(vip, request))),
+            Owner::Eip(name) => own(self.eips.objects.get(name).map(|eip| self.eip_request(eip, request))),
+            Owner::Nat(name) => own(self.nat_eip(name).map(|eip| self.nat_request(eip, request))),
             Owner::Querier(subnet) => {
                 self.querier_request(subnet, request).map(|request| Some((request, None))).into()
             }
             Owner::U2o(subnet) => {
                 self.u2o_request(subnet, request).map(|request| Some((request, None))).into()
             }
-            Owner::Pod(namespace, name) => self.pod_request(port, namespace, name, meta, request).into(),
+            Owner::Pod(namespace, name) => {
+                self.pod(namespace, name).map_or(Ok(None), |pod| self.pod_request(&pod, meta, request)).into()
+            }
             Owner::Attachment(namespace, name, provider) => {
-                self.attachment_request((namespace, name, provider), meta, request).into()
+                let (pod, interface) = (self.pod(namespace, name), self.interface(namespace, name, provider));
+                let ask =
+                    |pod: Arc<PodView>| self.attachment_request((&pod, meta), provider, interface, request);
+                pod.map_or(Ok(None), ask).into()
             }
         };
         let ask = if let RequestState::Demand(demand) = ask { self.admit(owner, demand) } else { ask };
+        let ask = if let RequestState::Demand(demand) = ask { self.narrow(owner, demand) } else { ask };
         // The controller is about to create these subnets.
         let built_in = [&self.config.node_switch, &self.config.default_ls];
         let coming = |s: &Arc<str>| built_in.contains(&s) && !self.subnet_views.contains_key(s);
@@ -136,17 +141,10 @@ impl World {
         pod.terminating || (pod.node.is_empty() && self.ipam.lease(port).is_none())
     }
 
-    fn pod_request(
-        &self,
-        port: &Arc<str>,
-        namespace: &Arc<str>,
-        name: &Arc<str>,
-        meta: &Meta,
-        mut request: Request,
-    ) -> Requested {
-        let Some(pod) = self.pod(namespace, name) else { return Ok(None) };
+    pub(super) fn pod_request(&self, pod: &PodView, meta: &Meta, mut request: Request) -> Requested {
+        let (port, namespace, name) = (&request.port.clone(), &meta.namespace, &meta.name);
         let published = project::allocated(meta);
-        if !published && self.is_early(&pod, &request.port) {
+        if !published && self.is_early(pod, &request.port) {
             return Ok(None);
         }
         if let Some(problem) = port_options::problem(&pod.requests).filter(|_| !published) {
@@ -219,15 +217,15 @@ impl World {
     }
 
     /// The request of a secondary interface. The namespace's IPPools do not apply.
-    fn attachment_request(
+    pub(super) fn attachment_request(
         &self,
-        (namespace, name, provider): (&Arc<str>, &Arc<str>, &Arc<str>),
-        meta: &Meta,
+        (pod, meta): (&PodView, &Meta),
+        provider: &Arc<str>,
+        interface: Option<&Interface>,
         mut request: Request,
     ) -> Requested {
-        let Some(pod) = self.pod(namespace, name) else { return Ok(None) };
         let published = attachments::published(meta, provider);
-        if !published && self.is_early(&pod, &request.port) {
+        if !published && self.is_early(pod, &request.port) {
             return Ok(None);
         }
         if published {
@@ -245,7 +243,7 @@ impl World {
             request = request.with_annotations(Some(ip), value("mac_address"), value("ip_family"))?;
             return Ok(Some((request, None)));
         }
-        let Some(interface) = self.interface(namespace, name, provider) else { return Ok(None) };
+        let Some(interface) = interface else { return Ok(None) };
         if let Some(problem) = port_options::problem(&interface.requests) {
             return Err(Error::InvalidRequest(format!("interface {provider}: {problem}")));
         }
@@ -269,7 +267,7 @@ impl World {
         if text(keys::IP_ADDRESS).is_empty() && !text(keys::IP_POOL).is_empty() {
             match pool_request(text(keys::IP_POOL))? {
                 PoolRequest::Named(pool) => self.named_pool(&mut request, pool, !switch.is_empty())?,
-                PoolRequest::List(list) => self.list_of(&mut request, meta, name, list)?,
+                PoolRequest::List(list) => self.list_of(&mut request, meta, &meta.name, list)?,
             }
         }
         let from = self.spare_of(meta, provider, &request);
@@ -307,9 +305,8 @@ impl World {
     }
 
     /// The request of a user's IP object: its addresses, or any if it has none.
-    pub(super) fn reservation_request(&self, port: &Arc<str>) -> Option<Result<Request, Error>> {
-        let ip = self.ips.get(port)?;
-        let spec = &ip.spec;
+    pub(super) fn reservation_request(&self, ip: &Ip) -> Result<Request, Error> {
+        let (port, spec) = (&ip.meta.name, &ip.spec);
         let request = Request {
             port: port.clone(),
             subnets: vec![spec.subnet.clone()],
@@ -320,7 +317,7 @@ impl World {
             Error::InvalidRequest(format!("IP {port}: {text}; correct the object, or delete it"))
         };
         if spec.subnet.is_empty() {
-            return Some(Err(problem("spec.subnet is empty, so no address can be reserved")));
+            return Err(problem("spec.subnet is empty, so no address can be reserved"));
         }
         let both = [&spec.ip_address, &spec.v4_ip_address, &spec.v6_ip_address];
         let mut asked = request;
@@ -330,10 +327,10 @@ impl World {
                     asked.v4 = ips.v4.or(asked.v4);
                     asked.v6 = ips.v6.or(asked.v6);
                 }
-                Err(error) => return Some(Err(problem(&error.to_string()))),
+                Err(error) => return Err(problem(&error.to_string())),
             }
         }
-        Some(asked.with_mac(&format!("IP {port}: spec.macAddress"), Some(&*spec.mac_address)))
+        asked.with_mac(&format!("IP {port}: spec.macAddress"), Some(&*spec.mac_address))
     }
 
     /// Keeps the subnets that accept new ports, and the one in which the port has its address. Failed ports

@@ -114,6 +114,10 @@ impl World {
     pub(crate) fn holder(&self, subnet: &str, ip: std::net::IpAddr) -> Option<Arc<str>> {
         self.ipam.holder(subnet, ip).cloned()
     }
+    /// See [`crate::compile::View::pool_of`].
+    pub(crate) fn pool_of(&self, subnet: &str, ip: std::net::IpAddr) -> Option<Arc<str>> {
+        self.ipam.pool_of(subnet, ip).cloned()
+    }
     /// See [`crate::compile::View::usage`].
     pub fn usage(&self, subnet: &str) -> Arc<Usage> {
         self.usage.get(subnet).cloned().unwrap_or_default()

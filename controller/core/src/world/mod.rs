@@ -5,6 +5,7 @@
 mod admission;
 mod allocations;
 mod attachments;
+mod availability;
 mod bfd_failover;
 mod bindings;
 mod domains;
@@ -32,6 +33,7 @@ mod records;
 mod restore;
 mod retain;
 mod retries;
+mod review;
 mod standby;
 mod subnet_acceptance;
 mod subnet_conflicts;
@@ -241,12 +243,12 @@ impl World {
 
     /// Every needed kind has been listed.
     pub fn loaded(&self) -> bool {
-        NEEDED.iter().all(|kind| self.listed.contains(kind))
+        self.missing().next().is_none()
     }
 
     /// Kinds still to be listed.
     pub fn missing(&self) -> impl Iterator<Item = Kind> + '_ {
-        NEEDED.into_iter().filter(|kind| !self.listed.contains(kind))
+        NEEDED.iter().chain(self.stores.awaited).copied().filter(|kind| !self.listed.contains(kind))
     }
 
     /// Projections that changed since the last call.

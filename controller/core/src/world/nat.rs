@@ -51,7 +51,7 @@ impl World {
             None => self.allocations.wanted.remove(&port),
         };
         // It has no switch port, so an old address is released at once.
-        let asked = self.nat_request(&name, Request::default());
+        let asked = new.map_or(Ok(None), |eip| self.nat_request(eip, Request::default()));
         if let Some(allocation) = self.ipam.lease(&port).cloned()
             && !matches!(&asked, Ok(Some(request)) if self.fits(&allocation, request))
         {
@@ -62,9 +62,8 @@ impl World {
     }
 
     /// Requests an IptablesEIP's current address, else those in its spec, else any of one family.
-    pub(super) fn nat_request(&self, name: &Arc<str>, request: Request) -> Result<Option<Request>, Error> {
-        let Some(eip) = self.nat_eip(name) else { return Ok(None) };
-        let subnet = subnet_of(eip);
+    pub(super) fn nat_request(&self, eip: &IptablesEip, request: Request) -> Result<Option<Request>, Error> {
+        let (name, subnet) = (&eip.meta.name, subnet_of(eip));
         let Some(view) = self.subnet_views.get(subnet) else {
             return Err(Error::Blocked(format!(
                 "Subnet {subnet} does not exist; create it or change externalSubnet"
@@ -114,7 +113,7 @@ impl World {
             let port = nat_port(&eip.meta.name).into();
             let request = Request { port, owner: eip.meta.uid.clone(), ..Request::default() };
             // A failure is reported when the port is processed.
-            if let Ok(Some(request)) = self.nat_request(&eip.meta.name, request)
+            if let Ok(Some(request)) = self.nat_request(&eip, request)
                 && let Ok(allocation) = self.ipam.allocate(&request)
             {
                 self.changed.insert(ReadKey::Lease(allocation.port.clone()));

@@ -107,17 +107,7 @@ impl World {
     /// Validates the stale subnets. With `remember`, the specs that are in effect count as accepted.
     pub(super) fn validate(&mut self, remember: bool) {
         let mut acceptance = std::mem::take(&mut self.acceptance);
-        let views = acceptance.project(&Context {
-            config: &self.config,
-            subnets: &self.subnets,
-            vpc: &|name| self.vpc(name),
-            nodes: &self.nodes_by_ip,
-            node_names: &self.node_names,
-            before: remember.then_some(&*self.subnet_views),
-            externals: &self.externals,
-            pinned_vpc: &|subnet, asked| self.pinned_vpc(subnet, asked),
-            pinned_provider: &|subnet| self.pinned_provider(subnet),
-        });
+        let views = self.with_context(remember, |around| acceptance.project(around));
         self.acceptance = acceptance;
         let mut views = Vec::from_iter(views);
         // Deleted ones first, which frees their addresses.
@@ -135,6 +125,21 @@ impl World {
             changed.push((name, old));
         }
         self.index_subnets(&changed);
+    }
+
+    /// Calls a function with the inputs of subnet validation.
+    pub(super) fn with_context<T>(&self, remember: bool, function: impl FnOnce(&Context<'_>) -> T) -> T {
+        function(&Context {
+            config: &self.config,
+            subnets: &self.subnets,
+            vpc: &|name| self.vpc(name),
+            nodes: &self.nodes_by_ip,
+            node_names: &self.node_names,
+            before: remember.then_some(&*self.subnet_views),
+            externals: &self.externals,
+            pinned_vpc: &|subnet, asked| self.pinned_vpc(subnet, asked),
+            pinned_provider: &|subnet| self.pinned_provider(subnet),
+        })
     }
 
     fn forget_subnet(&mut self, name: Arc<str>) {

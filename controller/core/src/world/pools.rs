@@ -34,7 +34,7 @@ pub(super) struct Pools {
     sets: Relation<Arc<str>, String>,
     namespaces: Relation<Arc<str>, Arc<str>>,
     /// The valid pools of each subnet, as IPAM has them.
-    in_ipam: ByName<BTreeMap<Arc<str>, PoolSpec>>,
+    pub(super) in_ipam: ByName<BTreeMap<Arc<str>, PoolSpec>>,
     /// The invalid pools of each subnet.
     broken: ByName<BTreeSet<Arc<str>>>,
     /// Subnets with a terminating pool.
@@ -216,7 +216,7 @@ impl World {
     }
 
     /// Validates a pool. Returns its IPAM spec, and the new `spec.ips` if addresses were preallocated.
-    fn check_pool(
+    pub(super) fn check_pool(
         &self,
         subnet: &Arc<str>,
         pool: &IpPool,

@@ -174,6 +174,7 @@ impl World {
         if self.ipam.lease(&allocation.port).is_none()
             && let Some((owner, request)) = self.allocations.wanted.get(&allocation.port).zip(request.ok())
             && let RequestState::Demand(demand) = self.admit(owner, Box::new(Demand { request, from: None }))
+            && let RequestState::Demand(demand) = self.narrow(owner, demand)
             && self.ipam.allocate(&demand.request).is_ok()
         {
             self.changed.insert(ReadKey::Lease(allocation.port.clone()));

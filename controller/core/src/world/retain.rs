@@ -390,7 +390,10 @@ impl World {
 
     fn retains(&self, port: &Arc<str>, record: &Record, allocation: &Allocation) -> bool {
         if record.policy == Policy::Never {
-            return true;
+            // A tenant cannot delete IP objects, so its addresses end with its network.
+            let subnet = &allocation.subnet;
+            return !self.terminating_subnets.contains(subnet)
+                || self.stores().tenant_of(Kind::Subnet, subnet).is_none();
         }
         if record.workload.0 == Kind::VirtualMachine {
             return self.vm_retains(port, &record.workload, record.uid.as_ref(), allocation);

@@ -94,6 +94,26 @@ impl Acceptance {
         self.stale.extend(self.near_nodes.iter().cloned());
     }
 
+    /// Why an object that is not stored yet would be rejected, and whether only an edit of its Vpc is missing. It does
+    /// not conflict with a terminating subnet, whose place it would take.
+    pub(super) fn try_out(&self, around: &Context<'_>, subnet: &Subnet) -> Option<(Arc<str>, bool)> {
+        let (name, mut candidate) = (&subnet.meta.name, Candidate::new(around, subnet));
+        let (spec, mut taken) = (candidate.requested.spec.clone(), Taken::default());
+        let claims = claims(around.config, name, &spec);
+        for rival in claims.iter().flat_map(|claim| self.rivals.of(claim)).collect::<BTreeSet<_>>() {
+            if let Some(view) = around.before?.get(rival).filter(|it| it.invalid.is_none() && !it.deleting) {
+                taken.take(around.config, rival, &view.spec);
+            }
+        }
+        candidate.review(around, &mut taken);
+        let by_itself = candidate.unreadable.is_some() || !candidate.requested.problems.is_empty();
+        let awaits_vpc = ovn(&spec)
+            && *spec.vpc != *around.config.cluster_router
+            && ((around.vpc)(&spec.vpc).is_none()
+                || misfit(around, &Taken::default(), name, &spec).is_some());
+        Some((candidate.rejected?.1, awaits_vpc && !by_itself))
+    }
+
     /// The views of the stale subnets and of their former and present rivals; `None` for a deleted one.
     pub(super) fn project(&mut self, around: &Context<'_>) -> ByName<Option<SubnetView>> {
         let (mut views, mut candidates) = (ByName::new(), ByName::new());

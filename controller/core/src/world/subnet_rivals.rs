@@ -50,11 +50,15 @@ impl Rivals {
         while let Some(member) = group.get(next).cloned() {
             next += 1;
             for claim in self.0.keys(&member).filter(|claim| seen.claims.insert((*claim).clone())) {
-                let others = self.related(claim).into_iter().flat_map(|related| self.0.owners(related));
-                group.extend(others.filter(|other| seen.subnets.insert((*other).clone())).cloned());
+                group.extend(self.of(claim).filter(|other| seen.subnets.insert((*other).clone())).cloned());
             }
         }
         group
+    }
+
+    /// The subnets that a claim may conflict with directly.
+    pub(super) fn of<'a>(&'a self, claim: &'a Claim) -> impl Iterator<Item = &'a Arc<str>> {
+        self.related(claim).into_iter().flat_map(|related| self.0.owners(related))
     }
 
     /// The claim itself, and those that contain it or are inside it.

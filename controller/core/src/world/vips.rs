@@ -14,6 +14,7 @@ use super::ip_requests::Requested;
 use super::{ByName, Views, World};
 use crate::ipam::{Error, Family, Request, mac};
 use crate::model::objects::{StringMap, Vip};
+use crate::model::owner::GeneratedFor;
 use crate::model::view::{Allocation, VipView};
 
 /// All Vips.
@@ -47,7 +48,7 @@ fn has_addresses(vip: &Vip) -> bool {
 }
 
 /// A message if the spec differs from the immutable addresses.
-fn changed(vip: &Vip) -> Option<String> {
+pub(super) fn changed(vip: &Vip) -> Option<String> {
     if !has_addresses(vip) {
         return None;
     }
@@ -108,7 +109,7 @@ impl World {
     }
 
     /// The port name of a Vip's allocation, which includes the subnet's provider.
-    fn vip_port(&self, vip: &Vip) -> Arc<str> {
+    pub(super) fn vip_port(&self, vip: &Vip) -> Arc<str> {
         let provider = self.subnet_views.get(subnet_of(vip)).map(|subnet| subnet.spec.provider.clone());
         let provider = provider.unwrap_or_default();
         names::pod_port(&vip.meta.name, &vip.spec.namespace, &provider).into()
@@ -205,6 +206,9 @@ impl World {
                 keys::VIP,
                 vip.spec.namespace
             ));
+        }
+        if GeneratedFor::of(&vip.meta).is_some() {
+            return refuse(format!("annotation {}: Vip {name} belongs to a Service", keys::VIP));
         }
         let subnet: Arc<str> = subnet_of(vip).into();
         if let Some(user) = self.vips.used_by.get(name).filter(|user| *user != port) {
@@ -350,8 +354,8 @@ impl World {
     }
 
     /// What a Vip itself asks for.
-    pub(super) fn vip_request(&self, name: &str, request: Request) -> Result<Option<Request>, Error> {
-        let Some(vip) = self.vips.objects.get(name) else { return Ok(None) };
+    pub(super) fn vip_request(&self, vip: &Vip, mut request: Request) -> Result<Option<Request>, Error> {
+        let name = &vip.meta.name;
         let refuse = |text: String| Err(Error::InvalidRequest(format!("Vip {name}: {text}")));
         let spec = &vip.spec;
         if spec.subnet.is_empty() {
@@ -394,6 +398,11 @@ impl World {
                 (v4, v6)
             }
         };
+        if GeneratedFor::of(&vip.meta).is_some() {
+            let text = |key| vip.meta.annotations.get(key).filter(|text| !text.is_empty());
+            request = request.with_annotations(None, None, text(keys::IP_FAMILY).map(|text| &**text))?;
+            request.pools.extend(text(keys::IP_POOL).map(|pool| (subnet_of(vip).into(), vec![pool.clone()])));
+        }
         let mac = Some(spec.mac_address.as_str()).filter(|text| !text.is_empty() && published.is_none());
         let request = Request { subnets: vec![subnet_of(vip).into()], v4, v6, ..request };
         let source = format!("Vip {name}: spec.macAddress");

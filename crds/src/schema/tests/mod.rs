@@ -20,7 +20,7 @@ fn definition(kind: &str) -> Definition {
 fn one_definition_per_kind_in_the_same_order() {
     let kinds: Vec<_> = all().iter().map(|definition| definition.info).collect();
     assert_eq!(kinds, crate::KINDS);
-    assert_eq!(kinds.len(), 25);
+    assert_eq!(kinds.len(), 27);
     for field in ["kind", "plural", "singular"] {
         let distinct: BTreeSet<_> = kinds
             .iter()
@@ -33,8 +33,7 @@ fn one_definition_per_kind_in_the_same_order() {
         assert_eq!(distinct.len(), kinds.len(), "{field} repeats");
     }
     let namespaced: Vec<_> = kinds.iter().filter(|info| info.scope == Scope::Namespaced).collect();
-    assert_eq!(namespaced.len(), 1);
-    assert_eq!(namespaced[0].kind, "VpcEgressGateway");
+    assert_eq!(Vec::from_iter(namespaced.iter().map(|it| it.kind)), ["VpcEgressGateway", "TenantNetwork"]);
 }
 
 #[test]
@@ -171,6 +170,8 @@ fn add_node(schema: &mut Value) {
 #[case(check::<crate::BgpConf>)]
 #[case(check::<crate::EvpnConf>)]
 #[case(check::<crate::DnsNameResolver>)]
+#[case(check::<crate::TenantNetwork>)]
+#[case(check::<crate::TenantNetworkClass>)]
 fn type_and_schema_agree(#[case] check: fn()) {
     check();
 }
@@ -185,7 +186,8 @@ fn columns_point_at_fields() {
             if column.path == ".metadata.creationTimestamp" {
                 continue;
             }
-            let pointer = column.path.replace('.', "/properties/");
+            let path = column.path.replace(r#"[?(@.type=="Ready")]"#, "/items");
+            let pointer = path.replace('.', "/properties/");
             assert!(schema.pointer(&pointer).is_some(), "{}: {}", definition.info.kind, column.path);
         }
     }

@@ -58,7 +58,7 @@ fn has_port(view: &dyn View, vpc: &str, subnet: &str) -> bool {
 }
 
 /// Checks that the VPC's router has a port in the external subnet.
-fn connected(view: &dyn View, vpc: &str, subnet: &str) -> Outcome {
+pub(super) fn connected(view: &dyn View, vpc: &str, subnet: &str) -> Outcome {
     let found = report::vpc(view, vpc)?;
     if has_port(view, vpc, subnet) {
         return Ok(());
@@ -184,7 +184,7 @@ pub(super) fn hairpin(view: &dyn View, vpc: &str, facts: &mut Facts) {
 }
 
 /// The external subnet's gateway of an address's family.
-fn external_gateway(view: &dyn View, subnet: &str, like: IpAddr) -> Option<IpAddr> {
+pub(super) fn external_gateway(view: &dyn View, subnet: &str, like: IpAddr) -> Option<IpAddr> {
     let gateways = net::parse_dual_ips(&view.subnet(subnet)?.spec.gateway).ok()?;
     gateways.iter().find(|gateway| gateway.is_ipv4() == like.is_ipv4())
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use crds::{keys, net};
 
-use super::{Backend, Service};
+use super::{Backend, Home, Service};
 use crate::compile::{View, pod, restricted, rows};
 use crate::model::facts::{Fields, Gate};
 use crate::model::isolation::RESTRICTED;
@@ -59,6 +59,22 @@ impl<'a> Service<'a> {
         }
         by_vpc.retain(|vpc, backends| self.has_router(vpc) && self.admit(vpc, backends));
         by_vpc
+    }
+
+    /// The one VPC whose backends serve a LoadBalancer's address.
+    pub(super) fn home<'b>(&self, by_vpc: &'b BTreeMap<Arc<str>, Vec<Backend<'a>>>) -> Option<Home<'b>>
+    where
+        'a: 'b,
+    {
+        let bound = LazyCell::new(|| self.namespace_subnets().first().map(|subnet| subnet.spec.vpc.clone()));
+        let best = by_vpc.iter().min_by_key(|(vpc, backends)| {
+            let unbound = by_vpc.len() > 1 && bound.as_deref() != Some(&***vpc);
+            (backends.is_empty(), self.spec.vpc.as_ref() != Some(*vpc), unbound)
+        });
+        // Beside another plugin, the nodes' proxies serve the Services of the primary network.
+        let primary =
+            self.view.stores().datapath().secondary.then(|| (&self.view.config().cluster_router, &[][..]));
+        best.map(|(vpc, backends)| (vpc, &backends[..])).or(primary)
     }
 
     /// Sorts the endpoints by VPC: the annotated one, that of the endpoint's pod, that of the namespace's subnet that

@@ -1,6 +1,10 @@
 //! A Service: one VIP per address and port, in the load balancers of its backends' VPC.
 
+mod announce;
 mod backends;
+mod load_balancer;
+pub(super) mod pools;
+mod router;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -33,6 +37,9 @@ struct Backend<'a> {
     own: bool,
 }
 
+/// A VPC and a Service's backends there.
+type Home<'a> = (&'a Arc<str>, &'a [Backend<'a>]);
+
 /// Which backends a client gets.
 #[derive(Clone, Copy, PartialEq)]
 enum Reach {
@@ -53,26 +60,26 @@ struct Service<'a> {
     facts: Facts,
 }
 
-pub(super) fn compile(view: &dyn View, namespace: &Arc<str>, name: &Arc<str>) -> Facts {
+pub(super) fn compile(view: &dyn View, Parsed { meta, spec }: &Parsed<ServiceSpec>) -> Facts {
     let mut facts = Facts::default();
     let config = view.config();
-    let object = view.stores().get::<Parsed<ServiceSpec>>(namespace, name);
-    let Some(spec) = object.map(|object| &object.spec).filter(|_| config.enable_lb) else {
-        return facts;
-    };
-    let restricted = view.stores().is_restricted(namespace);
+    let restricted = view.stores().is_restricted(&meta.namespace);
     let rule_vips = spec
         .rule_ips
         .iter()
-        .filter(|_| !restricted)
+        .filter(|_| !restricted && config.enable_lb)
         .flat_map(|ip| spec.ports.iter().map(|port| SocketAddr::new(*ip, port.port)));
     let rule_vips: BTreeSet<SocketAddr> = rule_vips.collect();
     facts.keeps.extend(rule_vips.iter().map(|vip| Keep::Entry(Table::LoadBalancer, vip.to_string().into())));
     if spec.cluster_ips.is_empty() {
         return facts;
     }
-    let object = ObjectRef::namespaced(Kind::Service, namespace.clone(), name.clone());
+    let object = ObjectRef::namespaced(Kind::Service, meta.namespace.clone(), meta.name.clone());
     let mut service = Service { view, spec, object, restricted, facts };
+    if !config.enable_lb {
+        service.load_balancer(meta, Some((&config.cluster_router, &[])));
+        return service.facts;
+    }
     match spec.affinity {
         Some(_) if spec.internal_local => service.warn(
             "with internalTrafficPolicy Local, session affinity is a hash of the client IP: it has no \
@@ -93,25 +100,25 @@ pub(super) fn compile(view: &dyn View, namespace: &Arc<str>, name: &Arc<str>) ->
             "OVN cannot apply loadBalancerSourceRanges, so only the nodes serve the LoadBalancer addresses",
         );
     }
-    for (vpc, backends) in service.backends() {
-        let reach = service.reach(&backends);
-        if restricted && !service.is_harmless(&vpc, reach, backends.len()) {
-            continue;
+    let mut by_vpc = service.backends();
+    by_vpc.retain(|vpc, backends| {
+        let reach = service.reach(backends);
+        if restricted && !service.is_harmless(vpc, reach, backends.len()) {
+            return false;
         }
         rows::need(&mut service.facts, SharedUnit::ClusterIps(vpc.clone()));
         for ip in &spec.cluster_ips {
-            service.facts.entries.push(rows::address(&balancer::cluster_ip_sets(&vpc), *ip));
-            service.vips(&vpc, *ip, reach, &backends);
+            service.facts.entries.push(rows::address(&balancer::cluster_ip_sets(vpc), *ip));
+            service.vips(vpc, *ip, reach, backends);
         }
+        let reach = if spec.external_local { Reach::PreferLocal } else { Reach::Cluster };
         for ip in spec.ingress_ips.iter().filter(|_| serves_ingress && !spec.source_ranges) {
-            service.vips(
-                &vpc,
-                *ip,
-                if spec.external_local { Reach::PreferLocal } else { Reach::Cluster },
-                &backends,
-            );
+            service.vips(vpc, *ip, reach, backends);
         }
-    }
+        true
+    });
+    let home = spec.load_balancer.as_ref().and_then(|_| service.home(&by_vpc));
+    service.load_balancer(meta, home);
     service.facts
 }
 
@@ -156,7 +163,8 @@ impl Service<'_> {
         // With hints, every node may get every backend.
         let nodes =
             if reach == Reach::Hinted { nodes * backends.div_ceil(BACKENDS_PER_VALUE) } else { nodes };
-        let vips = spec.ports.len() * (spec.cluster_ips.len() + spec.ingress_ips.len());
+        let external = if spec.load_balancer.is_some() { spec.cluster_ips.len() } else { 0 };
+        let vips = spec.ports.len() * (spec.cluster_ips.len() + spec.ingress_ips.len().max(external));
         let flows = vips as u64 * (VIP_FLOWS + cost::VALUE * (backends + nodes) as u64);
         let budget = view.stores().isolation().flow_budget;
         let contains = |name: &&Arc<str>| {
@@ -280,18 +288,24 @@ impl Service<'_> {
 
     /// The ready backends of a port or, as in kube-proxy, the draining ones if none is ready.
     fn targets(&self, port: &NamedPort, backends: &[Backend<'_>]) -> String {
+        let texts = self.serving(port, backends).into_iter().map(|target| target.to_string());
+        Vec::from_iter(BTreeSet::from_iter(texts)).join(",")
+    }
+
+    /// The same as addresses.
+    fn serving(&self, port: &NamedPort, backends: &[Backend<'_>]) -> BTreeSet<SocketAddr> {
         let (mut ready, mut draining) = (BTreeSet::new(), BTreeSet::new());
         for Backend { endpoint, ip, ports, .. } in backends {
             let target =
                 ports.iter().find(|target| (&target.name, target.protocol) == (&port.name, port.protocol));
-            let target = target.map(|target| SocketAddr::new(*ip, target.port).to_string());
+            let target = target.map(|target| SocketAddr::new(*ip, target.port));
             if endpoint.ready || self.spec.publish_not_ready {
                 ready.extend(target);
             } else if endpoint.draining {
                 draining.extend(target);
             }
         }
-        Vec::from_iter(if ready.is_empty() { draining } else { ready }).join(",")
+        if ready.is_empty() { draining } else { ready }
     }
 
     fn set(&mut self, row: RowKey, key: &str, value: &str) {

@@ -8,8 +8,11 @@ use ovsdb::Value;
 
 use super::super::rows;
 use crate::compile::View;
+use crate::model::facts::ObjectRef;
 use crate::model::facts::{Facts, Keep, RowKey, Table};
 use crate::model::io::Config;
+use crate::model::objects::Node;
+use crate::model::view::PodView;
 
 /// Condition reason: the subnet's Vlan cannot be used.
 pub(super) const INVALID_VLAN: &str = "ValidateSubnetVlanFailed";
@@ -86,4 +89,22 @@ pub(super) fn rows(view: &dyn View, name: &Arc<str>, spec: &SubnetSpec, facts: &
         .keys("options", [Some(("network_name", &*segment.network)), serving].into_iter().flatten())
         .ids(&ids)
         .add(facts);
+}
+
+/// Warns about a pod on a node that lacks its provider network.
+pub(crate) fn check_node(
+    view: &dyn View,
+    segment: &Segment,
+    (object, pod): (&ObjectRef, &PodView),
+    facts: &mut Facts,
+) {
+    let (network, label) = (&segment.network, crds::keys::provider_network_key(&segment.network, "ready"));
+    let node = view.stores().named::<Node>(&pod.node);
+    if node.is_some_and(|node| node.meta.labels.get(&label).is_none_or(|ready| &**ready != "true")) {
+        let message = format!(
+            "node {} does not have ProviderNetwork {network}; schedule the pod on a node with the label {label}=true",
+            pod.node
+        );
+        rows::warning(facts, object, &pod.uid, "ProviderNetworkUnavailable", &message);
+    }
 }

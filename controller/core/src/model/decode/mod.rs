@@ -238,6 +238,7 @@ impl Decoder {
         // Only Weir's own conditions matter in the status, so an unreadable one loses nothing.
         let status: WireConditions = raw.status().unwrap_or_default();
         let spec: WireUser = raw.spec().unwrap_or_default();
+        let meta = super::extensions::pack(self, meta, raw)?;
         Ok(Other {
             plural: plural.into(),
             meta,

@@ -1,6 +1,7 @@
 //! Decoding of Services, EndpointSlices and ServiceCIDRs.
 
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use crds::hints::Hints;
 use crds::keys;
@@ -11,7 +12,9 @@ use k8s_openapi::api::networking::v1::ServiceCIDRSpec;
 use serde::Deserialize;
 
 use super::{BadObject, Decoder, Raw, parsed};
-use crate::model::objects::{Endpoint, Endpoints, Meta, NamedPort, Parsed, Protocol, ServiceSpec};
+use crate::model::objects::{
+    Endpoint, Endpoints, Ingress, LoadBalancer, Meta, NamedPort, Parsed, Protocol, ServiceSpec,
+};
 
 /// Label of Services that another proxy serves.
 const PROXY_NAME: &str = "service.kubernetes.io/service-proxy-name";
@@ -35,6 +38,41 @@ pub(super) fn protocol(name: Option<&str>) -> Protocol {
 
 fn ips(texts: impl IntoIterator<Item = impl AsRef<str>>) -> Box<[IpAddr]> {
     texts.into_iter().filter_map(|text| text.as_ref().trim().parse().ok()).collect()
+}
+
+fn load_balancer(
+    meta: &Meta,
+    spec: &core::ServiceSpec,
+    status: &core::ServiceStatus,
+) -> Option<LoadBalancer> {
+    let class = spec.load_balancer_class.as_deref();
+    if spec.type_.as_deref() != Some("LoadBalancer")
+        || class.is_some_and(|it| it != keys::LOAD_BALANCER_CLASS)
+    {
+        return None;
+    }
+    let annotation = |key: &str| {
+        meta.annotations
+            .get(key)
+            .map(|value| value.trim())
+            .filter(|value| !value.is_empty())
+            .map(Arc::<str>::from)
+    };
+    let annotated = annotation(keys::LOAD_BALANCER_IPS);
+    let asked =
+        spec.load_balancer_ip.as_deref().into_iter().chain(annotated.iter().flat_map(|it| it.split(',')));
+    let ingress = status.load_balancer.iter().flat_map(|status| status.ingress.iter().flatten()).map(|one| {
+        Ingress::new(one.ip.as_ref().and_then(|ip| ip.parse().ok()), one.ip_mode.as_deref() == Some("Proxy"))
+    });
+    Some(LoadBalancer {
+        by_class: class.is_some(),
+        ips: asked.map(str::trim).filter(|text| !text.is_empty()).map(Into::into).collect(),
+        pool: annotation(keys::LOAD_BALANCER_POOL),
+        provider: annotation(keys::ATTACHMENT_PROVIDER)
+            .map(|provider| (provider.clone(), annotation(&keys::pod_key(&provider, "logical_switch")))),
+        source_ranges: spec.load_balancer_source_ranges.clone().unwrap_or_default(),
+        ingress: ingress.collect(),
+    })
 }
 
 impl Decoder {
@@ -76,6 +114,7 @@ impl Decoder {
         status: core::ServiceStatus,
     ) -> ServiceSpec {
         let annotation = |key| meta.annotations.get(key).filter(|value| !value.is_empty());
+        let load_balancer = load_balancer(meta, &spec, &status).map(Box::new);
         let rules = [keys::SWITCH_LB_VIP, keys::ROUTER_LB_VIP].into_iter().filter_map(annotation);
         let rules = rules.filter(|_| annotation(keys::APPLIED_HASH).is_none());
         let cluster_ips = spec.cluster_ips.unwrap_or_else(|| spec.cluster_ip.into_iter().collect());
@@ -101,6 +140,8 @@ impl Decoder {
             publish_not_ready: spec.publish_not_ready_addresses.unwrap_or_default(),
             router: annotation(keys::LOGICAL_ROUTER).cloned(),
             vpc: annotation(keys::VPC).cloned(),
+            load_balancer,
+            vip: annotation(keys::LOAD_BALANCER_VIP).cloned(),
         }
     }
 

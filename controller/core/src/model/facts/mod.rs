@@ -193,7 +193,7 @@ impl ObjectRef {
 impl fmt::Display for ObjectRef {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let kind = match self.kind {
-            Kind::Other(plural) => plural,
+            Kind::Other(plural) if !Kind::EXTENSIONS.contains(&self.kind) => plural,
             kind => Resource::of(kind).map_or("", |resource| resource.name),
         };
         if self.namespace.is_empty() {
@@ -281,7 +281,7 @@ pub enum Fields {
     /// An object that is created if missing and then belongs to the user, such as the default subnets and
     /// VPC.
     Created(serde_json::Value),
-    /// The object must be deleted (finalizer removed first).
+    /// The object must be deleted. Its finalizer is removed first, unless another fact holds it.
     Absent,
     /// `status.acceptedSpec` is exactly this.
     AcceptedSpec(serde_json::Value),

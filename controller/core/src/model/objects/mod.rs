@@ -19,7 +19,7 @@ pub(crate) use admin_policy::{Action, AdminRule, AdminSpec, RANKS};
 pub(crate) use payload::Payload;
 pub use policy::PolicySpec;
 pub(crate) use policy::{Peer, PolicyRule, Ports};
-pub(crate) use service::Endpoint;
+pub(crate) use service::{Endpoint, Ingress, LoadBalancer};
 pub use service::{Endpoints, NamedPort, Protocol, ServiceSpec};
 pub use tenants::*;
 
@@ -58,12 +58,20 @@ impl Meta {
         use crds::keys;
         let read = [
             keys::APPLIED_HASH,
+            keys::CLOSED,
             keys::EXTERNAL_GW_CONFIG,
+            keys::GENERATED_FOR,
             keys::GRANTED_NAMESPACES,
+            keys::IP_POOL,
+            keys::LOAD_BALANCER,
+            keys::LOAD_BALANCER_AUTO,
+            keys::LOAD_BALANCER_INTERFACE,
             keys::LOGICAL_ROUTER,
             keys::LOGICAL_SWITCH,
+            keys::NODE_SELECTOR,
             keys::SERVICE_HEALTH_CHECK,
             AGENT_IMAGE,
+            super::extensions::SPEC,
         ];
         (&self.uid, self.deleting_at, &self.owners) == (&other.uid, other.deleting_at, &other.owners)
             && read.iter().all(|key| self.annotations.get(key) == other.annotations.get(key))

@@ -6,6 +6,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::{Custom, Meta, Migration, Nad, Namespace, Node, Other, Parsed, Pod, Vm, Workload};
+use crate::model::extensions;
 
 /// The behaviour that all kinds share.
 pub(crate) trait Payload {
@@ -82,6 +83,7 @@ impl Payload for Other {
     }
 
     fn content(&self) -> [Option<Value>; 2] {
-        [None, Some(json!({ "conditions": self.conditions }))]
+        let status = extensions::part(&self.meta, extensions::STATUS);
+        [None, status.or_else(|| Some(json!({ "conditions": self.conditions })))]
     }
 }

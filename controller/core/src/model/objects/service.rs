@@ -73,6 +73,41 @@ pub struct ServiceSpec {
     pub(crate) router: Option<Arc<str>>,
     /// Annotation `vpc`: the VPC where the endpoints say nothing.
     pub(crate) vpc: Option<Arc<str>>,
+    /// For the type LoadBalancer, unless it has another controller's class.
+    pub(crate) load_balancer: Option<Box<LoadBalancer>>,
+    /// Annotation `load_balancer_vip`.
+    pub(crate) vip: Option<Arc<str>>,
+}
+
+/// What a LoadBalancer Service asks for, as its user wrote it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct LoadBalancer {
+    /// It has Weir's class.
+    pub(crate) by_class: bool,
+    /// `loadBalancerIP` and the annotation `load_balancer_ips`.
+    pub(crate) ips: Vec<String>,
+    pub(crate) pool: Option<Arc<str>>,
+    /// Kube-OVN's `attachmentprovider`, and that provider's `logical_switch`.
+    pub(crate) provider: Option<(Arc<str>, Option<Arc<str>>)>,
+    pub(crate) source_ranges: Vec<String>,
+    /// `status.loadBalancer.ingress`.
+    pub(crate) ingress: Vec<Ingress>,
+}
+
+/// An entry of `status.loadBalancer.ingress`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Ingress {
+    /// `None` for a host name.
+    pub(crate) ip: Option<IpAddr>,
+    ip_mode: &'static str,
+}
+
+impl Ingress {
+    /// The nodes' proxies leave a `proxied` address alone.
+    pub(crate) fn new(ip: Option<IpAddr>, proxied: bool) -> Self {
+        Self { ip, ip_mode: if proxied { "Proxy" } else { "VIP" } }
+    }
 }
 
 impl ServiceSpec {

@@ -94,7 +94,9 @@ impl UnitKey {
             | Kind::VirtualMachine
             | Kind::VirtualMachineInstance
             | Kind::Migration => return None,
-            Kind::Other(plural) => Self::Other(plural, object.namespace.clone(), name),
+            Kind::Other(plural) if object.kind.is_unsupported() => {
+                Self::Other(plural, object.namespace.clone(), name)
+            }
             _ => Self::Object(object.clone()),
         })
     }

@@ -131,7 +131,7 @@ impl Api {
             .filter(|(_, value)| value["metadata"]["annotations"][APPLIED_HASH].is_string());
         let orphans = generated.filter(|(_, value)| {
             let owner = &value["metadata"]["ownerReferences"][0]["uid"];
-            self.objects.values().all(|other| other["metadata"]["uid"] != *owner)
+            !owner.is_null() && self.objects.values().all(|other| other["metadata"]["uid"] != *owner)
         });
         for object in orphans.map(|(object, _)| object.clone()).collect::<Vec<_>>() {
             self.delete(&object, 0);

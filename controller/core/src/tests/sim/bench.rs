@@ -97,8 +97,9 @@ impl Bench {
     }
 
     pub(crate) fn start_with(&mut self, core: Core) -> usize {
+        let extended = Kind::EXTENSIONS.iter().all(|kind| self.api.log.contains_key(kind));
         let mut process = Process {
-            core,
+            core: if extended { core.with_extensions() } else { core },
             paused: false,
             cursors: BTreeMap::new(),
             connected: false,
@@ -214,7 +215,13 @@ impl Bench {
         for (index, process) in self.processes.iter().enumerate().filter(|(_, p)| !p.paused) {
             // Endpoints cannot be listed until a test gives them a log.
             let endpoints = self.api.log.contains_key(&Kind::ENDPOINTS).then_some(Kind::ENDPOINTS);
-            for kind in NEEDED.into_iter().chain(endpoints).filter(|kind| !process.lagging.contains(kind)) {
+            let extensions = Kind::EXTENSIONS.iter().copied().filter(|kind| self.api.log.contains_key(kind));
+            for kind in NEEDED
+                .into_iter()
+                .chain(endpoints)
+                .chain(extensions)
+                .filter(|kind| !process.lagging.contains(kind))
+            {
                 let log = self.api.log.get(&kind).map_or(0, Vec::len);
                 if process.cursors.get(&kind).is_none_or(|at| *at < log) {
                     steps.push(Step::Watch(index, kind));

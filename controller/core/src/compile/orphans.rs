@@ -1,0 +1,19 @@
+//! Deletes the cluster-scoped objects whose namespaced owner is gone, which Kubernetes does not do.
+
+use super::{View, report, rows};
+use crate::model::facts::{Facts, Fields, Gate};
+use crate::model::objects::Object;
+use crate::model::owner::GeneratedFor;
+
+pub(super) fn collect(view: &dyn View, object: &Object, facts: &mut Facts) {
+    let Some(owner) = GeneratedFor::of(object.meta()) else { return };
+    let found = view.stores().object(&owner.reference()).filter(|it| *it.meta().uid == *owner.uid);
+    let needed = match found {
+        Some(Object::Service(service)) => service.spec.load_balancer.is_some(),
+        Some(_) => true,
+        None => report::readable(view, &[owner.kind]).is_err(),
+    };
+    if !needed {
+        rows::kube(facts, &object.reference(), &object.meta().uid, Gate::Now, Fields::Absent);
+    }
+}

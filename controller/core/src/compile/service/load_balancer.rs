@@ -1,0 +1,368 @@
+//! The address of a LoadBalancer Service.
+//!
+//! A generated Vip holds it, and tells the nodes what to announce: unlike the Service, no tenant can write it. A Service
+//! keeps its address until it asks for another that it can have.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use crds::keys;
+use crds::net::{DualIps, Family};
+use serde_json::json;
+
+use super::announce::Announcers;
+use super::pools::{self, Pool};
+use super::{Home, Service};
+use crate::compile::report::{self, Outcome, invalid, problem, text};
+use crate::compile::{quota, rows};
+use crate::model::facts::{Fields, Gate, Kind, KubeFact, ObjectRef};
+use crate::model::objects::{Ingress, LoadBalancer, Meta, Object, Vip};
+use crate::model::owner::GeneratedFor;
+use crate::model::pool_settings;
+use crate::model::view::{Allocation, AllocationStatus};
+
+const NOT_ALLOCATED: &str = "LoadBalancerNotAllocated";
+
+/// Where a Service gets its addresses, and which ones if they are known.
+struct Choice<'a> {
+    pool: Pool<'a>,
+    ips: DualIps,
+}
+
+/// What the Service's Vip has.
+struct Held<'a> {
+    pool: Pool<'a>,
+    allocation: Arc<Allocation>,
+}
+
+impl Held<'_> {
+    fn ips(&self) -> DualIps {
+        DualIps { v4: self.allocation.v4, v6: self.allocation.v6 }
+    }
+}
+
+fn dual(ips: impl Iterator<Item = IpAddr>) -> DualIps {
+    ips.fold(DualIps::default(), |both, ip| match ip {
+        IpAddr::V4(ip) => DualIps { v4: both.v4.or(Some(ip)), ..both },
+        IpAddr::V6(ip) => DualIps { v6: both.v6.or(Some(ip)), ..both },
+    })
+}
+
+impl<'a> Service<'a> {
+    /// `home` is `None` if no VPC serves the Service.
+    pub(super) fn load_balancer(&mut self, meta: &Meta, home: Option<Home<'_>>) {
+        let (view, spec) = (self.view, self.spec);
+        let name = || Arc::<str>::from(format!("service-{}", spec.uid));
+        let Some(asked) = spec.load_balancer.as_deref() else {
+            return self.mark(None);
+        };
+        let (name, pools) = (name(), self.pools(asked));
+        let vip = view.stores().named::<Vip>(&name);
+        let marked = spec.vip.as_ref() == Some(&name);
+        if report::readable(view, &[Kind::Vip]).is_err()
+            || !(vip.is_some() || marked || self.is_ours(asked, &pools))
+        {
+            return;
+        }
+        let state = view.vip(&name).filter(|vip| !vip.deleting);
+        let held = vip.zip(state.as_ref().and_then(|vip| vip.lease.clone())).and_then(|(vip, allocation)| {
+            Some(Held { pool: pools::of_vip(view, &vip.meta, &allocation.subnet)?, allocation })
+        });
+        let chosen = match home {
+            Some((vpc, _)) => self.choose(meta, (asked, &pools), vpc, held.as_ref()),
+            None => problem(NOT_ALLOCATED, "no VPC serves the Service; see its other events"),
+        };
+        if let Err(problem) = &chosen {
+            let effect =
+                if held.is_some() { "the Service keeps its address" } else { "the Service has no address" };
+            self.report(&problem.reason, &format!("{}; {effect}", problem.message));
+        }
+        let reference = ObjectRef::cluster(Kind::Vip, name.clone());
+        match (chosen, held) {
+            (Ok(None) | Err(_), Some(held)) => self.serve(meta, (&reference, asked), home, &held),
+            // A Vip's addresses cannot change.
+            (Ok(Some(_)), _) if let Some(vip) = state.as_ref().filter(|vip| vip.lease.is_some()) => {
+                rows::kube(&mut self.facts, &reference, &vip.uid, Gate::Now, Fields::Absent);
+            }
+            (Ok(Some(choice)), _) => {
+                let announcers = home.map(|(vpc, _)| self.announcers(vpc, &choice.pool)).unwrap_or_default();
+                self.state_vip(meta, &reference, &choice, &announcers);
+                if let Some(AllocationStatus::Refused(_, message)) = state.map(|vip| view.lease(&vip.port)) {
+                    self.report(NOT_ALLOCATED, &message);
+                }
+                // It holds the address until it is gone, and must not go before a node can take over.
+                if let Some(pod) = self.kube_ovn_deployment(asked).filter(|_| !announcers.layer2.is_empty()) {
+                    rows::kube(&mut self.facts, &pod.reference(), &pod.meta().uid, Gate::Now, Fields::Absent);
+                }
+            }
+            (_, None) if marked => self.publish(&[]),
+            (_, None) => {}
+        }
+    }
+
+    pub(super) fn report(&mut self, reason: &str, message: &str) {
+        rows::warning(&mut self.facts, &self.object, &self.spec.uid, reason, message);
+    }
+
+    /// Whether the Service uses Kube-OVN's annotation.
+    fn provider<'b>(&self, asked: &'b LoadBalancer) -> Option<&'b (Arc<str>, Option<Arc<str>>)> {
+        asked.provider.as_ref().filter(|_| self.view.stores().datapath().provider_pools)
+    }
+
+    /// The pools that the Service asks for, or that it may get without asking.
+    fn pools(&self, asked: &LoadBalancer) -> Vec<Pool<'a>> {
+        let (mut pools, named) = match self.provider(asked) {
+            Some((provider, subnet)) => (pools::of_provider(self.view, provider), subnet),
+            None => (pools::designated(self.view), &asked.pool),
+        };
+        pools.retain(|pool| match named {
+            Some(name) => pool.meta().name == *name,
+            None => {
+                asked.by_class || self.provider(asked).is_some() || pool_settings::is_automatic(pool.meta())
+            }
+        });
+        pools
+    }
+
+    /// A Service without a class is left to the controller that has given it an address outside Weir's pools.
+    fn is_ours(&mut self, asked: &LoadBalancer, pools: &[Pool<'_>]) -> bool {
+        let in_pool = |ingress: &Ingress| {
+            ingress.ip.is_some_and(|ip| pools.iter().any(|pool| pool.contains(self.view, ip, false)))
+        };
+        let ours = asked.by_class
+            || asked.pool.is_some()
+            || self.provider(asked).is_some()
+            || (!pools.is_empty() && asked.ingress.iter().all(in_pool));
+        if !ours && asked.provider.is_some() {
+            self.report(
+                rows::NO_EFFECT,
+                &format!("annotation {} needs --enable-lb-svc", keys::ATTACHMENT_PROVIDER),
+            );
+        }
+        ours
+    }
+
+    fn families(&self) -> impl Iterator<Item = Family> + Clone + use<'a> {
+        self.spec.cluster_ips.iter().map(Family::of)
+    }
+
+    fn requested(&self, asked: &LoadBalancer) -> Outcome<DualIps> {
+        let mut ips = Vec::new();
+        for text in &asked.ips {
+            let Ok(ip) = text.parse::<IpAddr>() else {
+                return invalid(format!("the requested load balancer address {text:?} is not an IP address"));
+            };
+            if !self.families().any(|family| family == Family::of(&ip)) {
+                return invalid(format!(
+                    "the requested address {ip} is of a family that ipFamilies does not have"
+                ));
+            }
+            if ips.iter().any(|other: &IpAddr| other.is_ipv4() == ip.is_ipv4() && *other != ip) {
+                return invalid(format!("{ip} is the second requested address of its family"));
+            }
+            ips.push(ip);
+        }
+        Ok(dual(ips.into_iter()))
+    }
+
+    /// The addresses to get; `None` if the Service has what it asks for.
+    fn choose(
+        &self,
+        meta: &Meta,
+        (asked, pools): (&LoadBalancer, &[Pool<'a>]),
+        vpc: &Arc<str>,
+        held: Option<&Held<'a>>,
+    ) -> Outcome<Option<Choice<'a>>> {
+        let (view, wanted) = (self.view, self.requested(asked)?);
+        let satisfies = |held: &&Held<'_>| {
+            let named = asked.pool.is_some() || self.provider(asked).is_some();
+            let has = |family| held.allocation.ips().any(|ip| Family::of(&ip) == family);
+            let should_have = |family| self.families().any(|own| own == family) && held.pool.has(family);
+            held.pool.serves(view, vpc)
+                && (!named || pools.iter().any(|pool| pool.reference() == held.pool.reference()))
+                && wanted.iter().all(|ip| held.allocation.ips().any(|own| own == ip))
+                && [Family::V4, Family::V6].into_iter().all(|family| has(family) == should_have(family))
+        };
+        if held.as_ref().is_some_and(satisfies) {
+            return Ok(None);
+        }
+        if let Some(class) = view.stores().class(&meta.namespace) {
+            quota::competes(view, Kind::Service, meta).and_then(|()| quota::eip(view, class, meta))?;
+        }
+        let mut usable = self.usable(asked, pools, vpc)?;
+        // A pool with all of the Service's families goes first.
+        usable.sort_by_key(|pool| !self.families().all(|family| pool.has(family)));
+
+        let excluded = self.provider(asked).is_some() && !self.restricted;
+        let legacy = self.kube_ovn_deployment(asked).is_some();
+        let is_free = |pool: &Pool<'_>, ip| {
+            let own = |port: &Arc<str>| held.is_some_and(|held| held.allocation.port == *port);
+            legacy || view.holder(&pool.subnet_name, ip).as_ref().is_none_or(own)
+        };
+        // The addresses in the status survive a lost Vip, an added family, and a migration.
+        let former = |pool: &Pool<'_>| {
+            let ips = asked.ingress.iter().filter_map(|ingress| ingress.ip);
+            let ips = ips.filter(|ip| self.families().any(|family| family == Family::of(ip)));
+            dual(
+                wanted
+                    .iter()
+                    .chain(ips.filter(|ip| pool.contains(view, *ip, excluded) && is_free(pool, *ip))),
+            )
+        };
+        if let Some(first) = wanted.iter().next() {
+            usable.retain(|pool| wanted.iter().all(|ip| pool.contains(view, ip, excluded)));
+            let Some(pool) = usable.first() else {
+                return problem(
+                    NOT_ALLOCATED,
+                    format!("no pool that the Service may use has the address {first}"),
+                );
+            };
+            if let Some(taken) = wanted.iter().find(|ip| !is_free(pool, *ip)) {
+                return problem(NOT_ALLOCATED, format!("the requested address {taken} is in use"));
+            }
+        }
+        let mut choices: Vec<_> =
+            usable.iter().map(|pool| Choice { ips: former(pool), pool: pool.clone() }).collect();
+        choices.sort_by_key(|choice| choice.ips.is_empty());
+        let has_room = |Choice { pool, ips }: &Choice<'_>| {
+            let mut lacking =
+                self.families().filter(|family| pool.has(*family) && !ips.families().any(|it| it == *family));
+            lacking.all(|family| pool.has_room(view, family))
+        };
+        choices.into_iter().find(has_room).map(Some).map_or_else(
+            || {
+                let names: Vec<_> = usable.iter().map(|pool| pool.reference().to_string()).collect();
+                problem(
+                    NOT_ALLOCATED,
+                    format!("failed to allocate an IP: {} is exhausted", names.join(" and ")),
+                )
+            },
+            Ok,
+        )
+    }
+
+    /// The pools that can give this Service a new address.
+    fn usable(&self, asked: &LoadBalancer, pools: &[Pool<'a>], vpc: &Arc<str>) -> Outcome<Vec<Pool<'a>>> {
+        let (view, namespace, mut pools) = (self.view, &self.object.namespace, pools.to_vec());
+        let mut keep = |test: &dyn Fn(&Pool<'_>) -> bool, otherwise: String| {
+            pools.retain(|pool| test(pool));
+            if pools.is_empty() { problem(NOT_ALLOCATED, otherwise) } else { Ok(()) }
+        };
+        keep(
+            &|_| true,
+            match (self.provider(asked), &asked.pool) {
+                (Some((provider, _)), _) => format!("provider {provider} has no such Subnet"),
+                (None, Some(name)) => {
+                    format!("no IPPool or Subnet {name} has the annotation {}", keys::LOAD_BALANCER)
+                }
+                (None, None) => format!("no IPPool or Subnet has the annotation {}", keys::LOAD_BALANCER),
+            },
+        )?;
+        keep(
+            &|pool| pool.serves(view, vpc),
+            match view.stores().tenant_of(Kind::Vpc, vpc) {
+                _ if *vpc == view.config().cluster_router => {
+                    "the default VPC needs a pool with layer2 or bgp".into()
+                }
+                Some(network) => {
+                    format!("{} needs spec.external, and its class a pool with router", network.reference())
+                }
+                None => format!("Vpc {vpc} needs a pool with router in one of its external networks"),
+            },
+        )?;
+        keep(
+            &|pool| pool.admits(view, namespace, vpc),
+            format!("no pool is granted to namespace {namespace}"),
+        )?;
+        keep(&|pool| self.families().any(|it| pool.has(it)), "no pool has the Service's IP family".into())?;
+        keep(&|pool| pool.is_open(view), "the Service's pools are closed, invalid or being deleted".into())?;
+        Ok(pools)
+    }
+
+    /// The Deployment by which Kube-OVN served the Service.
+    fn kube_ovn_deployment(&self, asked: &LoadBalancer) -> Option<&'a Object> {
+        let name = format!("lb-svc-{}", self.provider(asked).map(|_| &self.object.name)?);
+        let found = self.view.stores().object(&ObjectRef::namespaced(
+            Kind::Deployment,
+            self.object.namespace.clone(),
+            name,
+        ));
+        let allocates =
+            |key: &Arc<str>| key.ends_with(".kubernetes.io/logical_switch") || **key == *keys::NETWORKS;
+        found.filter(|it| {
+            !self.restricted && matches!(it, Object::Workload(_, it) if it.template.keys().any(allocates))
+        })
+    }
+
+    fn serve(
+        &mut self,
+        meta: &Meta,
+        (vip, asked): (&ObjectRef, &LoadBalancer),
+        home: Option<Home<'_>>,
+        held: &Held<'a>,
+    ) {
+        let announcers = home.map(|(vpc, _)| self.announcers(vpc, &held.pool)).unwrap_or_default();
+        self.state_vip(meta, vip, &Choice { pool: held.pool.clone(), ips: held.ips() }, &announcers);
+        self.mark(Some(&vip.name));
+        let by_nodes = home.is_some_and(|(vpc, _)| *vpc == self.view.config().cluster_router);
+        if let Some(home) = home.filter(|(vpc, _)| !by_nodes && held.pool.serves(self.view, vpc)) {
+            self.serve_on_router(home, &held.allocation, &asked.source_ranges);
+        }
+        if !self.families().all(|family| held.pool.has(family)) {
+            self.warn(&format!(
+                "{} has addresses of only one of the Service's families",
+                held.pool.reference()
+            ));
+        }
+        // A node would send the connections to the pods with the same addresses in the default VPC.
+        self.publish(&Vec::from_iter(held.allocation.ips().map(|ip| Ingress::new(Some(ip), !by_nodes))));
+    }
+
+    fn state_vip(
+        &mut self,
+        meta: &Meta,
+        vip: &ObjectRef,
+        Choice { pool, ips }: &Choice<'_>,
+        nodes: &Announcers,
+    ) {
+        let family = match self.families().filter(|family| pool.has(*family)).collect::<Vec<_>>()[..] {
+            [Family::V4] => "ipv4",
+            [Family::V6] => "ipv6",
+            _ => "",
+        };
+        let body = json!({
+            "metadata": {
+                "labels": { keys::LOAD_BALANCER_LABEL: "true" },
+                "annotations": {
+                    keys::GENERATED_FOR: GeneratedFor::new(Kind::Service, meta).to_string(),
+                    keys::IP_POOL: text(pool.ip_pool()),
+                    keys::IP_FAMILY: family,
+                    keys::LOAD_BALANCER: pool.modes.text(),
+                    keys::LOAD_BALANCER_INTERFACE: text(pool.meta().annotations.get(keys::LOAD_BALANCER_INTERFACE)),
+                    keys::LAYER2_NODES: nodes.layer2.join(","),
+                    keys::BGP_NODES: nodes.bgp.join(","),
+                },
+            },
+            "spec": { "subnet": pool.subnet_name, "v4ip": text(ips.v4), "v6ip": text(ips.v6) },
+        });
+        self.facts.kube.push(KubeFact {
+            object: vip.clone(),
+            uid: None,
+            gate: Gate::Now,
+            fields: Fields::Object(body),
+        });
+    }
+
+    /// Records in the Service whether Weir wrote its status.
+    fn mark(&mut self, vip: Option<&Arc<str>>) {
+        if self.spec.vip.as_ref() != vip {
+            let fields = Fields::Annotations([(keys::LOAD_BALANCER_VIP.into(), vip.cloned())].into());
+            rows::kube(&mut self.facts, &self.object, &self.spec.uid, Gate::Now, fields);
+        }
+    }
+
+    fn publish(&mut self, ingress: &[Ingress]) {
+        let status = Fields::Status([("loadBalancer".into(), json!({ "ingress": ingress }))].into());
+        rows::kube(&mut self.facts, &self.object, &self.spec.uid, Gate::Committed, status);
+    }
+}

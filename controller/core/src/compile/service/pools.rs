@@ -1,0 +1,148 @@
+//! The Subnets and IPPools from which LoadBalancer Services get addresses.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use crds::keys;
+use crds::net::{self, Family, IpRange};
+
+use crate::compile::View;
+use crate::compile::vpc::external;
+use crate::model::facts::{Kind, ObjectRef};
+use crate::model::links;
+use crate::model::objects::{Meta, Object};
+use crate::model::pool_settings::{self, Modes};
+use crate::model::view::SubnetView;
+
+#[derive(Clone)]
+pub(in crate::compile) struct Pool<'a> {
+    object: &'a Object,
+    pub(super) subnet_name: Arc<str>,
+    subnet: Arc<SubnetView>,
+    pub(super) modes: Modes,
+}
+
+/// The designated pools in the order of their use: IPPools before Subnets, each the oldest first.
+pub(super) fn designated(view: &dyn View) -> Vec<Pool<'_>> {
+    let objects = [Kind::IpPool, Kind::Subnet]
+        .map(|kind| view.stores().linked_objects(kind, links::load_balancer_pools()));
+    let pools =
+        objects.into_iter().flatten().filter_map(|it| Pool::new(view, it, Modes::of(it.meta())?.ok()?));
+    pools.filter(|pool| pool.unsuitable().is_none()).collect()
+}
+
+/// The Subnets of a provider, for Kube-OVN's annotation `attachmentprovider`.
+pub(super) fn of_provider<'a>(view: &'a dyn View, provider: &str) -> Vec<Pool<'a>> {
+    let subnets = view.stores().linked_objects(Kind::Subnet, links::provider(provider));
+    let modes = Modes { layer2: true, ..Modes::default() };
+    subnets.filter_map(|it| Pool::new(view, it, modes)).filter(|pool| pool.unsuitable().is_none()).collect()
+}
+
+/// The pool that a Vip has its address from, designated or not.
+pub(super) fn of_vip<'a>(view: &'a dyn View, vip: &Meta, subnet: &Arc<str>) -> Option<Pool<'a>> {
+    let reference = match vip.annotations.get(keys::IP_POOL).filter(|name| !name.is_empty()) {
+        Some(pool) => ObjectRef::cluster(Kind::IpPool, pool.clone()),
+        None => ObjectRef::cluster(Kind::Subnet, subnet.clone()),
+    };
+    let object = view.stores().object(&reference)?;
+    let modes = [object.meta(), vip].into_iter().find_map(|meta| Modes::of(meta)?.ok())?;
+    Pool::new(view, object, modes).filter(|pool| pool.subnet_name == *subnet)
+}
+
+impl<'a> Pool<'a> {
+    pub(in crate::compile) fn new(view: &dyn View, object: &'a Object, modes: Modes) -> Option<Self> {
+        let subnet_name = match object {
+            Object::IpPool(pool) => pool.spec.subnet.as_str().into(),
+            _ => object.meta().name.clone(),
+        };
+        Some(Self { object, subnet: view.subnet(&subnet_name)?, subnet_name, modes })
+    }
+
+    pub(super) fn meta(&self) -> &'a Meta {
+        self.object.meta()
+    }
+
+    pub(super) fn reference(&self) -> ObjectRef {
+        self.object.reference()
+    }
+
+    /// Its name, if it is an IPPool.
+    pub(super) fn ip_pool(&self) -> Option<&'a Arc<str>> {
+        matches!(self.object, Object::IpPool(_)).then_some(&self.meta().name)
+    }
+
+    /// Why its addresses cannot be served at all.
+    pub(in crate::compile) fn unsuitable(&self) -> Option<String> {
+        let overlay = self.subnet.is_ovn() && self.subnet.spec.vlan.is_empty() && !self.subnet.external;
+        overlay.then(|| {
+            format!(
+                "annotation {} has no effect in the overlay subnet {}; use one with a vlan, or with a provider such \
+                 as load-balancers.kube-system",
+                keys::LOAD_BALANCER,
+                self.subnet_name
+            )
+        })
+    }
+
+    /// Whether the nodes, or a custom VPC's router, can serve its addresses.
+    pub(super) fn serves(&self, view: &dyn View, vpc: &str) -> bool {
+        if *vpc == *view.config().cluster_router {
+            return self.modes.layer2 || self.modes.bgp;
+        }
+        self.modes.router
+            && view.vpc(vpc).is_some_and(|it| external::wants(view, vpc, &it).contains(&self.subnet_name))
+    }
+
+    /// A list of namespaces admits only those. Without one, a restricted namespace needs its class's external subnet.
+    pub(super) fn admits(&self, view: &dyn View, namespace: &Arc<str>, vpc: &str) -> bool {
+        if let Some(listed) = self.meta().annotations.get(keys::GRANTED_NAMESPACES) {
+            return listed.split(',').any(|name| *name.trim() == **namespace);
+        }
+        let stores = view.stores();
+        let by_class =
+            || stores.class(namespace).is_some_and(|class| *class.spec.external_subnet == *self.subnet_name);
+        !stores.is_restricted(namespace) || (*vpc != *view.config().cluster_router && by_class())
+    }
+
+    /// Whether it gives new addresses.
+    pub(super) fn is_open(&self, view: &dyn View) -> bool {
+        let subnet = view.stores().object(&ObjectRef::cluster(Kind::Subnet, self.subnet_name.clone()));
+        let mut objects = subnet.into_iter().chain([self.object]).map(Object::meta);
+        objects.all(|meta| meta.deleting_at.is_none() && !pool_settings::is_closed(meta))
+            && self.subnet.invalid.is_none()
+            && self.ip_pool().is_none_or(|name| view.ippool(name).is_some_and(|pool| pool.invalid.is_none()))
+    }
+
+    pub(super) fn has(&self, family: Family) -> bool {
+        let nets = net::parse_dual_cidrs(&self.subnet.spec.cidr_block).unwrap_or_default();
+        let listed = match self.object {
+            Object::IpPool(pool) => {
+                pool.spec.ips.iter().any(|text| text.contains(':') == (family == Family::V6))
+            }
+            _ => true,
+        };
+        listed && nets.families().any(|own| own == family)
+    }
+
+    /// Whether an address is one that it could give, once that is free. `excluded` admits those in `excludeIps`.
+    pub(super) fn contains(&self, view: &dyn View, ip: IpAddr, excluded: bool) -> bool {
+        let spec = &self.subnet.spec;
+        let reserved = spec.exclude_ips.iter().filter(|_| !excluded).chain(&spec.vips);
+        let is_node = |name: &Arc<str>| {
+            view.node(name)
+                .is_some_and(|node| net::DualIps { v4: node.ipv4, v6: node.ipv6 }.iter().any(|own| own == ip))
+        };
+        net::parse_dual_cidrs(&spec.cidr_block).is_ok_and(|nets| nets.contains(&ip))
+            && !reserved.flat_map(|text| IpRange::parse(text)).any(|range| range.contains(&ip))
+            && view.pool_of(&self.subnet_name, ip).as_ref() == self.ip_pool()
+            && !view.node_names().iter().any(is_node)
+    }
+
+    pub(super) fn has_room(&self, view: &dyn View, family: Family) -> bool {
+        let usage = match self.ip_pool() {
+            Some(name) => view.pool_usage(name).usage.clone(),
+            None => (*view.usage(&self.subnet_name)).clone(),
+        };
+        0 < if family == Family::V4 { usage.v4_available } else { usage.v6_available }
+    }
+}

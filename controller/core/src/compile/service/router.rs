@@ -1,0 +1,104 @@
+//! A LoadBalancer Service in a custom VPC, whose router answers for the address and balances.
+
+use std::collections::BTreeSet;
+use std::net::{IpAddr, SocketAddr};
+
+use crds::net::{self, Family};
+use ipnet::IpNet;
+
+use super::announce::NOT_ANNOUNCED;
+use super::{Home, Service};
+use crate::compile::lb_rule::{Probes, RuleBalancer};
+use crate::compile::report::{Outcome, invalid};
+use crate::compile::{acl, nat, rows};
+use crate::model::cost::ADDRESSES_PER_ACL;
+use crate::model::facts::{RowKey, Table};
+use crate::model::objects::Protocol;
+use crate::model::view::Allocation;
+
+/// Each range can leave as many CIDRs to drop as its prefix has bits.
+const MAX_SOURCE_RANGES: usize = 64;
+/// Tier and priority of those drops, ahead of all policies.
+const RANK: (i64, i64) = (0, 32_000);
+
+fn source_ranges(texts: &[String]) -> Outcome<Vec<IpNet>> {
+    if texts.len() > MAX_SOURCE_RANGES {
+        return invalid(format!("a custom VPC takes at most {MAX_SOURCE_RANGES} loadBalancerSourceRanges"));
+    }
+    let parse = |text: &String| match rows::parse_net(text) {
+        Some(net) => Ok(net),
+        None => invalid(format!("loadBalancerSourceRanges: {text:?} is not a CIDR")),
+    };
+    texts.iter().map(parse).collect()
+}
+
+impl Service<'_> {
+    pub(super) fn serve_on_router(
+        &mut self,
+        (vpc, backends): Home<'_>,
+        address: &Allocation,
+        ranges: &[String],
+    ) {
+        let (view, spec) = (self.view, self.spec);
+        let ranges = match (source_ranges(ranges), nat::connected(view, vpc, &address.subnet)) {
+            (Ok(ranges), Ok(())) => ranges,
+            (Err(problem), _) => {
+                return self.report(&problem.reason, &format!("{}; no client is served", problem.message));
+            }
+            (_, Err(problem)) => return self.report(NOT_ANNOUNCED, &problem.message),
+        };
+        nat::announce(vpc, address, &mut self.facts);
+        // Backends that are no longer ready still finish their connections.
+        let all = Vec::from_iter(BTreeSet::from_iter(backends.iter().map(|backend| IpNet::from(backend.ip))));
+        let targets =
+            backends.iter().flat_map(|backend| backend.ports).map(|port| (port.protocol, port.port));
+        for target in BTreeSet::from_iter(targets) {
+            nat::route(view, (vpc, address), &all, Some(target), &mut self.facts);
+        }
+        for protocol in BTreeSet::from_iter(spec.ports.iter().map(|port| port.protocol)) {
+            let mut vips = Vec::new();
+            for ip in address.ips() {
+                for port in spec.ports.iter().filter(|port| port.protocol == protocol) {
+                    let targets =
+                        self.serving(port, backends).into_iter().filter(|it| it.is_ipv4() == ip.is_ipv4());
+                    vips.push((SocketAddr::new(ip, port.port), targets.collect()));
+                }
+                if !ranges.is_empty() {
+                    self.admit_only(&ranges, (vpc, &address.subnet), ip, protocol);
+                }
+            }
+            RuleBalancer {
+                name: format!("service_{}_{}_{}", self.object.namespace, self.object.name, protocol.name()),
+                vpc,
+                protocol,
+                affinity: spec.affinity.is_some(),
+                moves_connections: false,
+                on_router: true,
+                vips,
+                probes: &Probes::new(),
+            }
+            .add(view, &mut self.facts);
+        }
+    }
+
+    /// Drops other clients before the address is translated: on the external switch, and on the VPC's own.
+    fn admit_only(
+        &mut self,
+        ranges: &[IpNet],
+        (vpc, external): (&str, &str),
+        ip: IpAddr,
+        protocol: Protocol,
+    ) {
+        let (family, field) = (Family::of(&ip), rows::ip_field(&ip));
+        let others = net::subtract(IpNet::new_assert(ip, 0).trunc(), ranges);
+        let outside = (RowKey::new(Table::LogicalSwitch, external), "to-lport");
+        let inside = nat::inner_switches(self.view, vpc).into_iter().map(|switch| (switch, "from-lport"));
+        for (switch, direction) in inside.chain([outside]) {
+            for sources in others.chunks(ADDRESSES_PER_ACL).filter_map(|part| acl::set_of(part, family)) {
+                let matching =
+                    format!("{field}.dst == {ip} && {} && {field}.src == {sources}", protocol.name());
+                acl::row(&switch, direction, RANK, &matching, "drop").add(&mut self.facts);
+            }
+        }
+    }
+}

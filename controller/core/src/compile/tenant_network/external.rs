@@ -1,0 +1,64 @@
+//! A network's connection to the external network of its class.
+
+use std::sync::Arc;
+
+use crds::names;
+
+use super::{Network, class};
+use crate::compile::report::{Outcome, pending, problem};
+use crate::compile::vpc::external;
+use crate::compile::{View, acl, nat, quota, rows};
+use crate::model::facts::{Facts, RowKey, Table};
+
+/// Tier and priority of the ACLs that keep a network's own addresses off the external one.
+const RANK: (i64, i64) = (0, 32_000);
+
+/// The external subnet, if the network asks for it and may have it.
+pub(super) fn uplink(view: &dyn View, network: &Network<'_>) -> Outcome<Option<Arc<str>>> {
+    let (spec, meta) = (&network.object.spec, &network.object.meta);
+    if !spec.external && !spec.nat_outgoing {
+        return Ok(None);
+    }
+    if let Some(connected) = network.vpc.as_ref().and_then(|vpc| vpc.spec.extra_external_subnets.first()) {
+        return Ok(Some(connected.as_str().into()));
+    }
+    let class = class::of(view, &meta.namespace)?;
+    if class.spec.external_subnet.is_empty() {
+        return problem(
+            class::NOT_ALLOWED,
+            format!("TenantNetworkClass {} has no external network", class.meta.name),
+        );
+    }
+    class::check_cidrs(view, class, network.nets)?;
+    quota::eip(view, class, meta)?;
+    Ok(Some(class.spec.external_subnet.as_str().into()))
+}
+
+/// Lets only translated addresses cross the router's port, and returns the port's addresses.
+pub(super) fn connect(
+    view: &dyn View,
+    network: &Network<'_>,
+    subnet: &str,
+    facts: &mut Facts,
+) -> Outcome<String> {
+    if let Some(obstacle) = external::obstacle(view, &network.name.as_str().into(), &subnet.into()) {
+        return problem("ExternalNetworkNotReady", obstacle);
+    }
+    let (switch, port) =
+        (RowKey::new(Table::LogicalSwitch, subnet), names::switch_port(subnet, &network.name));
+    for net in network.nets.iter().map(|net| net.trunc()) {
+        let ip = rows::ip_field(&net.addr());
+        acl::row(&switch, "to-lport", RANK, &format!("outport == {port:?} && {ip}.dst == {net}"), "drop")
+            .add(facts);
+        acl::row(&switch, "from-lport", RANK, &format!("inport == {port:?} && {ip}.src == {net}"), "drop")
+            .add(facts);
+    }
+    let port = view.ovn_eip(&names::router_port(&network.name, subnet));
+    match port
+        .and_then(|port| port.lease.clone())
+        .filter(|_| nat::connected(view, &network.name, subnet).is_ok())
+    {
+        Some(allocation) => Ok(allocation.joined(",")),
+        None => pending(format!("connecting to Subnet {subnet}")),
+    }
+}

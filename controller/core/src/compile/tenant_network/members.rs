@@ -1,0 +1,92 @@
+//! Which namespaces use a network: its own, and those that it lists and that ask to join.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use super::{Network, class};
+use crate::compile::report::{Outcome, conflict, invalid, pending, problem};
+use crate::compile::{View, pod, quota};
+use crate::model::extensions::TenantNetwork;
+use crate::model::facts::Kind;
+
+pub(super) fn namespaces<'a>(view: &'a dyn View, network: &Network<'a>) -> BTreeSet<&'a str> {
+    let reference = network.reference();
+    let joins = |namespace: &&String| {
+        let guests = view.stores().extensions::<TenantNetwork>(Some(namespace));
+        guests.iter().any(|guest| guest.spec.join == reference && host(view, guest).is_ok())
+    };
+    let guests = network.object.spec.shared_with.iter().filter(joins).map(String::as_str);
+    guests.chain([&*network.object.meta.namespace]).collect()
+}
+
+pub(super) fn has_joined(host: &Network<'_>, guest: &TenantNetwork) -> bool {
+    host.vpc
+        .as_ref()
+        .is_some_and(|vpc| vpc.spec.namespaces.iter().any(|name| **name == *guest.meta.namespace))
+}
+
+/// The network that another may join. The message does not tell whether it exists.
+pub(super) fn host<'a>(view: &'a dyn View, guest: &TenantNetwork) -> Outcome<Network<'a>> {
+    let (wanted, namespace) = (&guest.spec.join, &guest.meta.namespace);
+    if wanted.split('/').next() == Some(namespace) {
+        return invalid("join must name a network of another namespace");
+    }
+    quota::competes(view, Kind::TENANT_NETWORK, &guest.meta)?;
+    let lists = |host: &Network<'_>| host.object.spec.shared_with.iter().any(|name| **name == **namespace);
+    let Some(host) = Network::find(view, wanted).filter(lists) else {
+        return pending(format!("no TenantNetwork {wanted} has namespace {namespace} in its sharedWith"));
+    };
+    if host.object.spec.is_primary() != guest.spec.is_primary() {
+        return invalid(format!("role must be the same as that of TenantNetwork {wanted}"));
+    }
+    if !has_joined(&host, guest) {
+        class::of(view, namespace)?;
+        if !class::is_shared(view, [namespace, &host.object.meta.namespace]) {
+            return problem(class::NOT_ALLOWED, "the two namespaces have different classes");
+        }
+        check_primary(view, guest)?;
+    }
+    Ok(host)
+}
+
+fn is_in_use(view: &dyn View, network: &TenantNetwork) -> bool {
+    match Network::find(view, &network.spec.join) {
+        Some(host) => has_joined(&host, network),
+        None => Network::new(view, network).is_ok_and(|own| own.vpc.is_some()),
+    }
+}
+
+/// Checks that a network that is not in use yet can have its role in its namespace.
+pub(super) fn check_primary(view: &dyn View, network: &TenantNetwork) -> Outcome {
+    let (meta, namespace) = (&network.meta, &network.meta.namespace);
+    if !network.spec.is_primary() {
+        return Ok(());
+    }
+    if view.stores().datapath().secondary {
+        return invalid("Weir is a secondary CNI in this cluster; set role to Secondary");
+    }
+    let others = view.stores().extensions::<TenantNetwork>(Some(namespace));
+    let mut others = others.iter().filter(|other| other.spec.is_primary() && other.meta.uid != meta.uid);
+    if let Some(other) = others.find(|other| other.meta.age() < meta.age() || is_in_use(view, other)) {
+        return conflict(format!(
+            "TenantNetwork {} is already the primary network of the namespace",
+            other.meta.name
+        ));
+    }
+    let is_foreign = |name: &&Arc<str>| {
+        **name != view.config().default_ls && view.stores().tenant_of(Kind::Subnet, name).is_none()
+    };
+    if let Some(subnet) = view.namespace_subnets(namespace).iter().find(is_foreign) {
+        return conflict(format!("an administrator has bound the namespace to Subnet {subnet}"));
+    }
+    let has_address = |name: &Arc<str>| !pod::allocations(view, namespace, name).is_empty();
+    match view.stores().pods_in(namespace).find(has_address) {
+        Some(pod) => problem(
+            "InUse",
+            format!(
+                "pod {pod} is on another network; the namespace changes over once its running pods are deleted"
+            ),
+        ),
+        None => Ok(()),
+    }
+}

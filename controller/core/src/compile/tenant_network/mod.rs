@@ -1,0 +1,136 @@
+//! A TenantNetwork: a Vpc with one Subnet, and what else its spec asks for.
+//!
+//! Its class decides whether it comes into being. From then on it stays, whatever happens to the class, until it is
+//! deleted; [`super::orphans`] then deletes the generated objects.
+
+pub(super) mod class;
+mod external;
+mod members;
+mod objects;
+mod peers;
+
+use std::sync::Arc;
+
+use crds::net::{self, DualNets};
+use serde_json::{Value, json};
+
+use super::report::{self, Outcome, invalid, pending};
+use super::{View, quota, rows, vpc_dns};
+use crate::model::extensions::TenantNetwork;
+use crate::model::facts::{Facts, Gate, Kind};
+use crate::model::objects::VpcDns;
+use crate::model::strings::digest;
+use crate::model::view::VpcView;
+
+/// A network with a CIDR of its own.
+#[derive(Clone)]
+struct Network<'a> {
+    object: &'a TenantNetwork,
+    /// The name of its Vpc, VpcDns and OvnSnatRule.
+    name: String,
+    nets: DualNets,
+    /// Its Vpc, once it exists.
+    vpc: Option<Arc<VpcView>>,
+}
+
+impl<'a> Network<'a> {
+    fn new(view: &dyn View, object: &'a TenantNetwork) -> Outcome<Self> {
+        let nets = match net::parse_dual_cidrs(&object.spec.cidr) {
+            Ok(nets) if !nets.is_empty() => nets,
+            Ok(_) => return invalid("set either cidr or join"),
+            Err(error) => return invalid(format!("cidr: {error}")),
+        };
+        // The UID keeps tenants from choosing a name that another object has, or will have.
+        let meta = &object.meta;
+        let name = format!("t-{:.16}-{:.16}-{:.10}", meta.namespace, meta.name, digest(&meta.uid));
+        Ok(Self { object, vpc: view.vpc(&name), name, nets })
+    }
+
+    /// The network that `NAMESPACE/NAME` names, if its Vpc exists.
+    fn find(view: &'a dyn View, reference: &str) -> Option<Self> {
+        let (namespace, name) = reference.split_once('/')?;
+        let network = Self::new(view, view.stores().extension(namespace, name)?).ok();
+        network.filter(|network| network.vpc.is_some())
+    }
+
+    fn reference(&self) -> String {
+        format!("{}/{}", self.object.meta.namespace, self.object.meta.name)
+    }
+
+    fn subnet(&self) -> String {
+        format!("{}-net", self.name)
+    }
+
+    fn has_dns(&self) -> bool {
+        self.object.spec.is_primary() && self.object.spec.dns != Some(false)
+    }
+
+    /// Checks that a new network may be created.
+    fn admit(&self, view: &dyn View) -> Outcome {
+        let meta = &self.object.meta;
+        quota::competes(view, Kind::TENANT_NETWORK, meta)?;
+        let class = class::of(view, &meta.namespace)?;
+        class::check_cidrs(view, class, self.nets)?;
+        members::check_primary(view, self.object)?;
+        quota::network(view, class, meta)
+    }
+
+    /// Whether pods can use it.
+    fn state(&self, view: &dyn View) -> Outcome {
+        let subnet = self.subnet();
+        if view.subnet(&subnet).is_none_or(|_| self.vpc.is_none()) {
+            return pending(format!("creating Vpc {} and Subnet {subnet}", self.name));
+        }
+        report::subnet(view, &subnet)?;
+        match view.stores().named::<VpcDns>(&self.name) {
+            _ if !self.has_dns() => Ok(()),
+            Some(dns) => vpc_dns::state(view, dns).or_else(|problem| match problem.is_pending() {
+                true => pending("its DNS server is starting"),
+                false => report::problem(
+                    "NotFound",
+                    format!("the cluster is not set up for DNS in VPCs: {}", problem.message),
+                ),
+            }),
+            None => pending("creating its DNS server"),
+        }
+    }
+
+    fn status(&self) -> Value {
+        json!({ "vpc": self.name, "subnet": self.subnet(), "cidr": self.nets.to_string() })
+    }
+}
+
+pub(super) fn compile(view: &dyn View, object: &TenantNetwork, facts: &mut Facts) {
+    let mut status = json!({ "vpc": "", "subnet": "", "cidr": "" });
+    let outcome = if object.spec.join.is_empty() {
+        create(view, object, &mut status, facts)
+    } else {
+        members::host(view, object).and_then(|host| {
+            status = host.status();
+            if members::has_joined(&host, object) { host.state(view) } else { pending("joining the network") }
+        })
+    };
+    report::status(facts, object, &outcome, status);
+}
+
+fn create(view: &dyn View, object: &TenantNetwork, status: &mut Value, facts: &mut Facts) -> Outcome {
+    let network = Network::new(view, object)?;
+    if network.vpc.is_none() {
+        network.admit(view)?;
+    }
+    let uplink = external::uplink(view, &network);
+    let subnet = uplink.as_ref().ok().and_then(Option::as_deref);
+    let (namespaces, peers) = (members::namespaces(view, &network), peers::of(view, &network));
+    objects::state(view, &network, (&namespaces, &peers.connected, subnet), facts);
+    *status = network.status();
+    status["namespaces"] = json!(namespaces);
+    status["peers"] = peers.connected.iter().map(Network::reference).collect();
+    let addresses = subnet.map(|subnet| external::connect(view, &network, subnet, facts)).transpose();
+    status["externalIPs"] = addresses.clone().ok().flatten().unwrap_or_default().into();
+
+    let waiting = peers.waiting.join("; ");
+    let why = if waiting.is_empty() { ("ReconcileSuccess", "") } else { ("Pending", &*waiting) };
+    let own = report::reference(object);
+    rows::condition(facts, &own, &object.meta.uid, Gate::Now, ("Peered", waiting.is_empty()), why);
+    uplink.and(addresses).and_then(|_| network.state(view))
+}

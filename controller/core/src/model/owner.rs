@@ -1,0 +1,46 @@
+//! The namespaced owner of a generated cluster-scoped object, which an owner reference cannot name.
+
+use std::fmt;
+
+use crds::keys;
+
+use super::facts::{Kind, ObjectRef};
+use super::objects::Meta;
+use super::resource::Resource;
+
+/// The annotation `generated-for`.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) struct GeneratedFor<'a> {
+    pub(crate) kind: Kind,
+    pub(crate) namespace: &'a str,
+    pub(crate) name: &'a str,
+    pub(crate) uid: &'a str,
+}
+
+impl<'a> GeneratedFor<'a> {
+    pub(crate) fn new(kind: Kind, owner: &'a Meta) -> Self {
+        Self { kind, namespace: &owner.namespace, name: &owner.name, uid: &owner.uid }
+    }
+
+    /// Only a cluster-scoped object counts, since tenants can annotate the others.
+    pub(crate) fn of(object: &'a Meta) -> Option<Self> {
+        let text = object.annotations.get(keys::GENERATED_FOR).filter(|_| object.namespace.is_empty())?;
+        let [kind, namespace, name, uid] = text.split('/').collect::<Vec<_>>()[..] else { return None };
+        let kind = [Kind::Service, Kind::TENANT_NETWORK].into_iter().find(|it| kind_name(*it) == kind)?;
+        Some(Self { kind, namespace, name, uid })
+    }
+
+    pub(crate) fn reference(self) -> ObjectRef {
+        ObjectRef::namespaced(self.kind, self.namespace, self.name)
+    }
+}
+
+fn kind_name(kind: Kind) -> &'static str {
+    Resource::of(kind).map_or("", |resource| resource.name)
+}
+
+impl fmt::Display for GeneratedFor<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}/{}/{}", kind_name(self.kind), self.namespace, self.name, self.uid)
+    }
+}

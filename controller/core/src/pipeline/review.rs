@@ -1,0 +1,89 @@
+//! The decisions of the admission webhook. They read the live state and compile one unit, so their cost does not grow
+//! with the cluster.
+
+use std::collections::BTreeSet;
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelectorRequirement;
+
+use super::Core;
+use crate::compile;
+use crate::model::facts::{Fields, Kind};
+use crate::model::objects::Object;
+use crate::model::review::{Finding, Severity};
+
+/// The kinds that are refused for a reference to a missing object, as in Kube-OVN. Others wait for it.
+const NEED_REFERENCES: [Kind; 8] = [
+    Kind::VpcNatGateway,
+    Kind::IptablesEip,
+    Kind::IptablesFipRule,
+    Kind::IptablesDnatRule,
+    Kind::IptablesSnatRule,
+    Kind::OvnFip,
+    Kind::OvnDnatRule,
+    Kind::OvnSnatRule,
+];
+
+/// The answer to an admission request.
+#[derive(Clone, Debug, Default, PartialEq)]
+#[non_exhaustive]
+pub struct Review {
+    /// Why it is refused.
+    pub refusals: Vec<String>,
+    /// The refusals rest on other objects, whose latest changes the watches may not have delivered yet.
+    pub provisional: bool,
+    /// Problems that may pass.
+    pub warnings: Vec<String>,
+    /// For each interface of a new pod that not all nodes can serve, the alternative requirements for its node.
+    pub placement: Vec<Vec<Vec<LabelSelectorRequirement>>>,
+}
+
+impl Core {
+    /// Reviews a creation, an update or a deletion. Problems that the old object has too are left out, and everything
+    /// passes until the controller has loaded.
+    pub fn review(&self, old: Option<&Object>, new: Option<&Object>) -> Review {
+        let mut review = Review::default();
+        let findings = match (old, new) {
+            _ if !self.started => return review,
+            (_, Some(new)) if new.meta().deleting_at.is_some() => return review,
+            (old, Some(new)) => {
+                &self.findings_of(new) - &old.map(|old| self.findings_of(old)).unwrap_or_default()
+            }
+            (old, None) => old.and_then(|old| self.world.deletion_objection(old)).into_iter().collect(),
+        };
+        let worst = findings.iter().map(|finding| finding.severity).max();
+        review.provisional = worst == Some(Severity::Conflict);
+        for Finding { message, severity } in findings {
+            if severity == Severity::Warning { &mut review.warnings } else { &mut review.refusals }
+                .push(message);
+        }
+        review.warnings.retain(|message| !review.refusals.contains(message));
+        if let (None, Some(Object::Pod(pod))) = (old, new) {
+            review.placement = self.world.node_requirements(pod);
+            review.placement.retain(|terms| !terms.is_empty() && terms.iter().all(|term| !term.is_empty()));
+        }
+        review
+    }
+
+    fn findings_of(&self, object: &Object) -> BTreeSet<Finding> {
+        let (reference, mut found) = (object.reference(), BTreeSet::from_iter(self.world.objections(object)));
+        let facts = crate::engine::look(&self.world, &self.schema, |view| compile::candidate(view, object));
+        let conditions =
+            facts.kube.iter().filter(|fact| fact.object == reference).filter_map(|fact| match &fact.fields {
+                Fields::Condition { r#type, status: false, reason, message } if &**r#type == "Ready" => {
+                    Some((reason, message))
+                }
+                _ => None,
+            });
+        let events = facts.events.iter().filter(|event| event.warning && event.object == reference);
+        for (reason, message) in conditions.chain(events.map(|event| (&event.reason, &event.message))) {
+            let severity = match &**reason {
+                "Pending" | "LoadBalancerNotAnnounced" => continue,
+                "InvalidSpec" | "Conflict" | "NotAllowed" | "QuotaExceeded" => Severity::Conflict,
+                "NotFound" if NEED_REFERENCES.contains(&object.kind()) => Severity::Conflict,
+                _ => Severity::Warning,
+            };
+            found.insert(severity.of(message));
+        }
+        found
+    }
+}

@@ -1,0 +1,184 @@
+//! Narrows a request to the addresses that are available to it: open subnets and pools, those of the pod's node, and a
+//! tenant's quota. An address that the port already has always stays available.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use crds::{keys, net};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelectorRequirement;
+
+use super::World;
+use super::allocations::Owner;
+use super::ip_requests::{Demand, RequestState};
+use crate::ipam::{Choice, Error, Request};
+use crate::model::facts::Kind;
+use crate::model::objects::{Meta, Node};
+use crate::model::{links, pool_settings};
+
+/// Requirements that a node must all meet.
+pub(super) type Term = Vec<LabelSelectorRequirement>;
+
+fn addresses(choice: Choice) -> impl Iterator<Item = IpAddr> {
+    choice.v4.map(IpAddr::V4).into_iter().chain(choice.v6.map(IpAddr::V6))
+}
+
+/// Why a Subnet or IPPool gives no address on this node, or on any if that is not known.
+fn obstacle(kind: &str, meta: &Meta, node: Option<&Node>) -> Option<String> {
+    let name = &meta.name;
+    if pool_settings::is_closed(meta) {
+        return Some(format!(
+            "{kind} {name} is closed to new allocations by the annotation {}",
+            keys::CLOSED
+        ));
+    }
+    let node = node.filter(|node| !pool_settings::node_filter(meta)(&node.meta.labels))?;
+    Some(format!(
+        "the annotation {} of {kind} {name} does not select node {}",
+        keys::NODE_SELECTOR,
+        node.meta.name
+    ))
+}
+
+impl World {
+    pub(super) fn narrow(&self, owner: &Owner, mut demand: Box<Demand>) -> RequestState {
+        let request = &mut demand.request;
+        let narrowed = match owner {
+            _ if demand.from.is_some() => Ok(()),
+            _ if self.ipam.lease(&request.port).is_some_and(|held| self.fits(held, request)) => Ok(()),
+            Owner::Pod(namespace, name) | Owner::Attachment(namespace, name, _) => {
+                let node = self.pod(namespace, name).and_then(|pod| self.nodes.get(&pod.node));
+                self.narrow_to(node.map(|node| &*node.object), request)
+                    .and_then(|()| self.check_quota(namespace, request))
+            }
+            // These name the address that they had before a restart.
+            Owner::Vip(_) | Owner::Eip(_) | Owner::Nat(_) if request.v4.is_none() && request.v6.is_none() => {
+                self.narrow_to(None, request)
+            }
+            _ => Ok(()),
+        };
+        narrowed
+            .map_or_else(|why| RequestState::Refuse(Error::Blocked(why)), |()| RequestState::Demand(demand))
+    }
+
+    /// The pools that serve all of a subnet's pods on the nodes that they select.
+    pub(super) fn rack_pools(&self, subnet: &str) -> impl Iterator<Item = &Arc<str>> {
+        self.pools.in_ipam.get(subnet).into_iter().flat_map(|pools| pools.keys()).filter(|name| {
+            self.pools.objects.get(*name).is_some_and(|pool| {
+                let has = |key| pool.meta.annotations.contains_key(key);
+                has(keys::NODE_SELECTOR) && !has(keys::LOAD_BALANCER) && pool.spec.namespaces.is_empty()
+            })
+        })
+    }
+
+    /// The subnet of a request, and the pool there, that contain an address.
+    fn sources_of(&self, request: &Request, ip: IpAddr) -> Option<(&Meta, Option<&Meta>)> {
+        let contains = |name: &&Arc<str>| {
+            let nets = self.subnet_views.get(*name).map(|view| net::parse_dual_cidrs(&view.spec.cidr_block));
+            nets.is_some_and(|nets| nets.is_ok_and(|nets| nets.contains(&ip)))
+        };
+        let subnet = request.subnets.iter().find(contains)?;
+        let pool = self.ipam.pool_of(subnet, ip).and_then(|pool| self.pools.objects.get(pool));
+        Some((&self.subnets.get(subnet)?.meta, pool.map(|pool| &pool.meta)))
+    }
+
+    pub(super) fn narrow_to(&self, node: Option<&Node>, request: &mut Request) -> Result<(), String> {
+        let of_choice = |choice: Choice| {
+            addresses(choice).filter_map(|ip| self.sources_of(request, ip)).find_map(|(subnet, pool)| {
+                obstacle("subnet", subnet, node).or_else(|| obstacle("IPPool", pool?, node))
+            })
+        };
+        if let Some(why) = of_choice(Choice { v4: request.v4, v6: request.v6 }) {
+            return Err(why);
+        }
+        let mut choices = request.choices.clone();
+        keep_usable(&mut choices, |choice| of_choice(*choice))?;
+        let dynamic = choices.is_empty() && request.v4.is_none() && request.v6.is_none();
+        let Request { subnets, pools, .. } = request;
+        keep_usable(subnets, |subnet| {
+            if let Some(why) = obstacle("subnet", &self.subnets.get(subnet)?.meta, node) {
+                return Some(why);
+            }
+            let meta = |pool: &Arc<str>| self.pools.objects.get(pool).map(|pool| &pool.meta);
+            if let Some(node) = node.filter(|_| dynamic && !pools.contains_key(subnet)) {
+                let here = |pool: &&Arc<str>| {
+                    meta(pool).is_some_and(|it| pool_settings::node_filter(it)(&node.meta.labels))
+                };
+                let racks: Vec<_> = self.rack_pools(subnet).filter(here).cloned().collect();
+                pools.extend((!racks.is_empty()).then(|| (subnet.clone(), racks)));
+            }
+            keep_usable(pools.get_mut(subnet)?, |pool| obstacle("IPPool", meta(pool)?, node)).err()
+        })?;
+        if let Some(node) = node {
+            let lacks = |label: String| node.meta.labels.get(&label).is_none_or(|value| &**value != "true");
+            subnets.sort_by_cached_key(|subnet| self.provider_label(subnet).is_some_and(lacks));
+        }
+        request.choices = choices;
+        Ok(())
+    }
+
+    /// The label of the nodes that have an underlay subnet's provider network.
+    fn provider_label(&self, subnet: &str) -> Option<String> {
+        let subnet = self.subnet_views.get(subnet).filter(|subnet| subnet.is_ovn())?;
+        Some(keys::provider_network_key(&self.vlans.views.get(&*subnet.spec.vlan)?.provider, "ready"))
+    }
+
+    /// The alternatives for a node that can serve a request.
+    pub(super) fn node_terms(&self, request: &Request) -> Vec<Term> {
+        let term = |subnet: &Meta, pool: Option<&Meta>| {
+            let ready = self.provider_label(&subnet.name).map(|key| LabelSelectorRequirement {
+                key,
+                operator: "In".into(),
+                values: Some(vec!["true".into()]),
+            });
+            let selectors = pool.into_iter().chain([subnet]).flat_map(pool_settings::node_requirements);
+            ready.into_iter().chain(selectors.flatten()).collect::<Term>()
+        };
+        let held = self.ipam.lease(&request.port).filter(|held| self.fits(held, request));
+        let fixed =
+            held.map_or(Choice { v4: request.v4, v6: request.v6 }, |it| Choice { v4: it.v4, v6: it.v6 });
+        let choices = if fixed == Choice::default() { &request.choices[..] } else { &[fixed] };
+        if !choices.is_empty() {
+            let sources =
+                choices.iter().filter_map(|choice| self.sources_of(request, addresses(*choice).next()?));
+            return sources.map(|(subnet, pool)| term(subnet, pool)).collect();
+        }
+        let mut terms = Vec::new();
+        for subnet in request.subnets.iter().filter_map(|name| self.subnets.get(name)) {
+            match request.pools.get(&subnet.meta.name) {
+                Some(pools) => terms.extend(
+                    pools
+                        .iter()
+                        .map(|pool| term(&subnet.meta, self.pools.objects.get(pool).map(|it| &it.meta))),
+                ),
+                None => terms.push(term(&subnet.meta, None)),
+            }
+        }
+        terms
+    }
+
+    /// A network's addresses count for the namespace that created it. Its DNS server gets one in any case.
+    fn check_quota(&self, namespace: &Arc<str>, request: &Request) -> Result<(), String> {
+        let stores = self.stores();
+        for owner in request.subnets.iter().filter_map(|subnet| stores.tenant_of(Kind::Subnet, subnet)) {
+            let class = stores.class(&owner.namespace.into());
+            let limit = class
+                .map_or_else(|| crds::TenantQuota::default().addresses(), |it| it.spec.quota.addresses());
+            let subnets = stores.linked_objects(Kind::Subnet, links::of_namespace(owner.namespace));
+            let used: u128 = subnets.map(|subnet| self.ipam.count(&subnet.meta().name)).sum();
+            if used >= limit.into() && *namespace != self.config.namespace {
+                return Err(format!(
+                    "the networks of namespace {} have used their quota of {limit} addresses; delete unused pods",
+                    owner.namespace
+                ));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Removes the alternatives that have an obstacle, and fails with the first if that leaves none.
+fn keep_usable<T>(all: &mut Vec<T>, mut obstacle: impl FnMut(&T) -> Option<String>) -> Result<(), String> {
+    let mut first = None;
+    all.retain(|one| obstacle(one).map(|why| first.get_or_insert(why)).is_none());
+    first.filter(|_| all.is_empty()).map_or(Ok(()), Err)
+}

@@ -1,0 +1,249 @@
+//! Tries an object that is not stored yet against the accepted specs and the allocations. Nothing changes.
+
+use std::sync::Arc;
+
+use crds::{keys, names};
+
+use super::allocations::Owner;
+use super::availability::Term;
+use super::ip_requests::{Demand, RequestState, Requested};
+use super::{World, eips, project, vips, vpcs};
+use crate::ipam::{Choice, Error, Request};
+use crate::model::facts::Kind;
+use crate::model::links::Link;
+use crate::model::objects::{Ip, IpPool, Meta, Object, Pod, Subnet};
+use crate::model::pool_settings;
+use crate::model::review::Finding;
+use crate::model::review::Severity::{Conflict, Invalid, Warning};
+use crate::model::validate::accepted::STAYS_IN_EFFECT;
+use crate::model::view::{PodView, nat_port};
+
+fn finding(error: &Error) -> Finding {
+    match error {
+        Error::InvalidRequest(_) => Invalid.of(error),
+        Error::Exhausted { .. } | Error::PoolExhausted { .. } | Error::ListExhausted { .. } => {
+            Warning.of(error)
+        }
+        _ => Conflict.of(error),
+    }
+}
+
+impl World {
+    /// The problems that only the world can see.
+    pub(crate) fn objections(&self, object: &Object) -> Vec<Finding> {
+        let request = |port: &str| Request { port: port.into(), ..Request::default() };
+        let mut found = Vec::new();
+        let asked = match object {
+            Object::Pod(pod) => return self.pod_objections(pod),
+            Object::Subnet(subnet) => return self.subnet_objections(subnet),
+            Object::IpPool(pool) => return self.pool_objections(pool),
+            Object::Vpc(vpc) => {
+                let rejected = vpcs::project(&self.config, vpc, self.vpc(&vpc.meta.name).as_deref()).rejected;
+                let suffix = format!(". {STAYS_IN_EFFECT}");
+                return Vec::from_iter(rejected.map(|message| Invalid.of(message.trim_end_matches(&suffix))));
+            }
+            Object::Vip(vip) => {
+                found.extend(vips::changed(vip).map(|message| Invalid.of(message)));
+                self.vip_request(vip, request(&self.vip_port(vip)))
+            }
+            Object::OvnEip(eip) => {
+                found.extend(self.changed_eip(eip).map(|message| Invalid.of(message)));
+                self.eip_request(eip, request(&eips::allocation_name(eip)))
+            }
+            Object::IptablesEip(eip) => self.nat_request(eip, request(&nat_port(&eip.meta.name))),
+            Object::Ip(ip) => {
+                found.extend(self.ips.get(&ip.meta.name).and_then(|old| changed_record(old, ip)));
+                self.reservation_request(ip).map(Some)
+            }
+            _ => Ok(None),
+        };
+        let checked = asked.and_then(|request| request.map_or(Ok(()), |request| self.ipam.check(&request)));
+        found.extend(checked.err().as_ref().map(finding));
+        found
+    }
+
+    fn subnet_objections(&self, subnet: &Subnet) -> Vec<Finding> {
+        let name = &subnet.meta.name;
+        let rejected = self.with_context(true, |around| self.acceptance.try_out(around, subnet));
+        let rejected =
+            rejected.map(|(message, awaits_vpc)| if awaits_vpc { Warning } else { Invalid }.of(message));
+        let gateway = super::subnets::normalise(&self.config, name, &subnet.spec).0.gateway;
+        let moves = self.subnet_views.get(name).is_some_and(|now| {
+            now.spec.gateway.split_terminator(',').any(|old| !gateway.split(',').any(|new| new == old))
+        });
+        let stranded = (moves && rejected.is_none()).then(|| self.running_pod(name)).flatten().map(|pod| {
+            Conflict.of(format!(
+                "subnet {name}: pod {pod} would keep the old gateway; delete the subnet's pods first"
+            ))
+        });
+        let settings = pool_settings::problems(&subnet.meta).into_iter().map(|message| Invalid.of(message));
+        rejected.into_iter().chain(stranded).chain(settings).collect()
+    }
+
+    fn pool_objections(&self, pool: &IpPool) -> Vec<Finding> {
+        let (name, subnet) = (&pool.meta.name, Arc::from(&*pool.spec.subnet));
+        let mut others = self.pools.in_ipam.get(&subnet).cloned().unwrap_or_default();
+        others.remove(name);
+        let severity = if self.subnet_views.contains_key(&subnet) { Conflict } else { Warning };
+        let rejected = self.check_pool(&subnet, pool, &others).err();
+        let rejected = rejected.map(|problem| severity.of(format!("IPPool {name}: {problem}")));
+        let settings = pool_settings::problems(&pool.meta).into_iter().map(|message| Invalid.of(message));
+        rejected.into_iter().chain(settings).collect()
+    }
+
+    /// What each interface of a new pod would ask for, with its owner.
+    fn requests_of(&self, pod: &Pod) -> Vec<(Owner, Requested)> {
+        let (meta, mut all) = (&pod.meta, Vec::new());
+        // A request is made only for a pod that has a node.
+        let view = PodView { node: "any".into(), ..project::pod(pod, 0, self.config.keep_vm_ip) };
+        if !view.wants_network {
+            return all;
+        }
+        let request = |provider: &str| {
+            let port =
+                names::pod_port(view.machine(&self.config).unwrap_or(&meta.name), &meta.namespace, provider);
+            Request { port: port.into(), ..Request::default() }
+        };
+        let named = view.networks || self.stores.datapath.secondary;
+        let interfaces = named.then(|| self.interfaces_of(meta).0).flatten();
+        if interfaces.as_ref().map_or(!self.stores.datapath.secondary, |interfaces| interfaces.default) {
+            let owner = Owner::Pod(meta.namespace.clone(), meta.name.clone());
+            all.push((owner, self.pod_request(&view, meta, request(keys::DEFAULT_PROVIDER))));
+        }
+        for interface in interfaces.iter().flat_map(|interfaces| &interfaces.list) {
+            let provider = &interface.provider;
+            let owner = Owner::Attachment(meta.namespace.clone(), meta.name.clone(), provider.clone());
+            all.push((
+                owner,
+                self.attachment_request((&view, meta), provider, Some(interface), request(provider)),
+            ));
+        }
+        all
+    }
+
+    fn pod_objections(&self, pod: &Pod) -> Vec<Finding> {
+        let (namespace, mut found) = (&pod.meta.namespace, Vec::new());
+        for (owner, asked) in self.requests_of(pod) {
+            let demand = match RequestState::from(asked) {
+                RequestState::Demand(demand) => demand,
+                // The pod waits for its subnet, which may come later in the same manifest.
+                RequestState::Refuse(error @ Error::Blocked(_)) => {
+                    found.push(Warning.of(error));
+                    continue;
+                }
+                RequestState::Refuse(error) => {
+                    found.push(finding(&error));
+                    continue;
+                }
+                RequestState::Wait => continue,
+            };
+            match self.admit(&owner, demand) {
+                RequestState::Demand(demand) => found.extend(self.address_objections(namespace, *demand)),
+                RequestState::Refuse(error) => {
+                    let waits = self.stores().awaits_own_network(namespace) == Some(error.to_string());
+                    found.push(if waits { Warning } else { Conflict }.of(error));
+                }
+                RequestState::Wait => {}
+            }
+        }
+        found
+    }
+
+    fn address_objections(&self, namespace: &str, Demand { mut request, from }: Demand) -> Vec<Finding> {
+        if from.is_some() || self.ipam.lease(&request.port).is_some_and(|held| self.fits(held, &request)) {
+            return Vec::new();
+        }
+        if let Err(why) = self.narrow_to(None, &mut request) {
+            return vec![Warning.of(why)];
+        }
+        let mut choices = std::mem::take(&mut request.choices);
+        choices.extend(choices.is_empty().then_some(Choice { v4: request.v4, v6: request.v6 }));
+        let errors = choices.iter().filter_map(|choice| {
+            (request.v4, request.v6) = (choice.v4, choice.v6);
+            self.ipam.check(&request).err()
+        });
+        // The holder may be a predecessor: a pod that is terminating, or one whose address is retained.
+        let passes = |holder: &str| match self.allocations.wanted.get(holder) {
+            Some(Owner::Pod(..) | Owner::Attachment(..)) => self.running(holder).is_none(),
+            Some(_) => false,
+            None => self.ips.get(holder).is_some_and(|ip| *ip.spec.namespace == *namespace),
+        };
+        let lasting =
+            errors.filter(|error| !matches!(error, Error::Conflict { holder, .. } if passes(holder)));
+        lasting.map(|error| finding(&error)).collect()
+    }
+
+    /// For each interface of a new pod, the alternatives for its node.
+    pub(crate) fn node_requirements(&self, pod: &Pod) -> Vec<Vec<Term>> {
+        let terms = |(owner, asked): (Owner, Requested)| {
+            let (request, from) = asked.ok()??;
+            let RequestState::Demand(mut demand) = self.admit(&owner, Box::new(Demand { request, from }))
+            else {
+                return None;
+            };
+            if self.ipam.lease(&demand.request.port).is_none() {
+                self.narrow_to(None, &mut demand.request).ok()?;
+            }
+            Some(self.node_terms(&demand.request))
+        };
+        self.requests_of(pod).into_iter().filter_map(terms).collect()
+    }
+
+    /// The pod that has a port, unless it or its namespace is being deleted.
+    fn running(&self, port: &str) -> Option<&Meta> {
+        let owner = self.allocations.wanted.get(port);
+        let pod =
+            self.owner_meta(owner.filter(|owner| matches!(owner, Owner::Pod(..) | Owner::Attachment(..)))?)?;
+        let namespace = &self.namespaces.get(&pod.namespace)?.object.meta;
+        (pod.deleting_at.is_none() && namespace.deleting_at.is_none()).then_some(pod)
+    }
+
+    /// A user's pod that runs in a subnet. Generated pods end with the objects that they run for.
+    fn running_pod(&self, subnet: &str) -> Option<String> {
+        let ports = self.ipam.holders(subnet, usize::MAX);
+        let mut pods = ports.iter().filter_map(|port| self.running(port));
+        let pod = pods.find(|pod| !pod.labels.contains_key(keys::OWNER_UID_LABEL))?;
+        Some(format!("{}/{}", pod.namespace, pod.name))
+    }
+
+    /// Why an object should not be deleted yet.
+    pub(crate) fn deletion_objection(&self, object: &Object) -> Option<Finding> {
+        let name = &object.meta().name;
+        let user = |kinds: &[Kind], link: Link| {
+            let mut users = kinds.iter().flat_map(|kind| self.stores().linked_objects(*kind, link.clone()));
+            Some(users.find(|user| user.meta().deleting_at.is_none())?.reference().to_string())
+        };
+        let pod = |subnet: &Arc<str>| self.running_pod(subnet).map(|pod| format!("Pod {pod}"));
+        let user = match object.kind() {
+            _ if object.meta().deleting_at.is_some() => None,
+            Kind::Subnet => pod(name),
+            Kind::Vpc => self.vpc_subnets(name).iter().find_map(pod),
+            Kind::VpcNatGateway => user(&[Kind::IptablesEip], Link::Gateway(name.clone())),
+            Kind::IptablesEip => user(
+                &[Kind::IptablesFipRule, Kind::IptablesDnatRule, Kind::IptablesSnatRule],
+                Link::Eip(name.clone()),
+            ),
+            _ => None,
+        }?;
+        Some(Conflict.of(format!("{} is in use by {user}; delete its users first", object.reference())))
+    }
+}
+
+/// An IP object records an allocation, which an edit does not move.
+fn changed_record(old: &Ip, new: &Ip) -> Option<Finding> {
+    let fields = |ip: &Ip| {
+        let spec = ip.spec.clone();
+        [
+            ("subnet", spec.subnet),
+            ("namespace", spec.namespace),
+            ("podName", spec.pod_name),
+            ("podType", spec.pod_type),
+            ("v4IpAddress", spec.v4_ip_address),
+            ("v6IpAddress", spec.v6_ip_address),
+            ("macAddress", spec.mac_address),
+        ]
+    };
+    let ((field, _), _) =
+        fields(old).into_iter().zip(fields(new)).find(|(old, new)| !old.1.is_empty() && old != new)?;
+    Some(Invalid.of(format!("IP {}: spec.{field} cannot change; recreate the object", new.meta.name)))
+}

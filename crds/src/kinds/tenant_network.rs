@@ -1,0 +1,132 @@
+//! TenantNetwork and TenantNetworkClass, which Kube-OVN does not have.
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
+
+use crate::Condition;
+
+object! {
+    /// Spec of a TenantNetwork.
+    #[non_exhaustive]
+    pub struct TenantNetworkSpec {
+        /// One CIDR per family, comma separated.
+        pub cidr: String,
+        /// `NAMESPACE/NAME` of another namespace's network, instead of `cidr`.
+        pub join: String,
+        /// `Primary`, which is the default, or `Secondary`.
+        pub role: String,
+        /// Whether a primary network has a DNS server; unset is true.
+        pub dns: Option<bool>,
+        /// Connect it to the external network, for LoadBalancer Services.
+        pub external: bool,
+        /// The same, and let pods open connections there.
+        pub nat_outgoing: bool,
+        /// Namespaces that may join it.
+        pub shared_with: Vec<String>,
+        /// `NAMESPACE/NAME` of networks to route to.
+        pub peers: Vec<String>,
+    }
+}
+
+impl TenantNetworkSpec {
+    /// Whether it is the network of pods' default interface.
+    pub fn is_primary(&self) -> bool {
+        self.role != "Secondary"
+    }
+}
+
+object! {
+    /// Status of a TenantNetwork.
+    #[non_exhaustive]
+    pub struct TenantNetworkStatus {
+        /// The generated Vpc.
+        pub vpc: String,
+        /// The generated Subnet.
+        pub subnet: String,
+        /// Its CIDRs.
+        pub cidr: String,
+        /// The router's addresses on the external network.
+        #[serde(rename = "externalIPs")]
+        pub external_ips: String,
+        /// The namespaces that use it.
+        pub namespaces: Vec<String>,
+        /// The networks that it routes to.
+        pub peers: Vec<String>,
+        /// Ready, Peered.
+        pub conditions: Vec<Condition>,
+    }
+}
+
+resource! {
+    /// An isolated network that a namespace's user creates.
+    #[non_exhaustive]
+    TenantNetwork { TenantNetworkSpec, TenantNetworkStatus }
+    kind: "TenantNetwork", singular: "tenant-network", plural: "tenant-networks", short: ["tnet"],
+    scope: Namespaced, conditions: true, status_subresource: true
+}
+
+object! {
+    /// Spec of a TenantNetworkClass.
+    #[non_exhaustive]
+    pub struct TenantNetworkClassSpec {
+        /// The restricted namespaces that it applies to.
+        pub namespace_selector: LabelSelector,
+        /// The ranges that networks must lie in.
+        #[serde(rename = "allowedCIDRs")]
+        pub allowed_cidrs: Vec<String>,
+        /// The Subnet of the external network.
+        pub external_subnet: String,
+        /// Pods of a namespace without a primary network use the default subnet instead of waiting.
+        pub allow_default_network: bool,
+        /// The daemon's socket, for NetworkAttachmentDefinitions.
+        pub server_socket: String,
+        /// Limits for each namespace.
+        pub quota: TenantQuota,
+    }
+}
+
+object! {
+    /// The limits of one namespace.
+    #[non_exhaustive]
+    pub struct TenantQuota {
+        /// Networks.
+        pub networks: Option<u32>,
+        /// Interfaces in its networks.
+        pub addresses: Option<u32>,
+        /// Addresses on the external network.
+        pub eips: Option<u32>,
+    }
+}
+
+impl TenantQuota {
+    /// The limit of networks, with its default.
+    pub fn networks(&self) -> u32 {
+        self.networks.unwrap_or(2)
+    }
+
+    /// The limit of addresses, with its default.
+    pub fn addresses(&self) -> u32 {
+        self.addresses.unwrap_or(250)
+    }
+
+    /// The limit of external addresses, with its default.
+    pub fn eips(&self) -> u32 {
+        self.eips.unwrap_or(2)
+    }
+}
+
+object! {
+    /// Status of a TenantNetworkClass.
+    #[non_exhaustive]
+    pub struct TenantNetworkClassStatus {
+        /// Ready.
+        pub conditions: Vec<Condition>,
+    }
+}
+
+resource! {
+    /// Which namespaces may create TenantNetworks, and within which limits.
+    #[non_exhaustive]
+    TenantNetworkClass { TenantNetworkClassSpec, TenantNetworkClassStatus }
+    kind: "TenantNetworkClass", singular: "tenant-network-class", plural: "tenant-network-classes",
+    short: ["tnetclass"], scope: Cluster, conditions: true, status_subresource: true
+}

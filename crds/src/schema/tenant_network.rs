@@ -1,0 +1,94 @@
+//! Definitions of TenantNetwork and TenantNetworkClass.
+
+use super::*;
+use crate::object::Kind;
+use crate::{TenantNetwork, TenantNetworkClass, TenantQuota};
+
+const LABEL: &str = "[a-z0-9]([-a-z0-9]*[a-z0-9])?";
+/// The shape of a CIDR. CEL's `isCIDR` needs Kubernetes 1.31, so the controller checks the rest.
+const CIDR: &str = "[0-9a-fA-F.:]+/[0-9]{1,3}";
+
+fn reference() -> Schema {
+    text().max_length(127).pattern(&format!("^{LABEL}/{LABEL}$"))
+}
+
+pub(super) fn network() -> Definition {
+    let cidr = text().max_length(80).pattern(&format!("^{CIDR}( *, *{CIDR})?$"));
+    let namespace = text().max_length(63).pattern(&format!("^{LABEL}$"));
+    let role = text().one_of(&["Primary", "Secondary"]).default("Primary");
+    let spec = object([
+        ("cidr", cidr.about("One CIDR per family, comma separated.").immutable()),
+        ("join", reference().about("NAMESPACE/NAME of a shared network, instead of cidr.").immutable()),
+        ("role", role.about("Primary is the pods' default interface; Secondary needs Multus.").immutable()),
+        ("dns", flag().about("Run a DNS server in a primary network; true by default.")),
+        ("external", flag().about("Connect to the external network, for LoadBalancer Services.")),
+        ("natOutgoing", flag().about("The same, and let pods open connections there.")),
+        ("sharedWith", list(namespace).max_items(64).set().about("Namespaces that may join it.")),
+        ("peers", list(reference()).max_items(16).set().about("NAMESPACE/NAME of networks to route to.")),
+    ])
+    .rule("has(self.cidr) != has(self.join)", "set either cidr or join")
+    .rule("has(self.cidr) == has(oldSelf.cidr)", "a network cannot change between cidr and join")
+    .rule(
+        "has(self.cidr) || !(has(self.dns) || has(self.external) || has(self.natOutgoing) || \
+         has(self.sharedWith) || has(self.peers))",
+        "with join, only role can be set; the network's owner decides the rest",
+    );
+    let status = object([
+        ("vpc", text()),
+        ("subnet", text()),
+        ("cidr", text()),
+        ("externalIPs", text()),
+        ("namespaces", texts()),
+        ("peers", texts()),
+        ("conditions", conditions()),
+    ]);
+    let metadata = object([("name", text().max_length(63).pattern(&format!("^{LABEL}$")))]);
+    Definition { metadata: Some(metadata), ..Definition::strict(TenantNetwork::INFO, spec) }
+        .status(status)
+        .columns([
+            column("Role", ".spec.role"),
+            column("CIDR", ".status.cidr"),
+            column("External", ".status.externalIPs"),
+            column("Ready", READY),
+            column("Subnet", ".status.subnet").wide(),
+            age("Age"),
+        ])
+}
+
+pub(super) fn class() -> Definition {
+    let (limit, default) = (|default: u32| int32().at_least(0).default(default), TenantQuota::default());
+    let quota = object([
+        ("networks", limit(default.networks()).about("Networks, without those that it joins.")),
+        ("addresses", limit(default.addresses()).about("Interfaces in those networks.")),
+        ("eips", limit(default.eips()).about("Networks with external access, plus LoadBalancer Services.")),
+    ]);
+    let allowed = list(text().max_length(50).pattern(&format!("^{CIDR}$"))).max_items(64);
+    let spec = object([
+        (
+            "namespaceSelector",
+            label_selector().about("The restricted namespaces that it applies to; all by default."),
+        ),
+        ("allowedCIDRs", allowed.about("The ranges that networks must lie in.")),
+        ("externalSubnet", text().about("The Subnet of the external network.")),
+        (
+            "allowDefaultNetwork",
+            flag().about(
+                "Pods of a namespace without a primary network use the default subnet instead of waiting.",
+            ),
+        ),
+        (
+            "serverSocket",
+            text().about("The daemon's socket, if the chart's hostPaths.ovsRun is not the default."),
+        ),
+        ("quota", quota.about("Limits for each namespace.")),
+    ])
+    .rule("has(self.allowedCIDRs) && size(self.allowedCIDRs) > 0", "allowedCIDRs needs at least one CIDR");
+    Definition::strict(TenantNetworkClass::INFO, spec).status(object([("conditions", conditions())])).columns(
+        [
+            column("Allowed", ".spec.allowedCIDRs"),
+            column("External", ".spec.externalSubnet"),
+            column("Ready", READY),
+            age("Age"),
+        ],
+    )
+}

@@ -1,0 +1,50 @@
+//! The addresses of LoadBalancer Services, from the Vips that the controller generates for them.
+
+use std::net::IpAddr;
+
+use crds::keys;
+use kube::runtime::watcher::Config;
+use kube::{Api, Client};
+use serde_json::Value;
+use tokio_util::sync::CancellationToken;
+
+use super::cluster::resource;
+use super::reflect::Reflector;
+use super::views::{named, text};
+
+/// A Vip that nodes answer ARP for. Any other is empty.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Layer2Address {
+    pub(crate) subnet: String,
+    /// The interface on nodes that have no address in the subnet.
+    pub(crate) interface: String,
+    pub(crate) ips: Vec<IpAddr>,
+    /// The first of these that is alive answers.
+    pub(crate) nodes: Vec<String>,
+}
+
+impl Layer2Address {
+    pub(super) fn project(value: &Value) -> Result<Self, String> {
+        named(value)?;
+        let metadata = &value["metadata"];
+        let annotation = |key: &str| metadata["annotations"][key].as_str().unwrap_or_default().trim();
+        if !annotation(keys::LOAD_BALANCER).contains("layer2") || metadata["deletionTimestamp"].is_string() {
+            return Ok(Self::default());
+        }
+        Ok(Self {
+            subnet: text(value, "/spec/subnet"),
+            interface: annotation(keys::LOAD_BALANCER_INTERFACE).into(),
+            ips: ["/status/v4ip", "/status/v6ip"]
+                .iter()
+                .filter_map(|at| text(value, at).parse().ok())
+                .collect(),
+            nodes: annotation(keys::LAYER2_NODES).split_terminator(',').map(Into::into).collect(),
+        })
+    }
+}
+
+/// Follows the Vips until cancelled.
+pub(crate) async fn follow(vips: &Reflector<Layer2Address>, client: &Client, cancel: CancellationToken) {
+    let api = Api::all_with(client.clone(), &resource(crds::GROUP, crds::VERSION, "Vip", "vips"));
+    vips.follow(api, Config::default().labels(keys::LOAD_BALANCER_LABEL), cancel).await;
+}

@@ -1,0 +1,133 @@
+# Generated from crds/src/schema by `cargo run -p crds --bin crds-gen`. Don't edit.
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  name: tenant-network-classes.kubeovn.io
+spec:
+  group: kubeovn.io
+  names:
+    kind: TenantNetworkClass
+    listKind: TenantNetworkClassList
+    plural: tenant-network-classes
+    shortNames:
+    - tnetclass
+    singular: tenant-network-class
+  scope: Cluster
+  versions:
+  - additionalPrinterColumns:
+    - jsonPath: .spec.allowedCIDRs
+      name: Allowed
+      type: string
+    - jsonPath: .spec.externalSubnet
+      name: External
+      type: string
+    - jsonPath: .status.conditions[?(@.type=="Ready")].status
+      name: Ready
+      type: string
+    - jsonPath: .metadata.creationTimestamp
+      name: Age
+      type: date
+    name: v1
+    schema:
+      openAPIV3Schema:
+        properties:
+          spec:
+            properties:
+              allowDefaultNetwork:
+                description: Pods of a namespace without a primary network use the default subnet instead of waiting.
+                type: boolean
+              allowedCIDRs:
+                description: The ranges that networks must lie in.
+                items:
+                  maxLength: 50
+                  pattern: ^[0-9a-fA-F.:]+/[0-9]{1,3}$
+                  type: string
+                maxItems: 64
+                type: array
+              externalSubnet:
+                description: The Subnet of the external network.
+                type: string
+              namespaceSelector:
+                description: The restricted namespaces that it applies to; all by default.
+                properties:
+                  matchExpressions:
+                    items:
+                      properties:
+                        key:
+                          type: string
+                        operator:
+                          type: string
+                        values:
+                          items:
+                            type: string
+                          type: array
+                      required:
+                      - key
+                      - operator
+                      type: object
+                    type: array
+                  matchLabels:
+                    additionalProperties:
+                      type: string
+                    type: object
+                type: object
+              quota:
+                description: Limits for each namespace.
+                properties:
+                  addresses:
+                    default: 250
+                    description: Interfaces in those networks.
+                    format: int32
+                    minimum: 0
+                    type: integer
+                  eips:
+                    default: 2
+                    description: Networks with external access, plus LoadBalancer Services.
+                    format: int32
+                    minimum: 0
+                    type: integer
+                  networks:
+                    default: 2
+                    description: Networks, without those that it joins.
+                    format: int32
+                    minimum: 0
+                    type: integer
+                type: object
+              serverSocket:
+                description: The daemon's socket, if the chart's hostPaths.ovsRun is not the default.
+                type: string
+            type: object
+            x-kubernetes-validations:
+            - message: allowedCIDRs needs at least one CIDR
+              rule: has(self.allowedCIDRs) && size(self.allowedCIDRs) > 0
+          status:
+            properties:
+              conditions:
+                description: Latest observations of the object's state.
+                items:
+                  properties:
+                    lastTransitionTime:
+                      type: string
+                    lastUpdateTime:
+                      type: string
+                    message:
+                      type: string
+                    observedGeneration:
+                      format: int64
+                      type: integer
+                    reason:
+                      type: string
+                    status:
+                      description: True, False or Unknown.
+                      type: string
+                    type:
+                      type: string
+                  type: object
+                type: array
+            type: object
+            x-kubernetes-preserve-unknown-fields: true
+        type: object
+    served: true
+    storage: true
+    subresources:
+      status: {}

@@ -1,0 +1,157 @@
+# Generated from crds/src/schema by `cargo run -p crds --bin crds-gen`. Don't edit.
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  name: tenant-networks.kubeovn.io
+spec:
+  group: kubeovn.io
+  names:
+    kind: TenantNetwork
+    listKind: TenantNetworkList
+    plural: tenant-networks
+    shortNames:
+    - tnet
+    singular: tenant-network
+  scope: Namespaced
+  versions:
+  - additionalPrinterColumns:
+    - jsonPath: .spec.role
+      name: Role
+      type: string
+    - jsonPath: .status.cidr
+      name: CIDR
+      type: string
+    - jsonPath: .status.externalIPs
+      name: External
+      type: string
+    - jsonPath: .status.conditions[?(@.type=="Ready")].status
+      name: Ready
+      type: string
+    - jsonPath: .status.subnet
+      name: Subnet
+      priority: 1
+      type: string
+    - jsonPath: .metadata.creationTimestamp
+      name: Age
+      type: date
+    name: v1
+    schema:
+      openAPIV3Schema:
+        properties:
+          metadata:
+            properties:
+              name:
+                maxLength: 63
+                pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                type: string
+            type: object
+          spec:
+            properties:
+              cidr:
+                description: One CIDR per family, comma separated.
+                maxLength: 80
+                pattern: ^[0-9a-fA-F.:]+/[0-9]{1,3}( *, *[0-9a-fA-F.:]+/[0-9]{1,3})?$
+                type: string
+                x-kubernetes-validations:
+                - message: This field is immutable.
+                  rule: self == oldSelf
+              dns:
+                description: Run a DNS server in a primary network; true by default.
+                type: boolean
+              external:
+                description: Connect to the external network, for LoadBalancer Services.
+                type: boolean
+              join:
+                description: NAMESPACE/NAME of a shared network, instead of cidr.
+                maxLength: 127
+                pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?/[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                type: string
+                x-kubernetes-validations:
+                - message: This field is immutable.
+                  rule: self == oldSelf
+              natOutgoing:
+                description: The same, and let pods open connections there.
+                type: boolean
+              peers:
+                description: NAMESPACE/NAME of networks to route to.
+                items:
+                  maxLength: 127
+                  pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?/[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                  type: string
+                maxItems: 16
+                type: array
+                x-kubernetes-list-type: set
+              role:
+                default: Primary
+                description: Primary is the pods' default interface; Secondary needs Multus.
+                enum:
+                - Primary
+                - Secondary
+                type: string
+                x-kubernetes-validations:
+                - message: This field is immutable.
+                  rule: self == oldSelf
+              sharedWith:
+                description: Namespaces that may join it.
+                items:
+                  maxLength: 63
+                  pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                  type: string
+                maxItems: 64
+                type: array
+                x-kubernetes-list-type: set
+            type: object
+            x-kubernetes-validations:
+            - message: set either cidr or join
+              rule: has(self.cidr) != has(self.join)
+            - message: a network cannot change between cidr and join
+              rule: has(self.cidr) == has(oldSelf.cidr)
+            - message: with join, only role can be set; the network's owner decides the rest
+              rule: has(self.cidr) || !(has(self.dns) || has(self.external) || has(self.natOutgoing) || has(self.sharedWith) || has(self.peers))
+          status:
+            properties:
+              cidr:
+                type: string
+              conditions:
+                description: Latest observations of the object's state.
+                items:
+                  properties:
+                    lastTransitionTime:
+                      type: string
+                    lastUpdateTime:
+                      type: string
+                    message:
+                      type: string
+                    observedGeneration:
+                      format: int64
+                      type: integer
+                    reason:
+                      type: string
+                    status:
+                      description: True, False or Unknown.
+                      type: string
+                    type:
+                      type: string
+                  type: object
+                type: array
+              externalIPs:
+                type: string
+              namespaces:
+                items:
+                  type: string
+                type: array
+              peers:
+                items:
+                  type: string
+                type: array
+              subnet:
+                type: string
+              vpc:
+                type: string
+            type: object
+            x-kubernetes-preserve-unknown-fields: true
+        type: object
+    served: true
+    storage: true
+    subresources:
+      status: {}
