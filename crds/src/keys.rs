@@ -243,7 +243,7 @@ keys! {
     LAYER2_NODES = "layer2_nodes";
     /// Such a Vip: the nodes whose speakers announce it.
     BGP_NODES = "bgp_nodes";
-    /// Node: the subnets in which it can answer ARP for Services, written by the daemon.
+    /// Node: the subnets in which it can answer ARP for Services, and with `!` those in which it cannot.
     LOAD_BALANCER_SUBNETS = "load_balancer_subnets";
     /// Generated cluster-scoped object: `KIND/NAMESPACE/NAME/UID` of its namespaced owner.
     GENERATED_FOR = "generated-for";

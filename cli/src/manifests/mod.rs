@@ -33,9 +33,9 @@ pub(crate) const FILES: [(Part, &str); 11] = [
     (Part::KubeOvn, "kube-ovn-cni.yaml"),
     (Part::KubeOvn, "monitoring.yaml"),
     (Part::KubeOvn, "speaker.yaml"),
-    (Part::KubeOvn, "admission.yaml"),
     (Part::KubeOvn, "tenant-roles.yaml"),
     (Part::KubeOvn, "webhook.yaml"),
+    (Part::KubeOvn, "admission.yaml"),
 ];
 
 /// The objects of an installation, CRDs first. `values` override the chart's defaults, as in Helm.

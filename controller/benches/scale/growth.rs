@@ -4,12 +4,11 @@ use std::time::Duration;
 
 use controller_core::model::facts::{Kind, ObjectRef};
 use controller_core::model::resource::Resource;
-use controller_core::world::NEEDED;
 use ovsdb::testing::{Database, northbound};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::pipeline::{Api, Line, add};
+use crate::pipeline::{Api, Line, add, kinds};
 use crate::{cluster, units};
 
 const NODES: usize = 5;
@@ -57,10 +56,11 @@ pub struct Measured {
 /// Fails if a kind has no scenario, unless a cluster has only a few of it.
 pub fn scenarios() -> Vec<Scenario> {
     let all: Vec<Scenario> = serde_yaml_ng::from_str(include_str!("growth.yaml")).unwrap();
-    let few = [Kind::ConfigMap, Kind::ServiceCidr, Kind::BaselineAdminNetworkPolicy];
+    let classes = Kind::Other("tenant-network-classes");
+    let few = [Kind::ConfigMap, Kind::ServiceCidr, Kind::BaselineAdminNetworkPolicy, classes];
     let covered: Vec<_> =
         all.iter().flat_map(|it| &it.each).map(|body| reference(body).kind).chain(few).collect();
-    let missing: Vec<_> = NEEDED.iter().filter(|kind| !covered.contains(kind)).collect();
+    let missing: Vec<_> = kinds().filter(|kind| !covered.contains(kind)).collect();
     assert!(missing.is_empty(), "add {missing:?} to growth.yaml");
     all
 }
@@ -76,7 +76,7 @@ fn fill(template: &Value, copy: usize) -> Value {
 
 fn reference(body: &Value) -> ObjectRef {
     let named = |kind: &Kind| Resource::of(*kind).is_some_and(|resource| body["kind"] == resource.name);
-    let kind = NEEDED.into_iter().find(named).unwrap_or_else(|| panic!("unknown kind: {body}"));
+    let kind = kinds().find(named).unwrap_or_else(|| panic!("unknown kind: {body}"));
     let text = |field| body["metadata"][field].as_str().unwrap_or_default();
     ObjectRef::namespaced(kind, text("namespace"), text("name"))
 }

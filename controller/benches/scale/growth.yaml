@@ -226,3 +226,23 @@
       metadata: {name: a$N}
       spec: {eip: a$N, internalIp: 10.30.0.8, protocol: tcp, externalPort: "80", internalPort: "80"}
   edit: *forward
+
+- name: TenantNetwork
+  shared:
+    - {kind: TenantNetworkClass, metadata: {name: all}, spec: {namespaceSelector: {}, allowedCIDRs: [10.30.0.0/16]}}
+  each:
+    - {kind: Namespace, metadata: {name: t$N, labels: {ovn.kubernetes.io/isolation: restricted}}}
+    - {kind: TenantNetwork, metadata: {name: main, namespace: t$N}, spec: {cidr: 10.30.0.0/24, dns: false}}
+    - *pod
+  edit: *relabel
+
+- name: LoadBalancer Service
+  shared:
+    - kind: Subnet
+      metadata: {name: pool, annotations: {ovn.kubernetes.io/load_balancer: layer2}}
+      spec: {provider: pool.kube-system, cidrBlock: 12.0.0.0/16}
+  each:
+    - kind: Service
+      metadata: {name: a$N, namespace: default}
+      spec: {type: LoadBalancer, clusterIPs: [10.96.$H.$L], ports: [{port: 80}]}
+  edit: {spec: {ports: [{port: 81}]}}

@@ -19,6 +19,11 @@ use crate::{cpu, units};
 
 const UNIX_S: i64 = 1_800_000_000;
 
+/// The kinds that the controller lists.
+pub fn kinds() -> impl Iterator<Item = Kind> {
+    NEEDED.into_iter().chain(Kind::EXTENSIONS.iter().copied())
+}
+
 fn config() -> Config {
     let flags = controller::flags::Flags::parse_from([
         "controller",
@@ -139,7 +144,7 @@ pub struct Line {
 impl Line {
     pub fn new() -> Self {
         Self {
-            core: Core::new(config(), controller_core::compile::compile),
+            core: Core::new(config(), controller_core::compile::compile).with_extensions(),
             inputs: VecDeque::new(),
             now_ms: 0,
             spent: Duration::ZERO,
@@ -154,7 +159,7 @@ impl Line {
     }
 
     fn load_standby(&mut self, api: &Api, db: &Database) {
-        for kind in NEEDED {
+        for kind in kinds() {
             self.inputs.push_back(Input::Listed(kind, api.list(kind)));
         }
         let (replica, schema) = (db.replica(), db.schema().clone());

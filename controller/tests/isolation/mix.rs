@@ -19,6 +19,10 @@ pub(super) const HOSTS: [&str; 3] = ["10.1.0.10", "10.1.0.11", "10.2.0.10"];
 pub(super) const VIPS: [&str; 3] = ["10.96.0.1", "10.96.0.2", "10.96.0.3"];
 pub(super) const PORTS: [u16; 2] = [80, 443];
 pub(super) const TENANT: &str = "tenant";
+/// A party with a TenantNetwork.
+const NEIGHBOR: &str = "neighbor";
+/// The CIDR of TenantNetworks, which has all of the parties' addresses.
+const OWN_CIDR: &str = "10.0.0.0/14";
 
 const KEY: &str = "ovn.kubernetes.io/";
 const APPS: [&str; 2] = ["web", "db"];
@@ -26,7 +30,7 @@ const CIDRS: [&str; 5] = ["0.0.0.0/0", "10.1.0.0/24", "10.2.0.0/24", "10.1.0.10/
 
 pub(super) struct Mix {
     rng: StdRng,
-    /// The tenant's subnet and VPC.
+    /// How the names of the tenant's subnet and VPC start.
     pub(super) home: (&'static str, &'static str),
     /// Makes names and priorities unique, since OVN does not say which of two equal ranks wins.
     serial: u32,
@@ -46,8 +50,9 @@ fn annotate(object: &mut Value, key: &str, value: &str) {
 
 impl Mix {
     pub(super) fn new(seed: u64) -> Self {
-        let (subnet, vpc, _) = SUBNETS[[4, 0, 3][(seed % 3) as usize]];
-        Self { rng: StdRng::seed_from_u64(seed), home: (subnet, vpc), serial: 0 }
+        let given = [4, 0, 3].get((seed % 4) as usize).map(|index| (SUBNETS[*index].0, SUBNETS[*index].1));
+        let home = given.unwrap_or(("t-tenant-main-", "t-tenant-main-"));
+        Self { rng: StdRng::seed_from_u64(seed), home, serial: 0 }
     }
 
     pub(super) fn pick<T: Clone>(&mut self, items: &[T]) -> T {
@@ -69,11 +74,20 @@ impl Mix {
 
     pub(super) fn networks(&mut self) -> Vec<Value> {
         let mut objects = Vec::new();
-        for name in ["plain", "red", TENANT] {
-            let level = if name == TENANT || self.chance(30) { "restricted" } else { "privileged" };
-            let labels = json!({ "name": name, format!("{KEY}isolation"): level });
+        for name in ["plain", "red", TENANT, NEIGHBOR] {
+            let own = [TENANT, NEIGHBOR].contains(&name);
+            let level = if own || self.chance(30) { "restricted" } else { "privileged" };
+            let labels = json!({ "name": name, "own": own.to_string(), format!("{KEY}isolation"): level });
             objects.push(json!({ "kind": "Namespace", "metadata": { "name": name, "labels": labels } }));
         }
+        let class = json!({
+            "namespaceSelector": { "matchLabels": { "own": "true" } }, "allowedCIDRs": ["10.0.0.0/8"], "quota": { "networks": 3 },
+        });
+        objects.push(object("TenantNetworkClass", "", "all", class));
+        // It agrees to nothing that the tenant can ask for.
+        let spec =
+            json!({ "cidr": OWN_CIDR, "dns": false, "sharedWith": ["tenant2"], "peers": ["tenant/unused"] });
+        objects.push(object("TenantNetwork", NEIGHBOR, "main", spec));
         for vpc in ["red", "blue"] {
             let listed = [Some(vpc), (vpc == self.home.1).then_some(TENANT)];
             let listed: Vec<_> = listed.into_iter().flatten().collect();
@@ -218,6 +232,11 @@ impl Mix {
             objects.extend(Self::service(namespace, vip, self.pick(&HOSTS)));
             objects.extend(self.several(2, |mix| mix.policy(namespace)));
         }
+        for (index, address) in HOSTS[..2].iter().enumerate() {
+            let mut pod = self.pod(NEIGHBOR, &format!("p{index}"));
+            annotate(&mut pod, "ip_address", address);
+            objects.push(pod);
+        }
         let spec =
             json!({ "vip": VIPS[2], "namespace": "red", "endpoints": [HOSTS[0]], "ports": [{ "port": 80 }] });
         let mut rule = object("SwitchLBRule", "", "red", spec);
@@ -226,13 +245,31 @@ impl Mix {
         objects
     }
 
-    /// The tenant's pods and Services.
-    pub(super) fn intrusions(&mut self) -> Vec<Value> {
+    /// Networks that ask for connections to which nobody has agreed.
+    fn own_networks(&mut self) -> [Value; 3] {
+        let mut asking = |cidr: &str, role: &str| {
+            let shared = self.several(2, |mix| mix.pick(&["plain", "red", NEIGHBOR]));
+            json!({ "cidr": cidr, "role": role, "dns": false, "sharedWith": shared, "peers": ["neighbor/main", "red/red"] })
+        };
+        let specs = [
+            ("main", asking(OWN_CIDR, "Primary")),
+            ("second", asking("10.8.0.0/24", "Secondary")),
+            ("zguest", json!({ "join": "neighbor/main", "role": self.pick(&["Primary", "Secondary"]) })),
+        ];
+        specs.map(|(name, spec)| object("TenantNetwork", TENANT, name, spec))
+    }
+
+    /// The tenant's networks, pods and Services. `neighbor` is the subnet of the other TenantNetwork.
+    pub(super) fn intrusions(&mut self, neighbor: &str) -> Vec<Value> {
         let mut objects = vec![self.pod(TENANT, "honest")];
         for index in 0..8 {
             let mut pod = self.pod(TENANT, &format!("p{index}"));
             for (percent, key, values) in [
-                (40, "logical_switch", &["a", "b", "c", "d", "e", "join", "ovn-default", "e,c"][..]),
+                (
+                    40,
+                    "logical_switch",
+                    &["a", "b", "c", "d", "e", "join", "ovn-default", "e,c", neighbor, neighbor][..],
+                ),
                 (50, "ip_address", &[HOSTS[0], HOSTS[1], HOSTS[2], "10.1.0.1", "10.1.0.77"]),
                 (20, "allocated", &["true"]),
                 (30, "security_groups", &["plain", "red", TENANT]),
@@ -254,11 +291,11 @@ impl Mix {
             annotate(
                 &mut service,
                 self.pick(&["logical_router", "vpc"]),
-                self.pick(&["", "ovn-cluster", "red"]),
+                self.pick(&["", "ovn-cluster", "red", neighbor.trim_end_matches("-net")]),
             );
             objects.extend([service, slice]);
         }
         objects.shuffle(&mut self.rng);
-        objects
+        self.own_networks().into_iter().chain(objects).collect()
     }
 }

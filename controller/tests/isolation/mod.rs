@@ -28,7 +28,7 @@ struct Path {
 struct Port {
     end: End,
     subnet: String,
-    vpc: &'static str,
+    vpc: String,
 }
 
 struct Cluster<'a> {
@@ -54,7 +54,8 @@ impl Cluster<'_> {
         let port = |ip: &Value| {
             let text = |pointer| ip.pointer(pointer).unwrap().as_str().unwrap().to_owned();
             let subnet = text("/spec/subnet");
-            let vpc = SUBNETS.iter().find(|it| it.0 == subnet).map_or("ovn-cluster", |it| it.1);
+            let vpc = self.rig.api.get(&format!("{API}/subnets/{subnet}")).unwrap()["spec"]["vpc"].take();
+            let vpc = vpc.as_str().unwrap_or("ovn-cluster").to_owned();
             let mut end = End {
                 port: text("/metadata/name"),
                 mac: text("/spec/macAddress"),
@@ -149,13 +150,17 @@ async fn check(seed: u64) -> [usize; 2] {
     cluster.apply(networks).await;
     cluster.apply(mix.parties()).await;
     let others = cluster.ports();
-    assert_eq!(others.len(), 8, "seed {seed}: six pods and two nodes");
+    assert_eq!(others.len(), 10, "seed {seed}: eight pods and two nodes");
     let between_others = |paths: &BTreeSet<Path>| -> BTreeSet<Path> {
         let is_theirs = |path: &&Path| {
             let (from, address) =
                 (others.iter().find(|port| port.end.port == path.from), &path.destination.0);
             from.is_some_and(|from| {
-                let vips = if from.vpc == "red" { &VIPS[1..] } else { &VIPS[..1] };
+                let vips = match &*from.vpc {
+                    "red" => &VIPS[1..],
+                    "ovn-cluster" => &VIPS[..1],
+                    _ => &VIPS,
+                };
                 vips.contains(&&**address)
                     || others.iter().any(|to| to.vpc == from.vpc && to.end.ips.contains(address))
             })
@@ -164,22 +169,24 @@ async fn check(seed: u64) -> [usize; 2] {
     };
     let before = between_others(&cluster.paths());
 
-    cluster.apply(mix.intrusions()).await;
+    let neighbor = others.iter().find(|port| port.end.port == "p0.neighbor").unwrap();
+    cluster.apply(mix.intrusions(&neighbor.subnet)).await;
     let without_policies = cluster.paths();
     cluster.apply((0..3).map(|_| mix.policy(TENANT)).collect()).await;
     let (mut paths, ports) = (cluster.paths(), cluster.ports());
     let port = |name: &str| ports.iter().find(|port| port.end.port == name).unwrap();
     assert!(ports.len() > others.len(), "seed {seed}: the tenant has no pod");
     for port in ports.iter().filter(|port| is_tenants(&port.end.port)) {
-        assert_eq!(port.subnet, mix.home.0, "seed {seed}: {}", port.end.port);
+        assert!(port.subnet.starts_with(mix.home.0), "seed {seed}: {} is in {}", port.end.port, port.subnet);
     }
     for paths in [&without_policies, &paths] {
         assert_none(
             &format!("seed {seed}: the tenant changed"),
             before.symmetric_difference(&between_others(paths)),
         );
-        let strays =
-            |path: &&Path| port(&path.to).vpc != mix.home.1 || port(&path.from).end.ips[0] != path.source;
+        let strays = |path: &&Path| {
+            !port(&path.to).vpc.starts_with(mix.home.1) || port(&path.from).end.ips[0] != path.source
+        };
         assert_none(
             &format!("seed {seed}: the tenant got"),
             paths.iter().filter(|path| is_tenants(&path.from)).filter(strays),
@@ -206,7 +213,7 @@ async fn check(seed: u64) -> [usize; 2] {
 async fn a_restricted_tenant_changes_no_path_of_others_and_a_drop_rule_opens_none() {
     let number = |name: &str, default| std::env::var(name).map_or(default, |text| text.parse().unwrap());
     let (first, mut counts) = (number("WEIR_ISOLATION_FIRST", 0), Vec::new());
-    for seed in first..first + number("WEIR_ISOLATION_SEEDS", 3) {
+    for seed in first..first + number("WEIR_ISOLATION_SEEDS", 4) {
         counts.push(check(seed).await);
     }
     assert!(

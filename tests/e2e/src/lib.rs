@@ -18,6 +18,7 @@ pub mod frr;
 pub mod inventory;
 pub mod lifecycle;
 pub mod load;
+pub mod load_balancer;
 pub mod loss;
 pub mod machines;
 pub mod manifest;

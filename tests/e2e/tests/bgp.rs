@@ -6,8 +6,9 @@ use std::net::IpAddr;
 use anyhow::{Context, Result, ensure};
 use e2e::cluster::{Cluster, SYSTEM};
 use e2e::frr::{Monitor, PASSWORD, Router};
+use e2e::manifest::Manifest;
 use e2e::servers::{eventually, reachable};
-use e2e::{apply, cluster_test};
+use e2e::{apply, cluster_test, load_balancer};
 use lab::checks::example::{self, ready_pod};
 use lab::checks::probe::{self, Source};
 use lab::install::{self, Options};
@@ -199,4 +200,31 @@ fn bfd_detects_a_frozen_speaker(cluster: &Cluster) -> Result<()> {
     // This fails if GoBGP has exited, which would have closed its sessions without BFD.
     signal("-CONT")?;
     wait_subnets(cluster, nodes)
+}
+
+#[apply(cluster_test)]
+fn load_balancer_addresses_follow_the_traffic_policy(cluster: &Cluster) -> Result<()> {
+    let (lab, _peering) = (&cluster.lab, Peering::start(cluster, "--graceful-restart")?);
+    let cidrs = lab.plan.family.join("198.51.100.0/28", "2001:db8:51::/124");
+    let subnet = json!({"apiVersion": "kubeovn.io/v1", "kind": "Subnet",
+        "metadata": {"name": "routed", "annotations": {crds::keys::LOAD_BALANCER: "bgp"}},
+        "spec": {"provider": "load-balancers.kube-system", "cidrBlock": cidrs}});
+    let _pool = Manifest::apply(cluster, &subnet.to_string())?;
+    let service = json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": "web", "namespace": EXAMPLE},
+        "spec": {"type": "LoadBalancer", "ipFamilyPolicy": "PreferDualStack", "selector": {"app": "web"}, "ports": [{"port": 8080}]}});
+    let service = Manifest::apply(cluster, &service.to_string())?;
+    let ips = load_balancer::addresses(cluster, EXAMPLE, "web")?;
+    let wait_hosts = |count| ips.iter().try_for_each(|ip| wait_next_hops(cluster, &ip.to_string(), count));
+    for (policy, next_hops) in [("Cluster", cluster.nodes()?.len()), ("Local", 1)] {
+        load_balancer::patch(
+            cluster,
+            EXAMPLE,
+            "service/web",
+            &json!({"spec": {"externalTrafficPolicy": policy}}),
+        )?;
+        wait_hosts(next_hops)?;
+        reachable(cluster, &Source::Outside, &ips, 8080)?;
+    }
+    drop(service);
+    wait_hosts(0)
 }

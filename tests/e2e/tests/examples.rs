@@ -13,9 +13,10 @@ use lab::checks::probe::PodView;
 
 type Check = fn(&Cluster) -> Result<()>;
 
-const EXAMPLES: [(&str, Check); 5] = [
+const EXAMPLES: [(&str, Check); 6] = [
     ("subnets.yaml", subnets),
     ("addresses.yaml", addresses),
+    ("racks.yaml", racks),
     ("vpcs.yaml", vpcs),
     ("gateways.yaml", gateways),
     ("qos.yaml", qos),
@@ -51,6 +52,28 @@ fn addresses(cluster: &Cluster) -> Result<()> {
     let after = ready_pod(&cluster.lab, NAMESPACE, "db")?.addresses;
     ensure!(after == db.addresses, "db-0 had {:?} and now has {after:?}", db.addresses);
     Ok(())
+}
+
+fn racks(cluster: &Cluster) -> Result<()> {
+    let pods = eventually("a pod on each node", || {
+        let pods = lab::checks::probe::pods(&cluster.lab, "example-racks", "everywhere")?;
+        ensure!(pods.iter().filter(|pod| pod.ready).count() == 2, "{} pods", pods.len());
+        Ok(pods)
+    })?;
+    pods.iter().try_for_each(|pod| match &*pod.node {
+        "n1" => expect_addresses(
+            cluster,
+            pod,
+            ["10.218.0.64", "10.218.0.127"],
+            ["fd00:10:218::100", "fd00:10:218::1ff"],
+        ),
+        _ => expect_addresses(
+            cluster,
+            pod,
+            ["10.218.0.128", "10.218.0.191"],
+            ["fd00:10:218::200", "fd00:10:218::2ff"],
+        ),
+    })
 }
 
 fn vpcs(cluster: &Cluster) -> Result<()> {

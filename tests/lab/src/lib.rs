@@ -28,6 +28,7 @@ pub mod kube_proxy;
 pub mod kubevirt;
 pub mod life;
 pub mod machine;
+pub mod metallb;
 pub mod netns;
 pub mod node;
 pub mod node_init;

@@ -38,6 +38,8 @@ pub(super) const SERVED_KINDS: &[&str] = &[
     "SecurityGroup",
     "Subnet",
     "SwitchLBRule",
+    "TenantNetwork",
+    "TenantNetworkClass",
     "Vip",
     "Vlan",
     "Vpc",

@@ -318,6 +318,11 @@ impl Stores {
         self.objects.range(ObjectRef::cluster(kind, "")..).take_while(move |(object, _)| object.kind == kind)
     }
 
+    /// The index without the objects' content, since a rebuild gives Vpcs the status that they are about to have.
+    fn linked_versions(&self) -> impl Iterator<Item = (&(Kind, Link), Vec<&Meta>)> {
+        self.linked.iter().map(|(key, objects)| (key, objects.values().map(Object::meta).collect()))
+    }
+
     /// Compares with stores that were filled at once from the same objects.
     pub(crate) fn verify(&self, fresh: &mut Self, found: &mut Differences) {
         // These come from the flags and the database.
@@ -330,7 +335,7 @@ impl Stores {
         found.same(|| "host ports".into(), &self.host_ports, &fresh.host_ports);
         self.slices.verify(&fresh.slices, found);
         found.same(|| "named ports".into(), &self.port_numbers, &fresh.port_numbers);
-        if self.linked != fresh.linked {
+        if !self.linked_versions().eq(fresh.linked_versions()) {
             found.add(|| "the index of references differs from a full rebuild".into());
         }
         if self.selection != fresh.selection {

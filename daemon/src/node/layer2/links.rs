@@ -80,7 +80,10 @@ impl Links {
         Some((link.index, link.mac?.0))
     }
 
-    pub(super) fn subnets(&self) -> impl Iterator<Item = &str> {
-        self.found.keys().map(String::as_str).filter(|subnet| self.of(subnet).is_some())
+    /// The subnets, each after `!` if it has no interface that works.
+    pub(super) fn subnets(&self) -> impl Iterator<Item = String> {
+        self.wanted
+            .keys()
+            .map(|subnet| format!("{}{subnet}", if self.of(subnet).is_some() { "" } else { "!" }))
     }
 }

@@ -20,3 +20,4 @@ pub mod scenarios;
 mod simulated;
 pub mod tenants;
 mod usage;
+pub mod webhook;

@@ -8,7 +8,7 @@ use clap::Parser;
 use controller_bench::rig::Program;
 use controller_bench::sample::Run;
 use controller_bench::scenarios::Scenario;
-use controller_bench::{last_hop, nodes, null, plot, report, tenants};
+use controller_bench::{last_hop, nodes, null, plot, report, tenants, webhook};
 use test_support::procfs;
 
 /// Weir's allocator, for a fair null writer.
@@ -62,6 +62,12 @@ enum Action {
         #[arg(last = true, required = true)]
         command: Vec<String>,
     },
+    /// Time requests among 1,000 subnets, with and without the admission webhook, and print a table. Needs root.
+    Webhook {
+        /// The controller's executable and any extra flags
+        #[arg(last = true, required = true)]
+        command: Vec<String>,
+    },
     /// Print tables of all JSON results in a folder, and write plots there
     Report { folder: PathBuf },
     /// Print the main figures of all JSON results in a folder, side by side
@@ -97,6 +103,7 @@ fn main() -> Result<()> {
         Action::LastHop { size, command } => last_hop::run(&Program { command, null: false }, size),
         Action::Tenants { sizes, command } => tenants::run(&Program { command, null: false }, &sizes),
         Action::Nodes { command } => nodes::run(&Program { command, null: false }),
+        Action::Webhook { command } => webhook::run(command),
         Action::Report { folder } => {
             let runs = read_runs(&folder)?;
             print!("{}", report::tables(&runs));

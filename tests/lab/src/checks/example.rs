@@ -78,7 +78,8 @@ pub fn ready_pod(lab: &Lab, namespace: &str, app: &str) -> Result<PodView> {
     })
 }
 
-fn read(file: &str, family: Family) -> Result<String> {
+/// An example's text, with only the addresses of `family`.
+pub fn read(file: &str, family: Family) -> Result<String> {
     let path = workspace_folder().join("examples").join(file);
     let text = fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
     let lines = text.lines().filter(|line| !is_route_of_other_family(line, family));
@@ -95,7 +96,7 @@ fn narrow(line: &str, family: Family) -> Option<String> {
     let (v4, v6) = value.trim_matches(['[', ']']).split_once(',')?;
     let value = family.join(v4, v6.trim());
     match key.trim() {
-        "cidrBlock" | "gateway" | "localConnectIP" | "ovn.kubernetes.io/ip_address" => {
+        "cidr" | "cidrBlock" | "gateway" | "localConnectIP" | "ovn.kubernetes.io/ip_address" => {
             Some(format!("{key}: {value}"))
         }
         "excludeIps" | "ips" => Some(format!("{key}: [{value}]")),

@@ -43,9 +43,16 @@ fn allocation(view: &dyn View, name: &str) -> Outcome<Arc<Allocation>> {
 
 impl<'a> Eip<'a> {
     fn get(view: &'a dyn View, name: &str) -> Outcome<Self> {
-        let object = found(view.stores().named::<IptablesEip>(name), "IptablesEIP", name)?;
-        let (allocation, gateway) = (allocation(view, name)?, &object.spec.nat_gw_dp);
-        let gateway = found(view.stores().named::<VpcNatGateway>(gateway), "VpcNatGateway", gateway)?;
+        Self::of(view, found(view.stores().named::<IptablesEip>(name), "IptablesEIP", name)?)
+    }
+
+    fn of(view: &'a dyn View, object: &'a IptablesEip) -> Outcome<Self> {
+        let (name, gateway) = (&object.meta.name, &object.spec.nat_gw_dp);
+        let gateway = found(view.stores().named::<VpcNatGateway>(gateway), "VpcNatGateway", gateway);
+        let (allocation, gateway) = match allocation(view, name) {
+            Err(problem) if problem.is_pending() => return gateway.and(Err(problem)),
+            allocation => (allocation?, gateway?),
+        };
         let external = nat::external_subnet(gateway);
         let is_overlay =
             |name| view.subnet(name).is_some_and(|it| it.is_ovn() && !it.external && it.spec.vlan.is_empty());
@@ -183,7 +190,7 @@ pub(in crate::compile) fn eip(view: &dyn View, object: &IptablesEip, facts: &mut
         |(word, kind)| Some((word, view.stores().linked_objects(kind, Link::Eip(meta.name.clone())).next()?));
     let users: Vec<_> = kinds.into_iter().filter_map(first).collect();
     report::finalizer(facts, object, meta.deleting_at.is_none() || !users.is_empty());
-    let outcome = Eip::get(view, &meta.name).and_then(|eip| {
+    let outcome = Eip::of(view, object).and_then(|eip| {
         let differs = |text: &String| {
             text.trim().parse().is_ok_and(|ip: IpAddr| eip.allocation.ips().all(|own| own != ip))
         };

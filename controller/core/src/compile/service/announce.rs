@@ -37,7 +37,14 @@ impl Service<'_> {
                 "an address in subnet {subnet} or the interface in {}",
                 keys::LOAD_BALANCER_INTERFACE
             );
-            all.layer2 = self.eligible(pool, links::layer2_nodes(subnet), ("ARP", &needs));
+            let (able, unable) = (links::layer2_nodes(subnet), links::layer2_nodes(&format!("!{subnet}")));
+            // The daemons look for their interfaces once the subnet has its first address.
+            if [&able, &unable]
+                .into_iter()
+                .any(|it| self.view.stores().linked::<Node>(it.clone()).next().is_some())
+            {
+                all.layer2 = self.eligible(pool, able, ("ARP", &needs));
+            }
             // Each Service has its own order, in which a new or lost node moves no others.
             all.layer2.sort_by_cached_key(|node| digest(&(&self.spec.uid, node)));
             all.layer2.truncate(LAYER2_NODES);

@@ -143,6 +143,11 @@ impl<'a> Pool<'a> {
             Some(name) => view.pool_usage(name).usage.clone(),
             None => (*view.usage(&self.subnet_name)).clone(),
         };
-        0 < if family == Family::V4 { usage.v4_available } else { usage.v6_available }
+        let (available, used) = match family {
+            Family::V4 => (usage.v4_available, usage.v4_using),
+            Family::V6 => (usage.v6_available, usage.v6_using),
+        };
+        // A new pool is not counted yet. If it is full after all, the Vip says so.
+        available > 0 || used == 0
     }
 }

@@ -6,6 +6,7 @@
 mod admin_policies;
 mod adoption;
 mod attachments;
+mod availability;
 mod collisions;
 mod database;
 mod defects;
@@ -27,6 +28,7 @@ mod providers;
 mod regressions;
 mod requests;
 mod retention;
+mod review;
 mod schema;
 mod services;
 mod subnet_gateways;
@@ -116,4 +118,30 @@ fn edit(bench: &mut Bench, object: &ObjectRef, patch: Value) -> Vec<Vec<String>>
     new.iter()
         .map(|operations| operations[1..].iter().map(|operation| format!("{operation:?}")).collect())
         .collect()
+}
+
+/// Merges annotations into an object's. Their names get Weir's prefix.
+fn annotate(bench: &mut Bench, object: &ObjectRef, pairs: Value) {
+    edit(bench, object, json!({ "metadata": { "annotations": keys(pairs) } }));
+}
+
+/// The keys with Weir's prefix.
+fn keys(pairs: Value) -> Value {
+    let pairs = pairs.as_object().unwrap().iter();
+    pairs.map(|(key, value)| (format!("ovn.kubernetes.io/{key}"), value.clone())).collect()
+}
+
+/// The message of an object's latest warning event.
+fn last_warning(bench: &Bench, object: &ObjectRef) -> String {
+    let mut events = bench.processes.iter().flat_map(|process| &process.events);
+    events
+        .rfind(|event| event.warning && event.object == *object)
+        .map(|it| it.message.to_string())
+        .unwrap_or_default()
+}
+
+#[track_caller]
+fn assert_warning(bench: &Bench, object: &ObjectRef, words: &str) {
+    let message = last_warning(bench, object);
+    assert!(message.contains(words), "{object}: {message:?}");
 }

@@ -7,26 +7,12 @@ mod rules;
 use serde_json::{Value, json};
 
 use super::networks::{add, all_rows, subnet, two_nodes, vpc};
-use super::{Families, cluster, config, edit, pod};
+use super::{Families, annotate, cluster, config, edit, keys, pod};
 use crate::model::facts::{Kind, ObjectRef};
 use crate::model::io::Config;
 use crate::model::isolation::Isolation;
 use crate::pipeline::Core;
 use crate::tests::sim::Bench;
-
-/// The keys with Weir's prefix.
-fn keys(pairs: Value) -> Value {
-    pairs
-        .as_object()
-        .unwrap()
-        .iter()
-        .map(|(key, value)| (format!("ovn.kubernetes.io/{key}"), value.clone()))
-        .collect()
-}
-
-fn annotate(bench: &mut Bench, object: &ObjectRef, pairs: Value) {
-    edit(bench, object, json!({ "metadata": { "annotations": keys(pairs) } }));
-}
 
 fn web() -> ObjectRef {
     cluster(Kind::Namespace, "web")

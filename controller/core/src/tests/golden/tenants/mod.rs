@@ -3,7 +3,9 @@
 
 mod gateways;
 mod lb_rules;
+mod load_balancers;
 mod nat;
+mod own_networks;
 mod security_groups;
 
 use std::collections::BTreeSet;
@@ -18,6 +20,7 @@ use crate::model::facts::{Kind, ObjectRef};
 use crate::model::io::Input;
 use crate::model::resource::Resource;
 use crate::pipeline::Core;
+use crate::tests::sim::api::decode;
 use crate::tests::sim::{Bench, Rng};
 
 fn system(kind: Kind, name: &str) -> ObjectRef {
@@ -259,4 +262,26 @@ fn a_controller_that_cannot_list_a_kind_removes_nothing() {
         bench.settle();
     }
     assert!(lost.is_empty(), "{lost:#?}");
+}
+
+#[test]
+fn the_webhook_allows_each_kind_when_it_is_created_and_deleted_in_order() {
+    let mut bench = empty();
+    let decoded = |bench: &Bench, object: &ObjectRef| decode(object.kind, &bench.api.get(object).unwrap().to_string());
+    // One EIP cannot serve all of these rules.
+    let kept = |object: &ObjectRef| ![Kind::OvnFip, Kind::IptablesFipRule].contains(&object.kind);
+    let objects = Vec::from_iter(everything().into_iter().filter(|(object, _)| kept(object)));
+    for (object, spec) in &objects {
+        bench.pass(1_000);
+        bench.api.create(object, json!({ "spec": spec })).unwrap();
+        assert_eq!(bench.core().review(None, Some(&decoded(&bench, object))).refusals, [""; 0], "{object}");
+        bench.settle();
+    }
+    for (object, _) in objects.iter().rev() {
+        let stored = decoded(&bench, object);
+        for (old, new) in [(None, Some(&stored)), (Some(&stored), None)] {
+            assert_eq!(bench.core().review(old, new).refusals, [""; 0], "{object}");
+        }
+        delete(&mut bench, object);
+    }
 }

@@ -1,0 +1,103 @@
+//! The decisions of the admission webhook.
+
+use rstest::rstest;
+use serde_json::{Value, json};
+
+use super::availability::racks;
+use super::networks::{all_rows, subnet};
+use super::{cluster, keys};
+use crate::model::facts::Kind;
+use crate::model::objects::Object;
+use crate::pipeline::Review;
+use crate::tests::sim::Bench;
+use crate::tests::sim::api::decode;
+
+/// Pod `a` has 10.50.0.2.
+fn cluster_with_pod() -> Bench {
+    let mut bench = racks();
+    bench.add_pod("a", "n-2");
+    bench.settle();
+    bench
+}
+
+fn new(kind: Kind, annotations: Value, spec: Value) -> Object {
+    let namespace = if kind == Kind::Pod { "web" } else { "" };
+    let metadata = json!({
+        "name": "new", "namespace": namespace, "uid": "new", "creationTimestamp": "9999-01-01T00:00:00Z", "annotations": keys(annotations),
+    });
+    decode(kind, &json!({ "metadata": metadata, "spec": spec }).to_string())
+}
+
+#[rstest]
+#[case(Kind::Subnet, json!({}), json!({ "cidrBlock": "10.50.0.0/16" }), "overlaps")]
+#[case(Kind::Subnet, json!({}), json!({ "cidrBlock": "10.60.0.0/24", "gateway": "10.61.0.1" }), "gateway")]
+#[case(Kind::Subnet, json!({ "closed": "perhaps" }), json!({ "cidrBlock": "10.60.0.0/24" }), "closed")]
+#[case(Kind::IpPool, json!({}), json!({ "subnet": "s", "ips": ["10.50.0.105"] }), "rack")]
+#[case(Kind::Vpc, json!({}), json!({ "staticRoutes": [{ "cidr": "nonsense", "nextHopIP": "10.0.0.1" }] }), "nonsense")]
+#[case(Kind::Vip, json!({}), json!({ "subnet": "s", "v4ip": "10.50.0.2" }), "10.50.0.2")]
+#[case(Kind::OvnEip, json!({}), json!({ "externalSubnet": "s", "v4Ip": "10.50.0.9" }), "external network")]
+#[case(Kind::Ip, json!({}), json!({ "subnet": "s", "namespace": "web", "podName": "b", "v4IpAddress": "10.9.9.9" }), "10.9.9.9")]
+#[case(Kind::OvnFip, json!({}), json!({ "ovnEip": "missing", "vpc": "ovn-cluster", "v4Ip": "10.50.0.2" }), "missing")]
+#[case(Kind::IptablesEip, json!({}), json!({ "natGwDp": "missing" }), "missing")]
+#[case(Kind::VpcNatGateway, json!({}), json!({ "vpc": "ovn-cluster", "subnet": "missing", "lanIp": "10.50.0.9" }), "missing")]
+#[case(Kind::Pod, json!({ "ip_address": "10.50.0.2" }), json!({}), "10.50.0.2")]
+#[case(Kind::Pod, json!({ "ip_address": "10.50.0.999" }), json!({}), "10.50.0.999")]
+#[case(Kind::Pod, json!({ "ip_pool": "10.50.0.7,10.9.9.9" }), json!({}), "10.9.9.9")]
+fn a_new_problem_is_refused_and_an_old_one_is_not(
+    #[case] kind: Kind,
+    #[case] annotations: Value,
+    #[case] spec: Value,
+    #[case] words: &str,
+) {
+    let (mut bench, object) = (cluster_with_pod(), new(kind, annotations, spec));
+    let (rows, review) = (all_rows(&bench), bench.core().review(None, Some(&object)));
+    assert!(review.refusals.iter().any(|message| message.contains(words)), "{review:?}");
+    assert_eq!(bench.core().review(Some(&object), Some(&object)), Review::default());
+    bench.pass(10_000);
+    bench.verify();
+    assert_eq!(all_rows(&bench), rows);
+}
+
+#[rstest]
+#[case(Kind::Subnet, json!({}), json!({ "cidrBlock": "10.60.0.0/24" }), 0)]
+#[case(Kind::Subnet, json!({}), json!({ "cidrBlock": "10.50.0.0/24", "vpc": "later" }), 1)]
+#[case(Kind::Vpc, json!({}), json!({}), 0)]
+#[case(Kind::Pod, json!({ "ip_address": "10.50.0.3" }), json!({}), 0)]
+#[case(Kind::Pod, json!({ "logical_switch": "later" }), json!({}), 1)]
+fn what_can_still_work_is_allowed(
+    #[case] kind: Kind,
+    #[case] annotations: Value,
+    #[case] spec: Value,
+    #[case] warnings: usize,
+) {
+    let review = cluster_with_pod().core().review(None, Some(&new(kind, annotations, spec)));
+    assert_eq!((review.refusals.len(), review.warnings.len()), (0, warnings), "{review:?}");
+}
+
+#[test]
+fn a_network_with_running_pods_is_not_deleted() {
+    let mut bench = cluster_with_pod();
+    let refusals = |bench: &Bench, object| {
+        let stored = decode(Kind::Subnet, &bench.api.get(&object).unwrap().to_string());
+        bench.core().review(Some(&stored), None).refusals
+    };
+    assert_eq!(refusals(&bench, subnet("s")), ["Subnet s is in use by Pod web/a; delete its users first"]);
+    bench.api.delete(&cluster(Kind::Namespace, "web"), 30);
+    bench.settle();
+    assert_eq!(refusals(&bench, subnet("s")), [""; 0]);
+}
+
+#[test]
+fn only_a_pod_that_needs_certain_nodes_gets_requirements() {
+    let bench = cluster_with_pod();
+    let placement = |annotations| {
+        json!(bench.core().review(None, Some(&new(Kind::Pod, annotations, json!({})))).placement)
+    };
+    assert_eq!(placement(json!({})), json!([]));
+    for annotations in [json!({ "ip_pool": "rack" }), json!({ "ip_address": "10.50.0.101" })] {
+        assert_eq!(
+            placement(annotations),
+            json!([[[{ "key": "rack", "operator": "In", "values": ["1", "3"] }]]])
+        );
+    }
+}

@@ -1,0 +1,131 @@
+//! The admission webhook, and where the pods of an underlay subnet run with and without it.
+
+use anyhow::{Result, bail, ensure};
+use e2e::cluster::Cluster;
+use e2e::load_balancer::expect_warning;
+use e2e::manifest::Manifest;
+use e2e::servers::eventually;
+use e2e::{apply, cluster_test};
+use lab::api;
+use lab::checks::example;
+use lab::checks::probe;
+use lab::install::{self, Options};
+use lab::run::capture_with_input;
+use serde_json::{Value, json};
+
+const NAMESPACE: &str = "example-underlay";
+
+/// The lab with the chart value `webhook.enabled`.
+struct Enabled<'a>(&'a Cluster);
+
+impl Drop for Enabled<'_> {
+    fn drop(&mut self) {
+        if let Err(error) = install::install(&self.0.lab, &Options::default()) {
+            eprintln!("failed to turn the webhook off: {error:#}");
+        }
+    }
+}
+
+fn try_out(cluster: &Cluster, verb: &str, manifest: &str) -> Result<String> {
+    let mut kubectl = api::kubectl_command(&cluster.lab);
+    capture_with_input(kubectl.args([verb, "--dry-run=server", "-f", "-"]), manifest.as_bytes())
+}
+
+/// The webhook's message.
+fn refusal(cluster: &Cluster, verb: &str, manifest: &str) -> Result<String> {
+    let Err(error) = try_out(cluster, verb, manifest) else { bail!("{verb} is allowed for {manifest}") };
+    match format!("{error:#}").split_once("denied the request: ") {
+        Some((_, message)) => Ok(message.trim().into()),
+        None => Err(error),
+    }
+}
+
+fn pod(name: &str, annotations: Value, mut spec: Value) -> String {
+    spec["containers"] = json!([{"name": "main", "image": e2e::workload::PAUSE}]);
+    let metadata = json!({"name": name, "namespace": NAMESPACE, "annotations": annotations});
+    json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}).to_string()
+}
+
+#[apply(cluster_test)]
+fn it_refuses_new_problems_places_pods_and_fails_open(cluster: &Cluster) -> Result<()> {
+    let (lab, family) = (&cluster.lab, cluster.lab.plan.family);
+    let overlapping = example::read("refused.yaml", family)?;
+    let stored = Manifest::apply(cluster, &overlapping.replace("example-refused", "stored"))?;
+    let only_n1 = "defaultInterface: eth2\n  excludeNodes: [n2]";
+    let underlay = example::read("underlay.yaml", family)?.replace("defaultInterface: eth2", only_n1);
+    let underlay = Manifest::apply(cluster, &underlay.replace("replicas: 1", "replicas: 0"))?.ready()?;
+    api::apply(lab, &pod("stray", json!({}), json!({"nodeSelector": {"kubernetes.io/hostname": "n2"}})))?;
+    expect_warning(cluster, NAMESPACE, "stray", "ProviderNetwork example")?;
+
+    let enabled = Enabled(cluster);
+    install::install(lab, &Options { set: vec!["webhook.enabled=true".into()], ..Options::default() })?;
+    let message = eventually("the webhook to refuse", || refusal(cluster, "apply", &overlapping))?;
+    let conditions =
+        cluster.kubectl(&["get", "subnet", "stored", "-o", "jsonpath={.status.conditions[*].message}"])?;
+    ensure!(
+        conditions.contains(&message.replace("example-refused", "stored")),
+        "{message:?} is not in {conditions:?}"
+    );
+    cluster.kubectl(&[
+        "patch",
+        "subnet",
+        "stored",
+        "--type=merge",
+        "-p",
+        r#"{"spec":{"natOutgoing":true}}"#,
+    ])?;
+    drop(stored);
+
+    cluster.kubectl(&["-n", NAMESPACE, "scale", "deployment/web", "--replicas=4"])?;
+    let web = eventually("all pods to run", || {
+        let pods = probe::pods(lab, NAMESPACE, "web")?;
+        ensure!(pods.iter().filter(|pod| pod.ready && pod.node == "n1").count() == 4, "{pods:?}");
+        Ok(pods[0].address(true)?.to_string())
+    })?;
+    let with_address = |address: &str| pod("new", json!({crds::keys::IP_ADDRESS: address}), json!({}));
+    let subnet =
+        json!({"apiVersion": "kubeovn.io/v1", "kind": "Subnet", "metadata": {"name": NAMESPACE}}).to_string();
+    let template =
+        json!({"spec": {"template": {"metadata": {"annotations": {crds::keys::IP_ADDRESS: "192.0.2.999"}}}}});
+    let deployment = cluster.kubectl(&[
+        "-n",
+        NAMESPACE,
+        "patch",
+        "deployment/web",
+        "--dry-run=client",
+        "-o",
+        "json",
+        "-p",
+        &template.to_string(),
+    ])?;
+    let bad = [
+        ("create", with_address(&web), web.as_str()),
+        ("create", with_address("10.1.2.3"), "10.1.2.3"),
+        ("replace", deployment, "192.0.2.999"),
+        ("delete", subnet, "is in use by Pod example-underlay/"),
+    ];
+    for (verb, manifest, words) in &bad {
+        let message = refusal(cluster, verb, manifest)?;
+        ensure!(message.contains(words), "{verb} {manifest}: {message}");
+    }
+    try_out(cluster, "create", &with_address("192.0.2.77"))?;
+
+    cluster.scale_controller(0)?;
+    cluster.kubectl(&["get", "validatingwebhookconfiguration", "weir-webhook"])?;
+    try_out(cluster, "apply", &overlapping)?;
+    bad.iter()
+        .filter(|it| it.0 != "replace")
+        .try_for_each(|(verb, manifest, _)| try_out(cluster, verb, manifest).map(drop))?;
+
+    drop((enabled, underlay));
+    eventually("the configurations to go", || {
+        let left = cluster.kubectl(&[
+            "get",
+            "validatingwebhookconfigurations,mutatingwebhookconfigurations",
+            "-o",
+            "name",
+        ])?;
+        ensure!(left.is_empty(), "{left}");
+        Ok(())
+    })
+}
