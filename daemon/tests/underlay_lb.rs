@@ -31,6 +31,8 @@ fn subnet() -> SubnetView {
         vlan: "v0".into(),
         cidr_block: "10.9.0.0/24,fd09::/64".into(),
         external_lb_addresses: true,
+        u2o_interconnection: true,
+        u2o_interconnection_mac: "00:00:00:01:00:01".into(),
         ..SubnetView::default()
     }
 }
@@ -204,12 +206,11 @@ async fn only_service_traffic_is_redirected_to_ovn() {
         assert!(!bed.arrives(ip, 54), "another port is the physical network's");
     }
 
-    // Another MAC; an address that goes; a Service that goes.
-    let u2o = SubnetView { u2o_interconnection: true, ..subnet() };
-    bed.agent.cluster.subnets.put("u1".into(), Some(u2o.clone()));
+    // No router; another MAC; an address that goes; a Service that goes.
+    bed.agent.cluster.subnets.put("u1".into(), Some(SubnetView { u2o_interconnection: false, ..subnet() }));
     bed.until_flows(0).await;
     let mac = "00:00:00:aa:bb:cc".to_owned();
-    bed.agent.cluster.subnets.put("u1".into(), Some(SubnetView { u2o_interconnection_mac: mac, ..u2o }));
+    bed.agent.cluster.subnets.put("u1".into(), Some(SubnetView { u2o_interconnection_mac: mac, ..subnet() }));
     let flows = bed.until_flows(4).await;
     assert!(flows.iter().all(|flow| flow.contains("00:00:00:aa:bb:cc")), "{flows:?}");
     bed.agent.cluster.subnets.put("u1".into(), Some(subnet()));

@@ -124,7 +124,7 @@ fn build<'a>(cluster: &'a Cluster, nodes: &[Node], namespace: &Namespace<'_>) ->
     let wan = json!({
         "protocol": family.select("IPv4", "IPv6").join(",").replace("IPv4,IPv6", "Dual"),
         "cidrBlock": family.select(format!("{v4}0/24"), format!("{v6}/64")).join(","),
-        "gateway": world.join(","), "excludeIps": taken, "vlan": WIRES, "enableExternalLBAddress": true,
+        "gateway": world.join(","), "excludeIps": taken, "vlan": WIRES,
     });
     made.object("Subnet", "subnets", WAN, wan)?;
     for node in nodes {
@@ -140,52 +140,6 @@ fn build<'a>(cluster: &'a Cluster, nodes: &[Node], namespace: &Namespace<'_>) ->
         .collect();
     namespace.apply(&pods)?;
     Ok(made)
-}
-
-/// A Service with an address in the network gets a flow for its TCP port on every node, and a single event
-/// for its unsupported SCTP port.
-fn check_load_balancer_flows(cluster: &Cluster, nodes: &[Node], namespace: &Namespace<'_>) -> Result<()> {
-    let plan = &cluster.lab.plan;
-    // An unused address: after the hosts, and in the Subnet's `excludeIps`.
-    let address = *plan.addresses(Net::Physical, 90).first().context("no family")?;
-    let port = |protocol: &str, port: u16| json!({"name": protocol.to_lowercase(), "protocol": protocol, "port": port});
-    namespace.apply(&[json!({
-        "apiVersion": "v1", "kind": "Service", "metadata": {"name": "outside", "namespace": namespace.name},
-        "spec": {"type": "LoadBalancer", "selector": {"app": "nobody"}, "ports": [port("TCP", 80), port("SCTP", 81)]},
-    })])?;
-    let status = json!({"status": {"loadBalancer": {"ingress": [{"ip": address.to_string()}]}}}).to_string();
-    let patch = ["patch", "service", "outside", "--subresource=status", "--type=merge", "-p", &status];
-    cluster.kubectl(&[&["-n", &namespace.name], &patch[..]].concat())?;
-    for node in nodes {
-        let dump = [
-            "ovs-ofctl",
-            "-O",
-            "OpenFlow14",
-            "dump-flows",
-            "br-out-wires",
-            "cookie=0x1000/0xfffffffffffffffe",
-        ];
-        wait_for(&format!("{} to have the flow of {address}", node.name), PATIENCE, || {
-            let shown = cluster.in_switch(node, &dump)?;
-            let there = shown.contains(&address.to_string()) && shown.contains("tp_dst=80");
-            Ok(if there { Look::Ready(()) } else { Look::NotYet(shown) })
-        })?;
-    }
-    let events = || -> Result<Vec<Value>> {
-        let list = api::get(&cluster.lab, &format!("/api/v1/namespaces/{}/events", namespace.name))?;
-        let items = list["items"].as_array().cloned().unwrap_or_default();
-        Ok(items.into_iter().filter(|event| event["reason"] == "UnderlayServiceFlowFailed").collect())
-    };
-    wait_for("the event of the Service", PATIENCE, || {
-        Ok(if events()?.is_empty() { Look::NotYet("none".into()) } else { Look::Ready(()) })
-    })?;
-    let events = events()?;
-    ensure!(events.len() == 1, "{events:#?}");
-    let text = api::text(&events[0], "/message");
-    ensure!(text.contains("81/SCTP") && text.contains(&address.to_string()), "{text}");
-    say(format!("{} reports: {text}", api::text(&events[0], "/source/component")));
-    cluster.kubectl(&["-n", &namespace.name, "delete", "service", "outside"])?;
-    Ok(())
 }
 
 #[apply(cluster_test)]
@@ -207,7 +161,6 @@ fn vpc_egress_uses_the_nodes_that_answer_bfd(cluster: &Cluster) -> Result<()> {
     }
     say(format!("all sessions are up after {:?}", wait_sessions(cluster, &up)?));
     wait_condition(cluster, "vpcs", VPC, "Ready", "True")?;
-    check_load_balancer_flows(cluster, &nodes, &namespace)?;
 
     // Add return routes on the outside host.
     for (block, via) in cluster.lab.plan.family.select(BLOCKS[0], BLOCKS[1]).iter().zip(&port) {

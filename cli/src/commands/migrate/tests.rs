@@ -67,8 +67,9 @@ fn a_default_installation_passes() {
 
 #[test]
 fn the_served_kinds_are_the_controllers() {
-    let implemented =
-        Resource::watched().into_iter().filter(|it| !matches!(it.kind, Kind::Other(_)) || Kind::EXTENSIONS.contains(&it.kind));
+    let implemented = Resource::watched()
+        .into_iter()
+        .filter(|it| !matches!(it.kind, Kind::Other(_)) || Kind::EXTENSIONS.contains(&it.kind));
     let mut kinds: Vec<_> =
         implemented.filter(|r| r.api_version == "kubeovn.io/v1").map(|r| r.name).collect();
     kinds.sort_unstable();

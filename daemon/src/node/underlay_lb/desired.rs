@@ -17,8 +17,6 @@ pub const COOKIE: u64 = 0x1000;
 /// The mask that identifies managed cookies.
 pub const COOKIES: u64 = !1;
 const PRIORITY: u16 = 10_000;
-/// The placeholder destination MAC for a Subnet without a router port to the overlay.
-const PLACEHOLDER_MAC: Mac = Mac([0, 0, 0, 1, 0, 1]);
 
 /// The objects.
 #[derive(Clone, Copy, Debug)]
@@ -71,10 +69,8 @@ fn way(view: &View, vlans: &BTreeMap<Arc<str>, Arc<VlanView>>, subnet: &SubnetVi
     if !is_provider_bridge(view, bridge) {
         return None;
     }
-    let mac = match subnet.u2o_interconnection {
-        true => subnet.u2o_interconnection_mac.parse().ok()?,
-        false => PLACEHOLDER_MAC,
-    };
+    // Stock OVN needs a router to give a balanced packet the backend's MAC. Without one, the node serves the address.
+    let mac = subnet.u2o_interconnection.then_some(&subnet.u2o_interconnection_mac)?.parse().ok()?;
     let patch = format!("patch-{}-to-{BR_INT}", crds::names::localnet_port(&subnet.name));
     let (in_port, output) = (nic(view, bridge)?, number(view, &patch)?);
     Some(Path { bridge: bridge.to_owned(), in_port, vlan: vlan.id, mac, output })
@@ -162,6 +158,8 @@ mod tests {
             name: name.into(),
             cidr_block: block.into(),
             external_lb_addresses: serves,
+            u2o_interconnection: true,
+            u2o_interconnection_mac: "02:00:00:00:00:07".into(),
             ..SubnetView::default()
         };
         (name.into(), Arc::new(facts))
@@ -257,7 +255,9 @@ mod tests {
         let wanted = desired_flows(&switch(&["eth1", patch]), objects);
         let flows = &wanted.bridges["br-net1"];
         assert_eq!(flows.len(), 2, "{flows:?}");
-        assert!(flows.iter().all(|flow| (flow.in_port, flow.output, flow.mac) == (1, 2, PLACEHOLDER_MAC)));
+        assert!(
+            flows.iter().all(|flow| (flow.in_port, flow.output, flow.mac) == (1, 2, Mac([2, 0, 0, 0, 0, 7])))
+        );
         let (uid, reason) = &wanted.problems[&key("first")];
         assert!(uid == "u" && reason.contains("99/SCTP") && reason.contains("10.0.0.9"), "{reason}");
         assert_eq!(wanted.problems.len(), 1);

@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use anyhow::{Context, Result, bail, ensure};
 use e2e::cluster::Cluster;
-use e2e::load_balancer::{addresses, expect_page, gap, patch};
+use e2e::load_balancer::{addresses, expect_page, expect_warning, gap, patch, warnings};
 use e2e::manifest::Manifest;
 use e2e::servers::eventually;
 use e2e::settings::{Changed, set_argument};
@@ -22,6 +22,7 @@ use serde_json::{Value, json};
 use super::{EXAMPLE, example, service};
 
 const SYSTEM: &str = "metallb-system";
+const UNDERLAY: &str = "example-underlay";
 const OWN: &str = "example-load-balancers";
 
 /// MetalLB and its pools, which are deleted first.
@@ -125,37 +126,74 @@ fn both_survive_the_loss_of_the_announcing_node(cluster: &Cluster) -> Result<()>
 }
 
 #[apply(cluster_test)]
-fn it_serves_underlay_pods(cluster: &Cluster) -> Result<()> {
-    const NAMESPACE: &str = "example-underlay";
+fn both_serve_underlay_pods(cluster: &Cluster) -> Result<()> {
     let _metallb = install(cluster)?;
-    let _underlay = Manifest::apply(cluster, &read("underlay.yaml", cluster.lab.plan.family)?)?;
-    let web = ready_pod(&cluster.lab, NAMESPACE, "web")?;
-    service(cluster, NAMESPACE, "through-nodes", &from_metallb("nodes"))?;
-    expect_page(cluster, &Source::Outside, &addresses(cluster, NAMESPACE, "through-nodes")?, &web.name)?;
-
-    // OVN itself serves an address in the pods' subnet. MetalLB answers ARP on the nodes' interface in the VLAN.
     let _flag = Changed::arguments(cluster, ("deployment", "kube-ovn-controller"), |arguments| {
         set_argument(arguments, "enable-ovn-lb-prefer-local", "true");
     })?;
-    patch(
-        cluster,
-        NAMESPACE,
-        "subnet/example-underlay",
-        &json!({"spec": {"enableExternalLBAddress": true}}),
-    )?;
-    let mut changes = from_metallb("underlay");
-    changes["spec"] = json!({"externalTrafficPolicy": "Local"});
+    let _underlay = Manifest::apply(cluster, &read("underlay.yaml", cluster.lab.plan.family)?)?;
+    let web = ready_pod(&cluster.lab, UNDERLAY, "web")?;
+    service(cluster, UNDERLAY, "through-nodes", &from_metallb("nodes"))?;
+    expect_page(cluster, &Source::Outside, &addresses(cluster, UNDERLAY, "through-nodes")?, &web.name)?;
+
+    // To answer ARP in the pods' VLAN, the node needs an interface there.
     let node = cluster.lab.node(&web.node)?;
-    cluster.in_switch(
-        &node,
-        &Vec::from_iter(
-            "ovs-vsctl add-port br-example lb100 tag=100 -- set Interface lb100 type=internal".split(' '),
-        ),
-    )?;
-    cluster.sh(&node, "ip link set lb100 up")?;
-    service(cluster, NAMESPACE, "in-the-subnet", &changes)?;
-    let reached = addresses(cluster, NAMESPACE, "in-the-subnet")
-        .and_then(|ips| expect_page(cluster, &Source::Vlan(Vlan::V100), &ips, &web.name));
+    let add = "ovs-vsctl add-port br-example lb100 tag=100 -- set Interface lb100 type=internal";
+    cluster.in_switch(&node, &Vec::from_iter(add.split(' ')))?;
+    let reached =
+        cluster.sh(&node, "ip link set lb100 up").and_then(|_| addresses_in_the_subnet(cluster, &web.name));
     cluster.in_switch(&node, &["ovs-vsctl", "del-port", "lb100"])?;
     reached
+}
+
+/// The node serves them, and OVN takes over once the subnet has a router port.
+fn addresses_in_the_subnet(cluster: &Cluster, web: &str) -> Result<()> {
+    // MetalLB joins an address's multicast group only on the interfaces that it already knows.
+    eventually("MetalLB to find the interface", || {
+        let log = cluster.kubectl(&["-n", SYSTEM, "logs", "--selector=component=speaker", "--tail=-1"])?;
+        ensure!(
+            log.lines().any(|line| line.contains("lb100") && line.contains("created NDP responder")),
+            "not yet"
+        );
+        Ok(())
+    })?;
+    let edit = |spec: Value| patch(cluster, UNDERLAY, "subnet/example-underlay", &json!({ "spec": spec }));
+    edit(json!({"enableExternalLBAddress": true}))?;
+    let annotations = json!({
+        crds::keys::LOAD_BALANCER: "layer2", crds::keys::LOAD_BALANCER_AUTO: "false", crds::keys::LOAD_BALANCER_INTERFACE: "lb100",
+    });
+    let pool = json!({
+        "apiVersion": "kubeovn.io/v1", "kind": "IPPool", "metadata": {"name": OWN, "annotations": annotations},
+        "spec": {"subnet": UNDERLAY, "ips": ["192.0.2.240", "2001:db8:100::f0"]},
+    });
+    let _pool = Manifest::apply(cluster, &pool.to_string())?;
+    let mut ips = Vec::new();
+    for (name, mut changes) in [
+        ("metallb", from_metallb("underlay")),
+        ("weir", json!({"spec": {"loadBalancerClass": "kubeovn.io/weir"}})),
+    ] {
+        changes["spec"]["externalTrafficPolicy"] = "Local".into();
+        service(cluster, UNDERLAY, name, &changes)?;
+        ips.extend(addresses(cluster, UNDERLAY, name)?);
+    }
+    let clients = [Source::Vlan(Vlan::V100), Source::Outside];
+    let reach = || clients.iter().try_for_each(|from| expect_page(cluster, from, &ips, web));
+    reach()?;
+
+    edit(json!({"u2oInterconnection": true}))?;
+    for node in cluster.nodes()? {
+        eventually(&format!("{} to pass the addresses to OVN", node.name), || {
+            let flows =
+                cluster.in_switch(&node, &["ovs-ofctl", "-O", "OpenFlow14", "dump-flows", "br-example"])?;
+            ensure!(ips.iter().all(|ip| flows.contains(&format!("={ip},tp_dst=80"))), "{flows}");
+            Ok(())
+        })?;
+    }
+    reach()?;
+    let ports = json!({"spec": {"ports": [{"name": "sctp", "protocol": "SCTP", "port": 81}]}});
+    patch(cluster, UNDERLAY, "service/metallb", &ports)?;
+    expect_warning(cluster, UNDERLAY, "metallb", "81/SCTP")?;
+    let messages = warnings(cluster, UNDERLAY, "metallb")?;
+    ensure!(messages.matches("81/SCTP").count() == 1, "more than one node reports it: {messages}");
+    cluster.kubectl(&["-n", UNDERLAY, "delete", "service", "weir"]).map(drop)
 }

@@ -267,7 +267,8 @@ fn a_controller_that_cannot_list_a_kind_removes_nothing() {
 #[test]
 fn the_webhook_allows_each_kind_when_it_is_created_and_deleted_in_order() {
     let mut bench = empty();
-    let decoded = |bench: &Bench, object: &ObjectRef| decode(object.kind, &bench.api.get(object).unwrap().to_string());
+    let decoded =
+        |bench: &Bench, object: &ObjectRef| decode(object.kind, &bench.api.get(object).unwrap().to_string());
     // One EIP cannot serve all of these rules.
     let kept = |object: &ObjectRef| ![Kind::OvnFip, Kind::IptablesFipRule].contains(&object.kind);
     let objects = Vec::from_iter(everything().into_iter().filter(|(object, _)| kept(object)));
