@@ -30,10 +30,16 @@ apiVersion: v1
 kind: Namespace
 metadata:
   name: alpha
-  labels: {ovn.kubernetes.io/isolation: restricted, tenant-class: standard}
+  labels:
+    ovn.kubernetes.io/isolation: restricted
+    pod-security.kubernetes.io/enforce: baseline
+    tenant-class: standard
 ---
 apiVersion: v1
 kind: Namespace
 metadata:
   name: beta
-  labels: {ovn.kubernetes.io/isolation: restricted, tenant-class: standard}
+  labels:
+    ovn.kubernetes.io/isolation: restricted
+    pod-security.kubernetes.io/enforce: baseline
+    tenant-class: standard

@@ -30,7 +30,7 @@ use crate::kube::leader_election::LeaderGuard;
 const PORT: &str = "WEIR_WEBHOOK_PORT";
 /// How long the pipeline may take. The API server waits a second longer.
 const DEADLINE: Duration = Duration::from_secs(1);
-/// The pauses before an object is reviewed again, since `kubectl` may have just created what it needs.
+/// The pauses before an object with a problem is reviewed again, since `kubectl` may have just created what it needs.
 const PAUSES_MS: [u64; 3] = [30, 120, 350];
 /// Twice the largest object, and the rest of a request.
 const MAX_BODY: usize = 7 << 20;
@@ -106,7 +106,7 @@ async fn decide(pipeline: &mpsc::Sender<Question>, (old, new): Subject, pauses: 
         let (answer, answered) = oneshot::channel();
         pipeline.send((old.clone(), new.clone(), answer)).await.ok()?;
         let review = answered.await.ok()?;
-        match pauses.next().filter(|_| review.provisional) {
+        match pauses.next().filter(|_| !(review.refusals.is_empty() && review.warnings.is_empty())) {
             Some(pause) => tokio::time::sleep(Duration::from_millis(*pause)).await,
             None => return Some(review),
         }

@@ -92,7 +92,7 @@ impl Registration {
         let services = [rule("", &["services"], &write)];
         let validating = json!([
             self.webhook("objects", &objects, &by_user),
-            self.webhook("workloads", &workloads, annotated),
+            self.webhook("workloads", &workloads, &format!("{annotated} && {by_user}")),
             self.webhook("services", &services, &format!("object.spec.type == 'LoadBalancer' && {by_user}")),
         ]);
         let pods = [rule("", &["pods"], &["CREATE"])];

@@ -109,6 +109,11 @@ fn it_refuses_new_problems_places_pods_and_fails_open(cluster: &Cluster) -> Resu
         ensure!(message.contains(words), "{verb} {manifest}: {message}");
     }
     try_out(cluster, "create", &with_address("192.0.2.77"))?;
+    // Each of its objects needs the one before it.
+    example::apply(lab, "addresses.yaml").and(example::delete(lab, "addresses.yaml"))?;
+    let as_controller =
+        ["--as=system:serviceaccount:kube-system:ovn", "--dry-run=server", "-p", &template.to_string()];
+    cluster.kubectl(&[&["-n", NAMESPACE, "patch", "deployment/web"], &as_controller[..]].concat())?;
 
     cluster.scale_controller(0)?;
     cluster.kubectl(&["get", "validatingwebhookconfiguration", "weir-webhook"])?;

@@ -5,10 +5,8 @@
 pub(crate) enum Severity {
     /// It may be stored.
     Warning,
-    /// It is refused because of another object, whose latest change the watches may not have delivered yet.
-    Conflict,
     /// It is refused.
-    Invalid,
+    Refusal,
 }
 
 /// A problem, with the message of the condition or event that would report it.

@@ -29,8 +29,6 @@ const NEED_REFERENCES: [Kind; 8] = [
 pub struct Review {
     /// Why it is refused.
     pub refusals: Vec<String>,
-    /// The refusals rest on other objects, whose latest changes the watches may not have delivered yet.
-    pub provisional: bool,
     /// Problems that may pass.
     pub warnings: Vec<String>,
     /// For each interface of a new pod that not all nodes can serve, the alternative requirements for its node.
@@ -50,8 +48,6 @@ impl Core {
             }
             (old, None) => old.and_then(|old| self.world.deletion_objection(old)).into_iter().collect(),
         };
-        let worst = findings.iter().map(|finding| finding.severity).max();
-        review.provisional = worst == Some(Severity::Conflict);
         for Finding { message, severity } in findings {
             if severity == Severity::Warning { &mut review.warnings } else { &mut review.refusals }
                 .push(message);
@@ -78,8 +74,8 @@ impl Core {
         for (reason, message) in conditions.chain(events.map(|event| (&event.reason, &event.message))) {
             let severity = match &**reason {
                 "Pending" | "LoadBalancerNotAnnounced" => continue,
-                "InvalidSpec" | "Conflict" | "NotAllowed" | "QuotaExceeded" => Severity::Conflict,
-                "NotFound" if NEED_REFERENCES.contains(&object.kind()) => Severity::Conflict,
+                "InvalidSpec" | "Conflict" | "NotAllowed" | "QuotaExceeded" => Severity::Refusal,
+                "NotFound" if NEED_REFERENCES.contains(&object.kind()) => Severity::Refusal,
                 _ => Severity::Warning,
             };
             found.insert(severity.of(message));

@@ -14,17 +14,16 @@ use crate::model::links::Link;
 use crate::model::objects::{Ip, IpPool, Meta, Object, Pod, Subnet};
 use crate::model::pool_settings;
 use crate::model::review::Finding;
-use crate::model::review::Severity::{Conflict, Invalid, Warning};
+use crate::model::review::Severity::{Refusal, Warning};
 use crate::model::validate::accepted::STAYS_IN_EFFECT;
 use crate::model::view::{PodView, nat_port};
 
 fn finding(error: &Error) -> Finding {
     match error {
-        Error::InvalidRequest(_) => Invalid.of(error),
         Error::Exhausted { .. } | Error::PoolExhausted { .. } | Error::ListExhausted { .. } => {
             Warning.of(error)
         }
-        _ => Conflict.of(error),
+        _ => Refusal.of(error),
     }
 }
 
@@ -40,14 +39,14 @@ impl World {
             Object::Vpc(vpc) => {
                 let rejected = vpcs::project(&self.config, vpc, self.vpc(&vpc.meta.name).as_deref()).rejected;
                 let suffix = format!(". {STAYS_IN_EFFECT}");
-                return Vec::from_iter(rejected.map(|message| Invalid.of(message.trim_end_matches(&suffix))));
+                return Vec::from_iter(rejected.map(|message| Refusal.of(message.trim_end_matches(&suffix))));
             }
             Object::Vip(vip) => {
-                found.extend(vips::changed(vip).map(|message| Invalid.of(message)));
+                found.extend(vips::changed(vip).map(|message| Refusal.of(message)));
                 self.vip_request(vip, request(&self.vip_port(vip)))
             }
             Object::OvnEip(eip) => {
-                found.extend(self.changed_eip(eip).map(|message| Invalid.of(message)));
+                found.extend(self.changed_eip(eip).map(|message| Refusal.of(message)));
                 self.eip_request(eip, request(&eips::allocation_name(eip)))
             }
             Object::IptablesEip(eip) => self.nat_request(eip, request(&nat_port(&eip.meta.name))),
@@ -66,17 +65,17 @@ impl World {
         let name = &subnet.meta.name;
         let rejected = self.with_context(true, |around| self.acceptance.try_out(around, subnet));
         let rejected =
-            rejected.map(|(message, awaits_vpc)| if awaits_vpc { Warning } else { Invalid }.of(message));
+            rejected.map(|(message, awaits_vpc)| if awaits_vpc { Warning } else { Refusal }.of(message));
         let gateway = super::subnets::normalise(&self.config, name, &subnet.spec).0.gateway;
         let moves = self.subnet_views.get(name).is_some_and(|now| {
             now.spec.gateway.split_terminator(',').any(|old| !gateway.split(',').any(|new| new == old))
         });
         let stranded = (moves && rejected.is_none()).then(|| self.running_pod(name)).flatten().map(|pod| {
-            Conflict.of(format!(
+            Refusal.of(format!(
                 "subnet {name}: pod {pod} would keep the old gateway; delete the subnet's pods first"
             ))
         });
-        let settings = pool_settings::problems(&subnet.meta).into_iter().map(|message| Invalid.of(message));
+        let settings = pool_settings::problems(&subnet.meta).into_iter().map(|message| Refusal.of(message));
         rejected.into_iter().chain(stranded).chain(settings).collect()
     }
 
@@ -84,10 +83,10 @@ impl World {
         let (name, subnet) = (&pool.meta.name, Arc::from(&*pool.spec.subnet));
         let mut others = self.pools.in_ipam.get(&subnet).cloned().unwrap_or_default();
         others.remove(name);
-        let severity = if self.subnet_views.contains_key(&subnet) { Conflict } else { Warning };
+        let severity = if self.subnet_views.contains_key(&subnet) { Refusal } else { Warning };
         let rejected = self.check_pool(&subnet, pool, &others).err();
         let rejected = rejected.map(|problem| severity.of(format!("IPPool {name}: {problem}")));
-        let settings = pool_settings::problems(&pool.meta).into_iter().map(|message| Invalid.of(message));
+        let settings = pool_settings::problems(&pool.meta).into_iter().map(|message| Refusal.of(message));
         rejected.into_iter().chain(settings).collect()
     }
 
@@ -141,7 +140,7 @@ impl World {
                 RequestState::Demand(demand) => found.extend(self.address_objections(namespace, *demand)),
                 RequestState::Refuse(error) => {
                     let waits = self.stores().awaits_own_network(namespace) == Some(error.to_string());
-                    found.push(if waits { Warning } else { Conflict }.of(error));
+                    found.push(if waits { Warning } else { Refusal }.of(error));
                 }
                 RequestState::Wait => {}
             }
@@ -225,7 +224,7 @@ impl World {
             ),
             _ => None,
         }?;
-        Some(Conflict.of(format!("{} is in use by {user}; delete its users first", object.reference())))
+        Some(Refusal.of(format!("{} is in use by {user}; delete its users first", object.reference())))
     }
 }
 
@@ -245,5 +244,5 @@ fn changed_record(old: &Ip, new: &Ip) -> Option<Finding> {
     };
     let ((field, _), _) =
         fields(old).into_iter().zip(fields(new)).find(|(old, new)| !old.1.is_empty() && old != new)?;
-    Some(Invalid.of(format!("IP {}: spec.{field} cannot change; recreate the object", new.meta.name)))
+    Some(Refusal.of(format!("IP {}: spec.{field} cannot change; recreate the object", new.meta.name)))
 }

@@ -278,7 +278,8 @@ fn the_webhook_allows_each_kind_when_it_is_created_and_deleted_in_order() {
         assert_eq!(bench.core().review(None, Some(&decoded(&bench, object))).refusals, [""; 0], "{object}");
         bench.settle();
     }
-    for (object, _) in objects.iter().rev() {
+    // The router's OvnEip goes with its Vpc.
+    for (object, _) in objects.iter().rev().filter(|(object, _)| &*object.name != "blue-wan") {
         let stored = decoded(&bench, object);
         for (old, new) in [(None, Some(&stored)), (Some(&stored), None)] {
             assert_eq!(bench.core().review(old, new).refusals, [""; 0], "{object}");
