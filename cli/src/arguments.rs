@@ -7,8 +7,8 @@ use clap::{Parser, Subcommand};
 use crate::commands::passthrough::{Pass, PassNode};
 use crate::commands::recipient::Controller;
 use crate::commands::{
-    bundle, database, diagnose, drops, explain, manifests, migrate, perf, status, tls, trace, ui, uninstall,
-    upgrade, watch,
+    bundle, database, diagnose, drops, explain, flows, manifests, migrate, perf, status, tls, trace, ui,
+    uninstall, upgrade, watch,
 };
 
 /// Installs Weir and inspects a running cluster.
@@ -83,6 +83,8 @@ pub(crate) enum Command {
     OvnTrace(trace::Options),
     /// Follow the packets that policies deny, with the names of pods, policies and rules
     Drops(drops::Options),
+    /// Follow allowed and denied connections on all nodes, or suggest policies for them
+    Flows(Box<flows::Options>),
     /// Capture the packets of a pod or VM
     Tcpdump {
         /// [NAMESPACE/]POD[@INTERFACE] or vm/[NAMESPACE/]VM[@NETWORK], then tcpdump's own arguments

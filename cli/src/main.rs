@@ -53,7 +53,7 @@ fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     | Command::Explain(_)
     | Command::Plan { filename: Some(_), .. } = arguments.command
     {
-        cluster = cluster.for_objects(arguments.namespace, default);
+        cluster = cluster.for_objects(arguments.namespace.clone(), default);
     }
     match arguments.command {
         Command::Manifests(options) => commands::manifests::run(&cluster, &options),
@@ -72,6 +72,7 @@ fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
         Command::Trace(options) => commands::trace::run(&cluster, &options, true),
         Command::OvnTrace(options) => commands::trace::run(&cluster, &options, false),
         Command::Drops(options) => commands::drops::run(&cluster, &options),
+        Command::Flows(options) => commands::flows::run(&cluster, arguments.namespace.as_deref(), &options),
         Command::Tcpdump { arguments } => commands::tcpdump::run(&cluster, &arguments),
         Command::Diagnose(options) => commands::diagnose::run(&cluster, &options),
         Command::Perf(options) => commands::perf::run(&cluster, &options),

@@ -12,7 +12,11 @@ pub mod ovn;
 
 pub mod api;
 
+mod questions;
+
 mod webhook;
+
+mod flows;
 
 pub mod run;
 

@@ -247,6 +247,14 @@ keys! {
     LOAD_BALANCER_SUBNETS = "load_balancer_subnets";
     /// Generated cluster-scoped object: `KIND/NAMESPACE/NAME/UID` of its namespaced owner.
     GENERATED_FOR = "generated-for";
+    /// Policy, or a Namespace for its NetworkPolicies: `true` reports what it would deny, and denies nothing.
+    AUDIT = "audit";
+    /// IP: label, a policy with domain names selects the pod.
+    DOMAIN_NAMES_LABEL = "domain-names";
+    /// IP: those policies, as `KIND/NAME,…`. DNSNameResolver: the one that it belongs to.
+    DOMAIN_POLICIES = "domain_policies";
+    /// DNSNameResolver: the source MAC address in the flows that show which of its addresses a node has.
+    FLOW_MARKER = "flow_marker";
 }
 
 /// An address as the value of a label, which may neither hold a colon nor begin or end with

@@ -5,6 +5,7 @@
 
 #[macro_use]
 mod object;
+pub mod flows;
 pub mod gateway;
 pub mod hints;
 pub mod ipsec;

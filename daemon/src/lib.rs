@@ -10,7 +10,8 @@
 //! | [`kube`] | watches of Kubernetes objects, patches and events |
 //! | [`ovs`] | the local OVS database and OpenFlow |
 //! | [`gateway`] | NAT rules, ipsets and routes |
-//! | [`pod`] | CNI commands, QoS and mirroring |
+//! | [`pod`] | CNI commands, QoS, mirroring, and the DNS lookups for policies |
+//! | `records` | flow records, from OVS's IPFIX |
 //! | [`node`] | reconcile loops: initialisation, underlay, external port, host state |
 //! | [`api`] | the CNI socket, health checks and diagnostics |
 //! | `flows` | moves long-lived flows when a translation changes |
@@ -34,6 +35,8 @@ pub mod ovs;
 pub mod gateway;
 
 pub mod pod;
+
+mod records;
 
 pub mod node;
 

@@ -200,6 +200,12 @@ admissionPolicy:
   # null installs them on Kubernetes 1.30 and newer, which have that kind.
   enabled: null
 
+# Records of allowed and denied connections, for `weir flows` and audit mode.
+flows:
+  enabled: false
+  # IPFIX collectors that get them too, as IP:PORT.
+  collectors: []
+
 # The admission webhook, which refuses bad objects and keeps pods on the nodes that have their networks.
 webhook:
   enabled: false

@@ -28,6 +28,8 @@ type Key = ([u8; 32], String);
 pub struct Access {
     client: Client,
     allowed: Arc<Mutex<HashMap<Key, Instant>>>,
+    /// The audience that tokens must have instead of the API server's, and the turn to review one.
+    audience: Option<(&'static str, Arc<tokio::sync::Mutex<()>>)>,
 }
 
 /// Why a request is refused.
@@ -44,7 +46,13 @@ enum Refused {
 impl Access {
     /// Uses `client` for the reviews.
     pub fn new(client: Client) -> Self {
-        Self { client, allowed: Arc::default() }
+        Self { client, allowed: Arc::default(), audience: None }
+    }
+
+    /// Accepts only tokens for an audience, which are of no use against the API server. They are reviewed one at a time.
+    #[must_use]
+    pub fn for_audience(self, audience: &'static str) -> Self {
+        Self { audience: Some((audience, Arc::default())), ..self }
     }
 
     async fn check(&self, token: Option<&str>, verb: &str, path: &str) -> Result<(), Refused> {
@@ -68,14 +76,19 @@ impl Access {
 
     async fn ask(&self, token: &str, verb: &str, path: &str) -> Result<(), Refused> {
         let unsaid = |error: kube::Error| Refused::ReviewFailed(error.to_string());
+        let (audiences, _turn) = match &self.audience {
+            Some((audience, turn)) => (Some(vec![(*audience).to_owned()]), Some(turn.lock().await)),
+            None => (None, None),
+        };
         let review = TokenReview {
-            spec: TokenReviewSpec { token: Some(token.to_owned()), ..TokenReviewSpec::default() },
+            spec: TokenReviewSpec { token: Some(token.to_owned()), audiences: audiences.clone() },
             ..TokenReview::default()
         };
         let reviews = Api::<TokenReview>::all(self.client.clone());
         let status = reviews.create(&PostParams::default(), &review).await.map_err(unsaid)?.status;
         let user = status
             .filter(|status| status.authenticated == Some(true))
+            .filter(|status| audiences.is_none() || status.audiences == audiences)
             .and_then(|status| status.user)
             .ok_or(Refused::Unknown)?;
         let name = user.username.clone().unwrap_or_default();

@@ -7,6 +7,7 @@
 mod access;
 mod certificate;
 mod expiry;
+mod front_proxy;
 mod http;
 mod tls;
 
@@ -27,6 +28,7 @@ use tokio_util::sync::CancellationToken;
 pub use access::{Access, guard};
 pub use certificate::Certificate;
 pub use expiry::Expiry;
+pub use front_proxy::front_proxy_config;
 pub use http::http;
 pub use tls::{Terms, pinned_server_config, server_config};
 

@@ -115,13 +115,13 @@ fn provider(names: &[String]) -> Result<CryptoProvider, String> {
 
 /// A self-signed certificate that is renewed before it expires.
 #[derive(Debug)]
-struct Renewed {
+pub(crate) struct Renewed {
     node: String,
     current: RwLock<(Arc<CertifiedKey>, SystemTime)>,
 }
 
 impl Renewed {
-    fn new(node: &str, now: SystemTime) -> io::Result<Self> {
+    pub(crate) fn new(node: &str, now: SystemTime) -> io::Result<Self> {
         Ok(Self { node: node.to_owned(), current: RwLock::new(make(node, now)?) })
     }
 

@@ -5,6 +5,7 @@ mod probes;
 pub(crate) mod recipient;
 
 // Commands that `ui` and `reload` build on.
+pub(crate) mod flows;
 pub(crate) mod trace;
 pub(crate) mod upgrade;
 

@@ -26,6 +26,7 @@ const TEMPLATES: &[(&str, &str)] = templates![
     "_helpers.tpl",
     "admission.yaml",
     "checks.yaml",
+    "flows.yaml",
     "ipsec.yaml",
     "kube-ovn-cni.yaml",
     "kube-ovn-controller.yaml",

@@ -24,7 +24,7 @@ pub(crate) enum Part {
 }
 
 /// The templates that hold objects, in the order in which they are applied.
-pub(crate) const FILES: [(Part, &str); 11] = [
+pub(crate) const FILES: [(Part, &str); 12] = [
     (Part::Ovn, "node-certificates.yaml"),
     (Part::Ovn, "ovn-central.yaml"),
     (Part::Ovn, "ovs-ovn.yaml"),
@@ -35,6 +35,7 @@ pub(crate) const FILES: [(Part, &str); 11] = [
     (Part::KubeOvn, "speaker.yaml"),
     (Part::KubeOvn, "tenant-roles.yaml"),
     (Part::KubeOvn, "webhook.yaml"),
+    (Part::KubeOvn, "flows.yaml"),
     (Part::KubeOvn, "admission.yaml"),
 ];
 

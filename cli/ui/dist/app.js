@@ -1,6 +1,7 @@
 /** Keeps the page current and runs traces. Object text only ever becomes `textContent`. */
 import { get } from "./api.js";
 import { Path, Topology } from "./graph.js";
+import { WorkloadMap } from "./map.js";
 const REFRESH_MS = 3000;
 /** Longer lists end with a count; the filter finds the rest. */
 const MAX_ITEMS = 200;
@@ -20,6 +21,8 @@ function message(error) {
 }
 const topology = new Topology(find("#graph"));
 const filter = find("#filter");
+const [view, namespace] = [find("#view"), find("#namespace")];
+let map;
 let path;
 let state = { vertices: [], edges: [], usage: [], failing: [] };
 function list(selector, all, row) {
@@ -42,7 +45,36 @@ function showLists() {
         Object.assign(make("meter"), { low: 0.75, high: 0.9, optimum: 0, value: available ? used / (used + available) : 1 }),
     ]);
 }
+/** It needs only the right to list flows, so it does not depend on the rest of the page. */
+async function showMap() {
+    const asked = namespace.value.trim();
+    const empty = (error) => ({ vertices: [], edges: [], warnings: [message(error)] });
+    const workloads = await get("map", { namespace: asked }).catch(empty);
+    if (asked !== namespace.value.trim())
+        return;
+    map ??= new WorkloadMap(find("#map"));
+    map.show(workloads);
+    map.filter(filter.value);
+    const legend = "Connections of the last five minutes: allowed in green, audited in amber, denied in red.";
+    find("#legend").textContent = [legend, ...workloads.warnings].join(" ");
+    const name = (vertex) => vertex.replace("/", " ");
+    const denials = workloads.edges.filter(({ verdict }) => verdict !== "allowed");
+    list("#denials", denials.map((edge) => ({ ...edge, name: `${name(edge.source)} → ${name(edge.target)}` })), (edge) => [
+        Object.assign(make("strong", edge.name), { className: edge.verdict }),
+        make("small", `${edge.ports.slice(0, 8).join(", ")} ${edge.verdict} on ${edge.rules.join("; ")}`),
+    ]);
+}
+function changeView() {
+    const workloads = view.value === "Workloads";
+    for (const selector of ["#map", "#legend", "#namespace", "#verdicts"])
+        find(selector).hidden = !workloads;
+    find("#graph").hidden = workloads;
+    if (workloads)
+        void showMap();
+}
 async function refresh() {
+    if (!document.hidden && !find("#map").hidden)
+        await showMap();
     try {
         if (!document.hidden) {
             state = await get("state");
@@ -94,8 +126,11 @@ function suggest(input) {
 }
 filter.addEventListener("input", () => {
     topology.filter(filter.value);
+    map?.filter(filter.value);
     showLists();
 });
+view.addEventListener("change", changeView);
+namespace.addEventListener("change", changeView);
 const form = find("form");
 form.addEventListener("submit", (event) => {
     event.preventDefault();

@@ -5,7 +5,7 @@ const GREEN = "#15803d";
 const FILLS = {
     Vpc: "#bfdbfe", Subnet: "#e0f2fe", Gateway: "#fef3c7", Node: "#fef3c7", Vlan: "#ede9fe", ProviderNetwork: "#ddd6fe",
 };
-function create(container) {
+export function create(container) {
     return cytoscape({
         container,
         maxZoom: 1.25,
@@ -26,7 +26,7 @@ function create(container) {
         ],
     });
 }
-function short(text, length) {
+export function short(text, length) {
     return text.length > length ? `${text.slice(0, length - 1)}…` : text;
 }
 function data(vertex) {

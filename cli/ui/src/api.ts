@@ -29,6 +29,21 @@ export interface State {
   failing: Failing[];
 }
 
+/** The connections from one workload to another that have the same verdict. */
+export interface Connections {
+  source: string;
+  target: string;
+  verdict: "allowed" | "audited" | "denied";
+  ports: string[];
+  rules: string[];
+}
+
+export interface Workloads {
+  vertices: Vertex[];
+  edges: Connections[];
+  warnings: string[];
+}
+
 export interface Trace {
   verdict: "delivered" | "dropped" | "unknown";
   summary: string;

@@ -1,7 +1,8 @@
 /** Keeps the page current and runs traces. Object text only ever becomes `textContent`. */
 
-import { get, type State, type Trace } from "./api.js";
+import { get, type State, type Trace, type Workloads } from "./api.js";
 import { Path, Topology } from "./graph.js";
+import { WorkloadMap } from "./map.js";
 
 const REFRESH_MS = 3000;
 /** Longer lists end with a count; the filter finds the rest. */
@@ -25,6 +26,8 @@ function message(error: unknown): string {
 
 const topology = new Topology(find("#graph"));
 const filter = find<HTMLInputElement>("#filter");
+const [view, namespace] = [find<HTMLSelectElement>("#view"), find<HTMLInputElement>("#namespace")];
+let map: WorkloadMap | undefined;
 let path: Path | undefined;
 let state: State = { vertices: [], edges: [], usage: [], failing: [] };
 
@@ -49,7 +52,34 @@ function showLists(): void {
   ]);
 }
 
+/** It needs only the right to list flows, so it does not depend on the rest of the page. */
+async function showMap(): Promise<void> {
+  const asked = namespace.value.trim();
+  const empty = (error: unknown): Workloads => ({ vertices: [], edges: [], warnings: [message(error)] });
+  const workloads = await get<Workloads>("map", { namespace: asked }).catch(empty);
+  if (asked !== namespace.value.trim()) return;
+  map ??= new WorkloadMap(find("#map"));
+  map.show(workloads);
+  map.filter(filter.value);
+  const legend = "Connections of the last five minutes: allowed in green, audited in amber, denied in red.";
+  find("#legend").textContent = [legend, ...workloads.warnings].join(" ");
+  const name = (vertex: string): string => vertex.replace("/", " ");
+  const denials = workloads.edges.filter(({ verdict }) => verdict !== "allowed");
+  list("#denials", denials.map((edge) => ({ ...edge, name: `${name(edge.source)} → ${name(edge.target)}` })), (edge) => [
+    Object.assign(make("strong", edge.name), { className: edge.verdict }),
+    make("small", `${edge.ports.slice(0, 8).join(", ")} ${edge.verdict} on ${edge.rules.join("; ")}`),
+  ]);
+}
+
+function changeView(): void {
+  const workloads = view.value === "Workloads";
+  for (const selector of ["#map", "#legend", "#namespace", "#verdicts"]) find(selector).hidden = !workloads;
+  find("#graph").hidden = workloads;
+  if (workloads) void showMap();
+}
+
 async function refresh(): Promise<void> {
+  if (!document.hidden && !find("#map").hidden) await showMap();
   try {
     if (!document.hidden) {
       state = await get<State>("state");
@@ -101,8 +131,11 @@ function suggest(input: HTMLInputElement): void {
 
 filter.addEventListener("input", () => {
   topology.filter(filter.value);
+  map?.filter(filter.value);
   showLists();
 });
+view.addEventListener("change", changeView);
+namespace.addEventListener("change", changeView);
 const form = find<HTMLFormElement>("form");
 form.addEventListener("submit", (event) => {
   event.preventDefault();

@@ -11,7 +11,7 @@ const FILLS: Record<string, string> = {
   Vpc: "#bfdbfe", Subnet: "#e0f2fe", Gateway: "#fef3c7", Node: "#fef3c7", Vlan: "#ede9fe", ProviderNetwork: "#ddd6fe",
 };
 
-function create(container: HTMLElement): Cytoscape.Core {
+export function create(container: HTMLElement): Cytoscape.Core {
   return cytoscape({
     container,
     maxZoom: 1.25,
@@ -33,7 +33,7 @@ function create(container: HTMLElement): Cytoscape.Core {
   });
 }
 
-function short(text: string, length: number): string {
+export function short(text: string, length: number): string {
   return text.length > length ? `${text.slice(0, length - 1)}…` : text;
 }
 

@@ -56,8 +56,8 @@ pub struct Measured {
 /// Fails if a kind has no scenario, unless a cluster has only a few of it.
 pub fn scenarios() -> Vec<Scenario> {
     let all: Vec<Scenario> = serde_yaml_ng::from_str(include_str!("growth.yaml")).unwrap();
-    let classes = Kind::Other("tenant-network-classes");
-    let few = [Kind::ConfigMap, Kind::ServiceCidr, Kind::BaselineAdminNetworkPolicy, classes];
+    let few = [Kind::ConfigMap, Kind::ServiceCidr, Kind::BaselineAdminNetworkPolicy].into_iter();
+    let few = few.chain(["tenant-network-classes", "host-firewalls"].map(Kind::Other));
     let covered: Vec<_> =
         all.iter().flat_map(|it| &it.each).map(|body| reference(body).kind).chain(few).collect();
     let missing: Vec<_> = kinds().filter(|kind| !covered.contains(kind)).collect();

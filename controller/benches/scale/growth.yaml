@@ -246,3 +246,7 @@
       metadata: {name: a$N, namespace: default}
       spec: {type: LoadBalancer, clusterIPs: [10.96.$H.$L], ports: [{port: 80}]}
   edit: {spec: {ports: [{port: 81}]}}
+
+- name: DNSNameResolver
+  each: [{kind: DNSNameResolver, metadata: {name: a$N}, spec: {name: a$N.example.com.}}]
+  edit: {status: {resolvedNames: [{dnsName: a$N.example.com., resolvedAddresses: [{ip: 192.0.2.1}]}]}}

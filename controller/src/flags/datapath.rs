@@ -19,6 +19,7 @@ impl Flags {
         datapath.encrypted = self.values.enable_ovn_ipsec;
         datapath.secondary = self.values.non_primary_cni_mode;
         datapath.provider_pools = self.values.enable_lb_svc;
+        datapath.flows = env(crds::flows::ENABLED).is_some_and(|value| value == "true");
         let shards = self.values.service_shards;
         let error = |_| invalid("--service-shards", format!("{shards} is out of range"), "give 0 to 255");
         datapath.service_shards = shards.try_into().map_err(error)?;

@@ -67,7 +67,7 @@ const LOG: &str = "Logs";
 
 const PERIODIC: &str = "objects are reconciled on every change, not periodically; remove the flag";
 const RETRY: &str = "retries use a built-in bounded backoff; remove the flag";
-const POLICY: &str = "rules with domain names allow nothing";
+const POLICY: &str = "domain names in policies are always resolved; remove the flag";
 const KLOG: &str = "logs go to stderr; use `kubectl logs`";
 
 flags! {

@@ -26,8 +26,8 @@ use crate::kube::leader_election::{Change, LeaderGuard};
 use crate::kube::watch::{Delivery, Refresher};
 use crate::kube::writer::Writer;
 use crate::ovn::northbound::Translator;
+use crate::questions::Question;
 use crate::telemetry::metrics::{Metrics, Shared, Snapshot};
-use crate::webhook::Question;
 use changes::Changes;
 use controller_core::model::facts::ObjectRef;
 use controller_core::model::io::{Input, KubeError, Output};
@@ -121,7 +121,7 @@ pub struct Engine {
     exit: Option<Exit>,
     /// The loop outlives a term.
     stands_by: bool,
-    /// Of the admission webhook.
+    /// Of the admission webhook and the flows API.
     questions: mpsc::Receiver<Question>,
     published: Option<Instant>,
     /// An input was handled since the last snapshot.
@@ -232,7 +232,7 @@ impl Engine {
                 Some(delivery) => self.watched(delivery),
                 None => return Some(Exit::Broken("the watches ended")),
             },
-            Some(question) = self.questions.recv() => self.answer(question),
+            Some(question) = self.questions.recv() => question(&self.core),
             () = tokio::time::sleep(timer) => {}
         }
         let began = Instant::now();
@@ -267,17 +267,10 @@ impl Engine {
             any = true;
         }
         if let Ok(question) = self.questions.try_recv() {
-            self.answer(question);
+            question(&self.core);
             any = true;
         }
         any
-    }
-
-    fn answer(&self, (old, new, answer): Question) {
-        // The webhook has given up on a late answer.
-        if !answer.is_closed() {
-            let _ = answer.send(self.core.review(old.as_ref(), new.as_ref()));
-        }
     }
 
     /// Stops reading watches and handles replies until nothing is in flight.

@@ -177,7 +177,10 @@ pub async fn run_on(
     }
     let (ask, questions) = mpsc::channel(256);
     if !settings.standby {
-        crate::webhook::start(&api, &settings.namespace, authority.clone(), ask, stop.clone()).await?;
+        let ask = crate::questions::Questions(ask);
+        crate::webhook::start(&api, &settings.namespace, authority.clone(), ask.clone(), stop.clone())
+            .await?;
+        crate::flows::start(datapath.flows, &settings, &api, (authority.clone(), ask), &stop)?;
     }
     let probe_guard = authority.clone();
     let (leadership_out, leadership) = mpsc::channel(4);

@@ -13,18 +13,17 @@ use std::time::Duration;
 use axum::extract::{DefaultBodyLimit, State};
 use axum::routing::post;
 use axum::{Json, Router};
-use controller_core::model::objects::Object;
 use controller_core::pipeline::Review;
 use k8s_openapi::ByteString;
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
-use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
 use self::registration::Registration;
 use self::request::{Request, Subject};
 use crate::kube::client::Api;
 use crate::kube::leader_election::LeaderGuard;
+use crate::questions::Questions;
 
 /// A variable, because the chart may be used with an older image, which would reject a new flag.
 const PORT: &str = "WEIR_WEBHOOK_PORT";
@@ -35,15 +34,12 @@ const PAUSES_MS: [u64; 3] = [30, 120, 350];
 /// Twice the largest object, and the rest of a request.
 const MAX_BODY: usize = 7 << 20;
 
-/// A question to the pipeline: the old object, the new one, and where to answer.
-pub(crate) type Question = (Option<Object>, Option<Object>, oneshot::Sender<Review>);
-
 /// Starts the webhook, if it is enabled.
 pub(crate) async fn start(
     api: &Api,
     namespace: &str,
     leader: LeaderGuard,
-    questions: mpsc::Sender<Question>,
+    questions: Questions,
     stop: CancellationToken,
 ) -> Result<(), String> {
     let variable = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
@@ -66,7 +62,7 @@ pub(crate) async fn start(
     Ok(())
 }
 
-async fn admit(State(pipeline): State<mpsc::Sender<Question>>, Json(body): Json<Value>) -> Json<Value> {
+async fn admit(State(pipeline): State<Questions>, Json(body): Json<Value>) -> Json<Value> {
     let request = Request::new(&body["request"]);
     let mut response = json!({ "uid": body["request"]["uid"], "allowed": true });
     let mut review = match request.subject() {
@@ -100,12 +96,11 @@ async fn admit(State(pipeline): State<mpsc::Sender<Question>>, Json(body): Json<
     Json(json!({ "apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview", "response": response }))
 }
 
-async fn decide(pipeline: &mpsc::Sender<Question>, (old, new): Subject, pauses: &[u64]) -> Option<Review> {
+async fn decide(pipeline: &Questions, (old, new): Subject, pauses: &[u64]) -> Option<Review> {
     let mut pauses = pauses.iter();
     loop {
-        let (answer, answered) = oneshot::channel();
-        pipeline.send((old.clone(), new.clone(), answer)).await.ok()?;
-        let review = answered.await.ok()?;
+        let (old, new) = (old.clone(), new.clone());
+        let review = pipeline.ask(move |core| core.review(old.as_ref(), new.as_ref())).await?;
         match pauses.next().filter(|_| !(review.refusals.is_empty() && review.warnings.is_empty())) {
             Some(pause) => tokio::time::sleep(Duration::from_millis(*pause)).await,
             None => return Some(review),

@@ -6,6 +6,7 @@ mod bgp;
 mod common;
 mod dns;
 mod egress_gateway;
+mod host_firewall;
 mod ip;
 mod ippool;
 mod iptables_nat;
@@ -24,6 +25,7 @@ pub use bgp::*;
 pub use common::*;
 pub use dns::*;
 pub use egress_gateway::*;
+pub use host_firewall::*;
 pub use ip::*;
 pub use ippool::*;
 pub use iptables_nat::*;
@@ -69,6 +71,7 @@ pub const KINDS: &[KindInfo] = &[
     DnsNameResolver::INFO,
     TenantNetwork::INFO,
     TenantNetworkClass::INFO,
+    HostFirewall::INFO,
 ];
 
 /// Facts about a kind by its plural name.

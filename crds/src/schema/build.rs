@@ -56,6 +56,11 @@ impl Schema {
         self.with("minimum", min)
     }
 
+    /// Largest integer.
+    pub(crate) fn at_most(self, max: i64) -> Self {
+        self.with("maximum", max)
+    }
+
     /// Longest text.
     pub(crate) fn max_length(self, length: u32) -> Self {
         self.with("maxLength", length)

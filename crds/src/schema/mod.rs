@@ -6,6 +6,7 @@
 
 mod build;
 mod gateways;
+mod host_firewall;
 mod nat;
 mod network;
 mod policy;
@@ -193,5 +194,6 @@ pub fn all() -> Vec<Definition> {
         policy::dns_name_resolver(),
         tenant_network::network(),
         tenant_network::class(),
+        host_firewall::definition(),
     ]
 }

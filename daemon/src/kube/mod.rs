@@ -5,7 +5,9 @@
 
 mod client;
 mod cluster;
+pub(crate) mod domains;
 mod events;
+pub(crate) mod firewalls;
 pub(crate) mod ipsec;
 pub(crate) mod load_balancers;
 mod lookup;

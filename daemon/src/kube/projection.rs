@@ -5,6 +5,8 @@ use std::sync::Arc;
 
 use serde_json::Value;
 
+use super::domains::{Resolver, SelectedPort};
+use super::firewalls::Firewall;
 use super::ipsec::IpsecView;
 use super::load_balancers::Layer2Address;
 use super::northd::NorthdView;
@@ -57,6 +59,9 @@ cluster_fact!(
     IpsecView,
     OvnEipView,
     Layer2Address,
+    Resolver,
+    SelectedPort,
+    Firewall,
     ProxyNode
 );
 

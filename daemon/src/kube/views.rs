@@ -40,7 +40,27 @@ pub struct PodView {
 /// Kubernetes' standard annotations that limit what a pod receives and sends.
 pub const BANDWIDTH: [&str; 2] = ["kubernetes.io/ingress-bandwidth", "kubernetes.io/egress-bandwidth"];
 
+/// The entry of [`PodView::annotations`] with a pod's workload. No real annotation of this name is kept.
+const WORKLOAD: &str = "workload";
+
+fn workload(pod: &Value) -> Option<(String, String)> {
+    let (metadata, owner) = (&pod["metadata"], &pod["metadata"]["ownerReferences"][0]);
+    let owner = owner["kind"].as_str().zip(owner["name"].as_str())?;
+    Some((
+        WORKLOAD.into(),
+        crds::flows::workload("", Some(owner), metadata["labels"]["pod-template-hash"].as_str()),
+    ))
+}
+
 impl PodView {
+    /// `KIND/NAME` of what runs it.
+    pub(crate) fn workload(&self) -> String {
+        self.annotations
+            .get(WORKLOAD)
+            .cloned()
+            .unwrap_or_else(|| crds::flows::workload(&self.name, None, None))
+    }
+
     /// Whether a call with this UID (`K8S_POD_UID`; empty when the runtime gives none) is about this pod.
     pub fn is_called(&self, uid: &str) -> bool {
         uid.is_empty() || uid == self.uid || uid == self.mirror_of
@@ -361,7 +381,10 @@ impl PodView {
                 (key.contains(".kubernetes.io/") && !key.starts_with("kubectl.kubernetes.io/"))
                     || key.starts_with("kubevirt.io/")
                     || BANDWIDTH.contains(&key)
-            }),
+            })
+            .into_iter()
+            .chain(workload(value))
+            .collect(),
             deleting: value.pointer("/metadata/deletionTimestamp").is_some(),
             ends: text(value, "/metadata/deletionTimestamp").parse().ok(),
             finished: matches!(text(value, "/status/phase").as_str(), "Succeeded" | "Failed"),

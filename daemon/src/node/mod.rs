@@ -4,6 +4,7 @@ pub(crate) mod certificate;
 pub mod context;
 pub mod daemons;
 pub mod external_port;
+pub(crate) mod host_firewall;
 pub mod hostloop;
 pub mod init;
 pub(crate) mod ipsec;

@@ -65,6 +65,10 @@ pub async fn run(flags: &Flags, host: HostNet) -> anyhow::Result<Vec<String>> {
         Ok(removed) => done.extend(removed.then(|| "removed the nftables rules for IPsec".to_owned())),
         Err(error) => left.push(format!("the rules for IPsec: {error}")),
     }
+    match crate::node::host_firewall::remove().await {
+        Ok(removed) => done.extend(removed.then(|| "removed the host firewall".to_owned())),
+        Err(error) => left.push(format!("the host firewall: {error}")),
+    }
     match tunnel_guard::remove().await {
         Ok(removed) => {
             done.extend(removed.then(|| "removed the nftables rules for the tunnel port".to_owned()))
@@ -134,6 +138,10 @@ async fn switch(
         );
     }
     note(mirror(flags, &ovs, done).await, "the mirror", left);
+    let export = crate::records::exporter::remove(Endpoint::parse_list(&endpoint)?);
+    if tokio::time::timeout(TIMEOUT, export).await.is_err() {
+        left.push("the export of flow samples: Open vSwitch did not remove it".to_owned());
+    }
     match remove_keys(&ovs).await {
         Ok(removed) => done.extend(removed.then(|| "removed the key and certificates for IPsec".to_owned())),
         Err(error) => left.push(format!("the key for IPsec: {error:#}")),

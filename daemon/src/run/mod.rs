@@ -40,6 +40,7 @@ use crate::node::certificate;
 use crate::node::context::NodeContext;
 use crate::node::daemons;
 use crate::node::external_port::{ExternalPort, NetnsDir};
+use crate::node::host_firewall;
 use crate::node::hostloop::HostLoop;
 use crate::node::init::{Initialiser, Inputs};
 use crate::node::ipsec::Ipsec;
@@ -49,11 +50,13 @@ use crate::node::underlay::{Underlay, managers::Managers};
 use crate::node::underlay_lb::UnderlayLb;
 use crate::node::version;
 use crate::ovs::Ovs;
+use crate::pod::domains;
 use crate::pod::plug;
 use crate::pod::plug::{Locks, Plugger, Timeouts};
 use crate::pod::portloop;
 use crate::pod::probes;
 use crate::pod::trim;
+use crate::records::{self, Records};
 use crate::telemetry::metrics::Metrics;
 
 /// How many host changes a slow subscriber may lag behind.
@@ -117,7 +120,7 @@ pub async fn run_with(flags: Flags, proxy: ProxyFlags) -> anyhow::Result<()> {
     let _watching = watching.clone().drop_guard();
     let mut watches = spawn_watches(&kube, watch_scope(&flags, &node), &cluster, &watching);
     let counters = Arc::new(Counters::new(Tools::system(), metrics.clone()));
-    let ovs = Ovs::connect(endpoints).measured(metrics.clone());
+    let ovs = Ovs::connect(endpoints.clone()).measured(metrics.clone());
     let (sink, recorder) = EventSink::new(kube.clone(), &node);
     let feed = Changes::default();
     let changes = broadcast::Sender::new(CHANGES);
@@ -249,7 +252,7 @@ pub async fn run_with(flags: Flags, proxy: ProxyFlags) -> anyhow::Result<()> {
     }
     let underlay = Underlay::new(parts.clone(), flags.clone(), Managers::default());
     tasks.keep("provider network loop", underlay.run(changes.subscribe(), cancel.clone()));
-    let underlay_lb = UnderlayLb::new(parts.clone(), ovs_sockets);
+    let underlay_lb = UnderlayLb::new(parts.clone(), ovs_sockets.clone());
     tasks.keep("underlay Service flow loop", underlay_lb.run(changes.subscribe(), cancel.clone()));
     let layer2 = Layer2 {
         context: parts.clone(),
@@ -258,6 +261,23 @@ pub async fn run_with(flags: Flags, proxy: ProxyFlags) -> anyhow::Result<()> {
         port: flags.pprof_port,
     };
     tasks.keep("LoadBalancer address loop", layer2.run(changes.subscribe(), cancel.clone()));
+    let records = Records::from_environment();
+    tasks.keep(
+        "host firewall loop",
+        host_firewall::run(parts.clone(), kube.clone(), records.clone(), cancel.clone()),
+    );
+    tasks.keep(
+        "domain name loop",
+        domains::run(plugger.clone(), kube.clone(), ovs_sockets.clone(), cancel.clone()),
+    );
+    let sources = records::Sources {
+        plugger: plugger.clone(),
+        client: kube.clone(),
+        database: endpoints,
+        folder: ovs_sockets,
+        addresses: health::addresses(&flags, crds::flows::NODE_PORT),
+    };
+    tasks.once("flow record collector", records.run(sources));
     let exit = ExternalPort::new(parts, NetnsDir::of(&flags.netns_dir));
     // Awaited at shutdown, so that it can close its BFD sessions.
     let mut last = Tasks::default();

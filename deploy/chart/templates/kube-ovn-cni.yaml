@@ -20,6 +20,16 @@ rules:
   - apiGroups: [kubeovn.io]
     resources: [vips]
     verbs: [list, watch]
+  - apiGroups: [kubeovn.io]
+    resources: [host-firewalls]
+    verbs: [list, watch]
+  # The addresses of the domain names in policies.
+  - apiGroups: [kubeovn.io]
+    resources: [dnsnameresolvers]
+    verbs: [get, list, watch]
+  - apiGroups: [kubeovn.io]
+    resources: [dnsnameresolvers/status]
+    verbs: [patch]
   # Reports that the node's external port is ready.
   - apiGroups: [kubeovn.io]
     resources: [ovn-eips/status]
@@ -185,6 +195,10 @@ spec:
             {{- end }}
           env:
             {{- include "weir.apiServerEnv" . | nindent 12 }}
+            {{- with .Values.flows }}{{ if .enabled }}
+            - {name: WEIR_FLOWS, value: "true"}
+            - {name: WEIR_FLOW_COLLECTORS, value: {{ join "," (or .collectors list) | quote }}}
+            {{- end }}{{ end }}
             - {name: ENABLE_BIND_LOCAL_IP, value: "true"}
             - {name: WEIR_LOG, value: {{ quote .Values.logLevel }}}
             - {name: NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}

@@ -53,7 +53,7 @@ rules:
     resources: ["*"]
     verbs: [get, list, watch, patch, update]
   - apiGroups: [kubeovn.io]
-    resources: [subnets, vpcs, ips, ovn-eips, vips, switch-lb-rules, vpc-dnses, ovn-snat-rules]
+    resources: [subnets, vpcs, ips, ovn-eips, vips, switch-lb-rules, vpc-dnses, ovn-snat-rules, dnsnameresolvers]
     verbs: [create, delete]
   # The defaults of --network-type=vlan.
   - apiGroups: [kubeovn.io]
@@ -234,6 +234,9 @@ spec:
             {{- with .Values.webhook }}{{ if .enabled }}
             - {name: WEIR_WEBHOOK_PORT, value: "{{ or .port 10662 }}"}
             {{- end }}{{ end }}
+            {{- with .Values.flows }}{{ if .enabled }}
+            - {name: WEIR_FLOWS, value: "true"}
+            {{- end }}{{ end }}
             - {name: ENABLE_BIND_LOCAL_IP, value: "true"}
             - {name: WEIR_LOG, value: {{ quote .Values.logLevel }}}
             - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
@@ -269,8 +272,16 @@ spec:
           volumeMounts:
             # The socket of `weir status`.
             - {name: run, mountPath: /run/kube-ovn}
+            {{- with .Values.flows }}{{ if .enabled }}
+            - {name: flows, mountPath: /run/weir-flows, readOnly: true}
+            {{- end }}{{ end }}
             {{- include "weir.tlsMount" . | nindent 12 }}
       volumes:
         - name: run
           emptyDir: {}
+        {{- with .Values.flows }}{{ if .enabled }}
+        - name: flows
+          projected:
+            sources: [{serviceAccountToken: {audience: weir-flows, path: token, expirationSeconds: 600}}]
+        {{- end }}{{ end }}
         {{- include "weir.tlsVolume" . | nindent 8 }}

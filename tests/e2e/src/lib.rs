@@ -5,6 +5,7 @@
 
 pub mod audit;
 mod barrier;
+pub mod browser;
 pub mod cluster;
 mod collections;
 pub mod databases;
@@ -28,5 +29,6 @@ pub mod servers;
 pub mod settings;
 pub mod sockets;
 pub mod workload;
+pub mod zone;
 
 pub use macro_rules_attribute::apply;

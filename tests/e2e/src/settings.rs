@@ -68,6 +68,26 @@ pub fn number(variable: &str, default: usize) -> Result<usize> {
     }
 }
 
+/// The lab with other chart values, until it is dropped.
+pub struct Values<'a>(&'a Cluster);
+
+impl<'a> Values<'a> {
+    /// Upgrades the release with these arguments of Helm's `--set`.
+    pub fn set(cluster: &'a Cluster, values: &[&str]) -> Result<Self> {
+        let (changed, set) = (Self(cluster), values.iter().map(ToString::to_string).collect());
+        lab::install::install(&cluster.lab, &lab::install::Options { set, ..Default::default() })?;
+        Ok(changed)
+    }
+}
+
+impl Drop for Values<'_> {
+    fn drop(&mut self) {
+        if let Err(error) = lab::install::install(&self.0.lab, &Default::default()) {
+            eprintln!("failed to restore the chart's values: {error:#}");
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

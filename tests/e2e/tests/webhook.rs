@@ -5,26 +5,15 @@ use e2e::cluster::Cluster;
 use e2e::load_balancer::expect_warning;
 use e2e::manifest::Manifest;
 use e2e::servers::eventually;
+use e2e::settings::Values;
 use e2e::{apply, cluster_test};
 use lab::api;
 use lab::checks::example;
 use lab::checks::probe;
-use lab::install::{self, Options};
 use lab::run::capture_with_input;
 use serde_json::{Value, json};
 
 const NAMESPACE: &str = "example-underlay";
-
-/// The lab with the chart value `webhook.enabled`.
-struct Enabled<'a>(&'a Cluster);
-
-impl Drop for Enabled<'_> {
-    fn drop(&mut self) {
-        if let Err(error) = install::install(&self.0.lab, &Options::default()) {
-            eprintln!("failed to turn the webhook off: {error:#}");
-        }
-    }
-}
 
 fn try_out(cluster: &Cluster, verb: &str, manifest: &str) -> Result<String> {
     let mut kubectl = api::kubectl_command(&cluster.lab);
@@ -57,8 +46,7 @@ fn it_refuses_new_problems_places_pods_and_fails_open(cluster: &Cluster) -> Resu
     api::apply(lab, &pod("stray", json!({}), json!({"nodeSelector": {"kubernetes.io/hostname": "n2"}})))?;
     expect_warning(cluster, NAMESPACE, "stray", "ProviderNetwork example")?;
 
-    let enabled = Enabled(cluster);
-    install::install(lab, &Options { set: vec!["webhook.enabled=true".into()], ..Options::default() })?;
+    let enabled = Values::set(cluster, &["webhook.enabled=true"])?;
     let message = eventually("the webhook to refuse", || refusal(cluster, "apply", &overlapping))?;
     let conditions =
         cluster.kubectl(&["get", "subnet", "stored", "-o", "jsonpath={.status.conditions[*].message}"])?;

@@ -9,9 +9,10 @@ use serde_json::Value;
 use crate::{code, table};
 
 /// Each kind with its page in `docs/tasks`, if Weir supports it, and its purpose.
-const KINDS: [(&str, &str, &str); 27] = [
+const KINDS: [(&str, &str, &str); 28] = [
     ("BgpConf", "", "Not supported."),
-    ("DNSNameResolver", "", "Not supported."),
+    ("DNSNameResolver", "domain-names", "The addresses of a domain name in a policy."),
+    ("HostFirewall", "host-firewall", "Which connections nodes accept for themselves."),
     ("EvpnConf", "", "Not supported."),
     ("IP", "addresses", "Records the addresses of a pod's interface."),
     ("IPPool", "addresses", "A part of a subnet for certain workloads or namespaces."),

@@ -22,6 +22,8 @@ pub(super) struct Unsupported {
 
 /// The kinds of kubeovn.io that the controller implements. A test keeps this equal to its table of kinds.
 pub(super) const SERVED_KINDS: &[&str] = &[
+    "DNSNameResolver",
+    "HostFirewall",
     "IP",
     "IPPool",
     "IptablesDnatRule",
@@ -57,7 +59,10 @@ const LB_PODS: &str = "the nodes take over from the lb-svc pods, which ends thei
 
 const FLAGS: [(&str, &str); 6] = [
     ("cert-manager-ipsec-cert", "not served: the Secret ovn-ipsec-ca needs the CA's key as `cakey`"),
-    ("enable-dns-name-resolver", FEATURE),
+    (
+        "enable-dns-name-resolver",
+        "pods must look up the names in policies again; their connections end meanwhile",
+    ),
     ("enable-external-vpc", FEATURE),
     ("enable-lb-svc", LB_PODS),
     ("node-local-dns-ip", PATCHED),

@@ -16,18 +16,19 @@ use axum::routing::get;
 use axum::{Json, Router};
 use serde_json::{Value, json};
 
-use super::trace;
+use super::{flows, trace};
 use crate::cluster::Cluster;
 use crate::health::Snapshot;
 use crate::util::output::print;
 
 const SCRIPT: &str = "text/javascript";
-const FILES: [(&str, &str, &str); 6] = [
+const FILES: [(&str, &str, &str); 7] = [
     ("", "text/html; charset=utf-8", include_str!("../../../ui/index.html")),
     ("style.css", "text/css", include_str!("../../../ui/style.css")),
     ("api.js", SCRIPT, include_str!("../../../ui/dist/api.js")),
     ("app.js", SCRIPT, include_str!("../../../ui/dist/app.js")),
     ("graph.js", SCRIPT, include_str!("../../../ui/dist/graph.js")),
+    ("map.js", SCRIPT, include_str!("../../../ui/dist/map.js")),
     ("cytoscape.min.js", SCRIPT, include_str!("../../../ui/dist/cytoscape.min.js")),
 ];
 const HEADERS: [(&str, &str); 4] = [
@@ -70,7 +71,7 @@ fn router(cluster: Cluster, root: &str) -> Router {
     for (name, kind, content) in FILES {
         router = router.route(&format!("{root}{name}"), get(([(header::CONTENT_TYPE, kind)], content)));
     }
-    let answers: [(_, Answer); 3] = [("state", state), ("names", names), ("trace", trace)];
+    let answers: [(_, Answer); 4] = [("state", state), ("map", map), ("names", names), ("trace", trace)];
     for (name, answer) in answers {
         let handler = async move |State(cluster): State<Arc<Cluster>>, Query(query): Query<Parameters>| {
             let result = tokio::task::spawn_blocking(move || answer(&cluster, &query)).await;
@@ -105,6 +106,15 @@ fn is_own_origin(headers: &HeaderMap) -> bool {
 
 fn state(cluster: &Cluster, _: &Parameters) -> Result<Value> {
     Ok(topology::state(&Snapshot::load(cluster)?))
+}
+
+/// The workloads of a namespace or of all, with their connections in the last five minutes.
+fn map(cluster: &Cluster, query: &Parameters) -> Result<Value> {
+    let namespace = query.get("namespace").map(String::as_str).filter(|name| !name.is_empty());
+    let is_name = |name: &str| name.chars().all(|c| c.is_ascii_alphanumeric() || c == '-');
+    anyhow::ensure!(namespace.is_none_or(is_name), "this is not the name of a namespace");
+    let batch = flows::read(cluster, namespace, -300, true)?;
+    Ok(flows::map::of(&batch.items, &batch.warnings))
 }
 
 /// A namespace's pods, or without one the namespaces.

@@ -11,10 +11,10 @@ use ovsdb::Value;
 
 use super::acl::{self, Direction, Rule};
 use super::rows::{self, DEFAULT_TIER};
-use super::{policy, report, security_group};
+use super::{audit, domain_names, policy, report, security_group};
 use crate::compile::View;
 use crate::model::cost;
-use crate::model::facts::{Facts, Kind, ObjectRef, RowKey, Table};
+use crate::model::facts::{Facts, ObjectRef, RowKey, Table};
 use crate::model::labels::Labels;
 use crate::model::objects::{
     Action, AdminPolicy, AdminRule, AdminSpec, Node, Object, Peer, RANKS, SecurityGroup,
@@ -26,15 +26,6 @@ use crate::model::view::{AllocationStatus, SharedUnit};
 /// The tier and priority of the last ACL that a packet can match.
 pub(crate) const LAST: (i64, i64) = (DEFAULT_TIER + 1, 0);
 const HIGHEST_PRIORITY: i64 = 32767;
-
-/// The key of a kind in external_ids and in the names of ACLs.
-fn short_name(kind: Kind) -> &'static str {
-    match kind {
-        Kind::AdminNetworkPolicy => "anp",
-        Kind::BaselineAdminNetworkPolicy => "banp",
-        _ => "cnp",
-    }
-}
 
 /// Those of a policy's pods that get the same ACLs. Most policies have only the default part.
 #[derive(Default, PartialEq)]
@@ -59,7 +50,7 @@ impl Part {
     }
 
     fn port_group(&self, policy: &ObjectRef) -> RowKey {
-        let mut name = names::admin_group(short_name(policy.kind), &policy.name);
+        let mut name = names::admin_group(policy.kind.short_name(), &policy.name);
         if *self != Self::default() {
             name += &format!("{}{}", names::ADMIN_GROUP_PART, digest(&(&self.domain, self.grouped)));
         }
@@ -82,6 +73,9 @@ pub(super) fn compile(view: &dyn View, object: &ObjectRef, policy: &AdminPolicy,
     let outcome = if view.config().enable_anp {
         let spec = &policy.spec;
         Part::all(view, spec).iter().for_each(|part| add_rows(view, (object, spec), part, facts));
+        if spec.audit {
+            audit::announce(view, object, &policy.meta.uid, facts);
+        }
         let ingress = spec.ingress.iter().map(|rule| (rule, Some(&spec.subject)));
         let rules = ingress.chain(spec.egress.iter().map(|rule| (rule, None)));
         let flows = rules.map(|(rule, subject)| cost::of_rule(&rule.traffic, subject, |_, _| 0).flows);
@@ -93,12 +87,17 @@ pub(super) fn compile(view: &dyn View, object: &ObjectRef, policy: &AdminPolicy,
         let message = "this policy is not enforced: kube-ovn-controller runs without --enable-anp";
         report::problem("NetworkPolicyDisabled", message)
     };
+    domain_names::resolvers(view, object, policy, facts);
     report::ready(facts, object, &policy.meta.uid, &outcome);
 }
 
 fn add_rows(view: &dyn View, (object, spec): (&ObjectRef, &AdminSpec), part: &Part, facts: &mut Facts) {
     let group = part.port_group(object);
-    rows::root(Table::PortGroup, &group.key).ids(&[(short_name(object.kind), &object.name)]).add(facts);
+    rows::root(Table::PortGroup, &group.key).ids(&[(object.kind.short_name(), &object.name)]).add(facts);
+    domain_names::rows(&group, spec, facts);
+    if spec.audit {
+        return;
+    }
     for selector in spec.address_selectors() {
         for (_, sets) in policy::address_sets(view, &selector, part.domain.as_slice()) {
             rows::need(facts, SharedUnit::AddressSets(sets.into()));
@@ -117,6 +116,12 @@ fn add_rows(view: &dyn View, (object, spec): (&ObjectRef, &AdminSpec), part: &Pa
     }
 }
 
+/// The tier and priority of a rule's ACLs.
+pub(crate) fn rank(spec: &AdminSpec, rule: &AdminRule) -> (i64, i64) {
+    let tier = if spec.baseline { DEFAULT_TIER + 1 } else { DEFAULT_TIER - 1 };
+    (tier, HIGHEST_PRIORITY - i64::from(spec.priority * RANKS + rule.rank))
+}
+
 fn add_rule(
     view: &dyn View,
     (object, spec): (&ObjectRef, &AdminSpec),
@@ -130,8 +135,6 @@ fn add_rule(
             add_nodes(view, selector, facts);
         }
     }
-    let tier = if spec.baseline { DEFAULT_TIER + 1 } else { DEFAULT_TIER - 1 };
-    let priority = HIGHEST_PRIORITY - i64::from(spec.priority * RANKS + rule.rank);
     let action = match rule.action {
         Action::Deny => "drop",
         Action::Pass if !spec.baseline => "pass",
@@ -139,15 +142,18 @@ fn add_rule(
         Action::Allow | Action::Pass => "allow-related",
     };
     // An ACL's name has at most 63 characters.
-    let name = format!("{}/{:.40}/{}/{}", short_name(object.kind), object.name, direction.name(), rule.index);
+    let name =
+        format!("{}/{:.40}/{}/{}", object.kind.short_name(), object.name, direction.name(), rule.index);
     let log = spec.logged.contains(&rule.action);
     let (group, whole) = (&part.port_group(object), Part::default().port_group(object));
     let meter = log.then(|| policy::meter(view, &whole, direction, spec.log_rate, facts)).flatten();
     let resolved = policy::resolve(view, &spec.subject, part.domain.as_slice(), direction, &rule.traffic);
     for (_, matching) in resolved.iter().flat_map(Rule::matches) {
-        direction
-            .acl(group, (tier, priority), &direction.of_group(group, &matching), action)
-            .whole("name", Value::optional(Some(&*name)))
+        let mut row = direction.acl(group, rank(spec, rule), &direction.of_group(group, &matching), action);
+        if direction == Direction::Egress {
+            row = row.column("options", domain_names::options(&matching));
+        }
+        row.whole("name", Value::optional(Some(&*name)))
             .whole("log", Value::boolean(log))
             .whole("severity", Value::optional((log && rule.action == Action::Deny).then_some("warning")))
             .whole("meter", Value::optional(meter.as_deref()))

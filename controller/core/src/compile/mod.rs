@@ -26,6 +26,8 @@
 //! | vpc_dns | Deployment and SwitchLBRule |
 //! | nat | NAT rows and load balancers of OvnFip, OvnSnatRule and OvnDnatRule |
 //! | gateway | workload, ConfigMap and policies of a NAT or egress gateway; status of its rules |
+//! | domain_names | the DNSNameResolvers of a cluster-wide policy, and their address sets |
+//! | host_firewall | the condition of a HostFirewall |
 //! | tenant_network | the Vpc, Subnet, DNS and NAT of a TenantNetwork |
 //! | shared | address sets, load balancers and routing that other units need |
 //! | retained | port and IP object of a retained address |
@@ -33,12 +35,15 @@
 
 mod acl;
 pub(crate) mod admin_policy;
+mod audit;
 pub(crate) mod balancer;
 pub(crate) mod dhcp;
+pub(crate) mod domain_names;
 mod eip;
 pub(crate) mod gateway;
 mod generated;
 pub(crate) mod globals;
+mod host_firewall;
 mod ip;
 mod ippool;
 mod lb_rule;
@@ -171,6 +176,10 @@ fn object(view: &dyn View, found: &Object, decoded: Option<&(dyn Any + Send + Sy
                 tenant_network::compile(view, network, facts);
             } else if let Some(class) = decoded.and_then(|it| it.downcast_ref()) {
                 tenant_network::class::compile(view, class, facts);
+            } else if let Some(resolver) = decoded.and_then(|it| it.downcast_ref()) {
+                domain_names::addresses(resolver, facts);
+            } else if let Some(firewall) = decoded.and_then(|it| it.downcast_ref()) {
+                host_firewall::compile(view, firewall, facts);
             }
         }
     }

@@ -225,6 +225,9 @@ fn interface(
     if (rerouted || eip.is_some()) && *subnet.spec.vpc == *view.config().cluster_router {
         steering::mark(&mut ip_object, eip);
     }
+    if nic.ovn && nic.provider == keys::DEFAULT_PROVIDER {
+        super::domain_names::mark(view, object, &mut ip_object);
+    }
     facts.kube.push(KubeFact {
         object: ObjectRef::cluster(Kind::Ip, allocation.port.clone()),
         uid: None,

@@ -12,7 +12,7 @@ use ovsdb::Value;
 
 use super::acl::{ALL_PORTS, Addresses, Direction, Rule};
 use super::rows::{self, DEFAULT_TIER};
-use super::{meters, policy_gaps};
+use super::{audit, domain_names, meters, policy_gaps};
 use crate::compile::View;
 use crate::model::cost;
 use crate::model::facts::{Facts, Kind, ObjectRef, RowKey, Table};
@@ -51,6 +51,9 @@ pub(super) fn compile(view: &dyn View, namespace: &Arc<str>, name: &Arc<str>) ->
         let mut clients = spec.ingress.iter().flatten().flat_map(PolicyRule::pods);
         let only = (!clients.any(PodSelector::crosses_namespaces)).then_some(namespace);
         policy_gaps::without_load_balancers(view, (&object, &spec.uid), only, &mut facts);
+    }
+    if audit::applies(view, (&object, spec), &mut facts) {
+        return facts;
     }
     let verdict = view.stores().verdict(parsed);
     let excess = excess(view, namespace, verdict.flows);
@@ -135,6 +138,9 @@ fn refused_group(namespace: &str, direction: Direction) -> RowKey {
 
 /// The port groups that a policy's pods join.
 pub(super) fn port_groups(view: &dyn View, policy: &ObjectRef) -> Vec<RowKey> {
+    if view.stores().is_audited(policy) {
+        return Vec::new();
+    }
     if let Some(group) = own_group(view, policy) {
         return vec![group];
     }
@@ -312,6 +318,9 @@ pub(super) fn resolve(
             Peer::Block(cidr, except) => peers.cidrs.extend(net::subtract(*cidr, except)),
             Peer::Cidrs(cidrs) => peers.cidrs.extend(cidrs),
             Peer::Nodes(selector) => peers.sets.extend([selector.node_set_name()]),
+            Peer::Domains(names) => {
+                peers.sets.extend(names.iter().map(|name| domain_names::sets(&name.resolver)))
+            }
         }
     }
     let peers = if rule.peers.is_empty() { Vec::new() } else { vec![peers] };

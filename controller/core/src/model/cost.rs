@@ -93,6 +93,9 @@ fn of_peer(peer: &Peer) -> Cost {
     let cidrs = match peer {
         Peer::Pods(selector) => return of_pods(selector),
         Peer::Nodes(_) => return Cost { flows: LABELLED_PODS, terms: 1 },
+        Peer::Domains(names) => {
+            return Cost { flows: LABELLED_PODS * names.len() as u64, terms: names.len() as u64 };
+        }
         Peer::Cidrs(cidrs) => cidrs.len() as u64,
         Peer::Block(cidr, except) => remaining(*cidr, except),
     };

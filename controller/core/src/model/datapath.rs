@@ -16,4 +16,6 @@ pub struct Datapath {
     pub service_shards: u8,
     /// `--enable-lb-svc`: a Service's annotation `attachmentprovider` selects its pool.
     pub provider_pools: bool,
+    /// `WEIR_FLOWS`: connections that no rule decides about are recorded too.
+    pub flows: bool,
 }

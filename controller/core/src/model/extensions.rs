@@ -63,6 +63,15 @@ macro_rules! extensions {
 extensions! {
     TENANT_NETWORK: TenantNetwork(TenantNetworkSpec, TenantNetworkStatus);
     TENANT_CLASS: TenantNetworkClass(TenantNetworkClassSpec, TenantNetworkClassStatus);
+    DNS_NAME_RESOLVER: DnsNameResolver(DnsNameResolverSpec, DnsNameResolverStatus);
+    HOST_FIREWALL: HostFirewall(HostFirewallSpec, HostFirewallStatus);
+}
+
+impl Kind {
+    /// Whether it decides which networks a namespace's pods get.
+    pub(crate) fn is_tenant_kind(self) -> bool {
+        [Self::TENANT_NETWORK, Self::TENANT_CLASS].contains(&self)
+    }
 }
 
 fn packed<S: Serialize, T: Serialize>(Custom { mut meta, spec, status, .. }: Custom<S, T>) -> Meta {

@@ -71,6 +71,8 @@ pub(crate) struct Profile {
     /// Its labels, if it is restricted.
     pub(crate) restricted: Option<StringMap>,
     pub(crate) conntrack_limit: Option<Arc<str>>,
+    /// Its NetworkPolicies are in audit mode; an error if the annotation is invalid.
+    pub(crate) audit: Option<Result<bool, ()>>,
 }
 
 impl Profile {
@@ -79,6 +81,7 @@ impl Profile {
         Self {
             restricted: level.filter(|level| &***level != "privileged").map(|_| meta.labels.clone()),
             conntrack_limit: meta.annotations.get(keys::CONNTRACK_LIMIT).cloned(),
+            audit: super::port_options::flag(&meta.annotations, keys::AUDIT).map(|flag| flag.map_err(drop)),
         }
     }
 }

@@ -99,6 +99,11 @@ macro_rules! kinds {
                     $((Self::$kind(a), Self::$kind(b)) => a.same_input(b),)*
                     (Self::Workload(_, a), Self::Workload(_, b)) => a.same_input(b),
                     (Self::AdminPolicy(_, a), Self::AdminPolicy(_, b)) => a.same_input(b),
+                    // The daemons write this status.
+                    _ if self.kind() == Kind::DNS_NAME_RESOLVER => {
+                        let [a, b] = [self, other].map(|it| it.meta().annotations.get(super::extensions::STATUS));
+                        a == b
+                    }
                     _ => true,
                 }
             }

@@ -52,6 +52,16 @@ pub(crate) fn of_namespace(namespace: &str) -> Link {
     Link::Owner(format!("namespace {namespace}").into())
 }
 
+/// The link of a NetworkPolicy while it asks for audit mode. Its pods read this, and so not each edit of its rules.
+pub(crate) fn audited(namespace: &str, name: &str) -> Link {
+    Link::Owner(format!("audited {namespace}/{name}").into())
+}
+
+/// The link of a cluster-wide policy while it has domain names, for the same reason.
+pub(crate) fn with_domain_names(name: &str) -> Link {
+    Link::Owner(format!("domain names {name}").into())
+}
+
 /// The link of the Subnets and IPPools that are designated for LoadBalancer Services.
 pub(crate) fn load_balancer_pools() -> Link {
     Link::Eip("load balancer pools".into())
@@ -111,6 +121,12 @@ pub(crate) fn of(object: &Object) -> Vec<Link> {
             links.extend((subnet.spec.enable_lb == Some(false)).then_some(WITHOUT_LOAD_BALANCERS));
             let name = subnet.spec.provider.trim();
             links.extend((!["", keys::DEFAULT_PROVIDER].contains(&name)).then(|| provider(name)));
+        }
+        Object::NetworkPolicy(policy) => {
+            links.extend(policy.spec.audit.then(|| audited(&meta.namespace, &meta.name)))
+        }
+        Object::AdminPolicy(_, policy) if !policy.spec.domain_names().is_empty() => {
+            links.push(with_domain_names(&meta.name))
         }
         Object::SecurityGroup(_) => links.push(Link::DotForm(names::dot_form(&meta.name).into())),
         Object::RouterLbRule(rule) => {

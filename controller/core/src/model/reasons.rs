@@ -54,6 +54,8 @@ pub const OWN_REASONS: &[&str] = &[
     "AddressImmutable",
     // Kube-OVN reports this only as a condition.
     "ValidateVpcFailed",
+    // A policy denies nothing, because it is only audited.
+    "AuditMode",
     // Subnets block the deletion of a VPC.
     "SubnetsExist",
     // Problems of external networks, OvnEips and Vlans.

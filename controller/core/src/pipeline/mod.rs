@@ -5,6 +5,8 @@
 //! → publish. Nothing is compiled until every required watch has listed and the database is loaded. Nothing
 //! is written until the epoch token is in the database.
 
+mod audit;
+mod flows;
 mod inspect;
 mod preview;
 mod review;

@@ -1,8 +1,8 @@
 //! A pure function from an object and its facts to the writes that it needs.
 
 use crds::keys::{
-    APPLIED_HASH, DEPRECATED_FINALIZER, EIP, FINALIZER, IP_RESERVED_LABEL, IP_RETAIN, IP_RETAIN_FOR,
-    REROUTED_LABEL,
+    APPLIED_HASH, DEPRECATED_FINALIZER, DOMAIN_NAMES_LABEL, DOMAIN_POLICIES, EIP, FINALIZER,
+    IP_RESERVED_LABEL, IP_RETAIN, IP_RETAIN_FOR, REROUTED_LABEL,
 };
 use serde_json::{Value, json};
 
@@ -266,9 +266,11 @@ impl Draft<'_> {
                 self.wants(&path, value.clone());
             }
         }
-        // Only their presence says that an address is retained or rerouted, so remove stale ones.
-        let annotations = [IP_RETAIN, IP_RETAIN_FOR, EIP].map(|key| ["metadata", "annotations", key]);
-        for path in annotations.into_iter().chain([["metadata", "labels", REROUTED_LABEL]]) {
+        // Only their presence says that an address is retained, rerouted or follows domain names, so remove stale ones.
+        let annotations =
+            [IP_RETAIN, IP_RETAIN_FOR, EIP, DOMAIN_POLICIES].map(|key| ["metadata", "annotations", key]);
+        let labels = [REROUTED_LABEL, DOMAIN_NAMES_LABEL].map(|key| ["metadata", "labels", key]);
+        for path in annotations.into_iter().chain(labels) {
             if self.at(&path).is_some() && path.iter().try_fold(body, |value, key| value.get(key)).is_none() {
                 self.put(&path, Value::Null);
             }

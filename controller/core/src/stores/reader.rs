@@ -2,7 +2,9 @@
 
 use std::any::Any;
 use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::fmt::Debug;
+use std::net::IpAddr;
 use std::sync::{Arc, LazyLock};
 
 use super::{COMPETING, Store, StoreKey, Stores};
@@ -141,6 +143,28 @@ impl<'a> StoreReader<'a> {
     pub(crate) fn pods_in(self, namespace: &Arc<str>) -> impl Iterator<Item = Arc<str>> {
         self.record(StoreKey::PodsIn(namespace.clone()));
         self.stores.selection.pods_in(namespace, &Labels::default()).into_iter().map(|(_, name)| name)
+    }
+
+    /// The Services of a namespace that have this endpoint. It is not recorded, and so not for units.
+    pub(crate) fn services_of(
+        self,
+        namespace: &Arc<str>,
+        ip: IpAddr,
+        port: (Protocol, u16),
+    ) -> BTreeSet<Arc<str>> {
+        let first = ObjectRef::namespaced(Kind::EndpointSlice, namespace.clone(), "");
+        let slices = self.stores.objects.range(first..).map_while(|(_, object)| match object {
+            Object::EndpointSlice(slice) if slice.meta.namespace == *namespace => Some(slice),
+            _ => None,
+        });
+        let has = |slice: &Endpoints| {
+            slice.ports.iter().any(|it| (it.protocol, it.port) == port)
+                && slice.endpoints.iter().any(|it| it.ip == ip)
+        };
+        slices
+            .filter(|slice| has(&slice.spec))
+            .filter_map(|it| it.meta.labels.get(super::SERVICE_NAME).cloned())
+            .collect()
     }
 
     /// The EndpointSlices of a Service.

@@ -12,7 +12,7 @@ use crate::model::facts::{Kind, ObjectRef};
 use crate::model::io::Config;
 use crate::model::isolation::{Profile, VpcMode};
 use crate::model::labels::Labels;
-use crate::model::links::Link;
+use crate::model::links::{self, Link};
 use crate::model::objects::{AGENT_IMAGE, DEFAULT_EXTERNAL_SUBNET, Pod, VpcEgressGateway, VpcNatGateway};
 use crate::model::owner::GeneratedFor;
 use crate::model::verify::Differences;
@@ -122,6 +122,13 @@ impl<'a> StoreReader<'a> {
         self.profile(namespace).is_some_and(|profile| profile.restricted.is_some())
     }
 
+    /// Whether a NetworkPolicy is in audit mode, by its own annotation or its namespace's.
+    pub(crate) fn is_audited(self, policy: &ObjectRef) -> bool {
+        let own = links::audited(&policy.namespace, &policy.name);
+        self.profile(&policy.namespace).is_some_and(|profile| profile.audit == Some(Ok(true)))
+            || self.linked_objects(Kind::NetworkPolicy, own).next().is_some()
+    }
+
     pub(crate) fn any_restricted(self) -> bool {
         self.read(&self.stores.tenancy.any_restricted, ()).next().is_some()
     }
@@ -183,7 +190,7 @@ impl<'a> StoreReader<'a> {
             let name = &primary.meta.name;
             return Some(format!("TenantNetwork {namespace}/{name} is not in use yet; see its conditions"));
         }
-        if self.unreadable().any(|kind| Kind::EXTENSIONS.contains(&kind)) {
+        if self.unreadable().any(Kind::is_tenant_kind) {
             return Some("the controller cannot list TenantNetworks and their classes".into());
         }
         let class = self.class(namespace).filter(|class| !class.spec.allow_default_network)?;

@@ -59,7 +59,7 @@ impl World {
             self.domains.stale.extend(self.vpcs.keys().cloned());
         }
         let may_admit = match new {
-            _ if new.or(old).is_some_and(|object| Kind::EXTENSIONS.contains(&object.kind())) => {
+            _ if new.or(old).is_some_and(|object| object.kind().is_tenant_kind()) => {
                 old.zip(new).is_none_or(|(old, new)| !old.same_input(new))
             }
             Some(new @ (Object::Namespace(_) | Object::Node(_))) => {
@@ -152,7 +152,7 @@ impl World {
             self.stores.set_endpoints_listed();
         }
         self.stores.set_unreadable(kind, false);
-        if Kind::EXTENSIONS.contains(&kind) {
+        if kind.is_tenant_kind() {
             self.allocations.retry_refused();
         }
         self.sums.entry(kind).or_default();

@@ -10,6 +10,7 @@ mod bfd_failover;
 mod bindings;
 mod domains;
 mod eips;
+mod ends;
 mod events;
 mod gateway;
 #[cfg(test)]

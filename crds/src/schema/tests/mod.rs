@@ -20,7 +20,7 @@ fn definition(kind: &str) -> Definition {
 fn one_definition_per_kind_in_the_same_order() {
     let kinds: Vec<_> = all().iter().map(|definition| definition.info).collect();
     assert_eq!(kinds, crate::KINDS);
-    assert_eq!(kinds.len(), 27);
+    assert_eq!(kinds.len(), 28);
     for field in ["kind", "plural", "singular"] {
         let distinct: BTreeSet<_> = kinds
             .iter()
@@ -172,6 +172,7 @@ fn add_node(schema: &mut Value) {
 #[case(check::<crate::DnsNameResolver>)]
 #[case(check::<crate::TenantNetwork>)]
 #[case(check::<crate::TenantNetworkClass>)]
+#[case(check::<crate::HostFirewall>)]
 fn type_and_schema_agree(#[case] check: fn()) {
     check();
 }

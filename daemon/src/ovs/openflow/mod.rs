@@ -1,7 +1,7 @@
 //! A minimal OpenFlow 1.4 client for local bridges (ONF OpenFlow Switch Specification 1.4.0).
 //!
 //! It lists flows by cookie, applies a difference as one atomic bundle and monitors changes. Flows with other
-//! cookies are never read or written.
+//! cookies are never written.
 
 pub mod flow;
 mod session;

@@ -1,5 +1,6 @@
 //! An OpenFlow session on a bridge's management socket.
 
+use std::net::IpAddr;
 use std::path::Path;
 use std::time::Duration;
 
@@ -25,6 +26,19 @@ const COMMIT: u16 = 4;
 const COMMITTED: u16 = 5;
 /// Bundle flags: atomic and ordered.
 const ATOMIC_ORDERED: u16 = 1 | 2;
+
+/// `OFPAT_SET_FIELD`, and the basic OXM fields.
+const SET_FIELD: u16 = 25;
+const IN_PORT: u32 = 0;
+const METADATA: u32 = 2;
+const ETH_SRC: u32 = 4;
+const ETH_TYPE: u32 = 5;
+const IPV4_DST: u32 = 12;
+const IPV6_DST: u32 = 27;
+
+const fn oxm(field: u32, length: u32) -> u32 {
+    0x8000 << 16 | field << 9 | length
+}
 
 /// An OpenFlow session. It is unusable after an error or a cancelled request.
 #[derive(Debug)]
@@ -62,10 +76,16 @@ impl Session {
     /// # Errors
     /// If OVS does not answer.
     pub async fn flows(&mut self, cookie: u64, mask: u64) -> Result<Vec<Seen>, Error> {
+        let bytes = self.dump(ALL_TABLES, (cookie, mask), &[]).await?;
+        Seen::read_all(&bytes).ok_or_else(|| self.malformed("a flow"))
+    }
+
+    /// The statistics of the flows whose match includes these OXM fields.
+    async fn dump(&mut self, table: u8, (cookie, mask): (u64, u64), fields: &[u8]) -> Result<Vec<u8>, Error> {
         let mut body = Writer::default();
         body.u16(FLOW_STATS).u16(0).zeros(4);
-        body.u8(ALL_TABLES).zeros(3).u32(ANY).u32(ANY).zeros(4).u64(cookie).u64(mask);
-        match_field(&mut body, &[]);
+        body.u8(table).zeros(3).u32(ANY).u32(ANY).zeros(4).u64(cookie).u64(mask);
+        match_field(&mut body, fields);
         let xid = self.ask(kind::MULTIPART_REQUEST, body.0).await?;
         let mut all = Vec::new();
         loop {
@@ -74,11 +94,31 @@ impl Session {
             let (Some(FLOW_STATS), Some(flags), Some(_)) = (reader.u16(), reader.u16(), reader.u32()) else {
                 return Err(self.malformed("a flow statistics reply"));
             };
-            all.extend(Seen::read_all(reader.0).ok_or_else(|| self.malformed("a flow"))?);
+            all.extend(reader.0);
             if flags & MORE == 0 {
                 return Ok(all);
             }
         }
+    }
+
+    /// Whether any flow matches on a source MAC address and a destination.
+    pub(crate) async fn has_flow(&mut self, source: [u8; 6], destination: IpAddr) -> Result<bool, Error> {
+        let mut fields = Writer::default();
+        fields.u32(oxm(ETH_SRC, 6)).bytes(&source).u32(oxm(ETH_TYPE, 2));
+        match destination {
+            IpAddr::V4(ip) => fields.u16(0x0800).u32(oxm(IPV4_DST, 4)).bytes(&ip.octets()),
+            IpAddr::V6(ip) => fields.u16(0x86dd).u32(oxm(IPV6_DST, 16)).bytes(&ip.octets()),
+        };
+        Ok(!self.dump(ALL_TABLES, (0, 0), &fields.0).await?.is_empty())
+    }
+
+    /// The tunnel key of a port's logical switch, which OVN's first table writes to the metadata.
+    pub(crate) async fn datapath_of(&mut self, port: u32) -> Result<Option<u32>, Error> {
+        let (mut fields, mut action) = (Writer::default(), Writer::default());
+        fields.u32(oxm(IN_PORT, 4)).u32(port);
+        action.u16(SET_FIELD).u16(16).u32(oxm(METADATA, 8)).u32(0);
+        let flows = self.dump(0, (0, 0), &fields.0).await?;
+        Ok(flows.windows(16).find_map(|bytes| Reader(bytes.strip_prefix(&action.0[..])?).u32()))
     }
 
     /// Atomically deletes and adds flows.

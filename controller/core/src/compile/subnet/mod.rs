@@ -69,6 +69,7 @@ pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
         topology::vips(view, name, &subnet, &usage, &mut facts);
         dhcp::rows(view, name, &subnet, &mut facts);
         outcome.acls = acls::rows(view, name, &subnet.spec, &mut facts);
+        super::audit::record_defaults(view, name, &subnet.spec, &mut facts);
         if gateway::centralized(view, &subnet) {
             outcome.gateway = gateway::rows(view, name, &subnet, &mut facts);
         }

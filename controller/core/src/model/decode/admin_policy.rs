@@ -3,6 +3,8 @@
 //! As that API requires, a rule that cannot be enforced fails closed: an Allow rule leaves out what is not
 //! understood, and a Deny or Pass rule denies all traffic.
 
+use std::collections::BTreeSet;
+
 use crds::keys;
 use ipnet::IpNet;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
@@ -13,11 +15,15 @@ use super::{BadObject, Decoder, Raw};
 use crate::model::facts::Kind;
 use crate::model::labels::Labels;
 use crate::model::objects::{
-    Action, AdminPolicy, AdminRule, AdminSpec, Meta, Peer, PolicyRule, Ports, Protocol, RANKS,
+    Action, AdminPolicy, AdminRule, AdminSpec, DomainName, Meta, Peer, PolicyRule, Ports, Protocol, RANKS,
 };
+use crate::model::port_options;
 use crate::model::selector::{PodSelector, Scope};
+use crate::model::strings::digest;
 
 const LAST_PRIORITY: u16 = 1000;
+/// Each domain name of a policy is an object that all nodes watch.
+const MAX_DOMAIN_NAMES: usize = 100;
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
@@ -47,6 +53,9 @@ struct WirePeer {
     nodes: Option<LabelSelector>,
     networks: Vec<String>,
     domain_names: Vec<String>,
+    /// How the names of its DNSNameResolvers start, or why it may have none.
+    #[serde(skip)]
+    resolvers: Option<Result<String, String>>,
 }
 
 #[derive(Default, Deserialize)]
@@ -88,7 +97,8 @@ struct WireRange {
 
 impl Decoder {
     pub(crate) fn admin_policy(&mut self, meta: Meta, raw: &Raw<'_>) -> Result<AdminPolicy, BadObject> {
-        let wire: WireSpec = raw.spec()?;
+        let mut wire: WireSpec = raw.spec()?;
+        wire.name_resolvers(&format!("{}-{:.200}", raw.kind.short_name(), meta.name));
         let status: WireConditions = raw.status().unwrap_or_default();
         let mut problems = Vec::new();
         // The one BaselineAdminNetworkPolicy follows all ClusterNetworkPolicies.
@@ -102,6 +112,15 @@ impl Decoder {
             })?,
             ingress: rules("ingress", &wire.ingress, &mut problems),
             egress: rules("egress", &wire.egress, &mut problems),
+            audit: port_options::flag(&meta.annotations, keys::AUDIT).is_some_and(|flag| {
+                flag.unwrap_or_else(|_| {
+                    problems.push(format!(
+                        "annotation {} is not true or false, so the policy is enforced",
+                        keys::AUDIT
+                    ));
+                    false
+                })
+            }),
             logged: logged(&meta, &mut problems),
             log_rate: meta.annotations.get(keys::ACL_LOG_METER_RATE).map_or(0, |text| {
                 text.trim().parse().unwrap_or_else(|_| {
@@ -113,6 +132,35 @@ impl Decoder {
         };
         Ok(AdminPolicy { meta, spec, conditions: status.conditions.unwrap_or_default() })
     }
+}
+
+impl WireSpec {
+    /// Admits the domain names of the egress rules that allow, up to the limit.
+    fn name_resolvers(&mut self, prefix: &str) {
+        let rules = self.egress.iter_mut().filter(|rule| matches!(&*rule.action, "Allow" | "Accept"));
+        let mut names = BTreeSet::new();
+        for peer in rules.flat_map(|rule| &mut rule.from) {
+            names.extend(peer.domain_names.clone());
+            peer.resolvers = Some(match names.len() {
+                ..=MAX_DOMAIN_NAMES => Ok(prefix.trim_end_matches('.').into()),
+                _ => Err(format!("the policy has more than {MAX_DOMAIN_NAMES} domainNames")),
+            });
+        }
+    }
+}
+
+fn domain_name(text: &str, prefix: &str) -> Result<DomainName, String> {
+    let name = text.strip_suffix('.').unwrap_or(text).to_ascii_lowercase();
+    let is_label = |label: &str| {
+        (1..=63).contains(&label.len())
+            && label.trim_matches('-') == label
+            && label.chars().all(|c| c.is_ascii_alphanumeric() || c == '-')
+    };
+    let labels = name.strip_prefix("*.").unwrap_or(&name).split('.');
+    if name.len() > 253 || labels.clone().count() < 2 || !labels.clone().all(is_label) {
+        return Err(format!("domainNames: {text:?} is not a name such as example.com or *.example.com"));
+    }
+    Ok(DomainName { resolver: format!("{prefix}-{}", digest(&(prefix, &name))), pattern: name + "." })
 }
 
 fn logged(meta: &Meta, problems: &mut Vec<String>) -> Vec<Action> {
@@ -202,7 +250,13 @@ impl WirePeer {
         } else if self.domain_names.is_empty() {
             Err("a peer has no known field".into())
         } else {
-            Err("domainNames are not supported".into())
+            let prefix =
+                self.resolvers.clone().ok_or("only egress rules that allow can have domainNames")??;
+            self.domain_names
+                .iter()
+                .map(|name| domain_name(name, &prefix))
+                .collect::<Result<_, _>>()
+                .map(Peer::Domains)
         }
     }
 }

@@ -41,6 +41,8 @@ fn policy(meta: &Meta, spec: NetworkPolicySpec) -> PolicySpec {
         matches!(text, "standard" | "lax").then_some(text == "lax")
     });
     let log = parser.annotation(keys::ENABLE_LOG, "true or false", |text| text.parse().ok()) == Some(true);
+    let audit =
+        parser.annotation(keys::AUDIT, "true or false; the policy is enforced", |text| text.parse().ok());
     let log_allows = parser.annotation(keys::LOG_ACL_ACTIONS, "a list of allow and drop", |text| {
         list(text).all(|action| matches!(action, "allow" | "drop")).then(|| text.contains("allow"))
     });
@@ -67,6 +69,7 @@ fn policy(meta: &Meta, spec: NetworkPolicySpec) -> PolicySpec {
         egress: isolates("Egress", !egress.is_empty())
             .then(|| egress.into_iter().map(|rule| parser.rule(rule.to, rule.ports)).collect()),
         lax: parser.text(keys::POLICY_ENFORCEMENT).map(|_| lax == Some(true)),
+        audit: audit == Some(true),
         log_drops: log,
         log_allows: log && log_allows == Some(true),
         log_rate: log_rate.filter(|_| log).unwrap_or_default(),

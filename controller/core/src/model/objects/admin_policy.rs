@@ -1,8 +1,11 @@
 //! The common view of AdminNetworkPolicy, BaselineAdminNetworkPolicy and ClusterNetworkPolicy.
 
+use std::collections::BTreeSet;
+
 use serde_json::{Value, json};
 
-use super::{Meta, Payload, PolicyRule};
+use super::{DomainName, Meta, Payload, Peer, PolicyRule};
+use crate::model::facts::Kind;
 use crate::model::selector::PodSelector;
 
 /// How many ranks the rules of one direction can have.
@@ -26,6 +29,7 @@ pub(crate) struct AdminSpec {
     pub(crate) subject: PodSelector,
     pub(crate) ingress: Vec<AdminRule>,
     pub(crate) egress: Vec<AdminRule>,
+    pub(crate) audit: bool,
     pub(crate) logged: Vec<Action>,
     /// Log lines per second; 0 leaves it to `--control-plane-rate`.
     pub(crate) log_rate: u32,
@@ -50,7 +54,23 @@ pub(crate) enum Action {
     Pass,
 }
 
+impl Kind {
+    /// The key of a cluster-wide policy's kind in external_ids and in generated names.
+    pub(crate) fn short_name(self) -> &'static str {
+        match self {
+            Self::AdminNetworkPolicy => "anp",
+            Self::BaselineAdminNetworkPolicy => "banp",
+            _ => "cnp",
+        }
+    }
+}
+
 impl AdminSpec {
+    pub(crate) fn domain_names(&self) -> BTreeSet<&DomainName> {
+        let peers = self.egress.iter().flat_map(|rule| &rule.traffic.peers);
+        peers.flat_map(|peer| if let Peer::Domains(names) = peer { &names[..] } else { &[] }).collect()
+    }
+
     /// The selectors whose address sets the rules refer to.
     pub(crate) fn address_selectors(&self) -> Vec<PodSelector> {
         let ingress = self.ingress.iter().map(|rule| rule.traffic.address_selectors(Some(&self.subject)));

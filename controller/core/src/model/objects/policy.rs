@@ -18,6 +18,7 @@ pub struct PolicySpec {
     pub(crate) egress: Option<Box<[PolicyRule]>>,
     /// `None` leaves it to `--np-enforcement`.
     pub(crate) lax: Option<bool>,
+    pub(crate) audit: bool,
     pub(crate) log_drops: bool,
     pub(crate) log_allows: bool,
     /// Log lines per second; 0 leaves it to `--control-plane-rate`.
@@ -41,6 +42,16 @@ pub(crate) enum Peer {
     /// only within the budget.
     Block(IpNet, Box<[IpNet]>),
     Nodes(Labels),
+    Domains(Vec<DomainName>),
+}
+
+/// A domain name in a cluster-wide policy.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct DomainName {
+    /// In lower case and with a final dot. It may start with `*.`.
+    pub(crate) pattern: String,
+    /// The DNSNameResolver with its addresses.
+    pub(crate) resolver: String,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -74,7 +85,7 @@ impl PolicyRule {
     pub(crate) fn pods(&self) -> impl Iterator<Item = &PodSelector> {
         self.peers.iter().filter_map(|peer| match peer {
             Peer::Pods(pods) => Some(pods),
-            Peer::Cidrs(_) | Peer::Block(..) | Peer::Nodes(_) => None,
+            Peer::Cidrs(_) | Peer::Block(..) | Peer::Nodes(_) | Peer::Domains(_) => None,
         })
     }
 

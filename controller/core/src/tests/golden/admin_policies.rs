@@ -106,11 +106,52 @@ fn a_node_peer_follows_labels_and_addresses() {
     bench.verify();
 }
 
+#[test]
+fn a_domain_name_allows_what_its_resolver_lists() {
+    let mut bench = enabled();
+    let before = all_rows(&bench);
+    let rule = |name: &str| json!({ "egress": [{ "action": "Allow", "to": [{ "domainNames": [name] }] }] });
+    let policy = create(&mut bench, Kind::AdminNetworkPolicy, rule("*.Example.com"));
+    let resolvers = |bench: &Bench| bench.api.names(Kind::DNS_NAME_RESOLVER);
+    let [resolver] = &resolvers(&bench)[..] else { panic!("{:?}", resolvers(&bench)) };
+    assert_eq!(bench.api.get(resolver).unwrap()["spec"]["name"], "*.example.com.");
+    assert_eq!((acls(&bench), status(&bench, &policy, "Ready")), (vec![], READY.into()));
+
+    let addresses =
+        json!([{ "ip": "192.0.2.9", "ttlSeconds": 60, "lastLookupTime": "2026-01-01T00:00:00Z" }]);
+    let names = json!([{ "dnsName": "a.example.com.", "resolvedAddresses": addresses }]);
+    edit(&mut bench, resolver, json!({ "status": { "resolvedNames": names } }));
+    assert_eq!(acls(&bench), ["1 anp/p/egress/0 allow-related ip4.dst == {192.0.2.9}"]);
+    bench.verify();
+
+    edit(&mut bench, &policy, json!({ "spec": rule("example.org") }));
+    assert_eq!(acls(&bench), [""; 0]);
+    assert!(resolvers(&bench).len() == 1 && !resolvers(&bench).contains(resolver));
+    resolvers(&bench).iter().chain([&policy]).for_each(|object| bench.api.remove(object));
+    bench.settle();
+    assert_eq!(all_rows(&bench), before);
+}
+
 #[rstest]
-#[case("Accept", json!({ "to": [{ "domainNames": ["example.com"] }] }), None, "domainNames")]
+#[case("true", 0)]
+#[case("false", 2)]
+#[case("perhaps", 2)]
+fn a_policy_in_audit_mode_neither_allows_nor_denies(#[case] audit: &str, #[case] count: usize) {
+    let mut bench = enabled();
+    let rule = |action, cidr| json!({ "action": action, "to": [{ "networks": [cidr] }] });
+    let rules = [rule("Allow", "10.1.0.0/16"), rule("Deny", "10.0.0.0/8")];
+    let policy = create(&mut bench, Kind::AdminNetworkPolicy, json!({ "egress": rules }));
+    super::annotate(&mut bench, &policy, json!({ "audit": audit }));
+    assert_eq!(acls(&bench).len(), count);
+    assert_eq!(status(&bench, &policy, "Ready") == READY, audit != "perhaps");
+    bench.verify();
+}
+
+#[rstest]
+#[case("Accept", json!({ "to": [{ "domainNames": ["*.com"] }] }), None, "domainNames")]
 #[case(
     "Accept",
-    json!({ "to": [{ "domainNames": ["example.com"] }, { "networks": ["10.0.0.0/8"] }] }),
+    json!({ "to": [{ "domainNames": ["a.b || 1"] }, { "networks": ["10.0.0.0/8"] }] }),
     Some("allow-related ip4.dst == {10.0.0.0/8}"),
     "domainNames"
 )]

@@ -1,0 +1,74 @@
+//! Puts a node's flow records into the terms of Kubernetes.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use crds::flows::{self, End, Flow, Record, Rule, Verdict};
+
+use super::Core;
+use super::audit::{self, Party, Seen};
+use crate::model::objects::{Pod, Protocol};
+
+fn end(ip: IpAddr, party: &Party<'_>) -> End {
+    let mut end = End::default();
+    end.address = ip.to_string();
+    end.node = party.node.map(|node| node.meta.name.to_string()).unwrap_or_default();
+    if let Some(Pod { meta, .. }) = party.pod.map(Arc::as_ref) {
+        let owner = meta.owners.first().map(|owner| (&*owner.kind, &*owner.name));
+        end.workload =
+            flows::workload(&meta.name, owner, meta.labels.get("pod-template-hash").map(|hash| &**hash));
+        (end.namespace, end.pod) = (meta.namespace.to_string(), meta.name.to_string());
+        end.labels = meta.labels.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect();
+    }
+    end
+}
+
+impl Core {
+    /// The nodes to ask for records, with their addresses.
+    pub fn node_addresses(&self) -> Vec<(Arc<str>, IpAddr)> {
+        self.world.node_addresses()
+    }
+
+    /// Describes a record of a node, given its deciding rule with that ACL's tier and priority.
+    pub fn describe(
+        &self,
+        node: &str,
+        (connection, time, count): &Record,
+        (rule, rank): (Rule, (i64, i64)),
+    ) -> Flow {
+        let (world, local, mut flow) = (&self.world, &connection.local, Flow::default());
+        flow.vpc = world.subnet(&local.subnet).map(|subnet| subnet.spec.vpc.clone()).unwrap_or_default();
+        let vpc = if local.pod.is_empty() { &*world.config().cluster_router } else { &*flow.vpc };
+        let own = usize::from(!connection.egress);
+        let parties = [0, 1].map(|side| {
+            let ip = connection.addresses[side];
+            let (pod, node) = match side == own {
+                true if local.pod.is_empty() => (None, world.stores().named(node)),
+                true => (world.pod_at(&local.namespace, &local.pod, *time), None),
+                false => world.owner_at(vpc, ip, *time),
+            };
+            Party { ip, pod, node }
+        });
+        let mut ends = parties.each_ref().map(|party| end(party.ip, party));
+        // These outlast the pod.
+        (ends[own].namespace, ends[own].pod) = (local.namespace.clone(), local.pod.clone());
+        ends[own].workload.clone_from(&local.workload);
+
+        flow.protocol = flows::protocol_name(connection.protocol);
+        let port = Protocol::parse(&flow.protocol).map(|protocol| (protocol, connection.port));
+        if let Some((pod, port)) = parties[1].pod.zip(port) {
+            let names = world.stores().services_of(&pod.meta.namespace, parties[1].ip, port);
+            flow.services = names.iter().map(|name| format!("{}/{name}", pod.meta.namespace)).collect();
+        }
+        let seen = Seen { node, egress: connection.egress, parties, port };
+        let audited =
+            (connection.verdict == Verdict::Allowed).then(|| audit::denial(world, &seen, rank)).flatten();
+        (flow.verdict, flow.rule) =
+            audited.map_or((connection.verdict, rule), |rule| (Verdict::Audited, rule));
+        [flow.source, flow.destination] = ends;
+        flow.time = jiff::Timestamp::from_second(*time).unwrap_or_default().to_string();
+        flow.direction = if connection.egress { "egress" } else { "ingress" }.into();
+        (flow.node, flow.port, flow.count) = (node.into(), connection.port, *count);
+        flow
+    }
+}

@@ -1,0 +1,239 @@
+//! Attaches `Sample` rows to Weir's ACLs, so that OVS reports the connections that they decide about.
+//!
+//! This has a session of its own and follows the database alone. The core never waits for it, so no failure of sampling
+//! can delay or change a verdict.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::hash::{BuildHasher, RandomState};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use crds::flows::{COLLECTOR_SET, DENIED_BIT, EGRESS_BIT, Rule};
+use crds::names;
+use ovsdb::{Event, Operation, Options, Replica, Row, Session, Uuid, Value};
+use tokio::time::Instant;
+use tracing::warn;
+
+use crate::flags::settings::Settings;
+use crate::kube::leader_election::LeaderGuard;
+
+const ACL: &str = "ACL";
+const SAMPLE: &str = "Sample";
+const COLLECTOR: &str = "Sample_Collector";
+const APP: &str = "Sampling_App";
+/// Each transaction makes northd recompute its flows.
+const DEBOUNCE: Duration = Duration::from_millis(100);
+/// The pause after a failure, and between a follower's checks for leadership.
+const RETRY: Duration = Duration::from_secs(2);
+const ACLS_PER_TRANSACTION: usize = 2000;
+/// How many deleted rules stay known, for the records that still name them.
+const RETIRED: usize = 20_000;
+
+/// A rule, with the tier and priority of its ACLs.
+pub(crate) type Ranked = (Rule, (i64, i64));
+
+/// The rules by observation point, each with the pass that last saw it.
+#[derive(Clone, Default)]
+pub(crate) struct Rules(Arc<Mutex<HashMap<u32, (Ranked, Instant)>>>);
+
+impl Rules {
+    pub(crate) fn get(&self, point: u32) -> Option<Ranked> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).get(&point).map(|(rule, _)| rule.clone())
+    }
+
+    fn update(&self, current: HashMap<u32, Ranked>) {
+        let (mut all, now, count) =
+            (self.0.lock().unwrap_or_else(PoisonError::into_inner), Instant::now(), current.len());
+        all.extend(current.into_iter().map(|(point, rule)| (point, (rule, now))));
+        if all.len() > count + RETIRED {
+            all.retain(|_, (_, seen)| *seen == now);
+        }
+    }
+}
+
+pub(crate) fn options(settings: &Settings, enabled: bool) -> Result<Options, String> {
+    let mut options = super::session_options(
+        settings,
+        "--ovn-nb-addr",
+        &settings.nb_endpoints,
+        super::northbound::DATABASE,
+    )?
+    .table(SAMPLE, ["collectors", "metadata"])
+    .table(COLLECTOR, ["id", "set_id"])
+    .table(APP, ["type", "id", "external_ids"]);
+    if enabled {
+        let columns = ["name", "action", "direction", "tier", "priority", "sample_new", "external_ids"];
+        options = options.table(ACL, columns).table("Port_Group", ["name", "external_ids"]);
+    }
+    options.tls = settings.nb_tls.clone();
+    Ok(options)
+}
+
+/// Keeps the samples. With `None`, removes them and returns.
+pub(crate) async fn run(options: Options, rules: Option<Rules>, authority: LeaderGuard) {
+    let (session, mut events) = Session::connect(options);
+    let (mut current, mut due, mut in_flight, mut pause) = (None::<Replica>, None, false, DEBOUNCE);
+    loop {
+        tokio::select! {
+            event = events.next() => match event {
+                Some(Event::Replaced { replica, .. } | Event::Updated { replica, .. }) => {
+                    current = Some(replica);
+                    due.get_or_insert(Instant::now() + pause);
+                }
+                Some(Event::Reply { result, .. }) => {
+                    in_flight = false;
+                    if let Err(error) = result {
+                        warn!(%error, "failed to write the samples of ACLs, which need OVN 24.09; retrying");
+                        due = Some(Instant::now() + RETRY);
+                    }
+                }
+                Some(Event::Disconnected { .. } | Event::Resync { .. }) => (current, in_flight) = (None, false),
+                Some(_) => {}
+                None => return,
+            },
+            () = tokio::time::sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() && !in_flight => {
+                due = None;
+                let (Some(replica), began) = (&current, Instant::now()) else { continue };
+                let operations = rules.as_ref().map_or_else(|| removal(replica), |rules| plan(replica, rules));
+                pause = DEBOUNCE.max(began.elapsed() * 10);
+                match operations.is_empty() {
+                    true if rules.is_none() => return,
+                    true => {}
+                    false if authority.valid() => {
+                        in_flight = true;
+                        session.submit(0, operations);
+                    }
+                    false => due = Some(Instant::now() + RETRY.max(pause)),
+                }
+            }
+        }
+    }
+}
+
+fn rows<'a>(replica: &'a Replica, table: &str) -> impl Iterator<Item = &'a Arc<Row>> + use<'a> {
+    replica.table(table).into_iter().flat_map(|table| table.rows())
+}
+
+fn collector(replica: &Replica) -> Option<Uuid> {
+    Some(rows(replica, COLLECTOR).find(|row| row.i64("set_id") == Some(COLLECTOR_SET))?.uuid)
+}
+
+/// The samples of Weir's collector, with their observation points.
+fn own_samples(replica: &Replica, collector: Uuid) -> HashMap<Uuid, u32> {
+    let own = rows(replica, SAMPLE).filter(|row| row.get("collectors") == Some(&Value::uuids([collector])));
+    own.filter_map(|row| Some((row.uuid, row.i64("metadata")?.try_into().ok()?))).collect()
+}
+
+fn removal(replica: &Replica) -> Vec<Operation> {
+    let Some(collector) = collector(replica) else { return Vec::new() };
+    let detach = |sample| {
+        Operation::update(ACL)
+            .by("sample_new", Value::uuids([sample]))
+            .column("sample_new", Value::uuids([]))
+            .build()
+    };
+    let samples = own_samples(replica, collector);
+    if !samples.is_empty() {
+        return samples.into_keys().take(ACLS_PER_TRANSACTION).map(detach).collect();
+    }
+    let apps =
+        rows(replica, APP).filter(|row| row.map_get("external_ids", "vendor") == Some(crds::keys::VENDOR));
+    let apps = apps.map(|row| Operation::delete(APP).by_uuid(row.uuid).build());
+    apps.chain([Operation::delete(COLLECTOR).by_uuid(collector).build()]).collect()
+}
+
+/// The collector and the application, if they are missing.
+fn setup(replica: &Replica) -> Vec<Operation> {
+    let unused =
+        |table| (1..255).find(|id| rows(replica, table).all(|row| row.i64("id") != Some(*id))).unwrap_or(255);
+    let insert = |table| {
+        let vendor = Value::string_map([("vendor", crds::keys::VENDOR)]);
+        Operation::insert(table).column("id", Value::integer(unused(table))).column("external_ids", vendor)
+    };
+    let app = rows(replica, APP).all(|row| row.str("type") != Some("acl-new"));
+    let app = app.then(|| insert(APP).column("type", "acl-new").build());
+    let collector = collector(replica).is_none().then(|| {
+        let row = insert(COLLECTOR).column("name", "weir").column("set_id", Value::integer(COLLECTOR_SET));
+        row.column("probability", Value::integer(u16::MAX.into())).build()
+    });
+    app.into_iter().chain(collector).collect()
+}
+
+/// Gives all ACLs of one rule the same sample. Its observation point stays for as long as the rule does.
+fn plan(replica: &Replica, rules: &Rules) -> Vec<Operation> {
+    let mut operations = setup(replica);
+    let Some(collector) = collector(replica).filter(|_| operations.is_empty()) else { return operations };
+    let groups: HashMap<_, _> =
+        rows(replica, "Port_Group").filter_map(|row| Some((row.str("name")?, &**row))).collect();
+    let samples = own_samples(replica, collector);
+    let mut wanted = BTreeMap::<_, Vec<_>>::new();
+    for acl in rows(replica, ACL) {
+        let sample = acl.get("sample_new").and_then(|value| value.set_uuids().next());
+        if sample.is_none_or(|sample| samples.contains_key(&sample)) {
+            wanted.entry(describe(acl, &groups)).or_default().push((acl.uuid, sample));
+        }
+    }
+    let mut taken: HashSet<_> = rows(replica, SAMPLE).filter_map(|row| row.i64("metadata")).collect();
+    let mut current = HashMap::new();
+    for (described, acls) in wanted {
+        let room = ACLS_PER_TRANSACTION.saturating_sub(operations.len());
+        let sample = described.and_then(|(rule, bits)| {
+            let fits = |sample: &Uuid| {
+                let point = samples[sample];
+                // After an edit in place, old records must not get the new rule's name.
+                point & 3 == bits
+                    && !current.contains_key(&point)
+                    && rules.get(point).is_none_or(|known| known == rule)
+            };
+            if let Some(sample) = acls.iter().filter_map(|(_, sample)| *sample).find(fits) {
+                current.insert(samples[&sample], rule);
+                return Some(sample);
+            }
+            let (random, sample) = (RandomState::new(), Uuid::new_v4());
+            let mut points = (0..).map(|attempt: u64| (random.hash_one(attempt) as u32 | 4) & !3 | bits);
+            let point = points.find(|point| taken.insert((*point).into())).filter(|_| room > 0)?;
+            let row = Operation::insert(SAMPLE).uuid(sample).column("collectors", Value::uuids([collector]));
+            operations.push(row.column("metadata", Value::integer(point.into())).build());
+            Some(sample)
+        });
+        let attach =
+            |acl| Operation::update(ACL).by_uuid(acl).column("sample_new", Value::uuids(sample)).build();
+        operations.extend(
+            acls.into_iter().filter(|(_, has)| *has != sample).take(room).map(|(acl, _)| attach(acl)),
+        );
+    }
+    rules.update(current);
+    operations
+}
+
+/// The rule of one of Weir's ACLs, and the low bits of its observation point. ACLs without connection tracking would
+/// report every packet, and are left out.
+fn describe(acl: &Row, groups: &HashMap<&str, &Row>) -> Option<(Ranked, u32)> {
+    let denied = match acl.str("action")? {
+        "allow-related" => 0,
+        "drop" | "reject" => DENIED_BIT,
+        _ => return None,
+    };
+    let (parent, rank) = (acl.map_get("external_ids", "parent")?, (acl.i64("tier")?, acl.i64("priority")?));
+    let id = |key| groups.get(parent)?.map_get("external_ids", key);
+    let index = acl.str("name").and_then(|name| name.rsplit('/').next()?.parse().ok());
+    let rule = if let Some(node) = id("node") {
+        Rule::new("Node", node, None)
+    } else if rank == (3, 0) {
+        Rule::new("Default", "", None)
+    } else if let Some((kind, name)) = names::admin_policy(parent) {
+        Rule::new(kind, &name, index)
+    } else if let Some(name) = id("np") {
+        Rule::new("NetworkPolicy", name, index.filter(|_| denied == 0))
+    } else if let Some(name) = id("sg") {
+        Rule::new("SecurityGroup", name, None)
+    } else if let Some((namespace, _)) =
+        parent.strip_prefix(names::REFUSED_GROUP).and_then(|rest| rest.rsplit_once('_'))
+    {
+        Rule::new("Namespace", &namespace.replace('.', "-"), None)
+    } else {
+        Rule::new("Subnet", id("subnet").unwrap_or(parent), None)
+    };
+    let egress = if acl.str("direction")? == "from-lport" { EGRESS_BIT } else { 0 };
+    Some(((rule, rank), denied | egress))
+}

@@ -1,0 +1,238 @@
+//! Flow records: what the daemons collect, and what the controller's API makes of them.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+/// The path of the aggregated API.
+pub const API: &str = "/apis/flows.kubeovn.io/v1";
+/// The variable that turns records on, in the controller and the daemons.
+pub const ENABLED: &str = "WEIR_FLOWS";
+/// The daemons' port.
+pub const NODE_PORT: u16 = 10666;
+/// The audience of the token that the controller shows them.
+pub const AUDIENCE: &str = "weir-flows";
+/// The ID of the collector set in OVN and OVS. northd 25.03 keeps only eight bits of it.
+pub const COLLECTOR_SET: i64 = 87;
+/// The bits of an observation point that say that its ACL is for egress, and that it denies.
+pub const EGRESS_BIT: u32 = 1;
+/// See [`EGRESS_BIT`].
+pub const DENIED_BIT: u32 = 2;
+/// The most records in one answer.
+pub const MAX_RECORDS: usize = 20_000;
+
+/// What happened to a connection.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+#[non_exhaustive]
+pub enum Verdict {
+    /// It passed.
+    #[default]
+    Allowed,
+    /// It passed, but a policy in audit mode would have denied it.
+    Audited,
+    /// It was dropped or rejected.
+    Denied,
+}
+
+impl Verdict {
+    /// As in JSON.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Allowed => "allowed",
+            Self::Audited => "audited",
+            Self::Denied => "denied",
+        }
+    }
+}
+
+/// The pod at whose port a connection was seen. It is empty for the node itself.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Local {
+    /// Its namespace.
+    pub namespace: String,
+    /// Its name.
+    pub pod: String,
+    /// `KIND/NAME`; see [`workload`].
+    pub workload: String,
+    /// The port's subnet.
+    pub subnet: String,
+}
+
+/// What connections that count as one have in common. The source port is left out.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Connection {
+    /// Where it was seen.
+    pub local: Arc<Local>,
+    /// Whether that is its source.
+    pub egress: bool,
+    /// Its source and its destination, after load balancing.
+    pub addresses: [IpAddr; 2],
+    /// The IP protocol.
+    pub protocol: u8,
+    /// The destination port, or 0.
+    pub port: u16,
+    /// The observation point of the deciding ACL, or 0 for the host firewall.
+    pub rule: u32,
+    /// That rule's decision.
+    pub verdict: Verdict,
+}
+
+impl Connection {
+    /// As the ACL with an observation point has seen it.
+    pub fn new(local: Arc<Local>, addresses: [IpAddr; 2], (protocol, port): (u8, u16), rule: u32) -> Self {
+        let verdict = if rule & DENIED_BIT == 0 { Verdict::Allowed } else { Verdict::Denied };
+        Self { local, egress: rule & EGRESS_BIT != 0, addresses, protocol, port, rule, verdict }
+    }
+}
+
+/// A connection, the Unix time at which it was last seen, and how often.
+pub type Record = (Connection, i64, u32);
+
+/// A request for records.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Query {
+    /// The first second, as a Unix time. If it is not positive, it counts from `to`.
+    pub from: i64,
+    /// The second after the last. The API sets it.
+    pub to: i64,
+    /// Only the records of this namespace's pods. The API takes it from the path.
+    pub namespace: Option<String>,
+    /// One record per connection, instead of one for each second.
+    pub merge: bool,
+}
+
+/// An answer, with a node's [`Record`]s or the API's [`Flow`]s.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Batch<T> {
+    /// The oldest first.
+    pub items: Vec<T>,
+    /// From a node, its Unix time. From the API, the `from` that continues the answer.
+    pub time: i64,
+    /// Why records may be missing.
+    pub warnings: Vec<String>,
+}
+
+impl<T> Batch<T> {
+    /// Without items or warnings.
+    pub fn new(time: i64) -> Self {
+        Self { items: Vec::new(), time, warnings: Vec::new() }
+    }
+}
+
+/// One end of a [`Flow`]. What is unknown, or belongs to a namespace that was not asked for, is empty.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct End {
+    /// Its IP address.
+    pub address: String,
+    /// The pod's namespace.
+    pub namespace: String,
+    /// The pod's name.
+    pub pod: String,
+    /// `KIND/NAME`; see [`workload`].
+    pub workload: String,
+    /// The pod's current labels.
+    pub labels: BTreeMap<String, String>,
+    /// The node, if the address is a node's own.
+    pub node: String,
+}
+
+/// What decided about a connection.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Rule {
+    /// The object's kind. `Default` says that no rule applied, and `Unknown` that it is gone.
+    pub kind: String,
+    /// `NAME` or `NAMESPACE/NAME`.
+    pub name: String,
+    /// The position in a policy's `ingress` or `egress`.
+    pub index: Option<usize>,
+}
+
+impl Rule {
+    /// A rule of an object.
+    pub fn new(kind: &str, name: &str, index: Option<usize>) -> Self {
+        Self { kind: kind.into(), name: name.into(), index }
+    }
+}
+
+impl fmt::Display for Rule {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(format!("{} {}", self.kind, self.name).trim_end())?;
+        self.index.iter().try_for_each(|index| write!(f, ", rule {index}"))
+    }
+}
+
+/// A record in the terms of Kubernetes.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Flow {
+    /// In RFC 3339 and UTC.
+    pub time: String,
+    /// The node that recorded it.
+    pub node: String,
+    /// `egress` if it was seen at its source, and `ingress` if at its destination.
+    pub direction: String,
+    /// What happened there.
+    pub verdict: Verdict,
+    /// What decided that.
+    pub rule: Rule,
+    /// `TCP`, `UDP`, `SCTP`, `ICMP` or `IP/NUMBER`.
+    pub protocol: String,
+    /// The destination port, or 0.
+    pub port: u16,
+    /// Who opened it.
+    pub source: End,
+    /// Where it went, after load balancing.
+    pub destination: End,
+    /// `NAMESPACE/NAME` of the Services that have the destination as an endpoint.
+    pub services: Vec<String>,
+    /// The VPC in which it was seen.
+    pub vpc: String,
+    /// Connections, or packets that got no reply.
+    pub count: u32,
+}
+
+/// The name of an IP protocol.
+pub fn protocol_name(number: u8) -> String {
+    match number {
+        1 | 58 => "ICMP".into(),
+        6 => "TCP".into(),
+        17 => "UDP".into(),
+        132 => "SCTP".into(),
+        other => format!("IP/{other}"),
+    }
+}
+
+/// `KIND/NAME` of what runs a pod, given its owner's kind and name and its label `pod-template-hash`.
+///
+/// ```
+/// use crds::flows::workload;
+///
+/// assert_eq!(workload("web-5d9c-x", Some(("ReplicaSet", "web-5d9c")), Some("5d9c")), "Deployment/web");
+/// assert_eq!(workload("backup-29000000-x", Some(("Job", "backup-29000000")), None), "CronJob/backup");
+/// assert_eq!(workload("shell", None, None), "Pod/shell");
+/// ```
+pub fn workload(pod: &str, owner: Option<(&str, &str)>, hash: Option<&str>) -> String {
+    let (kind, name) = owner.unwrap_or(("Pod", pod));
+    // A CronJob's Jobs end in their minute since 1970.
+    let is_minute = |text: &str| text.len() == 8 && text.parse::<u32>().is_ok();
+    match (kind, name.rsplit_once('-')) {
+        ("ReplicaSet", Some((name, suffix))) if Some(suffix) == hash => format!("Deployment/{name}"),
+        ("Job", Some((name, suffix))) if is_minute(suffix) => format!("CronJob/{name}"),
+        ("VirtualMachineInstance", _) => format!("VirtualMachine/{name}"),
+        _ => format!("{kind:.63}/{name:.253}"),
+    }
+}

@@ -1,0 +1,135 @@
+//! Flow records: collects the samples that OVS exports for OVN's ACLs, and serves them to the controller.
+
+pub(crate) mod exporter;
+mod ipfix;
+mod ports;
+mod ring;
+mod server;
+
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use crds::flows::{self, Connection};
+use nix::sys::socket::{setsockopt, sockopt};
+use ovsdb::Endpoint;
+use tokio::net::UdpSocket;
+use tokio::sync::watch;
+use tokio::time::{Instant, MissedTickBehavior};
+
+use self::ipfix::Parser;
+use self::ports::Ports;
+use self::ring::{Loss, Ring};
+use crate::pod::plug::Plugger;
+
+/// More IPFIX collectors, separated by commas.
+const COLLECTORS: &str = "WEIR_FLOW_COLLECTORS";
+const RECEIVE_BUFFER: usize = 4 << 20;
+/// OVN cannot meter samples, and each costs ovs-vswitchd an upcall. Beyond this many a second, sampling pauses.
+const MAX_RATE: usize = 20_000;
+const PAUSE: Duration = Duration::from_secs(10);
+const RETRY: Duration = Duration::from_secs(10);
+
+/// The node's records, if they are turned on.
+#[derive(Clone)]
+pub(crate) struct Records(Option<Arc<Mutex<Ring>>>);
+
+pub(crate) struct Sources {
+    pub(crate) plugger: Arc<Plugger>,
+    pub(crate) client: kube::Client,
+    pub(crate) database: Vec<Endpoint>,
+    /// Of OVS's sockets.
+    pub(crate) folder: PathBuf,
+    /// Where the controller reaches the node.
+    pub(crate) addresses: Vec<SocketAddr>,
+}
+
+fn lock(ring: &Mutex<Ring>) -> MutexGuard<'_, Ring> {
+    ring.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+fn now() -> i64 {
+    jiff::Timestamp::now().as_second()
+}
+
+impl Records {
+    pub(crate) fn from_environment() -> Self {
+        Self(std::env::var(flows::ENABLED).is_ok_and(|value| value == "true").then(Arc::default))
+    }
+
+    pub(crate) fn add(&self, connection: Connection) {
+        self.0.iter().for_each(|ring| lock(ring).add(connection.clone(), now()));
+    }
+
+    /// Collects and serves. If records are off, it only stops an earlier export.
+    pub(crate) async fn run(self, sources: Sources) {
+        let Some(ring) = &self.0 else { return exporter::remove(sources.database).await };
+        loop {
+            let ended = tokio::try_join!(collect(ring, &sources), server::serve(ring, &sources));
+            tracing::warn!(error = ?ended.err(), "flow records failed; retrying");
+            tokio::time::sleep(RETRY).await;
+        }
+    }
+}
+
+async fn collect(ring: &Mutex<Ring>, sources: &Sources) -> std::io::Result<()> {
+    let socket = UdpSocket::bind((IpAddr::from(Ipv4Addr::LOCALHOST), 0)).await?;
+    setsockopt(&socket, sockopt::RcvBufForce, &RECEIVE_BUFFER)?;
+    let others = std::env::var(COLLECTORS).unwrap_or_default();
+    let targets = others.split_terminator(',').map(String::from).chain([socket.local_addr()?.to_string()]);
+    let (paused, ports) = (watch::Sender::new(false), watch::Sender::default());
+    tokio::select! {
+        () = exporter::keep(sources.database.clone(), targets.collect(), paused.subscribe()) => Ok(()),
+        () = ports::follow(&sources.plugger, &sources.folder, &ports) => Ok(()),
+        result = receive(&socket, ring, ports.subscribe(), &paused) => result,
+    }
+}
+
+async fn receive(
+    socket: &UdpSocket,
+    ring: &Mutex<Ring>,
+    mut ports: watch::Receiver<Ports>,
+    paused: &watch::Sender<bool>,
+) -> std::io::Result<()> {
+    let (mut parser, mut buffer, port) = (Parser::default(), vec![0; 1 << 16], socket.local_addr()?.port());
+    let (mut rate, mut dropped, mut resume) = (0, 0, Instant::now());
+    let mut seconds = tokio::time::interval(Duration::from_secs(1));
+    seconds.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    loop {
+        tokio::select! {
+            length = socket.recv(&mut buffer) => {
+                let (samples, unreadable) = parser.read(&buffer[..length?]);
+                let (mut ring, ports, now) = (lock(ring), ports.borrow(), now());
+                rate += samples.len();
+                samples.iter().filter_map(|sample| ports.connection(sample)).for_each(|it| ring.add(it, now));
+                ring.lose(Loss::Unreadable, unreadable, now);
+            }
+            _ = seconds.tick() => {
+                let overflow = if rate > 0 { dropped_datagrams(port).saturating_sub(dropped) } else { 0 };
+                dropped += overflow;
+                if std::mem::take(&mut rate) + overflow as usize > MAX_RATE {
+                    tracing::warn!("more than {MAX_RATE} flow samples a second; pausing them for {PAUSE:?}");
+                    resume = Instant::now() + PAUSE;
+                }
+                let (mut ring, pause) = (lock(ring), Instant::now() < resume);
+                paused.send_if_modified(|old| std::mem::replace(old, pause) != pause);
+                ring.lose(Loss::Overflow, overflow, now());
+                ring.lose(Loss::PausedSeconds, pause.into(), now());
+                if ports.has_changed().unwrap_or_default() {
+                    ring.keep_counters(&ports.borrow_and_update().workloads());
+                }
+            }
+        }
+    }
+}
+
+/// What the kernel has dropped for a socket on loopback.
+fn dropped_datagrams(port: u16) -> u64 {
+    let (sockets, own) =
+        (std::fs::read_to_string("/proc/self/net/udp").unwrap_or_default(), format!(":{port:04X}"));
+    let line = sockets
+        .lines()
+        .find(|line| line.split_whitespace().nth(1).is_some_and(|local| local.ends_with(&own)));
+    line.and_then(|line| line.split_whitespace().last()?.parse().ok()).unwrap_or_default()
+}

@@ -1,0 +1,94 @@
+//! Which of the node's pods has an address on a logical switch. This decides who may read a record.
+
+use std::collections::{HashMap, HashSet};
+use std::net::IpAddr;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use crds::flows::{Connection, EGRESS_BIT, Local};
+use tokio::sync::watch;
+
+use super::ipfix::Sample;
+use crate::kube::Subscriptions;
+use crate::ovs::BR_INT;
+use crate::ovs::openflow::Session;
+use crate::pod::attachments::pod_of;
+use crate::pod::plug::Plugger;
+
+const RETRY: Duration = Duration::from_secs(1);
+/// A switch gets another tunnel key if the southbound database is rebuilt.
+const RESYNC: Duration = Duration::from_secs(60);
+
+/// By the switch's tunnel key and the address.
+#[derive(Default)]
+pub(super) struct Ports(HashMap<(u32, IpAddr), Arc<Local>>);
+
+impl Ports {
+    /// `None` for a sample that was taken at any other port, such as a router's.
+    pub(super) fn connection(&self, sample: &Sample) -> Option<Connection> {
+        let own = sample.addresses[usize::from(sample.point & EGRESS_BIT == 0)];
+        let local = self.0.get(&(sample.datapath, own))?.clone();
+        Some(Connection::new(local, sample.addresses, (sample.protocol, sample.port), sample.point))
+    }
+
+    /// Their namespaces and workloads.
+    pub(super) fn workloads(&self) -> HashSet<(&str, &str)> {
+        self.0.values().map(|local| (&*local.namespace, &*local.workload)).collect()
+    }
+}
+
+pub(super) async fn follow(plugger: &Plugger, folder: &Path, published: &watch::Sender<Ports>) {
+    let (cluster, mut ovs, mut datapaths) = (&plugger.cluster, plugger.ovs.subscribe(), HashMap::new());
+    let mut objects = Subscriptions::default().and(cluster.pods.subscribe()).and(cluster.ips.subscribe());
+    let mut resync = tokio::time::interval(RESYNC);
+    loop {
+        objects.mark_unchanged();
+        let (view, pods) = (ovs.borrow_and_update().clone(), cluster.pods.get());
+        let (mut ports, mut switch, mut known, mut incomplete) =
+            (Ports::default(), None, HashMap::new(), false);
+        for interface in
+            Vec::from_iter(view.interfaces().filter(|it| it.external_id("ovn-installed") == Some("true")))
+        {
+            let port: Arc<str> = interface.external_id("iface-id").unwrap_or_default().into();
+            let ip = cluster.ips.object(&port).or_else(|| cluster.fetched_ips.object(&port));
+            let number = interface.ofport().and_then(|number| u32::try_from(number).ok());
+            let (Some(pod), Some(ip), Some(number)) = (pod_of(&interface, &pods), ip, number) else {
+                continue;
+            };
+            let key = (port, number, ip.subnet.clone());
+            let mut datapath = datapaths.get(&key).copied();
+            if datapath.is_none() {
+                switch = match switch {
+                    None => Session::open(folder, BR_INT).await.ok(),
+                    open => open,
+                };
+                if let Some(switch) = &mut switch {
+                    datapath = switch.datapath_of(number).await.ok().flatten();
+                }
+            }
+            incomplete |= datapath.is_none();
+            let Some(datapath) = datapath else { continue };
+            known.insert(key, datapath);
+            let mut local = Local::default();
+            (local.namespace, local.pod, local.workload) =
+                (pod.namespace.clone(), pod.name.clone(), pod.workload());
+            local.subnet.clone_from(&ip.subnet);
+            // Records share it, so an equal one is reused.
+            let old = ip
+                .addresses
+                .first()
+                .and_then(|address| published.borrow().0.get(&(datapath, *address)).cloned());
+            let local = old.filter(|old| **old == local).unwrap_or_else(|| Arc::new(local));
+            ports.0.extend(ip.addresses.iter().map(|address| ((datapath, *address), local.clone())));
+        }
+        datapaths = known;
+        published.send_replace(ports);
+        tokio::select! {
+            _ = ovs.changed() => {}
+            _ = objects.changed() => {}
+            _ = resync.tick() => datapaths.clear(),
+            () = tokio::time::sleep(RETRY), if incomplete => {}
+        }
+    }
+}

@@ -1,0 +1,153 @@
+//! The node's recent records, and its counters.
+
+use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
+
+use crds::flows::{Batch, Connection, MAX_RECORDS, Query, Record, Verdict};
+
+/// About 8 MiB.
+const CAPACITY: usize = 100_000;
+const EVICTED_AT_ONCE: usize = 1000;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Loss {
+    /// Samples that did not fit into the socket.
+    Overflow,
+    Unreadable,
+    PausedSeconds,
+}
+
+#[derive(Default)]
+struct History {
+    records: VecDeque<Record>,
+    /// The time of the last record that made room for others.
+    evicted: Option<i64>,
+}
+
+/// A namespace, a workload, whether it is egress, and a verdict.
+pub(super) type Series = (String, String, bool, Verdict);
+
+#[derive(Default)]
+pub(super) struct Ring {
+    /// The current second and its connections.
+    second: i64,
+    open: HashMap<Connection, u32>,
+    /// By namespace. The one with the most records gives way, so a busy tenant erases only its own history.
+    past: HashMap<String, History>,
+    size: usize,
+    pub(super) counters: BTreeMap<Series, u64>,
+    /// The total, and the time of the last.
+    pub(super) losses: BTreeMap<Loss, (u64, i64)>,
+}
+
+impl Ring {
+    pub(super) fn add(&mut self, connection: Connection, now: i64) {
+        self.close(now);
+        *self.open.entry(connection).or_default() += 1;
+    }
+
+    pub(super) fn lose(&mut self, loss: Loss, count: u64, now: i64) {
+        if count > 0 {
+            let (total, last) = self.losses.entry(loss).or_default();
+            (*total, *last) = (*total + count, now);
+        }
+    }
+
+    /// Forgets the counters of the workloads that have left the node. The node's own stay.
+    pub(super) fn keep_counters(&mut self, workloads: &HashSet<(&str, &str)>) {
+        self.counters.retain(|(namespace, workload, ..), _| {
+            namespace.is_empty() || workloads.contains(&(namespace, workload))
+        });
+    }
+
+    /// Ends the open second, if it is over.
+    pub(super) fn close(&mut self, now: i64) {
+        let second = std::mem::replace(&mut self.second, now);
+        if second == now {
+            return;
+        }
+        for (connection, count) in std::mem::take(&mut self.open) {
+            let local = &connection.local;
+            let series =
+                (local.namespace.clone(), local.workload.clone(), connection.egress, connection.verdict);
+            *self.counters.entry(series).or_default() += u64::from(count);
+            self.past
+                .entry(local.namespace.clone())
+                .or_default()
+                .records
+                .push_back((connection, second, count));
+            self.size += 1;
+        }
+        while self.size > CAPACITY
+            && let Some(largest) = self.past.values_mut().max_by_key(|history| history.records.len())
+        {
+            let count = EVICTED_AT_ONCE.min(largest.records.len().div_ceil(2));
+            largest.evicted = largest.records.drain(..count).next_back().map(|(_, time, _)| time);
+            largest.records.shrink_to(largest.records.len() + 4 * EVICTED_AT_ONCE);
+            self.size -= count;
+            self.past.retain(|_, history| !history.records.is_empty());
+        }
+    }
+
+    pub(super) fn read(&mut self, query: &Query, now: i64) -> Batch<Record> {
+        self.close(now);
+        let wanted = |name: &String| query.namespace.as_ref().is_none_or(|wanted| wanted == name);
+        let histories =
+            Vec::from_iter(self.past.iter().filter(|(name, _)| wanted(name)).map(|(_, history)| history));
+        let mut merged = HashMap::<_, (i64, u32)>::new();
+        for (connection, time, count) in histories.iter().flat_map(|history| &history.records) {
+            if (query.from..query.to).contains(time) {
+                let (last, sum) =
+                    merged.entry((connection, if query.merge { 0 } else { *time })).or_default();
+                (*last, *sum) = (*time, sum.saturating_add(*count));
+            }
+        }
+        let (mut all, mut batch) = (Vec::from_iter(merged), Batch::new(now));
+        all.sort_by_key(|((connection, _), (time, _))| (*time, *connection));
+        let omitted = all.len().saturating_sub(MAX_RECORDS);
+        batch.items = all[omitted..]
+            .iter()
+            .map(|((connection, _), (time, count))| ((*connection).clone(), *time, *count))
+            .collect();
+        let evicted = histories.iter().any(|history| history.evicted >= Some(query.from));
+        let lost = self.losses.values().any(|(_, last)| *last >= query.from);
+        let warnings = [
+            (omitted > 0).then(|| format!("{omitted} records are left out; ask for a shorter time")),
+            evicted.then(|| "the oldest records have made room for newer ones".into()),
+            lost.then(|| "samples were lost; the daemon's metrics say why".into()),
+        ];
+        batch.warnings = warnings.into_iter().flatten().collect();
+        batch
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::IpAddr;
+
+    use crds::flows::Local;
+
+    use super::*;
+
+    #[test]
+    fn a_busy_namespace_erases_only_its_own_history() {
+        let connection = |namespace: &str, peer: u32| {
+            let mut local = Local::default();
+            local.namespace = namespace.into();
+            Connection::new(local.into(), [IpAddr::from(peer.to_be_bytes()); 2], (6, 80), 4)
+        };
+        let mut ring = Ring::default();
+        [1, 1, 2].into_iter().for_each(|second| ring.add(connection("quiet", 1), second));
+        (0..120_000).for_each(|peer| ring.add(connection("busy", peer), 3 + i64::from(peer / 10_000)));
+        let mut read = |namespace: &str, merge| {
+            let mut query = Query::default();
+            (query.to, query.namespace, query.merge) = (100, Some(namespace.into()), merge);
+            let batch = ring.read(&query, 100);
+            (Vec::from_iter(batch.items.iter().map(|(_, time, count)| (*time, *count))), batch.warnings.len())
+        };
+        assert_eq!(read("quiet", false), (vec![(1, 2), (2, 1)], 0));
+        assert_eq!(read("quiet", true), (vec![(2, 3)], 0));
+        let (busy, warnings) = read("busy", false);
+        assert_eq!((busy.len(), busy.last(), warnings), (MAX_RECORDS, Some(&(14, 1)), 2));
+        assert!(ring.size <= CAPACITY);
+    }
+}

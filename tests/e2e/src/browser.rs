@@ -1,0 +1,19 @@
+//! Runs the checks in `cli/ui/test` in headless Chromium. Screenshots go to `target/screenshots`.
+
+use anyhow::Result;
+use lab::run::{check, command};
+use lab::{packages, workspace_folder};
+
+use crate::cluster::Cluster;
+
+/// Runs one file of checks against `weir ui`.
+pub fn run(cluster: &Cluster, file: &str) -> Result<()> {
+    packages::ensure_programs(&[("chromium", "chromium"), ("fc-list", "fontconfig")])?;
+    check(command("make", ["-s", "ui-tools"]).current_dir(workspace_folder()))?;
+    let screenshots = workspace_folder().join("target/screenshots");
+    std::fs::create_dir_all(&screenshots)?;
+    let mut node = command("node", [format!("test/{file}")]);
+    node.current_dir(workspace_folder().join("cli/ui")).env("SCREENSHOTS", &screenshots);
+    node.env("WEIR", cluster.lab.path("bin/kubectl-ko")).env("KUBECONFIG", cluster.lab.kubeconfig());
+    check(node.env("KUBECTL", cluster.lab.kube_program("kubectl")))
+}

@@ -1,0 +1,139 @@
+//! `examples/domain-names.yaml`, with a zone whose addresses keep changing.
+
+use std::collections::BTreeSet;
+use std::io::{Read, Write};
+use std::net::{IpAddr, TcpListener, TcpStream};
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use e2e::cluster::{Cluster, PATIENCE, SYSTEM};
+use e2e::manifest::Manifest;
+use e2e::network::Made;
+use e2e::servers::{self, eventually};
+use e2e::sockets::Host;
+use e2e::workload::Namespace;
+use e2e::zone::{self, Zone, look_up, name_of};
+use e2e::{apply, cluster_test};
+use lab::checks::example::{self, ready_pod};
+use lab::progress::{Look, wait_for};
+use serde_json::json;
+
+const NAMESPACE: &str = "example-domains";
+const ALLOWED: &str = "cdn.example.com";
+const PORT: u16 = 7443;
+
+/// It gives up before the first retransmission.
+fn connect(ip: IpAddr) -> Result<TcpStream> {
+    TcpStream::connect_timeout(&(ip, PORT).into(), Duration::from_millis(900))
+        .with_context(|| format!("connecting to {ip}"))
+}
+
+fn fetch(zone: &Zone<'_>, name: &str) -> Result<IpAddr> {
+    let ip = look_up(zone.dns, name)?;
+    connect(ip).map(|_| ip)
+}
+
+fn with_example(cluster: &Cluster, test: impl FnOnce(&Zone<'_>, &Host) -> Result<()>) -> Result<()> {
+    let _example = Manifest::apply(cluster, &example::read("domain-names.yaml", cluster.lab.plan.family)?)?;
+    cluster.kubectl(&[
+        "wait",
+        "--for=condition=Ready",
+        "--timeout=90s",
+        "clusternetworkpolicy/example-domains",
+    ])?;
+    let zone = Zone::start(cluster)?;
+    Host::lab(cluster, "out")?.serving(&[PORT])?;
+    let client = Host::pod(cluster, &ready_pod(&cluster.lab, NAMESPACE, "client")?)?;
+    cluster.settle_flows()?;
+    eventually("an allowed name to work", || client.run(|| fetch(&zone, &name_of(zone.spare(0), ALLOWED))))?;
+    test(&zone, &client)
+}
+
+#[apply(cluster_test)]
+fn the_first_connection_after_a_lookup_succeeds(cluster: &Cluster) -> Result<()> {
+    with_example(cluster, |zone, client| {
+        client.run(|| {
+            let seen: BTreeSet<_> =
+                (0..1000).map(|_| fetch(zone, "www.example.com")).collect::<Result<_>>()?;
+            ensure!(seen.len() >= 40, "only {} addresses", seen.len());
+            for domain in ["example.com", "notcdn.example.com", "cdn.example.com.example.com"] {
+                let ip = look_up(zone.dns, &name_of(zone.spare(1), domain))?;
+                ensure!(connect(ip).is_err(), "a name in {domain} is allowed");
+            }
+            fetch(zone, &name_of(zone.spare(1), &format!("a.b.{ALLOWED}"))).map(drop)
+        })
+    })
+}
+
+#[apply(cluster_test)]
+fn connections_outlive_the_ttl_and_lookups_the_daemon(cluster: &Cluster) -> Result<()> {
+    with_example(cluster, |zone, client| {
+        let (ip, other) = (zone.spare(2), name_of(zone.spare(3), "example.com"));
+        let listener = Host::lab(cluster, "out")?.run(|| Ok(TcpListener::bind((ip, PORT + 1))?))?;
+        let mut open = client.run(|| {
+            let ip = look_up(zone.dns, &name_of(ip, ALLOWED))?;
+            Ok(TcpStream::connect_timeout(&(ip, PORT + 1).into(), Duration::from_secs(2))?)
+        })?;
+        let mut accepted = listener.accept()?.0;
+
+        in_a_custom_vpc(cluster, zone)?;
+        another_server_allows_nothing(cluster, zone, client)?;
+
+        cluster.kubectl(&["-n", SYSTEM, "delete", "pods", "-l", "app=kube-ovn-cni", "--wait=false"])?;
+        let mut unanswered = 0;
+        std::thread::scope(|scope| {
+            let restart = scope.spawn(|| cluster.wait_system("kube-ovn-cni", 2));
+            while !restart.is_finished() {
+                unanswered += usize::from(client.run(|| look_up(zone.dns, &other)).is_err());
+            }
+            restart.join().unwrap()
+        })?;
+        // The query that the daemon holds when it stops is lost.
+        ensure!(unanswered <= 1, "{unanswered} lookups failed during the restart");
+        eventually("a new address to work", || client.run(|| fetch(zone, &name_of(zone.spare(4), ALLOWED))))?;
+
+        wait_for("the address to expire", PATIENCE, || {
+            let listed =
+                cluster.kubectl(&["get", "dnsnameresolvers", "-o", "json"])?.contains(&format!("\"{ip}\""));
+            Ok(if listed { Look::NotYet("it is listed".into()) } else { Look::Ready(()) })
+        })?;
+        client.expect((ip, PORT), None)?;
+        open.write_all(b"!")?;
+        accepted.set_read_timeout(Some(Duration::from_secs(5)))?;
+        accepted.read_exact(&mut [0]).context("the open connection was cut")
+    })
+}
+
+fn in_a_custom_vpc(cluster: &Cluster, zone: &Zone<'_>) -> Result<()> {
+    let mut made = Made::new(cluster);
+    made.vpc("domains", json!({}))?;
+    let cidr = cluster.lab.plan.family.join("10.26.0.0/24", "fd00:26::/112");
+    made.subnet("domains-pods", json!({"vpc": "domains", "cidrBlock": cidr}))?;
+    let (namespace, subnet) =
+        (Namespace::create(cluster, "domains-vpc")?, json!({crds::keys::LOGICAL_SWITCH: "domains-pods"}));
+    let policy =
+        example::read("domain-names.yaml", cluster.lab.plan.family)?.replace(NAMESPACE, "domains-vpc");
+    let _policy = Manifest::apply(cluster, policy.split("\n---\n").nth(1).context("no policy")?)?;
+    let [client, server] =
+        servers::start(&namespace, [("client", "n1", subnet.clone()), ("server", "n2", subnet)])?;
+    Host::pod(cluster, &server)?.serving(&[PORT])?;
+    let (client, ip) = (Host::pod(cluster, &client)?, server.address(true)?);
+    client.expect((ip, PORT), None)?;
+    eventually("the name to work in the VPC", || client.run(|| fetch(zone, &name_of(ip, ALLOWED))))?;
+    namespace.delete_pods(true)
+}
+
+fn another_server_allows_nothing(cluster: &Cluster, zone: &Zone<'_>, client: &Host) -> Result<()> {
+    let rule = json!({"action": "Accept", "to": [{"networks": [format!("{}/32", zone.server)]}]});
+    let subject = json!({"namespaces": {"matchLabels": {"kubernetes.io/metadata.name": NAMESPACE}}});
+    let policy = json!({
+        "apiVersion": "policy.networking.k8s.io/v1alpha2", "kind": "ClusterNetworkPolicy", "metadata": {"name": "own-dns"},
+        "spec": {"tier": "Admin", "priority": 19, "subject": subject, "egress": [rule]},
+    });
+    let (_policy, name) = (Manifest::apply(cluster, &policy.to_string())?, name_of(zone.spare(5), ALLOWED));
+    let ip = eventually("the other server's answer", || {
+        client.run(|| look_up((zone.server, zone::PORT).into(), &name))
+    })?;
+    ensure!(client.ask((ip, PORT)).is_err(), "another server's answer has opened {ip}");
+    Ok(())
+}

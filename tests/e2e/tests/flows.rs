@@ -1,0 +1,182 @@
+//! `examples/flows.yaml`: flow records, suggested policies and audit mode.
+
+use std::net::{SocketAddr, UdpSocket};
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use crds::flows::{API, Flow, NODE_PORT};
+use e2e::cluster::Cluster;
+use e2e::databases::ko;
+use e2e::load_balancer::expect_warning;
+use e2e::manifest::Manifest;
+use e2e::network::{Made, outside_address};
+use e2e::servers::{self, PORT, blocked, eventually, reachable};
+use e2e::settings::Values;
+use e2e::sockets::Host;
+use e2e::workload::Namespace;
+use e2e::{apply, browser, cluster_test};
+use lab::api;
+use lab::checks::example::{self, ready_pod};
+use lab::checks::probe::PodView;
+use lab::plan::Net;
+use serde_json::json;
+
+const APP: &str = "example-flows";
+const IPFIX_VERSION: [u8; 2] = [0, 10];
+
+fn flows(cluster: &Cluster, options: &str) -> Result<Vec<Flow>> {
+    let lines = ko(cluster, &format!("flows --no-follow -o json {options}"))?;
+    lines.lines().map(|line| Ok(serde_json::from_str(line)?)).collect()
+}
+
+fn expect_flow(cluster: &Cluster, options: &str, wanted: impl Fn(&Flow) -> bool) -> Result<Flow> {
+    eventually(&format!("a record for {options}"), || {
+        let all = flows(cluster, options)?;
+        all.iter().find(|flow| wanted(flow)).cloned().with_context(|| format!("{} others", all.len()))
+    })
+}
+
+#[apply(cluster_test)]
+fn an_application_is_observed_audited_and_then_protected(cluster: &Cluster) -> Result<()> {
+    let collector = SocketAddr::new(outside_address(cluster, cluster.lab.plan.family.v4())?, 4739);
+    let socket = Host::lab(cluster, "out")?.run(|| Ok(UdpSocket::bind(collector)?))?;
+    let _values = Values::set(cluster, &["flows.enabled=true", &format!("flows.collectors[0]={collector}")])?;
+    let _app = Manifest::apply(cluster, &example::read("flows.yaml", cluster.lab.plan.family)?)?;
+    tenants_are_told_apart(cluster)?;
+    let namespace = Namespace::create(cluster, "stranger")?;
+    let [stranger] = servers::start(&namespace, [("scanner", "n1", json!({}))])?;
+    protect(cluster, &stranger)?;
+    browser::run(cluster, "map.js")?;
+
+    let mut datagram = [0; 2];
+    socket.set_read_timeout(Some(Duration::from_secs(10)))?;
+    socket.recv(&mut datagram).context("the collector got nothing")?;
+    ensure!(datagram == IPFIX_VERSION, "{datagram:?}");
+    counters(cluster)?;
+    namespace.delete_pods(true)
+}
+
+fn protect(cluster: &Cluster, stranger: &PodView) -> Result<()> {
+    let (lab, own) = (&cluster.lab, format!("-n {APP}"));
+    let (db, log) =
+        (ready_pod(lab, APP, "db")?, || cluster.kubectl(&["-n", APP, "logs", "deployment/visitor"]));
+    let flow = expect_flow(cluster, &own, |it| it.destination.pod == db.name && it.direction == "ingress")?;
+    ensure!(flow.source.workload == "Deployment/api" && flow.services == ["example-flows/db"], "{flow:?}");
+    let start = eventually("the application to work", || {
+        let log = log()?;
+        ensure!(log.ends_with(&"got: data\n".repeat(15)), "{log}");
+        Ok(log.len())
+    })?;
+    let audited = ko(cluster, &format!("flows suggest {own}"))?;
+    let enforced = ko(cluster, &format!("flows suggest {own} --enforce"))?;
+
+    api::apply(lab, &audited)?;
+    expect_warning(cluster, APP, "deployment-db", "audit mode")?;
+    cluster.settle_flows()?;
+    let ip = db.addresses[0];
+    Host::pod(cluster, stranger)?
+        .run(|| Ok(std::net::TcpStream::connect_timeout(&(ip, PORT).into(), Duration::from_secs(5))?))?;
+    let by_policy =
+        |it: &Flow| it.source.namespace == "stranger" && it.rule.name == "example-flows/deployment-db";
+    let flow = expect_flow(cluster, &format!("{own} --verdict audited"), by_policy)?;
+    ensure!(flow.source.pod.is_empty(), "another namespace's pod is named: {flow:?}");
+    let others = flows(cluster, &format!("{own} --verdict audited"))?;
+    ensure!(others.iter().all(by_policy), "the policies would deny {others:?}");
+
+    api::apply(lab, &enforced)?;
+    blocked(cluster, &stranger.source(), &db.addresses, PORT)?;
+    let flow = expect_flow(cluster, "-A --verdict denied", by_policy)?;
+    ensure!(flow.source.pod == stranger.name, "{flow:?}");
+    let (seen, requests) = (log()?.len(), |from: usize| anyhow::Ok(log()?.split_off(from)));
+    eventually("more requests", || (requests(seen)?.lines().count() > 10).then_some(()).context("too few"))?;
+    let all = requests(start)?;
+    ensure!(all.lines().all(|line| line == "got: data"), "requests were lost: {all}");
+    Ok(())
+}
+
+/// Two VPCs with the same addresses, whose clients use different ports.
+fn tenants_are_told_apart(cluster: &Cluster) -> Result<()> {
+    let (mut made, family, mut tenants) = (Made::new(cluster), cluster.lab.plan.family, Vec::new());
+    for (name, port) in [("flows-red", 7001), ("flows-blue", 7002)] {
+        made.vpc(name, json!({}))?;
+        let subnet = format!("{name}-pods");
+        made.subnet(
+            &subnet,
+            json!({"vpc": name, "cidrBlock": family.join("10.25.0.0/24", "fd00:25::/112")}),
+        )?;
+        let namespace = Namespace::create(cluster, name)?;
+        let at = |host: u8| {
+            let address = family.join(&format!("10.25.0.{host}"), &format!("fd00:25::{host}"));
+            json!({crds::keys::LOGICAL_SWITCH: subnet, crds::keys::IP_ADDRESS: address})
+        };
+        let [client, server] =
+            servers::start(&namespace, [("client", "n1", at(5)), ("server", "n2", at(6))])?;
+        reachable(cluster, &client.source(), &server.addresses, PORT)?;
+        Host::pod(cluster, &server)?.serving(&[port])?;
+        let host = Host::pod(cluster, &client)?;
+        server.addresses.iter().try_for_each(|ip| host.expect((*ip, port), Some("server")))?;
+        tenants.push((name, port, namespace, server));
+    }
+    for (name, port, _, server) in &tenants {
+        for (ip, direction) in server.addresses.iter().flat_map(|ip| [(ip, "egress"), (ip, "ingress")]) {
+            let wanted = |it: &Flow| {
+                it.port == *port && it.direction == direction && it.destination.address == ip.to_string()
+            };
+            let flow = expect_flow(cluster, "-A", wanted)?;
+            ensure!(
+                [&flow.vpc, &flow.source.namespace, &flow.destination.namespace] == [name; 3],
+                "{flow:?}"
+            );
+        }
+    }
+
+    cluster.kubectl(&[
+        "-n",
+        "flows-red",
+        "create",
+        "rolebinding",
+        "view",
+        "--clusterrole=view",
+        "--user=red",
+    ])?;
+    let read = |scope: &str| {
+        cluster.kubectl(&[
+            "--as=red",
+            "get",
+            "--raw",
+            &format!("{API}{scope}/flows?from=-300&namespace=flows-blue"),
+        ])
+    };
+    let own = eventually("the role to apply", || read("/namespaces/flows-red"))?;
+    ensure!(own.contains(r#""port":7001"#) && !own.contains("flows-blue"), "{own}");
+    for scope in ["", "/namespaces/flows-blue"] {
+        ensure!(
+            read(scope).is_err_and(|error| format!("{error:#}").contains("Forbidden")),
+            "red reads {scope:?}"
+        );
+    }
+    tenants.iter().try_for_each(|(_, _, namespace, _)| namespace.delete_pods(true))
+}
+
+fn counters(cluster: &Cluster) -> Result<()> {
+    let role = "
+{apiVersion: rbac.authorization.k8s.io/v1, kind: ClusterRole, metadata: {name: flow-counters},
+ rules: [{nonResourceURLs: [/metrics], verbs: [get]}]}
+---
+{apiVersion: rbac.authorization.k8s.io/v1, kind: ClusterRoleBinding, metadata: {name: flow-counters},
+ roleRef: {kind: ClusterRole, name: flow-counters}, subjects: [{kind: ServiceAccount, name: default, namespace: stranger}]}";
+    let _role = Manifest::apply(cluster, role)?;
+    let token = cluster.kubectl(&["-n", "stranger", "create", "token", "default"])?;
+    let node = cluster.lab.node(&ready_pod(&cluster.lab, APP, "db")?.node)?;
+    let address = SocketAddr::new(cluster.lab.plan.primary(Net::Management, node.host()), NODE_PORT);
+    let get = |path: &str| {
+        let (header, url) =
+            (format!("Authorization: Bearer {}", token.trim()), format!("https://{address}{path}"));
+        cluster.in_switch(&node, &["curl", "-fsSk", "--noproxy", "*", "-H", &header, &url])
+    };
+    let series = r#"weir_flows_total{namespace="example-flows",workload="Deployment/db",direction="ingress",verdict="denied"}"#;
+    let text = eventually("the counters", || get("/metrics"))?;
+    ensure!(text.contains(series), "{text}");
+    ensure!(get("/flows").is_err(), "a node gives its records to any token");
+    Ok(())
+}
