@@ -264,7 +264,8 @@ impl Test<'_> {
         let (cluster, nodes) = (self.cluster, self.cluster.nodes()?);
         let workloads = self.list(&["deployments,daemonsets,validatingwebhookconfigurations"])?;
         let names: Vec<_> = workloads.iter().map(|object| text(object, "/metadata/name")).collect();
-        assert_eq!(names, ["kube-ovn-controller", "ovn-central", "kube-ovn-cni", "ovs-ovn"]);
+        // Weir's webhook replaces the stand-in for Kube-OVN's.
+        assert_eq!(names, ["kube-ovn-controller", "ovn-central", "kube-ovn-cni", "ovs-ovn", "weir-webhook"]);
         for pod in cluster.wait_system("ovs", nodes.len())? {
             let log = cluster.kubectl(&["-n", SYSTEM, "logs", text(&pod, "/metadata/name")])?;
             assert!(log.contains("restored 1 flows of br-int"), "{log}");
