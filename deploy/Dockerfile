@@ -55,7 +55,7 @@ RUN set -eu; \
     apt-get update --error-on=any; \
     apt-get upgrade -y; \
     apt-get install -y --no-install-recommends \
-        openvswitch-switch ovn-central ovn-host \
+        openvswitch-switch ovn-central ovn-host ovn-ic ovn-ic-db frr frr-pythontools \
         openvswitch-ipsec strongswan-starter strongswan-charon openssl \
         iptables ipset nftables iproute2 kmod procps \
         curl iperf3 iputils-arping iputils-ping netcat-openbsd tcpdump; \

@@ -29,7 +29,7 @@ RUN set -eu; \
 FROM ${WEIR_IMAGE}
 COPY --from=packages /out/ /tmp/ovn/
 RUN set -eu; \
-    dpkg --purge ovn-central ovn-host ovn-common; \
+    dpkg --purge ovn-central ovn-host ovn-ic ovn-ic-db ovn-common; \
     dpkg --install /tmp/ovn/*.deb; \
     rm -rf /tmp/ovn /var/lib/ovn/*; \
     mkdir -p /etc/ovn /run/ovn /var/lib/ovn; \

@@ -34,7 +34,7 @@ download() {
   apt=(apt-get -qq -o Dir::Etc::SourceList="$work/sources.list" -o Dir::Etc::SourceParts=-
     -o Dir::State::Lists="$work/lists" -o Dir::Cache="$work")
   "${apt[@]}" update --error-on=any || fail "failed to read the suite $suite from $mirror"
-  (cd "$work/packages" && "${apt[@]}" download ovn-{common,central,host}"$version") || fail "failed to download OVN"
+  (cd "$work/packages" && "${apt[@]}" download ovn-{common,central,host,ic,ic-db}"$version") || fail "failed to download OVN"
   cp -r "$work/packages" "$folder.$$"
   rm -rf "$folder"
   mv "$folder.$$" "$folder"

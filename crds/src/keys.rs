@@ -157,7 +157,7 @@ keys! {
     TUNNEL_INTERFACE = "tunnel_interface";
     /// Node: JSON map of node networks to addresses.
     NODE_NETWORKS = "node_networks";
-    /// Service: its VPC.
+    /// Service, its Vip: its VPC. BgpConf, EvpnConf: the VPCs whose gateways may use it.
     VPC = "vpc";
     /// IP, Vip: label, the subnet.
     SUBNET_LABEL = "subnet";
@@ -221,7 +221,8 @@ keys! {
     OVS_DP_TYPE_LABEL = "ovs_dp_type";
     /// Subnet, IPPool: `true` stops new allocations.
     CLOSED = "closed";
-    /// Subnet, IPPool: a label selector for the nodes that may use or announce its addresses.
+    /// Subnet, IPPool: a label selector for the nodes that may use or announce its addresses. BgpConf: for those
+    /// whose speakers use it.
     NODE_SELECTOR = "node_selector";
     /// Subnet, IPPool: makes it a pool for LoadBalancer Services, served by `layer2`, `bgp` or `router`.
     LOAD_BALANCER = "load_balancer";
@@ -255,6 +256,18 @@ keys! {
     DOMAIN_POLICIES = "domain_policies";
     /// DNSNameResolver: the source MAC address in the flows that show which of its addresses a node has.
     FLOW_MARKER = "flow_marker";
+    /// BgpConf, VpcNatGateway: the CIDRs within which routes are learned.
+    BGP_IMPORT = "bgp_import";
+    /// BgpConf, VpcNatGateway: the CIDRs within which routes are announced.
+    BGP_EXPORT = "bgp_export";
+    /// Gateway pod: the UID of its gateway, if that speaks BGP.
+    BGP_GATEWAY = "bgp_gateway";
+    /// Node: the sessions of its speaker and its gateway pods as JSON, written by the daemon.
+    BGP_SESSIONS = "bgp_sessions";
+    /// Node: `true` while the ConfigMap `ovn-ic-config` sets its gateway label.
+    IC_CONFIG = "ic-config";
+    /// ConfigMap `ovn-ic-config`: the state of the interconnection as JSON, written by `ovn-central`.
+    IC_STATE = "ic-state";
 }
 
 /// An address as the value of a label, which may neither hold a colon nor begin or end with

@@ -5,9 +5,11 @@
 
 #[macro_use]
 mod object;
+pub mod bgp;
 pub mod flows;
 pub mod gateway;
 pub mod hints;
+pub mod interconnection;
 pub mod ipsec;
 pub mod keys;
 pub mod kinds;
@@ -15,6 +17,7 @@ pub mod names;
 pub mod net;
 pub mod ovn_release;
 pub mod schema;
+pub mod selector;
 pub mod yaml;
 
 pub use kinds::*;

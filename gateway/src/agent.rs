@@ -1,26 +1,28 @@
 //! The loop: reads the configuration and reconciles, when the file changes and once a second.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::net::IpAddr;
 use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use crds::bgp::{self, Routing};
 use crds::gateway::{CONFIG_KEY, Config};
 use host::netlink::{Netfilter, Netlink};
 use host::sys::{FolderWatch, PacketSocket};
 use tokio::time::{Instant, sleep_until};
 
 use crate::flows::Mappings;
+use crate::frr::Frr;
 use crate::interfaces::Interfaces;
 use crate::table::Table;
-use crate::{config, readiness, routes};
+use crate::{config, readiness, routes, ruleset, tunnel};
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// An address is announced in this many passes, because a frame can be lost.
 const ANNOUNCEMENTS: u8 = 3;
 
-pub(crate) async fn run(directory: &Path) -> Result<()> {
+pub(crate) async fn run(directory: &Path, frr: &Frr) -> Result<()> {
     let probes = readiness::listen()?;
     let watch = FolderWatch::new(directory)
         .inspect_err(|error| tracing::warn!("cannot watch {}, so it is polled: {error}", directory.display()))
@@ -37,11 +39,10 @@ pub(crate) async fn run(directory: &Path) -> Result<()> {
         stale_flows: true,
         announcements: None,
     };
-    let file = directory.join(CONFIG_KEY);
     let mut reported = None;
     loop {
-        let loaded = agent.load(&file).await.with_context(|| format!("cannot use {}", file.display()));
-        let applied = agent.reconcile().await;
+        let loaded = agent.load(directory).await;
+        let applied = agent.reconcile(frr).await;
         let problem = loaded.and(applied).err().map(|error| format!("{error:#}"));
         if reported.as_ref() != Some(&problem) {
             match &problem {
@@ -65,8 +66,12 @@ pub(crate) async fn run(directory: &Path) -> Result<()> {
 
 /// The last valid configuration.
 struct Accepted {
-    json: Vec<u8>,
+    /// The contents of both files.
+    json: (Vec<u8>, Option<Vec<u8>>),
     config: Config,
+    routing: Option<Routing>,
+    /// The tunnel endpoints that the table admits.
+    endpoints: BTreeSet<IpAddr>,
     table: Table,
 }
 
@@ -82,24 +87,49 @@ struct Agent {
 }
 
 impl Agent {
-    async fn load(&mut self, file: &Path) -> Result<()> {
-        let json = std::fs::read(file)?;
+    async fn load(&mut self, directory: &Path) -> Result<()> {
+        let [file, second] = [CONFIG_KEY, bgp::CONFIG_KEY].map(|name| directory.join(name));
+        let unusable = |file: &Path| format!("cannot use {}", file.display());
+        let json = (
+            std::fs::read(&file).with_context(|| unusable(&file))?,
+            second.exists().then(|| std::fs::read(&second)).transpose().with_context(|| unusable(&second))?,
+        );
         if self.accepted.as_ref().is_none_or(|accepted| accepted.json != json) {
-            let config = config::parse(&json)?;
-            self.accepted = Some(Accepted { json, table: Table::prepare(&config).await?, config });
+            let config = config::parse(&json.0).with_context(|| unusable(&file))?;
+            let routing = json
+                .1
+                .as_deref()
+                .map(config::parse_routing)
+                .transpose()
+                .with_context(|| unusable(&second))?;
+            let endpoints = self.accepted.as_ref().map(|it| it.endpoints.clone()).unwrap_or_default();
+            let table = Table::prepare(ruleset::render(&config, routing.as_ref(), &endpoints)).await;
+            let table = table.with_context(|| unusable(&file))?;
+            self.accepted = Some(Accepted { json, config, routing, endpoints, table });
         }
         Ok(())
     }
 
-    async fn reconcile(&mut self) -> Result<()> {
-        let Some(Accepted { config, table, .. }) = &mut self.accepted else { return Ok(()) };
+    async fn reconcile(&mut self, frr: &Frr) -> Result<()> {
+        let Some(Accepted { config, routing, endpoints, table, .. }) = &mut self.accepted else {
+            return Ok(());
+        };
+        let routing = routing.as_ref();
         let mut interfaces = Interfaces::read(&self.netlink).await?;
         interfaces.check(config)?;
         // The filter comes before forwarding is enabled, and a mapping before its EIP answers.
         self.stale_flows |= table.reconcile(&self.netfilter).await?;
         let mut added = Vec::new();
         let addressed = interfaces.reconcile(&self.netlink, config, &mut added).await;
-        let routed = routes::reconcile(&self.netlink, config, &interfaces).await;
+        let routed = routes::reconcile(&self.netlink, (config, routing), &interfaces).await;
+        let current =
+            tunnel::reconcile(&self.netlink, routing.and_then(|it| it.evpn.as_ref()), &interfaces).await?;
+        if current != *endpoints {
+            *table = Table::prepare(ruleset::render(config, routing, &current)).await?;
+            table.reconcile(&self.netfilter).await?;
+            *endpoints = current;
+        }
+        frr.configure(routing, &interfaces, interfaces.is_active(config));
 
         if self.announcements.is_none() {
             added.extend(interfaces.local());

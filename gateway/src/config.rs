@@ -4,6 +4,7 @@ use std::collections::HashSet;
 use std::net::IpAddr;
 
 use anyhow::{Context, Result, ensure};
+use crds::bgp::Routing;
 use crds::gateway::{ATTACHED_INTERFACE, Config, EXTERNAL_INTERFACE, INTERNAL_INTERFACE, SECONDARY_VARIABLE};
 
 /// The pod's interface in the VPC. Limits always call it [`INTERNAL_INTERFACE`].
@@ -20,6 +21,18 @@ pub(crate) fn parse(json: &[u8]) -> Result<Config> {
     let mut forwarded = HashSet::new();
     config.dnats.retain(|dnat| !dnat.backends.is_empty() && forwarded.insert((dnat.protocol, dnat.external)));
     Ok(config)
+}
+
+/// Checks the only texts that reach FRR's configuration.
+pub(crate) fn parse_routing(json: &[u8]) -> Result<Routing> {
+    let routing: Routing = serde_json::from_slice(json)?;
+    let targets = routing.evpn.iter().flat_map(|evpn| &evpn.route_targets);
+    let mut texts = targets.chain(routing.peering.as_ref().map(|peering| &peering.password));
+    ensure!(
+        texts.all(|text| text.bytes().all(|byte| byte.is_ascii_graphic())),
+        "the password or a route target is not one word"
+    );
+    Ok(routing)
 }
 
 fn check(config: &Config) -> Result<()> {

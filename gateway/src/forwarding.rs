@@ -42,7 +42,7 @@ impl Forwarding {
             return vec![(IPV4.into(), "0"), (IPV6.into(), "0")];
         }
         let mut settings = vec![(IPV4.to_owned(), "1")];
-        for link in ["all", internal_interface(), EXTERNAL_INTERFACE] {
+        for link in ["all", "default", internal_interface(), EXTERNAL_INTERFACE] {
             // The way back to a VPC source is known only to marked packets.
             settings.push((format!("ipv4/conf/{link}/rp_filter"), "0"));
         }

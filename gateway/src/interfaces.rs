@@ -55,6 +55,16 @@ impl Interfaces {
         Ok(())
     }
 
+    /// Whether the pod is the replica that has the EIPs.
+    pub(crate) fn is_active(&self, config: &Config) -> bool {
+        config.active.is_none_or(|ip| self.internal_addresses.iter().any(|net| net.addr() == ip))
+    }
+
+    /// The pod's own address on the external network, or else an EIP.
+    pub(crate) fn source(&self, ipv4: bool) -> Option<IpAddr> {
+        self.external_addresses.iter().chain(&self.eips).map(IpNet::addr).find(|ip| ip.is_ipv4() == ipv4)
+    }
+
     /// Every address of the pod.
     pub(crate) fn local(&self) -> HashSet<IpAddr> {
         let all = self.internal_addresses.iter().chain(&self.external_addresses).chain(&self.eips);
@@ -72,8 +82,7 @@ impl Interfaces {
         for link in [&self.internal, &self.external].into_iter().filter(|link| !link.up) {
             netlink.set_up(link.index).await?;
         }
-        let active =
-            config.active.is_none_or(|ip| self.internal_addresses.iter().any(|net| net.addr() == ip));
+        let active = self.is_active(config);
         let eips = config.eips.iter().map(IpNet::addr).filter(|_| active);
         let is_own = |eip: &IpAddr| self.external_addresses.iter().any(|net| net.addr() == *eip);
         let wanted: BTreeSet<IpNet> = eips.filter(|eip| !is_own(eip)).map(IpNet::from).collect();

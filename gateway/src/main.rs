@@ -1,16 +1,18 @@
 //! `weir-gateway`: makes the network namespace of a NAT or egress gateway pod match its mounted configuration.
 //!
-//! It keeps no state outside the kernel, and leaves everything in place when it exits.
+//! It keeps no state outside the kernel, and leaves everything in place when it exits, except its BGP sessions.
 
 mod agent;
 mod config;
 mod flows;
 mod forwarding;
+mod frr;
 mod interfaces;
 mod readiness;
 mod routes;
 mod ruleset;
 mod table;
+mod tunnel;
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -20,6 +22,7 @@ use clap::{Parser, Subcommand};
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::forwarding::Forwarding;
+use crate::frr::Frr;
 
 /// Applies the addresses, routes, NAT rules and limits of a gateway pod, and repairs them when they drift.
 #[derive(Parser)]
@@ -65,9 +68,15 @@ fn run(directory: &Path) -> Result<()> {
     logging::start(logging::Format::TextWithoutTarget, logging::Filter::new("info"), std::io::stderr)?;
     tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
         let mut terminate = signal(SignalKind::terminate())?;
+        let frr = Frr::default();
+        let stopped = async {
+            terminate.recv().await;
+            frr.close_sessions().await;
+        };
         tokio::select! {
-            result = agent::run(directory) => result,
-            _ = terminate.recv() => Ok(()),
+            result = agent::run(directory, &frr) => result,
+            result = frr.run() => result,
+            () = stopped => Ok(()),
         }
     })
 }

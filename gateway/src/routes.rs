@@ -2,11 +2,15 @@
 //!
 //! The main table leads outside. Packets that the nftables table marks, and those from the pod's address in the VPC,
 //! use a second table that leads into the VPC, so that a source there needs no route of its own.
+//!
+//! With BGP, FRR adds to the main table. The pod's own sessions and tunnels then use a third, so that no learned route
+//! can take them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use anyhow::Result;
+use crds::bgp::Routing;
 use crds::gateway::Config;
 use host::netlink::{MAIN_TABLE, Netlink, Route, Rule, Scope};
 use ipnet::IpNet;
@@ -18,14 +22,20 @@ const VPC_TABLE: u32 = 100;
 /// Marks the agent's routes in the main table. The number is unassigned.
 const PROTOCOL: u8 = 87;
 const RULE_PRIORITY: u32 = 100;
+const UNDERLAY_TABLE: u32 = 101;
+/// Marks FRR's routes.
+const BGP: u8 = 186;
+/// FRR reads the first byte of a metric as the distance, so a learned default route wins over this one.
+const FALLBACK_METRIC: u32 = 250 << 24;
 
 /// The routes by table and destination.
-fn wanted_routes(config: &Config, interfaces: &Interfaces) -> BTreeMap<(u32, IpNet), Route> {
+fn wanted_routes(config: &Config, interfaces: &Interfaces, bgp: bool) -> BTreeMap<(u32, IpNet), Route> {
     let (internal, external) = (interfaces.internal.index, interfaces.external.index);
     let mut routes = BTreeMap::new();
     // The first route to a destination wins.
     let mut add = |table, destination: IpNet, link, gateway: Option<IpAddr>| {
         let ipv6 = destination.addr().is_ipv6();
+        let fallback = bgp && (table, link, destination.prefix_len()) == (MAIN_TABLE, external, 0);
         routes.entry((table, destination.trunc())).or_insert(Route {
             table,
             gateway,
@@ -34,16 +44,19 @@ fn wanted_routes(config: &Config, interfaces: &Interfaces) -> BTreeMap<(u32, IpN
             protocol: PROTOCOL,
             // As the kernel reports them.
             scope: if gateway.is_some() || ipv6 { Scope::Universe } else { Scope::Link },
-            metric: ipv6.then_some(1024),
+            metric: if fallback { Some(FALLBACK_METRIC) } else { ipv6.then_some(1024) },
             ..Route::new(destination)
         });
     };
     let everything = |gateway: &IpAddr| Route::default_via(*gateway).destination;
-    for gateway in &config.external_gateways {
-        add(MAIN_TABLE, everything(gateway), external, Some(*gateway));
-    }
-    for eip in config.eips.iter().filter(|eip| (1..eip.max_prefix_len()).contains(&eip.prefix_len())) {
-        add(MAIN_TABLE, *eip, external, None);
+    for table in [MAIN_TABLE].into_iter().chain(bgp.then_some(UNDERLAY_TABLE)) {
+        for gateway in &config.external_gateways {
+            add(table, everything(gateway), external, Some(*gateway));
+        }
+        let nets = config.eips.iter().chain(&interfaces.external_addresses);
+        for net in nets.filter(|net| (1..net.max_prefix_len()).contains(&net.prefix_len())) {
+            add(table, *net, external, None);
+        }
     }
     for address in &interfaces.internal_addresses {
         add(VPC_TABLE, *address, internal, None);
@@ -62,32 +75,57 @@ fn wanted_routes(config: &Config, interfaces: &Interfaces) -> BTreeMap<(u32, IpN
     routes
 }
 
-fn wanted_rules(interfaces: &Interfaces) -> Vec<Rule> {
+fn wanted_rules(interfaces: &Interfaces, bgp: bool) -> Vec<Rule> {
+    let from = |address: IpAddr, table| Rule {
+        ipv6: address.is_ipv6(),
+        priority: RULE_PRIORITY,
+        source: Some(address.into()),
+        destination: None,
+        mark: None,
+        mask: None,
+        input: Some("lo".into()),
+        table,
+        protocol: PROTOCOL,
+    };
     let mut rules = Vec::new();
-    for address in interfaces.internal_addresses.iter().map(IpNet::addr) {
-        let any = Rule {
-            ipv6: address.is_ipv6(),
-            priority: RULE_PRIORITY,
+    for own in interfaces.internal_addresses.iter().map(|net| from(net.addr(), VPC_TABLE)) {
+        rules.push(Rule {
+            mark: Some(TO_VPC),
+            mask: Some(u32::MAX),
             source: None,
-            destination: None,
-            mark: None,
-            mask: None,
             input: None,
-            table: VPC_TABLE,
-            protocol: PROTOCOL,
-        };
-        rules.push(Rule { mark: Some(TO_VPC), mask: Some(u32::MAX), ..any.clone() });
-        rules.push(Rule { source: Some(address.into()), input: Some("lo".into()), ..any });
+            ..own.clone()
+        });
+        rules.push(own);
     }
+    let sources = [true, false].into_iter().filter(|_| bgp).filter_map(|ipv4| interfaces.source(ipv4));
+    rules
+        .extend(sources.map(|address| Rule { priority: RULE_PRIORITY + 1, ..from(address, UNDERLAY_TABLE) }));
     rules
 }
 
+/// The next hops of the learned routes through a link.
+pub(crate) async fn next_hops(netlink: &Netlink, link: u32) -> Result<BTreeSet<IpAddr>> {
+    let mut hops = BTreeSet::new();
+    for route in netlink.routes().await?.into_iter().filter(|route| route.protocol == BGP) {
+        let paths = route.multipath.iter().map(|(gateway, index, _)| (*gateway, Some(*index)));
+        let through = paths.chain([(route.gateway, route.link)]).filter(|(_, index)| *index == Some(link));
+        hops.extend(through.filter_map(|(gateway, _)| Some(gateway?.to_canonical())).filter(IpAddr::is_ipv4));
+    }
+    Ok(hops)
+}
+
 /// A route that the kernel refuses does not hold up the others.
-pub(crate) async fn reconcile(netlink: &Netlink, config: &Config, interfaces: &Interfaces) -> Result<()> {
-    let mut outcome = Ok(());
-    let wanted = wanted_routes(config, interfaces);
+pub(crate) async fn reconcile(
+    netlink: &Netlink,
+    (config, routing): (&Config, Option<&Routing>),
+    interfaces: &Interfaces,
+) -> Result<()> {
+    let (mut outcome, bgp) = (Ok(()), routing.is_some_and(|routing| routing.peering.is_some()));
+    let wanted = wanted_routes(config, interfaces, bgp);
     let mut found = netlink.routes().await?;
-    found.retain(|route| [MAIN_TABLE, VPC_TABLE].contains(&route.table));
+    found.retain(|route| [MAIN_TABLE, VPC_TABLE, UNDERLAY_TABLE].contains(&route.table));
+    found.retain(|route| !(bgp && route.protocol == BGP));
     found.sort();
     for route in wanted.values().filter(|route| found.binary_search(route).is_err()) {
         let result = netlink.replace_route(route).await;
@@ -100,15 +138,18 @@ pub(crate) async fn reconcile(netlink: &Netlink, config: &Config, interfaces: &I
         let unwanted = match wanted.get(&(route.table, route.destination)) {
             // With the same metric, it has been replaced.
             Some(wanted) => route.metric != wanted.metric,
-            None => route.table == VPC_TABLE || route.protocol == PROTOCOL,
+            None => route.table != MAIN_TABLE || [PROTOCOL, BGP].contains(&route.protocol),
         };
         if unwanted {
             outcome = outcome.and(netlink.delete_route(route).await);
             tracing::info!("removed a route to {} from table {}", route.destination, route.table);
         }
     }
-    let (wanted, found) = (wanted_rules(interfaces), netlink.rules().await?);
-    for rule in found.iter().filter(|rule| rule.table == VPC_TABLE && !wanted.contains(rule)) {
+    let (wanted, found) = (wanted_rules(interfaces, bgp), netlink.rules().await?);
+    for rule in found
+        .iter()
+        .filter(|rule| [VPC_TABLE, UNDERLAY_TABLE].contains(&rule.table) && !wanted.contains(rule))
+    {
         netlink.delete_rule(rule).await?;
     }
     for rule in wanted.iter().filter(|rule| !found.contains(rule)) {

@@ -2,13 +2,15 @@
 //!
 //! A new connection costs a few map lookups however many mappings there are. Only limits are matched one by one.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
+use crds::bgp::Routing;
 use crds::gateway::{Config, Direction, EXTERNAL_INTERFACE as EXTERNAL, INTERNAL_INTERFACE, Limit, Protocol};
 use ipnet::IpNet;
 
 use crate::config::internal_interface;
+use crate::tunnel::{self, BRIDGE};
 
 pub(crate) const TABLE: &str = "inet weir-gateway";
 pub(crate) const FORWARD_HOOK: &str = "type filter hook forward priority 0; policy drop";
@@ -21,9 +23,17 @@ const SMALLEST_BUCKET: u64 = 128 << 10;
 /// In bytes per second. Higher rates overflow the kernel's arithmetic.
 const HIGHEST_RATE: u64 = 12_500_000_000;
 
-/// A script that replaces the table in one transaction.
-pub(crate) fn render(config: &Config) -> String {
-    let internal = internal_interface();
+/// A script that replaces the table in one transaction. `endpoints` are the other ends of its VXLAN tunnels.
+pub(crate) fn render(config: &Config, routing: Option<&Routing>, endpoints: &BTreeSet<IpAddr>) -> String {
+    let (internal, tunnelled) = (internal_interface(), routing.is_some_and(|it| it.tunnelled));
+    let outside = if tunnelled { BRIDGE } else { EXTERNAL };
+    let neighbors = routing.and_then(|it| it.peering.as_ref()).into_iter().flat_map(|it| &it.neighbors);
+    let sessions = |address: &str, port: &str, verdict: &str| -> Vec<String> {
+        neighbors
+            .clone()
+            .map(|ip| format!("{} {address} {ip} tcp {port} 179 {verdict}", family(*ip)))
+            .collect()
+    };
     let mut script = format!("table {TABLE}\ndelete table {TABLE}\ntable {TABLE} {{\n");
     let mut chain = |name: &str, hook: &str, rules: &[String]| {
         script += &format!("chain {name} {{\n{hook}\n{}\n}}\n", rules.join("\n"));
@@ -31,7 +41,9 @@ pub(crate) fn render(config: &Config) -> String {
     for (index, dnat) in config.dnats.iter().enumerate() {
         chain(&format!("dnat-{index}"), "", &balance(dnat.protocol, &dnat.backends));
     }
-    chain("limit-ingress", "type filter hook prerouting priority -150", &limits(config, Direction::Ingress));
+    // A tenant that uses up its bandwidth keeps its sessions.
+    let ingress = [sessions("saddr", "sport", "accept"), limits(config, Direction::Ingress)].concat();
+    chain("limit-ingress", "type filter hook prerouting priority -150", &ingress);
     chain("destination-nat", "type nat hook prerouting priority -100", &destination_nat(config));
     let reply = format!("ct mark {FROM_VPC} ct direction reply meta mark set {TO_VPC}");
     chain(
@@ -39,19 +51,18 @@ pub(crate) fn render(config: &Config) -> String {
         "type filter hook prerouting priority -90",
         &[
             format!("iifname {internal} ct direction original ct mark set {FROM_VPC}"),
-            format!("iifname {EXTERNAL} meta mark set {TO_VPC}"),
+            format!("iifname {outside} meta mark set {TO_VPC}"),
             format!("ct mark {FROM_VPC} ct status dnat meta mark set {TO_VPC}"),
         ],
     );
-    chain(
-        "input",
-        "type filter hook input priority 0",
-        // The pod's address in the VPC is private too.
-        &[format!(
-            "iifname != {{ lo, {internal} }} fib daddr . iif type != {{ local, broadcast, multicast }} drop"
-        )],
+    // The pod's address in the VPC is private too.
+    let private = format!(
+        "iifname != {{ lo, {internal} }} fib daddr . iif type != {{ local, broadcast, multicast }} drop"
     );
-    chain("forward", FORWARD_HOOK, &forward(config));
+    let guard = if tunnelled { tunnel_guard(endpoints) } else { Vec::new() };
+    chain("input", "type filter hook input priority 0", &[vec![private], guard].concat());
+    // With the gateway's address, a pod could open a session and announce anything.
+    chain("forward", FORWARD_HOOK, &[sessions("daddr", "dport", "drop"), forward(config, outside)].concat());
     chain(
         "output",
         "type route hook output priority -150",
@@ -59,7 +70,8 @@ pub(crate) fn render(config: &Config) -> String {
         &["icmp type redirect drop".into(), "icmpv6 type nd-redirect drop".into(), reply],
     );
     chain("source-nat", "type nat hook postrouting priority 100", &source_nat(config));
-    chain("limit-egress", "type filter hook postrouting priority 150", &limits(config, Direction::Egress));
+    let egress = [sessions("daddr", "dport", "accept"), limits(config, Direction::Egress)].concat();
+    chain("limit-egress", "type filter hook postrouting priority 150", &egress);
     script + "}\n"
 }
 
@@ -128,12 +140,21 @@ fn no_snat(config: &Config) -> Vec<(&'static str, String)> {
     ["ip", "ip6"].into_iter().filter_map(set).collect()
 }
 
-fn forward(config: &Config) -> Vec<String> {
+/// Anyone else who reaches the VXLAN port could send packets into the VPC.
+fn tunnel_guard(endpoints: &BTreeSet<IpAddr>) -> Vec<String> {
+    let (port, known) = (tunnel::PORT, Vec::from_iter(endpoints.iter().map(ToString::to_string)).join(", "));
+    let accept = format!("iifname {EXTERNAL} ip saddr {{ {known} }} udp dport {port} accept");
+    (!endpoints.is_empty()).then_some(accept).into_iter().chain([format!("udp dport {port} drop")]).collect()
+}
+
+fn forward(config: &Config, outside: &str) -> Vec<String> {
     let internal = internal_interface();
-    let outbound = format!("iifname {internal} oifname {EXTERNAL}");
+    let outbound = format!("iifname {internal} oifname {outside}");
     let mut rules = vec![
         // Nothing passes from the primary network of another plugin.
-        format!("iifname != {{ {internal}, {EXTERNAL} }} drop"),
+        format!("iifname != {{ {internal}, {outside} }} drop"),
+        // Nor does a connection leave a VPN when its route is withdrawn.
+        format!("oifname != {{ {internal}, {outside} }} drop"),
         "ct state established,related accept".to_owned(),
         format!("oifname {internal} ct status dnat accept"),
         // `source-nat` drops what it does not translate.
@@ -142,7 +163,7 @@ fn forward(config: &Config) -> Vec<String> {
     // Stateless, because the two directions may pass different replicas.
     for (ip, sources) in no_snat(config) {
         rules.push(format!("{outbound} {ip} saddr {sources} accept"));
-        rules.push(format!("iifname {EXTERNAL} oifname {internal} {ip} daddr {sources} accept"));
+        rules.push(format!("iifname {outside} oifname {internal} {ip} daddr {sources} accept"));
     }
     rules
 }

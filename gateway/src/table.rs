@@ -1,11 +1,10 @@
 //! Keeps the kernel's nftables table equal to the rendered one.
 
 use anyhow::{Context, Result};
-use crds::gateway::Config;
 use host::firewall::Tools;
 use host::netlink::Netfilter;
 
-use crate::ruleset::{FORWARD_HOOK, TABLE, render};
+use crate::ruleset::{FORWARD_HOOK, TABLE};
 
 const SCRATCH: &str = "inet weir-scratch";
 const DORMANT: &str = "flags dormant";
@@ -27,8 +26,7 @@ pub(crate) struct Table {
 impl Table {
     /// Loads a dormant copy of the table. That proves that the kernel accepts it, and gives a listing to
     /// compare with, even for a table that an earlier process wrote.
-    pub(crate) async fn prepare(config: &Config) -> Result<Self> {
-        let script = render(config);
+    pub(crate) async fn prepare(script: String) -> Result<Self> {
         let copy = script.replace(TABLE, SCRATCH).replacen("{\n", &format!("{{\n{DORMANT}\n"), 1);
         let load = format!("nft -f - && nft list table {SCRATCH} && nft delete table {SCRATCH}");
         let listing = Tools::system().run("sh", &["-c", &load], Some(&copy)).await;

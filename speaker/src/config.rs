@@ -1,21 +1,30 @@
-//! Translates the flags into GoBGP's configuration.
+//! Translates the flags and the node's peerings into GoBGP's configuration.
 
 use std::net::{IpAddr, Ipv4Addr, UdpSocket};
 
 use anyhow::{Context, Result};
+use crds::bgp::Peering;
 use serde_json::{Value, json};
 
 use crate::flags::Flags;
 
 const BGP_PORT: u16 = 179;
+/// GoBGP needs an AS number even without neighbors.
+const UNUSED_AS: u32 = 64_512;
 
 /// `source` is [`source_towards`].
-pub(crate) fn render(flags: &Flags, source: impl Fn(IpAddr, &[IpAddr]) -> Option<IpAddr>) -> Result<Value> {
-    let neighbors = flags.neighbors().into_iter().map(|address| neighbor(flags, address, &source));
+pub(crate) fn render(
+    flags: &Flags,
+    peerings: &[Peering],
+    source: impl Fn(IpAddr, &[IpAddr]) -> Option<IpAddr>,
+) -> Result<Value> {
+    let neighbors =
+        peerings.iter().flat_map(|peering| peering.neighbors.iter().map(move |ip| (peering, *ip)));
+    let neighbors = neighbors.map(|(peering, address)| neighbor(flags, peering, address, &source));
     Ok(json!({
         "global": {
             "config": {
-                "as": flags.cluster_as,
+                "as": peerings.first().map_or(UNUSED_AS, |peering| peering.local_as),
                 "router-id": router_id(flags),
                 "port": if flags.passivemode { i32::from(BGP_PORT) } else { -1 },
             },
@@ -35,6 +44,7 @@ pub(crate) fn render(flags: &Flags, source: impl Fn(IpAddr, &[IpAddr]) -> Option
 
 fn neighbor(
     flags: &Flags,
+    peering: &Peering,
     address: IpAddr,
     source: impl Fn(IpAddr, &[IpAddr]) -> Option<IpAddr>,
 ) -> Result<Value> {
@@ -42,31 +52,32 @@ fn neighbor(
     let families = families.iter().filter(|(_, own)| *own || flags.extended_nexthop).map(|(name, _)| {
         json!({
             "config": {"afi-safi-name": name},
-            "mp-graceful-restart": {"config": {"enabled": flags.graceful_restart}},
+            "mp-graceful-restart": {"config": {"enabled": peering.graceful_restart}},
         })
     });
     let mut neighbor = json!({
         "config": {
             "neighbor-address": address,
-            "peer-as": flags.neighbor_as,
-            "auth-password": flags.auth_password,
+            "local-as": peering.local_as,
+            "peer-as": peering.peer_as,
+            "auth-password": peering.password,
         },
-        "timers": {"config": {"hold-time": flags.holdtime, "keepalive-interval": flags.holdtime / 3, "connect-retry": 5}},
+        "timers": {"config": {"hold-time": peering.hold, "keepalive-interval": peering.keepalive, "connect-retry": peering.connect}},
         "transport": {"config": {"passive-mode": flags.passivemode}},
-        "ebgp-multihop": {"config": {"enabled": flags.ebgp_multihop > 1, "multihop-ttl": flags.ebgp_multihop}},
+        "ebgp-multihop": {"config": {"enabled": peering.ttl > 1, "multihop-ttl": peering.ttl}},
         "graceful-restart": {
             "config": {
-                "enabled": flags.graceful_restart,
+                "enabled": peering.graceful_restart,
                 "restart-time": flags.graceful_restart_time,
                 "deferral-time": flags.graceful_restart_deferral_time,
             },
             // What `gobgpd --graceful-restart` sets, but only for the neighbors that it starts with.
-            "state": {"local-restarting": flags.graceful_restart},
+            "state": {"local-restarting": peering.graceful_restart},
         },
         "bfd": {
             "config": {
                 "enabled": flags.enable_bfd,
-                "multihop": flags.ebgp_multihop > 1,
+                "multihop": peering.ttl > 1,
                 "desired-minimum-tx-interval": flags.bfd_min_tx * 1000,
                 "required-minimum-receive": flags.bfd_min_rx * 1000,
                 "detection-multiplier": flags.bfd_detection_multiplier,

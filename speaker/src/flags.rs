@@ -8,6 +8,7 @@ use std::path::PathBuf;
 use clap::builder::BoolishValueParser;
 use clap::error::ErrorKind;
 use clap::{Arg, ArgAction, CommandFactory, FromArgMatches, Parser, value_parser};
+use crds::bgp::Peering;
 
 /// BFD carries intervals as 32 bits of microseconds.
 const BFD_INTERVALS: RangeInclusive<i64> = 1..=u32::MAX as i64 / 1000;
@@ -18,15 +19,15 @@ const BFD_INTERVALS: RangeInclusive<i64> = 1..=u32::MAX as i64 / 1000;
 pub(crate) struct Flags {
     /// The cluster's AS number
     #[arg(long, value_parser = value_parser!(u32).range(1..))]
-    pub(crate) cluster_as: u32,
+    pub(crate) cluster_as: Option<u32>,
     /// The neighbors' AS number
     #[arg(long, value_parser = value_parser!(u32).range(1..))]
-    pub(crate) neighbor_as: u32,
+    pub(crate) neighbor_as: Option<u32>,
     /// IPv4 neighbors, separated by commas
-    #[arg(long, value_delimiter = ',', required_unless_present = "neighbor_ipv6_address")]
+    #[arg(long, value_delimiter = ',', requires_all = ["cluster_as", "neighbor_as"])]
     neighbor_address: Vec<Ipv4Addr>,
     /// IPv6 neighbors, separated by commas
-    #[arg(long, value_delimiter = ',')]
+    #[arg(long, value_delimiter = ',', requires_all = ["cluster_as", "neighbor_as"])]
     neighbor_ipv6_address: Vec<Ipv6Addr>,
     /// This node's name
     #[arg(long, env = "NODE_NAME")]
@@ -153,8 +154,15 @@ impl Flags {
         Ok((flags, warnings))
     }
 
-    pub(crate) fn neighbors(&self) -> std::collections::BTreeSet<IpAddr> {
-        let v4 = self.neighbor_address.iter().copied().map(IpAddr::from);
-        v4.chain(self.neighbor_ipv6_address.iter().copied().map(IpAddr::from)).collect()
+    /// The sessions that the flags ask for, if any.
+    pub(crate) fn peering(&self) -> Option<Peering> {
+        let (mut peering, v4) = (Peering::default(), self.neighbor_address.iter().copied().map(IpAddr::from));
+        peering.neighbors = v4.chain(self.neighbor_ipv6_address.iter().copied().map(IpAddr::from)).collect();
+        (peering.local_as, peering.peer_as) = self.cluster_as.zip(self.neighbor_as)?;
+        peering.password.clone_from(&self.auth_password);
+        peering.hold = self.holdtime.try_into().ok()?;
+        (peering.keepalive, peering.connect) = (peering.hold / 3, 5);
+        (peering.ttl, peering.graceful_restart) = (self.ebgp_multihop, self.graceful_restart);
+        Some(peering).filter(|peering| !peering.neighbors.is_empty())
     }
 }

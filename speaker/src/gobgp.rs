@@ -24,12 +24,14 @@ pub(crate) struct Gobgp {
     daemon: Child,
     /// Readable only by its owner, as it holds the password.
     config: NamedTempFile,
+    /// Its content.
+    loaded: Value,
     target: String,
     announced: Routes,
 }
 
 impl Gobgp {
-    /// Starts without neighbors; see [`Self::add_neighbors`].
+    /// Starts without neighbors; see [`Self::set_neighbors`].
     pub(crate) async fn start(config: &Value) -> Result<Self> {
         let mut alone = config.clone();
         alone["neighbors"] = json!([]);
@@ -43,19 +45,33 @@ impl Gobgp {
         command.args(["--config-type=json", "--config-file"]).arg(file.path()).args(["--api-hosts", &target]);
         command.args(["--log-plain", "--pprof-disable", "--metrics-path="]);
         let daemon = command.kill_on_drop(true).spawn().context("cannot start gobgpd")?;
-        let mut gobgp = Self { daemon, config: file, target, announced: Routes::new() };
+        let mut gobgp = Self { daemon, config: file, loaded: alone, target, announced: Routes::new() };
         // The API answers before the configuration is loaded.
         gobgp.wait_for("global", |global| global["asn"] == config["global"]["config"]["as"]).await?;
         Ok(gobgp)
     }
 
-    /// Opens the sessions and starts their deferral timers.
-    pub(crate) async fn add_neighbors(&mut self, config: &Value) -> Result<()> {
+    /// GoBGP cannot reload its AS number.
+    pub(crate) fn can_load(&self, config: &Value) -> bool {
+        self.loaded["global"] == config["global"]
+    }
+
+    pub(crate) async fn stop(mut self) -> Result<()> {
+        self.daemon.kill().await.context("failed to stop gobgpd")
+    }
+
+    /// Opens and closes the sessions that differ. A new one starts its deferral timer.
+    pub(crate) async fn set_neighbors(&mut self, config: Value) -> Result<()> {
+        if self.loaded == config {
+            return Ok(());
+        }
         std::fs::write(&self.config, config.to_string()).context("cannot write GoBGP's configuration")?;
         let pid = self.daemon.id().context("gobgpd has ended")?;
         kill(Pid::from_raw(pid.try_into()?), Signal::SIGHUP)?;
-        let count = |list: &Value| list.as_array().map(Vec::len);
-        self.wait_for("neighbor", |loaded| count(loaded) == count(&config["neighbors"])).await
+        let count = |list: &Value| list.as_array().map_or(0, Vec::len);
+        self.wait_for("neighbor", |loaded| count(loaded) == count(&config["neighbors"])).await?;
+        self.loaded = config;
+        Ok(())
     }
 
     async fn wait_for(&mut self, command: &str, loaded: impl Fn(&Value) -> bool) -> Result<()> {
@@ -133,6 +149,8 @@ impl Gobgp {
     /// The `Peer` messages of GoBGP's API.
     pub(crate) async fn sessions(&mut self) -> Result<Vec<Value>> {
         self.check_running()?;
-        serde_json::from_slice(&self.run(&["neighbor"]).await?).context("cannot read GoBGP's neighbors")
+        let peers: Option<_> = serde_json::from_slice(&self.run(&["neighbor"]).await?)
+            .context("cannot read GoBGP's neighbors")?;
+        Ok(peers.unwrap_or_default())
     }
 }

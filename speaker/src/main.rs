@@ -4,7 +4,9 @@ mod config;
 mod flags;
 mod gobgp;
 mod metrics;
+mod peers;
 mod routes;
+mod sessions;
 #[cfg(test)]
 mod tests;
 mod watch;
@@ -19,6 +21,8 @@ use tokio::time::{sleep, timeout};
 use flags::Flags;
 use gobgp::Gobgp;
 use metrics::Metrics;
+use peers::Peers;
+use sessions::Sessions;
 use watch::Watches;
 
 /// The shortest time between passes, so that changes are handled in batches.
@@ -32,32 +36,39 @@ async fn main() -> Result<()> {
     let filter = logging::Filter::new("warn,kube_ovn_speaker=info");
     logging::start(logging::Format::TextWithoutTarget, filter, std::io::stderr)?;
     warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
-    let metrics = Metrics::default();
+    let (metrics, sessions) = (Metrics::default(), Sessions::default());
     let mut terminate = signal(SignalKind::terminate())?;
     tokio::select! {
         result = metrics.serve(&flags) => result,
-        result = announce(&flags, &metrics) => result,
+        result = sessions.serve() => result,
+        result = announce(&flags, &metrics, &sessions) => result,
         _ = terminate.recv() => Ok(()),
     }
 }
 
-async fn announce(flags: &Flags, metrics: &Metrics) -> Result<()> {
-    let config = config::render(flags, config::source_towards)?;
-    let mut gobgp = Gobgp::start(&config).await?;
+async fn announce(flags: &Flags, metrics: &Metrics, sessions: &Sessions) -> Result<()> {
     let watches = Watches::start(flags).await?;
-    let (mut reported, mut open) = (BTreeSet::new(), false);
+    let (mut reported, mut peers, mut running) = (BTreeSet::new(), Peers::default(), None::<Gobgp>);
     loop {
-        let wanted = routes::wanted(flags, &watches.objects());
+        let mut wanted = routes::wanted(flags, &watches.objects());
+        let peerings = peers.update(flags, (&watches.confs(), &watches.labels()), &mut wanted.problems);
         wanted.problems.difference(&reported).for_each(|problem| tracing::warn!("{problem}"));
         reported = wanted.problems;
+        let config = config::render(flags, &peerings, config::source_towards)?;
+        if let Some(outdated) = running.take_if(|gobgp| !gobgp.can_load(&config)) {
+            outdated.stop().await?;
+        }
+        let gobgp = match &mut running {
+            Some(gobgp) => gobgp,
+            None => running.insert(Gobgp::start(&config).await?),
+        };
         let mut complete = gobgp.announce(&wanted.routes).await;
         // Only now, or a neighbor would drop the routes that it kept through a graceful restart.
-        if !open {
-            gobgp.add_neighbors(&config).await?;
-            open = true;
-        }
+        gobgp.set_neighbors(config).await?;
         loop {
-            metrics.update(&gobgp.sessions().await?, gobgp.announced());
+            let peers = gobgp.sessions().await?;
+            metrics.update(&peers, gobgp.announced());
+            sessions.update(&peers);
             sleep(PAUSE).await;
             complete &= timeout(POLL, watches.changed()).await.is_err();
             if !complete {

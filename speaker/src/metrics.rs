@@ -18,9 +18,9 @@ use tokio::sync::watch;
 use crate::flags::Flags;
 use crate::routes::Routes;
 
-const ESTABLISHED: i64 = 6;
+pub(crate) const ESTABLISHED: i64 = 6;
 const BFD_UP: i64 = 1;
-const BGP_STATE: &str = "/state/session_state";
+pub(crate) const BGP_STATE: &str = "/state/session_state";
 const BFD_STATE: &str = "/state/bfd_state/session_state";
 /// Names, help texts, and where GoBGP reports the values.
 const SESSION_GAUGES: [(&str, &str, &str); 5] = [

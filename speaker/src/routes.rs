@@ -121,7 +121,7 @@ impl Planner<'_> {
         // An IPv4 session has no address that could be an IPv6 next hop.
         let foreign = prefix.addr().is_ipv6()
             && self.flags.extended_nexthop
-            && self.flags.neighbors().iter().any(IpAddr::is_ipv4);
+            && self.flags.peering().is_none_or(|peering| peering.neighbors.iter().any(IpAddr::is_ipv4));
         let next_hop = self.flags.node_ips.iter().copied().find(|address| foreign && address.is_ipv6());
         if foreign && next_hop.is_none() {
             let problem =

@@ -3,8 +3,9 @@ use std::sync::Arc;
 
 use serde_json::{Value, json};
 
-use crate::config::{render, source_towards};
+use crate::config::{self, source_towards};
 use crate::flags::Flags;
+use crate::peers::Peers;
 use crate::routes::{Objects, wanted};
 
 fn read(more: &str) -> Result<(Flags, Vec<String>), clap::Error> {
@@ -16,6 +17,10 @@ fn read(more: &str) -> Result<(Flags, Vec<String>), clap::Error> {
 
 fn flags(more: &str) -> Flags {
     read(more).unwrap().0
+}
+
+fn render(flags: &Flags, source: impl Fn(IpAddr, &[IpAddr]) -> Option<IpAddr>) -> anyhow::Result<Value> {
+    config::render(flags, flags.peering().as_slice(), source)
 }
 
 fn object<K: serde::de::DeserializeOwned>(name: &str, bgp: &str, mut body: Value) -> Arc<K> {
@@ -240,4 +245,25 @@ fn annotations_make_a_pod_neither_a_gateway_nor_another_pod() {
         ..Objects::default()
     };
     assert_eq!(planned("", &objects), ["192.0.2.5/32", "192.0.2.10/32 via 192.0.2.1"]);
+}
+
+#[test]
+fn a_node_has_the_neighbors_of_the_bgp_confs_that_select_it() {
+    let conf = |name: &str, selector: Option<&str>, neighbor: &str| {
+        let spec = json!({"localASN": 65010, "peerASN": 65011, "neighbours": [neighbor]});
+        let annotations = selector.map(|selector| json!({crds::keys::NODE_SELECTOR: selector}));
+        object(name, "", json!({"metadata": {"annotations": annotations}, "spec": spec}))
+    };
+    let (mut peers, labels) = (Peers::default(), [("rack".into(), "a".into())].into());
+    let mut update = |confs: &[Arc<crds::BgpConf>]| {
+        let mut problems = Default::default();
+        let all = peers.update(&flags(""), (confs, &labels), &mut problems);
+        let neighbors = all.iter().flat_map(|peering| &peering.neighbors).map(ToString::to_string);
+        (Vec::from_iter(neighbors).join(" "), problems.len())
+    };
+    let others = [conf("b", Some("rack=b"), "192.0.2.3"), conf("gateways", None, "192.0.2.4")];
+    assert_eq!(update(&others), ("192.0.2.1".into(), 0));
+    assert_eq!(update(&[conf("a", Some("rack in (a,c)"), "192.0.2.2")]), ("192.0.2.1 192.0.2.2".into(), 0));
+    assert_eq!(update(&[conf("a", Some("rack=a"), "typo")]), ("192.0.2.1 192.0.2.2".into(), 1));
+    assert_eq!(update(&[conf("a", Some(""), "192.0.2.1")]), ("192.0.2.1".into(), 1));
 }

@@ -1,13 +1,14 @@
 //! Watches of the objects that decide what is announced, reduced to the fields that matter.
 
+use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use crds::keys::{BGP, BGP_NODES, LOAD_BALANCER_LABEL, VIRTUAL_MACHINE};
+use crds::keys::{BGP, BGP_NODES, LOAD_BALANCER_LABEL, NODE_SELECTOR, VIRTUAL_MACHINE};
 use futures::StreamExt;
-use k8s_openapi::api::core::v1::{Pod, Service};
+use k8s_openapi::api::core::v1::{Node, Pod, Service};
 use kube::config::Kubeconfig;
 use kube::core::{ObjectMeta, PartialObjectMeta};
 use kube::runtime::reflector::{self, Store};
@@ -42,6 +43,8 @@ pub(crate) struct Watches {
     snats: Store<crds::OvnSnatRule>,
     dnats: Store<crds::OvnDnatRule>,
     vips: Store<crds::Vip>,
+    confs: Store<crds::BgpConf>,
+    node: Store<PartialObjectMeta<Node>>,
 }
 
 impl Watches {
@@ -55,11 +58,19 @@ impl Watches {
         };
         let client = runtime::kube::connect(&config, TIMEOUTS, |http| http)?;
         let changed = Arc::new(Notify::new());
-        // A role from before LoadBalancer addresses were announced does not grant these.
+        // The role of an earlier release does not grant these.
         let vips = follow(&client, watcher::Config::default().labels(LOAD_BALANCER_LABEL), &changed);
-        let _ = tokio::time::timeout(TIMEOUTS.connect, vips.wait_until_ready()).await;
+        let confs = follow(&client, watcher::Config::default(), &changed);
+        let own = watcher::Config::default().fields(&format!("metadata.name={}", flags.node_name));
+        let node = follow(&client, own, &changed);
+        let listed = async {
+            tokio::join!(vips.wait_until_ready(), confs.wait_until_ready(), node.wait_until_ready())
+        };
+        let _ = tokio::time::timeout(TIMEOUTS.connect, listed).await;
         Ok(Self {
             vips,
+            confs,
+            node,
             subnets: watch(&client, &changed).await?,
             ips: watch(&client, &changed).await?,
             pods: watch(&client, &changed).await?,
@@ -76,6 +87,15 @@ impl Watches {
 
     pub(crate) async fn changed(&self) {
         self.changed.notified().await;
+    }
+
+    /// None until the node's labels are known, since a selector may exclude it by one.
+    pub(crate) fn confs(&self) -> Vec<Arc<crds::BgpConf>> {
+        if self.node.is_empty() { Vec::new() } else { self.confs.state() }
+    }
+
+    pub(crate) fn labels(&self) -> BTreeMap<String, String> {
+        self.node.state().iter().flat_map(|node| node.metadata.labels.clone()).flatten().collect()
     }
 
     pub(crate) fn objects(&self) -> Objects {
@@ -114,19 +134,26 @@ where
     let (store, writer) = reflector::store();
     let events = watcher(Api::<K>::all(client.clone()), config).default_backoff();
     let changed = changed.clone();
-    tokio::spawn(events.modify(|object| trim(object.meta_mut())).reflect(writer).for_each(move |event| {
-        match event {
-            Ok(_) => changed.notify_one(),
-            Err(error) => tracing::warn!("cannot watch {}: {error}", K::plural(&())),
-        }
-        std::future::ready(())
-    }));
+    tokio::spawn(
+        events.modify(|object| trim(object.meta_mut(), K::kind(&()) == "Node")).reflect(writer).for_each(
+            move |event| {
+                match event {
+                    Ok(_) => changed.notify_one(),
+                    Err(error) => tracing::warn!("cannot watch {}: {error}", K::plural(&())),
+                }
+                std::future::ready(())
+            },
+        ),
+    );
     store
 }
 
-fn trim(metadata: &mut ObjectMeta) {
-    let ObjectMeta { name, namespace, annotations, .. } = std::mem::take(metadata);
+fn trim(metadata: &mut ObjectMeta, keep_labels: bool) {
+    let ObjectMeta { name, namespace, annotations, labels, .. } = std::mem::take(metadata);
+    let labels = labels.filter(|_| keep_labels);
     let kept = annotations.into_iter().flatten();
-    let kept = kept.filter(|(key, _)| [BGP, BGP_NODES, VIRTUAL_MACHINE].contains(&key.as_str()));
-    *metadata = ObjectMeta { name, namespace, annotations: Some(kept.collect()), ..ObjectMeta::default() };
+    let kept =
+        kept.filter(|(key, _)| [BGP, BGP_NODES, NODE_SELECTOR, VIRTUAL_MACHINE].contains(&key.as_str()));
+    *metadata =
+        ObjectMeta { name, namespace, labels, annotations: Some(kept.collect()), ..ObjectMeta::default() };
 }

@@ -250,3 +250,9 @@
 - name: DNSNameResolver
   each: [{kind: DNSNameResolver, metadata: {name: a$N}, spec: {name: a$N.example.com.}}]
   edit: {status: {resolvedNames: [{dnsName: a$N.example.com., resolvedAddresses: [{ip: 192.0.2.1}]}]}}
+
+- name: BgpConf and EvpnConf
+  each:
+    - {kind: BgpConf, metadata: {name: a$N}, spec: {localASN: 65000, peerASN: 65001, neighbours: [192.0.2.1]}}
+    - {kind: EvpnConf, metadata: {name: a$N}, spec: {vni: 7}}
+  edit: *relabel

@@ -22,15 +22,15 @@ fn bfd(most: i64) -> Schema {
 
 pub(super) fn vpc_nat_gateway() -> Definition {
     let speaker = object([
-        ("enabled", flag()),
-        ("asn", int()),
-        ("remoteAsn", int()),
-        ("neighbors", texts()),
-        ("holdTime", text()),
-        ("routerId", text()),
-        ("password", text()),
-        ("enableGracefulRestart", flag()),
-        ("extraArgs", texts()),
+        ("enabled", flag().about("Run BGP in the pods.")),
+        ("asn", int().about("The gateway's AS number.")),
+        ("remoteAsn", int().about("The neighbors' AS number.")),
+        ("neighbors", texts().about("Their addresses.")),
+        ("holdTime", text().about("Such as 30s; 90s by default.")),
+        ("routerId", text().about("An IPv4 address of the pod by default.")),
+        ("password", text().about("TCP MD5 password.")),
+        ("enableGracefulRestart", flag().about("Neighbors keep the routes while the container restarts.")),
+        ("extraArgs", texts().about("Only --ebgp-multihop=TTL has an effect.")),
     ]);
     let route = object([
         ("cidr", text().about("Destination.")),
@@ -47,7 +47,7 @@ pub(super) fn vpc_nat_gateway() -> Definition {
         ("tolerations", tolerations().about("As in a pod's spec.")),
         ("affinity", foreign_object().about("As in a pod's spec.")),
         ("qosPolicy", text().about("QoSPolicy that limits its bandwidth.")),
-        ("bgpSpeaker", speaker.about("Not supported.")),
+        ("bgpSpeaker", speaker.about("Announces its annotated EIPs.")),
         ("bfd", bfd(255).about("Not supported.")),
         ("internalSubnets", texts().about("Subnets whose outbound traffic takes the gateway.")),
         ("internalCIDRs", texts().about("Sources whose outbound traffic takes the gateway.")),
@@ -134,8 +134,8 @@ pub(super) fn vpc_egress_gateway() -> Definition {
                 .about("Whether replicas must be on different nodes."),
         ),
         ("bfd", bfd(HOUR_MS).about("Not supported.")),
-        ("bgpConf", text().about("Not supported.")),
-        ("evpnConf", text().about("Not supported.")),
+        ("bgpConf", text().about("BgpConf whose neighbors it exchanges routes with.")),
+        ("evpnConf", text().about("EvpnConf of the VPN that carries its traffic; needs bgpConf.")),
         (
             "nodeSelector",
             list(nodes)
@@ -207,20 +207,24 @@ fn observability() -> Schema {
 
 pub(super) fn bgp_conf() -> Definition {
     let spec = object([
-        ("localASN", int()),
-        ("peerASN", int()),
-        ("routerId", text()),
-        ("neighbours", texts()),
-        ("password", text()),
-        ("holdTime", text()),
-        ("keepaliveTime", text()),
-        ("connectTime", text()),
-        ("ebgpMultiHop", flag()),
-        ("gracefulRestart", flag()),
+        ("localASN", int().about("The own AS number.")),
+        ("peerASN", int().about("The neighbors' AS number.")),
+        ("routerId", text().about("An IPv4 address of the gateway pod by default.")),
+        ("neighbours", texts().about("Their addresses, at most 32.")),
+        ("password", text().about("TCP MD5 password, of up to 80 characters without spaces.")),
+        ("holdTime", text().about("Such as 30s; 90s by default.")),
+        ("keepaliveTime", text().about("A third of holdTime by default.")),
+        ("connectTime", text().about("Pause between attempts to connect; 5s by default.")),
+        ("ebgpMultiHop", flag().about("Neighbors may be several hops away.")),
+        ("gracefulRestart", flag().about("Neighbors keep the routes while the container restarts.")),
     ]);
     Definition::new(crate::BgpConf::INFO, spec)
 }
 
 pub(super) fn evpn_conf() -> Definition {
-    Definition::new(crate::EvpnConf::INFO, object([("vni", int()), ("routeTargets", texts())]))
+    let spec = object([
+        ("vni", int().about("The layer 3 VXLAN network identifier.")),
+        ("routeTargets", texts().about("Imported and exported, each as ASN:NUMBER or IPV4:NUMBER.")),
+    ]);
+    Definition::new(crate::EvpnConf::INFO, spec)
 }

@@ -43,7 +43,7 @@ pub(super) fn subnet() -> Definition {
         ("vips", texts().about("Virtual addresses.")),
         ("logicalGateway", flag().about("Underlay subnet whose gateway is a logical router port.")),
         ("disableGatewayCheck", flag().about("Pods start without waiting for a reply from the gateway.")),
-        ("disableInterConnection", flag().about("Not supported.")),
+        ("disableInterConnection", flag().about("Do not announce it to interconnected clusters.")),
         ("enableDHCP", flag().about("OVN answers DHCP.")),
         ("dhcpV4Options", text().about("DHCPv4 options: name=value, comma separated.")),
         ("dhcpV6Options", text().about("DHCPv6 options: name=value, comma separated.")),

@@ -112,3 +112,26 @@ pub async fn set_network_unavailable(
         .map(|_| ())
         .map_err(|error| KubeError::new("set the node's condition", error))
 }
+
+/// Sets or removes the node's annotation with its BGP sessions, and its speaker's condition: whether all sessions are
+/// established, and otherwise a message.
+pub(crate) async fn report_bgp(
+    client: &Client,
+    node: &str,
+    sessions: Option<&str>,
+    condition: Option<Option<&str>>,
+) -> Result<(), KubeError> {
+    let api = Api::<Node>::all(client.clone());
+    let failed = |error| KubeError::new("report the node's BGP sessions", error);
+    let conditions = api.get(node).await.map_err(failed)?.status.and_then(|status| status.conditions);
+    let old = conditions.into_iter().flatten().find(|it| it.type_ == crds::bgp::CONDITION);
+    let now = json!(jiff::Timestamp::now().strftime("%Y-%m-%dT%H:%M:%SZ").to_string());
+    let mut new = condition.map_or(json!({"$patch": "delete"}), |failure| {
+        let (status, reason) = if failure.is_some() { ("False", "SessionDown") } else { ("True", "SessionsEstablished") };
+        let since = old.filter(|old| old.status == status).map_or(now.clone(), |old| json!(old.last_transition_time));
+        json!({"status": status, "reason": reason, "message": failure, "lastHeartbeatTime": now, "lastTransitionTime": since})
+    });
+    new["type"] = crds::bgp::CONDITION.into();
+    let patch = json!({"metadata": {"annotations": {crds::keys::BGP_SESSIONS: sessions}}, "status": {"conditions": [new]}});
+    api.patch_status(node, &PatchParams::default(), &Patch::Strategic(patch)).await.map(drop).map_err(failed)
+}

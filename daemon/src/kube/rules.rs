@@ -59,6 +59,8 @@ pub(crate) struct Rule {
     /// The sources that it reroutes, by address and by subnet.
     pub(crate) sources: Vec<IpNet>,
     pub(crate) subnets: Vec<String>,
+    /// For a gateway that speaks BGP: its UID, and its pods' namespace unless that is Weir's.
+    pub(crate) bgp: Option<(String, String)>,
 }
 
 /// The addresses and CIDRs in comma-separated lists.
@@ -77,6 +79,10 @@ impl Rule {
         named(value)?;
         let (spec, status) = (&value["spec"], &value["status"]);
         let mut rule = Self { vpc: text(spec, "/vpc"), ..Self::default() };
+        if spec["bgpSpeaker"]["enabled"] == true || !text(spec, "/bgpConf").is_empty() {
+            let namespace = text(value, "/metadata/namespace") + &text(spec, "/namespace");
+            rule.bgp = Some((text(value, "/metadata/uid"), namespace));
+        }
         match value["kind"].as_str().unwrap_or_default() {
             "IP" if value["metadata"]["labels"][keys::REROUTED_LABEL].is_string() => {
                 rule.sources = nets([&spec["ipAddress"]]);

@@ -1,5 +1,6 @@
 //! The reconcile loops that configure the node itself.
 
+pub(crate) mod bgp;
 pub(crate) mod certificate;
 pub mod context;
 pub mod daemons;

@@ -137,7 +137,8 @@ pub async fn run_with(flags: Flags, proxy: ProxyFlags) -> anyhow::Result<()> {
         client: kube.clone(),
         cluster: cluster.clone(),
         ovs: ovs.clone(),
-        netlink: host.netlink.clone(),
+        host: host.clone(),
+        metrics: metrics.clone(),
         changes: changes.subscribe(),
         recorder: recorder.clone(),
     };

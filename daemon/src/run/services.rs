@@ -10,13 +10,15 @@ use tokio_util::sync::CancellationToken;
 use crate::base::flags::{Flags, ProxyFlags};
 use crate::base::supervise::Tasks;
 use crate::flows::Flows;
-use crate::host::netlink::{Change, Netlink};
+use crate::host::hostnet::HostNet;
+use crate::host::netlink::Change;
 use crate::kube::rules::RuleWatches;
 use crate::kube::services::ProxyWatches;
 use crate::kube::{Cluster, Recorder};
-use crate::node::{daemons, rerouted};
+use crate::node::{bgp, daemons, rerouted};
 use crate::ovs::Ovs;
 use crate::proxy;
+use crate::telemetry::metrics::Metrics;
 
 pub(super) struct Services {
     pub(super) flags: Arc<Flags>,
@@ -24,7 +26,8 @@ pub(super) struct Services {
     pub(super) client: kube::Client,
     pub(super) cluster: Arc<Cluster>,
     pub(super) ovs: Ovs,
-    pub(super) netlink: Netlink,
+    pub(super) host: HostNet,
+    pub(super) metrics: Arc<Metrics>,
     pub(super) changes: broadcast::Receiver<Change>,
     pub(super) recorder: Recorder,
 }
@@ -36,7 +39,7 @@ impl Services {
         tasks: &mut Tasks,
         cancel: &CancellationToken,
     ) -> watch::Receiver<Option<BTreeSet<IpNet>>> {
-        let Self { flags, settings, client, cluster, ovs, netlink, changes, recorder } = self;
+        let Self { flags, settings, client, cluster, ovs, host, metrics, changes, recorder } = self;
         let watches = ProxyWatches::new();
         let watches = Arc::new(if flags.kube_proxy_replacement { watches } else { watches.only_udp() });
         let rules = Arc::new(RuleWatches::new());
@@ -51,12 +54,26 @@ impl Services {
             folder: daemons::ovs_folder(&flags),
         };
         tasks.keep("stale flow loop", flows.run());
+        let sessions = bgp::Reporter {
+            node: flags.node_name(),
+            namespace: flags.env.pod_namespace.clone().unwrap_or_else(|| "kube-system".to_owned()),
+            client: client.clone(),
+            cluster: cluster.clone(),
+            rules: rules.clone(),
+            ovs: ovs.clone(),
+            host: host.namespace,
+            metrics,
+        };
+        tasks.keep("BGP session loop", sessions.run());
         let (publish, rerouted) = watch::channel(None);
         let router = flags.cluster_router.clone();
         tasks.keep("rerouted pod loop", rerouted::follow(cluster.clone(), rules.clone(), router, publish));
         let ((publish, node_ports), cidrs) = (watch::channel(None), settings.nodeport_addresses.clone());
         if !cidrs.is_empty() {
-            tasks.keep("NodePort address loop", proxy::node_ports::follow(cidrs, netlink, changes, publish));
+            tasks.keep(
+                "NodePort address loop",
+                proxy::node_ports::follow(cidrs, host.netlink, changes, publish),
+            );
         }
         let sources = proxy::Sources { settings, watches: watches.clone(), ovs: Some(ovs), node_ports };
         let (node, proxies, cancel) = (flags.node_name(), flags.kube_proxy_replacement, cancel.clone());

@@ -19,10 +19,12 @@ spec:
           spec:
             properties:
               routeTargets:
+                description: Imported and exported, each as ASN:NUMBER or IPV4:NUMBER.
                 items:
                   type: string
                 type: array
               vni:
+                description: The layer 3 VXLAN network identifier.
                 type: integer
             type: object
             x-kubernetes-preserve-unknown-fields: true

@@ -126,7 +126,7 @@ spec:
                 description: Pods start without waiting for a reply from the gateway.
                 type: boolean
               disableInterConnection:
-                description: Not supported.
+                description: Do not announce it to interconnected clusters.
                 type: boolean
               enableDHCP:
                 description: OVN answers DHCP.

@@ -96,10 +96,10 @@ spec:
                     type: integer
                 type: object
               bgpConf:
-                description: Not supported.
+                description: BgpConf whose neighbors it exchanges routes with.
                 type: string
               evpnConf:
-                description: Not supported.
+                description: EvpnConf of the VPN that carries its traffic; needs bgpConf.
                 type: string
               externalIPPool:
                 description: IPPool, instead of externalIPs.

@@ -83,29 +83,38 @@ spec:
                     type: integer
                 type: object
               bgpSpeaker:
-                description: Not supported.
+                description: Announces its annotated EIPs.
                 properties:
                   asn:
+                    description: The gateway's AS number.
                     type: integer
                   enableGracefulRestart:
+                    description: Neighbors keep the routes while the container restarts.
                     type: boolean
                   enabled:
+                    description: Run BGP in the pods.
                     type: boolean
                   extraArgs:
+                    description: Only --ebgp-multihop=TTL has an effect.
                     items:
                       type: string
                     type: array
                   holdTime:
+                    description: Such as 30s; 90s by default.
                     type: string
                   neighbors:
+                    description: Their addresses.
                     items:
                       type: string
                     type: array
                   password:
+                    description: TCP MD5 password.
                     type: string
                   remoteAsn:
+                    description: The neighbors' AS number.
                     type: integer
                   routerId:
+                    description: An IPv4 address of the pod by default.
                     type: string
                 type: object
               externalSubnets:

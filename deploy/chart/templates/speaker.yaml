@@ -1,9 +1,6 @@
 {{- /* The values of an earlier release, which `--reuse-values` keeps, have no `speaker`. */ -}}
 {{- with .Values.speaker }}
 {{- if .enabled }}
-{{- if not .args }}
-  {{- fail "speaker.args is empty: give --cluster-as, --neighbor-as and --neighbor-address or --neighbor-ipv6-address" }}
-{{- end }}
 apiVersion: v1
 kind: ServiceAccount
 metadata:
@@ -16,10 +13,10 @@ metadata:
   name: system:kube-ovn-speaker
 rules:
   - apiGroups: [""]
-    resources: [pods, services]
+    resources: [nodes, pods, services]
     verbs: [list, watch]
   - apiGroups: [kubeovn.io]
-    resources: [subnets, ips, vips, vpc-nat-gateways, iptables-eips, ovn-eips, ovn-fips, ovn-snat-rules, ovn-dnat-rules]
+    resources: [bgp-confs, subnets, ips, vips, vpc-nat-gateways, iptables-eips, ovn-eips, ovn-fips, ovn-snat-rules, ovn-dnat-rules]
     verbs: [list, watch]
 ---
 apiVersion: rbac.authorization.k8s.io/v1

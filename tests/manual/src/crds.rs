@@ -8,12 +8,12 @@ use serde_json::Value;
 
 use crate::{code, table};
 
-/// Each kind with its page in `docs/tasks`, if Weir supports it, and its purpose.
+/// Each kind with its page in `docs/tasks` and its purpose.
 const KINDS: [(&str, &str, &str); 28] = [
-    ("BgpConf", "", "Not supported."),
+    ("BgpConf", "vpc-bgp", "BGP neighbors of egress gateways, or of some nodes."),
     ("DNSNameResolver", "domain-names", "The addresses of a domain name in a policy."),
     ("HostFirewall", "host-firewall", "Which connections nodes accept for themselves."),
-    ("EvpnConf", "", "Not supported."),
+    ("EvpnConf", "evpn", "A layer 3 VPN for egress gateways."),
     ("IP", "addresses", "Records the addresses of a pod's interface."),
     ("IPPool", "addresses", "A part of a subnet for certain workloads or namespaces."),
     ("IptablesDnatRule", "nat-gateway", "A port forward on a NAT gateway."),
@@ -86,9 +86,6 @@ pub(crate) fn page(definitions: &Path) -> Result<String> {
 }
 
 fn section((name, task, purpose): (&str, &str, &str), kind: &Value) -> Result<String> {
-    if task.is_empty() {
-        return Ok(format!("\n## {name}\n\nAccepted, but [not supported](compatibility.md#features).\n"));
-    }
     let (names, schema) = (&kind["names"], &kind["versions"][0]["schema"]["openAPIV3Schema"]["properties"]);
     let names = [&names["plural"]].into_iter().chain(elements(&names["shortNames"]));
     let mut section = format!(

@@ -12,7 +12,8 @@ use crate::model::io::{Config, DefaultUnderlay};
 pub(super) fn compile(view: &dyn View) -> Facts {
     let mut facts = Facts::default();
     let config = view.config();
-    options(config, drops_invalid(view)).add(&mut facts);
+    let ids = super::interconnection::compile(view, ("kube-ovn-version", &config.version), &mut facts);
+    options(config, drops_invalid(view)).column("external_ids", ids).add(&mut facts);
     node_gate(view, &mut facts);
     super::nat::external_config::compile(view, &mut facts);
     let mut objects = vec![
@@ -101,9 +102,7 @@ fn options(config: &Config, drop_invalid: bool) -> RowBuilder {
     let mut set = vec![("use_ct_inv_match", &*drop_invalid), ("northd-backoff-interval-ms", &*backoff)];
     set.extend(patched(config).into_iter().filter(|(_, value)| !value.is_empty()));
     const NAMES: [&str; 4] = [PATCHED[0].0, PATCHED[1].0, PATCHED[2].0, PATCHED[3].0];
-    top(RowKey::new(Table::NbGlobal, "."))
-        .column("options", Column::map_without(set, &NAMES))
-        .keys("external_ids", [("kube-ovn-version", &*config.version)])
+    top(RowKey::new(Table::NbGlobal, ".")).column("options", Column::map_without(set, &NAMES))
 }
 
 fn object(kind: &str, name: &str, spec: Value) -> Value {

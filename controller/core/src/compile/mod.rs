@@ -6,7 +6,7 @@
 //!
 //! | Unit | Output |
 //! |---|---|
-//! | globals | `NB_Global` options, the default Vpc and Subnet objects |
+//! | globals | `NB_Global` options, the default Vpc and Subnet objects, the settings of the interconnection |
 //! | vpc | router, static and policy routes, its side of peerings, BFD port, status |
 //! | subnet | switch, router ports, ACLs, DHCP, router policies, virtual ports, defaults, status |
 //! | node | join port, router policies, port groups, annotations |
@@ -26,6 +26,7 @@
 //! | vpc_dns | Deployment and SwitchLBRule |
 //! | nat | NAT rows and load balancers of OvnFip, OvnSnatRule and OvnDnatRule |
 //! | gateway | workload, ConfigMap and policies of a NAT or egress gateway; status of its rules |
+//! | bgp_conf | events about a BgpConf or an EvpnConf |
 //! | domain_names | the DNSNameResolvers of a cluster-wide policy, and their address sets |
 //! | host_firewall | the condition of a HostFirewall |
 //! | tenant_network | the Vpc, Subnet, DNS and NAT of a TenantNetwork |
@@ -37,6 +38,7 @@ mod acl;
 pub(crate) mod admin_policy;
 mod audit;
 pub(crate) mod balancer;
+mod bgp_conf;
 pub(crate) mod dhcp;
 pub(crate) mod domain_names;
 mod eip;
@@ -44,6 +46,7 @@ pub(crate) mod gateway;
 mod generated;
 pub(crate) mod globals;
 mod host_firewall;
+mod interconnection;
 mod ip;
 mod ippool;
 mod lb_rule;
@@ -180,6 +183,10 @@ fn object(view: &dyn View, found: &Object, decoded: Option<&(dyn Any + Send + Sy
                 domain_names::addresses(resolver, facts);
             } else if let Some(firewall) = decoded.and_then(|it| it.downcast_ref()) {
                 host_firewall::compile(view, firewall, facts);
+            } else if let Some(conf) = decoded.and_then(|it| it.downcast_ref()) {
+                bgp_conf::compile(conf, facts);
+            } else if let Some(conf) = decoded.and_then(|it| it.downcast_ref()) {
+                bgp_conf::evpn(conf, facts);
             }
         }
     }

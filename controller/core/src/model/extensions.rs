@@ -65,6 +65,8 @@ extensions! {
     TENANT_CLASS: TenantNetworkClass(TenantNetworkClassSpec, TenantNetworkClassStatus);
     DNS_NAME_RESOLVER: DnsNameResolver(DnsNameResolverSpec, DnsNameResolverStatus);
     HOST_FIREWALL: HostFirewall(HostFirewallSpec, HostFirewallStatus);
+    BGP_CONF: BgpConf(BgpConfSpec, NoStatus);
+    EVPN_CONF: EvpnConf(EvpnConfSpec, NoStatus);
 }
 
 impl Kind {

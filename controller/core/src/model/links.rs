@@ -8,7 +8,7 @@ use std::sync::Arc;
 use crds::{keys, names, net};
 
 use super::facts::Kind;
-use super::objects::{EXTERNAL_SETTINGS, Object, Protocol, ServiceSpec};
+use super::objects::{EXTERNAL_SETTINGS, Meta, Object, Protocol, ServiceSpec};
 use super::owner::GeneratedFor;
 
 /// Something that an object refers to or claims.
@@ -24,7 +24,7 @@ pub enum Link {
     Gateway(Arc<str>),
     /// A QoSPolicy.
     Qos(Arc<str>),
-    /// The VPC whose egress it steers, or whose DNS it serves; empty for the default VPC.
+    /// The VPC whose egress it steers, whose DNS it serves, or whose router serves it; empty for the default VPC.
     Vpc(Arc<str>),
     /// The EIP of a pod, or an external address of a Service.
     Address(IpAddr),
@@ -82,9 +82,33 @@ pub(crate) fn bgp_nodes() -> Link {
     Link::Gateway("BGP speaker".into())
 }
 
+/// The link of the OvnEips that ask to be announced.
+pub(crate) fn announced_eips() -> Link {
+    Link::Eip("announced by BGP".into())
+}
+
+/// The link of the egress gateways whose routes meet: those of one EvpnConf, or else of one BgpConf.
+pub(crate) fn routing_domain(spec: &crds::VpcEgressGatewaySpec) -> Link {
+    Link::Gateway(match &*spec.evpn_conf {
+        "" => format!("BgpConf {}", spec.bgp_conf).into(),
+        name => format!("EvpnConf {name}").into(),
+    })
+}
+
+/// The link of the nodes that the settings of the interconnection have made gateways.
+pub(crate) fn interconnection_nodes() -> Link {
+    Link::Gateway("interconnection gateway".into())
+}
+
 /// Parses a port number.
 pub(crate) fn port(text: &str) -> Option<u16> {
     text.trim().parse().ok().map(NonZeroU16::get)
+}
+
+/// Whether an EIP asks to be announced by BGP.
+pub(crate) fn is_announced(meta: &Meta) -> bool {
+    let value = meta.annotations.get(keys::BGP).map_or("", |value| value.trim());
+    ["true", "cluster"].iter().any(|word| word.eq_ignore_ascii_case(value))
 }
 
 pub(crate) fn of(object: &Object) -> Vec<Link> {
@@ -104,6 +128,7 @@ pub(crate) fn of(object: &Object) -> Vec<Link> {
             if meta.annotations.contains_key(keys::EXTERNAL_GW_CONFIG) {
                 links.push(Link::Gateway(EXTERNAL_SETTINGS.into()));
             }
+            links.extend(meta.annotations.contains_key(keys::IC_CONFIG).then(interconnection_nodes));
             let subnets = meta.annotations.get(keys::LOAD_BALANCER_SUBNETS);
             links.extend(subnets.into_iter().flat_map(|list| list.split_terminator(',')).map(layer2_nodes));
             links.extend(meta.labels.get(keys::BGP).filter(|value| &***value == "true").map(|_| bgp_nodes()));
@@ -159,7 +184,14 @@ pub(crate) fn of(object: &Object) -> Vec<Link> {
             links.push(eip(&rule.spec.eip));
             links.extend(eip_port(&rule.spec.eip, &rule.spec.protocol, port(&rule.spec.external_port)));
         }
-        Object::VpcEgressGateway(gateway) => links.push(Link::Vpc(gateway.spec.vpc.as_str().into())),
+        Object::VpcEgressGateway(gateway) => {
+            links.push(Link::Vpc(gateway.spec.vpc.as_str().into()));
+            links.extend((!gateway.spec.bgp_conf.is_empty()).then(|| routing_domain(&gateway.spec)));
+        }
+        Object::OvnEip(_) => links.extend(is_announced(meta).then(announced_eips)),
+        Object::Vip(_) if meta.labels.contains_key(keys::LOAD_BALANCER_LABEL) => {
+            links.extend(meta.annotations.get(keys::VPC).cloned().map(Link::Vpc))
+        }
         Object::Other(..) if object.kind() == Kind::TENANT_NETWORK => {
             links.push(of_namespace(&meta.namespace))
         }

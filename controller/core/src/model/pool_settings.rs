@@ -51,19 +51,7 @@ pub(crate) fn is_automatic(meta: &Meta) -> bool {
 
 /// The requirements of the node selector; none without one.
 pub(crate) fn node_requirements(meta: &Meta) -> Result<Vec<LabelSelectorRequirement>, String> {
-    let text = meta.annotations.get(keys::NODE_SELECTOR).map_or("", |text| text.trim());
-    let mut depth = 0;
-    let terms = text.split_terminator(move |c| {
-        depth += i32::from(c == '(') - i32::from(c == ')');
-        c == ',' && depth == 0
-    });
-    let parse = |term: &str| {
-        requirement(term.trim()).ok_or_else(|| {
-            let key = keys::NODE_SELECTOR;
-            format!("annotation {key}: {term:?} is not a label selector such as rack=a or rack in (a,b)")
-        })
-    };
-    terms.map(parse).collect()
+    crds::selector::parse(meta.annotations.get(keys::NODE_SELECTOR).map_or("", |text| text))
 }
 
 /// A selector that cannot be read selects no node.
@@ -71,35 +59,6 @@ pub(crate) fn node_filter(meta: &Meta) -> impl Fn(&StringMap) -> bool + use<> {
     let selector = |all| Labels::from(&LabelSelector { match_expressions: Some(all), match_labels: None });
     let selector = node_requirements(meta).map(selector);
     move |labels| selector.as_ref().is_ok_and(|selector| selector.matches(labels))
-}
-
-/// One term in the syntax of `kubectl --selector`.
-fn requirement(term: &str) -> Option<LabelSelectorRequirement> {
-    let (key, operator, values) = if let Some((head, list)) = term.split_once('(') {
-        let (key, word) = head.trim().split_once(' ')?;
-        let operator = [("in", "In"), ("notin", "NotIn")].into_iter().find(|it| it.0 == word.trim())?.1;
-        (key, operator, Some(list.strip_suffix(')')?))
-    } else if let Some((key, value)) = term.split_once("!=") {
-        (key, "NotIn", Some(value))
-    } else if let Some((key, value)) = term.split_once("==").or_else(|| term.split_once('=')) {
-        (key, "In", Some(value))
-    } else {
-        term.strip_prefix('!').map_or((term, "Exists", None), |key| (key, "DoesNotExist", None))
-    };
-    // The API server would refuse a pod whose affinity has anything else.
-    let is_name = |text: &str, most: usize| {
-        let marks = ['-', '_', '.'];
-        text.len() <= most
-            && text.trim_matches(marks) == text
-            && text.chars().all(|c| c.is_ascii_alphanumeric() || marks.contains(&c))
-    };
-    let key = key.trim();
-    let (prefix, name) = key.split_once('/').unwrap_or(("x", key));
-    let values = values.map(|list| list.split(',').map(|value| value.trim().to_owned()).collect::<Vec<_>>());
-    let valid =
-        [(prefix, 253), (name, 63)].iter().all(|(part, most)| !part.is_empty() && is_name(part, *most))
-            && values.iter().flatten().all(|value| is_name(value, 63));
-    valid.then(|| LabelSelectorRequirement { key: key.into(), operator: operator.into(), values })
 }
 
 /// The annotations that cannot be read.

@@ -44,6 +44,8 @@ pub const KUBE_OVN_REASONS: &[&str] = &[
 pub const OWN_REASONS: &[&str] = &[
     // The object uses a feature that Weir does not implement.
     "NotYetSupported",
+    // The cluster cannot join the others.
+    "InterconnectionFailed",
     // A northbound transaction failed.
     "CommitFailed",
     // A rollout waits for addresses that its own old pods hold.

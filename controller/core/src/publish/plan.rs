@@ -314,6 +314,13 @@ impl Draft<'_> {
             c.get("type").is_some_and(|t| t == kind) && of == node.unwrap_or_default()
         };
         let place = list.iter().position(same);
+        if reason.is_empty() {
+            if let Some(at) = place {
+                list.remove(at);
+                json::set(&mut self.patch, &path, Value::Array(list));
+            }
+            return;
+        }
         let old = place.and_then(|at| list.get(at)).cloned().unwrap_or_default();
         let text = |key: &str| old.get(key).and_then(Value::as_str).unwrap_or_default().to_owned();
         if place.is_some()

@@ -1,5 +1,6 @@
 //! The daemon's metrics, with Kube-OVN's names where it has an equivalent.
 
+mod bgp;
 mod ipsets;
 mod logs;
 mod system;
@@ -99,6 +100,7 @@ pub struct Metrics {
     gateway_bytes: Family<GatewayLabels, Gauge>,
     rest_latency: Family<RestLabels, Histogram>,
     rest_requests: Family<RestCodeLabels, Counter>,
+    pub(crate) bgp: bgp::Bgp,
 }
 
 impl Metrics {
@@ -174,8 +176,11 @@ impl Metrics {
             "Changes made to the host's routes and firewall",
             host_changes.clone(),
         );
+        let bgp = bgp::Bgp::default();
+        registry.register_collector(Box::new(bgp.clone()));
         Self {
             registry,
+            bgp,
             node: node.to_owned(),
             latency,
             wait_address,

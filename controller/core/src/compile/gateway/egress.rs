@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
 use super::workload::{self, Workload};
-use super::{EGRESS_ID, NO_BFD, Replica, Steering, qos};
+use super::{EGRESS_ID, NO_BFD, Replica, Steering, qos, routing, sessions};
 use crate::compile::acl;
 use crate::compile::generated::Generated;
 use crate::compile::report::{self, Outcome, conflict, invalid};
@@ -24,7 +24,7 @@ use crate::model::view::Allocation;
 const CIDRS: i64 = 29100;
 const SELECTED: i64 = 29150;
 
-fn vpc<'a>(view: &'a dyn View, spec: &'a VpcEgressGatewaySpec) -> &'a str {
+pub(super) fn vpc<'a>(view: &'a dyn View, spec: &'a VpcEgressGatewaySpec) -> &'a str {
     if spec.vpc.is_empty() { &view.config().cluster_router } else { &spec.vpc }
 }
 
@@ -65,7 +65,8 @@ pub(in crate::compile) fn compile(view: &dyn View, gateway: &VpcEgressGateway, f
     if !spec.selectors.is_empty() {
         rows::root(Table::PortGroup, &port_group(meta)).ids(&[(EGRESS_ID, &id(meta))]).add(facts);
     }
-    let steered = steer(view, gateway, &replicas, facts);
+    let bgp = !spec.bgp_conf.is_empty();
+    let steered = steer(view, gateway, &sessions::preferred(view, &replicas, bgp), facts);
     let configured = generate(view, gateway, &object, facts).and(steered);
     let outcome = configured.clone().and(super::check_ready(&replicas, &object.to_string()));
     let addresses = |of: fn(&Replica<'_>) -> Option<Arc<Allocation>>| -> Vec<String> {
@@ -83,7 +84,12 @@ pub(in crate::compile) fn compile(view: &dyn View, gateway: &VpcEgressGateway, f
     let observed = &spec.observability;
     let notes = [
         (spec.bfd.enabled, NO_BFD),
-        (!spec.bgp_conf.is_empty() || !spec.evpn_conf.is_empty(), "bgpConf and evpnConf are not supported"),
+        (!bgp && !spec.evpn_conf.is_empty(), "evpnConf has no effect without bgpConf"),
+        (is_tunnelled(spec) && spec.policies.iter().any(|it| it.snat), "snat has no effect with evpnConf"),
+        (
+            is_tunnelled(spec) && !spec.selectors.is_empty(),
+            "with evpnConf, selected pods keep their addresses, and pass only from internalSubnet or a policy's sources",
+        ),
         (
             observed.interface_metrics.enabled
                 || observed.conntrack.metrics.enabled
@@ -103,6 +109,33 @@ pub(in crate::compile) fn compile(view: &dyn View, gateway: &VpcEgressGateway, f
     report::finalizer(facts, gateway, false);
     report::status(facts, gateway, &outcome, status);
     report::degraded(facts, gateway, &outcome, &notes);
+    sessions::condition(view, gateway, (&replicas, bgp), facts);
+}
+
+fn is_tunnelled(spec: &VpcEgressGatewaySpec) -> bool {
+    !spec.bgp_conf.is_empty() && !spec.evpn_conf.is_empty()
+}
+
+/// The sources that keep their addresses. In a VPN, all do.
+pub(super) fn untranslated(view: &dyn View, spec: &VpcEgressGatewaySpec) -> Vec<IpNet> {
+    let mut nets = Vec::from_iter(sources(view, spec, !is_tunnelled(spec)).into_iter().flatten().flatten());
+    if is_tunnelled(spec) && !spec.selectors.is_empty() {
+        nets.extend(internal_subnet(view, spec).iter().flat_map(|name| super::cidrs(view, name)));
+    }
+    nets
+}
+
+fn internal_subnet(view: &dyn View, spec: &VpcEgressGatewaySpec) -> Outcome<String> {
+    let vpc = vpc(view, spec);
+    let of_vpc = report::vpc(view, vpc)?;
+    Ok(match &*spec.internal_subnet {
+        "" if *vpc == *view.config().cluster_router => view.config().default_ls.to_string(),
+        "" if of_vpc.spec.default_subnet.is_empty() => {
+            return invalid(format!("Vpc {vpc} has no defaultSubnet; set internalSubnet"));
+        }
+        "" => of_vpc.spec.default_subnet.clone(),
+        name => name.to_owned(),
+    })
 }
 
 /// Only the default VPC has port groups by node.
@@ -171,15 +204,7 @@ fn steer(
 
 fn generate(view: &dyn View, gateway: &VpcEgressGateway, object: &ObjectRef, facts: &mut Facts) -> Outcome {
     let (spec, vpc) = (&gateway.spec, vpc(view, &gateway.spec));
-    let of_vpc = report::vpc(view, vpc)?;
-    let internal = match &*spec.internal_subnet {
-        "" if *vpc == *view.config().cluster_router => &view.config().default_ls,
-        "" if of_vpc.spec.default_subnet.is_empty() => {
-            return invalid(format!("Vpc {vpc} has no defaultSubnet; set internalSubnet"));
-        }
-        "" => &*of_vpc.spec.default_subnet,
-        name => name,
-    };
+    let internal = &internal_subnet(view, spec)?;
     let mut workload =
         Workload::new(view, &gateway.meta, object.clone(), vpc, [internal, &spec.external_subnet])?;
     let replicas = spec.replicas.unwrap_or(1);
@@ -208,8 +233,12 @@ fn generate(view: &dyn View, gateway: &VpcEgressGateway, object: &ObjectRef, fac
             workload.annotate(&key, pool);
         }
     }
-    workload.config.egress =
-        Some(Egress { no_snat: sources(view, spec, true).into_iter().flatten().flatten().collect() });
+    workload.config.egress = Some(Egress { no_snat: untranslated(view, spec) });
+    let routed = if spec.bgp_conf.is_empty() {
+        Ok(())
+    } else {
+        routing::of_egress(view, gateway, &mut workload, facts)
+    };
     for (direction, rate) in
         [(Direction::Ingress, &spec.bandwidth.ingress), (Direction::Egress, &spec.bandwidth.egress)]
     {
@@ -252,7 +281,7 @@ fn generate(view: &dyn View, gateway: &VpcEgressGateway, object: &ObjectRef, fac
         }
     }
     let labels = json!({ "app": "vpc-egress-gateway", keys::VPC_EGRESS_GATEWAY_LABEL: gateway.meta.name });
-    workload.apply(Generated::new(view, gateway), &labels, replicas, facts)
+    workload.apply(Generated::new(view, gateway), &labels, replicas, facts).and(routed)
 }
 
 /// Parses Mbit/s, or a quantity with M, Mi, G or Gi.

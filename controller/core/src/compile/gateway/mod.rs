@@ -4,7 +4,9 @@
 pub(super) mod egress;
 pub(super) mod nat;
 pub(super) mod qos;
+mod routing;
 pub(super) mod rules;
+mod sessions;
 mod workload;
 
 use std::net::IpAddr;
@@ -30,6 +32,7 @@ pub(crate) const NAT_ID: &str = "vpc-nat-gateway";
 const NO_BFD: &str = "bfd needs Kube-OVN's patched OVN; failover follows pod readiness and node probes";
 
 /// A gateway pod that can carry traffic.
+#[derive(Clone)]
 struct Replica<'a> {
     pod: &'a Arc<Pod>,
     internal: Arc<Allocation>,

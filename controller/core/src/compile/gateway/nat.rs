@@ -11,7 +11,7 @@ use crds::net::Family;
 use serde_json::json;
 
 use super::workload::{self, Workload};
-use super::{NAT_ID, NO_BFD, Replica, Steering, qos, rules};
+use super::{NAT_ID, NO_BFD, Replica, Steering, qos, routing, rules, sessions};
 use crate::compile::acl::{self, FAMILIES};
 use crate::compile::generated::{self, Generated};
 use crate::compile::report::{self, Outcome, invalid, problem, text};
@@ -51,7 +51,8 @@ pub(in crate::compile) fn compile(view: &dyn View, gateway: &VpcNatGateway, fact
     let kind = if spec.replicas > 1 { Kind::Deployment } else { Kind::StatefulSet };
     let object = ObjectRef::namespaced(kind, namespace.clone(), format!("{prefix}-{}", gateway.meta.name));
     let replicas = super::replicas(view, &namespace, &gateway.meta);
-    let active = replicas.first();
+    let preferred = sessions::preferred(view, &replicas, spec.bgp_speaker.enabled);
+    let active = preferred.first();
     let mut notes = Vec::new();
     let steered = steer(view, gateway, active, facts);
     let outcome = generate(view, gateway, &object, active, &mut notes, facts)
@@ -70,9 +71,9 @@ pub(in crate::compile) fn compile(view: &dyn View, gateway: &VpcNatGateway, fact
         "workload": workload::status(&object, &super::nodes(view, &namespace, &gateway.meta)),
     });
     notes.extend(spec.bfd.enabled.then_some(NO_BFD));
-    notes.extend(
-        spec.bgp_speaker.enabled.then_some("bgpSpeaker is not supported; announce the EIPs from the nodes"),
-    );
+    let speaker = &spec.bgp_speaker;
+    let ignored = speaker.enabled && speaker.extra_args.iter().any(|it| routing::multihop(it).is_none());
+    notes.extend(ignored.then_some("of bgpSpeaker.extraArgs, only --ebgp-multihop=TTL has an effect"));
     notes.extend((spec.external_subnets.len() > 1).then_some("only the first of externalSubnets is used"));
     for pod in generated::pods(view, &namespace, &gateway.meta).into_iter().filter(|pod| pod.ready) {
         let mark = Fields::Annotations([(INITIALIZED.into(), Some("true".into()))].into());
@@ -84,6 +85,7 @@ pub(in crate::compile) fn compile(view: &dyn View, gateway: &VpcNatGateway, fact
     report::finalizer(facts, gateway, false);
     report::status(facts, gateway, &outcome, status);
     report::degraded(facts, gateway, &outcome, &notes);
+    sessions::condition(view, gateway, (&replicas, speaker.enabled), facts);
 }
 
 pub(super) fn source_set(view: &dyn View, gateway: &VpcNatGateway, family: Family) -> Option<String> {
@@ -192,6 +194,8 @@ fn generate(
         config.routes.push(route);
     }
     rules::configure(view, gateway, config);
+    let routed =
+        if spec.bgp_speaker.enabled { routing::of_nat(view, gateway, &mut workload, facts) } else { Ok(()) };
     let labels = json!({ "app": object.name, keys::VPC_NAT_GW_LABEL: "true" });
-    workload.apply(generated, &labels, spec.replicas.max(1), facts)
+    workload.apply(generated, &labels, spec.replicas.max(1), facts).and(routed)
 }

@@ -1,7 +1,9 @@
 //! The workload and the ConfigMap of a gateway.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use crds::bgp::{self, Routing};
 use crds::gateway::{
     ATTACHED_INTERFACE, CONFIG_DIRECTORY, CONFIG_KEY, Config, EXTERNAL_INTERFACE, Route, SECONDARY_VARIABLE,
 };
@@ -16,6 +18,18 @@ use crate::model::objects::{AGENT, ConfigMap, Meta, Nad, NadKind};
 
 /// The API server's limit on the data of a ConfigMap.
 const MAX_CONFIG: usize = 1 << 20;
+/// zebra does not start without SYS_ADMIN. The rest lets the agent run FRR as its own user; bgpd gets none of them.
+const FRR_CAPABILITIES: [&str; 9] = [
+    "NET_ADMIN",
+    "NET_RAW",
+    "SYS_ADMIN",
+    "NET_BIND_SERVICE",
+    "SETUID",
+    "SETGID",
+    "CHOWN",
+    "DAC_OVERRIDE",
+    "KILL",
+];
 
 /// A gateway's pods. The caller adds what is particular to its kind.
 pub(super) struct Workload<'a> {
@@ -29,6 +43,8 @@ pub(super) struct Workload<'a> {
     /// Whether Weir gives that interface an address.
     pub(super) addressed: bool,
     pub(super) config: Config,
+    /// Set if it speaks BGP.
+    pub(super) routing: Option<Routing>,
     /// The pod template.
     pub(super) template: Value,
 }
@@ -115,11 +131,19 @@ impl<'a> Workload<'a> {
             template["spec"][list][0]["env"] = json!([{ "name": SECONDARY_VARIABLE, "value": "true" }]);
         }
         let addressed = kind != NadKind::Other;
-        Ok(Self { view, owner, object, internal: own, provider, addressed, config, template })
+        Ok(Self { view, owner, object, internal: own, provider, addressed, config, routing: None, template })
     }
 
     pub(super) fn annotate(&mut self, key: &str, value: &str) {
         self.template["metadata"]["annotations"][key] = value.into();
+    }
+
+    /// The routing that its pods have now.
+    pub(super) fn last_routing(&self) -> Routing {
+        let map = config_map(&self.object);
+        let stored = self.view.stores().get::<ConfigMap>(&map.namespace, &map.name);
+        let own = stored.filter(|map| map.meta.owners.iter().any(|owner| owner.uid == self.owner.uid));
+        own.and_then(|map| serde_json::from_str(map.get(bgp::CONFIG_KEY)?).ok()).unwrap_or_default()
     }
 
     /// A term that keeps the pods on different nodes.
@@ -136,12 +160,19 @@ impl<'a> Workload<'a> {
         replicas: i32,
         facts: &mut Facts,
     ) -> Outcome {
-        let data = serde_json::to_string(&self.config).unwrap_or_default();
-        if data.len() > MAX_CONFIG {
+        let mut data =
+            BTreeMap::from([(CONFIG_KEY, serde_json::to_string(&self.config).unwrap_or_default())]);
+        if let Some(routing) = self.routing.take() {
+            data.insert(bgp::CONFIG_KEY, json!(routing).to_string());
+            self.annotate(keys::BGP_GATEWAY, &self.owner.uid);
+            self.template["spec"]["containers"][0]["securityContext"]["capabilities"]["add"] =
+                json!(FRR_CAPABILITIES);
+        }
+        if data.values().map(String::len).sum::<usize>() > MAX_CONFIG {
             return invalid("its rules exceed the 1 MiB of a ConfigMap; move some to another gateway");
         }
         let map = config_map(&self.object);
-        generated.apply(facts, map.clone(), json!({ "data": { CONFIG_KEY: data } }))?;
+        generated.apply(facts, map.clone(), json!({ "data": data }))?;
         // The kubelet refreshes a volume only once a minute, unless the pod changes.
         let stored = self.view.stores().get::<ConfigMap>(&map.namespace, &map.name);
         if let Some(hash) = stored.and_then(|map| map.meta.annotations.get(keys::APPLIED_HASH)) {

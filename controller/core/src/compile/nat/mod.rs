@@ -32,18 +32,23 @@ pub(super) fn eip(view: &dyn View, name: &str, vpc: &Arc<str>) -> Outcome<Arc<Al
     if let Some(owner) = eip.vpc.as_ref().filter(|owner| *owner != vpc) {
         return conflict(format!("OvnEip {name} is the router address of Vpc {owner}"));
     }
-    // Only one router can answer for the address: that of its oldest rule.
+    if let Some((user, other)) =
+        oldest_user(view, name).filter(|(_, other)| other != vpc && eip.vpc.is_none())
+    {
+        return conflict(format!("{} already uses OvnEip {name} in Vpc {other}", user.reference()));
+    }
+    connected(view, vpc, &eip.subnet)?;
+    Ok(allocation)
+}
+
+/// The oldest rule of an OvnEip, and its VPC. Only one router can answer for the address.
+pub(super) fn oldest_user<'a>(view: &'a dyn View, name: &str) -> Option<(&'a Object, Arc<str>)> {
     let oldest = OVN_EIP_USERS.into_iter().filter_map(|kind| {
         view.stores()
             .linked_objects(kind, Link::Eip(name.into()))
             .find_map(|user| Some((user, vpc_of(view, user)?)))
     });
-    let oldest = oldest.min_by_key(|(user, _)| user.meta().age());
-    if let Some((user, other)) = oldest.filter(|(_, other)| other != vpc && eip.vpc.is_none()) {
-        return conflict(format!("{} already uses OvnEip {name} in Vpc {other}", user.reference()));
-    }
-    connected(view, vpc, &eip.subnet)?;
-    Ok(allocation)
+    oldest.min_by_key(|(user, _)| user.meta().age())
 }
 
 fn vpc_of(view: &dyn View, user: &Object) -> Option<Arc<str>> {

@@ -23,13 +23,15 @@ pub(super) struct Announcers {
     /// In order of preference.
     pub(super) layer2: Vec<Arc<str>>,
     pub(super) bgp: Vec<Arc<str>>,
+    /// The custom VPC whose router serves the address instead.
+    pub(super) vpc: Option<Arc<str>>,
 }
 
 impl Service<'_> {
     pub(super) fn announcers(&mut self, vpc: &str, pool: &Pool<'_>) -> Announcers {
         let mut all = Announcers::default();
         if *vpc != *self.view.config().cluster_router {
-            return all;
+            return Announcers { vpc: Some(vpc.into()), ..all };
         }
         if pool.modes.layer2 {
             let subnet = &pool.subnet_name;

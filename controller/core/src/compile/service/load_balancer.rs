@@ -341,6 +341,7 @@ impl<'a> Service<'a> {
                     keys::LOAD_BALANCER_INTERFACE: text(pool.meta().annotations.get(keys::LOAD_BALANCER_INTERFACE)),
                     keys::LAYER2_NODES: nodes.layer2.join(","),
                     keys::BGP_NODES: nodes.bgp.join(","),
+                    keys::VPC: text(nodes.vpc.as_ref()),
                 },
             },
             "spec": { "subnet": pool.subnet_name, "v4ip": text(ips.v4), "v6ip": text(ips.v6) },

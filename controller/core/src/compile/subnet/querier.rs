@@ -84,7 +84,7 @@ fn config(allocation: &Allocation) -> Column {
 }
 
 /// The link-local address that belongs to a MAC (RFC 4291, appendix A).
-fn link_local(text: &str) -> Option<Ipv6Addr> {
+pub(in crate::compile) fn link_local(text: &str) -> Option<Ipv6Addr> {
     let [a, b, c, d, e, f] = mac::parse(text)?;
     Some(Ipv6Addr::from([0xfe, 0x80, 0, 0, 0, 0, 0, 0, a ^ 2, b, c, 0xff, 0xfe, d, e, f]))
 }

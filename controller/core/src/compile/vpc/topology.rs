@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use crds::{VpcSpec, names, net};
 use ipnet::IpNet;
 
-use crate::compile::View;
+use crate::compile::{View, interconnection};
 use crate::model::validate;
 
 pub(super) struct Port {
@@ -28,6 +28,8 @@ pub(super) enum Kind {
 
 pub(super) struct Topology {
     pub(super) ports: Vec<Port>,
+    /// Where next hops in other clusters are. `ovn-central` adds those ports.
+    transit: Vec<IpNet>,
 }
 
 impl Topology {
@@ -65,7 +67,8 @@ impl Topology {
                     .map(|subnet| port(name, "", cidrs(&subnet.spec.cidr_block), Kind::External)),
             );
         }
-        Self { ports }
+        let default = *router == *view.config().cluster_router;
+        Self { ports, transit: if default { interconnection::transit_networks(view) } else { Vec::new() } }
     }
 
     /// The directly connected networks.
@@ -75,7 +78,7 @@ impl Topology {
 
     /// Why OVN ignores a route with this next hop.
     pub(super) fn unreachable(&self, hop: IpAddr) -> Option<String> {
-        (!self.nets().any(|net| net.contains(&hop)))
+        (!self.nets().chain(self.transit.iter().copied()).any(|net| net.contains(&hop)))
             .then(|| format!("next hop {hop} is in no subnet, peering or external network of this VPC"))
     }
 

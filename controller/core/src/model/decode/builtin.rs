@@ -44,7 +44,8 @@ impl Decoder {
 
     pub(crate) fn config_map(&mut self, meta: Meta, raw: &Raw<'_>) -> Result<ConfigMap, BadObject> {
         let read = meta.annotations.contains_key(keys::APPLIED_HASH)
-            || [DNS_SETTINGS, NAT_SWITCH, NAT_SETTINGS, EXTERNAL_SETTINGS].contains(&&*meta.name);
+            || [DNS_SETTINGS, NAT_SWITCH, NAT_SETTINGS, EXTERNAL_SETTINGS, crds::interconnection::CONFIG_MAP]
+                .contains(&&*meta.name);
         let wire: WireConfigMap = raw.parse("data", read.then_some(raw.json))?;
         Ok(parsed(wire.data.unwrap_or_default(), meta))
     }

@@ -268,7 +268,7 @@ pub enum Fields {
         r#type: Arc<str>,
         /// `True`, `False` or `Unknown`.
         status: bool,
-        /// CamelCase reason.
+        /// CamelCase reason. An empty one removes the condition.
         reason: Arc<str>,
         /// Human-readable message that names the remedy.
         message: Arc<str>,

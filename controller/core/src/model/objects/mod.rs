@@ -58,10 +58,16 @@ impl Meta {
         use crds::keys;
         let read = [
             keys::APPLIED_HASH,
+            keys::BGP,
+            keys::BGP_EXPORT,
+            keys::BGP_IMPORT,
+            keys::BGP_SESSIONS,
             keys::CLOSED,
             keys::EXTERNAL_GW_CONFIG,
             keys::GENERATED_FOR,
             keys::GRANTED_NAMESPACES,
+            keys::IC_CONFIG,
+            keys::IC_STATE,
             keys::IP_POOL,
             keys::LOAD_BALANCER,
             keys::LOAD_BALANCER_AUTO,
@@ -70,6 +76,7 @@ impl Meta {
             keys::LOGICAL_SWITCH,
             keys::NODE_SELECTOR,
             keys::SERVICE_HEALTH_CHECK,
+            keys::VPC,
             AGENT_IMAGE,
             super::extensions::SPEC,
         ];
