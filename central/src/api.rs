@@ -51,6 +51,13 @@ struct Client {
     pod: String,
     pods: kube::Api<Pod>,
     config_maps: kube::Api<ConfigMap>,
+    /// See [`Settings::alone`].
+    alone: Option<IpAddr>,
+}
+
+/// What a member knows whose own file is the valid copy in any case.
+fn own_copy(member: IpAddr) -> [Shared; 2] {
+    Database::ALL.map(|_| Shared { source: Some(Source::Member(member)), ..Shared::default() })
 }
 
 pub(crate) struct Api {
@@ -65,13 +72,14 @@ impl Api {
         if let Some(pod) = settings.pod.clone() {
             let kube = kube::Client::try_default().await.context("failed to configure the API client")?;
             let pods = kube::Api::namespaced(kube.clone(), &settings.namespace);
-            client =
-                Some(Client { pod, pods, config_maps: kube::Api::namespaced(kube, &settings.namespace) });
+            let config_maps = kube::Api::namespaced(kube, &settings.namespace);
+            client = Some(Client { pod, pods, config_maps, alone: settings.alone() });
         }
-        let members = settings.mounted_members().context("invalid member list")?;
-        // Without the API, a single member's own file is the valid copy.
-        let own = |_| Shared { source: Some(Source::Member(members[0])), ..Shared::default() };
-        let shared = (client.is_none() && members.len() == 1).then(|| Database::ALL.map(own));
+        let members = match settings.alone() {
+            Some(own) => vec![own],
+            None => settings.mounted_members().context("invalid member list")?,
+        };
+        let shared = (client.is_none() && members.len() == 1).then(|| own_copy(members[0]));
         let view = watch::Sender::new(View { members, shared, asked: client.is_none() });
         Ok(Self { client, view, written: Notify::new() })
     }
@@ -173,6 +181,9 @@ impl Client {
             self.config_maps.patch(CONFIG_MAP, &PatchParams::default(), &patch).await?;
         }
 
+        if let Some(own) = self.alone {
+            return Ok((vec![own], own_copy(own)));
+        }
         let members = config.data.as_ref().and_then(|data| data.get("members"));
         let members = parse_members(members.map_or("", String::as_str)).context("invalid member list")?;
         let shared = Database::ALL.map(|database| Shared {

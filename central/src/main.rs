@@ -5,8 +5,11 @@
 
 mod api;
 mod backup;
+mod external;
+mod interconnection;
 mod ipsec;
 mod member;
+mod mirror;
 mod nodes;
 mod northd;
 mod plan;
@@ -40,7 +43,7 @@ struct Arguments {
 #[derive(Subcommand)]
 enum Command {
     /// Run the databases and ovn-northd until SIGTERM
-    Run(Settings),
+    Run(Box<Settings>),
     /// Fail, with the reason, unless this member is ready
     Probe {
         /// Fail only if a process hangs
@@ -57,7 +60,7 @@ enum Command {
 async fn main() -> ExitCode {
     let Arguments { paths, command } = Arguments::parse();
     let result = match command {
-        Command::Run(settings) => run(&paths, &settings).await,
+        Command::Run(settings) => run(paths, &settings).await,
         Command::Probe { live } => probe::check(&paths, live).await,
         Command::Backup { database } => backup::backup(&paths, database, std::io::stdout()).await,
         Command::Restore { database } => backup::restore(&paths, database, std::io::stdin()).await,
@@ -71,7 +74,7 @@ async fn main() -> ExitCode {
     )
 }
 
-async fn run(paths: &Paths, settings: &Settings) -> Result<()> {
+async fn run(mut paths: Paths, settings: &Settings) -> Result<()> {
     anyhow::ensure!(
         !settings.node_certificates || (settings.tls && settings.pod.is_some()),
         "--node-certificates needs --tls and --pod"
@@ -82,6 +85,10 @@ async fn run(paths: &Paths, settings: &Settings) -> Result<()> {
     let mut terminate = signal(SignalKind::terminate())?;
     std::fs::create_dir_all(&paths.run)?;
     std::fs::create_dir_all(&paths.data)?;
+    if let Some(volume) = &settings.volume {
+        paths.move_to(volume)?;
+    }
+    let paths = &paths;
     probe::reset(paths);
 
     let local = watch::Sender::new(state::Local::default());
@@ -92,8 +99,17 @@ async fn run(paths: &Paths, settings: &Settings) -> Result<()> {
     let nodes = nodes::run(paths, settings, api.kube());
     let relays = relays::run(paths, settings);
     let ipsec = ipsec::run(paths, settings, api.kube());
+    let interconnection = interconnection::run(paths, settings, &api, &local);
+    let databases = async {
+        match settings.external() {
+            Some(remotes) => return external::run(paths, settings, remotes, &local).await,
+            None => tokio::join!(nb.run(), sb.run(), northd.run(), relays),
+        };
+        Ok(())
+    };
     tokio::select! {
-        _ = async { tokio::join!(api.run(&local), nb.run(), sb.run(), northd.run(), nodes, relays, ipsec) } => {}
+        result = databases => result?,
+        _ = async { tokio::join!(api.run(&local), nodes, ipsec, interconnection) } => {}
         _ = terminate.recv() => {}
         _ = tokio::signal::ctrl_c() => {}
     }

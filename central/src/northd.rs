@@ -53,9 +53,7 @@ impl<'a> Northd<'a> {
         let reports = self.local.borrow().reports.clone().map(Option::unwrap_or_default);
         let wanted = Database::ALL.map(|database| {
             let cluster = reports[database as usize].storage.clustered().map(|own| own.cluster.clone());
-            let remotes: Vec<_> =
-                members.iter().map(|ip| self.settings.remote(*ip, database.port())).collect();
-            (if members.len() == 1 { self.paths.socket(database) } else { remotes.join(",") }, cluster)
+            (self.settings.own_remote(self.paths, &members, database), cluster)
         });
         if wanted != self.started_with {
             self.stop().await;

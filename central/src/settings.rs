@@ -1,10 +1,11 @@
 //! The two databases, their files, and the pod's settings.
 
 use std::net::{IpAddr, SocketAddr};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 use clap::{ArgAction, Args, ValueEnum};
+use ovsdb::TlsFiles;
 use serde_json::{Map, Value, json};
 
 pub(crate) const LOGGING: [&str; 3] = ["-vconsole:info", "-vsyslog:off", "-vfile:off"];
@@ -69,6 +70,23 @@ impl Paths {
         format!("{}/ovn{}_db.db", self.data.display(), database.short())
     }
 
+    /// Uses the files in `volume` from now on. It gets a copy of those that it lacks.
+    pub(crate) fn move_to(&mut self, volume: &Path) -> Result<()> {
+        let sources = Database::ALL.map(|database| self.file(database));
+        self.data = volume.to_owned();
+        for (database, source) in Database::ALL.into_iter().zip(sources) {
+            let file = self.file(database);
+            if !std::fs::exists(&file)? && std::fs::exists(&source)? {
+                let draft = tempfile::NamedTempFile::new_in(volume)?;
+                std::fs::copy(&source, &draft).with_context(|| format!("failed to copy {source}"))?;
+                draft.as_file().sync_all()?;
+                draft.persist(&file)?;
+                tracing::info!("copied {source} to {file}");
+            }
+        }
+        Ok(())
+    }
+
     pub(crate) fn schema(&self, database: Database) -> String {
         format!("{}/ovn-{}.ovsschema", self.schemas.display(), database.short())
     }
@@ -103,6 +121,18 @@ pub(crate) struct Settings {
     /// Directory with the files cacert, cert and key
     #[arg(long, env = "WEIR_TLS_DIRECTORY", default_value = "/var/run/tls")]
     tls_directory: PathBuf,
+    /// Directory with the same files for the interconnection databases
+    #[arg(long, env = "WEIR_IC_TLS_DIRECTORY", default_value = "/var/run/ic-tls")]
+    pub(crate) ic_tls_directory: PathBuf,
+    /// Keep the databases in this directory, which moves with the only pod; at first they are copied from --db-dir
+    #[arg(long, env = "OVN_VOLUME", conflicts_with = "external_nb")]
+    pub(crate) volume: Option<PathBuf>,
+    /// Run no database and no ovn-northd, and use this northbound database, such as ssl:192.0.2.1:6641
+    #[arg(long, env = "OVN_EXTERNAL_NB", requires = "external_sb")]
+    external_nb: Option<String>,
+    /// The southbound database that belongs to it
+    #[arg(long, env = "OVN_EXTERNAL_SB", requires = "external_nb")]
+    external_sb: Option<String>,
     /// Milliseconds without a heartbeat before a Raft election starts
     #[arg(long, env = "OVN_ELECTION_TIMER", default_value_t = 3000)]
     #[arg(value_parser = clap::value_parser!(u64).range(100..=600_000))]
@@ -135,6 +165,25 @@ impl Settings {
 
     pub(crate) fn scheme(&self) -> &'static str {
         if self.tls { "ssl" } else { "tcp" }
+    }
+
+    pub(crate) fn external(&self) -> Option<[&str; 2]> {
+        Some([self.external_nb.as_deref()?, self.external_sb.as_deref()?])
+    }
+
+    /// This node's address, if there are no other members whatever the list says.
+    pub(crate) fn alone(&self) -> Option<IpAddr> {
+        (self.volume.is_some() || self.external().is_some()).then(|| self.addresses[0])
+    }
+
+    pub(crate) fn certificates(&self) -> Option<TlsFiles> {
+        self.tls.then(|| crate::mirror::certificates(&self.tls_directory))
+    }
+
+    /// The remote by which a daemon of this pod reaches a database.
+    pub(crate) fn own_remote(&self, paths: &Paths, members: &[IpAddr], database: Database) -> String {
+        let remotes = Vec::from_iter(members.iter().map(|ip| self.remote(*ip, database.port())));
+        if members.len() == 1 { paths.socket(database) } else { remotes.join(",") }
     }
 
     /// Options that OVS and OVN daemons share. They reload the certificate files when those change.

@@ -65,6 +65,12 @@ pub(crate) enum Command {
     /// Run ovn-sbctl against the southbound database
     #[command(disable_help_flag = true)]
     Sbctl(Pass),
+    /// Run ovn-ic-nbctl against the northbound database that interconnected clusters share
+    #[command(disable_help_flag = true)]
+    Icnbctl(Pass),
+    /// Run ovn-ic-sbctl against the southbound database that they share
+    #[command(disable_help_flag = true)]
+    Icsbctl(Pass),
     /// Run ovs-vsctl on a node
     #[command(disable_help_flag = true)]
     Vsctl(PassNode),

@@ -65,6 +65,8 @@ fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
         Command::Tls(action) => commands::tls::run(&cluster, &action),
         Command::Nbctl(pass) => passthrough::ovn(&cluster, NORTHBOUND, &pass),
         Command::Sbctl(pass) => passthrough::ovn(&cluster, SOUTHBOUND, &pass),
+        Command::Icnbctl(pass) => passthrough::interconnection(&cluster, NORTHBOUND, &pass),
+        Command::Icsbctl(pass) => passthrough::interconnection(&cluster, SOUTHBOUND, &pass),
         Command::Vsctl(pass) => passthrough::ovs(&cluster, "ovs-vsctl", &pass),
         Command::Ofctl(pass) => passthrough::ovs(&cluster, "ovs-ofctl", &pass),
         Command::Dpctl(pass) => passthrough::dpctl(&cluster, &pass),

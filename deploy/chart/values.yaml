@@ -1,4 +1,4 @@
-# Only ovn.members is required. Everything is installed in the release's namespace.
+# Only ovn.members, or ovn.external, is required. Everything is installed in the release's namespace.
 
 image:
   repository: docker.io/weir/weir
@@ -27,6 +27,22 @@ ovn:
   # Relays of the southbound database on each member, up to 8. They serve the nodes, on ports 6649 and up.
   # With node certificates there is at least one.
   relays: 0
+  # Keep the databases in this PersistentVolumeClaim. One pod then serves them, on any of the members.
+  volume:
+    claimName: ""
+  # Use databases and an ovn-northd that run elsewhere, instead of members.
+  external:
+    # IP addresses or host names.
+    hosts: []
+    nbPort: 6641
+    sbPort: 6642
+
+interconnection:
+  # Deployment ovn-ic-server: the databases that interconnected clusters share. Enable it in one of them.
+  server:
+    enabled: false
+    # Require mutual TLS, with the Secret ovn-ic-tls.
+    tls: true
 
 # Mutual TLS on the database and Raft ports.
 tls:
@@ -187,6 +203,7 @@ agent:
 speaker:
   enabled: false
   # Such as --cluster-as=65000, --neighbor-as=65001, --neighbor-address=192.0.2.1 and --graceful-restart.
+  # BgpConfs can name the neighbors instead, for each rack.
   args: []
   # A Secret whose key `password` holds the sessions' TCP MD5 password.
   passwordSecret: ""

@@ -5,7 +5,7 @@
 remote=''
 disconnected=0
 
-# Points ovn-controller at the current members, or at their relays. It picks one at random.
+# Points ovn-controller at an external database, the current members, or their relays. It picks one at random.
 set_remote() {
     scheme=tcp ports=6642 members=${OVN_MEMBERS_FILE:-/etc/weir/members}
     [ "${OVN_NODE_CERTIFICATES:-}" != true ] || ports=6649
@@ -13,7 +13,7 @@ set_remote() {
     case $relays in [1-8]) ports=$(seq -s , 6649 $((6648 + relays))) ;; esac
     [ "${ENABLE_SSL:-}" != true ] || scheme=ssl
     replacement=$(echo "$ports" | sed -E "s/[0-9]+/$scheme:\&:&/g")
-    wanted=${OVN_SB_ADDR:-$(tr -d ' \n' < "$members" | sed -E "s/[^,]*:[^,]*/[&]/g; s/[^,]+/$replacement/g")}
+    wanted=${OVN_SB_ADDR:-$(cat "${members%/*}/southbound" 2> /dev/null || tr -d ' \n' < "$members" | sed -E "s/[^,]*:[^,]*/[&]/g; s/[^,]+/$replacement/g")}
     [ -n "$wanted" ] || return
     [ "$wanted" != "$remote" ] || return 0
     # A dead server is noticed after two intervals. That is urgent only if there are others to try.

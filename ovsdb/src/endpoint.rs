@@ -8,7 +8,7 @@ use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, UnixStream};
 
-use crate::tls::Connector;
+use crate::tls::{Connector, Credentials, TlsFiles};
 
 /// Address of a server.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -87,6 +87,17 @@ impl Endpoint {
     /// Whether certificates are needed.
     pub fn needs_tls(&self) -> bool {
         matches!(self, Self::Ssl { .. })
+    }
+
+    /// Connects a client to this server, and copies bytes in both directions until they have closed.
+    ///
+    /// # Errors
+    /// If the certificates cannot be used, or either connection fails.
+    pub async fn forward(&self, mut client: UnixStream, tls: Option<TlsFiles>) -> std::io::Result<()> {
+        let tls =
+            tls.map(|files| Credentials::new(files).load()).transpose().map_err(std::io::Error::other)?;
+        let mut server = self.connect(Duration::ZERO, tls.as_ref()).await?;
+        tokio::io::copy_bidirectional(&mut client, &mut server).await.map(drop)
     }
 
     /// Opens a connection. The kernel gives up a TCP connection whose peer has not

@@ -1,6 +1,8 @@
 //! Reaches OVN's databases in the `ovn-central` pods.
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
+use crds::interconnection::CONFIG_MAP;
+use k8s_openapi::api::core::v1::ConfigMap;
 
 use super::{Cluster, Container};
 
@@ -17,6 +19,12 @@ pub(crate) const SOUTHBOUND: Database = Database { short: "sb", name: "OVN_South
 
 /// The container of `ovn-central` that runs the databases.
 pub(crate) const CONTAINER: &str = "ovn-central";
+
+/// `volume` or `external`, if the databases are not kept by members.
+pub(crate) fn storage(cluster: &Cluster) -> Result<Option<String>> {
+    let config = cluster.find::<ConfigMap>(cluster.namespace(), "ovn-databases")?;
+    Ok(config.and_then(|config| config.data?.remove("storage")))
+}
 
 impl Database {
     /// `ovn-nbctl` or `ovn-sbctl`.
@@ -36,6 +44,19 @@ impl Database {
         let pod =
             pod.with_context(|| format!("{} has no leader; see `weir {} dbstatus`", self.name, self.short))?;
         Ok(Container { pod, container: CONTAINER })
+    }
+
+    /// A container that reaches this database's counterpart for the interconnection of clusters.
+    pub(crate) fn interconnection(self, cluster: &Cluster) -> Result<Container> {
+        if let Ok(pod) = cluster.pod(&format!("app=ovn-ic-server,ovn-ic-{}-leader=true", self.short), None) {
+            return Ok(Container { pod, container: "ovn-ic-server" });
+        }
+        let config = cluster.find::<ConfigMap>(cluster.namespace(), CONFIG_MAP)?;
+        ensure!(config.is_some(), "this cluster has no pod of ovn-ic-server, and no ConfigMap {CONFIG_MAP}");
+        Ok(Container {
+            pod: cluster.pod("app=ovn-central,ovn-northd-leader=true", None)?,
+            container: CONTAINER,
+        })
     }
 
     /// Sends a command to a member's `ovsdb-server`.

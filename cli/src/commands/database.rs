@@ -11,7 +11,7 @@ use k8s_openapi::api::core::v1::Pod;
 use ovsdb::unixctl::ClusterStatus;
 use serde_json::Value;
 
-use crate::cluster::database::{CONTAINER, Database};
+use crate::cluster::database::{CONTAINER, Database, storage};
 use crate::cluster::wait::Wait;
 use crate::cluster::{Cluster, Container, MetaExt, PodExt};
 use crate::util::output::print;
@@ -46,6 +46,17 @@ pub(crate) enum Action {
 }
 
 pub(crate) fn run(cluster: &Cluster, database: Database, action: &Action) -> Result<ExitCode> {
+    if !matches!(action, Action::Backup { .. } | Action::Restore { file: Some(_), .. }) {
+        let storage = storage(cluster)?;
+        ensure!(
+            storage.as_deref() != Some("external"),
+            "the databases run outside this cluster; `weir status` shows whether they answer"
+        );
+        ensure!(
+            storage.is_none() || !matches!(action, Action::Restore { .. }),
+            "a volume holds the only copy; give a FILE to restore"
+        );
+    }
     match action {
         Action::Status => status(cluster, database)?,
         Action::Dbstatus => return dbstatus(cluster, database),

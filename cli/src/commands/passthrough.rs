@@ -34,6 +34,12 @@ pub(crate) fn ovn(cluster: &Cluster, database: Database, pass: &Pass) -> Result<
     cluster.exec(&database.leader(cluster)?, &program(&database.ctl(), &pass.arguments))
 }
 
+/// Runs `ovn-ic-nbctl` or `ovn-ic-sbctl` where the shared database is served, or else where `ovn-ic` runs.
+pub(crate) fn interconnection(cluster: &Cluster, database: Database, pass: &Pass) -> Result<ExitCode> {
+    let name = format!("ovn-ic-{}ctl", database.short);
+    cluster.exec(&database.interconnection(cluster)?, &program(&name, &pass.arguments))
+}
+
 /// Runs a program of Open vSwitch on a node.
 pub(crate) fn ovs(cluster: &Cluster, name: &str, pass: &PassNode) -> Result<ExitCode> {
     cluster.exec(&cluster.ovs(&pass.node)?, &program(name, &pass.arguments))

@@ -14,10 +14,11 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::recipient::Recipient;
+use crate::cluster::database::storage;
 use crate::cluster::wait::Wait;
 use crate::cluster::workloads::{CENTRAL, CONTROLLER, DAEMON, Name, OVS};
 use crate::cluster::{Cluster, EventExt, MetaExt, Object, PodExt, of_kind, resource};
-use crate::health::{Failing, Snapshot, Usage, ipsec};
+use crate::health::{Failing, Snapshot, Usage, ipsec, routing};
 use crate::util::json::{field, items};
 use crate::util::output::{first_few, paint};
 use crate::util::text::render;
@@ -50,6 +51,12 @@ struct Line {
     detail: String,
 }
 
+impl Line {
+    fn new((name, (healthy, detail)): (String, (bool, String))) -> Self {
+        Self { name, healthy, detail }
+    }
+}
+
 #[derive(Serialize)]
 #[serde(rename_all = "snake_case")]
 struct Summary {
@@ -62,6 +69,11 @@ struct Summary {
     /// The cluster and each node, if IPsec is enabled.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     encryption: Vec<Line>,
+    /// These two depend on routers and other clusters, and leave `healthy` alone.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    bgp: Vec<Line>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    interconnection: Vec<Line>,
     nearly_full: Vec<Usage>,
     expiring_certificates: Vec<String>,
     failing_objects: Vec<Failing>,
@@ -113,13 +125,17 @@ fn summarize(cluster: &Cluster, recipient: &Recipient) -> Result<Summary> {
         Err(error) => Line { name: "leader".into(), healthy: false, detail: format!("{error:#}") },
     });
     let controller = controller.unwrap_or_else(|_| json!({}));
+    let place = match storage(cluster)?.as_deref() {
+        Some("external") => "external, reached from",
+        _ => "on",
+    };
     let databases =
         [("nb", "northbound"), ("sb", "southbound"), ("northd", "ovn-northd")].map(|(role, name)| {
             let leader = pods.iter().find(|pod| {
                 pod.metadata.label(&format!("ovn-{role}-leader")) == Some("true") && pod.is_ready()
             });
-            let detail =
-                leader.map_or("no ready leader".to_owned(), |pod| format!("on node {}", pod.node_name()));
+            let detail = leader
+                .map_or("no ready leader".to_owned(), |pod| format!("{place} node {}", pod.node_name()));
             Line { name: name.to_owned(), healthy: leader.is_some(), detail }
         });
 
@@ -134,7 +150,9 @@ fn summarize(cluster: &Cluster, recipient: &Recipient) -> Result<Summary> {
         );
     }
     let nearly_full = snapshot.usage().into_iter().filter(|usage| usage.fraction() >= NEARLY_FULL).collect();
-    let encryption = encryption(cluster)?;
+    let nodes = cluster.list::<Node>(&[])?;
+    let encryption = encryption(cluster, &nodes)?;
+    let zone = cluster.find(cluster.namespace(), crds::interconnection::CONFIG_MAP)?;
     let healthy = failing_objects.is_empty()
         && components.iter().chain(&databases).chain(&encryption).all(|line| line.healthy);
     let expiring_certificates = expiring_certificates(cluster, &controller)?;
@@ -145,17 +163,18 @@ fn summarize(cluster: &Cluster, recipient: &Recipient) -> Result<Summary> {
         components,
         databases: databases.into(),
         encryption,
+        bgp: nodes.iter().flat_map(routing::sessions).map(Line::new).collect(),
+        interconnection: zone.iter().flat_map(routing::interconnection).map(Line::new).collect(),
         nearly_full,
         failing_objects,
     })
 }
 
-fn encryption(cluster: &Cluster) -> Result<Vec<Line>> {
+fn encryption(cluster: &Cluster, nodes: &[Node]) -> Result<Vec<Line>> {
     let Some(published) = cluster.find::<ConfigMap>(cluster.namespace(), crds::ipsec::CONFIG_MAP)? else {
         return Ok(Vec::new());
     };
-    let line = |name: &str, (healthy, detail)| Line { name: name.to_owned(), healthy, detail };
-    let nodes = cluster.list::<Node>(&[])?;
+    let line = |name: &str, state| Line::new((name.to_owned(), state));
     let nodes = nodes.iter().filter_map(|node| Some(line(node.metadata.name(), ipsec::of_node(node)?)));
     Ok([line("IPsec", ipsec::of_cluster(&published))].into_iter().chain(nodes).collect())
 }
@@ -253,6 +272,8 @@ fn text(summary: &Summary) -> String {
         ("Components", &summary.components),
         ("Databases", &summary.databases),
         ("Encryption", &summary.encryption),
+        ("BGP", &summary.bgp),
+        ("Interconnection", &summary.interconnection),
     ];
     for (title, lines) in sections.into_iter().filter(|(_, lines)| !lines.is_empty()) {
         let _ = write!(text, "\n\n{title}");

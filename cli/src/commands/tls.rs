@@ -15,6 +15,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
 use serde_json::json;
 
+use crate::cluster::database::storage;
 use crate::cluster::wait::Wait;
 use crate::cluster::{Cluster, Container, PodExt};
 use crate::util::output::print;
@@ -59,6 +60,12 @@ struct Files {
 
 pub(crate) fn run(cluster: &Cluster, action: &Action) -> Result<ExitCode> {
     let (Action::Create(options) | Action::Rotate(options)) = action;
+    if matches!(action, Action::Rotate(Options { cacert: None, .. })) {
+        ensure!(
+            storage(cluster)?.as_deref() != Some("external"),
+            "the external databases would refuse a generated certificate; give --cacert, --cert and --key"
+        );
+    }
     let read = |path: &PathBuf| {
         std::fs::read_to_string(path).with_context(|| format!("failed to read {}", path.display()))
     };

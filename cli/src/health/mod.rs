@@ -2,6 +2,7 @@
 
 mod causes;
 pub(crate) mod ipsec;
+pub(crate) mod routing;
 mod usage;
 
 use std::collections::BTreeMap;

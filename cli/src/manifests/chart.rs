@@ -33,6 +33,7 @@ const TEMPLATES: &[(&str, &str)] = templates![
     "monitoring.yaml",
     "node-certificates.yaml",
     "ovn-central.yaml",
+    "ovn-ic-server.yaml",
     "ovs-ovn.yaml",
     "speaker.yaml",
     "tenant-roles.yaml",

@@ -24,11 +24,12 @@ pub(crate) enum Part {
 }
 
 /// The templates that hold objects, in the order in which they are applied.
-pub(crate) const FILES: [(Part, &str); 12] = [
+pub(crate) const FILES: [(Part, &str); 13] = [
     (Part::Ovn, "node-certificates.yaml"),
     (Part::Ovn, "ovn-central.yaml"),
     (Part::Ovn, "ovs-ovn.yaml"),
     (Part::Ovn, "ipsec.yaml"),
+    (Part::Ovn, "ovn-ic-server.yaml"),
     (Part::KubeOvn, "kube-ovn-controller.yaml"),
     (Part::KubeOvn, "kube-ovn-cni.yaml"),
     (Part::KubeOvn, "monitoring.yaml"),

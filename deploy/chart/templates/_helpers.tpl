@@ -29,7 +29,7 @@ imagePullSecrets:
 {{- end }}
 
 {{- define "weir.nodeCertificates" -}}
-{{- if not .Values.tls.enabled }}
+{{- if or (not .Values.tls.enabled) (include "weir.external" .) }}
 {{- else if kindIs "invalid" .Values.tls.nodeCertificates }}{{ include "weir.defaultNodeCertificates" . }}
 {{- else if .Values.tls.nodeCertificates }}true
 {{- end }}
@@ -75,7 +75,43 @@ imagePullSecrets:
 
 {{/* Two addresses are one dual-stack node. */}}
 {{- define "weir.memberCount" -}}
-{{ if eq (len .Values.ovn.members) 2 }}1{{ else }}{{ len .Values.ovn.members }}{{ end }}
+{{ if le (len .Values.ovn.members) 2 }}1{{ else }}{{ len .Values.ovn.members }}{{ end }}
+{{- end }}
+
+{{/* The name of the databases' PersistentVolumeClaim, or empty. */}}
+{{- define "weir.claim" -}}
+{{- with .Values.ovn.volume }}{{ with .claimName }}{{ . }}{{ end }}{{ end }}
+{{- end }}
+
+{{/* "true" if the databases run outside the cluster, or empty. */}}
+{{- define "weir.external" -}}
+{{- with .Values.ovn.external }}{{ if .hosts }}true{{ end }}{{ end }}
+{{- end }}
+
+{{/* The remotes of an external database. Takes a list of the values and a port. */}}
+{{- define "weir.remotes" -}}
+{{- $values := index . 0 }}{{ $port := int (index . 1) }}
+{{- range $index, $host := $values.ovn.external.hosts }}
+{{- if $index }},{{ end }}{{ if $values.tls.enabled }}ssl{{ else }}tcp{{ end }}:
+{{- if contains ":" $host }}[{{ $host }}]{{ else }}{{ $host }}{{ end }}:{{ $port }}
+{{- end }}
+{{- end }}
+
+{{- define "weir.externalNB" -}}
+{{ include "weir.remotes" (list .Values (or .Values.ovn.external.nbPort 6641)) | quote }}
+{{- end }}
+
+{{- define "weir.externalSB" -}}
+{{ include "weir.remotes" (list .Values (or .Values.ovn.external.sbPort 6642)) | quote }}
+{{- end }}
+
+{{/* central.tolerations for a pod that must leave a dead node: without the entry that tolerates every NoExecute taint. */}}
+{{- define "weir.movingTolerations" -}}
+[
+{{- range .Values.central.tolerations }}
+{{- if or .key .tolerationSeconds (ne (or .effect "") "NoExecute") }}{{ toJson . }}, {{ end }}
+{{- end -}}
+{key: node.kubernetes.io/unreachable, effect: NoExecute, operator: Exists, tolerationSeconds: 30}]
 {{- end }}
 
 {{/* Takes a list of the family, the IPv4 default and the IPv6 default. */}}

@@ -3,11 +3,17 @@
 {{- $members := .Values.ovn.members }}
 {{- $count := len $members }}
 {{- $mixed := eq (include "weir.family" (join "," $members)) "dual" }}
-{{- if not $members }}
+{{- if include "weir.external" . }}
+  {{- if or $members (include "weir.claim" .) .Values.ovn.relays }}
+    {{- fail "ovn.external.hosts is set: leave ovn.members, ovn.volume and ovn.relays empty" }}
+  {{- else if .Values.tls.nodeCertificates }}
+    {{- fail "tls.nodeCertificates does not work with ovn.external: the nodes connect to the external servers" }}
+  {{- end }}
+{{- else if not $members }}
   {{- fail "ovn.members is empty: list the IP addresses of the nodes labelled kube-ovn/role=master" }}
 {{- else if and $mixed (ne $count 2) }}
   {{- fail "ovn.members mixes IPv4 and IPv6: list one address per node, all of one family" }}
-{{- else if not (or $mixed (eq $count 1 3 5)) }}
+{{- else if not (or $mixed (eq $count 1 3 5) (include "weir.claim" .)) }}
   {{- fail (printf "ovn.members has %d addresses: the databases need 1, 3 or 5 members" $count) }}
 {{- end }}
 

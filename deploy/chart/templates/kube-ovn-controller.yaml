@@ -225,7 +225,12 @@ spec:
             {{- end }}
           env:
             {{- include "weir.apiServerEnv" . | nindent 12 }}
+            {{- if include "weir.external" . }}
+            - {name: OVN_NB_ADDR, value: {{ include "weir.externalNB" . }}}
+            - {name: OVN_SB_ADDR, value: {{ include "weir.externalSB" . }}}
+            {{- else }}
             - {name: OVN_DB_IPS, value: {{ join "," .Values.ovn.members | quote }}}
+            {{- end }}
             - {name: ENABLE_SSL, value: {{ quote .Values.tls.enabled }}}
             - {name: OVS_DATAPATH_TYPE, value: {{ .Values.networking.datapath }}}
             {{- with .Values.networking.mtu }}

@@ -23,7 +23,10 @@ metadata:
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: kube-ovn-pinger}
 subjects:
   - {kind: ServiceAccount, name: kube-ovn-pinger, namespace: {{ quote .Release.Namespace }}}
-{{- range $name := list "kube-ovn-pinger" "kube-ovn-monitor" }}
+{{- $names := list "kube-ovn-pinger" "kube-ovn-monitor" }}
+{{- /* The monitor reads the files and sockets of each member. */}}
+{{- if or (include "weir.claim" .) (include "weir.external" .) }}{{ $names = list "kube-ovn-pinger" }}{{ end }}
+{{- range $name := $names }}
 {{- $pinger := eq $name "kube-ovn-pinger" }}
 ---
 apiVersion: v1

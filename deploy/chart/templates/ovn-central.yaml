@@ -1,3 +1,6 @@
+{{- $claim := include "weir.claim" . }}
+{{- $external := include "weir.external" . }}
+{{- $single := or $claim $external -}}
 apiVersion: v1
 kind: ServiceAccount
 metadata:
@@ -14,10 +17,10 @@ rules:
   - apiGroups: [""]
     resources: [pods]
     verbs: [get, list, patch]
-  # The IDs of the Raft clusters are annotations of the member list.
+  # The IDs of the Raft clusters and the state of the interconnection are annotations.
   - apiGroups: [""]
     resources: [configmaps]
-    resourceNames: [ovn-databases]
+    resourceNames: [ovn-databases, ovn-ic-config]
     verbs: [get, patch]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -47,6 +50,12 @@ metadata:
   {{- end }}
 data:
   members: {{ join "," .Values.ovn.members | quote }}
+  {{- if $external }}
+  storage: external
+  southbound: {{ include "weir.externalSB" . }}
+  {{- else if $claim }}
+  storage: volume
+  {{- end }}
   {{- with .Values.ovn.relays }}
   relays: {{ quote . }}
   {{- end }}
@@ -113,7 +122,7 @@ metadata:
   annotations:
     kubernetes.io/description: OVN northbound and southbound database and ovn-northd
 spec:
-  replicas: {{ include "weir.memberCount" . }}
+  replicas: {{ if $single }}1{{ else }}{{ include "weir.memberCount" . }}{{ end }}
   strategy:
     # One member at a time, which keeps the quorum.
     type: RollingUpdate
@@ -134,8 +143,10 @@ spec:
       automountServiceAccountToken: true
       nodeSelector:
         kubernetes.io/os: linux
+        {{- if not $external }}
         kube-ovn/role: master
-      tolerations: {{ toJson .Values.central.tolerations }}
+        {{- end }}
+      tolerations: {{ if $single }}{{ include "weir.movingTolerations" . }}{{ else }}{{ toJson .Values.central.tolerations }}{{ end }}
       {{- include "weir.pullSecrets" . | nindent 6 }}
       affinity:
         # Two servers must never open the same database file.
@@ -160,6 +171,12 @@ spec:
             - {name: OVN_ELECTION_TIMER, value: {{ quote .Values.ovn.electionTimer }}}
             - {name: WEIR_LOG, value: {{ quote .Values.logLevel }}}
             {{- include "weir.nodeCertificatesEnv" . | nindent 12 }}
+            {{- if $external }}
+            - {name: OVN_EXTERNAL_NB, value: {{ include "weir.externalNB" . }}}
+            - {name: OVN_EXTERNAL_SB, value: {{ include "weir.externalSB" . }}}
+            {{- else if $claim }}
+            - {name: OVN_VOLUME, value: /var/lib/weir}
+            {{- end }}
             {{- if include "weir.ipsec" . }}
             - {name: OVN_IPSEC, value: "true"}
             - {name: OVN_IPSEC_FORCE_UDP, value: {{ quote (or .Values.ipsec.forceUDP false) }}}
@@ -192,6 +209,10 @@ spec:
             - {name: ovn-run, mountPath: /run/ovn}
             - {name: ovn-etc, mountPath: /etc/ovn}
             - {name: members, mountPath: /etc/weir, readOnly: true}
+            - {name: ic-tls, mountPath: /var/run/ic-tls, readOnly: true}
+            {{- if $claim }}
+            - {name: volume, mountPath: /var/lib/weir}
+            {{- end }}
             {{- include "weir.tlsMount" . | nindent 12 }}
       volumes:
         - name: ovn-run
@@ -200,4 +221,10 @@ spec:
           hostPath: {path: {{ quote .Values.hostPaths.ovnData }}, type: DirectoryOrCreate}
         - name: members
           configMap: {name: ovn-databases}
+        - name: ic-tls
+          secret: {secretName: ovn-ic-tls, optional: true}
+        {{- if $claim }}
+        - name: volume
+          persistentVolumeClaim: {claimName: {{ quote $claim }}}
+        {{- end }}
         {{- include "weir.tlsVolume" . | nindent 8 }}

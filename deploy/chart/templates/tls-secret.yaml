@@ -3,7 +3,7 @@ A hook is not part of the release, so no upgrade or rollback can undo a rotation
 The CA's key is discarded: a rotation creates a new CA.
 */ -}}
 {{- $tls := .Values.tls }}
-{{- if and $tls.enabled $tls.generate (not (lookup "v1" "Secret" .Release.Namespace $tls.secretName)) }}
+{{- if and $tls.enabled $tls.generate (not (include "weir.external" .)) (not (lookup "v1" "Secret" .Release.Namespace $tls.secretName)) }}
 {{- $ca := genCA "ovn-ca" 3650 }}
 {{- $cert := genSignedCert "ovn" nil (list "ovn") 3650 $ca }}
 apiVersion: v1

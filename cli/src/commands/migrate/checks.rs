@@ -22,7 +22,9 @@ pub(super) struct Unsupported {
 
 /// The kinds of kubeovn.io that the controller implements. A test keeps this equal to its table of kinds.
 pub(super) const SERVED_KINDS: &[&str] = &[
+    "BgpConf",
     "DNSNameResolver",
+    "EvpnConf",
     "HostFirewall",
     "IP",
     "IPPool",
@@ -70,17 +72,16 @@ const FLAGS: [(&str, &str); 6] = [
 ];
 
 /// Optional workloads that provide a feature. They are left running.
-const COMPONENTS: [&str; 4] =
-    ["kube-ovn-speaker", "ovn-ic-controller", "ovn-ic-server", "ovn-controller-vtep"];
+const COMPONENTS: [&str; 3] = ["kube-ovn-speaker", IC_SERVER, "ovn-controller-vtep"];
+/// It does not depend on the rest of Kube-OVN.
+const IC_SERVER: &str = "ovn-ic-server";
 
 /// Fields of served kinds that have no effect.
-const FIELDS: [(&str, &str, &str); 9] = [
+const FIELDS: [(&str, &str, &str); 7] = [
     ("Vip", "attachSubnets", "/spec/attachSubnets/0"),
     ("Vpc", "bfdPort", "/spec/bfdPort/enabled"),
     ("VpcNatGateway", "bfd", "/spec/bfd/enabled"),
-    ("VpcNatGateway", "bgpSpeaker", "/spec/bgpSpeaker/enabled"),
     ("VpcEgressGateway", "bfd", "/spec/bfd/enabled"),
-    ("VpcEgressGateway", "bgpConf", "/spec/bgpConf"),
     ("VpcEgressGateway", "observability", "/spec/observability/interfaceMetrics/enabled"),
     ("VpcEgressGateway", "observability", "/spec/observability/conntrack/metrics/enabled"),
     ("VpcEgressGateway", "observability", "/spec/observability/conntrack/log/enabled"),
@@ -133,12 +134,8 @@ pub(super) fn unsupported(found: &Installation) -> Vec<Unsupported> {
     if env(&found.ovs, "HW_OFFLOAD") == Some("true") {
         add("hardware-offload", "not served: new pods get no SR-IOV ports", id(&found.ovs));
     }
-    for component in components(found) {
+    for component in components(found).filter(|it| name(it) != IC_SERVER) {
         add(name(component), "keeps running, but may lack permissions or depend on Kube-OVN", id(component));
-    }
-    let interconnection = find(&found.objects, "ConfigMap/ovn-ic-config");
-    if let Some(object) = interconnection.filter(|object| object["data"]["enable-ic"] == "true") {
-        add("ovn-ic-config", FEATURE, id(object));
     }
     for node in found.of_kind("Node").filter(|node| node["metadata"]["labels"]["kubernetes.io/os"] == "linux")
     {
@@ -230,6 +227,9 @@ pub(super) fn problems(found: &Installation, derived: &Value, values: &Value) ->
         "/hostPaths/ovnData",
         "/hostPaths/ovsData",
         "/monitoring",
+        "/ovn/volume",
+        "/ovn/external",
+        "/interconnection",
     ] {
         if derived.pointer(pointer) != values.pointer(pointer) {
             let key = pointer[1..].replace('/', ".");

@@ -9,8 +9,8 @@ use super::checks;
 use super::installation::{Installation, LEASE};
 use super::object::{find, id, kind};
 
-/// Kube-OVN's components that only observe or validate. The webhook's registration goes before its server.
-const LEFTOVERS: [&str; 7] = [
+/// Kube-OVN's components that carry no traffic. The webhook's registration goes before its server.
+const LEFTOVERS: [&str; 8] = [
     "ValidatingWebhookConfiguration/kube-ovn-webhook",
     "Deployment/kube-ovn-webhook",
     "Service/kube-ovn-webhook",
@@ -18,6 +18,7 @@ const LEFTOVERS: [&str; 7] = [
     "Service/kube-ovn-pinger",
     "Deployment/kube-ovn-monitor",
     "Service/kube-ovn-monitor",
+    "Deployment/ovn-ic-controller",
 ];
 
 /// Permissions that Kube-OVN's pods need until the last node is switched.

@@ -22,7 +22,7 @@ pub(super) enum Step {
 pub(super) const STEPS: [(Step, &str); 10] = [
     (Step::PrepareNodes, "Pulling Weir's image on every node"),
     (Step::RemoveRelease, "Removing Helm's records of the old release"),
-    (Step::RemoveLeftovers, "Removing the webhook, pinger and monitor"),
+    (Step::RemoveLeftovers, "Removing the webhook, pinger, monitor and ovn-ic-controller"),
     (Step::StopController, "Stopping Kube-OVN's controller"),
     (Step::StopDatabases, "Stopping ovn-central and copying its files"),
     (Step::ApplyDefinitions, "Replacing CRDs, RBAC and Services"),

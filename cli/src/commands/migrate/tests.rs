@@ -178,6 +178,28 @@ fn unsupported_objects_are_named() {
     assert_eq!(json!(named), expected);
 }
 
+#[test]
+fn bgp_and_interconnection_are_accepted() {
+    let mut found = installation(&[]);
+    let named = |kind, name| json!({"kind": kind, "metadata": {"name": name}, "data": {"enable-ic": "true"}});
+    let parts = [
+        ("ConfigMap", "ovn-ic-config"),
+        ("Deployment", "ovn-ic-server"),
+        ("Deployment", "ovn-ic-controller"),
+    ];
+    found.objects.extend(parts.map(|(kind, name)| named(kind, name)));
+    found.resources = vec![
+        named("BgpConf", "a"),
+        named("EvpnConf", "a"),
+        json!({"kind": "VpcEgressGateway", "metadata": {"name": "a"}, "spec": {"bgpConf": "a", "evpnConf": "a"}}),
+        json!({"kind": "VpcNatGateway", "metadata": {"name": "a"}, "spec": {"bgpSpeaker": {"enabled": true}}}),
+    ];
+    assert_eq!(unsupported(&found), ["gateway-restart"]);
+    let mut removed = plan(&found).changes().remove;
+    removed.retain(|id| id.contains("ovn-ic"));
+    assert_eq!(removed, ["Deployment/ovn-ic-controller"]);
+}
+
 #[rstest]
 #[case("@MEMBERS@", "192.0.2.1, 192.0.2.2, 192.0.2.3", "does not run on each of its members")]
 #[case("hostPath: {path: /etc/origin/ovn-data}", "persistentVolumeClaim: {claimName: a}", "hostPath")]

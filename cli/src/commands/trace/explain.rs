@@ -279,6 +279,12 @@ impl<'a> Context<'a> {
         let summary = match between(&step.actions, "type \"", "\"")? {
             "patch" | "l3gateway" | "chassisredirect" => return None,
             "localnet" => leaves(&step.datapath),
+            "remote" => {
+                // A transit switch is no Subnet.
+                outcome.hops.pop();
+                let zone = port.strip_prefix(&format!("{}-", step.datapath)).unwrap_or(port);
+                format!("leaves for the zone {zone}, whose cluster is not traced")
+            }
             _ => {
                 outcome.target = Some(port.to_owned());
                 let own = self.subnets.get(self.packet.subnet());

@@ -21,7 +21,7 @@ fn manifests(namespace: &str) -> Result<(Vec<CustomResourceDefinition>, Vec<Dyna
     let (mut definitions, mut others) = (Vec::new(), Vec::new());
     let values = json!({"ovn": {"members": ["192.0.2.1"]}, "monitoring": {"enabled": true},
         "speaker": {"enabled": true, "args": [""]}, "tls": {"nodeCertificates": true}, "ipsec": {"enabled": true},
-        "webhook": {"enabled": true}, "flows": {"enabled": true}});
+        "webhook": {"enabled": true}, "flows": {"enabled": true}, "interconnection": {"server": {"enabled": true}}});
     for object in crate::manifests::objects(&values, namespace)? {
         match object["kind"] == "CustomResourceDefinition" {
             true => definitions.push(serde_json::from_value(object)?),
