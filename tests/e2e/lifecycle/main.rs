@@ -4,6 +4,7 @@
 mod density;
 mod flows;
 mod ha;
+mod interconnection;
 mod kernel;
 mod kubevirt;
 mod migrate;
@@ -13,4 +14,5 @@ mod ovn;
 mod package;
 mod secondary;
 mod start;
+mod storage;
 mod upgrade;

@@ -24,7 +24,7 @@ use serde_json::{Value, json};
 
 use self::stand_in::{Installer, RELEASE, Shape};
 
-const APPLY: [&str; 3] = ["--apply", "--allow=BgpConf", "--values=lab.yaml"];
+const APPLY: [&str; 3] = ["--apply", "--allow=bfdPort", "--values=lab.yaml"];
 const CNI_CONFIGURATION: &str = "/etc/cni/net.d/05-kube-ovn.conflist";
 
 #[test]
@@ -246,11 +246,11 @@ impl Test<'_> {
         let before = self.snapshot()?;
         let output = self.command(&["--apply", "--json", "--values=lab.yaml"]).output()?;
         let error = String::from_utf8(output.stderr)?;
-        assert!(!output.status.success() && error.contains("--allow BgpConf"), "{error}");
+        assert!(!output.status.success() && error.contains("--allow bfdPort"), "{error}");
         let report: Value = serde_json::from_slice(&output.stdout)?;
         assert_eq!(report["installation"]["method"], method);
         let unsupported = report["unsupported"].as_array().unwrap().iter().map(|found| &found["objects"]);
-        assert_eq!(unsupported.collect::<Vec<_>>(), [&json!(["BgpConf/peer"])]);
+        assert_eq!(unsupported.collect::<Vec<_>>(), [&json!(["Vpc/probed"])]);
         let rows = report["northbound"].to_string();
         assert!(rows.contains("ACL") && !rows.contains("delete Logical_Switch"), "{rows}");
         assert!(report["objects"]["recreate"].as_array().unwrap().contains(&json!("RoleBinding/ovn")));

@@ -1,6 +1,5 @@
-//! Debian's FRR as a BGP router on the lab's outside host.
+//! Debian's FRR as a BGP router on a host outside the lab's cluster.
 
-use std::fs;
 use std::io::{BufReader, Read, Write};
 use std::net::IpAddr;
 use std::os::unix::net::UnixStream;
@@ -22,9 +21,10 @@ const START: &str = r#"
 mount -t tmpfs tmpfs /run; mount -t tmpfs tmpfs /var/tmp; mkdir /run/frr
 { cat /etc/group; echo frrvty:x:0:root; } | tac >/run/group; mount --bind /run/group /etc/group
 export LD_LIBRARY_PATH=$(echo "$PWD"/usr/lib/*-linux-gnu "$PWD"/usr/lib/*-linux-gnu/frr | tr ' ' :)
-usr/lib/frr/zebra -u root -g root -P 0 -f /dev/null --v6-rr-semantics -d
+printf %s "$1" >/run/bgpd.conf; printf %s "$2" >/run/zebra.conf
+usr/lib/frr/zebra -u root -g root -P 0 -f /run/zebra.conf --v6-rr-semantics -d
 usr/lib/frr/bfdd -u root -g root -P 0 -f /dev/null -d
-exec usr/lib/frr/bgpd -u root -g root -P 0 -f bgpd.conf"#;
+exec usr/lib/frr/bgpd -u root -g root -P 0 -f /run/bgpd.conf"#;
 
 fn config(neighbors: &[IpAddr], bfd: bool) -> String {
     let mut config = "router bgp 65001\nbgp router-id 192.0.2.254\nbgp graceful-restart\n".to_owned();
@@ -56,10 +56,14 @@ fn in_netns(netns: &str, arguments: &[&str]) -> Command {
 impl Router {
     /// The neighbors are in AS 65000.
     pub fn start(lab: &Lab, neighbors: &[IpAddr], bfd: bool) -> Result<Self> {
-        let netns = lab.plan.netns("out");
+        Self::on(lab, "out", &config(neighbors, bfd), "")
+    }
+
+    /// Runs on one of the lab's hosts, with these configurations.
+    pub(crate) fn on(lab: &Lab, host: &str, bgpd: &str, zebra: &str) -> Result<Self> {
+        let netns = lab.plan.netns(host);
         let folder = debian::unpack("frr", &["libyang2", "libc-ares2", "libjson-c5"], "usr/lib/frr/bgpd")?;
-        fs::write(folder.join("bgpd.conf"), config(neighbors, bfd))?;
-        let unshare = ["unshare", "--mount", "--pid", "--kill-child", "sh", "-ec", START];
+        let unshare = ["unshare", "--mount", "--pid", "--kill-child", "sh", "-ec", START, "sh", bgpd, zebra];
         let process = in_netns(&netns, &unshare).current_dir(&folder).spawn()?;
         Ok(Self { netns, process })
     }

@@ -28,6 +28,7 @@ pub mod proxy;
 pub mod servers;
 pub mod settings;
 pub mod sockets;
+pub mod vpc_bgp;
 pub mod workload;
 pub mod zone;
 

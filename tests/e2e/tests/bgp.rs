@@ -12,6 +12,7 @@ use e2e::{apply, cluster_test, load_balancer};
 use lab::checks::example::{self, ready_pod};
 use lab::checks::probe::{self, Source};
 use lab::install::{self, Options};
+use lab::plan::Net;
 use lab::{api, outside};
 use serde_json::{Value, json};
 
@@ -227,4 +228,41 @@ fn load_balancer_addresses_follow_the_traffic_policy(cluster: &Cluster) -> Resul
     }
     drop(service);
     wait_hosts(0)
+}
+
+#[apply(cluster_test)]
+fn bgp_confs_give_racks_their_neighbors(cluster: &Cluster) -> Result<()> {
+    let (lab, nodes) = (&cluster.lab, cluster.nodes()?);
+    let _peering = Peering::start(cluster, "--holdtime=9s")?;
+    wait_subnets(cluster, nodes.len())?;
+    let before = wait_sessions(cluster, "bgp")?;
+    let established = |index: usize, status: &str| {
+        eventually("the Node's condition", || {
+            let node = api::get(lab, &format!("/api/v1/nodes/{}", nodes[index].name))?;
+            ensure!(
+                api::condition(&node, crds::bgp::CONDITION) == status,
+                "{}",
+                node["status"]["conditions"]
+            );
+            Ok(())
+        })
+    };
+    // Nothing answers there.
+    let rack = json!({"apiVersion": "kubeovn.io/v1", "kind": "BgpConf",
+        "metadata": {"name": "rack", "annotations": {crds::keys::NODE_SELECTOR: "kubernetes.io/hostname=n2"}},
+        "spec": {"localASN": 65000, "peerASN": 65001, "password": PASSWORD, "neighbours": [lab.plan.v4(Net::Management, 5)]}});
+    let _rack = Manifest::apply(cluster, &rack.to_string())?;
+    established(1, "False")?;
+    established(0, "True")?;
+    wait_subnets(cluster, nodes.len())?;
+    ensure!(wait_sessions(cluster, "bgp")? == before, "a speaker has restarted");
+
+    let set = vec!["speaker.enabled=true".into()];
+    install::install(lab, &Options { set, ..Options::default() })?;
+    wait_subnets(cluster, 0)?;
+    let router = json!({"spec": {"neighbours": outside::addresses(lab)}});
+    load_balancer::patch(cluster, "default", "bgp-conf/rack", &router)?;
+    established(1, "True")?;
+    wait_subnets(cluster, 1)?;
+    reachable(cluster, &Source::Outside, &ready_pod(lab, EXAMPLE, "web")?.addresses, 8080)
 }

@@ -50,4 +50,5 @@ mod traffic;
 mod ui;
 mod underlay;
 mod validation;
+mod vpc_bgp;
 mod webhook;

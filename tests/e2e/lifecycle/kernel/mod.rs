@@ -1,6 +1,7 @@
 //! The chart's defaults on nodes with their own kernel.
 
 mod datapath;
+mod evpn;
 mod ipsec;
 mod pings;
 
@@ -16,7 +17,7 @@ use lab::plan::Family;
 use lab::state::Lab;
 use lab::{demo, node};
 
-/// The name of both tests' lab, so that one can continue on what the other left with `KEEP=1`.
+/// The name of all these tests' lab, so that one can continue on what another left with `KEEP=1`.
 const LAB: &str = "kernel";
 
 fn create(name: &str) -> Result<Lab> {

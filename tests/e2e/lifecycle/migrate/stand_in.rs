@@ -217,7 +217,11 @@ fn load_state(cluster: &Cluster) -> Result<()> {
     objects.sort_by_key(|object| object["kind"] != "Namespace");
     let account = json!({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": "default", "namespace": "bench"}});
     objects.insert(1, account);
-    // Something that Weir does not serve.
+    // Weir does not serve bfdPort.
+    let spec = json!({"bfdPort": {"enabled": true, "ip": "10.255.255.255"}});
+    objects.push(
+        json!({"apiVersion": "kubeovn.io/v1", "kind": "Vpc", "metadata": {"name": "probed"}, "spec": spec}),
+    );
     let spec = json!({"localASN": 65001, "peerASN": 65002, "neighbours": ["192.0.2.1"]});
     objects.push(
         json!({"apiVersion": "kubeovn.io/v1", "kind": "BgpConf", "metadata": {"name": "peer"}, "spec": spec}),

@@ -1,0 +1,156 @@
+//! VPCs exchange routes with Debian's FRR through their gateways.
+
+use anyhow::{Result, ensure};
+use e2e::cluster::Cluster;
+use e2e::databases::ko;
+use e2e::load_balancer::{self, expect_page, expect_warning, patch};
+use e2e::manifest::Manifest;
+use e2e::servers::{blocked, eventually};
+use e2e::vpc_bgp::{self, BLUE, FILTERED, GATEWAYS, RED, SUBNETS, expect_sessions};
+use e2e::{apply, cluster_test};
+use lab::checks::probe::{self, Source};
+use serde_json::json;
+
+#[apply(cluster_test)]
+fn two_tenants_with_one_cidr(cluster: &Cluster) -> Result<()> {
+    let (_red, blue) = (RED.route(cluster, None)?, BLUE.route(cluster, None)?);
+    let _example = vpc_bgp::apply(cluster, &["1-red", "2-blue"])?;
+    for (tenant, other) in [(RED, BLUE), (BLUE, RED)] {
+        expect_sessions(cluster, &format!("veg/{}", tenant.name), "True")?;
+        tenant.expect_announced(cluster, &SUBNETS)?;
+        tenant.expect_learned(cluster, &tenant.site)?;
+        tenant.expect_traffic(cluster)?;
+        blocked(cluster, &tenant.pod(cluster)?, &other.servers()?[..1], 80)?;
+    }
+    eventually("the sessions' metrics", || {
+        let mut metrics = String::new();
+        for node in cluster.nodes()? {
+            let url = probe::url(probe::node_address(&cluster.lab, &node, true), 10665, "/metrics");
+            metrics += &probe::fetch(&cluster.lab, &Source::Outside, &url)?;
+        }
+        let up = metrics
+            .lines()
+            .filter(|line| line.starts_with("weir_gateway_bgp_peer_up{") && line.ends_with(" 1"));
+        ensure!(up.count() == 4, "{metrics}");
+        Ok(())
+    })?;
+
+    drop(blue);
+    let message = expect_sessions(cluster, "veg/blue", "False")?;
+    ensure!(message.contains("neighbor "), "{message}");
+    let status = ko(cluster, "status")?;
+    let has = |words: [&str; 2]| status.lines().any(|line| words.iter().all(|word| line.contains(word)));
+    ensure!(has(["pod gateways/red-", "2/2 sessions"]) && has(["pod gateways/blue-", "FAILED"]), "{status}");
+    BLUE.expect_learned(cluster, &[])?;
+    RED.expect_traffic(cluster)
+}
+
+#[apply(cluster_test)]
+fn edits_keep_the_pod_and_its_sessions(cluster: &Cluster) -> Result<()> {
+    let (site, _example) = (RED.route(cluster, None)?, vpc_bgp::apply(cluster, &["1-red"])?);
+    RED.expect_traffic(cluster)?;
+    let neighbors = || {
+        let all = site.router.show("bgp neighbors")?;
+        anyhow::Ok(Vec::from_iter(
+            all.as_object().into_iter().flatten().map(|(_, it)| it["portForeign"].to_string()),
+        ))
+    };
+    let (pods, ports) = (vpc_bgp::pods(cluster)?, neighbors()?);
+    let edit = |change| patch(cluster, "default", "bgp-conf/red", &change);
+
+    // Without a filter, the VPC's own subnet is still refused.
+    edit(json!({"metadata": {"annotations": {crds::keys::BGP_IMPORT: null}}}))?;
+    RED.expect_learned(cluster, &[FILTERED, RED.site[0], RED.site[1]])?;
+    let sources = json!([{"subnets": ["red-net"]}, {"ipBlocks": ["10.99.0.0/16"]}]);
+    patch(cluster, GATEWAYS, "veg/red", &json!({"spec": {"policies": sources}}))?;
+    expect_warning(cluster, GATEWAYS, "red", "in no subnet of Vpc red: 10.99.0.0/16")?;
+    edit(json!({"metadata": {"annotations": {crds::keys::BGP_EXPORT: "10.0.0.0/8"}}}))?;
+    RED.expect_announced(cluster, &SUBNETS[..1])?;
+    edit(
+        json!({"metadata": {"annotations": {crds::keys::BGP_EXPORT: null}}, "spec": {"neighbours": ["typo"]}}),
+    )?;
+    expect_warning(cluster, "default", "red", "not a unicast IP address")?;
+    RED.expect_traffic(cluster)?;
+    ensure!(ports.len() == 2 && neighbors()? == ports, "a session was reset");
+
+    edit(json!({"spec": {"localASN": 65011, "neighbours": [RED.vlan.host(true)]}}))?;
+    eventually("the new AS number", || {
+        let all = site.router.show("bgp neighbors")?;
+        ensure!(all[RED.vlan.address(true, 120).to_string()]["remoteAs"] == 65011, "{all}");
+        RED.expect_announced(cluster, &SUBNETS[..1])
+    })?;
+    edit(json!({"metadata": {"annotations": {crds::keys::VPC: "blue"}}}))?;
+    RED.expect_announced(cluster, &[])?;
+    RED.expect_learned(cluster, &[])?;
+    ensure!(vpc_bgp::pods(cluster)? == pods, "the gateway's pod has restarted");
+    Ok(())
+}
+
+const ADDRESSES: &str = r#"
+apiVersion: kubeovn.io/v1
+kind: VpcNatGateway
+metadata: {name: red}
+spec:
+  vpc: red
+  subnet: red-net
+  lanIp: 10.230.0.254
+  externalSubnets: [red-external]
+  bgpSpeaker: {enabled: true, asn: 65012, remoteAsn: 65001, neighbors: [192.0.2.2], password: change-me}
+---
+apiVersion: kubeovn.io/v1
+kind: IptablesEIP
+metadata: {name: announced, annotations: {ovn.kubernetes.io/bgp: "true"}}
+spec: {natGwDp: red, externalSubnet: red-external, v4ip: 192.0.2.110}
+---
+apiVersion: kubeovn.io/v1
+kind: IptablesEIP
+metadata: {name: silent}
+spec: {natGwDp: red, externalSubnet: red-external, v4ip: 192.0.2.111}
+---
+apiVersion: kubeovn.io/v1
+kind: OvnEip
+metadata: {name: red, annotations: {ovn.kubernetes.io/bgp: "true"}}
+spec: {externalSubnet: red-external, v4Ip: 192.0.2.100, v6Ip: "2001:db8:100::100"}
+---
+apiVersion: kubeovn.io/v1
+kind: OvnDnatRule
+metadata: {name: red}
+spec: {ovnEip: red, protocol: tcp, externalPort: "80", internalPort: "80", vpc: red, v4Ip: 10.230.0.100, v6Ip: "fd00:10:230::100"}
+---
+apiVersion: v1
+kind: Service
+metadata: {name: web, namespace: red}
+spec: {type: LoadBalancer, loadBalancerIP: 192.0.2.105, selector: {app: web}, ports: [{port: 80}]}
+"#;
+
+#[apply(cluster_test)]
+fn eips_and_load_balancers_are_announced(cluster: &Cluster) -> Result<()> {
+    cluster.kubectl(&["label", "nodes", "--all", "--overwrite", "ovn.kubernetes.io/external-gw=true"])?;
+    let checked = announce_addresses(cluster);
+    cluster.kubectl(&["label", "nodes", "--all", "ovn.kubernetes.io/external-gw-"]).and(checked)
+}
+
+fn announce_addresses(cluster: &Cluster) -> Result<()> {
+    let (_site, _example) = (RED.route(cluster, None)?, vpc_bgp::apply(cluster, &["1-red"])?);
+    patch(cluster, "default", "vpc/red", &json!({"spec": {"extraExternalSubnets": ["red-external"]}}))?;
+    cluster.kubectl(&[
+        "annotate",
+        "subnet",
+        "red-external",
+        &format!("{}=router", crds::keys::LOAD_BALANCER),
+    ])?;
+    let addresses = Manifest::apply(cluster, ADDRESSES)?;
+    expect_sessions(cluster, "vpc-nat-gw/red", "True")?;
+    let all = [SUBNETS[0], "192.0.2.100", "192.0.2.105", "192.0.2.110", "2001:db8:100::100", SUBNETS[1]];
+    RED.expect_announced(cluster, &all)?;
+    let mut served = load_balancer::addresses(cluster, "red", "web")?;
+    served.extend([all[1].parse::<std::net::IpAddr>()?, all[4].parse()?]);
+    expect_page(cluster, &Source::Vlan(RED.vlan), &served, "red")?;
+    drop(addresses);
+    RED.expect_announced(cluster, &SUBNETS)
+}
+
+#[apply(cluster_test)]
+fn evpn_carries_packets(cluster: &Cluster) -> Result<()> {
+    vpc_bgp::evpn_carries_packets(cluster)
+}
