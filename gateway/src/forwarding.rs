@@ -31,7 +31,7 @@ impl Forwarding {
             write_sysctl(&path, value).with_context(|| format!("cannot set {path}"))?;
             ensure!(
                 read_sysctl(&path).map_or(self == Self::None, |found| found == value),
-                "cannot set {path} to {value}; the init container must be privileged, and the kernel must have the family"
+                "cannot set {path} to {value}; the init container must be privileged, Multus must have added the interface, and the kernel must have the family"
             );
         }
         Ok(())

@@ -216,7 +216,9 @@ impl Link {
         let known = routes::current(nb, router);
         let offers = zones.as_ref().map_or_else(|| known.clone(), |zones| zones.offers(&ports));
         let (accepted, refused) = routes::select(offers, &known, membership);
-        let barriers = zones.as_ref().map(Zones::barriers);
+        let mut barriers =
+            zones.as_ref().map_or_else(|| routes::outbound_barriers(nb, router), Zones::barriers);
+        barriers.extend(routes::inbound_barriers(membership, &ports));
         let remote = routes::write(nb, router, &ports, &accepted, barriers, &mut transaction);
         global.join(membership, &remote, &mut transaction);
         self.nb.write(transaction.build()).await?;
@@ -242,7 +244,7 @@ impl Link {
         let (nb, sb, mut transaction) = (self.nb.content()?, self.sb.content()?, TransactionBuilder::new());
         if let Some(router) = rows(nb, "Logical_Router").next() {
             ports::remove(nb, router, &self.zone, &mut transaction);
-            routes::write(nb, router, &[], &[], Some(Vec::new()), &mut transaction);
+            routes::write(nb, router, &[], &[], Vec::new(), &mut transaction);
         }
         global.leave(&mut transaction);
         self.nb.write(transaction.build()).await?;

@@ -24,6 +24,11 @@ pub(super) struct Port {
 }
 
 impl Port {
+    /// That of the router port.
+    pub(super) fn name(&self, zone: &Zone) -> String {
+        format!("{}-{}", zone.name, self.switch)
+    }
+
     pub(super) fn reaches(&self, next_hop: &IpAddr) -> bool {
         self.networks.iter().any(|net| net.contains(next_hop))
     }
@@ -112,7 +117,7 @@ pub(super) fn write(
         let mut chassis = Vec::from_iter(membership.gateways.iter().map(String::as_str));
         let Some(first) = index.checked_rem(chassis.len()) else { continue };
         chassis.rotate_left(first);
-        let (name, peer) = (format!("{zone}-{}", port.switch), format!("{}-{zone}", port.switch));
+        let (name, peer) = (port.name(&membership.zone), format!("{}-{zone}", port.switch));
         let is_right =
             |(row, it): &mut (&Row, Port)| it == port && is_marked(row) && gateways(nb, row) == chassis;
         if stale.extract_if(.., is_right).count() == 0 {

@@ -7,6 +7,7 @@ use crds::interconnection::Membership;
 use ipnet::IpNet;
 use ovsdb::op::InsertBuilder;
 use ovsdb::{Filter, Operation, Options, Replica, Row, TransactionBuilder, Value};
+use serde_json::json;
 
 use super::OWNER;
 use super::ports::Port;
@@ -16,6 +17,7 @@ const POLICY: &str = "Logical_Router_Policy";
 /// Above the policies that send a subnet's traffic to its gateway.
 const ALLOW: i64 = 29500;
 const DROP: i64 = 32700;
+const INBOUND: &str = "inport";
 /// The most prefixes that are learned.
 const MAX_PREFIXES: usize = 2048;
 
@@ -99,14 +101,32 @@ pub(super) fn select(
     (offers, refused.into_iter().collect())
 }
 
-/// Returns the prefixes that lead to other clusters, with those of an administrator's routes. Without `barriers`, the
-/// present ones stay.
+/// Matches for other clusters' packets that have an address of this one, which policies would take for a local pod's.
+pub(super) fn inbound_barriers(membership: &Membership, ports: &[Port]) -> Vec<String> {
+    let mut matches = Vec::new();
+    for (family, ipv4) in [("ip4", true), ("ip6", false)] {
+        let local = membership.local.iter().filter(|net| net.addr().is_ipv4() == ipv4);
+        let local = Vec::from_iter(local.map(ToString::to_string)).join(", ");
+        let names = ports.iter().filter(|_| !local.is_empty()).map(|port| json!(port.name(&membership.zone)));
+        matches.extend(names.map(|name| format!("{INBOUND} == {name} && {family}.src == {{{local}}}")));
+    }
+    matches
+}
+
+/// The matches of the other policies that drop packets, as they were last written.
+pub(super) fn outbound_barriers(nb: &Replica, router: &Row) -> Vec<String> {
+    let own = |row: &&Row| row.i64("priority") == Some(DROP) && row.map_get("external_ids", OWNER).is_some();
+    let matches = children(nb, router, "policies", POLICY).filter(own).filter_map(|row| row.str("match"));
+    matches.filter(|text| !text.starts_with(INBOUND)).map(str::to_owned).collect()
+}
+
+/// Returns the prefixes that lead to other clusters, with those of an administrator's routes.
 pub(super) fn write(
     nb: &Replica,
     router: &Row,
     ports: &[Port],
     learned: &[Route],
-    barriers: Option<Vec<String>>,
+    barriers: Vec<String>,
     to: &mut TransactionBuilder,
 ) -> BTreeSet<IpNet> {
     let mark = |zone: &str| Value::string_map([(OWNER, zone)]);
@@ -130,12 +150,10 @@ pub(super) fn write(
     // Kube-OVN's have the key `origin`.
     let old = children(nb, router, "policies", POLICY).filter_map(|row| {
         let (priority, has) = (row.i64("priority")?, |key| row.map_get("external_ids", key).is_some());
-        let managed =
-            if priority == DROP { has(OWNER) && barriers.is_some() } else { has(OWNER) || has("origin") };
-        managed
+        (has(OWNER) || (priority == ALLOW && has("origin")))
             .then(|| (row, has(OWNER).then(|| (priority, row.str("match").unwrap_or_default().to_owned()))))
     });
-    let wanted = allowed.chain(barriers.iter().flatten().map(|text| (DROP, text.clone()))).collect();
+    let wanted = allowed.chain(barriers.into_iter().map(|text| (DROP, text))).collect();
     replace(router, "policies", old, wanted, to, |(priority, text)| {
         (Operation::insert(POLICY).column("priority", priority).column("match", text))
             .column("action", if priority == DROP { "drop" } else { "allow" })

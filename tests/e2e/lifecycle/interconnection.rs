@@ -1,7 +1,8 @@
 //! `examples/interconnection.yaml` in two labs whose tunnel networks are joined.
 
-use std::net::IpAddr;
-use std::time::Instant;
+use std::collections::BTreeSet;
+use std::net::{IpAddr, UdpSocket};
+use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use e2e::cluster::{Cluster, SYSTEM};
@@ -33,10 +34,11 @@ fn join_networks(east: &Cluster, west: &Cluster) -> Result<()> {
     let [one, other] = [east, west].map(|cluster| cluster.lab.plan.netns("net"));
     let address = |cluster: &Cluster, host| cluster.lab.plan.v4(Net::Underlay, host);
     let (first, second, server) = (address(east, ROUTER), address(west, ROUTER), server(east)?);
+    // Without an address of its own, the bridge takes a port's, and loses it when that node is cut off.
     let script = format!(
         "ip link add other-lab up type veth peer name other-lab netns {other}; ip -n {other} link set other-lab master br1 up
         ip address add {first}/24 dev br1; ip address add {second}/24 dev other-lab; sysctl -q net.ipv4.ip_forward=1
-        ip route add {server} via {}",
+        ip link set br1 address 02:00:00:00:00:05; ip route add {server} via {}",
         address(east, east.master()?.host())
     );
     run("ip", ["netns", "exec", &one, "sh", "-ec", &script])?;
@@ -114,6 +116,30 @@ fn remote_service(cluster: &Cluster, namespace: &Namespace<'_>, pod: &PodView) -
     probe::cluster_ips(&cluster.lab, &namespace.name, "remote")
 }
 
+/// A pod in the default subnet, which both clusters have, must not pass for a local one.
+fn overlapping_sources_are_dropped(
+    host: &Host,
+    to: &PodView,
+    west: &Cluster,
+    [twin, web]: [&PodView; 2],
+) -> Result<()> {
+    let (receiver, mut buffer) = (host.run(|| Ok(UdpSocket::bind("[::]:9000")?))?, [0; 16]);
+    receiver.set_read_timeout(Some(Duration::from_secs(1)))?;
+    let senders = [Host::pod(west, twin)?, Host::pod(west, web)?];
+    for address in to.addresses.iter().cycle().take(6) {
+        for sender in &senders {
+            sender
+                .run(|| Ok(UdpSocket::bind("[::]:0")?.send_to(sender.name.as_bytes(), (*address, 9000))?))?;
+        }
+    }
+    let received = std::iter::from_fn(|| {
+        receiver.recv(&mut buffer).ok().map(|length| String::from_utf8_lossy(&buffer[..length]).into_owned())
+    });
+    let received = BTreeSet::from_iter(received);
+    ensure!(received.iter().eq([&web.name]), "datagrams came from {received:?}");
+    Ok(())
+}
+
 fn connect(east: &Cluster, west: &Cluster) -> Result<()> {
     join_networks(east, west)?;
     start_server(east, west)?;
@@ -135,7 +161,7 @@ fn connect(east: &Cluster, west: &Cluster) -> Result<()> {
     let subnet = |name| json!({crds::keys::LOGICAL_SWITCH: name});
     let [client, stranger] =
         start(&here, [("client", "n1", subnet("east")), ("stranger", "n3", subnet("east"))])?;
-    let [web] = start(&there, [("web", "n1", subnet("west"))])?;
+    let [web, twin] = start(&there, [("web", "n1", subnet("west")), ("twin", "n1", json!({}))])?;
     reachable(east, &client.source(), &web.addresses, PORT)?;
     reachable(west, &web.source(), &stranger.addresses, PORT)?;
     let seen = probe::fetch(&east.lab, &client.source(), &url(web.addresses[0], PORT, "/cgi-bin/client"))?;
@@ -143,6 +169,7 @@ fn connect(east: &Cluster, west: &Cluster) -> Result<()> {
     let service = remote_service(east, &here, &web)?;
     reachable(east, &client.source(), &service, 80)?;
     blocked(west, &web.source(), &[server(east)?], 6645)?;
+    overlapping_sources_are_dropped(&Host::pod(east, &client)?, &client, west, [&twin, &web])?;
     let trace = ko(east, &format!("trace shop/client {} tcp {PORT} --brief", web.addresses[0]))?;
     ensure!(trace.starts_with("leaves for the zone west"), "{trace}");
 

@@ -8,8 +8,9 @@ use anyhow::{Context, Result};
 use serde_json::json;
 
 use crate::node_init::INSIDE;
+use crate::run::capture_with_input;
 use crate::state::{Lab, Node};
-use crate::{api, cache, programs};
+use crate::{api, cache, kernel, node, programs};
 
 const CONFIGURATIONS: &str = "etc/cni/net.d";
 /// The runtime uses the first configuration in alphabetical order.
@@ -42,9 +43,8 @@ pub fn turn_on(lab: &Lab) -> Result<()> {
     api::kubectl(lab, ["wait", "--for=condition=Established", crd])?;
     let multus = programs::multus(&lab.cache)?;
     for node in lab.nodes()? {
-        let files = fs::read_dir(path(lab, &node, CONFIGURATIONS))?.flatten();
-        let names = files.filter_map(|file| file.file_name().into_string().ok());
-        let primary = names.filter(|name| name.ends_with(".conflist")).min();
+        let primary =
+            configurations(lab, &node)?.into_iter().filter(|name| name.ends_with(".conflist")).min();
         let primary = primary.with_context(|| format!("{} has no network; run `lab install`", node.name))?;
         let mut config = json!({
             "cniVersion": "0.3.1", "name": "multus-cni-network", "type": "multus",
@@ -60,14 +60,17 @@ pub fn turn_on(lab: &Lab) -> Result<()> {
             config["clusterNetwork"] = format!("/{CONFIGURATIONS}/{primary}").into();
         }
         install_plugin(lab, &node, &multus)?;
-        replace(&path(lab, &node, MULTUS), config.to_string().as_bytes(), 0o600)?;
+        replace(lab, &node, MULTUS, config.to_string().as_bytes(), 0o600)?;
     }
     Ok(())
 }
 
 /// Returns the nodes to the plain CNI configuration. The CRD stays.
 pub fn turn_off(lab: &Lab) -> Result<()> {
-    lab.nodes()?.iter().try_for_each(|node| cache::remove(&path(lab, node, MULTUS)))
+    lab.nodes()?.iter().try_for_each(|node| match kernel::is_guest(lab, node) {
+        true => node::exec(lab, node, ["rm", "-f", &format!("/{MULTUS}")]).map(drop),
+        false => cache::remove(&path(lab, node, MULTUS)),
+    })
 }
 
 /// Puts standard CNI plugins, such as `tuning`, on every node.
@@ -90,31 +93,50 @@ pub fn install_bridge_network(lab: &Lab) -> Result<()> {
         let ipam = json!({"type": "host-local", "subnet": cidr(node)});
         let bridge = json!({"type": "bridge", "isDefaultGateway": true, "hairpinMode": true, "ipam": ipam});
         let config = json!({"cniVersion": "0.3.1", "name": "primary", "plugins": [bridge]});
-        replace(&path(lab, node, CONFIGURATIONS).join(BRIDGE), config.to_string().as_bytes(), 0o600)?;
+        replace(lab, node, &format!("{CONFIGURATIONS}/{BRIDGE}"), config.to_string().as_bytes(), 0o600)?;
         let mut script =
             "iptables -t nat -A POSTROUTING -s 10.244.0.0/16 ! -d 10.244.0.0/16 -j MASQUERADE".to_owned();
         for other in nodes.iter().filter(|other| other.name != node.name) {
             let via = lab.plan.v4(crate::plan::Net::Management, other.host());
             script += &format!("; ip route replace {} via {via}", cidr(other));
         }
-        crate::node::exec(lab, node, ["sh", "-ec", &script])?;
+        node::exec(lab, node, ["sh", "-ec", &script])?;
     }
     Ok(())
 }
 
 fn install_plugin(lab: &Lab, node: &Node, program: &Path) -> Result<()> {
-    let target = path(lab, node, "opt/cni/bin").join(program.file_name().unwrap_or_default());
-    replace(&target, &fs::read(program)?, 0o755)
+    let name = program.file_name().unwrap_or_default().display();
+    replace(lab, node, &format!("opt/cni/bin/{name}"), &fs::read(program)?, 0o755)
 }
 
+/// Where the machine has a file of a node that is no guest, even while the node is off.
 fn path(lab: &Lab, node: &Node, inside: &str) -> PathBuf {
     lab.node_dir(node).join("fs").join(inside)
 }
 
+fn configurations(lab: &Lab, node: &Node) -> Result<Vec<String>> {
+    if kernel::is_guest(lab, node) {
+        return Ok(node::exec(lab, node, ["ls", &format!("/{CONFIGURATIONS}")])?
+            .lines()
+            .map(String::from)
+            .collect());
+    }
+    let files = fs::read_dir(path(lab, node, CONFIGURATIONS))?.flatten();
+    Ok(files.filter_map(|file| file.file_name().into_string().ok()).collect())
+}
+
 /// Writes a file by renaming, since the runtime may read it at any time.
-fn replace(file: &Path, content: &[u8], mode: u32) -> Result<()> {
+fn replace(lab: &Lab, node: &Node, inside: &str, content: &[u8], mode: u32) -> Result<()> {
+    if kernel::is_guest(lab, node) {
+        let script =
+            format!("cat >/{inside}.draft; chmod {mode:o} /{inside}.draft; mv /{inside}.draft /{inside}");
+        return capture_with_input(node::command_in(lab, node)?.args(["sh", "-ec", &script]), content)
+            .map(drop);
+    }
+    let file = path(lab, node, inside);
     let draft = file.with_extension("draft");
     fs::write(&draft, content)?;
     fs::set_permissions(&draft, fs::Permissions::from_mode(mode))?;
-    fs::rename(&draft, file).with_context(|| format!("cannot write {}", file.display()))
+    fs::rename(&draft, &file).with_context(|| format!("cannot write {}", file.display()))
 }
