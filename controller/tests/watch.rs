@@ -320,17 +320,26 @@ async fn a_required_kind_is_never_treated_as_empty() {
 
 #[tokio::test(start_paused = true)]
 async fn a_role_of_an_older_kube_ovn_does_not_stop_the_rest() {
-    let kind = Kind::Other("bgp-confs");
-    let api = fake::api();
-    api.faults(Faults { forbid: Some("/bgp-confs".to_owned()), ..Faults::default() });
-    let mut rig = Rig::start(api, &[kind]);
-    assert!(listed(rig.next().await).is_empty());
-    assert!(rig.status(kind).loaded && rig.status(kind).problem.unwrap().contains("ClusterRole"));
-    rig.silent_for(Duration::from_secs(300)).await;
-    rig.api.create("/apis/kubeovn.io/v1/bgp-confs", json!({"metadata": {"name": "b"}}));
-    rig.api.faults(Faults::default());
-    assert_eq!(listed(rig.next().await), names(&["b"]));
-    assert!(rig.status(kind).problem.is_none());
+    // A kind that rows depend on is not taken for empty.
+    for (kind, path, taken_for_empty) in [
+        (Kind::ServiceCidr, "/apis/networking.k8s.io/v1/servicecidrs", true),
+        (Kind::Other("bgp-confs"), "/apis/kubeovn.io/v1/bgp-confs", false),
+    ] {
+        let api = fake::api();
+        api.install(path);
+        api.faults(Faults { forbid: Some(format!("/{}", kind.plural())), ..Faults::default() });
+        let mut rig = Rig::start(api, &[kind]);
+        match rig.next().await {
+            first if taken_for_empty => assert!(listed(first).is_empty()),
+            first => assert_eq!(format!("{first:?}"), format!("{:?}", Input::unreadable(kind))),
+        }
+        assert!(rig.status(kind).loaded && rig.status(kind).problem.unwrap().contains("ClusterRole"));
+        rig.silent_for(Duration::from_secs(300)).await;
+        rig.api.create(path, json!({"metadata": {"name": "b"}}));
+        rig.api.faults(Faults::default());
+        assert_eq!(listed(rig.next().await), names(&["b"]));
+        assert!(rig.status(kind).problem.is_none());
+    }
 }
 
 #[tokio::test(start_paused = true)]

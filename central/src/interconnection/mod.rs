@@ -87,7 +87,8 @@ struct Link {
 
 impl Agent<'_> {
     async fn run(&mut self, config_maps: &kube::Api<ConfigMap>) {
-        let (mut last, mut due) = (None, None);
+        // An earlier pod may have left a state.
+        let (mut last, mut due, mut failing) = (None, Some(Instant::now()), false);
         loop {
             sleep(TICK).await;
             let state = match self.tick().await {
@@ -108,8 +109,12 @@ impl Agent<'_> {
             if due.is_some_and(|due| due <= Instant::now()) {
                 // It is repeated, since replacing the ConfigMap drops the annotation.
                 let published = timeout(REFRESH, publish(config_maps, last.as_ref())).await;
-                let done = last.is_none() && matches!(published, Ok(Ok(())));
-                due = (!done).then(|| Instant::now() + REFRESH);
+                let error = published.unwrap_or_else(|late| Err(late.into())).err();
+                if let Some(error) = error.as_ref().filter(|_| !failing) {
+                    warn!("failed to annotate ConfigMap {CONFIG_MAP}: {error:#}");
+                }
+                failing = error.is_some();
+                due = (failing || last.is_some()).then(|| Instant::now() + REFRESH);
             }
         }
     }
