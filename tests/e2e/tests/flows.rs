@@ -62,9 +62,11 @@ fn protect(cluster: &Cluster, stranger: &PodView) -> Result<()> {
         (ready_pod(lab, APP, "db")?, || cluster.kubectl(&["-n", APP, "logs", "deployment/visitor"]));
     let flow = expect_flow(cluster, &own, |it| it.destination.pod == db.name && it.direction == "ingress")?;
     ensure!(flow.source.workload == "Deployment/api" && flow.services == ["example-flows/db"], "{flow:?}");
+    // Only new lines count: a request may still hang on a packet that was dropped when the stranger's port was added.
+    let earlier = log()?.len();
     let start = eventually("the application to work", || {
         let log = log()?;
-        ensure!(log.ends_with(&"got: data\n".repeat(15)), "{log}");
+        ensure!(log[earlier..].ends_with(&"got: data\n".repeat(15)), "{log}");
         Ok(log.len())
     })?;
     let audited = ko(cluster, &format!("flows suggest {own}"))?;
