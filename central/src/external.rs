@@ -5,7 +5,7 @@ use ovsdb::{Endpoint, Options};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use crate::mirror::{Mirror, rows};
+use crate::mirror::Mirror;
 use crate::probe::Readiness;
 use crate::process::TICK;
 use crate::settings::{Database, Paths, Settings};
@@ -36,8 +36,7 @@ pub(crate) async fn run(
             readiness.set(&mirror.content().map(drop));
             *report = Some(Report { leader: mirror.content().is_ok(), ..Report::default() });
         }
-        let global =
-            databases[1].0.content().ok().and_then(|sb| rows(sb, Database::Sb.global_table()).next());
+        let global = databases[1].0.content().ok().and_then(|sb| sb.rows(Database::Sb.global_table()).next());
         let version = global.and_then(|row| row.map_get("options", "northd_internal_version"));
         northd.set(&version.map(drop).context("none has written to the southbound database"));
         (state.northd_active, state.northd_version) = (version.is_some(), version.map(str::to_owned));

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use ovsdb::{Event, EventStream, Operation, Options, Replica, Row, Session, TlsFiles};
+use ovsdb::{Event, EventStream, Operation, Options, Replica, Session, TlsFiles};
 use tokio::net::UnixListener;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
@@ -25,10 +25,6 @@ pub(crate) struct Mirror {
     /// The task of [`Self::expose`], which ends with this.
     proxy: JoinSet<Infallible>,
     socket: Option<std::path::PathBuf>,
-}
-
-pub(crate) fn rows<'a>(replica: &'a Replica, table: &str) -> impl Iterator<Item = &'a Row> + use<'a> {
-    replica.table(table).into_iter().flat_map(|table| table.rows()).map(AsRef::as_ref)
 }
 
 /// The files `cacert`, `cert` and `key`.

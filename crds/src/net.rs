@@ -125,8 +125,7 @@ impl DualNets {
 
     /// True when any address is in both.
     pub fn overlaps(&self, other: &Self) -> bool {
-        let v4 = self.v4.zip(other.v4).is_some_and(|(a, b)| a.contains(&b) || b.contains(&a));
-        v4 || self.v6.zip(other.v6).is_some_and(|(a, b)| a.contains(&b) || b.contains(&a))
+        self.iter().any(|own| other.iter().any(|net| overlap(&own, &net)))
     }
 
     /// First usable address of each family: the default gateway.
@@ -202,6 +201,11 @@ pub fn usable_v6(net: &Ipv6Net) -> (Ipv6Addr, Ipv6Addr) {
     let (first, last) = (net.network().to_bits(), net.broadcast().to_bits());
     let inset = u128::from(net.prefix_len() < 127);
     (Ipv6Addr::from_bits(first + inset), Ipv6Addr::from_bits(last - inset))
+}
+
+/// Whether two networks share an address.
+pub fn overlap(one: &IpNet, other: &IpNet) -> bool {
+    one.contains(other) || other.contains(one)
 }
 
 /// The fewest CIDRs that cover `net` without `except`.

@@ -227,6 +227,10 @@ impl Replica {
     pub fn table(&self, name: &str) -> Option<&Table> {
         self.position(name).map(|i| &*self.tables[i])
     }
+    /// The rows of a table; none if it is not replicated.
+    pub fn rows<'a>(&'a self, table: &str) -> impl Iterator<Item = &'a Row> + use<'a> {
+        self.table(table).into_iter().flat_map(Table::rows).map(AsRef::as_ref)
+    }
     /// All tables, sorted by name.
     pub fn tables(&self) -> impl Iterator<Item = &Table> + '_ {
         self.tables.iter().map(|t| &**t)

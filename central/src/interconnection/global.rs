@@ -8,8 +8,6 @@ use ipnet::IpNet;
 use ovsdb::{Operation, Replica, Row, TransactionBuilder, Value};
 use serde_json::json;
 
-use crate::mirror::rows;
-
 const TABLE: &str = "NB_Global";
 pub(super) const COLUMNS: [&str; 4] = ["name", "ipsec", "options", "external_ids"];
 /// The key of the record in `external_ids`.
@@ -29,7 +27,7 @@ pub(super) struct Global<'a> {
 
 impl<'a> Global<'a> {
     pub(super) fn read(replica: &'a Replica) -> Result<Self> {
-        let row = rows(replica, TABLE).next().context("the northbound database is empty")?;
+        let row = replica.rows(TABLE).next().context("the northbound database is empty")?;
         Ok(Self {
             row,
             name: row.str("name").unwrap_or_default(),

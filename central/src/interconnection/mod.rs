@@ -26,7 +26,7 @@ use tracing::{info, warn};
 use self::global::Global;
 use self::zones::Zones;
 use crate::api::Api;
-use crate::mirror::{Mirror, rows};
+use crate::mirror::Mirror;
 use crate::process::{Process, REFRESH, TICK};
 use crate::settings::{Database, Paths, Settings};
 use crate::state::Local;
@@ -209,7 +209,7 @@ impl Link {
                 zone.name
             );
         }
-        let router = rows(nb, "Logical_Router").next();
+        let router = nb.rows("Logical_Router").next();
         let router = router.with_context(|| format!("the router {} does not exist", zone.router))?;
         let (zones, mut transaction) = (self.zones().ok(), TransactionBuilder::new());
         let mut ports = ports::current(nb, zone);
@@ -247,7 +247,7 @@ impl Link {
     async fn leave(&mut self, global: &Global<'_>) -> Result<()> {
         self.daemon.stop(None).await;
         let (nb, sb, mut transaction) = (self.nb.content()?, self.sb.content()?, TransactionBuilder::new());
-        if let Some(router) = rows(nb, "Logical_Router").next() {
+        if let Some(router) = nb.rows("Logical_Router").next() {
             ports::remove(nb, router, &self.zone, &mut transaction);
             routes::write(nb, router, &[], &[], Vec::new(), &mut transaction);
         }

@@ -9,7 +9,6 @@ use ipnet::IpNet;
 use ovsdb::{Filter, Operation, Options, Replica, Row, TransactionBuilder, Value};
 
 use super::OWNER;
-use crate::mirror::rows;
 
 const SWITCH: &str = "Logical_Switch";
 const SWITCH_PORT: &str = "Logical_Switch_Port";
@@ -62,11 +61,11 @@ pub(super) fn pick(subnet: IpNet, zone: &str, taken: &BTreeSet<IpAddr>) -> Optio
 
 /// The copies of transit switches that `ovn-ic` has made.
 fn switches(nb: &Replica) -> impl Iterator<Item = &Row> {
-    rows(nb, SWITCH).filter(|row| row.map_get("other_config", "interconn-ts").is_some())
+    nb.rows(SWITCH).filter(|row| row.map_get("other_config", "interconn-ts").is_some())
 }
 
 fn named<'a>(nb: &'a Replica, table: &str, name: &str) -> Option<&'a Row> {
-    rows(nb, table).find(|row| row.str("name") == Some(name))
+    nb.rows(table).find(|row| row.str("name") == Some(name))
 }
 
 fn is_marked(row: &Row) -> bool {
@@ -75,7 +74,7 @@ fn is_marked(row: &Row) -> bool {
 
 /// The router ports that were made here or by Kube-OVN.
 fn own<'a>(nb: &'a Replica, zone: &Zone) -> impl Iterator<Item = (&'a Row, Port)> {
-    rows(nb, ROUTER_PORT).filter_map(move |row| {
+    nb.rows(ROUTER_PORT).filter_map(move |row| {
         let switch = row.str("name")?.strip_prefix(&zone.name)?.strip_prefix('-')?;
         let networks = row.get("networks")?.set_strings().flat_map(str::parse).collect();
         let is_own = is_marked(row) || switches(nb).any(|it| it.str("name") == Some(switch));

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use crds::interconnection::Membership;
+use crds::net::overlap;
 use ipnet::IpNet;
 use ovsdb::op::InsertBuilder;
 use ovsdb::{Filter, Operation, Options, Replica, Row, TransactionBuilder, Value};
@@ -64,10 +65,6 @@ fn all<'a>(nb: &'a Replica, router: &'a Row) -> impl Iterator<Item = (&'a Row, R
 
 pub(super) fn current(nb: &Replica, router: &Row) -> BTreeSet<Route> {
     all(nb, router).filter(|(row, _)| is_learned(row)).map(|(_, route)| route).collect()
-}
-
-fn overlap(one: &IpNet, other: &IpNet) -> bool {
-    one.contains(other) || other.contains(one)
 }
 
 /// The routes to use, and why the others are not. A prefix that is routed stays with its zone.

@@ -9,7 +9,6 @@ use ovsdb::{Operation, Options, Replica, Row, Value};
 
 use super::ports::{Port, pick};
 use super::routes::Route;
-use crate::mirror::rows;
 use crate::settings::Database;
 
 const ZONE: &str = "availability_zone";
@@ -42,7 +41,7 @@ fn is_remote(chassis: &Row) -> bool {
 }
 
 pub(super) fn forget_remote_chassis(sb: &Replica) -> Vec<Operation> {
-    let remote = rows(sb, "Chassis").filter(|row| is_remote(row));
+    let remote = sb.rows("Chassis").filter(|row| is_remote(row));
     remote.map(|row| Operation::delete("Chassis").by_uuid(row.uuid).build()).collect()
 }
 
@@ -51,7 +50,7 @@ impl<'a> Zones<'a> {
     fn of(&self, table: &'static str, own: bool) -> impl Iterator<Item = (&'a str, &'a Row)> {
         let (sb, name) = (self.sb, &self.own.name);
         let zone = move |row: &Row| sb.row("Availability_Zone", &row.reference(ZONE)?)?.str("name");
-        rows(sb, table)
+        sb.rows(table)
             .filter_map(move |row| Some((zone(row)?, row)))
             .filter(move |(zone, _)| (zone == name) == own)
     }
@@ -64,7 +63,7 @@ impl<'a> Zones<'a> {
     /// Whether the zone of this name has gateways, and none is a node of the cluster with this southbound database.
     pub(super) fn is_foreign(&self, sb: &Replica) -> bool {
         let nodes = BTreeSet::from_iter(
-            rows(sb, "Chassis").filter(|row| !is_remote(row)).flat_map(|row| tunnels(sb, row)),
+            sb.rows("Chassis").filter(|row| !is_remote(row)).flat_map(|row| tunnels(sb, row)),
         );
         let gateways =
             BTreeSet::from_iter(self.of("Gateway", true).flat_map(|(_, row)| tunnels(self.sb, row)));
@@ -73,7 +72,7 @@ impl<'a> Zones<'a> {
 
     /// Deletes the zone's rows, unless they are another cluster's.
     pub(super) fn withdraw(&self, sb: &Replica) -> Vec<Operation> {
-        let zone = rows(self.sb, "Availability_Zone").find(|row| row.str("name") == Some(&self.own.name));
+        let zone = self.sb.rows("Availability_Zone").find(|row| row.str("name") == Some(&self.own.name));
         let Some(zone) = zone.filter(|_| !self.is_foreign(sb)) else { return Vec::new() };
         let parts = ["Route", "Port_Binding", "Gateway"]
             .map(|table| Operation::delete(table).by(ZONE, Value::uuid(zone.uuid)));
@@ -87,7 +86,7 @@ impl<'a> Zones<'a> {
     /// The ports that the router should have. Of two zones with one address, the first by name keeps it.
     pub(super) fn ports(&self, current: &[Port], problems: &mut Vec<String>) -> Vec<Port> {
         let mut ports = Vec::new();
-        for row in rows(self.nb, "Transit_Switch") {
+        for row in self.nb.rows("Transit_Switch") {
             let (switch, list) = (row.str("name").unwrap_or_default(), row.map_get("external_ids", "subnet"));
             let bindings =
                 || self.of("Port_Binding", false).filter(|(_, it)| it.str("transit_switch") == Some(switch));

@@ -34,13 +34,12 @@ pub(super) async fn assign(paths: &Paths) -> Result<()> {
 }
 
 fn plan(replica: &Replica) -> Vec<Operation> {
-    let rows = |table| replica.table(table).into_iter().flat_map(|table| table.rows());
-    let gateways = rows("Port_Binding").filter_map(|port| {
+    let gateways = replica.rows("Port_Binding").filter_map(|port| {
         let chassis = replica.row("Chassis", &port.get("chassis")?.set_uuids().next()?)?;
         Some((port.str("logical_port")?.strip_prefix("cr-")?, chassis.str("name")?))
     });
     let gateways: std::collections::BTreeMap<_, _> = gateways.collect();
-    let updates = rows("BFD").filter_map(|session| {
+    let updates = replica.rows("BFD").filter_map(|session| {
         let old = session.str("chassis_name").unwrap_or_default();
         let new = *gateways.get(session.str("logical_port")?).filter(|new| **new != old)?;
         let mut update = Operation::update("BFD")

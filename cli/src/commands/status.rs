@@ -150,8 +150,7 @@ fn summarize(cluster: &Cluster, recipient: &Recipient) -> Result<Summary> {
         );
     }
     let nearly_full = snapshot.usage().into_iter().filter(|usage| usage.fraction() >= NEARLY_FULL).collect();
-    let nodes = cluster.list::<Node>(&[])?;
-    let encryption = encryption(cluster, &nodes)?;
+    let encryption = encryption(cluster, &snapshot.nodes)?;
     let zone = cluster.find(cluster.namespace(), crds::interconnection::CONFIG_MAP)?;
     let healthy = failing_objects.is_empty()
         && components.iter().chain(&databases).chain(&encryption).all(|line| line.healthy);
@@ -163,7 +162,7 @@ fn summarize(cluster: &Cluster, recipient: &Recipient) -> Result<Summary> {
         components,
         databases: databases.into(),
         encryption,
-        bgp: nodes.iter().flat_map(routing::sessions).map(Line::new).collect(),
+        bgp: snapshot.nodes.iter().flat_map(routing::sessions).map(Line::new).collect(),
         interconnection: zone.iter().flat_map(routing::interconnection).map(Line::new).collect(),
         nearly_full,
         failing_objects,

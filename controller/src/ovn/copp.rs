@@ -25,18 +25,12 @@ const DEBOUNCE: Duration = Duration::from_millis(20);
 const RETRY: Duration = Duration::from_secs(1);
 
 pub(crate) fn options(settings: &Settings) -> Result<Options, String> {
-    let mut options = super::session_options(
-        settings,
-        "--ovn-nb-addr",
-        &settings.nb_endpoints,
-        super::northbound::DATABASE,
-    )?
-    .table(COPP, ["name", "meters"])
-    .table(Table::Meter.name(), ["name"]);
+    let mut options = super::northbound_options(settings)?
+        .table(COPP, ["name", "meters"])
+        .table(Table::Meter.name(), ["name"]);
     for table in HOLDERS {
         options = options.table(table.name(), ["name", "copp"]);
     }
-    options.tls = settings.nb_tls.clone();
     Ok(options)
 }
 

@@ -28,3 +28,11 @@ fn session_options(
     options.client_name = format!("weir-controller {}", settings.pod_name);
     Ok(options)
 }
+
+/// The options of a further session with the northbound database.
+fn northbound_options(settings: &Settings) -> Result<Options, String> {
+    let mut options =
+        session_options(settings, "--ovn-nb-addr", &settings.nb_endpoints, northbound::DATABASE)?;
+    options.tls = settings.nb_tls.clone();
+    Ok(options)
+}

@@ -52,20 +52,14 @@ impl Rules {
 }
 
 pub(crate) fn options(settings: &Settings, enabled: bool) -> Result<Options, String> {
-    let mut options = super::session_options(
-        settings,
-        "--ovn-nb-addr",
-        &settings.nb_endpoints,
-        super::northbound::DATABASE,
-    )?
-    .table(SAMPLE, ["collectors", "metadata"])
-    .table(COLLECTOR, ["id", "set_id"])
-    .table(APP, ["type", "id", "external_ids"]);
+    let mut options = super::northbound_options(settings)?
+        .table(SAMPLE, ["collectors", "metadata"])
+        .table(COLLECTOR, ["id", "set_id"])
+        .table(APP, ["type", "id", "external_ids"]);
     if enabled {
         let columns = ["name", "action", "direction", "tier", "priority", "sample_new", "external_ids"];
         options = options.table(ACL, columns).table("Port_Group", ["name", "external_ids"]);
     }
-    options.tls = settings.nb_tls.clone();
     Ok(options)
 }
 
@@ -110,17 +104,13 @@ pub(crate) async fn run(options: Options, rules: Option<Rules>, authority: Leade
     }
 }
 
-fn rows<'a>(replica: &'a Replica, table: &str) -> impl Iterator<Item = &'a Arc<Row>> + use<'a> {
-    replica.table(table).into_iter().flat_map(|table| table.rows())
-}
-
 fn collector(replica: &Replica) -> Option<Uuid> {
-    Some(rows(replica, COLLECTOR).find(|row| row.i64("set_id") == Some(COLLECTOR_SET))?.uuid)
+    Some(replica.rows(COLLECTOR).find(|row| row.i64("set_id") == Some(COLLECTOR_SET))?.uuid)
 }
 
 /// The samples of Weir's collector, with their observation points.
 fn own_samples(replica: &Replica, collector: Uuid) -> HashMap<Uuid, u32> {
-    let own = rows(replica, SAMPLE).filter(|row| row.get("collectors") == Some(&Value::uuids([collector])));
+    let own = replica.rows(SAMPLE).filter(|row| row.get("collectors") == Some(&Value::uuids([collector])));
     own.filter_map(|row| Some((row.uuid, row.i64("metadata")?.try_into().ok()?))).collect()
 }
 
@@ -137,7 +127,7 @@ fn removal(replica: &Replica) -> Vec<Operation> {
         return samples.into_keys().take(ACLS_PER_TRANSACTION).map(detach).collect();
     }
     let apps =
-        rows(replica, APP).filter(|row| row.map_get("external_ids", "vendor") == Some(crds::keys::VENDOR));
+        replica.rows(APP).filter(|row| row.map_get("external_ids", "vendor") == Some(crds::keys::VENDOR));
     let apps = apps.map(|row| Operation::delete(APP).by_uuid(row.uuid).build());
     apps.chain([Operation::delete(COLLECTOR).by_uuid(collector).build()]).collect()
 }
@@ -145,12 +135,12 @@ fn removal(replica: &Replica) -> Vec<Operation> {
 /// The collector and the application, if they are missing.
 fn setup(replica: &Replica) -> Vec<Operation> {
     let unused =
-        |table| (1..255).find(|id| rows(replica, table).all(|row| row.i64("id") != Some(*id))).unwrap_or(255);
+        |table| (1..255).find(|id| replica.rows(table).all(|row| row.i64("id") != Some(*id))).unwrap_or(255);
     let insert = |table| {
         let vendor = Value::string_map([("vendor", crds::keys::VENDOR)]);
         Operation::insert(table).column("id", Value::integer(unused(table))).column("external_ids", vendor)
     };
-    let app = rows(replica, APP).all(|row| row.str("type") != Some("acl-new"));
+    let app = replica.rows(APP).all(|row| row.str("type") != Some("acl-new"));
     let app = app.then(|| insert(APP).column("type", "acl-new").build());
     let collector = collector(replica).is_none().then(|| {
         let row = insert(COLLECTOR).column("name", "weir").column("set_id", Value::integer(COLLECTOR_SET));
@@ -164,16 +154,16 @@ fn plan(replica: &Replica, rules: &Rules) -> Vec<Operation> {
     let mut operations = setup(replica);
     let Some(collector) = collector(replica).filter(|_| operations.is_empty()) else { return operations };
     let groups: HashMap<_, _> =
-        rows(replica, "Port_Group").filter_map(|row| Some((row.str("name")?, &**row))).collect();
+        replica.rows("Port_Group").filter_map(|row| Some((row.str("name")?, row))).collect();
     let samples = own_samples(replica, collector);
     let mut wanted = BTreeMap::<_, Vec<_>>::new();
-    for acl in rows(replica, ACL) {
+    for acl in replica.rows(ACL) {
         let sample = acl.get("sample_new").and_then(|value| value.set_uuids().next());
         if sample.is_none_or(|sample| samples.contains_key(&sample)) {
             wanted.entry(describe(acl, &groups)).or_default().push((acl.uuid, sample));
         }
     }
-    let mut taken: HashSet<_> = rows(replica, SAMPLE).filter_map(|row| row.i64("metadata")).collect();
+    let mut taken: HashSet<_> = replica.rows(SAMPLE).filter_map(|row| row.i64("metadata")).collect();
     let mut current = HashMap::new();
     for (described, acls) in wanted {
         let room = ACLS_PER_TRANSACTION.saturating_sub(operations.len());

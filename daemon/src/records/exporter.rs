@@ -59,10 +59,9 @@ pub(super) async fn keep(
 }
 
 fn plan(replica: &Replica, targets: Option<&BTreeSet<String>>) -> Vec<Operation> {
-    let rows = |table| replica.table(table).into_iter().flat_map(|table| table.rows());
-    let bridge = rows("Bridge").find(|row| row.str("name") == Some(BR_INT));
+    let bridge = replica.rows("Bridge").find(|row| row.str("name") == Some(BR_INT));
     let wanted = targets.map(|targets| Value::strings(targets.iter().cloned())).zip(bridge);
-    let existing = rows(SET).find(|row| row.i64("id") == Some(COLLECTOR_SET));
+    let existing = replica.rows(SET).find(|row| row.i64("id") == Some(COLLECTOR_SET));
     let exporter = existing.and_then(|row| replica.row(IPFIX, &row.get("ipfix")?.set_uuids().next()?));
     match (existing, wanted) {
         (Some(_), Some((targets, _))) if exporter.is_some_and(|row| row.get("targets") == Some(&targets)) => {

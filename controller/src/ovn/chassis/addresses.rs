@@ -25,10 +25,10 @@ pub(super) struct Blocked {
 }
 
 pub(super) fn blocked(nodes: &Nodes, tunnels: &Tunnels, replica: &Replica) -> BTreeSet<Blocked> {
-    let rows = |table| replica.table(table).into_iter().flat_map(|table| table.rows());
-    let chassis: BTreeMap<_, _> = rows(TABLE).filter_map(|row| Some((row.str("name")?, row))).collect();
+    let chassis: BTreeMap<_, _> =
+        replica.rows(TABLE).filter_map(|row| Some((row.str("name")?, row))).collect();
     let held: BTreeMap<_, _> =
-        rows(ENCAP).filter_map(|row| row.str("ip").zip(row.str("chassis_name"))).collect();
+        replica.rows(ENCAP).filter_map(|row| row.str("ip").zip(row.str("chassis_name"))).collect();
     let check = |node: &Arc<str>, address: &str| {
         let own = nodes.get(node)?.chassis.as_deref()?;
         let name = *held.get(address).filter(|name| **name != own)?;

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use crds::bgp::{Evpn, Peering, Routing};
+use crds::net::overlap;
 use crds::{BgpConfSpec, VpcBgpSpeaker, keys, names};
 use ipnet::IpNet;
 
@@ -18,10 +19,6 @@ use crate::model::links::{self, Link};
 use crate::model::objects::{IptablesEip, Meta, OvnEip, Vip, VpcEgressGateway, VpcNatGateway};
 use crate::model::validate::summary;
 use crate::model::view::{AllocationStatus, nat_port};
-
-fn overlap(one: &IpNet, other: &IpNet) -> bool {
-    one.contains(other) || other.contains(one)
-}
 
 /// The CIDRs of the subnets that the VPC's router serves.
 fn subnets(view: &dyn View, vpc: &str) -> Vec<IpNet> {
