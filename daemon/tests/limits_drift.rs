@@ -86,7 +86,7 @@ async fn a_hanging_ovs_is_waited_for_and_the_change_reported_once() {
     let request = request(&pod, &namespace, 1);
     let name = names::host_nic(&request.container_id, "eth0");
     node.plugger.add(&request).await.unwrap();
-    let vswitchd = nix::unistd::Pid::from_raw(node.vswitchd.as_ref().unwrap().0.id().cast_signed());
+    let vswitchd = node.vswitchd_pid();
     let events = events_of(&node, async |plugger| {
         let mut keeper = QosReconciler::new(plugger.clone());
         assert!(!keeper.pass(true).await.again);
@@ -293,7 +293,7 @@ async fn an_incomplete_verification_is_retried_soon() {
     until("the limit holds", async || shaped().await && effect(&node, &name).is_some()).await;
     // The first pass is over.
     tokio::time::sleep(Duration::from_secs(3)).await;
-    let vswitchd = nix::unistd::Pid::from_raw(node.vswitchd.as_ref().unwrap().0.id().cast_signed());
+    let vswitchd = node.vswitchd_pid();
     kill(vswitchd, Signal::SIGSTOP).unwrap();
     host.delete_root_qdisc(index, 1).await.unwrap();
     let (asked, _) = node.ovs.view().configurations();

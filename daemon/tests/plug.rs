@@ -8,6 +8,7 @@ use daemon::host::netlink::Netlink;
 use daemon::kube::{PodView, Projection};
 use daemon::pod::plug::orphans::Suspects;
 use daemon::pod::plug::{Stage, names};
+use nix::sys::signal::{Signal, kill};
 
 use crate::support;
 use crate::support::{MTU, Node, addresses, answers, new_namespace, request, routed_pod, wait_view};
@@ -285,7 +286,17 @@ async fn a_late_del_does_not_hurt_the_newer_sandbox() {
     // A plain learning switch, unlike OVN, is confused by two owners of a MAC.
     node.without_gateway_check();
     node.plugger.add(&old).await.unwrap();
-    node.plugger.add(&new).await.unwrap();
+    // The logical port moves only to an interface that ovs-vswitchd has opened.
+    let vswitchd = node.vswitchd_pid();
+    kill(vswitchd, Signal::SIGSTOP).unwrap();
+    let (added, holder) = tokio::join!(node.plugger.add(&new), async {
+        wait_view(&node.ovs, "the new port", |view| view.port(&host_nic(&new)).is_some()).await;
+        let holder = node.interface(&host_nic(&old));
+        kill(vswitchd, Signal::SIGCONT).unwrap();
+        holder
+    });
+    added.unwrap();
+    assert_eq!(holder.unwrap().external_id("iface-id"), Some("pod-9.web"));
     // Only the newest sandbox owns the logical port.
     assert_eq!(node.interface(&host_nic(&old)).unwrap().external_id("iface-id"), None);
     assert_eq!(node.interface(&host_nic(&new)).unwrap().external_id("iface-id"), Some("pod-9.web"));

@@ -212,6 +212,10 @@ impl Node {
         play_ovn_controller(&self.ovs)
     }
 
+    pub fn vswitchd_pid(&self) -> nix::unistd::Pid {
+        nix::unistd::Pid::from_raw(self.vswitchd.as_ref().unwrap().0.id().cast_signed())
+    }
+
     /// Adds a pod as the controller leaves it after routing.
     pub fn route_pod(&self, pod: &PodView) {
         for ip in ip_objects(pod) {
