@@ -10,11 +10,24 @@ use serde_json::{Value, json};
 
 use super::generated::{self, Generated};
 use super::report::{self, Outcome, conflict, found, invalid, pending, problem};
+use super::rows;
 use super::steering;
 use crate::compile::View;
 use crate::model::facts::{Facts, Kind, ObjectRef};
 use crate::model::links::Link;
 use crate::model::objects::{ConfigMap, DNS_SETTINGS, Nad, Object, Parsed, ServiceSpec, VpcDns};
+use crate::model::validate::summary;
+
+/// The keys of the settings. `nad-name` repeats a part of `nad-provider`.
+const SETTINGS: [&str; 7] = [
+    "coredns-image",
+    "coredns-vip",
+    "enable-vpc-dns",
+    "k8s-service-host",
+    "k8s-service-port",
+    "nad-name",
+    "nad-provider",
+];
 
 pub(super) fn compile(view: &dyn View, dns: &VpcDns, facts: &mut Facts) {
     let active = generate(view, dns, facts);
@@ -56,6 +69,11 @@ fn generate(view: &dyn View, dns: &VpcDns, facts: &mut Facts) -> Outcome<String>
             "IneffectiveValue",
             format!("ConfigMap {namespace}/{DNS_SETTINGS} sets enable-vpc-dns to false"),
         );
+    }
+    let unknown = settings.spec.keys().map(String::as_str).filter(|key| !SETTINGS.contains(key));
+    if let Some(keys) = summary(&Vec::from_iter(unknown)) {
+        let message = format!("these keys of ConfigMap {namespace}/{DNS_SETTINGS} have no effect: {keys}");
+        rows::warning(facts, &report::reference(dns), &dns.meta.uid, "IneffectiveValue", &message);
     }
     let setting = |key: &str| match settings.get(key) {
         Some(value) => Ok(value),

@@ -110,11 +110,13 @@ fn dns_uses_the_default_subnet_unless_one_has_its_provider() {
     add(&mut bench, &system(Kind::Nad, "dns"), json!({ "config": r#"{"type": "kube-ovn"}"# }));
     let settings = json!({
         "coredns-vip": "10.96.0.10", "coredns-image": "coredns", "nad-provider": "dns.kube-system.ovn", "k8s-service-host": "192.0.2.1",
+        "coredns-template": "coredns.yaml",
     });
     for (name, data) in [("vpc-dns-config", settings), ("vpc-dns-corefile", json!({}))] {
         bench.api.create(&system(Kind::ConfigMap, name), json!({ "data": data })).unwrap();
     }
-    create(&mut bench, Kind::VpcDns, "a", json!({ "vpc": "blue", "subnet": "inside" }));
+    let dns = create(&mut bench, Kind::VpcDns, "a", json!({ "vpc": "blue", "subnet": "inside" }));
+    assert!(bench.warned(&dns, &["no effect: coredns-template"]));
     let pod = gateways::start(&mut bench, &system(Kind::Deployment, "vpc-dns-a"), "dns", "n-1");
     let annotation = |key| bench.api.annotation(&pod, &crds::keys::pod_key("dns.kube-system.ovn", key));
     assert_eq!((annotation("logical_switch"), annotation("routed")), (Some("ovn-default"), Some("true")));
