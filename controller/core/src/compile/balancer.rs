@@ -13,7 +13,7 @@ use crate::model::facts::{CLUSTER_IP_SET, Column, Facts, MemberFact, RowKey, Tab
 use crate::model::io::Config;
 use crate::model::objects::{Protocol, ServiceSpec};
 use crate::model::strings::digest;
-use crate::model::view::Balancer;
+use crate::model::view::{Balancer, NodeView, SharedUnit};
 
 /// External id of the rows for Services that Kube-OVN does not have.
 pub(crate) const SERVICES_OWNER: (&str, &str) = ("weir-owner", "services");
@@ -200,6 +200,14 @@ pub(super) fn cluster_ips(view: &dyn View, vpc: &str, facts: &mut Facts) {
             Direction::Egress.acl(&switch, RANK, &matching, "reject").add(facts);
         }
         Direction::Ingress.acl(&switch, RANK, "ip && flags.loopback == 1", "allow-related").add(facts);
+    }
+}
+
+/// Keeps a node's row of variables while no Service has any. ovn-controller 25.03 remembers the variables of a deleted
+/// row, and aborts when the row is created again.
+pub(super) fn keep_variables(view: &dyn View, node: &NodeView, facts: &mut Facts) {
+    if let Some(chassis) = node.chassis.clone().filter(|_| view.config().enable_lb) {
+        rows::need(facts, SharedUnit::ChassisVariables(chassis));
     }
 }
 

@@ -11,7 +11,7 @@ use crds::{keys, names};
 use ovsdb::Value;
 use serde_json::json;
 
-use super::{own_node, rows};
+use super::{balancer, own_node, rows};
 use crate::compile::View;
 use crate::model::facts::{Facts, Fields, Gate, Keep, Kind, KubeFact, ObjectRef, RowKey, Table};
 use crate::model::io::Config;
@@ -27,6 +27,7 @@ pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
         .ids(&[("node", name), ("np", &format!("node/{name}"))])
         .add(&mut facts);
     egress_group(name, &mut facts);
+    balancer::keep_variables(view, &node, &mut facts);
     conflicts(&view.overlays_around(name), &object, &node, &mut facts);
     if let Some(other) = &node.namesake {
         let message = format!(

@@ -155,10 +155,11 @@ fn without(row: &Row, gone: &BTreeSet<ovsdb::Uuid>) -> Vec<(String, Column)> {
 }
 
 /// The rows that Weir adds for a private subnet and for distributed subnets, as table and name or match.
-const BESIDE: [(&str, &str); 5] = [
+const BESIDE: [(&str, &str); 6] = [
     ("ACL", "ip4.src == $weir_nodes_v4"),
     ("ACL", "ip4.src == 100.64.0.0/16"),
     ("Address_Set", "weir_nodes_v4"),
+    ("Chassis_Template_Var", ""),
     ("Logical_Router_Policy", "ip4.src == $weir_distributed.n.1_ip4"),
     ("Port_Group", "weir_distributed.n.1"),
 ];
@@ -352,7 +353,10 @@ fn kube_ovn_state_is_adopted_unchanged() {
     let new = after
         .tables()
         .flat_map(|table| table.rows().filter(|row| before.row(table.name(), &row.uuid).is_none()));
+    let (variables, new): (Vec<_>, Vec<_>) = new.partition(|row| &**row.table() == "Chassis_Template_Var");
+    assert!(variables.iter().all(|row| row.get("variables").unwrap().map_strings().next().is_none()));
     let new: BTreeSet<_> = new
+        .into_iter()
         .filter(|row| !per_node(row))
         .map(|row| row.str("match").and_then(|text| text.split(" && ").next()))
         .collect();

@@ -312,7 +312,10 @@ fn local_traffic_policies_give_each_node_its_own_backends() {
         "spec": { "internalTrafficPolicy": "Cluster", "externalTrafficPolicy": "Local" },
         "status": { "loadBalancer": { "ingress": [{ "ip": "172.18.0.9" }] } },
     });
+    let rows = |bench: &Bench| Vec::from_iter(bench.rows("Chassis_Template_Var").iter().map(|row| row.uuid));
+    let before = rows(&bench);
     edit(&mut bench, &service(), balanced);
+    assert_eq!(rows(&bench), before, "a row that is deleted and created again aborts ovn-controller");
     assert_eq!(all_rows(&bench), all_rows(&with_service()), "kube-proxy serves the ingress IP");
     restart_with(&mut bench, |config| config.lb_prefer_local = true);
     assert_eq!(variables(&bench, "chassis-n-2"), "10.16.0.5:8080 172.18.0.9");

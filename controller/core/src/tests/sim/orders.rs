@@ -15,7 +15,7 @@ fn content(replica: &Replica) -> BTreeMap<String, BTreeMap<String, String>> {
     let mut names: BTreeMap<ovsdb::Uuid, String> = BTreeMap::new();
     for table in replica.tables() {
         for row in table.rows() {
-            let texts = ["name", "match", "priority", "ip_prefix", "nexthop"];
+            let texts = ["name", "match", "priority", "ip_prefix", "nexthop", "chassis"];
             let parts: Vec<String> =
                 texts.iter().filter_map(|c| row.get(c).map(|v| format!("{v:?}"))).collect();
             names.insert(row.uuid, format!("{} {}", table.name(), parts.join(" ")));
