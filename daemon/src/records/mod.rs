@@ -1,13 +1,14 @@
 //! Flow records: collects the samples that OVS exports for OVN's ACLs, and serves them to the controller.
 
 pub(crate) mod exporter;
+mod flood;
 mod ipfix;
 mod ports;
 mod ring;
 mod server;
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -15,10 +16,11 @@ use crds::flows::{self, Connection};
 use nix::sys::socket::{setsockopt, sockopt};
 use ovsdb::Endpoint;
 use tokio::net::UdpSocket;
-use tokio::sync::watch;
-use tokio::time::{Instant, MissedTickBehavior};
+use tokio::sync::{mpsc, watch};
+use tokio::time::MissedTickBehavior;
 
-use self::ipfix::Parser;
+use self::flood::{EXEMPTION, Exemptions};
+use self::ipfix::{Parser, Sample};
 use self::ports::Ports;
 use self::ring::{Loss, Ring};
 use crate::pod::plug::Plugger;
@@ -26,7 +28,7 @@ use crate::pod::plug::Plugger;
 /// More IPFIX collectors, separated by commas.
 const COLLECTORS: &str = "WEIR_FLOW_COLLECTORS";
 const RECEIVE_BUFFER: usize = 4 << 20;
-/// OVN cannot meter samples, and each costs ovs-vswitchd an upcall. Beyond this many a second, sampling pauses.
+/// Each sample costs ovs-vswitchd an upcall. This many in a second are a flood.
 const MAX_RATE: usize = 20_000;
 const PAUSE: Duration = Duration::from_secs(10);
 const RETRY: Duration = Duration::from_secs(10);
@@ -79,10 +81,37 @@ async fn collect(ring: &Mutex<Ring>, sources: &Sources) -> std::io::Result<()> {
     let others = std::env::var(COLLECTORS).unwrap_or_default();
     let targets = others.split_terminator(',').map(String::from).chain([socket.local_addr()?.to_string()]);
     let (paused, ports) = (watch::Sender::new(false), watch::Sender::default());
+    let (flooded, floods) = mpsc::channel(1);
     tokio::select! {
         () = exporter::keep(sources.database.clone(), targets.collect(), paused.subscribe()) => Ok(()),
         () = ports::follow(&sources.plugger, &sources.folder, &ports) => Ok(()),
-        result = receive(&socket, ring, ports.subscribe(), &paused) => result,
+        () = relieve(floods, &sources.folder, ring, &paused) => Ok(()),
+        result = receive(&socket, ring, ports.subscribe(), &flooded) => result,
+    }
+}
+
+/// Stops sampling each flood or, failing that, pauses all sampling.
+async fn relieve(
+    mut floods: mpsc::Receiver<Vec<Sample>>,
+    folder: &Path,
+    ring: &Mutex<Ring>,
+    paused: &watch::Sender<bool>,
+) {
+    let mut exemptions = Exemptions::default();
+    while let Some(samples) = floods.recv().await {
+        let until = |span: Duration| now() + span.as_secs().cast_signed();
+        match exemptions.add(&samples, folder).await {
+            Ok(()) => lock(ring).lose(Loss::Floods, 1, until(EXEMPTION)),
+            Err(error) => {
+                tracing::warn!(%error, "failed to single out a flood; pausing all flow samples for {PAUSE:?}");
+                lock(ring).lose(Loss::PausedSeconds, PAUSE.as_secs(), until(PAUSE));
+                paused.send_replace(true);
+                tokio::time::sleep(PAUSE).await;
+                paused.send_replace(false);
+            }
+        }
+        // What was sampled in the meantime is outdated.
+        drop(floods.try_recv());
     }
 }
 
@@ -90,10 +119,10 @@ async fn receive(
     socket: &UdpSocket,
     ring: &Mutex<Ring>,
     mut ports: watch::Receiver<Ports>,
-    paused: &watch::Sender<bool>,
+    flooded: &mpsc::Sender<Vec<Sample>>,
 ) -> std::io::Result<()> {
     let (mut parser, mut buffer, port) = (Parser::default(), vec![0; 1 << 16], socket.local_addr()?.port());
-    let (mut rate, mut dropped, mut resume) = (0, 0, Instant::now());
+    let (mut recent, mut dropped) = (Vec::new(), 0);
     let mut seconds = tokio::time::interval(Duration::from_secs(1));
     seconds.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
@@ -101,21 +130,19 @@ async fn receive(
             length = socket.recv(&mut buffer) => {
                 let (samples, unreadable) = parser.read(&buffer[..length?]);
                 let (mut ring, ports, now) = (lock(ring), ports.borrow(), now());
-                rate += samples.len();
                 samples.iter().filter_map(|sample| ports.connection(sample)).for_each(|it| ring.add(it, now));
                 ring.lose(Loss::Unreadable, unreadable, now);
+                recent.extend(samples.into_iter().take(MAX_RATE - recent.len()));
             }
             _ = seconds.tick() => {
-                let overflow = if rate > 0 { dropped_datagrams(port).saturating_sub(dropped) } else { 0 };
+                let samples = std::mem::take(&mut recent);
+                let overflow = if samples.is_empty() { 0 } else { dropped_datagrams(port).saturating_sub(dropped) };
                 dropped += overflow;
-                if std::mem::take(&mut rate) + overflow as usize > MAX_RATE {
-                    tracing::warn!("more than {MAX_RATE} flow samples a second; pausing them for {PAUSE:?}");
-                    resume = Instant::now() + PAUSE;
+                if samples.len() + overflow as usize >= MAX_RATE {
+                    drop(flooded.try_send(samples));
                 }
-                let (mut ring, pause) = (lock(ring), Instant::now() < resume);
-                paused.send_if_modified(|old| std::mem::replace(old, pause) != pause);
+                let mut ring = lock(ring);
                 ring.lose(Loss::Overflow, overflow, now());
-                ring.lose(Loss::PausedSeconds, pause.into(), now());
                 if ports.has_changed().unwrap_or_default() {
                     ring.keep_counters(&ports.borrow_and_update().workloads());
                 }

@@ -14,6 +14,8 @@ pub(super) enum Loss {
     Overflow,
     Unreadable,
     PausedSeconds,
+    /// Floods that were exempted from sampling.
+    Floods,
 }
 
 #[derive(Default)]
@@ -35,7 +37,7 @@ pub(super) struct Ring {
     past: HashMap<String, History>,
     size: usize,
     pub(super) counters: BTreeMap<Series, u64>,
-    /// The total, and the time of the last.
+    /// The total, and when the last ends.
     pub(super) losses: BTreeMap<Loss, (u64, i64)>,
 }
 
@@ -45,10 +47,10 @@ impl Ring {
         *self.open.entry(connection).or_default() += 1;
     }
 
-    pub(super) fn lose(&mut self, loss: Loss, count: u64, now: i64) {
+    pub(super) fn lose(&mut self, loss: Loss, count: u64, until: i64) {
         if count > 0 {
             let (total, last) = self.losses.entry(loss).or_default();
-            (*total, *last) = (*total + count, now);
+            (*total, *last) = (*total + count, until);
         }
     }
 
@@ -109,11 +111,14 @@ impl Ring {
             .map(|((connection, _), (time, count))| ((*connection).clone(), *time, *count))
             .collect();
         let evicted = histories.iter().any(|history| history.evicted >= Some(query.from));
-        let lost = self.losses.values().any(|(_, last)| *last >= query.from);
+        let (floods, lost): (Vec<_>, Vec<_>) = (self.losses.iter())
+            .filter_map(|(loss, (_, last))| (*last >= query.from).then_some(*loss))
+            .partition(|loss| *loss == Loss::Floods);
         let warnings = [
             (omitted > 0).then(|| format!("{omitted} records are left out; ask for a shorter time")),
             evicted.then(|| "the oldest records have made room for newer ones".into()),
-            lost.then(|| "samples were lost; the daemon's metrics say why".into()),
+            (!lost.is_empty()).then(|| "samples were lost; the daemon's metrics say why".into()),
+            (!floods.is_empty()).then(|| "a flood was not recorded; the daemon's log has its address".into()),
         ];
         batch.warnings = warnings.into_iter().flatten().collect();
         batch

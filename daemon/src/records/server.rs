@@ -95,6 +95,7 @@ impl Collector for Counters {
                 "weir_flow_sampling_paused_seconds",
                 "Time without samples, after too many",
             ),
+            (Loss::Floods, "weir_flow_floods", "Times that the busiest traffic was exempted from sampling"),
         ] {
             let total = ring.losses.get(&loss).map_or(0, |(total, _)| *total);
             ConstCounter::new(total).encode(encoder.encode_descriptor(

@@ -1,11 +1,12 @@
 //! `examples/flows.yaml`: flow records, suggested policies and audit mode.
 
-use std::net::{SocketAddr, UdpSocket};
+use std::net::{IpAddr, SocketAddr, UdpSocket};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use crds::flows::{API, Flow, NODE_PORT};
-use e2e::cluster::Cluster;
+use e2e::cluster::{Cluster, PATIENCE};
 use e2e::databases::ko;
 use e2e::load_balancer::expect_warning;
 use e2e::manifest::Manifest;
@@ -19,6 +20,7 @@ use lab::api;
 use lab::checks::example::{self, ready_pod};
 use lab::checks::probe::PodView;
 use lab::plan::Net;
+use lab::progress::{Look, wait_for};
 use serde_json::json;
 
 const APP: &str = "example-flows";
@@ -94,6 +96,68 @@ fn protect(cluster: &Cluster, stranger: &PodView) -> Result<()> {
     let all = requests(start)?;
     ensure!(all.lines().all(|line| line == "got: data"), "requests were lost: {all}");
     Ok(())
+}
+
+#[apply(cluster_test)]
+fn a_flood_costs_only_its_own_records(cluster: &Cluster) -> Result<()> {
+    let _values = Values::set(cluster, &["flows.enabled=true"])?;
+    let (noisy, quiet) = (Namespace::create(cluster, "noisy")?, Namespace::create(cluster, "quiet")?);
+    servers::policy(&noisy, "sender", json!({ "policyTypes": ["Egress"] }))?;
+    let [sender] = servers::start(&noisy, [("sender", "n1", json!({}))])?;
+    let [client, server] = servers::start(&quiet, [("client", "n1", json!({})), ("web", "n1", json!({}))])?;
+    let ports = Vec::from_iter(7001..7021);
+    Host::pod(cluster, &server)?.serving(&ports)?;
+    let (flooder, client) = (Host::pod(cluster, &sender)?, Host::pod(cluster, &client)?);
+    let exemptions = || {
+        let dump = ["ovs-ofctl", "dump-flows", "br-int", "--no-stats"];
+        let flows = cluster.in_switch(&cluster.lab.node("n1")?, &dump)?;
+        anyhow::Ok(Vec::from_iter(
+            flows.lines().filter(|it| it.contains("hard_timeout=60")).map(String::from),
+        ))
+    };
+    blocked(cluster, &sender.source(), &server.addresses, PORT)?;
+
+    let done = AtomicBool::new(false);
+    let flood = |ip: IpAddr| {
+        let socket =
+            flooder.run(|| Ok(UdpSocket::bind(if ip.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" })?))?;
+        while !done.load(Ordering::Relaxed) {
+            drop(socket.send_to(b"?", (ip, 9)));
+        }
+        anyhow::Ok(())
+    };
+    let check = |own: IpAddr, ip: IpAddr| {
+        eventually("the flood to be exempted", || {
+            let found = exemptions()?;
+            ensure!(found.iter().any(|it| it.contains(&format!("_src={own} "))), "{found:?}");
+            Ok(())
+        })?;
+        ensure!(flooder.ask((ip, ports[0])).is_err(), "the policy no longer applies");
+        ports.iter().try_for_each(|port| client.expect((ip, *port), Some("web")))?;
+        eventually("a record of each connection", || {
+            let all = flows(cluster, "-n quiet")?;
+            let has = |port: &&u16| {
+                all.iter().any(|it| it.port == **port && it.destination.address == ip.to_string())
+            };
+            let missing = Vec::from_iter(ports.iter().filter(|port| !has(port)));
+            ensure!(missing.is_empty(), "none for {missing:?}");
+            Ok(())
+        })
+    };
+    for (own, ip) in sender.addresses.iter().zip(&server.addresses) {
+        done.store(false, Ordering::Relaxed);
+        std::thread::scope(|scope| {
+            let sending = scope.spawn(|| flood(*ip));
+            let checked = check(*own, *ip);
+            done.store(true, Ordering::Relaxed);
+            sending.join().ok().context("the flood panicked")?.and(checked)
+        })?;
+    }
+    wait_for("the exemptions to expire", PATIENCE, || {
+        let left = exemptions()?;
+        Ok(if left.is_empty() { Look::Ready(()) } else { Look::NotYet(format!("{} are left", left.len())) })
+    })?;
+    noisy.delete_pods(true).and(quiet.delete_pods(true))
 }
 
 /// Two VPCs with the same addresses, whose clients use different ports.
