@@ -1,13 +1,20 @@
 //! VPCs exchange routes with Debian's FRR through their gateways.
 
-use anyhow::{Result, ensure};
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::net::{SocketAddr, UnixListener};
+
+use anyhow::{Context, Result, ensure};
+use crds::keys::BGP_GATEWAY;
 use e2e::cluster::Cluster;
 use e2e::databases::ko;
 use e2e::load_balancer::{self, expect_page, expect_warning, patch};
 use e2e::manifest::Manifest;
-use e2e::servers::{blocked, eventually};
+use e2e::servers::{blocked, eventually, start};
+use e2e::sockets::Host;
 use e2e::vpc_bgp::{self, BLUE, FILTERED, GATEWAYS, RED, SUBNETS, expect_sessions};
+use e2e::workload::Namespace;
 use e2e::{apply, cluster_test};
+use lab::api;
 use lab::checks::probe::{self, Source};
 use serde_json::json;
 
@@ -83,6 +90,27 @@ fn edits_keep_the_pod_and_its_sessions(cluster: &Cluster) -> Result<()> {
     RED.expect_announced(cluster, &[])?;
     RED.expect_learned(cluster, &[])?;
     ensure!(vpc_bgp::pods(cluster)? == pods, "the gateway's pod has restarted");
+    Ok(())
+}
+
+#[apply(cluster_test)]
+fn a_pod_of_another_namespace_cannot_report_sessions(cluster: &Cluster) -> Result<()> {
+    let (site, _example) = (RED.route(cluster, None)?, vpc_bgp::apply(cluster, &["1-red"])?);
+    expect_sessions(cluster, "veg/red", "True")?;
+    let pods = api::list(&cluster.lab, &format!("/api/v1/namespaces/{GATEWAYS}/pods"))?;
+    let gateway = pods.first().context("the gateway has no pod")?;
+    let mark = gateway["metadata"]["annotations"][BGP_GATEWAY].as_str().context("its pod is not marked")?;
+    let namespace = Namespace::create(cluster, "impostor")?;
+    let node = api::text(gateway, "/spec/nodeName");
+    let [impostor] = start(&namespace, [("impostor", node, json!({ BGP_GATEWAY: mark }))])?;
+    let address = SocketAddr::from_abstract_name(crds::bgp::SOCKET)?;
+    let listener = Host::pod(cluster, &impostor)?.run(|| Ok(UnixListener::bind_addr(&address)?))?;
+    listener.set_nonblocking(true)?;
+
+    // The node has asked its gateways again when it reports this change.
+    drop(site);
+    expect_sessions(cluster, "veg/red", "False")?;
+    ensure!(listener.accept().is_err(), "the node asked the impostor");
     Ok(())
 }
 
