@@ -21,6 +21,8 @@ use crate::ovs::BR_INT;
 pub(super) const EXEMPTION: Duration = Duration::from_secs(60);
 /// A flood with more addresses than this, which are probably forged, exempts its whole switch.
 const ADDRESSES_PER_SWITCH: usize = 32;
+/// OVN 26.03 sets `flags.pkt_sampled` before it samples. A packet without a sample rightly lacks the flag.
+const MARK_SAMPLED: &str = "set_field:0x800000/0x800000->reg10,sample(";
 
 /// Packets on a logical switch, which is named by its tunnel key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -109,7 +111,11 @@ fn sampling_tables(dump: &str) -> Vec<(u8, String)> {
     for (fields, mut actions) in dump.lines().filter_map(|line| line.split_once(" actions=")) {
         let table = fields.split([' ', ',']).find_map(|field| field.strip_prefix("table=")?.parse().ok());
         let (samples, others) = tables.entry(table.unwrap_or(0)).or_default();
-        while let Some((_, rest)) = actions.strip_prefix("sample(").and_then(|it| it.split_once("),")) {
+        while let Some((_, rest)) = actions
+            .strip_prefix("sample(")
+            .or(actions.strip_prefix(MARK_SAMPLED))
+            .and_then(|it| it.split_once("),"))
+        {
             (*samples, actions) = (true, rest);
         }
         others.insert(actions);
@@ -169,8 +175,10 @@ mod tests {
  table=19, priority=1000,ip,metadata=0x3 actions={sample},resubmit(,20)
  table=19, priority=900,tcp,metadata=0x3 actions=drop
  table=20, priority=1000,ip,metadata=0x3 actions={sample},ct(commit),resubmit(,21)
- table=21, priority=1000,ip,metadata=0x3 actions={sample}"
+ table=21, priority=1000,ip,metadata=0x3 actions={sample}
+ table=22, priority=1000,ip,metadata=0x3 actions=set_field:0x800000/0x800000->reg10,{sample},resubmit(,23)
+ table=23, priority=1000,ip,metadata=0x3 actions=set_field:0x1/0x1->reg8,{sample},resubmit(,24)"
         );
-        assert_eq!(sampling_tables(&dump), [(17, "resubmit(,18)".into())]);
+        assert_eq!(sampling_tables(&dump), [(17, "resubmit(,18)".into()), (22, "resubmit(,23)".into())]);
     }
 }
