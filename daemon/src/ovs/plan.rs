@@ -157,17 +157,13 @@ pub fn remove_bridge(view: &View, name: &str) -> Result<Vec<Operation>, PlanErro
 pub fn ensure_port(view: &View, spec: &PortSpec) -> Result<Vec<Operation>, PlanError> {
     let bridge = view.bridge(&spec.bridge).ok_or_else(|| PlanError::NoBridge(spec.bridge.clone()))?;
     let mut operations = Vec::new();
-    if let Some(id) = spec.external_ids.get("iface-id") {
-        for other in view.interfaces() {
-            if other.name() != spec.name && other.external_id("iface-id") == Some(id) {
-                operations.push(
-                    Operation::mutate("Interface")
-                        .by_uuid(other.uuid())
-                        .delete_map_keys("external_ids", ["iface-id"])
-                        .build(),
-                );
-            }
-        }
+    for other in other_holders(view, spec) {
+        operations.push(
+            Operation::mutate("Interface")
+                .by_uuid(other.uuid())
+                .delete_map_keys("external_ids", ["iface-id"])
+                .build(),
+        );
     }
     match view.port(&spec.name) {
         None => insert_port(bridge.uuid, spec, &mut operations),
@@ -182,6 +178,12 @@ pub fn ensure_port(view: &View, spec: &PortSpec) -> Result<Vec<Operation>, PlanE
         }
     }
     Ok(operations)
+}
+
+/// The interfaces from which [`ensure_port`] takes the port's `iface-id`.
+pub(crate) fn other_holders(view: &View, spec: &PortSpec) -> Vec<super::Interface> {
+    let Some(id) = spec.external_ids.get("iface-id") else { return Vec::new() };
+    view.interfaces().filter(|it| it.name() != spec.name && it.external_id("iface-id") == Some(id)).collect()
 }
 
 fn insert_port(bridge: Uuid, spec: &PortSpec, operations: &mut Vec<Operation>) {

@@ -100,13 +100,13 @@ impl Plugger {
     /// When ovn-controller 25.03 reads in one batch that an interface has lost its `iface-id` and was deleted, it keeps
     /// using the freed row, unless it can bind the successor in the same batch.
     async fn open_before_takeover(&self, spec: &PortSpec) -> Result<(), PlugError> {
-        let (view, mut unbound) = (self.ovs.view(), PortSpec { qos: None, ..spec.clone() });
-        let id = unbound.external_ids.remove("iface-id");
-        let is_held =
-            view.interfaces().any(|it| it.name() != spec.name && it.external_id("iface-id") == id.as_deref());
-        if !is_held || view.interface(&spec.name).is_some_and(|own| own.ofport() > Some(0)) {
+        let view = self.ovs.view();
+        let is_open = view.interface(&spec.name).is_some_and(|own| own.ofport() > Some(0));
+        if is_open || plan::other_holders(&view, spec).is_empty() {
             return Ok(());
         }
+        let mut unbound = PortSpec { qos: None, ..spec.clone() };
+        unbound.external_ids.remove("iface-id");
         self.ovs.apply(|view| plan::ensure_port(view, &unbound)).await.map_err(failed)?;
         self.wait_opened(&spec.name, self.patience.installed).await
     }
