@@ -154,7 +154,7 @@ fn without(row: &Row, gone: &BTreeSet<ovsdb::Uuid>) -> Vec<(String, Column)> {
     row.columns().map(|(name, value)| (name.to_string(), strip(value))).collect()
 }
 
-/// The rows that Weir adds for a private subnet and for distributed subnets, as table and name or match.
+/// The rows that Weir adds for a private subnet, distributed subnets and a node, as table and name or match.
 const BESIDE: [(&str, &str); 6] = [
     ("ACL", "ip4.src == $weir_nodes_v4"),
     ("ACL", "ip4.src == 100.64.0.0/16"),
