@@ -36,10 +36,10 @@ for p in meta["packages"]:
 if bad:
     sys.exit("check-deps: licences not allowed:\n  " + "\n  ".join(bad))
 may_use = {"ovsdb": set(), "crds": set(), "secure": set(), "ovn-syntax": set(), "runtime": set(), "lab": set(),
-           "logging": set(), "central": {"crds", "logging", "ovsdb", "runtime", "secure"}, "monitor": {"logging", "ovsdb"},
+           "logging": set(), "central": {"crds", "logging", "ovsdb", "runtime", "secure"}, "monitor": {"logging", "ovsdb", "secure"},
            "cni": {"crds"}, "host": {"crds"}, "cli": {"crds", "ovsdb"}, "e2e": {"lab", "crds", "ovsdb"},
            "daemon": {"cni", "crds", "host", "logging", "ovsdb", "runtime", "secure"},
-           "gateway": {"crds", "host", "logging"}, "speaker": {"crds", "logging", "runtime"},
+           "gateway": {"crds", "host", "logging"}, "speaker": {"crds", "logging", "runtime", "secure"},
            "controller-core": {"crds", "ovn-syntax", "ovsdb"},
            "controller": {"controller-core", "crds", "logging", "ovsdb", "runtime", "secure"}}
 for p in meta["packages"]:

@@ -23,6 +23,8 @@ pub const EGRESS_BIT: u32 = 1;
 pub const DENIED_BIT: u32 = 2;
 /// The most records in one answer.
 pub const MAX_RECORDS: usize = 20_000;
+/// The most bytes of records in a node's answer.
+pub const MAX_NODE_BYTES: usize = 8 << 20;
 
 /// What happened to a connection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -61,6 +63,9 @@ pub struct Local {
     pub workload: String,
     /// The port's subnet.
     pub subnet: String,
+    /// The UID of its namespace, or empty if the node did not know it.
+    #[serde(default)]
+    pub namespace_uid: String,
 }
 
 /// What connections that count as one have in common. The source port is left out.
@@ -89,6 +94,15 @@ impl Connection {
         let verdict = if rule & DENIED_BIT == 0 { Verdict::Allowed } else { Verdict::Denied };
         Self { local, egress: rule & EGRESS_BIT != 0, addresses, protocol, port, rule, verdict }
     }
+
+    /// An upper bound for the bytes of a [`Record`] of this connection in JSON.
+    pub fn record_bytes(&self) -> usize {
+        const KEYS_AND_NUMBERS: usize = 210;
+        let Local { namespace, pod, workload, subnet, namespace_uid } = &*self.local;
+        let names = namespace.len() + pod.len() + workload.len() + subnet.len() + namespace_uid.len();
+        let address = if self.addresses[0].is_ipv4() { 15 } else { 39 };
+        KEYS_AND_NUMBERS + names + 2 * address
+    }
 }
 
 /// A connection, the Unix time at which it was last seen, and how often.
@@ -107,6 +121,10 @@ pub struct Query {
     pub namespace: Option<String>,
     /// One record per connection, instead of one for each second.
     pub merge: bool,
+    /// Leaves out the records of earlier namespaces of the same name. The API sets it.
+    pub namespace_uid: Option<String>,
+    /// Lowers [`MAX_NODE_BYTES`]. The API sets it.
+    pub max_bytes: Option<usize>,
 }
 
 /// An answer, with a node's [`Record`]s or the API's [`Flow`]s.
@@ -203,6 +221,41 @@ pub struct Flow {
     pub vpc: String,
     /// Connections, or packets that got no reply.
     pub count: u32,
+    /// Labels or Services were left out because of their size.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub truncated: bool,
+}
+
+/// Removes the first items of the largest namespaces until the total size is within `limit`, and returns how many it
+/// removed. `measure` gives an item's namespace and size.
+pub fn trim_fairly<T>(items: &mut Vec<T>, limit: usize, measure: impl Fn(&T) -> (&str, usize)) -> usize {
+    let mut sizes = BTreeMap::<&str, usize>::new();
+    for (namespace, size) in items.iter().map(&measure) {
+        *sizes.entry(namespace).or_default() += size;
+    }
+    let Some(share) = fair_share(sizes.values().copied().collect(), limit) else { return 0 };
+    let mut keep = Vec::with_capacity(items.len());
+    for (namespace, size) in items.iter().map(&measure) {
+        let remaining = sizes.entry(namespace).or_default();
+        keep.push(*remaining <= share);
+        *remaining -= size;
+    }
+    let mut decisions = keep.iter();
+    items.retain(|_| decisions.next() == Some(&true));
+    keep.len() - items.len()
+}
+
+/// The size to which the largest of `sizes` must shrink for all to fit, or `None` if they fit already.
+fn fair_share(mut sizes: Vec<usize>, mut limit: usize) -> Option<usize> {
+    sizes.sort_unstable();
+    for (index, size) in sizes.iter().enumerate() {
+        let share = limit / (sizes.len() - index);
+        if *size > share {
+            return Some(share);
+        }
+        limit -= size;
+    }
+    None
 }
 
 /// The name of an IP protocol.
@@ -229,10 +282,37 @@ pub fn workload(pod: &str, owner: Option<(&str, &str)>, hash: Option<&str>) -> S
     let (kind, name) = owner.unwrap_or(("Pod", pod));
     // A CronJob's Jobs end in their minute since 1970.
     let is_minute = |text: &str| text.len() == 8 && text.parse::<u32>().is_ok();
-    match (kind, name.rsplit_once('-')) {
-        ("ReplicaSet", Some((name, suffix))) if Some(suffix) == hash => format!("Deployment/{name}"),
-        ("Job", Some((name, suffix))) if is_minute(suffix) => format!("CronJob/{name}"),
-        ("VirtualMachineInstance", _) => format!("VirtualMachine/{name}"),
-        _ => format!("{kind:.63}/{name:.253}"),
+    let (kind, name) = match (kind, name.rsplit_once('-')) {
+        ("ReplicaSet", Some((name, suffix))) if Some(suffix) == hash => ("Deployment", name),
+        ("Job", Some((name, suffix))) if is_minute(suffix) => ("CronJob", name),
+        ("VirtualMachineInstance", _) => ("VirtualMachine", name),
+        _ => (kind, name),
+    };
+    // An owner reference can hold any text. Each character that is kept takes one byte in JSON.
+    format!("{kind:.63}/{name:.253}").replace(|c: char| !c.is_ascii_graphic() || c == '"' || c == '\\', "_")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_owner_reference_cannot_inflate_a_record() {
+        let name = "\u{1}é\"".repeat(50_000) + "-29000000";
+        for kind in ["Job", "ReplicaSet", "VirtualMachineInstance", &name] {
+            let workload = workload("pod", Some((kind, &name)), Some("29000000"));
+            let local = Arc::new(Local { workload, ..Local::default() });
+            let connection = Connection::new(local, [[255_u8; 16].into(); 2], (255, u16::MAX), u32::MAX - 3);
+            let bytes = serde_json::to_vec(&(&connection, u32::MAX, u32::MAX)).unwrap().len();
+            assert!(bytes < connection.record_bytes() && bytes < 700, "{bytes}");
+        }
+    }
+
+    #[test]
+    fn the_largest_namespace_loses_its_first_items() {
+        let mut items = vec![("quiet", 2), ("busy", 5), ("busy", 4), ("busy", 3), ("quiet", 1)];
+        assert_eq!(trim_fairly(&mut items, 15, |item| *item), 0);
+        assert_eq!(trim_fairly(&mut items, 10, |item| *item), 1);
+        assert_eq!(items, [("quiet", 2), ("busy", 4), ("busy", 3), ("quiet", 1)]);
     }
 }
