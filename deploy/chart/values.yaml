@@ -155,6 +155,7 @@ controller:
   # Estimated OpenFlow flows per object, and per namespace.
   flowBudget: null
   namespaceFlowBudget: null
+  namespaceChangeRate: null
   # Conntrack entries per pod.
   podConntrackLimit: null
   # Packets per second sent to ovn-controller.

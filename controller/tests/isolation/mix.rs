@@ -36,7 +36,7 @@ pub(super) struct Mix {
     serial: u32,
 }
 
-fn object(kind: &str, namespace: &str, name: &str, spec: Value) -> Value {
+pub(super) fn object(kind: &str, namespace: &str, name: &str, spec: Value) -> Value {
     let mut object = json!({ "kind": kind, "metadata": { "name": name }, "spec": spec });
     if !namespace.is_empty() {
         object["metadata"]["namespace"] = namespace.into();
@@ -67,6 +67,10 @@ impl Mix {
         (0..self.rng.random_range(0..=most)).map(|_| make(self)).collect()
     }
 
+    fn has_own_home(&self) -> bool {
+        self.home.0.starts_with("t-")
+    }
+
     fn next(&mut self) -> u32 {
         self.serial += 1;
         self.serial
@@ -88,6 +92,9 @@ impl Mix {
         let spec =
             json!({ "cidr": OWN_CIDR, "dns": false, "sharedWith": ["tenant2"], "peers": ["tenant/unused"] });
         objects.push(object("TenantNetwork", NEIGHBOR, "main", spec));
+        if self.has_own_home() {
+            objects.extend(self.own_networks());
+        }
         for vpc in ["red", "blue"] {
             let listed = [Some(vpc), (vpc == self.home.1).then_some(TENANT)];
             let listed: Vec<_> = listed.into_iter().flatten().collect();
@@ -296,6 +303,9 @@ impl Mix {
             objects.extend([service, slice]);
         }
         objects.shuffle(&mut self.rng);
-        self.own_networks().into_iter().chain(objects).collect()
+        if !self.has_own_home() {
+            objects.splice(..0, self.own_networks());
+        }
+        objects
     }
 }

@@ -1,6 +1,7 @@
 //! Properties of tenant isolation, on random mixes of features in a real OVN. `WEIR_ISOLATION_SEEDS` seeds are tried,
 //! from `WEIR_ISOLATION_FIRST`.
 
+mod connections;
 mod limits;
 mod mix;
 
@@ -147,7 +148,10 @@ async fn check(seed: u64) -> [usize; 2] {
     let cluster = Cluster { rig: &rig, controller, ovn: Ovn::start(&rig.database) };
     let networks = mix.networks();
     let baseline = admin_policies && networks.iter().any(|object| object["spec"]["tier"] == "Baseline");
-    cluster.apply(networks).await;
+    // A TenantNetwork can overlap a subnet of the default VPC only by being older.
+    let (subnets, earlier) = networks.into_iter().partition(|object| object["kind"] == "Subnet");
+    cluster.apply(earlier).await;
+    cluster.apply(subnets).await;
     cluster.apply(mix.parties()).await;
     let others = cluster.ports();
     assert_eq!(others.len(), 10, "seed {seed}: eight pods and two nodes");
@@ -209,11 +213,16 @@ async fn check(seed: u64) -> [usize; 2] {
     [before.len(), open - paths.len()]
 }
 
+fn seeds() -> std::ops::Range<u64> {
+    let number = |name: &str, default| std::env::var(name).map_or(default, |text| text.parse().unwrap());
+    let first = number("WEIR_ISOLATION_FIRST", 0);
+    first..first + number("WEIR_ISOLATION_SEEDS", 4)
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restricted_tenant_changes_no_path_of_others_and_a_drop_rule_opens_none() {
-    let number = |name: &str, default| std::env::var(name).map_or(default, |text| text.parse().unwrap());
-    let (first, mut counts) = (number("WEIR_ISOLATION_FIRST", 0), Vec::new());
-    for seed in first..first + number("WEIR_ISOLATION_SEEDS", 4) {
+    let mut counts = Vec::new();
+    for seed in seeds() {
         counts.push(check(seed).await);
     }
     assert!(

@@ -33,8 +33,8 @@ impl Tracer {
         let answer = self.call("trace", json!(["--minimal", switch, packet])).unwrap();
         let trace = answer["result"].as_str().unwrap_or_default();
         assert!(trace.starts_with('#'), "{packet}: {answer}");
-        // The router floods an ARP request for an address that no port has.
-        let trace = trace.split("arp {").next().unwrap();
+        // The router floods an ARP request or a neighbor solicitation for an address that no port has.
+        let trace = trace.split("arp {").next().unwrap().split("nd_ns {").next().unwrap();
         trace.split("output(\"").skip(1).map(|rest| rest.split('"').next().unwrap().to_owned()).collect()
     }
 

@@ -51,8 +51,22 @@ object! {
         pub namespaces: Vec<String>,
         /// The networks that it routes to.
         pub peers: Vec<String>,
+        /// The namespace that each entry of `sharedWith`, `peers` and `join` is bound to.
+        pub consents: Vec<TenantConsent>,
         /// Ready, Peered.
         pub conditions: Vec<Condition>,
+    }
+}
+
+object! {
+    /// The namespace that a TenantNetwork has agreed to connect to.
+    #[non_exhaustive]
+    pub struct TenantConsent {
+        /// An entry of `sharedWith` or `peers`, or `join`.
+        pub name: String,
+        /// The UID of its namespace.
+        #[serde(rename = "namespaceUID")]
+        pub namespace_uid: String,
     }
 }
 

@@ -40,6 +40,7 @@ pub(super) fn network() -> Definition {
         ("externalIPs", text()),
         ("namespaces", texts()),
         ("peers", texts()),
+        ("consents", list(object([("name", text()), ("namespaceUID", text())]))),
         ("conditions", conditions()),
     ]);
     let metadata = object([("name", text().max_length(63).pattern(&format!("^{LABEL}$")))]);

@@ -134,6 +134,15 @@ spec:
                       type: string
                   type: object
                 type: array
+              consents:
+                items:
+                  properties:
+                    name:
+                      type: string
+                    namespaceUID:
+                      type: string
+                  type: object
+                type: array
               externalIPs:
                 type: string
               namespaces:

@@ -106,6 +106,15 @@ spec:
       reason: Forbidden
       messageExpression: >-
         'v1.multus-cni.io/default-network must have the form ' + request.namespace + '/NAME in a restricted namespace'
+    # The kubelet would send the request to that host, which may be another tenant's pod.
+    - expression: >-
+        variables.resource != 'pods' || variables.subresource != '' || request.operation != 'CREATE' ||
+        (variables.new.spec.containers + variables.new.spec.?initContainers.orValue([])).all(container,
+        [container.?startupProbe, container.?livenessProbe, container.?readinessProbe,
+        container.?lifecycle.?postStart, container.?lifecycle.?preStop].all(handler,
+        handler.?httpGet.?host.orValue('') == '' && handler.?tcpSocket.?host.orValue('') == ''))
+      reason: Forbidden
+      message: a probe or hook cannot set host in a restricted namespace; remove it
     # Nobody is exempt, because controllers copy annotations from tenants' templates.
     - expression: >-
         !(variables.resource in ['pods', 'bindings', 'services']) || size(variables.refusedAnnotations) == 0

@@ -214,6 +214,9 @@ spec:
             {{- if not (kindIs "invalid" .Values.controller.namespaceFlowBudget) }}
             - "--namespace-flow-budget={{ int .Values.controller.namespaceFlowBudget }}"
             {{- end }}
+            {{- if not (kindIs "invalid" .Values.controller.namespaceChangeRate) }}
+            - "--namespace-change-rate={{ int .Values.controller.namespaceChangeRate }}"
+            {{- end }}
             {{- if not (kindIs "invalid" .Values.controller.podConntrackLimit) }}
             - "--pod-conntrack-limit={{ int .Values.controller.podConntrackLimit }}"
             {{- end }}

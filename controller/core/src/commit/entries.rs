@@ -82,7 +82,7 @@ impl Commit {
 }
 
 /// The keys of a column that a replica update affects.
-pub(super) fn changed_in(change: &RowChange, column: &str) -> BTreeSet<Arc<str>> {
+pub(crate) fn changed_in(change: &RowChange, column: &str) -> BTreeSet<Arc<str>> {
     let [old, new] = [&change.old, &change.new].map(|row| row.as_ref().and_then(|row| row.get(column)));
     changed_keys(old, new)
 }

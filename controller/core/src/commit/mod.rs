@@ -36,6 +36,7 @@ use crate::model::view::UnitKey;
 
 pub use crate::model::facts::{MEMBER_COLUMNS, PARENT_COLUMNS};
 use datapaths::NewDatapaths;
+pub(crate) use entries::changed_in;
 pub use epoch::EPOCH_KEY;
 use epoch::Epoch;
 use index::{Effects, Index};
@@ -365,6 +366,11 @@ impl Commit {
     /// Sets whether API writes are backed up.
     pub(crate) fn set_gather(&mut self, gather: bool) {
         self.gather = gather;
+    }
+
+    /// Whether transactions are in flight.
+    pub(crate) fn is_busy(&self) -> bool {
+        !self.flights.is_empty()
     }
 
     fn can_send(&self) -> bool {

@@ -72,8 +72,10 @@ const LAST: u8 = 2;
 
 fn class(group: &Group, items: &BTreeMap<Item, bool>) -> u8 {
     match group {
-        // A VIP may be moving to another load balancer.
-        Group::Stray(..) | Group::Leftover(RowKey { table: Table::LoadBalancer, .. }) => LAST,
+        // A VIP may be moving to another load balancer, and an address to another set.
+        Group::Stray(..) | Group::Leftover(RowKey { table: Table::LoadBalancer | Table::AddressSet, .. }) => {
+            LAST
+        }
         Group::Unit(UnitKey::Pod(..) | UnitKey::Node(_)) if items.values().any(|retires| !retires) => PORTS,
         Group::Unit(_) | Group::Leftover(_) => OTHERS,
     }

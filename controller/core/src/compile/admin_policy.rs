@@ -11,7 +11,7 @@ use ovsdb::Value;
 
 use super::acl::{self, Direction, Rule};
 use super::rows::{self, DEFAULT_TIER};
-use super::{audit, domain_names, policy, report, security_group};
+use super::{audit, domain_names, peer_sets, policy, report, security_group};
 use crate::compile::View;
 use crate::model::cost;
 use crate::model::facts::{Facts, ObjectRef, RowKey, Table};
@@ -98,8 +98,9 @@ fn add_rows(view: &dyn View, (object, spec): (&ObjectRef, &AdminSpec), part: &Pa
     if spec.audit {
         return;
     }
+    let domains = peer_sets::seen_from_domain(view, part.domain.as_ref());
     for selector in spec.address_selectors() {
-        for (_, sets) in policy::address_sets(view, &selector, part.domain.as_slice()) {
+        for (_, sets) in peer_sets::of(view, &selector, &domains) {
             rows::need(facts, SharedUnit::AddressSets(sets.into()));
         }
     }
@@ -147,7 +148,8 @@ fn add_rule(
     let log = spec.logged.contains(&rule.action);
     let (group, whole) = (&part.port_group(object), Part::default().port_group(object));
     let meter = log.then(|| policy::meter(view, &whole, direction, spec.log_rate, facts)).flatten();
-    let resolved = policy::resolve(view, &spec.subject, part.domain.as_slice(), direction, &rule.traffic);
+    let domains = peer_sets::seen_from_domain(view, part.domain.as_ref());
+    let resolved = policy::resolve(view, &spec.subject, &domains, direction, &rule.traffic);
     for (_, matching) in resolved.iter().flat_map(Rule::matches) {
         let mut row = direction.acl(group, rank(spec, rule), &direction.of_group(group, &matching), action);
         if direction == Direction::Egress {

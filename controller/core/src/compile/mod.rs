@@ -57,6 +57,7 @@ mod node;
 mod orphans;
 mod other;
 mod own_node;
+mod peer_sets;
 mod pod;
 pub(crate) mod policy;
 mod policy_gaps;

@@ -3,23 +3,21 @@
 //! The ACLs depend on no pod's labels or addresses. Pods put themselves into port groups and
 //! address sets ([`super::selected`]), in the transaction that creates their port.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crds::net::{self, Family};
 use crds::{keys, names};
 use ovsdb::Value;
 
-use super::acl::{ALL_PORTS, Addresses, Direction, Rule};
+use super::acl::{self, ALL_PORTS, Addresses, Direction, Rule};
 use super::rows::{self, DEFAULT_TIER};
-use super::{audit, domain_names, meters, policy_gaps};
+use super::{audit, domain_names, meters, peer_sets, policy_gaps};
 use crate::compile::View;
-use crate::model::cost;
-use crate::model::facts::{Facts, Kind, ObjectRef, RowKey, Table};
+use crate::model::block_list::BlockList;
+use crate::model::facts::{EntryFact, Facts, Kind, ObjectRef, RowKey, Table};
 use crate::model::isolation::{OVER_BUDGET, RESTRICTED};
 use crate::model::objects::{Parsed, Peer, PolicyRule, PolicySpec, Ports};
-use crate::model::selector::{PodSelector, sets_in};
-use crate::model::strings::digest;
+use crate::model::selector::{PodSelector, sets_in, without_domains};
 use crate::model::validate::summary;
 use crate::model::view::SharedUnit;
 use crate::stores::Verdict;
@@ -32,7 +30,11 @@ pub(crate) const ALLOW: i64 = 2001;
 pub(crate) const DROP: i64 = 2000;
 /// The same for egress with `--enable-anp`. Traffic to a pod's node that no rule allows passes at [`DROP`], so
 /// that a baseline policy can deny it.
-pub(crate) const LATE_DROP: i64 = 1999;
+const LATE_DROP: i64 = 1999;
+/// ACL priorities of a [`BlockList`]'s exceptions, of its CIDR, and of the isolation in a namespace that has one.
+const BLOCKED: i64 = 1998;
+const UNBLOCKED: i64 = 1997;
+pub(crate) const LAST_DROP: i64 = 1996;
 
 pub(super) fn compile(view: &dyn View, namespace: &Arc<str>, name: &Arc<str>) -> Facts {
     let mut facts = Facts::default();
@@ -56,14 +58,14 @@ pub(super) fn compile(view: &dyn View, namespace: &Arc<str>, name: &Arc<str>) ->
         return facts;
     }
     let verdict = view.stores().verdict(parsed);
-    let excess = excess(view, namespace, verdict.flows);
+    let excess = view.stores().excess("policy", namespace, verdict.flows).unwrap_or_default();
     let Some(group) = own_group(view, &object) else {
         let message = format!("{excess}, so this policy isolates its pods and allows nothing");
         rows::warning(&mut facts, &object, &spec.uid, OVER_BUDGET, &message);
         return facts;
     };
     rows::root(Table::PortGroup, &group.key).ids(&[("np", &format!("{namespace}/{name}"))]).add(&mut facts);
-    let domains = domains(view, namespace);
+    let domains = peer_sets::seen_from_namespace(view, namespace);
     let mut policy =
         Policy { view, spec, object, group, facts, verdict, domains, refused: Vec::new(), stateful: false };
     let mut first = 0;
@@ -88,29 +90,15 @@ fn directions(spec: &PolicySpec) -> impl Iterator<Item = (Direction, &[PolicyRul
     both.into_iter().filter_map(|(direction, rules)| Some((direction, rules.as_deref()?)))
 }
 
-/// Says which budget a refused policy is over.
-fn excess(view: &dyn View, namespace: &str, flows: u64) -> String {
-    let settings = view.stores().isolation();
-    if cost::exceeds(flows, settings.flow_budget) {
-        format!(
-            "the policy needs about {flows} flows on a node, more than --flow-budget={}",
-            settings.flow_budget
-        )
-    } else {
-        format!(
-            "the policies of namespace {namespace} need more than --namespace-flow-budget={} flows on a node, this \
-             one about {flows}",
-            settings.namespace_flow_budget
-        )
-    }
-}
-
 /// Adds an ACL that matches nothing. OVN lets replies pass only on switches that have a stateful one.
 fn make_stateful(group: &RowKey, facts: &mut Facts) {
     Direction::Ingress.acl(group, (DEFAULT_TIER, ALLOW), "0", "allow-related").add(facts);
 }
 
-fn drop_priority(view: &dyn View, direction: Direction) -> i64 {
+fn drop_priority(view: &dyn View, namespace: &Arc<str>, direction: Direction) -> i64 {
+    if view.stores().block_list(namespace, direction == Direction::Ingress).is_some() {
+        return LAST_DROP;
+    }
     if direction == Direction::Egress && view.config().enable_anp { LATE_DROP } else { DROP }
 }
 
@@ -118,7 +106,7 @@ fn drop_priority(view: &dyn View, direction: Direction) -> i64 {
 pub(crate) fn group_of_rule(acl: &str) -> Option<&str> {
     let parts: Vec<&str> = acl.strip_prefix("Port_Group:")?.splitn(5, '|').collect();
     let [group, _, _, priority, matching] = parts[..] else { return None };
-    (priority.parse() == Ok(ALLOW) && matching != "0").then_some(group)
+    (matches!(priority.parse(), Ok(ALLOW | BLOCKED | UNBLOCKED)) && matching != "0").then_some(group)
 }
 
 /// `None` for a new policy in a namespace over its budget.
@@ -156,40 +144,11 @@ pub(super) fn isolate_refused(view: &dyn View, namespace: &Arc<str>, facts: &mut
     }
     for direction in [Direction::Ingress, Direction::Egress] {
         let (group, rank) =
-            (refused_group(namespace, direction), (DEFAULT_TIER, drop_priority(view, direction)));
+            (refused_group(namespace, direction), (DEFAULT_TIER, drop_priority(view, namespace, direction)));
         rows::root(Table::PortGroup, &group.key).ids(&[]).add(facts);
         direction.acl(&group, rank, &direction.of_group(&group, "ip"), "drop").add(facts);
         make_stateful(&group, facts);
     }
-}
-
-/// The routing domains of a namespace's pods, among those that share addresses.
-fn domains(view: &dyn View, namespace: &Arc<str>) -> Vec<Arc<str>> {
-    let stores = view.stores();
-    if !stores.any_restricted() {
-        return Vec::new();
-    }
-    let subnets = view.namespace_subnets(namespace);
-    let bound = subnets.iter().filter_map(|subnet| Some(&stores.domain(subnet)?.name));
-    BTreeSet::from_iter(stores.domains(Some(namespace)).chain(bound)).into_iter().cloned().collect()
-}
-
-/// The common name of the address sets for those of a selector's pods whose addresses count in one domain only.
-pub(super) fn domain_sets(sets: &str, domain: &str) -> String {
-    format!("{sets}.{}", digest(&domain))
-}
-
-/// The address sets of a selector as pods in these domains see it, each with its number of the named port.
-pub(super) fn address_sets(
-    view: &dyn View,
-    selector: &PodSelector,
-    domains: &[Arc<str>],
-) -> Vec<(Option<u16>, String)> {
-    let common = view.stores().address_sets(selector);
-    let domains = domains.iter().filter(|_| selector.crosses_namespaces());
-    let own =
-        domains.flat_map(|domain| common.iter().map(move |(port, sets)| (*port, domain_sets(sets, domain))));
-    common.iter().cloned().chain(own).collect()
 }
 
 struct Policy<'a> {
@@ -198,7 +157,7 @@ struct Policy<'a> {
     object: ObjectRef,
     group: RowKey,
     facts: Facts,
-    verdict: Verdict<'a>,
+    verdict: Verdict,
     domains: Vec<Arc<str>>,
     /// The rules that are not written in full.
     refused: Vec<String>,
@@ -217,27 +176,51 @@ impl Policy<'_> {
         let lax = self.spec.lax.unwrap_or(self.view.config().np_lax);
         let prefix = format!("np/{name}.{namespace}/{}", direction.name());
         let isolated = if lax { "(tcp || udp || sctp)" } else { "ip" };
-        let mut acls =
-            vec![(drop_priority(self.view, direction), format!("{namespace}/{name}"), isolated.to_owned())];
+        let mut acls = vec![(
+            drop_priority(self.view, &namespace, direction),
+            format!("{namespace}/{name}"),
+            isolated.to_owned(),
+        )];
         if lax {
             acls.extend(dhcp.map(|(ip, from, to)| {
                 (ALLOW, format!("{prefix}/dhcp"), format!("{ip} && udp.src == {from} && udp.dst == {to}"))
             }));
         }
         for (index, rule) in rules.iter().enumerate() {
-            let (matches, complete) = self.affordable(direction, rule, first + index);
-            self.refused.extend((!complete).then(|| format!("{}[{index}]", direction.name())));
-            for (family, matching) in matches {
-                for sets in sets_in(&matching) {
-                    rows::need(&mut self.facts, SharedUnit::AddressSets(sets.into()));
+            let place = first + index;
+            let mut complete = self.verdict.rules.contains(&place);
+            let mut parts = Vec::new();
+            match BlockList::of(rule) {
+                _ if !complete => {}
+                Some(list) if self.verdict.block_lists.contains(&place) => {
+                    for addresses in self.exceptions(direction, &list) {
+                        acls.push((
+                            BLOCKED,
+                            format!("{namespace}/{name}"),
+                            format!("{addresses} && {isolated}"),
+                        ));
+                    }
+                    parts.push((UNBLOCKED, self.affordable(direction, UNBLOCKED, &list.whole())));
+                    parts.extend(list.rest().map(|rest| (ALLOW, self.affordable(direction, ALLOW, &rest))));
                 }
-                let family = family.map_or("IP", |family| if family == Family::V4 { "IPv4" } else { "IPv6" });
-                acls.push((ALLOW, format!("{prefix}/{family}/{index}"), matching));
+                _ => parts.push((ALLOW, self.affordable(direction, ALLOW, rule))),
             }
+            for (priority, (matches, has_all)) in parts {
+                complete &= has_all;
+                for (family, matching) in matches {
+                    for sets in sets_in(&matching) {
+                        rows::need(&mut self.facts, SharedUnit::AddressSets(sets.into()));
+                    }
+                    let family =
+                        family.map_or("IP", |family| if family == Family::V4 { "IPv4" } else { "IPv6" });
+                    acls.push((priority, format!("{prefix}/{family}/{index}"), matching));
+                }
+            }
+            self.refused.extend((!complete).then(|| format!("{}[{index}]", direction.name())));
         }
         let meter = self.spec.log_drops.then(|| self.meter(direction)).flatten();
         for (priority, name, matching) in acls {
-            let allows = priority == ALLOW;
+            let allows = matches!(priority, ALLOW | UNBLOCKED);
             let (action, log) =
                 if allows { ("allow-related", self.spec.log_allows) } else { ("drop", self.spec.log_drops) };
             self.stateful |= allows;
@@ -256,34 +239,61 @@ impl Policy<'_> {
         }
     }
 
+    /// Adds the address sets of a block list's exceptions, and returns the matches of the peers in them.
+    fn exceptions(&mut self, direction: Direction, list: &BlockList<'_>) -> [String; 2] {
+        let ingress = direction == Direction::Ingress;
+        let sets = list.sets(&self.object.namespace, &self.object.name, ingress);
+        acl::address_sets(&sets, &mut self.facts);
+        acl::FAMILIES.map(|family| {
+            let row = acl::address_set(&sets, family);
+            let nets = list.exceptions().filter(|net| Family::of(&net.addr()) == family);
+            self.facts.entries.extend(nets.map(|net| EntryFact {
+                row: row.clone(),
+                key: net.trunc().to_string().into(),
+                value: None,
+            }));
+            format!("{}.{} == ${}", acl::ip(family), if ingress { "src" } else { "dst" }, row.key)
+        })
+    }
+
     /// The matches of a rule that the budget allows, and whether those are all.
     fn affordable(
         &self,
         direction: Direction,
+        priority: i64,
         rule: &PolicyRule,
-        place: usize,
     ) -> (Vec<(Option<Family>, String)>, bool) {
-        if !self.verdict.rules.contains(&place) {
-            return (Vec::new(), false);
+        let expand = |domains: &[Arc<str>]| -> Vec<_> {
+            resolve(self.view, &self.spec.subject, domains, direction, rule)
+                .iter()
+                .flat_map(Rule::matches)
+                .collect()
+        };
+        let mut matches = expand(&self.domains);
+        let Some(in_force) = &self.verdict.only else { return (matches, true) };
+        let is_in_force = |(_, matching): &(Option<Family>, String)| {
+            let group = &self.group;
+            let matching = direction.of_group(group, matching);
+            let key =
+                rows::acl_key(group.table, &group.key, direction.column(), DEFAULT_TIER, priority, &matching);
+            in_force.contains(&without_domains(&key))
+        };
+        // Where a long list is split depends on the number of domains, which may have changed by one.
+        let was_in_force_with = |count: usize| {
+            count > 0
+                && expand(&Vec::from_iter((0..count).map(|name| name.to_string().into())))
+                    .iter()
+                    .all(is_in_force)
+        };
+        let count = self.domains.len();
+        if matches.iter().all(is_in_force)
+            || was_in_force_with(count + 1)
+            || was_in_force_with(count.saturating_sub(1))
+        {
+            return (matches, true);
         }
-        let resolved = resolve(self.view, &self.spec.subject, &self.domains, direction, rule);
-        let mut matches: Vec<_> = resolved.iter().flat_map(Rule::matches).collect();
-        let all = matches.len();
-        if let Some(in_force) = &self.verdict.only {
-            matches.retain(|(_, matching)| {
-                let (group, matching) = (&self.group, direction.of_group(&self.group, matching));
-                in_force.contains(&*rows::acl_key(
-                    group.table,
-                    &group.key,
-                    direction.column(),
-                    DEFAULT_TIER,
-                    ALLOW,
-                    &matching,
-                ))
-            });
-        }
-        let complete = matches.len() == all;
-        (matches, complete)
+        matches.retain(is_in_force);
+        (matches, false)
     }
 
     /// The meter of the policy's log. All policies of a restricted namespace share one.
@@ -312,7 +322,7 @@ pub(super) fn resolve(
     for peer in &rule.peers {
         match peer {
             Peer::Pods(selector) => {
-                peers.sets.extend(address_sets(view, selector, domains).into_iter().map(|(_, sets)| sets))
+                peers.sets.extend(peer_sets::of(view, selector, domains).into_iter().map(|(_, sets)| sets))
             }
             // A negated match costs OVN about twenty times the flows.
             Peer::Block(cidr, except) => peers.cidrs.extend(net::subtract(*cidr, except)),
@@ -336,7 +346,7 @@ pub(super) fn resolve(
             Ports::Named(name) => {
                 let sets = destinations
                     .iter()
-                    .flat_map(|pods| address_sets(view, &pods.with_port(name, *protocol), domains));
+                    .flat_map(|pods| peer_sets::of(view, &pods.with_port(name, *protocol), domains));
                 for (port, set) in sets.filter_map(|(port, set)| Some((port?, set))) {
                     // With only pods as peers, the set holds no others.
                     let destinations =

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::admin_policy::{self, Part};
-use super::{gateway, policy, policy_gaps, rows, steering};
+use super::{gateway, peer_sets, policy, policy_gaps, rows, steering};
 use crate::compile::View;
 use crate::model::facts::{Facts, Kind, ObjectRef};
 use crate::model::isolation::OVER_BUDGET;
@@ -23,6 +23,27 @@ pub(super) fn join(
     let (stores, config, mut gateways) = (view.stores(), view.config(), Vec::new());
     let memberships = stores.memberships(&pod.namespace, &pod.name);
     let mut unshared = None;
+    let mut enter = |selector: &PodSelector, port: Option<u16>, domains: &[&str], facts: &mut Facts| {
+        if let Some(problem) = port.and_then(|port| unshared_port(view, pod, selector, port)) {
+            unshared.get_or_insert(problem);
+            return;
+        }
+        let common = selector.set_name(port);
+        for sets in domains.iter().map(|domain| peer_sets::in_domain(&common, domain)) {
+            facts.entries.extend(allocation.ips().map(|ip| rows::address(&sets, ip)));
+        }
+    };
+    let in_custom_vpc =
+        view.subnet(&allocation.subnet).is_some_and(|it| *it.spec.vpc != *config.cluster_router);
+    if config.enable_np && in_custom_vpc {
+        for network in stores.domain(&allocation.subnet).into_iter().flat_map(|domain| &domain.networks) {
+            for (selector, port) in stores.network_selectors(network, pod) {
+                if selector.covers(provider) {
+                    enter(selector, port, &[network], facts);
+                }
+            }
+        }
+    }
     for (target, port) in memberships.iter().filter(|(target, _)| target.selector.covers(provider)) {
         match &target.owner {
             Some(owner) if owner.kind == Kind::VpcEgressGateway => gateways.push(owner),
@@ -37,19 +58,12 @@ pub(super) fn join(
                 facts.members.push(rows::member(&group.key, &allocation.port));
             }
             None if config.enable_np || config.enable_anp => {
-                if let Some(problem) = port.and_then(|port| unshared_port(view, pod, &target.selector, port))
-                {
-                    unshared.get_or_insert(problem);
-                    continue;
-                }
-                let mut sets = target.selector.set_name(*port);
-                if target.selector.crosses_namespaces()
-                    && stores.is_restricted(&pod.namespace)
-                    && let Some(domain) = stores.domain(&allocation.subnet).filter(|domain| domain.overlaps)
-                {
-                    sets = policy::domain_sets(&sets, &domain.name);
-                }
-                facts.entries.extend(allocation.ips().map(|ip| rows::address(&sets, ip)));
+                let domains = if target.selector.crosses_namespaces() {
+                    peer_sets::observers(view, &pod.namespace, &allocation.subnet)
+                } else {
+                    vec![peer_sets::COMMON]
+                };
+                enter(&target.selector, *port, &domains, facts);
             }
             _ => {}
         }

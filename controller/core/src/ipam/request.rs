@@ -55,6 +55,10 @@ pub struct Choice {
 }
 
 impl Choice {
+    pub(crate) fn addresses(self) -> impl Iterator<Item = IpAddr> {
+        self.v4.map(IpAddr::V4).into_iter().chain(self.v6.map(IpAddr::V6))
+    }
+
     pub(crate) fn is_held_by(&self, allocation: &Allocation) -> bool {
         (self.v4.is_none() || self.v4 == allocation.v4) && (self.v6.is_none() || self.v6 == allocation.v6)
     }
@@ -83,7 +87,7 @@ pub struct Request {
     /// The named pools to allocate from, per subnet, in order of preference. A subnet without an entry uses
     /// the addresses outside its pools.
     pub pools: BTreeMap<Arc<str>, Vec<Arc<str>>>,
-    /// Node addresses, which dynamic allocation skips. A static request is not affected.
+    /// Addresses that dynamic allocation skips, such as those of nodes. A static request is not affected.
     pub avoid: Arc<BTreeSet<IpAddr>>,
 }
 

@@ -1,14 +1,15 @@
-//! Estimates of the OpenFlow flows that rules need on one node.
+//! Estimates of the OpenFlow flows that rules and Services need on one node. Central work is expressed in flows too.
 //!
 //! An estimate is made without expanding the rule, and does not count pods. What other namespaces run therefore
 //! never puts a policy over its budget.
 
 use std::iter::Sum;
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use ipnet::IpNet;
 
-use super::objects::{Peer, PolicyRule, Ports, Protocol};
+use super::objects::{Endpoints, Peer, PolicyRule, Ports, Protocol, ServiceSpec};
 use super::selector::{PodSelector, Scope};
 
 /// The most addresses and port ranges in one ACL. ovn-controller compares every pair of a list: 21,000 CIDRs
@@ -28,6 +29,19 @@ const LABELLED_PODS: u64 = 50;
 const ALL_PODS: u64 = 1000;
 /// How many numbers other namespaces are assumed to give a port name.
 const OTHER_NUMBERS: u64 = 4;
+/// Keeping the members of a restricted namespace's selector: its own pods, or those of several namespaces.
+const OWN_MEMBERS: u64 = 200;
+const OTHER_MEMBERS: u64 = 1000;
+/// A VIP without its backends. OVN recomputes all VIPs of a load balancer for a change of one.
+pub(crate) const VIP: u64 = 100;
+/// A backend of a VIP with session affinity.
+const STICKY_BACKEND: u64 = 20;
+/// The load balancer that a Service's own affinity timeout needs.
+const OWN_BALANCER: u64 = 500;
+/// The CIDRs that one of `loadBalancerSourceRanges` leaves to drop.
+const SOURCE_RANGE: u64 = 100;
+/// How many backends in another node's template variable cost as much as one in a flow.
+const BACKENDS_PER_VALUE: u64 = 16;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct Cost {
@@ -112,6 +126,35 @@ fn of_pods(selector: &PodSelector) -> Cost {
         }
     };
     Cost { flows, terms: 1 }
+}
+
+/// What a selector costs a restricted namespace, however many of its rules have it.
+pub(crate) fn of_members(selector: &PodSelector) -> u64 {
+    if selector.crosses_namespaces() { OTHER_MEMBERS } else { OWN_MEMBERS }
+}
+
+/// The flows of a Service. `nodes` gives the size of the cluster.
+pub(crate) fn of_service(spec: &ServiceSpec, slices: &[&Arc<Endpoints>], nodes: impl Fn() -> usize) -> u64 {
+    let families = spec.cluster_ips.len() as u64;
+    let mut endpoints = slices.iter().flat_map(|slice| &slice.endpoints);
+    let backends = (endpoints.clone().count() as u64).div_ceil(families.max(1));
+    let variables = if spec.internal_local {
+        nodes() as u64
+    } else if endpoints.any(|endpoint| endpoint.hints.is_some()) {
+        // With hints, every node may get every backend.
+        nodes() as u64 * backends.div_ceil(BACKENDS_PER_VALUE)
+    } else {
+        0
+    };
+    let external = if spec.load_balancer.is_some() { families } else { spec.ingress_ips.len() as u64 };
+    let vips = spec.ports.len() as u64 * (families + external);
+    let per_backend = if spec.affinity.is_some() { STICKY_BACKEND } else { VALUE };
+    let has_timeout =
+        spec.affinity.is_some_and(|seconds| seconds != u32::from(ServiceSpec::DEFAULT_AFFINITY));
+    let ranges = spec.load_balancer.as_ref().map_or(0, |it| it.source_ranges.len() as u64);
+    vips * (VIP + per_backend * backends + VALUE * variables)
+        + OWN_BALANCER * u64::from(has_timeout)
+        + SOURCE_RANGE * ranges
 }
 
 /// The flows of an ACL with a user's match. A negated value needs one for each bit.

@@ -12,6 +12,8 @@ pub(crate) const NOT_ADMITTED: &str = "NamespaceNotAdmitted";
 pub(crate) const RESTRICTED: &str = "RestrictedNamespace";
 /// Event reason: an object needs too many flows.
 pub(crate) const OVER_BUDGET: &str = "FlowBudgetExceeded";
+/// Event reason: a change waits because its namespace has made too many.
+pub(crate) const DELAYED: &str = "ChangeDelayed";
 
 /// The label that sets a namespace's Pod Security level.
 pub(crate) const POD_SECURITY: &str = "pod-security.kubernetes.io/enforce";
@@ -26,6 +28,8 @@ pub struct Isolation {
     pub flow_budget: u64,
     /// `--namespace-flow-budget`.
     pub namespace_flow_budget: u64,
+    /// `--namespace-change-rate`.
+    pub namespace_change_rate: u64,
     /// `--pod-conntrack-limit`.
     pub conntrack_limit: u32,
     /// `--control-plane-rate`. It is 0 by default, because the meters need `Copp` rows, which the caller writes.
@@ -36,8 +40,9 @@ impl Default for Isolation {
     fn default() -> Self {
         Self {
             vpc_namespaces: None,
-            flow_budget: 300_000,
-            namespace_flow_budget: 400_000,
+            flow_budget: 60_000,
+            namespace_flow_budget: 80_000,
+            namespace_change_rate: 2000,
             conntrack_limit: 0,
             control_plane_rate: 0,
         }

@@ -100,7 +100,7 @@ macro_rules! kinds {
                     (Self::Workload(_, a), Self::Workload(_, b)) => a.same_input(b),
                     (Self::AdminPolicy(_, a), Self::AdminPolicy(_, b)) => a.same_input(b),
                     // The daemons write this status.
-                    _ if self.kind() == Kind::DNS_NAME_RESOLVER => {
+                    _ if [Kind::DNS_NAME_RESOLVER, Kind::TENANT_NETWORK].contains(&self.kind()) => {
                         let [a, b] = [self, other].map(|it| it.meta().annotations.get(super::extensions::STATUS));
                         a == b
                     }

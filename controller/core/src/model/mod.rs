@@ -1,5 +1,6 @@
 //! The data that the stages exchange: objects, views, facts, and the pipeline's inputs and outputs.
 
+pub(crate) mod block_list;
 pub(crate) mod cost;
 pub mod datapath;
 pub mod decode;

@@ -99,6 +99,7 @@ pub const OWN_REASONS: &[&str] = &[
     super::isolation::NOT_ADMITTED,
     super::isolation::RESTRICTED,
     super::isolation::OVER_BUDGET,
+    super::isolation::DELAYED,
 ];
 
 #[cfg(test)]

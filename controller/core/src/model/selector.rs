@@ -69,3 +69,22 @@ impl Labels {
 pub(crate) fn sets_in(matching: &str) -> impl Iterator<Item = &str> {
     matching.split('$').skip(1).filter_map(|rest| Some(rest.split_once(".ip")?.0))
 }
+
+/// A match in which each selector has only its common sets. Which domains a rule covers depends on other objects, so
+/// this is what identifies the rule.
+pub(crate) fn without_domains(matching: &str) -> String {
+    let prefix = format!("${SELECTOR_SET}");
+    let mut parts = matching.split(&prefix);
+    let mut plain = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        let (sets, rest) = part.split_once(".ip").unwrap_or((part, ""));
+        let common = format!("{prefix}{}.ip", sets.split('.').next().unwrap_or(sets));
+        let repeated =
+            plain.strip_suffix(", ").and_then(|it| it.strip_suffix(['4', '6'])?.strip_suffix(&common));
+        if let Some(length) = repeated.map(str::len) {
+            plain.truncate(length);
+        }
+        plain.extend([&common, rest]);
+    }
+    plain
+}

@@ -78,7 +78,7 @@ impl Seen<'_> {
         let (priority, action) = match rules.iter().any(|rule| self.matches(world, rule)) {
             true => (policy::ALLOW, Action::Allow),
             false if exempt => return None,
-            false => (policy::DROP, Action::Deny),
+            false => (policy::LAST_DROP, Action::Deny),
         };
         let name = format!("{}/{}", object.namespace, object.name);
         Some(((DEFAULT_TIER, priority), action, Rule::new("NetworkPolicy", &name, None)))

@@ -26,13 +26,17 @@ impl Core {
         self.commit.writing()
     }
 
-    /// Whether no work is left: no database difference, nothing in flight, no delayed usage update or retry and, on
+    /// Whether no work is left: no database difference, nothing in flight, no delayed change, usage update or retry and, on
     /// the leader, no queued object.
     pub fn quiet(&self) -> bool {
         let (groups, _, flights, _) = self.commit.backlog();
         let (dirty, writes, _) = self.publish.backlog();
         let idle = groups == 0 && flights == 0 && (dirty == 0 || !self.leading) && writes == 0;
-        self.started && idle && self.world.usage_settled() && self.world.retry_at().is_none()
+        self.started
+            && idle
+            && self.pacer.waiting().is_empty()
+            && self.world.usage_settled()
+            && self.world.retry_at().is_none()
     }
 
     /// Splits the core into the named state of each stage, so that a benchmark can drop them one by one and
@@ -117,6 +121,7 @@ impl Core {
             "unclaimed": unclaimed,
             "failing": failing,
             "refused": refused,
+            "delayed": self.pacer.waiting(),
             "unreadable": self.world.stores().unreadable().map(Kind::plural).collect::<Vec<_>>(),
             "isolation": { "vpc_namespaces": self.world.stores().vpc_mode().name(), "warnings": warnings.collect::<Vec<_>>() },
             "counters": self.counters(),

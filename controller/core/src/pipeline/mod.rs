@@ -8,6 +8,8 @@
 mod audit;
 mod flows;
 mod inspect;
+mod intake;
+mod pacing;
 mod preview;
 mod review;
 mod unreadable;
@@ -27,6 +29,7 @@ use crate::model::keys::ReadKey;
 use crate::model::view::UnitKey;
 use crate::publish::{self, Publish, Source};
 use crate::world::World;
+use pacing::{Bill, Change, Pacer};
 pub use preview::{Fork, Preview, Problem};
 pub use review::Review;
 
@@ -101,6 +104,9 @@ pub struct Core {
     held: BTreeSet<Keep>,
     /// The current warnings about tenant isolation.
     findings: BTreeMap<UnitKey, Vec<EventFact>>,
+    pacer: Pacer,
+    /// The cost so far of the paced change that is being compiled.
+    spent: Option<u64>,
 }
 
 impl Core {
@@ -120,6 +126,8 @@ impl Core {
             unix_s: 0,
             held: BTreeSet::new(),
             findings: BTreeMap::new(),
+            pacer: Pacer::default(),
+            spent: None,
         }
     }
 
@@ -148,8 +156,8 @@ impl Core {
     /// `unix_s` is the wall clock in seconds, for grace periods and condition times.
     pub fn handle(&mut self, now_ms: u64, unix_s: i64, input: Input) -> Vec<Output> {
         self.unix_s = unix_s;
-        self.take(now_ms, unix_s, input);
-        self.settle(now_ms, unix_s);
+        let bill = self.take(now_ms, unix_s, input);
+        self.settle_paced(now_ms, bill);
         self.commit.set_gather(self.publish.backed_up());
         let mut outputs = self.commit.outputs(now_ms, &self.desired);
         if !std::mem::replace(&mut self.refresh.1, true) {
@@ -161,17 +169,23 @@ impl Core {
         let wake = [
             self.world.wake_at(now_ms, unix_s).filter(|_| self.started),
             self.commit.wake_at(),
+            self.pacer.wake_at(self.commit.is_busy()),
             self.publish.wake_at(),
         ];
         outputs.extend(wake.into_iter().flatten().min().map(|at| Output::WakeAt(at.max(now_ms + 1))));
         outputs
     }
 
-    fn take(&mut self, now_ms: u64, unix_s: i64, input: Input) {
+    fn take(&mut self, now_ms: u64, unix_s: i64, input: Input) -> Option<Bill> {
         match input {
-            Input::Applied(object) => self.world.apply(unix_s, object),
-            Input::Deleted(object) => self.world.delete(&object),
-            Input::Listed(kind, objects) => self.world.list(unix_s, kind, objects),
+            Input::Applied(object) => {
+                return self.watched(now_ms, Change { object: object.reference(), new: Some(object) });
+            }
+            Input::Deleted(object) => return self.watched(now_ms, Change { object, new: None }),
+            Input::Listed(kind, objects) => {
+                self.before_list(kind);
+                self.world.list(unix_s, kind, objects);
+            }
             Input::NbLoaded { replica, changes, schema } => {
                 if self.schema.0.as_ref() != Some(&schema) {
                     self.schema = SchemaFacts(Some(schema.clone()));
@@ -179,11 +193,13 @@ impl Core {
                 }
                 let config = self.world.config().clone();
                 let keys = self.commit.loaded(&config, &self.desired, replica, &changes, schema);
+                self.note_backends(&changes);
                 self.note_ports(&keys);
             }
             Input::NbChanged { replica, changes } => {
                 let config = self.world.config().clone();
                 let keys = self.commit.changed(&config, &self.desired, replica, &changes);
+                self.note_backends(&changes);
                 self.note_ports(&keys);
             }
             Input::NbLost => self.commit.lost(),
@@ -202,6 +218,7 @@ impl Core {
             Input::Silent(nodes) => self.world.set_silent(nodes),
             Input::Tick => {}
         }
+        None
     }
 
     /// Allocations depend on which ports are in the database.
@@ -310,6 +327,9 @@ impl Core {
             let Some(recompiled) = self.engine.run(&self.world, &self.schema) else { return units };
             for change in recompiled {
                 let touched = self.desired.update(&change);
+                if let Some(spent) = &mut self.spent {
+                    *spent += pacing::weight::of(&self.desired, &touched);
+                }
                 self.commit.touch(&self.desired, &change.unit, &touched);
                 for key in touched.rows.iter().filter(|key| key.table == Table::PortGroup) {
                     self.note_port_group(key);

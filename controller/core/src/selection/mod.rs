@@ -107,17 +107,26 @@ impl Selection {
         for scope in scopes {
             let candidates = anchors(labels).flat_map(|anchor| self.targets.get((scope.clone(), anchor)));
             for target in candidates.filter(|target| target.selector.labels.matches(labels)) {
-                match &target.selector.port {
-                    None => found.push((target.clone(), None)),
-                    Some((name, protocol)) => {
-                        let named =
-                            ports.iter().filter(|port| (&port.name, &port.protocol) == (name, protocol));
-                        found.extend(named.map(|port| (target.clone(), Some(port.port))));
-                    }
-                }
+                found.extend(numbers(&target.selector, ports).map(|port| (target.clone(), port)));
             }
         }
         found
+    }
+
+    /// Tests a selector that is not in the index. The result has an item for each membership of the pod.
+    pub(crate) fn test(&self, selector: &PodSelector, pod: &Name) -> Vec<Option<u16>> {
+        let in_scope = match &selector.scope {
+            Scope::Namespace(namespace) => *namespace == pod.0,
+            Scope::Namespaces(wanted) => {
+                self.namespaces.get(&pod.0).is_some_and(|labels| wanted.matches(labels))
+            }
+        };
+        match self.pods.get(pod) {
+            Some((labels, ports)) if in_scope && selector.labels.matches(labels) => {
+                numbers(selector, ports).collect()
+            }
+            _ => Vec::new(),
+        }
     }
 
     /// Makes a change and returns those of the pods whose memberships it changed.
@@ -146,4 +155,15 @@ impl Selection {
             .filter(|name| self.pods.get(name).is_some_and(|(labels, _)| selector.matches(labels)))
             .collect()
     }
+}
+
+/// The numbers that a pod gives a selector's named port, or one `None` if the selector has none.
+fn numbers(selector: &PodSelector, ports: &[NamedPort]) -> impl Iterator<Item = Option<u16>> {
+    let is_named = |port: &&NamedPort| {
+        selector
+            .port
+            .as_ref()
+            .is_some_and(|(name, protocol)| port.name == *name && port.protocol == *protocol)
+    };
+    ports.iter().filter(is_named).map(|port| Some(port.port)).chain(selector.port.is_none().then_some(None))
 }

@@ -5,6 +5,7 @@
 //! same [`StoreKey`]s. Anything that combines several objects is derived in compile.
 
 mod budget;
+mod enclosure;
 mod reader;
 mod relation;
 mod store;
@@ -21,12 +22,14 @@ use crate::model::extensions::{self, Extension};
 use crate::model::facts::{Kind, ObjectRef, RowKey};
 use crate::model::isolation::{Isolation, Profile};
 use crate::model::keys::{Name, PortName, ReadKey, StoreKey};
+use crate::model::labels::Labels;
 use crate::model::links::{self, Link};
 use crate::model::objects::{Endpoints, Meta, Object, Protocol};
 use crate::model::verify::Differences;
 use crate::selection::{Index, Selectable, Selection, Target, targets};
 use budget::Budgets;
 pub(crate) use budget::Verdict;
+use enclosure::Enclosure;
 pub use reader::StoreReader;
 pub(crate) use relation::Relation;
 use store::Store;
@@ -51,6 +54,7 @@ pub(crate) struct Stores {
     pub(crate) datapath: Datapath,
     pub(crate) tenancy: Tenancy,
     budgets: Budgets,
+    enclosure: Enclosure,
     /// The kinds that have never been listed because that is forbidden.
     unreadable: Store<(), Kind, Kind>,
     endpoints_listed: Store<(), (), ()>,
@@ -84,6 +88,7 @@ impl Stores {
             datapath: Datapath::default(),
             tenancy: Tenancy::new(),
             budgets: Budgets::new(),
+            enclosure: Enclosure::new(),
             unreadable: Store::new(|()| StoreKey::derived("unreadable kinds", "")),
             endpoints_listed: Store::new(|()| StoreKey::derived("endpoints listed", "")),
             host_ports: Index::default(),
@@ -109,6 +114,7 @@ impl Stores {
         let name = (meta.namespace.clone(), meta.name.clone());
         let same = old.zip(new).is_some_and(|(old, new)| old.same_input(new));
         self.link(old, new, same);
+        self.note_enclosure(old, new, same);
         match object {
             Object::Pod(_) => {
                 self.count_host_ports(new, true);
@@ -116,11 +122,23 @@ impl Stores {
                 return self.set_pod(&name, old.and_then(selectable), new.and_then(selectable));
             }
             Object::Namespace(_) => {
-                self.tenancy.set_profile(&meta.name, new.map(|_| Profile::of(meta)).unwrap_or_default());
+                let profile = new.map(|_| Profile::of(meta)).unwrap_or_default();
+                if *self.reader().profile(&meta.name).unwrap_or(&Profile::default()) != profile {
+                    self.review_namespace(&meta.name);
+                    self.review_services(&meta.name);
+                }
+                self.tenancy.set_profile(&meta.name, profile);
+                let relabelled = old.map(|old| &old.meta().labels) != new.map(|new| &new.meta().labels);
+                if relabelled && !self.enclosure.selectors.is_empty() {
+                    let pods = self.selection.pods_in(&meta.name, &Labels::default());
+                    self.changed.extend(pods.into_iter().map(StoreKey::Memberships));
+                }
                 let pods = self.selection.set_namespace(&meta.name, exists.then(|| meta.labels.clone()));
                 self.changed.extend(pods.into_iter().map(StoreKey::Memberships));
             }
             Object::Ip(_) => return,
+            Object::Node(_) if old.is_some() != exists => self.count_node(exists),
+            Object::Service(_) => self.budgets.services.stale.extend([name]),
             Object::NetworkPolicy(_) => {
                 let group: Arc<str> = names::policy_group(&name.0, &name.1).into();
                 self.port_group_users.set(
@@ -136,8 +154,10 @@ impl Stores {
                 if let Some(former) =
                     old.map(|old| service_of(old.meta())).filter(|former| *former != service)
                 {
+                    self.budgets.services.stale.insert(former.clone());
                     self.slices.set(former, name.1.clone(), None);
                 }
+                self.budgets.services.stale.insert(service.clone());
                 self.slices.set(service, name.1, exists.then(|| slice.spec.clone()));
             }
             _ => {}
@@ -171,7 +191,7 @@ impl Stores {
         let mut renumbered = false;
         // Additions first, so that what stays never disappears in between.
         for (pod, add) in [(&new, true), (&old, false)] {
-            for port in pod.iter().flat_map(|(_, ports)| &**ports) {
+            for port in pod.iter().flat_map(|(_, ports)| &**ports).filter(|port| !port.name.is_empty()) {
                 renumbered |= self.count_number(
                     (Some(name.0.clone()), port.name.clone(), port.protocol),
                     port.port,
@@ -181,6 +201,9 @@ impl Stores {
         }
         if renumbered {
             self.review_namespace(&name.0);
+        }
+        if !self.enclosure.selectors.is_empty() {
+            self.changed.push(StoreKey::Memberships(name.clone()));
         }
         self.changed.extend(self.selection.set_pod(name, new).into_iter().map(StoreKey::Memberships));
     }
@@ -300,6 +323,7 @@ impl Stores {
         let lists = [
             &mut self.unreadable.changed,
             &mut self.endpoints_listed.changed,
+            &mut self.enclosure.enclosed.changed,
             &mut self.slices.changed,
             &mut self.any_policy.changed,
             &mut self.port_group_users.changed,
@@ -329,9 +353,11 @@ impl Stores {
         fresh.isolation = self.isolation;
         fresh.budgets.in_force = self.budgets.in_force.clone();
         fresh.port_group_users = self.port_group_users.clone();
+
         fresh.settle_budgets();
         self.budgets.verify(&fresh.budgets, found);
         self.tenancy.verify(&fresh.tenancy, found);
+        self.enclosure.verify(&fresh.enclosure, found);
         found.same(|| "host ports".into(), &self.host_ports, &fresh.host_ports);
         self.slices.verify(&fresh.slices, found);
         found.same(|| "named ports".into(), &self.port_numbers, &fresh.port_numbers);

@@ -53,7 +53,7 @@ impl<'a> StoreReader<'a> {
         Self { reads, ..self }
     }
 
-    fn record(self, key: StoreKey) {
+    pub(super) fn record(self, key: StoreKey) {
         if let Some(reads) = self.reads {
             reads.borrow_mut().push(ReadKey::Store(key));
         }

@@ -28,6 +28,8 @@ pub(crate) struct Domain {
     pub(crate) name: Arc<str>,
     /// The subnet's own addresses also occur in another domain.
     pub(crate) overlaps: bool,
+    /// For a TenantNetwork, which is a domain by itself: its Vpc and those of its peers.
+    pub(crate) networks: Vec<Arc<str>>,
 }
 
 /// Why a namespace may not use a network.
@@ -39,7 +41,7 @@ pub(crate) struct Refusal {
 
 pub(crate) struct Tenancy {
     profiles: Store<Arc<str>, (), Profile>,
-    restricted: BTreeSet<Arc<str>>,
+    pub(super) restricted: BTreeSet<Arc<str>>,
     any_restricted: Store<(), (), ()>,
     /// The accepted `namespaces` of the Vpcs that have any. Pods read these and not the whole Vpc.
     vpc_namespaces: Store<Arc<str>, (), BTreeSet<String>>,
@@ -182,6 +184,14 @@ impl<'a> StoreReader<'a> {
 
     /// Why a namespace's pods wait for a network of its own instead of using the default subnet.
     pub(crate) fn awaits_own_network(self, namespace: &Arc<str>) -> Option<String> {
+        if self.is_restricted(namespace) && self.unreadable().any(Kind::is_tenant_kind) {
+            return Some("the controller cannot list TenantNetworks and their classes".into());
+        }
+        self.needs_own_network(namespace)
+    }
+
+    /// The reason that the known TenantNetworks and classes give for that.
+    pub(super) fn needs_own_network(self, namespace: &Arc<str>) -> Option<String> {
         if !self.is_restricted(namespace) {
             return None;
         }
@@ -189,9 +199,6 @@ impl<'a> StoreReader<'a> {
         if let Some(primary) = networks.iter().find(|network| network.spec.is_primary()) {
             let name = &primary.meta.name;
             return Some(format!("TenantNetwork {namespace}/{name} is not in use yet; see its conditions"));
-        }
-        if self.unreadable().any(Kind::is_tenant_kind) {
-            return Some("the controller cannot list TenantNetworks and their classes".into());
         }
         let class = self.class(namespace).filter(|class| !class.spec.allow_default_network)?;
         Some(format!(

@@ -1,5 +1,5 @@
 //! Narrows a pod's request to what its namespace may use. A port that already serves its pod is never asked
-//! about, so it stays.
+//! about, so it stays unless it is evicted from a TenantNetwork.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -15,14 +15,27 @@ use crate::model::isolation::VpcMode;
 use crate::model::objects::Vip;
 use crate::model::owner::GeneratedFor;
 
+/// Why a pod loses its address. The owner of a TenantNetwork cannot delete the pods of a namespace that it removes.
+pub(super) fn eviction(world: &World, namespace: &Arc<str>, pod: &str, subnet: &Arc<str>) -> Option<String> {
+    let vpc = &world.subnet_views.get(subnet)?.spec.vpc;
+    GeneratedFor::of(&world.vpcs.get(vpc.as_str())?.object.meta)?;
+    world.stores().vpc_refusal(&world.config, namespace, vpc)?;
+    world.refusal(namespace, pod, subnet)
+}
+
 impl World {
     /// Records what a Vpc admits, after any change to it.
     pub(super) fn note_admitted(&mut self, vpc: &Arc<str>) {
         let before = (self.stores().vpc_namespaces(vpc).cloned(), self.stores().vpc_mode());
         let stored = self.vpcs.get(vpc);
-        self.stores
-            .tenancy
-            .set_vpc_namespaces(vpc, stored.map_or(&[], |stored| &stored.view.spec.namespaces));
+        let tenant = stored.and_then(|stored| GeneratedFor::of(&stored.object.meta));
+        let namespaces = match (stored, tenant) {
+            // The owner of a deleted network has no `sharedWith` left to edit.
+            (Some(stored), Some(owner)) if stored.view.deleting => &[owner.namespace.to_owned()][..],
+            (Some(stored), _) => &stored.view.spec.namespaces,
+            (None, _) => &[],
+        };
+        self.stores.tenancy.set_vpc_namespaces(vpc, namespaces);
         let default = stored.filter(|_| *vpc == self.config.cluster_router);
         if let Some(text) =
             default.and_then(|stored| stored.object.meta.annotations.get(keys::VPC_NAMESPACES))
@@ -31,6 +44,14 @@ impl World {
         }
         if (before.0.as_ref(), before.1) != (self.stores().vpc_namespaces(vpc), self.stores().vpc_mode()) {
             self.allocations.retry_refused();
+            if tenant.is_some() {
+                for subnet in self.vpc_subnets.get(vpc).into_iter().flat_map(|subnets| subnets.iter()) {
+                    self.ipam
+                        .holders(subnet, usize::MAX)
+                        .into_iter()
+                        .for_each(|port| self.allocations.queue(port));
+                }
+            }
         }
     }
 
@@ -106,10 +127,7 @@ impl World {
             self.bound_pools(request, namespace, true);
         }
         let choices = request.choices.iter().cloned().chain([Choice { v4: request.v4, v6: request.v6 }]);
-        let addresses: Vec<IpAddr> = choices
-            .flat_map(|choice| [choice.v4.map(IpAddr::V4), choice.v6.map(IpAddr::V6)])
-            .flatten()
-            .collect();
+        let addresses: Vec<IpAddr> = choices.flat_map(Choice::addresses).collect();
         for (name, subnet) in request.subnets.iter().filter_map(|name| self.subnet_views.get_key_value(name))
         {
             // IPAM does not know the MAC addresses of a physical network.

@@ -12,11 +12,13 @@ use std::sync::Arc;
 use crds::{keys, names};
 
 use super::ip_requests::{Demand, RequestState};
+use super::probes::{self, ProbedPorts};
 use super::retries::Retries;
 use super::standby::Unconfirmed;
-use super::{ReadKey, World};
+use super::{ReadKey, World, admission};
 use crate::ipam::{Choice, Error, Family, Ipam, Request, mac};
 use crate::model::facts::Kind;
+use crate::model::isolation::NOT_ADMITTED;
 use crate::model::objects::Meta;
 use crate::model::view::{Allocation, AllocationStatus};
 
@@ -72,6 +74,7 @@ pub(super) struct AllocationState {
     deferred: BTreeSet<Arc<str>>,
     pub(super) todo: VecDeque<Arc<str>>,
     retries: Retries,
+    pub(super) probed: ProbedPorts,
     /// Deleted pods whose addresses are not released yet, by port.
     pub(super) departed: BTreeMap<Arc<str>, Departed>,
     queued: BTreeSet<Arc<str>>,
@@ -242,6 +245,7 @@ impl World {
             self.allocations.queued.remove(&port);
             self.learn(&port, give);
             self.settle_port(&port, give);
+            probes::index(self, &port);
             self.update_orphan(&port);
             self.update_protection(&port);
             self.note_urgency(port);
@@ -363,9 +367,24 @@ impl World {
         &mut self,
         port: &Arc<str>,
         owner: &Owner,
-        (held, leftovers): (Option<Arc<Allocation>>, bool),
+        (mut held, leftovers): (Option<Arc<Allocation>>, bool),
         give: bool,
     ) {
+        if let Owner::Pod(namespace, pod) | Owner::Attachment(namespace, pod, _) = owner
+            && let Some(allocation) = &held
+            && let Some(why) = admission::eviction(self, namespace, pod, &allocation.subnet)
+        {
+            if leftovers {
+                let message = format!("{why}; this pod is disconnected").into();
+                let refusal = Refusal { reason: NOT_ADMITTED.into(), message, subnets: Vec::new() };
+                self.allocations.refused.insert(port.clone(), refusal);
+                self.allocations.moving.insert(port.clone());
+                return;
+            }
+            self.allocations.moving.remove(port);
+            self.free(allocation);
+            held = None;
+        }
         let uid = self.owner_meta(owner).map(|meta| meta.uid.clone()).unwrap_or_default();
         let serves = held.as_ref().is_some_and(|allocation| allocation.owner == uid);
         let moving = self.allocations.moving.contains(port);

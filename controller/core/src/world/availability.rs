@@ -18,10 +18,6 @@ use crate::model::{links, pool_settings};
 /// Requirements that a node must all meet.
 pub(super) type Term = Vec<LabelSelectorRequirement>;
 
-fn addresses(choice: Choice) -> impl Iterator<Item = IpAddr> {
-    choice.v4.map(IpAddr::V4).into_iter().chain(choice.v6.map(IpAddr::V6))
-}
-
 /// Why a Subnet or IPPool gives no address on this node, or on any if that is not known.
 fn obstacle(kind: &str, meta: &Meta, node: Option<&Node>) -> Option<String> {
     let name = &meta.name;
@@ -56,8 +52,10 @@ impl World {
             }
             _ => Ok(()),
         };
-        narrowed
-            .map_or_else(|why| RequestState::Refuse(Error::Blocked(why)), |()| RequestState::Demand(demand))
+        narrowed.map_or_else(
+            |why| RequestState::Refuse(Error::Blocked(why)),
+            |()| super::probes::separate(self, owner, demand),
+        )
     }
 
     /// The pools that serve all of a subnet's pods on the nodes that they select.
@@ -83,7 +81,7 @@ impl World {
 
     pub(super) fn narrow_to(&self, node: Option<&Node>, request: &mut Request) -> Result<(), String> {
         let of_choice = |choice: Choice| {
-            addresses(choice).filter_map(|ip| self.sources_of(request, ip)).find_map(|(subnet, pool)| {
+            choice.addresses().filter_map(|ip| self.sources_of(request, ip)).find_map(|(subnet, pool)| {
                 obstacle("subnet", subnet, node).or_else(|| obstacle("IPPool", pool?, node))
             })
         };
@@ -139,7 +137,7 @@ impl World {
         let choices = if fixed == Choice::default() { &request.choices[..] } else { &[fixed] };
         if !choices.is_empty() {
             let sources =
-                choices.iter().filter_map(|choice| self.sources_of(request, addresses(*choice).next()?));
+                choices.iter().filter_map(|choice| self.sources_of(request, choice.addresses().next()?));
             return sources.map(|(subnet, pool)| term(subnet, pool)).collect();
         }
         let mut terms = Vec::new();

@@ -1,7 +1,7 @@
 //! Finds the routing domains that share addresses.
 //!
 //! Policies match peers by address. In one address set for the whole cluster, a restricted pod could stand for
-//! any pod of another VPC by taking its address.
+//! any pod of another VPC by taking its address. Each TenantNetwork is a domain, whatever its addresses are.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -11,6 +11,7 @@ use crds::net::{self, DualNets};
 use ipnet::IpNet;
 
 use super::World;
+use crate::model::owner::GeneratedFor;
 use crate::model::view::SubnetView;
 use crate::stores::{Domain, Relation};
 
@@ -33,6 +34,16 @@ pub(super) struct Domains {
 
 fn block(net: IpNet) -> Block {
     (net.network(), net.prefix_len())
+}
+
+/// For a TenantNetwork's Vpc, its name and those of its peers. Empty for any other.
+fn connected_networks(world: &World, vpc: &str) -> Vec<Arc<str>> {
+    let Some(stored) = world.vpcs.get(vpc).filter(|it| GeneratedFor::of(&it.object.meta).is_some()) else {
+        return Vec::new();
+    };
+    // Nothing updates the spec of a deleted network's Vpc.
+    let peerings = if stored.view.deleting { &[][..] } else { &stored.view.spec.vpc_peerings };
+    peerings.iter().map(|peering| &*peering.remote_vpc).chain([vpc]).map(Arc::from).collect()
 }
 
 impl Domains {
@@ -72,10 +83,10 @@ impl World {
         let mut domains = self.regroup();
         let mut blocks = BTreeSet::new();
         for domain in &domains {
-            let own: Vec<_> = self
-                .networks(domain)
-                .flat_map(|(.., nets)| nets.iter().map(block).collect::<Vec<_>>())
-                .collect();
+            let mut own = Vec::new();
+            if connected_networks(self, domain).is_empty() {
+                self.networks(domain).for_each(|(.., nets)| own.extend(nets.iter().map(block)));
+            }
             blocks.extend(self.domains.blocks.set(domain, own));
         }
         domains.extend(self.domains.compare(blocks));
@@ -110,7 +121,8 @@ impl World {
     /// The VPC and all that mutual peerings connect it to; none if it does not exist.
     fn peered(&self, vpc: &str) -> BTreeSet<Arc<str>> {
         let peers = |vpc: &str| {
-            let peerings = self.vpcs.get(vpc).into_iter().flat_map(|vpc| &vpc.view.spec.vpc_peerings);
+            let stored = self.vpcs.get(vpc).filter(|it| GeneratedFor::of(&it.object.meta).is_none());
+            let peerings = stored.into_iter().flat_map(|vpc| &vpc.view.spec.vpc_peerings);
             peerings.map(|peering| &*peering.remote_vpc)
         };
         let (mut members, mut next) = (BTreeSet::new(), vec![vpc]);
@@ -130,10 +142,12 @@ impl World {
         })
     }
 
-    /// Writes a domain to the stores if it shares addresses, and otherwise removes it.
+    /// Writes a domain to the stores if it is a TenantNetwork or shares addresses, and otherwise removes it.
     fn record_domain(&mut self, domain: &Arc<str>) {
         let overlapping = &self.domains.overlapping;
-        let shares = self.domains.blocks.keys(domain).any(|block| overlapping.contains(block));
+        let networks = connected_networks(self, domain);
+        let is_tenant = !networks.is_empty() && self.domains.vpcs.keys(domain).next().is_some();
+        let shares = is_tenant || self.domains.blocks.keys(domain).any(|block| overlapping.contains(block));
         // The empty name stands for all namespaces.
         let (mut subnets, mut namespaces) = (Vec::new(), BTreeSet::from_iter(shares.then(Arc::default)));
         for (name, view, nets) in self.networks(domain).filter(|_| shares) {
@@ -149,10 +163,14 @@ impl World {
             }
         }
         for (subnet, overlaps) in subnets {
-            self.stores.tenancy.set_domain(&subnet, Some(Domain { name: domain.clone(), overlaps }));
+            self.stores.tenancy.set_domain(
+                &subnet,
+                Some(Domain { name: domain.clone(), overlaps, networks: networks.clone() }),
+            );
         }
         for namespace in self.domains.namespaces.set(domain, namespaces.iter().cloned()) {
             let listed = namespaces.contains(&namespace);
+            self.stores.review_namespace(&namespace);
             self.stores.tenancy.set_listed(namespace, domain, listed);
         }
     }

@@ -27,6 +27,7 @@ mod nodes;
 mod pods;
 mod pools;
 mod port_vips;
+mod probes;
 mod project;
 mod providers;
 mod querier;

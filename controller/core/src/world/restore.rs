@@ -113,6 +113,7 @@ impl World {
             }
         }
         self.restore_nat();
+        ports.iter().for_each(|port| super::probes::index(self, port));
         unconfirmed.iter().for_each(|allocation| self.request_again(allocation));
         self.restore_gateways();
         for old in before {

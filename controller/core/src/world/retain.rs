@@ -55,6 +55,13 @@ pub(super) struct Retention {
     workload_ports: WorkloadPortIndex,
 }
 
+impl Retention {
+    /// Whether the port's address may outlive its pod.
+    pub(super) fn has_record(&self, port: &str) -> bool {
+        self.records.contains_key(port)
+    }
+}
+
 /// The key of a pod's workload, and its UID if the pod names it. A Deployment's name is its ReplicaSet's
 /// without the pod template hash.
 pub(super) fn workload_of(meta: &Meta) -> Option<(WorkloadKey, Option<Arc<str>>)> {
@@ -367,7 +374,9 @@ impl World {
         }
         let allocation = self.ipam.lease(port)?;
         let record = self.retention.records.get(port)?;
-        if !self.retains(port, record, allocation) {
+        let evicted =
+            super::admission::eviction(self, &record.workload.1, &record.pod, &allocation.subnet).is_some();
+        if evicted || !self.retains(port, record, allocation) {
             return None;
         }
         let pod_type = match record.workload.0 {

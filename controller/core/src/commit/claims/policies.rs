@@ -5,9 +5,9 @@ use ovsdb::Row;
 
 use super::{Holder, TaggedRow};
 use crate::compile::admin_policy::LAST;
-use crate::compile::policy::{ALLOW, DROP, LATE_DROP, NODE};
+use crate::compile::policy::{ALLOW, LAST_DROP, NODE};
 use crate::compile::rows::DEFAULT_TIER;
-use crate::model::facts::{SELECTOR_SET, Table};
+use crate::model::facts::{BLOCKED_SET, SELECTOR_SET, Table};
 use crate::model::io::Config;
 
 /// What follows the name of the policy's port group in the name of a row with the external id
@@ -22,13 +22,14 @@ pub(crate) fn is_policy_group(row: &Row) -> bool {
 }
 
 pub(super) fn address_set(row: &TaggedRow<'_>) -> bool {
-    suffix(row).is_some() || (row.vendor() && row.name().starts_with(SELECTOR_SET))
+    suffix(row).is_some()
+        || (row.vendor() && [SELECTOR_SET, BLOCKED_SET].iter().any(|prefix| row.name().starts_with(prefix)))
 }
 
 /// Security groups use other priorities, and admin policies other tiers.
 pub(super) fn acl(row: &TaggedRow<'_>, holder: Holder<'_>) -> bool {
     let priority = match row.0.i64("priority") {
-        Some(ALLOW | DROP | LATE_DROP) => true,
+        Some(LAST_DROP..=ALLOW) => true,
         Some(NODE) => holder.name.starts_with("node."),
         _ => false,
     };

@@ -2,6 +2,7 @@
 
 mod announce;
 mod backends;
+mod budget;
 mod load_balancer;
 pub(super) mod pools;
 mod router;
@@ -14,17 +15,12 @@ use crds::{hints, net};
 
 use super::{balancer, lb_rule, rows};
 use crate::compile::View;
-use crate::model::cost;
 use crate::model::facts::{EntryFact, Facts, Keep, Kind, ObjectRef, RowKey, Table};
-use crate::model::isolation::{OVER_BUDGET, RESTRICTED};
+use crate::model::isolation::RESTRICTED;
 use crate::model::objects::{Endpoint, NamedPort, Node, Parsed, ServiceSpec};
 use crate::model::strings::digest;
 use crate::model::view::{Balancer, SharedUnit};
-
-/// The flows of a VIP without its backends.
-const VIP_FLOWS: u64 = 10;
-/// How many backends in another node's template variable cost as much as one in a flow.
-const BACKENDS_PER_VALUE: usize = 16;
+use budget::Served;
 
 #[derive(Clone, Copy)]
 struct Backend<'a> {
@@ -57,10 +53,13 @@ struct Service<'a> {
     spec: &'a ServiceSpec,
     object: ObjectRef,
     restricted: bool,
+    /// Which budget it is over.
+    excess: Option<String>,
     facts: Facts,
 }
 
-pub(super) fn compile(view: &dyn View, Parsed { meta, spec }: &Parsed<ServiceSpec>) -> Facts {
+pub(super) fn compile(view: &dyn View, parsed: &Parsed<ServiceSpec>) -> Facts {
+    let Parsed { meta, spec } = parsed;
     let mut facts = Facts::default();
     let config = view.config();
     let restricted = view.stores().is_restricted(&meta.namespace);
@@ -75,7 +74,9 @@ pub(super) fn compile(view: &dyn View, Parsed { meta, spec }: &Parsed<ServiceSpe
         return facts;
     }
     let object = ObjectRef::namespaced(Kind::Service, meta.namespace.clone(), meta.name.clone());
-    let mut service = Service { view, spec, object, restricted, facts };
+    let flows = restricted.then(|| view.stores().service_flows(parsed));
+    let excess = flows.and_then(|flows| view.stores().excess("Service", &meta.namespace, flows));
+    let mut service = Service { view, spec, object, restricted, excess, facts };
     if !config.enable_lb {
         service.load_balancer(meta, Some((&config.cluster_router, &[])));
         return service.facts;
@@ -103,17 +104,23 @@ pub(super) fn compile(view: &dyn View, Parsed { meta, spec }: &Parsed<ServiceSpe
     let mut by_vpc = service.backends();
     by_vpc.retain(|vpc, backends| {
         let reach = service.reach(backends);
-        if restricted && !service.is_harmless(vpc, reach, backends.len()) {
+        if reach == Reach::Cluster && has_hints(backends) {
+            service
+                .warn("with session affinity, trafficDistribution and topology hints have no effect on pods");
+        }
+        let ports = service.served(vpc, reach);
+        service.report_excess(&ports, backends);
+        if restricted && (ports.is_empty() || service.captures_an_address(vpc)) {
             return false;
         }
         rows::need(&mut service.facts, SharedUnit::ClusterIps(vpc.clone()));
         for ip in &spec.cluster_ips {
             service.facts.entries.push(rows::address(&balancer::cluster_ip_sets(vpc), *ip));
-            service.vips(vpc, *ip, reach, backends);
+            service.vips(vpc, *ip, &ports, reach, backends);
         }
         let reach = if spec.external_local { Reach::PreferLocal } else { Reach::Cluster };
         for ip in spec.ingress_ips.iter().filter(|_| serves_ingress && !spec.source_ranges) {
-            service.vips(vpc, *ip, reach, backends);
+            service.vips(vpc, *ip, &ports, reach, backends);
         }
         true
     });
@@ -122,24 +129,32 @@ pub(super) fn compile(view: &dyn View, Parsed { meta, spec }: &Parsed<ServiceSpe
     service.facts
 }
 
+/// The template variables of a VIP's address and of its backends.
+fn variables(vpc: &str, ip: IpAddr, port: &NamedPort) -> [String; 2] {
+    let id = digest(&(vpc, ip, port.protocol, port.port));
+    ["vip", "backends"].map(|what| format!("{}{what}_{id}", balancer::VARIABLE))
+}
+
+fn has_hints(backends: &[Backend<'_>]) -> bool {
+    backends.iter().any(|backend| backend.endpoint.hints.is_some())
+}
+
+fn of_family<'a>(backends: &[Backend<'a>], ip: IpAddr) -> Vec<Backend<'a>> {
+    backends.iter().filter(|backend| backend.ip.is_ipv4() == ip.is_ipv4()).copied().collect()
+}
+
 impl Service<'_> {
     fn warn(&mut self, message: &str) {
         rows::warning(&mut self.facts, &self.object, &self.spec.uid, "ServiceDegraded", message);
     }
 
     /// Which backends the clients of a ClusterIP get.
-    fn reach(&mut self, backends: &[Backend<'_>]) -> Reach {
-        if self.spec.internal_local {
-            return Reach::Local;
+    fn reach(&self, backends: &[Backend<'_>]) -> Reach {
+        match self.spec.affinity {
+            _ if self.spec.internal_local => Reach::Local,
+            None if has_hints(backends) => Reach::Hinted,
+            _ => Reach::Cluster,
         }
-        if backends.iter().all(|backend| backend.endpoint.hints.is_none()) {
-            return Reach::Cluster;
-        }
-        if self.spec.affinity.is_some() {
-            self.warn("with session affinity, trafficDistribution and topology hints have no effect on pods");
-            return Reach::Cluster;
-        }
-        Reach::Hinted
     }
 
     /// The ready backends that are meant for a node.
@@ -156,51 +171,55 @@ impl Service<'_> {
         ready
     }
 
-    /// Checks that a restricted namespace's Service is within the budget, and captures no address of a subnet.
-    fn is_harmless(&mut self, vpc: &Arc<str>, reach: Reach, backends: usize) -> bool {
-        let (view, spec) = (self.view, self.spec);
-        let nodes = if reach == Reach::Cluster { 0 } else { view.node_names().len() };
-        // With hints, every node may get every backend.
-        let nodes =
-            if reach == Reach::Hinted { nodes * backends.div_ceil(BACKENDS_PER_VALUE) } else { nodes };
-        let external = if spec.load_balancer.is_some() { spec.cluster_ips.len() } else { 0 };
-        let vips = spec.ports.len() * (spec.cluster_ips.len() + spec.ingress_ips.len().max(external));
-        let flows = vips as u64 * (VIP_FLOWS + cost::VALUE * (backends + nodes) as u64);
-        let budget = view.stores().isolation().flow_budget;
+    /// Whether its ClusterIP is an address of a custom VPC's subnet, which it reports.
+    fn captures_an_address(&mut self, vpc: &Arc<str>) -> bool {
+        let view = self.view;
+        let spec = self.spec;
+        if *vpc == view.config().cluster_router {
+            return false;
+        }
         let contains = |name: &&Arc<str>| {
             let nets =
                 view.subnet(name).and_then(|subnet| net::parse_dual_cidrs(&subnet.spec.cidr_block).ok());
             nets.is_some_and(|nets| spec.cluster_ips.iter().any(|ip| nets.contains(ip)))
         };
-        let (reason, problem) = if cost::exceeds(flows, budget) {
-            (OVER_BUDGET, format!("its ports and endpoints need more than --flow-budget={budget} flows"))
-        } else if *vpc != view.config().cluster_router
-            && let Some(subnet) = view.vpc_subnets(vpc).iter().find(contains)
-        {
-            (RESTRICTED, format!("its ClusterIP is an address of Subnet {subnet}"))
-        } else {
-            return true;
-        };
-        rows::warning(
-            &mut self.facts,
-            &self.object,
-            &spec.uid,
-            reason,
-            &format!("{problem}, so Vpc {vpc} does not serve it"),
-        );
-        false
+        let subnets = view.vpc_subnets(vpc);
+        let Some(subnet) = subnets.iter().find(contains) else { return false };
+        let message =
+            format!("its ClusterIP is an address of Subnet {subnet}, so Vpc {vpc} does not serve it");
+        rows::warning(&mut self.facts, &self.object, &spec.uid, RESTRICTED, &message);
+        true
     }
 
-    /// Adds the VIPs of one address.
-    fn vips(&mut self, vpc: &Arc<str>, ip: IpAddr, reach: Reach, backends: &[Backend<'_>]) {
-        let backends: Vec<_> =
-            backends.iter().filter(|backend| backend.ip.is_ipv4() == ip.is_ipv4()).copied().collect();
+    /// The load balancer of a VIP, before it is divided into shards.
+    fn balancer(&self, vpc: &Arc<str>, ip: IpAddr, port: &NamedPort, reach: Reach) -> Balancer {
         let template = (reach != Reach::Cluster).then_some(if ip.is_ipv4() { "ipv4" } else { "ipv6" });
         let affinity = self.spec.affinity.map(|seconds| match template {
             Some(_) => ServiceSpec::DEFAULT_AFFINITY,
             None => u16::try_from(seconds).unwrap_or(u16::MAX),
         });
-        for port in &self.spec.ports {
+        Balancer {
+            vpc: vpc.clone(),
+            protocol: port.protocol,
+            affinity,
+            template,
+            retransmits: false,
+            shard: None,
+        }
+    }
+
+    /// Adds the VIPs of one address.
+    fn vips(
+        &mut self,
+        vpc: &Arc<str>,
+        ip: IpAddr,
+        ports: &[Served<'_>],
+        reach: Reach,
+        backends: &[Backend<'_>],
+    ) {
+        let backends = of_family(backends, ip);
+        for served in ports.iter().copied() {
+            let port = served.port;
             if let Some(rule) = lb_rule::serving(self.view, vpc, ip, Some((port.protocol, port.port))) {
                 self.warn(&format!(
                     "SwitchLBRule {} serves port {} of {ip} in Vpc {vpc} instead",
@@ -208,23 +227,17 @@ impl Service<'_> {
                 ));
                 continue;
             }
-            let balancer = Balancer {
-                vpc: vpc.clone(),
-                protocol: port.protocol,
-                affinity,
-                template,
-                retransmits: false,
-                shard: None,
-            }
-            .shard_of(self.view, ip);
+            let balancer = self.balancer(vpc, ip, port, reach).shard_of(self.view, ip);
             let (vip, targets) = match reach {
-                Reach::Cluster => (SocketAddr::new(ip, port.port).to_string(), self.targets(port, &backends)),
-                _ => self.per_node(vpc, ip, port, reach, &backends),
+                Reach::Cluster => {
+                    (SocketAddr::new(ip, port.port).to_string(), self.targets(served, &backends))
+                }
+                _ => self.per_node(vpc, ip, served, reach, &backends),
             };
             self.set(balancer.row(self.view.config()), &vip, &targets);
             let maybe_userspace = self.view.stores().datapath().userspace != Some(false);
-            if affinity.is_some()
-                && template.is_none()
+            if balancer.affinity.is_some()
+                && balancer.template.is_none()
                 && maybe_userspace
                 && balancer::learns_clients(self.view)
             {
@@ -258,15 +271,13 @@ impl Service<'_> {
         &mut self,
         vpc: &str,
         ip: IpAddr,
-        port: &NamedPort,
+        served: Served<'_>,
         reach: Reach,
         backends: &[Backend<'_>],
     ) -> (String, String) {
-        let id = digest(&(vpc, ip, port.protocol, port.port));
-        let [vip_variable, targets_variable] =
-            ["vip", "backends"].map(|what| format!("{}{what}_{id}", balancer::VARIABLE));
+        let [vip_variable, targets_variable] = variables(vpc, ip, served.port);
         let mut by_node: BTreeMap<Arc<str>, Vec<Backend<'_>>> = BTreeMap::new();
-        let fallback = if reach == Reach::Local { String::new() } else { self.targets(port, backends) };
+        let fallback = if reach == Reach::Local { String::new() } else { self.targets(served, backends) };
         for backend in backends {
             by_node.entry(backend.endpoint.node.clone().unwrap_or_default()).or_default().push(*backend);
         }
@@ -276,24 +287,24 @@ impl Service<'_> {
             } else {
                 by_node.remove(node).unwrap_or_default()
             };
-            let local = self.targets(port, &near);
+            let local = self.targets(served, &near);
             let Some(chassis) = self.view.node(node).and_then(|node| node.chassis.clone()) else { continue };
             let row = RowKey::new(Table::ChassisTemplateVar, chassis.clone());
             self.set(row.clone(), &vip_variable, &ip.to_string());
             self.set(row, &targets_variable, if local.is_empty() { &fallback } else { &local });
             rows::need(&mut self.facts, SharedUnit::ChassisVariables(chassis));
         }
-        (format!("^{vip_variable}:{}", port.port), format!("^{targets_variable}"))
+        (format!("^{vip_variable}:{}", served.port.port), format!("^{targets_variable}"))
     }
 
     /// The ready backends of a port or, as in kube-proxy, the draining ones if none is ready.
-    fn targets(&self, port: &NamedPort, backends: &[Backend<'_>]) -> String {
+    fn targets(&self, port: Served<'_>, backends: &[Backend<'_>]) -> String {
         let texts = self.serving(port, backends).into_iter().map(|target| target.to_string());
         Vec::from_iter(BTreeSet::from_iter(texts)).join(",")
     }
 
     /// The same as addresses.
-    fn serving(&self, port: &NamedPort, backends: &[Backend<'_>]) -> BTreeSet<SocketAddr> {
+    fn serving(&self, Served { port, most }: Served<'_>, backends: &[Backend<'_>]) -> BTreeSet<SocketAddr> {
         let (mut ready, mut draining) = (BTreeSet::new(), BTreeSet::new());
         for Backend { endpoint, ip, ports, .. } in backends {
             let target =
@@ -305,7 +316,8 @@ impl Service<'_> {
                 draining.extend(target);
             }
         }
-        if ready.is_empty() { draining } else { ready }
+        let all = if ready.is_empty() { draining } else { ready };
+        if all.len() > most { all.into_iter().take(most).collect() } else { all }
     }
 
     fn set(&mut self, row: RowKey, key: &str, value: &str) {

@@ -7,7 +7,7 @@ use crds::net::{self, Family};
 use ipnet::IpNet;
 
 use super::announce::NOT_ANNOUNCED;
-use super::{Home, Service};
+use super::{Home, Service, of_family};
 use crate::compile::lb_rule::{Probes, RuleBalancer};
 use crate::compile::report::{Outcome, invalid};
 use crate::compile::{acl, nat, rows};
@@ -55,13 +55,16 @@ impl Service<'_> {
         for target in BTreeSet::from_iter(targets) {
             nat::route(view, (vpc, address), &all, Some(target), &mut self.facts);
         }
-        for protocol in BTreeSet::from_iter(spec.ports.iter().map(|port| port.protocol)) {
+        let ports = self.served(vpc, self.reach(backends));
+        for protocol in BTreeSet::from_iter(ports.iter().map(|served| served.port.protocol)) {
             let mut vips = Vec::new();
             for ip in address.ips() {
-                for port in spec.ports.iter().filter(|port| port.protocol == protocol) {
-                    let targets =
-                        self.serving(port, backends).into_iter().filter(|it| it.is_ipv4() == ip.is_ipv4());
-                    vips.push((SocketAddr::new(ip, port.port), targets.collect()));
+                let backends = of_family(backends, ip);
+                for served in ports.iter().filter(|served| served.port.protocol == protocol) {
+                    vips.push((
+                        SocketAddr::new(ip, served.port.port),
+                        self.serving(*served, &backends).into_iter().collect(),
+                    ));
                 }
                 if !ranges.is_empty() {
                     self.admit_only(&ranges, (vpc, &address.subnet), ip, protocol);

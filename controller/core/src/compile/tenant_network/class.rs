@@ -11,6 +11,8 @@ use crate::compile::report::{self, Outcome, invalid, problem};
 use crate::compile::{View, rows, steering};
 use crate::model::extensions::TenantNetworkClass;
 use crate::model::facts::{Facts, Kind};
+use crate::model::isolation::RESTRICTED;
+use crate::model::objects::Node;
 use crate::model::view::EXTERNAL_TAKES;
 
 pub(super) const NOT_ALLOWED: &str = "NotAllowed";
@@ -30,6 +32,14 @@ pub(in crate::compile) fn compile(view: &dyn View, class: &TenantNetworkClass, f
         Ok(())
     };
     report::status(facts, class, &check(), json!({}));
+    let allowed = allowed(class).unwrap_or_default();
+    if let Some(routed) = default_subnets(view).iter().find(|net| overlaps(net, &allowed)) {
+        let message = format!(
+            "allowedCIDRs overlaps {routed} of the default VPC. New networks there are refused; delete any that exist, \
+             because nodes send their NodePort traffic to the default VPC"
+        );
+        rows::warning(facts, &report::reference(class), &class.meta.uid, RESTRICTED, &message);
+    }
 }
 
 fn allowed(class: &TenantNetworkClass) -> Outcome<Vec<IpNet>> {
@@ -70,6 +80,9 @@ pub(super) fn check_cidrs(view: &dyn View, class: &TenantNetworkClass, nets: Dua
         ("the Service range", ranges(&config.service_cluster_ip_range)),
         ("the external network", steering::cidrs(view, &class.spec.external_subnet)),
         ("the links between peers", peers::LINKS.to_vec()),
+        ("a subnet of the default VPC", default_subnets(view)),
+        ("the address of a node", node_addresses(view)),
+        ("an address of the API server", api_addresses(view)),
     ];
     for net in nets.iter() {
         if !allowed.iter().any(|range| range.contains(&net)) {
@@ -85,10 +98,29 @@ pub(super) fn check_cidrs(view: &dyn View, class: &TenantNetworkClass, nets: Dua
                 net.max_prefix_len() - HOST_BITS
             ));
         }
-        let overlaps = |other: &IpNet| other.contains(&net) || net.contains(other);
-        if let Some((what, _)) = taken.iter().find(|(_, ranges)| ranges.iter().any(overlaps)) {
+        if let Some((what, _)) = taken.iter().find(|(_, ranges)| overlaps(&net, ranges)) {
             return invalid(format!("cidr {net} overlaps {what}; choose another"));
         }
     }
     Ok(())
+}
+
+fn overlaps(net: &IpNet, others: &[IpNet]) -> bool {
+    others.iter().any(|other| other.contains(net) || net.contains(other))
+}
+
+fn default_subnets(view: &dyn View) -> Vec<IpNet> {
+    let names = view.vpc_subnets(&view.config().cluster_router);
+    names.iter().flat_map(|name| steering::cidrs(view, name)).collect()
+}
+
+fn node_addresses(view: &dyn View) -> Vec<IpNet> {
+    let texts =
+        view.stores().list::<Node>().flat_map(|node| node.internal_ips.iter().chain(&node.external_ips));
+    texts.filter_map(|text| text.parse::<std::net::IpAddr>().ok()).map(IpNet::from).collect()
+}
+
+fn api_addresses(view: &dyn View) -> Vec<IpNet> {
+    let slices = view.stores().endpoints(&"default".into(), &"kubernetes".into());
+    slices.iter().flat_map(|slice| &slice.endpoints).map(|endpoint| endpoint.ip.into()).collect()
 }

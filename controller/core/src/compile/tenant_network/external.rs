@@ -7,11 +7,7 @@ use crds::names;
 use super::{Network, class};
 use crate::compile::report::{Outcome, pending, problem};
 use crate::compile::vpc::external;
-use crate::compile::{View, acl, nat, quota, rows};
-use crate::model::facts::{Facts, RowKey, Table};
-
-/// Tier and priority of the ACLs that keep a network's own addresses off the external one.
-const RANK: (i64, i64) = (0, 32_000);
+use crate::compile::{View, nat, quota};
 
 /// The external subnet, if the network asks for it and may have it.
 pub(super) fn uplink(view: &dyn View, network: &Network<'_>) -> Outcome<Option<Arc<str>>> {
@@ -34,24 +30,10 @@ pub(super) fn uplink(view: &dyn View, network: &Network<'_>) -> Outcome<Option<A
     Ok(Some(class.spec.external_subnet.as_str().into()))
 }
 
-/// Lets only translated addresses cross the router's port, and returns the port's addresses.
-pub(super) fn connect(
-    view: &dyn View,
-    network: &Network<'_>,
-    subnet: &str,
-    facts: &mut Facts,
-) -> Outcome<String> {
+/// The addresses of the router's port, once it is connected.
+pub(super) fn addresses(view: &dyn View, network: &Network<'_>, subnet: &str) -> Outcome<String> {
     if let Some(obstacle) = external::obstacle(view, &network.name.as_str().into(), &subnet.into()) {
         return problem("ExternalNetworkNotReady", obstacle);
-    }
-    let (switch, port) =
-        (RowKey::new(Table::LogicalSwitch, subnet), names::switch_port(subnet, &network.name));
-    for net in network.nets.iter().map(|net| net.trunc()) {
-        let ip = rows::ip_field(&net.addr());
-        acl::row(&switch, "to-lport", RANK, &format!("outport == {port:?} && {ip}.dst == {net}"), "drop")
-            .add(facts);
-        acl::row(&switch, "from-lport", RANK, &format!("inport == {port:?} && {ip}.src == {net}"), "drop")
-            .add(facts);
     }
     let port = view.ovn_eip(&names::router_port(&network.name, subnet));
     match port

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::{Network, class};
+use super::{Network, class, consent, peers};
 use crate::compile::report::{Outcome, conflict, invalid, pending, problem};
 use crate::compile::{View, pod, quota};
 use crate::model::extensions::TenantNetwork;
@@ -32,10 +32,18 @@ pub(super) fn host<'a>(view: &'a dyn View, guest: &TenantNetwork) -> Outcome<Net
         return invalid("join must name a network of another namespace");
     }
     quota::competes(view, Kind::TENANT_NETWORK, &guest.meta)?;
-    let lists = |host: &Network<'_>| host.object.spec.shared_with.iter().any(|name| **name == **namespace);
+    let lists = |host: &Network<'_>| {
+        host.object.spec.shared_with.iter().any(|name| **name == **namespace)
+            && consent::holds(view, host.object, namespace)
+    };
     let Some(host) = Network::find(view, wanted).filter(lists) else {
         return pending(format!("no TenantNetwork {wanted} has namespace {namespace} in its sharedWith"));
     };
+    if !consent::holds(view, guest, wanted) {
+        return pending(format!(
+            "the namespace of {wanted} was recreated; recreate this network to join it again"
+        ));
+    }
     if host.object.spec.is_primary() != guest.spec.is_primary() {
         return invalid(format!("role must be the same as that of TenantNetwork {wanted}"));
     }
@@ -45,14 +53,16 @@ pub(super) fn host<'a>(view: &'a dyn View, guest: &TenantNetwork) -> Outcome<Net
             return problem(class::NOT_ALLOWED, "the two namespaces have different classes");
         }
         check_primary(view, guest)?;
+        peers::check_distinct(view, namespace, &host)?;
     }
     Ok(host)
 }
 
-fn is_in_use(view: &dyn View, network: &TenantNetwork) -> bool {
+/// The network that an object gives its namespace: its own, or one that it has joined.
+pub(super) fn in_use<'a>(view: &'a dyn View, network: &'a TenantNetwork) -> Option<Network<'a>> {
     match Network::find(view, &network.spec.join) {
-        Some(host) => has_joined(&host, network),
-        None => Network::new(view, network).is_ok_and(|own| own.vpc.is_some()),
+        Some(host) => has_joined(&host, network).then_some(host),
+        None => Network::new(view, network).ok().filter(|own| own.vpc.is_some()),
     }
 }
 
@@ -67,7 +77,7 @@ pub(super) fn check_primary(view: &dyn View, network: &TenantNetwork) -> Outcome
     }
     let others = view.stores().extensions::<TenantNetwork>(Some(namespace));
     let mut others = others.iter().filter(|other| other.spec.is_primary() && other.meta.uid != meta.uid);
-    if let Some(other) = others.find(|other| other.meta.age() < meta.age() || is_in_use(view, other)) {
+    if let Some(other) = others.find(|other| other.meta.age() < meta.age() || in_use(view, other).is_some()) {
         return conflict(format!(
             "TenantNetwork {} is already the primary network of the namespace",
             other.meta.name

@@ -4,6 +4,7 @@
 //! deleted; [`super::orphans`] then deletes the generated objects.
 
 pub(super) mod class;
+mod consent;
 mod external;
 mod members;
 mod objects;
@@ -72,6 +73,7 @@ impl<'a> Network<'a> {
         let class = class::of(view, &meta.namespace)?;
         class::check_cidrs(view, class, self.nets)?;
         members::check_primary(view, self.object)?;
+        peers::check_distinct(view, &meta.namespace, self)?;
         quota::network(view, class, meta)
     }
 
@@ -101,6 +103,7 @@ impl<'a> Network<'a> {
 }
 
 pub(super) fn compile(view: &dyn View, object: &TenantNetwork, facts: &mut Facts) {
+    consent::record(view, object, facts);
     let mut status = json!({ "vpc": "", "subnet": "", "cidr": "" });
     let outcome = if object.spec.join.is_empty() {
         create(view, object, &mut status, facts)
@@ -125,7 +128,7 @@ fn create(view: &dyn View, object: &TenantNetwork, status: &mut Value, facts: &m
     *status = network.status();
     status["namespaces"] = json!(namespaces);
     status["peers"] = peers.connected.iter().map(Network::reference).collect();
-    let addresses = subnet.map(|subnet| external::connect(view, &network, subnet, facts)).transpose();
+    let addresses = subnet.map(|subnet| external::addresses(view, &network, subnet)).transpose();
     status["externalIPs"] = addresses.clone().ok().flatten().unwrap_or_default().into();
 
     let waiting = peers.waiting.join("; ");

@@ -66,8 +66,11 @@ pub(super) fn rows(view: &dyn View, router: &Arc<str>, vpc: &VpcView, facts: &mu
     let default = *router == view.config().cluster_router;
     let mut kept = false;
     for name in &wanted {
+        let mut guard = Facts::default();
+        super::uplink::guard(view, router, &vpc.spec, name, &mut guard);
         match connect(view, router, vpc, name, &hosts, facts) {
             Ok(problem) => {
+                facts.rows.extend(guard.rows);
                 outcome.connected.insert(name.clone());
                 outcome.missing.extend(problem);
                 if vpc.spec.enable_bfd && !default {
@@ -77,6 +80,7 @@ pub(super) fn rows(view: &dyn View, router: &Arc<str>, vpc: &VpcView, facts: &mu
             Err(problem) => {
                 kept = true;
                 keep(router, name, facts);
+                facts.keeps.extend(guard.rows.into_iter().map(|acl| Keep::Row(acl.row)));
                 // Kube-OVN needs `enableExternal` for the extra subnets too, and then not the default one.
                 let extra = &vpc.spec.extra_external_subnets;
                 let optional = !extra.is_empty()

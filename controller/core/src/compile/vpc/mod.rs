@@ -8,6 +8,7 @@ mod policies;
 pub(crate) mod routes;
 mod tables;
 mod topology;
+mod uplink;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

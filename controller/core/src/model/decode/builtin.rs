@@ -8,8 +8,8 @@ use super::wire::{
 use super::{BadObject, Decoder, Raw, parsed};
 use crate::model::facts::Kind;
 use crate::model::objects::{
-    AGENT_IMAGE, ConfigMap, DNS_SETTINGS, EXTERNAL_SETTINGS, Meta, NAT_SETTINGS, NAT_SWITCH, Nad, Namespace,
-    Node, Pod, Workload,
+    AGENT_IMAGE, ConfigMap, DNS_SETTINGS, EXTERNAL_SETTINGS, Meta, NAT_SETTINGS, NAT_SWITCH, Nad, NamedPort,
+    Namespace, Node, Pod, Workload,
 };
 
 impl Decoder {
@@ -19,10 +19,11 @@ impl Decoder {
         if generated && let Some(image) = super::gateway::agent_image(&raw.spec()?) {
             meta.annotations.insert(AGENT_IMAGE.into(), image.into());
         }
+        let probed = spec.is_probed().then(|| NamedPort { probed: true, ..NamedPort::default() });
         Ok(Pod {
             meta,
             ready: generated && raw.status::<WireNodeStatus>()?.is_ready(),
-            named_ports: self.ports.one(spec.named_ports().cloned().collect()),
+            named_ports: self.ports.one(spec.named_ports().cloned().chain(probed).collect()),
             node: self.optional(spec.node_name),
             host_network: spec.host_network.unwrap_or_default(),
             restart_always: spec.restart_policy.as_deref().is_none_or(|policy| policy == "Always"),

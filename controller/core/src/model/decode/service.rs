@@ -82,7 +82,7 @@ impl Decoder {
             name: self.optional(name),
             protocol: protocol(transport.as_deref()),
             port,
-            on_node: None,
+            ..NamedPort::default()
         })
     }
 

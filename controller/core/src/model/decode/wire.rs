@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 use serde_json::value::RawValue;
 
 use crate::model::objects::{NadKind, NamedPort};
@@ -57,9 +58,38 @@ pub(super) struct WirePodSpec {
 struct WireContainer {
     ports: Option<Vec<NamedPort>>,
     restart_policy: Option<String>,
+    startup_probe: Option<WireHandler>,
+    liveness_probe: Option<WireHandler>,
+    readiness_probe: Option<WireHandler>,
+    lifecycle: Option<WireLifecycle>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct WireLifecycle {
+    post_start: Option<WireHandler>,
+    pre_stop: Option<WireHandler>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct WireHandler {
+    http_get: Option<IgnoredAny>,
+    tcp_socket: Option<IgnoredAny>,
+    grpc: Option<IgnoredAny>,
 }
 
 impl WirePodSpec {
+    /// Whether the kubelet connects to the pod for a probe or a hook.
+    pub(super) fn is_probed(&self) -> bool {
+        let containers = self.containers.iter().chain(&self.init_containers).flatten();
+        let handlers = containers.flat_map(|it| {
+            let hooks = it.lifecycle.iter().flat_map(|hooks| [&hooks.post_start, &hooks.pre_stop]);
+            hooks.chain([&it.startup_probe, &it.liveness_probe, &it.readiness_probe])
+        });
+        handlers.flatten().any(|it| it.http_get.or(it.tcp_socket).or(it.grpc).is_some())
+    }
+
     /// The ports of containers and sidecars that have a name or a `hostPort`.
     pub(super) fn named_ports(&self) -> impl Iterator<Item = &NamedPort> {
         let sidecars = self

@@ -44,7 +44,9 @@ impl RowKey {
             Table::LoadBalancer => Some("vips"),
             Table::ChassisTemplateVar => Some("variables"),
             Table::AddressSet
-                if [SELECTOR_SET, CLUSTER_IP_SET].iter().any(|set| self.key.starts_with(set))
+                if [SELECTOR_SET, BLOCKED_SET, CLUSTER_IP_SET]
+                    .iter()
+                    .any(|set| self.key.starts_with(set))
                     || (self.key.starts_with(SECURITY_GROUP) && self.key.contains(".associated.v")) =>
             {
                 Some("addresses")
@@ -56,6 +58,8 @@ impl RowKey {
 
 /// Name prefix of the address sets of selected pods.
 pub(crate) const SELECTOR_SET: &str = "ovn.sel.";
+/// Name prefix of the address sets of block lists.
+pub(crate) const BLOCKED_SET: &str = "weir_blocked_";
 /// Name prefix of the port groups and address sets of SecurityGroups.
 pub(crate) const SECURITY_GROUP: &str = "ovn.sg.";
 /// Name prefix of the address sets of ClusterIPs.

@@ -133,7 +133,7 @@ pub struct Pod {
     pub phase: Arc<str>,
     /// `status.reason` (`Evicted`).
     pub reason: Arc<str>,
-    /// Container ports that have a name or a `hostPort`.
+    /// Container ports that have a name or a `hostPort`, and an entry for those that the kubelet probes.
     #[serde(default)]
     pub named_ports: Arc<[NamedPort]>,
     /// Condition Ready. It is read only for the pods of generated workloads.

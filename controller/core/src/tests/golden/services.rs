@@ -363,7 +363,12 @@ fn an_endpoint_that_is_not_the_namespaces_pod_gets_no_vip_and_no_traffic_if_rest
     bench.verify_every = 1000;
     let ports: Vec<_> = (1..30_000).map(|port| json!({ "port": port })).collect();
     edit(&mut bench, &service(), json!({ "spec": { "ports": ports } }));
-    assert!(vips(&bench).is_empty() && bench.warned(&service(), &["--flow-budget"]));
+    let served = vips(&bench);
+    assert!(
+        served.len() == 1 && served[0].contains("10.96.0.9:80="),
+        "only the port in force stays: {served:?}"
+    );
+    assert!(bench.warned(&service(), &["--flow-budget"]));
 }
 
 #[test]

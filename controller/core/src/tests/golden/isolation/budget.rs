@@ -1,5 +1,6 @@
 //! Flow budgets.
 
+use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, Ipv6Addr};
 
 use super::*;
@@ -30,23 +31,56 @@ fn ingress(rules: &[Value]) -> Value {
     json!({ "podSelector": {}, "ingress": rules })
 }
 
+/// The priorities and actions of the policies' ACLs, highest first and without repetition.
+fn ranks(bench: &Bench) -> Vec<String> {
+    let acls = bench.rows("ACL");
+    let named = acls.iter().filter(|acl| acl.str("name").is_some());
+    let ranks = named.map(|acl| format!("{} {}", acl.i64("priority").unwrap(), acl.str("action").unwrap()));
+    BTreeSet::from_iter(ranks).into_iter().rev().collect()
+}
+
 #[test]
-fn the_default_budget_holds_a_thousand_exceptions_but_not_ten_thousand() {
+fn the_default_budget_holds_ten_thousand_exceptions_but_not_thirty_thousand() {
     let mut bench = with_pod(Isolation::default());
     bench.verify_every = 1000;
-    add(&mut bench, &policy("p"), ingress(&[block_list(10_000)]));
+    add(&mut bench, &policy("p"), ingress(&[block_list(30_000)]));
     assert!(has_acl(&bench, "a.web", ISOLATED) && !has_acl(&bench, "a.web", "allow-related outport"));
-    assert!(bench.warned(&policy("p"), &["--flow-budget=300000", "ingress[0]"]));
+    assert!(bench.warned(&policy("p"), &["--flow-budget=60000", "ingress[0]"]));
 
     let except =
         (1..=1000_u128).map(|index| format!("{}/128", Ipv6Addr::from(index.wrapping_mul(u128::MAX / 1009))));
     let v6 = json!({ "from": [{ "ipBlock": { "cidr": "::/0", "except": except.collect::<Vec<_>>() } }] });
-    for rule in [block_list(1000), v6] {
+    for (rule, count) in [(block_list(10_000), 10_000), (v6, 1000)] {
         edit(&mut bench, &policy("p"), json!({ "spec": ingress(&[rule]) }));
-        let lengths: Vec<_> = acls_of(&bench, "a.web").iter().map(|acl| acl.matches('/').count()).collect();
-        assert!(lengths.iter().sum::<usize>() > 20_000 && lengths.iter().max() == Some(&512));
+        let acls = acls_of(&bench, "a.web");
+        let dropped = acls.iter().filter(|acl| acl.starts_with("2 drop")).map(|acl| acl.matches('/').count());
+        assert_eq!(dropped.sum::<usize>(), count);
         assert_eq!(warnings(&bench), "[]");
     }
+}
+
+#[test]
+fn only_the_longest_block_list_of_a_namespace_is_an_address_set() {
+    let mut bench = with_pod(Isolation::default());
+    let before = all_rows(&bench);
+    add(&mut bench, &policy("deny"), ingress(&[]));
+    add(&mut bench, &policy("short"), ingress(&[block_list(100)]));
+    assert_eq!(ranks(&bench), ["1998 drop", "1997 allow-related", "1996 drop"]);
+    add(&mut bench, &policy("long"), ingress(&[block_list(200)]));
+    assert_eq!(ranks(&bench), ["2001 allow-related", "1998 drop", "1997 allow-related", "1996 drop"]);
+    assert_eq!(acls_of(&bench, "a.web").iter().map(|acl| acl.matches('/').count()).max(), Some(512));
+    let operations =
+        edit(&mut bench, &policy("long"), json!({ "spec": ingress(&[block_list(201)]) })).concat();
+    assert!(operations.len() == 1 && operations[0].contains("Address_Set"), "{operations:?}");
+
+    let rows = all_rows(&bench);
+    restart(&mut bench, budgets(200, 0));
+    assert_eq!(all_rows(&bench), rows);
+    edit(&mut bench, &policy("long"), json!({ "spec": ingress(&[block_list(2000)]) }));
+    assert_eq!(ranks(&bench).iter().find(|rank| rank.starts_with("1997")), None);
+    ["deny", "short", "long"].iter().for_each(|name| bench.api.remove(&policy(name)));
+    bench.settle();
+    assert_eq!(all_rows(&bench), before);
 }
 
 #[test]

@@ -53,7 +53,7 @@ fn policy(name: &str) -> ObjectRef {
 }
 
 /// The ACLs of a port's groups as `TIER ACTION MATCH`, with the addresses in place of each set's name.
-fn acls_of(bench: &Bench, port: &str) -> Vec<String> {
+pub(super) fn acls_of(bench: &Bench, port: &str) -> Vec<String> {
     let (replica, sets) = (bench.db.replica(), bench.rows("Address_Set"));
     let mut lines = Vec::new();
     for group in bench.rows("Port_Group").iter().filter(|group| bench.ports_of(group).contains(&port.into()))
@@ -71,6 +71,6 @@ fn acls_of(bench: &Bench, port: &str) -> Vec<String> {
     lines
 }
 
-fn has_acl(bench: &Bench, port: &str, words: &str) -> bool {
+pub(super) fn has_acl(bench: &Bench, port: &str, words: &str) -> bool {
     acls_of(bench, port).iter().any(|acl| acl.contains(words))
 }

@@ -1,8 +1,14 @@
 //! TenantNetworks and their classes.
 
+mod addresses;
+mod consent;
+mod fairness;
+mod probes;
+
 use rstest::rstest;
 use serde_json::{Value, json};
 
+use super::super::isolation::{acls_of, has_acl};
 use super::super::{annotate, assert_warning, keys};
 use super::load_balancers::{address_of, create_service};
 use super::*;
@@ -50,6 +56,16 @@ fn start(bench: &mut Bench, namespace: &str, name: &str) -> ObjectRef {
 fn subnet_of(bench: &Bench, pod: &ObjectRef) -> Option<String> {
     bench.row("Logical_Switch_Port", &format!("{}.{}", pod.name, pod.namespace))?;
     bench.api.annotation(pod, crds::keys::LOGICAL_SWITCH).map(String::from)
+}
+
+/// The address in a pod's IP object.
+fn ip_of(bench: &Bench, pod: &ObjectRef) -> Option<String> {
+    let ip = bench.api.get(&cluster(Kind::Ip, &format!("{}.{}", pod.name, pod.namespace)))?;
+    ip["spec"]["ipAddress"].as_str().map(String::from)
+}
+
+fn policy_in(namespace: &str, name: &str) -> ObjectRef {
+    ObjectRef::namespaced(Kind::NetworkPolicy, namespace, name)
 }
 
 fn field(bench: &Bench, object: &ObjectRef, name: &str) -> Value {

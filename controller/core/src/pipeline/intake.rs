@@ -1,0 +1,85 @@
+//! Passes watched changes through the pacer into the world, and tells the budgets what the database has.
+
+use std::sync::Arc;
+
+use ovsdb::RowChange;
+
+use super::Core;
+use super::pacing::{Bill, Change};
+use crate::commit;
+use crate::model::facts::{Kind, Table};
+
+/// The most waiting changes that one input releases.
+const RELEASES: usize = 32;
+
+impl Core {
+    /// Applies a watched change, or as much of it as may not wait.
+    pub(super) fn watched(&mut self, now_ms: u64, change: Change) -> Option<Bill> {
+        let (change, bill) =
+            if self.leading { self.pacer.offer(&self.world, now_ms, change)? } else { (change, None) };
+        let object = change.object.clone();
+        self.apply(change);
+        if object.kind == Kind::Namespace && !self.world.stores().is_restricted(&object.name) {
+            self.pacer.close(&object.name).into_iter().for_each(|change| self.apply(change));
+        }
+        bill
+    }
+
+    /// Passes the last input through the stages, and then the waiting changes whose time has come.
+    pub(super) fn settle_paced(&mut self, now_ms: u64, bill: Option<Bill>) {
+        if !self.commit.writing() {
+            self.release_all();
+        }
+        self.settle_and_charge(now_ms, bill);
+        for _ in 0..RELEASES {
+            let Some((change, bill)) = self.pacer.release(now_ms, self.commit.is_busy()) else { break };
+            self.apply(change);
+            self.settle_and_charge(now_ms, Some(bill));
+        }
+        self.pacer.events.drain(..).for_each(|event| self.publish.tell(event));
+    }
+
+    /// Prepares the pacer for a new list of a kind. A list of namespaces may end any namespace's restriction.
+    pub(super) fn before_list(&mut self, kind: Kind) {
+        if kind == Kind::Namespace { self.release_all() } else { self.pacer.forget(kind) }
+    }
+
+    fn release_all(&mut self) {
+        self.pacer.close_all().into_iter().for_each(|change| self.apply(change));
+    }
+
+    fn settle_and_charge(&mut self, now_ms: u64, bill: Option<Bill>) {
+        self.spent = bill.as_ref().map(|_| 0);
+        self.settle(now_ms, self.unix_s);
+        if let Some((bill, flows)) = bill.zip(self.spent) {
+            self.pacer.charge(now_ms, bill, flows, self.world.stores().isolation().namespace_change_rate);
+        }
+    }
+
+    fn apply(&mut self, change: Change) {
+        match change.new {
+            Some(object) => self.world.apply(self.unix_s, object),
+            None => self.world.delete(&change.object),
+        }
+    }
+
+    /// Records the VIPs and template variables that a database update changes.
+    pub(super) fn note_backends(&mut self, changes: &[RowChange]) {
+        let tables =
+            [(Table::LoadBalancer, "name", "vips"), (Table::ChassisTemplateVar, "chassis", "variables")];
+        // Deletions go first, since a new row may have the name of a deleted one.
+        let deletions = changes.iter().filter(|change| change.new.is_none());
+        for change in deletions.chain(changes.iter().filter(|change| change.new.is_some())) {
+            let Some((_, name, column)) = tables.iter().find(|(table, ..)| *table.name() == *change.table)
+            else {
+                continue;
+            };
+            let row = change.new.as_ref().or(change.old.as_ref());
+            let name: Arc<str> = row.and_then(|row| row.str(name)).unwrap_or_default().into();
+            for key in commit::changed_in(change, column) {
+                let backends = change.new.as_ref().and_then(|row| row.map_get(column, &key));
+                self.world.stores_mut().set_backends_in_force(&name, key.clone(), backends);
+            }
+        }
+    }
+}

@@ -1,0 +1,193 @@
+//! The flow budgets of NetworkPolicies, and of the Services of restricted namespaces.
+//!
+//! An object over its own budget, or in a namespace over its budget, gets no new rows. Those that the database
+//! already has stay while the spec asks for them. The database is the only record, so a restart, an upgrade and a
+//! lowered budget are the same case.
+
+mod block_lists;
+mod policies;
+mod services;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use super::{Store, StoreKey, StoreReader, Stores};
+use crate::model::cost;
+use crate::model::facts::{Kind, ObjectRef};
+use crate::model::keys::Name;
+use crate::model::selector::PodSelector;
+use crate::model::verify::Differences;
+use crate::selection::{Index, Target};
+use block_lists::BlockLists;
+pub(crate) use policies::Verdict;
+use services::Services;
+
+/// A selector whose address sets are filled: for one TenantNetwork's Vpc, or for all.
+type Filled = (Option<Arc<str>>, PodSelector);
+
+/// What an object counts against its namespace.
+#[derive(Default)]
+struct Charge {
+    flows: u64,
+    /// These count once for the namespace.
+    selectors: BTreeSet<PodSelector>,
+}
+
+impl Charge {
+    fn flat(flows: u64) -> Self {
+        Self { flows, selectors: BTreeSet::new() }
+    }
+
+    fn total(&self) -> u64 {
+        self.flows + self.selectors.iter().map(cost::of_members).sum::<u64>()
+    }
+}
+
+pub(super) struct Budgets {
+    charges: BTreeMap<ObjectRef, Charge>,
+    /// The selectors in each namespace's charges.
+    selectors: Index<Arc<str>, PodSelector>,
+    totals: BTreeMap<Arc<str>, u64>,
+    /// The namespaces whose totals may have changed.
+    charged: BTreeSet<Arc<str>>,
+    over: Store<Arc<str>, (), ()>,
+    /// The keys of the ACLs of rules in the database, by port group.
+    pub(super) in_force: Store<Arc<str>, Arc<str>, Arc<str>>,
+    peers: BTreeMap<Name, BTreeSet<Filled>>,
+    /// The policies to charge again.
+    pub(super) stale: BTreeSet<Name>,
+    block_lists: BlockLists,
+    pub(super) services: Services,
+}
+
+impl Budgets {
+    pub(super) fn new() -> Self {
+        Self {
+            charges: BTreeMap::new(),
+            selectors: Index::default(),
+            totals: BTreeMap::new(),
+            charged: BTreeSet::new(),
+            over: Store::new(|name| StoreKey::derived("budget of namespace", name)),
+            in_force: Store::new(|name| StoreKey::derived("ACLs of port group", name)),
+            peers: BTreeMap::new(),
+            stale: BTreeSet::new(),
+            block_lists: BlockLists::new(),
+            services: Services::new(),
+        }
+    }
+
+    pub(super) fn changed(&mut self) -> [&mut Vec<StoreKey>; 5] {
+        [
+            &mut self.over.changed,
+            &mut self.in_force.changed,
+            &mut self.block_lists.chosen.changed,
+            &mut self.services.size.changed,
+            &mut self.services.in_force.changed,
+        ]
+    }
+
+    pub(super) fn verify(&self, fresh: &Self, found: &mut Differences) {
+        found.maps("flows of namespace", &self.totals, &fresh.totals);
+        self.over.verify(&fresh.over, found);
+        self.block_lists.chosen.verify(&fresh.block_lists.chosen, found);
+    }
+
+    /// Replaces what an object counts.
+    fn charge(&mut self, object: ObjectRef, new: Charge) {
+        let namespace = object.namespace.clone();
+        let old = self.charges.remove(&object).unwrap_or_default();
+        let mut count = |charge: &Charge, add| {
+            let distinct = charge
+                .selectors
+                .iter()
+                .filter(|it| self.selectors.count(namespace.clone(), (*it).clone(), add));
+            charge.flows + distinct.map(cost::of_members).sum::<u64>()
+        };
+        let total =
+            self.totals.remove(&namespace).unwrap_or_default() + count(&new, true) - count(&old, false);
+        self.totals.extend((total > 0).then(|| (namespace.clone(), total)));
+        self.charges.extend((new.flows > 0).then_some((object, new)));
+        self.charged.insert(namespace);
+    }
+}
+
+impl Stores {
+    /// Records the creation or deletion of a rule's ACL in a policy's port group.
+    pub(crate) fn set_in_force(&mut self, group: &str, acl: &Arc<str>, present: bool) {
+        self.budgets.in_force.set(group.into(), acl.clone(), present.then(|| acl.clone()));
+        self.review_group(group.split('_').next().unwrap_or(group));
+    }
+
+    /// Marks the policies whose usual port group has this name.
+    pub(super) fn review_group(&mut self, group: &str) {
+        self.budgets.stale.extend(self.port_group_users.group(group.into()).flatten().cloned());
+    }
+
+    /// Marks the policies of a namespace.
+    pub(crate) fn review_namespace(&mut self, namespace: &Arc<str>) {
+        let names = self.names_in(Kind::NetworkPolicy, namespace);
+        self.budgets.stale.extend(names);
+    }
+
+    fn names_in(&self, kind: Kind, namespace: &Arc<str>) -> Vec<Name> {
+        let all = self
+            .objects
+            .range(ObjectRef::namespaced(kind, namespace.clone(), "")..)
+            .map(|(object, _)| object);
+        let own = all.take_while(|object| object.kind == kind && object.namespace == *namespace);
+        own.map(|object| (namespace.clone(), object.name.clone())).collect()
+    }
+
+    /// Charges the marked objects, and selects the peers of the policies among them.
+    pub(super) fn settle_budgets(&mut self) {
+        self.settle_enclosure();
+        self.choose_block_lists();
+        self.charge_services();
+        for name in self.budgets.stale.clone() {
+            let charge = self.reader().policy_charge(&name);
+            self.budgets.charge(ObjectRef::namespaced(Kind::NetworkPolicy, name.0, name.1), charge);
+        }
+        for namespace in std::mem::take(&mut self.budgets.charged) {
+            let total = self.budgets.totals.get(&namespace).copied().unwrap_or_default();
+            let over = cost::exceeds(total, self.isolation.namespace_flow_budget);
+            if over != self.reader().is_over_budget(&namespace) {
+                self.review_namespace(&namespace);
+                self.budgets.over.set(namespace, (), over.then_some(()));
+            }
+        }
+        for name in std::mem::take(&mut self.budgets.stale) {
+            let new = self.reader().peers(&name);
+            let old = self.budgets.peers.remove(&name).unwrap_or_default();
+            for filled in new.symmetric_difference(&old) {
+                let add = new.contains(filled);
+                match filled.clone() {
+                    (Some(vpc), selector) => self.count_network_selector(vpc, selector, add),
+                    (None, selector) => self.count_target(Target { selector, owner: None }, add),
+                }
+            }
+            self.budgets.peers.extend((!new.is_empty()).then_some((name, new)));
+        }
+    }
+}
+
+impl StoreReader<'_> {
+    /// Whether a namespace's objects together exceed its budget.
+    pub(crate) fn is_over_budget(self, namespace: &Arc<str>) -> bool {
+        self.read(&self.stores.budgets.over, namespace.clone()).next().is_some()
+    }
+
+    /// Says which budget a policy or a Service with this estimate is over, if any.
+    pub(crate) fn excess(self, what: &str, namespace: &Arc<str>, flows: u64) -> Option<String> {
+        let settings = self.isolation();
+        if cost::exceeds(flows, settings.flow_budget) {
+            return Some(format!(
+                "the {what} needs about {flows} flows on a node, more than --flow-budget={}",
+                settings.flow_budget
+            ));
+        }
+        self.is_over_budget(namespace).then(|| format!(
+            "namespace {namespace} needs more than --namespace-flow-budget={} flows on a node, this {what} about {flows}",
+            settings.namespace_flow_budget
+        ))
+    }
+}
