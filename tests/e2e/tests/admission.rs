@@ -124,6 +124,12 @@ fn a_restricted_namespace_cannot_redirect_traffic(cluster: &Cluster) -> Result<(
     static_pod["spec"]["nodeName"] = "n1".into();
     create(TENANT, &static_pod)?;
 
+    let mut probed = pod("probed", "note");
+    probed["spec"]["containers"][0]["lifecycle"] = json!({"preStop": {"httpGet": {"port": 80}}});
+    create(TENANT, &probed)?;
+    probed["spec"]["containers"][0]["lifecycle"]["preStop"]["httpGet"]["host"] = "203.0.113.1".into();
+    refused(create(TENANT, &probed), "cannot set host")?;
+
     label("privileged")?;
     eventually("the policy to end", || create(TENANT, &pod("new", bgp)))?;
     label("misspelt")?;

@@ -42,7 +42,7 @@ fn set_resources(cluster: &Cluster, resources: &Value) -> Result<()> {
 }
 
 #[apply(cluster_test)]
-fn a_costly_policy_stalls_no_other_tenant(cluster: &Cluster) -> Result<()> {
+fn a_costly_policy_drops_no_packet_of_others_and_restarts_nothing(cluster: &Cluster) -> Result<()> {
     let deployment =
         api::get(&cluster.lab, &format!("/apis/apps/v1/namespaces/{SYSTEM}/deployments/{CONTROLLER}"))?;
     let usual = deployment.pointer(RESOURCES).context("no resources")?;
@@ -66,13 +66,13 @@ fn costly_policies(cluster: &Cluster) -> Result<()> {
     policy(&costly, "web", json!({ "ingress": [block_list(30_000, &["TCP", "UDP", "SCTP"])] }))?;
     let created = Instant::now();
     warned(cluster, &costly, "web", "--flow-budget")?;
-    say(format!("a policy of ten times the budget is refused after {:.2?} (target 1 s)", created.elapsed()));
+    say(format!("a policy over the budget is refused after {:.2?} (target 1 s)", created.elapsed()));
     blocked(cluster, &near.source(), &web.addresses, PORT)?;
     let explained = ko(cluster, "explain netpol costly/web")?;
     ensure!(explained.lines().next().is_some_and(|line| line.contains("--flow-budget")), "{explained}");
 
     let flow = Flow::start(cluster, &near, far.addresses[0])?;
-    policy(&costly, "web", json!({ "ingress": [block_list(7_100, &["TCP"])] }))?;
+    policy(&costly, "web", json!({ "ingress": [block_list(29_000, &["TCP"])] }))?;
     let edited = Instant::now();
     reachable(cluster, &near.source(), &web.addresses, PORT)?;
     cluster.settle_flows()?;

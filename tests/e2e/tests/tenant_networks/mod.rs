@@ -1,5 +1,7 @@
 //! `examples/tenant-networks/`: service accounts with the role `admin` in one namespace each create networks.
 
+mod neighbors;
+
 use std::net::IpAddr;
 
 use anyhow::{Context, Result, bail, ensure};
