@@ -83,6 +83,32 @@ async fn pods_of_a_vlan_subnet_are_on_the_physical_network() {
     let error = node.plugger.add(&request(&pod, &namespace, 1)).await.unwrap_err();
     assert!(error.message.contains("10.9.0.22 has already been used by host with MAC"), "{error}");
 
+    // A pod that claims to be a migrating VM is checked too. Only an owner with the VM's own MAC is no conflict.
+    sh(&wire.namespace, "ip addr add 10.9.0.24/24 dev wire");
+    sh(&wire.namespace, "ip addr add fd09::25/64 dev wire nodad");
+    sh(&node.namespace, "ip addr add 10.9.0.26/24 dev br-net1");
+    for (number, taken) in [(4, Some("10.9.0.24")), (5, Some("fd09::25")), (6, Some("10.9.0.26")), (7, None)]
+    {
+        let mut pod = pod_on_the_lan(number);
+        pod.vmi = Some(pod.name.clone());
+        pod.annotations.insert(crds::keys::MIGRATION_JOB.into(), "job".into());
+        if taken.is_none() {
+            let source = pod_on_the_lan(1);
+            for key in [crds::keys::IP_ADDRESS, crds::keys::MAC_ADDRESS] {
+                pod.annotations.insert(key.into(), source.annotations[key].clone());
+            }
+        }
+        node.route_pod(&pod);
+        let namespace = new_namespace();
+        match (node.plugger.add(&request(&pod, &namespace, 1)).await, taken) {
+            (Err(error), Some(ip)) => {
+                assert!(error.message.contains(&format!("{ip} has already")), "{error}")
+            }
+            (Ok(_), None) => {}
+            (result, _) => panic!("pod {number}: {result:?}"),
+        }
+    }
+
     // A gateway that does not answer fails the ADD and is named.
     let mut pod = pod_on_the_lan(3);
     pod.annotations.insert(crds::keys::pod_key("ovn", "gateway"), "10.9.0.250,fd09::250".into());

@@ -250,5 +250,8 @@ monitoring:
   # Create a ServiceMonitor and a PrometheusRule with these labels. Needs the Prometheus Operator's CRDs.
   prometheusOperator: false
   labels: {}
+  # A Secret whose key `token` the ServiceMonitor sends over TLS. With restricted namespaces, only a token that may get
+  # the URL /metrics sees the names of pods and subnets.
+  tokenSecret: ""
   # Create a ConfigMap with the dashboard, for Grafana's sidecar.
   dashboard: false

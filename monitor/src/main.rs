@@ -18,6 +18,7 @@ use clap::{Parser, Subcommand};
 use prometheus_client::encoding::text::{encode, encode_registry};
 use prometheus_client::registry::Registry;
 use tokio::signal::unix::{SignalKind, signal};
+use tokio_util::sync::CancellationToken;
 
 use gauges::Gauges;
 
@@ -82,9 +83,12 @@ async fn main() -> Result<()> {
     let listener = tokio::net::TcpListener::bind(address)
         .await
         .with_context(|| format!("failed to listen on {address}"))?;
+    let client = kube::Client::try_default().await.context("failed to load the API server configuration")?;
+    let routes = secure::hide_names(Router::new().route("/metrics", get(metrics)), client);
+    let tls = secure::server_config(secure::Terms::default(), &node)?;
     let mut terminate = signal(SignalKind::terminate())?;
     tokio::select! {
-        result = axum::serve(listener, Router::new().route("/metrics", get(metrics))) => Ok(result?),
+        () = secure::serve_with_optional_tls(listener, tls, routes, CancellationToken::new()) => Ok(()),
         result = poll => result,
         Some(()) = futures::future::OptionFuture::from(pinger.as_ref().map(pinger::Pinger::run)) => Ok(()),
         _ = terminate.recv() => Ok(()),

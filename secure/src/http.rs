@@ -1,50 +1,85 @@
-//! An HTTP/1.1 server with a timeout for request headers, so that idle clients cannot exhaust file
-//! descriptors.
+//! An HTTP/1.1 server that limits its connections, and the size and duration of request headers.
 
+use std::any::Any;
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use axum::Router;
 use axum::serve::Listener;
+use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tower::ServiceExt;
 
+use crate::connections::Connections;
+
 /// The time allowed from connecting, or from the last response, to the end of the next request's headers.
-const HEAD: Duration = Duration::from_secs(3);
+pub(crate) const HEAD: Duration = Duration::from_secs(3);
+/// The size of a connection's buffer, which must hold a request's headers.
+const BUFFER: usize = 64 << 10;
+
+/// A request extension with the client's address. A Unix socket has none.
+#[derive(Clone, Copy)]
+pub(crate) struct Peer(pub(crate) Option<IpAddr>);
 
 /// Serves until cancelled, then stops accepting and finishes the requests in progress.
-pub async fn http<L: Listener>(mut listener: L, router: Router, cancel: CancellationToken) {
-    let connections = TaskTracker::new();
-    while let Some((stream, _)) = cancel.run_until_cancelled(listener.accept()).await {
-        let router = router.clone();
-        let service = service_fn(move |request| router.clone().oneshot(request));
-        let mut connection = Box::pin(
-            http1::Builder::new()
-                .timer(TokioTimer::new())
-                .header_read_timeout(HEAD)
-                .serve_connection(TokioIo::new(stream), service),
-        );
-        let stop = cancel.clone();
-        connections.spawn(async move {
-            let ended = tokio::select! {
-                ended = connection.as_mut() => ended,
-                () = stop.cancelled() => {
-                    connection.as_mut().graceful_shutdown();
-                    connection.await
-                }
-            };
-            if let Err(error) = ended {
-                tracing::debug!(error = %error, "an HTTP connection ended");
-            }
-        });
+pub async fn http<L: Listener>(listener: L, router: Router, cancel: CancellationToken) {
+    let serve = |stream, peer| serve_connection(stream, peer, router.clone(), cancel.clone());
+    accept(listener, &cancel, serve).await;
+}
+
+/// Runs `serve` for each connection until cancelled, and then waits for those that are open.
+pub(crate) async fn accept<L: Listener, F: Future<Output = ()> + Send + 'static>(
+    mut listener: L,
+    cancel: &CancellationToken,
+    serve: impl Fn(L::Io, Peer) -> F,
+) {
+    let tasks = TaskTracker::new();
+    let mut connections = Connections::default();
+    while let Some((stream, address)) = cancel.run_until_cancelled(listener.accept()).await {
+        let ip = (&address as &dyn Any).downcast_ref().map(SocketAddr::ip);
+        let task = tasks.spawn(serve(stream, Peer(ip)));
+        if let Some(ip) = ip {
+            connections.add(ip, task.abort_handle());
+        }
     }
     // Clients that connect from now on are refused instead of waiting.
     drop(listener);
-    connections.close();
-    connections.wait().await;
+    tasks.close();
+    tasks.wait().await;
+}
+
+pub(crate) async fn serve_connection(
+    stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    peer: Peer,
+    router: Router,
+    cancel: CancellationToken,
+) {
+    let service = service_fn(move |mut request: hyper::Request<Incoming>| {
+        request.extensions_mut().insert(peer);
+        router.clone().oneshot(request)
+    });
+    let mut connection = Box::pin(
+        http1::Builder::new()
+            .timer(TokioTimer::new())
+            .header_read_timeout(HEAD)
+            .max_buf_size(BUFFER)
+            .serve_connection(TokioIo::new(stream), service),
+    );
+    let ended = tokio::select! {
+        ended = connection.as_mut() => ended,
+        () = cancel.cancelled() => {
+            connection.as_mut().graceful_shutdown();
+            connection.await
+        }
+    };
+    if let Err(error) = ended {
+        tracing::debug!(%error, "an HTTP connection ended");
+    }
 }
 
 #[cfg(test)]

@@ -14,6 +14,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 use serde_json::Value;
 use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
 
 use crate::flags::Flags;
 use crate::routes::Routes;
@@ -85,6 +86,9 @@ impl Metrics {
         let address = flags.node_ips.first().copied().unwrap_or(Ipv4Addr::LOCALHOST.into());
         let address = SocketAddr::new(address, flags.pprof_port);
         let listener = tokio::net::TcpListener::bind(address).await;
-        Ok(axum::serve(listener.with_context(|| format!("failed to listen on {address}"))?, router).await?)
+        let listener = listener.with_context(|| format!("failed to listen on {address}"))?;
+        let tls = secure::server_config(secure::Terms::default(), "kube-ovn-speaker")?;
+        secure::serve_with_optional_tls(listener, tls, router, CancellationToken::new()).await;
+        Ok(())
     }
 }

@@ -164,3 +164,17 @@ pub async fn serve(
     });
     futures::future::join_all(servers).await;
 }
+
+/// Serves until `stop`, without requiring TLS or a token. See [`secure::hide_names`] for what a token adds.
+pub(crate) async fn serve_open(
+    listeners: Vec<TcpListener>,
+    health: Health,
+    tls: Arc<rustls::ServerConfig>,
+    client: kube::Client,
+    stop: CancellationToken,
+) {
+    let routes = health.clone().probes().merge(secure::hide_names(health.metrics_routes(), client));
+    let serve =
+        |listener| secure::serve_with_optional_tls(listener, tls.clone(), routes.clone(), stop.clone());
+    futures::future::join_all(listeners.into_iter().map(serve)).await;
+}

@@ -5,15 +5,20 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use crds::flows::{Batch, MAX_RECORDS, NODE_PORT, Query, Record};
+use crds::flows::{Batch, MAX_NODE_BYTES, MAX_RECORDS, NODE_PORT, Query, Record, trim_fairly};
 use futures::StreamExt;
 use http_body_util::{BodyExt, Limited};
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
 
 /// A token that only the daemons accept. Their certificates are self-signed, so it must be worth no more.
 const TOKEN: &str = "/run/weir-flows/token";
 const TIMEOUT: Duration = Duration::from_secs(3);
 const AT_ONCE: usize = 64;
-const MAX_ANSWER: usize = 16 << 20;
+/// How many answers of one query are in memory at a time. The others wait on their nodes.
+const READ_AT_ONCE: usize = 2;
+/// The records, and room for the rest of an answer.
+const MAX_ANSWER: usize = MAX_NODE_BYTES + 4096;
 const MAX_WARNINGS: usize = 10;
 
 #[derive(Default)]
@@ -43,16 +48,13 @@ impl Nodes {
             .clone())
     }
 
-    async fn ask(&self, ip: IpAddr, query: &Query) -> anyhow::Result<Batch<Record>> {
-        let namespace = query.namespace.as_ref().map(|name| format!("&namespace={name}")).unwrap_or_default();
-        let path = format!("/flows?from={}&to={}&merge={}{namespace}", query.from, query.to, query.merge);
-        let response = self.client(ip)?.send(hyper::Request::get(path).body(Vec::new().into())?).await?;
+    async fn ask(&self, ip: IpAddr, path: &str, reading: &Semaphore) -> anyhow::Result<Batch<Record>> {
+        let request = hyper::Request::get(path).body(Vec::new().into())?;
+        let response = timeout(TIMEOUT, self.client(ip)?.send(request)).await??;
         anyhow::ensure!(response.status().is_success(), "{}", response.status());
-        let body = Limited::new(response.into_body(), MAX_ANSWER)
-            .collect()
-            .await
-            .map_err(anyhow::Error::from_boxed)?;
-        Ok(serde_json::from_slice(&body.to_bytes())?)
+        let _permit = reading.acquire().await?;
+        let body = timeout(TIMEOUT, Limited::new(response.into_body(), MAX_ANSWER).collect()).await?;
+        Ok(serde_json::from_slice(&body.map_err(anyhow::Error::from_boxed)?.to_bytes())?)
     }
 
     /// The newest records of all nodes, each with its node.
@@ -65,14 +67,20 @@ impl Nodes {
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
             .retain(|ip, _| nodes.iter().any(|node| node.1 == *ip));
-        let ask =
-            |(node, ip)| async move { (node, tokio::time::timeout(TIMEOUT, self.ask(ip, query)).await) };
-        let (mut answers, mut all) =
-            (futures::stream::iter(nodes).map(ask).buffer_unordered(AT_ONCE), Batch::new(query.to));
+        let max_bytes = query.max_bytes.unwrap_or(MAX_NODE_BYTES);
+        let mut path =
+            format!("/flows?from={}&to={}&merge={}&max_bytes={max_bytes}", query.from, query.to, query.merge);
+        path.extend(query.namespace.iter().map(|name| format!("&namespace={name}")));
+        path.extend(query.namespace_uid.iter().map(|uid| format!("&namespace_uid={uid}")));
+        let path = &path;
+        let reading = &Semaphore::new(READ_AT_ONCE);
+        let ask = |(node, ip)| async move { (node, self.ask(ip, path, reading).await) };
+        let mut answers = futures::stream::iter(nodes).map(ask).buffer_unordered(AT_ONCE);
+        let mut all = Batch::new(query.to);
         let mut omitted = 0;
         while let Some((node, answer)) = answers.next().await {
             let node: Arc<str> = node;
-            let mut batch = match answer.unwrap_or_else(|elapsed| Err(elapsed.into())) {
+            let mut batch = match answer {
                 Ok(batch) => batch,
                 Err(error) => {
                     tracing::debug!(%node, "failed to get flow records: {error:#}");
@@ -86,7 +94,10 @@ impl Nodes {
             all.warnings.extend(batch.warnings.iter().map(|warning| format!("node {node}: {warning}")));
             all.items.extend(batch.items.into_iter().map(|record| (node.clone(), record)));
             all.items.sort_by_key(|(_, (_, time, _))| *time);
-            omitted += all.items.drain(..all.items.len().saturating_sub(MAX_RECORDS)).count();
+            omitted += trim_fairly(&mut all.items, MAX_RECORDS, |(_, (it, ..))| (&it.local.namespace, 1));
+            omitted += trim_fairly(&mut all.items, max_bytes, |(_, (it, ..))| {
+                (&it.local.namespace, it.record_bytes())
+            });
         }
         all.warnings.truncate(MAX_WARNINGS);
         all.warnings

@@ -183,6 +183,29 @@ impl Api {
         self.call("GET", path, None, timeout).await
     }
 
+    /// Reads a page of a list, unless it has more than `limit` bytes.
+    pub(crate) async fn get_page(
+        &self,
+        path: &str,
+        limit: usize,
+        timeout: Duration,
+    ) -> Result<Option<Vec<u8>>, ApiError> {
+        let work = async {
+            let mut body = self.stream(path, timeout).await?;
+            let mut page = Vec::new();
+            while let Some(frame) = body.frame().await {
+                let frame = frame.map_err(|error| ApiError::Transport(chain(&error)))?;
+                let data = frame.into_data().unwrap_or_default();
+                if page.len() + data.len() > limit {
+                    return Ok(None);
+                }
+                page.extend_from_slice(&data);
+            }
+            Ok(Some(page))
+        };
+        self.timed("GET", path, timeout, work).await
+    }
+
     /// Creates an object in the collection `path`.
     ///
     /// # Errors
@@ -267,6 +290,16 @@ impl Api {
             let bytes = collect(response.into_body()).await?;
             if status.is_success() { Ok(bytes) } else { Err(ApiError::from_answer(status.as_u16(), &bytes)) }
         };
+        self.timed(method, path, timeout, work).await
+    }
+
+    async fn timed<T>(
+        &self,
+        method: &str,
+        path: &str,
+        timeout: Duration,
+        work: impl Future<Output = Result<T, ApiError>>,
+    ) -> Result<T, ApiError> {
         let started = Instant::now();
         let result = tokio::time::timeout(timeout, work).await.unwrap_or(Err(ApiError::Timeout(timeout)));
         if let Some(metrics) = self.metrics.get() {

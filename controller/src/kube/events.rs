@@ -7,9 +7,9 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use runtime::fair;
 use runtime::kube::TokenBucket;
 use serde_json::{Value, json};
-use tokio::sync::mpsc;
 use tracing::debug;
 
 use crate::kube::client::Api;
@@ -36,14 +36,14 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// Queues events for sending. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Recorder {
-    queue: mpsc::Sender<EventFact>,
+    queue: fair::Sender<EventFact>,
     metrics: Arc<Metrics>,
 }
 
 impl Recorder {
     /// Starts the task that sends events. `instance` is this pod's name.
     pub fn start(api: Api, guard: LeaderGuard, metrics: Arc<Metrics>, instance: String) -> Self {
-        let (queue, mut waiting) = mpsc::channel::<EventFact>(QUEUE);
+        let (queue, mut waiting) = fair::channel::<EventFact>(QUEUE);
         let counted = metrics.clone();
         tokio::spawn(async move {
             let mut aggregator = Aggregator::new();
@@ -72,9 +72,11 @@ impl Recorder {
         Self { queue, metrics }
     }
 
-    /// Queues an event; drops it when the queue is full.
-    pub fn record(&self, fact: EventFact) {
-        if self.queue.try_send(fact).is_err() {
+    /// Queues an event. When the queue is full, the namespace with the most events loses one.
+    pub fn record(&self, mut fact: EventFact) {
+        // A message may quote a whole annotation, and thousands of them stay in memory.
+        fact.message = shortened(&fact.message).into();
+        if self.queue.send(fact.object.namespace.to_string(), fact).is_some() {
             self.metrics.event("overflow");
         }
     }
@@ -163,6 +165,13 @@ impl Aggregator {
     }
 }
 
+fn shortened(message: &str) -> String {
+    if message.len() <= MESSAGE_LIMIT {
+        return message.into();
+    }
+    format!("{}...", &message[..message.floor_char_boundary(MESSAGE_LIMIT - 3)])
+}
+
 /// The collection and content of a new Event.
 fn new_event(fact: &EventFact, time: &str, instance: &str) -> (String, Value) {
     let object = &fact.object;
@@ -170,15 +179,6 @@ fn new_event(fact: &EventFact, time: &str, instance: &str) -> (String, Value) {
     let namespace = if object.namespace.is_empty() { "default" } else { &object.namespace };
     let (api_version, kind) =
         Resource::of(object.kind).map_or(("v1", "Object"), |resource| (resource.api_version, resource.name));
-    let mut message = fact.message.to_string();
-    if message.len() > MESSAGE_LIMIT {
-        let mut end = MESSAGE_LIMIT - 3;
-        while !message.is_char_boundary(end) {
-            end -= 1;
-        }
-        message.truncate(end);
-        message.push_str("...");
-    }
     let body = json!({
         "apiVersion": "v1",
         "kind": "Event",
@@ -195,7 +195,7 @@ fn new_event(fact: &EventFact, time: &str, instance: &str) -> (String, Value) {
         },
         "type": if fact.warning { "Warning" } else { "Normal" },
         "reason": &*fact.reason,
-        "message": message,
+        "message": shortened(&fact.message),
         "source": { "component": COMPONENT },
         "reportingComponent": COMPONENT,
         "reportingInstance": instance,

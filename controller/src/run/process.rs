@@ -118,11 +118,14 @@ pub async fn run_on(
     let listeners = health::bind(&settings.listen).await?;
     let listening =
         listeners.iter().filter_map(|listener| listener.local_addr().ok()).map(|at| at.to_string()).collect();
-    let secure = settings.secure.clone().map(|config| {
-        let access = secure::Access::new(api.kube());
-        health::Secure { config, access }
-    });
-    tokio::spawn(health::serve(listeners, health.clone(), secure, servers_stop.clone()));
+    if let Some(config) = settings.secure.clone() {
+        let secure = health::Secure { config, access: secure::Access::new(api.kube()) };
+        tokio::spawn(health::serve(listeners, health.clone(), Some(secure), servers_stop.clone()));
+    } else {
+        let tls = secure::server_config(secure::Terms::default(), &settings.pod_name)
+            .map_err(|error| format!("failed to create the certificate for metrics: {error}"))?;
+        tokio::spawn(health::serve_open(listeners, health.clone(), tls, api.kube(), servers_stop.clone()));
+    }
 
     let identity: Arc<OnceLock<String>> = Arc::default();
     let (queries_out, queries) = mpsc::channel(64);

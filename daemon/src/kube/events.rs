@@ -14,10 +14,10 @@ use std::time::{Duration, Instant};
 use k8s_openapi::api::core::v1::Event;
 use kube::api::{Api, Patch, PatchParams, PostParams};
 use kube::{Client, Resource};
+use runtime::fair;
 use runtime::kube::TokenBucket;
 use serde_json::json;
 use sha2::Digest;
-use tokio::sync::mpsc;
 
 /// The type of an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -94,7 +94,7 @@ impl Occurrence {
 /// Queues events for sending. Cheap to clone; never blocks.
 #[derive(Clone, Debug)]
 pub struct Recorder {
-    queue: Option<mpsc::Sender<Occurrence>>,
+    queue: Option<fair::Sender<Occurrence>>,
     dropped: Arc<AtomicU64>,
 }
 
@@ -123,7 +123,7 @@ impl Recorder {
             occurrence.message =
                 message.chars().take(half).chain(['…']).chain(message.chars().skip(length - half)).collect();
         }
-        if queue.try_send(occurrence).is_err() {
+        if queue.send(occurrence.object.namespace.clone(), occurrence).is_some() {
             self.dropped.fetch_add(1, Ordering::Relaxed);
         }
     }
@@ -153,7 +153,7 @@ pub struct EventSink {
     client: Client,
     /// Source component: the node's name, as in Kube-OVN.
     component: String,
-    queue: mpsc::Receiver<Occurrence>,
+    queue: fair::Receiver<Occurrence>,
     dropped: Arc<AtomicU64>,
     sent: HashMap<Occurrence, Sent>,
 }
@@ -167,7 +167,7 @@ struct Sent {
 impl EventSink {
     /// A sink and its recorder. [`EventSink::run`] must be spawned.
     pub fn new(client: Client, component: &str) -> (Self, Recorder) {
-        let (sender, queue) = mpsc::channel(QUEUE);
+        let (sender, queue) = fair::channel(QUEUE);
         let dropped = Arc::<AtomicU64>::default();
         let sink = Self {
             client,
@@ -308,7 +308,7 @@ mod tests {
 
     #[test]
     fn a_full_queue_drops_and_counts() {
-        let (sender, _queue) = mpsc::channel(1);
+        let (sender, _queue) = fair::channel(1);
         let recorder = Recorder { queue: Some(sender), dropped: Arc::default() };
         for _ in 0..3 {
             recorder.record(ObjectRef::pod("n", "p", "u"), EventType::Normal, "R", "m".into());
@@ -316,13 +316,13 @@ mod tests {
         assert_eq!(recorder.dropped(), 2);
     }
 
-    #[test]
-    fn a_long_message_keeps_its_start_and_its_end() {
-        let (sender, mut queue) = mpsc::channel(1);
+    #[tokio::test]
+    async fn a_long_message_keeps_its_start_and_its_end() {
+        let (sender, mut queue) = fair::channel(1);
         let recorder = Recorder { queue: Some(sender), dropped: Arc::default() };
         let message = format!("annotation {}; correct it", "é".repeat(100_000));
         recorder.record(ObjectRef::pod("web", "a", "u"), EventType::Warning, "R", message);
-        let message = queue.try_recv().unwrap().message;
+        let message = queue.recv().await.unwrap().message;
         assert!(message.capacity() < 10_000);
         assert!(message.starts_with("annotation é") && message.ends_with("é; correct it"));
     }

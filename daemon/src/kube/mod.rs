@@ -11,6 +11,7 @@ pub(crate) mod firewalls;
 pub(crate) mod ipsec;
 pub(crate) mod load_balancers;
 mod lookup;
+pub(crate) mod namespaces;
 mod northd;
 mod paced;
 mod patch;

@@ -9,6 +9,7 @@ use super::domains::{Resolver, SelectedPort};
 use super::firewalls::Firewall;
 use super::ipsec::IpsecView;
 use super::load_balancers::Layer2Address;
+use super::namespaces::NamespaceUid;
 use super::northd::NorthdView;
 use super::rules::Rule;
 use super::services::{EndpointSlice, ProxiedService, ProxyNode};
@@ -62,6 +63,7 @@ cluster_fact!(
     Resolver,
     SelectedPort,
     Firewall,
+    NamespaceUid,
     ProxyNode
 );
 

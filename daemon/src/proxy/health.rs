@@ -35,6 +35,7 @@ pub(super) async fn serve(
     mut health: watch::Receiver<Health>,
     node: &str,
     recorder: &Recorder,
+    tenants: &secure::Tenants,
 ) {
     let (mut servers, mut failed) = (BTreeMap::new(), BTreeSet::new());
     loop {
@@ -48,7 +49,11 @@ pub(super) async fn serve(
             }
             match bind(SocketAddr::new(Ipv6Addr::UNSPECIFIED.into(), port)).await {
                 Ok(listener) => {
-                    let router = if port == node_port { of_node(&health) } else { of_service(port, &health) };
+                    let router = if port == node_port {
+                        of_node(&health)
+                    } else {
+                        of_service(port, &health, tenants.clone())
+                    };
                     let server = tokio::spawn(secure::http(listener, router, CancellationToken::new()));
                     servers.insert(port, AbortOnDropHandle::new(server));
                     failed.remove(&port);
@@ -93,11 +98,15 @@ fn of_node(health: &watch::Receiver<Health>) -> Router {
     Router::new().route("/healthz", answer(true)).route("/livez", answer(false))
 }
 
-fn of_service(port: u16, health: &watch::Receiver<Health>) -> Router {
+fn of_service(port: u16, health: &watch::Receiver<Health>, tenants: secure::Tenants) -> Router {
+    // Start following the namespaces now, because a health check must not wait for the API server.
+    tenants.may_exist_now();
     let health = health.clone();
     Router::new().fallback(async move || {
         let health = health.borrow();
-        let ((namespace, name), count) = health.ports.get(&port).cloned().unwrap_or_default();
+        let (service, count) = health.ports.get(&port).cloned().unwrap_or_default();
+        // Otherwise a tenant could list the Services of others by scanning a node's ports.
+        let (namespace, name) = if tenants.may_exist_now() { Default::default() } else { service };
         let body = json!({
             "service": {"namespace": &*namespace, "name": &*name},
             "localEndpoints": count,

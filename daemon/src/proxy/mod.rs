@@ -52,8 +52,9 @@ pub async fn run(
 ) {
     let (watches, node) = (Arc::new(ProxyWatches::new()), flags.node_name());
     let node_ports = watch::channel(None).1;
+    let tenants = secure::Tenants::new(client.clone());
     let sources =
-        Sources { settings: ProxyFlags::default(), watches: watches.clone(), ovs: None, node_ports };
+        Sources { settings: ProxyFlags::default(), watches: watches.clone(), ovs: None, node_ports, tenants };
     tokio::select! {
         () = watches.follow(&client, Some(&node), &cancel), if flags.kube_proxy_replacement => {}
         () = run_with(flags.clone(), cluster, sources, recorder, cancel.clone()) => {}
@@ -68,12 +69,13 @@ pub(crate) struct Sources {
     pub(crate) ovs: Option<Ovs>,
     /// What [`node_ports`] publishes, if the settings name CIDRs.
     pub(crate) node_ports: watch::Receiver<Option<Vec<IpAddr>>>,
+    pub(crate) tenants: secure::Tenants,
 }
 
 pub(crate) async fn run_with(
     flags: Arc<Flags>,
     cluster: Arc<Cluster>,
-    Sources { settings, watches, ovs, node_ports }: Sources,
+    Sources { settings, watches, ovs, node_ports, tenants }: Sources,
     recorder: Recorder,
     cancel: CancellationToken,
 ) {
@@ -104,7 +106,7 @@ pub(crate) async fn run_with(
     tokio::select! {
         () = cancel.cancelled() => {}
         () = proxy.run(&settings, node_ports) => {}
-        () = health::serve(flags.proxy_healthz_port, reported, &node, &recorder) => {}
+        () = health::serve(flags.proxy_healthz_port, reported, &node, &recorder, &tenants) => {}
         () = flows::delete_stale(changed_flows) => {}
     }
 }

@@ -23,6 +23,7 @@ use self::flood::{EXEMPTION, Exemptions};
 use self::ipfix::{Parser, Sample};
 use self::ports::Ports;
 use self::ring::{Loss, Ring};
+use crate::kube::{Reflector, namespaces};
 use crate::pod::plug::Plugger;
 
 /// More IPFIX collectors, separated by commas.
@@ -82,9 +83,11 @@ async fn collect(ring: &Mutex<Ring>, sources: &Sources) -> std::io::Result<()> {
     let targets = others.split_terminator(',').map(String::from).chain([socket.local_addr()?.to_string()]);
     let (paused, ports) = (watch::Sender::new(false), watch::Sender::default());
     let (flooded, floods) = mpsc::channel(1);
+    let uids = Reflector::new("namespaces").optional();
     tokio::select! {
+        () = namespaces::follow(&uids, &sources.client) => Ok(()),
         () = exporter::keep(sources.database.clone(), targets.collect(), paused.subscribe()) => Ok(()),
-        () = ports::follow(&sources.plugger, &sources.folder, &ports) => Ok(()),
+        () = ports::follow(&sources.plugger, &uids, &sources.folder, &ports) => Ok(()),
         () = relieve(floods, &sources.folder, ring, &paused) => Ok(()),
         result = receive(&socket, ring, ports.subscribe(), &flooded) => result,
     }

@@ -10,7 +10,8 @@ use crds::flows::{Connection, EGRESS_BIT, Local};
 use tokio::sync::watch;
 
 use super::ipfix::Sample;
-use crate::kube::Subscriptions;
+use crate::kube::namespaces::NamespaceUid;
+use crate::kube::{Reflector, Subscriptions};
 use crate::ovs::BR_INT;
 use crate::ovs::openflow::Session;
 use crate::pod::attachments::pod_of;
@@ -38,9 +39,17 @@ impl Ports {
     }
 }
 
-pub(super) async fn follow(plugger: &Plugger, folder: &Path, published: &watch::Sender<Ports>) {
+pub(super) async fn follow(
+    plugger: &Plugger,
+    uids: &Reflector<NamespaceUid>,
+    folder: &Path,
+    published: &watch::Sender<Ports>,
+) {
     let (cluster, mut ovs, mut datapaths) = (&plugger.cluster, plugger.ovs.subscribe(), HashMap::new());
-    let mut objects = Subscriptions::default().and(cluster.pods.subscribe()).and(cluster.ips.subscribe());
+    let mut objects = Subscriptions::default()
+        .and(cluster.pods.subscribe())
+        .and(cluster.ips.subscribe())
+        .and(uids.subscribe());
     let mut resync = tokio::time::interval(RESYNC);
     loop {
         objects.mark_unchanged();
@@ -74,6 +83,9 @@ pub(super) async fn follow(plugger: &Plugger, folder: &Path, published: &watch::
             (local.namespace, local.pod, local.workload) =
                 (pod.namespace.clone(), pod.name.clone(), pod.workload());
             local.subnet.clone_from(&ip.subnet);
+            if let Some(uid) = uids.object(&pod.namespace.as_str().into()) {
+                local.namespace_uid.clone_from(&uid.0);
+            }
             // Records share it, so an equal one is reused.
             let old = ip
                 .addresses

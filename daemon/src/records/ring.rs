@@ -1,11 +1,16 @@
 //! The node's recent records, and its counters.
 
 use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
+use std::sync::Arc;
 
-use crds::flows::{Batch, Connection, MAX_RECORDS, Query, Record, Verdict};
+use crds::flows::{
+    Batch, Connection, Local, MAX_NODE_BYTES, MAX_RECORDS, Query, Record, Verdict, trim_fairly,
+};
 
-/// About 8 MiB.
+/// In records, which makes about 8 MiB.
 const CAPACITY: usize = 100_000;
+/// The names of a pod, which its records share, take at most the memory of this many records.
+const POD_SIZE: usize = 12;
 const EVICTED_AT_ONCE: usize = 1000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -23,6 +28,32 @@ struct History {
     records: VecDeque<Record>,
     /// The time of the last record that made room for others.
     evicted: Option<i64>,
+    /// The number of records of each pod.
+    pods: HashMap<Arc<Local>, usize>,
+}
+
+impl History {
+    fn size(&self) -> usize {
+        self.records.len() + POD_SIZE * self.pods.len()
+    }
+
+    fn push(&mut self, (mut connection, time, count): Record) {
+        let pod = self.pods.entry(connection.local);
+        connection.local = pod.key().clone();
+        *pod.or_default() += 1;
+        self.records.push_back((connection, time, count));
+    }
+
+    fn evict_oldest(&mut self) {
+        let count = EVICTED_AT_ONCE.min(self.records.len().div_ceil(2));
+        for (connection, time, _) in self.records.drain(..count) {
+            self.evicted = Some(time);
+            self.pods.entry(connection.local).and_modify(|records| *records -= 1);
+        }
+        self.pods.retain(|_, records| *records > 0);
+        self.pods.shrink_to(2 * self.pods.len());
+        self.records.shrink_to(self.records.len() + 4 * count);
+    }
 }
 
 /// A namespace, a workload, whether it is egress, and a verdict.
@@ -72,20 +103,17 @@ impl Ring {
             let series =
                 (local.namespace.clone(), local.workload.clone(), connection.egress, connection.verdict);
             *self.counters.entry(series).or_default() += u64::from(count);
-            self.past
-                .entry(local.namespace.clone())
-                .or_default()
-                .records
-                .push_back((connection, second, count));
-            self.size += 1;
+            let history = self.past.entry(local.namespace.clone()).or_default();
+            self.size -= history.size();
+            history.push((connection, second, count));
+            self.size += history.size();
         }
         while self.size > CAPACITY
-            && let Some(largest) = self.past.values_mut().max_by_key(|history| history.records.len())
+            && let Some(largest) = self.past.values_mut().max_by_key(|history| history.size())
         {
-            let count = EVICTED_AT_ONCE.min(largest.records.len().div_ceil(2));
-            largest.evicted = largest.records.drain(..count).next_back().map(|(_, time, _)| time);
-            largest.records.shrink_to(largest.records.len() + 4 * EVICTED_AT_ONCE);
-            self.size -= count;
+            self.size -= largest.size();
+            largest.evict_oldest();
+            self.size += largest.size();
             self.past.retain(|_, history| !history.records.is_empty());
         }
     }
@@ -97,16 +125,22 @@ impl Ring {
             Vec::from_iter(self.past.iter().filter(|(name, _)| wanted(name)).map(|(_, history)| history));
         let mut merged = HashMap::<_, (i64, u32)>::new();
         for (connection, time, count) in histories.iter().flat_map(|history| &history.records) {
-            if (query.from..query.to).contains(time) {
+            // A record without a UID is limited by `from`, which the API sets to no earlier than the namespace's creation.
+            let uid = &connection.local.namespace_uid;
+            let is_own = uid.is_empty() || query.namespace_uid.as_ref().is_none_or(|wanted| wanted == uid);
+            if is_own && (query.from..query.to).contains(time) {
                 let (last, sum) =
                     merged.entry((connection, if query.merge { 0 } else { *time })).or_default();
                 (*last, *sum) = (*time, sum.saturating_add(*count));
             }
         }
-        let (mut all, mut batch) = (Vec::from_iter(merged), Batch::new(now));
+        let mut all = Vec::from_iter(merged);
         all.sort_by_key(|((connection, _), (time, _))| (*time, *connection));
-        let omitted = all.len().saturating_sub(MAX_RECORDS);
-        batch.items = all[omitted..]
+        let max_bytes = query.max_bytes.unwrap_or(MAX_NODE_BYTES).min(MAX_NODE_BYTES);
+        let mut omitted = trim_fairly(&mut all, MAX_RECORDS, |((it, _), _)| (&it.local.namespace, 1));
+        omitted += trim_fairly(&mut all, max_bytes, |((it, _), _)| (&it.local.namespace, it.record_bytes()));
+        let mut batch = Batch::new(now);
+        batch.items = all
             .iter()
             .map(|((connection, _), (time, count))| ((*connection).clone(), *time, *count))
             .collect();
@@ -128,8 +162,6 @@ impl Ring {
 #[cfg(test)]
 mod tests {
     use std::net::IpAddr;
-
-    use crds::flows::Local;
 
     use super::*;
 
@@ -154,5 +186,40 @@ mod tests {
         let (busy, warnings) = read("busy", false);
         assert_eq!((busy.len(), busy.last(), warnings), (MAX_RECORDS, Some(&(14, 1)), 2));
         assert!(ring.size <= CAPACITY);
+    }
+
+    fn of_pod(namespace: &str, uid: &str, pod: &str) -> Connection {
+        let mut local = Local::default();
+        local.namespace = namespace.into();
+        local.namespace_uid = uid.into();
+        local.pod = pod.into();
+        Connection::new(local.into(), [IpAddr::from([10, 0, 0, 1]); 2], (6, 80), 4)
+    }
+
+    #[test]
+    fn records_end_with_the_uid_of_their_namespace() {
+        let mut ring = Ring::default();
+        ring.add(of_pod("shop", "first", "secret"), 1);
+        ring.add(of_pod("shop", "second", "own"), 1);
+        let mut query = Query::default();
+        query.to = 2;
+        query.namespace = Some("shop".into());
+        query.namespace_uid = Some("second".into());
+        assert_eq!(ring.read(&query, 2).items, [(of_pod("shop", "second", "own"), 1, 1)]);
+    }
+
+    #[test]
+    fn long_names_fill_neither_the_memory_nor_an_answer() {
+        let mut ring = Ring::default();
+        ring.add(of_pod("quiet", "", "web"), 1);
+        (0..20_000).for_each(|pod| ring.add(of_pod("busy", "", &format!("{pod:0253}")), 2));
+        let mut query = Query::default();
+        query.to = 3;
+        query.max_bytes = Some(100_000);
+        let batch = ring.read(&query, 3);
+        assert!(ring.past["busy"].pods.len() < CAPACITY / POD_SIZE);
+        assert!(serde_json::to_vec(&batch.items).unwrap().len() <= 100_000);
+        assert_eq!(batch.items[0].0.local.namespace, "quiet");
+        assert!(batch.warnings[0].contains("left out"));
     }
 }

@@ -72,12 +72,10 @@ impl Collector for Counters {
         let help = "Connections of this node's workloads, and packets without a reply";
         let mut metric = encoder.encode_descriptor("weir_flows", help, None, MetricType::Counter)?;
         for ((namespace, workload, egress, verdict), count) in &ring.counters {
-            // An owner reference can have any text.
-            let workload = workload.replace(['"', '\\', '\n'], "_");
             let direction = if *egress { "egress" } else { "ingress" };
             let labels = [
                 ("namespace", &**namespace),
-                ("workload", &workload),
+                ("workload", workload),
                 ("direction", direction),
                 ("verdict", verdict.name()),
             ];

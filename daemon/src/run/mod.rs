@@ -196,22 +196,21 @@ pub async fn run_with(flags: Flags, proxy: ProxyFlags) -> anyhow::Result<()> {
         max_version: &flags.tls_max_version,
         cipher_suites: &flags.tls_cipher_suites,
     };
-    let tls = flags.secure_serving.then(|| secure::server_config(terms, &plugger.node)).transpose()?;
+    let terms = if flags.secure_serving { terms } else { secure::Terms::default() };
+    let tls = secure::server_config(terms, &plugger.node)?;
+    let open_metrics = secure::hide_names(health::figures(health.clone()), kube.clone());
     let layer2_health = layer2::Health::default();
     for address in health::addresses(&flags, flags.pprof_port) {
         let listener = health::bind(address).await.with_context(|| format!("bind {address}"))?;
         let stop = cancel.clone();
-        if let Some(tls) = &tls {
+        let probes = health::probes(health.clone()).merge(layer2_health.router());
+        if flags.secure_serving {
             let guard = from_fn_with_state(secure::Access::new(kube.clone()), secure::guard);
-            let probes = health::probes(health.clone()).merge(layer2_health.router());
             let whole = probes.clone().merge(health::figures(health.clone()).layer(guard));
             servers.spawn(secure::serve(listener, tls.clone(), whole, probes, stop));
         } else {
-            let router = health::router(health.clone()).merge(layer2_health.router());
-            servers.spawn(async move {
-                secure::http(listener, router, stop).await;
-                Ok(())
-            });
+            let router = probes.merge(open_metrics.clone());
+            servers.spawn(secure::serve_with_optional_tls(listener, tls.clone(), router, stop).map(Ok));
         }
     }
     let mut checked = conncheck::listen(&flags).await?;

@@ -75,7 +75,9 @@ impl Services {
                 proxy::node_ports::follow(cidrs, host.netlink, changes, publish),
             );
         }
-        let sources = proxy::Sources { settings, watches: watches.clone(), ovs: Some(ovs), node_ports };
+        let tenants = secure::Tenants::new(client.clone());
+        let sources =
+            proxy::Sources { settings, watches: watches.clone(), ovs: Some(ovs), node_ports, tenants };
         let (node, proxies, cancel) = (flags.node_name(), flags.kube_proxy_replacement, cancel.clone());
         tasks.keep("Service proxy", proxy::run_with(flags, cluster, sources, recorder, cancel.clone()));
         tasks.keep("Service and rule watch", async move {

@@ -129,4 +129,82 @@ metadata:
 spec:
   policyName: weir-restricted-namespaces
   validationActions: [Deny]
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: weir-restricted-sizes
+  annotations:
+    kubernetes.io/description: Limits the parts of a restricted namespace's objects that Weir keeps in memory
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    matchPolicy: Equivalent
+    objectSelector: {}
+    namespaceSelector:
+      matchExpressions:
+        - {key: ovn.kubernetes.io/isolation, operator: Exists}
+        - {key: ovn.kubernetes.io/isolation, operator: NotIn, values: [privileged]}
+    resourceRules:
+      - apiGroups: ["", apps, networking.k8s.io, kubeovn.io, kubevirt.io]
+        apiVersions: [v1]
+        operations: [CREATE, UPDATE]
+        resources: [pods, services, configmaps, deployments, statefulsets, networkpolicies, tenant-networks,
+          virtualmachines, virtualmachineinstances, virtualmachineinstancemigrations]
+        scope: Namespaced
+  # Each measure is a list with the value of the new object and that of the old one.
+  variables:
+    - name: objects
+      expression: "[dyn(object), request.operation == 'CREATE' ? dyn({}) : dyn(oldObject)]"
+    - name: labels
+      expression: variables.objects.map(o, size(o.?metadata.?labels.orValue({})))
+    # Weir reads only these annotations. Those that it writes to a running pod must always fit.
+    - name: annotations
+      expression: >-
+        variables.objects.map(o, [o.?metadata.?annotations.orValue({}), o.?spec.?template.?metadata.?annotations.orValue({})]
+        .map(m, m.map(key, !key.startsWith('kubectl.kubernetes.io/') &&
+        key.matches('kubernetes[.]io/|^k8s[.]|multus|^kubevirt[.]io/'), size(key) + size(bytes(m[key]))).sum()).sum())
+    - name: references
+      expression: >-
+        variables.objects.map(o, o.?metadata.?finalizers.orValue([]).map(name, size(name)).sum() +
+        o.?metadata.?ownerReferences.orValue([]).map(r, size(bytes(r.apiVersion + r.kind + r.name + r.uid))).sum())
+    - name: containers
+      expression: >-
+        variables.objects.map(o, o.?spec.?containers.orValue([]) + o.?spec.?initContainers.orValue([]))
+    - name: ports
+      expression: variables.containers.map(list, list.map(c, size(c.?ports.orValue([]))).sum())
+    - name: probes
+      expression: >-
+        variables.containers.map(list, list.map(c,
+        [c.?startupProbe, c.?livenessProbe, c.?readinessProbe, c.?lifecycle.?postStart, c.?lifecycle.?preStop].map(p,
+        size(bytes(p.?httpGet.?path.orValue(''))) +
+        p.?httpGet.?httpHeaders.orValue([]).map(h, size(bytes(h.name + h.value))).sum()).sum()).sum())
+  validations:
+    - expression: variables.labels[0] <= 64 || variables.labels[0] <= variables.labels[1]
+      message: an object can have at most 64 labels in a restricted namespace
+    - expression: >-
+        variables.annotations[0] <= 16384 || variables.annotations[0] <= variables.annotations[1] ||
+        request.userInfo.username == 'system:serviceaccount:{{ .Release.Namespace }}:ovn'
+      message: >-
+        the annotations of Kubernetes, Weir, Multus and KubeVirt can have at most 16 KiB per object in a restricted namespace
+    - expression: variables.references[0] <= 4096 || variables.references[0] <= variables.references[1]
+      message: owner references and finalizers can have at most 4 KiB per object in a restricted namespace
+    - expression: request.operation != 'CREATE' || variables.ports[0] <= 1024
+      message: a pod can declare at most 1,024 ports in a restricted namespace
+    - expression: request.operation != 'CREATE' || variables.probes[0] <= 16384
+      message: the paths and headers of a pod's probes and hooks can have at most 16 KiB in a restricted namespace
+    # The controller keeps the data of the ConfigMaps that it has generated.
+    - expression: >-
+        request.resource.resource != 'configmaps' ||
+        !variables.objects[0].?metadata.?annotations[?'ovn.kubernetes.io/applied-hash'].hasValue() ||
+        request.userInfo.username == 'system:serviceaccount:{{ .Release.Namespace }}:ovn'
+      message: only Weir may set the annotation ovn.kubernetes.io/applied-hash on a ConfigMap in a restricted namespace
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: weir-restricted-sizes
+spec:
+  policyName: weir-restricted-sizes
+  validationActions: [Deny]
 {{- end }}

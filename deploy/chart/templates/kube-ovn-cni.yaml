@@ -43,6 +43,10 @@ rules:
   - apiGroups: [networking.k8s.io]
     resources: [servicecidrs]
     verbs: [get, list, watch]
+  # Flow records belong to a namespace's UID, and metrics hide names while a namespace is restricted.
+  - apiGroups: [""]
+    resources: [namespaces]
+    verbs: [list, watch]
   # For UDP flows and the kube-proxy replacement.
   - apiGroups: [discovery.k8s.io]
     resources: [endpointslices]
@@ -50,7 +54,7 @@ rules:
   - apiGroups: ["", events.k8s.io]
     resources: [events]
     verbs: [create, patch, update]
-  # Authorizes metrics requests with --secure-serving.
+  # Authorizes metrics requests.
   - apiGroups: [authentication.k8s.io]
     resources: [tokenreviews]
     verbs: [create]

@@ -66,7 +66,7 @@ rules:
   - apiGroups: ["", events.k8s.io]
     resources: [events]
     verbs: [create, patch, update]
-  # Authorizes metrics requests with --secure-serving.
+  # Authorizes metrics requests.
   - apiGroups: [authentication.k8s.io]
     resources: [tokenreviews]
     verbs: [create]

@@ -23,6 +23,37 @@ metadata:
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: kube-ovn-pinger}
 subjects:
   - {kind: ServiceAccount, name: kube-ovn-pinger, namespace: {{ quote .Release.Namespace }}}
+---
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: weir-monitor
+  namespace: {{ quote .Release.Namespace }}
+---
+# While a namespace is restricted, only authorized clients get the names in the metrics.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: weir-monitor
+rules:
+  - apiGroups: [""]
+    resources: [namespaces]
+    verbs: [list, watch]
+  - apiGroups: [authentication.k8s.io]
+    resources: [tokenreviews]
+    verbs: [create]
+  - apiGroups: [authorization.k8s.io]
+    resources: [subjectaccessreviews]
+    verbs: [create]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: weir-monitor
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: weir-monitor}
+subjects:
+  - {kind: ServiceAccount, name: kube-ovn-pinger, namespace: {{ quote .Release.Namespace }}}
+  - {kind: ServiceAccount, name: weir-monitor, namespace: {{ quote .Release.Namespace }}}
 {{- $names := list "kube-ovn-pinger" "kube-ovn-monitor" }}
 {{- /* The monitor reads the files and sockets of each member. */}}
 {{- if or (include "weir.claim" .) (include "weir.external" .) }}{{ $names = list "kube-ovn-pinger" }}{{ end }}
@@ -64,7 +95,7 @@ spec:
       tolerations: {{ toJson $.Values.agent.tolerations }}
       {{- else }}
       hostNetwork: true
-      automountServiceAccountToken: false
+      serviceAccountName: weir-monitor
       nodeSelector: {kubernetes.io/os: linux, kube-ovn/role: master}
       tolerations: {{ toJson $.Values.central.tolerations }}
       {{- end }}
@@ -80,6 +111,7 @@ spec:
           command: [/kube-ovn/weir-monitor, ovn]
           {{- end }}
           env:
+            {{- if not $pinger }}{{ include "weir.apiServerEnv" $ | nindent 12 }}{{ end }}
             - {name: NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
             - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
             - {name: HOST_IP, valueFrom: {fieldRef: {fieldPath: status.hostIP}}}
@@ -93,6 +125,7 @@ spec:
           resources: {{ toJson $.Values.monitoring.resources }}
           readinessProbe:
             httpGet: {path: /metrics, port: {{ if $pinger }}8080{{ else }}10661{{ end }}}
+            timeoutSeconds: 3
           volumeMounts:
             - {name: ovn-run, mountPath: /run/ovn, readOnly: true}
             {{- if $pinger }}

@@ -11,7 +11,15 @@ spec:
     matchExpressions:
       - {key: app, operator: In, values: [kube-ovn-controller, kube-ovn-cni, kube-ovn-pinger, kube-ovn-monitor{{ if (.Values.speaker).enabled }}, kube-ovn-speaker{{ end }}]}
   endpoints:
-    - {port: metrics, interval: 15s}
+    - port: metrics
+      interval: 15s
+      {{- with .Values.monitoring.tokenSecret }}
+      scheme: https
+      # Each program creates its own certificate.
+      tlsConfig: {insecureSkipVerify: true}
+      authorization:
+        credentials: {name: {{ quote . }}, key: token}
+      {{- end }}
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule

@@ -57,7 +57,7 @@ pub fn unsolicited_neighbour_advertisement(mac: [u8; 6], address: Ipv6Addr) -> V
 /// The reply of `mac` to an ARP request or neighbor solicitation, if it asks for an address that is `owned`.
 pub fn neighbor_reply(frame: &[u8], mac: [u8; 6], owned: impl Fn(IpAddr) -> bool) -> Option<Vec<u8>> {
     if let Some(request) = ArpMessage::parse(frame) {
-        // Another host's announcement is no question.
+        // Ignore replies and gratuitous ARP.
         if frame.get(20..22)? != [0, 1]
             || request.sender_ip == request.target_ip
             || !owned(request.target_ip.into())
@@ -89,6 +89,36 @@ fn advertisement(mac: [u8; 6], address: Ipv6Addr, to: ([u8; 6], Ipv6Addr)) -> Ve
     message.extend(address.octets());
     message.extend([2, 1]); // option: target link-layer address, 8 bytes
     message.extend(mac);
+    icmpv6_frame(mac, address, to, message)
+}
+
+/// A neighbor solicitation for `target` from the link-local address of `mac`. Unlike a solicitation from the unspecified
+/// address, it does not disturb a host that is still checking `target` for duplicates (RFC 4862 §5.4.3).
+pub fn neighbor_solicitation(mac: [u8; 6], target: Ipv6Addr) -> Vec<u8> {
+    let [a, b, c, d, e, f] = mac;
+    let source = Ipv6Addr::from([0xfe, 0x80, 0, 0, 0, 0, 0, 0, a ^ 2, b, c, 0xff, 0xfe, d, e, f]);
+    let [.., x, y, z] = target.octets();
+    let group = Ipv6Addr::from([0xff, 2, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1, 0xff, x, y, z]);
+    let mut message = vec![135, 0, 0, 0, 0, 0, 0, 0];
+    message.extend(target.octets());
+    message.extend([1, 1]); // option: source link-layer address, 8 bytes
+    message.extend(mac);
+    icmpv6_frame(mac, source, ([0x33, 0x33, 0xff, x, y, z], group), message)
+}
+
+/// The address and its owner's MAC, if the frame is an ARP reply or a neighbor advertisement for the host `asker`.
+pub fn neighbor_answer(frame: &[u8], asker: [u8; 6]) -> Option<(IpAddr, [u8; 6])> {
+    let is_unicast = frame.starts_with(&asker);
+    if let Some(reply) = ArpMessage::parse(frame) {
+        // Some hosts broadcast their reply to a probe.
+        return (is_unicast || frame[32..38] == asker).then_some((reply.sender_ip.into(), reply.sender_mac));
+    }
+    let target = *frame.get(62..)?.first_chunk::<16>()?;
+    let is_advertisement = frame[12..14] == [0x86, 0xdd] && frame[20..22] == [58, 255] && frame[54] == 136;
+    (is_unicast && is_advertisement).then_some((target.into(), *frame[6..].first_chunk()?))
+}
+
+fn icmpv6_frame(mac: [u8; 6], address: Ipv6Addr, to: ([u8; 6], Ipv6Addr), mut message: Vec<u8>) -> Vec<u8> {
     let sum = icmpv6_checksum(address, to.1, &message).to_be_bytes();
     message[2..4].copy_from_slice(&sum);
 

@@ -15,7 +15,10 @@ mod sysctl;
 mod xtables;
 
 pub use ethtool::EthtoolSocket;
-pub use frame::{ArpMessage, arp_probe, gratuitous_arp, neighbor_reply, unsolicited_neighbour_advertisement};
+pub use frame::{
+    ArpMessage, arp_probe, gratuitous_arp, neighbor_answer, neighbor_reply, neighbor_solicitation,
+    unsolicited_neighbour_advertisement,
+};
 pub use heap::{bound_heap, trim_heap};
 pub use hops::{Datagram, receive_with_hops, tell_hops};
 pub use inotify::FolderWatch;

@@ -104,6 +104,23 @@ impl ArpSocket {
         Self::bind(index, protocol, &filter)
     }
 
+    /// Opens one for the ARP or IPv6 frames of any VLAN that answer the host with the address `mac`.
+    ///
+    /// # Errors
+    /// As [`Self::open`].
+    pub fn for_answers(index: u32, ipv6: bool, mac: [u8; 6]) -> io::Result<Self> {
+        let [_, _, end @ ..] = mac;
+        let load =
+            |offset| SockFilter::new((libc::BPF_LD | libc::BPF_W | libc::BPF_ABS) as u16, 0, 0, offset);
+        let skip_if_equal = |count| {
+            SockFilter::new((libc::BPF_JMP | libc::BPF_JEQ) as u16, count, 0, u32::from_be_bytes(end))
+        };
+        let accept = |length| SockFilter::new(libc::BPF_RET as u16, 0, 0, length);
+        // Compares the end of the Ethernet destination, and that of ARP's target.
+        let filter = [load(2), skip_if_equal(3), load(34), skip_if_equal(1), accept(0), accept(u32::MAX)];
+        Self::bind(index, if ipv6 { libc::ETH_P_IPV6 } else { libc::ETH_P_ARP }, &filter)
+    }
+
     fn bind(index: u32, protocol: libc::c_int, filter: &[SockFilter]) -> io::Result<Self> {
         // Protocol 0: nothing arrives before the device is chosen.
         let socket = Socket::new(Domain::PACKET, Type::RAW, Some(Protocol::from(0)))?;

@@ -7,7 +7,22 @@ use crds::flows::{self, End, Flow, Record, Rule, Verdict};
 
 use super::Core;
 use super::audit::{self, Party, Seen};
+use crate::model::facts::Kind;
 use crate::model::objects::{Pod, Protocol};
+
+/// Labels and Services are copied into every record of a pod.
+const MAX_LABEL_BYTES: usize = 2048;
+const MAX_SERVICES: usize = 16;
+
+/// Such a pod's labels are all left out, because a part of them would select other pods too.
+fn has_too_many_labels(party: &Party<'_>) -> bool {
+    const PUNCTUATION: usize = 6;
+    let mut bytes = 0;
+    party.pod.into_iter().flat_map(|pod| pod.meta.labels.iter()).any(|(key, value)| {
+        bytes += key.len() + value.len() + PUNCTUATION;
+        bytes > MAX_LABEL_BYTES
+    })
+}
 
 fn end(ip: IpAddr, party: &Party<'_>) -> End {
     let mut end = End::default();
@@ -18,7 +33,10 @@ fn end(ip: IpAddr, party: &Party<'_>) -> End {
         end.workload =
             flows::workload(&meta.name, owner, meta.labels.get("pod-template-hash").map(|hash| &**hash));
         (end.namespace, end.pod) = (meta.namespace.to_string(), meta.name.to_string());
-        end.labels = meta.labels.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect();
+        if !has_too_many_labels(party) {
+            end.labels =
+                meta.labels.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect();
+        }
     }
     end
 }
@@ -27,6 +45,11 @@ impl Core {
     /// The nodes to ask for records, with their addresses.
     pub fn node_addresses(&self) -> Vec<(Arc<str>, IpAddr)> {
         self.world.node_addresses()
+    }
+
+    /// Whether a subnet is a TenantNetwork's, so that all namespaces in it have agreed to share it.
+    pub fn is_tenant_subnet(&self, subnet: &str) -> bool {
+        self.world.stores().tenant_of(Kind::Subnet, &Arc::from(subnet)).is_some()
     }
 
     /// Describes a record of a node, given its deciding rule with that ACL's tier and priority.
@@ -50,6 +73,7 @@ impl Core {
             Party { ip, pod, node }
         });
         let mut ends = parties.each_ref().map(|party| end(party.ip, party));
+        flow.truncated = parties.iter().any(has_too_many_labels);
         // These outlast the pod.
         (ends[own].namespace, ends[own].pod) = (local.namespace.clone(), local.pod.clone());
         ends[own].workload.clone_from(&local.workload);
@@ -58,7 +82,12 @@ impl Core {
         let port = Protocol::parse(&flow.protocol).map(|protocol| (protocol, connection.port));
         if let Some((pod, port)) = parties[1].pod.zip(port) {
             let names = world.stores().services_of(&pod.meta.namespace, parties[1].ip, port);
-            flow.services = names.iter().map(|name| format!("{}/{name}", pod.meta.namespace)).collect();
+            flow.truncated |= names.len() > MAX_SERVICES;
+            flow.services = names
+                .iter()
+                .take(MAX_SERVICES)
+                .map(|name| format!("{}/{name}", pod.meta.namespace))
+                .collect();
         }
         let seen = Seen { node, egress: connection.egress, parties, port };
         let audited =

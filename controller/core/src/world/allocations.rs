@@ -478,6 +478,12 @@ impl World {
     }
 
     fn refuse(&mut self, port: &Arc<str>, error: &Error, subnets: Vec<Arc<str>>) {
+        let asker = self.allocations.wanted.get(port).and_then(|owner| self.owner_meta(owner));
+        let error = super::holders::hide(
+            self,
+            &asker.map(|meta| meta.namespace.clone()).unwrap_or_default(),
+            error.clone(),
+        );
         let refusal = Refusal { reason: error.reason().into(), message: error.to_string().into(), subnets };
         self.allocations.refused.insert(port.clone(), refusal);
     }

@@ -13,6 +13,7 @@ mod eips;
 mod ends;
 mod events;
 mod gateway;
+mod holders;
 #[cfg(test)]
 mod incremental_tests;
 mod intake;

@@ -148,7 +148,7 @@ impl World {
         found
     }
 
-    fn address_objections(&self, namespace: &str, Demand { mut request, from }: Demand) -> Vec<Finding> {
+    fn address_objections(&self, namespace: &Arc<str>, Demand { mut request, from }: Demand) -> Vec<Finding> {
         if from.is_some() || self.ipam.lease(&request.port).is_some_and(|held| self.fits(held, &request)) {
             return Vec::new();
         }
@@ -165,11 +165,11 @@ impl World {
         let passes = |holder: &str| match self.allocations.wanted.get(holder) {
             Some(Owner::Pod(..) | Owner::Attachment(..)) => self.running(holder).is_none(),
             Some(_) => false,
-            None => self.ips.get(holder).is_some_and(|ip| *ip.spec.namespace == *namespace),
+            None => self.ips.get(holder).is_some_and(|ip| ip.spec.namespace == *namespace),
         };
         let lasting =
             errors.filter(|error| !matches!(error, Error::Conflict { holder, .. } if passes(holder)));
-        lasting.map(|error| finding(&error)).collect()
+        lasting.map(|error| finding(&super::holders::hide(self, namespace, error))).collect()
     }
 
     /// For each interface of a new pod, the alternatives for its node.

@@ -24,6 +24,11 @@ use controller_core::model::resource::Resource;
 
 /// Objects per page of a list.
 const PAGE: usize = 500;
+/// A larger page is requested again with fewer objects. Otherwise 500 ConfigMaps could take 500 MiB.
+const PAGE_BYTES: usize = 16 << 20;
+/// An object of this size waits until the core's queue is short, so that the queue never holds many of them.
+const LARGE_OBJECT: usize = 32 << 10;
+const SHORT_QUEUE: usize = 8;
 /// How long a page may take.
 const LIST_TIMEOUT: Duration = Duration::from_secs(30);
 /// Timeout for the response headers of a watch.
@@ -295,6 +300,15 @@ impl Watch {
         Err(ApiError::from_answer(404, b""))
     }
 
+    /// Waits until the core's queue has room for an object of this many bytes.
+    async fn wait_for_room(&self, bytes: usize) -> Result<(), Closed> {
+        if bytes >= LARGE_OBJECT {
+            let free = self.inputs.max_capacity().saturating_sub(SHORT_QUEUE);
+            drop(self.inputs.reserve_many(free).await.map_err(|_| Closed)?);
+        }
+        Ok(())
+    }
+
     async fn send(&self, input: Input) -> Result<(), Closed> {
         self.inputs.send(Delivery { at: Instant::now(), input }).await.map_err(|_| Closed)
     }
@@ -317,13 +331,21 @@ impl Watch {
         self.discover().await?;
         let mut objects: HashMap<Key, Object> = HashMap::new();
         let mut next: Option<String> = None;
+        let mut count = PAGE;
         let version = loop {
-            let mut path = format!("{}?limit={PAGE}{}", self.resource.collection(), self.selector());
+            let mut path = format!("{}?limit={count}{}", self.resource.collection(), self.selector());
             if let Some(token) = &next {
                 path.push_str("&continue=");
                 path.push_str(&escape(token));
             }
-            let body = self.api.get(&path, LIST_TIMEOUT).await?;
+            let limit = if count > 1 { PAGE_BYTES } else { usize::MAX };
+            let Some(body) = self.api.get_page(&path, limit, LIST_TIMEOUT).await? else {
+                count = count.div_ceil(4);
+                continue;
+            };
+            if body.len() < PAGE_BYTES / 4 {
+                count = PAGE.min(count * 2);
+            }
             self.statuses.with(kind, |status| status.proof = Some(Instant::now()));
             let page: Page<'_> =
                 serde_json::from_slice(&body).map_err(|error| ApiError::Decode(error.to_string()))?;

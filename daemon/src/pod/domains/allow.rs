@@ -1,12 +1,13 @@
 //! Adds the addresses of an answer to DNSNameResolvers, and waits until this node's flows have them.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashSet;
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use crds::{DnsNameResolverStatus, ResolvedAddress, ResolvedName};
+use secure::Slots;
 use tokio::time::{sleep, timeout};
 
 use crate::kube::domains::{DomainWatches, Resolver, edit_status, expiry};
@@ -24,6 +25,11 @@ const POLL: Duration = Duration::from_millis(5);
 /// OVS revalidates the datapath's cached flows a few milliseconds after a change. Until then, a cached drop still applies.
 const REVALIDATION: Duration = Duration::from_millis(20);
 const SWEEP: Duration = Duration::from_secs(5);
+/// How many renewals of one namespace may wait. A later lookup repeats one that is skipped.
+const RENEWALS: usize = 64;
+/// How many lookups poll OVS at a time, on the node and for one namespace.
+const POLLS: usize = 64;
+const POLLS_PER_NAMESPACE: usize = 8;
 
 pub(super) struct Allower {
     client: kube::Client,
@@ -33,7 +39,9 @@ pub(super) struct Allower {
     /// The addresses that were seen in this node's flows, with their resolvers.
     installed: Mutex<HashSet<(String, IpAddr)>>,
     /// One write at a time for each namespace, so that none can crowd out the others.
-    turns: Mutex<HashMap<String, Arc<tokio::sync::Mutex<()>>>>,
+    turns: Slots,
+    renewals: Slots,
+    polls: Slots,
 }
 
 fn now() -> i64 {
@@ -82,7 +90,15 @@ fn add(status: &mut DnsNameResolverStatus, name: &str, addresses: &[(IpAddr, u32
 
 impl Allower {
     pub(super) fn new(client: kube::Client, watches: Arc<DomainWatches>, folder: PathBuf) -> Self {
-        Self { client, watches, folder, installed: Mutex::default(), turns: Mutex::default() }
+        Self {
+            client,
+            watches,
+            folder,
+            installed: Mutex::default(),
+            turns: Slots::per_client(1),
+            renewals: Slots::per_client(RENEWALS),
+            polls: Slots::new(POLLS, POLLS_PER_NAMESPACE),
+        }
     }
 
     /// Those of a port's policies that have a name.
@@ -115,10 +131,17 @@ impl Allower {
                     addresses.iter().any(|(ip, ttl)| left(ip) < lifetime(*ttl)),
                 );
                 if due {
-                    let write = own.clone().write(namespace, resolver.name.clone(), name, addresses);
-                    if new { write.await? } else { drop(tokio::spawn(timeout(HOLD, write))) }
+                    let write = own.clone().write(namespace.clone(), resolver.name.clone(), name, addresses);
+                    if new {
+                        write.await?;
+                    } else if let Some(slot) = own.renewals.try_acquire(&namespace) {
+                        tokio::spawn(async move {
+                            let _slot = slot;
+                            timeout(HOLD, write).await
+                        });
+                    }
                 }
-                own.wait_installed(&resolver, ips, new).await
+                own.wait_installed(&namespace, &resolver, ips, new).await
             }
         };
         let all = timeout(HOLD, futures::future::try_join_all(resolvers.iter().map(one))).await;
@@ -134,9 +157,7 @@ impl Allower {
         name: String,
         addresses: Vec<(IpAddr, u32)>,
     ) -> kube::Result<()> {
-        let turn =
-            self.turns.lock().unwrap_or_else(PoisonError::into_inner).entry(namespace).or_default().clone();
-        let _turn = turn.lock().await;
+        let _turn = self.turns.acquire(&namespace).await;
         let current = self.watches.resolvers.object(&resolver.as_str().into()).unwrap_or_default();
         if addresses
             .iter()
@@ -154,6 +175,7 @@ impl Allower {
 
     async fn wait_installed(
         &self,
+        namespace: &str,
         resolver: &Resolver,
         mut ips: Vec<IpAddr>,
         new: bool,
@@ -161,12 +183,15 @@ impl Allower {
         let installed = || self.installed.lock().unwrap_or_else(PoisonError::into_inner);
         ips.retain(|ip| new || !installed().contains(&(resolver.name.clone(), *ip)));
         let Some(marker) = resolver.marker.filter(|_| !ips.is_empty()) else { return Ok(()) };
+        let slot = self.polls.acquire(namespace).await;
         let mut switch = Session::open(&self.folder, BR_INT).await?;
         for ip in &ips {
             while !switch.has_flow(marker.0, *ip).await? {
                 sleep(POLL).await;
             }
         }
+        drop(switch);
+        drop(slot);
         sleep(REVALIDATION).await;
         installed().extend(ips.into_iter().map(|ip| (resolver.name.clone(), ip)));
         Ok(())
@@ -181,10 +206,6 @@ impl Allower {
                 all.get(name.as_str()).is_some_and(|it| it.addresses.contains_key(ip))
             };
             self.installed.lock().unwrap_or_else(PoisonError::into_inner).retain(has);
-            self.turns
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .retain(|_, turn| Arc::strong_count(turn) > 1);
             for resolver in all
                 .values()
                 .filter(|it| !it.policy.is_empty() && it.addresses.values().any(|end| *end <= now()))

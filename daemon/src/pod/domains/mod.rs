@@ -19,7 +19,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
 use self::allow::Allower;
-use self::proxy::Proxy;
+use self::proxy::{Limits, Proxy};
 use super::attachments::pod_of;
 use super::plug::{NETNS, Plugger, sandbox};
 use crate::kube::domains::{DomainWatches, dns_servers};
@@ -40,7 +40,13 @@ pub(crate) async fn run(
 ) {
     let watches = Arc::new(DomainWatches::new());
     let allower = Arc::new(Allower::new(client.clone(), watches.clone(), folder));
-    let mut pods = Pods { plugger: &plugger, client: &client, allower: &allower, servers: Vec::new() };
+    let mut pods = Pods {
+        plugger: &plugger,
+        client: &client,
+        allower: &allower,
+        limits: Arc::default(),
+        servers: Vec::new(),
+    };
     tokio::select! {
         () = watches.follow(&client, &plugger.node, &cancel) => {}
         () = allower.expire() => {}
@@ -52,6 +58,7 @@ struct Pods<'a> {
     plugger: &'a Plugger,
     client: &'a kube::Client,
     allower: &'a Arc<Allower>,
+    limits: Arc<Limits>,
     servers: Vec<IpAddr>,
 }
 
@@ -118,7 +125,7 @@ impl Pods<'_> {
         let ips = interface.external_id("ip").unwrap_or_default();
         let has_family = |server: &&IpAddr| ips.split(',').any(|ip| ip.contains(':') == server.is_ipv6());
         let namespace = interface.external_id("pod_namespace").unwrap_or_default();
-        let proxy = Proxy::new(self.allower.clone(), netns, port, namespace);
+        let proxy = Proxy::new(self.limits.clone(), self.allower.clone(), netns, port, namespace);
         let serving = proxy.listen(self.servers.iter().filter(has_family).copied().collect()).await?;
         Ok(Some(AbortOnDropHandle::new(tokio::spawn(serving))))
     }

@@ -11,6 +11,7 @@ use std::time::Duration;
 use futures::StreamExt;
 use futures::future::join_all;
 use futures::stream::FuturesUnordered;
+use secure::Slots;
 use socket2::{Domain, Socket, Type};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpSocket, TcpStream, UdpSocket};
@@ -33,7 +34,24 @@ const QUERIES: usize = 64;
 const CONNECTIONS: usize = 16;
 const DATAGRAM: usize = 4096;
 
+/// The limits that all pods of the node share, each with a smaller one per namespace.
+pub(super) struct Limits {
+    /// UDP queries, which take up to 8 KiB each.
+    udp: Slots,
+    /// TCP queries, which take up to 256 KiB each.
+    tcp: Slots,
+    /// Threads that open a socket in a pod.
+    threads: Slots,
+}
+
+impl Default for Limits {
+    fn default() -> Self {
+        Self { udp: Slots::new(2048, 256), tcp: Slots::new(256, 32), threads: Slots::new(16, 2) }
+    }
+}
+
 pub(super) struct Proxy {
+    limits: Arc<Limits>,
     allower: Arc<Allower>,
     netns: Namespace,
     port: String,
@@ -85,8 +103,14 @@ async fn exchange(socket: Socket, server: IpAddr, query: &[u8]) -> io::Result<Ve
 }
 
 impl Proxy {
-    pub(super) fn new(allower: Arc<Allower>, netns: Namespace, port: &str, namespace: &str) -> Self {
-        Self { allower, netns, port: port.into(), namespace: namespace.into() }
+    pub(super) fn new(
+        limits: Arc<Limits>,
+        allower: Arc<Allower>,
+        netns: Namespace,
+        port: &str,
+        namespace: &str,
+    ) -> Self {
+        Self { limits, allower, netns, port: port.into(), namespace: namespace.into() }
     }
 
     /// Redirects the pod's queries for as long as the returned future lives.
@@ -121,7 +145,10 @@ impl Proxy {
                 received = socket.recv_from(&mut buffer), if open.len() < QUERIES => {
                     let Ok((length, client)) = received else { continue };
                     let query = buffer[..length].to_vec();
-                    open.push(async move { socket.send_to(&self.answer(server, Type::DGRAM, &query).await?, client).await });
+                    open.push(async move {
+                        let _slot = timeout(UPSTREAM, self.limits.udp.acquire(&self.namespace)).await?;
+                        socket.send_to(&self.answer(server, Type::DGRAM, &query).await?, client).await
+                    });
                 }
                 Some(_) = open.next() => {}
             }
@@ -144,6 +171,9 @@ impl Proxy {
 
     async fn converse(&self, server: IpAddr, mut client: TcpStream) -> io::Result<()> {
         loop {
+            // An idle connection holds no buffer, and so needs no slot.
+            timeout(IDLE, client.peek(&mut [0])).await??;
+            let _slot = timeout(UPSTREAM, self.limits.tcp.acquire(&self.namespace)).await?;
             let query = timeout(IDLE, read_message(&mut client)).await??;
             let answer = self.answer(server, Type::STREAM, &query).await?;
             timeout(IDLE, write_message(&mut client, &answer)).await??;
@@ -154,7 +184,10 @@ impl Proxy {
         if let Some(answer) = self.answer_allowed(server, kind, query).await {
             return Ok(answer);
         }
-        exchange(self.netns.run_async(move || open(server, kind, Some(MARK))).await??, server, query).await
+        let slot = self.limits.threads.acquire(&self.namespace).await;
+        let socket = self.netns.run_async(move || open(server, kind, Some(MARK))).await??;
+        drop(slot);
+        exchange(socket, server, query).await
     }
 
     /// `None` if no policy has the name, or the node gets no answer.

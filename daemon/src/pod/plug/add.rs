@@ -5,6 +5,7 @@ use std::time::Instant;
 
 use cni::api::{CniRequest, CniResponse, HostEnd};
 
+use super::bridge_probe::BridgeProbe;
 use super::choices::{answer, api_routes, redact, validate};
 use super::container::Container;
 use super::del::without_port;
@@ -262,6 +263,12 @@ impl Plugger {
         phase: &mut Phases<'_>,
     ) -> Result<(u32, Vec<cni::api::Route>, Option<HostEnd>), PlugError> {
         phase.done("queue");
+        // A migrating VM and a pod behind a logical gateway have their addresses from the start.
+        if !target.late
+            && let Some(probe) = BridgeProbe::open(self, target).await?
+        {
+            probe.run(if target.localnet.is_some() { &target.wanted.gateways } else { &[] }).await?;
+        }
         let mut plugged = self.make(target, namespace, made, phase).await?;
         self.erase_journal(target.request).await?;
         tokio::select! {

@@ -39,7 +39,7 @@ fn confirm(
     } else if !wanted.subnet.is_empty() && wanted.subnet != ip.subnet {
         "logical_switch"
     } else {
-        // A migration skips duplicate address detection, which protects the hosts of an underlay network.
+        // A migration skips the checks from inside the pod, because the port is still active on another node.
         let migrating = wanted.migrating && ip.vm;
         return Ok(DesiredInterface { subnet: ip.subnet.clone(), migrating, ..wanted.clone() });
     };

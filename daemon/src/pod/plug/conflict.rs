@@ -1,4 +1,4 @@
-//! Duplicate address detection for underlay subnets, whose physical network has other users.
+//! Duplicate address detection from inside a pod of an underlay subnet, whose physical network has other users.
 //!
 //! IPv4 uses ARP probes (RFC 5227 §2.1) with short intervals, since a neighbour answers within milliseconds. A slow
 //! switch is silent too, so each round also probes the gateway. IPv6 uses the kernel's own detection.
@@ -15,10 +15,12 @@ use crate::host::netlink::{Link, Mac, Monitor};
 use crate::host::sys::{ArpMessage, ArpSocket, Namespace, arp_probe};
 
 /// Probes per address, and the pause after each.
-const PROBES: u32 = 3;
-const PAUSE: Duration = Duration::from_millis(150);
+pub(super) const PROBES: u32 = 3;
+pub(super) const PAUSE: Duration = Duration::from_millis(150);
 /// Probes while the gateway is silent. Some routers ignore them, so this ends.
-const UNANSWERED: u32 = 10;
+pub(super) const UNANSWERED: u32 = 10;
+/// The start of the MACs from which nodes send their own probes.
+pub(super) const PROBE_MAC_PREFIX: [u8; 2] = [0x02, 0x57];
 
 /// Probes the IPv4 addresses, and returns whether an answer of the gateway showed that an owner would have been heard.
 ///
@@ -77,7 +79,8 @@ async fn receive(socket: &AsyncFd<ArpSocket>) -> std::io::Result<ArpMessage> {
 /// RFC 5227 §2.1.1: a sender that has the address, or another's probe for it.
 fn conflict(message: &ArpMessage, own: Mac, addresses: &[Ipv4Addr]) -> Option<(Ipv4Addr, Mac)> {
     let sender = Mac(message.sender_mac);
-    if sender == own {
+    let is_node_probe = message.sender_ip.is_unspecified() && sender.0.starts_with(&PROBE_MAC_PREFIX);
+    if sender == own || is_node_probe {
         return None;
     }
     let probed = message.sender_ip.is_unspecified().then_some(message.target_ip);
@@ -88,7 +91,7 @@ fn conflict(message: &ArpMessage, own: Mac, addresses: &[Ipv4Addr]) -> Option<(I
         .map(|ip| (ip, sender))
 }
 
-fn taken(address: IpAddr, by: &str) -> PlugError {
+pub(super) fn taken(address: IpAddr, by: &str) -> PlugError {
     failed(format!("IP address {address} has already been used by host{by}"))
         .remedy("exclude the address from the subnet (spec.excludeIps), or free it; then delete the pod")
 }

@@ -4,6 +4,7 @@ use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
 use super::add::{Phases, failed};
+use super::bridge_probe::BridgeProbe;
 use super::container::Container;
 use super::error::{PlugError, Stage};
 use super::target::{GatewayCheck, Target};
@@ -51,8 +52,8 @@ impl Plugger {
             phase.done("localnet");
         }
         let all: Vec<IpAddr> = addresses.iter().map(ipnet::IpNet::addr).collect();
-        let unique =
-            !target.detect || conflict::probe(namespace, link, mac, &all, &target.wanted.gateways).await?;
+        let bridge = if target.late { BridgeProbe::open(self, target).await? } else { None };
+        let unique = probe(target, namespace, link, bridge.as_ref(), &target.wanted.gateways).await?;
         if target.late {
             *link = container.configure(&target.interface).await?;
             conflict::wait_preferred(namespace, container, link, &all, self.patience.unique).await?;
@@ -61,7 +62,7 @@ impl Plugger {
         self.check_gateways(target, container, link, phase.begun).await?;
         if !unique {
             // Only now is the path known to carry replies.
-            conflict::probe(namespace, link, mac, &all, &[]).await?;
+            probe(target, namespace, link, bridge.as_ref(), &[]).await?;
         }
         phase.done("gateway");
         if let Some(announcement) = container.announcement(link, mac, addresses) {
@@ -99,4 +100,23 @@ impl Plugger {
         Err(failed(message)
             .remedy("check the subnet's router port, or set spec.disableGatewayCheck on the subnet"))
     }
+}
+
+/// Probes for duplicate addresses from the pod and from the provider bridge, and returns whether silence is conclusive.
+async fn probe(
+    target: &Target<'_>,
+    namespace: &Namespace,
+    link: &Link,
+    bridge: Option<&BridgeProbe>,
+    gateways: &[IpAddr],
+) -> Result<bool, PlugError> {
+    let mut addresses = Vec::new();
+    if target.detect {
+        addresses.extend(target.interface.addresses.iter().map(ipnet::IpNet::addr));
+    }
+    let from_pod = |gateways| conflict::probe(namespace, link, target.interface.mac, &addresses, gateways);
+    let Some(bridge) = bridge else { return from_pod(gateways).await };
+    // With port security, the pod would wait for the gateway in vain.
+    let (conclusive, _) = tokio::try_join!(bridge.run(gateways), from_pod(&[]))?;
+    Ok(conclusive)
 }

@@ -9,6 +9,7 @@
 mod add;
 mod allocation;
 mod announce;
+mod bridge_probe;
 mod check;
 mod choices;
 pub(crate) mod conflict;

@@ -12,6 +12,7 @@ use anyhow::Context;
 use futures::StreamExt;
 use futures::future::select_all;
 use futures::stream::FuturesUnordered;
+use secure::{Slot, Slots};
 use socket2::SockRef;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
@@ -27,6 +28,10 @@ use crate::kube::ProbeRequest;
 const CONNECT: Duration = Duration::from_secs(10);
 /// How long a pod may keep a connection that the kubelet has closed.
 const LINGER: Duration = Duration::from_secs(1);
+/// How many probes of one namespace may be open. The kernel's queue, which all share, holds 1,024 SYNs.
+const OPEN_PER_NAMESPACE: usize = 128;
+/// The most bytes that are relayed in each direction. The kubelet reads 10 KiB of a response.
+const MAX_BYTES: u64 = 1 << 20;
 /// The response that stands in for one that cannot be given. It fails a probe, but not a hook.
 const UNAVAILABLE: &[u8] =
     b"HTTP/1.1 503 Service Unavailable\r\nContent-Length: 0\r\nConnection: close\r\n\r\n";
@@ -43,16 +48,17 @@ pub(super) async fn serve(targets: &Targets<'_>) -> anyhow::Result<Infallible> {
         }
     }
     let queue = Queue::bind(PORT).await.with_context(|| format!("bind netfilter queue {PORT}"))?;
+    let slots = &Slots::per_client(OPEN_PER_NAMESPACE);
     let (mut verdicts, mut relays) = (FuturesUnordered::new(), FuturesUnordered::new());
     loop {
         tokio::select! {
             packet = queue.next() => {
                 let (id, packet) = packet.context("read the netfilter queue")?;
-                verdicts.push(async move { (id, mark(targets, &packet).await) });
+                verdicts.push(async move { (id, mark(targets, slots, &packet).await) });
             }
             Some((id, mark)) = verdicts.next() => queue.accept(id, mark).context("send a verdict")?,
             (accepted, ..) = select_all(listeners.iter().map(|listener| Box::pin(listener.accept()))) => {
-                relays.push(relay(targets, accepted.context("accept a connection")?.0));
+                relays.push(relay(targets, slots, accepted.context("accept a connection")?.0));
             }
             Some(relayed) = relays.next() => {
                 if let Err(error) = relayed {
@@ -64,22 +70,37 @@ pub(super) async fn serve(targets: &Targets<'_>) -> anyhow::Result<Infallible> {
 }
 
 /// The mark for a SYN. One that is no probe gets none, and follows the node's routes.
-async fn mark(targets: &Targets<'_>, packet: &[u8]) -> Option<u32> {
+async fn mark(targets: &Targets<'_>, slots: &Slots, packet: &[u8]) -> Option<u32> {
     let to = request::destination(packet)?;
     let oldest = targets.at(to.ip()).into_iter().find(|pod| pod.probes(to.port()).next().is_some())?;
-    let open = !oldest.expects(to.port(), &ProbeRequest::Tcp) || connect(targets, &oldest, to).await.is_ok();
+    let open =
+        !oldest.expects(to.port(), &ProbeRequest::Tcp) || connect(targets, slots, &oldest, to).await.is_ok();
     Some(if open { PROXY } else { REFUSE })
 }
 
 /// Connects to a pod from inside its network namespace.
-async fn connect(targets: &Targets<'_>, pod: &Target, to: SocketAddr) -> io::Result<TcpStream> {
+async fn connect(
+    targets: &Targets<'_>,
+    slots: &Slots,
+    pod: &Target,
+    to: SocketAddr,
+) -> io::Result<(TcpStream, Slot)> {
+    let Some(slot) = slots.try_acquire(&pod.pod.namespace) else {
+        let namespace = &pod.pod.namespace;
+        tracing::warn!(
+            namespace,
+            "failing a probe, because its namespace has {OPEN_PER_NAMESPACE} open ones"
+        );
+        return Err(io::ErrorKind::QuotaExceeded.into());
+    };
     let namespace = targets.namespace(pod).ok_or_else(|| io::Error::other("the pod's sandbox is gone"))?;
     let open = if to.is_ipv4() { TcpSocket::new_v4 } else { TcpSocket::new_v6 };
-    timeout(CONNECT, namespace.run_async(open).await??.connect(to)).await?
+    let stream = timeout(CONNECT, namespace.run_async(open).await??.connect(to)).await??;
+    Ok((stream, slot))
 }
 
 /// Passes a connection on to the pod that expects its request.
-async fn relay(targets: &Targets<'_>, mut kubelet: TcpStream) -> io::Result<()> {
+async fn relay(targets: &Targets<'_>, slots: &Slots, mut kubelet: TcpStream) -> io::Result<()> {
     let socket = SockRef::from(&kubelet);
     let to =
         if kubelet.local_addr()?.is_ipv4() { socket.original_dst_v4() } else { socket.original_dst_v6() };
@@ -100,9 +121,12 @@ async fn relay(targets: &Targets<'_>, mut kubelet: TcpStream) -> io::Result<()> 
         return kubelet.write_all(UNAVAILABLE).await;
     }
     let is_http = matches!(request, Some(ProbeRequest::Http { .. }));
-    let mut stream = connect(targets, pod, to).await?;
+    let (mut stream, _slot) = connect(targets, slots, pod, to).await?;
     stream.write_all(&head).await?;
-    let ((mut from_kubelet, mut to_kubelet), (mut from_pod, mut to_pod)) = (kubelet.split(), stream.split());
+    let (from_kubelet, mut to_kubelet) = kubelet.split();
+    let (from_pod, mut to_pod) = stream.split();
+    let mut from_kubelet = from_kubelet.take(MAX_BYTES);
+    let mut from_pod = from_pod.take(MAX_BYTES);
     let forward = async {
         if !is_http {
             tokio::io::copy(&mut from_kubelet, &mut to_pod).await?;

@@ -3,6 +3,7 @@
 
 mod limits;
 mod paths;
+mod shared_services;
 
 use anyhow::{Result, ensure};
 use e2e::cluster::Cluster;

@@ -20,10 +20,11 @@ impl Decoder {
             meta.annotations.insert(AGENT_IMAGE.into(), image.into());
         }
         let probed = spec.is_probed().then(|| NamedPort { probed: true, ..NamedPort::default() });
+        let ports: std::sync::Arc<[_]> = spec.named_ports().cloned().chain(probed).collect();
         Ok(Pod {
             meta,
             ready: generated && raw.status::<WireNodeStatus>()?.is_ready(),
-            named_ports: self.ports.one(spec.named_ports().cloned().chain(probed).collect()),
+            named_ports: super::share_small(&mut self.ports, &ports, ports.iter().map(|it| it.name.len())),
             node: self.optional(spec.node_name),
             host_network: spec.host_network.unwrap_or_default(),
             restart_always: spec.restart_policy.as_deref().is_none_or(|policy| policy == "Always"),

@@ -55,6 +55,21 @@ pub struct Decoder {
 
 /// The most strings, and the most maps and lists, to intern.
 const SHARED: (usize, usize) = (32_768, 4_096);
+/// The longest string, and the largest map or list, that is interned. An interned value outlives its objects, so
+/// repeated edits of one large value would fill the memory.
+const SHARED_STRING_BYTES: usize = 256;
+const SHARED_LIST_BYTES: usize = 1_536;
+
+/// Interns a map or list if it is small. `sizes` has the bytes of text in each entry.
+fn share_small<T: std::hash::Hash + Eq + Clone>(
+    table: &mut Shared<T>,
+    value: &T,
+    sizes: impl Iterator<Item = usize>,
+) -> T {
+    const ENTRY_BYTES: usize = 32;
+    let bytes: usize = sizes.map(|size| size + ENTRY_BYTES).sum();
+    if bytes <= SHARED_LIST_BYTES { table.one(value.clone()) } else { value.clone() }
+}
 
 /// Annotations that Weir reads: those of any provider (`<provider>.kubernetes.io/…`)
 /// and Multus'. kubectl's copy of the whole object is not among them.
@@ -110,7 +125,7 @@ impl Decoder {
     }
 
     fn share(&mut self, text: &str) -> Arc<str> {
-        self.strings.get(text)
+        if text.len() <= SHARED_STRING_BYTES { self.strings.get(text) } else { text.into() }
     }
 
     fn optional(&mut self, text: Option<String>) -> Arc<str> {
@@ -130,7 +145,11 @@ impl Decoder {
         }
         let kept: StringMap = kept.into_iter().collect();
         // Annotations of pods hold addresses, so no two are alike.
-        if labels { self.maps.one(kept) } else { kept }
+        if labels {
+            share_small(&mut self.maps, &kept, kept.iter().map(|(key, value)| key.len() + value.len()))
+        } else {
+            kept
+        }
     }
 
     fn meta(&mut self, wire: WireMeta) -> Result<Meta, BadObject> {
@@ -168,6 +187,8 @@ impl Decoder {
             .collect();
         let finalizers = wire.finalizers.unwrap_or_default();
         let finalizers: Arc<[Arc<str>]> = finalizers.iter().map(|text| self.share(text)).collect();
+        let owner_bytes =
+            |owner: &Owner| owner.api_version.len() + owner.kind.len() + owner.name.len() + owner.uid.len();
         Ok(Meta {
             name: name.into(),
             uid: uid.into(),
@@ -176,9 +197,13 @@ impl Decoder {
             created_at: created.map_or(0, |time| time.as_second()),
             labels: self.map(wire.labels, true),
             annotations: self.map(wire.annotations, false),
-            finalizers: self.finalizers.one(finalizers),
+            finalizers: share_small(
+                &mut self.finalizers,
+                &finalizers,
+                finalizers.iter().map(|name| name.len()),
+            ),
             deleting_at,
-            owners: self.owners.one(owners),
+            owners: share_small(&mut self.owners, &owners, owners.iter().map(owner_bytes)),
             namespace,
         })
     }

@@ -180,3 +180,17 @@ fn a_deletion_needs_no_valid_spec() {
     let json = json!({"metadata": {"name": "s", "uid": "u"}, "spec": {"cidrBlock": {}}}).to_string();
     assert_eq!(&*Decoder::new(Kind::Subnet).metadata(&json).unwrap().name, "s");
 }
+
+#[test]
+fn a_large_value_does_not_outlive_its_object() {
+    let long = "x".repeat(10_000);
+    let metadata = serde_json::json!({
+        "name": "a", "uid": "u", "annotations": { "a.kubernetes.io/b": long }, "ownerReferences": [{ "name": long }],
+    });
+    let mut decoder = Decoder::new(Kind::Pod);
+    let meta = decoder.metadata(&serde_json::json!({ "metadata": metadata }).to_string()).unwrap();
+    let values =
+        [meta.annotations.get("a.kubernetes.io/b").unwrap(), &meta.owners[0].name].map(Arc::downgrade);
+    drop(meta);
+    assert!(values.iter().all(|value| value.strong_count() == 0));
+}

@@ -97,6 +97,7 @@ impl Watch {
         let json = event.object.get();
         match event.r#type {
             "ADDED" | "MODIFIED" => {
+                self.wait_for_room(json.len()).await?;
                 match self.decoder.object(json) {
                     Ok(object) => {
                         self.reached(object.meta().resource_version.to_string());

@@ -1,0 +1,138 @@
+//! Looks for other owners of a pod's addresses from the node's provider bridge.
+//!
+//! Port security drops the ARP probes that leave through the pod's own port, and the pod's author can add loss and delay
+//! to that port. Neither affects these probes. They have a MAC of their own, so they also do not draw traffic away from a
+//! VM that is about to migrate here, and no pod needs an exemption.
+
+use std::io;
+use std::net::IpAddr;
+
+use sha2::{Digest, Sha256};
+use tokio::io::unix::AsyncFd;
+use tokio::time::{Instant, timeout_at};
+
+use super::Plugger;
+use super::add::failed;
+use super::conflict::{PAUSE, PROBE_MAC_PREFIX, PROBES, UNANSWERED, taken};
+use super::error::PlugError;
+use super::target::Target;
+use crate::host::netlink::Mac;
+use crate::host::sys::{ArpSocket, arp_probe, neighbor_answer, neighbor_solicitation};
+
+pub(super) struct BridgeProbe {
+    arp: AsyncFd<ArpSocket>,
+    ipv6: AsyncFd<ArpSocket>,
+    /// 0 is untagged.
+    vlan: u16,
+    source: [u8; 6],
+    /// An answer from this MAC comes from the same interface, in its earlier sandbox or on a VM's earlier node.
+    pod_mac: Mac,
+    addresses: Vec<IpAddr>,
+}
+
+fn socket_error(error: io::Error) -> PlugError {
+    failed(format!("failed to probe for duplicate addresses on the provider bridge: {error}"))
+}
+
+impl BridgeProbe {
+    /// `None` if there is no address to check, or the node does not connect the subnet to a physical network.
+    ///
+    /// # Errors
+    /// If the node itself has one of the addresses there, or the check is impossible.
+    pub(super) async fn open(plugger: &Plugger, target: &Target<'_>) -> Result<Option<Self>, PlugError> {
+        let all = target.interface.addresses.iter().map(ipnet::IpNet::addr);
+        let addresses = Vec::from_iter(all.filter(|ip| ip.is_ipv6() || plugger.detect_conflicts));
+        if addresses.is_empty() {
+            return Ok(None);
+        }
+        let Some((bridge, vlan)) = physical_network(plugger, &target.wanted.subnet)? else { return Ok(None) };
+        let netlink = &plugger.host.netlink;
+        let index = netlink.require_link(&bridge).await.map_err(failed)?.index;
+        if vlan == 0 {
+            let own = netlink.addresses(Some(index)).await.map_err(failed)?;
+            if let Some(address) = own.iter().find(|address| addresses.contains(&address.net.addr())) {
+                return Err(taken(address.net.addr(), &format!(" {}", plugger.node)));
+            }
+        }
+        // One MAC for each node and VLAN, because switches may limit the MACs of a port.
+        let hash = Sha256::digest(format!("{}/{bridge}/{vlan}", plugger.node));
+        let source = [PROBE_MAC_PREFIX[0], PROBE_MAC_PREFIX[1], hash[0], hash[1], hash[2], hash[3]];
+        let open = move || [false, true].map(|ipv6| ArpSocket::for_answers(index, ipv6, source));
+        let sockets = plugger.host.namespace.run_async(open).await.map_err(socket_error)?;
+        let [arp, ipv6] = sockets.map(|socket| socket.and_then(ArpSocket::watched).map_err(socket_error));
+        Ok(Some(Self { arp: arp?, ipv6: ipv6?, vlan, source, pod_mac: target.interface.mac, addresses }))
+    }
+
+    /// Probes the addresses, and returns whether an answer of a gateway showed that an owner would have been heard.
+    ///
+    /// # Errors
+    /// If an address is in use.
+    pub(super) async fn run(&self, gateways: &[IpAddr]) -> Result<bool, PlugError> {
+        let mut rounds = if gateways.is_empty() { PROBES } else { UNANSWERED };
+        let mut answered = false;
+        while rounds > 0 {
+            for address in self.addresses.iter().chain(gateways) {
+                self.send(*address).map_err(socket_error)?;
+            }
+            let end = Instant::now() + PAUSE;
+            while Instant::now() < end
+                && let Ok(frame) = timeout_at(end, self.receive()).await
+            {
+                let Some((address, owner)) = neighbor_answer(&frame.map_err(socket_error)?, self.source)
+                else {
+                    continue;
+                };
+                if self.addresses.contains(&address) && Mac(owner) != self.pod_mac {
+                    return Err(taken(address, &format!(" with MAC {}", Mac(owner))));
+                }
+                if !answered && gateways.contains(&address) {
+                    answered = true;
+                    rounds = PROBES;
+                }
+            }
+            rounds -= 1;
+        }
+        Ok(answered)
+    }
+
+    fn send(&self, address: IpAddr) -> io::Result<()> {
+        let mut frame = match address {
+            IpAddr::V4(address) => arp_probe(self.source, address),
+            IpAddr::V6(address) => neighbor_solicitation(self.source, address),
+        };
+        if self.vlan != 0 {
+            let [high, low] = self.vlan.to_be_bytes();
+            frame.splice(12..12, [0x81, 0x00, high, low]);
+        }
+        self.arp.get_ref().send(&frame)
+    }
+
+    async fn receive(&self) -> io::Result<Vec<u8>> {
+        let readable = tokio::io::Interest::READABLE;
+        tokio::select! {
+            frame = self.arp.async_io(readable, ArpSocket::receive) => frame,
+            frame = self.ipv6.async_io(readable, ArpSocket::receive) => frame,
+        }
+    }
+}
+
+/// The bridge and the VLAN ID of a subnet. A pod's annotations have them too, but its author can edit those.
+fn physical_network(plugger: &Plugger, subnet: &str) -> Result<Option<(String, u16)>, PlugError> {
+    let view = plugger.ovs.view();
+    let Some(mappings) = view.root_external_id("ovn-bridge-mappings") else { return Ok(None) };
+    let unknown = |kind, name: &str| {
+        failed(format!("cannot check for duplicate addresses: {kind} {name} is missing or invalid"))
+    };
+    let subnet = plugger.cluster.subnets.object(&subnet.into()).ok_or_else(|| unknown("Subnet", subnet))?;
+    if subnet.vlan.is_empty() {
+        return Ok(None);
+    }
+    let vlan = plugger
+        .cluster
+        .vlans
+        .object(&subnet.vlan.as_str().into())
+        .ok_or_else(|| unknown("Vlan", &subnet.vlan))?;
+    let id = u16::try_from(vlan.id).map_err(|_| unknown("Vlan", &subnet.vlan))?;
+    let mut mappings = mappings.split(',').filter_map(|entry| entry.trim().split_once(':'));
+    Ok(mappings.find(|(network, _)| *network == vlan.provider).map(|(_, bridge)| (bridge.into(), id)))
+}
