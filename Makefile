@@ -43,7 +43,7 @@ export CARGO_TERM_COLOR ?= never
 export RUST_LIB_BACKTRACE ?= 0
 
 .PHONY: $(LIFECYCLE) test-extended test-features test-combined test-faults test-ipv4 test-ipv6 test-ovn test-datapath test-ipsec test-evpn build check-unit doctests site
-.PHONY: bench-programs release image help lab lab-down check test lint unit e2e test-kernel conformance bench bench-controller bench-tenants bench-last-hop bench-nodes bench-webhook bench-density bench-flows bench-scale bench-growth bench-cni bench-proxy bench-gateway bench-ovsdb soak soak-e2e soak-isolation fuzz tools shim shim-arm64 generate clean bootstrap ui-tools
+.PHONY: bench-programs release image help lab lab-down check test lint unit e2e test-kernel conformance bench bench-controller bench-tenants bench-last-hop bench-nodes bench-webhook bench-density bench-flows bench-neighbors bench-scale bench-growth bench-cni bench-proxy bench-gateway bench-ovsdb soak soak-e2e soak-isolation fuzz tools shim shim-arm64 generate clean bootstrap ui-tools
 
 help: ## List the tasks
 	@grep -hE '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 20
@@ -162,7 +162,7 @@ conformance: $(LAB) tools ## Outside suites (SUITE=network, netpol, services, ne
 	@for suite in $(SUITE); do \
 	  echo "== end-to-end tests, $$suite"; scripts/e2e.sh $(LAB) $(E2E_LAB)-$$suite $$suite || exit 1; done
 
-bench: bench-controller bench-tenants bench-last-hop bench-nodes bench-webhook bench-density bench-flows bench-scale bench-growth bench-cni bench-proxy bench-gateway bench-ovsdb ## All benchmarks; rewrites the tables and plots of docs/reference/performance.md
+bench: bench-controller bench-tenants bench-last-hop bench-nodes bench-webhook bench-density bench-flows bench-neighbors bench-scale bench-growth bench-cni bench-proxy bench-gateway bench-ovsdb ## All benchmarks; rewrites the tables and plots of docs/reference/performance.md
 
 bench-programs: $(LAB) tools
 	@$(CARGO) build -q --release -p controller -p controller-bench --bins --bench scale
@@ -193,6 +193,10 @@ bench-density: $(LAB) tools ## Pod starts and new policies on a two-node lab, af
 bench-flows: export WEIR_LAB_PROFILE ?= release
 bench-flows: $(LAB) tools ## What flow records and domain names in policies cost, on a two-node lab
 	@scripts/figures.sh flows $(NEXTEST) --profile lab --test lifecycle --no-capture flows::
+
+bench-neighbors: export WEIR_LAB_PROFILE ?= release
+bench-neighbors: $(LAB) tools ## What a tenant at its limits costs another, on a two-node lab
+	@scripts/figures.sh neighbors $(NEXTEST) --profile lab --test lifecycle --no-capture neighbors::
 
 bench-scale: bootstrap ## The controller's core in memory: 150,000 pods, 10,000 Services and policies; IPAM
 	@$(CARGO) bench -q -p controller --bench ipam

@@ -13,7 +13,7 @@ use tokio::time::{sleep, timeout};
 use crate::process::TICK;
 
 /// How long a connection or a write may take.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(crate) struct Mirror {
     options: Options,
@@ -31,7 +31,7 @@ pub(crate) struct Mirror {
 pub(crate) fn certificates(directory: &Path) -> TlsFiles {
     let files =
         TlsFiles::new(directory.join("cacert")).identity(directory.join("cert"), directory.join("key"));
-    files.reconnect_when_changed(PATIENCE)
+    files.reconnect_when_changed(TIMEOUT)
 }
 
 impl Mirror {
@@ -73,7 +73,7 @@ impl Mirror {
         }
         if self.replica.is_some() {
             self.alive = Instant::now();
-        } else if self.alive.elapsed() > PATIENCE * 6 {
+        } else if self.alive.elapsed() > TIMEOUT * 6 {
             // Only a new session accepts a cluster that was rebuilt.
             let socket = self.socket.take();
             *self = Self::new(self.options.clone());
@@ -91,13 +91,13 @@ impl Mirror {
 
     /// Whether it has no content yet, and no failure either.
     pub(crate) fn is_connecting(&self) -> bool {
-        self.replica.is_none() && self.session.state().last_error.is_none() && self.alive.elapsed() < PATIENCE
+        self.replica.is_none() && self.session.state().last_error.is_none() && self.alive.elapsed() < TIMEOUT
     }
 
     pub(crate) async fn write(&self, operations: Vec<Operation>) -> Result<()> {
         if !operations.is_empty() {
             let context = || format!("failed to write to {}", self.options.database);
-            timeout(PATIENCE, self.session.transact(operations))
+            timeout(TIMEOUT, self.session.transact(operations))
                 .await
                 .with_context(context)?
                 .with_context(context)?;
@@ -108,7 +108,8 @@ impl Mirror {
 
 /// Clients are disconnected when the session is, since it notices a dead server or a new leader before them.
 async fn proxy(listener: UnixListener, session: Session, tls: Option<TlsFiles>) -> Infallible {
-    let (mut clients, mut server) = (JoinSet::new(), None);
+    let mut clients = JoinSet::new();
+    let mut server = None;
     loop {
         let client = timeout(TICK, listener.accept()).await;
         let state = session.state();

@@ -33,7 +33,7 @@ fn main() -> ExitCode {
 }
 
 fn start(flags: &Flags) -> Result<ExitCode, String> {
-    let env = |name: &str| std::env::var(name).ok();
+    let env = |name: &str| flags.instead_of(name).or_else(|| std::env::var(name).ok());
     let set = |name: &str| env(name).filter(|value| !value.is_empty());
     let format = match set("WEIR_LOG_FORMAT").unwrap_or_else(|| flags.log_format().to_owned()).as_str() {
         "text" => logs::Format::Text,
@@ -48,8 +48,7 @@ fn start(flags: &Flags) -> Result<ExitCode, String> {
         tracing::info!(flags = ?flags.tolerated(), "klog flags are ignored; logs go to stderr");
     }
     let settings = Settings::new(flags, env).map_err(|error| error.to_string())?;
-    let isolation = flags.isolation().map_err(|error| error.to_string())?;
-    let datapath = flags.datapath(env).map_err(|error| error.to_string())?;
+    let options = flags.options(env).map_err(|error| error.to_string())?;
     // Fails only if a provider is already installed.
     let _ = rustls::crypto::ring::default_provider().install_default();
     // At least two threads, so that Lease renewal never waits behind another task.
@@ -59,10 +58,9 @@ fn start(flags: &Flags) -> Result<ExitCode, String> {
         .enable_all()
         .build()
         .map_err(|error| format!("runtime: {error}"))?;
-    let code = runtime.block_on(controller::run::process::run_on(
-        datapath,
+    let code = runtime.block_on(controller::run::process::run_with_options(
         settings,
-        isolation,
+        options,
         controller_core::compile::compile,
     ))?;
     // Do not let remaining tasks delay the exit.

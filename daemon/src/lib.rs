@@ -14,7 +14,7 @@
 //! | `records` | flow records, from OVS's IPFIX |
 //! | [`node`] | reconcile loops: initialisation, underlay, external port, host state |
 //! | [`api`] | the CNI socket, health checks and diagnostics |
-//! | `flows` | moves long-lived flows when a translation changes |
+//! | `conntrack` | moves long-lived flows when a translation changes |
 //! | [`proxy`] | the kube-proxy replacement |
 //! | [`run`] | startup, `--check` and `--cleanup` |
 //!
@@ -42,7 +42,7 @@ pub mod node;
 
 pub mod api;
 
-mod flows;
+mod conntrack;
 
 pub mod proxy;
 

@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use clap::{CommandFactory, Parser};
-use daemon::base::flags::{Flags, ProxyFlags};
+use daemon::base::flags::{Flags, Options};
 
 #[derive(Parser)]
 #[command(name = "kube-ovn-daemon", about = Flags::command().get_about().cloned().unwrap_or_default())]
@@ -11,13 +11,13 @@ struct Arguments {
     #[command(flatten)]
     flags: Flags,
     #[command(flatten)]
-    proxy: ProxyFlags,
+    options: Options,
 }
 
 fn main() -> ExitCode {
     daemon::host::sys::bound_heap();
-    let Arguments { flags, proxy } = Arguments::parse();
-    daemon::telemetry::logs::start(&flags);
+    let Arguments { flags, options } = Arguments::parse();
+    daemon::telemetry::logs::start_with(&flags, &options);
     runtime::process::raise_file_limit();
     let check = flags.check;
     let outcome = if flags.install_cni_config {
@@ -35,7 +35,7 @@ fn main() -> ExitCode {
                 if check {
                     runtime.block_on(daemon::run::check(flags))
                 } else {
-                    runtime.block_on(daemon::run::run_with(flags, proxy))
+                    runtime.block_on(daemon::run::run_with_options(flags, options))
                 }
             })
     };

@@ -16,6 +16,8 @@ apiServer:
 
 # Log filter of the controller, the node agent and weir-central, such as `info,controller::kube=debug`.
 logLevel: info
+# Log format of the controller and the node agent: text or json. Empty is text.
+logFormat: ""
 
 ovn:
   # IP addresses of the nodes that run the databases, which must be labelled kube-ovn/role=master:
@@ -183,6 +185,8 @@ agent:
   probeProxy: false
   # Serve NodePorts, LoadBalancers and the nodes' own clients, so that kube-proxy is not needed. Needs apiServer.host.
   kubeProxyReplacement: false
+  # The DNS servers that pods use, for policies with domain names. Empty selects the Service labelled k8s-app=kube-dns.
+  clusterDNS: []
   # The name of Weir's file in hostPaths.cniConf; 01-kube-ovn.conflist if empty. The runtime uses the first by name.
   cniConfName: ""
   # The content of that file.
@@ -229,6 +233,9 @@ webhook:
   enabled: false
   # The API server must reach this port on the controllers' nodes.
   port: 10662
+  # any: warn about a missing reference, and about deleting an object that is in use. strict: refuse both.
+  # Empty keeps what the cluster's webhook does, and selects any for a new one.
+  ordering: ""
 
 hooks:
   # Run `weir upgrade` with every upgrade and rollback, which restarts Open vSwitch node by node if ovs-ovn changed.

@@ -58,7 +58,8 @@ async fn main() -> Result<()> {
         }
         Role::Ovn => (10661, None),
     };
-    let (registry, polled) = (Arc::new(registry), Arc::new(Mutex::new(String::new())));
+    let registry = Arc::new(registry);
+    let polled = Arc::new(Mutex::new(String::new()));
     let poll = async {
         loop {
             let mut gauges = Gauges::new(&node);

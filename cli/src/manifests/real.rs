@@ -74,6 +74,10 @@ fn by_name(objects: Vec<Value>) -> BTreeMap<String, Value> {
 #[case::interconnection(json!({"interconnection": {"server": {"enabled": true, "tls": false}}}))]
 #[case::relays(json!({"ovn": {"relays": 4}}))]
 #[case::speaker(json!({"speaker": {"enabled": true, "args": ["--cluster-as=1"], "passwordSecret": "bgp"}}))]
+#[case::settings(json!({
+    "logFormat": "json", "agent": {"clusterDNS": ["169.254.20.10"]}, "webhook": {"enabled": true, "ordering": "strict"},
+    "monitoring": {"prometheusOperator": true, "tokenSecret": "scraper"},
+}))]
 #[case::monitoring(json!({"monitoring": {"enabled": true, "pingerArgs": ["--interval=9"]}}))]
 #[case::isolation(json!({
     "admissionPolicy": {"enabled": false},

@@ -5,9 +5,8 @@ use controller_core::model::datapath::Datapath;
 use super::Flags;
 use super::settings::{SettingError, invalid};
 
-// Variables, because the chart may be used with an older image, which would reject a new flag.
-const TYPE: &str = "OVS_DATAPATH_TYPE";
-const MTU: &str = "OVERLAY_MTU";
+pub(super) const TYPE: &str = "OVS_DATAPATH_TYPE";
+pub(super) const MTU: &str = "OVERLAY_MTU";
 
 impl Flags {
     /// How the nodes forward packets.

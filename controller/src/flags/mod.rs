@@ -7,6 +7,7 @@ mod addresses;
 mod database;
 mod datapath;
 mod isolation;
+pub mod options;
 pub mod settings;
 pub(crate) mod syntax;
 pub mod table;
@@ -20,6 +21,8 @@ use table::{Effect, FLAGS, Flag, Type, Values};
 #[derive(Clone, Debug)]
 pub struct Flags {
     values: Values,
+    /// Whether `--enable-flow-records` is on the command line.
+    flows_given: bool,
     /// Each value as it was written, for warnings.
     pub(crate) texts: Vec<(&'static Flag, String)>,
 }
@@ -38,7 +41,7 @@ pub fn command() -> Command {
              OVN_NB_ADDR, OVN_NB_SERVICE_HOST, OVN_NB_SERVICE_PORT, OVN_SB_ADDR, \
              OVN_SB_SERVICE_HOST, OVN_SB_SERVICE_PORT, ENABLE_SSL, WEIR_TLS_DIRECTORY, \
              KUBERNETES_SERVICE_HOST, KUBERNETES_SERVICE_PORT, WEIR_LOG, WEIR_LOG_FORMAT, \
-             WEIR_DIAGNOSTICS_SOCKET, WEIR_WEBHOOK_PORT.\n\nDiagnostics: `curl localhost:10660/metrics`, `weir status`.",
+             WEIR_DIAGNOSTICS_SOCKET, WEIR_FLOWS, WEIR_WEBHOOK_PORT, WEIR_WEBHOOK_ORDERING.\n\nDiagnostics: `curl localhost:10660/metrics`, `weir status`.",
         )
         .args_override_self(true)
         .mut_args(|arg| match FLAGS.iter().find(|flag| arg.get_id() == flag.name) {
@@ -83,7 +86,9 @@ impl Flags {
         let matches = command().try_get_matches_from(arguments)?;
         let text = |flag: &Flag| Some(matches.get_raw(flag.name)?.next()?.to_str()?.to_owned());
         let texts = FLAGS.iter().map(|flag| (flag, text(flag).unwrap_or_default())).collect();
-        Ok(Self { values: Values::from_arg_matches(&matches)?, texts })
+        let flows_given =
+            matches.value_source("enable-flow-records") == Some(clap::parser::ValueSource::CommandLine);
+        Ok(Self { values: Values::from_arg_matches(&matches)?, flows_given, texts })
     }
 
     /// The value of `-v`.

@@ -4,6 +4,7 @@ pub mod chassis;
 pub(crate) mod copp;
 pub mod gateway_probe;
 pub mod northbound;
+mod reconcile;
 pub(crate) mod samples;
 
 use ovsdb::{Endpoint, Options};

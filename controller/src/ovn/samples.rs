@@ -10,10 +10,10 @@ use std::time::Duration;
 
 use crds::flows::{COLLECTOR_SET, DENIED_BIT, EGRESS_BIT, Rule};
 use crds::names;
-use ovsdb::{Event, Operation, Options, Replica, Row, Session, Uuid, Value};
+use ovsdb::{Operation, Options, Replica, Row, Uuid, Value};
 use tokio::time::Instant;
-use tracing::warn;
 
+use super::reconcile::{self, Reconciler};
 use crate::flags::settings::Settings;
 use crate::kube::leader_election::LeaderGuard;
 
@@ -21,10 +21,6 @@ const ACL: &str = "ACL";
 const SAMPLE: &str = "Sample";
 const COLLECTOR: &str = "Sample_Collector";
 const APP: &str = "Sampling_App";
-/// Each transaction makes northd recompute its flows.
-const DEBOUNCE: Duration = Duration::from_millis(100);
-/// The pause after a failure, and between a follower's checks for leadership.
-const RETRY: Duration = Duration::from_secs(2);
 const ACLS_PER_TRANSACTION: usize = 2000;
 /// How many deleted rules stay known, for the records that still name them.
 const RETIRED: usize = 20_000;
@@ -42,8 +38,9 @@ impl Rules {
     }
 
     fn update(&self, current: HashMap<u32, Ranked>) {
-        let (mut all, now, count) =
-            (self.0.lock().unwrap_or_else(PoisonError::into_inner), Instant::now(), current.len());
+        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let now = Instant::now();
+        let count = current.len();
         all.extend(current.into_iter().map(|(point, rule)| (point, (rule, now))));
         if all.len() > count + RETIRED {
             all.retain(|_, (_, seen)| *seen == now);
@@ -65,41 +62,20 @@ pub(crate) fn options(settings: &Settings, enabled: bool) -> Result<Options, Str
 
 /// Keeps the samples. With `None`, removes them and returns.
 pub(crate) async fn run(options: Options, rules: Option<Rules>, authority: LeaderGuard) {
-    let (session, mut events) = Session::connect(options);
-    let (mut current, mut due, mut in_flight, mut pause) = (None::<Replica>, None, false, DEBOUNCE);
-    loop {
-        tokio::select! {
-            event = events.next() => match event {
-                Some(Event::Replaced { replica, .. } | Event::Updated { replica, .. }) => {
-                    current = Some(replica);
-                    due.get_or_insert(Instant::now() + pause);
-                }
-                Some(Event::Reply { result, .. }) => {
-                    in_flight = false;
-                    if let Err(error) = result {
-                        warn!(%error, "failed to write the samples of ACLs, which need OVN 24.09; retrying");
-                        due = Some(Instant::now() + RETRY);
-                    }
-                }
-                Some(Event::Disconnected { .. } | Event::Resync { .. }) => (current, in_flight) = (None, false),
-                Some(_) => {}
-                None => return,
-            },
-            () = tokio::time::sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() && !in_flight => {
-                due = None;
-                let (Some(replica), began) = (&current, Instant::now()) else { continue };
-                let operations = rules.as_ref().map_or_else(|| removal(replica), |rules| plan(replica, rules));
-                pause = DEBOUNCE.max(began.elapsed() * 10);
-                match operations.is_empty() {
-                    true if rules.is_none() => return,
-                    true => {}
-                    false if authority.valid() => {
-                        in_flight = true;
-                        session.submit(0, operations);
-                    }
-                    false => due = Some(Instant::now() + RETRY.max(pause)),
-                }
-            }
+    reconcile::run(options, Sampler(rules), move || authority.epoch()).await;
+}
+
+struct Sampler(Option<Rules>);
+
+impl Reconciler for Sampler {
+    const TASK: &'static str = "write the samples of ACLs, which need OVN 24.09";
+    /// Each transaction makes northd recompute its flows.
+    const DEBOUNCE: Duration = Duration::from_millis(100);
+
+    fn plan(&mut self, replica: &Replica) -> Option<Vec<Operation>> {
+        match &self.0 {
+            Some(rules) => Some(plan(replica, rules)),
+            None => Some(removal(replica)).filter(|operations| !operations.is_empty()),
         }
     }
 }
@@ -179,7 +155,8 @@ fn plan(replica: &Replica, rules: &Rules) -> Vec<Operation> {
                 current.insert(samples[&sample], rule);
                 return Some(sample);
             }
-            let (random, sample) = (RandomState::new(), Uuid::new_v4());
+            let random = RandomState::new();
+            let sample = Uuid::new_v4();
             let mut points = (0..).map(|attempt: u64| (random.hash_one(attempt) as u32 | 4) & !3 | bits);
             let point = points.find(|point| taken.insert((*point).into())).filter(|_| room > 0)?;
             let row = Operation::insert(SAMPLE).uuid(sample).column("collectors", Value::uuids([collector]));
@@ -204,7 +181,8 @@ fn describe(acl: &Row, groups: &HashMap<&str, &Row>) -> Option<(Ranked, u32)> {
         "drop" | "reject" => DENIED_BIT,
         _ => return None,
     };
-    let (parent, rank) = (acl.map_get("external_ids", "parent")?, (acl.i64("tier")?, acl.i64("priority")?));
+    let parent = acl.map_get("external_ids", "parent")?;
+    let rank = (acl.i64("tier")?, acl.i64("priority")?);
     let id = |key| groups.get(parent)?.map_get("external_ids", key);
     let index = acl.str("name").and_then(|name| name.rsplit('/').next()?.parse().ok());
     let rule = if let Some(node) = id("node") {

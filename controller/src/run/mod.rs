@@ -322,6 +322,7 @@ impl Engine {
     fn leadership(&mut self, change: Change) {
         match change {
             Change::Elected(epoch) => {
+                self.sinks.authority.set_epoch(epoch.clone());
                 self.elected = true;
                 self.handle(Input::Elected { epoch });
                 self.publish();

@@ -19,6 +19,7 @@ use super::changes::Changes;
 use super::{Engine, Exit, Query, Sinks, Sources};
 use crate::api::diagnostics;
 use crate::api::health::{self, Health};
+use crate::flags::options::{Options, Webhook};
 use crate::flags::settings::Settings;
 use crate::kube::client::{Api, load_config};
 use crate::kube::events::Recorder;
@@ -70,6 +71,20 @@ pub async fn run_on(
     isolation: Isolation,
     compile: Compile,
 ) -> Result<ExitCode, String> {
+    let webhook = Webhook::read(|name| std::env::var(name).ok()).map_err(|error| error.to_string())?;
+    run_with_options(settings, Options { datapath, isolation, webhook }, compile).await
+}
+
+/// Like [`run`], with all settings.
+///
+/// # Errors
+/// If a setting is invalid.
+pub async fn run_with_options(
+    settings: Settings,
+    options: Options,
+    compile: Compile,
+) -> Result<ExitCode, String> {
+    let Options { datapath, isolation, webhook } = options;
     let config = load_config(settings.kubeconfig.as_deref()).await?;
     info!(api = %config.cluster_url, database = settings.nb_endpoints, "starting");
     if let Some(proxy) = &config.proxy_url {
@@ -170,7 +185,9 @@ pub async fn run_on(
             "no southbound database is configured, so chassis are not tagged; set OVN_SB_ADDR or --ovn-sb-addr"
         ),
     }
-    tokio::spawn(copp::run(copp::options(&settings)?, authority.clone(), stop.clone()));
+    tokio::spawn(
+        stop.clone().run_until_cancelled_owned(copp::run(copp::options(&settings)?, authority.clone())),
+    );
     if !settings.standby {
         tokio::spawn(crate::kube::toleration::add(
             api.clone(),
@@ -181,8 +198,17 @@ pub async fn run_on(
     let (ask, questions) = mpsc::channel(256);
     if !settings.standby {
         let ask = crate::questions::Questions(ask);
-        crate::webhook::start(&api, &settings.namespace, authority.clone(), ask.clone(), stop.clone())
+        if let Some(webhook) = webhook {
+            crate::webhook::start(
+                webhook,
+                &api,
+                &settings.namespace,
+                authority.clone(),
+                ask.clone(),
+                stop.clone(),
+            )
             .await?;
+        }
         crate::flows::start(datapath.flows, &settings, &api, (authority.clone(), ask), &stop)?;
     }
     let probe_guard = authority.clone();

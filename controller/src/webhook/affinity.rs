@@ -21,7 +21,8 @@ pub(super) fn patch(pod: &Value, interfaces: &[Vec<Vec<LabelSelectorRequirement>
             continue;
         }
         let both = |term: &Value, more: &[LabelSelectorRequirement]| {
-            let (mut term, more) = (term.clone(), more.iter().map(|it| json!(it)));
+            let mut term = term.clone();
+            let more = more.iter().map(|it| json!(it));
             let own = term["matchExpressions"].as_array().cloned().unwrap_or_default();
             term["matchExpressions"] =
                 own.iter().cloned().chain(more.filter(|it| !own.contains(it))).collect();

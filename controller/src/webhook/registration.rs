@@ -1,6 +1,8 @@
 //! The leader's webhook configurations. They belong to the ClusterRole that lets it write them, so Kubernetes deletes
 //! them when the chart's value is turned off, or the release is rolled back or uninstalled.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use k8s_openapi::ByteString;
@@ -13,6 +15,8 @@ use crate::kube::leader_election::LeaderGuard;
 
 /// Of the ClusterRole and both configurations.
 const NAME: &str = "weir-webhook";
+/// The annotation of the configurations that records `--webhook-ordering`.
+const ORDERING: &str = "weir.kubeovn.io/ordering";
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// How often a leader checks that it is still registered.
 const CHECK: Duration = Duration::from_secs(30);
@@ -22,6 +26,15 @@ pub(super) struct Registration {
     pub(super) namespace: String,
     pub(super) url: String,
     pub(super) certificate: String,
+    /// Whether `--webhook-ordering` asks for a strict order.
+    pub(super) configured: Option<bool>,
+    /// The choice in effect.
+    pub(super) strict: Arc<AtomicBool>,
+}
+
+/// A configuration without the annotation comes from a release that knew only the strict order.
+fn was_strict(stored: &Value) -> bool {
+    !stored.is_null() && stored["metadata"]["annotations"][ORDERING] != "any"
 }
 
 fn rule(group: &str, resources: &[&str], operations: &[&str]) -> Value {
@@ -54,16 +67,23 @@ impl Registration {
         let owners = json!([{
             "apiVersion": role["apiVersion"], "kind": role["kind"], "name": NAME, "uid": role["metadata"]["uid"],
         }]);
+        let mut chosen = self.configured;
         for (kind, webhooks) in self.configurations() {
             let path = format!("/apis/admissionregistration.k8s.io/v1/{}s/{NAME}", kind.to_lowercase());
-            let stored = self.get(&path).await.unwrap_or_default();
+            let stored = match self.get(&path).await {
+                Err(error) if error.is_not_found() => Value::Null,
+                result => result?,
+            };
+            let strict = *chosen.get_or_insert(was_strict(&stored));
+            self.strict.store(strict, Ordering::Relaxed);
+            let annotations = json!({ ORDERING: if strict { "strict" } else { "any" } });
             if stored["webhooks"][0]["clientConfig"]["url"] != self.url
                 || stored["metadata"]["ownerReferences"] != owners
             {
                 let body = json!({
                     "apiVersion": "admissionregistration.k8s.io/v1",
                     "kind": kind,
-                    "metadata": { "name": NAME, "ownerReferences": owners },
+                    "metadata": { "name": NAME, "annotations": annotations, "ownerReferences": owners },
                     "webhooks": webhooks,
                 });
                 self.api.apply(&path, &body, TIMEOUT).await?;
@@ -74,7 +94,8 @@ impl Registration {
     }
 
     fn configurations(&self) -> [(&'static str, Value); 2] {
-        let (write, namespace) = (["CREATE", "UPDATE"], &self.namespace);
+        let write = ["CREATE", "UPDATE"];
+        let namespace = &self.namespace;
         // Weir's and Kubernetes' own controllers, which must be able to finish what users have started.
         let by_user = format!(
             "!request.userInfo.username.startsWith('system:serviceaccount:{namespace}:ovn') && \

@@ -4,6 +4,9 @@ use controller_core::model::decode::Decoder;
 use controller_core::model::facts::Kind;
 use controller_core::model::objects::Object;
 use controller_core::model::resource::Resource;
+use kube::ResourceExt;
+use kube::core::DynamicObject;
+use kube::core::admission::{AdmissionRequest, Operation};
 use serde_json::{Value, json};
 
 /// The old and the new object.
@@ -12,35 +15,41 @@ pub(super) type Subject = (Option<Object>, Option<Object>);
 /// Where workloads have their pod template.
 const TEMPLATES: [&str; 2] = ["/spec/template", "/spec/jobTemplate/spec/template"];
 
-pub(super) struct Request<'a> {
-    json: &'a Value,
-    kind: &'a str,
-}
+/// The field manager of `weir plan -f`, which previews a whole manifest by itself.
+const PLAN: &str = "weir-plan";
+/// Its field manager for an object whose namespace does not exist yet, and which it therefore sends in another.
+const PLAN_ELSEWHERE: &str = "weir-plan-elsewhere";
 
-impl<'a> Request<'a> {
-    pub(super) fn new(json: &'a Value) -> Self {
-        Self { json, kind: json["kind"]["kind"].as_str().unwrap_or_default() }
+pub(super) struct Request(pub(super) AdmissionRequest<DynamicObject>);
+
+impl Request {
+    pub(super) fn new_pod(&self) -> Option<&Value> {
+        let object = self.0.object.as_ref()?;
+        (self.0.kind.kind == "Pod" && self.0.operation == Operation::Create).then_some(&object.data)
     }
 
-    pub(super) fn new_pod(&self) -> Option<&'a Value> {
-        (self.kind == "Pod" && self.json["operation"] == "CREATE").then(|| &self.json["object"])
+    pub(super) fn is_plan(&self) -> bool {
+        self.is_dry_run_by(PLAN)
+    }
+
+    fn is_dry_run_by(&self, manager: &str) -> bool {
+        self.0.dry_run && self.0.options.as_ref().is_some_and(|options| options.0["fieldManager"] == manager)
     }
 
     /// An object that a controller creates was reviewed as its template. A refusal would only make that back off.
     pub(super) fn may_be_refused(&self) -> bool {
-        let owners = self.json["object"]["metadata"]["ownerReferences"].as_array();
-        !matches!(self.kind, "Pod" | "Job")
-            || !owners.into_iter().flatten().any(|owner| owner["controller"] == true)
+        let mut owners = self.0.object.iter().flat_map(ResourceExt::owner_references);
+        !matches!(&*self.0.kind.kind, "Pod" | "Job") || !owners.any(|owner| owner.controller == Some(true))
     }
 
     /// `None` if there is nothing to review, and an error if the controller could not read the new object.
     pub(super) fn subject(&self) -> Result<Option<Subject>, String> {
-        let [old, new] =
-            ["oldObject", "object"].map(|field| Some(&self.json[field]).filter(|it| it.is_object()));
-        let same = |(old, new): (&Value, &Value)| {
-            old["spec"] == new["spec"] && old["metadata"]["annotations"] == new["metadata"]["annotations"]
-        };
-        if old.zip(new).is_some_and(same) {
+        let old = self.0.old_object.as_ref();
+        let new = self.0.object.as_ref();
+        let unchanged = old.zip(new).is_some_and(|(old, new)| {
+            old.data["spec"] == new.data["spec"] && old.annotations() == new.annotations()
+        });
+        if unchanged || self.is_dry_run_by(PLAN_ELSEWHERE) {
             return Ok(None);
         }
         match (old.and_then(|it| self.decode(it)).transpose(), new.and_then(|it| self.decode(it)).transpose())
@@ -50,21 +59,22 @@ impl<'a> Request<'a> {
         }
     }
 
-    fn decode(&self, object: &Value) -> Option<Result<Object, String>> {
-        let (metadata, template) = (&object["metadata"], TEMPLATES.iter().find_map(|at| object.pointer(at)));
-        let (kind, mut object) = match template.filter(|_| self.json["kind"]["group"] != crds::GROUP) {
-            Some(template) => (Kind::Pod, template.clone()),
-            None => (Resource::find(self.kind)?.kind, object.clone()),
+    fn decode(&self, object: &DynamicObject) -> Option<Result<Object, String>> {
+        let metadata = &object.metadata;
+        let template = TEMPLATES.iter().find_map(|at| object.data.pointer(at));
+        let (kind, name, mut object) = match template {
+            Some(template) if self.0.kind.group != crds::GROUP => (Kind::Pod, None, template.clone()),
+            _ => (Resource::find(&self.0.kind.kind)?.kind, metadata.name.as_deref(), json!(object)),
         };
         if !object["metadata"].is_object() {
             object["metadata"] = json!({});
         }
         // A mutating webhook comes before these are filled in.
         let own = &mut object["metadata"];
-        own["namespace"] = self.json["namespace"].clone();
-        own["name"] = metadata["name"].as_str().filter(|_| template.is_none()).unwrap_or("new").into();
-        own["uid"] = metadata["uid"].as_str().unwrap_or("new").into();
-        if self.json["operation"] == "CREATE" {
+        own["namespace"] = json!(self.0.namespace);
+        own["name"] = name.unwrap_or("new").into();
+        own["uid"] = metadata.uid.as_deref().unwrap_or("new").into();
+        if self.0.operation == Operation::Create {
             // Younger than any object of the same second.
             own["creationTimestamp"] = "9999-01-01T00:00:00Z".into();
         }

@@ -3,6 +3,7 @@
 //! Every Kube-OVN and klog flag is accepted, in Go syntax (`--flag=value`, `--flag value`, `--bool`,
 //! `--bool=false`). [`Flags::without_effect`] reports flags that are set but not implemented.
 
+mod options;
 mod proxy;
 mod values;
 
@@ -11,6 +12,7 @@ use std::path::PathBuf;
 
 use clap::Parser;
 
+pub use options::Options;
 pub use proxy::ProxyFlags;
 pub use values::{Addresses, NetworkType, Ports};
 use values::{go_bool, parse_addresses, parse_ports};

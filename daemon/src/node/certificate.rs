@@ -32,12 +32,8 @@ fn files() -> [PathBuf; 2] {
     ["chassis.pem", "chassis-ca.pem"].map(|name| ovn_folder().join(name))
 }
 
-pub(crate) fn expiry() -> Expiry {
-    Expiry::of(files().into_iter().filter(|_| is_enabled()))
-}
-
-pub(crate) fn is_enabled() -> bool {
-    std::env::var_os("OVN_NODE_CERTIFICATES").is_some_and(|value| value == "true")
+pub(crate) fn expiry(enabled: bool) -> Expiry {
+    Expiry::of(if enabled { files().to_vec() } else { Vec::new() })
 }
 
 /// The node's chassis, once its annotation and OVS agree. After a reinstall the annotation is outdated at first,
@@ -68,7 +64,10 @@ pub(crate) async fn run(context: NodeContext, client: Client) {
                     }
                 }
             }
-            expiry().warnings().into_iter().for_each(|message| context.warn("CertificateExpiring", message));
+            expiry(true)
+                .warnings()
+                .into_iter()
+                .for_each(|message| context.warn("CertificateExpiring", message));
             sleep(pause).await;
         }
     };

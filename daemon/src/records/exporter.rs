@@ -29,7 +29,8 @@ pub(super) async fn keep(
     let options =
         Options::new(database, "Open_vSwitch").table(SET, ["id", "ipfix"]).table(IPFIX, ["targets"]);
     let (session, mut events) = Session::connect(options.table("Bridge", ["name"]));
-    let (mut current, mut in_flight) = (None, false);
+    let mut current = None;
+    let mut in_flight = false;
     loop {
         tokio::select! {
             event = events.next() => match event {

@@ -57,7 +57,8 @@ impl Exemptions {
     /// Stops sampling the traffic that caused most of these samples. `folder` has OVS's sockets.
     pub(super) async fn add(&mut self, samples: &[Sample], folder: &Path) -> Result<()> {
         self.0.retain(|_, until| *until > Instant::now());
-        let (chosen, mut flows) = (Vec::from_iter(self.choose(samples)), String::new());
+        let chosen = Vec::from_iter(self.choose(samples));
+        let mut flows = String::new();
         for switch in chosen.chunk_by(|a, b| a.0 == b.0) {
             let all = Traffic(switch[0].0, Scope::All).to_string();
             let tables = sampling_tables(&ofctl(folder, "dump-flows", &all, None).await?);
@@ -96,7 +97,8 @@ impl Exemptions {
 fn busiest(samples: &[Sample], scope: fn(&Sample) -> Scope) -> BTreeSet<Traffic> {
     let mut counts = BTreeMap::<_, usize>::new();
     samples.iter().for_each(|it| *counts.entry(Traffic(it.datapath, scope(it))).or_default() += 1);
-    let (mut groups, mut covered) = (Vec::from_iter(counts), 0);
+    let mut groups = Vec::from_iter(counts);
+    let mut covered = 0;
     groups.sort_by_key(|(_, count)| Reverse(*count));
     let needed = groups.into_iter().take_while(|(_, count)| {
         covered += count;

@@ -45,7 +45,8 @@ impl Parser {
         let mut rest = message.get(12..)?;
         let domain = u32::from_be_bytes(take(&mut rest)?);
         while !rest.is_empty() {
-            let (id, length) = (u16::from_be_bytes(take(&mut rest)?), u16::from_be_bytes(take(&mut rest)?));
+            let id = u16::from_be_bytes(take(&mut rest)?);
+            let length = u16::from_be_bytes(take(&mut rest)?);
             let mut set = rest.split_off(..usize::from(length).checked_sub(4)?)?;
             match id {
                 TEMPLATE_SET => self.learn(message),

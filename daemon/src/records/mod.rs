@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use crds::flows::{self, Connection};
+use crds::flows::Connection;
 use nix::sys::socket::{setsockopt, sockopt};
 use ovsdb::Endpoint;
 use tokio::net::UdpSocket;
@@ -26,8 +26,6 @@ use self::ring::{Loss, Ring};
 use crate::kube::{Reflector, namespaces};
 use crate::pod::plug::Plugger;
 
-/// More IPFIX collectors, separated by commas.
-const COLLECTORS: &str = "WEIR_FLOW_COLLECTORS";
 const RECEIVE_BUFFER: usize = 4 << 20;
 /// Each sample costs ovs-vswitchd an upcall. This many in a second are a flood.
 const MAX_RATE: usize = 20_000;
@@ -42,7 +40,9 @@ pub(crate) struct Sources {
     pub(crate) plugger: Arc<Plugger>,
     pub(crate) client: kube::Client,
     pub(crate) database: Vec<Endpoint>,
-    /// Of OVS's sockets.
+    /// More IPFIX collectors, separated by commas.
+    pub(crate) collectors: String,
+    /// The folder of OVS's sockets.
     pub(crate) folder: PathBuf,
     /// Where the controller reaches the node.
     pub(crate) addresses: Vec<SocketAddr>,
@@ -57,8 +57,8 @@ fn now() -> i64 {
 }
 
 impl Records {
-    pub(crate) fn from_environment() -> Self {
-        Self(std::env::var(flows::ENABLED).is_ok_and(|value| value == "true").then(Arc::default))
+    pub(crate) fn new(enabled: bool) -> Self {
+        Self(enabled.then(Arc::default))
     }
 
     pub(crate) fn add(&self, connection: Connection) {
@@ -79,9 +79,10 @@ impl Records {
 async fn collect(ring: &Mutex<Ring>, sources: &Sources) -> std::io::Result<()> {
     let socket = UdpSocket::bind((IpAddr::from(Ipv4Addr::LOCALHOST), 0)).await?;
     setsockopt(&socket, sockopt::RcvBufForce, &RECEIVE_BUFFER)?;
-    let others = std::env::var(COLLECTORS).unwrap_or_default();
-    let targets = others.split_terminator(',').map(String::from).chain([socket.local_addr()?.to_string()]);
-    let (paused, ports) = (watch::Sender::new(false), watch::Sender::default());
+    let others = sources.collectors.split(',').map(str::trim).filter(|collector| !collector.is_empty());
+    let targets = others.map(String::from).chain([socket.local_addr()?.to_string()]);
+    let paused = watch::Sender::new(false);
+    let ports = watch::Sender::default();
     let (flooded, floods) = mpsc::channel(1);
     let uids = Reflector::new("namespaces").optional();
     tokio::select! {
@@ -106,7 +107,7 @@ async fn relieve(
         match exemptions.add(&samples, folder).await {
             Ok(()) => lock(ring).lose(Loss::Floods, 1, until(EXEMPTION)),
             Err(error) => {
-                tracing::warn!(%error, "failed to single out a flood; pausing all flow samples for {PAUSE:?}");
+                tracing::warn!(%error, "failed to exclude flood traffic from sampling; pausing all flow samples for {PAUSE:?}");
                 lock(ring).lose(Loss::PausedSeconds, PAUSE.as_secs(), until(PAUSE));
                 paused.send_replace(true);
                 tokio::time::sleep(PAUSE).await;
@@ -125,39 +126,42 @@ async fn receive(
     flooded: &mpsc::Sender<Vec<Sample>>,
 ) -> std::io::Result<()> {
     let (mut parser, mut buffer, port) = (Parser::default(), vec![0; 1 << 16], socket.local_addr()?.port());
-    let (mut recent, mut dropped) = (Vec::new(), 0);
+    let mut recent = Vec::new();
+    let mut dropped = 0;
     let mut seconds = tokio::time::interval(Duration::from_secs(1));
     seconds.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         tokio::select! {
-            length = socket.recv(&mut buffer) => {
-                let (samples, unreadable) = parser.read(&buffer[..length?]);
-                let (mut ring, ports, now) = (lock(ring), ports.borrow(), now());
-                samples.iter().filter_map(|sample| ports.connection(sample)).for_each(|it| ring.add(it, now));
-                ring.lose(Loss::Unreadable, unreadable, now);
-                recent.extend(samples.into_iter().take(MAX_RATE - recent.len()));
-            }
-            _ = seconds.tick() => {
-                let samples = std::mem::take(&mut recent);
-                let overflow = if samples.is_empty() { 0 } else { dropped_datagrams(port).saturating_sub(dropped) };
-                dropped += overflow;
-                if samples.len() + overflow as usize >= MAX_RATE {
-                    drop(flooded.try_send(samples));
+                    length = socket.recv(&mut buffer) => {
+                        let (samples, unreadable) = parser.read(&buffer[..length?]);
+                        let mut ring = lock(ring);
+        let ports = ports.borrow();
+        let now = now();
+                        samples.iter().filter_map(|sample| ports.connection(sample)).for_each(|it| ring.add(it, now));
+                        ring.lose(Loss::Unreadable, unreadable, now);
+                        recent.extend(samples.into_iter().take(MAX_RATE - recent.len()));
+                    }
+                    _ = seconds.tick() => {
+                        let samples = std::mem::take(&mut recent);
+                        let overflow = if samples.is_empty() { 0 } else { dropped_datagrams(port).saturating_sub(dropped) };
+                        dropped += overflow;
+                        if samples.len() + overflow as usize >= MAX_RATE {
+                            drop(flooded.try_send(samples));
+                        }
+                        let mut ring = lock(ring);
+                        ring.lose(Loss::Overflow, overflow, now());
+                        if ports.has_changed().unwrap_or_default() {
+                            ring.keep_counters(&ports.borrow_and_update().workloads());
+                        }
+                    }
                 }
-                let mut ring = lock(ring);
-                ring.lose(Loss::Overflow, overflow, now());
-                if ports.has_changed().unwrap_or_default() {
-                    ring.keep_counters(&ports.borrow_and_update().workloads());
-                }
-            }
-        }
     }
 }
 
 /// What the kernel has dropped for a socket on loopback.
 fn dropped_datagrams(port: u16) -> u64 {
-    let (sockets, own) =
-        (std::fs::read_to_string("/proc/self/net/udp").unwrap_or_default(), format!(":{port:04X}"));
+    let sockets = std::fs::read_to_string("/proc/self/net/udp").unwrap_or_default();
+    let own = format!(":{port:04X}");
     let line = sockets
         .lines()
         .find(|line| line.split_whitespace().nth(1).is_some_and(|local| local.ends_with(&own)));

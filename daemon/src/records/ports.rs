@@ -45,7 +45,9 @@ pub(super) async fn follow(
     folder: &Path,
     published: &watch::Sender<Ports>,
 ) {
-    let (cluster, mut ovs, mut datapaths) = (&plugger.cluster, plugger.ovs.subscribe(), HashMap::new());
+    let cluster = &plugger.cluster;
+    let mut ovs = plugger.ovs.subscribe();
+    let mut datapaths = HashMap::new();
     let mut objects = Subscriptions::default()
         .and(cluster.pods.subscribe())
         .and(cluster.ips.subscribe())
@@ -53,9 +55,12 @@ pub(super) async fn follow(
     let mut resync = tokio::time::interval(RESYNC);
     loop {
         objects.mark_unchanged();
-        let (view, pods) = (ovs.borrow_and_update().clone(), cluster.pods.get());
-        let (mut ports, mut switch, mut known, mut incomplete) =
-            (Ports::default(), None, HashMap::new(), false);
+        let view = ovs.borrow_and_update().clone();
+        let pods = cluster.pods.get();
+        let mut ports = Ports::default();
+        let mut switch = None;
+        let mut known = HashMap::new();
+        let mut incomplete = false;
         for interface in
             Vec::from_iter(view.interfaces().filter(|it| it.external_id("ovn-installed") == Some("true")))
         {

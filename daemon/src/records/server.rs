@@ -35,9 +35,10 @@ pub(super) async fn serve(ring: &Shared, sources: &Sources) -> std::io::Result<(
         )
         .route("/metrics", get(metrics).layer(from_fn_with_state(access(), secure::guard)))
         .with_state(ring.clone());
-    let (tls, stop) =
-        (secure::server_config(secure::Terms::default(), &sources.plugger.node)?, CancellationToken::new());
-    let (_stop, mut servers) = (stop.clone().drop_guard(), Vec::new());
+    let tls = secure::server_config(secure::Terms::default(), &sources.plugger.node)?;
+    let stop = CancellationToken::new();
+    let _stop = stop.clone().drop_guard();
+    let mut servers = Vec::new();
     for address in &sources.addresses {
         servers.push(secure::serve(
             TcpListener::bind(address).await?,
@@ -51,7 +52,8 @@ pub(super) async fn serve(ring: &Shared, sources: &Sources) -> std::io::Result<(
 }
 
 async fn metrics(State(ring): State<Shared>) -> String {
-    let (mut registry, mut text) = (Registry::default(), String::new());
+    let mut registry = Registry::default();
+    let mut text = String::new();
     registry.register_collector(Box::new(Counters(ring)));
     let _ = prometheus_client::encoding::text::encode(&mut text, &registry);
     text

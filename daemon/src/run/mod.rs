@@ -26,7 +26,7 @@ use crate::api::health;
 use crate::api::readiness::Readiness;
 use crate::api::server;
 use crate::base::changes::Changes;
-use crate::base::flags::{Flags, ProxyFlags};
+use crate::base::flags::{Flags, Options, ProxyFlags};
 use crate::base::socket;
 use crate::base::supervise::{Tasks, until_end};
 use crate::gateway::{Counters, DefaultVpcTracker};
@@ -80,6 +80,15 @@ pub async fn run(flags: Flags) -> anyhow::Result<()> {
 /// # Errors
 /// The same.
 pub async fn run_with(flags: Flags, proxy: ProxyFlags) -> anyhow::Result<()> {
+    let from_environment: Options = clap::Parser::try_parse_from(["kube-ovn-daemon"])?;
+    run_with_options(flags, Options { proxy, ..from_environment }).await
+}
+
+/// Like [`run`], with all settings.
+///
+/// # Errors
+/// As [`run`].
+pub async fn run_with_options(flags: Flags, options: Options) -> anyhow::Result<()> {
     let flags = Arc::new(flags);
     let node = flags.node_name();
     tracing::info!(version = env!("CARGO_PKG_VERSION"), node, "kube-ovn-daemon is starting");
@@ -92,7 +101,8 @@ pub async fn run_with(flags: Flags, proxy: ProxyFlags) -> anyhow::Result<()> {
     }
     let cancel = CancellationToken::new();
     let _cancel_on_error = cancel.clone().drop_guard();
-    let metrics = Arc::new(Metrics::new(&node).with_certificates(certificate::expiry()));
+    let metrics =
+        Arc::new(Metrics::new(&node).with_certificates(certificate::expiry(options.node_certificates)));
     let kube = client(&flags.kubeconfig, metrics.clone())
         .await
         .context("failed to load the API server configuration")?;
@@ -133,7 +143,7 @@ pub async fn run_with(flags: Flags, proxy: ProxyFlags) -> anyhow::Result<()> {
     tasks.keep("drift listener", drift::listen(host.clone(), changes.clone()));
     let services = services::Services {
         flags: flags.clone(),
-        settings: proxy,
+        settings: options.proxy,
         client: kube.clone(),
         cluster: cluster.clone(),
         ovs: ovs.clone(),
@@ -247,7 +257,7 @@ pub async fn run_with(flags: Flags, proxy: ProxyFlags) -> anyhow::Result<()> {
     let (guarded, initialise) = (ipsec.guarded(), initialiser.run(cancel.clone()));
     tasks.keep("node initialisation loop", guarded.then(|()| initialise));
     tasks.keep("IPsec loop", ipsec.run(cancel.clone()));
-    if certificate::is_enabled() {
+    if options.node_certificates {
         tasks.keep("certificate renewal", certificate::run(parts.clone(), kube.clone()));
     }
     let underlay = Underlay::new(parts.clone(), flags.clone(), Managers::default());
@@ -261,19 +271,26 @@ pub async fn run_with(flags: Flags, proxy: ProxyFlags) -> anyhow::Result<()> {
         port: flags.pprof_port,
     };
     tasks.keep("LoadBalancer address loop", layer2.run(changes.subscribe(), cancel.clone()));
-    let records = Records::from_environment();
+    let records = Records::new(options.enable_flow_records);
     tasks.keep(
         "host firewall loop",
         host_firewall::run(parts.clone(), kube.clone(), records.clone(), cancel.clone()),
     );
     tasks.keep(
         "domain name loop",
-        domains::run(plugger.clone(), kube.clone(), ovs_sockets.clone(), cancel.clone()),
+        domains::run(
+            plugger.clone(),
+            kube.clone(),
+            ovs_sockets.clone(),
+            options.cluster_dns.0,
+            cancel.clone(),
+        ),
     );
     let sources = records::Sources {
         plugger: plugger.clone(),
         client: kube.clone(),
         database: endpoints,
+        collectors: options.flow_collectors,
         folder: ovs_sockets,
         addresses: health::addresses(&flags, crds::flows::NODE_PORT),
     };

@@ -9,7 +9,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::base::flags::{Flags, ProxyFlags};
 use crate::base::supervise::Tasks;
-use crate::flows::Flows;
+use crate::conntrack::Flows;
 use crate::host::hostnet::HostNet;
 use crate::host::netlink::Change;
 use crate::kube::rules::RuleWatches;

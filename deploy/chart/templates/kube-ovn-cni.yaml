@@ -205,6 +205,12 @@ spec:
             {{- end }}{{ end }}
             - {name: ENABLE_BIND_LOCAL_IP, value: "true"}
             - {name: WEIR_LOG, value: {{ quote .Values.logLevel }}}
+            {{- with .Values.logFormat }}
+            - {name: WEIR_LOG_FORMAT, value: {{ quote . }}}
+            {{- end }}
+            {{- with .Values.agent.clusterDNS }}
+            - {name: WEIR_CLUSTER_DNS, value: {{ join "," . | quote }}}
+            {{- end }}
             - {name: NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
             - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: POD_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}

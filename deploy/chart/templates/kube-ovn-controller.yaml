@@ -241,12 +241,18 @@ spec:
             {{- end }}
             {{- with .Values.webhook }}{{ if .enabled }}
             - {name: WEIR_WEBHOOK_PORT, value: "{{ or .port 10662 }}"}
+            {{- with .ordering }}
+            - {name: WEIR_WEBHOOK_ORDERING, value: {{ quote . }}}
+            {{- end }}
             {{- end }}{{ end }}
             {{- with .Values.flows }}{{ if .enabled }}
             - {name: WEIR_FLOWS, value: "true"}
             {{- end }}{{ end }}
             - {name: ENABLE_BIND_LOCAL_IP, value: "true"}
             - {name: WEIR_LOG, value: {{ quote .Values.logLevel }}}
+            {{- with .Values.logFormat }}
+            - {name: WEIR_LOG_FORMAT, value: {{ quote . }}}
+            {{- end }}
             - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: POD_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
             - {name: POD_UID, valueFrom: {fieldRef: {fieldPath: metadata.uid}}}

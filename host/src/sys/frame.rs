@@ -72,7 +72,8 @@ pub fn neighbor_reply(frame: &[u8], mac: [u8; 6], owned: impl Fn(IpAddr) -> bool
         return Some(reply);
     }
     let address = |at: usize| Some(Ipv6Addr::from(<[u8; 16]>::try_from(frame.get(at..at + 16)?).ok()?));
-    let (source, target) = (address(22)?, address(62)?);
+    let source = address(22)?;
+    let target = address(62)?;
     // ICMPv6 from this link, of type 135.
     if (&frame[12..14], &frame[20..22], frame[54]) != (&[0x86, 0xdd], &[58, 255], 135)
         || !owned(target.into())
@@ -167,7 +168,8 @@ mod tests {
 
     #[test]
     fn arp_is_read_as_it_was_written() {
-        let (mac, address) = ([2, 0, 0, 0, 0, 9], Ipv4Addr::new(10, 16, 0, 5));
+        let mac = [2, 0, 0, 0, 0, 9];
+        let address = Ipv4Addr::new(10, 16, 0, 5);
         let probe = ArpMessage::parse(&arp_probe(mac, address)).unwrap();
         assert_eq!(
             probe,
@@ -183,8 +185,10 @@ mod tests {
 
     #[test]
     fn only_questions_about_owned_addresses_are_answered() {
-        let (own, other) = ([2, 0, 0, 0, 0, 1], [2, 0, 0, 0, 0, 9]);
-        let (v4, v6) = (Ipv4Addr::new(192, 0, 2, 5), "fd00::5".parse().unwrap());
+        let own = [2, 0, 0, 0, 0, 1];
+        let other = [2, 0, 0, 0, 0, 9];
+        let v4 = Ipv4Addr::new(192, 0, 2, 5);
+        let v6 = "fd00::5".parse().unwrap();
         let reply = neighbor_reply(&arp_probe(other, v4), own, |ip| ip == v4).unwrap();
         assert_eq!((&reply[..6], reply[21]), (&other[..], 2));
         assert_eq!(ArpMessage::parse(&reply).map(|it| (it.sender_mac, it.sender_ip)), Some((own, v4)));

@@ -8,6 +8,7 @@ mod interconnection;
 mod kernel;
 mod kubevirt;
 mod migrate;
+mod neighbors;
 mod nodes;
 mod overload;
 mod ovn;

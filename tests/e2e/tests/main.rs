@@ -34,6 +34,7 @@ mod mtu;
 mod nat;
 mod networks;
 mod node;
+mod orders;
 mod outage;
 mod policies;
 mod probes;

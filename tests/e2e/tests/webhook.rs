@@ -92,6 +92,16 @@ fn it_refuses_new_problems_places_pods_and_fails_open(cluster: &Cluster) -> Resu
         ("replace", deployment, "192.0.2.999"),
         ("delete", subnet, "is in use by Pod example-underlay/"),
     ];
+    // A new webhook allows any order. One that an earlier release registered has no record, and stays strict.
+    try_out(cluster, "delete", &bad[3].1)?;
+    cluster.kubectl(&[
+        "annotate",
+        "validatingwebhookconfiguration/weir-webhook",
+        "weir.kubeovn.io/ordering-",
+    ])?;
+    cluster.scale_controller(0)?;
+    cluster.scale_controller(1)?;
+    eventually("the webhook to be back", || refusal(cluster, "apply", &overlapping))?;
     for (verb, manifest, words) in &bad {
         let message = refusal(cluster, verb, manifest)?;
         ensure!(message.contains(words), "{verb} {manifest}: {message}");

@@ -34,6 +34,30 @@ pub fn get_text(lab: &Lab, path: &str) -> Result<String> {
     Ok(body.to_owned())
 }
 
+/// A write that costs far less CPU time than kubectl. `PATCH` applies the body server-side.
+pub fn write(lab: &Lab, method: &str, path: &str, body: &Value) -> Result<()> {
+    let format = if method == "PATCH" { "apply-patch+yaml" } else { "json" };
+    let mut curl = curl(lab);
+    curl.args([
+        "--max-time",
+        "60",
+        "--write-out",
+        "\n%{http_code}",
+        "--data-binary",
+        "@-",
+        "--request",
+        method,
+    ]);
+    curl.args(["--header", &format!("Content-Type: application/{format}")]);
+    curl.arg(format!("{}{path}", lab.plan.api_url()));
+    let output = capture_with_input(&mut curl, body.to_string().as_bytes())?;
+    let (answer, status) = output.rsplit_once('\n').context("no status from curl")?;
+    if !status.starts_with('2') {
+        bail!("{method} {path}: status {status}: {answer:.500}");
+    }
+    Ok(())
+}
+
 /// A GET of JSON.
 pub fn get(lab: &Lab, path: &str) -> Result<Value> {
     serde_json::from_str(&get_text(lab, path)?).with_context(|| format!("GET {path}: not JSON"))

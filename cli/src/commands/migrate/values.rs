@@ -78,7 +78,8 @@ pub(super) fn derive(found: &Installation) -> Result<Value> {
         "tls": {"enabled": found.tls(), "secretName": secret},
         "networking": networking,
         "ipsec": {"enabled": ipsec},
-        "webhook": {"enabled": find(&found.objects, "ValidatingWebhookConfiguration/kube-ovn-webhook").map(|_| true)},
+        "webhook": {"enabled": find(&found.objects, "ValidatingWebhookConfiguration/kube-ovn-webhook").map(|_| true),
+            "ordering": find(&found.objects, "ValidatingWebhookConfiguration/kube-ovn-webhook").map(|_| "strict")},
         "hostPaths": {
             "ovnData": host_path(&found.central, "/etc/ovn"),
             "ovsData": host_path(&found.ovs, "/etc/openvswitch"),

@@ -14,6 +14,9 @@ use crate::commands::recipient::Recipient;
 use crate::util::json::{field, items};
 use crate::util::output::paint;
 
+/// A client-side apply copies the object into its annotations, which hold 256 KiB.
+const MAX_CLIENT_SIDE: usize = 250 << 10;
+
 pub(super) fn run(cluster: &Cluster, recipient: &Recipient, file: &Path) -> Result<ExitCode> {
     let mut manifest = Vec::new();
     if file == Path::new("-") {
@@ -50,8 +53,16 @@ fn dry_run(cluster: &Cluster, manifest: &[u8]) -> Result<Vec<Value>> {
         let used = if new.contains(&wanted) { "default" } else { wanted };
         let mut sent = object.clone();
         sent["metadata"]["namespace"] = used.into();
-        let line = ["apply", "--dry-run=server", "--output=json", "--filename=-", "--namespace", used];
-        let mut stored: Value = serde_json::from_slice(&cluster.pipe(&line, sent.to_string().as_bytes())?)?;
+        // These names tell the webhook not to judge an object without the rest of its manifest.
+        let manager =
+            if used == wanted { "--field-manager=weir-plan" } else { "--field-manager=weir-plan-elsewhere" };
+        let sent = sent.to_string();
+        let mut line =
+            vec!["apply", manager, "--dry-run=server", "--output=json", "--filename=-", "--namespace", used];
+        if sent.len() > MAX_CLIENT_SIDE {
+            line.extend(["--server-side", "--force-conflicts"]);
+        }
+        let mut stored: Value = serde_json::from_slice(&cluster.pipe(&line, sent.as_bytes())?)?;
         if stored["metadata"]["namespace"].is_string() {
             stored["metadata"]["namespace"] = wanted.into();
         }

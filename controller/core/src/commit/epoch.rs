@@ -39,7 +39,7 @@ pub(super) fn token(row: Option<&Arc<Row>>) -> Option<&str> {
 
 /// The first operation of every transaction, which fails unless the database has this token. It waits for a
 /// non-empty selection, so other keys of the column do not matter.
-pub(super) fn fence(token: &str) -> Operation {
+pub fn fence(token: &str) -> Operation {
     holds(vec![includes(token)])
 }
 

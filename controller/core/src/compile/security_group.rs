@@ -41,17 +41,21 @@ fn address_set(name: &str, family: Family) -> RowKey {
 /// Checks that the group exists and owns its name in OVN.
 fn served<'a>(view: &'a dyn View, name: &str) -> Outcome<&'a Arc<SecurityGroup>> {
     let group = found(view.stores().named::<SecurityGroup>(name), "SecurityGroup", name)?;
+    owns_name(view, name).map(|()| group)
+}
+
+fn owns_name(view: &dyn View, name: &str) -> Outcome {
     match view.stores().linked::<SecurityGroup>(Link::DotForm(names::dot_form(name).into())).next() {
         Some(first) if *first.meta.name != *name => conflict(format!(
             "SecurityGroups {name} and {} have the same port group name; rename one",
             first.meta.name
         )),
-        _ => Ok(group),
+        _ => Ok(()),
     }
 }
 
 pub(super) fn compile(view: &dyn View, group: &SecurityGroup, facts: &mut Facts) {
-    let served = served(view, &group.meta.name);
+    let served = owns_name(view, &group.meta.name);
     let name = served.is_ok().then(|| port_group(&group.meta.name).key);
     let outcome = served.and_then(|_| rows(view, group, facts));
     let status = json!({
@@ -88,7 +92,7 @@ fn rows(view: &dyn View, group: &SecurityGroup, facts: &mut Facts) -> Outcome {
         }
         for (index, rule) in rules.iter().enumerate() {
             let priority = RULES - i64::from(rule.priority.clamp(1, 16384));
-            let (matching, action) = (matching(view, direction, rule), action(rule, spec.tier));
+            let (matching, action) = (matching(view, name, direction, rule), action(rule, spec.tier));
             match action.and_then(|action| Ok((matching.clone()?, action))) {
                 Ok((matching, action)) => {
                     acls.push((priority, matching, action));
@@ -147,7 +151,7 @@ fn action(rule: &SecurityGroupRule, tier: i32) -> Outcome<&'static str> {
     }
 }
 
-fn matching(view: &dyn View, direction: Direction, rule: &SecurityGroupRule) -> Outcome<String> {
+fn matching(view: &dyn View, group: &str, direction: Direction, rule: &SecurityGroupRule) -> Outcome<String> {
     if rule.priority < 1 {
         return invalid("priority must be between 1 and 16384");
     }
@@ -163,7 +167,10 @@ fn matching(view: &dyn View, direction: Direction, rule: &SecurityGroupRule) -> 
     let remote = match &*rule.remote_type {
         "address" => address("remoteAddress", &rule.remote_address)?,
         "securityGroup" => {
-            served(view, &rule.remote_security_group)?;
+            // The webhook reviews a group before it is stored.
+            if rule.remote_security_group != group {
+                served(view, &rule.remote_security_group)?;
+            }
             format!("${}", address_set(&rule.remote_security_group, family).key)
         }
         other => return invalid(format!("remoteType {other:?} is not address or securityGroup")),

@@ -5,6 +5,8 @@
 pub(crate) enum Severity {
     /// It may be stored.
     Warning,
+    /// Another object of the same manifest may resolve it, so it is refused only if the order is strict.
+    OutOfOrder,
     /// It is refused.
     Refusal,
 }

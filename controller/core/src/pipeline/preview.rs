@@ -1,6 +1,7 @@
 //! Previews the effect of objects on a copy of the pipeline (`weir plan -f`).
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use serde::Serialize;
 
@@ -83,7 +84,24 @@ impl Fork {
 
         let mut units: BTreeSet<_> =
             objects.iter().filter_map(|object| UnitKey::of(&object.reference())).collect();
-        for object in objects {
+        let mut pods = Vec::new();
+        let first_node = core.node_addresses().into_iter().next().map(|(name, _)| name).unwrap_or_default();
+        for mut object in objects {
+            let reference = object.reference();
+            if let Object::Pod(pod) = &mut object
+                && !pod.host_network
+                && core.world.find(&reference).is_none()
+            {
+                // A pod gets its ports only once it is scheduled.
+                if pod.node.is_empty() {
+                    Arc::make_mut(pod).node = first_node.clone();
+                }
+                pods.push(reference);
+            }
+            // A subnet allocates only once the controller has added its finalizer.
+            if let Object::Subnet(subnet) = &mut object {
+                Arc::make_mut(subnet).meta.finalizers = [crds::keys::FINALIZER.into()].into();
+            }
             core.world.apply(self.unix_s, object);
         }
         units.extend(core.settle_as_leader());
@@ -92,6 +110,13 @@ impl Fork {
         let mut problems = BTreeSet::new();
         for unit in &units {
             let facts = core.engine.full(&core.world, &core.schema, unit);
+            if let Some(pod) = unit.object()
+                && pods.contains(&pod)
+                && facts.rows.is_empty()
+            {
+                let message = "its ports are not previewed, because it would wait for an address".into();
+                problems.insert(Problem { object: pod.to_string(), message, rejected: false });
+            }
             events.extend(facts.events);
             for fact in facts.kube {
                 if let Fields::Condition { r#type, status: false, message, .. } = fact.fields

@@ -11,7 +11,7 @@ use crate::model::facts::{Fields, Kind};
 use crate::model::objects::Object;
 use crate::model::review::{Finding, Severity};
 
-/// The kinds that are refused for a reference to a missing object, as in Kube-OVN. Others wait for it.
+/// The kinds that a strict order refuses for a reference to a missing object, as in Kube-OVN. Others wait for it.
 const NEED_REFERENCES: [Kind; 8] = [
     Kind::VpcNatGateway,
     Kind::IptablesEip,
@@ -35,10 +35,25 @@ pub struct Review {
     pub placement: Vec<Vec<Vec<LabelSelectorRequirement>>>,
 }
 
+/// Whether a spec is invalid only because of another object. Conditions have one reason for both cases.
+fn blames_reference(message: &str) -> bool {
+    [" does not exist", " cannot be used: "].iter().any(|words| message.contains(words))
+}
+
 impl Core {
     /// Reviews a creation, an update or a deletion. Problems that the old object has too are left out, and everything
     /// passes until the controller has loaded.
     pub fn review(&self, old: Option<&Object>, new: Option<&Object>) -> Review {
+        self.review_from(Severity::OutOfOrder, old, new)
+    }
+
+    /// Like [`Self::review`], but only warns about a missing reference and about deleting an object that is in use.
+    pub fn review_in_any_order(&self, old: Option<&Object>, new: Option<&Object>) -> Review {
+        self.review_from(Severity::Refusal, old, new)
+    }
+
+    /// `refused` is the lowest severity that is refused.
+    fn review_from(&self, refused: Severity, old: Option<&Object>, new: Option<&Object>) -> Review {
         let mut review = Review::default();
         let findings = match (old, new) {
             _ if !self.started => return review,
@@ -49,8 +64,7 @@ impl Core {
             (old, None) => old.and_then(|old| self.world.deletion_objection(old)).into_iter().collect(),
         };
         for Finding { message, severity } in findings {
-            if severity == Severity::Warning { &mut review.warnings } else { &mut review.refusals }
-                .push(message);
+            if severity < refused { &mut review.warnings } else { &mut review.refusals }.push(message);
         }
         review.warnings.retain(|message| !review.refusals.contains(message));
         if let (None, Some(Object::Pod(pod))) = (old, new) {
@@ -71,11 +85,14 @@ impl Core {
                 _ => None,
             });
         let events = facts.events.iter().filter(|event| event.warning && event.object == reference);
+        let awaits_class = self.world.stores().class(&reference.namespace).is_none();
         for (reason, message) in conditions.chain(events.map(|event| (&event.reason, &event.message))) {
             let severity = match &**reason {
                 "Pending" | "LoadBalancerNotAnnounced" => continue,
+                "InvalidSpec" if blames_reference(message) => Severity::OutOfOrder,
+                "NotAllowed" if awaits_class => Severity::OutOfOrder,
                 "InvalidSpec" | "Conflict" | "NotAllowed" | "QuotaExceeded" => Severity::Refusal,
-                "NotFound" if NEED_REFERENCES.contains(&object.kind()) => Severity::Refusal,
+                "NotFound" if NEED_REFERENCES.contains(&object.kind()) => Severity::OutOfOrder,
                 _ => Severity::Warning,
             };
             found.insert(severity.of(message));

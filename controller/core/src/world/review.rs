@@ -14,7 +14,7 @@ use crate::model::links::Link;
 use crate::model::objects::{Ip, IpPool, Meta, Object, Pod, Subnet};
 use crate::model::pool_settings;
 use crate::model::review::Finding;
-use crate::model::review::Severity::{Refusal, Warning};
+use crate::model::review::Severity::{OutOfOrder, Refusal, Warning};
 use crate::model::validate::accepted::STAYS_IN_EFFECT;
 use crate::model::view::{PodView, nat_port};
 
@@ -23,6 +23,8 @@ fn finding(error: &Error) -> Finding {
         Error::Exhausted { .. } | Error::PoolExhausted { .. } | Error::ListExhausted { .. } => {
             Warning.of(error)
         }
+        Error::Blocked(_) | Error::NoSubnet(_) | Error::NoPool { .. } => OutOfOrder.of(error),
+        Error::InvalidRequest(message) if message.contains(" does not exist") => OutOfOrder.of(error),
         _ => Refusal.of(error),
     }
 }
@@ -83,7 +85,11 @@ impl World {
         let (name, subnet) = (&pool.meta.name, Arc::from(&*pool.spec.subnet));
         let mut others = self.pools.in_ipam.get(&subnet).cloned().unwrap_or_default();
         others.remove(name);
-        let severity = if self.subnet_views.contains_key(&subnet) { Refusal } else { Warning };
+        let severity = match self.subnet_views.get(&subnet) {
+            None => Warning,
+            Some(view) if view.invalid.is_some() => OutOfOrder,
+            Some(_) => Refusal,
+        };
         let rejected = self.check_pool(&subnet, pool, &others).err();
         let rejected = rejected.map(|problem| severity.of(format!("IPPool {name}: {problem}")));
         let settings = pool_settings::problems(&pool.meta).into_iter().map(|message| Refusal.of(message));
@@ -140,7 +146,7 @@ impl World {
                 RequestState::Demand(demand) => found.extend(self.address_objections(namespace, *demand)),
                 RequestState::Refuse(error) => {
                     let waits = self.stores().awaits_own_network(namespace) == Some(error.to_string());
-                    found.push(if waits { Warning } else { Refusal }.of(error));
+                    found.push(if waits { Warning } else { OutOfOrder }.of(error));
                 }
                 RequestState::Wait => {}
             }
@@ -157,6 +163,8 @@ impl World {
         }
         let mut choices = std::mem::take(&mut request.choices);
         choices.extend(choices.is_empty().then_some(Choice { v4: request.v4, v6: request.v6 }));
+        // The Subnet that will serve the namespace instead may come later in the same manifest.
+        let has_default_subnet = request.subnets.first() == Some(&self.config.default_ls);
         let errors = choices.iter().filter_map(|choice| {
             (request.v4, request.v6) = (choice.v4, choice.v6);
             self.ipam.check(&request).err()
@@ -169,7 +177,14 @@ impl World {
         };
         let lasting =
             errors.filter(|error| !matches!(error, Error::Conflict { holder, .. } if passes(holder)));
-        lasting.map(|error| finding(&super::holders::hide(self, namespace, error))).collect()
+        lasting
+            .map(|error| match error {
+                Error::OutOfRange { .. } | Error::InvalidFamily { .. } if has_default_subnet => {
+                    OutOfOrder.of(error)
+                }
+                _ => finding(&super::holders::hide(self, namespace, error)),
+            })
+            .collect()
     }
 
     /// For each interface of a new pod, the alternatives for its node.
@@ -224,7 +239,7 @@ impl World {
             ),
             _ => None,
         }?;
-        Some(Refusal.of(format!("{} is in use by {user}; delete its users first", object.reference())))
+        Some(OutOfOrder.of(format!("{} is in use by {user}; delete its users first", object.reference())))
     }
 }
 

@@ -50,6 +50,8 @@ pub struct LeaderGuard {
     obstacle: Arc<Mutex<Option<String>>>,
     /// The event loop has given up this term.
     resigned: watch::Sender<bool>,
+    /// The token of the latest term.
+    epoch: watch::Sender<Option<Arc<str>>>,
 }
 
 impl Default for LeaderGuard {
@@ -59,6 +61,7 @@ impl Default for LeaderGuard {
             until_ms: Arc::new(AtomicU64::new(0)),
             obstacle: Arc::new(Mutex::new(Some("the Lease has not been read yet".into()))),
             resigned: watch::Sender::new(false),
+            epoch: watch::Sender::default(),
         }
     }
 }
@@ -67,6 +70,15 @@ impl LeaderGuard {
     /// Whether writing is allowed now.
     pub fn valid(&self) -> bool {
         self.now_ms() < self.until_ms.load(Ordering::Acquire)
+    }
+
+    /// The token that fences this process's transactions, while writing is allowed.
+    pub(crate) fn epoch(&self) -> Option<Arc<str>> {
+        if self.valid() { self.epoch.borrow().clone() } else { None }
+    }
+
+    pub(crate) fn set_epoch(&self, epoch: Arc<str>) {
+        self.epoch.send_replace(Some(epoch));
     }
 
     /// The election's clock: milliseconds since the guard was created.

@@ -103,8 +103,8 @@ impl Allower {
 
     /// Those of a port's policies that have a name.
     pub(super) fn resolvers(&self, port: &str, name: &str) -> Vec<Arc<Resolver>> {
-        let (port, all) =
-            (self.watches.ports.object(&port.into()).unwrap_or_default(), self.watches.resolvers.get());
+        let port = self.watches.ports.object(&port.into()).unwrap_or_default();
+        let all = self.watches.resolvers.get();
         all.objects
             .values()
             .filter(|it| it.matches(name) && port.policies.contains(&it.policy))
@@ -121,15 +121,16 @@ impl Allower {
         addresses: &[(IpAddr, u32)],
     ) {
         let one = |resolver: &Arc<Resolver>| {
-            let (own, resolver, addresses) = (self.clone(), resolver.clone(), addresses.to_vec());
-            let (namespace, name) = (namespace.to_owned(), name.to_owned());
+            let own = self.clone();
+            let resolver = resolver.clone();
+            let addresses = addresses.to_vec();
+            let namespace = namespace.to_owned();
+            let name = name.to_owned();
             async move {
                 let left = |ip| resolver.addresses.get(ip).map_or(0, |end| end - now());
                 let new = addresses.iter().any(|(ip, _)| left(ip) < GRACE_SECONDS / 3);
-                let (ips, due) = (
-                    Vec::from_iter(addresses.iter().map(|it| it.0)),
-                    addresses.iter().any(|(ip, ttl)| left(ip) < lifetime(*ttl)),
-                );
+                let ips = Vec::from_iter(addresses.iter().map(|it| it.0));
+                let due = addresses.iter().any(|(ip, ttl)| left(ip) < lifetime(*ttl));
                 if due {
                     let write = own.clone().write(namespace.clone(), resolver.name.clone(), name, addresses);
                     if new {
@@ -235,8 +236,8 @@ mod tests {
 
     #[test]
     fn each_address_expires_by_itself_and_the_newest_always_fits() {
-        let (mut status, ip) =
-            (DnsNameResolverStatus::default(), |last: u32| IpAddr::from(last.to_be_bytes()));
+        let mut status = DnsNameResolverStatus::default();
+        let ip = |last: u32| IpAddr::from(last.to_be_bytes());
         add(&mut status, "a.example.com.", &[(ip(1), 5), (ip(2), 300)], 1000);
         let before = status.clone();
         add(&mut status, "b.example.com.", &[(ip(1), 5)], 1030);

@@ -13,7 +13,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context, ensure};
+use anyhow::ensure;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
@@ -26,8 +26,6 @@ use crate::kube::domains::{DomainWatches, dns_servers};
 use crate::kube::{EventType, ObjectRef};
 use crate::ovs::Interface;
 
-/// The DNS servers that pods use, separated by commas, if they are not those of the Service labelled `k8s-app=kube-dns`.
-const SERVERS: &str = "WEIR_CLUSTER_DNS";
 /// The first pause after a failure, which doubles. A new sandbox may not have loopback yet.
 const RETRY: Duration = Duration::from_millis(20);
 const MAX_RETRY: Duration = Duration::from_secs(5);
@@ -36,17 +34,13 @@ pub(crate) async fn run(
     plugger: Arc<Plugger>,
     client: kube::Client,
     folder: PathBuf,
+    servers: Vec<IpAddr>,
     cancel: CancellationToken,
 ) {
     let watches = Arc::new(DomainWatches::new());
     let allower = Arc::new(Allower::new(client.clone(), watches.clone(), folder));
-    let mut pods = Pods {
-        plugger: &plugger,
-        client: &client,
-        allower: &allower,
-        limits: Arc::default(),
-        servers: Vec::new(),
-    };
+    let mut pods =
+        Pods { plugger: &plugger, client: &client, allower: &allower, limits: Arc::default(), servers };
     tokio::select! {
         () = watches.follow(&client, &plugger.node, &cancel) => {}
         () = allower.expire() => {}
@@ -64,11 +58,13 @@ struct Pods<'a> {
 
 impl Pods<'_> {
     async fn follow(&mut self, watches: &DomainWatches) {
-        let (mut ports, mut ovs) = (watches.ports.subscribe(), self.plugger.ovs.subscribe());
-        let (mut running, mut pause) = (BTreeMap::new(), RETRY);
+        let mut ports = watches.ports.subscribe();
+        let mut ovs = self.plugger.ovs.subscribe();
+        let mut running = BTreeMap::new();
+        let mut pause = RETRY;
         loop {
-            let (selected, view) =
-                (ports.borrow_and_update().objects.clone(), ovs.borrow_and_update().clone());
+            let selected = ports.borrow_and_update().objects.clone();
+            let view = ovs.borrow_and_update().clone();
             let wanted = view.interfaces().filter_map(|interface| {
                 let port = interface.external_id("iface-id").filter(|port| selected.contains_key(*port))?;
                 Some(((port.to_owned(), interface.external_id(NETNS)?.to_owned()), interface.clone()))
@@ -106,15 +102,10 @@ impl Pods<'_> {
         interface: &Interface,
     ) -> anyhow::Result<Option<AbortOnDropHandle<()>>> {
         if self.servers.is_empty() {
-            self.servers = match std::env::var(SERVERS) {
-                Ok(list) => {
-                    list.split(',').map(|ip| ip.trim().parse()).collect::<Result<_, _>>().context(SERVERS)?
-                }
-                Err(_) => dns_servers(self.client).await?,
-            };
+            self.servers = dns_servers(self.client).await?;
             ensure!(
                 !self.servers.is_empty(),
-                "no Service in kube-system has the label k8s-app=kube-dns; set {SERVERS}"
+                "no Service in kube-system has the label k8s-app=kube-dns; set --cluster-dns (chart value agent.clusterDNS)"
             );
         }
         let netns = match sandbox::of(interface, &self.plugger.host.namespace) {

@@ -68,7 +68,8 @@ fn open(server: IpAddr, kind: Type, mark: Option<u32>) -> io::Result<Socket> {
 fn bind(server: IpAddr) -> io::Result<(std::net::UdpSocket, std::net::TcpListener)> {
     let loopback =
         if server.is_ipv4() { IpAddr::from(Ipv4Addr::LOCALHOST) } else { Ipv6Addr::LOCALHOST.into() };
-    let (udp, tcp) = (std::net::UdpSocket::bind((loopback, 0))?, std::net::TcpListener::bind((loopback, 0))?);
+    let udp = std::net::UdpSocket::bind((loopback, 0))?;
+    let tcp = std::net::TcpListener::bind((loopback, 0))?;
     udp.set_nonblocking(true)?;
     tcp.set_nonblocking(true)?;
     Ok((udp, tcp))
@@ -93,7 +94,8 @@ async fn exchange(socket: Socket, server: IpAddr, query: &[u8]) -> io::Result<Ve
             write_message(&mut stream, query).await?;
             return read_message(&mut stream).await;
         }
-        let (socket, mut answer) = (UdpSocket::from_std(socket.into())?, Vec::with_capacity(DATAGRAM));
+        let socket = UdpSocket::from_std(socket.into())?;
+        let mut answer = Vec::with_capacity(DATAGRAM);
         socket.connect(server).await?;
         socket.send(query).await?;
         socket.recv_buf(&mut answer).await?;
@@ -116,7 +118,8 @@ impl Proxy {
     /// Redirects the pod's queries for as long as the returned future lives.
     pub(super) async fn listen(self, servers: Vec<IpAddr>) -> io::Result<impl Future<Output = ()>> {
         let inside = move || {
-            let (mut sockets, mut diversions) = (Vec::new(), Vec::new());
+            let mut sockets = Vec::new();
+            let mut diversions = Vec::new();
             for server in servers {
                 let ((udp, tcp), to) = (bind(server)?, SocketAddr::new(server, PORT));
                 diversions.extend([(17, to, udp.local_addr()?.port()), (6, to, tcp.local_addr()?.port())]);

@@ -11,7 +11,7 @@ use logging::{Filter, FilterHandle, Format};
 
 pub use file::LogFile;
 
-use crate::base::flags::Flags;
+use crate::base::flags::{Flags, Options};
 
 struct Switch {
     handle: FilterHandle,
@@ -33,21 +33,27 @@ fn default_filter(flags: &Flags) -> String {
 
 /// Starts logging. Call it once per process.
 pub fn start(flags: &Flags) {
+    start_with(flags, &Options::default());
+}
+
+/// Like [`start`], with `--log-filter` and `--log-format`.
+pub fn start_with(flags: &Flags, options: &Options) {
     let file = LogFile::of(flags);
     let problem = file.as_ref().err().map(ToString::to_string);
     // Fall back to stderr if there is no usable file.
     let stderr = flags.klog.to_stderr() || !matches!(file, Ok(Some(_)));
     crate::telemetry::metrics::write_logs_to(file.ok().flatten(), stderr);
-    install(flags);
+    install(flags, options);
     if let Some(error) = problem {
         tracing::warn!(error, "failed to open the log file; logging to stderr");
     }
 }
 
-fn install(flags: &Flags) {
-    let default = default_filter(flags);
+fn install(flags: &Flags, options: &Options) {
+    let default = options.log_filter.clone().unwrap_or_else(|| default_filter(flags));
     let filter = Filter::try_new(&default).unwrap_or_else(|_| Filter::new("info"));
-    let json = std::env::var("WEIR_LOG_FORMAT").as_deref() == Ok("json");
+    let json = options.log_format.clone().or_else(|| std::env::var("WEIR_LOG_FORMAT").ok()).as_deref()
+        == Some("json");
     let format = if json { Format::JsonWithSpan } else { Format::Text };
     // Only the first call has an effect.
     if let Ok(handle) = logging::start(format, filter, crate::telemetry::metrics::CountingWriter) {

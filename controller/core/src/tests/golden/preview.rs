@@ -54,3 +54,22 @@ fn a_pod_gets_a_port_or_the_reason_why_not() {
     let refused = asking("192.0.2.9");
     assert!(refused.problems.iter().any(|it| it.message.contains("192.0.2.9")), "{refused:?}");
 }
+
+#[test]
+fn an_unscheduled_pod_gets_a_port_in_a_new_subnet() {
+    let metadata = json!({"name": "blue", "uid": "s"});
+    let network = decode(
+        subnet("blue").kind,
+        &json!({"metadata": metadata, "spec": {"cidrBlock": "10.50.0.0/24"}}).to_string(),
+    );
+    let metadata = json!({"name": "a", "namespace": "web", "uid": "p", "annotations": {crds::keys::LOGICAL_SWITCH: "blue"}});
+    let new = decode(pod("a").kind, &json!({"metadata": metadata}).to_string());
+    let bench = two_nodes();
+    let both = bench.core().fork().unwrap().preview(vec![new.clone(), network]);
+    assert!(
+        both.changes.contains(&"add Logical_Switch_Port a.web".to_owned()) && both.problems.is_empty(),
+        "{both:?}"
+    );
+    let alone = bench.core().fork().unwrap().preview(vec![new]);
+    assert!(alone.problems.iter().any(|it| it.message.contains("not previewed")), "{alone:?}");
+}

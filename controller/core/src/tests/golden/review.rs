@@ -62,6 +62,10 @@ fn a_new_problem_is_refused_and_an_old_one_is_not(
 #[case(Kind::Subnet, json!({}), json!({ "cidrBlock": "10.60.0.0/24" }), 0)]
 #[case(Kind::Subnet, json!({}), json!({ "cidrBlock": "10.50.0.0/24", "vpc": "later" }), 1)]
 #[case(Kind::Vpc, json!({}), json!({}), 0)]
+#[case(Kind::SecurityGroup, json!({}), json!({ "allowSameGroupTraffic": true }), 0)]
+#[case(Kind::SecurityGroup, json!({}), json!({ "ingressRules": [{
+    "ipVersion": "ipv4", "protocol": "all", "priority": 1, "policy": "allow", "remoteType": "securityGroup", "remoteSecurityGroup": "new",
+}] }), 0)]
 #[case(Kind::Pod, json!({ "ip_address": "10.50.0.3" }), json!({}), 0)]
 #[case(Kind::Pod, json!({ "logical_switch": "later" }), json!({}), 1)]
 fn what_can_still_work_is_allowed(
@@ -100,4 +104,25 @@ fn only_a_pod_that_needs_certain_nodes_gets_requirements() {
             json!([[[{ "key": "rack", "operator": "In", "values": ["1", "3"] }]]])
         );
     }
+}
+
+#[rstest]
+#[case(Kind::OvnFip, json!({}), json!({ "ovnEip": "later", "vpc": "ovn-cluster", "v4Ip": "10.50.0.2" }))]
+#[case(Kind::OvnEip, json!({}), json!({ "externalSubnet": "later" }))]
+#[case(Kind::IptablesEip, json!({}), json!({ "natGwDp": "later" }))]
+#[case(Kind::VpcNatGateway, json!({}), json!({ "vpc": "ovn-cluster", "subnet": "later", "lanIp": "10.50.0.9" }))]
+#[case(Kind::Vip, json!({}), json!({ "subnet": "later" }))]
+#[case(Kind::Ip, json!({}), json!({ "subnet": "later", "namespace": "web", "podName": "b" }))]
+#[case(Kind::Pod, json!({ "ip_pool": "later" }), json!({}))]
+#[case(Kind::Pod, json!({ "vip": "later" }), json!({}))]
+fn in_any_order_a_missing_reference_is_a_warning(
+    #[case] kind: Kind,
+    #[case] annotations: Value,
+    #[case] spec: Value,
+) {
+    let review = cluster_with_pod().core().review_in_any_order(None, Some(&new(kind, annotations, spec)));
+    assert!(
+        review.refusals.is_empty() && review.warnings.iter().any(|it| it.contains("later")),
+        "{review:?}"
+    );
 }

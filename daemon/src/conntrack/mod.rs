@@ -47,7 +47,9 @@ impl Flows {
             .and(self.services.slices.subscribe())
             .and(self.cluster.subnets.subscribe());
         self.ovs.connected().await;
-        let (mut changes, mut pause, mut due) = (Changes::default(), PAUSES.0, Instant::now());
+        let mut changes = Changes::default();
+        let mut pause = PAUSES.0;
+        let mut due = Instant::now();
         loop {
             objects.mark_unchanged();
             if translations::read(&self).is_some_and(|current| changes.update(current, Instant::now())) {

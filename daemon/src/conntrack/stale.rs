@@ -58,7 +58,8 @@ impl Changes {
     pub(super) fn pass(&self, zones: Zones) -> Pass {
         let current = self.current.clone().unwrap_or_default();
         let (added, removed): (Set, Set) = self.recent.keys().cloned().partition(|it| current.contains(it));
-        let (unchecked, tenants) = (self.unchecked.clone(), self.tenants.clone());
+        let unchecked = self.unchecked.clone();
+        let tenants = self.tenants.clone();
         let mut pass = Pass { current, removed, unchecked, tenants, zones, ..Pass::default() };
         for translation in added {
             match translation {
@@ -116,8 +117,10 @@ fn source(set: &Set, flow: &Flow) -> Option<Translation> {
 
 impl Pass {
     pub(super) fn is_stale(&mut self, flow: &Flow) -> bool {
-        let (client, target) = (flow.original.source.ip(), flow.original.destination);
-        let (backend, udp) = (flow.reply.source, flow.protocol == UDP);
+        let client = flow.original.source.ip();
+        let target = flow.original.destination;
+        let backend = flow.reply.source;
+        let udp = flow.protocol == UDP;
         if backend == target && flow.reply.destination.ip() == client {
             // It began before its translation existed, and would go on without it.
             return udp
@@ -159,7 +162,8 @@ impl Pass {
 
     /// Whether a translation has appeared at the destination of an untranslated flow.
     fn has_new_target(&self, flow: &Flow) -> bool {
-        let (target, vpc) = (flow.original.destination, self.zones.get(&flow.zone));
+        let target = flow.original.destination;
+        let vpc = self.zones.get(&flow.zone);
         // The subnets of any custom VPC count, since it may be a peer.
         let is_to_tenant = || {
             vpc != Some(&self.tenants.default_vpc)
@@ -232,9 +236,12 @@ mod tests {
 
     #[test]
     fn a_change_spares_the_flows_of_other_vpcs() {
-        let (rule, pod, server) = (RED_RULE.parse::<SocketAddr>().unwrap(), "10.96.1.2:53", "10.16.0.2:53");
+        let rule = RED_RULE.parse::<SocketAddr>().unwrap();
+        let pod = "10.96.1.2:53";
+        let server = "10.16.0.2:53";
         let backend = Translation::Backend(rule.ip(), "10.16.0.2".parse().unwrap());
-        let (balanced, direct) = ((RED_RULE, server), (pod, pod));
+        let balanced = (RED_RULE, server);
+        let direct = (pod, pod);
         let at_pod = pod.parse().unwrap();
         for (before, after, (target, backend), stale) in [
             (vec![backend], vec![], balanced, vec![5, 7]),
@@ -252,13 +259,13 @@ mod tests {
     #[test]
     fn only_flows_of_the_changed_translation_are_stale() {
         let source = |eip: &str, net: &str| Translation::Source(eip.parse().unwrap(), net.parse().unwrap());
-        let (old, outside) = (source("192.0.2.7", "10.16.0.0/24"), "198.51.100.2:53");
+        let old = source("192.0.2.7", "10.16.0.0/24");
+        let outside = "198.51.100.2:53";
         let outbound = |zone| flow(zone, outside, outside, "192.0.2.7:4000");
-        let (vip, masquerade) = (
-            Translation::Vip(VIP.parse().unwrap()),
-            Translation::Masquerade("10.16.0.0/16".parse().unwrap()),
-        );
-        let (first, second) = ("10.16.0.2:53", "10.16.0.3:53");
+        let vip = Translation::Vip(VIP.parse().unwrap());
+        let masquerade = Translation::Masquerade("10.16.0.0/16".parse().unwrap());
+        let first = "10.16.0.2:53";
+        let second = "10.16.0.3:53";
         for (before, after, flow, stale) in [
             (backend(first), backend(second), flow(5, VIP, first, CLIENT), true),
             (backend(first), backend(second), flow(5, VIP, second, CLIENT), false),
@@ -274,7 +281,8 @@ mod tests {
             (masquerade.clone(), vip.clone(), outbound(HOST), true),
             (masquerade.clone(), vip.clone(), outbound(5), false),
         ] {
-            let (before, after) = ([before], [after]);
+            let before = [before];
+            let after = [after];
             assert_eq!(
                 change(&before, &after).pass(zones()).is_stale(&flow),
                 stale,
@@ -285,7 +293,8 @@ mod tests {
 
     #[test]
     fn a_new_daemon_catches_up_and_follows_a_backend_until_ovn_drops_it() {
-        let (mut changes, start) = (Changes::default(), Instant::now());
+        let mut changes = Changes::default();
+        let start = Instant::now();
         changes.update(
             Current {
                 all: [backend("10.16.0.3:53"), port(53)].into(),

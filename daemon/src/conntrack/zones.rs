@@ -15,7 +15,8 @@ pub(super) type Zones = BTreeMap<u16, Arc<str>>;
 
 /// ovn-controller lists its zones in the bridge's `external_ids`: one per local port, and two per switch and router.
 pub(super) fn read(flows: &Flows) -> Zones {
-    let (cluster, view) = (&flows.cluster, flows.ovs.view());
+    let cluster = &flows.cluster;
+    let view = flows.ovs.view();
     let subnets = cluster.subnets.get();
     let mut owners = BTreeMap::<String, Arc<str>>::new();
     let mut by_subnet = BTreeMap::new();

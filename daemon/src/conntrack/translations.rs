@@ -38,7 +38,8 @@ fn udp(ports: &[Port]) -> impl Iterator<Item = &Port> {
 
 /// `None` until all objects are listed.
 pub(super) fn read(flows: &Flows) -> Option<Current> {
-    let (services, slices) = (flows.services.services.get(), flows.services.slices.get());
+    let services = flows.services.services.get();
+    let slices = flows.services.slices.get();
     let subnets = flows.cluster.subnets.get();
     let rules = flows.rules.get().filter(|_| services.settled() && slices.settled() && subnets.synced)?;
     let mut all: Set = rules.iter().flat_map(|rule| rule.translations.iter().cloned()).collect();

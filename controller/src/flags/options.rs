@@ -1,0 +1,115 @@
+//! The settings beyond [`super::settings::Settings`], and the flags that replace environment variables.
+
+use std::net::IpAddr;
+
+use controller_core::model::datapath::Datapath;
+use controller_core::model::isolation::Isolation;
+
+use super::Flags;
+use super::settings::{SettingError, invalid};
+
+const WEBHOOK_PORT: &str = "WEIR_WEBHOOK_PORT";
+const WEBHOOK_ORDERING: &str = "WEIR_WEBHOOK_ORDERING";
+
+/// The controller's further settings.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Options {
+    /// How the nodes forward packets.
+    pub datapath: Datapath,
+    /// What namespaces may use.
+    pub isolation: Isolation,
+    pub(crate) webhook: Option<Webhook>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Webhook {
+    pub(crate) ip: IpAddr,
+    pub(crate) port: u16,
+    /// Whether objects must be applied in order. `None` keeps what the cluster has.
+    pub(crate) strict: Option<bool>,
+}
+
+impl Webhook {
+    /// `None` if the webhook is off.
+    pub(crate) fn read(env: impl Fn(&str) -> Option<String>) -> Result<Option<Self>, SettingError> {
+        let strict = match &*env(WEBHOOK_ORDERING).unwrap_or_default().to_lowercase() {
+            "" => None,
+            "strict" => Some(true),
+            "any" => Some(false),
+            other => {
+                return Err(invalid(
+                    "--webhook-ordering",
+                    format!("`{other}` is unknown"),
+                    "use any or strict",
+                ));
+            }
+        };
+        let Some(port) = env(WEBHOOK_PORT).filter(|text| !text.is_empty()) else { return Ok(None) };
+        let port = port
+            .parse()
+            .map_err(|_| invalid("--webhook-port", format!("`{port}` is not a port"), "give a number"))?;
+        let ip = env("POD_IP").and_then(|ip| ip.parse().ok());
+        let ip = ip.ok_or_else(|| {
+            invalid("POD_IP", "the webhook needs an address".to_owned(), "set it from status.podIP")
+        })?;
+        Ok(Some(Self { ip, port, strict }))
+    }
+}
+
+impl Flags {
+    /// The value of the flag that replaces an environment variable, if that flag is given. The chart passes variables,
+    /// because it may be used with an older image, which would reject a new flag.
+    pub fn instead_of(&self, variable: &str) -> Option<String> {
+        let values = &self.values;
+        let text = match variable {
+            crds::flows::ENABLED => return self.flows_given.then(|| values.enable_flow_records.to_string()),
+            super::datapath::TYPE => &values.datapath_type,
+            super::datapath::MTU => &values.overlay_mtu,
+            WEBHOOK_PORT => &values.webhook_port,
+            WEBHOOK_ORDERING => &values.webhook_ordering,
+            "WEIR_TLS_DIRECTORY" => &values.tls_directory,
+            "WEIR_LOG" => &values.log_filter,
+            _ => return None,
+        };
+        (!text.is_empty()).then(|| text.clone())
+    }
+
+    /// Reads the options from the flags and the environment.
+    ///
+    /// # Errors
+    /// If a value is invalid.
+    pub fn options(&self, env: impl Fn(&str) -> Option<String>) -> Result<Options, SettingError> {
+        let env = |name: &str| self.instead_of(name).or_else(|| env(name));
+        Ok(Options {
+            datapath: self.datapath(env)?,
+            isolation: self.isolation()?,
+            webhook: Webhook::read(env)?,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_flag_wins_over_its_variable() {
+        let variables =
+            [("WEIR_FLOWS", "true"), ("OVERLAY_MTU", "1400"), (WEBHOOK_PORT, "1"), ("POD_IP", "::1")];
+        let env = |name: &str| variables.iter().find(|it| it.0 == name).map(|it| it.1.to_owned());
+        let read = |line: &str| {
+            let options = Flags::parse_from(line.split(' ')).unwrap().options(env).ok()?;
+            Some((
+                options.datapath.flows,
+                options.datapath.mtu?,
+                options.webhook?.port,
+                options.webhook?.strict,
+            ))
+        };
+        assert_eq!(read("x"), Some((true, 1400, 1, None)));
+        let line = "x --enable-flow-records=false --overlay-mtu=1300 --webhook-port=2 --webhook-ordering=Any";
+        assert_eq!(read(line), Some((false, 1300, 2, Some(false))));
+        assert_eq!(read("x --webhook-ordering=loose"), None);
+    }
+}
