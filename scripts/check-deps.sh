@@ -1,20 +1,14 @@
 #!/usr/bin/env bash
 # The dependency policy, checked against Cargo.lock and cargo's metadata:
-# - one TLS crypto provider (ring): a second one arrives through default features;
-# - permissive licences only;
-# - everything from the registry, nothing from git;
+# - the bans, licences and sources of deny.toml;
 # - the same features with and without tests;
 # - crates, and the folders within a crate, depend in one direction (docs/design/architecture.md).
 set -euo pipefail
 cd "$(dirname "$0")/.."
 fail() { echo "check-deps: $*" >&2; exit 1; }
 
-for banned in aws-lc-rs aws-lc-sys openssl openssl-sys native-tls chrono serde_yaml; do
-  if grep -q "^name = \"$banned\"$" Cargo.lock; then
-    fail "$banned is in Cargo.lock; find who brings it: cargo tree -i $banned"
-  fi
-done
-if grep -q '^source = "git' Cargo.lock; then fail "a dependency comes from git; use a released version"; fi
+# With the argument `advisories`, it also downloads the RustSec database and checks against it.
+scripts/tool.sh cargo-deny 0.19.0 --workspace --locked check --hide-inclusion-graph bans licenses sources "$@"
 
 features() { cargo tree --quiet --workspace --edges "$1" --prefix none --format '{p} {f}' | sed 's/ (\*)//' | sort -u; }
 twice=$(comm -23 <(features no-dev) <(features normal,build,dev))
@@ -22,19 +16,8 @@ twice=$(comm -23 <(features no-dev) <(features normal,build,dev))
 
 cargo metadata --format-version 1 --locked >target/metadata.json
 python3 - target/metadata.json <<'P'
-import json, re, sys
+import json, sys
 meta = json.load(open(sys.argv[1]))
-allowed = {"MIT", "MIT-0", "Apache-2.0", "Apache-2.0 WITH LLVM-exception", "ISC", "BSD-2-Clause", "BSD-3-Clause",
-           "0BSD", "Zlib", "Unicode-3.0", "Unlicense", "CC0-1.0", "CDLA-Permissive-2.0", "BSL-1.0", "MPL-2.0"}
-bad = []
-for p in meta["packages"]:
-    licence = p["license"] or ""
-    # An expression is fine when every AND-part has an allowed OR-choice.
-    parts = [x.strip(" ()") for x in re.split(r"\bAND\b", licence.replace("/", " OR "))]
-    if not licence or not all(any(c.strip(" ()") in allowed for c in part.split(" OR ")) for part in parts):
-        bad.append(f'{p["name"]} {p["version"]}: {licence or "no licence"}')
-if bad:
-    sys.exit("check-deps: licences not allowed:\n  " + "\n  ".join(bad))
 may_use = {"ovsdb": set(), "crds": set(), "secure": set(), "ovn-syntax": set(), "runtime": set(), "lab": set(),
            "logging": set(), "central": {"crds", "logging", "ovsdb", "runtime", "secure"}, "monitor": {"logging", "ovsdb", "secure"},
            "cni": {"crds"}, "host": {"crds"}, "cli": {"crds", "ovsdb"}, "e2e": {"lab", "crds", "ovsdb"},

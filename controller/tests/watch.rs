@@ -427,3 +427,28 @@ async fn retry_after_is_honoured() {
     rig.api.faults(Faults::default());
     assert_eq!(listed(rig.next().await), names(&[]));
 }
+
+#[tokio::test(start_paused = true)]
+async fn large_objects_come_in_small_pages_and_do_not_fill_the_queue() {
+    let large = |number: usize, bytes: usize| {
+        let mut pod = pod(&format!("p{number}"));
+        pod["spec"]["padding"] = "x".repeat(bytes).into();
+        pod
+    };
+    let api = fake::api();
+    for number in 0..130 {
+        api.create(PODS, large(number, 130_000));
+    }
+    let mut rig = Rig::start(api, &[Kind::Pod]);
+    assert_eq!(listed(rig.next().await).len(), 130);
+    assert!(rig.api.requests().iter().filter(|request| *request == "GET /api/v1/pods").count() >= 3);
+
+    for number in 130..160 {
+        rig.api.create(PODS, large(number, 40_000));
+    }
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    assert!(rig.inputs.len() < 10, "{} inputs wait", rig.inputs.len());
+    for _ in 130..160 {
+        assert!(matches!(rig.next().await, Input::Applied(_)));
+    }
+}

@@ -129,6 +129,22 @@ async fn probes_reach_only_the_pod_that_expects_them_and_only_with_the_flag() {
     assert!(cleaned && !has_rules(), "{output}");
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_endless_response_is_cut_off() {
+    let machine = TestNode::boot().await;
+    let _daemon = machine.start_daemon_with(&["--enable-tproxy"]);
+    machine.wait_ready().await;
+    let (_, inside) = start(&machine, 1, json!({"livenessProbe": {"grpc": {"port": 81}}})).await;
+    let listener = inside.run(|| TcpListener::bind("[::]:81").unwrap()).unwrap();
+    std::thread::spawn(move || {
+        for mut stream in listener.incoming().flatten() {
+            let _ = std::io::copy(&mut std::io::repeat(b'x'), &mut stream);
+        }
+    });
+    let length = || ask(&machine.namespace, ADDRESSES[0], 81, GRPC).map(|answer| answer.len());
+    until(&machine, "a response of 1 MiB", async || length() == Ok(1 << 20)).await;
+}
+
 fn get(path: &str, headers: &str) -> String {
     format!("GET {path} HTTP/1.1\r\n{headers}\r\n")
 }

@@ -76,7 +76,6 @@ fn by_name(objects: Vec<Value>) -> BTreeMap<String, Value> {
 #[case::speaker(json!({"speaker": {"enabled": true, "args": ["--cluster-as=1"], "passwordSecret": "bgp"}}))]
 #[case::settings(json!({
     "logFormat": "json", "agent": {"clusterDNS": ["169.254.20.10"]}, "webhook": {"enabled": true, "ordering": "strict"},
-    "monitoring": {"prometheusOperator": true, "tokenSecret": "scraper"},
 }))]
 #[case::monitoring(json!({"monitoring": {"enabled": true, "pingerArgs": ["--interval=9"]}}))]
 #[case::isolation(json!({
@@ -128,11 +127,11 @@ fn both_reject_mistakes(#[case] overrides: Value, #[case] message: &str) {
 
 #[rstest]
 #[case("1.29.9", json!({}), 0)]
-#[case("1.30.0-eks-1", json!({}), 2)]
+#[case("1.30.0-eks-1", json!({}), 4)]
 #[case("1.34.4", json!({"admissionPolicy": {"enabled": false}}), 0)]
-#[case("1.29.9", json!({"admissionPolicy": {"enabled": true}}), 2)]
+#[case("1.29.9", json!({"admissionPolicy": {"enabled": true}}), 4)]
 // What --reuse-values keeps of a release without the policy.
-#[case("1.34.4", json!({"admissionPolicy": null}), 2)]
+#[case("1.34.4", json!({"admissionPolicy": null}), 4)]
 fn the_admission_policy_follows_the_cluster(
     #[case] version: &str,
     #[case] overrides: Value,

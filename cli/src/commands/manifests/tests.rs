@@ -280,7 +280,7 @@ fn isolation_flags_are_passed_only_if_set() {
 fn the_admission_policy_comes_last_and_can_be_left_out() {
     let (all, without) = (documents(&[]), documents(&["--no-admission-policy"]));
     let kinds: Vec<_> = all.strip_prefix(&without[..]).unwrap().iter().map(|d| &d["kind"]).collect();
-    assert_eq!(kinds, ["ValidatingAdmissionPolicy", "ValidatingAdmissionPolicyBinding"]);
+    assert_eq!(kinds, ["ValidatingAdmissionPolicy", "ValidatingAdmissionPolicyBinding"].repeat(2));
 }
 
 #[test]

@@ -307,7 +307,7 @@ fn the_plan_recreates_what_is_immutable() {
 }
 
 #[rstest]
-#[case(true, 2)]
+#[case(true, 4)]
 #[case(false, 0)]
 fn the_admission_policy_is_added_and_rolled_back_where_served(#[case] served: bool, #[case] objects: usize) {
     let plan = plan(&Installation { serves_admission_policies: served, ..installation(&[]) });
