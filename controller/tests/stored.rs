@@ -39,6 +39,16 @@ fn narrows(new: &Row, old: &Row) -> bool {
 /// Starts on a stored state and checks that no address changes. Returns the rows that were deleted
 /// without a successor.
 async fn open(state: &str, flags: &[&str]) -> (Rig, Controller, Vec<Arc<Row>>) {
+    open_with(state, flags, &[], "warn").await
+}
+
+/// Like [`open`], with environment variables and the expected mode of `--vpc-namespaces`.
+async fn open_with(
+    state: &str,
+    flags: &[&str],
+    variables: &[(&str, &str)],
+    mode: &str,
+) -> (Rig, Controller, Vec<Arc<Row>>) {
     let read = |file: &str| -> Value {
         let path = format!("{}/tests/stored/{state}/{file}.json", env!("CARGO_MANIFEST_DIR"));
         serde_json::from_slice(&std::fs::read(path).unwrap()).unwrap()
@@ -49,10 +59,13 @@ async fn open(state: &str, flags: &[&str]) -> (Rig, Controller, Vec<Arc<Row>>) {
     read("objects").as_array().unwrap().iter().for_each(|object| rig.apply(object.clone()));
     let (before, ips, pods) = (northbound(&rig), rig.api.all(IPS), rig.api.all("/api/v1/pods"));
 
-    let controller = rig.start(flags).await;
+    let mut command = rig.command(flags);
+    command.envs(variables.iter().copied());
+    let controller = rig.spawn(command).await;
+    eventually("ready", async || controller.get("/readyz").await.0 == 200).await;
     rig.settled(&controller).await;
     let isolation = &controller.call("status", json!([])).await["core"]["isolation"];
-    assert_eq!(*isolation, json!({ "vpc_namespaces": "warn", "warnings": [] }));
+    assert_eq!(*isolation, json!({ "vpc_namespaces": mode, "warnings": [] }));
     let now = |collection: &str, old: &Value| {
         rig.api.get(&format!("{collection}/{}", old["metadata"]["name"].as_str().unwrap())).unwrap()
     };
@@ -185,6 +198,29 @@ async fn storage_format_2_opens_whole() {
     let (_rig, controller, deleted) = open("weir-3d508cd", &flags).await;
     assert!(deleted.is_empty(), "lost {deleted:#?}");
     assert_eq!(controller.call("verify", json!([])).await["differences"], 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn storage_format_3_opens_whole() {
+    let flags = [
+        "--default-cidr=10.16.0.0/16,fd00:10:16::/112",
+        "--node-switch-cidr=100.64.0.0/16,fd00:100:64::/112",
+        "--service-cluster-ip-range=10.96.0.0/12,fd00:10:96::/112",
+        "--enable-anp",
+        "--image=docker.io/weir/weir:v0.2.0",
+    ];
+    let variables = [("WEIR_FLOWS", "true"), ("OVS_DATAPATH_TYPE", "netdev")];
+    let (rig, controller, deleted) = open_with("weir-787f35fb", &flags, &variables, "enforce").await;
+    assert!(deleted.is_empty(), "lost {deleted:#?}");
+    assert_eq!(controller.call("verify", json!([])).await["differences"], 0);
+    for (plural, count) in [("tenant-networks", 2), ("host-firewalls", 1), ("ippools", 5), ("subnets", 12)] {
+        let objects = rig.api.all(&format!("/apis/kubeovn.io/v1/{plural}"));
+        assert_eq!(objects.len(), count, "{plural}");
+        for object in objects {
+            let conditions = object["status"]["conditions"].as_array().unwrap();
+            assert!(conditions.iter().any(|it| it["type"] == "Ready" && it["status"] == "True"), "{object}");
+        }
+    }
 }
 
 /// Whether a policy with several next hops has become one for each, and these cover all its sources.

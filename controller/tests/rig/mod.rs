@@ -178,7 +178,7 @@ impl Rig {
         session.transact(vec![global.into()]).await.unwrap();
     }
 
-    fn command(&self, arguments: &[&str]) -> Command {
+    pub fn command(&self, arguments: &[&str]) -> Command {
         let mut command =
             Command::new(std::env::var("WEIR_CONTROLLER").unwrap_or_else(|_| BINARY.to_owned()));
         self.configure(&mut command, arguments);
