@@ -6,10 +6,10 @@ apiVersion: kubeovn.io/v1
 kind: EvpnConf
 metadata:
   name: red
-  annotations:
-    # Only this VPC may join the VPN.
-    ovn.kubernetes.io/vpc: red
 spec:
   # Adapt: the VPN's VNI and route targets.
   vni: 1016
   routeTargets: ["65001:1016"]
+  access:
+    # Only this VPC may join the VPN.
+    vpcs: [red]

@@ -19,12 +19,12 @@ apiVersion: kubeovn.io/v1
 kind: IPPool
 metadata:
   name: example-load-balancers
-  annotations:
-    ovn.kubernetes.io/load_balancer: layer2
 spec:
   subnet: example-nodes
   # Adapt: addresses that no host and no DHCP server uses.
   ips: [192.0.2.240..192.0.2.243, "2001:db8:100::f0..2001:db8:100::f3"]
+  loadBalancer:
+    modes: [layer2]
 ---
 apiVersion: v1
 kind: Namespace

@@ -16,22 +16,24 @@ apiVersion: kubeovn.io/v1
 kind: IPPool
 metadata:
   name: example-rack-1
-  annotations:
-    # Adapt: for example topology.kubernetes.io/zone=a.
-    ovn.kubernetes.io/node_selector: kubernetes.io/hostname=n1
 spec:
   subnet: example-racks
   ips: [10.218.0.64/26, "fd00:10:218::100/120"]
+  allocation:
+    # Adapt: for example topology.kubernetes.io/zone: a.
+    nodeSelector:
+      matchLabels: {kubernetes.io/hostname: n1}
 ---
 apiVersion: kubeovn.io/v1
 kind: IPPool
 metadata:
   name: example-rack-2
-  annotations:
-    ovn.kubernetes.io/node_selector: kubernetes.io/hostname=n2
 spec:
   subnet: example-racks
   ips: [10.218.0.128/26, "fd00:10:218::200/120"]
+  allocation:
+    nodeSelector:
+      matchLabels: {kubernetes.io/hostname: n2}
 ---
 apiVersion: v1
 kind: Namespace

@@ -7,10 +7,13 @@ use std::time::Duration;
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
+use crate::spec::SecretKey;
 use crate::{BgpConfSpec, EvpnConfSpec};
 
 /// The key of a gateway's ConfigMap that holds its [`Routing`].
 pub const CONFIG_KEY: &str = "bgp.json";
+/// The file beside [`CONFIG_KEY`] in which a gateway pod finds the value of [`Peering::password_secret`].
+pub const PASSWORD_FILE: &str = "bgp-password";
 /// The abstract Unix socket on which a gateway pod or a speaker answers with its list of [`Session`]s.
 pub const SOCKET: &str = "weir-bgp";
 /// The condition of a gateway or a Node.
@@ -35,6 +38,9 @@ pub struct Peering {
     pub neighbors: BTreeSet<IpAddr>,
     /// The TCP MD5 password; empty for none.
     pub password: String,
+    /// The Secret that holds the password. No session may start before [`Self::set_secret_value`] has succeeded.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub password_secret: Option<SecretKey>,
     /// The hold time in seconds.
     pub hold: u16,
     /// The seconds between keepalives.
@@ -59,7 +65,7 @@ impl Peering {
         if !(1..=MAX_ENTRIES).contains(&spec.neighbours.len()) {
             return Err(format!("it must have 1 to {MAX_ENTRIES} neighbors"));
         }
-        if spec.password.len() > 80 || !spec.password.bytes().all(|byte| byte.is_ascii_graphic()) {
+        if !is_password(&spec.password) {
             return Err("password must have at most 80 ASCII characters, and no space".into());
         }
         let hold = seconds("holdTime", &spec.hold_time, 3)?.unwrap_or(90);
@@ -77,6 +83,7 @@ impl Peering {
             router_id: router_id.transpose()?,
             neighbors: spec.neighbours.iter().map(|text| neighbor(text)).collect::<Result<_, _>>()?,
             password: spec.password.clone(),
+            password_secret: None,
             hold,
             keepalive,
             connect: seconds("connectTime", &spec.connect_time, 1)?.unwrap_or(5),
@@ -84,6 +91,46 @@ impl Peering {
             graceful_restart: spec.graceful_restart,
         })
     }
+
+    /// Replaces the password by a reference to a Secret, if there is one.
+    ///
+    /// # Errors
+    /// If no Secret can have that name or key.
+    pub fn with_secret(self, secret: Option<&SecretKey>) -> Result<Self, String> {
+        let Some(secret) = secret else { return Ok(self) };
+        if !secret.is_valid() {
+            return Err(format!(
+                "{:?} and {:?} are not a valid name and key of a Secret",
+                secret.name,
+                secret.key()
+            ));
+        }
+        Ok(Self { password: String::new(), password_secret: Some(secret.clone()), ..self })
+    }
+
+    /// Takes the password from the value of [`Self::password_secret`], which `read` returns if it exists.
+    ///
+    /// # Errors
+    /// If the value is missing or is not a valid password. The message never contains the value.
+    pub fn set_secret_value(
+        &mut self,
+        read: impl FnOnce(&SecretKey) -> Option<String>,
+    ) -> Result<(), String> {
+        let Some(secret) = &self.password_secret else { return Ok(()) };
+        let source = format!("the key {} of Secret {}", secret.key(), secret.name);
+        let value = read(secret).ok_or_else(|| format!("{source} is missing"))?;
+        // A Secret that was created from a file usually ends with a line break.
+        let password = value.trim();
+        if password.is_empty() || !is_password(password) {
+            return Err(format!("{source} must have 1 to 80 ASCII characters, and no space"));
+        }
+        password.clone_into(&mut self.password);
+        Ok(())
+    }
+}
+
+fn is_password(text: &str) -> bool {
+    text.len() <= 80 && text.bytes().all(|byte| byte.is_ascii_graphic())
 }
 
 fn neighbor(text: &str) -> Result<IpAddr, String> {
@@ -156,6 +203,9 @@ fn route_target(text: &str) -> Option<String> {
 pub struct Routing {
     /// Its sessions.
     pub peering: Option<Peering>,
+    /// The Secret that the pods mount. It stays while there is no peering, since a change replaces the pods.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub mounted_secret: Option<SecretKey>,
     /// The VPC's packets may leave only through a VPN, even while there is none.
     pub tunnelled: bool,
     /// That VPN.
@@ -238,6 +288,25 @@ mod tests {
     fn bad_settings_are_named(#[case] field: &str, #[case] value: Value, #[case] words: &str) {
         let error = peering(field, value).unwrap_err();
         assert!(error.contains(words) && !error.contains("secret"), "{error}");
+    }
+
+    #[rstest]
+    #[case("bgp", Some("hunter2\n"), true)]
+    #[case("bgp", Some("hunter2\nexit"), false)]
+    #[case("bgp", Some("\n"), false)]
+    #[case("bgp", None, false)]
+    #[case("../bgp", Some("hunter2"), false)]
+    fn a_secret_must_hold_a_password(#[case] name: &str, #[case] value: Option<&str>, #[case] valid: bool) {
+        let read = || -> Result<String, String> {
+            let secret = SecretKey { name: name.into(), key: None };
+            let mut peering = peering("password", json!("inline"))?.with_secret(Some(&secret))?;
+            peering.set_secret_value(|_| value.map(Into::into))?;
+            Ok(peering.password)
+        };
+        match read() {
+            Ok(password) => assert!(valid && password == "hunter2"),
+            Err(error) => assert!(!valid && !error.contains("hunter2"), "{error}"),
+        }
     }
 
     #[rstest]

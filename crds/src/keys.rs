@@ -1,5 +1,8 @@
 //! Annotation and label keys, finalizers and fixed values.
 
+/// The prefix of the keys in [`ALL`].
+pub const PREFIX: &str = "ovn.kubernetes.io/";
+
 /// Provider of the default interface.
 pub const DEFAULT_PROVIDER: &str = "ovn";
 

@@ -18,6 +18,8 @@ pub mod net;
 pub mod ovn_release;
 pub mod schema;
 pub mod selector;
+pub mod spec;
+pub mod spelling;
 pub mod yaml;
 
 pub use kinds::*;

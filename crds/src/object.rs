@@ -52,6 +52,16 @@ pub trait Kind: kube_core::Resource<DynamicType = ()> {
     fn status(&self) -> &Self::Status;
 }
 
+/// A resource whose spec still has the user's spelling.
+#[derive(Deserialize)]
+pub(crate) struct Stored<T> {
+    #[serde(default)]
+    pub(crate) metadata: kube_core::ObjectMeta,
+    #[serde(default)]
+    pub(crate) spec: serde_json::Value,
+    pub(crate) status: Option<T>,
+}
+
 /// Reads a field whose value may be `null`.
 pub(crate) fn null_as_default<'de, D, T>(deserializer: D) -> Result<T, D::Error>
 where
@@ -107,17 +117,24 @@ macro_rules! resource {
         status_subresource: $sub:literal
     ) => {
         $(#[$meta])*
-        #[derive(Clone, Debug, Default, PartialEq, ::serde::Deserialize)]
+        #[derive(Clone, Debug, Default, PartialEq)]
         pub struct $name {
             /// Object metadata.
-            #[serde(default)]
             pub metadata: ::k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta,
             /// What the user wants.
-            #[serde(default, deserialize_with = "crate::object::null_as_default")]
             pub spec: $spec,
             /// What was observed.
-            #[serde(default, deserialize_with = "crate::object::null_as_default")]
             pub status: $status,
+        }
+
+        impl<'de> ::serde::Deserialize<'de> for $name {
+            fn deserialize<D: ::serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+                let crate::object::Stored { metadata, mut spec, status } =
+                    <crate::object::Stored<$status> as ::serde::Deserialize>::deserialize(deserializer)?;
+                crate::spelling::normalize($kind, &mut spec);
+                let spec = crate::object::null_as_default(spec).map_err(::serde::de::Error::custom)?;
+                Ok(Self { metadata, spec, status: status.unwrap_or_default() })
+            }
         }
 
         impl ::serde::Serialize for $name {

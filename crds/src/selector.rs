@@ -1,10 +1,10 @@
-//! The annotation [`keys::NODE_SELECTOR`].
+//! Node selectors, in a spec or in the annotation [`keys::NODE_SELECTOR`].
 
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelectorRequirement;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, LabelSelectorRequirement};
 
 use crate::keys;
 
-/// Parses its value. An empty one has no requirements.
+/// Parses the annotation's value. An empty one has no requirements.
 ///
 /// # Errors
 /// A message that names the term at fault.
@@ -27,7 +27,10 @@ pub fn parse(text: &str) -> Result<Vec<LabelSelectorRequirement>, String> {
 fn requirement(term: &str) -> Option<LabelSelectorRequirement> {
     let (key, operator, values) = if let Some((head, list)) = term.split_once('(') {
         let (key, word) = head.trim().split_once(' ')?;
-        let operator = [("in", "In"), ("notin", "NotIn")].into_iter().find(|it| it.0 == word.trim())?.1;
+        let operator = [("in", "In"), ("notin", "NotIn")]
+            .into_iter()
+            .find(|it| it.0.eq_ignore_ascii_case(word.trim()))?
+            .1;
         (key, operator, Some(list.strip_suffix(')')?))
     } else if let Some((key, value)) = term.split_once("!=") {
         (key, "NotIn", Some(value))
@@ -36,18 +39,43 @@ fn requirement(term: &str) -> Option<LabelSelectorRequirement> {
     } else {
         term.strip_prefix('!').map_or((term, "Exists", None), |key| (key, "DoesNotExist", None))
     };
-    // The API server would refuse a pod whose affinity has anything else.
+    let values = values.map(|list| list.split(',').map(|value| value.trim().to_owned()).collect());
+    Some(LabelSelectorRequirement { key: key.trim().into(), operator: operator.into(), values })
+        .filter(is_valid)
+}
+
+/// The requirements of a selector in a spec.
+///
+/// # Errors
+/// A message that names the label at fault.
+pub fn requirements(selector: &LabelSelector) -> Result<Vec<LabelSelectorRequirement>, String> {
+    let labels = selector.match_labels.iter().flatten().map(|(key, value)| LabelSelectorRequirement {
+        key: key.clone(),
+        operator: "In".into(),
+        values: Some(vec![value.clone()]),
+    });
+    let all: Vec<_> = labels.chain(selector.match_expressions.iter().flatten().cloned()).collect();
+    match all.iter().find(|requirement| !is_valid(requirement)) {
+        Some(invalid) => Err(format!(
+            "the requirement for the label {:?} has an invalid key, operator or value",
+            invalid.key
+        )),
+        None => Ok(all),
+    }
+}
+
+/// Whether the API server would accept the requirement in a pod's affinity.
+fn is_valid(LabelSelectorRequirement { key, operator, values }: &LabelSelectorRequirement) -> bool {
     let is_name = |text: &str, most: usize| {
         let marks = ['-', '_', '.'];
         text.len() <= most
             && text.trim_matches(marks) == text
             && text.chars().all(|c| c.is_ascii_alphanumeric() || marks.contains(&c))
     };
-    let key = key.trim();
     let (prefix, name) = key.split_once('/').unwrap_or(("x", key));
-    let values = values.map(|list| list.split(',').map(|value| value.trim().to_owned()).collect::<Vec<_>>());
-    let valid =
-        [(prefix, 253), (name, 63)].iter().all(|(part, most)| !part.is_empty() && is_name(part, *most))
-            && values.iter().flatten().all(|value| is_name(value, 63));
-    valid.then(|| LabelSelectorRequirement { key: key.into(), operator: operator.into(), values })
+    let values = values.as_deref().unwrap_or_default();
+    let operators = if values.is_empty() { ["Exists", "DoesNotExist"] } else { ["In", "NotIn"] };
+    operators.contains(&operator.as_str())
+        && [(prefix, 253), (name, 63)].iter().all(|(part, most)| !part.is_empty() && is_name(part, *most))
+        && values.iter().all(|value| is_name(value, 63))
 }

@@ -212,6 +212,8 @@ speaker:
   args: []
   # A Secret whose key `password` holds the sessions' TCP MD5 password.
   passwordSecret: ""
+  # The Secrets that BgpConfs for nodes name in passwordSecretRef. The speakers can read no others.
+  peerSecrets: []
   resources:
     requests: {cpu: 10m, memory: 60Mi}
   tolerations:

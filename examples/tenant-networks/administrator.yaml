@@ -20,11 +20,11 @@ apiVersion: kubeovn.io/v1
 kind: IPPool
 metadata:
   name: tenants-load-balancers
-  annotations:
-    ovn.kubernetes.io/load_balancer: router
 spec:
   subnet: tenants-external
   ips: [192.0.2.200..192.0.2.219, "2001:db8:100::200..2001:db8:100::219"]
+  loadBalancer:
+    modes: [router]
 ---
 apiVersion: v1
 kind: Namespace

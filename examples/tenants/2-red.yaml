@@ -32,8 +32,6 @@ apiVersion: kubeovn.io/v1
 kind: SecurityGroup
 metadata:
   name: red
-  annotations:
-    ovn.kubernetes.io/namespaces: red
 spec:
   allowSameGroupTraffic: true
   ingressRules:
@@ -42,6 +40,8 @@ spec:
   egressRules:
   - {policy: allow, priority: 10, ipVersion: ipv4, remoteType: address, remoteAddress: 0.0.0.0/0}
   - {policy: allow, priority: 10, ipVersion: ipv6, remoteType: address, remoteAddress: "::/0"}
+  access:
+    namespaces: [red]
 ---
 apiVersion: kubeovn.io/v1
 kind: VpcDns

@@ -31,8 +31,6 @@ apiVersion: kubeovn.io/v1
 kind: SecurityGroup
 metadata:
   name: blue
-  annotations:
-    ovn.kubernetes.io/namespaces: blue
 spec:
   allowSameGroupTraffic: true
   ingressRules:
@@ -41,6 +39,8 @@ spec:
   egressRules:
   - {policy: allow, priority: 10, ipVersion: ipv4, remoteType: address, remoteAddress: 0.0.0.0/0}
   - {policy: allow, priority: 10, ipVersion: ipv6, remoteType: address, remoteAddress: "::/0"}
+  access:
+    namespaces: [blue]
 ---
 apiVersion: kubeovn.io/v1
 kind: VpcDns

@@ -45,21 +45,30 @@ spec:
   namespaces: [blue]
   cidrBlock: 10.230.0.0/24,fd00:10:230::/64
 ---
+apiVersion: v1
+kind: Secret
+metadata:
+  name: blue-bgp
+  namespace: gateways
+stringData:
+  password: change-me
+---
 apiVersion: kubeovn.io/v1
 kind: BgpConf
 metadata:
   name: blue
-  annotations:
-    # Only this VPC may use these sessions.
-    ovn.kubernetes.io/vpc: blue
-    # Only routes within these are learned.
-    ovn.kubernetes.io/bgp_import: 203.0.113.0/24,2001:db8:900::/48
 spec:
   localASN: 65020
   # Adapt: the tenant's router.
   peerASN: 65001
   neighbours: [198.51.100.2, "2001:db8:200::2"]
-  password: change-me
+  passwordSecretRef: {name: blue-bgp}
+  access:
+    # Only this VPC may use these sessions.
+    vpcs: [blue]
+  routeFilters:
+    # Only routes within these are learned.
+    import: [203.0.113.0/24, "2001:db8:900::/48"]
 ---
 apiVersion: kubeovn.io/v1
 kind: VpcEgressGateway

@@ -42,7 +42,7 @@ pub(crate) async fn run(directory: &Path, frr: &Frr) -> Result<()> {
     let mut reported = None;
     loop {
         let loaded = agent.load(directory).await;
-        let applied = agent.reconcile(frr).await;
+        let applied = agent.reconcile(frr, directory).await;
         let problem = loaded.and(applied).err().map(|error| format!("{error:#}"));
         if reported.as_ref() != Some(&problem) {
             match &problem {
@@ -110,7 +110,7 @@ impl Agent {
         Ok(())
     }
 
-    async fn reconcile(&mut self, frr: &Frr) -> Result<()> {
+    async fn reconcile(&mut self, frr: &Frr, directory: &Path) -> Result<()> {
         let Some(Accepted { config, routing, endpoints, table, .. }) = &mut self.accepted else {
             return Ok(());
         };
@@ -129,7 +129,12 @@ impl Agent {
             table.reconcile(&self.netfilter).await?;
             *endpoints = current;
         }
-        frr.configure(routing, &interfaces, interfaces.is_active(config));
+        frr.configure(
+            routing,
+            &interfaces,
+            interfaces.is_active(config),
+            &directory.join(bgp::PASSWORD_FILE),
+        );
 
         if self.announcements.is_none() {
             added.extend(interfaces.local());

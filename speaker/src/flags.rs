@@ -47,6 +47,9 @@ pub(crate) struct Flags {
     /// The TCP MD5 password of all sessions
     #[arg(long, env = "BGP_AUTH_PASSWORD", hide_env_values = true, default_value = "")]
     pub(crate) auth_password: String,
+    /// The folder in which the Secrets of BgpConfs are mounted, each under its name
+    #[arg(long, default_value = "/etc/bgp-secrets")]
+    pub(crate) secrets_dir: PathBuf,
     /// The hold time
     #[arg(long, default_value = "90s", value_parser = |text: &str| seconds(text, 3..=65_535))]
     pub(crate) holdtime: i64,

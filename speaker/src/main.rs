@@ -1,5 +1,6 @@
 //! `kube-ovn-speaker`: announces annotated subnets, pods, Services and EIPs through GoBGP. See `docs/tasks/bgp.md`.
 
+mod conf;
 mod config;
 mod flags;
 mod gobgp;
@@ -66,11 +67,14 @@ async fn announce(flags: &Flags, metrics: &Metrics, sessions: &Sessions) -> Resu
         // Only now, or a neighbor would drop the routes that it kept through a graceful restart.
         gobgp.set_neighbors(config).await?;
         loop {
-            let peers = gobgp.sessions().await?;
-            metrics.update(&peers, gobgp.announced());
-            sessions.update(&peers);
+            let states = gobgp.sessions().await?;
+            metrics.update(&states, gobgp.announced());
+            sessions.update(&states);
             sleep(PAUSE).await;
             complete &= timeout(POLL, watches.changed()).await.is_err();
+            // No watch reports a change of a mounted Secret.
+            complete &=
+                peerings == peers.update(flags, (&watches.confs(), &watches.labels()), &mut BTreeSet::new());
             if !complete {
                 break;
             }

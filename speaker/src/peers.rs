@@ -4,11 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crds::bgp::Peering;
-use crds::{BgpConf, keys};
+use crds::keys;
+use crds::spec::SecretKey;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::ResourceExt;
 use kube::core::{Selector, SelectorExt};
 
+use crate::conf::BgpConf;
 use crate::flags::Flags;
 
 #[derive(Default)]
@@ -36,6 +38,15 @@ impl Peers {
         let mut all = Vec::from_iter(flags.peering());
         for (name, peering) in &self.selected {
             let mut peering = peering.clone();
+            let read = |secret: &SecretKey| {
+                std::fs::read_to_string(flags.secrets_dir.join(&secret.name).join(secret.key())).ok()
+            };
+            if let Err(problem) = peering.set_secret_value(read) {
+                problems.insert(format!(
+                    "BgpConf {name}: {problem}; the chart's speaker.peerSecrets must list the Secret"
+                ));
+                continue;
+            }
             for taken in peering.neighbors.extract_if(.., |ip| all.iter().any(|it| it.neighbors.contains(ip)))
             {
                 problems.insert(format!("BgpConf {name}: this node already has the neighbor {taken}"));
@@ -50,9 +61,16 @@ impl Peers {
 }
 
 fn read(conf: &BgpConf, labels: &BTreeMap<String, String>) -> Result<Option<Peering>, String> {
-    let Some(text) = conf.annotations().get(keys::NODE_SELECTOR) else { return Ok(None) };
-    let selector =
-        LabelSelector { match_expressions: Some(crds::selector::parse(text)?), match_labels: None };
+    let spec = conf.spec()?;
+    let requirements = match (&spec.added.access.node_selector, conf.annotations().get(keys::NODE_SELECTOR)) {
+        (Some(field), _) => crds::selector::requirements(field)?,
+        (None, Some(annotation)) => crds::selector::parse(annotation)?,
+        (None, None) => return Ok(None),
+    };
+    let selector = LabelSelector { match_expressions: Some(requirements), match_labels: None };
     let selector = Selector::try_from(selector).map_err(|error| error.to_string())?;
-    selector.matches(labels).then(|| Peering::new(&conf.spec)).transpose()
+    selector
+        .matches(labels)
+        .then(|| Peering::new(&spec)?.with_secret(spec.added.password_secret_ref.as_ref()))
+        .transpose()
 }

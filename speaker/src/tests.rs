@@ -255,7 +255,7 @@ fn a_node_has_the_neighbors_of_the_bgp_confs_that_select_it() {
         object(name, "", json!({"metadata": {"annotations": annotations}, "spec": spec}))
     };
     let (mut peers, labels) = (Peers::default(), [("rack".into(), "a".into())].into());
-    let mut update = |confs: &[Arc<crds::BgpConf>]| {
+    let mut update = |confs: &[Arc<crate::conf::BgpConf>]| {
         let mut problems = Default::default();
         let all = peers.update(&flags(""), (confs, &labels), &mut problems);
         let neighbors = all.iter().flat_map(|peering| &peering.neighbors).map(ToString::to_string);
@@ -266,4 +266,25 @@ fn a_node_has_the_neighbors_of_the_bgp_confs_that_select_it() {
     assert_eq!(update(&[conf("a", Some("rack in (a,c)"), "192.0.2.2")]), ("192.0.2.1 192.0.2.2".into(), 0));
     assert_eq!(update(&[conf("a", Some("rack=a"), "typo")]), ("192.0.2.1 192.0.2.2".into(), 1));
     assert_eq!(update(&[conf("a", Some(""), "192.0.2.1")]), ("192.0.2.1".into(), 1));
+}
+
+#[test]
+fn a_neighbor_waits_for_the_secret_with_its_password() {
+    let secrets = tempfile::tempdir().unwrap();
+    let flags = flags(&format!("--secrets-dir={}", secrets.path().display()));
+    let spec = json!({
+        "localASN": 65010, "peerASN": 65011, "neighbours": ["192.0.2.2/32"], "holdTime": 30,
+        "access": {"nodeSelector": {"matchLabels": {"rack": "a"}}}, "passwordSecretRef": {"name": "rack"},
+    });
+    let overridden = json!({crds::keys::NODE_SELECTOR: "rack=b"});
+    let confs = [object("a", "", json!({"metadata": {"annotations": overridden}, "spec": spec}))];
+    let labels = [("rack".into(), "a".into())].into();
+    let mut peers = Peers::default();
+    let mut problems = Default::default();
+    assert_eq!(peers.update(&flags, (&confs, &labels), &mut problems).len(), 1);
+    assert!(problems.first().unwrap().contains("Secret rack is missing"), "{problems:?}");
+
+    std::fs::create_dir(secrets.path().join("rack")).unwrap();
+    std::fs::write(secrets.path().join("rack/password"), "hunter2\n").unwrap();
+    assert_eq!(peers.update(&flags, (&confs, &labels), &mut problems)[1].password, "hunter2");
 }

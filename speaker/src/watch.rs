@@ -18,6 +18,7 @@ use runtime::kube::Timeouts;
 use serde::de::DeserializeOwned;
 use tokio::sync::Notify;
 
+use crate::conf::BgpConf;
 use crate::flags::Flags;
 use crate::routes::Objects;
 
@@ -43,7 +44,7 @@ pub(crate) struct Watches {
     snats: Store<crds::OvnSnatRule>,
     dnats: Store<crds::OvnDnatRule>,
     vips: Store<crds::Vip>,
-    confs: Store<crds::BgpConf>,
+    confs: Store<BgpConf>,
     node: Store<PartialObjectMeta<Node>>,
 }
 
@@ -90,7 +91,7 @@ impl Watches {
     }
 
     /// None until the node's labels are known, since a selector may exclude it by one.
-    pub(crate) fn confs(&self) -> Vec<Arc<crds::BgpConf>> {
+    pub(crate) fn confs(&self) -> Vec<Arc<BgpConf>> {
         if self.node.is_empty() { Vec::new() } else { self.confs.state() }
     }
 

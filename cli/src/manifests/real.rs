@@ -73,7 +73,7 @@ fn by_name(objects: Vec<Value>) -> BTreeMap<String, Value> {
 #[case::external(json!({"ovn": {"members": [], "external": {"hosts": ["db.example", "fd00::1"], "sbPort": 30642}}}))]
 #[case::interconnection(json!({"interconnection": {"server": {"enabled": true, "tls": false}}}))]
 #[case::relays(json!({"ovn": {"relays": 4}}))]
-#[case::speaker(json!({"speaker": {"enabled": true, "args": ["--cluster-as=1"], "passwordSecret": "bgp"}}))]
+#[case::speaker(json!({"speaker": {"enabled": true, "args": ["--cluster-as=1"], "passwordSecret": "bgp", "peerSecrets": ["a", "b"]}}))]
 #[case::settings(json!({
     "logFormat": "json", "agent": {"clusterDNS": ["169.254.20.10"]}, "webhook": {"enabled": true, "ordering": "strict"},
 }))]

@@ -25,5 +25,7 @@ pub mod publish;
 
 pub mod pipeline;
 
+mod compat;
+
 #[cfg(test)]
 mod tests;

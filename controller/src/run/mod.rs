@@ -23,6 +23,7 @@ use tracing::{error, info, warn};
 
 use crate::kube::events::{Held, Recorder};
 use crate::kube::leader_election::{Change, LeaderGuard};
+use crate::kube::watch::Received;
 use crate::kube::watch::{Delivery, Refresher};
 use crate::kube::writer::Writer;
 use crate::ovn::northbound::Translator;
@@ -32,6 +33,7 @@ use changes::Changes;
 use controller_core::model::facts::ObjectRef;
 use controller_core::model::io::{Input, KubeError, Output};
 use controller_core::model::objects::Object;
+use controller_core::model::update::Update;
 use controller_core::pipeline::Core;
 
 /// Maximum duration of a batch, so that diagnostics and the heartbeat run under any load.
@@ -87,6 +89,16 @@ pub struct Sources {
     pub silent: mpsc::Receiver<controller_core::model::io::UnreachableNodes>,
     /// Diagnostics.
     pub queries: mpsc::Receiver<Query>,
+}
+
+/// Like [`Sources`], for either form of what the watches deliver.
+struct Channels<D> {
+    watches: mpsc::Receiver<D>,
+    database: EventStream,
+    leadership: mpsc::Receiver<Change>,
+    replies: mpsc::UnboundedReceiver<(u64, Result<(), KubeError>)>,
+    silent: mpsc::Receiver<controller_core::model::io::UnreachableNodes>,
+    queries: mpsc::Receiver<Query>,
 }
 
 /// Where outputs go.
@@ -164,7 +176,12 @@ impl Engine {
 
     /// Runs until leadership is lost, the database fences this process, or `stop`. Nothing is written after
     /// it returns.
-    pub async fn run(mut self, mut sources: Sources, stop: CancellationToken) -> Exit {
+    pub async fn run(self, sources: Sources, stop: CancellationToken) -> Exit {
+        let Sources { watches, database, leadership, replies, silent, queries } = sources;
+        self.drive(Channels { watches, database, leadership, replies, silent, queries }, stop).await
+    }
+
+    async fn drive(mut self, mut sources: Channels<impl Into<Received>>, stop: CancellationToken) -> Exit {
         self.shared.set_loop_thread();
         let exit = loop {
             match self.exit.take() {
@@ -208,7 +225,11 @@ impl Engine {
     }
 
     /// Waits for one input, then handles all that are ready.
-    async fn step(&mut self, sources: &mut Sources, stop: &CancellationToken) -> Option<Exit> {
+    async fn step(
+        &mut self,
+        sources: &mut Channels<impl Into<Received>>,
+        stop: &CancellationToken,
+    ) -> Option<Exit> {
         let timer = match self.wake_at {
             Some(at) => Duration::from_millis(at.saturating_sub(self.now_ms())),
             None => HEARTBEAT,
@@ -248,7 +269,7 @@ impl Engine {
     }
 
     /// Handles at most one ready input from each source. Returns `false` if there was none.
-    fn take_ready(&mut self, sources: &mut Sources) -> bool {
+    fn take_ready(&mut self, sources: &mut Channels<impl Into<Received>>) -> bool {
         let mut any = false;
         if let Ok(change) = sources.leadership.try_recv() {
             self.leadership(change);
@@ -274,7 +295,7 @@ impl Engine {
     }
 
     /// Stops reading watches and handles replies until nothing is in flight.
-    async fn drain(&mut self, sources: &mut Sources) {
+    async fn drain(&mut self, sources: &mut Channels<impl Into<Received>>) {
         info!(
             transactions = self.transactions.len(),
             writes = self.writes.len(),
@@ -298,10 +319,14 @@ impl Engine {
         u64::try_from(self.start.elapsed().as_millis()).unwrap_or(u64::MAX)
     }
 
-    fn watched(&mut self, delivery: Delivery) {
-        self.lag = delivery.at.elapsed();
-        self.shared.observe(&delivery.input);
-        self.handle(delivery.input);
+    fn watched(&mut self, delivery: impl Into<Received>) {
+        let Received { at, update } = delivery.into();
+        self.lag = at.elapsed();
+        // Metrics and the feed of changes read the released form.
+        let observed = Input::from(update.clone());
+        self.shared.observe(&observed);
+        self.changes.input(jiff::Timestamp::now().as_millisecond(), &observed);
+        self.update(update);
     }
 
     fn database(&mut self, event: ovsdb::Event) {
@@ -396,10 +421,14 @@ impl Engine {
     }
 
     fn handle(&mut self, input: Input) {
+        self.changes.input(jiff::Timestamp::now().as_millisecond(), &input);
+        self.update(input.into());
+    }
+
+    fn update(&mut self, update: Update) {
         self.unpublished = true;
         let unix_ms = jiff::Timestamp::now().as_millisecond();
-        self.changes.input(unix_ms, &input);
-        let outputs = self.core.handle(self.now_ms(), unix_s(), input);
+        let outputs = self.core.update(self.now_ms(), unix_s(), update);
         for output in outputs {
             self.changes.output(unix_ms, &output);
             self.execute(output);

@@ -16,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{error, info, warn};
 
 use super::changes::Changes;
-use super::{Engine, Exit, Query, Sinks, Sources};
+use super::{Channels, Engine, Exit, Query, Sinks};
 use crate::api::diagnostics;
 use crate::api::health::{self, Health};
 use crate::flags::options::{Options, Webhook};
@@ -24,7 +24,7 @@ use crate::flags::settings::Settings;
 use crate::kube::client::{Api, load_config};
 use crate::kube::events::Recorder;
 use crate::kube::leader_election::{self, Candidate, LeaderGuard};
-use crate::kube::watch::Watches;
+use crate::kube::watch::{Outlet, Watches};
 use crate::kube::writer::Writer;
 use crate::ovn::{chassis, copp, northbound};
 use crate::telemetry::metrics::{Metrics, Shared, Statuses};
@@ -106,7 +106,7 @@ pub async fn run_with_options(
     let (deliver, watches_in) = mpsc::channel(WATCH_QUEUE);
     let watches_stop = stop.child_token();
     let resources = Resource::watched().into_iter().map(|resource| resource.under(&settings.core)).collect();
-    let watches = Watches::start(&api, resources, &deliver, &watches_stop);
+    let watches = Watches::spawn(&api, resources, &Outlet::Updates(deliver.clone()), &watches_stop);
     drop(deliver);
     let files =
         settings.nb_tls.clone().map(|tls| [Some(tls.ca), tls.identity.map(|(certificate, _)| certificate)]);
@@ -246,11 +246,12 @@ pub async fn run_with_options(
     let engine = Engine::new(core.with_extensions(), sinks, shared, metrics, changes)
         .standing_by()
         .answering(questions);
-    let sources = Sources { watches: watches_in, database, leadership, replies, silent, queries };
+    let sources = Channels { watches: watches_in, database, leadership, replies, silent, queries };
     // Use a dedicated thread, so that a long compile delays neither probes nor Lease renewal.
     let runtime = tokio::runtime::Handle::current();
     let engine_stop = stop.clone();
-    let mut engine = tokio::task::spawn_blocking(move || runtime.block_on(engine.run(sources, engine_stop)));
+    let mut engine =
+        tokio::task::spawn_blocking(move || runtime.block_on(engine.drive(sources, engine_stop)));
 
     let exit = tokio::select! {
         result = &mut engine => result,

@@ -133,7 +133,7 @@ impl Reviewer {
 
     async fn decide(&self, request: &Request, subject: Subject) -> Option<Review> {
         let strict = self.strict.load(Ordering::Relaxed) && !request.is_plan();
-        let check = if strict { Core::review } else { Core::review_in_any_order };
+        let check = if strict { Core::review_in_order } else { Core::review_in_any_order };
         let ask = || {
             let (old, new) = subject.clone();
             self.pipeline.ask(move |core| check(core, old.as_ref(), new.as_ref()))

@@ -2,15 +2,15 @@
 
 use controller_core::model::decode::Decoder;
 use controller_core::model::facts::Kind;
-use controller_core::model::objects::Object;
 use controller_core::model::resource::Resource;
+use controller_core::model::update::Decoded;
 use kube::ResourceExt;
 use kube::core::DynamicObject;
 use kube::core::admission::{AdmissionRequest, Operation};
 use serde_json::{Value, json};
 
 /// The old and the new object.
-pub(super) type Subject = (Option<Object>, Option<Object>);
+pub(super) type Subject = (Option<Decoded>, Option<Decoded>);
 
 /// Where workloads have their pod template.
 const TEMPLATES: [&str; 2] = ["/spec/template", "/spec/jobTemplate/spec/template"];
@@ -59,7 +59,7 @@ impl Request {
         }
     }
 
-    fn decode(&self, object: &DynamicObject) -> Option<Result<Object, String>> {
+    fn decode(&self, object: &DynamicObject) -> Option<Result<Decoded, String>> {
         let metadata = &object.metadata;
         let template = TEMPLATES.iter().find_map(|at| object.data.pointer(at));
         let (kind, name, mut object) = match template {
@@ -78,6 +78,6 @@ impl Request {
             // Younger than any object of the same second.
             own["creationTimestamp"] = "9999-01-01T00:00:00Z".into();
         }
-        Some(Decoder::new(kind).object(&object.to_string()).map_err(|bad| bad.problem))
+        Some(Decoder::new(kind).decode(&object.to_string()).map_err(|bad| bad.problem))
     }
 }

@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use ipnet::IpNet;
+use ipnet::{IpNet, IpSubnets, Ipv4Subnets, Ipv6Subnets};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 
 use crate::Condition;
@@ -28,7 +28,7 @@ object! {
     /// Connections from any of the sources to any of the ports. An empty list matches everything.
     #[non_exhaustive]
     pub struct HostRule {
-        /// Addresses and CIDRs.
+        /// Addresses, CIDRs and ranges.
         pub from: Vec<String>,
         /// Ports.
         pub ports: Vec<HostPort>,
@@ -36,13 +36,27 @@ object! {
 }
 
 impl HostRule {
-    /// Each source, or its text if that is invalid.
+    /// The CIDRs of each source, or its text if that is invalid.
     pub fn sources(&self) -> impl Iterator<Item = Result<IpNet, &str>> {
-        self.from.iter().map(|text| {
-            let net = text.trim().parse().or_else(|_| text.trim().parse::<IpAddr>().map(IpNet::from));
-            net.map(|net| net.trunc()).map_err(|_| text.as_str())
+        self.from.iter().flat_map(|text| match networks(text.trim()) {
+            Some(networks) => networks.into_iter().map(Ok).collect(),
+            None => vec![Err(text.as_str())],
         })
     }
+}
+
+/// The CIDRs that cover an address, a CIDR or a range.
+fn networks(text: &str) -> Option<Vec<IpNet>> {
+    if let Ok(net) = text.parse::<IpNet>() {
+        return Some(vec![net.trunc()]);
+    }
+    let (first, last) = text.split_once("..").or_else(|| text.split_once('-')).unwrap_or((text, text));
+    let subnets: IpSubnets = match (first.trim().parse().ok()?, last.trim().parse().ok()?) {
+        (IpAddr::V4(first), IpAddr::V4(last)) if first <= last => Ipv4Subnets::new(first, last, 0).into(),
+        (IpAddr::V6(first), IpAddr::V6(last)) if first <= last => Ipv6Subnets::new(first, last, 0).into(),
+        _ => return None,
+    };
+    Some(subnets.collect())
 }
 
 object! {

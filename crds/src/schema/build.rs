@@ -2,23 +2,40 @@
 
 use serde_json::{Map, Value, json};
 
+/// Keys with this prefix are notes for Weir's own code, and are not part of a CRD.
+const NOTE: &str = "x-weir-";
+/// The note of [`Schema::keywords`].
+pub(crate) const KEYWORDS: &str = "x-weir-keywords";
+/// The note of [`Schema::verbatim`].
+pub(crate) const VERBATIM: &str = "x-weir-verbatim";
+/// The note of [`address`].
+pub(crate) const ADDRESS: &str = "x-weir-address";
+/// The note of [`duration`].
+pub(crate) const DURATION: &str = "x-weir-duration";
+
+/// The API server limits the estimated cost of rules, so a list with rules needs a maximum length. This one is about
+/// what fits into an object.
+pub(crate) const LONG_LIST: u32 = 32_768;
+
 /// A structural OpenAPI schema.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Schema(Map<String, Value>);
+pub struct Schema(pub(crate) Map<String, Value>);
 
 impl Schema {
     fn of(r#type: &str) -> Self {
         Self(Map::from_iter([("type".to_owned(), r#type.into())]))
     }
 
-    fn with(mut self, key: &str, value: impl Into<Value>) -> Self {
+    pub(super) fn with(mut self, key: &str, value: impl Into<Value>) -> Self {
         self.0.insert(key.to_owned(), value.into());
         self
     }
 
     /// The schema as JSON.
     pub fn to_json(&self) -> Value {
-        Value::Object(self.0.clone())
+        let mut json = Value::Object(self.0.clone());
+        remove_notes(&mut json);
+        json
     }
 
     /// The names of an object's fields.
@@ -36,7 +53,40 @@ impl Schema {
         self.with("description", text)
     }
 
-    /// Only these values.
+    /// Words that [`crate::spelling`] reads in any letter case. `a|b` reads `b` as `a`. The controller reports other words.
+    pub(crate) fn keywords(self, words: &[&str]) -> Self {
+        self.with(KEYWORDS, json!(words))
+    }
+
+    /// Like [`Self::keywords`], but the API server refuses other words.
+    pub(crate) fn only_keywords(self, words: &[&str]) -> Self {
+        let canonical: Vec<&str> = words.iter().filter_map(|word| word.split('|').next()).collect();
+        let message = format!("must be one of: {}", canonical.join(", "));
+        self.keywords(words).max_length(24).shaped(&format!("(?i){}", words.join("|")), &message)
+    }
+
+    /// A text whose surrounding spaces and commas are significant.
+    pub(crate) fn verbatim(self) -> Self {
+        self.with(VERBATIM, true)
+    }
+
+    /// Makes the API server refuse an object with an unknown field, whichever validation the client asks for.
+    ///
+    /// The API server would normally drop such a field, which can widen a rule. Here it keeps the field. CEL cannot read
+    /// it, but counts it in the object's size. Call this after adding all fields.
+    pub(crate) fn closed(self) -> Self {
+        let names: Vec<&str> = self.fields().collect();
+        let count = |name: &&str| match *name {
+            // These are reserved words of CEL.
+            "import" | "namespace" => format!("(has(self.__{name}__) ? 1 : 0)"),
+            _ => format!("(has(self.{name}) ? 1 : 0)"),
+        };
+        let rule = format!("size(dyn(self)) == {}", Vec::from_iter(names.iter().map(count)).join(" + "));
+        let message = format!("has an unknown field; the known fields are {}", names.join(", "));
+        self.open().rule(&rule, &message)
+    }
+
+    /// Only these values, for a status. A spec uses [`Self::only_keywords`].
     pub(crate) fn one_of(self, values: &[&str]) -> Self {
         self.with("enum", json!(values))
     }
@@ -71,9 +121,11 @@ impl Schema {
         self.with("maxItems", length)
     }
 
-    /// Regular expression of a text.
-    pub(crate) fn pattern(self, pattern: &str) -> Self {
-        self.with("pattern", pattern)
+    /// A text that matches a regular expression, apart from what [`crate::spelling`] trims. This is a rule and not
+    /// OpenAPI's `pattern`, so that a refusal prints the message instead of the expression.
+    pub(crate) fn shaped(self, expression: &str, message: &str) -> Self {
+        let or_number = if self.0.contains_key("type") { "" } else { "type(self) == int || " };
+        self.rule(&format!(r"{or_number}self.matches(r'^\s*({expression})[\s,]*$')"), message)
     }
 
     /// None of these values.
@@ -111,6 +163,23 @@ impl Schema {
     }
 }
 
+fn remove_notes(schema: &mut Value) {
+    if let Value::Object(fields) = schema {
+        fields.retain(|key, _| !key.starts_with(NOTE));
+        fields.values_mut().for_each(remove_notes);
+    }
+}
+
+/// An IP address, or one per family. It may be written with `/32` or `/128`.
+pub(crate) fn address() -> Schema {
+    text().with(ADDRESS, true)
+}
+
+/// A duration in any letter case, or a number of seconds.
+pub(crate) fn duration() -> Schema {
+    int_or_text().with(DURATION, true)
+}
+
 /// A text.
 pub(crate) fn text() -> Schema {
     Schema::of("string")
@@ -138,7 +207,7 @@ pub(crate) fn number() -> Schema {
 
 /// A list.
 pub(crate) fn list(items: Schema) -> Schema {
-    Schema::of("array").with("items", items.to_json())
+    Schema::of("array").with("items", items.0)
 }
 
 /// A list of texts.
@@ -149,7 +218,7 @@ pub(crate) fn texts() -> Schema {
 /// An object with these fields.
 pub(crate) fn object<'a>(fields: impl IntoIterator<Item = (&'a str, Schema)>) -> Schema {
     let fields: Map<String, Value> =
-        fields.into_iter().map(|(name, schema)| (name.to_owned(), schema.to_json())).collect();
+        fields.into_iter().map(|(name, schema)| (name.to_owned(), schema.0.into())).collect();
     Schema::of("object").with("properties", fields)
 }
 
@@ -178,18 +247,24 @@ pub(crate) fn label_selector() -> Schema {
     object([("matchLabels", text_map()), ("matchExpressions", list(requirement()))])
 }
 
+/// A label selector that refuses unknown fields, such as labels outside `matchLabels`.
+pub(crate) fn closed_selector() -> Schema {
+    object([("matchLabels", text_map()), ("matchExpressions", list(requirement().closed()))]).closed()
+}
+
 /// A label or field requirement.
 pub(crate) fn requirement() -> Schema {
-    object([("key", text()), ("operator", text()), ("values", texts())]).required(&["key", "operator"])
+    let operator = text().keywords(&["In", "NotIn", "Exists", "DoesNotExist", "Gt", "Lt"]);
+    object([("key", text()), ("operator", operator), ("values", texts())]).required(&["key", "operator"])
 }
 
 /// Tolerations of pods.
 pub(crate) fn tolerations() -> Schema {
     list(object([
         ("key", text()),
-        ("operator", text()),
+        ("operator", text().keywords(&["Equal", "Exists"])),
         ("value", text()),
-        ("effect", text()),
+        ("effect", text().keywords(&["NoSchedule", "PreferNoSchedule", "NoExecute"])),
         ("tolerationSeconds", int().with("format", "int64")),
     ]))
 }

@@ -5,9 +5,9 @@ use super::*;
 use crate::object::Kind;
 
 /// What a name prefix may look like.
-const PREFIX: &str = r"^([a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*[-\.]?)?$";
+const PREFIX: &str = r"([a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*[-\.]?)?";
 /// Megabits as digits, or a quantity with its unit.
-const RATE: &str = r"^([0-9]+|([0-9]+(\.[0-9]+)?|\.[0-9]+)(M|Mi|G|Gi))$";
+const RATE: &str = r"([0-9]+|([0-9]+(\.[0-9]+)?|\.[0-9]+)(M|Mi|G|Gi))";
 /// An hour in milliseconds, the longest BFD interval.
 const HOUR_MS: i64 = 3_600_000;
 
@@ -25,23 +25,23 @@ pub(super) fn vpc_nat_gateway() -> Definition {
         ("enabled", flag().about("Run BGP in the pods.")),
         ("asn", int().about("The gateway's AS number.")),
         ("remoteAsn", int().about("The neighbors' AS number.")),
-        ("neighbors", texts().about("Their addresses.")),
-        ("holdTime", text().about("Such as 30s; 90s by default.")),
-        ("routerId", text().about("An IPv4 address of the pod by default.")),
-        ("password", text().about("TCP MD5 password.")),
+        ("neighbors", list(address()).about("Their addresses.")),
+        ("holdTime", duration().about("Such as 30s; 90s by default.")),
+        ("routerId", address().about("An IPv4 address of the pod by default.")),
+        ("password", text().verbatim().about("TCP MD5 password.")),
         ("enableGracefulRestart", flag().about("Neighbors keep the routes while the container restarts.")),
         ("extraArgs", texts().about("Only --ebgp-multihop=TTL has an effect.")),
     ]);
     let route = object([
         ("cidr", text().about("Destination.")),
-        ("nextHopIP", text().about("Address, or the word gateway.")),
+        ("nextHopIP", address().about("Address, or the word gateway.")),
     ]);
     let spec = object([
         ("namespace", text().about("Namespace of the workload.")),
         ("vpc", text().about("VPC that it serves.")),
         ("subnet", text().about("Subnet of lanIp.")),
         ("externalSubnets", texts().about("Subnet on the external network.")),
-        ("lanIp", text().about("Inner address; needed with one replica.")),
+        ("lanIp", address().about("Inner address; needed with one replica.")),
         ("replicas", int32().default(1).at_least(1).about("Pods. One has the EIPs and the others stand by.")),
         ("selector", texts().about("key:value pairs that select nodes.")),
         ("tolerations", tolerations().about("As in a pod's spec.")),
@@ -69,6 +69,7 @@ pub(super) fn vpc_nat_gateway() -> Definition {
         ("workload", workload()),
         ("conditions", conditions()),
     ]);
+    let spec = spec.with_fields_of::<added::NatGatewayFields>();
     Definition::new(crate::VpcNatGateway::INFO, spec).status(status).columns([
         column("Namespace", ".spec.namespace"),
         column("Vpc", ".spec.vpc"),
@@ -105,16 +106,28 @@ pub(super) fn vpc_egress_gateway() -> Definition {
         ("matchExpressions", list(requirement())),
         ("matchFields", list(requirement())),
     ]);
-    let rate = || int_or_text().pattern(RATE).about("Mbit/s, or a quantity in bit/s with M, Mi, G or Gi.");
+    let prefix =
+        text().max_length(253).shaped(PREFIX, "must consist of lower-case letters, digits, dashes and dots");
+    let rate = || {
+        int_or_text()
+            .shaped(RATE, "must be a rate such as 100, 100M or 1.5Gi")
+            .about("Mbit/s, or a quantity in bit/s with M, Mi, G or Gi.")
+    };
     let spec = object([
         ("vpc", text().about("VPC that it serves; the default VPC by default.")),
         ("replicas", int32().default(1).range(0, 10).about("Pods.")),
-        ("prefix", text().pattern(PREFIX).about("Prefix of the workload's name.").immutable()),
+        ("prefix", prefix.about("Prefix of the workload's name.").immutable()),
         ("image", text().about("Ignored: the pods run Weir's image.")),
         ("internalSubnet", text().about("Subnet of the pods; the VPC's default subnet by default.")),
         ("externalSubnet", text().about("Subnet on the external network.")),
-        ("internalIPs", texts().set().about("Addresses in internalSubnet, at least one per replica.")),
-        ("externalIPs", texts().set().about("Addresses in externalSubnet, at least one per replica.")),
+        (
+            "internalIPs",
+            list(address()).set().about("Addresses in internalSubnet, at least one per replica."),
+        ),
+        (
+            "externalIPs",
+            list(address()).set().about("Addresses in externalSubnet, at least one per replica."),
+        ),
         ("internalIPPool", text().about("IPPool, instead of internalIPs.")),
         ("externalIPPool", text().about("IPPool, instead of externalIPs.")),
         ("selectors", list(selector).about("Pods whose traffic takes the gateway.")),
@@ -122,16 +135,16 @@ pub(super) fn vpc_egress_gateway() -> Definition {
         (
             "trafficPolicy",
             text()
-                .one_of(&["Cluster", "Local"])
+                .only_keywords(&["Cluster", "Local"])
                 .default("Cluster")
-                .about("Local prefers a replica on the client's node, in the default VPC."),
+                .about("Cluster or Local. Local prefers a replica on the client's node, in the default VPC."),
         ),
         (
             "podAntiAffinity",
             text()
-                .one_of(&["Required", "Preferred"])
+                .only_keywords(&["Required", "Preferred"])
                 .default("Required")
-                .about("Whether replicas must be on different nodes."),
+                .about("Whether different nodes for the replicas are Required or Preferred."),
         ),
         ("bfd", bfd(HOUR_MS).about("Not supported.")),
         ("bgpConf", text().about("BgpConf whose neighbors it exchanges routes with.")),
@@ -209,15 +222,16 @@ pub(super) fn bgp_conf() -> Definition {
     let spec = object([
         ("localASN", int().about("The own AS number.")),
         ("peerASN", int().about("The neighbors' AS number.")),
-        ("routerId", text().about("An IPv4 address of the gateway pod by default.")),
-        ("neighbours", texts().about("Their addresses, at most 32.")),
-        ("password", text().about("TCP MD5 password, of up to 80 characters without spaces.")),
-        ("holdTime", text().about("Such as 30s; 90s by default.")),
-        ("keepaliveTime", text().about("A third of holdTime by default.")),
-        ("connectTime", text().about("Pause between attempts to connect; 5s by default.")),
+        ("routerId", address().about("An IPv4 address of the gateway pod by default.")),
+        ("neighbours", list(address()).about("Their addresses, at most 32.")),
+        ("password", text().verbatim().about("TCP MD5 password, of up to 80 characters without spaces.")),
+        ("holdTime", duration().about("Such as 30s; 90s by default.")),
+        ("keepaliveTime", duration().about("A third of holdTime by default.")),
+        ("connectTime", duration().about("Pause between attempts to connect; 5s by default.")),
         ("ebgpMultiHop", flag().about("Neighbors may be several hops away.")),
         ("gracefulRestart", flag().about("Neighbors keep the routes while the container restarts.")),
     ]);
+    let spec = spec.with_fields_of::<added::BgpConfFields>().closed();
     Definition::new(crate::BgpConf::INFO, spec)
 }
 
@@ -226,5 +240,6 @@ pub(super) fn evpn_conf() -> Definition {
         ("vni", int().about("The layer 3 VXLAN network identifier.")),
         ("routeTargets", texts().about("Imported and exported, each as ASN:NUMBER or IPV4:NUMBER.")),
     ]);
+    let spec = spec.with_fields_of::<added::EvpnConfFields>().closed();
     Definition::new(crate::EvpnConf::INFO, spec)
 }

@@ -5,6 +5,7 @@
 //! unknown fields, so taking over from another release loses no data.
 
 mod build;
+pub(crate) mod derived;
 mod gateways;
 mod host_firewall;
 mod nat;
@@ -20,6 +21,7 @@ pub use build::*;
 use serde_json::{Value, json};
 
 use crate::object::{KindInfo, Scope};
+use crate::spec as added;
 
 /// A printer column.
 #[derive(Clone, Copy, Debug)]
@@ -80,7 +82,7 @@ impl Definition {
         Self::strict(info, spec.open())
     }
 
-    /// For Weir's own kinds, whose unknown fields `kubectl` refuses.
+    /// Leaves unknown fields to the schema: `kubectl` refuses them, and after [`Schema::closed`] the API server does.
     pub(crate) fn strict(info: KindInfo, spec: Schema) -> Self {
         Self { info, columns: Vec::new(), metadata: None, spec, status: None, scale: false }
     }

@@ -6,7 +6,7 @@ use super::*;
 use crate::object::Kind;
 
 /// Interface names: up to 15 characters, no slash, no blank.
-const INTERFACE: &str = r"^[^/\s]+$";
+const INTERFACE: &str = r"[^/\s]+";
 
 pub(super) fn subnet() -> Definition {
     let spec = object([
@@ -16,14 +16,17 @@ pub(super) fn subnet() -> Definition {
         ("namespaces", texts().about("Namespaces bound by name.")),
         ("namespaceSelectors", list(label_selector()).about("Namespaces bound by label.")),
         ("cidrBlock", text().about("One CIDR per family, comma separated.")),
-        ("gateway", text().about("One address per family, comma separated; the first usable by default.")),
+        ("gateway", address().about("One address per family, comma separated; the first usable by default.")),
         ("excludeIps", texts().about("Addresses or ranges a..b that are never chosen dynamically.")),
         ("provider", text().about("Provider, ovn by default.")),
-        ("gatewayType", text().about("distributed or centralized.")),
+        (
+            "gatewayType",
+            text().keywords(&["distributed", "centralized"]).about("distributed or centralized."),
+        ),
         ("gatewayNode", text().about("Gateway nodes of a centralized subnet: n1,n2 or n1:ip,n2:ip.")),
         ("gatewayNodeSelectors", list(label_selector()).about("Used when gatewayNode is empty.")),
         ("natOutgoing", flag().about("Nodes translate the source of traffic that leaves the cluster.")),
-        ("externalEgressGateway", text().about("Next hop(s) of leaving traffic, instead of natOutgoing.")),
+        ("externalEgressGateway", address().about("Next hop(s) of leaving traffic, instead of natOutgoing.")),
         (
             "policyRoutingPriority",
             int().range(1, 32765).about("Priority of the nodes' ip rule for externalEgressGateway."),
@@ -40,7 +43,7 @@ pub(super) fn subnet() -> Definition {
         ("private", flag().about("Exchange no traffic with other subnets or the outside.")),
         ("allowSubnets", texts().about("CIDRs that a private subnet may exchange traffic with.")),
         ("vlan", text().about("Vlan; makes it an underlay subnet.")),
-        ("vips", texts().about("Virtual addresses.")),
+        ("vips", list(address()).about("Virtual addresses.")),
         ("logicalGateway", flag().about("Underlay subnet whose gateway is a logical router port.")),
         ("disableGatewayCheck", flag().about("Pods start without waiting for a reply from the gateway.")),
         ("disableInterConnection", flag().about("Do not announce it to interconnected clusters.")),
@@ -55,24 +58,32 @@ pub(super) fn subnet() -> Definition {
                 (
                     "direction",
                     text()
-                        .one_of(&["from-lport", "to-lport"])
+                        .only_keywords(&["from-lport", "to-lport"])
                         .about("from-lport filters what a port sends, to-lport what it receives."),
                 ),
                 ("priority", int().range(0, 32767).about("The highest matching priority decides.")),
-                ("match", text().about("OVN match expression.")),
+                ("match", text().verbatim().about("OVN match expression.")),
                 (
                     "action",
                     text()
-                        .one_of(&["allow", "allow-related", "allow-stateless", "drop", "reject", "pass"])
-                        .about("What happens to a matching packet."),
+                        .only_keywords(&[
+                            "allow",
+                            "allow-related",
+                            "allow-stateless",
+                            "drop",
+                            "reject",
+                            "pass",
+                        ])
+                        .about("allow, allow-related, allow-stateless, drop, reject or pass."),
                 ),
             ]))
+            .max_items(LONG_LIST)
             .about("OVN ACLs on the subnet's logical switch."),
         ),
         ("allowEWTraffic", flag().about("With acls: allow traffic within the subnet.")),
         (
             "natOutgoingPolicyRules",
-            list(nat_rule([])).about("Exceptions to natOutgoing. The first match wins."),
+            list(nat_rule([])).max_items(LONG_LIST).about("Exceptions to natOutgoing. The first match wins."),
         ),
         ("u2oInterconnection", flag().about("Route between this underlay subnet and the overlay.")),
         (
@@ -113,8 +124,9 @@ pub(super) fn subnet() -> Definition {
         ("u2oInterconnectionVPC", text()),
         ("mcastQuerierIP", text()),
         ("mcastQuerierMAC", text()),
-        ("natOutgoingPolicyRules", list(nat_rule([("ruleID", text())]))),
+        ("natOutgoingPolicyRules", list(nat_rule([("ruleID", text())])).max_items(LONG_LIST)),
     ]);
+    let spec = spec.with_fields_of::<added::PoolFields>();
     let mut definition = Definition::new(crate::Subnet::INFO, spec).status(status).columns([
         column("Provider", ".spec.provider"),
         column("Vpc", ".spec.vpc"),
@@ -133,7 +145,8 @@ pub(super) fn subnet() -> Definition {
         column("U2OInterconnectionIP", ".status.u2oInterconnectionIP"),
     ]);
     // OVN identifiers made from the name can't begin with a digit.
-    definition.metadata = Some(object([("name", text().pattern("^[^0-9]"))]));
+    definition.metadata =
+        Some(object([("name", text().rule("self.matches('^[^0-9]')", "must not start with a digit"))]));
     definition
 }
 
@@ -144,7 +157,10 @@ fn accepted_spec() -> Schema {
 
 fn nat_rule(more: impl IntoIterator<Item = (&'static str, Schema)>) -> Schema {
     let fields = [
-        ("action", text().one_of(&["nat", "forward"]).about("nat translates the source, forward keeps it.")),
+        (
+            "action",
+            text().only_keywords(&["nat", "forward"]).about("nat translates the source, forward keeps it."),
+        ),
         (
             "match",
             object([
@@ -210,6 +226,7 @@ pub(super) fn ippool() -> Definition {
         ("v6UsingIPs", number()),
         ("v6UsingIPRange", text()),
     ]);
+    let spec = spec.with_fields_of::<added::PoolFields>();
     Definition::new(crate::IpPool::INFO, spec).status(status).columns([
         column("Subnet", ".spec.subnet"),
         column("enableAddressSet", ".spec.enableAddressSet").typed("boolean"),
@@ -234,10 +251,18 @@ pub(super) fn vpc() -> Definition {
         (
             "staticRoutes",
             list(object([
-                ("policy", text().about("policyDst (default) or policySrc.")),
+                (
+                    "policy",
+                    text().keywords(&["policyDst", "policySrc"]).about("policyDst (default) or policySrc."),
+                ),
                 ("cidr", text().about("Destination, or source with policySrc.")),
-                ("nextHopIP", text().about("Next hop.")),
-                ("ecmpMode", text().about("ecmp_symmetric_reply lets several routes share a destination.")),
+                ("nextHopIP", address().about("Next hop.")),
+                (
+                    "ecmpMode",
+                    text()
+                        .keywords(&["ecmp_symmetric_reply"])
+                        .about("ecmp_symmetric_reply lets several routes share a destination."),
+                ),
                 ("bfdId", text().about("UUID of the BFD row that watches the next hop.")),
                 ("routeTable", text().about("Route table; the main one by default.")),
             ]))
@@ -250,9 +275,12 @@ pub(super) fn vpc() -> Definition {
                     "priority",
                     int().range(0, 32767).about("The highest matching priority decides. Use 2 or more."),
                 ),
-                ("match", text().about("OVN match expression.")),
-                ("action", text().about("allow, drop or reroute.")),
-                ("nextHopIP", text().about("Next hops of reroute, comma separated.")),
+                ("match", text().verbatim().about("OVN match expression.")),
+                (
+                    "action",
+                    text().keywords(&["allow", "drop|deny", "reroute"]).about("allow, drop or reroute."),
+                ),
+                ("nextHopIP", address().about("Next hops of reroute, comma separated.")),
             ]))
             .about("Router policies, which apply after the routes."),
         ),
@@ -289,6 +317,7 @@ pub(super) fn vpc() -> Definition {
         ("enableBfd", flag()),
         ("bfdPort", object([("name", text()), ("ip", text()), ("nodes", texts())])),
     ]);
+    let spec = spec.with_fields_of::<added::VpcFields>();
     Definition::new(crate::Vpc::INFO, spec).status(status).columns([
         column("EnableExternal", ".status.enableExternal").typed("boolean"),
         column("EnableBfd", ".status.enableBfd").typed("boolean"),
@@ -302,7 +331,11 @@ pub(super) fn vpc() -> Definition {
 }
 
 pub(super) fn provider_network() -> Definition {
-    let interface = || text().max_length(15).pattern(INTERFACE);
+    let interface =
+        || text().max_length(15).shaped(INTERFACE, "must be an interface name without spaces or slashes");
+    let vlan_interface = text()
+        .max_length(48)
+        .shaped(r"[a-zA-Z0-9_-]+\.[0-9]{1,4}", "must be INTERFACE.VLAN, such as eth1.100");
     let spec = object([
         ("defaultInterface", interface().about("NIC on nodes that customInterfaces doesn't name.")),
         (
@@ -311,6 +344,7 @@ pub(super) fn provider_network() -> Definition {
                 ("interface", interface().about("NIC.")),
                 ("nodes", texts().about("Nodes that use it.")),
             ]))
+            .max_items(LONG_LIST)
             .about("NICs of particular nodes."),
         ),
         ("nodeSelector", label_selector().about("Member nodes; excludeNodes is ignored then.")),
@@ -326,7 +360,7 @@ pub(super) fn provider_network() -> Definition {
         ),
         (
             "vlanInterfaces",
-            list(text().pattern(r"^[a-zA-Z0-9_-]+\.[0-9]{1,4}$")).about("VLAN interfaces to keep working."),
+            list(vlan_interface).max_items(LONG_LIST).about("VLAN interfaces to keep working."),
         ),
     ])
     .required(&["defaultInterface"]);
@@ -368,9 +402,14 @@ pub(super) fn vip() -> Definition {
     let spec = object([
         ("namespace", text().about("Namespace whose pods may carry it.")),
         ("subnet", text().about("Subnet of the address.")),
-        ("type", text().about("Empty, switch_lb_vip or kube_host_vm_vip.")),
-        ("v4ip", text().about("IPv4 address; allocated by default.")),
-        ("v6ip", text().about("IPv6 address; allocated by default.")),
+        (
+            "type",
+            text()
+                .keywords(&["switch_lb_vip", "kube_host_vm_vip"])
+                .about("Empty, switch_lb_vip or kube_host_vm_vip."),
+        ),
+        ("v4ip", address().about("IPv4 address; allocated by default.")),
+        ("v6ip", address().about("IPv6 address; allocated by default.")),
         ("macAddress", text().about("MAC address; generated by default.")),
         ("selector", texts().about("key:value pairs that select pods.")),
         ("attachSubnets", texts().about("Not supported.")),

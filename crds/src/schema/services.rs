@@ -9,8 +9,8 @@ fn rule_spec(more: impl IntoIterator<Item = (&'static str, Schema)>) -> Schema {
     let fields = [
         ("namespace", text().about("Namespace of the backends.")),
         ("selector", texts().about("key:value pairs that select backends.")),
-        ("endpoints", texts().about("Backend addresses; they win over the selector.")),
-        ("sessionAffinity", text().about("None or ClientIP.")),
+        ("endpoints", list(address()).about("Backend addresses; they win over the selector.")),
+        ("sessionAffinity", text().keywords(&["None", "ClientIP"]).about("None or ClientIP.")),
         (
             "ports",
             list(object([
@@ -32,7 +32,7 @@ fn rule_status() -> Schema {
 pub(super) fn switch_lb_rule() -> Definition {
     Definition::new(
         crate::SwitchLbRule::INFO,
-        rule_spec([("vip", text().about("One address per family, comma separated."))]),
+        rule_spec([("vip", address().about("One address per family, comma separated."))]),
     )
     .status(rule_status())
     .columns([

@@ -8,14 +8,20 @@ const LABEL: &str = "[a-z0-9]([-a-z0-9]*[a-z0-9])?";
 /// The shape of a CIDR. CEL's `isCIDR` needs Kubernetes 1.31, so the controller checks the rest.
 const CIDR: &str = "[0-9a-fA-F.:]+/[0-9]{1,3}";
 
+fn label() -> Schema {
+    text().max_length(63).shaped(LABEL, "must consist of lower-case letters, digits and inner dashes")
+}
+
 fn reference() -> Schema {
-    text().max_length(127).pattern(&format!("^{LABEL}/{LABEL}$"))
+    text().max_length(127).shaped(&format!("{LABEL}/{LABEL}"), "must be NAMESPACE/NAME in lower case")
 }
 
 pub(super) fn network() -> Definition {
-    let cidr = text().max_length(80).pattern(&format!("^{CIDR}( *, *{CIDR})?$"));
-    let namespace = text().max_length(63).pattern(&format!("^{LABEL}$"));
-    let role = text().one_of(&["Primary", "Secondary"]).default("Primary");
+    let cidr = text().max_length(80).shaped(
+        &format!(r"{CIDR}(\s*,\s*{CIDR})?"),
+        "must be one CIDR per family, such as 10.1.0.0/24,fd00:1::/64",
+    );
+    let role = text().only_keywords(&["Primary", "Secondary"]).default("Primary");
     let spec = object([
         ("cidr", cidr.about("One CIDR per family, comma separated.").immutable()),
         ("join", reference().about("NAMESPACE/NAME of a shared network, instead of cidr.").immutable()),
@@ -23,7 +29,7 @@ pub(super) fn network() -> Definition {
         ("dns", flag().about("Run a DNS server in a primary network; true by default.")),
         ("external", flag().about("Connect to the external network, for LoadBalancer Services.")),
         ("natOutgoing", flag().about("The same, and let pods open connections there.")),
-        ("sharedWith", list(namespace).max_items(64).set().about("Namespaces that may join it.")),
+        ("sharedWith", list(label()).max_items(64).set().about("Namespaces that may join it.")),
         ("peers", list(reference()).max_items(16).set().about("NAMESPACE/NAME of networks to route to.")),
     ])
     .rule("has(self.cidr) != has(self.join)", "set either cidr or join")
@@ -43,7 +49,7 @@ pub(super) fn network() -> Definition {
         ("consents", list(object([("name", text()), ("namespaceUID", text())]))),
         ("conditions", conditions()),
     ]);
-    let metadata = object([("name", text().max_length(63).pattern(&format!("^{LABEL}$")))]);
+    let metadata = object([("name", label())]);
     Definition { metadata: Some(metadata), ..Definition::strict(TenantNetwork::INFO, spec) }
         .status(status)
         .columns([
@@ -63,11 +69,12 @@ pub(super) fn class() -> Definition {
         ("addresses", limit(default.addresses()).about("Interfaces in those networks.")),
         ("eips", limit(default.eips()).about("Networks with external access, plus LoadBalancer Services.")),
     ]);
-    let allowed = list(text().max_length(50).pattern(&format!("^{CIDR}$"))).max_items(64);
+    let allowed =
+        list(text().max_length(50).shaped(CIDR, "must be a CIDR, such as 10.0.0.0/8")).max_items(64);
     let spec = object([
         (
             "namespaceSelector",
-            label_selector().about("The restricted namespaces that it applies to; all by default."),
+            closed_selector().about("The restricted namespaces that it applies to; all by default."),
         ),
         ("allowedCIDRs", allowed.about("The ranges that networks must lie in.")),
         ("externalSubnet", text().about("The Subnet of the external network.")),
@@ -81,15 +88,15 @@ pub(super) fn class() -> Definition {
             "serverSocket",
             text().about("The daemon's socket, if the chart's hostPaths.ovsRun is not the default."),
         ),
-        ("quota", quota.about("Limits for each namespace.")),
+        ("quota", quota.closed().about("Limits for each namespace.")),
     ])
     .rule("has(self.allowedCIDRs) && size(self.allowedCIDRs) > 0", "allowedCIDRs needs at least one CIDR");
-    Definition::strict(TenantNetworkClass::INFO, spec).status(object([("conditions", conditions())])).columns(
-        [
+    Definition::strict(TenantNetworkClass::INFO, spec.closed())
+        .status(object([("conditions", conditions())]))
+        .columns([
             column("Allowed", ".spec.allowedCIDRs"),
             column("External", ".spec.externalSubnet"),
             column("Ready", READY),
             age("Age"),
-        ],
-    )
+        ])
 }

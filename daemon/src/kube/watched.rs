@@ -25,7 +25,11 @@ impl<T: Projection> Watched<T> {
 
 impl<'de, T: Projection> Deserialize<'de> for Watched<T> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let value = Value::deserialize(deserializer)?;
+        let mut value = Value::deserialize(deserializer)?;
+        let kind = value["kind"].as_str().unwrap_or_default().to_owned();
+        if let Some(spec) = value.get_mut("spec") {
+            crds::spelling::normalize(&kind, spec);
+        }
         let text = |pointer: &str| value.pointer(pointer).and_then(Value::as_str).map(str::to_owned);
         let metadata = ObjectMeta {
             name: text("/metadata/name"),

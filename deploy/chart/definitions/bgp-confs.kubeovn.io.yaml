@@ -18,9 +18,54 @@ spec:
         properties:
           spec:
             properties:
+              access:
+                description: The gateways and nodes that may use these neighbors.
+                properties:
+                  nodeSelector:
+                    description: The nodes whose speakers use the BgpConf; none by default.
+                    properties:
+                      matchExpressions:
+                        items:
+                          properties:
+                            key:
+                              type: string
+                            operator:
+                              type: string
+                            values:
+                              items:
+                                type: string
+                              type: array
+                          required:
+                          - key
+                          - operator
+                          type: object
+                          x-kubernetes-preserve-unknown-fields: true
+                          x-kubernetes-validations:
+                          - message: has an unknown field; the known fields are key, operator, values
+                            rule: 'size(dyn(self)) == (has(self.key) ? 1 : 0) + (has(self.operator) ? 1 : 0) + (has(self.values) ? 1 : 0)'
+                        type: array
+                      matchLabels:
+                        additionalProperties:
+                          type: string
+                        type: object
+                    type: object
+                    x-kubernetes-preserve-unknown-fields: true
+                    x-kubernetes-validations:
+                    - message: has an unknown field; the known fields are matchExpressions, matchLabels
+                      rule: 'size(dyn(self)) == (has(self.matchExpressions) ? 1 : 0) + (has(self.matchLabels) ? 1 : 0)'
+                  vpcs:
+                    description: The VPCs whose gateways may use the BgpConf. The default is all, or none if nodeSelector is set.
+                    items:
+                      type: string
+                    type: array
+                type: object
+                x-kubernetes-preserve-unknown-fields: true
+                x-kubernetes-validations:
+                - message: has an unknown field; the known fields are nodeSelector, vpcs
+                  rule: 'size(dyn(self)) == (has(self.nodeSelector) ? 1 : 0) + (has(self.vpcs) ? 1 : 0)'
               connectTime:
                 description: Pause between attempts to connect; 5s by default.
-                type: string
+                x-kubernetes-int-or-string: true
               ebgpMultiHop:
                 description: Neighbors may be several hops away.
                 type: boolean
@@ -29,10 +74,10 @@ spec:
                 type: boolean
               holdTime:
                 description: Such as 30s; 90s by default.
-                type: string
+                x-kubernetes-int-or-string: true
               keepaliveTime:
                 description: A third of holdTime by default.
-                type: string
+                x-kubernetes-int-or-string: true
               localASN:
                 description: The own AS number.
                 type: integer
@@ -44,14 +89,53 @@ spec:
               password:
                 description: TCP MD5 password, of up to 80 characters without spaces.
                 type: string
+              passwordSecretRef:
+                description: The Secret with the TCP MD5 password. It takes precedence over password.
+                properties:
+                  key:
+                    description: The key in the Secret; password by default.
+                    type: string
+                  name:
+                    description: The name of a Secret in the namespace of the pods that run BGP.
+                    type: string
+                required:
+                - name
+                type: object
+                x-kubernetes-preserve-unknown-fields: true
+                x-kubernetes-validations:
+                - message: has an unknown field; the known fields are key, name
+                  rule: 'size(dyn(self)) == (has(self.key) ? 1 : 0) + (has(self.name) ? 1 : 0)'
               peerASN:
                 description: The neighbors' AS number.
                 type: integer
+              routeFilters:
+                description: Limits the routes that gateways learn and announce.
+                properties:
+                  export:
+                    description: Only prefixes within these CIDRs are announced. An empty list lets none pass.
+                    items:
+                      type: string
+                    maxItems: 256
+                    type: array
+                  import:
+                    description: Only routes within these CIDRs are learned. An empty list lets none pass.
+                    items:
+                      type: string
+                    maxItems: 256
+                    type: array
+                type: object
+                x-kubernetes-preserve-unknown-fields: true
+                x-kubernetes-validations:
+                - message: has an unknown field; the known fields are export, import
+                  rule: 'size(dyn(self)) == (has(self.export) ? 1 : 0) + (has(self.__import__) ? 1 : 0)'
               routerId:
                 description: An IPv4 address of the gateway pod by default.
                 type: string
             type: object
             x-kubernetes-preserve-unknown-fields: true
+            x-kubernetes-validations:
+            - message: has an unknown field; the known fields are access, connectTime, ebgpMultiHop, gracefulRestart, holdTime, keepaliveTime, localASN, neighbours, password, passwordSecretRef, peerASN, routeFilters, routerId
+              rule: 'size(dyn(self)) == (has(self.access) ? 1 : 0) + (has(self.connectTime) ? 1 : 0) + (has(self.ebgpMultiHop) ? 1 : 0) + (has(self.gracefulRestart) ? 1 : 0) + (has(self.holdTime) ? 1 : 0) + (has(self.keepaliveTime) ? 1 : 0) + (has(self.localASN) ? 1 : 0) + (has(self.neighbours) ? 1 : 0) + (has(self.password) ? 1 : 0) + (has(self.passwordSecretRef) ? 1 : 0) + (has(self.peerASN) ? 1 : 0) + (has(self.routeFilters) ? 1 : 0) + (has(self.routerId) ? 1 : 0)'
         type: object
     served: true
     storage: true

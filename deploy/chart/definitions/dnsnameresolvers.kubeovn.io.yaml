@@ -23,9 +23,10 @@ spec:
               name:
                 description: Name with a trailing dot, may begin with *.
                 maxLength: 254
-                pattern: ^(\*\.)?([a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?\.){2,}$
                 type: string
                 x-kubernetes-validations:
+                - message: must be a lower-case domain name with a trailing dot
+                  rule: self.matches(r'^\s*((\*\.)?([a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?\.){2,})[\s,]*$')
                 - message: This field is immutable.
                   rule: self == oldSelf
             required:
@@ -61,7 +62,6 @@ spec:
                       type: array
                     dnsName:
                       maxLength: 254
-                      pattern: ^(\*\.)?([a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?\.){2,}$
                       type: string
                     resolutionFailures:
                       format: int32

@@ -18,6 +18,19 @@ spec:
         properties:
           spec:
             properties:
+              access:
+                description: The gateways that may join the VPN.
+                properties:
+                  vpcs:
+                    description: The VPCs whose gateways may use the EvpnConf; all by default.
+                    items:
+                      type: string
+                    type: array
+                type: object
+                x-kubernetes-preserve-unknown-fields: true
+                x-kubernetes-validations:
+                - message: has an unknown field; the known fields are vpcs
+                  rule: 'size(dyn(self)) == (has(self.vpcs) ? 1 : 0)'
               routeTargets:
                 description: Imported and exported, each as ASN:NUMBER or IPV4:NUMBER.
                 items:
@@ -28,6 +41,9 @@ spec:
                 type: integer
             type: object
             x-kubernetes-preserve-unknown-fields: true
+            x-kubernetes-validations:
+            - message: has an unknown field; the known fields are access, routeTargets, vni
+              rule: 'size(dyn(self)) == (has(self.access) ? 1 : 0) + (has(self.routeTargets) ? 1 : 0) + (has(self.vni) ? 1 : 0)'
         type: object
     served: true
     storage: true

@@ -34,13 +34,13 @@ spec:
                 description: Report what it would deny, and deny nothing.
                 type: boolean
               close:
-                description: The groups of built-in ports that only the rules open.
+                description: 'The groups of built-in ports that only the rules open: SSH, Kubernetes or Weir.'
                 items:
-                  enum:
-                  - SSH
-                  - Kubernetes
-                  - Weir
+                  maxLength: 24
                   type: string
+                  x-kubernetes-validations:
+                  - message: 'must be one of: SSH, Kubernetes, Weir'
+                    rule: self.matches(r'^\s*((?i)SSH|Kubernetes|Weir)[\s,]*$')
                 maxItems: 3
                 type: array
                 x-kubernetes-list-type: set
@@ -49,11 +49,13 @@ spec:
                 items:
                   properties:
                     from:
-                      description: Addresses and CIDRs; any source by default.
+                      description: Addresses, CIDRs and ranges; any source by default.
                       items:
-                        maxLength: 50
-                        pattern: ^[0-9a-fA-F.:]+(/[0-9]{1,3})?$
+                        maxLength: 82
                         type: string
+                        x-kubernetes-validations:
+                        - message: must be an address, a CIDR or a range FIRST-LAST
+                          rule: '!self.matches(''[g-zG-Z]'')'
                       maxItems: 1024
                       type: array
                     ports:
@@ -74,21 +76,28 @@ spec:
                             type: integer
                           protocol:
                             default: TCP
-                            description: The protocol.
-                            enum:
-                            - TCP
-                            - UDP
-                            - SCTP
+                            description: TCP, UDP or SCTP.
+                            maxLength: 24
                             type: string
+                            x-kubernetes-validations:
+                            - message: 'must be one of: TCP, UDP, SCTP'
+                              rule: self.matches(r'^\s*((?i)TCP|UDP|SCTP)[\s,]*$')
                         required:
                         - port
                         type: object
+                        x-kubernetes-preserve-unknown-fields: true
                         x-kubernetes-validations:
                         - message: endPort must not be below port
                           rule: '!has(self.endPort) || self.endPort >= self.port'
+                        - message: has an unknown field; the known fields are endPort, port, protocol
+                          rule: 'size(dyn(self)) == (has(self.endPort) ? 1 : 0) + (has(self.port) ? 1 : 0) + (has(self.protocol) ? 1 : 0)'
                       maxItems: 64
                       type: array
                   type: object
+                  x-kubernetes-preserve-unknown-fields: true
+                  x-kubernetes-validations:
+                  - message: has an unknown field; the known fields are from, ports
+                    rule: 'size(dyn(self)) == (has(self.from) ? 1 : 0) + (has(self.ports) ? 1 : 0)'
                 maxItems: 128
                 type: array
               nodePorts:
@@ -112,13 +121,25 @@ spec:
                       - key
                       - operator
                       type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                      x-kubernetes-validations:
+                      - message: has an unknown field; the known fields are key, operator, values
+                        rule: 'size(dyn(self)) == (has(self.key) ? 1 : 0) + (has(self.operator) ? 1 : 0) + (has(self.values) ? 1 : 0)'
                     type: array
                   matchLabels:
                     additionalProperties:
                       type: string
                     type: object
                 type: object
+                x-kubernetes-preserve-unknown-fields: true
+                x-kubernetes-validations:
+                - message: has an unknown field; the known fields are matchExpressions, matchLabels
+                  rule: 'size(dyn(self)) == (has(self.matchExpressions) ? 1 : 0) + (has(self.matchLabels) ? 1 : 0)'
             type: object
+            x-kubernetes-preserve-unknown-fields: true
+            x-kubernetes-validations:
+            - message: has an unknown field; the known fields are audit, close, ingress, nodePorts, nodeSelector
+              rule: 'size(dyn(self)) == (has(self.audit) ? 1 : 0) + (has(self.close) ? 1 : 0) + (has(self.ingress) ? 1 : 0) + (has(self.nodePorts) ? 1 : 0) + (has(self.nodeSelector) ? 1 : 0)'
           status:
             properties:
               conditions:

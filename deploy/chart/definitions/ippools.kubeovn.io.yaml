@@ -42,6 +42,49 @@ spec:
         properties:
           spec:
             properties:
+              allocation:
+                description: Where and whether new addresses are allocated.
+                properties:
+                  closed:
+                    description: Allocate no new addresses. Those in use stay.
+                    type: boolean
+                  nodeSelector:
+                    description: The nodes that may use or announce the addresses; all by default.
+                    properties:
+                      matchExpressions:
+                        items:
+                          properties:
+                            key:
+                              type: string
+                            operator:
+                              type: string
+                            values:
+                              items:
+                                type: string
+                              type: array
+                          required:
+                          - key
+                          - operator
+                          type: object
+                          x-kubernetes-preserve-unknown-fields: true
+                          x-kubernetes-validations:
+                          - message: has an unknown field; the known fields are key, operator, values
+                            rule: 'size(dyn(self)) == (has(self.key) ? 1 : 0) + (has(self.operator) ? 1 : 0) + (has(self.values) ? 1 : 0)'
+                        type: array
+                      matchLabels:
+                        additionalProperties:
+                          type: string
+                        type: object
+                    type: object
+                    x-kubernetes-preserve-unknown-fields: true
+                    x-kubernetes-validations:
+                    - message: has an unknown field; the known fields are matchExpressions, matchLabels
+                      rule: 'size(dyn(self)) == (has(self.matchExpressions) ? 1 : 0) + (has(self.matchLabels) ? 1 : 0)'
+                type: object
+                x-kubernetes-preserve-unknown-fields: true
+                x-kubernetes-validations:
+                - message: has an unknown field; the known fields are closed, nodeSelector
+                  rule: 'size(dyn(self)) == (has(self.closed) ? 1 : 0) + (has(self.nodeSelector) ? 1 : 0)'
               enableAddressSet:
                 default: false
                 description: Keep an OVN address set with the pool's addresses.
@@ -52,6 +95,35 @@ spec:
                   type: string
                 type: array
                 x-kubernetes-list-type: set
+              loadBalancer:
+                description: Provides addresses for LoadBalancer Services.
+                properties:
+                  autoAssign:
+                    description: If false, only Services that name the pool or Weir's class use it; true by default.
+                    type: boolean
+                  interface:
+                    description: The interface for layer2 on nodes that have no address in the subnet.
+                    type: string
+                  modes:
+                    description: 'How the addresses are served: layer2, bgp or router. A pool needs at least one mode.'
+                    items:
+                      maxLength: 24
+                      type: string
+                      x-kubernetes-validations:
+                      - message: 'must be one of: layer2, bgp, router'
+                        rule: self.matches(r'^\s*((?i)layer2|l2|bgp|router)[\s,]*$')
+                    maxItems: 8
+                    type: array
+                  namespaces:
+                    description: The only namespaces whose Services may use the pool. An empty list admits none.
+                    items:
+                      type: string
+                    type: array
+                type: object
+                x-kubernetes-preserve-unknown-fields: true
+                x-kubernetes-validations:
+                - message: has an unknown field; the known fields are autoAssign, interface, modes, namespaces
+                  rule: 'size(dyn(self)) == (has(self.autoAssign) ? 1 : 0) + (has(self.interface) ? 1 : 0) + (has(self.modes) ? 1 : 0) + (has(self.namespaces) ? 1 : 0)'
               namespaces:
                 description: Pods of these namespaces must use the pool.
                 items:

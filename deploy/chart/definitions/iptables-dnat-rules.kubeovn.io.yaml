@@ -69,10 +69,11 @@ spec:
               type:
                 default: exclusive
                 description: exclusive, or share for several backends of one port.
-                enum:
-                - exclusive
-                - share
+                maxLength: 24
                 type: string
+                x-kubernetes-validations:
+                - message: 'must be one of: exclusive, share'
+                  rule: self.matches(r'^\s*((?i)exclusive|share)[\s,]*$')
             type: object
             x-kubernetes-preserve-unknown-fields: true
           status:

@@ -46,20 +46,25 @@ spec:
                     interface:
                       description: NIC.
                       maxLength: 15
-                      pattern: ^[^/\s]+$
                       type: string
+                      x-kubernetes-validations:
+                      - message: must be an interface name without spaces or slashes
+                        rule: self.matches(r'^\s*([^/\s]+)[\s,]*$')
                     nodes:
                       description: Nodes that use it.
                       items:
                         type: string
                       type: array
                   type: object
+                maxItems: 32768
                 type: array
               defaultInterface:
                 description: NIC on nodes that customInterfaces doesn't name.
                 maxLength: 15
-                pattern: ^[^/\s]+$
                 type: string
+                x-kubernetes-validations:
+                - message: must be an interface name without spaces or slashes
+                  rule: self.matches(r'^\s*([^/\s]+)[\s,]*$')
               exchangeLinkName:
                 description: Swap the names of NIC and bridge.
                 type: boolean
@@ -98,8 +103,12 @@ spec:
               vlanInterfaces:
                 description: VLAN interfaces to keep working.
                 items:
-                  pattern: ^[a-zA-Z0-9_-]+\.[0-9]{1,4}$
+                  maxLength: 48
                   type: string
+                  x-kubernetes-validations:
+                  - message: must be INTERFACE.VLAN, such as eth1.100
+                    rule: self.matches(r'^\s*([a-zA-Z0-9_-]+\.[0-9]{1,4})[\s,]*$')
+                maxItems: 32768
                 type: array
             required:
             - defaultInterface

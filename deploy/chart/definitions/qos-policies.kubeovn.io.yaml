@@ -33,8 +33,11 @@ spec:
                   properties:
                     burstMax:
                       description: Megabytes.
-                      pattern: ^[0-9]+(\.[0-9]+)?$
+                      maxLength: 32
                       type: string
+                      x-kubernetes-validations:
+                      - message: must be a number without a unit, such as 10 or 0.5
+                        rule: self.matches(r'^\s*([0-9]+(\.[0-9]+)?)[\s,]*$')
                     direction:
                       description: ingress or egress.
                       type: string
@@ -55,11 +58,15 @@ spec:
                       type: integer
                     rateMax:
                       description: Mbit/s.
-                      pattern: ^[0-9]+(\.[0-9]+)?$
+                      maxLength: 32
                       type: string
+                      x-kubernetes-validations:
+                      - message: must be a number without a unit, such as 10 or 0.5
+                        rule: self.matches(r'^\s*([0-9]+(\.[0-9]+)?)[\s,]*$')
                   required:
                   - name
                   type: object
+                maxItems: 32768
                 type: array
               bindingType:
                 description: EIP or NATGW.
@@ -77,8 +84,11 @@ spec:
                   properties:
                     burstMax:
                       description: Megabytes.
-                      pattern: ^[0-9]+(\.[0-9]+)?$
+                      maxLength: 32
                       type: string
+                      x-kubernetes-validations:
+                      - message: must be a number without a unit, such as 10 or 0.5
+                        rule: self.matches(r'^\s*([0-9]+(\.[0-9]+)?)[\s,]*$')
                     direction:
                       description: ingress or egress.
                       type: string
@@ -99,11 +109,15 @@ spec:
                       type: integer
                     rateMax:
                       description: Mbit/s.
-                      pattern: ^[0-9]+(\.[0-9]+)?$
+                      maxLength: 32
                       type: string
+                      x-kubernetes-validations:
+                      - message: must be a number without a unit, such as 10 or 0.5
+                        rule: self.matches(r'^\s*([0-9]+(\.[0-9]+)?)[\s,]*$')
                   required:
                   - name
                   type: object
+                maxItems: 32768
                 type: array
               bindingType:
                 description: EIP or NATGW.

@@ -20,6 +20,19 @@ spec:
         properties:
           spec:
             properties:
+              access:
+                description: The tenants that may use the group.
+                properties:
+                  namespaces:
+                    description: The restricted namespaces whose pods may join the group; none by default.
+                    items:
+                      type: string
+                    type: array
+                type: object
+                x-kubernetes-preserve-unknown-fields: true
+                x-kubernetes-validations:
+                - message: has an unknown field; the known fields are namespaces
+                  rule: 'size(dyn(self)) == (has(self.namespaces) ? 1 : 0)'
               allowSameGroupTraffic:
                 description: Members may talk to each other.
                 type: boolean
@@ -74,6 +87,11 @@ spec:
                       minimum: 0
                       type: integer
                   type: object
+                  x-kubernetes-preserve-unknown-fields: true
+                  x-kubernetes-validations:
+                  - message: has an unknown field; the known fields are ipVersion, localAddress, policy, portRangeMax, portRangeMin, priority, protocol, remoteAddress, remoteSecurityGroup, remoteType, sourcePortRangeMax, sourcePortRangeMin
+                    rule: 'size(dyn(self)) == (has(self.ipVersion) ? 1 : 0) + (has(self.localAddress) ? 1 : 0) + (has(self.policy) ? 1 : 0) + (has(self.portRangeMax) ? 1 : 0) + (has(self.portRangeMin) ? 1 : 0) + (has(self.priority) ? 1 : 0) + (has(self.protocol) ? 1 : 0) + (has(self.remoteAddress) ? 1 : 0) + (has(self.remoteSecurityGroup) ? 1 : 0) + (has(self.remoteType) ? 1 : 0) + (has(self.sourcePortRangeMax) ? 1 : 0) + (has(self.sourcePortRangeMin) ? 1 : 0)'
+                maxItems: 32768
                 type: array
               ingressRules:
                 description: Rules for traffic to members.
@@ -126,6 +144,11 @@ spec:
                       minimum: 0
                       type: integer
                   type: object
+                  x-kubernetes-preserve-unknown-fields: true
+                  x-kubernetes-validations:
+                  - message: has an unknown field; the known fields are ipVersion, localAddress, policy, portRangeMax, portRangeMin, priority, protocol, remoteAddress, remoteSecurityGroup, remoteType, sourcePortRangeMax, sourcePortRangeMin
+                    rule: 'size(dyn(self)) == (has(self.ipVersion) ? 1 : 0) + (has(self.localAddress) ? 1 : 0) + (has(self.policy) ? 1 : 0) + (has(self.portRangeMax) ? 1 : 0) + (has(self.portRangeMin) ? 1 : 0) + (has(self.priority) ? 1 : 0) + (has(self.protocol) ? 1 : 0) + (has(self.remoteAddress) ? 1 : 0) + (has(self.remoteSecurityGroup) ? 1 : 0) + (has(self.remoteType) ? 1 : 0) + (has(self.sourcePortRangeMax) ? 1 : 0) + (has(self.sourcePortRangeMin) ? 1 : 0)'
+                maxItems: 32768
                 type: array
               tier:
                 description: A group of tier 1 sees only what one of tier 0 passes.

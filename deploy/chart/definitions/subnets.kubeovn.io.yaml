@@ -67,8 +67,10 @@ spec:
           metadata:
             properties:
               name:
-                pattern: ^[^0-9]
                 type: string
+                x-kubernetes-validations:
+                - message: must not start with a digit
+                  rule: self.matches('^[^0-9]')
             type: object
           spec:
             properties:
@@ -77,21 +79,19 @@ spec:
                 items:
                   properties:
                     action:
-                      description: What happens to a matching packet.
-                      enum:
-                      - allow
-                      - allow-related
-                      - allow-stateless
-                      - drop
-                      - reject
-                      - pass
+                      description: allow, allow-related, allow-stateless, drop, reject or pass.
+                      maxLength: 24
                       type: string
+                      x-kubernetes-validations:
+                      - message: 'must be one of: allow, allow-related, allow-stateless, drop, reject, pass'
+                        rule: self.matches(r'^\s*((?i)allow|allow-related|allow-stateless|drop|reject|pass)[\s,]*$')
                     direction:
                       description: from-lport filters what a port sends, to-lport what it receives.
-                      enum:
-                      - from-lport
-                      - to-lport
+                      maxLength: 24
                       type: string
+                      x-kubernetes-validations:
+                      - message: 'must be one of: from-lport, to-lport'
+                        rule: self.matches(r'^\s*((?i)from-lport|to-lport)[\s,]*$')
                     match:
                       description: OVN match expression.
                       type: string
@@ -101,7 +101,51 @@ spec:
                       minimum: 0
                       type: integer
                   type: object
+                maxItems: 32768
                 type: array
+              allocation:
+                description: Where and whether new addresses are allocated.
+                properties:
+                  closed:
+                    description: Allocate no new addresses. Those in use stay.
+                    type: boolean
+                  nodeSelector:
+                    description: The nodes that may use or announce the addresses; all by default.
+                    properties:
+                      matchExpressions:
+                        items:
+                          properties:
+                            key:
+                              type: string
+                            operator:
+                              type: string
+                            values:
+                              items:
+                                type: string
+                              type: array
+                          required:
+                          - key
+                          - operator
+                          type: object
+                          x-kubernetes-preserve-unknown-fields: true
+                          x-kubernetes-validations:
+                          - message: has an unknown field; the known fields are key, operator, values
+                            rule: 'size(dyn(self)) == (has(self.key) ? 1 : 0) + (has(self.operator) ? 1 : 0) + (has(self.values) ? 1 : 0)'
+                        type: array
+                      matchLabels:
+                        additionalProperties:
+                          type: string
+                        type: object
+                    type: object
+                    x-kubernetes-preserve-unknown-fields: true
+                    x-kubernetes-validations:
+                    - message: has an unknown field; the known fields are matchExpressions, matchLabels
+                      rule: 'size(dyn(self)) == (has(self.matchExpressions) ? 1 : 0) + (has(self.matchLabels) ? 1 : 0)'
+                type: object
+                x-kubernetes-preserve-unknown-fields: true
+                x-kubernetes-validations:
+                - message: has an unknown field; the known fields are closed, nodeSelector
+                  rule: 'size(dyn(self)) == (has(self.closed) ? 1 : 0) + (has(self.nodeSelector) ? 1 : 0)'
               allowEWTraffic:
                 description: 'With acls: allow traffic within the subnet.'
                 type: boolean
@@ -192,6 +236,35 @@ spec:
               ipv6RAConfigs:
                 description: 'Settings of router advertisements: name=value, comma separated.'
                 type: string
+              loadBalancer:
+                description: Provides addresses for LoadBalancer Services.
+                properties:
+                  autoAssign:
+                    description: If false, only Services that name the pool or Weir's class use it; true by default.
+                    type: boolean
+                  interface:
+                    description: The interface for layer2 on nodes that have no address in the subnet.
+                    type: string
+                  modes:
+                    description: 'How the addresses are served: layer2, bgp or router. A pool needs at least one mode.'
+                    items:
+                      maxLength: 24
+                      type: string
+                      x-kubernetes-validations:
+                      - message: 'must be one of: layer2, bgp, router'
+                        rule: self.matches(r'^\s*((?i)layer2|l2|bgp|router)[\s,]*$')
+                    maxItems: 8
+                    type: array
+                  namespaces:
+                    description: The only namespaces whose Services may use the pool. An empty list admits none.
+                    items:
+                      type: string
+                    type: array
+                type: object
+                x-kubernetes-preserve-unknown-fields: true
+                x-kubernetes-validations:
+                - message: has an unknown field; the known fields are autoAssign, interface, modes, namespaces
+                  rule: 'size(dyn(self)) == (has(self.autoAssign) ? 1 : 0) + (has(self.interface) ? 1 : 0) + (has(self.modes) ? 1 : 0) + (has(self.namespaces) ? 1 : 0)'
               logicalGateway:
                 description: Underlay subnet whose gateway is a logical router port.
                 type: boolean
@@ -240,10 +313,11 @@ spec:
                   properties:
                     action:
                       description: nat translates the source, forward keeps it.
-                      enum:
-                      - nat
-                      - forward
+                      maxLength: 24
                       type: string
+                      x-kubernetes-validations:
+                      - message: 'must be one of: nat, forward'
+                        rule: self.matches(r'^\s*((?i)nat|forward)[\s,]*$')
                     match:
                       description: Packets that the rule applies to.
                       properties:
@@ -255,6 +329,7 @@ spec:
                           type: string
                       type: object
                   type: object
+                maxItems: 32768
                 type: array
               nodeNetwork:
                 description: Node network that carries this subnet's tunnels.
@@ -356,10 +431,11 @@ spec:
                   properties:
                     action:
                       description: nat translates the source, forward keeps it.
-                      enum:
-                      - nat
-                      - forward
+                      maxLength: 24
                       type: string
+                      x-kubernetes-validations:
+                      - message: 'must be one of: nat, forward'
+                        rule: self.matches(r'^\s*((?i)nat|forward)[\s,]*$')
                     match:
                       description: Packets that the rule applies to.
                       properties:
@@ -373,6 +449,7 @@ spec:
                     ruleID:
                       type: string
                   type: object
+                maxItems: 32768
                 type: array
               u2oInterconnectionIP:
                 type: string

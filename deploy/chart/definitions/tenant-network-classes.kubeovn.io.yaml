@@ -40,8 +40,10 @@ spec:
                 description: The ranges that networks must lie in.
                 items:
                   maxLength: 50
-                  pattern: ^[0-9a-fA-F.:]+/[0-9]{1,3}$
                   type: string
+                  x-kubernetes-validations:
+                  - message: must be a CIDR, such as 10.0.0.0/8
+                    rule: self.matches(r'^\s*([0-9a-fA-F.:]+/[0-9]{1,3})[\s,]*$')
                 maxItems: 64
                 type: array
               externalSubnet:
@@ -65,12 +67,20 @@ spec:
                       - key
                       - operator
                       type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                      x-kubernetes-validations:
+                      - message: has an unknown field; the known fields are key, operator, values
+                        rule: 'size(dyn(self)) == (has(self.key) ? 1 : 0) + (has(self.operator) ? 1 : 0) + (has(self.values) ? 1 : 0)'
                     type: array
                   matchLabels:
                     additionalProperties:
                       type: string
                     type: object
                 type: object
+                x-kubernetes-preserve-unknown-fields: true
+                x-kubernetes-validations:
+                - message: has an unknown field; the known fields are matchExpressions, matchLabels
+                  rule: 'size(dyn(self)) == (has(self.matchExpressions) ? 1 : 0) + (has(self.matchLabels) ? 1 : 0)'
               quota:
                 description: Limits for each namespace.
                 properties:
@@ -93,13 +103,20 @@ spec:
                     minimum: 0
                     type: integer
                 type: object
+                x-kubernetes-preserve-unknown-fields: true
+                x-kubernetes-validations:
+                - message: has an unknown field; the known fields are addresses, eips, networks
+                  rule: 'size(dyn(self)) == (has(self.addresses) ? 1 : 0) + (has(self.eips) ? 1 : 0) + (has(self.networks) ? 1 : 0)'
               serverSocket:
                 description: The daemon's socket, if the chart's hostPaths.ovsRun is not the default.
                 type: string
             type: object
+            x-kubernetes-preserve-unknown-fields: true
             x-kubernetes-validations:
             - message: allowedCIDRs needs at least one CIDR
               rule: has(self.allowedCIDRs) && size(self.allowedCIDRs) > 0
+            - message: has an unknown field; the known fields are allowDefaultNetwork, allowedCIDRs, externalSubnet, namespaceSelector, quota, serverSocket
+              rule: 'size(dyn(self)) == (has(self.allowDefaultNetwork) ? 1 : 0) + (has(self.allowedCIDRs) ? 1 : 0) + (has(self.externalSubnet) ? 1 : 0) + (has(self.namespaceSelector) ? 1 : 0) + (has(self.quota) ? 1 : 0) + (has(self.serverSocket) ? 1 : 0)'
           status:
             properties:
               conditions:

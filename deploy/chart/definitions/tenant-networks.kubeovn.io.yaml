@@ -42,17 +42,20 @@ spec:
             properties:
               name:
                 maxLength: 63
-                pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
                 type: string
+                x-kubernetes-validations:
+                - message: must consist of lower-case letters, digits and inner dashes
+                  rule: self.matches(r'^\s*([a-z0-9]([-a-z0-9]*[a-z0-9])?)[\s,]*$')
             type: object
           spec:
             properties:
               cidr:
                 description: One CIDR per family, comma separated.
                 maxLength: 80
-                pattern: ^[0-9a-fA-F.:]+/[0-9]{1,3}( *, *[0-9a-fA-F.:]+/[0-9]{1,3})?$
                 type: string
                 x-kubernetes-validations:
+                - message: must be one CIDR per family, such as 10.1.0.0/24,fd00:1::/64
+                  rule: self.matches(r'^\s*([0-9a-fA-F.:]+/[0-9]{1,3}(\s*,\s*[0-9a-fA-F.:]+/[0-9]{1,3})?)[\s,]*$')
                 - message: This field is immutable.
                   rule: self == oldSelf
               dns:
@@ -64,9 +67,10 @@ spec:
               join:
                 description: NAMESPACE/NAME of a shared network, instead of cidr.
                 maxLength: 127
-                pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?/[a-z0-9]([-a-z0-9]*[a-z0-9])?$
                 type: string
                 x-kubernetes-validations:
+                - message: must be NAMESPACE/NAME in lower case
+                  rule: self.matches(r'^\s*([a-z0-9]([-a-z0-9]*[a-z0-9])?/[a-z0-9]([-a-z0-9]*[a-z0-9])?)[\s,]*$')
                 - message: This field is immutable.
                   rule: self == oldSelf
               natOutgoing:
@@ -76,27 +80,31 @@ spec:
                 description: NAMESPACE/NAME of networks to route to.
                 items:
                   maxLength: 127
-                  pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?/[a-z0-9]([-a-z0-9]*[a-z0-9])?$
                   type: string
+                  x-kubernetes-validations:
+                  - message: must be NAMESPACE/NAME in lower case
+                    rule: self.matches(r'^\s*([a-z0-9]([-a-z0-9]*[a-z0-9])?/[a-z0-9]([-a-z0-9]*[a-z0-9])?)[\s,]*$')
                 maxItems: 16
                 type: array
                 x-kubernetes-list-type: set
               role:
                 default: Primary
                 description: Primary is the pods' default interface; Secondary needs Multus.
-                enum:
-                - Primary
-                - Secondary
+                maxLength: 24
                 type: string
                 x-kubernetes-validations:
+                - message: 'must be one of: Primary, Secondary'
+                  rule: self.matches(r'^\s*((?i)Primary|Secondary)[\s,]*$')
                 - message: This field is immutable.
                   rule: self == oldSelf
               sharedWith:
                 description: Namespaces that may join it.
                 items:
                   maxLength: 63
-                  pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
                   type: string
+                  x-kubernetes-validations:
+                  - message: must consist of lower-case letters, digits and inner dashes
+                    rule: self.matches(r'^\s*([a-z0-9]([-a-z0-9]*[a-z0-9])?)[\s,]*$')
                 maxItems: 64
                 type: array
                 x-kubernetes-list-type: set

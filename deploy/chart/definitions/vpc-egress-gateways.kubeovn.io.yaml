@@ -60,12 +60,16 @@ spec:
                 properties:
                   egress:
                     description: Mbit/s, or a quantity in bit/s with M, Mi, G or Gi.
-                    pattern: ^([0-9]+|([0-9]+(\.[0-9]+)?|\.[0-9]+)(M|Mi|G|Gi))$
                     x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: must be a rate such as 100, 100M or 1.5Gi
+                      rule: type(self) == int || self.matches(r'^\s*(([0-9]+|([0-9]+(\.[0-9]+)?|\.[0-9]+)(M|Mi|G|Gi)))[\s,]*$')
                   ingress:
                     description: Mbit/s, or a quantity in bit/s with M, Mi, G or Gi.
-                    pattern: ^([0-9]+|([0-9]+(\.[0-9]+)?|\.[0-9]+)(M|Mi|G|Gi))$
                     x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: must be a rate such as 100, 100M or 1.5Gi
+                      rule: type(self) == int || self.matches(r'^\s*(([0-9]+|([0-9]+(\.[0-9]+)?|\.[0-9]+)(M|Mi|G|Gi)))[\s,]*$')
                 type: object
               bfd:
                 description: Not supported.
@@ -228,11 +232,12 @@ spec:
                 type: object
               podAntiAffinity:
                 default: Required
-                description: Whether replicas must be on different nodes.
-                enum:
-                - Required
-                - Preferred
+                description: Whether different nodes for the replicas are Required or Preferred.
+                maxLength: 24
                 type: string
+                x-kubernetes-validations:
+                - message: 'must be one of: Required, Preferred'
+                  rule: self.matches(r'^\s*((?i)Required|Preferred)[\s,]*$')
               policies:
                 description: Sources whose traffic takes the gateway.
                 items:
@@ -260,9 +265,11 @@ spec:
                 type: array
               prefix:
                 description: Prefix of the workload's name.
-                pattern: ^([a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*[-\.]?)?$
+                maxLength: 253
                 type: string
                 x-kubernetes-validations:
+                - message: must consist of lower-case letters, digits, dashes and dots
+                  rule: self.matches(r'^\s*(([a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*[-\.]?)?)[\s,]*$')
                 - message: This field is immutable.
                   rule: self == oldSelf
               replicas:
@@ -355,11 +362,12 @@ spec:
                 type: array
               trafficPolicy:
                 default: Cluster
-                description: Local prefers a replica on the client's node, in the default VPC.
-                enum:
-                - Cluster
-                - Local
+                description: Cluster or Local. Local prefers a replica on the client's node, in the default VPC.
+                maxLength: 24
                 type: string
+                x-kubernetes-validations:
+                - message: 'must be one of: Cluster, Local'
+                  rule: self.matches(r'^\s*((?i)Cluster|Local)[\s,]*$')
               vpc:
                 description: VPC that it serves; the default VPC by default.
                 type: string

@@ -82,6 +82,22 @@ spec:
                     minimum: 1
                     type: integer
                 type: object
+              bgpPasswordSecretRef:
+                description: The Secret with the TCP MD5 password. It takes precedence over bgpSpeaker.password.
+                properties:
+                  key:
+                    description: The key in the Secret; password by default.
+                    type: string
+                  name:
+                    description: The name of a Secret in the namespace of the pods that run BGP.
+                    type: string
+                required:
+                - name
+                type: object
+                x-kubernetes-preserve-unknown-fields: true
+                x-kubernetes-validations:
+                - message: has an unknown field; the known fields are key, name
+                  rule: 'size(dyn(self)) == (has(self.key) ? 1 : 0) + (has(self.name) ? 1 : 0)'
               bgpSpeaker:
                 description: Announces its annotated EIPs.
                 properties:
@@ -101,7 +117,7 @@ spec:
                     type: array
                   holdTime:
                     description: Such as 30s; 90s by default.
-                    type: string
+                    x-kubernetes-int-or-string: true
                   neighbors:
                     description: Their addresses.
                     items:
@@ -150,6 +166,26 @@ spec:
                 format: int32
                 minimum: 1
                 type: integer
+              routeFilters:
+                description: Limits the routes that bgpSpeaker learns and announces. By default it learns none.
+                properties:
+                  export:
+                    description: Only prefixes within these CIDRs are announced. An empty list lets none pass.
+                    items:
+                      type: string
+                    maxItems: 256
+                    type: array
+                  import:
+                    description: Only routes within these CIDRs are learned. An empty list lets none pass.
+                    items:
+                      type: string
+                    maxItems: 256
+                    type: array
+                type: object
+                x-kubernetes-preserve-unknown-fields: true
+                x-kubernetes-validations:
+                - message: has an unknown field; the known fields are export, import
+                  rule: 'size(dyn(self)) == (has(self.export) ? 1 : 0) + (has(self.__import__) ? 1 : 0)'
               routes:
                 description: Routes within its pods.
                 items:

@@ -45,6 +45,21 @@ spec:
         properties:
           spec:
             properties:
+              access:
+                description: Cluster-wide access settings. They have an effect only on the default VPC.
+                properties:
+                  vpcNamespaces:
+                    description: 'What happens to a pod whose VPC does not list its namespace: enforce refuses it, warn reports it.'
+                    maxLength: 24
+                    type: string
+                    x-kubernetes-validations:
+                    - message: 'must be one of: enforce, warn'
+                      rule: self.matches(r'^\s*((?i)enforce|warn)[\s,]*$')
+                type: object
+                x-kubernetes-preserve-unknown-fields: true
+                x-kubernetes-validations:
+                - message: has an unknown field; the known fields are vpcNamespaces
+                  rule: 'size(dyn(self)) == (has(self.vpcNamespaces) ? 1 : 0)'
               bfdPort:
                 description: Kube-OVN's router port for BFD. It has no effect on stock OVN.
                 properties:

@@ -88,8 +88,14 @@ spec:
             periodSeconds: 3
           volumeMounts:
             - {name: tmp, mountPath: /tmp}
+            {{- range $index, $name := .peerSecrets }}
+            - {name: "secret-{{ $index }}", mountPath: "/etc/bgp-secrets/{{ $name }}", readOnly: true}
+            {{- end }}
       volumes:
         - name: tmp
           emptyDir: {medium: Memory}
+        {{- range $index, $name := .peerSecrets }}
+        - {name: "secret-{{ $index }}", secret: {secretName: {{ quote $name }}, optional: true}}
+        {{- end }}
 {{- end }}
 {{- end }}

@@ -5,11 +5,12 @@
 mod render;
 mod sessions;
 
+use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-use crds::bgp::{Peering, Routing};
+use crds::bgp::{Peering, Routing, Session};
 use host::firewall::Tools;
 use tokio::process::{Child, Command};
 use tokio::sync::watch;
@@ -38,19 +39,33 @@ pub(crate) struct Frr {
     wanted: watch::Sender<Option<Wanted>>,
     /// Why FRR lacks that configuration.
     problem: watch::Sender<Option<String>>,
+    /// The sessions that may not start, because their password is missing or invalid.
+    blocked: watch::Sender<Vec<Session>>,
 }
 
 impl Frr {
-    pub(crate) fn configure(&self, routing: Option<&Routing>, interfaces: &Interfaces, active: bool) {
+    pub(crate) fn configure(
+        &self,
+        routing: Option<&Routing>,
+        interfaces: &Interfaces,
+        active: bool,
+        password: &Path,
+    ) {
         let own = Own {
             sources: [true, false].into_iter().filter_map(|ipv4| interfaces.source(ipv4)).collect(),
             internal: interfaces.internal_addresses.iter().map(|net| net.addr()).collect(),
             active,
         };
+        let mut blocked = Vec::new();
         let wanted = routing.and_then(|routing| {
-            let peering = routing.peering.clone()?;
+            let mut peering = routing.peering.clone()?;
+            if let Err(problem) = peering.set_secret_value(|_| std::fs::read_to_string(password).ok()) {
+                blocked.extend(peering.neighbors.iter().map(|peer| Session::new(peer.to_string(), &problem)));
+                return None;
+            }
             Some(Wanted { text: render::configuration(routing, &peering, &own), peering })
         });
+        self.blocked.send_replace(blocked);
         self.wanted.send_if_modified(|old| std::mem::replace(old, wanted.clone()) != wanted);
     }
 

@@ -13,7 +13,7 @@ use tokio::time::timeout;
 
 use super::{Frr, RUN};
 
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Runs a command as `vtysh` does, which would cost a large process each time.
 pub(super) async fn ask(daemon: &str, command: &str) -> Result<Vec<u8>> {
@@ -33,7 +33,7 @@ pub(super) async fn serve(frr: &Frr) -> Result<()> {
     loop {
         let (mut client, _) = listener.accept().await?;
         let peers = frr.wanted.borrow().as_ref().map(|it| it.peering.neighbors.clone()).unwrap_or_default();
-        let answer = timeout(PATIENCE, ask("bgpd", "show bgp neighbors json")).await;
+        let answer = timeout(TIMEOUT, ask("bgpd", "show bgp neighbors json")).await;
         let shown: Value =
             answer.ok().and_then(|it| serde_json::from_slice(&it.ok()?).ok()).unwrap_or_default();
         let failure = frr.problem.borrow().clone().unwrap_or_else(|| "FRR is starting".into());
@@ -41,8 +41,9 @@ pub(super) async fn serve(frr: &Frr) -> Result<()> {
             Some(neighbor) => session(peer, neighbor),
             None => Session::new(peer, &failure),
         });
+        let sessions = sessions.chain(frr.blocked.borrow().clone());
         // A client that has timed out is gone.
-        let _ = timeout(PATIENCE, client.write_all(&serde_json::to_vec(&Vec::from_iter(sessions))?)).await;
+        let _ = timeout(TIMEOUT, client.write_all(&serde_json::to_vec(&Vec::from_iter(sessions))?)).await;
     }
 }
 

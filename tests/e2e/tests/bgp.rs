@@ -257,10 +257,11 @@ fn bgp_confs_give_racks_their_neighbors(cluster: &Cluster) -> Result<()> {
     wait_subnets(cluster, nodes.len())?;
     ensure!(wait_sessions(cluster, "bgp")? == before, "a speaker has restarted");
 
-    let set = vec!["speaker.enabled=true".into()];
+    let set = vec!["speaker.enabled=true".into(), "speaker.peerSecrets={bgp}".into()];
     install::install(lab, &Options { set, ..Options::default() })?;
     wait_subnets(cluster, 0)?;
-    let router = json!({"spec": {"neighbours": outside::addresses(lab)}});
+    let router = json!({"spec": {"neighbours": outside::addresses(lab), "password": null,
+        "passwordSecretRef": {"name": "bgp"}}});
     load_balancer::patch(cluster, "default", "bgp-conf/rack", &router)?;
     established(1, "True")?;
     wait_subnets(cluster, 1)?;

@@ -50,7 +50,7 @@ fn denying_everything_leaves_the_cluster_healthy(cluster: &Cluster) -> Result<()
     blocked(cluster, &Source::Outside, &[node], NODE_PORT)?;
     reachable(cluster, &client.source(), &ips, 80)?;
     eventually("a healthy status", || ko(cluster, "status"))?;
-    edit(json!({"ingress": [{"ports": [{"port": NODE_PORT}]}]}))?;
+    edit(json!({"ingress": [{"ports": [{"port": NODE_PORT, "protocol": " tcp"}]}]}))?;
     reachable(cluster, &Source::Outside, &[node], NODE_PORT)?;
     ensure!(outside.ask((node, TEST_PORT)).is_err(), "port {TEST_PORT} is open");
 

@@ -23,6 +23,7 @@ mod fixture;
 mod flows;
 mod gateways;
 mod host_firewall;
+mod input;
 mod interconnection;
 mod isolation;
 mod kube_proxy;

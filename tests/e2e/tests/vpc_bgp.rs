@@ -66,7 +66,7 @@ fn edits_keep_the_pod_and_its_sessions(cluster: &Cluster) -> Result<()> {
     let edit = |change| patch(cluster, "default", "bgp-conf/red", &change);
 
     // Without a filter, the VPC's own subnet is still refused.
-    edit(json!({"metadata": {"annotations": {crds::keys::BGP_IMPORT: null}}}))?;
+    edit(json!({"spec": {"routeFilters": null}}))?;
     RED.expect_learned(cluster, &[FILTERED, RED.site[0], RED.site[1]])?;
     let sources = json!([{"subnets": ["red-net"]}, {"ipBlocks": ["10.99.0.0/16"]}]);
     patch(cluster, GATEWAYS, "veg/red", &json!({"spec": {"policies": sources}}))?;
@@ -86,11 +86,28 @@ fn edits_keep_the_pod_and_its_sessions(cluster: &Cluster) -> Result<()> {
         ensure!(all[RED.vlan.address(true, 120).to_string()]["remoteAs"] == 65011, "{all}");
         RED.expect_announced(cluster, &SUBNETS[..1])
     })?;
-    edit(json!({"metadata": {"annotations": {crds::keys::VPC: "blue"}}}))?;
+    edit(json!({"spec": {"access": {"vpcs": ["blue"]}}}))?;
     RED.expect_announced(cluster, &[])?;
     RED.expect_learned(cluster, &[])?;
     ensure!(vpc_bgp::pods(cluster)? == pods, "the gateway's pod has restarted");
     Ok(())
+}
+
+#[apply(cluster_test)]
+fn the_password_stays_in_its_secret(cluster: &Cluster) -> Result<()> {
+    let _site = RED.route(cluster, None)?;
+    let _example = vpc_bgp::apply(cluster, &["1-red"])?;
+    expect_sessions(cluster, "veg/red", "True")?;
+    let generated = cluster.kubectl(&["-n", GATEWAYS, "get", "configmaps,deployments,pods", "-o", "json"])?;
+    ensure!(generated.contains("red-bgp") && !generated.contains("change-me"), "{generated}");
+
+    patch(cluster, "default", "bgp-conf/red", &json!({"spec": {"passwordSecretRef": {"name": "absent"}}}))?;
+    eventually("the condition names the Secret", || {
+        let message = expect_sessions(cluster, "veg/red", "False")?;
+        ensure!(message.contains("Secret absent is missing"), "{message}");
+        Ok(())
+    })?;
+    RED.expect_announced(cluster, &[])
 }
 
 #[apply(cluster_test)]

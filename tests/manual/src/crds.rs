@@ -124,8 +124,9 @@ fn fields(object: &Value, prefix: &str, rows: &mut Vec<[String; 3]>) {
 }
 
 fn type_of(field: &Value) -> String {
-    let values: Vec<_> =
-        elements(&field["enum"]).map(|value| code(text(value))).filter(|it| !it.is_empty()).collect();
+    let keywords = elements(&field["x-kubernetes-validations"])
+        .filter_map(|rule| text(&rule["message"]).strip_prefix("must be one of: "));
+    let values: Vec<_> = keywords.flat_map(|words| words.split(", ")).map(code).collect();
     match (text(&field["type"]), field["minimum"].as_f64(), field["maximum"].as_f64()) {
         _ if !values.is_empty() => values.join(", "),
         _ if field["x-kubernetes-int-or-string"] == true => "integer or string".into(),

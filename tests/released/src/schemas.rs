@@ -39,12 +39,19 @@ fn walk(root: &Value, schema: &Value, path: &str, entries: &mut Entries) {
         return walk(root, target, path, entries);
     }
     let types = match &schema["type"] {
+        Value::Null if schema["x-kubernetes-int-or-string"] == true => vec!["untyped", "integer", "string"],
         Value::Null => vec!["untyped"],
         Value::Array(types) => types.iter().map(text).collect(),
         single => vec![text(single)],
     };
     entries.extend(types.iter().map(|name| format!("{path}: {name}")));
     entries.extend(elements(&schema["enum"]).map(|value| format!("{path} = {value}")));
+    // Keywords that may have any letter case are listed by a rule.
+    for rule in elements(&schema["x-kubernetes-validations"]) {
+        if let Some(words) = text(&rule["message"]).strip_prefix("must be one of: ") {
+            entries.extend(words.split(", ").map(|word| format!("{path} = {word:?}")));
+        }
+    }
     for (name, field) in schema["properties"].as_object().into_iter().flatten() {
         walk(root, field, &format!("{path}.{name}"), entries);
     }

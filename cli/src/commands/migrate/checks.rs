@@ -57,7 +57,7 @@ const FEATURE: &str = "not served: the feature is no longer maintained";
 const PATCHED: &str = "needs Kube-OVN's patched OVN; stock OVN ignores it";
 
 const LB_PODS: &str = "the nodes take over from the lb-svc pods, which ends their connections; unless the nodes \
-    have addresses in those Subnets, annotate each with ovn.kubernetes.io/load_balancer_interface";
+    have addresses in those Subnets, set spec.loadBalancer.interface in each after the migration";
 
 const FLAGS: [(&str, &str); 6] = [
     ("cert-manager-ipsec-cert", "not served: the Secret ovn-ipsec-ca needs the CA's key as `cakey`"),

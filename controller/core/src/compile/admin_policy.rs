@@ -16,12 +16,12 @@ use crate::compile::View;
 use crate::model::cost;
 use crate::model::facts::{Facts, ObjectRef, RowKey, Table};
 use crate::model::labels::Labels;
-use crate::model::objects::{
-    Action, AdminPolicy, AdminRule, AdminSpec, Node, Object, Peer, RANKS, SecurityGroup,
-};
 use crate::model::strings::digest;
 use crate::model::validate::summary;
 use crate::model::view::{AllocationStatus, SharedUnit};
+use crate::model::watched::{
+    Action, AdminPolicy, AdminRule, AdminSpec, Node, Object, Peer, RANKS, SecurityGroup,
+};
 
 /// The tier and priority of the last ACL that a packet can match.
 pub(crate) const LAST: (i64, i64) = (DEFAULT_TIER + 1, 0);

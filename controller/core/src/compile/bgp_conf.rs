@@ -1,44 +1,28 @@
-//! Events about BgpConfs and EvpnConfs, which have no status, and the route filters in annotations.
+//! Events about BgpConfs and EvpnConfs, which have no status.
 
 use crds::bgp::{Evpn, Peering};
-use crds::keys;
-use ipnet::IpNet;
 
-use super::report::{self, Outcome, invalid};
-use super::rows;
-use crate::model::extensions::{BgpConf, EvpnConf};
+use super::{report, rows};
 use crate::model::facts::Facts;
-use crate::model::objects::Meta;
-use crate::model::pool_settings;
+use crate::model::settings::{Setting, access, route_filters};
+use crate::model::watched::{BgpConf, EvpnConf};
 
-const MAX_FILTER: usize = 256;
-
-/// The CIDRs in an annotation; `None` without it. One that cannot be read has none, and so lets nothing pass.
-pub(super) fn filter(meta: &Meta, key: &str) -> Option<Outcome<Vec<IpNet>>> {
-    let entries = meta.annotations.get(key)?.split(',').map(str::trim).filter(|text| !text.is_empty());
-    if entries.clone().count() > MAX_FILTER {
-        return Some(invalid(format!(
-            "annotation {key} has more than {MAX_FILTER} CIDRs, and lets no route pass"
-        )));
-    }
-    let parse = |text| match rows::parse_net(text) {
-        Some(net) => Ok(net),
-        None => invalid(format!("annotation {key} lets no route pass: {text:?} is not a CIDR")),
-    };
-    Some(entries.map(parse).collect())
+pub(super) fn peering(conf: &BgpConf) -> Result<Peering, String> {
+    Peering::new(&conf.spec)?.with_secret(conf.spec.added.password_secret_ref.as_ref())
 }
 
 pub(super) fn compile(conf: &BgpConf, facts: &mut Facts) {
-    let (meta, object) = (&conf.meta, report::reference(conf));
-    let filters = [keys::BGP_IMPORT, keys::BGP_EXPORT].map(|key| Some(filter(meta, key)?.err()?.message));
-    let settings = [Peering::new(&conf.spec).err(), pool_settings::node_requirements(meta).err()];
-    for message in settings.into_iter().chain(filters).flatten() {
+    let meta = &conf.meta;
+    let object = report::reference(conf);
+    let filters = route_filters::of(meta, &conf.spec.added.route_filters);
+    let nodes = access::bgp_nodes(conf);
+    let problems =
+        [peering(conf).err(), nodes.problem()].into_iter().chain(filters.iter().map(Setting::problem));
+    for message in problems.flatten() {
         rows::warning(facts, &object, &meta.uid, "InvalidSpec", &message);
     }
-    let has = |key| meta.annotations.contains_key(key);
-    if has(keys::NODE_SELECTOR)
-        && (has(keys::BGP_IMPORT) || has(keys::BGP_EXPORT) || !conf.spec.router_id.is_empty())
-    {
+    let has_filter = filters.iter().any(|filter| filter.get().is_some());
+    if nodes.get().is_some() && (has_filter || !conf.spec.router_id.is_empty()) {
         let message = "routerId and route filters have no effect on the nodes' speakers";
         rows::warning(facts, &object, &meta.uid, rows::NO_EFFECT, message);
     }

@@ -34,6 +34,7 @@
 //! | retained | port and IP object of a retained address |
 //! | other | a condition or event on objects of unsupported kinds |
 
+mod accepted_spec;
 mod acl;
 pub(crate) mod admin_policy;
 mod audit;
@@ -61,7 +62,6 @@ mod peer_sets;
 mod pod;
 pub(crate) mod policy;
 mod policy_gaps;
-mod pool_settings;
 mod provider;
 mod quota;
 mod report;
@@ -71,6 +71,7 @@ pub(crate) mod rows;
 mod security_group;
 mod selected;
 mod service;
+mod settings;
 mod steering;
 mod subnet;
 mod tenant_network;
@@ -88,22 +89,25 @@ pub(crate) use subnet::{querier, u2o};
 pub use view::{Compile, View};
 pub(crate) use vpc::{bfd, routes};
 
-use std::any::Any;
-
-use crate::model::extensions;
 use crate::model::facts::{Facts, Kind};
-use crate::model::objects::Object;
+use crate::model::validate::annotations;
 use crate::model::view::{SharedUnit, UnitKey};
+use crate::model::watched::Object;
 
 /// Compiles one unit. A unit whose object is gone has no facts.
 pub fn compile(view: &dyn View, key: &UnitKey) -> Facts {
     let mut facts = unit(view, key);
+    if let Some(object) = key.object()
+        && let Some((uid, warning)) = view.stores().annotation_warning(&object)
+    {
+        rows::warning(&mut facts, &object, uid, "UnknownAnnotation", warning);
+    }
     // IP objects are written by Weir and not kept in the object store.
     if let Some(object) = key.object().filter(|object| object.kind != Kind::Ip && object.kind.is_custom())
         && let Some(found) = view.stores().object(&object)
     {
         unknown_fields(found, &mut facts);
-        pool_settings::check(view, found, &mut facts);
+        settings::check(view, found, &mut facts);
         orphans::collect(view, found, &mut facts);
     }
     facts
@@ -114,10 +118,13 @@ pub(crate) fn candidate(view: &dyn View, found: &Object) -> Facts {
     let mut facts = match found {
         // Its cost is estimated when it is stored.
         Object::NetworkPolicy(_) => Facts::default(),
-        _ => object(view, found, extensions::unpack(found).as_deref()),
+        _ => object(view, found),
     };
+    if let Some(warning) = annotations::ineffective(found.kind(), found.meta()) {
+        rows::warning(&mut facts, &found.reference(), &found.meta().uid, "UnknownAnnotation", &warning);
+    }
     unknown_fields(found, &mut facts);
-    pool_settings::check(view, found, &mut facts);
+    settings::check(view, found, &mut facts);
     facts
 }
 
@@ -143,7 +150,7 @@ fn unit(view: &dyn View, key: &UnitKey) -> Facts {
         UnitKey::Vlan(name) => vlan::compile(view, name),
         UnitKey::Kept(port) => retained::compile(view, port),
         UnitKey::Object(reference) => match view.stores().object(reference) {
-            Some(found) => object(view, found, view.stores().decoded(reference)),
+            Some(found) => object(view, found),
             None => Facts::default(),
         },
         UnitKey::Shared(unit) => shared(view, unit),
@@ -151,8 +158,7 @@ fn unit(view: &dyn View, key: &UnitKey) -> Facts {
     }
 }
 
-/// `decoded` is the payload of an extension.
-fn object(view: &dyn View, found: &Object, decoded: Option<&(dyn Any + Send + Sync)>) -> Facts {
+fn object(view: &dyn View, found: &Object) -> Facts {
     let (reference, mut all) = (&found.reference(), Facts::default());
     let facts = &mut all;
     match found {
@@ -175,21 +181,13 @@ fn object(view: &dyn View, found: &Object, decoded: Option<&(dyn Any + Send + Sy
         Object::IptablesSnatRule(rule) => gateway::rules::snat(view, rule, facts),
         Object::QosPolicy(policy) => gateway::qos::compile(view, policy, facts),
         Object::VpcEgressGateway(object) => gateway::egress::compile(view, object, facts),
-        _ => {
-            if let Some(network) = decoded.and_then(|it| it.downcast_ref()) {
-                tenant_network::compile(view, network, facts);
-            } else if let Some(class) = decoded.and_then(|it| it.downcast_ref()) {
-                tenant_network::class::compile(view, class, facts);
-            } else if let Some(resolver) = decoded.and_then(|it| it.downcast_ref()) {
-                domain_names::addresses(resolver, facts);
-            } else if let Some(firewall) = decoded.and_then(|it| it.downcast_ref()) {
-                host_firewall::compile(view, firewall, facts);
-            } else if let Some(conf) = decoded.and_then(|it| it.downcast_ref()) {
-                bgp_conf::compile(conf, facts);
-            } else if let Some(conf) = decoded.and_then(|it| it.downcast_ref()) {
-                bgp_conf::evpn(conf, facts);
-            }
-        }
+        Object::TenantNetwork(network) => tenant_network::compile(view, network, facts),
+        Object::TenantNetworkClass(class) => tenant_network::class::compile(view, class, facts),
+        Object::DnsNameResolver(resolver) => domain_names::addresses(resolver, facts),
+        Object::HostFirewall(firewall) => host_firewall::compile(view, firewall, facts),
+        Object::BgpConf(conf) => bgp_conf::compile(conf, facts),
+        Object::EvpnConf(conf) => bgp_conf::evpn(conf, facts),
+        _ => {}
     }
     all
 }

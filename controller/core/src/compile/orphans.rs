@@ -2,8 +2,8 @@
 
 use super::{View, report, rows};
 use crate::model::facts::{Facts, Fields, Gate};
-use crate::model::objects::Object;
 use crate::model::owner::GeneratedFor;
+use crate::model::watched::Object;
 
 pub(super) fn collect(view: &dyn View, object: &Object, facts: &mut Facts) {
     let Some(owner) = GeneratedFor::of(object.meta()) else { return };

@@ -10,8 +10,8 @@ use super::report::{Outcome, problem};
 use crate::model::extensions::{TenantNetwork, TenantNetworkClass};
 use crate::model::facts::Kind;
 use crate::model::links;
-use crate::model::objects::{Meta, Object};
 use crate::model::owner::GeneratedFor;
+use crate::model::watched::{Meta, Object};
 use crate::stores::COMPETING;
 
 const EXCEEDED: &str = "QuotaExceeded";

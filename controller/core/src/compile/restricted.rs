@@ -55,7 +55,7 @@ pub(super) fn confine(
 /// The addresses of the Vips that a port may answer for.
 fn granted_vips(view: &dyn View, pod: &ObjectRef, allocation: &Allocation) -> Vec<IpAddr> {
     let listed = view.pod(&pod.namespace, &pod.name).and_then(|pod| pod.requests.get(keys::AAPS).cloned());
-    let vips = listed.iter().flat_map(|list| list.split(',')).filter_map(|name| view.vip(name.trim()));
+    let vips = listed.iter().flat_map(|list| crds::spelling::entries(list)).filter_map(|name| view.vip(name));
     let held = vips.filter(|vip| vip.parents.contains(&allocation.port)).filter_map(|vip| vip.lease.clone());
     held.filter(|held| held.subnet == allocation.subnet).flat_map(|held| held.ips()).collect()
 }

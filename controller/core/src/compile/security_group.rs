@@ -17,10 +17,11 @@ use crate::compile::View;
 use crate::model::cost;
 use crate::model::facts::{EntryFact, Facts, Kind, ObjectRef, RowKey, SECURITY_GROUP, Table};
 use crate::model::links::Link;
-use crate::model::objects::SecurityGroup;
 use crate::model::port_options::{self, PortVip};
+use crate::model::settings::access;
 use crate::model::validate::summary;
 use crate::model::view::{Allocation, PodView, SharedUnit, SubnetView};
+use crate::model::watched::SecurityGroup;
 
 const DENY_ALL: &str = "kubeovn_deny_all";
 /// ACL priorities. A rule's is `RULES` minus its own.
@@ -246,13 +247,11 @@ pub(super) fn passes(group: &SecurityGroup) -> bool {
 fn usable<'a>(view: &'a dyn View, name: &str, namespace: &Arc<str>) -> Outcome<&'a Arc<SecurityGroup>> {
     report::readable(view, &[Kind::SecurityGroup])?;
     let group = served(view, name)?;
-    let granted = group.meta.annotations.get(keys::GRANTED_NAMESPACES).map_or("", |list| list);
-    if view.stores().is_restricted(namespace)
-        && !granted.split(',').any(|listed| *listed.trim() == **namespace)
-    {
+    let granted = access::group_namespaces(group);
+    if view.stores().is_restricted(namespace) && granted.lists(namespace) != Some(true) {
         return invalid(format!(
-            "SecurityGroup {name} is not granted to the restricted namespace {namespace} by its annotation {}",
-            keys::GRANTED_NAMESPACES
+            "SecurityGroup {name} is not granted to the restricted namespace {namespace} by its {}",
+            granted.source()
         ));
     }
     Ok(group)
@@ -269,7 +268,7 @@ pub(super) fn join(
 ) -> bool {
     let list = pod.requests.get(keys::SECURITY_GROUPS).map_or("", |list| &**list);
     let (mut passing, mut problems) = (false, Vec::new());
-    for name in BTreeSet::from_iter(list.split(',').map(str::trim).filter(|name| !name.is_empty())) {
+    for name in BTreeSet::from_iter(crds::spelling::entries(list)) {
         rows::need(facts, SharedUnit::DenyAll);
         facts.members.push(rows::member(&port_group(DENY_ALL).key, &allocation.port));
         match usable(view, name, &object.namespace) {

@@ -15,8 +15,8 @@ use super::steering;
 use crate::compile::View;
 use crate::model::facts::{Facts, Kind, ObjectRef};
 use crate::model::links::Link;
-use crate::model::objects::{ConfigMap, DNS_SETTINGS, Nad, Object, Parsed, ServiceSpec, VpcDns};
 use crate::model::validate::summary;
+use crate::model::watched::{ConfigMap, DNS_SETTINGS, Nad, Object, Parsed, ServiceSpec, VpcDns};
 
 /// The keys of the settings. `nad-name` repeats a part of `nad-provider`.
 const SETTINGS: [&str; 7] = [

@@ -21,8 +21,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::compile::Compile;
+use crate::model::dependencies::ReadKey;
 use crate::model::facts::{Facts, ObjectRef};
-use crate::model::keys::ReadKey;
 use crate::model::view::{SharedUnit, UnitKey};
 use crate::world::World;
 
@@ -119,6 +119,7 @@ pub struct Engine {
     compiled: u64,
     unchanged: u64,
     edges: usize,
+    pub(crate) released_reads: crate::compat::keys::ReleasedReads,
 }
 
 impl Engine {
@@ -134,6 +135,7 @@ impl Engine {
             compiled: 0,
             unchanged: 0,
             edges: 0,
+            released_reads: Default::default(),
         }
     }
 
@@ -142,7 +144,7 @@ impl Engine {
     }
 
     /// Marks the readers of a changed view, and the object's own unit, for compilation.
-    pub fn changed(&mut self, world: &World, key: &ReadKey) {
+    pub(crate) fn invalidate(&mut self, world: &World, key: &ReadKey) {
         if let Some(readers) = self.reads.by_key(key) {
             self.dirty.extend(readers.iter().filter_map(|id| Some(self.units.get(id)?.0.clone())));
         }
@@ -164,6 +166,7 @@ impl Engine {
         if self.dirty.is_empty() {
             return None;
         }
+        self.released_reads.take();
         let mut out = Vec::new();
         for _ in 0..BATCH {
             let Some(unit) = self.dirty.pop_first() else { break };
@@ -324,7 +327,7 @@ impl Engine {
     }
 
     /// What a unit read when it was compiled last.
-    pub fn reads(&self, unit: &UnitKey) -> Vec<&ReadKey> {
+    pub(crate) fn dependencies(&self, unit: &UnitKey) -> Vec<&ReadKey> {
         let ids = self.units.by_key(unit).map(|unit| unit.reads.iter()).into_iter().flatten();
         ids.filter_map(|id| Some(&self.reads.get(*id)?.0)).collect()
     }
@@ -356,7 +359,7 @@ impl Engine {
     fn exists(&self, world: &World, unit: &UnitKey) -> bool {
         match unit {
             UnitKey::Globals => true,
-            UnitKey::Object(object) => world.find(object).is_some(),
+            UnitKey::Object(object) => world.object(object).is_some(),
             UnitKey::Shared(shared) => self.needed.contains_key(shared),
             UnitKey::Vpc(name) => *name == world.config().cluster_router || world.vpc(name).is_some(),
             UnitKey::Subnet(name) => {

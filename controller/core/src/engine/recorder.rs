@@ -7,9 +7,9 @@ use std::sync::Arc;
 use ovsdb::Schema;
 
 use crate::compile::View;
+use crate::model::dependencies::{ReadKey, StoreKey};
 use crate::model::facts::RowKey;
 use crate::model::io::Config;
-use crate::model::keys::{ReadKey, StoreKey};
 use crate::model::view::{
     Allocation, AllocationStatus, EipView, FailoverState, Interfaces, IpPoolView, NodeGate, NodeView,
     Overlay, PodView, PoolUsage, ProviderView, RetainedView, Selecting, SubnetView, Usage, VipView, VlanView,
@@ -81,11 +81,11 @@ impl View for Recorder<'_> {
         self.world.vpc_subnets(vpc)
     }
     fn holder(&self, subnet: &str, ip: std::net::IpAddr) -> Option<Arc<str>> {
-        self.note(|| ReadKey::Store(StoreKey::holders(subnet)));
+        self.note(|| ReadKey::Store(StoreKey::Holders(subnet.into())));
         self.world.holder(subnet, ip)
     }
     fn pool_of(&self, subnet: &str, ip: std::net::IpAddr) -> Option<Arc<str>> {
-        self.note(|| ReadKey::Store(StoreKey::holders(subnet)));
+        self.note(|| ReadKey::Store(StoreKey::Holders(subnet.into())));
         self.world.pool_of(subnet, ip)
     }
     fn overlays(&self) -> Arc<Vec<Overlay>> {

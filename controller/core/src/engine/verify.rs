@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use super::{Engine, Fingerprints, Recompiled, Recorder, SchemaFacts};
+use crate::model::dependencies::ReadKey;
 use crate::model::facts::Facts;
-use crate::model::keys::ReadKey;
 use crate::model::verify::Differences;
 use crate::model::view::UnitKey;
 use crate::world::World;

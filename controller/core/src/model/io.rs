@@ -168,17 +168,6 @@ pub enum Input {
     Tick,
 }
 
-impl Input {
-    /// The number of a list that did not happen.
-    pub(crate) const UNREADABLE: u64 = u64::MAX;
-
-    /// In place of a kind's first [`Input::Listed`]: it cannot be listed. The pipeline starts without it, and
-    /// keeps the rows that may belong to its objects until a list arrives.
-    pub fn unreadable(kind: Kind) -> Self {
-        Self::Fresh(kind, Self::UNREADABLE)
-    }
-}
-
 /// Why a Kubernetes write failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum KubeError {

@@ -3,17 +3,19 @@
 use std::sync::Arc;
 
 use ipnet::IpNet;
+use serde_json::Value;
 
 use super::decode::{BadObject, Decoder, Raw};
-use super::objects::{
-    AdminPolicy, ConfigMap, Endpoints, Ip, IpPool, IptablesDnatRule, IptablesEip, IptablesFipRule,
-    IptablesSnatRule, Meta, Migration, Nad, Namespace, Node, Other, OvnDnatRule, OvnEip, OvnFip, OvnSnatRule,
-    Parsed, Payload, Pod, PolicySpec, ProviderNetwork, QosPolicy, RouterLbRule, SecurityGroup, ServiceSpec,
-    Subnet, SwitchLbRule, Vip, Vlan, Vm, Vpc, VpcDns, VpcEgressGateway, VpcNatGateway, Workload,
-};
 use super::resource::{
     APPS, CORE, DISCOVERY, KUBEVIRT, MULTUS, NETWORKING, POLICY_ALPHA1, POLICY_ALPHA2, Resource,
     admin_policy, builtin, crd,
+};
+use super::watched::{
+    self, AdminPolicy, ConfigMap, Custom, Endpoints, Ip, IpPool, IptablesDnatRule, IptablesEip,
+    IptablesFipRule, IptablesSnatRule, Meta, Migration, Nad, Namespace, Node, Other, OvnDnatRule, OvnEip,
+    OvnFip, OvnSnatRule, Parsed, Payload, Pod, PolicySpec, ProviderNetwork, QosPolicy, RouterLbRule,
+    SecurityGroup, ServiceSpec, Subnet, SwitchLbRule, Vip, Vlan, Vm, Vpc, VpcDns, VpcEgressGateway,
+    VpcNatGateway, Workload,
 };
 
 /// The payload of exactly one kind.
@@ -30,6 +32,7 @@ macro_rules! kinds {
     (
         typed { $($kind:ident($payload:ty, $decode:ident) = $resource:expr;)* }
         shared { $($sharer:ident($variant:ident, $decode_shared:ident) = $shared_resource:expr;)* }
+        by_name { $($constant:ident = $named:ident;)* }
     ) => {
         /// A kind of Kubernetes object.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize)]
@@ -37,13 +40,18 @@ macro_rules! kinds {
         pub enum Kind {
             $($kind,)*
             $($sharer,)*
-            /// A kubeovn.io kind that Weir does not implement, by plural name.
+            /// Any other kind, by plural name.
             Other(&'static str),
         }
 
         impl Kind {
             /// Every kind except [`Kind::Other`].
             pub(crate) const ALL: &[Kind] = &[$(Kind::$kind,)* $(Kind::$sharer,)*];
+
+            $(pub(crate) const $constant: Self = Self::Other(<crds::$named as crds::Kind>::INFO.plural);)*
+
+            /// The implemented kinds of kubeovn.io that are a [`Kind::Other`].
+            pub const EXTENSIONS: &[Self] = &[$(Self::$constant),*];
         }
 
         impl Resource {
@@ -61,8 +69,8 @@ macro_rules! kinds {
 
         /// Any watched object.
         #[derive(Clone, Debug, PartialEq)]
-        #[allow(missing_docs)]
-        pub enum Object {
+        pub(crate) enum Object {
+            $($named(Arc<watched::$named>),)*
             $($kind(Arc<$payload>),)*
             /// [`Kind::StatefulSet`] or [`Kind::Deployment`].
             Workload(Kind, Arc<Workload>),
@@ -75,9 +83,10 @@ macro_rules! kinds {
 
         impl Object {
             /// The object's kind.
-            pub fn kind(&self) -> Kind {
+            pub(crate) fn kind(&self) -> Kind {
                 match self {
                     $(Self::$kind(_) => Kind::$kind,)*
+                    $(Self::$named(_) => Kind::$constant,)*
                     Self::Workload(kind, _) | Self::Machine(kind, _) | Self::AdminPolicy(kind, _) => *kind,
                     Self::Other(plural, _) => Kind::Other(plural),
                 }
@@ -86,6 +95,7 @@ macro_rules! kinds {
             pub(crate) fn payload(&self) -> &dyn Payload {
                 match self {
                     $(Self::$kind(object) => &**object,)*
+                    $(Self::$named(object) => &**object,)*
                     Self::Workload(_, object) => &**object,
                     Self::Machine(_, object) => &**object,
                     Self::AdminPolicy(_, object) => &**object,
@@ -95,16 +105,25 @@ macro_rules! kinds {
 
             /// See [`Payload::same_input`].
             pub(crate) fn same_input(&self, other: &Self) -> bool {
-                self.meta().same_input(other.meta()) && match (self, other) {
+                self.meta().same_input(other.meta()) && self.same_status_input(other) && match (self, other) {
                     $((Self::$kind(a), Self::$kind(b)) => a.same_input(b),)*
                     (Self::Workload(_, a), Self::Workload(_, b)) => a.same_input(b),
                     (Self::AdminPolicy(_, a), Self::AdminPolicy(_, b)) => a.same_input(b),
-                    // The daemons write this status.
-                    _ if [Kind::DNS_NAME_RESOLVER, Kind::TENANT_NETWORK].contains(&self.kind()) => {
-                        let [a, b] = [self, other].map(|it| it.meta().annotations.get(super::extensions::STATUS));
-                        a == b
-                    }
+                    $((Self::$named(a), Self::$named(b)) => a.same_input(b),)*
                     _ => true,
+                }
+            }
+
+            /// An object of one of the [`Kind::EXTENSIONS`], from the parts that its released form carries.
+            pub(crate) fn from_untyped(kind: Kind, object: Custom<Value, Value>) -> Option<Self> {
+                let Custom { meta, spec, status, unknown_fields } = object;
+                match kind {
+                    $(Kind::$constant => {
+                        let spec = serde_json::from_value(spec).ok()?;
+                        let status = serde_json::from_value(status).ok()?;
+                        Some(Self::$named(Arc::new(Custom { meta, spec, status, unknown_fields })))
+                    })*
+                    _ => None,
                 }
             }
 
@@ -112,18 +131,22 @@ macro_rules! kinds {
                 Ok(match raw.kind {
                     $(Kind::$kind => Self::$kind(Arc::new(decoder.$decode(meta, raw)?)),)*
                     $(Kind::$sharer => Self::$variant(raw.kind, Arc::new(decoder.$decode_shared(meta, raw)?)),)*
+                    $(Kind::$constant => Self::$named(Arc::new(decoder.custom(meta, raw)?)),)*
                     Kind::Other(plural) => Self::Other(plural, Arc::new(decoder.other(plural, meta, raw)?)),
                 })
             }
         }
 
+        kinds!(@payloads $($payload, $kind, $kind;)* $(watched::$named, $named, $constant;)*);
+    };
+    (@payloads $($payload:ty, $variant:ident, $kind:ident;)*) => {
         $(impl HasKind for $payload {
             const KIND: Kind = Kind::$kind;
         }
 
         impl Typed for $payload {
             fn of(object: &Object) -> Option<&Arc<Self>> {
-                if let Object::$kind(payload) = object { Some(payload) } else { None }
+                if let Object::$variant(payload) = object { Some(payload) } else { None }
             }
         })*
     };
@@ -162,7 +185,7 @@ kinds! {
         OvnFip(OvnFip, custom) = crd::<crds::OvnFip>();
         OvnSnatRule(OvnSnatRule, custom) = crd::<crds::OvnSnatRule>();
         OvnDnatRule(OvnDnatRule, custom) = crd::<crds::OvnDnatRule>();
-        VpcNatGateway(VpcNatGateway, custom) = crd::<crds::VpcNatGateway>();
+        VpcNatGateway(VpcNatGateway, nat_gateway) = crd::<crds::VpcNatGateway>();
         IptablesEip(IptablesEip, iptables_eip) = crd::<crds::IptablesEip>();
         IptablesFipRule(IptablesFipRule, custom) = crd::<crds::IptablesFipRule>();
         IptablesDnatRule(IptablesDnatRule, custom) = crd::<crds::IptablesDnatRule>();
@@ -184,11 +207,25 @@ kinds! {
         ClusterNetworkPolicy(AdminPolicy, admin_policy) =
             admin_policy(POLICY_ALPHA2, "clusternetworkpolicies", "ClusterNetworkPolicy");
     }
+    // New kinds go here. Constant of Kind = name of the type in `crds` and in `watched`, and of the variant of Object;
+    by_name {
+        TENANT_NETWORK = TenantNetwork;
+        TENANT_CLASS = TenantNetworkClass;
+        DNS_NAME_RESOLVER = DnsNameResolver;
+        HOST_FIREWALL = HostFirewall;
+        BGP_CONF = BgpConf;
+        EVPN_CONF = EvpnConf;
+    }
 }
 
 impl Kind {
-    /// The Endpoints objects that Weir generates. They have no variant, since a released enum cannot grow.
+    /// The Endpoints objects that Weir generates.
     pub(crate) const ENDPOINTS: Self = Self::Other("endpoints");
+
+    /// Whether it decides which networks a namespace's pods get.
+    pub(crate) fn is_tenant_kind(self) -> bool {
+        [Self::TENANT_NETWORK, Self::TENANT_CLASS].contains(&self)
+    }
 
     /// Whether Weir only reports that it does not implement this kind.
     pub(crate) fn is_unsupported(self) -> bool {

@@ -1,19 +1,20 @@
 //! What objects refer to. The stores index objects by their links, so that a unit finds the users of an
 //! object, or its rivals, without reading a whole kind.
 
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::IpAddr;
 use std::num::NonZeroU16;
 use std::sync::Arc;
 
 use crds::{keys, names, net};
 
 use super::facts::Kind;
-use super::objects::{EXTERNAL_SETTINGS, Meta, Object, Protocol, ServiceSpec};
 use super::owner::GeneratedFor;
+use super::settings::PoolSettings;
+use super::watched::{EXTERNAL_SETTINGS, Meta, Object, Protocol, ServiceSpec};
 
 /// Something that an object refers to or claims.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Link {
+pub(crate) enum Link {
     /// The UID of the object that it was generated for.
     Owner(Arc<str>),
     /// An OvnEip or IptablesEIP.
@@ -30,6 +31,21 @@ pub enum Link {
     Address(IpAddr),
     /// A name in OVN, where dashes and dots are the same.
     DotForm(Arc<str>),
+    // The constants and functions below describe the remaining variants.
+    UnusualNodePort,
+    WithoutLoadBalancers,
+    RuleVip(Arc<(Arc<str>, IpAddr)>),
+    Namespace(Arc<str>),
+    Audited(Arc<str>),
+    DomainNames(Arc<str>),
+    LoadBalancerPool,
+    Provider(Arc<str>),
+    Layer2Node(Arc<str>),
+    BgpNode,
+    AnnouncedEip,
+    BgpConf(Arc<str>),
+    EvpnConf(Arc<str>),
+    InterconnectionNode,
 }
 
 /// The kinds whose [`Link::Eip`] is an OvnEip.
@@ -37,67 +53,67 @@ pub(crate) const OVN_EIP_USERS: [Kind; 4] =
     [Kind::OvnFip, Kind::OvnSnatRule, Kind::OvnDnatRule, Kind::RouterLbRule];
 
 /// The link of Services with a NodePort outside the default range.
-pub(crate) const UNUSUAL_NODE_PORT: Link = Link::Address(IpAddr::V4(Ipv4Addr::UNSPECIFIED));
+pub(crate) const UNUSUAL_NODE_PORT: Link = Link::UnusualNodePort;
 
 /// The link of Subnets that ask for `enableLb: false`.
-pub(crate) const WITHOUT_LOAD_BALANCERS: Link = Link::Address(IpAddr::V4(Ipv4Addr::BROADCAST));
+pub(crate) const WITHOUT_LOAD_BALANCERS: Link = Link::WithoutLoadBalancers;
 
 /// The link of the SwitchLBRules that have a VIP in a VPC. Tenants often share VIPs, so it names both.
 pub(crate) fn rule_vip(vpc: &str, vip: IpAddr) -> Link {
-    Link::Vpc(format!("{vpc} {vip}").into())
+    Link::RuleVip(Arc::new((vpc.into(), vip)))
 }
 
 /// The link of a namespace's TenantNetworks and LoadBalancer Services, and of what is generated for them.
 pub(crate) fn of_namespace(namespace: &str) -> Link {
-    Link::Owner(format!("namespace {namespace}").into())
+    Link::Namespace(namespace.into())
 }
 
 /// The link of a NetworkPolicy while it asks for audit mode. Its pods read this, and so not each edit of its rules.
 pub(crate) fn audited(namespace: &str, name: &str) -> Link {
-    Link::Owner(format!("audited {namespace}/{name}").into())
+    Link::Audited(format!("{namespace}/{name}").into())
 }
 
 /// The link of a cluster-wide policy while it has domain names, for the same reason.
 pub(crate) fn with_domain_names(name: &str) -> Link {
-    Link::Owner(format!("domain names {name}").into())
+    Link::DomainNames(name.into())
 }
 
 /// The link of the Subnets and IPPools that are designated for LoadBalancer Services.
 pub(crate) fn load_balancer_pools() -> Link {
-    Link::Eip("load balancer pools".into())
+    Link::LoadBalancerPool
 }
 
 /// The link of the Subnets of a provider other than the default one.
 pub(crate) fn provider(name: &str) -> Link {
-    Link::Eip(format!("provider {name}").into())
+    Link::Provider(name.into())
 }
 
 /// The link of the nodes that can answer ARP in a subnet.
 pub(crate) fn layer2_nodes(subnet: &str) -> Link {
-    Link::Gateway(format!("layer2 {subnet}").into())
+    Link::Layer2Node(subnet.into())
 }
 
 /// The link of the nodes that are labelled to run a speaker.
 pub(crate) fn bgp_nodes() -> Link {
-    Link::Gateway("BGP speaker".into())
+    Link::BgpNode
 }
 
 /// The link of the OvnEips that ask to be announced.
 pub(crate) fn announced_eips() -> Link {
-    Link::Eip("announced by BGP".into())
+    Link::AnnouncedEip
 }
 
 /// The link of the egress gateways whose routes meet: those of one EvpnConf, or else of one BgpConf.
 pub(crate) fn routing_domain(spec: &crds::VpcEgressGatewaySpec) -> Link {
-    Link::Gateway(match &*spec.evpn_conf {
-        "" => format!("BgpConf {}", spec.bgp_conf).into(),
-        name => format!("EvpnConf {name}").into(),
-    })
+    match &*spec.evpn_conf {
+        "" => Link::BgpConf(spec.bgp_conf.as_str().into()),
+        name => Link::EvpnConf(name.into()),
+    }
 }
 
 /// The link of the nodes that the settings of the interconnection have made gateways.
 pub(crate) fn interconnection_nodes() -> Link {
-    Link::Gateway("interconnection gateway".into())
+    Link::InterconnectionNode
 }
 
 /// Parses a port number.
@@ -192,14 +208,10 @@ pub(crate) fn of(object: &Object) -> Vec<Link> {
         Object::Vip(_) if meta.labels.contains_key(keys::LOAD_BALANCER_LABEL) => {
             links.extend(meta.annotations.get(keys::VPC).cloned().map(Link::Vpc))
         }
-        Object::Other(..) if object.kind() == Kind::TENANT_NETWORK => {
-            links.push(of_namespace(&meta.namespace))
-        }
+        Object::TenantNetwork(_) => links.push(of_namespace(&meta.namespace)),
         _ => {}
     }
-    if matches!(object, Object::Subnet(_) | Object::IpPool(_))
-        && meta.annotations.contains_key(keys::LOAD_BALANCER)
-    {
+    if PoolSettings::may_serve_load_balancers(object) {
         links.push(load_balancer_pools());
     }
     links.extend(GeneratedFor::of(meta).map(|owner| of_namespace(owner.namespace)));

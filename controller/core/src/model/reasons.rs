@@ -78,6 +78,7 @@ pub const OWN_REASONS: &[&str] = &[
     "InvalidNetworkPolicy",
     "NetworkPolicyDisabled",
     // A spec has a field that no schema names, or a value that can match nothing.
+    "UnknownAnnotation",
     "UnknownField",
     "IneffectiveValue",
     // A subnet names a gateway node that does not exist.

@@ -11,11 +11,11 @@ use crds::flows::Rule;
 use crate::compile::rows::DEFAULT_TIER;
 use crate::compile::{admin_policy, domain_names, policy};
 use crate::model::facts::ObjectRef;
-use crate::model::objects::{
-    Action, AdminSpec, Node, Object, Peer, Pod, PolicyRule, PolicySpec, Ports, Protocol,
-};
 use crate::model::resource::Resource;
 use crate::model::selector::Scope;
+use crate::model::watched::{
+    Action, AdminSpec, Node, Object, Peer, Pod, PolicyRule, PolicySpec, Ports, Protocol,
+};
 use crate::world::World;
 
 /// One end of a connection.

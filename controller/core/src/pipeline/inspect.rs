@@ -153,12 +153,12 @@ impl Core {
                 "keeps": facts.keeps,
                 "committed": self.commit.committed(unit, &facts),
                 "error": self.commit.error(unit),
-                "reads": self.engine.reads(unit).iter().map(|key| format!("{key:?}")).collect::<Vec<_>>(),
+                "reads": self.engine.dependencies(unit).iter().map(|key| format!("{key:?}")).collect::<Vec<_>>(),
             }))
         });
         json!({
             "object": object.to_string(),
-            "known": self.world.find(object).is_some(),
+            "known": self.world.object(object).is_some(),
             "units": explained.collect::<Vec<_>>(),
             "leases": self.allocations_of(object),
         })

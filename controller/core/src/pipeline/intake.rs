@@ -58,7 +58,7 @@ impl Core {
 
     fn apply(&mut self, change: Change) {
         match change.new {
-            Some(object) => self.world.apply(self.unix_s, object),
+            Some(object) => self.world.insert(self.unix_s, object),
             None => self.world.delete(&change.object),
         }
     }

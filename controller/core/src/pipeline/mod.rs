@@ -22,10 +22,11 @@ use crate::compile::{Compile, policy};
 use crate::desired::Desired;
 use crate::engine::{Engine, SchemaFacts};
 use crate::model::datapath::Datapath;
+use crate::model::dependencies::ReadKey;
 use crate::model::facts::{EventFact, Facts, Fields, Keep, Kind, ObjectRef, RowKey, Table};
 use crate::model::io::{Config, Input, Output};
 use crate::model::isolation::{Isolation, NOT_ADMITTED, OVER_BUDGET, RESTRICTED};
-use crate::model::keys::ReadKey;
+use crate::model::update::Update;
 use crate::model::view::UnitKey;
 use crate::publish::{self, Publish, Source};
 use crate::world::World;
@@ -154,9 +155,9 @@ impl Core {
 
     /// Handles one input and returns the actions to take. `now_ms` is a monotonic clock in milliseconds, and
     /// `unix_s` is the wall clock in seconds, for grace periods and condition times.
-    pub fn handle(&mut self, now_ms: u64, unix_s: i64, input: Input) -> Vec<Output> {
+    pub fn update(&mut self, now_ms: u64, unix_s: i64, update: Update) -> Vec<Output> {
         self.unix_s = unix_s;
-        let bill = self.take(now_ms, unix_s, input);
+        let bill = self.take(now_ms, unix_s, update);
         self.settle_paced(now_ms, bill);
         self.commit.set_gather(self.publish.backed_up());
         let mut outputs = self.commit.outputs(now_ms, &self.desired);
@@ -176,20 +177,29 @@ impl Core {
         outputs
     }
 
-    fn take(&mut self, now_ms: u64, unix_s: i64, input: Input) -> Option<Bill> {
-        match input {
-            Input::Applied(object) => {
-                return self.watched(now_ms, Change { object: object.reference(), new: Some(object) });
+    fn take(&mut self, now_ms: u64, unix_s: i64, update: Update) -> Option<Bill> {
+        match update {
+            Update::Applied(object) => {
+                return self.watched(now_ms, Change { object: object.reference(), new: Some(object.0) });
             }
-            Input::Deleted(object) => return self.watched(now_ms, Change { object, new: None }),
-            Input::Listed(kind, objects) => {
+            Update::Listed(kind, objects) => {
                 self.before_list(kind);
-                self.world.list(unix_s, kind, objects);
+                self.world.replace_all(unix_s, kind, objects.into_iter().map(|object| object.0).collect())
             }
+            Update::Unreadable(kind) => self.note_unreadable(kind),
+            Update::Input(input) => return self.take_input(now_ms, unix_s, input),
+        }
+        None
+    }
+
+    fn take_input(&mut self, now_ms: u64, unix_s: i64, input: Input) -> Option<Bill> {
+        match input {
+            Input::Applied(_) | Input::Listed(..) => return self.take(now_ms, unix_s, input.into()),
+            Input::Deleted(object) => return self.watched(now_ms, Change { object, new: None }),
             Input::NbLoaded { replica, changes, schema } => {
                 if self.schema.0.as_ref() != Some(&schema) {
                     self.schema = SchemaFacts(Some(schema.clone()));
-                    self.engine.changed(&self.world, &ReadKey::Schema);
+                    self.engine.invalidate(&self.world, &ReadKey::Schema);
                 }
                 let config = self.world.config().clone();
                 let keys = self.commit.loaded(&config, &self.desired, replica, &changes, schema);
@@ -209,7 +219,6 @@ impl Core {
                 self.fresh = false;
                 self.commit.elected(epoch);
             }
-            Input::Fresh(kind, Input::UNREADABLE) => self.note_unreadable(kind),
             Input::Fresh(kind, number) => {
                 self.fresh |= (kind, number) == (Kind::Subnet, self.refresh.0);
             }
@@ -321,8 +330,8 @@ impl Core {
     fn compile(&mut self) -> BTreeSet<UnitKey> {
         let mut units = BTreeSet::new();
         loop {
-            for key in self.world.take_changed() {
-                self.engine.changed(&self.world, &key);
+            for key in self.world.take_changed_keys() {
+                self.engine.invalidate(&self.world, &key);
             }
             let Some(recompiled) = self.engine.run(&self.world, &self.schema) else { return units };
             for change in recompiled {

@@ -12,6 +12,7 @@ use crate::model::facts::Fields;
 use crate::model::io::{Config, Input};
 use crate::model::isolation::Isolation;
 use crate::model::objects::Object;
+use crate::model::update::{Decoded, Update};
 use crate::model::view::UnitKey;
 
 /// A core's inputs. Objects and rows are shared, so this is cheap to take and can be used on another thread.
@@ -20,7 +21,7 @@ pub struct Fork {
     isolation: Isolation,
     datapath: Datapath,
     compile: Compile,
-    inputs: Vec<Input>,
+    inputs: Vec<Update>,
     unix_s: i64,
 }
 
@@ -49,9 +50,12 @@ impl Core {
     pub fn fork(&self) -> Option<Fork> {
         let replica = self.commit.replica().filter(|_| self.started)?.clone();
         let changes = replica.as_inserts();
-        let mut inputs: Vec<_> =
-            self.world.lists().map(|(kind, objects)| Input::Listed(kind, objects)).collect();
-        inputs.push(Input::NbLoaded { replica, changes, schema: self.schema.0.clone()? });
+        let mut inputs: Vec<_> = self
+            .world
+            .lists()
+            .map(|(kind, objects)| Update::Listed(kind, objects.into_iter().map(Decoded).collect()))
+            .collect();
+        inputs.push(Input::NbLoaded { replica, changes, schema: self.schema.0.clone()? }.into());
         let (config, compile) = (Config::clone(self.world.config()), self.engine.compiler());
         Some(Fork {
             config,
@@ -76,7 +80,7 @@ impl Fork {
         let mut core =
             Core::new(self.config, self.compile).with_isolation(self.isolation).with_datapath(self.datapath);
         for input in self.inputs {
-            core.handle(0, self.unix_s, input);
+            core.update(0, self.unix_s, input);
         }
         core.settle_as_leader();
         core.world.take_news();

@@ -8,8 +8,9 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelectorRequirement;
 use super::Core;
 use crate::compile;
 use crate::model::facts::{Fields, Kind};
-use crate::model::objects::Object;
 use crate::model::review::{Finding, Severity};
+use crate::model::update::Decoded;
+use crate::model::watched::Object;
 
 /// The kinds that a strict order refuses for a reference to a missing object, as in Kube-OVN. Others wait for it.
 const NEED_REFERENCES: [Kind; 8] = [
@@ -43,17 +44,18 @@ fn blames_reference(message: &str) -> bool {
 impl Core {
     /// Reviews a creation, an update or a deletion. Problems that the old object has too are left out, and everything
     /// passes until the controller has loaded.
-    pub fn review(&self, old: Option<&Object>, new: Option<&Object>) -> Review {
+    pub fn review_in_order(&self, old: Option<&Decoded>, new: Option<&Decoded>) -> Review {
         self.review_from(Severity::OutOfOrder, old, new)
     }
 
-    /// Like [`Self::review`], but only warns about a missing reference and about deleting an object that is in use.
-    pub fn review_in_any_order(&self, old: Option<&Object>, new: Option<&Object>) -> Review {
+    /// Like [`Self::review_in_order`], but only warns about a missing reference and about deleting an object that is in use.
+    pub fn review_in_any_order(&self, old: Option<&Decoded>, new: Option<&Decoded>) -> Review {
         self.review_from(Severity::Refusal, old, new)
     }
 
     /// `refused` is the lowest severity that is refused.
-    fn review_from(&self, refused: Severity, old: Option<&Object>, new: Option<&Object>) -> Review {
+    fn review_from(&self, refused: Severity, old: Option<&Decoded>, new: Option<&Decoded>) -> Review {
+        let [old, new] = [old, new].map(|object| object.map(|object| &object.0));
         let mut review = Review::default();
         let findings = match (old, new) {
             _ if !self.started => return review,

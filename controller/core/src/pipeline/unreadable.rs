@@ -12,7 +12,7 @@ impl Core {
     pub(super) fn note_unreadable(&mut self, kind: Kind) {
         // Objects from an earlier list stay in force.
         if self.world.missing().any(|missing| missing == kind) {
-            self.world.list(self.unix_s, kind, Vec::new());
+            self.world.replace_all(self.unix_s, kind, Vec::new());
             self.world.stores_mut().set_unreadable(kind, true);
         }
     }

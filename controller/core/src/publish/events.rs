@@ -7,8 +7,8 @@ use super::Publish;
 use crate::engine::{Statement, event_fingerprint};
 use crate::model::facts::{EventFact, Gate, Kind, ObjectRef};
 use crate::model::io::KubeWrite;
-use crate::model::objects::Object;
 use crate::model::view::UnitKey;
+use crate::model::watched::Object;
 use crate::world::{PendingEvent, SECURITY_UPDATED, World};
 
 impl Publish {
@@ -140,7 +140,7 @@ fn rejected(object: &ObjectRef, body: &serde_json::Value, message: &str) -> Opti
 /// pod's port security is pending.
 pub(super) fn failure_event(unit: &UnitKey, error: &str, secured: bool, world: &World) -> Option<EventFact> {
     let object = unit.object()?;
-    let found = world.find(&object);
+    let found = world.object(&object);
     let reason = match (unit, &found) {
         (UnitKey::Node(_), _) => "CreateOVNPortFailed",
         (UnitKey::Pod(..), Some(pod)) if allocated(pod) => {
@@ -151,7 +151,7 @@ pub(super) fn failure_event(unit: &UnitKey, error: &str, secured: bool, world: &
             }
         }
         (UnitKey::Pod(..), _) => "CreateOVNPortFailed",
-        (UnitKey::Subnet(_), Some(Object::Subnet(subnet))) => match &subnet.spec {
+        (UnitKey::Subnet(_), Some(Object::Subnet(subnet))) => match &subnet.spec.base {
             spec if spec.private => "SetPrivateLogicalSwitchFailed",
             spec if !spec.acls.is_empty() => "SetLogicalSwitchAclsFailed",
             _ => "ResetLogicalSwitchAclFailed",
@@ -196,7 +196,7 @@ mod tests {
             annotations,
             ..Meta::default()
         };
-        world.apply(0, Object::Pod(Arc::new(Pod { meta, ..Pod::default() })));
+        world.insert(0, Object::Pod(Arc::new(Pod { meta, ..Pod::default() })));
         world
     }
 

@@ -8,8 +8,8 @@ use serde_json::{Value, json};
 
 use super::json;
 use crate::model::facts::{Fields, Kind, NodeCondition};
-use crate::model::objects::Object;
 use crate::model::resource::Resource;
+use crate::model::watched::Object;
 
 /// An object as publish sees it.
 #[derive(Clone, Debug)]

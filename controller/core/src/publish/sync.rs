@@ -19,7 +19,7 @@ impl Publish {
         object: &ObjectRef,
         source: &Source<'_>,
     ) -> Option<KubeWrite> {
-        let watched = source.world.find(object).map(|o| Observed::of(&o));
+        let watched = source.world.object(object).map(|o| Observed::of(&o));
         let state = self.states.entry(object.clone()).or_default();
         if state.in_flight.is_some() {
             state.again = true;

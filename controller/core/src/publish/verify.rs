@@ -34,7 +34,7 @@ impl Publish {
             if waiting(object) {
                 continue;
             }
-            let seen = source.world.find(object).map(|o| Observed::of(&o));
+            let seen = source.world.object(object).map(|o| Observed::of(&o));
             let plan = self.plan(object, seen.as_ref(), &now, source);
             if let Some(write) = first_write(object, seen.as_ref(), &plan, false) {
                 found.add(|| format!("{object} differs from its facts but is not queued: {write:?}"));

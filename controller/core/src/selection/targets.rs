@@ -2,8 +2,8 @@
 
 use super::Target;
 use crate::model::labels::Labels;
-use crate::model::objects::Object;
 use crate::model::selector::{PodSelector, Scope};
+use crate::model::watched::Object;
 
 pub(crate) fn targets(object: &Object) -> Vec<Target> {
     let own = |selector| Target { selector, owner: Some(object.reference()) };

@@ -7,10 +7,10 @@ use std::sync::Arc;
 
 use super::{Store, StoreKey, StoreReader, Stores};
 use crate::model::facts::{Kind, ObjectRef};
-use crate::model::objects::Object;
 use crate::model::owner::GeneratedFor;
 use crate::model::selector::PodSelector;
 use crate::model::verify::Differences;
+use crate::model::watched::Object;
 use crate::selection::Index;
 
 pub(super) struct Enclosure {
@@ -28,7 +28,7 @@ impl Enclosure {
         Self {
             subnets: Index::default(),
             users: Index::default(),
-            enclosed: Store::new(|name| StoreKey::derived("enclosed namespace", name)),
+            enclosed: Store::new(StoreKey::Enclosed),
             selectors: Index::default(),
             stale: BTreeSet::new(),
         }
@@ -51,7 +51,7 @@ impl Stores {
             if enclosure.subnets.count(namespace.clone(), ip.spec.subnet.clone(), add) {
                 enclosure.users.count(ip.spec.subnet.clone(), namespace.clone(), add);
                 enclosure.stale.insert(namespace.clone());
-                self.changed.push(StoreKey::derived("subnets in use", namespace.clone()));
+                self.changed.push(StoreKey::SubnetsInUse(namespace.clone()));
             }
         }
         let Some(object) = new.or(old) else { return };
@@ -87,7 +87,7 @@ impl Stores {
     /// Adds or removes one use of a selector in a network.
     pub(super) fn count_network_selector(&mut self, vpc: Arc<str>, selector: PodSelector, add: bool) {
         if self.enclosure.selectors.count(vpc.clone(), selector, add) {
-            self.changed.push(StoreKey::derived("selectors of network", vpc));
+            self.changed.push(StoreKey::NetworkSelectors(vpc));
         }
     }
 }
@@ -99,7 +99,7 @@ impl<'a> StoreReader<'a> {
 
     /// The subnets in which a namespace has addresses.
     pub(crate) fn subnets_in_use(self, namespace: &Arc<str>) -> impl Iterator<Item = &'a Arc<str>> {
-        self.record(StoreKey::derived("subnets in use", namespace.clone()));
+        self.record(StoreKey::SubnetsInUse(namespace.clone()));
         self.stores.enclosure.subnets.get(namespace.clone())
     }
 
@@ -109,7 +109,7 @@ impl<'a> StoreReader<'a> {
         vpc: &Arc<str>,
         pod: &ObjectRef,
     ) -> Vec<(&'a PodSelector, Option<u16>)> {
-        self.record(StoreKey::derived("selectors of network", vpc.clone()));
+        self.record(StoreKey::NetworkSelectors(vpc.clone()));
         let name = (pod.namespace.clone(), pod.name.clone());
         self.record(StoreKey::Memberships(name.clone()));
         let selection = &self.stores.selection;

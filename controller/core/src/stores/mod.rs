@@ -18,14 +18,14 @@ use std::sync::Arc;
 use crds::names;
 
 use crate::model::datapath::Datapath;
-use crate::model::extensions::{self, Extension};
+use crate::model::dependencies::{Name, PortName, ReadKey, StoreKey};
 use crate::model::facts::{Kind, ObjectRef, RowKey};
 use crate::model::isolation::{Isolation, Profile};
-use crate::model::keys::{Name, PortName, ReadKey, StoreKey};
 use crate::model::labels::Labels;
 use crate::model::links::{self, Link};
-use crate::model::objects::{Endpoints, Meta, Object, Protocol};
+use crate::model::validate::annotations;
 use crate::model::verify::Differences;
+use crate::model::watched::{Endpoints, Meta, Object, Protocol};
 use crate::selection::{Index, Selectable, Selection, Target, targets};
 use budget::Budgets;
 pub(crate) use budget::Verdict;
@@ -61,7 +61,8 @@ pub(crate) struct Stores {
     /// The kinds to wait for at startup, beyond those that every caller lists.
     pub(crate) awaited: &'static [Kind],
     objects: BTreeMap<ObjectRef, Object>,
-    extensions: BTreeMap<ObjectRef, Extension>,
+    /// The UID of each object with ineffective annotations, and the warning. Pods are included.
+    annotation_warnings: Store<ObjectRef, (), (Arc<str>, String)>,
     /// By Service, then by the slice's name.
     slices: Store<Name, Arc<str>, Arc<Endpoints>>,
     any_policy: Store<(), (), ()>,
@@ -89,12 +90,12 @@ impl Stores {
             tenancy: Tenancy::new(),
             budgets: Budgets::new(),
             enclosure: Enclosure::new(),
-            unreadable: Store::new(|()| StoreKey::derived("unreadable kinds", "")),
-            endpoints_listed: Store::new(|()| StoreKey::derived("endpoints listed", "")),
+            unreadable: Store::new(|()| StoreKey::UnreadableKinds),
+            endpoints_listed: Store::new(|()| StoreKey::EndpointsListed),
             host_ports: Index::default(),
             awaited: &[],
             objects: BTreeMap::new(),
-            extensions: BTreeMap::new(),
+            annotation_warnings: Store::new(StoreKey::AnnotationWarning),
             slices: Store::new(StoreKey::Endpoints),
             any_policy: Store::new(|()| StoreKey::AnyPolicy),
             port_group_users: Store::new(StoreKey::PortGroupUsers),
@@ -115,6 +116,8 @@ impl Stores {
         let same = old.zip(new).is_some_and(|(old, new)| old.same_input(new));
         self.link(old, new, same);
         self.note_enclosure(old, new, same);
+        let warning = new.and_then(|new| annotations::ineffective(new.kind(), meta));
+        self.annotation_warnings.set(object.reference(), (), warning.map(|text| (meta.uid.clone(), text)));
         match object {
             Object::Pod(_) => {
                 self.count_host_ports(new, true);
@@ -167,10 +170,6 @@ impl Stores {
             self.select(old, new);
             self.changed.extend([StoreKey::List(reference.kind), StoreKey::Object(reference.clone())]);
         }
-        match new.and_then(extensions::unpack) {
-            Some(decoded) => self.extensions.insert(reference.clone(), decoded),
-            None => self.extensions.remove(&reference),
-        };
         match new {
             Some(new) => self.objects.insert(reference, new.clone()),
             None => self.objects.remove(&reference),
@@ -232,7 +231,7 @@ impl Stores {
         let ports = pod.named_ports.iter().filter(|_| !pod.host_network);
         for port in ports.filter_map(|port| Some((port.protocol, port.on_node?))) {
             if self.host_ports.count(pod.node.clone(), port, add) {
-                self.changed.push(host_ports_key(&pod.node));
+                self.changed.push(StoreKey::HostPorts(pod.node.clone()));
             }
         }
     }
@@ -325,6 +324,7 @@ impl Stores {
             &mut self.endpoints_listed.changed,
             &mut self.enclosure.enclosed.changed,
             &mut self.slices.changed,
+            &mut self.annotation_warnings.changed,
             &mut self.any_policy.changed,
             &mut self.port_group_users.changed,
             &mut self.in_database.changed,
@@ -379,8 +379,4 @@ fn selectable(object: &Object) -> Option<Selectable> {
 
 fn service_of(slice: &Meta) -> Name {
     (slice.namespace.clone(), slice.labels.get(SERVICE_NAME).cloned().unwrap_or_default())
-}
-
-fn host_ports_key(node: &str) -> StoreKey {
-    StoreKey::derived("host ports", node)
 }

@@ -1,6 +1,5 @@
 //! Reads of the stores, recorded as dependencies of the unit that is being compiled.
 
-use std::any::Any;
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::fmt::Debug;
@@ -9,14 +8,14 @@ use std::sync::{Arc, LazyLock};
 
 use super::{COMPETING, Store, StoreKey, Stores};
 use crate::model::datapath::Datapath;
+use crate::model::dependencies::{PortName, ReadKey};
 use crate::model::facts::{Kind, ObjectRef, RowKey, Table};
 use crate::model::isolation::Isolation;
-use crate::model::keys::{PortName, ReadKey};
-use crate::model::kinds::{HasKind, Typed};
+use crate::model::kinds::Typed;
 use crate::model::labels::Labels;
 use crate::model::links::{self, Link};
-use crate::model::objects::{Endpoints, Meta, Object, Protocol};
 use crate::model::selector::{PodSelector, Scope};
+use crate::model::watched::{Endpoints, Meta, Object, Protocol};
 use crate::selection::Membership;
 
 /// Read access to the object store and its indexes.
@@ -107,20 +106,18 @@ impl<'a> StoreReader<'a> {
         self.linked_objects(T::KIND, link).filter_map(typed)
     }
 
-    /// An object of one of the [`Kind::EXTENSIONS`].
-    pub(crate) fn extension<T: HasKind + 'static>(self, namespace: &str, name: &str) -> Option<&'a T> {
-        let object = ObjectRef::namespaced(T::KIND, namespace, name);
-        self.record(StoreKey::Object(object.clone()));
-        self.decoded(&object)?.downcast_ref()
+    /// The UID of the unit's own object and the warning about its annotations; see [`StoreKey::AnnotationWarning`].
+    pub(crate) fn annotation_warning(self, own: &ObjectRef) -> Option<&'a (Arc<str>, String)> {
+        self.stores.annotation_warnings.group(own.clone()).next()
     }
 
-    /// The payload of such an object, which the caller has read already.
-    pub(crate) fn decoded(self, object: &ObjectRef) -> Option<&'a (dyn Any + Send + Sync)> {
-        self.stores.extensions.get(object).map(|decoded| &**decoded)
+    /// Like [`Self::get`], for names that come from a spec.
+    pub(crate) fn extension<T: Typed>(self, namespace: &str, name: &str) -> Option<&'a T> {
+        self.get::<T>(&namespace.into(), &name.into()).map(Arc::as_ref)
     }
 
-    /// All objects of such a kind, or only those of a namespace, the oldest first.
-    pub(crate) fn extensions<T: HasKind + 'static>(self, namespace: Option<&str>) -> Vec<&'a T> {
+    /// All objects of a kind, or only those of a namespace, the oldest first.
+    pub(crate) fn extensions<T: Typed>(self, namespace: Option<&str>) -> Vec<&'a T> {
         let mut objects: Vec<&Object> = match namespace {
             Some(name) => self.linked_objects(T::KIND, links::of_namespace(name)).take(COMPETING).collect(),
             None => {
@@ -129,7 +126,7 @@ impl<'a> StoreReader<'a> {
             }
         };
         objects.sort_by_cached_key(|object| object.meta().age());
-        objects.iter().filter_map(|it| self.decoded(&it.reference())?.downcast_ref()).collect()
+        objects.into_iter().filter_map(typed::<T>).map(Arc::as_ref).collect()
     }
 
     /// Whether the unit's own object is among the [`COMPETING`] oldest of its kind in its namespace. Unlike a read of
@@ -198,7 +195,7 @@ impl<'a> StoreReader<'a> {
 
     /// The `hostPort`s of a node's pods, except those on the host network.
     pub(crate) fn host_ports(self, node: &str) -> impl Iterator<Item = (Protocol, u16)> {
-        self.record(super::host_ports_key(node));
+        self.record(StoreKey::HostPorts(node.into()));
         self.stores.host_ports.get(node.into()).copied()
     }
 

@@ -13,9 +13,9 @@ use crate::model::io::Config;
 use crate::model::isolation::{Profile, VpcMode};
 use crate::model::labels::Labels;
 use crate::model::links::{self, Link};
-use crate::model::objects::{AGENT_IMAGE, DEFAULT_EXTERNAL_SUBNET, Pod, VpcEgressGateway, VpcNatGateway};
 use crate::model::owner::GeneratedFor;
 use crate::model::verify::Differences;
+use crate::model::watched::{AGENT_IMAGE, DEFAULT_EXTERNAL_SUBNET, Pod, VpcEgressGateway, VpcNatGateway};
 
 /// Stays in the default VPC, whichever Vpc lists it or does not.
 pub(crate) const SYSTEM_NAMESPACE: &str = "kube-system";
@@ -54,13 +54,13 @@ pub(crate) struct Tenancy {
 impl Tenancy {
     pub(super) fn new() -> Self {
         Self {
-            profiles: Store::new(|name| StoreKey::derived("namespace profile", name)),
+            profiles: Store::new(StoreKey::Profile),
             restricted: BTreeSet::new(),
-            any_restricted: Store::new(|()| StoreKey::derived("any restricted namespace", "")),
-            vpc_namespaces: Store::new(|name| StoreKey::derived("namespaces of Vpc", name)),
-            recorded_mode: Store::new(|()| StoreKey::derived("VPC mode", "")),
-            subnet_domains: Store::new(|name| StoreKey::derived("domain of subnet", name)),
-            namespace_domains: Store::new(|name| StoreKey::derived("domains of namespace", name)),
+            any_restricted: Store::new(|()| StoreKey::AnyRestricted),
+            vpc_namespaces: Store::new(StoreKey::VpcNamespaces),
+            recorded_mode: Store::new(|()| StoreKey::VpcMode),
+            subnet_domains: Store::new(StoreKey::SubnetDomain),
+            namespace_domains: Store::new(StoreKey::NamespaceDomains),
         }
     }
 

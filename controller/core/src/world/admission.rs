@@ -37,9 +37,11 @@ impl World {
         };
         self.stores.tenancy.set_vpc_namespaces(vpc, namespaces);
         let default = stored.filter(|_| *vpc == self.config.cluster_router);
-        if let Some(text) =
-            default.and_then(|stored| stored.object.meta.annotations.get(keys::VPC_NAMESPACES))
-        {
+        // The annotation records the mode in effect, and so outlasts a rejected edit of the field.
+        let accepted = default.filter(|stored| stored.view.rejected.is_none());
+        let field = accepted.and_then(|stored| stored.object.spec.added.access.vpc_namespaces.as_deref());
+        let annotation = default.and_then(|stored| stored.object.meta.annotations.get(keys::VPC_NAMESPACES));
+        if let Some(text) = field.or(annotation.map(|text| &**text)) {
             self.stores.tenancy.record_mode(VpcMode::parse(text).unwrap_or(VpcMode::Enforce));
         }
         if (before.0.as_ref(), before.1) != (self.stores().vpc_namespaces(vpc), self.stores().vpc_mode()) {

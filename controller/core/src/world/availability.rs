@@ -12,27 +12,38 @@ use super::allocations::Owner;
 use super::ip_requests::{Demand, RequestState};
 use crate::ipam::{Choice, Error, Request};
 use crate::model::facts::Kind;
-use crate::model::objects::{Meta, Node};
-use crate::model::{links, pool_settings};
+use crate::model::links;
+use crate::model::objects::Node;
+use crate::model::settings::PoolSettings;
 
 /// Requirements that a node must all meet.
 pub(super) type Term = Vec<LabelSelectorRequirement>;
 
 /// Why a Subnet or IPPool gives no address on this node, or on any if that is not known.
-fn obstacle(kind: &str, meta: &Meta, node: Option<&Node>) -> Option<String> {
-    let name = &meta.name;
-    if pool_settings::is_closed(meta) {
+fn obstacle(kind: &str, settings: &PoolSettings<'_>, node: Option<&Node>) -> Option<String> {
+    let name = &settings.meta.name;
+    if settings.is_closed() {
         return Some(format!(
-            "{kind} {name} is closed to new allocations by the annotation {}",
-            keys::CLOSED
+            "{kind} {name} is closed to new allocations by the {}",
+            settings.closed().source()
         ));
     }
-    let node = node.filter(|node| !pool_settings::node_filter(meta)(&node.meta.labels))?;
+    let node = node.filter(|node| !settings.node_filter()(&node.meta.labels))?;
     Some(format!(
-        "the annotation {} of {kind} {name} does not select node {}",
-        keys::NODE_SELECTOR,
+        "the {} of {kind} {name} does not select node {}",
+        settings.nodes().source(),
         node.meta.name
     ))
+}
+
+fn subnet_settings<'a>(world: &'a World, name: &str) -> Option<PoolSettings<'a>> {
+    let rejected = world.subnet_views.get(name).is_some_and(|view| view.rejected.is_some());
+    Some(PoolSettings::of_subnet(world.subnets.get(name)?, rejected))
+}
+
+fn pool_settings<'a>(world: &'a World, name: &str) -> Option<PoolSettings<'a>> {
+    let rejected = world.pools.views.get(name).is_some_and(|view| view.rejected.is_some());
+    Some(PoolSettings::of_pool(world.pools.objects.get(name)?, rejected))
 }
 
 impl World {
@@ -61,28 +72,31 @@ impl World {
     /// The pools that serve all of a subnet's pods on the nodes that they select.
     pub(super) fn rack_pools(&self, subnet: &str) -> impl Iterator<Item = &Arc<str>> {
         self.pools.in_ipam.get(subnet).into_iter().flat_map(|pools| pools.keys()).filter(|name| {
-            self.pools.objects.get(*name).is_some_and(|pool| {
-                let has = |key| pool.meta.annotations.contains_key(key);
-                has(keys::NODE_SELECTOR) && !has(keys::LOAD_BALANCER) && pool.spec.namespaces.is_empty()
-            })
+            self.pools.objects.get(*name).is_some_and(|pool| pool.spec.namespaces.is_empty())
+                && pool_settings(self, name)
+                    .is_some_and(|it| it.nodes().get().is_some() && it.modes().get().is_none())
         })
     }
 
     /// The subnet of a request, and the pool there, that contain an address.
-    fn sources_of(&self, request: &Request, ip: IpAddr) -> Option<(&Meta, Option<&Meta>)> {
+    fn sources_of(
+        &self,
+        request: &Request,
+        ip: IpAddr,
+    ) -> Option<(PoolSettings<'_>, Option<PoolSettings<'_>>)> {
         let contains = |name: &&Arc<str>| {
             let nets = self.subnet_views.get(*name).map(|view| net::parse_dual_cidrs(&view.spec.cidr_block));
             nets.is_some_and(|nets| nets.is_ok_and(|nets| nets.contains(&ip)))
         };
         let subnet = request.subnets.iter().find(contains)?;
-        let pool = self.ipam.pool_of(subnet, ip).and_then(|pool| self.pools.objects.get(pool));
-        Some((&self.subnets.get(subnet)?.meta, pool.map(|pool| &pool.meta)))
+        let pool = self.ipam.pool_of(subnet, ip).and_then(|pool| pool_settings(self, pool));
+        Some((subnet_settings(self, subnet)?, pool))
     }
 
     pub(super) fn narrow_to(&self, node: Option<&Node>, request: &mut Request) -> Result<(), String> {
         let of_choice = |choice: Choice| {
             choice.addresses().filter_map(|ip| self.sources_of(request, ip)).find_map(|(subnet, pool)| {
-                obstacle("subnet", subnet, node).or_else(|| obstacle("IPPool", pool?, node))
+                obstacle("subnet", &subnet, node).or_else(|| obstacle("IPPool", &pool?, node))
             })
         };
         if let Some(why) = of_choice(Choice { v4: request.v4, v6: request.v6 }) {
@@ -93,18 +107,18 @@ impl World {
         let dynamic = choices.is_empty() && request.v4.is_none() && request.v6.is_none();
         let Request { subnets, pools, .. } = request;
         keep_usable(subnets, |subnet| {
-            if let Some(why) = obstacle("subnet", &self.subnets.get(subnet)?.meta, node) {
+            if let Some(why) = obstacle("subnet", &subnet_settings(self, subnet)?, node) {
                 return Some(why);
             }
-            let meta = |pool: &Arc<str>| self.pools.objects.get(pool).map(|pool| &pool.meta);
             if let Some(node) = node.filter(|_| dynamic && !pools.contains_key(subnet)) {
                 let here = |pool: &&Arc<str>| {
-                    meta(pool).is_some_and(|it| pool_settings::node_filter(it)(&node.meta.labels))
+                    pool_settings(self, pool).is_some_and(|it| it.node_filter()(&node.meta.labels))
                 };
                 let racks: Vec<_> = self.rack_pools(subnet).filter(here).cloned().collect();
                 pools.extend((!racks.is_empty()).then(|| (subnet.clone(), racks)));
             }
-            keep_usable(pools.get_mut(subnet)?, |pool| obstacle("IPPool", meta(pool)?, node)).err()
+            keep_usable(pools.get_mut(subnet)?, |pool| obstacle("IPPool", &pool_settings(self, pool)?, node))
+                .err()
         })?;
         if let Some(node) = node {
             let lacks = |label: String| node.meta.labels.get(&label).is_none_or(|value| &**value != "true");
@@ -122,13 +136,17 @@ impl World {
 
     /// The alternatives for a node that can serve a request.
     pub(super) fn node_terms(&self, request: &Request) -> Vec<Term> {
-        let term = |subnet: &Meta, pool: Option<&Meta>| {
-            let ready = self.provider_label(&subnet.name).map(|key| LabelSelectorRequirement {
+        let term = |subnet: &PoolSettings<'_>, pool: Option<PoolSettings<'_>>| {
+            let ready = self.provider_label(&subnet.meta.name).map(|key| LabelSelectorRequirement {
                 key,
                 operator: "In".into(),
                 values: Some(vec!["true".into()]),
             });
-            let selectors = pool.into_iter().chain([subnet]).flat_map(pool_settings::node_requirements);
+            let selectors = pool
+                .iter()
+                .map(PoolSettings::nodes)
+                .chain([subnet.nodes()])
+                .filter_map(|nodes| nodes.valid());
             ready.into_iter().chain(selectors.flatten()).collect::<Term>()
         };
         let held = self.ipam.lease(&request.port).filter(|held| self.fits(held, request));
@@ -138,17 +156,15 @@ impl World {
         if !choices.is_empty() {
             let sources =
                 choices.iter().filter_map(|choice| self.sources_of(request, choice.addresses().next()?));
-            return sources.map(|(subnet, pool)| term(subnet, pool)).collect();
+            return sources.map(|(subnet, pool)| term(&subnet, pool)).collect();
         }
         let mut terms = Vec::new();
-        for subnet in request.subnets.iter().filter_map(|name| self.subnets.get(name)) {
+        for subnet in request.subnets.iter().filter_map(|name| subnet_settings(self, name)) {
             match request.pools.get(&subnet.meta.name) {
-                Some(pools) => terms.extend(
-                    pools
-                        .iter()
-                        .map(|pool| term(&subnet.meta, self.pools.objects.get(pool).map(|it| &it.meta))),
-                ),
-                None => terms.push(term(&subnet.meta, None)),
+                Some(pools) => {
+                    terms.extend(pools.iter().map(|pool| term(&subnet, pool_settings(self, pool))))
+                }
+                None => terms.push(term(&subnet, None)),
             }
         }
         terms

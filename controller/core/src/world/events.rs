@@ -6,8 +6,8 @@ use crds::{keys, names};
 
 use super::World;
 use crate::model::facts::{EventFact, Gate, Kind, ObjectRef};
-use crate::model::objects::{Pod, Subnet};
 use crate::model::view::{Allocation, UnitKey};
+use crate::model::watched::{Pod, Subnet};
 
 /// An event to emit once the unit's rows are committed.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -3,11 +3,11 @@
 
 use super::{ReadKey, World};
 use crate::model::facts::{Kind, ObjectRef};
-use crate::model::objects::{Meta, Object};
+use crate::model::watched::{Meta, Object};
 
 impl World {
     /// A watch delivered an object.
-    pub fn apply(&mut self, unix_s: i64, object: Object) {
+    pub(crate) fn insert(&mut self, unix_s: i64, object: Object) {
         self.store(unix_s, object);
         self.index_nodes();
         self.judge_subnets();
@@ -15,7 +15,7 @@ impl World {
 
     pub(super) fn store(&mut self, unix_s: i64, object: Object) {
         let reference = object.reference();
-        let old = self.find(&reference);
+        let old = self.object(&reference);
         self.update_stores(old.as_ref(), Some(&object));
         self.note_eip_user(old.as_ref(), Some(&object));
         self.note_nat_address(old.as_ref(), Some(&object));
@@ -66,7 +66,7 @@ impl World {
                 old.is_some_and(|old| old.meta().labels != new.meta().labels)
             }
             Some(new @ (Object::Subnet(_) | Object::IpPool(_) | Object::Vip(_))) => {
-                old.is_some_and(|old| !old.meta().same_input(new.meta()))
+                old.is_some_and(|old| !old.same_input(new))
             }
             Some(new @ (Object::VpcNatGateway(_) | Object::VpcEgressGateway(_))) => {
                 old.is_none_or(|old| !old.same_input(new))
@@ -86,7 +86,7 @@ impl World {
     }
 
     pub(super) fn drop_object(&mut self, object: &ObjectRef) {
-        let Some(old) = self.find(object) else { return };
+        let Some(old) = self.object(object) else { return };
         self.update_stores(Some(&old), None);
         self.note_eip_user(Some(&old), None);
         self.note_nat_address(Some(&old), None);
@@ -130,7 +130,7 @@ impl World {
     }
 
     /// A watch (re)listed: what is not in the list is gone.
-    pub fn list(&mut self, unix_s: i64, kind: Kind, objects: Vec<Object>) {
+    pub(crate) fn replace_all(&mut self, unix_s: i64, kind: Kind, objects: Vec<Object>) {
         let mut gone = self.names(kind);
         let mut objects = objects;
         objects.sort_by_cached_key(Object::reference);

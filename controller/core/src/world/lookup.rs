@@ -6,12 +6,12 @@ use std::sync::Arc;
 use super::World;
 use crate::model::facts::{Kind, ObjectRef, RowKey};
 use crate::model::io::Config;
-use crate::model::objects::{Object, StringMap};
 use crate::model::view::{
     Allocation, AllocationStatus, EipView, FailoverState, Interfaces, IpPoolView, NodeGate, NodeView,
     Overlay, PodView, PoolUsage, ProviderView, RetainedView, Selecting, SubnetView, Usage, VipView, VlanView,
     VmView, VpcView,
 };
+use crate::model::watched::{Object, StringMap};
 
 impl World {
     pub(super) fn names(&self, kind: Kind) -> BTreeSet<ObjectRef> {
@@ -29,7 +29,7 @@ impl World {
     }
 
     /// The object as the watch delivered it last.
-    pub fn find(&self, object: &ObjectRef) -> Option<Object> {
+    pub(crate) fn object(&self, object: &ObjectRef) -> Option<Object> {
         let name = &object.name;
         match object.kind {
             Kind::Pod => Some(Object::Pod(self.stored_pod(&object.namespace, name)?.object.clone())),

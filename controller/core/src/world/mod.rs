@@ -63,11 +63,11 @@ use crds::net::DualIps;
 use crate::ipam::{Ipam, mac};
 use crate::model::facts::{Kind, ObjectRef, RowKey};
 use crate::model::io::Config;
-use crate::model::objects::{Ip, Namespace, Node, Other, Pod, StringMap, Subnet, Vpc};
 use crate::model::view::{NodeGate, NodeView, Overlay, PodView, Selecting, SubnetView, Usage, VpcView};
+use crate::model::watched::{Ip, Namespace, Node, Other, Pod, StringMap, Subnet, Vpc};
 use crate::stores::{Relation, StoreReader, Stores, Tracked};
 
-use crate::model::keys::ReadKey;
+use crate::model::dependencies::ReadKey;
 pub(crate) use bfd_failover::{FIRST, LOWERED, RAISED, TURN};
 pub(crate) use events::details;
 pub use events::{PendingEvent, SECURITY_UPDATED};
@@ -255,7 +255,7 @@ impl World {
     }
 
     /// Projections that changed since the last call.
-    pub fn take_changed(&mut self) -> BTreeSet<ReadKey> {
+    pub(crate) fn take_changed_keys(&mut self) -> BTreeSet<ReadKey> {
         let mut keys = std::mem::take(&mut self.changed);
         keys.extend(self.stores.take_changed());
         keys.extend(self.subnet_views.take_changed().map(ReadKey::Subnet));

@@ -11,7 +11,7 @@ use crds::{keys, names};
 
 use super::allocations::Owner;
 use super::{ReadKey, World, project};
-use crate::model::objects::Subnet;
+use crate::model::watched::Subnet;
 
 impl World {
     /// Why a pod's default interface cannot have its port name. `base` is the name of the pod or its VM.

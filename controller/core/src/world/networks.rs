@@ -10,8 +10,8 @@ use super::subnet_acceptance::{self, Context};
 use super::{ReadKey, Stored, World, eips, querier, vpcs};
 use crate::ipam::mac;
 use crate::model::facts::RowKey;
-use crate::model::objects::{Subnet, Vpc};
 use crate::model::view::{NodeGate, Overlay, Selecting, SubnetView, VpcView};
+use crate::model::watched::{Subnet, Vpc};
 
 /// Whether the subnet has Weir's finalizer.
 pub(super) fn has_finalizer(subnet: &Subnet) -> bool {

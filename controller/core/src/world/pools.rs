@@ -5,14 +5,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use crds::spec::{Extended, PoolFields};
 use crds::{IpPoolSpec, names, net};
 use ipnet::IpNet;
 
 use super::{ByName, Views, World};
 use crate::ipam::{PoolSpec, Ranges};
-use crate::model::objects::IpPool;
 use crate::model::validate::accepted;
 use crate::model::view::{IpPoolView, PoolUsage};
+use crate::model::watched::IpPool;
 use crate::stores::Relation;
 
 /// Reason of conditions about a pool that can't be used.
@@ -71,7 +72,7 @@ fn is_ready(pool: &IpPool) -> bool {
     pool.status.conditions.iter().any(|c| c.r#type == "Ready" && c.status == "True")
 }
 
-fn accepted_spec(pool: &IpPool) -> Option<IpPoolSpec> {
+fn accepted_spec(pool: &IpPool) -> Option<Extended<IpPoolSpec, PoolFields>> {
     accepted::restore(pool.status.accepted_spec.as_ref()?, &pool.spec)
 }
 
@@ -156,8 +157,9 @@ impl World {
             let name = pool.meta.name.clone();
             let mut checked = self.check_pool(subnet, &pool, &in_ipam);
             let (mut pool, mut rejected) = (pool, None);
-            if let (Err(problem), Some(spec)) = (&checked, accepted_spec(&pool)) {
-                let last = IpPool { spec: IpPoolSpec { pre_allocate: false, ..spec }, ..(*pool).clone() };
+            if let (Err(problem), Some(mut spec)) = (&checked, accepted_spec(&pool)) {
+                spec.pre_allocate = false;
+                let last = IpPool { spec, ..(*pool).clone() };
                 if let Ok(usable) = self.check_pool(subnet, &last, &in_ipam) {
                     rejected =
                         Some(format!("IPPool {name}: {problem}. {}", accepted::STAYS_IN_EFFECT).into());

@@ -7,8 +7,8 @@ use crds::names;
 use super::allocations::Owner;
 use super::{World, restore};
 use crate::ipam::{Error, Request};
-use crate::model::objects::Subnet;
 use crate::model::view::Allocation;
+use crate::model::watched::Subnet;
 
 /// The status says that the subnet has one.
 pub(super) fn has(subnet: &Subnet) -> bool {

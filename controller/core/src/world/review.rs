@@ -11,12 +11,12 @@ use super::{World, eips, project, vips, vpcs};
 use crate::ipam::{Choice, Error, Request};
 use crate::model::facts::Kind;
 use crate::model::links::Link;
-use crate::model::objects::{Ip, IpPool, Meta, Object, Pod, Subnet};
-use crate::model::pool_settings;
 use crate::model::review::Finding;
 use crate::model::review::Severity::{OutOfOrder, Refusal, Warning};
+use crate::model::settings::PoolSettings;
 use crate::model::validate::accepted::STAYS_IN_EFFECT;
 use crate::model::view::{PodView, nat_port};
+use crate::model::watched::{Ip, IpPool, Meta, Object, Pod, Subnet};
 
 fn finding(error: &Error) -> Finding {
     match error {
@@ -77,7 +77,8 @@ impl World {
                 "subnet {name}: pod {pod} would keep the old gateway; delete the subnet's pods first"
             ))
         });
-        let settings = pool_settings::problems(&subnet.meta).into_iter().map(|message| Refusal.of(message));
+        let settings =
+            PoolSettings::of_subnet(subnet, false).problems().into_iter().map(|message| Refusal.of(message));
         rejected.into_iter().chain(stranded).chain(settings).collect()
     }
 
@@ -92,7 +93,8 @@ impl World {
         };
         let rejected = self.check_pool(&subnet, pool, &others).err();
         let rejected = rejected.map(|problem| severity.of(format!("IPPool {name}: {problem}")));
-        let settings = pool_settings::problems(&pool.meta).into_iter().map(|message| Refusal.of(message));
+        let settings =
+            PoolSettings::of_pool(pool, false).problems().into_iter().map(|message| Refusal.of(message));
         rejected.into_iter().chain(settings).collect()
     }
 

@@ -16,10 +16,10 @@ use super::subnet_conflicts::{Taken, claims, collision, overlay_of_default};
 use super::subnet_rivals::{Rivals, Seen};
 use super::subnets::{self, Invalid};
 use crate::model::io::Config;
-use crate::model::objects::Subnet;
 use crate::model::validate::subnet::INVALID;
 use crate::model::validate::{self, Problem, accepted};
 use crate::model::view::{SubnetView, VpcView};
+use crate::model::watched::Subnet;
 use crate::stores::Relation;
 
 type ByName<T> = BTreeMap<Arc<str>, T>;
@@ -154,7 +154,7 @@ impl Acceptance {
     }
 }
 
-/// The views of a group of rivals.
+/// Decides which of a group of conflicting subnets are accepted, and returns their views.
 fn decide(around: &Context<'_>, mut candidates: Vec<Candidate<'_>>) -> ByName<SubnetView> {
     candidates.sort_by_key(|Candidate { subnet, .. }| {
         let meta = &subnet.meta;
@@ -282,7 +282,7 @@ fn requested(around: &Context<'_>, subnet: &Subnet) -> (SubnetSpec, Option<Inval
     let provider = (around.pinned_provider)(subnet);
     let given = provider
         .as_ref()
-        .map(|provider| SubnetSpec { provider: provider.to_string(), ..subnet.spec.clone() });
+        .map(|provider| SubnetSpec { provider: provider.to_string(), ..subnet.spec.base.clone() });
     let (mut spec, unreadable) =
         subnets::normalise(around.config, &subnet.meta.name, given.as_ref().unwrap_or(&subnet.spec));
     let provider = provider.map(|provider| {

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use crds::{keys, names};
 
 use super::World;
-use crate::model::objects::{Ip, Subnet};
 use crate::model::view::is_ovn_provider;
+use crate::model::watched::{Ip, Subnet};
 
 /// The provider of an IP object, derived from its name.
 fn provider_of(ip: &Ip) -> &str {

@@ -90,10 +90,10 @@ fn selectors_bind_namespaces() {
     assert_eq!(*world.namespace_subnets("named"), ["extra".into()]);
     assert_eq!(*world.namespace_subnets("chosen"), ["extra".into()]);
     assert_eq!(*world.namespace_subnets("other"), ["ovn-default".into()]);
-    world.take_changed();
+    world.take_changed_keys();
     world.apply(0, namespace("other", &[("team", "a")]));
     assert_eq!(*world.namespace_subnets("other"), ["extra".into()]);
-    let changed = world.take_changed();
+    let changed = world.take_changed_keys();
     assert!(changed.contains(&ReadKey::NamespaceSubnets("other".into())));
     assert!(!changed.contains(&ReadKey::NamespaceSubnets("named".into())));
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::World;
-use crate::model::keys::{ReadKey, StoreKey};
+use crate::model::dependencies::{ReadKey, StoreKey};
 
 /// The most ports that a terminating subnet names.
 const HOLDERS: usize = 5;
@@ -22,7 +22,7 @@ impl World {
     pub fn project_usage(&mut self, now_ms: u64) {
         let changed = self.ipam.take_changed();
         changed.iter().for_each(|subnet| self.project_gateway(subnet));
-        self.changed.extend(changed.iter().map(|subnet| ReadKey::Store(StoreKey::holders(subnet))));
+        self.changed.extend(changed.iter().map(|subnet| ReadKey::Store(StoreKey::Holders(subnet.clone()))));
         self.usage_stale.extend(changed);
         self.usage_stale.extend(self.ipam.take_changed());
         let reconfigured = std::mem::take(&mut self.reconfigured);

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use super::allocations::Owner;
 use super::{Stored, World};
 use crate::model::facts::Kind;
-use crate::model::objects::Object;
 use crate::model::verify::Differences;
 use crate::model::view::UnitKey;
+use crate::model::watched::Object;
 
 impl World {
     /// Every unit that exists because an object (or the flags) says so.
@@ -48,7 +48,7 @@ impl World {
     /// The lists that a new world would load.
     pub(crate) fn lists(&self) -> impl Iterator<Item = (Kind, Vec<Object>)> {
         self.listed.iter().map(|kind| {
-            let objects = self.names(*kind).into_iter().filter_map(|object| self.find(&object));
+            let objects = self.names(*kind).into_iter().filter_map(|object| self.object(&object));
             (*kind, objects.map(|object| self.with_history(object)).collect())
         })
     }
@@ -61,7 +61,7 @@ impl World {
         fresh.stores.datapath = self.stores.datapath;
         fresh.stores.rule_vpcs = self.stores.rule_vpcs.clone();
         for (kind, objects) in self.lists() {
-            fresh.list(unix_s, kind, objects);
+            fresh.replace_all(unix_s, kind, objects);
         }
         // Which of two subnets came first is history until their status records it.
         let listed: Vec<_> =

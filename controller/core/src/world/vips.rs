@@ -76,7 +76,7 @@ pub(super) fn changed(vip: &Vip) -> Option<String> {
 }
 
 fn listed(annotation: &str) -> impl Iterator<Item = Arc<str>> + '_ {
-    annotation.split(',').map(str::trim).filter(|name| !name.is_empty()).map(Arc::from)
+    crds::spelling::entries(annotation).map(Arc::from)
 }
 
 impl World {

@@ -1,6 +1,7 @@
 //! Checks that the types, schemas and generated files agree.
 
 mod filled;
+mod input;
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -111,7 +112,13 @@ where
     if let Some(status) = &mut status {
         add_node(status);
     }
-    compare::<K::Spec>(&definition.spec.to_json(), "spec");
+    // Derived fields agree with their own type by construction.
+    let mut spec = Value::from(definition.spec.0.clone());
+    spec["properties"]
+        .as_object_mut()
+        .unwrap()
+        .retain(|_, field| field.get(super::derived::DERIVED).is_none());
+    compare::<K::Spec>(&spec, "spec");
     match &status {
         Some(status) => compare::<K::Status>(status, "status"),
         None => assert_eq!(serde_json::to_value(filled::filled::<K::Status>()).unwrap(), json!({})),

@@ -116,7 +116,7 @@ fn the_annotation_of_kube_ovn_selects_a_subnet(cluster: &Cluster) -> Result<()> 
     ensure!(addresses(cluster, EXAMPLE, "old")? == [ip], "loadBalancerIP is ignored");
 
     // No node has an address in the subnet.
-    expect_warning(cluster, EXAMPLE, "old", crds::keys::LOAD_BALANCER_INTERFACE)?;
+    expect_warning(cluster, EXAMPLE, "old", "spec.loadBalancer.interface")?;
     cluster.kubectl(&[
         "annotate",
         "subnet",

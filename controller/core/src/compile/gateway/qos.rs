@@ -10,8 +10,8 @@ use crate::compile::report::{self, Outcome, conflict, found, invalid, problem};
 use crate::compile::{View, rows};
 use crate::model::facts::{Facts, Kind};
 use crate::model::links::Link;
-use crate::model::objects::{IptablesEip, Meta, Object, QosPolicy, VpcNatGateway};
 use crate::model::view::Allocation;
+use crate::model::watched::{IptablesEip, Meta, Object, QosPolicy, VpcNatGateway};
 
 /// Label of an IptablesEIP or a VpcNatGateway: its QoSPolicy.
 pub(super) const LABEL: &str = "ovn.kubernetes.io/qos";

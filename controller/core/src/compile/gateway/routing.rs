@@ -6,7 +6,8 @@ use std::sync::Arc;
 
 use crds::bgp::{Evpn, Peering, Routing};
 use crds::net::overlap;
-use crds::{BgpConfSpec, VpcBgpSpeaker, keys, names};
+use crds::spec::RouteFilters;
+use crds::{BgpConfSpec, keys, names};
 use ipnet::IpNet;
 
 use super::workload::Workload;
@@ -14,11 +15,12 @@ use super::{cidrs, egress};
 use crate::compile::report::{self, Outcome, conflict, found, invalid, problem};
 use crate::compile::{View, bgp_conf, nat, querier, rows, steering};
 use crate::model::extensions::{BgpConf, EvpnConf};
-use crate::model::facts::{Facts, Kind};
+use crate::model::facts::{Facts, Kind, ObjectRef};
 use crate::model::links::{self, Link};
-use crate::model::objects::{IptablesEip, Meta, OvnEip, Vip, VpcEgressGateway, VpcNatGateway};
+use crate::model::settings::{Setting, access, route_filters};
 use crate::model::validate::summary;
 use crate::model::view::{AllocationStatus, nat_port};
+use crate::model::watched::{IptablesEip, Meta, OvnEip, Vip, VpcEgressGateway, VpcNatGateway};
 
 /// The CIDRs of the subnets that the VPC's router serves.
 fn subnets(view: &dyn View, vpc: &str) -> Vec<IpNet> {
@@ -58,15 +60,11 @@ fn delegated(view: &dyn View, vpc: &str) -> Vec<(Vec<IpAddr>, BTreeSet<IpNet>)> 
 }
 
 /// Checks that a BgpConf or an EvpnConf serves the VPC. One for nodes serves none unless it lists it.
-fn check_granted(kind: &str, conf: &Meta, vpc: &str) -> Outcome {
-    let listed = conf.annotations.get(keys::VPC).map(|list| list.split(',').any(|name| name.trim() == vpc));
-    if listed.unwrap_or(!conf.annotations.contains_key(keys::NODE_SELECTOR)) {
+fn check_granted(conf: &ObjectRef, vpcs: &Setting<Vec<String>>, for_nodes: bool, vpc: &str) -> Outcome {
+    if vpcs.lists(vpc).unwrap_or(!for_nodes) {
         return Ok(());
     }
-    problem(
-        "NotAllowed",
-        format!("the annotation {} of {kind} {} does not list Vpc {vpc}", keys::VPC, conf.name),
-    )
+    problem("NotAllowed", format!("the {} of {conf} does not list Vpc {vpc}", vpcs.source()))
 }
 
 fn granted<'a>(
@@ -75,12 +73,15 @@ fn granted<'a>(
 ) -> Outcome<(&'a BgpConf, Option<&'a EvpnConf>)> {
     let (spec, vpc, stores) = (&gateway.spec, egress::vpc(view, &gateway.spec), view.stores());
     let bgp: &BgpConf = found(stores.extension("", &spec.bgp_conf), "BgpConf", &spec.bgp_conf)?;
-    check_granted("BgpConf", &bgp.meta, vpc)?;
+    let for_nodes = access::bgp_nodes(bgp).get().is_some();
+    check_granted(&report::reference(bgp), &access::bgp_vpcs(bgp), for_nodes, vpc)?;
     if spec.evpn_conf.is_empty() {
         return Ok((bgp, None));
     }
     let evpn: &EvpnConf = found(stores.extension("", &spec.evpn_conf), "EvpnConf", &spec.evpn_conf)?;
-    check_granted("EvpnConf", &evpn.meta, vpc).map(|()| (bgp, Some(evpn)))
+    let for_nodes = evpn.meta.annotations.contains_key(keys::NODE_SELECTOR);
+    check_granted(&report::reference(evpn), &access::evpn_vpcs(evpn), for_nodes, vpc)
+        .map(|()| (bgp, Some(evpn)))
 }
 
 /// The setting if it is valid, and otherwise the one that the pods have.
@@ -91,10 +92,12 @@ fn or_last<T>(what: &str, checked: Result<T, String>, last: Option<T>) -> (Optio
     }
 }
 
-/// Applies the filters in the annotations, and returns what they keep from being announced.
-fn apply_filters(routing: &mut Routing, meta: &Meta) -> (Vec<IpNet>, Outcome) {
-    let [import, export] = [keys::BGP_IMPORT, keys::BGP_EXPORT].map(|key| bgp_conf::filter(meta, key));
-    let outcome = [&import, &export].into_iter().flatten().try_for_each(|filter| filter.clone().map(drop));
+/// Applies the filters, and returns a note about what they keep from being announced.
+fn apply_filters(routing: &mut Routing, meta: &Meta, fields: &RouteFilters) -> (Option<String>, Outcome) {
+    let filters = route_filters::of(meta, fields);
+    let outcome = filters.iter().find_map(Setting::problem).map_or(Ok(()), invalid);
+    let reason = format!("the {} does not include them", filters[1].source());
+    let [import, export] = filters.map(|filter| filter.get().cloned());
     if let Some(import) = import {
         routing.import = import.unwrap_or_default();
     }
@@ -105,7 +108,7 @@ fn apply_filters(routing: &mut Routing, meta: &Meta) -> (Vec<IpNet>, Outcome) {
                 .extend(prefixes.extract_if(.., |prefix| !allowed.iter().any(|net| net.contains(prefix))));
         }
     }
-    (withheld, outcome)
+    (unannounced(&withheld, &reason), outcome)
 }
 
 /// No neighbor may attract what is addressed to the VPC, or to the gateway's own networks.
@@ -118,8 +121,6 @@ fn unannounced(prefixes: &[IpNet], why: &str) -> Option<String> {
     let prefixes = summary(&Vec::from_iter(prefixes.iter().map(ToString::to_string)))?;
     Some(format!("not announced, since {why}: {prefixes}"))
 }
-
-const FILTERED: &str = "the annotation bgp_export does not include them";
 
 /// Gives an egress gateway its routing. After a failure, it has no sessions, or its last valid ones.
 pub(super) fn of_egress(
@@ -148,7 +149,7 @@ pub(super) fn of_egress(
     } else {
         routing.delegated = delegated(view, vpc);
     }
-    let (peering, valid) = or_last(&what, Peering::new(&bgp.spec), last.peering);
+    let (peering, valid) = or_last(&what, bgp_conf::peering(bgp), last.peering);
     routing.peering = peering.filter(|_| routing.evpn.is_some() == routing.tunnelled);
     routing.announced = untranslated(view, gateway);
     routing.import = vec![IpNet::V4(Default::default()), IpNet::V6(Default::default())];
@@ -156,11 +157,8 @@ pub(super) fn of_egress(
     let own = Vec::from_iter(routing.announced.iter().copied());
     let mut foreign = egress::untranslated(view, spec);
     foreign.retain(|source| crds::net::subtract(*source, &own) == [*source]);
-    let (withheld, filtered) = apply_filters(routing, &bgp.meta);
-    let notes = [
-        unannounced(&foreign, &format!("they are in no subnet of Vpc {vpc}")),
-        unannounced(&withheld, FILTERED),
-    ];
+    let (withheld, filtered) = apply_filters(routing, &bgp.meta, &bgp.spec.added.route_filters);
+    let notes = [unannounced(&foreign, &format!("they are in no subnet of Vpc {vpc}")), withheld];
     for note in notes.into_iter().flatten() {
         rows::warning(facts, &report::reference(gateway), &gateway.meta.uid, rows::NO_EFFECT, &note);
     }
@@ -188,7 +186,8 @@ pub(super) fn multihop(argument: &str) -> Option<u8> {
     argument.trim().strip_prefix("--ebgp-multihop=")?.parse().ok().filter(|ttl| *ttl > 0)
 }
 
-fn peering(speaker: &VpcBgpSpeaker) -> Result<Peering, String> {
+fn peering(gateway: &VpcNatGateway) -> Result<Peering, String> {
+    let speaker = &gateway.spec.bgp_speaker;
     let mut peering = Peering::new(&BgpConfSpec {
         local_asn: speaker.asn,
         peer_asn: speaker.remote_asn,
@@ -200,10 +199,10 @@ fn peering(speaker: &VpcBgpSpeaker) -> Result<Peering, String> {
         ..BgpConfSpec::default()
     })?;
     peering.ttl = speaker.extra_args.iter().rev().find_map(|it| multihop(it)).unwrap_or(peering.ttl);
-    Ok(peering)
+    peering.with_secret(gateway.spec.added.bgp_password_secret_ref.as_ref())
 }
 
-/// Gives a NAT gateway its routing. It learns nothing unless an annotation asks for that.
+/// Gives a NAT gateway its routing. It learns nothing unless an import filter asks for that.
 pub(super) fn of_nat(
     view: &dyn View,
     gateway: &VpcNatGateway,
@@ -211,7 +210,7 @@ pub(super) fn of_nat(
     facts: &mut Facts,
 ) -> Outcome {
     let (spec, mut routing) = (&gateway.spec, Routing::default());
-    let (peering, valid) = or_last("bgpSpeaker", peering(&spec.bgp_speaker), workload.last_routing().peering);
+    let (peering, valid) = or_last("bgpSpeaker", peering(gateway), workload.last_routing().peering);
     routing.peering = peering;
     routing.refused = refused(view, &spec.vpc, super::nat::external_subnet(gateway), workload);
     let served = BTreeSet::from_iter(workload.config.eips.iter().map(IpNet::addr));
@@ -221,8 +220,8 @@ pub(super) fn of_nat(
             routing.announced.extend(allocation.ips().filter(|ip| served.contains(ip)).map(IpNet::from));
         }
     }
-    let (withheld, filtered) = apply_filters(&mut routing, &gateway.meta);
-    if let Some(note) = unannounced(&withheld, FILTERED) {
+    let (withheld, filtered) = apply_filters(&mut routing, &gateway.meta, &spec.added.route_filters);
+    if let Some(note) = withheld {
         rows::warning(facts, &report::reference(gateway), &gateway.meta.uid, rows::NO_EFFECT, &note);
     }
     workload.routing = Some(routing);

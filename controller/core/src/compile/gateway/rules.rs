@@ -16,10 +16,10 @@ use crate::compile::{View, rows};
 use crate::model::facts::{Facts, Kind};
 use crate::model::kinds::Typed;
 use crate::model::links::{self, Link};
-use crate::model::objects::{
+use crate::model::view::{Allocation, AllocationStatus, nat_port};
+use crate::model::watched::{
     IptablesDnatRule, IptablesEip, IptablesFipRule, IptablesSnatRule, Meta, Payload, Protocol, VpcNatGateway,
 };
-use crate::model::view::{Allocation, AllocationStatus, nat_port};
 
 /// Label of an IptablesDnatRule: its external port.
 const PORT_LABEL: &str = "ovn.kubernetes.io/vpc_dnat_eport";

@@ -7,6 +7,7 @@ use crds::bgp::{self, Routing};
 use crds::gateway::{
     ATTACHED_INTERFACE, CONFIG_DIRECTORY, CONFIG_KEY, Config, EXTERNAL_INTERFACE, Route, SECONDARY_VARIABLE,
 };
+use crds::spec::SecretKey;
 use crds::{keys, net};
 use serde_json::{Value, json};
 
@@ -146,6 +147,19 @@ impl<'a> Workload<'a> {
         own.and_then(|map| serde_json::from_str(map.get(bgp::CONFIG_KEY)?).ok()).unwrap_or_default()
     }
 
+    /// Mounts the password beside the configuration, so that the controller never reads it. The Secret is optional,
+    /// because NAT must work without it.
+    fn mount_password(&mut self, secret: &SecretKey) {
+        let items = json!([{ "key": secret.key(), "path": bgp::PASSWORD_FILE }]);
+        let sources = json!([
+            { "configMap": { "name": config_map(&self.object).name } },
+            { "secret": { "name": secret.name, "items": items, "optional": true } },
+        ]);
+        let name = "config-and-password";
+        self.template["spec"]["volumes"][0] = json!({ "name": name, "projected": { "sources": sources } });
+        self.template["spec"]["containers"][0]["volumeMounts"][0]["name"] = name.into();
+    }
+
     /// A term that keeps the pods on different nodes.
     pub(super) fn one_per_node(&self) -> Value {
         let selector = json!({ "matchLabels": { keys::OWNER_UID_LABEL: self.owner.uid } });
@@ -162,8 +176,15 @@ impl<'a> Workload<'a> {
     ) -> Outcome {
         let mut data =
             BTreeMap::from([(CONFIG_KEY, serde_json::to_string(&self.config).unwrap_or_default())]);
-        if let Some(routing) = self.routing.take() {
+        if let Some(mut routing) = self.routing.take() {
+            routing.mounted_secret = match &routing.peering {
+                Some(peering) => peering.password_secret.clone(),
+                None => self.last_routing().mounted_secret,
+            };
             data.insert(bgp::CONFIG_KEY, json!(routing).to_string());
+            if let Some(secret) = routing.mounted_secret {
+                self.mount_password(&secret);
+            }
             self.annotate(keys::BGP_GATEWAY, &self.owner.uid);
             self.template["spec"]["containers"][0]["securityContext"]["capabilities"]["add"] =
                 json!(FRR_CAPABILITIES);

@@ -11,8 +11,8 @@ use crate::compile::report::{self, Outcome, invalid, text};
 use crate::compile::{View, gateway_nodes, rows};
 use crate::model::facts::{Facts, Fields, Gate, Kind, KubeFact, ObjectRef};
 use crate::model::links::Link;
-use crate::model::objects::{ConfigMap, EXTERNAL_SETTINGS, Meta, Node, Object};
 use crate::model::view::Selecting;
+use crate::model::watched::{ConfigMap, EXTERNAL_SETTINGS, Meta, Node, Object};
 
 fn settings(view: &dyn View) -> Option<&ConfigMap> {
     let config = view.config();

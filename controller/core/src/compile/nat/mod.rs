@@ -19,8 +19,8 @@ use super::{acl, balancer, gateway, lb_rule, routes, steering};
 use crate::compile::View;
 use crate::model::facts::{Column, EntryFact, Facts, Kind, MemberFact, RowKey, Table};
 use crate::model::links::{Link, OVN_EIP_USERS};
-use crate::model::objects::{Meta, Object, Protocol};
 use crate::model::view::{Allocation, EipType, SharedUnit};
+use crate::model::watched::{Meta, Object, Protocol};
 
 /// The addresses of an OvnEip that the VPC's router can use.
 pub(super) fn eip(view: &dyn View, name: &str, vpc: &Arc<str>) -> Outcome<Arc<Allocation>> {

@@ -14,10 +14,10 @@ use crate::compile::{View, rows, steering};
 use crate::model::facts::Facts;
 use crate::model::kinds::Typed;
 use crate::model::links::{self, Link};
-use crate::model::objects::{
+use crate::model::view::{Allocation, AllocationStatus};
+use crate::model::watched::{
     Object, OvnDnatRule, OvnFip, OvnSnatRule, Parsed, Payload, Protocol, ServiceSpec,
 };
-use crate::model::view::{Allocation, AllocationStatus};
 
 /// The inside of a rule.
 pub(super) struct Target {

@@ -9,7 +9,6 @@ use super::Service;
 use super::pools::Pool;
 use crate::model::links::{self, Link};
 use crate::model::objects::Node;
-use crate::model::pool_settings;
 use crate::model::strings::digest;
 
 pub(super) const NOT_ANNOUNCED: &str = "LoadBalancerNotAnnounced";
@@ -36,8 +35,8 @@ impl Service<'_> {
         if pool.modes.layer2 {
             let subnet = &pool.subnet_name;
             let needs = format!(
-                "an address in subnet {subnet} or the interface in {}",
-                keys::LOAD_BALANCER_INTERFACE
+                "an address in subnet {subnet} or the interface in the {}",
+                pool.settings.interface().source()
             );
             let (able, unable) = (links::layer2_nodes(subnet), links::layer2_nodes(&format!("!{subnet}")));
             // The daemons look for their interfaces once the subnet has its first address.
@@ -60,7 +59,7 @@ impl Service<'_> {
 
     /// Those of the linked nodes that can serve the Service. An event names what they lack.
     fn eligible(&mut self, pool: &Pool<'_>, link: Link, (protocol, needs): (&str, &str)) -> Vec<Arc<str>> {
-        let (view, selects) = (self.view, pool_settings::node_filter(pool.meta()));
+        let (view, selects) = (self.view, pool.settings.node_filter());
         let usable = |node: &&Arc<Node>| {
             selects(&node.meta.labels)
                 && !node.meta.labels.contains_key(EXCLUDED)

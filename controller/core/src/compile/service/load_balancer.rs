@@ -16,10 +16,9 @@ use super::{Home, Service};
 use crate::compile::report::{self, Outcome, invalid, problem, text};
 use crate::compile::{quota, rows};
 use crate::model::facts::{Fields, Gate, Kind, KubeFact, ObjectRef};
-use crate::model::objects::{Ingress, LoadBalancer, Meta, Object, Vip};
 use crate::model::owner::GeneratedFor;
-use crate::model::pool_settings;
 use crate::model::view::{Allocation, AllocationStatus};
+use crate::model::watched::{Ingress, LoadBalancer, Meta, Object, Vip};
 
 const NOT_ALLOCATED: &str = "LoadBalancerNotAllocated";
 
@@ -117,9 +116,7 @@ impl<'a> Service<'a> {
         };
         pools.retain(|pool| match named {
             Some(name) => pool.meta().name == *name,
-            None => {
-                asked.by_class || self.provider(asked).is_some() || pool_settings::is_automatic(pool.meta())
-            }
+            None => asked.by_class || self.provider(asked).is_some() || pool.settings.is_automatic(),
         });
         pools
     }
@@ -253,9 +250,9 @@ impl<'a> Service<'a> {
             match (self.provider(asked), &asked.pool) {
                 (Some((provider, _)), _) => format!("provider {provider} has no such Subnet"),
                 (None, Some(name)) => {
-                    format!("no IPPool or Subnet {name} has the annotation {}", keys::LOAD_BALANCER)
+                    format!("no IPPool or Subnet {name} has spec.loadBalancer.modes")
                 }
-                (None, None) => format!("no IPPool or Subnet has the annotation {}", keys::LOAD_BALANCER),
+                (None, None) => "no IPPool or Subnet has spec.loadBalancer.modes".to_owned(),
             },
         )?;
         keep(
@@ -338,7 +335,7 @@ impl<'a> Service<'a> {
                     keys::IP_POOL: text(pool.ip_pool()),
                     keys::IP_FAMILY: family,
                     keys::LOAD_BALANCER: pool.modes.text(),
-                    keys::LOAD_BALANCER_INTERFACE: text(pool.meta().annotations.get(keys::LOAD_BALANCER_INTERFACE)),
+                    keys::LOAD_BALANCER_INTERFACE: pool.settings.interface().valid().unwrap_or_default(),
                     keys::LAYER2_NODES: nodes.layer2.join(","),
                     keys::BGP_NODES: nodes.bgp.join(","),
                     keys::VPC: text(nodes.vpc.as_ref()),

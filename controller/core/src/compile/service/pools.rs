@@ -10,9 +10,9 @@ use crate::compile::View;
 use crate::compile::vpc::external;
 use crate::model::facts::{Kind, ObjectRef};
 use crate::model::links;
-use crate::model::objects::{Meta, Object};
-use crate::model::pool_settings::{self, Modes};
+use crate::model::settings::{Modes, PoolSettings};
 use crate::model::view::SubnetView;
+use crate::model::watched::{Meta, Object};
 
 #[derive(Clone)]
 pub(in crate::compile) struct Pool<'a> {
@@ -20,14 +20,27 @@ pub(in crate::compile) struct Pool<'a> {
     pub(super) subnet_name: Arc<str>,
     subnet: Arc<SubnetView>,
     pub(super) modes: Modes,
+    pub(super) settings: PoolSettings<'a>,
+}
+
+/// The settings of a Subnet or IPPool that are in effect.
+fn settings<'a>(view: &dyn View, object: &'a Object) -> PoolSettings<'a> {
+    let name = &object.meta().name;
+    let rejected = match object {
+        Object::IpPool(_) => view.ippool(name).is_some_and(|pool| pool.rejected.is_some()),
+        _ => view.subnet(name).is_some_and(|subnet| subnet.rejected.is_some()),
+    };
+    PoolSettings::of(object, rejected)
 }
 
 /// The designated pools in the order of their use: IPPools before Subnets, each the oldest first.
 pub(super) fn designated(view: &dyn View) -> Vec<Pool<'_>> {
     let objects = [Kind::IpPool, Kind::Subnet]
         .map(|kind| view.stores().linked_objects(kind, links::load_balancer_pools()));
-    let pools =
-        objects.into_iter().flatten().filter_map(|it| Pool::new(view, it, Modes::of(it.meta())?.ok()?));
+    let pools = objects
+        .into_iter()
+        .flatten()
+        .filter_map(|it| Pool::new(view, it, settings(view, it).modes().valid()?));
     pools.filter(|pool| pool.unsuitable().is_none()).collect()
 }
 
@@ -45,7 +58,9 @@ pub(super) fn of_vip<'a>(view: &'a dyn View, vip: &Meta, subnet: &Arc<str>) -> O
         None => ObjectRef::cluster(Kind::Subnet, subnet.clone()),
     };
     let object = view.stores().object(&reference)?;
-    let modes = [object.meta(), vip].into_iter().find_map(|meta| Modes::of(meta)?.ok())?;
+    let modes = [settings(view, object), PoolSettings::of_annotations(vip)]
+        .iter()
+        .find_map(|it| it.modes().valid())?;
     Pool::new(view, object, modes).filter(|pool| pool.subnet_name == *subnet)
 }
 
@@ -55,7 +70,13 @@ impl<'a> Pool<'a> {
             Object::IpPool(pool) => pool.spec.subnet.as_str().into(),
             _ => object.meta().name.clone(),
         };
-        Some(Self { object, subnet: view.subnet(&subnet_name)?, subnet_name, modes })
+        Some(Self {
+            object,
+            subnet: view.subnet(&subnet_name)?,
+            subnet_name,
+            modes,
+            settings: settings(view, object),
+        })
     }
 
     pub(super) fn meta(&self) -> &'a Meta {
@@ -76,9 +97,9 @@ impl<'a> Pool<'a> {
         let overlay = self.subnet.is_ovn() && self.subnet.spec.vlan.is_empty() && !self.subnet.external;
         overlay.then(|| {
             format!(
-                "annotation {} has no effect in the overlay subnet {}; use one with a vlan, or with a provider such \
+                "{} has no effect in the overlay subnet {}; use one with a vlan, or with a provider such \
                  as load-balancers.kube-system",
-                keys::LOAD_BALANCER,
+                self.settings.modes().source(),
                 self.subnet_name
             )
         })
@@ -95,8 +116,8 @@ impl<'a> Pool<'a> {
 
     /// A list of namespaces admits only those. Without one, a restricted namespace needs its class's external subnet.
     pub(super) fn admits(&self, view: &dyn View, namespace: &Arc<str>, vpc: &str) -> bool {
-        if let Some(listed) = self.meta().annotations.get(keys::GRANTED_NAMESPACES) {
-            return listed.split(',').any(|name| *name.trim() == **namespace);
+        if let Some(listed) = self.settings.namespaces().lists(namespace) {
+            return listed;
         }
         let stores = view.stores();
         let by_class =
@@ -107,8 +128,8 @@ impl<'a> Pool<'a> {
     /// Whether it gives new addresses.
     pub(super) fn is_open(&self, view: &dyn View) -> bool {
         let subnet = view.stores().object(&ObjectRef::cluster(Kind::Subnet, self.subnet_name.clone()));
-        let mut objects = subnet.into_iter().chain([self.object]).map(Object::meta);
-        objects.all(|meta| meta.deleting_at.is_none() && !pool_settings::is_closed(meta))
+        let mut objects = subnet.into_iter().chain([self.object]);
+        objects.all(|object| object.meta().deleting_at.is_none() && !settings(view, object).is_closed())
             && self.subnet.invalid.is_none()
             && self.ip_pool().is_none_or(|name| view.ippool(name).is_some_and(|pool| pool.invalid.is_none()))
     }

@@ -128,7 +128,7 @@ fn object_fields(
 ) {
     let (config, uid) = (view.config(), &subnet.uid);
     finalizer(object, subnet, usage, facts);
-    rows::kube(facts, object, uid, Gate::Now, Fields::AcceptedSpec(accepted::record(&subnet.spec)));
+    super::accepted_spec::record(view, object, uid, &subnet.spec, subnet.rejected.is_some(), facts);
     // Defaults of the accepted spec would overwrite a rejected edit.
     if !subnet.deleting && subnet.rejected.is_none() {
         rows::kube(facts, object, uid, Gate::Now, Fields::Spec(spec::defaults(config, &object.name, subnet)));

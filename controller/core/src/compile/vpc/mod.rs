@@ -19,7 +19,7 @@ use serde_json::json;
 use super::rows;
 use crate::compile::View;
 use crate::model::facts::{Column, Facts, Fields, Gate, Kind, ObjectRef, Table};
-use crate::model::validate::{self, accepted};
+use crate::model::validate;
 use crate::model::view::{Balancer, VpcView};
 use topology::Topology;
 
@@ -119,7 +119,7 @@ fn status(
     let subnets = view.vpc_subnets(&object.name);
     let used = !subnets.is_empty();
     rows::kube(facts, object, &vpc.uid, Gate::Now, Fields::Finalizer(used || !vpc.deleting));
-    rows::kube(facts, object, &vpc.uid, Gate::Now, Fields::AcceptedSpec(accepted::record(&vpc.spec)));
+    super::accepted_spec::record(view, object, &vpc.uid, &vpc.spec, vpc.rejected.is_some(), facts);
     let first = if default { &*config.default_ls } else { &*vpc.spec.default_subnet };
     let peers: std::collections::BTreeSet<&str> =
         vpc.spec.vpc_peerings.iter().map(|peering| &*peering.remote_vpc).collect();

@@ -5,14 +5,20 @@ use serde_json::{Value, json};
 
 use crate::model::objects::AGENT;
 
-/// The image of a pod spec that runs only the gateway agent, with a ConfigMap as its only input.
+/// The image of a pod spec that runs only the gateway agent, with ConfigMaps and Secrets as its only input.
 pub(super) fn agent_image(spec: &Value) -> Option<&str> {
     let image = spec["containers"][0]["image"].as_str()?;
     let lists = ["containers", "initContainers", "ephemeralContainers"];
     let mut containers = lists.iter().flat_map(|list| items(&spec[list]));
     let plain = containers.all(|container| container["image"] == image && is_agent(container))
-        && items(&spec["volumes"]).all(|volume| volume["configMap"].is_object());
+        && items(&spec["volumes"]).all(is_configuration);
     plain.then_some(image)
+}
+
+fn is_configuration(volume: &Value) -> bool {
+    let is_data = |source: &Value| source["configMap"].is_object() || source["secret"].is_object();
+    volume["configMap"].is_object()
+        || volume["projected"]["sources"].as_array().is_some_and(|sources| sources.iter().all(is_data))
 }
 
 fn is_agent(container: &Value) -> bool {

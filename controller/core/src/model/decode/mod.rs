@@ -9,7 +9,6 @@ mod gateway;
 mod kubevirt;
 mod policy;
 mod service;
-mod spelling;
 #[cfg(test)]
 mod tests;
 mod wire;
@@ -19,16 +18,19 @@ use std::sync::Arc;
 
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
+use serde_json::Value;
 use serde_json::value::RawValue;
 use thiserror::Error;
 
 use crate::model::facts::Kind;
-use crate::model::objects::{
-    Custom, IPTABLES_EIPS, Ip, IpSpec, IptablesEip, Meta, NamedPort, NatAddress, Object, Other, Owner,
-    Parsed, StringMap,
-};
+use crate::model::resource::Resource;
 use crate::model::strings::Shared;
+use crate::model::update::Decoded;
 use crate::model::validate::fields;
+use crate::model::watched::{
+    Custom, IPTABLES_EIPS, Ip, IpSpec, IptablesEip, Meta, NamedPort, NatAddress, Object, Other, Owner,
+    Parsed, StringMap, VpcNatGateway,
+};
 use wire::{Wire, WireConditions, WireMeta, WireNatStatus, WireUser};
 
 /// An object that failed to decode. It is logged, counted and skipped.
@@ -92,8 +94,7 @@ pub(crate) struct Raw<'a> {
 
 impl Raw<'_> {
     fn spec<T: DeserializeOwned + Default>(&self) -> Result<T, BadObject> {
-        let text = self.spec.map(RawValue::get);
-        self.parse("spec", text.and_then(|text| spelling::corrected(self.kind, text)).as_deref().or(text))
+        self.parse("spec", self.spec.map(RawValue::get))
     }
 
     fn status<T: DeserializeOwned + Default>(&self) -> Result<T, BadObject> {
@@ -226,7 +227,7 @@ impl Decoder {
     ///
     /// # Errors
     /// [`BadObject`].
-    pub fn object(&mut self, json: &str) -> Result<Object, BadObject> {
+    pub fn decode(&mut self, json: &str) -> Result<Decoded, BadObject> {
         let wire: Wire<'_> = serde_json::from_str(json)
             .map_err(|error| BadObject { object: guess_name(json), problem: error.to_string() })?;
         let meta = self.meta(wire.metadata)?;
@@ -235,7 +236,7 @@ impl Decoder {
             namespace => format!("{namespace}/{}", meta.name),
         };
         let raw = Raw { kind: self.kind, object, json, spec: wire.spec, status: wire.status };
-        Object::decode(self, meta, &raw)
+        Object::decode(self, meta, &raw).map(Decoded)
     }
 
     /// Any kubeovn.io kind. An unreadable status counts as empty, since Weir rewrites it.
@@ -244,9 +245,23 @@ impl Decoder {
         S: DeserializeOwned + Default,
         T: DeserializeOwned + Default,
     {
-        let unknown_fields = raw.spec.and_then(|spec| fields::unknown(raw.kind.plural(), spec.get()));
+        let mut spec: Value = raw.spec()?;
+        crds::spelling::normalize(Resource::of(raw.kind).map_or("", |resource| resource.name), &mut spec);
+        let unknown_fields = fields::unknown(raw.kind, &spec);
+        let spec = raw.parse("spec", Some(&spec.to_string()))?;
         let status = raw.status().unwrap_or_default();
-        Ok(Custom { meta, spec: raw.spec()?, status, unknown_fields: unknown_fields.map(Into::into) })
+        Ok(Custom { meta, spec, status, unknown_fields: unknown_fields.map(Into::into) })
+    }
+
+    /// The API server accepts unknown fields in this spec, so a misspelt `routeFilters` must let no route pass.
+    pub(super) fn nat_gateway(&mut self, meta: Meta, raw: &Raw<'_>) -> Result<VpcNatGateway, BadObject> {
+        let mut gateway: VpcNatGateway = self.custom(meta, raw)?;
+        if fields::misspells(raw.kind, &raw.spec()?, "routeFilters") {
+            let filters = &mut gateway.spec.added.route_filters;
+            filters.import.get_or_insert_default();
+            filters.export.get_or_insert_default();
+        }
+        Ok(gateway)
     }
 
     pub(super) fn iptables_eip(&mut self, meta: Meta, raw: &Raw<'_>) -> Result<IptablesEip, BadObject> {
@@ -263,7 +278,6 @@ impl Decoder {
         // Only Weir's own conditions matter in the status, so an unreadable one loses nothing.
         let status: WireConditions = raw.status().unwrap_or_default();
         let spec: WireUser = raw.spec().unwrap_or_default();
-        let meta = super::extensions::pack(self, meta, raw)?;
         Ok(Other {
             plural: plural.into(),
             meta,
@@ -296,7 +310,7 @@ fn nat_address(raw: &Raw<'_>) -> Result<Option<Arc<NatAddress>>, BadObject> {
 
 /// The name in a JSON text that does not fit the types, for the log.
 fn guess_name(json: &str) -> String {
-    let value: serde_json::Value = serde_json::from_str(json).unwrap_or_default();
+    let value: Value = serde_json::from_str(json).unwrap_or_default();
     let field =
         |name: &str| value.pointer(&format!("/metadata/{name}")).and_then(|v| v.as_str().map(str::to_owned));
     match (field("namespace"), field("name")) {

@@ -124,7 +124,7 @@ impl<'a> Parser<'a> {
 }
 
 pub(super) fn list(text: &str) -> impl Iterator<Item = &str> {
-    text.split(',').map(str::trim).filter(|item| !item.is_empty())
+    crds::spelling::entries(text)
 }
 
 /// The provider of `ovn` or of the attachment network `<namespace>/<name>`.

@@ -59,14 +59,17 @@ fn load_balancer(
             .map(Arc::<str>::from)
     };
     let annotated = annotation(keys::LOAD_BALANCER_IPS);
-    let asked =
-        spec.load_balancer_ip.as_deref().into_iter().chain(annotated.iter().flat_map(|it| it.split(',')));
+    let asked = spec
+        .load_balancer_ip
+        .as_deref()
+        .into_iter()
+        .chain(annotated.iter().flat_map(|it| crds::spelling::entries(it)));
     let ingress = status.load_balancer.iter().flat_map(|status| status.ingress.iter().flatten()).map(|one| {
         Ingress::new(one.ip.as_ref().and_then(|ip| ip.parse().ok()), one.ip_mode.as_deref() == Some("Proxy"))
     });
     Some(LoadBalancer {
         by_class: class.is_some(),
-        ips: asked.map(str::trim).filter(|text| !text.is_empty()).map(Into::into).collect(),
+        ips: asked.map(crds::spelling::address).filter(|text| !text.is_empty()).map(Into::into).collect(),
         pool: annotation(keys::LOAD_BALANCER_POOL),
         provider: annotation(keys::ATTACHMENT_PROVIDER)
             .map(|provider| (provider.clone(), annotation(&keys::pod_key(&provider, "logical_switch")))),

@@ -1,7 +1,7 @@
 //! Tests of decoding valid and invalid objects.
 
 use super::*;
-use crate::model::objects::{IPTABLES_EIPS, NadKind};
+use crate::model::objects::{IPTABLES_EIPS, NadKind, Object};
 use rstest::rstest;
 use serde_json::json;
 

@@ -49,6 +49,19 @@ pub(crate) fn restore<S: Serialize + DeserializeOwned>(record: &Value, current: 
     serde_json::from_value(fields.into()).ok()
 }
 
+/// The fields of [`crds::spec`] in a record.
+pub(crate) fn added<A: DeserializeOwned + Default>(record: Option<&Value>) -> A {
+    record.and_then(|record| A::deserialize(record).ok()).unwrap_or_default()
+}
+
+/// Whether two records agree in those fields.
+pub(crate) fn same_added<A: DeserializeOwned + Default + PartialEq>(
+    a: &Option<Value>,
+    b: &Option<Value>,
+) -> bool {
+    added::<A>(a.as_ref()) == added::<A>(b.as_ref())
+}
+
 /// The subnet with its accepted spec, which metrics and gateway probes follow.
 pub fn subnet_in_effect(subnet: &Arc<Subnet>) -> Arc<Subnet> {
     let record = subnet.status.accepted_spec.as_ref().filter(|record| record.get("provider").is_some());

@@ -3,25 +3,62 @@
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
-use crds::schema::Definition;
-use serde::de::IgnoredAny;
+use serde_json::Value;
 
 use super::{excerpt, summary};
+use crate::model::facts::Kind;
 
-static DEFINITIONS: LazyLock<Vec<Definition>> = LazyLock::new(crds::schema::all);
+/// The schemas of specs, by plural name.
+static SCHEMAS: LazyLock<BTreeMap<&str, Value>> =
+    LazyLock::new(|| crds::schema::all().iter().map(|it| (it.info.plural, it.spec.to_json())).collect());
 
-/// A warning about the unknown fields of a spec. The API server itself prunes nested ones.
-pub(crate) fn unknown(plural: &str, spec: &str) -> Option<String> {
-    let schema = &DEFINITIONS.iter().find(|definition| definition.info.plural == plural)?.spec;
-    let fields: BTreeMap<String, IgnoredAny> = serde_json::from_str(spec).ok()?;
-    let unknown = fields.keys().filter(|name| !schema.fields().any(|known| known == *name));
-    let warnings = unknown.map(|name| {
-        let name = excerpt(name, 64);
-        let hint =
-            ovn_syntax::closest(&name, schema.fields()).map(|known| format!(" (did you mean {known}?)"));
-        format!("unknown field spec.{name} has no effect{}", hint.unwrap_or_default())
-    });
-    summary(&warnings.collect::<Vec<_>>())
+/// A warning about the unknown fields of a spec.
+pub(crate) fn unknown(kind: Kind, spec: &Value) -> Option<String> {
+    let mut warnings = Vec::new();
+    find_unknown(SCHEMAS.get(kind.plural())?, spec, "spec", &mut warnings);
+    summary(&warnings)
+}
+
+fn find_unknown(schema: &Value, value: &Value, path: &str, warnings: &mut Vec<String>) {
+    match (schema.get("properties"), value) {
+        (Some(known), Value::Object(fields)) => {
+            for (name, field) in fields {
+                let path = format!("{path}.{}", excerpt(name, 64));
+                if let Some(schema) = known.get(name) {
+                    find_unknown(schema, field, &path, warnings);
+                } else {
+                    let hint = closest_in(schema, name).map(|known| format!(" (did you mean {known}?)"));
+                    warnings.push(format!("unknown field {path} has no effect{}", hint.unwrap_or_default()));
+                }
+            }
+        }
+        (Some(_), other) if !other.is_null() => {
+            warnings.push(format!("{path} is not an object, and has no effect"))
+        }
+        (None, Value::Array(items)) if schema["items"]["properties"].is_object() => {
+            for (index, item) in items.iter().enumerate() {
+                find_unknown(&schema["items"], item, &format!("{path}[{index}]"), warnings);
+            }
+        }
+        _ => {}
+    }
+}
+
+fn closest_in<'a>(schema: &'a Value, name: &str) -> Option<&'a str> {
+    ovn_syntax::closest(name, schema["properties"].as_object()?.keys().map(String::as_str))
+}
+
+/// The top-level field of a kind's spec that a name resembles.
+pub(super) fn closest(kind: Kind, name: &str) -> Option<&'static str> {
+    closest_in(SCHEMAS.get(kind.plural())?, name)
+}
+
+/// Whether a spec has an unknown field that resembles this one.
+pub(crate) fn misspells(kind: Kind, spec: &Value, field: &str) -> bool {
+    spec.as_object()
+        .into_iter()
+        .flatten()
+        .any(|(name, _)| name != field && closest(kind, name) == Some(field))
 }
 
 /// Warnings about entries of `namespaces` that no namespace can have as its name.

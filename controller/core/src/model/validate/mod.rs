@@ -5,6 +5,7 @@
 //! adds never removes what an earlier one served.
 
 pub(crate) mod accepted;
+pub(crate) mod annotations;
 pub(crate) mod fields;
 pub(crate) mod subnet;
 pub(crate) mod vpc;

@@ -149,12 +149,16 @@ pub struct VpcView {
 impl VpcView {
     /// The view of an object.
     pub fn of(vpc: &crate::model::objects::Vpc) -> Self {
-        let mirrored = vpc.meta.labels.get(crds::keys::VPC_EXTERNAL_LABEL);
+        Self::new(&vpc.meta, &vpc.spec)
+    }
+
+    pub(crate) fn new(meta: &crate::model::watched::Meta, spec: &crds::VpcSpec) -> Self {
+        let mirrored = meta.labels.get(crds::keys::VPC_EXTERNAL_LABEL);
         Self {
-            uid: vpc.meta.uid.clone(),
-            deleting: vpc.meta.deleting_at.is_some(),
+            uid: meta.uid.clone(),
+            deleting: meta.deleting_at.is_some(),
             mirrored: mirrored.is_some_and(|value| &**value == "true"),
-            spec: Arc::new(vpc.spec.clone()),
+            spec: Arc::new(spec.clone()),
             ..Self::default()
         }
     }

@@ -5,9 +5,8 @@ use std::sync::Arc;
 use crds::TenantNetworkSpec;
 
 use super::Lane;
-use crate::model::extensions::{self, TenantNetwork};
 use crate::model::facts::Kind;
-use crate::model::objects::{Object, Parsed, Pod, PolicyRule, PolicySpec, ServiceSpec};
+use crate::model::watched::{Object, Parsed, Pod, PolicyRule, PolicySpec, ServiceSpec};
 
 /// How far from its former place an edited policy's rule is looked for, which bounds the comparison.
 const NEARBY_RULES: usize = 32;
@@ -44,10 +43,8 @@ pub(super) fn change(old: Option<&Object>, new: Option<&Object>) -> Class {
         (None, Some(_)) => Lane::Backlog.into(),
         (Some(_), None) => Class::Removal,
         (Some(Object::Service(old)), Some(Object::Service(new))) => service(&old.spec, &new.spec),
-        (Some(old), Some(new)) => match network_spec(old).zip(network_spec(new)) {
-            Some((old, new)) => network(&old, &new),
-            None => Lane::Backlog.into(),
-        },
+        (Some(Object::TenantNetwork(old)), Some(Object::TenantNetwork(new))) => network(&old.spec, &new.spec),
+        (Some(_), Some(_)) => Lane::Backlog.into(),
     }
 }
 
@@ -70,10 +67,6 @@ fn service(old: &ServiceSpec, new: &ServiceSpec) -> Class {
     let [before, after] = [old, new].map(|spec| spec.load_balancer.as_ref().map(|it| &it.source_ranges));
     let restricts = (before.is_some() && before != after) || !is_subsequence(&old.ports, &new.ports);
     if restricts { Lane::Restrictions } else { Lane::Backlog }.into()
-}
-
-fn network_spec(object: &Object) -> Option<TenantNetworkSpec> {
-    Some(extensions::unpack(object)?.downcast_ref::<TenantNetwork>()?.spec.clone())
 }
 
 fn network(old: &TenantNetworkSpec, new: &TenantNetworkSpec) -> Class {

@@ -14,8 +14,8 @@ use std::sync::Arc;
 
 use crate::model::facts::{EventFact, Gate, Kind, ObjectRef};
 use crate::model::isolation::DELAYED;
-use crate::model::objects::Object;
 use crate::model::view::UnitKey;
+use crate::model::watched::Object;
 use crate::world::{PendingEvent, World};
 use classify::Class;
 
@@ -110,12 +110,12 @@ impl Pacer {
         let earlier = self.update(&namespace, |account| account.withdraw(&change.object));
         let base = weight::base(change.object.kind);
         let bill = |lane| Some(Bill { namespace: namespace.clone(), lane, base });
-        let (lane, closing) = match classify::change(world.find(&change.object).as_ref(), change.new.as_ref())
-        {
-            Class::Free => return Some((change, None)),
-            Class::Removal => return Some((change, bill(Lane::Backlog))),
-            Class::Paced { lane, closing } => (lane, closing),
-        };
+        let (lane, closing) =
+            match classify::change(world.object(&change.object).as_ref(), change.new.as_ref()) {
+                Class::Free => return Some((change, None)),
+                Class::Removal => return Some((change, bill(Lane::Backlog))),
+                Class::Paced { lane, closing } => (lane, closing),
+            };
         if self.accounts.get(&namespace).is_none_or(|account| account.is_open(lane, now_ms)) {
             return Some((change, bill(lane)));
         }

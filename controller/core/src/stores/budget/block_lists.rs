@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use crate::model::block_list::BlockList;
 use crate::model::cost;
+use crate::model::dependencies::Name;
 use crate::model::facts::{Kind, ObjectRef};
-use crate::model::keys::Name;
 use crate::model::objects::{Parsed, PolicySpec};
 use crate::model::selector::sets_in;
 use crate::stores::{Relation, Store, StoreKey, StoreReader, Stores};
@@ -33,10 +33,7 @@ pub(super) struct BlockLists {
 
 impl BlockLists {
     pub(super) fn new() -> Self {
-        Self {
-            candidates: Relation::default(),
-            chosen: Store::new(|name| StoreKey::derived("block lists", name)),
-        }
+        Self { candidates: Relation::default(), chosen: Store::new(StoreKey::BlockLists) }
     }
 }
 

@@ -13,8 +13,8 @@ use std::sync::Arc;
 
 use super::{Store, StoreKey, StoreReader, Stores};
 use crate::model::cost;
+use crate::model::dependencies::Name;
 use crate::model::facts::{Kind, ObjectRef};
-use crate::model::keys::Name;
 use crate::model::selector::PodSelector;
 use crate::model::verify::Differences;
 use crate::selection::{Index, Target};
@@ -67,8 +67,8 @@ impl Budgets {
             selectors: Index::default(),
             totals: BTreeMap::new(),
             charged: BTreeSet::new(),
-            over: Store::new(|name| StoreKey::derived("budget of namespace", name)),
-            in_force: Store::new(|name| StoreKey::derived("ACLs of port group", name)),
+            over: Store::new(StoreKey::Budget),
+            in_force: Store::new(StoreKey::AclsInForce),
             peers: BTreeMap::new(),
             stale: BTreeSet::new(),
             block_lists: BlockLists::new(),

@@ -8,7 +8,7 @@ use crds::names;
 use super::{Charge, Filled};
 use crate::model::block_list::BlockList;
 use crate::model::cost::{self, ADDRESSES_PER_ACL, Cost, PORTS_PER_ACL};
-use crate::model::keys::Name;
+use crate::model::dependencies::Name;
 use crate::model::objects::{Parsed, PolicyRule, PolicySpec};
 use crate::model::selector::{PodSelector, sets_in, without_domains};
 use crate::model::strings::digest;

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use super::Charge;
 use crate::model::cost;
+use crate::model::dependencies::Name;
 use crate::model::facts::{Kind, ObjectRef};
-use crate::model::keys::Name;
 use crate::model::objects::{Parsed, ServiceSpec};
 use crate::stores::{Store, StoreKey, StoreReader, Stores};
 
@@ -24,8 +24,8 @@ impl Services {
         Self {
             stale: BTreeSet::new(),
             nodes: 0,
-            size: Store::new(|()| StoreKey::derived("cluster size", "")),
-            in_force: Store::new(|key| StoreKey::derived("backends in force", key)),
+            size: Store::new(|()| StoreKey::ClusterSize),
+            in_force: Store::new(StoreKey::BackendsInForce),
         }
     }
 }

@@ -66,3 +66,26 @@ fn a_closed_subnet_keeps_its_pods_and_takes_no_more() {
     assert_eq!(address(&bench, "new").unwrap(), "10.51.0.2");
     bench.verify();
 }
+
+#[test]
+fn a_rejected_edit_does_not_open_a_closed_subnet_or_pool() {
+    for (object, mistake) in [
+        (subnet("s"), json!({ "gateway": "typo" })),
+        (cluster(Kind::IpPool, "rack"), json!({ "ips": ["typo"] })),
+    ] {
+        let mut bench = racks();
+        edit(&mut bench, &object, json!({ "spec": { "allocation": { "closed": true } } }));
+        let mut valid = bench.api.get(&object).unwrap()["spec"].clone();
+        edit(&mut bench, &object, json!({ "spec": mistake }));
+        edit(&mut bench, &object, json!({ "spec": { "allocation": null } }));
+        restart(&mut bench, Families::V4);
+        assert_eq!(start(&mut bench, "new", "n-1", json!({})), None, "{object}");
+        assert_warning(&bench, &pod("new"), "spec.allocation.closed");
+
+        valid["allocation"] = Value::Null;
+        edit(&mut bench, &object, json!({ "spec": valid }));
+        bench.pass(60_000);
+        assert_eq!(address(&bench, "new").unwrap(), "10.50.0.100");
+        bench.verify();
+    }
+}

@@ -120,7 +120,8 @@ fn in_any_order_a_missing_reference_is_a_warning(
     #[case] annotations: Value,
     #[case] spec: Value,
 ) {
-    let review = cluster_with_pod().core().review_in_any_order(None, Some(&new(kind, annotations, spec)));
+    let review =
+        cluster_with_pod().core().review_in_any_order(None, Some(&new(kind, annotations, spec).into()));
     assert!(
         review.refusals.is_empty() && review.warnings.iter().any(|it| it.contains("later")),
         "{review:?}"

@@ -14,8 +14,8 @@ use super::{Closed, HEAD_TIMEOUT, LINE_LIMIT, Stop, Watch, key};
 use crate::kube::client::ApiError;
 use controller_core::model::facts::ObjectRef;
 use controller_core::model::io::Input;
-use controller_core::model::objects::Object;
 use controller_core::model::objects::fingerprint;
+use controller_core::model::update::{Decoded, Update};
 
 impl Watch {
     /// Watches for one window.
@@ -98,7 +98,7 @@ impl Watch {
         match event.r#type {
             "ADDED" | "MODIFIED" => {
                 self.wait_for_room(json.len()).await?;
-                match self.decoder.object(json) {
+                match self.decoder.decode(json) {
                     Ok(object) => {
                         self.reached(object.meta().resource_version.to_string());
                         self.apply(object).await?;
@@ -152,7 +152,7 @@ impl Watch {
         }
     }
 
-    async fn apply(&mut self, mut object: Object) -> Result<(), Closed> {
+    async fn apply(&mut self, mut object: Decoded) -> Result<(), Closed> {
         if let Some(old) = self.objects.get(&key(&object)) {
             object.share_with(old);
         }
@@ -166,7 +166,7 @@ impl Watch {
             self.checksum = self.checksum.wrapping_sub(old);
         }
         self.checksum = self.checksum.wrapping_add(new);
-        self.send(Input::Applied(object)).await
+        self.send(Update::Applied(object)).await
     }
 
     async fn delete(&mut self, namespace: Arc<str>, name: Arc<str>) -> Result<(), Closed> {

@@ -5,7 +5,7 @@ use crds::keys;
 use super::*;
 use crate::tests::golden::edit;
 
-fn routing(bench: &Bench, name: &str) -> Value {
+pub(super) fn routing(bench: &Bench, name: &str) -> Value {
     let map =
         bench.api.get(&ObjectRef::namespaced(Kind::ConfigMap, "web", format!("{name}-gateway"))).unwrap();
     serde_json::from_str(map["data"][crds::bgp::CONFIG_KEY].as_str().unwrap()).unwrap()
@@ -23,7 +23,7 @@ fn gateway(bench: &mut Bench, vpc: &str, subnet: &str) -> ObjectRef {
 }
 
 /// With the BgpConf and the gateway of Vpc `blue`.
-fn peered() -> (Bench, ObjectRef, ObjectRef) {
+pub(super) fn peered() -> (Bench, ObjectRef, ObjectRef) {
     let mut bench = tenant();
     bench.api.log.extend(Kind::EXTENSIONS.iter().map(|kind| (*kind, Vec::new())));
     restart(&mut bench, Families::V4);

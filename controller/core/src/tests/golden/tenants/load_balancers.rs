@@ -14,7 +14,7 @@ fn pool() -> ObjectRef {
 }
 
 /// Two addresses, which both nodes can announce.
-fn with_pool() -> Bench {
+pub(super) fn with_pool() -> Bench {
     let mut bench = empty();
     add(&mut bench, &subnet("lan"), json!({ "provider": "lan.kube-system", "cidrBlock": "192.0.2.0/24" }));
     add(&mut bench, &pool(), json!({ "subnet": "lan", "ips": ["192.0.2.240..192.0.2.241"] }));
@@ -40,7 +40,7 @@ pub(super) fn address_of(bench: &Bench, object: &ObjectRef) -> Option<String> {
     Some(bench.api.get(object)?["status"]["loadBalancer"]["ingress"][0]["ip"].as_str()?.into())
 }
 
-fn expose(bench: &mut Bench, name: &str, body: Value) -> Option<String> {
+pub(super) fn expose(bench: &mut Bench, name: &str, body: Value) -> Option<String> {
     create_service(bench, &service(name), body);
     address_of(bench, &service(name))
 }

@@ -8,6 +8,7 @@ mod load_balancers;
 mod nat;
 mod own_networks;
 mod security_groups;
+mod settings;
 
 use std::collections::BTreeSet;
 

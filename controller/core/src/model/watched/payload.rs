@@ -6,7 +6,6 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::{Custom, Meta, Migration, Nad, Namespace, Node, Other, Parsed, Pod, Vm, Workload};
-use crate::model::extensions;
 
 /// The behaviour that all kinds share.
 pub(crate) trait Payload {
@@ -83,7 +82,6 @@ impl Payload for Other {
     }
 
     fn content(&self) -> [Option<Value>; 2] {
-        let status = extensions::part(&self.meta, extensions::STATUS);
-        [None, status.or_else(|| Some(json!({ "conditions": self.conditions })))]
+        [None, Some(json!({ "conditions": self.conditions }))]
     }
 }

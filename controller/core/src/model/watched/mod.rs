@@ -8,12 +8,16 @@ mod tenants;
 
 use std::sync::Arc;
 
+use crds::keys;
+use crds::spec::{Extended, PoolFields, VpcFields};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
+pub(crate) use crate::model::extensions::*;
 use crate::model::facts::ObjectRef;
-pub use crate::model::kinds::Object;
+pub(crate) use crate::model::kinds::Object;
 pub use crate::model::strings::StringMap;
+use crate::model::validate::accepted::same_added;
 pub use admin_policy::AdminPolicy;
 pub(crate) use admin_policy::{Action, AdminRule, AdminSpec, RANKS};
 pub(crate) use payload::Payload;
@@ -55,33 +59,44 @@ pub struct Meta {
 impl Meta {
     /// Whether two versions look the same to a unit that reads the object from the store.
     pub(crate) fn same_input(&self, other: &Self) -> bool {
-        use crds::keys;
-        let read = [
-            keys::APPLIED_HASH,
-            keys::BGP,
-            keys::BGP_EXPORT,
-            keys::BGP_IMPORT,
-            keys::BGP_SESSIONS,
-            keys::CLOSED,
-            keys::EXTERNAL_GW_CONFIG,
-            keys::GENERATED_FOR,
-            keys::GRANTED_NAMESPACES,
-            keys::IC_CONFIG,
-            keys::IC_STATE,
-            keys::IP_POOL,
-            keys::LOAD_BALANCER,
-            keys::LOAD_BALANCER_AUTO,
-            keys::LOAD_BALANCER_INTERFACE,
-            keys::LOGICAL_ROUTER,
-            keys::LOGICAL_SWITCH,
-            keys::NODE_SELECTOR,
-            keys::SERVICE_HEALTH_CHECK,
-            keys::VPC,
-            AGENT_IMAGE,
-            super::extensions::SPEC,
-        ];
         (&self.uid, self.deleting_at, &self.owners) == (&other.uid, other.deleting_at, &other.owners)
-            && read.iter().all(|key| self.annotations.get(key) == other.annotations.get(key))
+            && self.input_annotations().eq(other.input_annotations())
+    }
+
+    /// Weir's annotations, except results that no unit reads from the store.
+    fn input_annotations(&self) -> impl Iterator<Item = (&Arc<str>, &Arc<str>)> {
+        const RESULTS: &[&str] = &[
+            keys::ALLOCATED,
+            keys::CHASSIS,
+            keys::CIDR,
+            keys::EXCLUDE_IPS,
+            keys::GATEWAY,
+            keys::GATEWAY_CONFIG,
+            keys::IP_ADDRESS,
+            keys::IPSEC,
+            keys::LOAD_BALANCER_SUBNETS,
+            keys::MAC_ADDRESS,
+            keys::PORT_NAME,
+            keys::ROUTED,
+            keys::TUNNEL_IPS,
+        ];
+        let is_input =
+            |key: &str| key == AGENT_IMAGE || (key.starts_with(keys::PREFIX) && !RESULTS.contains(&key));
+        self.annotations.iter().filter(move |(key, _)| is_input(key))
+    }
+
+    /// Shares the strings and maps that equal those of the previous version.
+    pub(crate) fn share_with(&mut self, old: &Self) {
+        for (new, old) in [(&mut self.name, &old.name), (&mut self.uid, &old.uid)] {
+            if new == old {
+                *new = old.clone();
+            }
+        }
+        for (new, old) in [(&mut self.labels, &old.labels), (&mut self.annotations, &old.annotations)] {
+            if new == old {
+                *new = old.clone();
+            }
+        }
     }
 
     /// Orders objects from the oldest, which wins a conflict.
@@ -186,9 +201,9 @@ pub struct Parsed<S> {
 }
 
 /// Subnet.
-pub type Subnet = Custom<crds::SubnetSpec, crds::SubnetStatus>;
+pub(crate) type Subnet = Custom<Extended<crds::SubnetSpec, PoolFields>, crds::SubnetStatus>;
 /// Vpc.
-pub type Vpc = Custom<crds::VpcSpec, crds::VpcStatus>;
+pub(crate) type Vpc = Custom<Extended<crds::VpcSpec, VpcFields>, crds::VpcStatus>;
 /// IP (it has no status).
 pub type Ip = Custom<IpSpec, ()>;
 
@@ -279,7 +294,7 @@ impl From<IpSpec> for crds::IpSpec {
 }
 
 /// IPPool.
-pub type IpPool = Custom<crds::IpPoolSpec, crds::IpPoolStatus>;
+pub(crate) type IpPool = Custom<Extended<crds::IpPoolSpec, PoolFields>, crds::IpPoolStatus>;
 /// Vip.
 pub type Vip = Custom<crds::VipSpec, crds::VipStatus>;
 /// ProviderNetwork.
@@ -393,34 +408,46 @@ pub struct NatAddress {
 
 impl Object {
     /// The object's metadata.
-    pub fn meta(&self) -> &Meta {
+    pub(crate) fn meta(&self) -> &Meta {
         self.payload().meta()
     }
 
     /// Shares unchanged strings with the previous version, which the indexes still hold. Only for pods and
     /// IPs, which are numerous.
-    pub fn share_with(&mut self, old: &Self) {
+    pub(crate) fn share_with(&mut self, old: &Self) {
         let old = old.meta();
         let new = match self {
             Self::Pod(pod) => Arc::get_mut(pod).map(|pod| &mut pod.meta),
             Self::Ip(ip) => Arc::get_mut(ip).map(|ip| &mut ip.meta),
             _ => None,
         };
-        let Some(new) = new else { return };
-        for (new, old) in [(&mut new.name, &old.name), (&mut new.uid, &old.uid)] {
-            if new == old {
-                *new = old.clone();
-            }
+        if let Some(new) = new {
+            new.share_with(old);
         }
-        for (new, old) in [(&mut new.labels, &old.labels), (&mut new.annotations, &old.annotations)] {
-            if new == old {
-                *new = old.clone();
+    }
+
+    /// Whether two versions agree in the parts of their status that units read.
+    pub(super) fn same_status_input(&self, other: &Self) -> bool {
+        match (self, other) {
+            // The daemons write this status.
+            (Self::DnsNameResolver(a), Self::DnsNameResolver(b)) => a.status == b.status,
+            // This one records consents.
+            (Self::TenantNetwork(a), Self::TenantNetwork(b)) => a.status == b.status,
+            (Self::Subnet(a), Self::Subnet(b)) => {
+                same_added::<PoolFields>(&a.status.accepted_spec, &b.status.accepted_spec)
             }
+            (Self::Vpc(a), Self::Vpc(b)) => {
+                same_added::<VpcFields>(&a.status.accepted_spec, &b.status.accepted_spec)
+            }
+            (Self::IpPool(a), Self::IpPool(b)) => {
+                same_added::<PoolFields>(&a.status.accepted_spec, &b.status.accepted_spec)
+            }
+            _ => true,
         }
     }
 
     /// A reference to it.
-    pub fn reference(&self) -> ObjectRef {
+    pub(crate) fn reference(&self) -> ObjectRef {
         let meta = self.meta();
         ObjectRef { kind: self.kind(), namespace: meta.namespace.clone(), name: meta.name.clone() }
     }

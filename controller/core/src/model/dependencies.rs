@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use crate::model::facts::{Kind, ObjectRef, RowKey};
-pub use crate::model::links::Link;
+pub(crate) use crate::model::links::Link;
 use crate::model::objects::Protocol;
 use crate::model::view::{Selecting, UnitKey};
 
@@ -16,8 +16,7 @@ pub(crate) type PortName = (Option<Arc<str>>, Arc<str>, Protocol);
 
 /// What a unit can read from the stores; see the methods of [`crate::stores::StoreReader`].
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-#[allow(missing_docs)]
-pub enum StoreKey {
+pub(crate) enum StoreKey {
     Object(ObjectRef),
     List(Kind),
     Endpoints(Name),
@@ -28,24 +27,35 @@ pub enum StoreKey {
     InDatabase(RowKey),
     Linked(Kind, Link),
     PodsIn(Arc<str>),
-}
-
-impl StoreKey {
-    /// The key of a value that has no variant, since a released enum cannot grow. `what` is no kind's name.
-    pub(crate) fn derived(what: &'static str, name: impl Into<Arc<str>>) -> Self {
-        Self::Object(ObjectRef::cluster(Kind::Other(what), name))
-    }
-
-    /// See [`crate::compile::View::holder`].
-    pub(crate) fn holders(subnet: &str) -> Self {
-        Self::derived("address holders", subnet)
-    }
+    /// The ports that have addresses in a subnet.
+    Holders(Arc<str>),
+    /// The flow budget of a namespace.
+    Budget(Arc<str>),
+    /// The ACLs of a port group in the database.
+    AclsInForce(Arc<str>),
+    BackendsInForce(Arc<str>),
+    BlockLists(Arc<str>),
+    ClusterSize,
+    Enclosed(Arc<str>),
+    SubnetsInUse(Arc<str>),
+    NetworkSelectors(Arc<str>),
+    UnreadableKinds,
+    EndpointsListed,
+    HostPorts(Arc<str>),
+    /// The isolation settings of a namespace.
+    Profile(Arc<str>),
+    AnyRestricted,
+    VpcNamespaces(Arc<str>),
+    VpcMode,
+    SubnetDomain(Arc<str>),
+    NamespaceDomains(Arc<str>),
+    /// The warning about an object's annotations. It recompiles the object's unit without being recorded as a read.
+    AnnotationWarning(ObjectRef),
 }
 
 /// One thing that a unit can read. Each variant stands for a method of [`crate::compile::View`].
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-#[allow(missing_docs)]
-pub enum ReadKey {
+pub(crate) enum ReadKey {
     Pod(Arc<str>, Arc<str>),
     Node(Arc<str>),
     Subnet(Arc<str>),
@@ -86,7 +96,7 @@ pub enum ReadKey {
 
 impl ReadKey {
     /// The unit that exists because this object does, if the key is an object's.
-    pub fn unit(&self) -> Option<UnitKey> {
+    pub(crate) fn unit(&self) -> Option<UnitKey> {
         Some(match self {
             Self::Pod(namespace, name) => UnitKey::Pod(namespace.clone(), name.clone()),
             Self::Node(name) => UnitKey::Node(name.clone()),
@@ -104,6 +114,7 @@ impl ReadKey {
             Self::Store(StoreKey::Object(object)) => {
                 UnitKey::of(object).filter(|unit| matches!(unit, UnitKey::Object(_)))?
             }
+            Self::Store(StoreKey::AnnotationWarning(object)) => UnitKey::of(object)?,
             _ => return None,
         })
     }

@@ -2,10 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use crds::spec::Extended;
+
 use super::{Custom, Parsed};
 
 /// See [`crds::SecurityGroup`].
-pub type SecurityGroup = Custom<crds::SecurityGroupSpec, crds::SecurityGroupStatus>;
+pub(crate) type SecurityGroup =
+    Custom<Extended<crds::SecurityGroupSpec, crds::spec::SecurityGroupFields>, crds::SecurityGroupStatus>;
 /// See [`crds::SwitchLbRule`].
 pub type SwitchLbRule = Custom<crds::SwitchLbRuleSpec, crds::LbRuleStatus>;
 /// See [`crds::RouterLbRule`].
@@ -19,7 +22,8 @@ pub type OvnSnatRule = Custom<crds::OvnSnatRuleSpec, crds::OvnSnatRuleStatus>;
 /// See [`crds::OvnDnatRule`].
 pub type OvnDnatRule = Custom<crds::OvnDnatRuleSpec, crds::OvnDnatRuleStatus>;
 /// See [`crds::VpcNatGateway`].
-pub type VpcNatGateway = Custom<crds::VpcNatGatewaySpec, crds::VpcNatGatewayStatus>;
+pub(crate) type VpcNatGateway =
+    Custom<Extended<crds::VpcNatGatewaySpec, crds::spec::NatGatewayFields>, crds::VpcNatGatewayStatus>;
 /// See [`crds::IptablesEip`].
 pub type IptablesEip = Custom<crds::IptablesEipSpec, crds::IptablesEipStatus>;
 /// See [`crds::IptablesFipRule`].

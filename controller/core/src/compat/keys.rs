@@ -1,0 +1,139 @@
+//! The released keys of the dependency graph.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::sync::{Arc, OnceLock};
+
+use super::mirror::Mirror;
+use crate::engine::Engine;
+use crate::model::dependencies::{self as own, Name, PortName};
+use crate::model::facts::{Kind, ObjectRef, RowKey};
+use crate::model::view::{Selecting, UnitKey};
+use crate::model::watched::Protocol;
+use crate::world::World;
+
+mirror_enum! {
+    /// Something that an object refers to or claims.
+    #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+    Link {
+        Owner(a: Arc<str>),
+        Eip(a: Arc<str>),
+        EipPort(a: Arc<str>, b: Protocol, c: u16),
+        Gateway(a: Arc<str>),
+        Qos(a: Arc<str>),
+        Vpc(a: Arc<str>),
+        Address(a: IpAddr),
+        DotForm(a: Arc<str>),
+    }
+}
+
+mirror_enum! {
+    /// What a unit can read from the stores.
+    #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+    StoreKey {
+        Object(a: ObjectRef),
+        List(a: Kind),
+        Endpoints(a: Name),
+        AnyPolicy,
+        PortGroupUsers(a: Arc<str>),
+        PortNumbers(a: PortName),
+        Memberships(a: Name),
+        InDatabase(a: RowKey),
+        Linked(a: Kind, b: Link),
+        PodsIn(a: Arc<str>),
+    }
+}
+
+mirror_enum! {
+    /// One thing that a unit can read.
+    #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+    ReadKey {
+        Pod(a: Arc<str>, b: Arc<str>),
+        Node(a: Arc<str>),
+        Subnet(a: Arc<str>),
+        Vpc(a: Arc<str>),
+        Namespace(a: Arc<str>),
+        Lease(a: Arc<str>),
+        Usage(a: Arc<str>),
+        NodeNames,
+        VpcSubnets(a: Arc<str>),
+        Overlays,
+        NodeGate,
+        SelectedNodes(a: Selecting),
+        ActiveGateway(a: Arc<str>),
+        HadQuerier(a: Arc<str>),
+        RowUuid(a: RowKey),
+        VipPorts(a: Arc<str>),
+        NamespaceSubnets(a: Arc<str>),
+        OrphanIp(a: Arc<str>),
+        Machine(a: Arc<str>, b: Arc<str>),
+        Interfaces(a: Arc<str>, b: Arc<str>),
+        IpPool(a: Arc<str>),
+        PoolUsage(a: Arc<str>),
+        NamespacePools(a: Arc<str>),
+        Vip(a: Arc<str>),
+        ProviderNetwork(a: Arc<str>),
+        OvnEip(a: Arc<str>),
+        Peers(a: Arc<str>),
+        Vlan(a: Arc<str>),
+        Standing(a: Arc<str>),
+        RouterGateways(a: Arc<str>),
+        Kept(a: Arc<str>),
+        Other(a: &'static str, b: Arc<str>, c: Arc<str>),
+        Schema,
+        Store(a: StoreKey),
+    }
+}
+
+/// The kind under which a key without a released variant appears, with its description as the name.
+const OPAQUE: Kind = Kind::Other("dependency");
+
+impl ReadKey {
+    /// The unit that exists because this object does, if the key is an object's.
+    pub fn unit(&self) -> Option<UnitKey> {
+        self.own().unit()
+    }
+
+    fn of(key: &own::ReadKey) -> Self {
+        Self::released(key)
+            .unwrap_or_else(|| Self::Store(StoreKey::Object(ObjectRef::cluster(OPAQUE, format!("{key:?}")))))
+    }
+}
+
+impl World {
+    /// Projections that changed since the last call.
+    pub fn take_changed(&mut self) -> BTreeSet<ReadKey> {
+        self.take_changed_keys().iter().map(ReadKey::of).collect()
+    }
+}
+
+/// The keys that an engine's units read, computed on demand after each run.
+pub(crate) type ReleasedReads = OnceLock<BTreeMap<ReadKey, own::ReadKey>>;
+
+impl Engine {
+    /// Marks the readers of a changed view, and the object's own unit, for compilation.
+    pub fn changed(&mut self, world: &World, key: &ReadKey) {
+        let own = match key {
+            ReadKey::Store(StoreKey::Object(object)) if object.kind == OPAQUE => {
+                self.released_reads().get(key).cloned()
+            }
+            _ => Some(key.own()),
+        };
+        if let Some(own) = own {
+            self.invalidate(world, &own);
+        }
+    }
+
+    /// What a unit read when it was last compiled.
+    pub fn reads(&self, unit: &UnitKey) -> Vec<&ReadKey> {
+        let released = |key| Some(self.released_reads().get_key_value(&ReadKey::of(key))?.0);
+        self.dependencies(unit).into_iter().filter_map(released).collect()
+    }
+
+    fn released_reads(&self) -> &BTreeMap<ReadKey, own::ReadKey> {
+        self.released_reads.get_or_init(|| {
+            let keys = self.units().flat_map(|(unit, _)| self.dependencies(unit));
+            keys.map(|key| (ReadKey::of(key), key.clone())).collect()
+        })
+    }
+}

@@ -1,0 +1,206 @@
+//! The spec fields that Weir adds to Kube-OVN's kinds.
+//!
+//! The structs in [`crate::kinds`] hold Kube-OVN's fields. [`Extended`] joins one of them with a struct of this module.
+//! The schemas are derived from these structs, so `kubectl explain` prints the comments on their fields.
+
+use std::ops::{Deref, DerefMut};
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
+use schemars::JsonSchema;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Deserializer, Serialize};
+
+use crate::schema::derived;
+
+/// A whole spec. It dereferences to Kube-OVN's fields.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(bound(deserialize = "B: Deserialize<'de>, A: DeserializeOwned + Default"))]
+#[non_exhaustive]
+pub struct Extended<B, A> {
+    /// Kube-OVN's fields.
+    #[serde(flatten)]
+    pub base: B,
+    /// Weir's fields.
+    #[serde(flatten, deserialize_with = "added_or_default")]
+    pub added: A,
+}
+
+/// The API server checks the types of added fields, but not in an object that it stored before the schema had them.
+/// Such an object must stay readable.
+fn added_or_default<'de, D: Deserializer<'de>, A: DeserializeOwned + Default>(
+    deserializer: D,
+) -> Result<A, D::Error> {
+    Ok(serde_json::from_value(serde_json::Value::deserialize(deserializer)?).unwrap_or_default())
+}
+
+impl<B, A> Extended<B, A> {
+    /// Joins both parts.
+    pub fn new(base: B, added: A) -> Self {
+        Self { base, added }
+    }
+}
+
+impl<B, A> Deref for Extended<B, A> {
+    type Target = B;
+
+    fn deref(&self) -> &B {
+        &self.base
+    }
+}
+
+impl<B, A> DerefMut for Extended<B, A> {
+    fn deref_mut(&mut self) -> &mut B {
+        &mut self.base
+    }
+}
+
+/// Declares structs that can gain fields, and whose schemas are derived.
+macro_rules! fields {
+    ($($(#[$meta:meta])* pub struct $name:ident $body:tt)*) => {
+        $(object! {
+            #[derive(JsonSchema)]
+            #[non_exhaustive]
+            $(#[$meta])*
+            pub struct $name $body
+        })*
+    };
+}
+
+fields! {
+    /// The added fields of Subnet and IPPool.
+    pub struct PoolFields {
+        /// Where and whether new addresses are allocated.
+        pub allocation: Allocation,
+        /// Provides addresses for LoadBalancer Services.
+        pub load_balancer: LoadBalancerPool,
+    }
+
+    /// Limits on new allocations.
+    pub struct Allocation {
+        /// The nodes that may use or announce the addresses; all by default.
+        #[schemars(schema_with = "derived::selector")]
+        pub node_selector: Option<LabelSelector>,
+        /// Allocate no new addresses. Those in use stay.
+        pub closed: Option<bool>,
+    }
+
+    /// The settings of a pool for LoadBalancer Services.
+    pub struct LoadBalancerPool {
+        /// How the addresses are served: layer2, bgp or router. A pool needs at least one mode.
+        #[schemars(length(max = 8), extend("x-weir-keywords" = ["layer2|l2", "bgp", "router"]))]
+        pub modes: Option<Vec<String>>,
+        /// If false, only Services that name the pool or Weir's class use it; true by default.
+        pub auto_assign: Option<bool>,
+        /// The interface for layer2 on nodes that have no address in the subnet.
+        pub interface: Option<String>,
+        /// The only namespaces whose Services may use the pool. An empty list admits none.
+        pub namespaces: Option<Vec<String>>,
+    }
+
+    /// The added fields of BgpConf.
+    pub struct BgpConfFields {
+        /// The gateways and nodes that may use these neighbors.
+        pub access: BgpAccess,
+        /// Limits the routes that gateways learn and announce.
+        pub route_filters: RouteFilters,
+        /// The Secret with the TCP MD5 password. It takes precedence over password.
+        pub password_secret_ref: Option<SecretKey>,
+    }
+
+    /// The users of a BgpConf.
+    pub struct BgpAccess {
+        /// The VPCs whose gateways may use the BgpConf. The default is all, or none if nodeSelector is set.
+        pub vpcs: Option<Vec<String>>,
+        /// The nodes whose speakers use the BgpConf; none by default.
+        #[schemars(schema_with = "derived::selector")]
+        pub node_selector: Option<LabelSelector>,
+    }
+
+    /// The route filters of a gateway.
+    pub struct RouteFilters {
+        /// Only routes within these CIDRs are learned. An empty list lets none pass.
+        #[schemars(length(max = 256))]
+        pub import: Option<Vec<String>>,
+        /// Only prefixes within these CIDRs are announced. An empty list lets none pass.
+        #[schemars(length(max = 256))]
+        pub export: Option<Vec<String>>,
+    }
+
+    /// One value of a Secret.
+    #[derive(Eq)]
+    #[schemars(extend("required" = ["name"]))]
+    pub struct SecretKey {
+        /// The name of a Secret in the namespace of the pods that run BGP.
+        pub name: String,
+        /// The key in the Secret; password by default.
+        pub key: Option<String>,
+    }
+
+    /// The added fields of VpcNatGateway.
+    pub struct NatGatewayFields {
+        /// Limits the routes that bgpSpeaker learns and announces. By default it learns none.
+        pub route_filters: RouteFilters,
+        /// The Secret with the TCP MD5 password. It takes precedence over bgpSpeaker.password.
+        pub bgp_password_secret_ref: Option<SecretKey>,
+    }
+
+    /// The added fields of EvpnConf.
+    pub struct EvpnConfFields {
+        /// The gateways that may join the VPN.
+        pub access: EvpnAccess,
+    }
+
+    /// The users of an EvpnConf.
+    pub struct EvpnAccess {
+        /// The VPCs whose gateways may use the EvpnConf; all by default.
+        pub vpcs: Option<Vec<String>>,
+    }
+
+    /// The added fields of SecurityGroup.
+    pub struct SecurityGroupFields {
+        /// The tenants that may use the group.
+        pub access: SecurityGroupAccess,
+    }
+
+    /// The users of a SecurityGroup.
+    pub struct SecurityGroupAccess {
+        /// The restricted namespaces whose pods may join the group; none by default.
+        pub namespaces: Option<Vec<String>>,
+    }
+
+    /// The added fields of Vpc.
+    pub struct VpcFields {
+        /// Cluster-wide access settings. They have an effect only on the default VPC.
+        pub access: VpcAccess,
+    }
+
+    /// Cluster-wide access settings.
+    pub struct VpcAccess {
+        /// What happens to a pod whose VPC does not list its namespace: enforce refuses it, warn reports it.
+        #[schemars(extend("x-weir-keywords" = ["enforce", "warn"]))]
+        pub vpc_namespaces: Option<String>,
+    }
+}
+
+impl SecretKey {
+    /// The key, with its default.
+    pub fn key(&self) -> &str {
+        self.key.as_deref().unwrap_or("password")
+    }
+
+    /// Whether Kubernetes admits the name and the key. Both are then safe as file names.
+    pub(crate) fn is_valid(&self) -> bool {
+        let is_label = |label: &str| {
+            !label.is_empty()
+                && label.trim_matches('-') == label
+                && label.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-')
+        };
+        let key = self.key();
+        self.name.len() <= 253
+            && self.name.split('.').all(is_label)
+            && (1..=253).contains(&key.len())
+            && key != "."
+            && !key.starts_with("..")
+            && key.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c))
+    }
+}
