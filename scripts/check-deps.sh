@@ -36,7 +36,7 @@ for p in meta["packages"]:
 P
 
 # In each of these files, a module imports only those that the file declares before it. Tests and comments are exempt.
-python3 - {controller/core,controller,daemon}/src/lib.rs cli/src/{main,commands/mod}.rs <<'P'
+python3 - {controller/core,controller,daemon}/src/lib.rs controller/core/src/reconcile/mod.rs cli/src/{main,commands/mod}.rs <<'P'
 import pathlib, re, sys
 
 def paths(code):

@@ -15,17 +15,12 @@ pub mod world;
 
 pub mod compile;
 
-pub mod engine;
-
-pub mod desired;
-
-pub mod commit;
-
-pub mod publish;
+mod reconcile;
 
 pub mod pipeline;
 
 mod compat;
+pub use compat::{commit, desired, engine, publish};
 
 #[cfg(test)]
 mod tests;

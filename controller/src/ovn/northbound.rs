@@ -9,8 +9,8 @@ use tracing::{info, warn};
 
 use crate::flags::settings::Settings;
 use crate::telemetry::metrics::Shared;
-use controller_core::model::facts::Table;
 use controller_core::model::io::Input;
+use controller_core::model::monitored_tables;
 
 /// Database name.
 pub const DATABASE: &str = "OVN_Northbound";
@@ -21,8 +21,8 @@ pub const DATABASE: &str = "OVN_Northbound";
 /// If the endpoints are invalid.
 pub fn options(settings: &Settings) -> Result<Options, String> {
     let mut options = super::session_options(settings, "--ovn-nb-addr", &settings.nb_endpoints, DATABASE)?;
-    for table in Table::ALL {
-        options = options.table(table.name(), table.columns().iter().copied());
+    for (table, columns) in monitored_tables() {
+        options = options.table(table, columns.iter().copied());
     }
     // The commit stage indexes rows by natural keys, which the schema's indexes only partly cover.
     options.schema_indexes = false;

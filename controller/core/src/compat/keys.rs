@@ -1,11 +1,10 @@
 //! The released keys of the dependency graph.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::net::IpAddr;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use super::mirror::Mirror;
-use crate::engine::Engine;
 use crate::model::dependencies::{self as own, Name, PortName};
 use crate::model::facts::{Kind, ObjectRef, RowKey};
 use crate::model::view::{Selecting, UnitKey};
@@ -86,7 +85,7 @@ mirror_enum! {
 }
 
 /// The kind under which a key without a released variant appears, with its description as the name.
-const OPAQUE: Kind = Kind::Other("dependency");
+pub(super) const OPAQUE: Kind = Kind::Other("dependency");
 
 impl ReadKey {
     /// The unit that exists because this object does, if the key is an object's.
@@ -94,7 +93,7 @@ impl ReadKey {
         self.own().unit()
     }
 
-    fn of(key: &own::ReadKey) -> Self {
+    pub(super) fn of(key: &own::ReadKey) -> Self {
         Self::released(key)
             .unwrap_or_else(|| Self::Store(StoreKey::Object(ObjectRef::cluster(OPAQUE, format!("{key:?}")))))
     }
@@ -104,36 +103,5 @@ impl World {
     /// Projections that changed since the last call.
     pub fn take_changed(&mut self) -> BTreeSet<ReadKey> {
         self.take_changed_keys().iter().map(ReadKey::of).collect()
-    }
-}
-
-/// The keys that an engine's units read, computed on demand after each run.
-pub(crate) type ReleasedReads = OnceLock<BTreeMap<ReadKey, own::ReadKey>>;
-
-impl Engine {
-    /// Marks the readers of a changed view, and the object's own unit, for compilation.
-    pub fn changed(&mut self, world: &World, key: &ReadKey) {
-        let own = match key {
-            ReadKey::Store(StoreKey::Object(object)) if object.kind == OPAQUE => {
-                self.released_reads().get(key).cloned()
-            }
-            _ => Some(key.own()),
-        };
-        if let Some(own) = own {
-            self.invalidate(world, &own);
-        }
-    }
-
-    /// What a unit read when it was last compiled.
-    pub fn reads(&self, unit: &UnitKey) -> Vec<&ReadKey> {
-        let released = |key| Some(self.released_reads().get_key_value(&ReadKey::of(key))?.0);
-        self.dependencies(unit).into_iter().filter_map(released).collect()
-    }
-
-    fn released_reads(&self) -> &BTreeMap<ReadKey, own::ReadKey> {
-        self.released_reads.get_or_init(|| {
-            let keys = self.units().flat_map(|(unit, _)| self.dependencies(unit));
-            keys.map(|key| (ReadKey::of(key), key.clone())).collect()
-        })
     }
 }

@@ -1,15 +1,17 @@
 //! Conversions between a released type and the core's own type of the same shape.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use crate::model::dependencies::{Name, PortName};
-use crate::model::facts::{Kind, ObjectRef, RowKey};
-use crate::model::view::Selecting;
+use crate::model::compiled::{EventFact, Kind, KubeFact, MapColumn, ObjectRef};
+use crate::model::dependencies::PortName;
+use crate::model::strings::StringMap;
+use crate::model::view::{Selecting, SharedUnit, UnitKey};
 use crate::model::watched::Protocol;
 
 /// A released type whose values all exist in `Own` too.
-pub(super) trait Mirror<Own>: Sized {
+pub(crate) trait Mirror<Own>: Sized {
     fn own(&self) -> Own;
 
     /// `None` for a value that only the core's type can express.
@@ -31,7 +33,73 @@ macro_rules! shared {
     };
 }
 
-shared!(Arc<str>, &'static str, u16, IpAddr, Kind, Name, ObjectRef, PortName, Protocol, RowKey, Selecting);
+shared!(Arc<str>, &'static str, u16, IpAddr, Kind, ObjectRef, PortName, Protocol, Selecting);
+shared!(
+    Box<MapColumn>,
+    Box<[ObjectRef]>,
+    Box<[u64]>,
+    EventFact,
+    KubeFact,
+    SharedUnit,
+    StringMap,
+    UnitKey,
+    ovsdb::Value
+);
+
+impl<Own, T: Mirror<Own>> Mirror<Option<Own>> for Option<T> {
+    fn own(&self) -> Option<Own> {
+        self.as_ref().map(T::own)
+    }
+
+    fn released(own: &Option<Own>) -> Option<Self> {
+        own.as_ref().map_or(Some(None), |own| T::released(own).map(Some))
+    }
+}
+
+impl<Own, T: Mirror<Own>> Mirror<Arc<Own>> for Arc<T> {
+    fn own(&self) -> Arc<Own> {
+        Arc::new(T::own(self))
+    }
+
+    fn released(own: &Arc<Own>) -> Option<Self> {
+        T::released(own).map(Arc::new)
+    }
+}
+
+impl<Own, T: Mirror<Own>, Shared: Clone> Mirror<(Own, Shared)> for (T, Shared) {
+    fn own(&self) -> (Own, Shared) {
+        (self.0.own(), self.1.clone())
+    }
+
+    fn released(own: &(Own, Shared)) -> Option<Self> {
+        Some((T::released(&own.0)?, own.1.clone()))
+    }
+}
+
+impl<Own, T: Mirror<Own>> Mirror<Vec<Own>> for Vec<T> {
+    fn own(&self) -> Vec<Own> {
+        self.iter().map(T::own).collect()
+    }
+
+    fn released(own: &Vec<Own>) -> Option<Self> {
+        Some(own.iter().filter_map(T::released).collect())
+    }
+}
+
+impl<Own: Ord, T: Mirror<Own> + Ord> Mirror<BTreeSet<Own>> for BTreeSet<T> {
+    fn own(&self) -> BTreeSet<Own> {
+        self.iter().map(T::own).collect()
+    }
+
+    fn released(own: &BTreeSet<Own>) -> Option<Self> {
+        Some(own.iter().filter_map(T::released).collect())
+    }
+}
+
+/// The released form of a collection, without the elements that have none.
+pub(super) fn released<Own, T: Mirror<Own> + Default>(own: &Own) -> T {
+    T::released(own).unwrap_or_default()
+}
 
 /// Declares a released enum that mirrors the one of the same name in the module `own`.
 macro_rules! mirror_enum {
@@ -55,6 +123,27 @@ macro_rules! mirror_enum {
                     $(own::$name::$variant $(($($field),*))? => Some(Self::$variant $(($(Mirror::released($field)?),*))?),)*
                     _ => None,
                 }
+            }
+        }
+    };
+}
+
+/// Like `mirror_enum`, for a struct.
+macro_rules! mirror_struct {
+    ($(#[$meta:meta])* $name:ident { $($(#[$attribute:meta])* $field:ident: $type:ty,)* }) => {
+        $(#[$meta])*
+        #[allow(missing_docs)]
+        pub struct $name {
+            $($(#[$attribute])* pub $field: $type,)*
+        }
+
+        impl Mirror<own::$name> for $name {
+            fn own(&self) -> own::$name {
+                own::$name { $($field: self.$field.own(),)* }
+            }
+
+            fn released(value: &own::$name) -> Option<Self> {
+                Some(Self { $($field: Mirror::released(&value.$field)?,)* })
             }
         }
     };

@@ -8,7 +8,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use super::{View, rows};
-use crate::model::facts::{Facts, Fields, Gate, ObjectRef};
+use crate::model::compiled::{Facts, Fields, Gate, ObjectRef};
 use crate::model::validate::accepted;
 use crate::model::watched::Object;
 

@@ -10,8 +10,8 @@ use ipnet::IpNet;
 use ovsdb::Value;
 
 use super::rows::{self, RowBuilder};
+use crate::model::compiled::{Column, Facts, RowKey, Table};
 use crate::model::cost::{ADDRESSES_PER_ACL, PORTS_PER_ACL};
-use crate::model::facts::{Column, Facts, RowKey, Table};
 use crate::model::objects::Protocol;
 
 pub(super) const FAMILIES: [Family; 2] = [Family::V4, Family::V6];

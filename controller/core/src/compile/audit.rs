@@ -10,7 +10,7 @@ use crds::{SubnetSpec, keys};
 use super::acl::Direction;
 use super::admin_policy::LAST;
 use super::{View, rows};
-use crate::model::facts::{Facts, ObjectRef, RowKey, Table};
+use crate::model::compiled::{Facts, ObjectRef, RowKey, Table};
 use crate::model::objects::PolicySpec;
 
 /// Whether a NetworkPolicy is in audit mode, which is then reported.

@@ -9,7 +9,7 @@ use ovsdb::Value;
 use super::acl::{self, Direction, FAMILIES};
 use super::rows;
 use crate::compile::View;
-use crate::model::facts::{CLUSTER_IP_SET, Column, Facts, MemberFact, RowKey, Table};
+use crate::model::compiled::{CLUSTER_IP_SET, Column, Facts, MemberFact, RowKey, Table};
 use crate::model::io::Config;
 use crate::model::objects::{Protocol, ServiceSpec};
 use crate::model::strings::digest;

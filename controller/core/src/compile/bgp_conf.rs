@@ -3,7 +3,7 @@
 use crds::bgp::{Evpn, Peering};
 
 use super::{report, rows};
-use crate::model::facts::Facts;
+use crate::model::compiled::Facts;
 use crate::model::settings::{Setting, access, route_filters};
 use crate::model::watched::{BgpConf, EvpnConf};
 

@@ -10,7 +10,7 @@ use ovsdb::Value;
 use super::{rows, u2o};
 use crate::compile::View;
 use crate::ipam::mac;
-use crate::model::facts::{Column, Facts, Gone, RowKey, Table};
+use crate::model::compiled::{Column, Facts, Gone, RowKey, Table};
 use crate::model::view::{Allocation, AllocationStatus, PodView, SubnetView};
 
 /// The server identifier in replies: an address that no host has.

@@ -14,7 +14,7 @@ use super::report::{self, text};
 use super::rows;
 use super::vpc::external;
 use crate::compile::View;
-use crate::model::facts::{Facts, Fields, Gate, Keep, Kind, KubeFact, ObjectRef, RowKey, Table};
+use crate::model::compiled::{Facts, Fields, Gate, Keep, Kind, KubeFact, ObjectRef, RowKey, Table};
 use crate::model::objects::OvnEip;
 use crate::model::view::{Allocation, AllocationStatus, EipType, EipView};
 

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::rows::{self, RowBuilder, root, top};
 use crate::compile::View;
-use crate::model::facts::{Column, Facts, Fields, Gate, Kind, KubeFact, ObjectRef, RowKey, Table};
+use crate::model::compiled::{Column, Facts, Fields, Gate, Kind, KubeFact, ObjectRef, RowKey, Table};
 use crate::model::io::{Config, DefaultUnderlay};
 
 pub(super) fn compile(view: &dyn View) -> Facts {

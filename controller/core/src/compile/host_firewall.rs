@@ -4,8 +4,8 @@ use serde_json::json;
 
 use super::View;
 use super::report::{self, invalid};
+use crate::model::compiled::Facts;
 use crate::model::extensions::HostFirewall;
-use crate::model::facts::Facts;
 use crate::model::labels::Labels;
 use crate::model::objects::Node;
 use crate::model::validate::summary;

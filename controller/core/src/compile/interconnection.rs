@@ -12,7 +12,7 @@ use serde_json::json;
 
 use super::report::{self, Outcome, invalid};
 use super::{View, gateway_nodes, rows, steering};
-use crate::model::facts::{Column, Facts, Fields, Gate, Kind};
+use crate::model::compiled::{Column, Facts, Fields, Gate, Kind};
 use crate::model::links;
 use crate::model::objects::{ConfigMap, Node};
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::rows;
 use crate::compile::View;
-use crate::model::facts::{Facts, Fields, Gate, Kind, ObjectRef};
+use crate::model::compiled::{Facts, Fields, Gate, Kind, ObjectRef};
 
 pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
     let mut facts = Facts::default();

@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::rows;
 use crate::compile::View;
-use crate::model::facts::{Facts, Fields, Gate, Keep, Kind, ObjectRef, RowKey, Table};
+use crate::model::compiled::{Facts, Fields, Gate, Keep, Kind, ObjectRef, RowKey, Table};
 use crate::model::validate;
 use crate::model::view::{IpPoolView, PoolUsage, Usage};
 

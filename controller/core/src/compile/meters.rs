@@ -4,8 +4,9 @@
 use ovsdb::Value;
 
 use super::rows;
+pub use crate::compat::compile::copp_name;
 use crate::compile::View;
-use crate::model::facts::{Facts, RowKey, Table};
+use crate::model::compiled::{Facts, RowKey, Table};
 
 /// Name prefix of these meters, and of the `Copp` rows that refer to them.
 pub const PREFIX: &str = "weir_limit_";
@@ -22,7 +23,7 @@ const CLASSES: [(&str, &[&str]); 3] = [
 ];
 
 /// The name of the `Copp` row of a switch or router.
-pub fn copp_name(table: Table, name: &str) -> String {
+pub(crate) fn copp_row_name(table: Table, name: &str) -> String {
     format!("{PREFIX}{}_{name}", if table == Table::LogicalRouter { "router" } else { "switch" })
 }
 
@@ -37,7 +38,7 @@ pub fn copp_meters(copp: &str) -> impl Iterator<Item = (&'static str, String)> {
 pub(super) fn control_plane(view: &dyn View, table: Table, name: &str, facts: &mut Facts) {
     let rate = view.stores().isolation().control_plane_rate;
     for (class, _) in CLASSES.iter().filter(|_| rate > 0) {
-        add(&format!("{}_{class}", copp_name(table, name)), rate, rate, facts);
+        add(&format!("{}_{class}", copp_row_name(table, name)), rate, rate, facts);
     }
 }
 

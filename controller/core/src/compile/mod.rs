@@ -83,19 +83,21 @@ mod vlan;
 mod vpc;
 mod vpc_dns;
 
+pub use crate::compat::compile::{Compile, compile};
 pub use globals::unhonoured as unhonoured_options;
 pub use subnet::gateway::listed as gateway_nodes;
 pub(crate) use subnet::{querier, u2o};
-pub use view::{Compile, View};
+pub(crate) use view::Compiler;
+pub use view::View;
 pub(crate) use vpc::{bfd, routes};
 
-use crate::model::facts::{Facts, Kind};
+use crate::model::compiled::{Facts, Kind};
 use crate::model::validate::annotations;
 use crate::model::view::{SharedUnit, UnitKey};
 use crate::model::watched::Object;
 
 /// Compiles one unit. A unit whose object is gone has no facts.
-pub fn compile(view: &dyn View, key: &UnitKey) -> Facts {
+pub(crate) fn facts_of(view: &dyn View, key: &UnitKey) -> Facts {
     let mut facts = unit(view, key);
     if let Some(object) = key.object()
         && let Some((uid, warning)) = view.stores().annotation_warning(&object)

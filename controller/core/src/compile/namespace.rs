@@ -7,7 +7,7 @@ use crds::keys;
 
 use super::{meters, policy, restricted, rows};
 use crate::compile::View;
-use crate::model::facts::{Facts, Fields, Gate, Kind, ObjectRef};
+use crate::model::compiled::{Facts, Fields, Gate, Kind, ObjectRef};
 
 pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
     let mut facts = Facts::default();

@@ -13,7 +13,7 @@ use serde_json::json;
 
 use super::{balancer, own_node, rows};
 use crate::compile::View;
-use crate::model::facts::{Facts, Fields, Gate, Keep, Kind, KubeFact, ObjectRef, RowKey, Table};
+use crate::model::compiled::{Facts, Fields, Gate, Keep, Kind, KubeFact, ObjectRef, RowKey, Table};
 use crate::model::io::Config;
 use crate::model::objects::StringMap;
 use crate::model::view::{Allocation, AllocationStatus, NodeView, Overlay, SubnetView};

@@ -1,7 +1,7 @@
 //! Deletes the cluster-scoped objects whose namespaced owner is gone, which Kubernetes does not do.
 
 use super::{View, report, rows};
-use crate::model::facts::{Facts, Fields, Gate};
+use crate::model::compiled::{Facts, Fields, Gate};
 use crate::model::owner::GeneratedFor;
 use crate::model::watched::Object;
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::rows::{self, NOT_YET};
 use crate::compile::View;
-use crate::model::facts::{Facts, Gate, Kind, ObjectRef};
+use crate::model::compiled::{Facts, Gate, Kind, ObjectRef};
 
 pub(super) fn compile(view: &dyn View, plural: &'static str, namespace: &Arc<str>, name: &Arc<str>) -> Facts {
     let mut facts = Facts::default();

@@ -14,7 +14,7 @@ use super::admin_policy::LAST;
 use super::policy::{DROP, NODE};
 use super::rows::{self, DEFAULT_TIER};
 use crate::compile::View;
-use crate::model::facts::{Facts, RowKey, Table};
+use crate::model::compiled::{Facts, RowKey, Table};
 use crate::model::links::{Link, UNUSUAL_NODE_PORT};
 use crate::model::objects::{Parsed, Protocol, ServiceSpec};
 

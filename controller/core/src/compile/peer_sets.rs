@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::compile::View;
-use crate::model::facts::Kind;
+use crate::model::compiled::Kind;
 use crate::model::selector::PodSelector;
 use crate::model::strings::digest;
 

@@ -15,7 +15,7 @@ use super::subnet::acls;
 use super::subnet::localnet::{self, Segment};
 use super::{dhcp, nat, restricted, rows, security_group, selected, steering, u2o};
 use crate::compile::View;
-use crate::model::facts::{
+use crate::model::compiled::{
     Column, EventFact, Facts, Fields, Gate, Gone, Keep, Kind, KubeFact, ObjectRef, RowKey, Table,
 };
 use crate::model::io::Config;

@@ -14,7 +14,7 @@ use super::rows::{self, DEFAULT_TIER};
 use super::{audit, domain_names, meters, peer_sets, policy_gaps};
 use crate::compile::View;
 use crate::model::block_list::BlockList;
-use crate::model::facts::{EntryFact, Facts, Kind, ObjectRef, RowKey, Table};
+use crate::model::compiled::{EntryFact, Facts, Kind, ObjectRef, RowKey, Table};
 use crate::model::isolation::{OVER_BUDGET, RESTRICTED};
 use crate::model::objects::{Parsed, Peer, PolicyRule, PolicySpec, Ports};
 use crate::model::selector::{PodSelector, sets_in, without_domains};

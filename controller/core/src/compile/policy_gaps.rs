@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crds::keys;
 
 use super::{View, balancer, rows};
-use crate::model::facts::{Facts, Kind, ObjectRef};
+use crate::model::compiled::{Facts, Kind, ObjectRef};
 use crate::model::links::WITHOUT_LOAD_BALANCERS;
 use crate::model::objects::{Parsed, PolicySpec};
 use crate::model::view::SubnetView;

@@ -8,7 +8,7 @@ use serde_json::json;
 
 use super::rows;
 use crate::compile::View;
-use crate::model::facts::{Facts, Fields, Gate, Kind, NodeCondition, ObjectRef};
+use crate::model::compiled::{Facts, Fields, Gate, Kind, NodeCondition, ObjectRef};
 use crate::model::view::{ProviderNode, ProviderView};
 
 /// Reasons of the per-node conditions.

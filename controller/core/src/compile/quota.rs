@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 
 use super::View;
 use super::report::{Outcome, problem};
+use crate::model::compiled::Kind;
 use crate::model::extensions::{TenantNetwork, TenantNetworkClass};
-use crate::model::facts::Kind;
 use crate::model::links;
 use crate::model::owner::GeneratedFor;
 use crate::model::watched::{Meta, Object};

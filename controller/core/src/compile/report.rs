@@ -6,8 +6,8 @@ use serde_json::Value;
 
 use super::rows::{self, NOT_YET};
 use crate::compile::View;
+use crate::model::compiled::{Facts, Fields, Gate, Kind, ObjectRef};
 use crate::model::cost;
-use crate::model::facts::{Facts, Fields, Gate, Kind, ObjectRef};
 use crate::model::isolation::OVER_BUDGET;
 use crate::model::kinds::HasKind;
 use crate::model::objects::Payload;

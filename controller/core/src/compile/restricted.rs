@@ -8,7 +8,7 @@ use crds::keys;
 
 use super::rows;
 use crate::compile::View;
-use crate::model::facts::{Facts, Kind, ObjectRef};
+use crate::model::compiled::{Facts, Kind, ObjectRef};
 use crate::model::isolation::{NOT_ADMITTED, POD_SECURITY, RESTRICTED};
 use crate::model::objects::StringMap;
 use crate::model::port_options::{self, PortVip};

@@ -11,7 +11,7 @@ use ovsdb::Value;
 
 use super::rows;
 use crate::compile::View;
-use crate::model::facts::{Column, Facts, Fields, Gate, Keep, Kind, KubeFact, ObjectRef, RowKey, Table};
+use crate::model::compiled::{Column, Facts, Fields, Gate, Keep, Kind, KubeFact, ObjectRef, RowKey, Table};
 use crate::model::view::{Allocation, AllocationStatus, RetainedView};
 
 pub(super) fn compile(view: &dyn View, port: &Arc<str>) -> Facts {

@@ -11,7 +11,7 @@ use ovn_syntax::Match;
 use ovsdb::Value;
 
 use crate::compile::View;
-use crate::model::facts::{
+use crate::model::compiled::{
     Column, Columns, EntryFact, EventFact, Facts, Fields, Gate, KubeFact, MemberFact, ObjectRef, RowFact,
     RowKey, Table,
 };

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::admin_policy::{self, Part};
 use super::{gateway, peer_sets, policy, policy_gaps, rows, steering};
 use crate::compile::View;
-use crate::model::facts::{Facts, Kind, ObjectRef};
+use crate::model::compiled::{Facts, Kind, ObjectRef};
 use crate::model::isolation::OVER_BUDGET;
 use crate::model::selector::PodSelector;
 use crate::model::view::Allocation;

@@ -2,7 +2,7 @@
 
 use super::service::pools::Pool;
 use super::{View, rows};
-use crate::model::facts::Facts;
+use crate::model::compiled::Facts;
 use crate::model::settings::{PoolSettings, Setting, access, route_filters};
 use crate::model::validate;
 use crate::model::watched::Object;

@@ -10,7 +10,7 @@ use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 
 use super::report::{self, Outcome, invalid};
 use super::{View, acl, rows};
-use crate::model::facts::Facts;
+use crate::model::compiled::Facts;
 use crate::model::strings::digest;
 use crate::model::validate;
 

@@ -1,9 +1,11 @@
 //! What a compile function may read.
 
 use std::collections::BTreeSet;
+use std::panic::RefUnwindSafe;
 use std::sync::Arc;
 
-use crate::model::facts::{Facts, RowKey};
+use crate::compat::facts::RowKey;
+use crate::model::compiled::Facts;
 use crate::model::view::{
     Allocation, AllocationStatus, EipView, FailoverState, Interfaces, IpPoolView, NodeGate, NodeView,
     Overlay, PodView, PoolUsage, ProviderView, RetainedView, Selecting, SubnetView, UnitKey, Usage, VipView,
@@ -103,5 +105,5 @@ pub trait View {
     fn has_column(&self, table: &str, column: &str) -> bool;
 }
 
-/// The signature of a compile function.
-pub type Compile = fn(&dyn View, &UnitKey) -> Facts;
+/// A compile function.
+pub(crate) type Compiler = Arc<dyn Fn(&dyn View, &UnitKey) -> Facts + Send + Sync + RefUnwindSafe>;

@@ -15,7 +15,7 @@ use serde_json::json;
 use super::report;
 use super::rows::{self, NOT_YET};
 use crate::compile::View;
-use crate::model::facts::{Facts, Fields, Gate, Keep, Kind, ObjectRef, RowKey, Table};
+use crate::model::compiled::{Facts, Fields, Gate, Keep, Kind, ObjectRef, RowKey, Table};
 use crate::model::objects::Vip;
 use crate::model::view::{Allocation, AllocationStatus, SubnetView, VipView};
 

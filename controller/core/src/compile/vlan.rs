@@ -8,7 +8,7 @@ use serde_json::json;
 
 use super::rows;
 use crate::compile::View;
-use crate::model::facts::{Facts, Fields, Gate, Kind, ObjectRef};
+use crate::model::compiled::{Facts, Fields, Gate, Kind, ObjectRef};
 
 /// Condition reason: deletion is waiting for its Subnets.
 const IN_USE: &str = "InUse";

@@ -13,7 +13,7 @@ use super::report::{self, Outcome, conflict, found, invalid, pending, problem};
 use super::rows;
 use super::steering;
 use crate::compile::View;
-use crate::model::facts::{Facts, Kind, ObjectRef};
+use crate::model::compiled::{Facts, Kind, ObjectRef};
 use crate::model::links::Link;
 use crate::model::validate::summary;
 use crate::model::watched::{ConfigMap, DNS_SETTINGS, Nad, Object, Parsed, ServiceSpec, VpcDns};

@@ -6,7 +6,7 @@
 
 use ipnet::IpNet;
 
-use super::facts::BLOCKED_SET;
+use super::compiled::BLOCKED_SET;
 use super::objects::{Peer, PolicyRule};
 use super::strings::digest;
 

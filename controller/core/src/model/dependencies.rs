@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use crate::model::facts::{Kind, ObjectRef, RowKey};
+use crate::model::compiled::{Kind, ObjectRef, RowKey};
 pub(crate) use crate::model::links::Link;
 use crate::model::objects::Protocol;
 use crate::model::view::{Selecting, UnitKey};

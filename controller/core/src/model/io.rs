@@ -6,7 +6,7 @@ use std::sync::Arc;
 use ovsdb::{Operation, OperationResult, Replica, RowChange, Schema, TransactError};
 use serde::Serialize;
 
-use crate::model::facts::{EventFact, Kind, ObjectRef};
+use crate::model::compiled::{EventFact, Kind, ObjectRef};
 use crate::model::objects::Object;
 
 /// Validated settings from flags and environment.

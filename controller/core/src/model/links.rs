@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use crds::{keys, names, net};
 
-use super::facts::Kind;
+use super::compiled::Kind;
 use super::owner::GeneratedFor;
 use super::settings::PoolSettings;
 use super::watched::{EXTERNAL_SETTINGS, Meta, Object, Protocol, ServiceSpec};

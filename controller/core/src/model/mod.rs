@@ -1,12 +1,12 @@
 //! The data that the stages exchange: objects, views, facts, and the pipeline's inputs and outputs.
 
 pub(crate) mod block_list;
+pub(crate) mod compiled;
 pub(crate) mod cost;
 pub mod datapath;
 pub mod decode;
 pub(crate) mod dependencies;
 pub(crate) mod extensions;
-pub mod facts;
 pub mod io;
 pub mod isolation;
 pub(crate) mod kinds;
@@ -26,4 +26,5 @@ pub mod verify;
 pub mod view;
 pub(crate) mod watched;
 
-pub use crate::compat::{keys, objects};
+pub use crate::compat::{facts, keys, objects};
+pub use compiled::monitored_tables;

@@ -4,7 +4,7 @@ use std::fmt;
 
 use crds::keys;
 
-use super::facts::{Kind, ObjectRef};
+use super::compiled::{Kind, ObjectRef};
 use super::objects::Meta;
 use super::resource::Resource;
 

@@ -1,6 +1,6 @@
 //! API resources: the group, scope and paths of each kind.
 
-use crate::model::facts::{Kind, ObjectRef};
+use crate::model::compiled::{Kind, ObjectRef};
 use crate::model::io::Config;
 
 /// The base path and `apiVersion` of an API group.

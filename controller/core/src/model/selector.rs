@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde::Serialize;
 
-use super::facts::SELECTOR_SET;
+use super::compiled::SELECTOR_SET;
 use super::labels::Labels;
 use super::objects::Protocol;
 use super::strings::digest;

@@ -1,6 +1,6 @@
 //! What the pipeline takes in. These types can gain kinds, fields and variants.
 
-use super::facts::{Kind, ObjectRef};
+use super::compiled::{Kind, ObjectRef};
 use super::io::Input;
 use super::watched::{Meta, Object};
 

@@ -10,7 +10,7 @@ use crds::flows::Rule;
 
 use crate::compile::rows::DEFAULT_TIER;
 use crate::compile::{admin_policy, domain_names, policy};
-use crate::model::facts::ObjectRef;
+use crate::model::compiled::ObjectRef;
 use crate::model::resource::Resource;
 use crate::model::selector::Scope;
 use crate::model::watched::{

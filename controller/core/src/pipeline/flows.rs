@@ -7,7 +7,7 @@ use crds::flows::{self, End, Flow, Record, Rule, Verdict};
 
 use super::Core;
 use super::audit::{self, Party, Seen};
-use crate::model::facts::Kind;
+use crate::model::compiled::Kind;
 use crate::model::objects::{Pod, Protocol};
 
 /// Labels and Services are copied into every record of a pod.

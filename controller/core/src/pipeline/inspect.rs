@@ -7,10 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Value, json};
 
 use super::{Core, Counters};
-use crate::model::facts::{Keep, Kind, ObjectRef, RowKey, Table};
+use crate::model::compiled::{Keep, Kind, ObjectRef, RowKey, Table};
 use crate::model::verify::Differences;
 use crate::model::view::UnitKey;
-use crate::publish::Source;
+use crate::reconcile::publish::Source;
 
 /// The most warnings about isolation in a status.
 const LISTED_WARNINGS: usize = 5000;

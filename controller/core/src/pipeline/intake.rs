@@ -6,8 +6,8 @@ use ovsdb::RowChange;
 
 use super::Core;
 use super::pacing::{Bill, Change};
-use crate::commit;
-use crate::model::facts::{Kind, Table};
+use crate::model::compiled::{Kind, Table};
+use crate::reconcile::commit;
 
 /// The most waiting changes that one input releases.
 const RELEASES: usize = 32;

@@ -17,18 +17,18 @@ mod unreadable;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::commit::{self, Commit};
-use crate::compile::{Compile, policy};
-use crate::desired::Desired;
-use crate::engine::{Engine, SchemaFacts};
+use crate::compile::{Compiler, policy};
+use crate::model::compiled::{EventFact, Facts, Fields, Keep, Kind, ObjectRef, RowKey, Table};
 use crate::model::datapath::Datapath;
 use crate::model::dependencies::ReadKey;
-use crate::model::facts::{EventFact, Facts, Fields, Keep, Kind, ObjectRef, RowKey, Table};
 use crate::model::io::{Config, Input, Output};
 use crate::model::isolation::{Isolation, NOT_ADMITTED, OVER_BUDGET, RESTRICTED};
 use crate::model::update::Update;
 use crate::model::view::UnitKey;
-use crate::publish::{self, Publish, Source};
+use crate::reconcile::commit::{self, Commit};
+use crate::reconcile::desired::Desired;
+use crate::reconcile::engine::{Engine, SchemaFacts};
+use crate::reconcile::publish::{self, Publish, Source};
 use crate::world::World;
 use pacing::{Bill, Change, Pacer};
 pub use preview::{Fork, Preview, Problem};
@@ -111,8 +111,7 @@ pub struct Core {
 }
 
 impl Core {
-    /// An empty core. `compile` is [`crate::compile::compile`] in production.
-    pub fn new(config: Config, compile: Compile) -> Self {
+    pub(crate) fn with_compiler(config: Config, compile: Compiler) -> Self {
         Self {
             world: World::new(Arc::new(config)),
             engine: Engine::new(compile),
@@ -255,7 +254,7 @@ impl Core {
                 Table::Bfd => self.world.session_row(&key.key, self.commit.session(key)),
                 // Only the options of subnets appear in a status, not those of ports.
                 Table::DhcpOptions if key.key.ends_with('|') => {
-                    self.world.note_row(key, self.commit.uuid_of(key));
+                    self.world.set_uuid(key, self.commit.uuid_of(key));
                 }
                 _ => {}
             }
@@ -367,7 +366,8 @@ impl Core {
     /// Keeps NetworkPolicies, whose names tenants choose, away from all other port groups.
     fn note_port_group(&mut self, key: &RowKey) {
         let stated = self.desired.owners(key).any(|unit| !unit.is_network_policy());
-        let foreign = self.commit.row(key).is_some_and(|row| !crate::commit::claims::is_policy_group(row));
+        let foreign =
+            self.commit.row(key).is_some_and(|row| !crate::reconcile::commit::claims::is_policy_group(row));
         self.world.stores_mut().reserve_port_group(&key.key, stated || foreign);
     }
 

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use serde::Serialize;
 
 use super::Core;
-use crate::compile::Compile;
+use crate::compile::Compiler;
+use crate::model::compiled::Fields;
 use crate::model::datapath::Datapath;
-use crate::model::facts::Fields;
 use crate::model::io::{Config, Input};
 use crate::model::isolation::Isolation;
 use crate::model::objects::Object;
@@ -20,7 +20,7 @@ pub struct Fork {
     config: Config,
     isolation: Isolation,
     datapath: Datapath,
-    compile: Compile,
+    compile: Compiler,
     inputs: Vec<Update>,
     unix_s: i64,
 }
@@ -77,8 +77,9 @@ impl Core {
 impl Fork {
     /// Takes as long as a startup without the lists.
     pub fn preview(self, objects: Vec<Object>) -> Preview {
-        let mut core =
-            Core::new(self.config, self.compile).with_isolation(self.isolation).with_datapath(self.datapath);
+        let mut core = Core::with_compiler(self.config, self.compile)
+            .with_isolation(self.isolation)
+            .with_datapath(self.datapath);
         for input in self.inputs {
             core.update(0, self.unix_s, input);
         }

@@ -7,7 +7,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelectorRequirement;
 
 use super::Core;
 use crate::compile;
-use crate::model::facts::{Fields, Kind};
+use crate::model::compiled::{Fields, Kind};
 use crate::model::review::{Finding, Severity};
 use crate::model::update::Decoded;
 use crate::model::watched::Object;
@@ -78,7 +78,9 @@ impl Core {
 
     fn findings_of(&self, object: &Object) -> BTreeSet<Finding> {
         let (reference, mut found) = (object.reference(), BTreeSet::from_iter(self.world.objections(object)));
-        let facts = crate::engine::look(&self.world, &self.schema, |view| compile::candidate(view, object));
+        let facts = crate::reconcile::engine::look(&self.world, &self.schema, |view| {
+            compile::candidate(view, object)
+        });
         let conditions =
             facts.kube.iter().filter(|fact| fact.object == reference).filter_map(|fact| match &fact.fields {
                 Fields::Condition { r#type, status: false, reason, message } if &**r#type == "Ready" => {

@@ -5,8 +5,8 @@
 //! except those of kinds without which the controller does not start.
 
 use super::Core;
-use crate::commit::claims;
-use crate::model::facts::{Keep, Kind};
+use crate::model::compiled::{Keep, Kind};
+use crate::reconcile::commit::claims;
 
 impl Core {
     pub(super) fn note_unreadable(&mut self, kind: Kind) {

@@ -10,8 +10,8 @@ mod targets;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use crate::model::compiled::ObjectRef;
 use crate::model::dependencies::Name;
-use crate::model::facts::ObjectRef;
 use crate::model::labels::Labels;
 use crate::model::labels::{Anchor, anchors};
 use crate::model::objects::NamedPort;

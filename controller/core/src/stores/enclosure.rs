@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::{Store, StoreKey, StoreReader, Stores};
-use crate::model::facts::{Kind, ObjectRef};
+use crate::model::compiled::{Kind, ObjectRef};
 use crate::model::owner::GeneratedFor;
 use crate::model::selector::PodSelector;
 use crate::model::verify::Differences;

@@ -17,9 +17,9 @@ use std::sync::Arc;
 
 use crds::names;
 
+use crate::model::compiled::{Kind, ObjectRef, RowKey};
 use crate::model::datapath::Datapath;
 use crate::model::dependencies::{Name, PortName, ReadKey, StoreKey};
-use crate::model::facts::{Kind, ObjectRef, RowKey};
 use crate::model::isolation::{Isolation, Profile};
 use crate::model::labels::Labels;
 use crate::model::links::{self, Link};

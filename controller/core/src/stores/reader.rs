@@ -7,9 +7,9 @@ use std::net::IpAddr;
 use std::sync::{Arc, LazyLock};
 
 use super::{COMPETING, Store, StoreKey, Stores};
+use crate::model::compiled::{Kind, ObjectRef, RowKey, Table};
 use crate::model::datapath::Datapath;
 use crate::model::dependencies::{PortName, ReadKey};
-use crate::model::facts::{Kind, ObjectRef, RowKey, Table};
 use crate::model::isolation::Isolation;
 use crate::model::kinds::Typed;
 use crate::model::labels::Labels;

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use crds::SubnetSpec;
 
 use super::{Store, StoreKey, StoreReader};
+use crate::model::compiled::{Kind, ObjectRef};
 use crate::model::extensions::{TenantNetwork, TenantNetworkClass};
-use crate::model::facts::{Kind, ObjectRef};
 use crate::model::io::Config;
 use crate::model::isolation::{Profile, VpcMode};
 use crate::model::labels::Labels;

@@ -17,7 +17,7 @@ use super::retries::Retries;
 use super::standby::Unconfirmed;
 use super::{ReadKey, World, admission};
 use crate::ipam::{Choice, Error, Family, Ipam, Request, mac};
-use crate::model::facts::Kind;
+use crate::model::compiled::Kind;
 use crate::model::isolation::NOT_ADMITTED;
 use crate::model::objects::Meta;
 use crate::model::view::{Allocation, AllocationStatus};

@@ -11,7 +11,7 @@ use super::World;
 use super::allocations::Owner;
 use super::ip_requests::{Demand, RequestState};
 use crate::ipam::{Choice, Error, Request};
-use crate::model::facts::Kind;
+use crate::model::compiled::Kind;
 use crate::model::links;
 use crate::model::objects::Node;
 use crate::model::settings::PoolSettings;

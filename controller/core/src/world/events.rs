@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crds::{keys, names};
 
 use super::World;
-use crate::model::facts::{EventFact, Gate, Kind, ObjectRef};
+use crate::model::compiled::{EventFact, Gate, Kind, ObjectRef};
 use crate::model::view::{Allocation, UnitKey};
 use crate::model::watched::{Pod, Subnet};
 

@@ -9,8 +9,8 @@ use proptest::test_runner::RngSeed;
 use serde_json::{Value, json};
 
 use super::{NEEDED, World};
+use crate::model::compiled::{Kind, ObjectRef};
 use crate::model::decode::Decoder;
-use crate::model::facts::{Kind, ObjectRef};
 use crate::model::verify::Differences;
 use crate::tests::sim::config;
 

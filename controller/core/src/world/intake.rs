@@ -2,7 +2,7 @@
 //! per delivery.
 
 use super::{ReadKey, World};
-use crate::model::facts::{Kind, ObjectRef};
+use crate::model::compiled::{Kind, ObjectRef};
 use crate::model::watched::{Meta, Object};
 
 impl World {

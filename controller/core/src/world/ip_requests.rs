@@ -8,7 +8,7 @@ use crds::{keys, net};
 use super::allocations::Owner;
 use super::{World, attachments, networks, project, retain};
 use crate::ipam::{Choice, Error, PoolRequest, Request, entry_of, pool_request};
-use crate::model::facts::Kind;
+use crate::model::compiled::Kind;
 use crate::model::objects::{Ip, Meta};
 use crate::model::port_options;
 use crate::model::view::{Interface, PodView};

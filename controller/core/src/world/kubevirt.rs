@@ -13,7 +13,7 @@ use sha2::{Digest, Sha256};
 use super::allocations::Owner;
 use super::retain::WorkloadKey;
 use super::{World, project};
-use crate::model::facts::Kind;
+use crate::model::compiled::Kind;
 use crate::model::objects::{GUEST_MAC, Meta, Migration, Pod, Vm};
 use crate::model::view::{Allocation, MACHINE, Placement, VmView};
 use crate::stores::Tracked;

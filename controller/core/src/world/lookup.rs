@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::World;
-use crate::model::facts::{Kind, ObjectRef, RowKey};
+use crate::model::compiled::{Kind, ObjectRef, RowKey};
 use crate::model::io::Config;
 use crate::model::view::{
     Allocation, AllocationStatus, EipView, FailoverState, Interfaces, IpPoolView, NodeGate, NodeView,
@@ -95,7 +95,7 @@ impl World {
         self.subnets.get(subnet).is_some_and(|subnet| super::querier::has(subnet))
     }
     /// See [`crate::compile::View::row_uuid`].
-    pub fn row_uuid(&self, row: &RowKey) -> Option<Arc<str>> {
+    pub(crate) fn uuid_of(&self, row: &RowKey) -> Option<Arc<str>> {
         self.row_uuids.get(row).cloned()
     }
     /// See [`crate::compile::View::vip_ports`].

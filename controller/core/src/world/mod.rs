@@ -61,7 +61,7 @@ use std::sync::Arc;
 use crds::net::DualIps;
 
 use crate::ipam::{Ipam, mac};
-use crate::model::facts::{Kind, ObjectRef, RowKey};
+use crate::model::compiled::{Kind, ObjectRef, RowKey};
 use crate::model::io::Config;
 use crate::model::view::{NodeGate, NodeView, Overlay, PodView, Selecting, SubnetView, Usage, VpcView};
 use crate::model::watched::{Ip, Namespace, Node, Other, Pod, StringMap, Subnet, Vpc};

@@ -9,7 +9,7 @@ use crds::{keys, names, net};
 use super::subnet_acceptance::{self, Context};
 use super::{ReadKey, Stored, World, eips, querier, vpcs};
 use crate::ipam::mac;
-use crate::model::facts::RowKey;
+use crate::model::compiled::RowKey;
 use crate::model::view::{NodeGate, Overlay, Selecting, SubnetView, VpcView};
 use crate::model::watched::{Subnet, Vpc};
 
@@ -212,7 +212,7 @@ impl World {
     }
 
     /// Records the UUID, or the deletion, of a row that a status names.
-    pub fn note_row(&mut self, row: &RowKey, uuid: Option<ovsdb::Uuid>) {
+    pub(crate) fn set_uuid(&mut self, row: &RowKey, uuid: Option<ovsdb::Uuid>) {
         self.row_uuids.set(row, uuid.map(|uuid| uuid.to_string().into()));
     }
 

@@ -13,7 +13,7 @@ use super::allocations::Owner;
 use super::workload_ports::{PortState, WorkloadPortIndex};
 use super::{ByName, Views, World};
 use crate::ipam::{Error, PoolRequest, Request, pool_request};
-use crate::model::facts::Kind;
+use crate::model::compiled::Kind;
 use crate::model::objects::{Ip, Meta, StringMap, Workload};
 use crate::model::view::{Allocation, INSTANCE, MACHINE, RetainedView};
 

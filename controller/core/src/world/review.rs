@@ -9,7 +9,7 @@ use super::availability::Term;
 use super::ip_requests::{Demand, RequestState, Requested};
 use super::{World, eips, project, vips, vpcs};
 use crate::ipam::{Choice, Error, Request};
-use crate::model::facts::Kind;
+use crate::model::compiled::Kind;
 use crate::model::links::Link;
 use crate::model::review::Finding;
 use crate::model::review::Severity::{OutOfOrder, Refusal, Warning};

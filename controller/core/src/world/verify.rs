@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::allocations::Owner;
 use super::{Stored, World};
-use crate::model::facts::Kind;
+use crate::model::compiled::Kind;
 use crate::model::verify::Differences;
 use crate::model::view::UnitKey;
 use crate::model::watched::Object;

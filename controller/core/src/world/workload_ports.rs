@@ -93,7 +93,7 @@ impl WorkloadPortIndex {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::facts::Kind;
+    use crate::model::compiled::Kind;
 
     fn key() -> WorkloadKey {
         (Kind::Deployment, "web".into(), "api".into())

@@ -15,7 +15,7 @@ use crate::compile::acl;
 use crate::compile::generated::Generated;
 use crate::compile::report::{self, Outcome, conflict, invalid};
 use crate::compile::{View, rows};
-use crate::model::facts::{Facts, Kind, ObjectRef, Table};
+use crate::model::compiled::{Facts, Kind, ObjectRef, Table};
 use crate::model::links::Link;
 use crate::model::objects::{Meta, VpcEgressGateway};
 use crate::model::view::Allocation;

@@ -20,7 +20,7 @@ use super::report::{self, Outcome, invalid, pending};
 use super::steering::{self, cidrs};
 use super::{generated, pod, rows};
 use crate::compile::View;
-use crate::model::facts::{Facts, RowKey, Table};
+use crate::model::compiled::{Facts, RowKey, Table};
 use crate::model::links::Link;
 use crate::model::objects::{Meta, Pod};
 use crate::model::view::Allocation;

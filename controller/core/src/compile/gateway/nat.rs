@@ -16,7 +16,7 @@ use crate::compile::acl::{self, FAMILIES};
 use crate::compile::generated::{self, Generated};
 use crate::compile::report::{self, Outcome, invalid, problem, text};
 use crate::compile::{View, rows};
-use crate::model::facts::{Facts, Fields, Gate, Kind, ObjectRef};
+use crate::model::compiled::{Facts, Fields, Gate, Kind, ObjectRef};
 use crate::model::watched::{ConfigMap, DEFAULT_EXTERNAL_SUBNET, NAT_SETTINGS, NAT_SWITCH, VpcNatGateway};
 
 /// The priority of the policies for `internalSubnets` and `internalCIDRs`.

@@ -8,7 +8,7 @@ use serde_json::json;
 
 use crate::compile::report::{self, Outcome, conflict, found, invalid, problem};
 use crate::compile::{View, rows};
-use crate::model::facts::{Facts, Kind};
+use crate::model::compiled::{Facts, Kind};
 use crate::model::links::Link;
 use crate::model::view::Allocation;
 use crate::model::watched::{IptablesEip, Meta, Object, QosPolicy, VpcNatGateway};

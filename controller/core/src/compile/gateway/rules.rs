@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use super::{nat, qos};
 use crate::compile::report::{self, Outcome, conflict, found, invalid, pending, problem, text};
 use crate::compile::{View, rows};
-use crate::model::facts::{Facts, Kind};
+use crate::model::compiled::{Facts, Kind};
 use crate::model::kinds::Typed;
 use crate::model::links::{self, Link};
 use crate::model::view::{Allocation, AllocationStatus, nat_port};

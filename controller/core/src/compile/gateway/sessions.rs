@@ -5,7 +5,7 @@ use crds::keys;
 
 use super::Replica;
 use crate::compile::{View, report, rows};
-use crate::model::facts::{Facts, Gate};
+use crate::model::compiled::{Facts, Gate};
 use crate::model::kinds::HasKind;
 use crate::model::objects::{Node, Payload, Pod};
 use crate::model::validate::summary;

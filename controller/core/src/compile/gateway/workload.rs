@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use crate::compile::generated::{self, Generated};
 use crate::compile::report::{self, Outcome, found, invalid};
 use crate::compile::{View, rows};
-use crate::model::facts::{Facts, Fields, Gate, Kind, ObjectRef};
+use crate::model::compiled::{Facts, Fields, Gate, Kind, ObjectRef};
 use crate::model::objects::{AGENT, ConfigMap, Meta, Nad, NadKind};
 
 /// The API server's limit on the data of a ConfigMap.

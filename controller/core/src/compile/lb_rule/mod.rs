@@ -17,7 +17,7 @@ use super::generated::{self, Generated};
 use super::report::{self, Outcome, conflict, found, invalid, problem};
 use super::{nat, pod};
 use crate::compile::View;
-use crate::model::facts::{Facts, Kind, ObjectRef};
+use crate::model::compiled::{Facts, Kind, ObjectRef};
 use crate::model::links;
 use crate::model::objects::{Meta, Protocol, RouterLbRule, SwitchLbRule};
 use crate::model::view::Allocation;

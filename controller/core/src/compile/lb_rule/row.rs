@@ -8,7 +8,7 @@ use ovsdb::Value;
 
 use crate::compile::rows::{self, RULE_OWNER};
 use crate::compile::{View, balancer, nat};
-use crate::model::facts::{Column, EntryFact, Facts, Gone, MemberFact, RowKey, Table};
+use crate::model::compiled::{Column, EntryFact, Facts, Gone, MemberFact, RowKey, Table};
 use crate::model::objects::Protocol;
 use crate::model::view::SharedUnit;
 

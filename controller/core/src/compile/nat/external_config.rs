@@ -9,7 +9,7 @@ use serde_json::json;
 
 use crate::compile::report::{self, Outcome, invalid, text};
 use crate::compile::{View, gateway_nodes, rows};
-use crate::model::facts::{Facts, Fields, Gate, Kind, KubeFact, ObjectRef};
+use crate::model::compiled::{Facts, Fields, Gate, Kind, KubeFact, ObjectRef};
 use crate::model::links::Link;
 use crate::model::view::Selecting;
 use crate::model::watched::{ConfigMap, EXTERNAL_SETTINGS, Meta, Node, Object};

@@ -17,7 +17,7 @@ use super::rows::{self, RULE_OWNER};
 use super::vpc::external;
 use super::{acl, balancer, gateway, lb_rule, routes, steering};
 use crate::compile::View;
-use crate::model::facts::{Column, EntryFact, Facts, Kind, MemberFact, RowKey, Table};
+use crate::model::compiled::{Column, EntryFact, Facts, Kind, MemberFact, RowKey, Table};
 use crate::model::links::{Link, OVN_EIP_USERS};
 use crate::model::view::{Allocation, EipType, SharedUnit};
 use crate::model::watched::{Meta, Object, Protocol};

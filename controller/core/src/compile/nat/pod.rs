@@ -8,7 +8,7 @@ use crds::{keys, net};
 use super::external_config;
 use crate::compile::report::{self, Outcome, conflict, invalid};
 use crate::compile::{View, pod, restricted, rows, steering};
-use crate::model::facts::{Facts, ObjectRef};
+use crate::model::compiled::{Facts, ObjectRef};
 use crate::model::links::Link;
 use crate::model::objects::{Node, OvnEip, Pod};
 use crate::model::view::{Allocation, EipType, PodView, SharedUnit};

@@ -11,7 +11,7 @@ use super::external_config;
 use crate::compile::lb_rule::{self, Probes, RuleBalancer};
 use crate::compile::report::{self, Outcome, conflict, found, invalid, pending, text};
 use crate::compile::{View, rows, steering};
-use crate::model::facts::Facts;
+use crate::model::compiled::Facts;
 use crate::model::kinds::Typed;
 use crate::model::links::{self, Link};
 use crate::model::view::{Allocation, AllocationStatus};

@@ -9,7 +9,7 @@ use crds::{keys, net};
 
 use super::{Backend, Home, Service};
 use crate::compile::{View, pod, restricted, rows};
-use crate::model::facts::{Fields, Gate};
+use crate::model::compiled::{Fields, Gate};
 use crate::model::isolation::RESTRICTED;
 use crate::model::objects::Endpoint;
 use crate::model::view::SubnetView;

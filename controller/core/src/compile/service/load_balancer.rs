@@ -15,7 +15,7 @@ use super::pools::{self, Pool};
 use super::{Home, Service};
 use crate::compile::report::{self, Outcome, invalid, problem, text};
 use crate::compile::{quota, rows};
-use crate::model::facts::{Fields, Gate, Kind, KubeFact, ObjectRef};
+use crate::model::compiled::{Fields, Gate, Kind, KubeFact, ObjectRef};
 use crate::model::owner::GeneratedFor;
 use crate::model::view::{Allocation, AllocationStatus};
 use crate::model::watched::{Ingress, LoadBalancer, Meta, Object, Vip};

@@ -15,7 +15,7 @@ use crds::{hints, net};
 
 use super::{balancer, lb_rule, rows};
 use crate::compile::View;
-use crate::model::facts::{EntryFact, Facts, Keep, Kind, ObjectRef, RowKey, Table};
+use crate::model::compiled::{EntryFact, Facts, Keep, Kind, ObjectRef, RowKey, Table};
 use crate::model::isolation::RESTRICTED;
 use crate::model::objects::{Endpoint, NamedPort, Node, Parsed, ServiceSpec};
 use crate::model::strings::digest;

@@ -8,7 +8,7 @@ use crds::net::{self, Family, IpRange};
 
 use crate::compile::View;
 use crate::compile::vpc::external;
-use crate::model::facts::{Kind, ObjectRef};
+use crate::model::compiled::{Kind, ObjectRef};
 use crate::model::links;
 use crate::model::settings::{Modes, PoolSettings};
 use crate::model::view::SubnetView;

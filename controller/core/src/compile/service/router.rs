@@ -11,8 +11,8 @@ use super::{Home, Service, of_family};
 use crate::compile::lb_rule::{Probes, RuleBalancer};
 use crate::compile::report::{Outcome, invalid};
 use crate::compile::{acl, nat, rows};
+use crate::model::compiled::{RowKey, Table};
 use crate::model::cost::ADDRESSES_PER_ACL;
-use crate::model::facts::{RowKey, Table};
 use crate::model::objects::Protocol;
 use crate::model::view::Allocation;
 

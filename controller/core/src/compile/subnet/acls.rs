@@ -19,7 +19,7 @@ use super::super::admin_policy::LAST;
 use super::super::meters;
 use super::super::rows::{self, RowBuilder, VLAN_GROUP};
 use crate::compile::View;
-use crate::model::facts::{Facts, Keep, RowKey, Table};
+use crate::model::compiled::{Facts, Keep, RowKey, Table};
 use crate::model::strings::digest;
 use crate::model::validate;
 use crate::model::view::SubnetView;

@@ -9,7 +9,7 @@ use ovsdb::Value;
 
 use super::super::{rows, steering};
 use crate::compile::View;
-use crate::model::facts::{Column, Facts, Gone, Keep, RowKey, Table};
+use crate::model::compiled::{Column, Facts, Gone, Keep, RowKey, Table};
 use crate::model::validate;
 use crate::model::view::{AllocationStatus, Selecting, SubnetView};
 

@@ -8,8 +8,8 @@ use ovsdb::Value;
 
 use super::super::rows;
 use crate::compile::View;
-use crate::model::facts::ObjectRef;
-use crate::model::facts::{Facts, Keep, RowKey, Table};
+use crate::model::compiled::ObjectRef;
+use crate::model::compiled::{Facts, Keep, RowKey, Table};
 use crate::model::io::Config;
 use crate::model::objects::Node;
 use crate::model::view::PodView;

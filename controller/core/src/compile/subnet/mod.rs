@@ -19,8 +19,8 @@ use serde_json::json;
 
 use super::{balancer, dhcp, meters, report, rows};
 use crate::compile::View;
+use crate::model::compiled::{Facts, Fields, Gate, Kind, ObjectRef, Table};
 use crate::model::cost;
-use crate::model::facts::{Facts, Fields, Gate, Kind, ObjectRef, Table};
 use crate::model::validate::subnet::{INVALID, INVALID_ACL};
 use crate::model::validate::{self, accepted};
 use crate::model::view::{AllocationStatus, SubnetView, Usage};

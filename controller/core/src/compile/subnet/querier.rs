@@ -13,7 +13,7 @@ use serde_json::json;
 use super::super::rows;
 use crate::compile::View;
 use crate::ipam::mac;
-use crate::model::facts::{Column, Facts, Fields, Gate, Keep, Kind, KubeFact, ObjectRef, RowKey, Table};
+use crate::model::compiled::{Column, Facts, Fields, Gate, Keep, Kind, KubeFact, ObjectRef, RowKey, Table};
 use crate::model::objects::StringMap;
 use crate::model::view::{Allocation, AllocationStatus, SubnetView};
 

@@ -9,6 +9,7 @@ use sha2::{Digest, Sha256};
 
 use super::super::dhcp;
 use super::querier::Querier;
+use crate::compat::Mirror;
 use crate::compile::View;
 use crate::model::view::{SubnetView, Usage};
 
@@ -52,7 +53,11 @@ pub(super) fn network(
     querier: &Querier,
 ) -> BTreeMap<Arc<str>, Value> {
     let uuid = |v4| {
-        let row = subnet.spec.enable_dhcp.then(|| view.row_uuid(&dhcp::subnet_row(name, v4))).flatten();
+        let row = subnet
+            .spec
+            .enable_dhcp
+            .then(|| view.row_uuid(&Mirror::released(&dhcp::subnet_row(name, v4))?))
+            .flatten();
         json!(row.as_deref().unwrap_or_default())
     };
     let rules = subnet.spec.nat_outgoing_policy_rules.iter().enumerate();

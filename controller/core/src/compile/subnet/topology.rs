@@ -13,7 +13,7 @@ use super::super::rows::{self, RowBuilder};
 use super::localnet;
 use crate::compile::View;
 use crate::ipam::mac;
-use crate::model::facts::{Column, Facts, Keep, RowKey, Table};
+use crate::model::compiled::{Column, Facts, Keep, RowKey, Table};
 use crate::model::io::Config;
 use crate::model::view::{AllocationStatus, Balancer, SubnetView, Usage};
 

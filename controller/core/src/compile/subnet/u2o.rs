@@ -13,7 +13,7 @@ use ovsdb::Value;
 use super::super::{balancer, routes, rows, steering};
 use super::{querier, topology};
 use crate::compile::View;
-use crate::model::facts::{Facts, Fields, Gate, Keep, ObjectRef, RowKey, Table};
+use crate::model::compiled::{Facts, Fields, Gate, Keep, ObjectRef, RowKey, Table};
 use crate::model::io::Config;
 use crate::model::objects::Parsed;
 use crate::model::view::{AllocationStatus, SharedUnit, SubnetView};

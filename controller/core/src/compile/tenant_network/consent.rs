@@ -5,8 +5,8 @@
 use serde_json::{Value, json};
 
 use crate::compile::{View, report, rows};
+use crate::model::compiled::{Facts, Fields, Gate};
 use crate::model::extensions::TenantNetwork;
-use crate::model::facts::{Facts, Fields, Gate};
 use crate::model::isolation::NOT_ADMITTED;
 
 fn namespace_of(entry: &str) -> &str {

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use super::{Network, class, consent, peers};
 use crate::compile::report::{Outcome, conflict, invalid, pending, problem};
 use crate::compile::{View, pod, quota};
+use crate::model::compiled::Kind;
 use crate::model::extensions::TenantNetwork;
-use crate::model::facts::Kind;
 
 pub(super) fn namespaces<'a>(view: &'a dyn View, network: &Network<'a>) -> BTreeSet<&'a str> {
     let reference = network.reference();

@@ -17,8 +17,8 @@ use serde_json::{Value, json};
 
 use super::report::{self, Outcome, invalid, pending};
 use super::{View, quota, rows, vpc_dns};
+use crate::model::compiled::{Facts, Gate, Kind};
 use crate::model::extensions::TenantNetwork;
-use crate::model::facts::{Facts, Gate, Kind};
 use crate::model::objects::VpcDns;
 use crate::model::strings::digest;
 use crate::model::view::VpcView;

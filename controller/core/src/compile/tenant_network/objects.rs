@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::{Network, peers};
 use crate::compile::{View, nat, rows};
-use crate::model::facts::{Facts, Fields, Gate, Kind, KubeFact, ObjectRef};
+use crate::model::compiled::{Facts, Fields, Gate, Kind, KubeFact, ObjectRef};
 use crate::model::objects::Meta;
 use crate::model::owner::GeneratedFor;
 use crate::model::strings::digest;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::compile::View;
-use crate::model::facts::RowKey;
+use crate::model::compiled::RowKey;
 use crate::model::io::Config;
 use crate::model::objects::StringMap;
 use crate::model::view::{
@@ -340,7 +340,8 @@ impl View for Cluster {
     fn had_querier(&self, _: &str) -> bool {
         self.queriers
     }
-    fn row_uuid(&self, row: &RowKey) -> Option<Arc<str>> {
+    fn row_uuid(&self, row: &crate::compat::facts::RowKey) -> Option<Arc<str>> {
+        let row: &RowKey = &crate::compat::Mirror::own(row);
         Some(format!("uuid of {row}").into())
     }
     fn vip_ports(&self, _: &str) -> Arc<BTreeSet<Arc<str>>> {

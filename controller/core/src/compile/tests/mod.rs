@@ -10,8 +10,8 @@ use rstest::rstest;
 
 use self::fake::{Cluster, Families};
 use self::render::render;
-use super::compile;
-use crate::model::facts::{Facts, Fields, Keep, RowKey, Table};
+use super::facts_of as compile;
+use crate::model::compiled::{Facts, Fields, Keep, RowKey, Table};
 use crate::model::view::{AllocationStatus, NodeView, Placement, PodView, UnitKey, VmView};
 
 fn pod() -> UnitKey {
@@ -162,7 +162,7 @@ fn a_broken_subnet_tears_nothing_down() {
             Keep::Marked(table, key, value) => {
                 *table == row.row.table
                     && matches!(&row.columns["external_ids"],
-                        crate::model::facts::Column::Keys(ids) if ids.get(key) == Some(value))
+                        crate::model::compiled::Column::Keys(ids) if ids.get(key) == Some(value))
             }
         });
         assert!(stated || kept, "lost: {}", row.row);

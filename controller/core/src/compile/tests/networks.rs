@@ -7,8 +7,8 @@ use serde_json::{Value, json};
 
 use super::fake::{Cluster, Families};
 use super::render::render;
-use crate::compile::compile;
-use crate::model::facts::{Column, Facts, Keep, Table};
+use crate::compile::facts_of as compile;
+use crate::model::compiled::{Column, Facts, Keep, Table};
 use crate::model::view::UnitKey;
 
 /// Changes fields of a subnet's spec.

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
-use crate::model::facts::{Column, Facts, Fields, Gone, Keep};
+use crate::model::compiled::{Column, Facts, Fields, Gone, Keep};
 
 /// One line per row, column, membership and field, in the order of the facts.
 pub(crate) fn render(facts: &Facts) -> String {
@@ -25,7 +25,7 @@ pub(crate) fn render(facts: &Facts) -> String {
                     rows.iter().map(ToString::to_string).collect::<Vec<_>>()
                 ),
                 Column::Map(map) => {
-                    let crate::model::facts::MapColumn { keys, initial, gone } = &**map;
+                    let crate::model::compiled::MapColumn { keys, initial, gone } = &**map;
                     let gone = match gone {
                         Gone::Keys(gone) => {
                             let gone = gone.iter().filter(|key| !keys.contains_key(key));

@@ -10,7 +10,7 @@ use ovsdb::Value;
 use super::super::rows;
 use crate::compile::View;
 use crate::ipam::mac;
-use crate::model::facts::{Column, Facts, Keep, RowKey, Table};
+use crate::model::compiled::{Column, Facts, Keep, RowKey, Table};
 use crate::model::validate;
 use crate::model::view::Selecting;
 

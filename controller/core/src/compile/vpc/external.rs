@@ -13,7 +13,7 @@ use sha2::{Digest, Sha256};
 use super::super::{rows, subnet};
 use super::routes::Route;
 use crate::compile::View;
-use crate::model::facts::{Column, Facts, Fields, Gate, Keep, Kind, KubeFact, ObjectRef, RowKey, Table};
+use crate::model::compiled::{Column, Facts, Fields, Gate, Keep, Kind, KubeFact, ObjectRef, RowKey, Table};
 use crate::model::view::{
     Allocation, AllocationStatus, EXTERNAL_TAKES, EipType, FailoverState, Selecting, SubnetView, VpcView,
 };

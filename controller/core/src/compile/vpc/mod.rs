@@ -18,7 +18,7 @@ use serde_json::json;
 
 use super::rows;
 use crate::compile::View;
-use crate::model::facts::{Column, Facts, Fields, Gate, Kind, ObjectRef, Table};
+use crate::model::compiled::{Column, Facts, Fields, Gate, Kind, ObjectRef, Table};
 use crate::model::validate;
 use crate::model::view::{Balancer, VpcView};
 use topology::Topology;

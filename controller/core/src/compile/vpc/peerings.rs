@@ -11,7 +11,7 @@ use super::routes::Route;
 use super::topology::{Kind, Topology};
 use crate::compile::View;
 use crate::ipam::mac;
-use crate::model::facts::{Facts, RowKey, Table};
+use crate::model::compiled::{Facts, RowKey, Table};
 use crate::model::validate;
 
 /// Adds this VPC's ports. Reports invalid entries in `problems`, and returns notes on what the peerings

@@ -7,7 +7,7 @@ use super::super::rows;
 use super::tables;
 use super::topology::Topology;
 use crate::compile::View;
-use crate::model::facts::{Facts, Keep, RowKey, Table};
+use crate::model::compiled::{Facts, Keep, RowKey, Table};
 use crate::model::validate;
 use crate::model::validate::vpc::Policy;
 

@@ -13,7 +13,7 @@ use super::external::Outcome;
 use super::tables::RouteTable;
 use super::topology::{Kind, Port, Topology};
 use crate::compile::View;
-use crate::model::facts::{self, Column, Facts, Keep, RowKey, Table};
+use crate::model::compiled::{self, Column, Facts, Keep, RowKey, Table};
 use crate::model::links::Link;
 use crate::model::validate;
 use crate::model::validate::vpc::ECMP;
@@ -102,7 +102,7 @@ pub(super) fn rows(
     let defaults = if default_vpc { default_routes(view, routes, facts) } else { Vec::new() };
     let reroutes: Vec<IpAddr> =
         validate::vpc::policies(spec).flatten().flat_map(|policy| policy.nexthops).collect();
-    let gateways = [facts::Kind::VpcEgressGateway, facts::Kind::VpcNatGateway];
+    let gateways = [compiled::Kind::VpcEgressGateway, compiled::Kind::VpcNatGateway];
     let steered = !default_vpc
         && gateways
             .iter()

@@ -16,7 +16,7 @@ use ovsdb::Value;
 use super::super::rows;
 use super::routes::Route;
 use super::topology::{Kind, Topology};
-use crate::model::facts::{Facts, RowKey, Table};
+use crate::model::compiled::{Facts, RowKey, Table};
 
 /// The lowest priority that works: OVN's own default flow has 0.
 pub(super) const PRIORITY: i64 = 1;

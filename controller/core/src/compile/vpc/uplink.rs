@@ -5,7 +5,7 @@
 use crds::{VpcSpec, names};
 
 use crate::compile::{View, acl, rows, steering};
-use crate::model::facts::{Facts, Kind, RowKey, Table};
+use crate::model::compiled::{Facts, Kind, RowKey, Table};
 
 /// Their tier and priority, ahead of all policies.
 const RANK: (i64, i64) = (0, 32_000);

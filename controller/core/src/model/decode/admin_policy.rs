@@ -12,7 +12,7 @@ use serde::Deserialize;
 
 use super::wire::WireConditions;
 use super::{BadObject, Decoder, Raw};
-use crate::model::facts::Kind;
+use crate::model::compiled::Kind;
 use crate::model::labels::Labels;
 use crate::model::objects::{
     Action, AdminPolicy, AdminRule, AdminSpec, DomainName, Meta, Peer, PolicyRule, Ports, Protocol, RANKS,

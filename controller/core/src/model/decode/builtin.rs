@@ -6,7 +6,7 @@ use super::wire::{
     WireConfigMap, WireNad, WireNodeStatus, WirePodSpec, WirePodStatus, WireWorkload, nad_kind, pods,
 };
 use super::{BadObject, Decoder, Raw, parsed};
-use crate::model::facts::Kind;
+use crate::model::compiled::Kind;
 use crate::model::objects::{
     AGENT_IMAGE, ConfigMap, DNS_SETTINGS, EXTERNAL_SETTINGS, Meta, NAT_SETTINGS, NAT_SWITCH, Nad, NamedPort,
     Namespace, Node, Pod, Workload,

@@ -6,7 +6,7 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 
 use super::{BadObject, Decoder, Raw, WireMeta};
-use crate::model::facts::Kind;
+use crate::model::compiled::Kind;
 use crate::model::objects::{GUEST_MAC, Meta, Migration, Vm};
 
 #[derive(Default, Deserialize)]

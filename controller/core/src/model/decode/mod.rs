@@ -22,7 +22,7 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 use thiserror::Error;
 
-use crate::model::facts::Kind;
+use crate::model::compiled::Kind;
 use crate::model::resource::Resource;
 use crate::model::strings::Shared;
 use crate::model::update::Decoded;

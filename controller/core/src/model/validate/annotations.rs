@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 use crds::keys::{self, PREFIX};
 
 use super::{excerpt, fields, summary};
-use crate::model::facts::Kind;
+use crate::model::compiled::Kind;
 use crate::model::resource::Resource;
 use crate::model::watched::Meta;
 

@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 use serde_json::Value;
 
 use super::{excerpt, summary};
-use crate::model::facts::Kind;
+use crate::model::compiled::Kind;
 
 /// The schemas of specs, by plural name.
 static SCHEMAS: LazyLock<BTreeMap<&str, Value>> =

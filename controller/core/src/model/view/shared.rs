@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use crate::model::objects::Protocol;
 
-/// A unit that exists while others list it in [`crate::model::facts::Facts::needs`].
+/// A unit that exists while others list it in [`crate::model::compiled::Facts::needs`].
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 pub enum SharedUnit {
     /// A load balancer beyond the six that every VPC has.

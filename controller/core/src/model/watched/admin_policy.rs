@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde_json::{Value, json};
 
 use super::{DomainName, Meta, Payload, Peer, PolicyRule};
-use crate::model::facts::Kind;
+use crate::model::compiled::Kind;
 use crate::model::selector::PodSelector;
 
 /// How many ranks the rules of one direction can have.

@@ -13,8 +13,8 @@ use crds::spec::{Extended, PoolFields, VpcFields};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
+use crate::model::compiled::ObjectRef;
 pub(crate) use crate::model::extensions::*;
-use crate::model::facts::ObjectRef;
 pub(crate) use crate::model::kinds::Object;
 pub use crate::model::strings::StringMap;
 use crate::model::validate::accepted::same_added;

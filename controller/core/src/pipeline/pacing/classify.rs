@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crds::TenantNetworkSpec;
 
 use super::Lane;
-use crate::model::facts::Kind;
+use crate::model::compiled::Kind;
 use crate::model::watched::{Object, Parsed, Pod, PolicyRule, PolicySpec, ServiceSpec};
 
 /// How far from its former place an edited policy's rule is looked for, which bounds the comparison.

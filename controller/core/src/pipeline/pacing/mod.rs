@@ -12,7 +12,7 @@ pub(super) mod weight;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::model::facts::{EventFact, Gate, Kind, ObjectRef};
+use crate::model::compiled::{EventFact, Gate, Kind, ObjectRef};
 use crate::model::isolation::DELAYED;
 use crate::model::view::UnitKey;
 use crate::model::watched::Object;

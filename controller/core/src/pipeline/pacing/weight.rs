@@ -1,8 +1,8 @@
 //! What a change costs northd and the nodes, in the flows of [`crate::model::cost`].
 
-use crate::desired::{Desired, Touched};
+use crate::model::compiled::{Kind, RowKey, Table};
 use crate::model::cost;
-use crate::model::facts::{Kind, RowKey, Table};
+use crate::reconcile::desired::{Desired, Touched};
 
 /// Compiling a change, even one that is refused.
 const CHANGE: u64 = 10;

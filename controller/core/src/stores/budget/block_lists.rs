@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::model::block_list::BlockList;
+use crate::model::compiled::{Kind, ObjectRef};
 use crate::model::cost;
 use crate::model::dependencies::Name;
-use crate::model::facts::{Kind, ObjectRef};
 use crate::model::objects::{Parsed, PolicySpec};
 use crate::model::selector::sets_in;
 use crate::stores::{Relation, Store, StoreKey, StoreReader, Stores};

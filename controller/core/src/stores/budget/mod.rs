@@ -12,9 +12,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::{Store, StoreKey, StoreReader, Stores};
+use crate::model::compiled::{Kind, ObjectRef};
 use crate::model::cost;
 use crate::model::dependencies::Name;
-use crate::model::facts::{Kind, ObjectRef};
 use crate::model::selector::PodSelector;
 use crate::model::verify::Differences;
 use crate::selection::{Index, Target};

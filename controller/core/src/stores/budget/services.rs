@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::Charge;
+use crate::model::compiled::{Kind, ObjectRef};
 use crate::model::cost;
 use crate::model::dependencies::Name;
-use crate::model::facts::{Kind, ObjectRef};
 use crate::model::objects::{Parsed, ServiceSpec};
 use crate::stores::{Store, StoreKey, StoreReader, Stores};
 

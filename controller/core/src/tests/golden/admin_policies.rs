@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::networks::{add, all_rows, status, two_nodes};
 use super::{cluster, edit, pod, restart_with};
-use crate::model::facts::{Kind, ObjectRef};
+use crate::model::compiled::{Kind, ObjectRef};
 use crate::tests::sim::Bench;
 
 const READY: &str = "True ReconcileSuccess ";

@@ -7,9 +7,9 @@ use ovsdb::{Row, Value as Column};
 use serde_json::{Value, json};
 
 use super::{cluster, kube_ovn, lead, pod, restart};
-use crate::commit::claims::legacy::{Class, Legacy};
 use crate::compile::tests::fake::Families;
-use crate::model::facts::{Kind, ObjectRef};
+use crate::model::compiled::{Kind, ObjectRef};
+use crate::reconcile::commit::claims::legacy::{Class, Legacy};
 use crate::tests::sim::{Api, Bench};
 
 /// The objects of the worked example as Kube-OVN writes them, and some of other

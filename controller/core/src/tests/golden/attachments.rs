@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::{cluster, lead, pod, restart};
 use crate::compile::tests::fake::Families;
-use crate::model::facts::{Kind, ObjectRef};
+use crate::model::compiled::{Kind, ObjectRef};
 use crate::tests::sim::Bench;
 
 const NETWORKS: &str = "k8s.v1.cni.cncf.io/networks";

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::networks::{add, subnet, two_nodes};
 use super::{Families, annotate, assert_warning, cluster, edit, keys, pod, restart};
-use crate::model::facts::Kind;
+use crate::model::compiled::Kind;
 use crate::tests::sim::Bench;
 
 /// Subnet `s` of the namespace, with the pool `rack` for node `n-1`.

@@ -7,7 +7,7 @@ use serde_json::json;
 use super::networks::{add, all_rows, names, status, subnet, two_nodes, vpc};
 use super::{cluster, lead, pod, restart};
 use crate::compile::tests::fake::Families;
-use crate::model::facts::Kind;
+use crate::model::compiled::Kind;
 
 #[test]
 fn subnets_whose_router_ports_would_share_a_name_collide() {

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use super::networks::{add, all_rows, status, subnet, two_nodes, vpc};
 use super::{cluster, condition, kube_ovn, lead, pod, restart};
 use crate::compile::tests::fake::Families;
-use crate::model::facts::{Kind, ObjectRef};
+use crate::model::compiled::{Kind, ObjectRef};
 use crate::tests::sim::Bench;
 
 const ROUTED: &str = "ovn.kubernetes.io/routed";

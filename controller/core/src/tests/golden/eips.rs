@@ -9,7 +9,7 @@ use super::external::{NETWORK, eip, label, made, priorities};
 use super::networks::{add, all_rows, names, status, subnet, two_nodes, vpc};
 use super::{cluster, restart};
 use crate::compile::tests::fake::Families;
-use crate::model::facts::{Kind, ObjectRef};
+use crate::model::compiled::{Kind, ObjectRef};
 use crate::tests::sim::Bench;
 
 /// An address in use, a name in use and an unknown type are each reported with the cause, and recover.

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use super::networks::{add, subnet, two_nodes, vpc};
 use super::{cluster, pod, restart};
 use crate::compile::tests::fake::Families;
-use crate::model::facts::{Kind, ObjectRef};
+use crate::model::compiled::{Kind, ObjectRef};
 use crate::tests::sim::Bench;
 
 /// The reasons and messages of an object's events, from all processes.

@@ -10,7 +10,7 @@ use super::networks::{add, all_rows, names, status, subnet, two_nodes, vpc};
 use super::{cluster, restart};
 use crate::compile::rows::GATEWAYS_OPTION;
 use crate::compile::tests::fake::Families;
-use crate::model::facts::{Kind, ObjectRef};
+use crate::model::compiled::{Kind, ObjectRef};
 use crate::tests::sim::Bench;
 
 pub(super) fn eip(name: &str) -> ObjectRef {

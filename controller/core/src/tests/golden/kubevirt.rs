@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::{cluster, lead, pod, restart};
 use crate::compile::tests::fake::Families;
-use crate::model::facts::{Kind, ObjectRef};
+use crate::model::compiled::{Kind, ObjectRef};
 use crate::tests::sim::Bench;
 
 const IP: &str = "ovn.kubernetes.io/ip_address";

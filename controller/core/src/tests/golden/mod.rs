@@ -44,7 +44,7 @@ use serde_json::{Value, json};
 
 use crate::compile::compile;
 use crate::compile::tests::fake::{Families, config};
-use crate::model::facts::{Kind, ObjectRef};
+use crate::model::compiled::{Kind, ObjectRef};
 use crate::pipeline::Core;
 use crate::tests::sim::Bench;
 

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::{cluster, condition, lead, pod, restart};
 use crate::compile::tests::fake::Families;
-use crate::model::facts::{Kind, ObjectRef};
+use crate::model::compiled::{Kind, ObjectRef};
 use crate::tests::sim::Bench;
 
 pub(super) fn subnet(name: &str) -> ObjectRef {

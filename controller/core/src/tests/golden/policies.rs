@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::networks::{add, all_rows, subnet, two_nodes};
 use super::{cluster, edit, pod, restart_with};
-use crate::model::facts::{Kind, ObjectRef};
+use crate::model::compiled::{Kind, ObjectRef};
 use crate::tests::sim::{Bench, Faults};
 
 fn policy(name: &str) -> ObjectRef {

@@ -111,7 +111,7 @@ fn per_port_dhcp_options_lifecycle(#[case] subnet_too: bool) {
     const OWN: &str = "ovn.kubernetes.io/dhcp-v4-options";
     let mut bench = super::bench(Families::Dual);
     lead(&mut bench, Families::Dual);
-    let subnet = super::cluster(crate::model::facts::Kind::Subnet, "ovn-default");
+    let subnet = super::cluster(crate::model::compiled::Kind::Subnet, "ovn-default");
     bench.api.edit(&subnet, json!({ "spec": { "enableDHCP": subnet_too } }));
     bench.add_pod_with("a-0", "n-1", json!({ OWN: "lease_time=60,dns_server={8.8.8.8,1.1.1.1}" }));
     bench.settle();
@@ -170,7 +170,7 @@ fn an_activation_strategy_holds_the_port_to_its_node() {
 fn an_unusable_subnet_is_reported_and_the_pod_recovers() {
     let mut bench = super::bench(Families::V4);
     lead(&mut bench, Families::V4);
-    let subnet = |name: &str| super::cluster(crate::model::facts::Kind::Subnet, name);
+    let subnet = |name: &str| super::cluster(crate::model::compiled::Kind::Subnet, name);
     let create = |bench: &mut Bench, name: &str, cidr: &str| {
         bench.api.create(&subnet(name), json!({ "spec": { "cidrBlock": cidr } })).unwrap();
         bench.settle();

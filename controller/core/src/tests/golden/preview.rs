@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::networks::{add, all_rows, subnet, two_nodes};
 use super::pod;
-use crate::model::facts::ObjectRef;
+use crate::model::compiled::ObjectRef;
 use crate::pipeline::Preview;
 use crate::tests::sim::Bench;
 use crate::tests::sim::api::decode;

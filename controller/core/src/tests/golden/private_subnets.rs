@@ -6,7 +6,7 @@ use serde_json::json;
 use super::networks::{add, all_rows, names, status, subnet, two_nodes, vpc};
 use super::{cluster, lead, pod, restart};
 use crate::compile::tests::fake::Families;
-use crate::model::facts::Kind;
+use crate::model::compiled::Kind;
 use crate::tests::sim::Bench;
 
 /// One address set allows all nodes into private subnets. It follows the nodes and exists only while a

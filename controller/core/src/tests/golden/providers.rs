@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::{cluster, lead, restart};
 use crate::compile::tests::fake::Families;
-use crate::model::facts::{Kind, ObjectRef};
+use crate::model::compiled::{Kind, ObjectRef};
 use crate::tests::sim::Bench;
 
 fn network() -> ObjectRef {

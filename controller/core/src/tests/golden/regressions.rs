@@ -5,7 +5,7 @@ use serde_json::json;
 
 use super::{add_node, cluster, lead, pod, restart};
 use crate::compile::tests::fake::Families;
-use crate::model::facts::Kind;
+use crate::model::compiled::Kind;
 use crate::tests::sim::Bench;
 
 const IP: &str = "ovn.kubernetes.io/ip_address";
@@ -122,7 +122,7 @@ fn no_pod_can_claim_the_gateway() {
         "macAddress": "02:00:00:00:33:33" });
     bench.api.create(&record, json!({ "spec": spec })).unwrap();
     bench.settle();
-    let said = |bench: &Bench, object: &crate::model::facts::ObjectRef| -> String {
+    let said = |bench: &Bench, object: &crate::model::compiled::ObjectRef| -> String {
         let events = bench.processes.iter().flat_map(|process| &process.events);
         events.filter(|event| event.object == *object).map(|event| event.message.to_string()).collect()
     };

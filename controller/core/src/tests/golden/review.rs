@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use super::availability::racks;
 use super::networks::{all_rows, subnet};
 use super::{cluster, keys};
-use crate::model::facts::Kind;
+use crate::model::compiled::Kind;
 use crate::model::objects::Object;
 use crate::pipeline::Review;
 use crate::tests::sim::Bench;

@@ -5,8 +5,8 @@ use serde_json::{Value, json};
 
 use super::networks::{add, all_rows, names, subnet, two_nodes, vpc};
 use super::{edit, restart_with};
+use crate::model::compiled::{Kind, ObjectRef};
 use crate::model::datapath::Datapath;
-use crate::model::facts::{Kind, ObjectRef};
 use crate::pipeline::Core;
 use crate::tests::sim::Bench;
 

@@ -7,7 +7,7 @@ use super::networks::{add, two_nodes};
 use super::retention::{self, address};
 use super::{cluster, pod, restart};
 use crate::compile::tests::fake::Families;
-use crate::model::facts::Kind;
+use crate::model::compiled::Kind;
 use crate::tests::sim::Bench;
 
 const IP: &str = "ovn.kubernetes.io/ip_address";

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use super::networks::{add, all_rows, status, subnet, two_nodes, vpc};
 use super::{cluster, edit, pod, restart_with};
 use crate::compile::tests::fake::Families;
-use crate::model::facts::Kind;
+use crate::model::compiled::Kind;
 use crate::model::io::DefaultUnderlay;
 use crate::tests::sim::Bench;
 

@@ -4,7 +4,7 @@ use serde_json::json;
 
 use super::{cluster, condition, lead, pod, restart};
 use crate::compile::tests::fake::Families;
-use crate::model::facts::{Kind, ObjectRef};
+use crate::model::compiled::{Kind, ObjectRef};
 use crate::tests::sim::Bench;
 
 fn with_pods() -> Bench {

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::{cluster, database, lead, pod, schema};
 use crate::compile::tests::fake::Families;
-use crate::model::facts::{Kind, ObjectRef};
+use crate::model::compiled::{Kind, ObjectRef};
 use crate::tests::sim::Bench;
 
 fn objects(bench: &Bench) -> String {

@@ -6,8 +6,8 @@ use crds::keys::APPLIED_HASH;
 use json_patch::merge;
 use serde_json::{Value, json};
 
+use crate::model::compiled::{Kind, ObjectRef};
 use crate::model::decode::Decoder;
-use crate::model::facts::{Kind, ObjectRef};
 use crate::model::io::{KubeError, KubeWrite};
 use crate::model::objects::Object;
 

@@ -11,7 +11,7 @@ use ovsdb::{Operation, Replica, RowChange, TransactError, TransactErrorKind};
 
 use super::api::{Change, EPOCH_S, decode};
 use super::{Api, Rng};
-use crate::model::facts::{EventFact, Kind, ObjectRef};
+use crate::model::compiled::{EventFact, Kind, ObjectRef};
 use crate::model::io::{Input, KubeWrite, Output};
 use crate::pipeline::Core;
 use crate::world::NEEDED;

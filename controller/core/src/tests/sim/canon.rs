@@ -7,8 +7,8 @@ use ovsdb::{Replica, Row, Uuid, Value as Column};
 use serde_json::Value;
 
 use super::Bench;
-use crate::commit::PARENT_COLUMNS;
-use crate::model::facts::{Kind, ObjectRef};
+use crate::model::compiled::PARENT_COLUMNS;
+use crate::model::compiled::{Kind, ObjectRef};
 
 /// Every row and object as text, by name.
 pub(super) fn content(bench: &Bench, by_owner: bool) -> BTreeMap<String, String> {
@@ -108,7 +108,8 @@ fn rows(replica: &Replica) -> BTreeMap<String, String> {
                     })
                     .collect(),
                 None => {
-                    let pairs = value.map_strings().filter(|(key, _)| *key != crate::commit::EPOCH_KEY);
+                    let pairs =
+                        value.map_strings().filter(|(key, _)| *key != crate::reconcile::commit::EPOCH_KEY);
                     let pairs: Vec<String> = pairs.map(|(key, value)| format!("{key}={value}")).collect();
                     if pairs.is_empty() && value.as_map().is_none() {
                         vec![format!("{value:?}")]

@@ -7,7 +7,7 @@ use serde_json::json;
 
 use super::Bench;
 use super::bench::{Faults, pod};
-use crate::model::facts::{Kind, ObjectRef};
+use crate::model::compiled::{Kind, ObjectRef};
 
 /// Everything that pods leave traces in: rows, memberships, IP objects, counts.
 pub(super) fn inventory(bench: &Bench) -> Vec<String> {

@@ -8,7 +8,7 @@ use serde_json::json;
 use super::Bench;
 use super::api::{EPOCH_S, decode};
 use super::bench::pod;
-use crate::model::facts::{Kind, ObjectRef};
+use crate::model::compiled::{Kind, ObjectRef};
 use crate::model::io::{Input, Output};
 use crate::pipeline::Core;
 use crate::world::NEEDED;

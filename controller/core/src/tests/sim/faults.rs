@@ -5,7 +5,7 @@ use serde_json::json;
 
 use super::Bench;
 use super::bench::{Faults, pod};
-use crate::model::facts::{Kind, ObjectRef};
+use crate::model::compiled::{Kind, ObjectRef};
 use crate::model::io::Input;
 
 #[test]

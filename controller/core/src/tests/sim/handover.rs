@@ -4,7 +4,7 @@ use serde_json::json;
 
 use super::Bench;
 use super::bench::pod;
-use crate::model::facts::{Kind, ObjectRef};
+use crate::model::compiled::{Kind, ObjectRef};
 
 /// The leader has sent the removal of a deleted subnet's last finalizer when a new leader with a lagging
 /// watch takes over. A pod that requests an address there gets none and reports why, whenever the write

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::bench::pod;
 use super::orders::{permutations, seeds};
 use super::{Bench, Rng, canon};
-use crate::model::facts::{Kind, ObjectRef};
+use crate::model::compiled::{Kind, ObjectRef};
 
 /// Objects to be created, in any order.
 pub(super) type Set = Vec<(ObjectRef, Value)>;

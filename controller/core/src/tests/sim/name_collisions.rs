@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use super::Bench;
 use super::independence::{Set, build, namespace, node, pod_of, subnet};
 use super::orders::permutations;
-use crate::model::facts::{Kind, ObjectRef};
+use crate::model::compiled::{Kind, ObjectRef};
 
 /// The switch that has a port of that name.
 fn switch_of(bench: &Bench, port: &str) -> Option<String> {

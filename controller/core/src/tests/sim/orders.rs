@@ -8,7 +8,7 @@ use serde_json::json;
 
 use super::bench::{Faults, pod};
 use super::{Bench, Rng};
-use crate::model::facts::{Kind, ObjectRef};
+use crate::model::compiled::{Kind, ObjectRef};
 
 /// Content of the database with names in place of UUIDs, epoch left out.
 fn content(replica: &Replica) -> BTreeMap<String, BTreeMap<String, String>> {

@@ -11,7 +11,7 @@ use ovsdb::{Event, EventStream, Operation, Options, Schema, Session, Value};
 use super::Api;
 use super::api::{Change, decode};
 use super::bench::{config, pod};
-use crate::model::facts::{Kind, ObjectRef, Table};
+use crate::model::compiled::{Kind, ObjectRef, Table};
 use crate::model::io::{Input, Output};
 use crate::pipeline::Core;
 use crate::world::NEEDED;

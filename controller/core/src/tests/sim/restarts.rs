@@ -4,7 +4,7 @@ use ovsdb::{Operation, Replica, Value};
 
 use super::Bench;
 use super::bench::pod;
-use crate::model::facts::{Kind, ObjectRef};
+use crate::model::compiled::{Kind, ObjectRef};
 
 fn with_pods(seed: u64, count: usize) -> Bench {
     let mut bench = Bench::cluster(seed);
@@ -171,7 +171,7 @@ fn any_owned_row_deleted_by_hand_is_back_at_once() {
             let count = bench.db.replica().table(&table).unwrap().len();
             let now = bench.now_ms;
             let mut operations = vec![Operation::delete(table.clone()).by_uuid(row.uuid).build()];
-            for (parent, column, child) in crate::commit::PARENT_COLUMNS {
+            for (parent, column, child) in crate::model::compiled::PARENT_COLUMNS {
                 if child.name() == &*table {
                     operations = vec![
                         Operation::mutate(parent.name()).delete_set(column, Value::uuids([row.uuid])).build(),

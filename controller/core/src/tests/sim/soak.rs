@@ -6,7 +6,7 @@ use super::Bench;
 use super::bench::Faults;
 use super::churn::{check_pods, inventory, same_inventory};
 use super::orders::{random_change, seeds};
-use crate::model::facts::{Kind, ObjectRef};
+use crate::model::compiled::{Kind, ObjectRef};
 use crate::model::io::Input;
 
 struct Election {

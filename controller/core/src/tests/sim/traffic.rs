@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use super::independence::{Set, build, namespace, node, pod_of, subnet};
 use super::orders::seeds;
 use super::{Faults, Rng, canon};
-use crate::model::facts::{Kind, ObjectRef};
+use crate::model::compiled::{Kind, ObjectRef};
 
 fn pick(rng: &mut Rng, choices: Value) -> Value {
     choices[rng.below(choices.as_array().unwrap().len())].clone()

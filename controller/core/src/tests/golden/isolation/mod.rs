@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::networks::{add, all_rows, subnet, two_nodes, vpc};
 use super::{Families, annotate, cluster, config, edit, keys, pod};
-use crate::model::facts::{Kind, ObjectRef};
+use crate::model::compiled::{Kind, ObjectRef};
 use crate::model::io::Config;
 use crate::model::isolation::Isolation;
 use crate::pipeline::Core;

@@ -18,7 +18,7 @@ use super::external::label;
 use super::networks::{add, all_rows, status, subnet, two_nodes, vpc};
 use super::{cluster, restart};
 use crate::compile::tests::fake::Families;
-use crate::model::facts::{Kind, ObjectRef};
+use crate::model::compiled::{Kind, ObjectRef};
 use crate::model::io::Input;
 use crate::model::resource::Resource;
 use crate::pipeline::Core;

@@ -7,7 +7,7 @@ use serde_json::json;
 
 use super::Bench;
 use crate::compile::tests::fake;
-use crate::model::facts::{Kind, ObjectRef};
+use crate::model::compiled::{Kind, ObjectRef};
 use crate::model::io::Config;
 
 pub(crate) fn config() -> Config {

@@ -1,0 +1,21 @@
+//! The rows that keep tenants apart: meters, and the port groups of subnets' rules and of refused policies.
+
+use crds::names::{REFUSED_GROUP, RESTRICTED_GROUP};
+
+use super::TaggedRow;
+use crate::compile::meters;
+use crate::compile::rows::VLAN_GROUP;
+use crate::model::compiled::Table;
+
+pub(super) fn claim(table: Table, row: &TaggedRow<'_>, parent: Option<&str>) -> bool {
+    let group = |name: &str| {
+        [RESTRICTED_GROUP, REFUSED_GROUP, VLAN_GROUP].iter().any(|prefix| name.starts_with(prefix))
+    };
+    match table {
+        Table::PortGroup => row.vendor() && group(row.name()),
+        Table::Acl => parent.is_some_and(|parent| group(parent) && row.is("parent", parent)),
+        Table::Meter => row.name().starts_with(meters::PREFIX),
+        Table::MeterBand => parent.is_some_and(|meter| meter.starts_with(meters::PREFIX)),
+        _ => false,
+    }
+}
