@@ -12,7 +12,7 @@ use ovsdb::Value;
 use super::rows::{self, RowBuilder};
 use crate::model::compiled::{Column, Facts, RowKey, Table};
 use crate::model::cost::{ADDRESSES_PER_ACL, PORTS_PER_ACL};
-use crate::model::objects::Protocol;
+use crate::model::watched::Protocol;
 
 pub(super) const FAMILIES: [Family; 2] = [Family::V4, Family::V6];
 
@@ -24,15 +24,10 @@ pub(super) fn ip(family: Family) -> &'static str {
     }
 }
 
-/// One family's address set of a pair with a common name.
-pub(super) fn address_set(name: &str, family: Family) -> RowKey {
-    RowKey::new(Table::AddressSet, format!("{name}.{}", ip(family)))
-}
-
 /// Adds a pair of address sets that other units fill.
 pub(super) fn address_sets(name: &str, facts: &mut Facts) {
     for family in FAMILIES {
-        rows::root(Table::AddressSet, &address_set(name, family).key).ids(&[]).add(facts);
+        rows::root(Table::AddressSet, &rows::address_set(name, family).key).ids(&[]).add(facts);
     }
 }
 
@@ -108,7 +103,7 @@ impl Addresses {
         if cidrs.clone().any(|net| net.prefix_len() == 0) {
             return vec![ip(family).into()];
         }
-        let sets = self.sets.iter().map(|name| format!("${}", address_set(name, family).key));
+        let sets = self.sets.iter().map(|name| format!("${}", rows::address_set(name, family).key));
         let all: Vec<String> = sets.chain(cidrs.map(ToString::to_string)).collect();
         all.chunks(ADDRESSES_PER_ACL)
             .map(|part| format!("{}.{side} == {{{}}}", ip(family), part.join(", ")))

@@ -11,9 +11,9 @@ use super::rows;
 use crate::compile::View;
 use crate::model::compiled::{CLUSTER_IP_SET, Column, Facts, MemberFact, RowKey, Table};
 use crate::model::io::Config;
-use crate::model::objects::{Protocol, ServiceSpec};
 use crate::model::strings::digest;
 use crate::model::view::{Balancer, NodeView, SharedUnit};
+use crate::model::watched::{Protocol, ServiceSpec};
 
 /// External id of the rows for Services that Kube-OVN does not have.
 pub(crate) const SERVICES_OWNER: (&str, &str) = ("weir-owner", "services");
@@ -196,7 +196,7 @@ pub(super) fn cluster_ips(view: &dyn View, vpc: &str, facts: &mut Facts) {
     acl::address_sets(&sets, facts);
     for switch in switches(view, vpc) {
         for family in FAMILIES {
-            let matching = format!("{}.dst == ${}", acl::ip(family), acl::address_set(&sets, family).key);
+            let matching = format!("{}.dst == ${}", acl::ip(family), rows::address_set(&sets, family).key);
             Direction::Egress.acl(&switch, RANK, &matching, "reject").add(facts);
         }
         Direction::Ingress.acl(&switch, RANK, "ip && flags.loopback == 1", "allow-related").add(facts);

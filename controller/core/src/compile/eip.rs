@@ -15,8 +15,8 @@ use super::rows;
 use super::vpc::external;
 use crate::compile::View;
 use crate::model::compiled::{Facts, Fields, Gate, Keep, Kind, KubeFact, ObjectRef, RowKey, Table};
-use crate::model::objects::OvnEip;
 use crate::model::view::{Allocation, AllocationStatus, EipType, EipView};
+use crate::model::watched::OvnEip;
 
 /// Condition reason: the addresses are allocated.
 const ALLOCATED: &str = "AddressAllocated";

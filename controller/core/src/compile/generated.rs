@@ -13,9 +13,9 @@ use crate::compile::View;
 use crate::model::compiled::{Facts, Fields, Gate, Kind, KubeFact, ObjectRef};
 use crate::model::kinds::Typed;
 use crate::model::links::Link;
-use crate::model::objects::{AGENT, Meta, Nad, Payload, Pod};
 use crate::model::resource::Resource;
 use crate::model::strings::digest;
+use crate::model::watched::{AGENT, Meta, Nad, Payload, Pod};
 
 const KINDS: [Kind; 7] = [
     Kind::Deployment,

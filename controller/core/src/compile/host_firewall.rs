@@ -5,10 +5,9 @@ use serde_json::json;
 use super::View;
 use super::report::{self, invalid};
 use crate::model::compiled::Facts;
-use crate::model::extensions::HostFirewall;
 use crate::model::labels::Labels;
-use crate::model::objects::Node;
 use crate::model::validate::summary;
+use crate::model::watched::{HostFirewall, Node};
 
 pub(super) fn compile(view: &dyn View, firewall: &HostFirewall, facts: &mut Facts) {
     let mut problems = Vec::new();

@@ -14,7 +14,7 @@ use super::report::{self, Outcome, invalid};
 use super::{View, gateway_nodes, rows, steering};
 use crate::model::compiled::{Column, Facts, Fields, Gate, Kind};
 use crate::model::links;
-use crate::model::objects::{ConfigMap, Node};
+use crate::model::watched::{ConfigMap, Node};
 
 const KEYS: [&str; 8] =
     ["enable-ic", "az-name", "ic-db-host", "ic-nb-port", "ic-sb-port", "ic-tls", "gw-nodes", "auto-route"];

@@ -15,8 +15,8 @@ use super::{balancer, own_node, rows};
 use crate::compile::View;
 use crate::model::compiled::{Facts, Fields, Gate, Keep, Kind, KubeFact, ObjectRef, RowKey, Table};
 use crate::model::io::Config;
-use crate::model::objects::StringMap;
 use crate::model::view::{Allocation, AllocationStatus, NodeView, Overlay, SubnetView};
+use crate::model::watched::StringMap;
 
 pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
     let mut facts = Facts::default();

@@ -16,7 +16,7 @@ use super::rows::{self, DEFAULT_TIER};
 use crate::compile::View;
 use crate::model::compiled::{Facts, RowKey, Table};
 use crate::model::links::{Link, UNUSUAL_NODE_PORT};
-use crate::model::objects::{Parsed, Protocol, ServiceSpec};
+use crate::model::watched::{Parsed, Protocol, ServiceSpec};
 
 pub(super) fn allow(view: &dyn View, node: &str, addresses: impl Iterator<Item = IpAddr>, facts: &mut Facts) {
     // These ACLs outrank other drops too, so a restricted namespace must not be able to switch them on.

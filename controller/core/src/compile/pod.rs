@@ -145,19 +145,6 @@ pub(super) fn compile(view: &dyn View, namespace: &Arc<str>, name: &Arc<str>) ->
     facts
 }
 
-/// The allocations of a pod's interfaces, the default one first.
-pub(super) fn allocations(view: &dyn View, namespace: &str, name: &str) -> Vec<Arc<Allocation>> {
-    let Some(pod) = view.pod(namespace, name) else { return Vec::new() };
-    let base = pod.machine(view.config()).map_or(name, |machine| machine);
-    let default = names::pod_port(base, namespace, keys::DEFAULT_PROVIDER);
-    let interfaces = pod.networks.then(|| view.interfaces(namespace, name)).flatten();
-    let others = interfaces.iter().flat_map(|interfaces| &interfaces.list).map(|interface| &*interface.port);
-    let held = |port| {
-        if let AllocationStatus::Held(allocation) = view.lease(port) { Some(allocation) } else { None }
-    };
-    [&*default].into_iter().chain(others).filter_map(held).collect()
-}
-
 fn refusal(view: &dyn View, object: &ObjectRef, pod: &PodView, port: &str, facts: &mut Facts) {
     if let AllocationStatus::Refused(reason, message) = view.lease(port) {
         rows::warning(facts, object, &pod.uid, &reason, &message);

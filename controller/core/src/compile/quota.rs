@@ -8,10 +8,9 @@ use std::collections::BTreeSet;
 use super::View;
 use super::report::{Outcome, problem};
 use crate::model::compiled::Kind;
-use crate::model::extensions::{TenantNetwork, TenantNetworkClass};
 use crate::model::links;
 use crate::model::owner::GeneratedFor;
-use crate::model::watched::{Meta, Object};
+use crate::model::watched::{Meta, Object, TenantNetwork, TenantNetworkClass};
 use crate::stores::COMPETING;
 
 const EXCEEDED: &str = "QuotaExceeded";
@@ -27,7 +26,7 @@ pub(super) fn competes(view: &dyn View, kind: Kind, own: &Meta) -> Outcome {
 /// Checks that a network may get a Vpc.
 pub(super) fn network(view: &dyn View, class: &TenantNetworkClass, own: &Meta) -> Outcome {
     let holders = holders(view, own, Kind::Vpc, |_| true);
-    let networks = view.stores().extensions::<TenantNetwork>(Some(&own.namespace));
+    let networks = view.stores().oldest::<TenantNetwork>(Some(&own.namespace));
     let wanting = networks.iter().filter(|it| it.spec.join.is_empty()).map(|it| &it.meta);
     check(class, own, (class.spec.quota.networks(), "networks"), holders, wanting)
 }
@@ -37,7 +36,7 @@ pub(super) fn eip(view: &dyn View, class: &TenantNetworkClass, own: &Meta) -> Ou
     let connected =
         |vpc: &Object| matches!(vpc, Object::Vpc(vpc) if !vpc.spec.extra_external_subnets.is_empty());
     let holders = &holders(view, own, Kind::Vpc, connected) | &holders(view, own, Kind::Vip, |_| true);
-    let networks = view.stores().extensions::<TenantNetwork>(Some(&own.namespace));
+    let networks = view.stores().oldest::<TenantNetwork>(Some(&own.namespace));
     let routers = networks.iter().filter(|it| it.spec.external || it.spec.nat_outgoing).map(|it| &it.meta);
     // A Service needs its router's address, so routers go first.
     let is_router = routers.clone().any(|meta| meta.uid == own.uid);

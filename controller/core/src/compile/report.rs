@@ -10,10 +10,10 @@ use crate::model::compiled::{Facts, Fields, Gate, Kind, ObjectRef};
 use crate::model::cost;
 use crate::model::isolation::OVER_BUDGET;
 use crate::model::kinds::HasKind;
-use crate::model::objects::Payload;
 use crate::model::validate::subnet::MAX_LABEL;
 use crate::model::validate::{excerpt, summary};
 use crate::model::view::{SubnetView, VpcView};
+use crate::model::watched::Payload;
 
 const PENDING: &str = "Pending";
 const VPC_EIP: &str = "ovn.kubernetes.io/vpc_eip";

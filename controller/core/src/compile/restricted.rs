@@ -10,9 +10,9 @@ use super::rows;
 use crate::compile::View;
 use crate::model::compiled::{Facts, Kind, ObjectRef};
 use crate::model::isolation::{NOT_ADMITTED, POD_SECURITY, RESTRICTED};
-use crate::model::objects::StringMap;
 use crate::model::port_options::{self, PortVip};
 use crate::model::view::{Allocation, PodView, SubnetView};
+use crate::model::watched::StringMap;
 use crate::stores::Refusal;
 
 /// The annotations that bypass routing or filtering, beside those of port security.

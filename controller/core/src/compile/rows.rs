@@ -15,9 +15,9 @@ use crate::model::compiled::{
     Column, Columns, EntryFact, EventFact, Facts, Fields, Gate, KubeFact, MemberFact, ObjectRef, RowFact,
     RowKey, Table,
 };
-use crate::model::objects::StringMap;
 use crate::model::validate::subnet::MAX_LABEL;
 use crate::model::view::{Allocation, SharedUnit};
+use crate::model::watched::StringMap;
 
 /// Traffic to a managed subnet is routed normally, overriding lower policies.
 pub(crate) const TO_SUBNET: i64 = 31000;
@@ -102,6 +102,12 @@ pub(crate) fn parse_net(text: &str) -> Option<IpNet> {
 /// A CIDR, or the address of one host.
 pub(crate) fn net_text(net: IpNet) -> String {
     if net.prefix_len() == net.max_prefix_len() { net.addr().to_string() } else { net.to_string() }
+}
+
+/// One family's address set of a pair with a common name.
+pub(super) fn address_set(name: &str, family: crds::net::Family) -> RowKey {
+    let suffix = if family == crds::net::Family::V4 { "ip4" } else { "ip6" };
+    RowKey::new(Table::AddressSet, format!("{name}.{suffix}"))
 }
 
 /// Natural key of a static route.
@@ -281,11 +287,7 @@ pub(crate) fn member(group: &str, port: &str) -> MemberFact {
 
 /// The address is in its family's set of a pair of address sets.
 pub(crate) fn address(sets: &str, ip: IpAddr) -> EntryFact {
-    EntryFact {
-        row: super::acl::address_set(sets, crds::net::Family::of(&ip)),
-        key: ip.to_string().into(),
-        value: None,
-    }
+    EntryFact { row: address_set(sets, crds::net::Family::of(&ip)), key: ip.to_string().into(), value: None }
 }
 
 /// The unit needs a shared unit.

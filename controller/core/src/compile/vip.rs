@@ -16,8 +16,8 @@ use super::report;
 use super::rows::{self, NOT_YET};
 use crate::compile::View;
 use crate::model::compiled::{Facts, Fields, Gate, Keep, Kind, ObjectRef, RowKey, Table};
-use crate::model::objects::Vip;
 use crate::model::view::{Allocation, AllocationStatus, SubnetView, VipView};
+use crate::model::watched::Vip;
 
 /// Condition reason: the addresses are allocated.
 const ALLOCATED: &str = "AddressAllocated";

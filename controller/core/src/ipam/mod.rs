@@ -31,7 +31,7 @@ use subnet::SubnetPool;
 
 /// Always `None`: every pod annotation is implemented.
 #[doc(hidden)]
-pub fn unsupported(_: &crate::model::objects::StringMap) -> Option<Error> {
+pub fn unsupported(_: &crate::model::watched::StringMap) -> Option<Error> {
     None
 }
 

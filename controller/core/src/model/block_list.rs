@@ -7,8 +7,8 @@
 use ipnet::IpNet;
 
 use super::compiled::BLOCKED_SET;
-use super::objects::{Peer, PolicyRule};
 use super::strings::digest;
+use super::watched::{Peer, PolicyRule};
 
 /// Fewer exceptions are subtracted.
 const LEAST: usize = 64;

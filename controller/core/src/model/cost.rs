@@ -9,8 +9,8 @@ use std::sync::Arc;
 
 use ipnet::IpNet;
 
-use super::objects::{Endpoints, Peer, PolicyRule, Ports, Protocol, ServiceSpec};
 use super::selector::{PodSelector, Scope};
+use super::watched::{Endpoints, Peer, PolicyRule, Ports, Protocol, ServiceSpec};
 
 /// The most addresses and port ranges in one ACL. ovn-controller compares every pair of a list: 21,000 CIDRs
 /// take it 4 s in one ACL, and 95,000 take 2 s in ACLs of about this size.

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use crate::model::compiled::{Kind, ObjectRef, RowKey};
 pub(crate) use crate::model::links::Link;
-use crate::model::objects::Protocol;
 use crate::model::view::{Selecting, UnitKey};
+use crate::model::watched::Protocol;
 
 /// Namespace and name.
 pub(crate) type Name = (Arc<str>, Arc<str>);

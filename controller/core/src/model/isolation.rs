@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crds::keys;
 
-use super::objects::{Meta, StringMap};
+use super::watched::{Meta, StringMap};
 
 /// Event reason: a pod or Service uses a network that does not admit its namespace.
 pub(crate) const NOT_ADMITTED: &str = "NamespaceNotAdmitted";

@@ -6,7 +6,6 @@ pub(crate) mod cost;
 pub mod datapath;
 pub mod decode;
 pub(crate) mod dependencies;
-pub(crate) mod extensions;
 pub mod io;
 pub mod isolation;
 pub(crate) mod kinds;

@@ -5,8 +5,8 @@ use std::fmt;
 use crds::keys;
 
 use super::compiled::{Kind, ObjectRef};
-use super::objects::Meta;
 use super::resource::Resource;
+use super::watched::Meta;
 
 /// The annotation `generated-for`.
 #[derive(Clone, Copy, PartialEq, Eq)]

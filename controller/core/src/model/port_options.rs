@@ -8,8 +8,8 @@ use crds::{keys, net};
 use ipnet::IpNet;
 use ovn_syntax::{DhcpOptions, Family};
 
-use crate::model::objects::StringMap;
 use crate::model::validate::{excerpt, summary};
+use crate::model::watched::StringMap;
 
 /// A boolean annotation; `Err` with a value that is neither true nor false.
 pub(crate) fn flag<'a>(requests: &'a StringMap, key: &str) -> Option<Result<bool, &'a str>> {

@@ -6,8 +6,8 @@ use serde::Serialize;
 
 use super::compiled::SELECTOR_SET;
 use super::labels::Labels;
-use super::objects::Protocol;
 use super::strings::digest;
+use super::watched::Protocol;
 
 /// The namespaces that a selector covers.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]

@@ -115,8 +115,7 @@ impl Seen<'_> {
             Peer::Block(net, except) => net.contains(ip) && !except.iter().any(|net| net.contains(ip)),
             Peer::Nodes(labels) => node.is_some_and(|node| labels.matches(&node.meta.labels)),
             Peer::Domains(names) => {
-                let mut resolvers =
-                    names.iter().filter_map(|name| world.stores().extension("", &name.resolver));
+                let mut resolvers = names.iter().filter_map(|name| world.stores().find("", &name.resolver));
                 resolvers.any(|resolver| domain_names::resolved(resolver).contains(ip))
             }
         }

@@ -8,7 +8,8 @@ use crds::flows::{self, End, Flow, Record, Rule, Verdict};
 use super::Core;
 use super::audit::{self, Party, Seen};
 use crate::model::compiled::Kind;
-use crate::model::objects::{Pod, Protocol};
+use crate::model::watched::{Pod, Protocol};
+use crate::world::ends;
 
 /// Labels and Services are copied into every record of a pod.
 const MAX_LABEL_BYTES: usize = 2048;
@@ -44,7 +45,7 @@ fn end(ip: IpAddr, party: &Party<'_>) -> End {
 impl Core {
     /// The nodes to ask for records, with their addresses.
     pub fn node_addresses(&self) -> Vec<(Arc<str>, IpAddr)> {
-        self.world.node_addresses()
+        ends::node_addresses(&self.world)
     }
 
     /// Whether a subnet is a TenantNetwork's, so that all namespaces in it have agreed to share it.
@@ -67,8 +68,8 @@ impl Core {
             let ip = connection.addresses[side];
             let (pod, node) = match side == own {
                 true if local.pod.is_empty() => (None, world.stores().named(node)),
-                true => (world.pod_at(&local.namespace, &local.pod, *time), None),
-                false => world.owner_at(vpc, ip, *time),
+                true => (ends::pod_at(world, &local.namespace, &local.pod, *time), None),
+                false => ends::owner_at(world, vpc, ip, *time),
             };
             Party { ip, pod, node }
         });

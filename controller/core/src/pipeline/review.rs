@@ -11,6 +11,7 @@ use crate::model::compiled::{Fields, Kind};
 use crate::model::review::{Finding, Severity};
 use crate::model::update::Decoded;
 use crate::model::watched::Object;
+use crate::world::review;
 
 /// The kinds that a strict order refuses for a reference to a missing object, as in Kube-OVN. Others wait for it.
 const NEED_REFERENCES: [Kind; 8] = [
@@ -63,21 +64,24 @@ impl Core {
             (old, Some(new)) => {
                 &self.findings_of(new) - &old.map(|old| self.findings_of(old)).unwrap_or_default()
             }
-            (old, None) => old.and_then(|old| self.world.deletion_objection(old)).into_iter().collect(),
+            (old, None) => {
+                old.and_then(|old| review::deletion_objection(&self.world, old)).into_iter().collect()
+            }
         };
         for Finding { message, severity } in findings {
             if severity < refused { &mut review.warnings } else { &mut review.refusals }.push(message);
         }
         review.warnings.retain(|message| !review.refusals.contains(message));
         if let (None, Some(Object::Pod(pod))) = (old, new) {
-            review.placement = self.world.node_requirements(pod);
+            review.placement = review::node_requirements(&self.world, pod);
             review.placement.retain(|terms| !terms.is_empty() && terms.iter().all(|term| !term.is_empty()));
         }
         review
     }
 
     fn findings_of(&self, object: &Object) -> BTreeSet<Finding> {
-        let (reference, mut found) = (object.reference(), BTreeSet::from_iter(self.world.objections(object)));
+        let (reference, mut found) =
+            (object.reference(), BTreeSet::from_iter(review::objections(&self.world, object)));
         let facts = crate::reconcile::engine::look(&self.world, &self.schema, |view| {
             compile::candidate(view, object)
         });

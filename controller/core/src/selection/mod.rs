@@ -14,9 +14,9 @@ use crate::model::compiled::ObjectRef;
 use crate::model::dependencies::Name;
 use crate::model::labels::Labels;
 use crate::model::labels::{Anchor, anchors};
-use crate::model::objects::NamedPort;
 use crate::model::selector::{PodSelector, Scope};
 use crate::model::strings::StringMap;
+use crate::model::watched::NamedPort;
 pub(crate) use index::Index;
 pub(crate) use targets::targets;
 

@@ -112,12 +112,12 @@ impl<'a> StoreReader<'a> {
     }
 
     /// Like [`Self::get`], for names that come from a spec.
-    pub(crate) fn extension<T: Typed>(self, namespace: &str, name: &str) -> Option<&'a T> {
+    pub(crate) fn find<T: Typed>(self, namespace: &str, name: &str) -> Option<&'a T> {
         self.get::<T>(&namespace.into(), &name.into()).map(Arc::as_ref)
     }
 
     /// All objects of a kind, or only those of a namespace, the oldest first.
-    pub(crate) fn extensions<T: Typed>(self, namespace: Option<&str>) -> Vec<&'a T> {
+    pub(crate) fn oldest<T: Typed>(self, namespace: Option<&str>) -> Vec<&'a T> {
         let mut objects: Vec<&Object> = match namespace {
             Some(name) => self.linked_objects(T::KIND, links::of_namespace(name)).take(COMPETING).collect(),
             None => {

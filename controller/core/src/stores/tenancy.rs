@@ -8,14 +8,16 @@ use crds::SubnetSpec;
 
 use super::{Store, StoreKey, StoreReader};
 use crate::model::compiled::{Kind, ObjectRef};
-use crate::model::extensions::{TenantNetwork, TenantNetworkClass};
 use crate::model::io::Config;
 use crate::model::isolation::{Profile, VpcMode};
 use crate::model::labels::Labels;
 use crate::model::links::{self, Link};
 use crate::model::owner::GeneratedFor;
 use crate::model::verify::Differences;
-use crate::model::watched::{AGENT_IMAGE, DEFAULT_EXTERNAL_SUBNET, Pod, VpcEgressGateway, VpcNatGateway};
+use crate::model::watched::{
+    AGENT_IMAGE, DEFAULT_EXTERNAL_SUBNET, Pod, TenantNetwork, TenantNetworkClass, VpcEgressGateway,
+    VpcNatGateway,
+};
 
 /// Stays in the default VPC, whichever Vpc lists it or does not.
 pub(crate) const SYSTEM_NAMESPACE: &str = "kube-system";
@@ -178,7 +180,7 @@ impl<'a> StoreReader<'a> {
     /// The oldest class that selects a restricted namespace.
     pub(crate) fn class(self, namespace: &Arc<str>) -> Option<&'a TenantNetworkClass> {
         let labels = self.profile(namespace)?.restricted.as_ref()?;
-        let classes = self.extensions::<TenantNetworkClass>(None);
+        let classes = self.oldest::<TenantNetworkClass>(None);
         classes.into_iter().find(|class| Labels::from(&class.spec.namespace_selector).matches(labels))
     }
 
@@ -195,7 +197,7 @@ impl<'a> StoreReader<'a> {
         if !self.is_restricted(namespace) {
             return None;
         }
-        let networks = self.extensions::<TenantNetwork>(Some(namespace));
+        let networks = self.oldest::<TenantNetwork>(Some(namespace));
         if let Some(primary) = networks.iter().find(|network| network.spec.is_primary()) {
             let name = &primary.meta.name;
             return Some(format!("TenantNetwork {namespace}/{name} is not in use yet; see its conditions"));

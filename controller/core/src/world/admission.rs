@@ -12,8 +12,8 @@ use super::allocations::Owner;
 use super::ip_requests::{Demand, RequestState};
 use crate::ipam::{Choice, Error, Request};
 use crate::model::isolation::VpcMode;
-use crate::model::objects::Vip;
 use crate::model::owner::GeneratedFor;
+use crate::model::watched::Vip;
 
 /// Why a pod loses its address. The owner of a TenantNetwork cannot delete the pods of a namespace that it removes.
 pub(super) fn eviction(world: &World, namespace: &Arc<str>, pod: &str, subnet: &Arc<str>) -> Option<String> {
@@ -94,13 +94,13 @@ impl World {
             *from = None;
         }
         if problem.is_none() && self.stores().is_restricted(namespace) {
-            let vip = from.as_ref().and_then(|from| self.vips.objects.get(self.vip_of_port(from)?));
+            let vip = from.as_ref().and_then(|from| self.vips.objects.get(self.vips.vip_of_port(from)?));
             problem = match vip {
                 Some(vip) => (!self.may_carry(namespace, pod, vip)).then(|| format!("Vip {}", vip.meta.name)),
                 None => self.confine(namespace, request),
             }
             .map(|what| format!("{what} is not granted to the restricted namespace {namespace}"))
-            .or_else(|| self.network_refusal(namespace, pod));
+            .or_else(|| self.attachments.network_refusal(namespace, pod));
         }
         problem.map_or(RequestState::Demand(demand), |message| RequestState::Refuse(Error::Blocked(message)))
     }

@@ -19,8 +19,8 @@ use super::{ReadKey, World, admission};
 use crate::ipam::{Choice, Error, Family, Ipam, Request, mac};
 use crate::model::compiled::Kind;
 use crate::model::isolation::NOT_ADMITTED;
-use crate::model::objects::Meta;
 use crate::model::view::{Allocation, AllocationStatus};
+use crate::model::watched::Meta;
 
 /// Who wants a port.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -268,7 +268,7 @@ impl World {
     /// Learns an allocation from an IP object that the leader or a user created.
     fn learn(&mut self, port: &Arc<str>, give: bool) {
         // On the leader, the allocation precedes its IP object.
-        if (give && self.ipam.lease(port).is_some()) || self.vip_of_port(port).is_some() {
+        if (give && self.ipam.lease(port).is_some()) || self.vips.vip_of_port(port).is_some() {
             return;
         }
         let Some(allocation) = self.ips.get(port).and_then(|ip| self.of_ip(ip)) else { return };
@@ -288,7 +288,7 @@ impl World {
         let before = self.allocations.state(&self.ipam, port);
         self.allocations.deferred.remove(port);
         let leftovers =
-            self.allocations.rows.contains(port) || self.ips.contains_key(port) || self.eip_row(port);
+            self.allocations.rows.contains(port) || self.ips.contains_key(port) || self.eips.eip_row(port);
         let wanted = self.allocations.wanted.get(port).cloned();
         if give && wanted.is_some() && self.ipam.lease(port).is_none() && self.awaited(port) {
             // The reservation was made for the port's current owner.
@@ -451,7 +451,7 @@ impl World {
             self.allocations.refused.remove(port);
             self.allocations.waiting.remove(port);
             self.vip_taken(&from, port);
-            self.forget(&from);
+            self.retention.forget(&from);
             self.allocations.departed.remove(&from);
             self.changed.insert(ReadKey::Lease(from.clone()));
             self.allocations.changed(from);
@@ -468,7 +468,7 @@ impl World {
                 if let Some(kind) = kind.filter(|_| matches!(error, Error::Exhausted { .. })) {
                     self.allocations.exhausted.insert(kind, error.clone());
                 }
-                let stuck = self.owner_meta(owner).and_then(|meta| self.dead_lock(meta, &error));
+                let stuck = self.owner_meta(owner).and_then(|meta| self.retention.dead_lock(meta, &error));
                 self.refuse(port, &error, request.subnets.clone());
                 if let Some((message, refusal)) = stuck.zip(self.allocations.refused.get_mut(port)) {
                     (refusal.reason, refusal.message) = ("RolloutDeadlock".into(), message);
@@ -494,7 +494,7 @@ impl World {
             self.ipam.release(&allocation.port);
         }
         if !self.allocations.wanted.contains_key(&allocation.port) {
-            self.forget(&allocation.port);
+            self.retention.forget(&allocation.port);
         }
         self.allocations.exhausted.retain(|(subnets, _), _| !subnets.contains(&allocation.subnet));
         self.allocations.retry_in(&allocation.subnet);
@@ -507,11 +507,11 @@ impl World {
     fn note_allocation(&mut self, port: &Arc<str>, before: &AllocationStatus) {
         if self.allocations.state(&self.ipam, port) != *before {
             self.changed.insert(ReadKey::Lease(port.clone()));
-            if let Some(vip) = self.vip_of_port(port).cloned() {
+            if let Some(vip) = self.vips.vip_of_port(port).cloned() {
                 self.project_vip(&vip);
                 self.allocations.retry_refused();
             }
-            if let Some(eip) = self.eip_of_port(port).cloned() {
+            if let Some(eip) = self.eips.eip_of_port(port).cloned() {
                 self.project_eip(&eip);
             }
         }

@@ -9,9 +9,9 @@ use serde::Deserialize;
 
 use super::allocations::Owner;
 use super::{World, project};
-use crate::model::objects::{Meta, Nad, NadKind, StringMap};
 use crate::model::strings::json_ignoring_case;
 use crate::model::view::{Interface, Interfaces};
+use crate::model::watched::{Meta, Nad, NadKind, StringMap};
 use crate::stores::{SYSTEM_NAMESPACE, Tracked};
 
 /// Namespace and name.
@@ -135,6 +135,45 @@ fn requests(meta: &Meta, [provider, usually]: [&str; 2], selection: &Selection, 
     requests
 }
 
+impl Attachments {
+    /// Why a restricted pod's networks are refused. No Subnet grants another plugin's network, so its definition
+    /// must be in the pod's namespace. Multus may understand an annotation that Weir does not.
+    pub(super) fn network_refusal(&self, namespace: &Arc<str>, name: &Arc<str>) -> Option<String> {
+        let (pod, all) = ((namespace.clone(), name.clone()), self);
+        if let Some(problem) = &all.pods.get(&pod)?.problem {
+            return Some(problem.to_string());
+        }
+        let mut foreign = all.of_pod.get(&pod)?.iter().filter(|nad| nad.0 != *namespace);
+        let (owner, nad) =
+            foreign.find(|nad| all.nads.get(*nad).is_some_and(|it| it.kind == NadKind::Other))?;
+        Some(format!(
+            "NetworkAttachmentDefinition {owner}/{nad} is not granted to the restricted namespace {namespace}"
+        ))
+    }
+
+    /// Multus looks for a default network without a namespace in its own. Kube-OVN's users also have it in the pod's,
+    /// where a running pod's stays. Returns the name in Multus's namespace.
+    fn qualify_default(&self, meta: &Meta, selection: &mut Selection) -> Option<Name> {
+        if selection.namespace.as_ref().is_some_and(|name| !name.is_empty()) {
+            return None;
+        }
+        let shared: Name = (SYSTEM_NAMESPACE.into(), selection.name.as_str().into());
+        let own = format!("{}.{}", selection.name, meta.namespace);
+        if self.nads.contains_key(&shared)
+            && !published(meta, &own)
+            && !published(meta, &format!("{own}.ovn"))
+        {
+            selection.namespace = Some(SYSTEM_NAMESPACE.into());
+        }
+        Some(shared)
+    }
+
+    pub(super) fn interface(&self, namespace: &str, name: &str, provider: &str) -> Option<&Interface> {
+        let pod: Name = (namespace.into(), name.into());
+        self.pods.get(&pod)?.list.iter().find(|interface| &*interface.provider == provider)
+    }
+}
+
 impl World {
     pub(super) fn set_nad(&mut self, nad: Arc<Nad>) {
         let name = (nad.meta.namespace.clone(), nad.meta.name.clone());
@@ -154,21 +193,6 @@ impl World {
             self.project_interfaces(&namespace, &name);
         }
         self.allocations.retry_refused();
-    }
-
-    /// Why a restricted pod's networks are refused. No Subnet grants another plugin's network, so its definition
-    /// must be in the pod's namespace. Multus may understand an annotation that Weir does not.
-    pub(super) fn network_refusal(&self, namespace: &Arc<str>, name: &Arc<str>) -> Option<String> {
-        let (pod, all) = ((namespace.clone(), name.clone()), &self.attachments);
-        if let Some(problem) = &all.pods.get(&pod)?.problem {
-            return Some(problem.to_string());
-        }
-        let mut foreign = all.of_pod.get(&pod)?.iter().filter(|nad| nad.0 != *namespace);
-        let (owner, nad) =
-            foreign.find(|nad| all.nads.get(*nad).is_some_and(|it| it.kind == NadKind::Other))?;
-        Some(format!(
-            "NetworkAttachmentDefinition {owner}/{nad} is not granted to the restricted namespace {namespace}"
-        ))
     }
 
     /// Recomputes a pod's interfaces.
@@ -212,7 +236,7 @@ impl World {
     pub(super) fn interfaces_of(&self, meta: &Meta) -> (Option<Interfaces>, BTreeSet<Name>) {
         let mut interfaces = Interfaces { default: true, ..Interfaces::default() };
         let mut nads = BTreeSet::new();
-        let owner = self.base_name(&meta.namespace, &meta.name);
+        let owner = self.vms.base_name(&meta.namespace, &meta.name);
         let text = |key: &str| meta.annotations.get(key).map_or("", |value| value.trim());
         let mut all: Vec<(Selection, &str)> = Vec::new();
         for key in [keys::DEFAULT_NETWORK, keys::NETWORKS] {
@@ -228,7 +252,7 @@ impl World {
         interfaces.default = !self.stores.datapath.secondary || project::allocated(meta);
         for (selection, _) in all.iter_mut().filter(|(_, key)| *key == keys::DEFAULT_NETWORK) {
             interfaces.default = false;
-            nads.extend(self.qualify_default(meta, selection));
+            nads.extend(self.attachments.qualify_default(meta, selection));
             selection.mac = selection.mac.take().or_else(|| Some(self.guest_mac(meta)?.to_string()));
         }
         let target = |selection: &Selection| -> Name {
@@ -301,23 +325,6 @@ impl World {
         (Some(interfaces), nads)
     }
 
-    /// Multus looks for a default network without a namespace in its own. Kube-OVN's users also have it in the pod's,
-    /// where a running pod's stays. Returns the name in Multus's namespace.
-    fn qualify_default(&self, meta: &Meta, selection: &mut Selection) -> Option<Name> {
-        if selection.namespace.as_ref().is_some_and(|name| !name.is_empty()) {
-            return None;
-        }
-        let shared: Name = (SYSTEM_NAMESPACE.into(), selection.name.as_str().into());
-        let own = format!("{}.{}", selection.name, meta.namespace);
-        if self.attachments.nads.contains_key(&shared)
-            && !published(meta, &own)
-            && !published(meta, &format!("{own}.ovn"))
-        {
-            selection.namespace = Some(SYSTEM_NAMESPACE.into());
-        }
-        Some(shared)
-    }
-
     fn want_interfaces(&mut self, namespace: &Arc<str>, name: &Arc<str>, old: Option<&Interfaces>) {
         if let Some(machine) = self.vms.of_pod(namespace, name).cloned() {
             return self.want_vm(&(namespace.clone(), machine));
@@ -364,11 +371,6 @@ impl World {
             .iter()
             .filter(move |(_, view)| [provider, whole].contains(&&*view.spec.provider))
             .map(|(name, _)| name)
-    }
-
-    pub(super) fn interface(&self, namespace: &str, name: &str, provider: &str) -> Option<&Interface> {
-        let pod: Name = (namespace.into(), name.into());
-        self.attachments.pods.get(&pod)?.list.iter().find(|interface| &*interface.provider == provider)
     }
 }
 

@@ -13,8 +13,8 @@ use super::ip_requests::{Demand, RequestState};
 use crate::ipam::{Choice, Error, Request};
 use crate::model::compiled::Kind;
 use crate::model::links;
-use crate::model::objects::Node;
 use crate::model::settings::PoolSettings;
+use crate::model::watched::Node;
 
 /// Requirements that a node must all meet.
 pub(super) type Term = Vec<LabelSelectorRequirement>;

@@ -272,6 +272,25 @@ impl BfdSessions {
     pub(super) fn wake_at(&self) -> Option<u64> {
         self.deadlines.values().copied().min()
     }
+
+    /// Adopts the state in a port's gateway rows.
+    fn follow_rows(&mut self, name: &Arc<str>, now: u64) {
+        let (of, published) = self.published(name);
+        if of.is_none() && published == FailoverState::Unknown {
+            return;
+        }
+        let port = self.ports.entry(name.clone()).or_default();
+        if port.of == of && port.state != FailoverState::Unknown {
+            return;
+        }
+        if port.of != of {
+            let sessions = std::mem::take(&mut port.sessions);
+            *port = Port { sessions, ..Port::default() };
+        }
+        // Another controller moved it at an unknown time.
+        port.moved_at = matches!(published, FailoverState::Down | FailoverState::Turn(_)).then_some(now);
+        (port.of, port.state) = (of, published);
+    }
 }
 
 impl World {
@@ -313,25 +332,6 @@ impl World {
         self.sessions.stale.extend(ports.into_iter().flatten());
     }
 
-    /// Adopts the state in a port's gateway rows.
-    fn follow_rows(&mut self, name: &Arc<str>, now: u64) {
-        let (of, published) = self.sessions.published(name);
-        if of.is_none() && published == FailoverState::Unknown {
-            return;
-        }
-        let port = self.sessions.ports.entry(name.clone()).or_default();
-        if port.of == of && port.state != FailoverState::Unknown {
-            return;
-        }
-        if port.of != of {
-            let sessions = std::mem::take(&mut port.sessions);
-            *port = Port { sessions, ..Port::default() };
-        }
-        // Another controller moved it at an unknown time.
-        port.moved_at = matches!(published, FailoverState::Down | FailoverState::Turn(_)).then_some(now);
-        (port.of, port.state) = (of, published);
-    }
-
     /// The node of a port's first gateway is itself a peer, and none of its sessions is up.
     fn is_cut(&self, name: &str) -> bool {
         let Some(port) = self.sessions.ports.get(name) else { return false };
@@ -355,7 +355,7 @@ impl World {
         for name in ports {
             let said = |port: Option<&Port>| port.map(|port| (port.of.clone(), port.state.clone()));
             let before = said(self.sessions.ports.get(&name));
-            self.follow_rows(&name, now_ms);
+            self.sessions.follow_rows(&name, now_ms);
             let others = self.sessions.others(&name);
             let cut = self.is_cut(&name);
             if let Some(port) = self.sessions.ports.get_mut(&name) {

@@ -9,8 +9,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use super::{ByName, World};
 use crate::model::io::Config;
 use crate::model::labels::Labels;
-use crate::model::objects::StringMap;
 use crate::model::view::{SubnetView, VpcView};
+use crate::model::watched::StringMap;
 use crate::stores::{Relation, SYSTEM_NAMESPACE};
 
 /// The Subnets and Vpcs that bind namespaces. Terminating subnets are left out.

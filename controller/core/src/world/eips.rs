@@ -56,6 +56,29 @@ pub(super) fn externals(vpc: Option<&VpcView>, switch: &Arc<str>) -> Vec<Arc<str
     first.into_iter().chain(vpc.spec.extra_external_subnets.iter().map(|name| name.as_str().into())).collect()
 }
 
+impl Eips {
+    /// The OvnEip of that allocation.
+    pub(super) fn eip_of_port(&self, port: &str) -> Option<&Arc<str>> {
+        let name = port.strip_prefix(PREFIX).unwrap_or(port);
+        let (name, eip) = self.objects.get_key_value(name)?;
+        (*allocation_name(eip) == *port).then_some(name)
+    }
+
+    /// Whether the router port of this allocation is in the database.
+    pub(super) fn eip_row(&self, port: &str) -> bool {
+        port.strip_prefix(PREFIX).is_some_and(|name| self.rows.contains(name))
+    }
+
+    pub(super) fn ready_peers(&self, subnet: &str) -> Option<Arc<Vec<Arc<Allocation>>>> {
+        let ready = |name: &&Arc<str>| self.objects.get(*name).is_some_and(|eip| eip.status.ready);
+        let nodes = self.nodes.get(subnet).into_iter().flatten().filter(ready);
+        let peers: Vec<Arc<Allocation>> = nodes
+            .filter_map(|name| self.views.get(name).filter(|view| !view.deleting)?.lease.clone())
+            .collect();
+        (!peers.is_empty()).then(|| Arc::new(peers))
+    }
+}
+
 impl World {
     /// Its subnet, which the label fixes once addresses are allocated.
     fn subnet_of_eip(&self, eip: &OvnEip) -> Arc<str> {
@@ -134,19 +157,7 @@ impl World {
 
     /// The OvnEip that takes this allocation name once it is free.
     pub(super) fn waiting_eip(&self, port: &str) -> Option<Owner> {
-        self.eip_of_port(port).map(|name| Owner::Eip(name.clone()))
-    }
-
-    /// The OvnEip of that allocation.
-    pub(super) fn eip_of_port(&self, port: &str) -> Option<&Arc<str>> {
-        let name = port.strip_prefix(PREFIX).unwrap_or(port);
-        let (name, eip) = self.eips.objects.get_key_value(name)?;
-        (*allocation_name(eip) == *port).then_some(name)
-    }
-
-    /// Whether the router port of this allocation is in the database.
-    pub(super) fn eip_row(&self, port: &str) -> bool {
-        port.strip_prefix(PREFIX).is_some_and(|name| self.eips.rows.contains(name))
+        self.eips.eip_of_port(port).map(|name| Owner::Eip(name.clone()))
     }
 
     /// Records the creation or deletion of a router port.
@@ -222,16 +233,7 @@ impl World {
     }
 
     fn peers_of(&mut self, subnet: &Arc<str>) {
-        self.eips.peers.set(subnet, self.ready_peers(subnet));
-    }
-
-    pub(super) fn ready_peers(&self, subnet: &str) -> Option<Arc<Vec<Arc<Allocation>>>> {
-        let ready = |name: &&Arc<str>| self.eips.objects.get(*name).is_some_and(|eip| eip.status.ready);
-        let nodes = self.eips.nodes.get(subnet).into_iter().flatten().filter(ready);
-        let peers: Vec<Arc<Allocation>> = nodes
-            .filter_map(|name| self.eips.views.get(name).filter(|view| !view.deleting)?.lease.clone())
-            .collect();
-        (!peers.is_empty()).then(|| Arc::new(peers))
+        self.eips.peers.set(subnet, self.eips.ready_peers(subnet));
     }
 
     pub(super) fn view_of_eip(&self, eip: &OvnEip) -> EipView {

@@ -33,7 +33,7 @@ impl World {
             Object::Ip(ip) => self.set_ip(ip),
             Object::IpPool(pool) => self.set_pool(pool),
             Object::Vip(vip) => self.set_vip(vip),
-            Object::ProviderNetwork(network) => self.set_provider(network),
+            Object::ProviderNetwork(network) => self.providers.set_provider(network),
             Object::OvnEip(eip) => self.set_eip(eip),
             Object::Vlan(vlan) => self.set_vlan(vlan),
             Object::Nad(nad) => self.set_nad(nad),
@@ -110,7 +110,7 @@ impl World {
             Kind::Ip => self.remove_ip(name),
             Kind::IpPool => self.remove_pool(name),
             Kind::Vip => self.remove_vip(name),
-            Kind::ProviderNetwork => self.remove_provider(name),
+            Kind::ProviderNetwork => self.providers.remove_provider(name),
             Kind::OvnEip => self.remove_eip(name),
             Kind::Vlan => self.remove_vlan(name),
             Kind::Nad => self.remove_nad(&(object.namespace.clone(), name.clone())),
@@ -170,7 +170,7 @@ impl World {
 
     pub(super) fn account(&mut self, kind: Kind, meta: &Meta, add: bool) {
         // The same checksum as the watch's, so that the two can be compared.
-        let hash = crate::model::objects::fingerprint(meta);
+        let hash = crate::model::watched::fingerprint(meta);
         let (count, sum) = self.sums.entry(kind).or_default();
         if add {
             *count += 1;

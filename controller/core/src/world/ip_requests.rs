@@ -9,9 +9,9 @@ use super::allocations::Owner;
 use super::{World, attachments, networks, project, retain};
 use crate::ipam::{Choice, Error, PoolRequest, Request, entry_of, pool_request};
 use crate::model::compiled::Kind;
-use crate::model::objects::{Ip, Meta};
 use crate::model::port_options;
 use crate::model::view::{Interface, PodView};
+use crate::model::watched::{Ip, Meta};
 
 /// The longest name of a Kubernetes object.
 const MAX_NAME: usize = 253;
@@ -85,7 +85,8 @@ impl World {
                 self.pod(namespace, name).map_or(Ok(None), |pod| self.pod_request(&pod, meta, request)).into()
             }
             Owner::Attachment(namespace, name, provider) => {
-                let (pod, interface) = (self.pod(namespace, name), self.interface(namespace, name, provider));
+                let (pod, interface) =
+                    (self.pod(namespace, name), self.attachments.interface(namespace, name, provider));
                 let ask =
                     |pod: Arc<PodView>| self.attachment_request((&pod, meta), provider, interface, request);
                 pod.map_or(Ok(None), ask).into()
@@ -276,7 +277,7 @@ impl World {
 
     /// Annotation `ip_pool` names a pool: its subnet, unless the pod names another.
     fn named_pool(&self, request: &mut Request, pool: Arc<str>, chosen: bool) -> Result<(), Error> {
-        let Some(subnet) = self.subnet_of_pool(&pool) else {
+        let Some(subnet) = self.pools.subnet_of_pool(&pool) else {
             return Err(Error::NoPool { pool, subnet: String::new() });
         };
         if chosen && !request.subnets.contains(&subnet) {
@@ -294,7 +295,7 @@ impl World {
     /// Pools bound to the namespace are mandatory, each in its own subnet.
     pub(super) fn bound_pools(&self, request: &mut Request, namespace: &str, chosen: bool) {
         for pool in self.namespace_pools(namespace).iter() {
-            let Some(subnet) = self.subnet_of_pool(pool) else { continue };
+            let Some(subnet) = self.pools.subnet_of_pool(pool) else { continue };
             if request.subnets.contains(&subnet) {
                 request.pools.entry(subnet).or_default().push(pool.clone());
             }

@@ -14,8 +14,8 @@ use super::allocations::Owner;
 use super::retain::WorkloadKey;
 use super::{World, project};
 use crate::model::compiled::Kind;
-use crate::model::objects::{GUEST_MAC, Meta, Migration, Pod, Vm};
 use crate::model::view::{Allocation, MACHINE, Placement, VmView};
+use crate::model::watched::{GUEST_MAC, Meta, Migration, Pod, Vm};
 use crate::stores::Tracked;
 
 /// Namespace and name.
@@ -52,6 +52,16 @@ impl Vms {
     pub(super) fn instance_of(&self, pod: &Meta) -> Option<&Arc<Vm>> {
         self.instances.get(&(pod.namespace.clone(), self.of_pod(&pod.namespace, &pod.name)?.clone()))
     }
+
+    /// The pods of a VM.
+    pub(super) fn pods_of_vm(&self, machine: &Name) -> Vec<Arc<str>> {
+        self.pods.get(machine).into_iter().flatten().cloned().collect()
+    }
+
+    /// What the names of a pod's ports begin with: the VM that it runs, or itself.
+    pub(super) fn base_name(&self, namespace: &str, pod: &str) -> Arc<str> {
+        self.of_pod(namespace, pod).cloned().unwrap_or_else(|| pod.into())
+    }
 }
 
 fn deleting(machine: &Vm) -> bool {
@@ -69,7 +79,7 @@ impl World {
             && let Some(old) = old.as_ref().filter(|old| old.meta.uid != machine.meta.uid)
         {
             // A recreated VM inherits nothing from the old one.
-            self.recreated(&key, &old.meta.uid);
+            self.retention.recreated(&key, &old.meta.uid);
         }
         let decides = |machine: &Vm| {
             let meta = &machine.meta;
@@ -95,7 +105,7 @@ impl World {
         let old = known.remove(name);
         let key = workload(name);
         if let Some(old) = old.filter(|_| kind == Kind::VirtualMachine) {
-            self.recreated(&key, &old.meta.uid);
+            self.retention.recreated(&key, &old.meta.uid);
         }
         self.queue_idle(&key);
         self.project_vm_interfaces(name);
@@ -163,16 +173,6 @@ impl World {
         if self.allocations.unwant(port, |owner| matches!(owner, Owner::Pod(..) | Owner::Attachment(..))) {
             self.allocations.changed(port.clone());
         }
-    }
-
-    /// The pods of a VM.
-    pub(super) fn pods_of_vm(&self, machine: &Name) -> Vec<Arc<str>> {
-        self.vms.pods.get(machine).into_iter().flatten().cloned().collect()
-    }
-
-    /// What the names of a pod's ports begin with: the VM that it runs, or itself.
-    pub(super) fn base_name(&self, namespace: &str, pod: &str) -> Arc<str> {
-        self.vms.of_pod(namespace, pod).cloned().unwrap_or_else(|| pod.into())
     }
 
     fn project_vm(&mut self, machine: &Name) {

@@ -8,9 +8,8 @@ mod attachments;
 mod availability;
 mod bfd_failover;
 mod bindings;
-mod domains;
 mod eips;
-mod ends;
+pub(crate) mod ends;
 mod events;
 mod gateway;
 mod holders;
@@ -36,7 +35,8 @@ mod records;
 mod restore;
 mod retain;
 mod retries;
-mod review;
+pub(crate) mod review;
+mod routing_domains;
 mod standby;
 mod subnet_acceptance;
 mod subnet_conflicts;
@@ -127,7 +127,7 @@ pub struct World {
     nodes_by_ip: BTreeMap<IpAddr, Arc<str>>,
     acceptance: subnet_acceptance::Acceptance,
     binders: bindings::Binders,
-    domains: domains::Domains,
+    domains: routing_domains::Domains,
     /// The nodes that each selector matches.
     selections: Tracked<Selecting, Arc<Vec<Arc<str>>>>,
     /// Vpcs that need the external gateway nodes.
@@ -204,7 +204,7 @@ impl World {
             nodes_by_ip: BTreeMap::new(),
             acceptance: subnet_acceptance::Acceptance::default(),
             binders: bindings::Binders::default(),
-            domains: domains::Domains::default(),
+            domains: routing_domains::Domains::default(),
             selections: Tracked::default(),
             external_vpcs: BTreeSet::new(),
             silent: Arc::default(),

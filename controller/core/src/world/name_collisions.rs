@@ -97,7 +97,7 @@ impl World {
     pub(super) fn reconsider_name(&mut self, port: &str) {
         let Some((name, namespace)) = port.rsplit_once('.') else { return };
         let (namespace, name): (Arc<str>, Arc<str>) = (namespace.into(), name.into());
-        let mut pods = self.pods_of_vm(&(namespace.clone(), name.clone()));
+        let mut pods = self.vms.pods_of_vm(&(namespace.clone(), name.clone()));
         pods.push(name);
         let free = !self.allocations.wanted.contains_key(port);
         for pod in pods {
@@ -111,7 +111,7 @@ impl World {
     fn reconsider_pod(&mut self, namespace: &Arc<str>, name: &Arc<str>) {
         let Some(stored) = self.stored_pod(namespace, name) else { return };
         let networks = project::names_networks(&stored.object.meta)
-            || self.port_taken(namespace, &self.base_name(namespace, name)).is_some();
+            || self.port_taken(namespace, &self.vms.base_name(namespace, name)).is_some();
         let Some(stored) = self.pods.get_mut(namespace).and_then(|pods| pods.get_mut(name)) else { return };
         if stored.view.networks != networks {
             Arc::make_mut(&mut stored.view).networks = networks;

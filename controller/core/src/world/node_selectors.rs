@@ -7,8 +7,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 
 use super::World;
 use crate::model::labels::Labels;
-use crate::model::objects::StringMap;
 use crate::model::view::Selecting;
+use crate::model::watched::StringMap;
 
 impl World {
     /// Re-evaluates a node selector.

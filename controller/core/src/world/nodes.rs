@@ -6,8 +6,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use super::{ReadKey, Stored, World, project, providers};
-use crate::model::objects::Node;
 use crate::model::view::NodeGate;
+use crate::model::watched::Node;
 use crate::stores::Relation;
 
 #[derive(Default)]

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use crds::keys;
 
 use super::{ReadKey, Stored, World, project};
-use crate::model::objects::{Namespace, Pod};
 use crate::model::view::PodView;
+use crate::model::watched::{Namespace, Pod};
 
 impl World {
     pub(super) fn set_pod(&mut self, unix_s: i64, pod: Arc<Pod>) {
@@ -30,7 +30,7 @@ impl World {
             Some((old, _)) if same => old,
             _ => Arc::new(view),
         };
-        self.note_agent(&namespace, &name, Some(&pod));
+        self.providers.note_agent(&namespace, &name, Some(&pod));
         self.pods.entry(namespace.clone()).or_default().insert(name.clone(), Stored { object: pod, view });
         self.note_vm(&namespace, &name);
         self.project_interfaces(&namespace, &name);
@@ -53,11 +53,12 @@ impl World {
         if let Some(at) = stored.object.meta.deleting_at {
             self.graces.remove(&(at, namespace.clone(), name.clone()));
         }
-        self.note_agent(namespace, name, None);
+        self.providers.note_agent(namespace, name, None);
         self.changed.insert(ReadKey::Pod(namespace.clone(), name.clone()));
         self.project_interfaces(namespace, name);
         self.note_port_vips(namespace, name);
         self.want_pod(namespace, name);
+        // The calls above find a VM's ports through its pod. So a pod joins its VM first, and leaves it last.
         self.note_vm(namespace, name);
         if let Some(answering) = stored.object.meta.annotations.get(keys::AAPS) {
             self.note_answering(namespace, name, Some(&**answering), None);

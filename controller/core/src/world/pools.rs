@@ -60,6 +60,19 @@ impl Pools {
         }
         self.views.set(name, view.map(Arc::new))
     }
+
+    /// The pool that owns this address set name, in which dashes become dots: a ready one first, then the
+    /// first by name.
+    fn colliding_pool(&self, pool: &IpPool) -> Option<Arc<str>> {
+        let rank = |pool: &IpPool| (!is_ready(pool), pool.meta.name.clone());
+        let others = self.namesakes(&pool.meta.name).filter(|other| other.spec.enable_address_set);
+        others.filter(|other| rank(other) < rank(pool)).map(|other| other.meta.name.clone()).next()
+    }
+
+    /// The subnet of a pool.
+    pub(super) fn subnet_of_pool(&self, pool: &str) -> Option<Arc<str>> {
+        Some(self.views.get(pool)?.subnet.clone())
+    }
 }
 
 /// `spec.ips` as it has to be.
@@ -104,14 +117,6 @@ impl World {
         for subnet in subnets {
             self.project_pools(&subnet);
         }
-    }
-
-    /// The pool that owns this address set name, in which dashes become dots: a ready one first, then the
-    /// first by name.
-    fn colliding_pool(&self, pool: &IpPool) -> Option<Arc<str>> {
-        let rank = |pool: &IpPool| (!is_ready(pool), pool.meta.name.clone());
-        let others = self.pools.namesakes(&pool.meta.name).filter(|other| other.spec.enable_address_set);
-        others.filter(|other| rank(other) < rank(pool)).map(|other| other.meta.name.clone()).next()
     }
 
     pub(super) fn remove_pool(&mut self, name: &Arc<str>) {
@@ -231,7 +236,7 @@ impl World {
         if let Some((_, message)) = &view.invalid {
             return Err(format!("its subnet cannot be used: {message}"));
         }
-        if let Some(other) = self.colliding_pool(pool).filter(|_| spec.enable_address_set) {
+        if let Some(other) = self.pools.colliding_pool(pool).filter(|_| spec.enable_address_set) {
             return Err(format!(
                 "enableAddressSet: the address set name collides with that of IPPool {other} ({}); rename \
                  the pool or disable enableAddressSet",
@@ -343,10 +348,5 @@ impl World {
             let usage = PoolUsage { usage, holders };
             self.pools.usage.set(name, Some(Arc::new(usage)));
         }
-    }
-
-    /// The subnet of a pool.
-    pub(super) fn subnet_of_pool(&self, pool: &str) -> Option<Arc<str>> {
-        Some(self.pools.views.get(pool)?.subnet.clone())
     }
 }

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use crds::{keys, names};
 
 use super::{ByName, ReadKey, World};
-use crate::model::objects::StringMap;
 use crate::model::port_options::{self, PortVip};
+use crate::model::watched::StringMap;
 
 /// Namespace and name.
 type Name = (Arc<str>, Arc<str>);
@@ -80,7 +80,7 @@ impl World {
             if interfaces.as_ref().is_none_or(|interfaces| interfaces.default) {
                 let mut addresses = listed(&pod.requests).peekable();
                 if addresses.peek().is_some() {
-                    let base = self.base_name(namespace, name);
+                    let base = self.vms.base_name(namespace, name);
                     let port: Arc<str> = names::pod_port(&base, namespace, keys::DEFAULT_PROVIDER).into();
                     new.extend(addresses.map(|address| (address, port.clone())));
                 }

@@ -12,7 +12,7 @@ use super::World;
 use super::allocations::Owner;
 use super::ip_requests::{Demand, RequestState};
 use crate::ipam::{Choice, Error, Request};
-use crate::model::objects::Pod;
+use crate::model::watched::Pod;
 use crate::stores::Relation;
 
 /// How many addresses on other nodes one allocation skips in each CIDR, which bounds its work.

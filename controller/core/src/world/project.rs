@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use crds::keys;
 
-use crate::model::objects::{Meta, Node, Pod, StringMap};
 use crate::model::view::{INSTANCE, NodeView, PodView};
+use crate::model::watched::{Meta, Node, Pod, StringMap};
 
 /// Annotations that only users write.
 const REQUESTS: &[&str] = &[

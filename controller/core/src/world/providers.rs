@@ -7,8 +7,8 @@ use std::sync::Arc;
 use crds::{CustomInterface, keys};
 
 use super::{ByName, Views, World, bindings, vlans};
-use crate::model::objects::{Meta, Pod, ProviderNetwork};
 use crate::model::view::{ProviderFold, ProviderNode, ProviderView};
+use crate::model::watched::{Meta, Pod, ProviderNetwork};
 
 /// The `app` label of the node daemon's pods.
 const AGENTS: &str = "kube-ovn-cni";
@@ -47,38 +47,40 @@ pub(super) fn asks(meta: &Meta) -> Vec<(Arc<str>, Arc<str>)> {
     all.map(|(key, value)| (key.clone(), value.clone())).collect()
 }
 
-impl World {
+impl Providers {
     pub(super) fn set_provider(&mut self, network: Arc<ProviderNetwork>) {
-        self.providers.objects.insert(network.meta.name.clone(), network);
-        self.providers.stale = true;
+        self.objects.insert(network.meta.name.clone(), network);
+        self.stale = true;
     }
 
     pub(super) fn remove_provider(&mut self, name: &Arc<str>) {
-        self.providers.objects.remove(name);
-        self.providers.stale = true;
+        self.objects.remove(name);
+        self.stale = true;
     }
 
     /// Records a pod update or, with `None`, its deletion.
     pub(super) fn note_agent(&mut self, namespace: &Arc<str>, name: &Arc<str>, pod: Option<&Pod>) {
         let said = pod.map(errors).filter(|said| !said.is_empty());
-        if said.is_none() && self.providers.errors.is_empty() {
+        if said.is_none() && self.errors.is_empty() {
             return;
         }
         let key = (namespace.clone(), name.clone());
         let before = match (said, pod) {
             (Some(said), Some(pod)) => {
                 let now = (pod.node.clone(), said);
-                let before = self.providers.errors.insert(key.clone(), now);
-                if before.as_ref() == self.providers.errors.get(&key) {
+                let before = self.errors.insert(key.clone(), now);
+                if before.as_ref() == self.errors.get(&key) {
                     return;
                 }
                 true
             }
-            _ => self.providers.errors.remove(&key).is_some(),
+            _ => self.errors.remove(&key).is_some(),
         };
-        self.providers.stale |= before;
+        self.stale |= before;
     }
+}
 
+impl World {
     /// Recomputes the views if an input has changed.
     pub(super) fn project_providers(&mut self) {
         if !std::mem::take(&mut self.providers.stale) {

@@ -8,8 +8,8 @@ use crds::{keys, names};
 use super::allocations::Owner;
 use super::{World, attachments, project, retain};
 use crate::ipam::mac;
-use crate::model::objects::Ip;
 use crate::model::view::AllocationStatus;
+use crate::model::watched::Ip;
 
 impl World {
     pub(super) fn set_ip(&mut self, ip: Arc<Ip>) {
@@ -44,7 +44,7 @@ impl World {
         }
         if !self.allocations.wanted.contains_key(name) {
             // The IP object is deleted, so nothing is retained any more.
-            self.forget(name);
+            self.retention.forget(name);
         }
         self.allocations.changed(name.clone());
     }

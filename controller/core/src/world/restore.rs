@@ -11,8 +11,8 @@ use super::ip_requests::{Demand, RequestState};
 use super::standby::Unconfirmed;
 use super::{ReadKey, World, attachments, retain};
 use crate::ipam::{Family, Request, mac};
-use crate::model::objects::{Ip, Meta};
 use crate::model::view::Allocation;
+use crate::model::watched::{Ip, Meta};
 
 /// The fields of a `Logical_Switch_Port` row that a restore needs.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -149,7 +149,7 @@ impl World {
 
     /// The address of a Vip that a pod uses belongs to the pod's port.
     fn restore_unless_lent(&mut self, allocation: Allocation) {
-        if self.vip_of_port(&allocation.port).is_none_or(|vip| !self.vips.used_by.contains_key(vip)) {
+        if self.vips.vip_of_port(&allocation.port).is_none_or(|vip| !self.vips.used_by.contains_key(vip)) {
             self.restore(allocation);
         }
     }

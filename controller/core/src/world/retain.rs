@@ -14,8 +14,8 @@ use super::workload_ports::{PortState, WorkloadPortIndex};
 use super::{ByName, Views, World};
 use crate::ipam::{Error, PoolRequest, Request, pool_request};
 use crate::model::compiled::Kind;
-use crate::model::objects::{Ip, Meta, StringMap, Workload};
 use crate::model::view::{Allocation, INSTANCE, MACHINE, RetainedView};
+use crate::model::watched::{Ip, Meta, StringMap, Workload};
 
 /// Kind, namespace, name.
 pub(super) type WorkloadKey = (Kind, Arc<str>, Arc<str>);
@@ -59,6 +59,39 @@ impl Retention {
     /// Whether the port's address may outlive its pod.
     pub(super) fn has_record(&self, port: &str) -> bool {
         self.records.contains_key(port)
+    }
+
+    /// A workload was recreated under the same name, and inherits nothing.
+    pub(super) fn recreated(&mut self, key: &WorkloadKey, old: &Arc<str>) {
+        for port in self.workload_ports.idle(key) {
+            if let Some(record) = self.records.get_mut(port) {
+                record.uid = Some(old.clone());
+            }
+        }
+    }
+
+    pub(super) fn forget(&mut self, port: &Arc<str>) {
+        let Some(record) = self.records.remove(port) else { return };
+        let gone = PortState { allocated: false, idle: false, busy: false };
+        self.workload_ports.put((&record.workload, &record.provider), port, gone);
+    }
+
+    /// A hint for the error if the pod's rollout is deadlocked.
+    pub(super) fn dead_lock(&self, meta: &Meta, error: &Error) -> Option<Arc<str>> {
+        if !matches!(error, Error::PoolExhausted { .. } | Error::ListExhausted { .. }) {
+            return None;
+        }
+        let (key, _) = workload_of(meta).filter(|(key, _)| key.0 == Kind::Deployment)?;
+        let workload = self.workloads.get(&key)?;
+        (workload.unavailable == 0 && workload.surge > 0).then(|| {
+            format!(
+                "{error}. The rollout of Deployment {} is blocked: it starts new pods before it stops old \
+                 ones (maxUnavailable 0, maxSurge {}), and no address is free for them. Add {} addresses, \
+                 or set maxSurge 0 and maxUnavailable 1",
+                key.2, workload.surge, workload.surge
+            )
+            .into()
+        })
     }
 }
 
@@ -255,15 +288,6 @@ impl World {
         }
     }
 
-    /// A workload was recreated under the same name, and inherits nothing.
-    pub(super) fn recreated(&mut self, key: &WorkloadKey, old: &Arc<str>) {
-        for port in self.retention.workload_ports.idle(key) {
-            if let Some(record) = self.retention.records.get_mut(port) {
-                record.uid = Some(old.clone());
-            }
-        }
-    }
-
     pub(super) fn queue_idle(&mut self, key: &WorkloadKey) {
         for port in self.retention.workload_ports.idle(key).cloned().collect::<Vec<_>>() {
             self.allocations.queue(port);
@@ -276,7 +300,7 @@ impl World {
         let record = record_of_pod(&stored.object.meta, &stored.object.node, self.config.keep_vm_ip);
         match record {
             Some(record) => self.record(port, record),
-            None => self.forget(port),
+            None => self.retention.forget(port),
         }
     }
 
@@ -286,7 +310,7 @@ impl World {
         let ports_of = |record: &Record| (record.workload.clone(), record.provider.clone());
         let moved = self.retention.records.get(port).is_some_and(|old| ports_of(old) != ports_of(&record));
         if moved {
-            self.forget(port);
+            self.retention.forget(port);
         }
         self.retention.records.insert(port.clone(), record);
     }
@@ -299,12 +323,6 @@ impl World {
         {
             self.record(&ip.meta.name.clone(), record);
         }
-    }
-
-    pub(super) fn forget(&mut self, port: &Arc<str>) {
-        let Some(record) = self.retention.records.remove(port) else { return };
-        let gone = PortState { allocated: false, idle: false, busy: false };
-        self.retention.workload_ports.put((&record.workload, &record.provider), port, gone);
     }
 
     /// Decides whether a port is retained, and returns the result.
@@ -476,7 +494,7 @@ impl World {
             return switch.split(',').any(|name| name.trim() == &*allocation.subnet);
         }
         if let Ok(PoolRequest::Named(pool)) = pool_request(asks(keys::IP_POOL))
-            && let Some(subnet) = self.subnet_of_pool(&pool)
+            && let Some(subnet) = self.pools.subnet_of_pool(&pool)
         {
             return subnet == allocation.subnet;
         }
@@ -494,23 +512,5 @@ impl World {
                 && allocation.is_some_and(|allocation| self.fits(allocation, request))
         };
         ports_of.idle().find(fits).cloned()
-    }
-
-    /// A hint for the error if the pod's rollout is deadlocked.
-    pub(super) fn dead_lock(&self, meta: &Meta, error: &Error) -> Option<Arc<str>> {
-        if !matches!(error, Error::PoolExhausted { .. } | Error::ListExhausted { .. }) {
-            return None;
-        }
-        let (key, _) = workload_of(meta).filter(|(key, _)| key.0 == Kind::Deployment)?;
-        let workload = self.retention.workloads.get(&key)?;
-        (workload.unavailable == 0 && workload.surge > 0).then(|| {
-            format!(
-                "{error}. The rollout of Deployment {} is blocked: it starts new pods before it stops old \
-                 ones (maxUnavailable 0, maxSurge {}), and no address is free for them. Add {} addresses, \
-                 or set maxSurge 0 and maxUnavailable 1",
-                key.2, workload.surge, workload.surge
-            )
-            .into()
-        })
     }
 }

@@ -29,220 +29,220 @@ fn finding(error: &Error) -> Finding {
     }
 }
 
-impl World {
-    /// The problems that only the world can see.
-    pub(crate) fn objections(&self, object: &Object) -> Vec<Finding> {
-        let request = |port: &str| Request { port: port.into(), ..Request::default() };
-        let mut found = Vec::new();
-        let asked = match object {
-            Object::Pod(pod) => return self.pod_objections(pod),
-            Object::Subnet(subnet) => return self.subnet_objections(subnet),
-            Object::IpPool(pool) => return self.pool_objections(pool),
-            Object::Vpc(vpc) => {
-                let rejected = vpcs::project(&self.config, vpc, self.vpc(&vpc.meta.name).as_deref()).rejected;
-                let suffix = format!(". {STAYS_IN_EFFECT}");
-                return Vec::from_iter(rejected.map(|message| Refusal.of(message.trim_end_matches(&suffix))));
-            }
-            Object::Vip(vip) => {
-                found.extend(vips::changed(vip).map(|message| Refusal.of(message)));
-                self.vip_request(vip, request(&self.vip_port(vip)))
-            }
-            Object::OvnEip(eip) => {
-                found.extend(self.changed_eip(eip).map(|message| Refusal.of(message)));
-                self.eip_request(eip, request(&eips::allocation_name(eip)))
-            }
-            Object::IptablesEip(eip) => self.nat_request(eip, request(&nat_port(&eip.meta.name))),
-            Object::Ip(ip) => {
-                found.extend(self.ips.get(&ip.meta.name).and_then(|old| changed_record(old, ip)));
-                self.reservation_request(ip).map(Some)
-            }
-            _ => Ok(None),
-        };
-        let checked = asked.and_then(|request| request.map_or(Ok(()), |request| self.ipam.check(&request)));
-        found.extend(checked.err().as_ref().map(finding));
-        found
-    }
-
-    fn subnet_objections(&self, subnet: &Subnet) -> Vec<Finding> {
-        let name = &subnet.meta.name;
-        let rejected = self.with_context(true, |around| self.acceptance.try_out(around, subnet));
-        let rejected =
-            rejected.map(|(message, awaits_vpc)| if awaits_vpc { Warning } else { Refusal }.of(message));
-        let gateway = super::subnets::normalise(&self.config, name, &subnet.spec).0.gateway;
-        let moves = self.subnet_views.get(name).is_some_and(|now| {
-            now.spec.gateway.split_terminator(',').any(|old| !gateway.split(',').any(|new| new == old))
-        });
-        let stranded = (moves && rejected.is_none()).then(|| self.running_pod(name)).flatten().map(|pod| {
-            Refusal.of(format!(
-                "subnet {name}: pod {pod} would keep the old gateway; delete the subnet's pods first"
-            ))
-        });
-        let settings =
-            PoolSettings::of_subnet(subnet, false).problems().into_iter().map(|message| Refusal.of(message));
-        rejected.into_iter().chain(stranded).chain(settings).collect()
-    }
-
-    fn pool_objections(&self, pool: &IpPool) -> Vec<Finding> {
-        let (name, subnet) = (&pool.meta.name, Arc::from(&*pool.spec.subnet));
-        let mut others = self.pools.in_ipam.get(&subnet).cloned().unwrap_or_default();
-        others.remove(name);
-        let severity = match self.subnet_views.get(&subnet) {
-            None => Warning,
-            Some(view) if view.invalid.is_some() => OutOfOrder,
-            Some(_) => Refusal,
-        };
-        let rejected = self.check_pool(&subnet, pool, &others).err();
-        let rejected = rejected.map(|problem| severity.of(format!("IPPool {name}: {problem}")));
-        let settings =
-            PoolSettings::of_pool(pool, false).problems().into_iter().map(|message| Refusal.of(message));
-        rejected.into_iter().chain(settings).collect()
-    }
-
-    /// What each interface of a new pod would ask for, with its owner.
-    fn requests_of(&self, pod: &Pod) -> Vec<(Owner, Requested)> {
-        let (meta, mut all) = (&pod.meta, Vec::new());
-        // A request is made only for a pod that has a node.
-        let view = PodView { node: "any".into(), ..project::pod(pod, 0, self.config.keep_vm_ip) };
-        if !view.wants_network {
-            return all;
+/// The problems that only the world can see.
+pub(crate) fn objections(world: &World, object: &Object) -> Vec<Finding> {
+    let request = |port: &str| Request { port: port.into(), ..Request::default() };
+    let mut found = Vec::new();
+    let asked = match object {
+        Object::Pod(pod) => return pod_objections(world, pod),
+        Object::Subnet(subnet) => return subnet_objections(world, subnet),
+        Object::IpPool(pool) => return pool_objections(world, pool),
+        Object::Vpc(vpc) => {
+            let rejected = vpcs::project(&world.config, vpc, world.vpc(&vpc.meta.name).as_deref()).rejected;
+            let suffix = format!(". {STAYS_IN_EFFECT}");
+            return Vec::from_iter(rejected.map(|message| Refusal.of(message.trim_end_matches(&suffix))));
         }
-        let request = |provider: &str| {
-            let port =
-                names::pod_port(view.machine(&self.config).unwrap_or(&meta.name), &meta.namespace, provider);
-            Request { port: port.into(), ..Request::default() }
-        };
-        let named = view.networks || self.stores.datapath.secondary;
-        let interfaces = named.then(|| self.interfaces_of(meta).0).flatten();
-        if interfaces.as_ref().map_or(!self.stores.datapath.secondary, |interfaces| interfaces.default) {
-            let owner = Owner::Pod(meta.namespace.clone(), meta.name.clone());
-            all.push((owner, self.pod_request(&view, meta, request(keys::DEFAULT_PROVIDER))));
+        Object::Vip(vip) => {
+            found.extend(vips::changed(vip).map(|message| Refusal.of(message)));
+            world.vip_request(vip, request(&world.vip_port(vip)))
         }
-        for interface in interfaces.iter().flat_map(|interfaces| &interfaces.list) {
-            let provider = &interface.provider;
-            let owner = Owner::Attachment(meta.namespace.clone(), meta.name.clone(), provider.clone());
-            all.push((
-                owner,
-                self.attachment_request((&view, meta), provider, Some(interface), request(provider)),
-            ));
+        Object::OvnEip(eip) => {
+            found.extend(world.changed_eip(eip).map(|message| Refusal.of(message)));
+            world.eip_request(eip, request(&eips::allocation_name(eip)))
         }
-        all
-    }
+        Object::IptablesEip(eip) => world.nat_request(eip, request(&nat_port(&eip.meta.name))),
+        Object::Ip(ip) => {
+            found.extend(world.ips.get(&ip.meta.name).and_then(|old| changed_record(old, ip)));
+            world.reservation_request(ip).map(Some)
+        }
+        _ => Ok(None),
+    };
+    let checked = asked.and_then(|request| request.map_or(Ok(()), |request| world.ipam.check(&request)));
+    found.extend(checked.err().as_ref().map(finding));
+    found
+}
 
-    fn pod_objections(&self, pod: &Pod) -> Vec<Finding> {
-        let (namespace, mut found) = (&pod.meta.namespace, Vec::new());
-        for (owner, asked) in self.requests_of(pod) {
-            let demand = match RequestState::from(asked) {
-                RequestState::Demand(demand) => demand,
-                // The pod waits for its subnet, which may come later in the same manifest.
-                RequestState::Refuse(error @ Error::Blocked(_)) => {
-                    found.push(Warning.of(error));
-                    continue;
-                }
-                RequestState::Refuse(error) => {
-                    found.push(finding(&error));
-                    continue;
-                }
-                RequestState::Wait => continue,
-            };
-            match self.admit(&owner, demand) {
-                RequestState::Demand(demand) => found.extend(self.address_objections(namespace, *demand)),
-                RequestState::Refuse(error) => {
-                    let waits = self.stores().awaits_own_network(namespace) == Some(error.to_string());
-                    found.push(if waits { Warning } else { OutOfOrder }.of(error));
-                }
-                RequestState::Wait => {}
+fn subnet_objections(world: &World, subnet: &Subnet) -> Vec<Finding> {
+    let name = &subnet.meta.name;
+    let rejected = world.with_context(true, |around| world.acceptance.try_out(around, subnet));
+    let rejected =
+        rejected.map(|(message, awaits_vpc)| if awaits_vpc { Warning } else { Refusal }.of(message));
+    let gateway = super::subnets::normalise(&world.config, name, &subnet.spec).0.gateway;
+    let moves = world.subnet_views.get(name).is_some_and(|now| {
+        now.spec.gateway.split_terminator(',').any(|old| !gateway.split(',').any(|new| new == old))
+    });
+    let stranded = (moves && rejected.is_none()).then(|| running_pod(world, name)).flatten().map(|pod| {
+        Refusal.of(format!(
+            "subnet {name}: pod {pod} would keep the old gateway; delete the subnet's pods first"
+        ))
+    });
+    let settings =
+        PoolSettings::of_subnet(subnet, false).problems().into_iter().map(|message| Refusal.of(message));
+    rejected.into_iter().chain(stranded).chain(settings).collect()
+}
+
+fn pool_objections(world: &World, pool: &IpPool) -> Vec<Finding> {
+    let (name, subnet) = (&pool.meta.name, Arc::from(&*pool.spec.subnet));
+    let mut others = world.pools.in_ipam.get(&subnet).cloned().unwrap_or_default();
+    others.remove(name);
+    let severity = match world.subnet_views.get(&subnet) {
+        None => Warning,
+        Some(view) if view.invalid.is_some() => OutOfOrder,
+        Some(_) => Refusal,
+    };
+    let rejected = world.check_pool(&subnet, pool, &others).err();
+    let rejected = rejected.map(|problem| severity.of(format!("IPPool {name}: {problem}")));
+    let settings =
+        PoolSettings::of_pool(pool, false).problems().into_iter().map(|message| Refusal.of(message));
+    rejected.into_iter().chain(settings).collect()
+}
+
+/// What each interface of a new pod would ask for, with its owner.
+fn requests_of(world: &World, pod: &Pod) -> Vec<(Owner, Requested)> {
+    let (meta, mut all) = (&pod.meta, Vec::new());
+    // A request is made only for a pod that has a node.
+    let view = PodView { node: "any".into(), ..project::pod(pod, 0, world.config.keep_vm_ip) };
+    if !view.wants_network {
+        return all;
+    }
+    let request = |provider: &str| {
+        let port =
+            names::pod_port(view.machine(&world.config).unwrap_or(&meta.name), &meta.namespace, provider);
+        Request { port: port.into(), ..Request::default() }
+    };
+    let named = view.networks || world.stores.datapath.secondary;
+    let interfaces = named.then(|| world.interfaces_of(meta).0).flatten();
+    if interfaces.as_ref().map_or(!world.stores.datapath.secondary, |interfaces| interfaces.default) {
+        let owner = Owner::Pod(meta.namespace.clone(), meta.name.clone());
+        all.push((owner, world.pod_request(&view, meta, request(keys::DEFAULT_PROVIDER))));
+    }
+    for interface in interfaces.iter().flat_map(|interfaces| &interfaces.list) {
+        let provider = &interface.provider;
+        let owner = Owner::Attachment(meta.namespace.clone(), meta.name.clone(), provider.clone());
+        all.push((
+            owner,
+            world.attachment_request((&view, meta), provider, Some(interface), request(provider)),
+        ));
+    }
+    all
+}
+
+fn pod_objections(world: &World, pod: &Pod) -> Vec<Finding> {
+    let (namespace, mut found) = (&pod.meta.namespace, Vec::new());
+    for (owner, asked) in requests_of(world, pod) {
+        let demand = match RequestState::from(asked) {
+            RequestState::Demand(demand) => demand,
+            // The pod waits for its subnet, which may come later in the same manifest.
+            RequestState::Refuse(error @ Error::Blocked(_)) => {
+                found.push(Warning.of(error));
+                continue;
             }
-        }
-        found
-    }
-
-    fn address_objections(&self, namespace: &Arc<str>, Demand { mut request, from }: Demand) -> Vec<Finding> {
-        if from.is_some() || self.ipam.lease(&request.port).is_some_and(|held| self.fits(held, &request)) {
-            return Vec::new();
-        }
-        if let Err(why) = self.narrow_to(None, &mut request) {
-            return vec![Warning.of(why)];
-        }
-        let mut choices = std::mem::take(&mut request.choices);
-        choices.extend(choices.is_empty().then_some(Choice { v4: request.v4, v6: request.v6 }));
-        // The Subnet that will serve the namespace instead may come later in the same manifest.
-        let has_default_subnet = request.subnets.first() == Some(&self.config.default_ls);
-        let errors = choices.iter().filter_map(|choice| {
-            (request.v4, request.v6) = (choice.v4, choice.v6);
-            self.ipam.check(&request).err()
-        });
-        // The holder may be a predecessor: a pod that is terminating, or one whose address is retained.
-        let passes = |holder: &str| match self.allocations.wanted.get(holder) {
-            Some(Owner::Pod(..) | Owner::Attachment(..)) => self.running(holder).is_none(),
-            Some(_) => false,
-            None => self.ips.get(holder).is_some_and(|ip| ip.spec.namespace == *namespace),
-        };
-        let lasting =
-            errors.filter(|error| !matches!(error, Error::Conflict { holder, .. } if passes(holder)));
-        lasting
-            .map(|error| match error {
-                Error::OutOfRange { .. } | Error::InvalidFamily { .. } if has_default_subnet => {
-                    OutOfOrder.of(error)
-                }
-                _ => finding(&super::holders::hide(self, namespace, error)),
-            })
-            .collect()
-    }
-
-    /// For each interface of a new pod, the alternatives for its node.
-    pub(crate) fn node_requirements(&self, pod: &Pod) -> Vec<Vec<Term>> {
-        let terms = |(owner, asked): (Owner, Requested)| {
-            let (request, from) = asked.ok()??;
-            let RequestState::Demand(mut demand) = self.admit(&owner, Box::new(Demand { request, from }))
-            else {
-                return None;
-            };
-            if self.ipam.lease(&demand.request.port).is_none() {
-                self.narrow_to(None, &mut demand.request).ok()?;
+            RequestState::Refuse(error) => {
+                found.push(finding(&error));
+                continue;
             }
-            Some(self.node_terms(&demand.request))
+            RequestState::Wait => continue,
         };
-        self.requests_of(pod).into_iter().filter_map(terms).collect()
+        match world.admit(&owner, demand) {
+            RequestState::Demand(demand) => found.extend(address_objections(world, namespace, *demand)),
+            RequestState::Refuse(error) => {
+                let waits = world.stores().awaits_own_network(namespace) == Some(error.to_string());
+                found.push(if waits { Warning } else { OutOfOrder }.of(error));
+            }
+            RequestState::Wait => {}
+        }
     }
+    found
+}
 
-    /// The pod that has a port, unless it or its namespace is being deleted.
-    fn running(&self, port: &str) -> Option<&Meta> {
-        let owner = self.allocations.wanted.get(port);
-        let pod =
-            self.owner_meta(owner.filter(|owner| matches!(owner, Owner::Pod(..) | Owner::Attachment(..)))?)?;
-        let namespace = &self.namespaces.get(&pod.namespace)?.object.meta;
-        (pod.deleting_at.is_none() && namespace.deleting_at.is_none()).then_some(pod)
+fn address_objections(
+    world: &World,
+    namespace: &Arc<str>,
+    Demand { mut request, from }: Demand,
+) -> Vec<Finding> {
+    if from.is_some() || world.ipam.lease(&request.port).is_some_and(|held| world.fits(held, &request)) {
+        return Vec::new();
     }
-
-    /// A user's pod that runs in a subnet. Generated pods end with the objects that they run for.
-    fn running_pod(&self, subnet: &str) -> Option<String> {
-        let ports = self.ipam.holders(subnet, usize::MAX);
-        let mut pods = ports.iter().filter_map(|port| self.running(port));
-        let pod = pods.find(|pod| !pod.labels.contains_key(keys::OWNER_UID_LABEL))?;
-        Some(format!("{}/{}", pod.namespace, pod.name))
+    if let Err(why) = world.narrow_to(None, &mut request) {
+        return vec![Warning.of(why)];
     }
+    let mut choices = std::mem::take(&mut request.choices);
+    choices.extend(choices.is_empty().then_some(Choice { v4: request.v4, v6: request.v6 }));
+    // The Subnet that will serve the namespace instead may come later in the same manifest.
+    let has_default_subnet = request.subnets.first() == Some(&world.config.default_ls);
+    let errors = choices.iter().filter_map(|choice| {
+        (request.v4, request.v6) = (choice.v4, choice.v6);
+        world.ipam.check(&request).err()
+    });
+    // The holder may be a predecessor: a pod that is terminating, or one whose address is retained.
+    let passes = |holder: &str| match world.allocations.wanted.get(holder) {
+        Some(Owner::Pod(..) | Owner::Attachment(..)) => running(world, holder).is_none(),
+        Some(_) => false,
+        None => world.ips.get(holder).is_some_and(|ip| ip.spec.namespace == *namespace),
+    };
+    let lasting = errors.filter(|error| !matches!(error, Error::Conflict { holder, .. } if passes(holder)));
+    lasting
+        .map(|error| match error {
+            Error::OutOfRange { .. } | Error::InvalidFamily { .. } if has_default_subnet => {
+                OutOfOrder.of(error)
+            }
+            _ => finding(&super::holders::hide(world, namespace, error)),
+        })
+        .collect()
+}
 
-    /// Why an object should not be deleted yet.
-    pub(crate) fn deletion_objection(&self, object: &Object) -> Option<Finding> {
-        let name = &object.meta().name;
-        let user = |kinds: &[Kind], link: Link| {
-            let mut users = kinds.iter().flat_map(|kind| self.stores().linked_objects(*kind, link.clone()));
-            Some(users.find(|user| user.meta().deleting_at.is_none())?.reference().to_string())
+/// For each interface of a new pod, the alternatives for its node.
+pub(crate) fn node_requirements(world: &World, pod: &Pod) -> Vec<Vec<Term>> {
+    let terms = |(owner, asked): (Owner, Requested)| {
+        let (request, from) = asked.ok()??;
+        let RequestState::Demand(mut demand) = world.admit(&owner, Box::new(Demand { request, from })) else {
+            return None;
         };
-        let pod = |subnet: &Arc<str>| self.running_pod(subnet).map(|pod| format!("Pod {pod}"));
-        let user = match object.kind() {
-            _ if object.meta().deleting_at.is_some() => None,
-            Kind::Subnet => pod(name),
-            Kind::Vpc => self.vpc_subnets(name).iter().find_map(pod),
-            Kind::VpcNatGateway => user(&[Kind::IptablesEip], Link::Gateway(name.clone())),
-            Kind::IptablesEip => user(
-                &[Kind::IptablesFipRule, Kind::IptablesDnatRule, Kind::IptablesSnatRule],
-                Link::Eip(name.clone()),
-            ),
-            _ => None,
-        }?;
-        Some(OutOfOrder.of(format!("{} is in use by {user}; delete its users first", object.reference())))
-    }
+        if world.ipam.lease(&demand.request.port).is_none() {
+            world.narrow_to(None, &mut demand.request).ok()?;
+        }
+        Some(world.node_terms(&demand.request))
+    };
+    requests_of(world, pod).into_iter().filter_map(terms).collect()
+}
+
+/// The pod that has a port, unless it or its namespace is being deleted.
+fn running<'a>(world: &'a World, port: &str) -> Option<&'a Meta> {
+    let owner = world.allocations.wanted.get(port);
+    let pod =
+        world.owner_meta(owner.filter(|owner| matches!(owner, Owner::Pod(..) | Owner::Attachment(..)))?)?;
+    let namespace = &world.namespaces.get(&pod.namespace)?.object.meta;
+    (pod.deleting_at.is_none() && namespace.deleting_at.is_none()).then_some(pod)
+}
+
+/// A user's pod that runs in a subnet. Generated pods end with the objects that they run for.
+fn running_pod(world: &World, subnet: &str) -> Option<String> {
+    let ports = world.ipam.holders(subnet, usize::MAX);
+    let mut pods = ports.iter().filter_map(|port| running(world, port));
+    let pod = pods.find(|pod| !pod.labels.contains_key(keys::OWNER_UID_LABEL))?;
+    Some(format!("{}/{}", pod.namespace, pod.name))
+}
+
+/// Why an object should not be deleted yet.
+pub(crate) fn deletion_objection(world: &World, object: &Object) -> Option<Finding> {
+    let name = &object.meta().name;
+    let user = |kinds: &[Kind], link: Link| {
+        let mut users = kinds.iter().flat_map(|kind| world.stores().linked_objects(*kind, link.clone()));
+        Some(users.find(|user| user.meta().deleting_at.is_none())?.reference().to_string())
+    };
+    let pod = |subnet: &Arc<str>| running_pod(world, subnet).map(|pod| format!("Pod {pod}"));
+    let user = match object.kind() {
+        _ if object.meta().deleting_at.is_some() => None,
+        Kind::Subnet => pod(name),
+        Kind::Vpc => world.vpc_subnets(name).iter().find_map(pod),
+        Kind::VpcNatGateway => user(&[Kind::IptablesEip], Link::Gateway(name.clone())),
+        Kind::IptablesEip => user(
+            &[Kind::IptablesFipRule, Kind::IptablesDnatRule, Kind::IptablesSnatRule],
+            Link::Eip(name.clone()),
+        ),
+        _ => None,
+    }?;
+    Some(OutOfOrder.of(format!("{} is in use by {user}; delete its users first", object.reference())))
 }
 
 /// An IP object records an allocation, which an edit does not move.

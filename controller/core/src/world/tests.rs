@@ -369,3 +369,16 @@ fn the_world_gets_no_new_fields() {
         "keep new state in `stores`, not in `World`; lower this number if a field is gone"
     );
 }
+
+#[test]
+fn the_world_gets_no_more_methods() {
+    let block = |text: &str| {
+        let lines = text.lines().take_while(|line| *line != "}");
+        lines.filter(|line| line.starts_with("    fn ") || line.starts_with("    pub")).count()
+    };
+    let files = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/src/world")).unwrap();
+    let texts = files.filter_map(|file| std::fs::read_to_string(file.unwrap().path()).ok());
+    let methods: usize =
+        texts.map(|text| text.split("\nimpl World {").skip(1).map(block).sum::<usize>()).sum();
+    assert!(methods <= 320, "`World` has {methods} methods; put new ones on the state that they use");
+}

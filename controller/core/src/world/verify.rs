@@ -156,7 +156,7 @@ impl World {
             self.eips.objects.iter().map(|(name, eip)| (name.clone(), Arc::new(self.view_of_eip(eip))));
         found.maps("OvnEip", &*self.eips.views, &eips.collect::<BTreeMap<_, _>>());
         let peers = self.subnet_views.keys().chain(self.eips.peers.keys());
-        let peers = peers.filter_map(|subnet| Some((subnet.clone(), self.ready_peers(subnet)?)));
+        let peers = peers.filter_map(|subnet| Some((subnet.clone(), self.eips.ready_peers(subnet)?)));
         found.maps("BFD peers in subnet", &*self.eips.peers, &peers.collect::<BTreeMap<_, _>>());
     }
 }

@@ -13,9 +13,9 @@ use super::allocations::Owner;
 use super::ip_requests::Requested;
 use super::{ByName, Views, World};
 use crate::ipam::{Error, Family, Request, mac};
-use crate::model::objects::{StringMap, Vip};
 use crate::model::owner::GeneratedFor;
 use crate::model::view::{Allocation, VipView};
+use crate::model::watched::{StringMap, Vip};
 
 /// All Vips.
 #[derive(Default)]
@@ -79,6 +79,23 @@ fn listed(annotation: &str) -> impl Iterator<Item = Arc<str>> + '_ {
     crds::spelling::entries(annotation).map(Arc::from)
 }
 
+impl Vips {
+    fn set_carrier(&mut self, vip: &Arc<str>, port: Option<&Arc<str>>) {
+        if let Some(old) = self.used_by.remove(vip) {
+            self.carried.remove(&old);
+        }
+        if let Some(port) = port {
+            self.used_by.insert(vip.clone(), port.clone());
+            self.carried.insert(port.clone(), vip.clone());
+        }
+    }
+
+    /// The Vip of that port.
+    pub(super) fn vip_of_port(&self, port: &str) -> Option<&Arc<str>> {
+        self.ports.get(port)
+    }
+}
+
 impl World {
     pub(super) fn set_vip(&mut self, vip: Arc<Vip>) {
         let name = vip.meta.name.clone();
@@ -93,19 +110,9 @@ impl World {
 
     pub(super) fn remove_vip(&mut self, name: &Arc<str>) {
         self.vips.objects.remove(name);
-        self.set_carrier(name, None);
+        self.vips.set_carrier(name, None);
         self.want_vip(name);
         self.project_vip(name);
-    }
-
-    fn set_carrier(&mut self, vip: &Arc<str>, port: Option<&Arc<str>>) {
-        if let Some(old) = self.vips.used_by.remove(vip) {
-            self.vips.carried.remove(&old);
-        }
-        if let Some(port) = port {
-            self.vips.used_by.insert(vip.clone(), port.clone());
-            self.vips.carried.insert(port.clone(), vip.clone());
-        }
     }
 
     /// The port name of a Vip's allocation, which includes the subnet's provider.
@@ -138,15 +145,10 @@ impl World {
 
     /// The Vip that takes this port name once it is free.
     pub(super) fn waiting_vip(&self, port: &str) -> Option<Owner> {
-        let name = self.vip_of_port(port)?;
+        let name = self.vips.vip_of_port(port)?;
         let vip = self.vips.objects.get(name)?;
         let free = vip.meta.deleting_at.is_none() && !self.vips.used_by.contains_key(name);
         free.then(|| Owner::Vip(name.clone()))
-    }
-
-    /// The Vip of that port.
-    pub(super) fn vip_of_port(&self, port: &str) -> Option<&Arc<str>> {
-        self.vips.ports.get(port)
     }
 
     /// The allocation in a Vip's status.
@@ -230,7 +232,7 @@ impl World {
     /// A pod took over a Vip's allocation.
     pub(super) fn vip_taken(&mut self, vip_port: &Arc<str>, by: &Arc<str>) {
         let Some(name) = self.vips.ports.get(vip_port).cloned() else { return };
-        self.set_carrier(&name, Some(by));
+        self.vips.set_carrier(&name, Some(by));
         self.want_vip(&name);
         self.project_vip(&name);
     }
@@ -239,7 +241,7 @@ impl World {
     /// carried none, or the Vip is gone.
     pub(super) fn vip_returns(&mut self, port: &Arc<str>) -> bool {
         let Some(name) = self.vips.carried.get(port).cloned() else { return false };
-        self.set_carrier(&name, None);
+        self.vips.set_carrier(&name, None);
         let vip = self.vips.objects.get(&name).filter(|vip| vip.meta.deleting_at.is_none()).cloned();
         let handed = vip.is_some_and(|vip| {
             let vip_port = self.vip_port(&vip);
@@ -303,7 +305,7 @@ impl World {
     fn ports_in_ovn(&self, namespace: &Arc<str>, name: &Arc<str>) -> Vec<Arc<str>> {
         let interfaces = self.interfaces(namespace, name);
         let own = interfaces.as_ref().is_none_or(|interfaces| interfaces.default).then(|| {
-            let base = self.base_name(namespace, name);
+            let base = self.vms.base_name(namespace, name);
             Arc::from(names::pod_port(&base, namespace, keys::DEFAULT_PROVIDER))
         });
         let others = interfaces.iter().flat_map(|interfaces| &interfaces.list);

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::{ByName, Views, World};
-use crate::model::objects::Vlan;
 use crate::model::view::VlanView;
+use crate::model::watched::Vlan;
 
 /// All Vlans.
 #[derive(Default)]

@@ -10,8 +10,8 @@ use crds::{keys, names};
 use super::World;
 use super::attachments::{Selection, published};
 use crate::ipam::mac;
-use crate::model::objects::{GUEST_MAC, Ip, Meta};
 use crate::model::view::MACHINE;
+use crate::model::watched::{GUEST_MAC, Ip, Meta};
 
 impl World {
     /// The `macAddress` of the guest's NIC on the default network of a VM's pod.
@@ -59,7 +59,7 @@ impl World {
     }
 
     pub(super) fn project_vm_interfaces(&mut self, machine: &(Arc<str>, Arc<str>)) {
-        for pod in self.pods_of_vm(machine) {
+        for pod in self.vms.pods_of_vm(machine) {
             self.project_interfaces(&machine.0, &pod);
         }
     }

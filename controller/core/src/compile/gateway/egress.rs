@@ -7,34 +7,24 @@ use crds::net::{self, Family};
 use crds::{VpcEgressGatewaySpec, keys, names};
 use ipnet::IpNet;
 use serde_json::{Value, json};
-use sha2::{Digest, Sha256};
 
 use super::workload::{self, Workload};
 use super::{EGRESS_ID, NO_BFD, Replica, Steering, qos, routing, sessions};
 use crate::compile::acl;
 use crate::compile::generated::Generated;
+use crate::compile::lookup::gateways::{
+    id, internal_subnet, is_tunnelled, policy_sources, port_group, selected, untranslated, vpc,
+};
 use crate::compile::report::{self, Outcome, conflict, invalid};
 use crate::compile::{View, rows};
 use crate::model::compiled::{Facts, Kind, ObjectRef, Table};
 use crate::model::links::Link;
-use crate::model::objects::{Meta, VpcEgressGateway};
 use crate::model::view::Allocation;
+use crate::model::watched::VpcEgressGateway;
 
 /// Policy priorities. Selected pods go before CIDRs, and one more is for a replica on the pod's node.
 const CIDRS: i64 = 29100;
 const SELECTED: i64 = 29150;
-
-pub(super) fn vpc<'a>(view: &'a dyn View, spec: &'a VpcEgressGatewaySpec) -> &'a str {
-    if spec.vpc.is_empty() { &view.config().cluster_router } else { &spec.vpc }
-}
-
-fn id(meta: &Meta) -> String {
-    format!("{}/{}", meta.namespace, meta.name)
-}
-
-fn port_group(meta: &Meta) -> String {
-    Sha256::digest(id(meta)).iter().take(6).fold("VEG.".into(), |name, byte| format!("{name}{byte:02x}"))
-}
 
 /// Puts a port into the port group of the oldest gateway in its VPC that selects the pod. Returns whether there is one.
 pub(in crate::compile) fn join(
@@ -112,53 +102,9 @@ pub(in crate::compile) fn compile(view: &dyn View, gateway: &VpcEgressGateway, f
     sessions::condition(view, gateway, (&replicas, bgp), facts);
 }
 
-fn is_tunnelled(spec: &VpcEgressGatewaySpec) -> bool {
-    !spec.bgp_conf.is_empty() && !spec.evpn_conf.is_empty()
-}
-
-/// The sources that keep their addresses. In a VPN, all do.
-pub(super) fn untranslated(view: &dyn View, spec: &VpcEgressGatewaySpec) -> Vec<IpNet> {
-    let mut nets = Vec::from_iter(sources(view, spec, !is_tunnelled(spec)).into_iter().flatten().flatten());
-    if is_tunnelled(spec) && !spec.selectors.is_empty() {
-        nets.extend(internal_subnet(view, spec).iter().flat_map(|name| super::cidrs(view, name)));
-    }
-    nets
-}
-
-fn internal_subnet(view: &dyn View, spec: &VpcEgressGatewaySpec) -> Outcome<String> {
-    let vpc = vpc(view, spec);
-    let of_vpc = report::vpc(view, vpc)?;
-    Ok(match &*spec.internal_subnet {
-        "" if *vpc == *view.config().cluster_router => view.config().default_ls.to_string(),
-        "" if of_vpc.spec.default_subnet.is_empty() => {
-            return invalid(format!("Vpc {vpc} has no defaultSubnet; set internalSubnet"));
-        }
-        "" => of_vpc.spec.default_subnet.clone(),
-        name => name.to_owned(),
-    })
-}
-
 /// Only the default VPC has port groups by node.
 fn is_local(view: &dyn View, spec: &VpcEgressGatewaySpec) -> bool {
     spec.traffic_policy == "Local" && *vpc(view, spec) == *view.config().cluster_router
-}
-
-fn sources(view: &dyn View, spec: &VpcEgressGatewaySpec, only_unmasked: bool) -> Vec<Outcome<Vec<IpNet>>> {
-    let policies = spec.policies.iter().filter(|policy| !(only_unmasked && policy.snat));
-    policies
-        .flat_map(|policy| super::sources(view, vpc(view, spec), &policy.subnets, &policy.ip_blocks))
-        .collect()
-}
-
-fn selected(gateway: &VpcEgressGateway, family: Family) -> Option<String> {
-    (!gateway.spec.selectors.is_empty())
-        .then(|| format!("{{${}_{}}}", port_group(&gateway.meta), acl::ip(family)))
-}
-
-/// The sets of its policies' sources and of its selected pods.
-pub(super) fn source_sets(view: &dyn View, gateway: &VpcEgressGateway, family: Family) -> Vec<String> {
-    let nets: Vec<_> = sources(view, &gateway.spec, false).into_iter().flatten().flatten().collect();
-    acl::set_of(&nets, family).into_iter().chain(selected(gateway, family)).collect()
 }
 
 fn steer(
@@ -169,13 +115,14 @@ fn steer(
 ) -> Outcome {
     let (spec, vpc) = (&gateway.spec, vpc(view, &gateway.spec));
     report::vpc(view, vpc)?;
-    let all = sources(view, spec, false);
+    let all = policy_sources(view, spec, false);
     let mut nets: Vec<IpNet> = all.iter().flatten().flatten().copied().collect();
     let mut outcome = all.into_iter().try_for_each(|source| source.map(drop));
     let names = [vpc, ""].into_iter().take(if *vpc == *view.config().cluster_router { 2 } else { 1 });
     let others = names.flat_map(|name| view.stores().linked::<VpcEgressGateway>(Link::Vpc(name.into())));
     for older in others.filter(|other| other.meta.age() < gateway.meta.age()) {
-        let taken: Vec<IpNet> = sources(view, &older.spec, false).into_iter().flatten().flatten().collect();
+        let taken: Vec<IpNet> =
+            policy_sources(view, &older.spec, false).into_iter().flatten().flatten().collect();
         let left: Vec<IpNet> = nets.iter().flat_map(|net| net::subtract(*net, &taken)).collect();
         if left != nets {
             outcome =

@@ -13,17 +13,16 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use crds::net::Family;
-use ipnet::IpNet;
 use ovsdb::Value;
 
-use super::report::{self, Outcome, invalid, pending};
+use super::report::{self, Outcome, pending};
 use super::steering::{self, cidrs};
-use super::{generated, pod, rows};
+use super::{generated, rows};
 use crate::compile::View;
+use crate::compile::lookup::pods;
 use crate::model::compiled::{Facts, RowKey, Table};
-use crate::model::links::Link;
-use crate::model::objects::{Meta, Pod};
 use crate::model::view::Allocation;
+use crate::model::watched::{Meta, Pod, VpcNatGateway};
 
 /// The external ids of the rows of an egress gateway and of a NAT gateway.
 pub(crate) const EGRESS_ID: &str = "vpc-egress-gateway";
@@ -50,7 +49,7 @@ fn replicas<'a>(view: &'a dyn View, namespace: &str, owner: &Meta) -> Vec<Replic
         pods.retain(|pod| pod.ready);
     }
     let replica = |pod: &'a Arc<Pod>| {
-        let mut allocations = pod::allocations(view, namespace, &pod.meta.name).into_iter();
+        let mut allocations = pods::allocations(view, namespace, &pod.meta.name).into_iter();
         Some(Replica { pod, internal: allocations.next()?, external: allocations.next() })
     };
     pods.into_iter().filter_map(replica).collect()
@@ -66,6 +65,19 @@ fn check_ready(replicas: &[Replica<'_>], gateway: &str) -> Outcome {
     }
 }
 
+fn nat_namespace(view: &dyn View, gateway: &VpcNatGateway) -> Arc<str> {
+    match &*gateway.spec.namespace {
+        "" => view.config().namespace.clone(),
+        namespace => namespace.into(),
+    }
+}
+
+/// Checks that a pod applies the gateway's rules.
+fn check_nat_ready(view: &dyn View, gateway: &VpcNatGateway) -> Outcome {
+    let replicas = replicas(view, &nat_namespace(view, gateway), &gateway.meta);
+    check_ready(&replicas, &report::reference(gateway).to_string())
+}
+
 /// The nodes of a gateway's pods, whether or not they are reachable.
 fn nodes(view: &dyn View, namespace: &str, owner: &Meta) -> Vec<Arc<str>> {
     let pods = generated::pods(view, namespace, owner).into_iter();
@@ -77,28 +89,6 @@ fn nodes(view: &dyn View, namespace: &str, owner: &Meta) -> Vec<Arc<str>> {
 /// The agent rejects a configuration that sends traffic to any other address.
 fn is_unicast(ip: &IpAddr) -> bool {
     !(ip.is_unspecified() || ip.is_loopback() || ip.is_multicast())
-}
-
-/// The CIDRs of subnets and of address blocks, each with its own outcome.
-fn sources(view: &dyn View, vpc: &str, subnets: &[String], blocks: &[String]) -> Vec<Outcome<Vec<IpNet>>> {
-    let subnets = subnets.iter().map(|name| match *report::subnet(view, name)?.spec.vpc == *vpc {
-        true => steering::check_routed(view, name).map(|()| cidrs(view, name)),
-        false => invalid(format!("Subnet {name} is not in Vpc {vpc}")),
-    });
-    let blocks = blocks.iter().map(|text| match rows::parse_net(text) {
-        Some(net) => Ok(vec![net]),
-        None => invalid(format!("{text:?} is not an IP address or CIDR")),
-    });
-    subnets.chain(blocks).collect()
-}
-
-/// `{a, b}` for the sources that the gateways of a custom VPC take; `None` if there are none.
-pub(super) fn steered(view: &dyn View, vpc: &str, family: Family) -> Option<String> {
-    let link = || Link::Vpc(vpc.into());
-    let nat = view.stores().linked(link()).filter_map(|gateway| nat::source_set(view, gateway, family));
-    let egress = view.stores().linked(link()).flat_map(|gateway| egress::source_sets(view, gateway, family));
-    let sets: Vec<_> = nat.chain(egress).map(|set| set.trim_matches(['{', '}']).to_owned()).collect();
-    (!sets.is_empty()).then(|| format!("{{{}}}", sets.join(", ")))
 }
 
 /// Writes the router policies of one gateway and family.

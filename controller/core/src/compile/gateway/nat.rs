@@ -3,50 +3,32 @@
 //! Of several replicas the oldest ready one has the EIPs, since two on one network could not share them.
 
 use std::net::IpAddr;
-use std::sync::Arc;
 
 use crds::gateway::Route;
 use crds::keys;
-use crds::net::Family;
 use serde_json::json;
 
 use super::workload::{self, Workload};
 use super::{NAT_ID, NO_BFD, Replica, Steering, qos, routing, rules, sessions};
 use crate::compile::acl::{self, FAMILIES};
 use crate::compile::generated::{self, Generated};
+use crate::compile::lookup::gateways::{external_subnet, source_set, sources};
 use crate::compile::report::{self, Outcome, invalid, problem, text};
 use crate::compile::{View, rows};
 use crate::model::compiled::{Facts, Fields, Gate, Kind, ObjectRef};
-use crate::model::watched::{ConfigMap, DEFAULT_EXTERNAL_SUBNET, NAT_SETTINGS, NAT_SWITCH, VpcNatGateway};
+use crate::model::watched::{ConfigMap, NAT_SETTINGS, NAT_SWITCH, VpcNatGateway};
 
 /// The priority of the policies for `internalSubnets` and `internalCIDRs`.
 const PRIORITY: i64 = 29200;
 /// Pod annotation: `true` once the agent has applied a configuration. Clients wait for it.
 const INITIALIZED: &str = "ovn.kubernetes.io/vpc_nat_gw_init";
 
-fn namespace(view: &dyn View, gateway: &VpcNatGateway) -> Arc<str> {
-    match &*gateway.spec.namespace {
-        "" => view.config().namespace.clone(),
-        namespace => namespace.into(),
-    }
-}
-
-pub(super) fn external_subnet(gateway: &VpcNatGateway) -> &str {
-    gateway.spec.external_subnets.first().map_or(DEFAULT_EXTERNAL_SUBNET, String::as_str)
-}
-
-/// Checks that a pod applies the gateway's rules.
-pub(super) fn check_ready(view: &dyn View, gateway: &VpcNatGateway) -> Outcome {
-    let replicas = super::replicas(view, &namespace(view, gateway), &gateway.meta);
-    super::check_ready(&replicas, &report::reference(gateway).to_string())
-}
-
 fn setting<'a>(view: &'a dyn View, name: &str, key: &str) -> Option<&'a str> {
     view.stores().get::<ConfigMap>(&view.config().namespace, &name.into())?.get(key)
 }
 
 pub(in crate::compile) fn compile(view: &dyn View, gateway: &VpcNatGateway, facts: &mut Facts) {
-    let (spec, namespace) = (&gateway.spec, namespace(view, gateway));
+    let (spec, namespace) = (&gateway.spec, super::nat_namespace(view, gateway));
     let prefix = setting(view, NAT_SETTINGS, "natGwNamePrefix").unwrap_or("vpc-nat-gw");
     let kind = if spec.replicas > 1 { Kind::Deployment } else { Kind::StatefulSet };
     let object = ObjectRef::namespaced(kind, namespace.clone(), format!("{prefix}-{}", gateway.meta.name));
@@ -58,7 +40,7 @@ pub(in crate::compile) fn compile(view: &dyn View, gateway: &VpcNatGateway, fact
     let outcome = generate(view, gateway, &object, active, &mut notes, facts)
         .and(steered)
         .and(qos::of_gateway(view, gateway).map(drop))
-        .and(check_ready(view, gateway));
+        .and(super::check_nat_ready(view, gateway));
     let status = json!({
         "ready": outcome.is_ok(),
         "replicas": replicas.len(),
@@ -88,12 +70,6 @@ pub(in crate::compile) fn compile(view: &dyn View, gateway: &VpcNatGateway, fact
     sessions::condition(view, gateway, (&replicas, speaker.enabled), facts);
 }
 
-pub(super) fn source_set(view: &dyn View, gateway: &VpcNatGateway, family: Family) -> Option<String> {
-    let spec = &gateway.spec;
-    let sources = super::sources(view, &spec.vpc, &spec.internal_subnets, &spec.internal_cidrs);
-    acl::set_of(&sources.into_iter().flatten().flatten().collect::<Vec<_>>(), family)
-}
-
 fn steer(
     view: &dyn View,
     gateway: &VpcNatGateway,
@@ -102,7 +78,7 @@ fn steer(
 ) -> Outcome {
     let spec = &gateway.spec;
     report::vpc(view, &spec.vpc)?;
-    let sources = super::sources(view, &spec.vpc, &spec.internal_subnets, &spec.internal_cidrs);
+    let sources = sources(view, &spec.vpc, &spec.internal_subnets, &spec.internal_cidrs);
     if sources.is_empty() && spec.replicas > 1 {
         return invalid("a gateway with several replicas needs internalSubnets or internalCIDRs");
     }

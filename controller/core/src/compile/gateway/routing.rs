@@ -10,17 +10,19 @@ use crds::spec::RouteFilters;
 use crds::{BgpConfSpec, keys, names};
 use ipnet::IpNet;
 
+use super::cidrs;
 use super::workload::Workload;
-use super::{cidrs, egress};
+use crate::compile::lookup::gateways;
 use crate::compile::report::{self, Outcome, conflict, found, invalid, problem};
 use crate::compile::{View, bgp_conf, nat, querier, rows, steering};
 use crate::model::compiled::{Facts, Kind, ObjectRef};
-use crate::model::extensions::{BgpConf, EvpnConf};
 use crate::model::links::{self, Link};
 use crate::model::settings::{Setting, access, route_filters};
 use crate::model::validate::summary;
 use crate::model::view::{AllocationStatus, nat_port};
-use crate::model::watched::{IptablesEip, Meta, OvnEip, Vip, VpcEgressGateway, VpcNatGateway};
+use crate::model::watched::{
+    BgpConf, EvpnConf, IptablesEip, Meta, OvnEip, Vip, VpcEgressGateway, VpcNatGateway,
+};
 
 /// The CIDRs of the subnets that the VPC's router serves.
 fn subnets(view: &dyn View, vpc: &str) -> Vec<IpNet> {
@@ -35,7 +37,7 @@ fn subnets(view: &dyn View, vpc: &str) -> Vec<IpNet> {
 /// The parts of the VPC's subnets that leave through the gateway with their own addresses.
 fn untranslated(view: &dyn View, gateway: &VpcEgressGateway) -> BTreeSet<IpNet> {
     let (sources, own) =
-        (egress::untranslated(view, &gateway.spec), subnets(view, egress::vpc(view, &gateway.spec)));
+        (gateways::untranslated(view, &gateway.spec), subnets(view, gateways::vpc(view, &gateway.spec)));
     let pairs = own.iter().flat_map(|net| sources.iter().map(move |source| (*net, *source)));
     pairs.filter(|(a, b)| overlap(a, b)).map(|(a, b)| if a.contains(&b) { b } else { a }).collect()
 }
@@ -71,14 +73,14 @@ fn granted<'a>(
     view: &'a dyn View,
     gateway: &VpcEgressGateway,
 ) -> Outcome<(&'a BgpConf, Option<&'a EvpnConf>)> {
-    let (spec, vpc, stores) = (&gateway.spec, egress::vpc(view, &gateway.spec), view.stores());
-    let bgp: &BgpConf = found(stores.extension("", &spec.bgp_conf), "BgpConf", &spec.bgp_conf)?;
+    let (spec, vpc, stores) = (&gateway.spec, gateways::vpc(view, &gateway.spec), view.stores());
+    let bgp: &BgpConf = found(stores.find("", &spec.bgp_conf), "BgpConf", &spec.bgp_conf)?;
     let for_nodes = access::bgp_nodes(bgp).get().is_some();
     check_granted(&report::reference(bgp), &access::bgp_vpcs(bgp), for_nodes, vpc)?;
     if spec.evpn_conf.is_empty() {
         return Ok((bgp, None));
     }
-    let evpn: &EvpnConf = found(stores.extension("", &spec.evpn_conf), "EvpnConf", &spec.evpn_conf)?;
+    let evpn: &EvpnConf = found(stores.find("", &spec.evpn_conf), "EvpnConf", &spec.evpn_conf)?;
     let for_nodes = evpn.meta.annotations.contains_key(keys::NODE_SELECTOR);
     check_granted(&report::reference(evpn), &access::evpn_vpcs(evpn), for_nodes, vpc)
         .map(|()| (bgp, Some(evpn)))
@@ -129,7 +131,7 @@ pub(super) fn of_egress(
     workload: &mut Workload<'_>,
     facts: &mut Facts,
 ) -> Outcome {
-    let (spec, vpc, last) = (&gateway.spec, egress::vpc(view, &gateway.spec), workload.last_routing());
+    let (spec, vpc, last) = (&gateway.spec, gateways::vpc(view, &gateway.spec), workload.last_routing());
     let refused = refused(view, vpc, &spec.external_subnet, workload);
     let routing = workload.routing.insert(Routing::default());
     (routing.tunnelled, routing.refused) = (!spec.evpn_conf.is_empty(), refused);
@@ -155,7 +157,7 @@ pub(super) fn of_egress(
     routing.import = vec![IpNet::V4(Default::default()), IpNet::V6(Default::default())];
 
     let own = Vec::from_iter(routing.announced.iter().copied());
-    let mut foreign = egress::untranslated(view, spec);
+    let mut foreign = gateways::untranslated(view, spec);
     foreign.retain(|source| crds::net::subtract(*source, &own) == [*source]);
     let (withheld, filtered) = apply_filters(routing, &bgp.meta, &bgp.spec.added.route_filters);
     let notes = [unannounced(&foreign, &format!("they are in no subnet of Vpc {vpc}")), withheld];
@@ -167,10 +169,10 @@ pub(super) fn of_egress(
 
 /// Withdraws what an older gateway of another VPC announces to the same neighbors or VPN.
 fn give_way(view: &dyn View, gateway: &VpcEgressGateway, routing: &mut Routing) -> Outcome {
-    let (vpc, mut outcome) = (egress::vpc(view, &gateway.spec), Ok(()));
+    let (vpc, mut outcome) = (gateways::vpc(view, &gateway.spec), Ok(()));
     let others = view.stores().linked::<VpcEgressGateway>(links::routing_domain(&gateway.spec));
     let older = others.take_while(|other| other.meta.age() < gateway.meta.age());
-    for other in older.filter(|it| egress::vpc(view, &it.spec) != vpc && granted(view, it).is_ok()) {
+    for other in older.filter(|it| gateways::vpc(view, &it.spec) != vpc && granted(view, it).is_ok()) {
         let taken = untranslated(view, other);
         let lost = routing.announced.extract_if(.., |prefix| taken.iter().any(|net| overlap(net, prefix)));
         let why = format!("{} announces them for another Vpc", report::reference(&**other));
@@ -212,7 +214,7 @@ pub(super) fn of_nat(
     let (spec, mut routing) = (&gateway.spec, Routing::default());
     let (peering, valid) = or_last("bgpSpeaker", peering(gateway), workload.last_routing().peering);
     routing.peering = peering;
-    routing.refused = refused(view, &spec.vpc, super::nat::external_subnet(gateway), workload);
+    routing.refused = refused(view, &spec.vpc, gateways::external_subnet(gateway), workload);
     let served = BTreeSet::from_iter(workload.config.eips.iter().map(IpNet::addr));
     let eips = view.stores().linked::<IptablesEip>(Link::Gateway(gateway.meta.name.clone()));
     for eip in eips.filter(|eip| links::is_announced(&eip.meta)) {

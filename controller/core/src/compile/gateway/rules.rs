@@ -10,7 +10,8 @@ use crds::keys;
 use ipnet::IpNet;
 use serde_json::{Value, json};
 
-use super::{nat, qos};
+use super::qos;
+use crate::compile::lookup::gateways;
 use crate::compile::report::{self, Outcome, conflict, found, invalid, pending, problem, text};
 use crate::compile::{View, rows};
 use crate::model::compiled::{Facts, Kind};
@@ -53,7 +54,7 @@ impl<'a> Eip<'a> {
             Err(problem) if problem.is_pending() => return gateway.and(Err(problem)),
             allocation => (allocation?, gateway?),
         };
-        let external = nat::external_subnet(gateway);
+        let external = gateways::external_subnet(gateway);
         let is_overlay =
             |name| view.subnet(name).is_some_and(|it| it.is_ovn() && !it.external && it.spec.vlan.is_empty());
         if *allocation.subnet != *external && is_overlay(&allocation.subnet) {
@@ -202,7 +203,7 @@ pub(in crate::compile) fn eip(view: &dyn View, object: &IptablesEip, facts: &mut
             );
         }
         qos::of_eip(view, object, &eip.allocation)?;
-        nat::check_ready(view, eip.gateway)
+        super::check_nat_ready(view, eip.gateway)
     });
     let outcome = match users.first().filter(|_| meta.deleting_at.is_some()) {
         Some((_, user)) => {
@@ -252,7 +253,7 @@ fn rule<T: Typed + Payload, V>(
     let outcome = eip
         .as_ref()
         .map_err(Clone::clone)
-        .and_then(|eip| resolve(eip).and(nat::check_ready(view, eip.gateway)));
+        .and_then(|eip| resolve(eip).and(super::check_nat_ready(view, eip.gateway)));
     let eip = eip.as_ref().ok();
     status["ready"] = outcome.is_ok().into();
     status["v4ip"] = text(eip.and_then(|eip| eip.allocation.v4)).into();

@@ -7,8 +7,8 @@ use super::Replica;
 use crate::compile::{View, report, rows};
 use crate::model::compiled::{Facts, Gate};
 use crate::model::kinds::HasKind;
-use crate::model::objects::{Node, Payload, Pod};
 use crate::model::validate::summary;
+use crate::model::watched::{Node, Payload, Pod};
 
 fn of(view: &dyn View, pod: &Pod) -> Vec<Session> {
     let sessions = || {

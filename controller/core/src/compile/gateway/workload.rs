@@ -15,7 +15,7 @@ use crate::compile::generated::{self, Generated};
 use crate::compile::report::{self, Outcome, found, invalid};
 use crate::compile::{View, rows};
 use crate::model::compiled::{Facts, Fields, Gate, Kind, ObjectRef};
-use crate::model::objects::{AGENT, ConfigMap, Meta, Nad, NadKind};
+use crate::model::watched::{AGENT, ConfigMap, Meta, Nad, NadKind};
 
 /// The API server's limit on the data of a ConfigMap.
 const MAX_CONFIG: usize = 1 << 20;

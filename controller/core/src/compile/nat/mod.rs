@@ -15,8 +15,10 @@ use ovsdb::Value;
 use super::report::{self, Outcome, conflict, found, invalid, pending};
 use super::rows::{self, RULE_OWNER};
 use super::vpc::external;
-use super::{acl, balancer, gateway, lb_rule, routes, steering};
+use super::{acl, routes, steering};
 use crate::compile::View;
+use crate::compile::lookup::routers::{has_port, inner_switches};
+use crate::compile::lookup::{gateways, lb_rules, nat_rules};
 use crate::model::compiled::{Column, EntryFact, Facts, Kind, MemberFact, RowKey, Table};
 use crate::model::links::{Link, OVN_EIP_USERS};
 use crate::model::view::{Allocation, EipType, SharedUnit};
@@ -53,13 +55,9 @@ pub(super) fn oldest_user<'a>(view: &'a dyn View, name: &str) -> Option<(&'a Obj
 
 fn vpc_of(view: &dyn View, user: &Object) -> Option<Arc<str>> {
     match user {
-        Object::RouterLbRule(rule) => lb_rule::router_vpc(view, rule).ok(),
-        _ => rules::target(view, user).ok().map(|target| target.vpc),
+        Object::RouterLbRule(rule) => lb_rules::router_vpc(view, rule).ok(),
+        _ => nat_rules::target(view, user).ok().map(|target| target.vpc),
     }
-}
-
-fn has_port(view: &dyn View, vpc: &str, subnet: &str) -> bool {
-    view.ovn_eip(&names::router_port(vpc, subnet)).is_some_and(|port| port.row)
 }
 
 /// Checks that the VPC's router has a port in the external subnet.
@@ -121,7 +119,7 @@ pub(super) fn route(
         matching.extend(port.map(|(protocol, port)| format!(" && {}.src == {port}", protocol.name())));
         // Other sources of a custom VPC follow its routes.
         if *vpc != *view.config().cluster_router {
-            let Some(steered) = hosts.then(|| gateway::steered(view, vpc, family)).flatten() else {
+            let Some(steered) = hosts.then(|| gateways::steered(view, vpc, family)).flatten() else {
                 continue;
             };
             matching += &format!(" && {ip}.src == {steered}");
@@ -192,12 +190,4 @@ pub(super) fn hairpin(view: &dyn View, vpc: &str, facts: &mut Facts) {
 pub(super) fn external_gateway(view: &dyn View, subnet: &str, like: IpAddr) -> Option<IpAddr> {
     let gateways = net::parse_dual_ips(&view.subnet(subnet)?.spec.gateway).ok()?;
     gateways.iter().find(|gateway| gateway.is_ipv4() == like.is_ipv4())
-}
-
-/// The switches that translate a VPC's EIPs for their own pods. An external subnet must not: the router would
-/// take the replies to outside clients for new connections.
-pub(super) fn inner_switches(view: &dyn View, vpc: &str) -> Vec<RowKey> {
-    let mut switches = balancer::switches(view, vpc);
-    switches.retain(|switch| !has_port(view, vpc, &switch.key));
-    switches
 }

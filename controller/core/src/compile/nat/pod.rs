@@ -6,12 +6,13 @@ use std::sync::Arc;
 use crds::{keys, net};
 
 use super::external_config;
+use crate::compile::lookup::{pods, routers};
 use crate::compile::report::{self, Outcome, conflict, invalid};
-use crate::compile::{View, pod, restricted, rows, steering};
+use crate::compile::{View, restricted, rows, steering};
 use crate::model::compiled::{Facts, ObjectRef};
 use crate::model::links::Link;
-use crate::model::objects::{Node, OvnEip, Pod};
 use crate::model::view::{Allocation, EipType, PodView, SharedUnit};
+use crate::model::watched::{Node, OvnEip, Pod};
 
 /// Adds the NAT rows of a pod's default interface, and the policies that lead to them. A pod whose annotation
 /// cannot be served gets an event and keeps its usual egress. Returns the annotation if it is served.
@@ -80,7 +81,7 @@ fn check(
     if *report::subnet(view, &allocation.subnet)?.spec.vpc != *config.cluster_router {
         return invalid("it applies only in the default VPC; use an OvnFip or OvnSnatRule");
     }
-    if !super::has_port(view, &config.cluster_router, &allocation.subnet) {
+    if !routers::has_port(view, &config.cluster_router, &allocation.subnet) {
         steering::check_routed(view, &allocation.subnet)?;
     }
     super::connected(view, &config.cluster_router, subnet)?;
@@ -131,7 +132,7 @@ fn check_unused(view: &dyn View, pod: &PodView, ip: IpAddr, exclusive: bool) -> 
     // A pod that cannot have the address does not keep it from others.
     let entitled = |other: &&Arc<Pod>| {
         let (namespace, name) = (&other.meta.namespace, &other.meta.name);
-        let subnet = || view.subnet(&pod::allocations(view, namespace, name).first()?.subnet);
+        let subnet = || view.subnet(&pods::allocations(view, namespace, name).first()?.subnet);
         view.pod(namespace, name).is_some_and(|view| view.wants_network)
             && !view.stores().is_restricted(namespace)
             && subnet().is_some_and(|subnet| *subnet.spec.vpc == *view.config().cluster_router)

@@ -8,8 +8,8 @@ use crds::keys;
 use super::Service;
 use super::pools::Pool;
 use crate::model::links::{self, Link};
-use crate::model::objects::Node;
 use crate::model::strings::digest;
+use crate::model::watched::Node;
 
 pub(super) const NOT_ANNOUNCED: &str = "LoadBalancerNotAnnounced";
 /// Kubernetes' label for nodes that must not receive a load balancer's traffic.

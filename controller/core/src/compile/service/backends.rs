@@ -8,17 +8,18 @@ use std::sync::Arc;
 use crds::{keys, net};
 
 use super::{Backend, Home, Service};
-use crate::compile::{View, pod, restricted, rows};
+use crate::compile::lookup::pods;
+use crate::compile::{View, restricted, rows};
 use crate::model::compiled::{Fields, Gate};
 use crate::model::isolation::RESTRICTED;
-use crate::model::objects::Endpoint;
 use crate::model::view::SubnetView;
+use crate::model::watched::Endpoint;
 use crate::stores::Refusal;
 
 /// The addresses of a pod's OVN ports, each with its VPC.
 fn addresses(view: &dyn View, namespace: &str, name: &str) -> Vec<(IpAddr, Arc<str>)> {
     let mut found = Vec::new();
-    for allocation in pod::allocations(view, namespace, name) {
+    for allocation in pods::allocations(view, namespace, name) {
         if let Some(subnet) = view.subnet(&allocation.subnet).filter(|subnet| subnet.is_ovn()) {
             found.extend(allocation.ips().map(|ip| (ip, subnet.spec.vpc.as_str().into())));
         }

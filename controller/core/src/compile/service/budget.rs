@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::{Backend, Reach, Service, variables};
 use crate::compile::rows;
 use crate::model::isolation::OVER_BUDGET;
-use crate::model::objects::NamedPort;
+use crate::model::watched::NamedPort;
 
 /// A port in force may always have this many backends, so that it recovers from having none.
 const FEWEST_BACKENDS: usize = 4;

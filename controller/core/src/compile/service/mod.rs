@@ -13,13 +13,14 @@ use std::sync::Arc;
 
 use crds::{hints, net};
 
-use super::{balancer, lb_rule, rows};
+use super::{balancer, rows};
 use crate::compile::View;
+use crate::compile::lookup::lb_rules;
 use crate::model::compiled::{EntryFact, Facts, Keep, Kind, ObjectRef, RowKey, Table};
 use crate::model::isolation::RESTRICTED;
-use crate::model::objects::{Endpoint, NamedPort, Node, Parsed, ServiceSpec};
 use crate::model::strings::digest;
 use crate::model::view::{Balancer, SharedUnit};
+use crate::model::watched::{Endpoint, NamedPort, Node, Parsed, ServiceSpec};
 use budget::Served;
 
 #[derive(Clone, Copy)]
@@ -220,7 +221,7 @@ impl Service<'_> {
         let backends = of_family(backends, ip);
         for served in ports.iter().copied() {
             let port = served.port;
-            if let Some(rule) = lb_rule::serving(self.view, vpc, ip, Some((port.protocol, port.port))) {
+            if let Some(rule) = lb_rules::serving(self.view, vpc, ip, Some((port.protocol, port.port))) {
                 self.warn(&format!(
                     "SwitchLBRule {} serves port {} of {ip} in Vpc {vpc} instead",
                     rule.name, port.port

@@ -8,13 +8,14 @@ use ipnet::IpNet;
 
 use super::announce::NOT_ANNOUNCED;
 use super::{Home, Service, of_family};
-use crate::compile::lb_rule::{Probes, RuleBalancer};
+use crate::compile::lookup::routers;
 use crate::compile::report::{Outcome, invalid};
+use crate::compile::rule_balancer::{Probes, RuleBalancer};
 use crate::compile::{acl, nat, rows};
 use crate::model::compiled::{RowKey, Table};
 use crate::model::cost::ADDRESSES_PER_ACL;
-use crate::model::objects::Protocol;
 use crate::model::view::Allocation;
+use crate::model::watched::Protocol;
 
 /// Each range can leave as many CIDRs to drop as its prefix has bits.
 const MAX_SOURCE_RANGES: usize = 64;
@@ -95,7 +96,7 @@ impl Service<'_> {
         let (family, field) = (Family::of(&ip), rows::ip_field(&ip));
         let others = net::subtract(IpNet::new_assert(ip, 0).trunc(), ranges);
         let outside = (RowKey::new(Table::LogicalSwitch, external), "to-lport");
-        let inside = nat::inner_switches(self.view, vpc).into_iter().map(|switch| (switch, "from-lport"));
+        let inside = routers::inner_switches(self.view, vpc).into_iter().map(|switch| (switch, "from-lport"));
         for (switch, direction) in inside.chain([outside]) {
             for sources in others.chunks(ADDRESSES_PER_ACL).filter_map(|part| acl::set_of(part, family)) {
                 let matching =

@@ -11,8 +11,8 @@ use crate::compile::View;
 use crate::model::compiled::ObjectRef;
 use crate::model::compiled::{Facts, Keep, RowKey, Table};
 use crate::model::io::Config;
-use crate::model::objects::Node;
 use crate::model::view::PodView;
+use crate::model::watched::Node;
 
 /// Condition reason: the subnet's Vlan cannot be used.
 pub(super) const INVALID_VLAN: &str = "ValidateSubnetVlanFailed";

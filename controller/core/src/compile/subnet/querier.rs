@@ -14,8 +14,8 @@ use super::super::rows;
 use crate::compile::View;
 use crate::ipam::mac;
 use crate::model::compiled::{Column, Facts, Fields, Gate, Keep, Kind, KubeFact, ObjectRef, RowKey, Table};
-use crate::model::objects::StringMap;
 use crate::model::view::{Allocation, AllocationStatus, SubnetView};
+use crate::model::watched::StringMap;
 
 /// The `other_config` keys that are set while snooping is enabled.
 const KEYS: [&str; 5] = ["mcast_snoop", "mcast_querier", "mcast_eth_src", "mcast_ip4_src", "mcast_ip6_src"];

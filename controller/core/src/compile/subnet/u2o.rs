@@ -15,8 +15,8 @@ use super::{querier, topology};
 use crate::compile::View;
 use crate::model::compiled::{Facts, Fields, Gate, Keep, ObjectRef, RowKey, Table};
 use crate::model::io::Config;
-use crate::model::objects::Parsed;
 use crate::model::view::{AllocationStatus, SharedUnit, SubnetView};
+use crate::model::watched::Parsed;
 
 /// External ids of the router policies and address sets, as Kube-OVN writes them.
 pub(crate) const POLICY: &str = "isU2ORoutePolicy";

@@ -10,10 +10,9 @@ use super::peers;
 use crate::compile::report::{self, Outcome, invalid, problem};
 use crate::compile::{View, rows, steering};
 use crate::model::compiled::{Facts, Kind};
-use crate::model::extensions::TenantNetworkClass;
 use crate::model::isolation::RESTRICTED;
-use crate::model::objects::Node;
 use crate::model::view::EXTERNAL_TAKES;
+use crate::model::watched::{Node, TenantNetworkClass};
 
 pub(super) const NOT_ALLOWED: &str = "NotAllowed";
 /// The fewest host bits of a network: its gateway and DNS take three addresses.

@@ -6,8 +6,8 @@ use serde_json::{Value, json};
 
 use crate::compile::{View, report, rows};
 use crate::model::compiled::{Facts, Fields, Gate};
-use crate::model::extensions::TenantNetwork;
 use crate::model::isolation::NOT_ADMITTED;
+use crate::model::watched::TenantNetwork;
 
 fn namespace_of(entry: &str) -> &str {
     entry.split('/').next().unwrap_or(entry)

@@ -4,15 +4,16 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::{Network, class, consent, peers};
+use crate::compile::lookup::pods;
 use crate::compile::report::{Outcome, conflict, invalid, pending, problem};
-use crate::compile::{View, pod, quota};
+use crate::compile::{View, quota};
 use crate::model::compiled::Kind;
-use crate::model::extensions::TenantNetwork;
+use crate::model::watched::TenantNetwork;
 
 pub(super) fn namespaces<'a>(view: &'a dyn View, network: &Network<'a>) -> BTreeSet<&'a str> {
     let reference = network.reference();
     let joins = |namespace: &&String| {
-        let guests = view.stores().extensions::<TenantNetwork>(Some(namespace));
+        let guests = view.stores().oldest::<TenantNetwork>(Some(namespace));
         guests.iter().any(|guest| guest.spec.join == reference && host(view, guest).is_ok())
     };
     let guests = network.object.spec.shared_with.iter().filter(joins).map(String::as_str);
@@ -75,7 +76,7 @@ pub(super) fn check_primary(view: &dyn View, network: &TenantNetwork) -> Outcome
     if view.stores().datapath().secondary {
         return invalid("Weir is a secondary CNI in this cluster; set role to Secondary");
     }
-    let others = view.stores().extensions::<TenantNetwork>(Some(namespace));
+    let others = view.stores().oldest::<TenantNetwork>(Some(namespace));
     let mut others = others.iter().filter(|other| other.spec.is_primary() && other.meta.uid != meta.uid);
     if let Some(other) = others.find(|other| other.meta.age() < meta.age() || in_use(view, other).is_some()) {
         return conflict(format!(
@@ -89,7 +90,7 @@ pub(super) fn check_primary(view: &dyn View, network: &TenantNetwork) -> Outcome
     if let Some(subnet) = view.namespace_subnets(namespace).iter().find(is_foreign) {
         return conflict(format!("an administrator has bound the namespace to Subnet {subnet}"));
     }
-    let has_address = |name: &Arc<str>| !pod::allocations(view, namespace, name).is_empty();
+    let has_address = |name: &Arc<str>| !pods::allocations(view, namespace, name).is_empty();
     match view.stores().pods_in(namespace).find(has_address) {
         Some(pod) => problem(
             "InUse",

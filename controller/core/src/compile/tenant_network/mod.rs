@@ -18,10 +18,9 @@ use serde_json::{Value, json};
 use super::report::{self, Outcome, invalid, pending};
 use super::{View, quota, rows, vpc_dns};
 use crate::model::compiled::{Facts, Gate, Kind};
-use crate::model::extensions::TenantNetwork;
-use crate::model::objects::VpcDns;
 use crate::model::strings::digest;
 use crate::model::view::VpcView;
+use crate::model::watched::{TenantNetwork, VpcDns};
 
 /// A network with a CIDR of its own.
 #[derive(Clone)]
@@ -50,7 +49,7 @@ impl<'a> Network<'a> {
     /// The network that `NAMESPACE/NAME` names, if its Vpc exists.
     fn find(view: &'a dyn View, reference: &str) -> Option<Self> {
         let (namespace, name) = reference.split_once('/')?;
-        let network = Self::new(view, view.stores().extension(namespace, name)?).ok();
+        let network = Self::new(view, view.stores().find(namespace, name)?).ok();
         network.filter(|network| network.vpc.is_some())
     }
 

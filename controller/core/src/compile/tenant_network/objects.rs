@@ -9,9 +9,9 @@ use serde_json::{Value, json};
 use super::{Network, peers};
 use crate::compile::{View, nat, rows};
 use crate::model::compiled::{Facts, Fields, Gate, Kind, KubeFact, ObjectRef};
-use crate::model::objects::Meta;
 use crate::model::owner::GeneratedFor;
 use crate::model::strings::digest;
+use crate::model::watched::Meta;
 
 const SERVER_SOCKET: &str = "/run/openvswitch/kube-ovn-daemon.sock";
 

@@ -7,8 +7,8 @@ use ipnet::IpNet;
 use super::{Network, class, consent, members};
 use crate::compile::View;
 use crate::compile::report::{Outcome, conflict};
-use crate::model::extensions::TenantNetwork;
 use crate::model::strings::digest;
+use crate::model::watched::TenantNetwork;
 
 /// Where the links between routers have their addresses: a reserved range, and a unique local one.
 pub(super) const LINKS: [IpNet; 2] = [
@@ -81,7 +81,7 @@ pub(super) fn check_distinct(view: &dyn View, namespace: &str, new: &Network<'_>
     let is_ambiguous = |known: &Network<'_>| {
         known.name != new.name && known.nets.overlaps(&new.nets) && !(is_own(known) && is_own(new))
     };
-    let objects = view.stores().extensions::<TenantNetwork>(Some(namespace));
+    let objects = view.stores().oldest::<TenantNetwork>(Some(namespace));
     for used in objects.into_iter().filter_map(|object| members::in_use(view, object)) {
         let peers = used.object.spec.peers.iter().filter_map(|name| Network::find(view, name));
         let mut known = peers.filter(|peer| routes_to(&used, peer)).chain([used.clone()]);

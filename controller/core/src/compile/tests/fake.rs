@@ -6,12 +6,12 @@ use std::sync::Arc;
 use crate::compile::View;
 use crate::model::compiled::RowKey;
 use crate::model::io::Config;
-use crate::model::objects::StringMap;
 use crate::model::view::{
     Allocation, AllocationStatus, EipView, FailoverState, Interfaces, IpPoolView, NodeGate, NodeView,
     Overlay, PodView, PoolUsage, ProviderView, RetainedView, Selecting, SubnetView, UnitKey, Usage, VipView,
     VlanView, VmView, VpcView,
 };
+use crate::model::watched::StringMap;
 
 /// Which families the cluster has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

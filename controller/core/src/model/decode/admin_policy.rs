@@ -14,12 +14,12 @@ use super::wire::WireConditions;
 use super::{BadObject, Decoder, Raw};
 use crate::model::compiled::Kind;
 use crate::model::labels::Labels;
-use crate::model::objects::{
-    Action, AdminPolicy, AdminRule, AdminSpec, DomainName, Meta, Peer, PolicyRule, Ports, Protocol, RANKS,
-};
 use crate::model::port_options;
 use crate::model::selector::{PodSelector, Scope};
 use crate::model::strings::digest;
+use crate::model::watched::{
+    Action, AdminPolicy, AdminRule, AdminSpec, DomainName, Meta, Peer, PolicyRule, Ports, Protocol, RANKS,
+};
 
 const LAST_PRIORITY: u16 = 1000;
 /// Each domain name of a policy is an object that all nodes watch.

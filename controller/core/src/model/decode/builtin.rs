@@ -7,7 +7,7 @@ use super::wire::{
 };
 use super::{BadObject, Decoder, Raw, parsed};
 use crate::model::compiled::Kind;
-use crate::model::objects::{
+use crate::model::watched::{
     AGENT_IMAGE, ConfigMap, DNS_SETTINGS, EXTERNAL_SETTINGS, Meta, NAT_SETTINGS, NAT_SWITCH, Nad, NamedPort,
     Namespace, Node, Pod, Workload,
 };

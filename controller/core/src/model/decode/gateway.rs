@@ -3,7 +3,7 @@
 use crds::gateway::CONFIG_DIRECTORY;
 use serde_json::{Value, json};
 
-use crate::model::objects::AGENT;
+use crate::model::watched::AGENT;
 
 /// The image of a pod spec that runs only the gateway agent, with ConfigMaps and Secrets as its only input.
 pub(super) fn agent_image(spec: &Value) -> Option<&str> {

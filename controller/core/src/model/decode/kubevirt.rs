@@ -7,7 +7,7 @@ use serde::de::IgnoredAny;
 
 use super::{BadObject, Decoder, Raw, WireMeta};
 use crate::model::compiled::Kind;
-use crate::model::objects::{GUEST_MAC, Meta, Migration, Vm};
+use crate::model::watched::{GUEST_MAC, Meta, Migration, Vm};
 
 #[derive(Default, Deserialize)]
 #[serde(default)]

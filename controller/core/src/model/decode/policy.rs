@@ -11,8 +11,8 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use super::service::protocol;
 use super::{BadObject, Decoder, Raw, parsed};
 use crate::model::labels::Labels;
-use crate::model::objects::{Meta, Parsed, Peer, PolicyRule, PolicySpec, Ports, Protocol};
 use crate::model::selector::{PodSelector, Scope};
+use crate::model::watched::{Meta, Parsed, Peer, PolicyRule, PolicySpec, Ports, Protocol};
 
 struct Parser<'a> {
     meta: &'a Meta,

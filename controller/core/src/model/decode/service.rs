@@ -12,7 +12,7 @@ use k8s_openapi::api::networking::v1::ServiceCIDRSpec;
 use serde::Deserialize;
 
 use super::{BadObject, Decoder, Raw, parsed};
-use crate::model::objects::{
+use crate::model::watched::{
     Endpoint, Endpoints, Ingress, LoadBalancer, Meta, NamedPort, Parsed, Protocol, ServiceSpec,
 };
 

@@ -6,7 +6,7 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::value::RawValue;
 
-use crate::model::objects::{NadKind, NamedPort};
+use crate::model::watched::{NadKind, NamedPort};
 
 #[derive(Deserialize)]
 pub(super) struct Wire<'a> {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde::Serialize;
 
-use crate::model::objects::Protocol;
+use crate::model::watched::Protocol;
 
 /// A unit that exists while others list it in [`crate::model::compiled::Facts::needs`].
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]

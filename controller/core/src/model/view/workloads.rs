@@ -3,7 +3,7 @@
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 
-use crate::model::objects::StringMap;
+use crate::model::watched::StringMap;
 
 /// The view of a pod: what its port depends on.
 #[derive(Clone, Debug, PartialEq, Eq)]

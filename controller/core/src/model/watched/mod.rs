@@ -9,12 +9,11 @@ mod tenants;
 use std::sync::Arc;
 
 use crds::keys;
-use crds::spec::{Extended, PoolFields, VpcFields};
+use crds::spec::{BgpConfFields, EvpnConfFields, Extended, PoolFields, VpcFields};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 use crate::model::compiled::ObjectRef;
-pub(crate) use crate::model::extensions::*;
 pub(crate) use crate::model::kinds::Object;
 pub use crate::model::strings::StringMap;
 use crate::model::validate::accepted::same_added;
@@ -304,6 +303,13 @@ pub type ProviderNetwork = Custom<crds::ProviderNetworkSpec, crds::ProviderNetwo
 pub type OvnEip = Custom<crds::OvnEipSpec, crds::OvnEipStatus>;
 /// Vlan.
 pub type Vlan = Custom<crds::VlanSpec, crds::VlanStatus>;
+
+pub(crate) type TenantNetwork = Custom<crds::TenantNetworkSpec, crds::TenantNetworkStatus>;
+pub(crate) type TenantNetworkClass = Custom<crds::TenantNetworkClassSpec, crds::TenantNetworkClassStatus>;
+pub(crate) type DnsNameResolver = Custom<crds::DnsNameResolverSpec, crds::DnsNameResolverStatus>;
+pub(crate) type HostFirewall = Custom<crds::HostFirewallSpec, crds::HostFirewallStatus>;
+pub(crate) type BgpConf = Custom<Extended<crds::BgpConfSpec, BgpConfFields>, crds::NoStatus>;
+pub(crate) type EvpnConf = Custom<Extended<crds::EvpnConfSpec, EvpnConfFields>, crds::NoStatus>;
 
 /// The replica counts and template annotations of a StatefulSet or Deployment.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -183,12 +183,12 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::model::objects::{Meta, Pod};
+    use crate::model::watched::{Meta, Pod};
 
     fn world(allocated: &str) -> World {
         let mut world = World::new(Arc::new(crate::tests::sim::config()));
         let annotations =
-            crate::model::objects::StringMap::from([(crds::keys::ALLOCATED.into(), allocated.into())]);
+            crate::model::watched::StringMap::from([(crds::keys::ALLOCATED.into(), allocated.into())]);
         let meta = Meta {
             name: "a".into(),
             namespace: "web".into(),

@@ -7,8 +7,8 @@ use crate::model::block_list::BlockList;
 use crate::model::compiled::{Kind, ObjectRef};
 use crate::model::cost;
 use crate::model::dependencies::Name;
-use crate::model::objects::{Parsed, PolicySpec};
 use crate::model::selector::sets_in;
+use crate::model::watched::{Parsed, PolicySpec};
 use crate::stores::{Relation, Store, StoreKey, StoreReader, Stores};
 
 /// A rule that could be written so. The greatest of its namespace and direction is chosen.

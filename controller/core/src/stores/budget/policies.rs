@@ -9,9 +9,9 @@ use super::{Charge, Filled};
 use crate::model::block_list::BlockList;
 use crate::model::cost::{self, ADDRESSES_PER_ACL, Cost, PORTS_PER_ACL};
 use crate::model::dependencies::Name;
-use crate::model::objects::{Parsed, PolicyRule, PolicySpec};
 use crate::model::selector::{PodSelector, sets_in, without_domains};
 use crate::model::strings::digest;
+use crate::model::watched::{Parsed, PolicyRule, PolicySpec};
 use crate::stores::StoreReader;
 
 /// How much of a policy is written.

@@ -7,7 +7,7 @@ use super::Charge;
 use crate::model::compiled::{Kind, ObjectRef};
 use crate::model::cost;
 use crate::model::dependencies::Name;
-use crate::model::objects::{Parsed, ServiceSpec};
+use crate::model::watched::{Parsed, ServiceSpec};
 use crate::stores::{Store, StoreKey, StoreReader, Stores};
 
 pub(in crate::stores) struct Services {

@@ -34,6 +34,13 @@ fn walk(value: &Value, schema: &Value, path: &str, found: &mut Vec<String>) {
     if schema["enum"].as_array().is_some_and(|allowed| !allowed.contains(value)) {
         found.push(format!("{path}: {value} is not one of {}", schema["enum"]));
     }
+    for rule in schema["x-kubernetes-validations"].as_array().into_iter().flatten() {
+        if let Some(words) = rule["message"].as_str().and_then(|text| text.strip_prefix("must be one of: "))
+            && !words.split(", ").any(|word| value == word)
+        {
+            found.push(format!("{path}: {value} is not one of {words}"));
+        }
+    }
     for name in schema["required"].as_array().into_iter().flatten().filter_map(Value::as_str) {
         if value.get(name).is_none() {
             found.push(format!("{path}.{name}: required"));

@@ -4,7 +4,7 @@ use super::TaggedRow;
 use crate::compile::balancer::{SERVICES_OWNER, VARIABLE};
 use crate::model::compiled::{CLUSTER_IP_SET, Table};
 use crate::model::io::Config;
-use crate::model::objects::Protocol;
+use crate::model::watched::Protocol;
 
 pub(super) fn marked(row: &TaggedRow<'_>) -> bool {
     row.is(SERVICES_OWNER.0, SERVICES_OWNER.1)

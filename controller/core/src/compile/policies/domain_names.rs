@@ -8,15 +8,14 @@ use std::collections::BTreeSet;
 use crds::keys;
 use serde_json::{Value, json};
 
-use super::View;
-use super::acl::{self, Direction, FAMILIES};
-use super::rows::{self, DEFAULT_TIER};
+use crate::compile::View;
+use crate::compile::acl::{self, Direction, FAMILIES};
+use crate::compile::rows::{self, DEFAULT_TIER};
 use crate::model::compiled::{Column, Facts, Fields, Gate, Kind, KubeFact, ObjectRef, RowKey, SELECTOR_SET};
-use crate::model::extensions::DnsNameResolver;
 use crate::model::links::{self, Link};
-use crate::model::objects::{AdminPolicy, AdminSpec};
 use crate::model::resource::Resource;
 use crate::model::strings::digest;
+use crate::model::watched::{AdminPolicy, AdminSpec, DnsNameResolver};
 
 /// Keeps a connection open after its address has left the set.
 const PERSIST: &str = "persist-established";
@@ -24,7 +23,7 @@ const PERSIST: &str = "persist-established";
 const MARKER: (i64, i64) = (DEFAULT_TIER - 1, 0);
 
 /// The common name of a resolver's address sets.
-pub(super) fn sets(resolver: &str) -> String {
+pub(in crate::compile) fn sets(resolver: &str) -> String {
     format!("{SELECTOR_SET}domains.{}", digest(&resolver))
 }
 
@@ -38,13 +37,13 @@ fn policy_name(policy: &ObjectRef) -> String {
 }
 
 /// The options of a cluster-wide policy's egress ACL.
-pub(super) fn options(matching: &str) -> Column {
+pub(in crate::compile) fn options(matching: &str) -> Column {
     let persist = matching.contains(&format!("${SELECTOR_SET}domains.")).then_some((PERSIST, "true"));
     Column::keys(persist.into_iter().chain([("apply-after-lb", "true")]))
 }
 
 /// Adds the address sets, and for each an ACL whose flows tell a daemon which addresses its node has.
-pub(super) fn rows(group: &RowKey, spec: &AdminSpec, facts: &mut Facts) {
+pub(in crate::compile) fn rows(group: &RowKey, spec: &AdminSpec, facts: &mut Facts) {
     for name in spec.domain_names() {
         let (sets, mac) = (sets(&name.resolver), marker(&name.resolver));
         acl::address_sets(&sets, facts);
@@ -52,7 +51,7 @@ pub(super) fn rows(group: &RowKey, spec: &AdminSpec, facts: &mut Facts) {
             let matching = format!(
                 "eth.src == {mac} && {}.dst == ${}",
                 acl::ip(family),
-                acl::address_set(&sets, family).key
+                rows::address_set(&sets, family).key
             );
             Direction::Egress.acl(group, MARKER, &matching, "pass").add(facts);
         }
@@ -60,7 +59,12 @@ pub(super) fn rows(group: &RowKey, spec: &AdminSpec, facts: &mut Facts) {
 }
 
 /// States a policy's resolvers, and deletes those that it no longer needs.
-pub(super) fn resolvers(view: &dyn View, object: &ObjectRef, policy: &AdminPolicy, facts: &mut Facts) {
+pub(in crate::compile) fn resolvers(
+    view: &dyn View,
+    object: &ObjectRef,
+    policy: &AdminPolicy,
+    facts: &mut Facts,
+) {
     let Some(resource) = Resource::of(object.kind) else { return };
     let names = if view.config().enable_anp { policy.spec.domain_names() } else { BTreeSet::new() };
     for name in &names {
@@ -85,13 +89,13 @@ pub(crate) fn resolved(resolver: &DnsNameResolver) -> BTreeSet<std::net::IpAddr>
     addresses.filter_map(|address| address.ip.parse().ok()).collect()
 }
 
-pub(super) fn addresses(resolver: &DnsNameResolver, facts: &mut Facts) {
+pub(in crate::compile) fn addresses(resolver: &DnsNameResolver, facts: &mut Facts) {
     let sets = sets(&resolver.meta.name);
     facts.entries.extend(resolved(resolver).into_iter().map(|ip| rows::address(&sets, ip)));
 }
 
 /// Tells the daemon, in an object that the pod's author cannot write, for which policies to follow the pod's lookups.
-pub(super) fn mark(view: &dyn View, pod: &ObjectRef, ip_object: &mut Value) {
+pub(in crate::compile) fn mark(view: &dyn View, pod: &ObjectRef, ip_object: &mut Value) {
     if !view.config().enable_anp {
         return;
     }

@@ -1,7 +1,7 @@
 //! A NetworkPolicy: its port group, ACLs and log meters.
 //!
 //! The ACLs depend on no pod's labels or addresses. Pods put themselves into port groups and
-//! address sets ([`super::selected`]), in the transaction that creates their port.
+//! address sets ([`crate::compile::selected`]), in the transaction that creates their port.
 
 use std::sync::Arc;
 
@@ -9,17 +9,17 @@ use crds::net::{self, Family};
 use crds::{keys, names};
 use ovsdb::Value;
 
-use super::acl::{self, ALL_PORTS, Addresses, Direction, Rule};
-use super::rows::{self, DEFAULT_TIER};
-use super::{audit, domain_names, meters, peer_sets, policy_gaps};
 use crate::compile::View;
+use crate::compile::acl::{self, ALL_PORTS, Addresses, Direction, Rule};
+use crate::compile::rows::{self, DEFAULT_TIER};
+use crate::compile::{audit, domain_names, meters, peer_sets, policy_gaps};
 use crate::model::block_list::BlockList;
 use crate::model::compiled::{EntryFact, Facts, Kind, ObjectRef, RowKey, Table};
 use crate::model::isolation::{OVER_BUDGET, RESTRICTED};
-use crate::model::objects::{Parsed, Peer, PolicyRule, PolicySpec, Ports};
 use crate::model::selector::{PodSelector, sets_in, without_domains};
 use crate::model::validate::summary;
 use crate::model::view::SharedUnit;
+use crate::model::watched::{Parsed, Peer, PolicyRule, PolicySpec, Ports};
 use crate::stores::Verdict;
 
 /// ACL priority of traffic between a node and its pods.
@@ -36,7 +36,7 @@ const BLOCKED: i64 = 1998;
 const UNBLOCKED: i64 = 1997;
 pub(crate) const LAST_DROP: i64 = 1996;
 
-pub(super) fn compile(view: &dyn View, namespace: &Arc<str>, name: &Arc<str>) -> Facts {
+pub(in crate::compile) fn compile(view: &dyn View, namespace: &Arc<str>, name: &Arc<str>) -> Facts {
     let mut facts = Facts::default();
     let Some(parsed) = view.stores().get::<Parsed<PolicySpec>>(namespace, name) else { return facts };
     let spec = &parsed.spec;
@@ -125,7 +125,7 @@ fn refused_group(namespace: &str, direction: Direction) -> RowKey {
 }
 
 /// The port groups that a policy's pods join.
-pub(super) fn port_groups(view: &dyn View, policy: &ObjectRef) -> Vec<RowKey> {
+pub(in crate::compile) fn port_groups(view: &dyn View, policy: &ObjectRef) -> Vec<RowKey> {
     if view.stores().is_audited(policy) {
         return Vec::new();
     }
@@ -138,7 +138,7 @@ pub(super) fn port_groups(view: &dyn View, policy: &ObjectRef) -> Vec<RowKey> {
 }
 
 /// Adds the port groups that a namespace's refused policies share, so that any number of them costs the same.
-pub(super) fn isolate_refused(view: &dyn View, namespace: &Arc<str>, facts: &mut Facts) {
+pub(in crate::compile) fn isolate_refused(view: &dyn View, namespace: &Arc<str>, facts: &mut Facts) {
     if !view.config().enable_np || !view.stores().is_over_budget(namespace) {
         return;
     }
@@ -245,7 +245,7 @@ impl Policy<'_> {
         let sets = list.sets(&self.object.namespace, &self.object.name, ingress);
         acl::address_sets(&sets, &mut self.facts);
         acl::FAMILIES.map(|family| {
-            let row = acl::address_set(&sets, family);
+            let row = rows::address_set(&sets, family);
             let nets = list.exceptions().filter(|net| Family::of(&net.addr()) == family);
             self.facts.entries.extend(nets.map(|net| EntryFact {
                 row: row.clone(),
@@ -311,7 +311,7 @@ impl Policy<'_> {
 }
 
 /// A rule of the API as one rule for its numbered ports and one per number of each named port.
-pub(super) fn resolve(
+pub(in crate::compile) fn resolve(
     view: &dyn View,
     subject: &PodSelector,
     domains: &[Arc<str>],
@@ -366,7 +366,7 @@ pub(super) fn resolve(
 }
 
 /// Adds the meter that limits a direction's log, and returns its name. A `rate` of 0 leaves it to the controller's.
-pub(super) fn meter(
+pub(in crate::compile) fn meter(
     view: &dyn View,
     group: &RowKey,
     direction: Direction,

@@ -4,17 +4,17 @@ use std::sync::Arc;
 
 use crds::keys;
 
-use super::{View, balancer, rows};
+use crate::compile::{View, balancer, rows};
 use crate::model::compiled::{Facts, Kind, ObjectRef};
 use crate::model::links::WITHOUT_LOAD_BALANCERS;
-use crate::model::objects::{Parsed, PolicySpec};
 use crate::model::view::SubnetView;
+use crate::model::watched::{Parsed, PolicySpec};
 
 const REASON: &str = "PolicyDegraded";
 
 /// Warns if a policy may concern pods whose node, not OVN, translates ClusterIPs for them. With a `namespace`, it
 /// concerns only the pods in that one.
-pub(super) fn without_load_balancers(
+pub(in crate::compile) fn without_load_balancers(
     view: &dyn View,
     (policy, uid): (&ObjectRef, &Arc<str>),
     namespace: Option<&Arc<str>>,
@@ -52,7 +52,13 @@ pub(super) fn without_load_balancers(
 }
 
 /// Warns if a NetworkPolicy isolates an interface that its node reaches from its own address, which is always allowed.
-pub(super) fn underlay(view: &dyn View, policy: &ObjectRef, provider: &str, subnet: &str, facts: &mut Facts) {
+pub(in crate::compile) fn underlay(
+    view: &dyn View,
+    policy: &ObjectRef,
+    provider: &str,
+    subnet: &str,
+    facts: &mut Facts,
+) {
     if provider == keys::DEFAULT_PROVIDER
         && view.subnet(subnet).is_some_and(|subnet| !subnet.has_logical_gateway())
         && let Some(parsed) = view.stores().get::<Parsed<PolicySpec>>(&policy.namespace, &policy.name)

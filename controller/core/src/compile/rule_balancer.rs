@@ -6,11 +6,12 @@ use std::sync::Arc;
 
 use ovsdb::Value;
 
+use crate::compile::lookup::routers;
 use crate::compile::rows::{self, RULE_OWNER};
-use crate::compile::{View, balancer, nat};
+use crate::compile::{View, balancer};
 use crate::model::compiled::{Column, EntryFact, Facts, Gone, MemberFact, RowKey, Table};
-use crate::model::objects::Protocol;
 use crate::model::view::SharedUnit;
+use crate::model::watched::Protocol;
 
 /// A backend is taken out after three failed checks, and put back after two good ones.
 const CHECK: [(&str, &str); 4] =
@@ -71,7 +72,7 @@ impl RuleBalancer<'_> {
             .ids(&[RULE_OWNER])
             .add(facts);
         let router = self.on_router.then(|| RowKey::new(Table::LogicalRouter, self.vpc.clone()));
-        let switches = if self.on_router { nat::inner_switches } else { balancer::switches };
+        let switches = if self.on_router { routers::inner_switches } else { balancer::switches };
         for holder in switches(view, self.vpc).into_iter().chain(router) {
             facts.members.push(MemberFact { row: holder, column: "load_balancer", element: row.clone() });
         }

@@ -7,14 +7,18 @@ use std::sync::Arc;
 
 use crds::{SubnetSpec, keys};
 
-use super::acl::Direction;
-use super::admin_policy::LAST;
-use super::{View, rows};
+use crate::compile::acl::Direction;
+use crate::compile::admin_policy::LAST;
+use crate::compile::{View, rows};
 use crate::model::compiled::{Facts, ObjectRef, RowKey, Table};
-use crate::model::objects::PolicySpec;
+use crate::model::watched::PolicySpec;
 
 /// Whether a NetworkPolicy is in audit mode, which is then reported.
-pub(super) fn applies(view: &dyn View, (policy, spec): (&ObjectRef, &PolicySpec), facts: &mut Facts) -> bool {
+pub(in crate::compile) fn applies(
+    view: &dyn View,
+    (policy, spec): (&ObjectRef, &PolicySpec),
+    facts: &mut Facts,
+) -> bool {
     let audited = spec.audit || view.stores().is_audited(policy);
     if audited {
         announce(view, policy, &spec.uid, facts);
@@ -28,7 +32,7 @@ pub(super) fn applies(view: &dyn View, (policy, spec): (&ObjectRef, &PolicySpec)
     audited
 }
 
-pub(super) fn announce(view: &dyn View, policy: &ObjectRef, uid: &Arc<str>, facts: &mut Facts) {
+pub(in crate::compile) fn announce(view: &dyn View, policy: &ObjectRef, uid: &Arc<str>, facts: &mut Facts) {
     let report = match view.stores().datapath().flows {
         true => "`weir flows --verdict audited` shows what it would deny",
         false => "to see what it would deny, set the chart value flows.enabled",
@@ -44,7 +48,7 @@ pub(super) fn announce(view: &dyn View, policy: &ObjectRef, uid: &Arc<str>, fact
 
 /// Adds the ACLs that record a subnet's other connections. They make OVN track connections, so they are left out
 /// where the subnet avoids that, or where it would let replies past stateless ACLs.
-pub(super) fn record_defaults(view: &dyn View, name: &str, spec: &SubnetSpec, facts: &mut Facts) {
+pub(in crate::compile) fn record_defaults(view: &dyn View, name: &str, spec: &SubnetSpec, facts: &mut Facts) {
     let config = view.config();
     let stateless = !spec.acls.is_empty() && spec.acls.iter().all(|acl| acl.action != "allow-related");
     let untracked = config.enable_lb && spec.enable_lb == Some(false);

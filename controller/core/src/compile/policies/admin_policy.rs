@@ -9,10 +9,10 @@ use std::sync::Arc;
 use crds::names;
 use ovsdb::Value;
 
-use super::acl::{self, Direction, Rule};
-use super::rows::{self, DEFAULT_TIER};
-use super::{audit, domain_names, peer_sets, policy, report, security_group};
 use crate::compile::View;
+use crate::compile::acl::{self, Direction, Rule};
+use crate::compile::rows::{self, DEFAULT_TIER};
+use crate::compile::{audit, domain_names, peer_sets, policy, report, security_group};
 use crate::model::compiled::{Facts, ObjectRef, RowKey, Table};
 use crate::model::cost;
 use crate::model::labels::Labels;
@@ -29,11 +29,11 @@ const HIGHEST_PRIORITY: i64 = 32767;
 
 /// Those of a policy's pods that get the same ACLs. Most policies have only the default part.
 #[derive(Default, PartialEq)]
-pub(super) struct Part {
+pub(in crate::compile) struct Part {
     /// Their routing domain, if it shares addresses with another. Its peers have address sets of their own.
-    pub(super) domain: Option<Arc<str>>,
+    pub(in crate::compile) domain: Option<Arc<str>>,
     /// Security groups decide their ingress in the last tier, where a baseline policy would outrank them.
-    pub(super) grouped: bool,
+    pub(in crate::compile) grouped: bool,
 }
 
 impl Part {
@@ -59,7 +59,7 @@ impl Part {
 }
 
 /// The port group that a port joins, given what sets it apart.
-pub(super) fn port_group(view: &dyn View, policy: &ObjectRef, mut part: Part) -> RowKey {
+pub(in crate::compile) fn port_group(view: &dyn View, policy: &ObjectRef, mut part: Part) -> RowKey {
     if part != Part::default()
         && let Some(Object::AdminPolicy(_, found)) = view.stores().object(policy)
     {
@@ -69,7 +69,12 @@ pub(super) fn port_group(view: &dyn View, policy: &ObjectRef, mut part: Part) ->
     part.port_group(policy)
 }
 
-pub(super) fn compile(view: &dyn View, object: &ObjectRef, policy: &AdminPolicy, facts: &mut Facts) {
+pub(in crate::compile) fn compile(
+    view: &dyn View,
+    object: &ObjectRef,
+    policy: &AdminPolicy,
+    facts: &mut Facts,
+) {
     let outcome = if view.config().enable_anp {
         let spec = &policy.spec;
         Part::all(view, spec).iter().for_each(|part| add_rows(view, (object, spec), part, facts));
@@ -80,7 +85,7 @@ pub(super) fn compile(view: &dyn View, object: &ObjectRef, policy: &AdminPolicy,
         let rules = ingress.chain(spec.egress.iter().map(|rule| (rule, None)));
         let flows = rules.map(|(rule, subject)| cost::of_rule(&rule.traffic, subject, |_, _| 0).flows);
         report::cost(view, facts, object, &policy.meta.uid, flows.sum());
-        super::policy_gaps::without_load_balancers(view, (object, &policy.meta.uid), None, facts);
+        crate::compile::policy_gaps::without_load_balancers(view, (object, &policy.meta.uid), None, facts);
         summary(&policy.spec.problems)
             .map_or(Ok(()), |message| report::problem("InvalidNetworkPolicy", message))
     } else {

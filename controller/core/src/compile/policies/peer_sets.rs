@@ -13,12 +13,12 @@ use crate::model::selector::PodSelector;
 use crate::model::strings::digest;
 
 /// In place of a domain: the common sets.
-pub(super) const COMMON: &str = "";
+pub(in crate::compile) const COMMON: &str = "";
 /// In place of a domain: the pods of all TenantNetworks. Weir's namespace has a DNS server in each of them.
 const ALL_TENANTS: &str = "all tenants";
 
 /// The domains whose sets a namespace's policies use.
-pub(super) fn seen_from_namespace(view: &dyn View, namespace: &Arc<str>) -> Vec<Arc<str>> {
+pub(in crate::compile) fn seen_from_namespace(view: &dyn View, namespace: &Arc<str>) -> Vec<Arc<str>> {
     let stores = view.stores();
     if !stores.any_restricted() {
         return vec![COMMON.into()];
@@ -38,7 +38,7 @@ pub(super) fn seen_from_namespace(view: &dyn View, namespace: &Arc<str>) -> Vec<
 }
 
 /// The domains whose sets a cluster-wide policy uses for the pods of one domain, or for those of none.
-pub(super) fn seen_from_domain(view: &dyn View, domain: Option<&Arc<str>>) -> Vec<Arc<str>> {
+pub(in crate::compile) fn seen_from_domain(view: &dyn View, domain: Option<&Arc<str>>) -> Vec<Arc<str>> {
     match domain {
         Some(domain) if view.stores().tenant_of(Kind::Vpc, domain).is_some() => vec![domain.clone()],
         _ => [COMMON.into()].into_iter().chain(domain.cloned()).collect(),
@@ -46,7 +46,11 @@ pub(super) fn seen_from_domain(view: &dyn View, domain: Option<&Arc<str>>) -> Ve
 }
 
 /// The domains whose sets hold an address that a namespace's pod has in a subnet.
-pub(super) fn observers<'a>(view: &'a dyn View, namespace: &Arc<str>, subnet: &Arc<str>) -> Vec<&'a str> {
+pub(in crate::compile) fn observers<'a>(
+    view: &'a dyn View,
+    namespace: &Arc<str>,
+    subnet: &Arc<str>,
+) -> Vec<&'a str> {
     let config = view.config();
     let Some(domain) = view.stores().domain(subnet) else { return vec![COMMON] };
     if !domain.networks.is_empty() {
@@ -62,12 +66,12 @@ pub(super) fn observers<'a>(view: &'a dyn View, namespace: &Arc<str>, subnet: &A
 }
 
 /// The name of a selector's sets in one domain, given that of its common sets.
-pub(super) fn in_domain(sets: &str, domain: &str) -> String {
+pub(in crate::compile) fn in_domain(sets: &str, domain: &str) -> String {
     if domain == COMMON { sets.into() } else { format!("{sets}.{}", digest(&domain)) }
 }
 
 /// The address sets of a selector in these domains, each with its number of the named port.
-pub(super) fn of(
+pub(in crate::compile) fn of(
     view: &dyn View,
     selector: &PodSelector,
     domains: &[Arc<str>],

@@ -3,8 +3,6 @@
 //! A rule generates a headless Service, whose EndpointSlices say which of the selected pods are ready, and
 //! a Vip in each backend subnet as the source of health checks. Listed backends are published in an Endpoints object.
 
-mod row;
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -14,47 +12,17 @@ use crds::{LbRulePort, keys};
 use serde_json::json;
 
 use super::generated::{self, Generated};
-use super::report::{self, Outcome, conflict, found, invalid, problem};
-use super::{nat, pod};
+use super::nat;
+use super::report::{self, Outcome, conflict, invalid, problem};
+use super::rule_balancer::{Probes, RuleBalancer};
 use crate::compile::View;
+use crate::compile::lookup::lb_rules::{Port, Rule, router_vpc, serving};
 use crate::model::compiled::{Facts, Kind, ObjectRef};
-use crate::model::links;
-use crate::model::objects::{Meta, Protocol, RouterLbRule, SwitchLbRule};
 use crate::model::view::Allocation;
-pub(super) use row::{Probes, RuleBalancer};
-
-/// What both kinds have in common.
-struct Rule<'a> {
-    view: &'a dyn View,
-    meta: &'a Meta,
-    on_router: bool,
-    namespace: Arc<str>,
-    selector: &'a [String],
-    endpoints: &'a [String],
-    affinity: &'a str,
-    ports: &'a [LbRulePort],
-}
-
-macro_rules! rule {
-    ($view:expr, $rule:expr, $on_router:literal) => {
-        Rule {
-            view: $view,
-            meta: &$rule.meta,
-            on_router: $on_router,
-            namespace: if $rule.spec.namespace.is_empty() { "default" } else { &$rule.spec.namespace }.into(),
-            selector: &$rule.spec.selector,
-            endpoints: &$rule.spec.endpoints,
-            affinity: &$rule.spec.session_affinity,
-            ports: &$rule.spec.ports,
-        }
-    };
-}
-
-/// A protocol, the VIP's port and the backends' port.
-type Port = (Protocol, u16, u16);
+use crate::model::watched::{Protocol, RouterLbRule, SwitchLbRule};
 
 pub(super) fn switch(view: &dyn View, object: &SwitchLbRule, facts: &mut Facts) {
-    let rule = rule!(view, object, false);
+    let rule = Rule::of_switch(view, object);
     let serve = |facts: &mut Facts| {
         let vips = match net::parse_dual_ips(&object.spec.vip) {
             Ok(vips) if !vips.is_empty() => vips,
@@ -77,28 +45,8 @@ pub(super) fn switch(view: &dyn View, object: &SwitchLbRule, facts: &mut Facts) 
     report::status(facts, object, &outcome, rule.status());
 }
 
-/// The oldest SwitchLBRule with this VIP in a VPC, and with this port if one is given.
-pub(super) fn serving<'a>(
-    view: &'a dyn View,
-    vpc: &str,
-    vip: IpAddr,
-    port: Option<(Protocol, u16)>,
-) -> Option<&'a Meta> {
-    let mut rules = view
-        .stores()
-        .linked::<SwitchLbRule>(links::rule_vip(vpc, vip))
-        .map(|object| rule!(view, object, false));
-    let found = rules.find(|rule| {
-        rule.vpc().is_ok_and(|other| *other == *vpc)
-            && rule
-                .ports()
-                .is_ok_and(|all| all.iter().any(|other| port.is_none_or(|port| (other.0, other.1) == port)))
-    });
-    Some(found?.meta)
-}
-
 pub(super) fn router(view: &dyn View, object: &RouterLbRule, facts: &mut Facts) {
-    let rule = rule!(view, object, true);
+    let rule = Rule::of_router(view, object);
     let serve = |facts: &mut Facts| {
         let vpc = router_vpc(view, object)?;
         let eip = nat::eip(view, &object.spec.ovn_eip, &vpc)?;
@@ -112,75 +60,16 @@ pub(super) fn router(view: &dyn View, object: &RouterLbRule, facts: &mut Facts) 
     report::status(facts, object, &outcome, rule.status());
 }
 
-pub(super) fn router_vpc(view: &dyn View, object: &RouterLbRule) -> Outcome<Arc<str>> {
-    match &*object.spec.vpc {
-        "" => rule!(view, object, true).vpc(),
-        vpc => Ok(vpc.into()),
-    }
-}
-
 fn port_name(entry: &LbRulePort, protocol: Protocol) -> String {
     if entry.name.is_empty() { format!("{}-{}", protocol.name(), entry.port) } else { entry.name.clone() }
 }
 
 impl Rule<'_> {
-    fn service(&self) -> ObjectRef {
-        let name = format!("{}-{}", if self.on_router { "rlr" } else { "slr" }, self.meta.name);
-        ObjectRef::namespaced(Kind::Service, self.namespace.clone(), name)
-    }
-
     fn status(&self) -> serde_json::Value {
         let ports = self.ports().unwrap_or_default().into_iter();
         let ports: Vec<_> =
             ports.map(|(protocol, port, _)| format!("{port}/{}", protocol.name().to_uppercase())).collect();
         json!({ "ports": ports.join(","), "service": format!("{}/{}", self.namespace, self.service().name) })
-    }
-
-    fn ports(&self) -> Outcome<Vec<Port>> {
-        let mut ports: Vec<Port> = Vec::new();
-        for (index, entry) in self.ports.iter().enumerate() {
-            let port = u16::try_from(entry.port).ok().filter(|port| *port != 0);
-            let (Some(protocol), Some(port)) = (Protocol::parse(&entry.protocol), port) else {
-                return invalid(format!("ports[{index}] needs a port, and TCP, UDP or SCTP as its protocol"));
-            };
-            if ports.iter().any(|other| (other.0, other.1) == (protocol, port)) {
-                return invalid(format!("ports[{index}]: port {port} is listed twice"));
-            }
-            ports.push((
-                protocol,
-                port,
-                u16::try_from(entry.target_port).ok().filter(|to| *to != 0).unwrap_or(port),
-            ));
-        }
-        if ports.is_empty() { invalid("ports is empty") } else { Ok(ports) }
-    }
-
-    /// The VPC that the annotations name, else that of the first backend, else the namespace's.
-    fn vpc(&self) -> Outcome<Arc<str>> {
-        let annotation = |key| self.meta.annotations.get(key).filter(|name| !name.is_empty()).cloned();
-        if let Some(vpc) = annotation(keys::LOGICAL_ROUTER) {
-            return Ok(vpc);
-        }
-        let subnet = annotation(keys::LOGICAL_SWITCH)
-            .or_else(|| Some(self.interfaces(false).first()?.subnet.clone()))
-            .or_else(|| self.view.namespace_subnets(&self.namespace).first().cloned());
-        let subnet = found(subnet, "Namespace", &self.namespace)?;
-        Ok(report::subnet(self.view, &subnet)?.spec.vpc.as_str().into())
-    }
-
-    /// The interfaces of the selected pods, or those in the namespace that have a listed address.
-    fn interfaces(&self, only_ready: bool) -> Vec<Arc<Allocation>> {
-        let of = |name: &str| pod::allocations(self.view, &self.namespace, name);
-        if !self.endpoints.is_empty() {
-            let listed = |ip: IpAddr| self.endpoints.iter().any(|text| text.trim().parse() == Ok(ip));
-            let all = self.view.stores().pods_in(&self.namespace).flat_map(|name| of(&name));
-            return all.filter(|allocation| allocation.ips().any(listed)).collect();
-        }
-        let slices = self.view.stores().endpoints(&self.namespace, &self.service().name);
-        let endpoints =
-            slices.iter().flat_map(|slice| &slice.endpoints).filter(|endpoint| endpoint.ready || !only_ready);
-        let names: BTreeSet<&str> = endpoints.filter_map(|endpoint| endpoint.pod.as_deref()).collect();
-        names.into_iter().flat_map(of).collect()
     }
 
     fn serve(

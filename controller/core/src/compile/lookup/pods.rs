@@ -1,0 +1,21 @@
+//! The addresses of pods.
+
+use std::sync::Arc;
+
+use crds::{keys, names};
+
+use crate::compile::View;
+use crate::model::view::{Allocation, AllocationStatus};
+
+/// The allocations of a pod's interfaces, the default one first.
+pub(in crate::compile) fn allocations(view: &dyn View, namespace: &str, name: &str) -> Vec<Arc<Allocation>> {
+    let Some(pod) = view.pod(namespace, name) else { return Vec::new() };
+    let base = pod.machine(view.config()).map_or(name, |machine| machine);
+    let default = names::pod_port(base, namespace, keys::DEFAULT_PROVIDER);
+    let interfaces = pod.networks.then(|| view.interfaces(namespace, name)).flatten();
+    let others = interfaces.iter().flat_map(|interfaces| &interfaces.list).map(|interface| &*interface.port);
+    let held = |port| {
+        if let AllocationStatus::Held(allocation) = view.lease(port) { Some(allocation) } else { None }
+    };
+    [&*default].into_iter().chain(others).filter_map(held).collect()
+}

@@ -1,0 +1,18 @@
+//! The ports and switches of a VPC's router.
+
+use crds::names;
+
+use crate::compile::{View, balancer};
+use crate::model::compiled::RowKey;
+
+pub(in crate::compile) fn has_port(view: &dyn View, vpc: &str, subnet: &str) -> bool {
+    view.ovn_eip(&names::router_port(vpc, subnet)).is_some_and(|port| port.row)
+}
+
+/// The switches that translate a VPC's EIPs for their own pods. An external subnet must not: the router would
+/// take the replies to outside clients for new connections.
+pub(in crate::compile) fn inner_switches(view: &dyn View, vpc: &str) -> Vec<RowKey> {
+    let mut switches = balancer::switches(view, vpc);
+    switches.retain(|switch| !has_port(view, vpc, &switch.key));
+    switches
+}
