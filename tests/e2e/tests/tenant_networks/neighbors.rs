@@ -241,3 +241,36 @@ fn a_block_list_adds_to_other_policies(cluster: &Cluster) -> Result<()> {
         blocked(cluster, &second.source(), &web.addresses, 80)
     })
 }
+
+#[apply(cluster_test)]
+fn an_egress_block_list_excepts_only_from_its_own_block(cluster: &Cluster) -> Result<()> {
+    with_same_cidr(cluster, |alpha, _| {
+        let web = alpha.start("web", json!({}))?.address(true)?;
+        let client = alpha.start("client", json!({}))?.source();
+        alpha.run("create service clusterip web --tcp=80", "")?;
+        let targets = [web, probe::cluster_ips(&cluster.lab, "alpha", "web")?[0]];
+        let host = format!("{web}/32");
+        for (listed, other_peer, allowed) in [
+            (&[][..], None, true),
+            (&["10.200.0.0/25", &host], None, false),
+            (&[&*host], None, false),
+            (&[&*host], Some(json!({"podSelector": {}})), true),
+            (&["10.200.0.0/25"], Some(json!({"ipBlock": {"cidr": host}})), true),
+        ] {
+            let except = (0..100)
+                .map(|index| format!("172.16.{index}.1/32"))
+                .chain(listed.iter().map(ToString::to_string));
+            let block = json!({"ipBlock": {"cidr": "0.0.0.0/0", "except": Vec::from_iter(except)}});
+            let mut egress = policy("list", json!([{}]));
+            egress["spec"]["egress"] = json!([{"to": Vec::from_iter([block].into_iter().chain(other_peer))}]);
+            alpha.apply(&egress)?;
+            cluster.settle_flows()?;
+            if allowed {
+                expect_page(cluster, &client, &targets, "web")?
+            } else {
+                blocked(cluster, &client, &targets, 80)?
+            }
+        }
+        Ok(())
+    })
+}
