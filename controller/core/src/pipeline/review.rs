@@ -42,6 +42,11 @@ fn blames_reference(message: &str) -> bool {
     [" does not exist", " cannot be used: "].iter().any(|words| message.contains(words))
 }
 
+/// Whether it is a SwitchLBRule whose VPC follows from pods and subnets, which may come later in the manifest.
+fn has_derived_vpc(object: &Object) -> bool {
+    object.kind() == Kind::SwitchLbRule && !object.meta().annotations.contains_key(crds::keys::LOGICAL_ROUTER)
+}
+
 impl Core {
     /// Reviews a creation, an update or a deletion. Problems that the old object has too are left out, and everything
     /// passes until the controller has loaded.
@@ -99,6 +104,7 @@ impl Core {
                 "Pending" | "LoadBalancerNotAnnounced" => continue,
                 "InvalidSpec" if blames_reference(message) => Severity::OutOfOrder,
                 "NotAllowed" if awaits_class => Severity::OutOfOrder,
+                "Conflict" if has_derived_vpc(object) => Severity::OutOfOrder,
                 "InvalidSpec" | "Conflict" | "NotAllowed" | "QuotaExceeded" => Severity::Refusal,
                 "NotFound" if NEED_REFERENCES.contains(&object.kind()) => Severity::OutOfOrder,
                 _ => Severity::Warning,
