@@ -132,7 +132,6 @@ fn physical_network(plugger: &Plugger, subnet: &str) -> Result<Option<(String, u
         .vlans
         .object(&subnet.vlan.as_str().into())
         .ok_or_else(|| unknown("Vlan", &subnet.vlan))?;
-    let id = u16::try_from(vlan.id).map_err(|_| unknown("Vlan", &subnet.vlan))?;
     let mut mappings = mappings.split(',').filter_map(|entry| entry.trim().split_once(':'));
-    Ok(mappings.find(|(network, _)| *network == vlan.provider).map(|(_, bridge)| (bridge.into(), id)))
+    Ok(mappings.find(|(network, _)| *network == vlan.provider).map(|(_, bridge)| (bridge.into(), vlan.id)))
 }
