@@ -6,7 +6,7 @@ use crds::net::{self, DualNets};
 use ipnet::IpNet;
 use serde_json::json;
 
-use super::peers;
+use super::{Network, peers};
 use crate::compile::report::{self, Outcome, invalid, problem};
 use crate::compile::{View, rows, steering};
 use crate::model::compiled::{Facts, Kind};
@@ -31,13 +31,20 @@ pub(in crate::compile) fn compile(view: &dyn View, class: &TenantNetworkClass, f
         Ok(())
     };
     report::status(facts, class, &check(), json!({}));
-    let allowed = allowed(class).unwrap_or_default();
-    if let Some(routed) = default_subnets(view).iter().find(|net| overlaps(net, &allowed)) {
-        let message = format!(
-            "allowedCIDRs overlaps {routed} of the default VPC. New networks there are refused; delete any that exist, \
-             because nodes send their NodePort traffic to the default VPC"
+}
+
+/// Warns about a network that stays although it overlaps the default VPC, because it existed before the check or the subnet.
+pub(super) fn report_overlap(view: &dyn View, network: &Network<'_>, facts: &mut Facts) {
+    if view.overlays().iter().any(|subnet| subnet.nets.overlaps(&network.nets)) {
+        let message = "cidr overlaps a subnet of the default VPC, to which nodes send its probes and NodePort traffic; \
+                       replace this network or that subnet";
+        rows::warning(
+            facts,
+            &report::reference(network.object),
+            &network.object.meta.uid,
+            RESTRICTED,
+            message,
         );
-        rows::warning(facts, &report::reference(class), &class.meta.uid, RESTRICTED, &message);
     }
 }
 

@@ -120,6 +120,7 @@ fn create(view: &dyn View, object: &TenantNetwork, status: &mut Value, facts: &m
     if network.vpc.is_none() {
         network.admit(view)?;
     }
+    class::report_overlap(view, &network, facts);
     let uplink = external::uplink(view, &network);
     let subnet = uplink.as_ref().ok().and_then(Option::as_deref);
     let (namespaces, peers) = (members::namespaces(view, &network), peers::of(view, &network));

@@ -48,7 +48,15 @@ fn a_network_cannot_overlap_what_the_nodes_route(#[case] cidr: &str, #[case] wor
     change(&mut bench, &class(), json!({ "allowedCIDRs": ["0.0.0.0/0"] }));
     let main = network(&mut bench, "a/main", json!({ "cidr": cidr }));
     assert_problem(&bench, &main, "InvalidSpec", words);
-    assert_warning(&bench, &class(), "allowedCIDRs overlaps");
+}
+
+#[test]
+fn a_network_that_a_later_subnet_overlaps_stays_with_a_warning() {
+    let mut bench = with_class();
+    let main = network(&mut bench, "a/main", json!({ "cidr": CIDR }));
+    add(&mut bench, &subnet("later"), json!({ "cidrBlock": CIDR }));
+    assert_ready(&bench, &main);
+    assert_warning(&bench, &main, "overlaps a subnet of the default VPC");
 }
 
 #[test]
