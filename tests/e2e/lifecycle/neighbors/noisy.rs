@@ -149,11 +149,15 @@ impl<'a> Noisy<'a> {
 
     fn edit(&self, dry_run: bool, cycle: Duration, done: &AtomicBool) -> Result<String> {
         let turn = cycle.div_f64(self.loads.len() as f64);
-        let began = Instant::now();
+        let mut began = Instant::now();
+        let mut index = 0;
         let mut counts = vec![0; self.loads.len()];
         let mut stored: Option<Value> = None;
         while !done.load(Ordering::Relaxed) {
-            let index = began.elapsed().div_duration_f64(turn) as usize % self.loads.len();
+            if began.elapsed() >= turn {
+                began = Instant::now();
+                index = (index + 1) % self.loads.len();
+            }
             let (load, size) = self.loads[index];
             let manifest = self.manifest(load, size, counts[index]);
             if let Some(old) = stored.take_if(|old| super::path(old) != super::path(&manifest)) {
