@@ -12,9 +12,8 @@ use super::watched::{Peer, PolicyRule};
 
 /// Fewer exceptions are subtracted.
 const LEAST: usize = 64;
-/// The name of the address sets changes with each multiple of this size. A list that is over its budget but in force
-/// can therefore not grow further.
-const SIZE_STEP: usize = 1024;
+/// The most exceptions in one address set, because ovn-controller compares every pair of them.
+pub(crate) const SET_SIZE: usize = 1024;
 
 /// The longest block of each family in a rule.
 pub(crate) struct BlockList<'a> {
@@ -56,9 +55,10 @@ impl<'a> BlockList<'a> {
         (!peers.is_empty()).then(|| PolicyRule { peers, ports: self.rule.ports.clone() })
     }
 
-    /// The common name of the address sets of the exceptions.
+    /// The common name of the address sets of the first exceptions. It has the number of sets, so that a list that is
+    /// over its budget but in force cannot grow by another.
     pub(crate) fn sets(&self, namespace: &str, policy: &str, ingress: bool) -> String {
-        let size = self.exceptions().count().div_ceil(SIZE_STEP);
+        let size = self.exceptions().count().div_ceil(SET_SIZE);
         format!("{BLOCKED_SET}{}_{size}", digest(&(namespace, policy, ingress)))
     }
 }

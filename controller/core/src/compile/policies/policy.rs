@@ -13,7 +13,7 @@ use crate::compile::View;
 use crate::compile::acl::{self, ALL_PORTS, Addresses, Direction, Rule};
 use crate::compile::rows::{self, DEFAULT_TIER};
 use crate::compile::{audit, domain_names, meters, peer_sets, policy_gaps};
-use crate::model::block_list::BlockList;
+use crate::model::block_list::{BlockList, SET_SIZE};
 use crate::model::compiled::{EntryFact, Facts, Kind, ObjectRef, RowKey, Table};
 use crate::model::isolation::{OVER_BUDGET, RESTRICTED};
 use crate::model::selector::{PodSelector, sets_in, without_domains};
@@ -240,20 +240,26 @@ impl Policy<'_> {
     }
 
     /// Adds the address sets of a block list's exceptions, and returns the matches of the peers in them.
-    fn exceptions(&mut self, direction: Direction, list: &BlockList<'_>) -> [String; 2] {
+    fn exceptions(&mut self, direction: Direction, list: &BlockList<'_>) -> Vec<String> {
         let ingress = direction == Direction::Ingress;
-        let sets = list.sets(&self.object.namespace, &self.object.name, ingress);
-        acl::address_sets(&sets, &mut self.facts);
-        acl::FAMILIES.map(|family| {
-            let row = rows::address_set(&sets, family);
-            let nets = list.exceptions().filter(|net| Family::of(&net.addr()) == family);
-            self.facts.entries.extend(nets.map(|net| EntryFact {
-                row: row.clone(),
-                key: net.trunc().to_string().into(),
-                value: None,
-            }));
-            format!("{}.{} == ${}", acl::ip(family), if ingress { "src" } else { "dst" }, row.key)
-        })
+        let side = if ingress { "src" } else { "dst" };
+        let first = list.sets(&self.object.namespace, &self.object.name, ingress);
+        let mut matches = Vec::new();
+        for (index, part) in Vec::from_iter(list.exceptions()).chunks(SET_SIZE).enumerate() {
+            let sets = if index == 0 { first.clone() } else { format!("{first}_{index}") };
+            acl::address_sets(&sets, &mut self.facts);
+            for family in acl::FAMILIES {
+                let row = rows::address_set(&sets, family);
+                let nets = part.iter().filter(|net| Family::of(&net.addr()) == family);
+                self.facts.entries.extend(nets.map(|net| EntryFact {
+                    row: row.clone(),
+                    key: net.trunc().to_string().into(),
+                    value: None,
+                }));
+                matches.push(format!("{}.{side} == ${}", acl::ip(family), row.key));
+            }
+        }
+        matches
     }
 
     /// The matches of a rule that the budget allows, and whether those are all.

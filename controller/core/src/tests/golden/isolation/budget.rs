@@ -54,6 +54,7 @@ fn the_default_budget_holds_ten_thousand_exceptions_but_not_thirty_thousand() {
         edit(&mut bench, &policy("p"), json!({ "spec": ingress(&[rule]) }));
         let acls = acls_of(&bench, "a.web");
         let dropped = acls.iter().filter(|acl| acl.starts_with("2 drop")).map(|acl| acl.matches('/').count());
+        assert!(dropped.clone().all(|size| size <= 1024));
         assert_eq!(dropped.sum::<usize>(), count);
         assert_eq!(warnings(&bench), "[]");
     }
